@@ -248,6 +248,11 @@ export const rows = {
     fixture: "5k-10kb",
     goal: 1.5,
   }),
+  "objects-pages-writes": closedLoop(ONE, [{ ...pages, weight: 10 }, apiServerPut], {
+    title: "the 2 kB objects in pages of 500, with a write after every 10 pages",
+    fixture: "5k-2kb",
+    goal: 1.5,
+  }),
   "apiserver-write-1": closedLoop(ONE, [apiServerPut], {
     title: "API server's transaction with 2 kB, 1 client",
     goal: 1,

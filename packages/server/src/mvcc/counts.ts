@@ -145,6 +145,22 @@ export class Counts {
     };
   }
 
+  /** Returns the first key of a range whose block may have changed after a revision; `undefined` if there is none. */
+  firstChangedAfter(revision: number, range: KeyRange): Uint8Array | undefined {
+    if (this.#trackedFrom === undefined || this.#trackedFrom > revision) return range.start;
+    const start = keyString(range.start);
+    const end = range.end && keyString(range.end);
+    for (let { group, block } = this.#find(start); group < this.#groups.length; group++, block = 0) {
+      const { fences, changedAt } = this.#groups[group] as Group;
+      for (; block < fences.length; block++) {
+        const fence = fences[block] as KeyString;
+        if (end !== undefined && fence >= end) return undefined;
+        if ((changedAt[block] as number) > revision) return fence > start ? keyBytes(fence) : range.start;
+      }
+    }
+    return undefined;
+  }
+
   /**
    * Splits the block at `start` before the row key `fence`; `keys` is the number of rows before it. Returns false for a
    * long key.

@@ -21,9 +21,6 @@ export const READ_SLICE_KEYS = 256;
 /** Maximum bytes read per slice, except for a single larger pair. Ours. */
 export const READ_SLICE_BYTES = 1024 * 1024;
 
-/** Keys per slice if they are only counted. Ours. */
-export const COUNT_SLICE_KEYS = 4000;
-
 /** Rows of older revisions scanned per slice, most of which may be irrelevant for the read. Ours. */
 export const PAST_ROWS_PER_SLICE = 4096;
 

@@ -71,6 +71,15 @@ export class Moment implements PointInTime {
     return this.#count;
   }
 
+  /** Counts the keys of a range without a scan, up to `next`: the first block that may have changed since. */
+  countUnchanged(range: KeyRange): { readonly keys: number; readonly next: Uint8Array | undefined } {
+    const { counts, backend } = this.#state;
+    if (this.isNewest && counts.isCounted(range)) return { keys: counts.count(backend, range), next: undefined };
+    if (range.isSingle || this.subEnd !== Number.POSITIVE_INFINITY) return { keys: 0, next: range.start };
+    const next = counts.firstChangedAfter(this.revision, range);
+    return { keys: counts.count(backend, { ...range, end: next ?? range.end }), next };
+  }
+
   /** Returns the cached blocks for a listing of `keysMax` keys; none for a point within a revision. */
   blocks(keysMax: number): BlockSource | undefined {
     this.check();

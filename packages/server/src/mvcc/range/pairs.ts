@@ -14,9 +14,10 @@ import {
   readLiveRevision,
   writeRevisionKey,
 } from "../../storage/index.ts";
+import { COUNT_BLOCK_KEYS } from "../counts.ts";
 import { findAt, type PointInTime, readAt, walkLive } from "../key-index.ts";
 import type { KeyRange } from "../key-range.ts";
-import { COUNT_SLICE_KEYS, FIRST_SLICE_KEYS, READ_SLICE_BYTES } from "../limits.ts";
+import { READ_SLICE_BYTES } from "../limits.ts";
 import type { Slices } from "../../lib/slices.ts";
 import type { Moment } from "./moment.ts";
 
@@ -176,27 +177,15 @@ export function passesFilter(request: RangeRequest, { main, createRevision }: Li
 /** Counts the keys of a range by scanning it. */
 export function* countKeys(moment: Moment, range: KeyRange): Slices<number> {
   let count = 0;
-  let start: Uint8Array | undefined = range.start;
-  for (;;) {
-    const part: KeyRange = { ...range, start };
-    if (moment.isNewest) {
-      let keys = 0;
-      start = undefined;
-      walkLive(moment.reader, part, (userKey) => {
-        if (keys < COUNT_SLICE_KEYS) {
-          keys++;
-          return true;
-        }
-        start = copyBytes(userKey);
-        return false;
-      });
-      count += keys;
-    } else {
-      const { found, next } = readAt(moment.reader, part, moment, FIRST_SLICE_KEYS);
-      count += found.length;
-      start = next;
-    }
-    if (!start) return count;
+  for (let start = range.start; ; ) {
+    // Ask in every slice: after a start, the blocks become available much sooner than a scan would end.
+    const unchanged = moment.countUnchanged({ ...range, start });
+    count += unchanged.keys;
+    if (!unchanged.next) return count;
+    const { found, next } = readAt(moment.reader, { ...range, start: unchanged.next }, moment, COUNT_BLOCK_KEYS);
+    count += found.length;
+    if (!next) return count;
+    start = next;
     yield;
   }
 }

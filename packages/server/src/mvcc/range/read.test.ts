@@ -1,5 +1,13 @@
 // Reads of more than one slice, with writes, compactions, other reads and disconnecting callers in between.
-import { EtcdError, PutRequest, RangeRequest, SortOrder, SortTarget, TxnRequest } from "@etcd-ts/client/wire";
+import {
+  DeleteRangeRequest,
+  EtcdError,
+  PutRequest,
+  RangeRequest,
+  SortOrder,
+  SortTarget,
+  TxnRequest,
+} from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
 import { utf8Text } from "../../lib/bytes.ts";
 import type { Client } from "../../lib/slices.ts";
@@ -60,6 +68,57 @@ it("every kind of range sees one consistent state, despite writes and compaction
       await yieldToEventLoop();
     }
     expect([name, await reading]).toEqual([name, expected]);
+  }
+});
+
+/** Returns the count of a range, and the number of event-loop turns that it took. */
+async function countInTurns(harness: Harness, revision: number): Promise<{ count: number; turns: number }> {
+  let count: number | undefined;
+  const reading = harness.range(RangeRequest.create({ ...ALL, revision, countOnly: true })).then((response) => {
+    count = response.count;
+  });
+  let turns = 0;
+  for (; count === undefined; turns++) await Promise.race([reading, yieldToEventLoop()]);
+  return { count, turns };
+}
+
+it("counts right after a start stop scanning once the blocks are counted", async () => {
+  await using harness = await filled(9000, { countBlockKeys: 256 });
+  await harness.restart();
+  expect(harness.store.stats.keys).toBeUndefined();
+  const all = await Promise.all(Array.from({ length: 20 }, () => countInTurns(harness, 0)));
+  expect(new Set(all.map(({ count }) => count))).toEqual(new Set([9000]));
+  // One turn for each request, and a few for the blocks.
+  expect(Math.max(...all.map(({ turns }) => turns))).toBeLessThan(35);
+});
+
+it("a count at the revision of a listing scans only the blocks that have changed since", async () => {
+  await using harness = await filled(9000, { countBlockKeys: 256 });
+  const { revision } = await harness.range(RangeRequest.create({ ...ALL, limit: 500 }));
+  put(harness, `${keyOf(4000)}x`, Buffer.alloc(1));
+  const { count, turns } = await countInTurns(harness, revision);
+  expect(count).toBe(9000);
+  expect(turns).toBeLessThan(8);
+});
+
+it("counts at older revisions stay right while blocks are split, merged and emptied", async () => {
+  await using harness = await filled(1500);
+  await harness.range(RangeRequest.create(ALL));
+  const part = { key: Buffer.from(keyOf(205)), rangeEnd: Buffer.from(keyOf(1290)) };
+  const countsAt = (revision: number) =>
+    Promise.all(
+      [ALL, part].map(
+        async (range) => (await harness.range(RangeRequest.create({ ...range, revision, limit: 1 }))).count,
+      ),
+    );
+  const expected = new Map<number, number[]>();
+  for (let round = 0; round < 20; round++) {
+    expected.set(harness.store.currentRevision, await countsAt(0));
+    const at = (round * 611) % 1500;
+    const deleted = { key: Buffer.from(keyOf(at)), rangeEnd: Buffer.from(keyOf(at + round * 4 + 1)) };
+    if (round % 2 === 0) harness.write((tx) => harness.store.deleteRange(tx, DeleteRangeRequest.create(deleted)));
+    else for (let i = 0; i < round * 5; i++) put(harness, `${keyOf(at)}/${i}`, Buffer.alloc(1));
+    for (const [revision, counts] of expected) expect(await countsAt(revision)).toEqual(counts);
   }
 });
 
