@@ -243,7 +243,7 @@ it("a member killed while saving its first entries starts as a new one", async (
   const config = configFromArguments(["--data-dir", dataDir]);
   const initialCluster = new Map(["a", "b", "c"].map((name, i) => [name, [`http://127.0.0.1:${i + 1}`]]));
   const changes = { name: "a", initialCluster, advertisePeerUrls: ["http://127.0.0.1:1"] };
-  const options = { logger: silentLogger, serverVersion: "3.5.0" };
+  const options = { logger: silentLogger, emulatedVersion: "3.5" as const };
   const cluster = Cluster.fromInitial({ urls: initialCluster, token: config.initialClusterToken }, options);
   const nodeId = cluster.memberByName("a")?.id as bigint;
   const { walDir } = dataDirPaths(dataDir);

@@ -35,7 +35,7 @@ import { Lessor } from "./lease/index.ts";
 import { HttpTransport, PeerClient, type PeerTls } from "./transport/index.ts";
 import { MemberMetrics } from "./metrics.ts";
 import { hexId } from "./lib/bytes.ts";
-import { storedMembers } from "./membership/index.ts";
+import { isAtLeast36, storedMembers } from "./membership/index.ts";
 import { MvccStore } from "./mvcc/index.ts";
 import { RawNode } from "./raft/index.ts";
 import type { Tracing } from "./tracing.ts";
@@ -173,7 +173,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
       minTtlSeconds: minLeaseTtlSeconds(config),
       expiredRetryMs: requestTimeoutMs(config),
       checkpoints: config.leaseCheckpoint,
-      persistsCheckpoints: () => config.leaseCheckpointPersist,
+      persistsCheckpoints: () => config.leaseCheckpointPersist || isAtLeast36(cluster.version()),
     });
     const store = await MvccStore.open({
       backend,
@@ -224,7 +224,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
       identity: {
         memberId: cluster.localId,
         clusterId: cluster.id,
-        serverVersion: ETCD_VERSION,
+        serverVersion: cluster.serverVersion(),
         peerUrls: config.advertisePeerUrls,
       },
       sink: {
@@ -283,7 +283,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
     );
     transport.serve({
       members: () => cluster.members(),
-      clusterVersion: () => cluster.version(),
+      versionReport: () => cluster.versionReport(),
       isDowngradeEnabled: async (signal) => {
         await server.reads.linearizable({ signal });
         return cluster.downgradeInfo().enabled;

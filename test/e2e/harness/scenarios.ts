@@ -263,7 +263,7 @@ export function linkCuts(options: ScenarioOptions): Promise<Outcome> {
 }
 
 /** Adds a learner, promotes it when it has caught up, and removes `old`. */
-async function replace(cluster: TestCluster, load: WriteLoad, old: Slot, bin: string, say?: Say): Promise<void> {
+export async function replace(cluster: TestCluster, load: WriteLoad, old: Slot, bin: string, say?: Say): Promise<void> {
   const added = await cluster.announce(bin, { isLearner: true });
   await cluster.launch(added);
   await cluster.promote(added);

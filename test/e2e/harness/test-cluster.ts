@@ -25,7 +25,7 @@ export interface ClusterOptions {
 /** A member's name, ports and folder, whether or not its process is running. */
 export interface Slot {
   readonly name: string;
-  readonly bin: string;
+  bin: string;
   readonly clientPort: number;
   readonly peerPort: number;
   readonly peerUrl: string;

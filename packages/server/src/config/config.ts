@@ -9,6 +9,7 @@ import { parse as parseYaml } from "yaml";
 import { flagSpecs } from "./flags.ts";
 import { ConfigError, type FlagSet, flagsFromFile, parseArguments } from "./parse.ts";
 import { checkBindUrls, checkHostUrls, parseInitialCluster } from "../lib/listen-url.ts";
+import type { EmulatedVersion } from "../lib/version.ts";
 import { goDuration, parseGoDuration } from "../lib/go-format.ts";
 import { checkTlsVersion, checkTlsVersions } from "../lib/tls-versions.ts";
 
@@ -267,6 +268,7 @@ export function buildConfig(settings: Settings, isInitialized = false) {
     /** Election timeout in ticks, rounded down. */
     electionTicks: Math.floor(flags.number("election-timeout") / tickMs),
     initialElectionTickAdvance: flags.bool("initial-election-tick-advance"),
+    emulatedVersion: flags.text("emulated-version") as EmulatedVersion, // the parser accepts only these
     preVote: flags.bool("pre-vote"),
     strictReconfigCheck: flags.bool("strict-reconfig-check"),
     /** Number of entries applied between two raft snapshots. */

@@ -2,6 +2,7 @@
  * The table of all flags of etcd 3.5: type, default, config file key and effect. Command line parsing, environment
  * variables, config files and `--help` all use this table.
  */
+import { EMULATED_VERSIONS } from "../lib/version.ts";
 
 export type FlagKind =
   | "string"
@@ -188,6 +189,13 @@ const sections: readonly (readonly [section: string, rows: readonly Row[]])[] = 
         "string",
         "periodic",
         "Unit of the retention: periodic (a duration) or revision (a number of revisions).",
+      ],
+      [
+        "emulated-version",
+        "enum",
+        "auto",
+        "Version of etcd to act as; auto is 3.5, or 3.6 in a cluster of that version.",
+        { choices: EMULATED_VERSIONS },
       ],
       ["enable-v2", "bool", "false", "Serve the v2 API.", { withoutEffect: v2 }],
       ["experimental-enable-v2v3", "string", "", "Prefix under which v3 emulates v2.", { withoutEffect: v2 }],

@@ -9,7 +9,6 @@
 import { hexId } from "../lib/bytes.ts";
 import { humanBytes } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
-import { ETCD_VERSION } from "../lib/version.ts";
 import { Cluster, type ClusterOptions, encodeConfChangeContext, type Member } from "../membership/index.ts";
 import { Metadata } from "../pb/etcdserverpb.ts";
 import { ConfChange, ConfChangeType, type ConfState, Entry, EntryType, type HardState } from "../pb/raftpb.ts";
@@ -65,7 +64,7 @@ export interface Bootstrapped {
 
 export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
   const { config, logger, backend, walDir } = deps;
-  const clusterOptions: ClusterOptions = { logger, serverVersion: ETCD_VERSION, onVersion: deps.onVersion };
+  const clusterOptions: ClusterOptions = { logger, emulatedVersion: config.emulatedVersion, onVersion: deps.onVersion };
   const snaps = new SnapStore({ dir: deps.snapDir, clock: deps.walOptions.clock, logger, observer: deps.snapObserver });
   await snaps.removeTemporaries();
   const isNew = !(await walExists(walDir));

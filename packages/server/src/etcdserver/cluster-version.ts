@@ -5,18 +5,19 @@
  */
 import { hexId } from "../lib/bytes.ts";
 import type { Logger } from "../lib/log.ts";
-import { ETCD_VERSION } from "../lib/version.ts";
 import {
   type Cluster,
   compareVersions,
+  type DowngradeInfo,
   formatVersion,
+  isAtLeast36,
   isValidVersionChange,
+  MIN_CLUSTER_VERSION,
   parseVersion,
   shortVersion,
   toClusterVersion,
   type Version,
 } from "../membership/index.ts";
-import { MIN_CLUSTER_VERSION } from "./limits.ts";
 import type { Transport } from "./transport.ts";
 
 /** Returns the lowest version among the members; undefined if one does not answer. */
@@ -29,7 +30,7 @@ export async function decideClusterVersion(options: {
   const { cluster, memberId, transport, logger } = options;
   const versions = await Promise.all(
     cluster.members().map(async (member) => {
-      if (member.id === memberId) return parseVersion(ETCD_VERSION);
+      if (member.id === memberId) return parseVersion(cluster.serverVersion());
       const id = { "remote-member-id": hexId(member.id) };
       let reason = "the member has no peer URL";
       const answer = await transport.memberVersion(member.id, (address, error) => {
@@ -48,10 +49,10 @@ export async function decideClusterVersion(options: {
         });
         return undefined;
       }
-      const own = parseVersion(ETCD_VERSION);
+      const own = parseVersion(cluster.serverVersion());
       if (own && compareVersions(own, version) < 0) {
         logger.warn("leader found higher-versioned member", {
-          "local-member-version": ETCD_VERSION,
+          "local-member-version": cluster.serverVersion(),
           ...id,
           "remote-member-version": answer.server,
         });
@@ -67,9 +68,9 @@ export async function decideClusterVersion(options: {
   return smallest && toClusterVersion(smallest);
 }
 
-/** Returns whether every member runs the target version of a downgrade. Logs those that do not. */
+/** Returns whether every member has the target of a downgrade as its own and its cluster version. Logs one that has not. */
 export async function isDowngraded(options: {
-  readonly cluster: Pick<Cluster, "members" | "version">;
+  readonly cluster: Pick<Cluster, "members" | "serverVersion" | "version">;
   readonly memberId: bigint;
   /** `x.y.0` */
   readonly targetVersion: string;
@@ -79,16 +80,17 @@ export async function isDowngraded(options: {
   const { cluster, memberId, targetVersion, transport, logger } = options;
   const target = parseVersion(targetVersion);
   if (!target) return false;
+  const own = { server: cluster.serverVersion(), cluster: cluster.version() };
   const answers = await Promise.all(
-    cluster.members().map(async ({ id }) => ({
-      id,
-      text: id === memberId ? cluster.version() : (await transport.memberVersion(id))?.cluster,
-    })),
+    cluster.members().map(async ({ id }) => {
+      const answer = id === memberId ? own : await transport.memberVersion(id);
+      return [answer?.cluster, answer?.server].map((text) => ({ id, text }));
+    }),
   );
-  for (const { id, text } of answers) {
+  for (const { id, text } of answers.flat()) {
     const version = text === undefined ? undefined : parseVersion(text);
     if (!version) return false;
-    if (compareVersions(version, target) !== 0) {
+    if (compareVersions(toClusterVersion(version), target) !== 0) {
       logger.warn("remotes server has mismatching etcd version", {
         "remote-member-id": hexId(id),
         "current-server-version": text,
@@ -101,17 +103,28 @@ export async function isDowngraded(options: {
 }
 
 /** Returns the version that the leader should propose next; undefined if nothing changes. */
-export function nextClusterVersion(current: string | undefined, found: Version | undefined): string | undefined {
+export function nextClusterVersion(
+  current: string | undefined,
+  found: Version | undefined,
+  downgrade: DowngradeInfo,
+): string | undefined {
   if (current === undefined) return found ? formatVersion(found) : MIN_CLUSTER_VERSION;
   const from = parseVersion(current);
-  return from && found && isValidVersionChange(from, found) ? formatVersion(found) : undefined;
+  if (!from || !found) return undefined;
+  if (isAtLeast36(current)) {
+    // From 3.6 on, only a downgrade lowers the version: a new member reports 3.5 until it has caught up.
+    return downgrade.enabled && downgrade.targetVersion !== current ? downgrade.targetVersion : undefined;
+  }
+  if (downgrade.enabled && compareVersions(from, found) < 0) return undefined;
+  return isValidVersionChange(from, found) ? formatVersion(found) : undefined;
 }
 
-export function logClusterVersionProposal(logger: Logger, current: string | undefined, next: string): void {
-  const [from, to] = [current, next].map((text) => {
+export function logClusterVersionProposal(logger: Logger, cluster: Cluster, next: string): void {
+  const api = cluster.isActingAs36 ? "v3" : "v2";
+  const [from, to] = [cluster.version(), next].map((text) => {
     const version = text === undefined ? undefined : parseVersion(text);
     return version && shortVersion(version);
   });
-  if (from === undefined) logger.info("setting up initial cluster version using v2 API", { "cluster-version": to });
-  else logger.info("updating cluster version using v2 API", { from, to });
+  if (from === undefined) logger.info(`setting up initial cluster version using ${api} API`, { "cluster-version": to });
+  else logger.info(`updating cluster version using ${api} API`, { from, to });
 }

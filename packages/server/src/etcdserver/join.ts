@@ -4,10 +4,18 @@
  */
 import { hexId } from "../lib/bytes.ts";
 import type { Logger } from "../lib/log.ts";
-import { ETCD_VERSION } from "../lib/version.ts";
-import { compareVersions, type Member, parseVersion, shortVersion, toClusterVersion } from "../membership/index.ts";
+import {
+  compareVersions,
+  highestClusterVersion,
+  isAtLeast36,
+  type Member,
+  MIN_CLUSTER_VERSION,
+  parseVersion,
+  shortVersion,
+  V3_6,
+  type Version,
+} from "../membership/index.ts";
 import { BootstrapError } from "./bootstrap-error.ts";
-import { MIN_CLUSTER_VERSION } from "./limits.ts";
 import { type PeerUrlDeps, whyDifferent } from "./peer-urls.ts";
 import type { Config } from "../config/index.ts";
 
@@ -126,7 +134,7 @@ export async function joinRunningCluster(
     else others.push(member);
   }
   if (localId === undefined) throw refuse("the local member is not among them");
-  if (!(await isCompatible(others, remote, deps.logger))) {
+  if (!(await isCompatible(highestClusterVersion(config.emulatedVersion), others, remote, deps.logger))) {
     throw new BootstrapError("incompatible with current running cluster");
   }
   return { localId, clusterId, others };
@@ -134,15 +142,20 @@ export async function joinRunningCluster(
 
 /**
  * Returns whether this release can join. At least one of the other members must report a supported cluster version, and
- * none an unsupported one; some may be down. During a downgrade, the cluster version must be one minor version above
- * this release, which is then the target.
+ * none an unsupported one; some may be down. During a downgrade, the cluster version may be one minor version above
+ * `own`, the highest that this member can act as. A downgrade without members of 3.6 leads to 3.4, and is refused.
  */
-async function isCompatible(others: readonly Member[], remote: RemoteMembers, logger: Logger): Promise<boolean> {
+async function isCompatible(
+  own: Version,
+  others: readonly Member[],
+  remote: RemoteMembers,
+  logger: Logger,
+): Promise<boolean> {
   const versions = await Promise.all(
     others.map(async ({ id, peerUrls }) => {
       const version = await remote.version(peerUrls);
       if (!version) logger.warn("failed to get version", { "remote-member-id": hexId(id) });
-      return { id, cluster: version?.cluster };
+      return { id, ...version };
     }),
   );
   let isDowngrading = false;
@@ -155,9 +168,9 @@ async function isCompatible(others: readonly Member[], remote: RemoteMembers, lo
     isDowngrading = answer;
     break;
   }
-  const own = toClusterVersion(parseVersion(ETCD_VERSION) ?? { major: 0, minor: 0, patch: 0 });
   const highest = isDowngrading ? { ...own, minor: own.minor + 1 } : own;
-  const lowest = isDowngrading ? highest : parseVersion(MIN_CLUSTER_VERSION);
+  const isLeaving35 = isDowngrading && !versions.some(({ server }) => isAtLeast36(server));
+  const lowest = isLeaving35 ? V3_6 : parseVersion(MIN_CLUSTER_VERSION);
   let isAnyFine = false;
   for (const { id, cluster } of versions) {
     if (cluster === undefined) continue;

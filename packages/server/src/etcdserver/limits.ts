@@ -75,8 +75,6 @@ export const RECOMMENDED_QUOTA_BYTES_MAX = 8 * 1024 * 1024 * 1024;
 export const RAFT_MESSAGE_BYTES_MAX = 1024 * 1024;
 export const RAFT_INFLIGHT_MAX = 512;
 
-export const MIN_CLUSTER_VERSION = "3.0.0";
-
 /** Time for which a follower that got a snapshot keeps the log that follows it. */
 export const SNAPSHOT_CATCH_UP_MS = 30_000;
 

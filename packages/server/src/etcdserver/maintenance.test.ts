@@ -2,6 +2,7 @@ import { AlarmType } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
 import { VirtualClock } from "../lib/clock.ts";
 import { silentLogger } from "../lib/log.ts";
+import { Cluster } from "../membership/index.ts";
 import { Headers } from "./headers.ts";
 import { SNAPSHOT_WARNING_MS } from "./limits.ts";
 import { Maintenance, type MaintenanceDeps } from "./maintenance.ts";
@@ -14,6 +15,7 @@ function setUp() {
     alarms: { get: () => [{ memberId: 5n, alarm: AlarmType.NoSpace }] },
     backend: { sizeBytes: () => 20, sizeInUseBytes: () => 10 },
     clock,
+    cluster: new Cluster({ logger: silentLogger, emulatedVersion: "auto" }),
     exportImage: async () => ({ applied: { index: 7, term: 2 }, sizeBytes: 20, close: async () => {} }),
     headers: new Headers({ clusterId: 1n, memberId: 2n, currentRevision: () => 9, raftTerm: () => 3 }),
     logger: { ...silentLogger, warn: (message: string) => warnings.push(message) },

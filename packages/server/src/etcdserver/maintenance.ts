@@ -16,12 +16,13 @@ import {
 import type { Clock, Timer } from "../lib/clock.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
-import { ETCD_VERSION } from "../lib/version.ts";
+import type { Cluster } from "../membership/index.ts";
 import type { MvccStore } from "../mvcc/index.ts";
-import type { Backend, BoltExport, ExportOptions } from "../storage/index.ts";
+import { type Backend, type BoltExport, type ExportOptions, readStorageVersion } from "../storage/index.ts";
 import type { Access } from "./access.ts";
 import type { RaftView, RequestContext, SnapshotStream } from "./api-types.ts";
 import { type AlarmStore, alarmName } from "./apply/alarms.ts";
+import type { Quota } from "./apply/quota.ts";
 import type { Headers } from "./headers.ts";
 import type { Leadership } from "./leadership.ts";
 import { SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_WARNING_MS } from "./limits.ts";
@@ -31,10 +32,12 @@ export interface MaintenanceDeps {
   readonly access: Access;
   readonly backend: Backend;
   readonly clock: Clock;
+  readonly cluster: Cluster;
   readonly headers: Headers;
   readonly leadership: Leadership;
   readonly logger: Logger;
   readonly proposals: Proposals;
+  readonly quota: Quota;
   readonly store: MvccStore;
   readonly alarms: AlarmStore;
   raftView(): RaftView;
@@ -61,7 +64,7 @@ export class Maintenance {
   }
 
   async status(ctx: RequestContext): Promise<StatusResponse> {
-    const { access, alarms, backend, headers, raftView } = this.#deps;
+    const { access, alarms, backend, cluster, headers, quota, raftView } = this.#deps;
     await access.requireUser(ctx);
     const raft = raftView();
     const errors: string[] = [];
@@ -71,7 +74,7 @@ export class Maintenance {
     return {
       ...StatusResponse.create(),
       header: headers.now(),
-      version: ETCD_VERSION,
+      version: cluster.serverVersion(),
       dbSize: backend.sizeBytes(),
       dbSizeInUse: backend.sizeInUseBytes(),
       leader: raft.leaderId,
@@ -80,6 +83,11 @@ export class Maintenance {
       raftTerm: raft.term,
       errors,
       isLearner: raft.isLearner,
+      ...(cluster.isActingAs36 && {
+        storageVersion: cluster.storageVersion(),
+        dbSizeQuota: quota.limitBytes,
+        downgradeInfo: cluster.downgradeInfo(),
+      }),
     };
   }
 
@@ -99,16 +107,19 @@ export class Maintenance {
   }
 
   async hashKv(request: HashKVRequest, ctx: RequestContext): Promise<HashKVResponse> {
-    const { access, headers, store } = this.#deps;
+    const { access, cluster, headers, store } = this.#deps;
     await access.requireAdminWithInternalErrors(ctx);
     const header = headers.now();
-    const { hash, compactRevision } = await store.hashKv(request.revision, ctx);
-    return { header, hash, compactRevision, hashRevision: 0 };
+    const { hash, compactRevision, revision } = await store.hashKv(request.revision, ctx);
+    return { header, hash, compactRevision, hashRevision: cluster.isActingAs36 ? revision : 0 };
   }
 
-  async snapshot(ctx: RequestContext): Promise<SnapshotStream> {
-    await this.#deps.access.requireAdminWithInternalErrors(ctx);
-    return this.openImage({ signal: ctx.signal, wantsHash: true });
+  /** Opens a snapshot for a client. `version` is its storage version, which is empty before 3.6. */
+  async snapshot(ctx: RequestContext): Promise<SnapshotStream & { readonly version: string }> {
+    const { access, backend } = this.#deps;
+    await access.requireAdminWithInternalErrors(ctx);
+    const version = readStorageVersion(backend) ?? "";
+    return { ...(await this.openImage({ signal: ctx.signal, wantsHash: true })), version };
   }
 
   /** Opens an image of the backend; logs a warning if its reader is slow. */

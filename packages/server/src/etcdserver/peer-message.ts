@@ -204,7 +204,10 @@ function checkVersionText(text: string): Version {
   return version;
 }
 
-/** Checks a cluster version. Leaders set the lowest version of all members; a member stops if it is above its own. */
+/**
+ * Checks a forwarded cluster version, which would stop every member below it. A higher one than 3.5 is only set by the
+ * leader itself, which has asked all members.
+ */
 function checkClusterVersion(text: string): void {
   if (compareVersions(checkVersionText(text), toClusterVersion(checkVersionText(ETCD_VERSION))) > 0) {
     throw new PeerMessageError(`cluster version ${text} is above that of this member`);

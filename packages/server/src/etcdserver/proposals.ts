@@ -154,13 +154,22 @@ export class Proposals {
   }
 
   /** Proposes a write to the v2 store, which holds members' attributes and the cluster version. */
-  async putV2(path: string, val: string): Promise<void> {
+  putV2(path: string, val: string): Promise<void> {
+    return this.#putEncoded((id) => Request.encode({ id, method: "PUT", path, val }));
+  }
+
+  /** Proposes a request that replaces those of {@link putV2} since 3.6. */
+  putRecord(body: Pick<Body, "clusterVersionSet" | "clusterMemberAttrSet">): Promise<void> {
+    return this.#putEncoded((id) => InternalRaftRequest.encode({ header: { id }, ...body }));
+  }
+
+  async #putEncoded(encode: (id: bigint) => Uint8Array): Promise<void> {
     // Not refused while apply lags behind: a member publishes its attributes while it still replays its log.
     if (this.#isStopped) throw new EtcdError("Stopped");
     const { ids } = this.#deps;
     const number = ids.next();
     const applied = this.#pending.register(number, undefined, asApplied);
-    const data = Request.encode({ id: ids.idOf(number), method: "PUT", path, val });
+    const data = encode(ids.idOf(number));
     this.#path().raft.propose({ kind: "entry", requestNumber: number, data });
     await applied;
   }

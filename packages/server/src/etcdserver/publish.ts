@@ -5,26 +5,30 @@ import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
 import { goDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
-import { attributesToJson } from "../membership/index.ts";
+import { attributesToJson, type Cluster } from "../membership/index.ts";
 import type { LocalMember } from "./api-types.ts";
 import { attributesPath } from "./apply/v2-request.ts";
 import { PUBLISH_RETRY_MS } from "./limits.ts";
 import type { Proposals } from "./proposals.ts";
+import type { IndexWaiters } from "./waiters.ts";
 import { requestTimeoutMs, type Config } from "../config/index.ts";
 
 /** Repeats until it succeeds; resolves with false if `stop` is aborted first. */
 export async function publishMember(
   options: {
+    readonly applied: IndexWaiters;
     readonly clock: Clock;
+    readonly cluster: Pick<Cluster, "isActingAs36" | "localMember">;
     readonly logger: Logger;
     readonly member: LocalMember;
-    readonly clientUrls: readonly string[];
-    readonly proposals: Pick<Proposals, "putV2">;
+    readonly proposals: Pick<Proposals, "putRecord" | "putV2">;
     readonly config: Config;
   },
   stop: AbortSignal,
 ): Promise<boolean> {
-  const { clock, config, logger, member, clientUrls, proposals } = options;
+  const { applied, clock, cluster, config, logger, member, proposals } = options;
+  const clientUrls = [...config.advertiseClientUrls];
+  const memberAttributes = { name: member.name, clientUrls };
   const path = attributesPath(hexId(member.id));
   const fields = {
     "local-member-id": hexId(member.id),
@@ -36,7 +40,12 @@ export async function publishMember(
   failpoint("beforePublishing");
   for (;;) {
     try {
-      await proposals.putV2(path, attributesToJson({ name: member.name, clientUrls }));
+      // A new member knows the cluster version, and so the request to use, once it has applied the entry that added it.
+      while (!cluster.localMember())
+        await applied.waitAtMost(applied.reached + 1, requestTimeoutMs(config), clock, stop);
+      if (cluster.isActingAs36)
+        await proposals.putRecord({ clusterMemberAttrSet: { memberId: member.id, memberAttributes } });
+      else await proposals.putV2(path, attributesToJson(memberAttributes));
       logger.info("published local member to cluster through raft", fields);
       return true;
     } catch (error) {

@@ -4,7 +4,6 @@
  */
 import { AlarmType, EtcdError, type ResponseHeader } from "@etcd-ts/client/wire";
 import { hexId } from "../lib/bytes.ts";
-import { ETCD_VERSION } from "../lib/version.ts";
 import { deferred } from "../lib/wait.ts";
 import type { WatchHub } from "../mvcc/index.ts";
 import type { ConfState, Message } from "../pb/raftpb.ts";
@@ -179,7 +178,7 @@ export class Server {
     const stop = this.#stop.signal;
     logger.info("starting etcd server", {
       "local-member-id": hexId(this.member.id),
-      "local-server-version": ETCD_VERSION,
+      "local-server-version": cluster.serverVersion(),
       ...(cluster.version() === undefined ? {} : { "cluster-id": hexId(this.member.clusterId) }),
       "cluster-version": shortClusterVersion(cluster) ?? "to_be_decided",
     });
@@ -252,8 +251,7 @@ export class Server {
   }
 
   async #publish(): Promise<void> {
-    const { advertiseClientUrls: clientUrls } = this.#deps.config;
-    const options = { ...this.#deps, member: this.member, clientUrls, proposals: this.#proposals };
+    const options = { ...this.#deps, member: this.member, applied: this.#applied, proposals: this.#proposals };
     if (await publishMember(options, this.#stop.signal)) this.#readyResult.resolve();
   }
 

@@ -20,9 +20,10 @@ function setUp() {
     firstIndex: () => (compacted.at(-1) ?? 0) + 1,
     compact: (index: number) => void compacted.push(index),
   };
+  const cluster = { formatChanges: 0, localId: 1n, v2StoreBytes: () => new Uint8Array() };
   const snapshotter = new Snapshotter({
     backend: { flush: done },
-    cluster: { localId: 1n, v2StoreBytes: () => new Uint8Array() },
+    cluster,
     clock,
     config: { snapshotCount: 10, snapshotCatchupEntries: 5 },
     disk: disk as unknown as SnapshotDisk,
@@ -38,7 +39,7 @@ function setUp() {
     await snapshotter.idle();
     return compacted.at(-1);
   };
-  return { appliedTo, clock, connection, progress, snapshotter };
+  return { appliedTo, clock, cluster, compacted, connection, progress, snapshotter };
 }
 
 it("keeps the log for a follower that has just received a snapshot, for a limited time", async () => {
@@ -53,6 +54,15 @@ it("keeps the log for a follower that has just received a snapshot, for a limite
   expect(await appliedTo(80)).toBe(75);
   clock.advance(SNAPSHOT_CATCH_UP_MS + 1);
   expect(await appliedTo(100)).toBe(95);
+});
+
+it("takes one snapshot for a new cluster version, even while another one is being saved", async () => {
+  const { appliedTo, cluster, compacted, snapshotter } = setUp();
+  snapshotter.appliedTo(20, {} as never);
+  cluster.formatChanges++;
+  await appliedTo(21);
+  await appliedTo(22);
+  expect(compacted).toEqual([15, 16]);
 });
 
 it("keeps no log for a receiver that has disconnected", async () => {

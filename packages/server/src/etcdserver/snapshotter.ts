@@ -40,7 +40,7 @@ export interface SnapshotterDeps {
   readonly disk: SnapshotDisk;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly cluster: Pick<Cluster, "localId" | "v2StoreBytes">;
+  readonly cluster: Pick<Cluster, "formatChanges" | "localId" | "v2StoreBytes">;
   readonly config: Pick<Config, "snapshotCount" | "snapshotCatchupEntries">;
   readonly transport: Pick<Transport, "activeSinceMs" | "snapshotsInFlight">;
   readonly node: Pick<RawNode, "status">;
@@ -52,6 +52,8 @@ export interface SnapshotterDeps {
 export class Snapshotter {
   readonly #deps: SnapshotterDeps;
   #snapshotIndex: number;
+  /** {@link Cluster.formatChanges} at the last snapshot. */
+  #formatChanges = 0;
   #running: Promise<void> | undefined;
   /** Followers that have recently received a snapshot, with the time on the monotonic clock. */
   readonly #receivers = new Map<bigint, number>();
@@ -66,22 +68,29 @@ export class Snapshotter {
     return this.#snapshotIndex;
   }
 
-  /** Starts a snapshot if enough entries have been applied since the last one. Must be called between two entries. */
+  /**
+   * Starts a snapshot if enough entries have been applied since the last one, or if a new cluster version needs one.
+   * Must be called between two entries.
+   */
   appliedTo(index: number, confState: ConfState): void {
     const { cluster, config, logger } = this.#deps;
     const { snapshotCount } = config;
-    if (this.#running || index - this.#snapshotIndex <= snapshotCount) return;
+    const isDue = !this.#running && index - this.#snapshotIndex > snapshotCount;
+    if (!isDue && cluster.formatChanges === this.#formatChanges) return;
     logger.info("triggering snapshot", {
       "local-member-id": hexId(cluster.localId),
       "local-member-applied-index": index,
       "local-member-snapshot-index": this.#snapshotIndex,
       "local-member-snapshot-count": snapshotCount,
     });
-    this.#running = this.#snapshot(index, confState, cluster.v2StoreBytes())
+    this.#snapshotIndex = index;
+    this.#formatChanges = cluster.formatChanges;
+    const running = this.#snapshot(index, confState, cluster.v2StoreBytes())
       .catch((error) => this.#deps.failed(error))
       .finally(() => {
-        this.#running = undefined;
+        if (this.#running === running) this.#running = undefined;
       });
+    this.#running = running;
   }
 
   /** Records that a snapshot from the leader was installed. */
@@ -112,7 +121,7 @@ export class Snapshotter {
 
   async #snapshot(index: number, confState: ConfState, data: Uint8Array): Promise<void> {
     const { backend, config, storage, disk, logger, transport } = this.#deps;
-    this.#snapshotIndex = index;
+    if (this.#running) await this.#running; // the previous snapshot
     await backend.flush();
     // A newer one may have arrived from the leader in the meantime.
     if (index <= storage.snapshot().metadata.index) return;

@@ -11,6 +11,7 @@ function setUp({ current, other = "3.5.9" }: { readonly current?: string; readon
   const cluster = {
     localId: 1n,
     members: () => [{ id: 1n }, { id: 2n }],
+    serverVersion: () => "3.5.36",
     version: () => current,
     downgradeInfo: () => ({ enabled: false, targetVersion: "" }),
   };

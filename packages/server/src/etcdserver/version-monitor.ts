@@ -9,6 +9,7 @@ import {
   compareVersions,
   parseVersion,
   shortVersion,
+  type VersionReport,
 } from "../membership/index.ts";
 import type { Access } from "./access.ts";
 import type { RequestContext } from "./api-types.ts";
@@ -52,6 +53,10 @@ export class VersionMonitor {
     this.#wake = deferred();
   }
 
+  report(): VersionReport {
+    return this.#deps.cluster.versionReport();
+  }
+
   async downgrade(request: DowngradeRequest, ctx: RequestContext): Promise<DowngradeResponse> {
     const { access, cluster, headers, proposals, reads } = this.#deps;
     await access.requireAdmin(ctx);
@@ -72,7 +77,8 @@ export class VersionMonitor {
       default:
         throw new EtcdError("UnknownMethod");
     }
-    return { header: headers.now(), version: cluster.version() ?? "" };
+    const version = cluster.isActingAs36 ? shortClusterVersion(cluster) : cluster.version();
+    return { header: headers.now(), version: version ?? "" };
   }
 
   /** Returns the target as `x.y.0`. */
@@ -111,17 +117,21 @@ export class VersionMonitor {
 
   /** As the leader, proposes the version that all members support. */
   async watchVersion(stop: AbortSignal): Promise<void> {
-    const { clock, cluster, leadership, logger, proposals } = this.#deps;
+    const { clock, cluster, leadership, logger, proposals, reads } = this.#deps;
     while (!stop.aborted) {
       await Promise.race([this.#wake.promise, clock.sleep(CLUSTER_VERSION_CHECK_MS, stop).catch(() => {})]);
       if (stop.aborted || !leadership.isLocal) continue;
       const found = await decideClusterVersion({ ...this.#deps, memberId: cluster.localId });
-      const current = cluster.version();
-      const next = nextClusterVersion(current, found);
-      if (next === undefined || !leadership.isLocal) continue;
-      logClusterVersionProposal(logger, current, next);
+      const decide = () => nextClusterVersion(cluster.version(), found, cluster.downgradeInfo());
+      const next = decide();
+      if (next === undefined) continue;
       try {
-        await proposals.putV2(versionPath, next);
+        // A leader that still applies old entries must not repeat or undo a downgrade.
+        if (cluster.isActingAs36) await reads.linearizable({ signal: stop });
+        if (next !== decide() || !leadership.isLocal) continue;
+        logClusterVersionProposal(logger, cluster, next);
+        if (cluster.isActingAs36) await proposals.putRecord({ clusterVersionSet: { ver: next } });
+        else await proposals.putV2(versionPath, next);
         logger.info("cluster version is updated", { "cluster-version": shortClusterVersion(cluster) });
       } catch (error) {
         if (stop.aborted) return;

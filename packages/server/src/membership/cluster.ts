@@ -11,6 +11,7 @@ import { assert, assertNever } from "../lib/assert.ts";
 import { hexId, utf8Bytes, utf8Text } from "../lib/bytes.ts";
 import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
 import type { Logger } from "../lib/log.ts";
+import { type EmulatedVersion, ETCD_3_6_VERSION, ETCD_VERSION } from "../lib/version.ts";
 import { type ConfChange, ConfChangeType } from "../pb/raftpb.ts";
 import {
   type Attributes,
@@ -31,16 +32,22 @@ import {
   type RaftAttributes,
   readClusterVersion,
   readDowngradeJson,
+  readStorageVersion,
   type V2Content,
   writeClusterVersion,
   writeDowngradeJson,
+  writeStorageVersion,
 } from "../storage/index.ts";
 import {
   compareVersions,
   formatVersion,
+  highestClusterVersion,
+  isAtLeast36,
+  MIN_CLUSTER_VERSION,
   parseVersion,
   shortVersion,
-  toClusterVersion,
+  V3_5,
+  V3_6,
   type Version,
 } from "./version.ts";
 
@@ -54,10 +61,17 @@ export interface DowngradeInfo {
 
 const NO_DOWNGRADE: DowngradeInfo = { enabled: false, targetVersion: "" };
 
+/** Body of the response to `GET /version`. */
+export interface VersionReport {
+  readonly etcdserver: string;
+  readonly etcdcluster: string;
+  /** Only reported since 3.6. */
+  readonly storage?: string;
+}
+
 export interface ClusterOptions {
   readonly logger: Logger;
-  /** The version that this server reports. */
-  readonly serverVersion: string;
+  readonly emulatedVersion: EmulatedVersion;
   /** Called with each new cluster version. */
   readonly onVersion?: ((version: string, previous: string | undefined) => void) | undefined;
 }
@@ -79,7 +93,7 @@ const memberKey = (id: bigint): Uint8Array => utf8Bytes(hexId(id));
 
 export class Cluster {
   readonly #logger: Logger;
-  readonly #serverVersion: Version;
+  readonly #emulatedVersion: EmulatedVersion;
   readonly #onVersion: ((version: string, previous: string | undefined) => void) | undefined;
   #id = 0n;
   #localId = 0n;
@@ -87,14 +101,15 @@ export class Cluster {
   #members = new Map<bigint, Member>();
   #removed = new Set<bigint>();
   #version: Version | undefined;
+  /** Describes the backend, so unlike `#version` it does not go back while a restart replays old entries. */
+  #isStorage36 = false;
+  #formatChanges = 0;
   #downgrade = NO_DOWNGRADE;
   #foreign: V2Content["foreign"] = {};
 
   constructor(options: ClusterOptions) {
-    const version = parseVersion(options.serverVersion);
-    assert(version, `server version ${options.serverVersion}`);
     this.#logger = options.logger;
-    this.#serverVersion = version;
+    this.#emulatedVersion = options.emulatedVersion;
     this.#onVersion = options.onVersion;
   }
 
@@ -182,6 +197,32 @@ export class Cluster {
     return this.#version && formatVersion(this.#version);
   }
 
+  /** Whether this member reports version 3.6, and uses that version's log entries and response fields. */
+  get isActingAs36(): boolean {
+    return this.#emulatedVersion === "auto" ? this.#isStorage36 : this.#emulatedVersion === "3.6";
+  }
+
+  serverVersion(): string {
+    return this.isActingAs36 ? ETCD_3_6_VERSION : ETCD_VERSION;
+  }
+
+  storageVersion(): string {
+    return formatVersion(this.#isStorage36 ? V3_6 : V3_5);
+  }
+
+  versionReport(): VersionReport {
+    const report = { etcdserver: this.serverVersion(), etcdcluster: this.version() ?? "not_decided" };
+    return this.isActingAs36 ? { ...report, storage: this.storageVersion() } : report;
+  }
+
+  /**
+   * Number of times that the cluster version has changed to or from 3.6. Each needs a raft snapshot, so that earlier
+   * entries are never replayed: etcd 3.5 stops at one that sets version 3.6, and etcd 3.7 at a v2 request.
+   */
+  get formatChanges(): number {
+    return this.#formatChanges;
+  }
+
   downgradeInfo(): DowngradeInfo {
     return this.#downgrade;
   }
@@ -215,6 +256,7 @@ export class Cluster {
     const previous = this.version();
     this.#version = content.version === undefined ? undefined : readVersion(content.version);
     this.#downgrade = (backend && downgradeFromJson(readDowngradeJson(backend))) ?? NO_DOWNGRADE;
+    this.#isStorage36 = backend !== undefined && isStorage36(backend);
     this.#checkVersion();
     for (const member of this.members()) {
       this.#logger.info("recovered/added member from store", {
@@ -280,7 +322,7 @@ export class Cluster {
 
   /**
    * Corrects the member tables of the backend, which etcd 3.6 reads. etcd before 3.5.26 does not delete removed members
-   * from them, or update promoted learners.
+   * from them, or update promoted learners. Also corrects the storage version, which etcd 3.6 updates with a delay.
    */
   store(tx: BackendTxn): void {
     const stored = new Map(storedMembers(tx).map((member) => [member.id, memberToJson(member)]));
@@ -291,6 +333,12 @@ export class Cluster {
     for (const id of this.#removed) {
       if (!tx.has("members_removed", memberKey(id))) tx.put("members_removed", memberKey(id), REMOVED);
     }
+    this.#updateStorageVersion(tx);
+  }
+
+  #updateStorageVersion(tx: BackendTxn): void {
+    this.#isStorage36 = isStorage36(tx);
+    writeStorageVersion(tx, this.#isStorage36 ? this.storageVersion() : undefined);
   }
 
   /** Adds a member. A replayed entry may concern an existing member, which it then replaces. */
@@ -368,7 +416,13 @@ export class Cluster {
     }
     this.#version = next;
     this.#checkVersion();
-    if (tx) writeClusterVersion(tx, formatVersion(next));
+    if (previous && previous.minor !== next.minor && Math.max(previous.minor, next.minor) >= V3_6.minor) {
+      this.#formatChanges++;
+    }
+    if (tx) {
+      writeClusterVersion(tx, formatVersion(next));
+      this.#updateStorageVersion(tx);
+    }
     this.#onVersion?.(formatVersion(next), previous && formatVersion(previous));
   }
 
@@ -378,36 +432,35 @@ export class Cluster {
     if (info.enabled) {
       this.#logger.info("The server is ready to downgrade", {
         "target-version": info.targetVersion,
-        "server-version": formatVersion(this.#serverVersion),
+        "server-version": this.serverVersion(),
       });
     }
   }
 
-  /**
-   * Throws if this server is older than the cluster version, or not at the target version of a downgrade in progress.
-   */
+  /** Throws if this server cannot act as the cluster version, or as the target version of a downgrade in progress. */
   #checkVersion(): void {
-    const own = toClusterVersion(this.#serverVersion);
+    const highest = highestClusterVersion(this.#emulatedVersion);
     const { enabled, targetVersion } = this.#downgrade;
     if (enabled && targetVersion !== "") {
-      if (compareVersions(own, readVersion(targetVersion)) !== 0) {
+      const target = readVersion(targetVersion);
+      if (compareVersions(target, V3_5) < 0 || compareVersions(target, highest) > 0) {
         throw new InvalidDowngradeError(
           "invalid downgrade; server version is not allowed to join when downgrade is enabled",
-          { "current-server-version": formatVersion(this.#serverVersion), "target-cluster-version": targetVersion },
+          { "current-server-version": this.serverVersion(), "target-cluster-version": targetVersion },
         );
       }
       if (this.#version) {
         this.#logger.info("cluster is downgrading to target version", {
           "target-cluster-version": targetVersion,
           "determined-cluster-version": shortVersion(this.#version),
-          "current-server-version": formatVersion(this.#serverVersion),
+          "current-server-version": this.serverVersion(),
         });
       }
       return;
     }
-    if (this.#version && compareVersions(own, this.#version) < 0) {
+    if (this.#version && compareVersions(highest, this.#version) < 0) {
       throw new InvalidDowngradeError("invalid downgrade; server version is lower than determined cluster version", {
-        "current-server-version": formatVersion(this.#serverVersion),
+        "current-server-version": this.serverVersion(),
         "determined-cluster-version": shortVersion(this.#version),
       });
     }
@@ -453,6 +506,12 @@ function readVersion(text: string): Version {
   const version = parseVersion(text);
   assert(version, () => `cluster version ${JSON.stringify(text)} is not x.y.z`);
   return version;
+}
+
+/** Returns whether the storage version is 3.6. It follows the cluster version, and stays while that is undecided. */
+function isStorage36(reader: BackendReader): boolean {
+  const version = readClusterVersion(reader) ?? MIN_CLUSTER_VERSION;
+  return isAtLeast36(version === MIN_CLUSTER_VERSION ? readStorageVersion(reader) : version);
 }
 
 /** Returns the members in the backend, ordered by ID. After a restart, they may be newer than {@link Cluster}. */

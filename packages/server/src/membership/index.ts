@@ -40,14 +40,19 @@ export {
   LEARNERS_MAX,
   storedMembers,
   storedV2Store,
+  type VersionReport,
 } from "./cluster.ts";
 export {
   allowedDowngradeVersion,
   compareVersions,
   formatVersion,
+  highestClusterVersion,
+  isAtLeast36,
   isValidVersionChange,
+  MIN_CLUSTER_VERSION,
   parseVersion,
   shortVersion,
   toClusterVersion,
+  V3_6,
   type Version,
 } from "./version.ts";

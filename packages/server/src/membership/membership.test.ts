@@ -38,7 +38,7 @@ import {
 
 const testdata = (name: string) => path.join(import.meta.dirname, "../storage", name);
 const GOLDEN_SNAP = decodeSnapFile(fs.readFileSync(testdata("snap/testdata/0000000000000002-000000000000000c.snap")));
-const OPTIONS: ClusterOptions = { logger: silentLogger, serverVersion: "3.5.16" };
+const OPTIONS: ClusterOptions = { logger: silentLogger, emulatedVersion: "3.5" as const };
 
 /** An in-memory backend with the tables of this module. */
 class MapTxn implements BackendTxn {

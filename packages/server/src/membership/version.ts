@@ -1,9 +1,27 @@
 /** Server and cluster versions: `major.minor.patch`, compared numerically. */
+import type { EmulatedVersion } from "../lib/version.ts";
 
 export interface Version {
   readonly major: number;
   readonly minor: number;
   readonly patch: number;
+}
+
+/** The oldest cluster version that this server can join. A new cluster has it until all members have been reached. */
+export const MIN_CLUSTER_VERSION = "3.0.0";
+
+export const V3_5: Version = { major: 3, minor: 5, patch: 0 };
+export const V3_6: Version = { major: 3, minor: 6, patch: 0 };
+
+/** Returns the highest cluster version that a member accepts. */
+export function highestClusterVersion(emulated: EmulatedVersion): Version {
+  return emulated === "3.5" ? V3_5 : V3_6;
+}
+
+/** Returns false for a missing or malformed version. */
+export function isAtLeast36(text: string | undefined): boolean {
+  const version = parseVersion(text ?? "");
+  return version !== undefined && compareVersions(version, V3_6) >= 0;
 }
 
 /**

@@ -1,10 +1,14 @@
 /** HTTP headers of requests between members, and their validation. */
 import type { IncomingHttpHeaders } from "node:http";
 import { hexId } from "../lib/bytes.ts";
-import { compareVersions, parseVersion, toClusterVersion, type Version } from "../membership/index.ts";
+import {
+  compareVersions,
+  MIN_CLUSTER_VERSION,
+  parseVersion,
+  toClusterVersion,
+  type Version,
+} from "../membership/index.ts";
 
-/** The oldest cluster version that this server can join. */
-export const MIN_CLUSTER_VERSION = "3.0.0";
 /** Assumed for peers that send no version header. */
 const ANCIENT_VERSION = "2.0.0";
 

@@ -4,7 +4,7 @@
  * interprets the messages, etcdserver and storage handle the database of a snapshot, and rpc the ports and TLS
  * termination.
  */
-export { type Identity, MIN_CLUSTER_VERSION } from "./headers.ts";
+export type { Identity } from "./headers.ts";
 export type { PeerTls } from "./http-client.ts";
 export { PeerClient, type PeerClientOptions, type PeerVersions } from "./peer-client.ts";
 export type { PeerServices } from "./peer-handler.ts";

@@ -19,11 +19,11 @@ import { failpoint } from "../lib/failpoint.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
 import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
 import { limitReadTime } from "../lib/wait.ts";
-import { type Member, membersToJson } from "../membership/index.ts";
+import { type Member, membersToJson, MIN_CLUSTER_VERSION, type VersionReport } from "../membership/index.ts";
 import { LeaseInternalRequest, LeaseInternalResponse } from "../pb/leasepb.ts";
 import { Message, MessageType, MessageTypeInfo } from "../pb/raftpb.ts";
 import type { StreamType } from "./codec.ts";
-import { checkCompatibility, headerText, MIN_CLUSTER_VERSION, parseHexId } from "./headers.ts";
+import { checkCompatibility, headerText, parseHexId } from "./headers.ts";
 import { type HeldBody, HeldBodies } from "./held-bodies.ts";
 import { readBody } from "./http-client.ts";
 import {
@@ -39,8 +39,7 @@ import type { TransportDeps } from "./types.ts";
 /** Services for other members, provided by the server. An EtcdError is converted to etcd's HTTP response. */
 export interface PeerServices {
   members(): readonly Member[];
-  /** Such as `3.5.0`; undefined until it is decided. */
-  clusterVersion(): string | undefined;
+  versionReport(): VersionReport;
   /** Linearizable. */
   isDowngradeEnabled(signal: AbortSignal): Promise<boolean>;
   /** Returns the hash up to `revision`, where 0 means the latest one. */
@@ -383,13 +382,7 @@ class PeerHandler {
 
   #version(services: PeerServices, request: IncomingMessage, response: ServerResponse): void {
     if (!requireMethod(request, response, "GET")) return;
-    sendJson(
-      response,
-      stringifyJson({
-        etcdserver: this.#deps.identity.serverVersion,
-        etcdcluster: services.clusterVersion() ?? "not_decided",
-      }),
-    );
+    sendJson(response, JSON.stringify(services.versionReport()));
   }
 
   async #promote(

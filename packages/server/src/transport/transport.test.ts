@@ -517,10 +517,10 @@ describe("the peer port", () => {
     const members: Member[] = [
       { id: 2n ** 64n - 1n, name: "m", peerUrls: ["http://p"], clientUrls: ["http://c"], isLearner: false },
     ];
-    let version: string | undefined;
+    let version = "not_decided";
     const services: PeerServices = {
       members: () => members,
-      clusterVersion: () => version,
+      versionReport: () => ({ etcdserver: "3.5.16", etcdcluster: version }),
       isDowngradeEnabled: async () => true,
       hashKv: async (revision) => {
         if (revision === 1) throw new EtcdError("Compacted");
@@ -698,7 +698,7 @@ describe.skipIf(!realBin)("with a real etcd (ETCD_REAL_BIN)", () => {
     mine.handler = transport.handler;
     transport.serve({
       members: () => asked?.members ?? [],
-      clusterVersion: () => "3.5.0",
+      versionReport: () => ({ etcdserver: "3.5.16", etcdcluster: "3.5.0" }),
       isDowngradeEnabled: async () => false,
       hashKv: () => Promise.reject(new Error("none")),
       promoteMember: () => Promise.reject(new EtcdError("NoLeader")),

@@ -5,7 +5,6 @@ import type { Metric } from "prom-client";
 import type { EtcdServer } from "../../etcdserver/index.ts";
 import { hexId } from "../../lib/bytes.ts";
 import { counter, type Family, gauge, LabelledHistograms } from "../../lib/metrics.ts";
-import { ETCD_VERSION } from "../../lib/version.ts";
 import type { CallContext, CallHooks, MethodDescriptor, ServiceRegistration } from "../../rpc/index.ts";
 
 const GRPC_CODES = 17;
@@ -274,7 +273,7 @@ function serverFamilies(server: EtcdServer): Family[] {
       "etcd_server_version",
       "Which version is running. 1 for 'server_version' label with current version.",
       "server_version",
-      ETCD_VERSION,
+      server.versions.report().etcdserver,
     ),
     labelled(
       "etcd_server_id",

@@ -41,6 +41,7 @@ function fakeServer({ isLeaderless = false, isLearner = false, alarms = [], read
       leadTransferee: 0n,
     }),
     clusterVersion: () => "3.5.0",
+    versions: { report: () => ({ etcdserver: "3.5.36", etcdcluster: "3.5.0" }) },
     authRevision: () => 1,
     alarms: () => alarms.map((alarm) => ({ memberId: 1n, alarm })),
     reads: {

@@ -10,7 +10,6 @@ import type { EtcdServer } from "../../etcdserver/index.ts";
 import { hexId } from "../../lib/bytes.ts";
 import { splitHostPort } from "../../lib/listen-url.ts";
 import type { Logger } from "../../lib/log.ts";
-import { ETCD_VERSION } from "../../lib/version.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import {
   type HttpHandler,
@@ -88,15 +87,10 @@ export function redirect(request: HttpRequest, response: HttpResponse, location:
   answer(response, 301, headers, request.method === "GET" ? link : "");
 }
 
-export function versionRoute(clusterVersion: () => string | undefined): Route {
+function versionRoute(server: EtcdServer): Route {
   return (request, response) => {
     if (!allowMethod(request, response, "GET")) return;
-    answer(
-      response,
-      200,
-      { "Content-Type": "application/json" },
-      JSON.stringify({ etcdserver: ETCD_VERSION, etcdcluster: clusterVersion() ?? "not_decided" }),
-    );
+    answer(response, 200, { "Content-Type": "application/json" }, JSON.stringify(server.versions.report()));
   };
 }
 
@@ -286,10 +280,7 @@ function addCors(response: HttpResponse, origin: string): void {
 export function clientHandler(deps: HttpDeps): HttpHandler {
   const { server, logger, gateway } = deps;
   const routes = monitoringRoutes(deps);
-  routes.set(
-    "/version",
-    versionRoute(() => server.clusterVersion()),
-  );
+  routes.set("/version", versionRoute(server));
   routes.set("/debug/vars", varsRoute(deps));
   for (const [path, route] of deps.profiles ?? []) routes.set(path, route);
   const hosts = new Set(deps.hostWhitelist.filter((host) => host !== ""));

@@ -12,8 +12,8 @@ const SNAPSHOT_PIECE_BYTES = 32 * 1024;
 const BLOB_TAG = 0x1a;
 
 /** Encodes a SnapshotResponse without copying the blob. */
-function pieceOf(remainingBytes: number, blob: Uint8Array): EncodedMessage {
-  const start = SnapshotResponse.encode({ remainingBytes });
+function pieceOf(remainingBytes: number, version: string, blob: Uint8Array): EncodedMessage {
+  const start = SnapshotResponse.encode({ remainingBytes, version });
   const head = Buffer.allocUnsafe(start.length + 6);
   head.set(start);
   let at = start.length;
@@ -58,7 +58,7 @@ export function maintenanceService({ server, logger, config }: ApiDeps, serving:
       for await (const _request of requests) {
         const snapshot = await server.maintenance.snapshot(callerOf(call));
         try {
-          const { totalBytes } = snapshot;
+          const { totalBytes, version } = snapshot;
           const size = humanBytes(totalBytes);
           logger.info("sending database snapshot to client", { "total-bytes": totalBytes, size });
           let leftBytes = totalBytes;
@@ -66,7 +66,7 @@ export function maintenanceService({ server, logger, config }: ApiDeps, serving:
             for (let at = 0; at < chunk.length; at += SNAPSHOT_PIECE_BYTES) {
               const blob = chunk.subarray(at, at + SNAPSHOT_PIECE_BYTES);
               leftBytes -= blob.length;
-              if (!out.write(pieceOf(leftBytes, blob)) && !out.sent) await out.drained();
+              if (!out.write(pieceOf(leftBytes, version, blob)) && !out.sent) await out.drained();
             }
             // The next chunk may reuse this buffer.
             await out.sent?.();
@@ -76,7 +76,7 @@ export function maintenanceService({ server, logger, config }: ApiDeps, serving:
             "total-bytes": totalBytes,
             "checksum-size": blob.length,
           });
-          out.write({ remainingBytes: 0, blob });
+          out.write({ remainingBytes: 0, blob, version });
           logger.info("successfully sent database snapshot to client", {
             "total-bytes": totalBytes,
             size,

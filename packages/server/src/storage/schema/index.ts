@@ -14,6 +14,7 @@ export {
   writeDowngradeJson,
   writeFinishedCompactRevision,
   writeScheduledCompactRevision,
+  writeStorageVersion,
 } from "./meta.ts";
 export {
   appendPastRevision,

@@ -88,6 +88,13 @@ export function readStorageVersion(reader: BackendReader): string | undefined {
   return bytes && utf8Text(bytes);
 }
 
+/** Sets the storage version, or removes it if `version` is undefined. */
+export function writeStorageVersion(tx: BackendTxn, version: string | undefined): void {
+  if (version === readStorageVersion(tx)) return;
+  if (version === undefined) tx.delete("meta", STORAGE_VERSION);
+  else tx.put("meta", STORAGE_VERSION, utf8Bytes(version));
+}
+
 export function readClusterVersion(reader: BackendReader): string | undefined {
   const bytes = reader.peek("cluster", CLUSTER_VERSION);
   return bytes && utf8Text(bytes);
@@ -109,5 +116,5 @@ export function writeDowngradeJson(tx: BackendTxn, json: string): void {
 
 /** Returns whether Maintenance.Hash skips this row of `meta`. */
 export function isLeftOutOfHash(metaKey: Uint8Array): boolean {
-  return equalBytes(metaKey, CONSISTENT_INDEX) || equalBytes(metaKey, TERM);
+  return [CONSISTENT_INDEX, TERM, STORAGE_VERSION].some((key) => equalBytes(metaKey, key));
 }

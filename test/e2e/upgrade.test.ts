@@ -1,0 +1,160 @@
+/** Tests clusters that rise to version 3.6 and return to 3.5 under writes, alone and with real members. */
+import path from "node:path";
+import { expect, it } from "vitest";
+import { ctl } from "./harness/cluster.ts";
+import type { WriteLoad } from "./harness/load.ts";
+import { httpGet, Member, must, ourBin, realBin, temporaryFolder, until } from "./harness/processes.ts";
+import { replace, underLoad } from "./harness/scenarios.ts";
+import type { Slot, TestCluster } from "./harness/test-cluster.ts";
+
+/** Folders with the `etcd` of these releases. */
+const real36 = process.env["ETCD_REAL_36_BIN"] ?? "";
+const real37 = process.env["ETCD_REAL_37_BIN"] ?? "";
+
+const AS_36 = "--emulated-version=3.6";
+const LIGHT_LOAD = { rounds: 1, load: { workers: 3, pauseMs: 20 } };
+const MOVE_LIMIT_MS = 300_000;
+
+/** Returns the minor releases in `/version`: server, cluster, and since 3.6 storage. */
+async function versionsOf({ endpoint }: { readonly endpoint: string }): Promise<string> {
+  const report = JSON.parse(await httpGet(`http://${endpoint}/version`)) as Record<string, string>;
+  return Object.values(report)
+    .map((version) => version.substring(0, 3))
+    .join(" ");
+}
+
+async function untilVersions(members: readonly { readonly endpoint: string }[], expected: string): Promise<void> {
+  for (const member of members) {
+    await until(`${member.endpoint} reports ${expected}`, async () => (await versionsOf(member)) === expected);
+  }
+}
+
+/** Restarts a member on its data directory, with another program or other flags. */
+async function restartAs(cluster: TestCluster, load: WriteLoad, slot: Slot, bin: string, ...flags: string[]) {
+  await slot.member?.stop();
+  if ((slot.bin === ourBin) !== (bin === ourBin)) {
+    await must("etcdutl", ["migrate", "--data-dir", slot.dataDir, "--to", bin === ourBin ? "lmdb" : "bbolt"]);
+  }
+  slot.bin = bin;
+  slot.flags = [...slot.flags.filter((flag) => !flag.startsWith("--emulated-version")), ...flags];
+  await cluster.restart(slot);
+  await load.writes(10);
+}
+
+const downgrade = ({ endpoint }: Slot, ...args: string[]) =>
+  must("etcdctl", ["--endpoints", endpoint, "downgrade", ...args]);
+
+const threeOf = (cluster: TestCluster) => [...cluster.slots] as [Slot, Slot, Slot];
+
+it("a cluster rises to 3.6 with its last member, and returns to 3.5 by a downgrade", async () => {
+  await underLoad(LIGHT_LOAD, async (cluster, load) => {
+    const [first, second, third] = threeOf(cluster);
+    await untilVersions(cluster.slots, "3.5 3.5");
+    for (const slot of [first, second]) await restartAs(cluster, load, slot, ourBin, AS_36);
+    expect(await versionsOf(first)).toBe("3.6 3.5 3.5");
+    await restartAs(cluster, load, third, ourBin, AS_36);
+    await untilVersions(cluster.slots, "3.6 3.6 3.6");
+
+    // A new member needs no flag.
+    await replace(cluster, load, third, ourBin);
+    const added = threeOf(cluster)[2];
+    expect(await versionsOf(added)).toBe("3.6 3.6 3.6");
+
+    expect(await downgrade(first, "enable", "3.5")).toBe("Downgrade enable success, cluster version 3.6\n");
+    await untilVersions([first, second], "3.6 3.5 3.5");
+    await untilVersions([added], "3.5 3.5");
+    const status = await (await cluster.client).maintenance.status({ endpoint: first.endpoint });
+    expect(status.downgradeInfo).toEqual({ enabled: true, targetVersion: "3.5.0" });
+    for (const slot of [first, second]) await restartAs(cluster, load, slot, ourBin, "--emulated-version=3.5");
+    await until("the downgrade has ended", () => downgrade(first, "validate", "3.4"));
+    // No entry that sets version 3.6 is replayed.
+    await restartAs(cluster, load, added, ourBin, "--emulated-version=3.5");
+    await untilVersions(cluster.slots, "3.5 3.5");
+  });
+});
+
+it("a member of 3.6 reports that version's fields, and keeps the version after a restart or a restore", async () => {
+  using folder = temporaryFolder("upgrade");
+  const inFolder = (name: string) => path.join(folder.path, name);
+  const dataDir = inFolder("data");
+  await using member = await Member.start({ dataDir, flags: [AS_36, "--quota-backend-bytes=50000000"] });
+  await untilVersions([member], "3.6 3.6 3.6");
+  await ctl(member, "put", "a", "1");
+  expect(JSON.parse(await ctl(member, "endpoint", "status", "-w", "json"))).toMatchObject([
+    { Status: { storageVersion: "3.6.0", dbSizeQuota: 50_000_000, downgradeInfo: {} } },
+  ]);
+  expect(await ctl(member, "endpoint", "hashkv", "-w", "json")).toContain('"hash_revision":2');
+  await ctl(member, "snapshot", "save", inFolder("backup.db"));
+  await member.kill();
+
+  await using refused = await Member.launch({ dataDir, flags: ["--emulated-version=3.5"] });
+  await until("the member of 3.5 has ended", () => !refused.isRunning && refused.log.includes("invalid downgrade"));
+  await using restarted = await Member.start({ dataDir });
+  expect(await versionsOf(restarted)).toBe("3.6 3.6 3.6");
+
+  for (const [emulated, expected] of Object.entries({ auto: "3.6 3.6 3.6", "3.5": "3.5 3.5" })) {
+    await must("etcdutl", ["snapshot", "restore", inFolder("backup.db"), "--data-dir", inFolder(emulated)]);
+    await using restored = await Member.start({ dataDir: inFolder(emulated), flags: ["--emulated-version", emulated] });
+    await untilVersions([restored], expected);
+    expect(await ctl(restored, "get", "a")).toBe("a\n1\n");
+  }
+});
+
+it.skipIf(!real36)(
+  "a cluster of etcd 3.6 moves to ours and back, by new members and in place",
+  async () => {
+    await underLoad({ ...LIGHT_LOAD, bins: [real36, real36, real36] }, async (cluster, load) => {
+      await untilVersions(cluster.slots, "3.6 3.6 3.6");
+      for (const bin of [ourBin, real36]) {
+        for (const slot of threeOf(cluster)) await replace(cluster, load, slot, bin);
+        await untilVersions(cluster.slots, "3.6 3.6 3.6");
+      }
+      for (const bin of [ourBin, real36]) {
+        for (const slot of cluster.slots) await restartAs(cluster, load, slot, bin);
+        await untilVersions(cluster.slots, "3.6 3.6 3.6");
+      }
+    });
+  },
+  MOVE_LIMIT_MS,
+);
+
+it.skipIf(!real36 || !realBin).each([
+  ["ours", 0],
+  ["etcd 3.6", 2],
+] as const)(
+  "etcd 3.5 takes over after a downgrade that %s leads",
+  async (_name, leader) => {
+    const flagsOf = async ({ bin }: Slot) => (bin === ourBin ? [AS_36] : []);
+    await underLoad({ ...LIGHT_LOAD, bins: [ourBin, ourBin, real36], cluster: { flagsOf } }, async (cluster, load) => {
+      const slots = threeOf(cluster);
+      await untilVersions(slots, "3.6 3.6 3.6");
+      await cluster.moveLeader(slots[leader]);
+      await downgrade(slots[1], "enable", "3.5");
+      await untilVersions(slots, "3.6 3.5 3.5");
+      await downgrade(slots[1], "cancel");
+      await untilVersions(slots, "3.6 3.6 3.6");
+      await downgrade(slots[1], "enable", "3.5");
+      await untilVersions(slots, "3.6 3.5 3.5");
+      for (const slot of slots) await restartAs(cluster, load, slot, realBin as string);
+      await untilVersions(slots, "3.5 3.5");
+    });
+  },
+  MOVE_LIMIT_MS,
+);
+
+it.skipIf(!real37)(
+  "etcd 3.7 joins and takes over a cluster that has risen from 3.5 to 3.6",
+  async () => {
+    await underLoad(LIGHT_LOAD, async (cluster, load) => {
+      const [first, second, third] = threeOf(cluster);
+      for (const slot of cluster.slots) await restartAs(cluster, load, slot, ourBin, AS_36);
+      await untilVersions(cluster.slots, "3.6 3.6 3.6");
+      await replace(cluster, load, first, real37);
+      // A v2 request of this new member would stop etcd 3.7.
+      await replace(cluster, load, second, ourBin);
+      for (const slot of [third, threeOf(cluster)[2]]) await restartAs(cluster, load, slot, real37);
+      await untilVersions(cluster.slots, "3.7 3.7 3.7");
+    });
+  },
+  MOVE_LIMIT_MS,
+);
