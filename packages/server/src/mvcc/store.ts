@@ -287,10 +287,10 @@ export class MvccStore {
     return response;
   }
 
-  deleteRange(tx: BackendTxn, request: DeleteRangeRequest): DeleteRangeResponse {
+  deleteRange(tx: BackendTxn, request: DeleteRangeRequest, isAwaited = true): DeleteRangeResponse {
     this.#stats.deletes++;
     const txn = this.#begin(tx);
-    const response = txn.deleteRange(request);
+    const response = txn.deleteRange(request, isAwaited);
     this.#end(txn);
     return response;
   }

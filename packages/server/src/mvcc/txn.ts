@@ -201,7 +201,7 @@ export function runPath(txn: WriteTxn, path: TxnPath, isAwaited: boolean): TxnRe
         return lastPut;
       }
       case "requestDeleteRange":
-        return { response: { kind: "responseDeleteRange", value: txn.deleteRange(request.value) } };
+        return { response: { kind: "responseDeleteRange", value: txn.deleteRange(request.value, isAwaited) } };
       case "requestTxn":
         return { response: { kind: "responseTxn", value: runPath(txn, path.nested[nested++] as TxnPath, isAwaited) } };
       default:

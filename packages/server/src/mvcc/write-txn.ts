@@ -19,7 +19,6 @@ import {
   decodeLiveRow,
   encodeInlineLiveRow,
   encodeKeyValue,
-  encodePastRow,
   encodeTombstone,
   INLINE_KEY_VALUE_BYTES_MAX,
   keyValueLength,
@@ -230,14 +229,16 @@ export class WriteTxn {
     this.putBytes += key.length + value.length;
   }
 
-  deleteRange(request: DeleteRangeRequest): DeleteRangeResponse {
+  /** Reads the previous pairs, which may be all data of the store, only if a caller waits for the response. */
+  deleteRange(request: DeleteRangeRequest, isAwaited: boolean): DeleteRangeResponse {
     const matching: { key: Uint8Array; row: LiveRow }[] = [];
     walkLive(this.#tx, keyRange(request.key, request.rangeEnd), (key, row) => {
       matching.push({ key, row: decodeLiveRow(row) });
     });
-    const prevKvs = request.prevKv
-      ? matching.map(({ row }) => readKeyValue(Buffer.from(loadLive(this.#tx, row))) as KeyValue)
-      : [];
+    const prevKvs =
+      request.prevKv && isAwaited
+        ? matching.map(({ row }) => readKeyValue(Buffer.from(loadLive(this.#tx, row))) as KeyValue)
+        : [];
     for (const { key, row } of matching) this.#remove(key, row);
     return { header: revisionHeader(this.currentRevision), deleted: matching.length, prevKvs };
   }
@@ -263,7 +264,7 @@ export class WriteTxn {
     this.#last(undefined, undefined);
     tx.put("key", tombstoneKey(main, sub), stored);
     tx.delete("live", rowKey);
-    tx.put("past", pastKey(key, row.main, row.sub), encodePastRow(main));
+    putPastRow(tx, key, row, main);
     tx.put("past", pastKey(key, main, sub), EMPTY_BYTES);
     if (row.lease !== 0n) tx.delete("leased", leasedKey(row.lease, rowKey));
     this.#state.counts.removed(rowKey, main);

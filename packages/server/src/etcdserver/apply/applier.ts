@@ -130,7 +130,7 @@ function applyOperation(
   }
   // These requests change nothing, and this member never proposes them.
   if (request.range || request.downgradeVersionTest) return {};
-  if (request.deleteRange) return { response: store.deleteRange(tx, request.deleteRange) };
+  if (request.deleteRange) return { response: store.deleteRange(tx, request.deleteRange, options.isAwaited) };
   if (request.txn) {
     const hasRoom = quota.allows(costOfTxn(request.txn));
     return orNoSpace(hasRoom, { response: store.txn(tx, request.txn, options.isAwaited) });

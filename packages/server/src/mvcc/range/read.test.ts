@@ -122,6 +122,15 @@ it("counts at older revisions stay right while blocks are split, merged and empt
   }
 });
 
+it("a deletion reads the previous pairs only on the member whose caller waits", async () => {
+  const request = DeleteRangeRequest.create({ ...ALL, prevKv: true });
+  for (const isAwaited of [true, false]) {
+    await using harness = await filled(10);
+    const { deleted, prevKvs } = harness.write((tx) => harness.store.deleteRange(tx, request, isAwaited));
+    expect([deleted, prevKvs.length]).toEqual([10, isAwaited ? 10 : 0]);
+  }
+});
+
 it("a response too large to be held is read again while it is sent, in small parts and unchanged", async () => {
   await using harness = await filled(60, { heldAnswersBytesMax: 0 });
   for (let i = 0; i < 60; i += 2) put(harness, keyOf(i), Buffer.alloc(30_000, i));
