@@ -13,7 +13,6 @@ const real37 = process.env["ETCD_REAL_37_BIN"] ?? "";
 
 const AS_36 = "--emulated-version=3.6";
 const LIGHT_LOAD = { rounds: 1, load: { workers: 3, pauseMs: 20 } };
-const MOVE_LIMIT_MS = 300_000;
 
 /** Returns the minor releases in `/version`: server, cluster, and since 3.6 storage. */
 async function versionsOf({ endpoint }: { readonly endpoint: string }): Promise<string> {
@@ -100,61 +99,49 @@ it("a member of 3.6 reports that version's fields, and keeps the version after a
   }
 });
 
-it.skipIf(!real36)(
-  "a cluster of etcd 3.6 moves to ours and back, by new members and in place",
-  async () => {
-    await underLoad({ ...LIGHT_LOAD, bins: [real36, real36, real36] }, async (cluster, load) => {
+it.skipIf(!real36)("a cluster of etcd 3.6 moves to ours and back, by new members and in place", async () => {
+  await underLoad({ ...LIGHT_LOAD, bins: [real36, real36, real36] }, async (cluster, load) => {
+    await untilVersions(cluster.slots, "3.6 3.6 3.6");
+    for (const bin of [ourBin, real36]) {
+      for (const slot of threeOf(cluster)) await replace(cluster, load, slot, bin);
       await untilVersions(cluster.slots, "3.6 3.6 3.6");
-      for (const bin of [ourBin, real36]) {
-        for (const slot of threeOf(cluster)) await replace(cluster, load, slot, bin);
-        await untilVersions(cluster.slots, "3.6 3.6 3.6");
-      }
-      for (const bin of [ourBin, real36]) {
-        for (const slot of cluster.slots) await restartAs(cluster, load, slot, bin);
-        await untilVersions(cluster.slots, "3.6 3.6 3.6");
-      }
-    });
-  },
-  MOVE_LIMIT_MS,
-);
+    }
+    for (const bin of [ourBin, real36]) {
+      for (const slot of cluster.slots) await restartAs(cluster, load, slot, bin);
+      await untilVersions(cluster.slots, "3.6 3.6 3.6");
+    }
+  });
+});
 
 it.skipIf(!real36 || !realBin).each([
   ["ours", 0],
   ["etcd 3.6", 2],
-] as const)(
-  "etcd 3.5 takes over after a downgrade that %s leads",
-  async (_name, leader) => {
-    const flagsOf = async ({ bin }: Slot) => (bin === ourBin ? [AS_36] : []);
-    await underLoad({ ...LIGHT_LOAD, bins: [ourBin, ourBin, real36], cluster: { flagsOf } }, async (cluster, load) => {
-      const slots = threeOf(cluster);
-      await untilVersions(slots, "3.6 3.6 3.6");
-      await cluster.moveLeader(slots[leader]);
-      await downgrade(slots[1], "enable", "3.5");
-      await untilVersions(slots, "3.6 3.5 3.5");
-      await downgrade(slots[1], "cancel");
-      await untilVersions(slots, "3.6 3.6 3.6");
-      await downgrade(slots[1], "enable", "3.5");
-      await untilVersions(slots, "3.6 3.5 3.5");
-      for (const slot of slots) await restartAs(cluster, load, slot, realBin as string);
-      await untilVersions(slots, "3.5 3.5");
-    });
-  },
-  MOVE_LIMIT_MS,
-);
+] as const)("etcd 3.5 takes over after a downgrade that %s leads", async (_name, leader) => {
+  const flagsOf = async ({ bin }: Slot) => (bin === ourBin ? [AS_36] : []);
+  await underLoad({ ...LIGHT_LOAD, bins: [ourBin, ourBin, real36], cluster: { flagsOf } }, async (cluster, load) => {
+    const slots = threeOf(cluster);
+    await untilVersions(slots, "3.6 3.6 3.6");
+    await cluster.moveLeader(slots[leader]);
+    await downgrade(slots[1], "enable", "3.5");
+    await untilVersions(slots, "3.6 3.5 3.5");
+    await downgrade(slots[1], "cancel");
+    await untilVersions(slots, "3.6 3.6 3.6");
+    await downgrade(slots[1], "enable", "3.5");
+    await untilVersions(slots, "3.6 3.5 3.5");
+    for (const slot of slots) await restartAs(cluster, load, slot, realBin as string);
+    await untilVersions(slots, "3.5 3.5");
+  });
+});
 
-it.skipIf(!real37)(
-  "etcd 3.7 joins and takes over a cluster that has risen from 3.5 to 3.6",
-  async () => {
-    await underLoad(LIGHT_LOAD, async (cluster, load) => {
-      const [first, second, third] = threeOf(cluster);
-      for (const slot of cluster.slots) await restartAs(cluster, load, slot, ourBin, AS_36);
-      await untilVersions(cluster.slots, "3.6 3.6 3.6");
-      await replace(cluster, load, first, real37);
-      // A v2 request of this new member would stop etcd 3.7.
-      await replace(cluster, load, second, ourBin);
-      for (const slot of [third, threeOf(cluster)[2]]) await restartAs(cluster, load, slot, real37);
-      await untilVersions(cluster.slots, "3.7 3.7 3.7");
-    });
-  },
-  MOVE_LIMIT_MS,
-);
+it.skipIf(!real37)("etcd 3.7 joins and takes over a cluster that has risen from 3.5 to 3.6", async () => {
+  await underLoad(LIGHT_LOAD, async (cluster, load) => {
+    const [first, second, third] = threeOf(cluster);
+    for (const slot of cluster.slots) await restartAs(cluster, load, slot, ourBin, AS_36);
+    await untilVersions(cluster.slots, "3.6 3.6 3.6");
+    await replace(cluster, load, first, real37);
+    // A v2 request of this new member would stop etcd 3.7.
+    await replace(cluster, load, second, ourBin);
+    for (const slot of [third, threeOf(cluster)[2]]) await restartAs(cluster, load, slot, real37);
+    await untilVersions(cluster.slots, "3.7 3.7 3.7");
+  });
+});
