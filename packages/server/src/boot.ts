@@ -53,6 +53,7 @@ import {
   type SnapStore,
   systemFiles,
   walExists,
+  writeMigrationNote,
 } from "./storage/index.ts";
 
 export interface BootDeps {
@@ -137,6 +138,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
     });
     closers.push(() => backend.close());
     logger.info("opened backend db", { path: paths.backendFile, took: goDuration(clock.monotonicMs() - openedAtMs) });
+    await writeMigrationNote({ snapDir: paths.snapDir, walDir: config.walDir }, logger);
     await defragmentIfWorthwhile(backend, config.bootstrapDefragThresholdMegabytes, logger);
 
     const peers = new PeerClient({ tls: deps.peerTls, timeoutMs: dialTimeoutMs });

@@ -16,6 +16,7 @@ export {
 } from "./data-dir.ts";
 export { type FileSystem, hasCode, type OpenFile, systemFiles, writeFully } from "./file-system.ts";
 export { type DataDirLock, DataDirLockedError, type LockTarget, lockDataDir } from "./lock.ts";
+export { writeMigrationNote } from "./migration-note.ts";
 export * from "./offline/index.ts";
 export * from "./snap/index.ts";
 export * from "./wal/index.ts";

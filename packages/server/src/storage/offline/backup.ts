@@ -16,6 +16,7 @@ import type { Row } from "../bolt/index.ts";
 import { type DataDirPaths, dataDirPaths } from "../data-dir.ts";
 import type { FileSystem } from "../file-system.ts";
 import { lockForReading } from "../lock.ts";
+import { writeMigrationNote } from "../migration-note.ts";
 import { decodeV2Store, encodeV2Store, type Member, memberToJson } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
 import { createWal, readWal, type WalContent, type WalStart } from "../wal/index.ts";
@@ -97,6 +98,9 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
     await step("wal.Create failed", async () => {
       await fresh.prepareWal();
       await writeLog(options, content, { start, member, walDir, files });
+      if (options.backend === "lmdb") {
+        await writeMigrationNote({ snapDir, walDir: options.backupWalDir }, options.logger);
+      }
       job.signal?.throwIfAborted();
       removeEmptyMember(target);
       await files.syncDirectory(fresh.snapDir);

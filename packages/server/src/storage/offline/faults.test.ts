@@ -5,6 +5,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { afterEach, describe, expect, it } from "vitest";
 import { dataDirPaths } from "../data-dir.ts";
+import { MIGRATION_NOTE } from "../migration-note.ts";
 import { type Fault, FaultyFiles } from "../testing/faulty-files.ts";
 import {
   boltContent,
@@ -192,6 +193,7 @@ describe("a fault at any step of", () => {
             expect(snapshotStatus(inForce).hash, place).toBe(hash);
             await migrateEngine({ ...migrate, files: plain() });
             expect(namesIn(paths.snapDir), place).toEqual([path.basename(fresh)]);
+            expect(fs.existsSync(path.join(paths.snapDir, MIGRATION_NOTE)), place).toBe(to === "lmdb");
             expect(snapshotStatus(fresh).hash, place).toBe(hash);
             expect(fs.statSync(fresh).mode & 0o777).toBe(0o640);
             expect((await verifyDataDir({ dataDir, walDir: "" })).verdict, place).toBe("clean");

@@ -25,6 +25,7 @@ import { TABLES } from "../backend/types.ts";
 import { patchMeta } from "../bolt/patch.ts";
 import { type DataDirPaths, dataDirPaths } from "../data-dir.ts";
 import { lockDataDir, lockForReading } from "../lock.ts";
+import { removeMigrationNote, writeMigrationNote } from "../migration-note.ts";
 import { readWal, validSnapshots } from "../wal/index.ts";
 import { convert } from "./convert.ts";
 import { inspectFile } from "./database-file.ts";
@@ -286,6 +287,7 @@ export async function migrateEngine(options: MigrateEngineOptions): Promise<Engi
     if (from === to) {
       const beforeBytes = fs.statSync(fresh).size;
       const same = { ...common, from, isChanged: false, beforeBytes, afterBytes: beforeBytes };
+      if (!options.isDryRun) await updateNote(paths, options);
       return { ...same, hash: await settleLeftover(fresh, old, options, job) };
     }
     const store = openStore(old, from);
@@ -300,6 +302,7 @@ export async function migrateEngine(options: MigrateEngineOptions): Promise<Engi
       await job.files.removeTree(old);
       // LMDB's lock file is useless without its database.
       await job.files.removeTree(`${paths.backendFile}-lock`);
+      await updateNote(paths, options);
       await job.files.syncDirectory(paths.snapDir);
       logger.info("migrated database", { path: fresh, hash, ...hexIdentity(identity) });
       return { ...result, afterBytes, hash };
@@ -309,6 +312,10 @@ export async function migrateEngine(options: MigrateEngineOptions): Promise<Engi
   } finally {
     await lock.release();
   }
+}
+
+function updateNote({ snapDir }: DataDirPaths, { to, walDir, logger }: MigrateEngineOptions): Promise<void> {
+  return to === "lmdb" ? writeMigrationNote({ snapDir, walDir }, logger) : removeMigrationNote(snapDir, logger);
 }
 
 /** Throws if the old file, which will be removed, has buckets that the new one cannot store. */

@@ -13,6 +13,7 @@ import { ConfChange, ConfChangeType, Entry, EntryType } from "../../pb/raftpb.ts
 import type { Row } from "../bolt/index.ts";
 import { dataDirPaths } from "../data-dir.ts";
 import type { FileSystem } from "../file-system.ts";
+import { writeMigrationNote } from "../migration-note.ts";
 import { encodeConfChangeContext, encodeV2Store, type Member, memberToJson, revisionKey } from "../schema/index.ts";
 import { mainOfRevisionKey } from "../schema/revision.ts";
 import { SnapStore } from "../snap/index.ts";
@@ -156,6 +157,9 @@ async function build(
   tellChanges(options, cluster, latest);
   await fresh.prepareWal();
   await writeRaftState(options, cluster, { walDir: fresh.walDir, snapDir: fresh.snapDir, files: job.files });
+  if (options.backend === "lmdb") {
+    await writeMigrationNote({ snapDir: fresh.snapDir, walDir: options.walDir }, options.logger);
+  }
   job.signal?.throwIfAborted();
   await job.files.syncDirectory(fresh.snapDir);
   await fresh.finish();

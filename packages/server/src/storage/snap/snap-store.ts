@@ -12,6 +12,7 @@ import type { Logger } from "../../lib/log.ts";
 import { Snapshot as RaftSnapshot } from "../../pb/raftpb.ts";
 import { Snapshot as SnapFile } from "../../pb/snappb.ts";
 import { type FileSystem, hasCode, systemFiles, writeFully } from "../file-system.ts";
+import { MIGRATION_NOTE } from "../migration-note.ts";
 import type { WalSnapshot } from "../wal/index.ts";
 
 /** Callbacks for recording metrics; durations in ms. */
@@ -34,7 +35,7 @@ export interface SnapStoreOptions {
 }
 
 /** Other files expected in the directory, for which no warning is logged. */
-const KNOWN_FILES: ReadonlySet<string> = new Set(["db", "db.lmdb", "db.lmdb-lock"]);
+const KNOWN_FILES: ReadonlySet<string> = new Set(["db", "db.lmdb", "db.lmdb-lock", MIGRATION_NOTE]);
 /** Written bytes of a received database that may be unsynced; more would delay the WAL's syncs. */
 const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
 

@@ -15,6 +15,7 @@ import { type Backend, openBackend, type Table } from "../backend/index.ts";
 import { openBolt, summarize } from "../bolt/index.ts";
 import { writeBolt } from "./write-bolt.ts";
 import { dataDirPaths } from "../data-dir.ts";
+import { MIGRATION_NOTE } from "../migration-note.ts";
 import { systemFiles } from "../file-system.ts";
 import { type RestoreOptions, restoreSnapshot } from "../offline/index.ts";
 import {
@@ -205,4 +206,4 @@ export async function writeMember(folder: string, backend: "lmdb" | "bbolt"): Pr
 }
 
 export const namesIn = (dir: string): string[] =>
-  fs.readdirSync(dir).filter((name) => !name.endsWith(".snap") && !name.endsWith("-lock"));
+  fs.readdirSync(dir).filter((name) => !name.endsWith(".snap") && !name.endsWith("-lock") && name !== MIGRATION_NOTE);
