@@ -5,6 +5,7 @@ import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
 import { goDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
+import { quorumOf } from "../lib/quorum.ts";
 import type { Cluster } from "../membership/index.ts";
 import type { RequestContext } from "./api-types.ts";
 import { APPLIED_INDEX_WAIT_MS } from "./limits.ts";
@@ -75,8 +76,7 @@ export class Leadership {
     const { leaderId } = this;
     if (this.isLocal) {
       const voters = cluster.votingMembers().length;
-      if (this.connectedVoters(startMs) < Math.floor(voters / 2) + 1)
-        return new EtcdError("TimeoutDueToConnectionLost");
+      if (this.connectedVoters(startMs) < quorumOf(voters)) return new EtcdError("TimeoutDueToConnectionLost");
     } else if (leaderId !== 0n && !this.#isConnectedSince(leaderId, startMs)) {
       return new EtcdError("TimeoutDueToConnectionLost");
     }

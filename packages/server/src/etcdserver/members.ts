@@ -17,6 +17,7 @@ import type { Config } from "../config/index.ts";
 import { hexId } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/log.ts";
+import { quorumOf } from "../lib/quorum.ts";
 import { type Cluster, computeMemberId, encodeConfChangeContext, type Member } from "../membership/index.ts";
 import { ConfChangeType, ConfChangeTypeInfo } from "../pb/raftpb.ts";
 import type { RawNode } from "../raft/index.ts";
@@ -93,7 +94,7 @@ export class Members {
       throw this.#refusal("MemberNotEnoughStarted", "member add request; not enough healthy members", fields);
     }
     const voters = cluster.votingMembers().length;
-    const quorum = voters === 1 ? 1 : Math.floor((voters + 1) / 2) + 1;
+    const quorum = voters === 1 ? 1 : quorumOf(voters + 1);
     if (leadership.connectedVoters(clock.monotonicMs() - HEALTHY_PERIOD_MS) < quorum) {
       throw this.#refusal("Unhealthy", `member add request; ${BREAKS_QUORUM}`, fields);
     }
@@ -118,7 +119,7 @@ export class Members {
     if (id !== cluster.localId && transport.activeSinceMs(id) === undefined) return;
     const voters = cluster.votingMembers().length;
     const active = leadership.connectedVoters(clock.monotonicMs() - HEALTHY_PERIOD_MS);
-    if (active - 1 < 1 + Math.floor((voters - 1) / 2)) {
+    if (active - 1 < quorumOf(voters - 1)) {
       throw this.#refusal("Unhealthy", `member remove request; ${BREAKS_QUORUM}`, {
         "requested-member-remove": hexId(id),
         "active-peers": active,

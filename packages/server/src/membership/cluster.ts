@@ -12,6 +12,7 @@ import { hexId, utf8Bytes, utf8Text } from "../lib/bytes.ts";
 import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
 import type { Logger } from "../lib/log.ts";
 import { type EmulatedVersion, ETCD_3_6_VERSION, ETCD_VERSION } from "../lib/version.ts";
+import { quorumOf } from "../lib/quorum.ts";
 import { type ConfChange, ConfChangeType } from "../pb/raftpb.ts";
 import {
   type Attributes,
@@ -487,7 +488,7 @@ export class Cluster {
   }
 
   #hasStartedQuorum(change: "add" | "remove" | "promote", started: number, voters: number): boolean {
-    const quorum = Math.floor(voters / 2) + 1;
+    const quorum = quorumOf(voters);
     if (started >= quorum) return true;
     this.#logger.warn(`rejecting member ${change}; started member will be less than quorum`, {
       "number-of-started-member": started,

@@ -2,6 +2,7 @@
  * Majority decisions of a set of voters. An empty set agrees to everything, so that a joint configuration with an empty
  * half behaves like the other half alone.
  */
+import { quorumOf } from "../../lib/quorum.ts";
 
 /** Returns the highest index that more than half of the voters have acknowledged; Infinity for the empty set. */
 export function majorityCommittedIndex(
@@ -40,7 +41,7 @@ export function majorityVoteResult(voters: ReadonlySet<bigint>, votes: ReadonlyM
     if (vote === undefined) missing++;
     else if (vote) yes++;
   }
-  const quorum = Math.floor(voters.size / 2) + 1;
+  const quorum = quorumOf(voters.size);
   if (yes >= quorum) return "won";
   return yes + missing >= quorum ? "pending" : "lost";
 }
