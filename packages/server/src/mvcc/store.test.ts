@@ -16,7 +16,7 @@ import {
   type TxnResponse,
   WatchResponse,
 } from "@etcd-ts/client/wire";
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, vi } from "vitest";
 import { deferred } from "../lib/wait.ts";
 import { readCompactRevisions } from "../storage/index.ts";
 import { Harness } from "./testing/harness.ts";
@@ -328,6 +328,24 @@ describe("compact()", () => {
     expect(rows).toBe(6);
     await harness.write((tx) => harness.store.compact(tx, 17)).done;
     expect(harness.store.compactionHashes.map((hash) => hash.revision)).toEqual([17]);
+  });
+
+  it("pauses after each batch, also if the batch took no time", async () => {
+    await using harness = await Harness.open({ compactionBatchRows: 2, compactionPauseMs: 70 });
+    for (let i = 0; i < 8; i++) put(harness, "a", String(i));
+    const sleep = vi.spyOn(harness.clock, "sleep");
+    const { done } = harness.write((tx) => harness.store.compact(tx, 9));
+    for (const batches of [1, 2, 3]) {
+      await expect.poll(() => sleep.mock.calls.filter(([ms]) => ms === 70).length, { timeout: 10_000 }).toBe(batches);
+      let rows = 0;
+      harness.backend.scan("key", {}, () => {
+        rows++;
+      });
+      expect(rows).toBe(8 - 2 * batches);
+      harness.clock.advance(70);
+    }
+    await done;
+    expect(readCompactRevisions(harness.backend)).toEqual({ scheduled: 9, finished: 9 });
   });
 
   it("measures its only batch", async () => {
