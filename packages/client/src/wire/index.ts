@@ -33,3 +33,4 @@ export {
   Writer,
 } from "./runtime.ts";
 export type { MethodInfo, MethodKind, RequestOf, ResponseOf, ServiceInfo } from "./services.ts";
+export { cancelReasonOf, refusedWatch } from "./watch-replies.ts";

@@ -8,10 +8,11 @@
  * stays open when the client half-closes it.
  */
 import {
-  codeName,
+  cancelReasonOf,
   EtcdError,
   FilterType,
   type ResponseHeader,
+  refusedWatch,
   Watch,
   type WatchCreateRequest,
   type WatchRequest,
@@ -33,8 +34,6 @@ import { type ApiDeps, callerOf } from "./context.ts";
 import type { LocalEvents } from "./local-client.ts";
 import { OutputBudget } from "./output-budget.ts";
 
-/** Watch ID in responses that belong to no watcher: a refused create, or progress of the whole stream. */
-const NO_WATCHER = -1n;
 const PROGRESS_INTERVAL_MIN_MS = 100;
 /**
  * Units of output that all watch streams together may send per turn of the event loop. A response costs one unit, plus
@@ -162,7 +161,7 @@ class WatchSession {
       if (!(error instanceof EtcdError)) throw error;
       // Report all other auth errors as PermissionDenied.
       const { code, message } = watchRefusals.has(error.kind) ? error : new EtcdError("PermissionDenied");
-      return this.#refused(`rpc error: code = ${codeName(code)} desc = ${message}`);
+      return this.#refused(cancelReasonOf(code, message));
     };
     try {
       const checked = server.reads.checkWatch(key, request.rangeEnd, this.#caller);
@@ -174,7 +173,7 @@ class WatchSession {
   }
 
   #refused(cancelReason: string): Partial<WatchResponse> {
-    return { header: this.#header(), watchId: NO_WATCHER, created: true, canceled: true, cancelReason };
+    return refusedWatch(this.#header(), cancelReason);
   }
 
   #open(request: WatchCreateRequest, key: Uint8Array): Partial<WatchResponse> {

@@ -7,7 +7,7 @@
  * reads, the proxy stops reading that watch from the member.
  */
 import { codeOf, type Keyspace, type Watcher } from "@etcd-ts/client";
-import { Code, codeName, type Event, WatchResponse } from "@etcd-ts/client/wire";
+import { cancelReasonOf, Code, type Event, WatchResponse } from "@etcd-ts/client/wire";
 import { keyString } from "../../lib/bytes.ts";
 
 /** Watcher of a client. */
@@ -152,7 +152,7 @@ export class SharedWatches {
         break;
       }
     } catch (error) {
-      const cancelReason = `rpc error: code = ${codeName(codeOf(error) ?? Code.Unknown)} desc = ${(error as Error).message}`;
+      const cancelReason = cancelReasonOf(codeOf(error) ?? Code.Unknown, (error as Error).message);
       end = WatchResponse.create({ canceled: true, cancelReason });
     }
     group.delete(watch);

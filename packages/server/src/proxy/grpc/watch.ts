@@ -4,12 +4,13 @@
  */
 import { codeOf } from "@etcd-ts/client";
 import {
-  codeName,
+  cancelReasonOf,
   type Event,
   EventType,
   FilterType,
   KV,
   ResponseHeader,
+  refusedWatch,
   Watch,
   type WatchCreateRequest,
   type WatchRequest,
@@ -28,9 +29,6 @@ import { type Batch, encodeEvents, type Receiver, type SharedWatches } from "./s
 import { optionsOf, tokenOf, type Upstream } from "./upstream.ts";
 
 type Sink = ResponseSink<Partial<WatchResponse>>;
-
-/** Watch ID in the response to a refused create request. */
-const NO_WATCHER = -1n;
 
 class ClientWatcher implements Receiver {
   readonly key: Uint8Array;
@@ -154,7 +152,7 @@ class WatchStream {
     } catch (error) {
       const code = codeOf(error);
       if (code === undefined) throw error;
-      return this.#refuse(undefined, `rpc error: code = ${codeName(code)} desc = ${(error as Error).message}`);
+      return this.#refuse(undefined, cancelReasonOf(code, (error as Error).message));
     }
     const { startRevision } = request;
     if (startRevision < 0) return this.#refuse(header, "etcdserver: mvcc: required revision has been compacted");
@@ -188,13 +186,7 @@ class WatchStream {
   }
 
   async #refuse(header: ResponseHeader | undefined, cancelReason: string): Promise<void> {
-    await this.#send({
-      header: header ?? ResponseHeader.create(),
-      watchId: NO_WATCHER,
-      created: true,
-      canceled: true,
-      cancelReason,
-    });
+    await this.#send(refusedWatch(header ?? ResponseHeader.create(), cancelReason));
   }
 
   async #cancel(watchId: bigint): Promise<void> {
