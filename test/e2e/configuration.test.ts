@@ -167,6 +167,34 @@ describe("flags with a visible effect", () => {
     expect(member.log).not.toContain('"msg":"Skipping defragmentation"');
   });
 
+  it("--log-format=console logs calls slower than --warning-unary-request-duration in columns", async () => {
+    using folder = temporaryFolder("flags");
+    const flags = ["--log-format=console", "--warning-unary-request-duration=1ns"];
+    await using member = await Member.start({ dataDir: folder.path, flags });
+    await must("etcdctl", ["--endpoints", member.endpoint, "put", "k", "v"]);
+    await until("the call is logged", async () => /\twarn\t\S+\trequest stats\t/.test(member.log));
+  });
+
+  it("--max-learners limits learners, and a new value does not change earlier outcomes", async () => {
+    using folder = temporaryFolder("flags");
+    const place = { dataDir: folder.path, clientPort: await freePort(), peerPort: await freePort() };
+    const options = (max: number) => ({ ...place, flags: [`--max-learners=${max}`, "--strict-reconfig-check=false"] });
+    const ctl = (...args: string[]) => run("etcdctl", [`--endpoints=127.0.0.1:${place.clientPort}`, "member", ...args]);
+    const add = (port: number) => ctl("add", `m${port}`, "--learner", `--peer-urls=http://127.0.0.1:${port}`);
+    await using first = await Member.start(options(2));
+    expect([(await add(1)).code, (await add(2)).code]).toEqual([0, 0]);
+    expect((await add(3)).stderr).toContain("too many learner members");
+    const members = (await ctl("list")).stdout;
+    await first.stop();
+
+    for (const max of [1, 3]) {
+      await using member = await Member.start(options(max));
+      expect((await ctl("list")).stdout).toBe(members);
+      expect((await add(3)).code).toBe(max === 3 ? 0 : 1);
+      await member.stop();
+    }
+  });
+
   it("--socket-reuse-port lets two servers share an address if Node supports it", async () => {
     using folder = temporaryFolder("flags");
     const [clientPort, peerPort] = [await freePort(), await freePort()];

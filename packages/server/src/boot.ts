@@ -141,7 +141,11 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
     await writeMigrationNote({ snapDir: paths.snapDir, walDir: config.walDir }, logger);
     await defragmentIfWorthwhile(backend, config.bootstrapDefragThresholdMegabytes, logger);
 
-    const peers = new PeerClient({ tls: deps.peerTls, timeoutMs: dialTimeoutMs });
+    const peers = new PeerClient({
+      tls: deps.peerTls,
+      localAddress: config.peerLocalAddress,
+      timeoutMs: dialTimeoutMs,
+    });
 
     const booted: Bootstrapped = await bootstrap({
       config,
@@ -240,6 +244,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
       logger,
       observer: metrics.transport,
       tls: deps.peerTls,
+      localAddress: config.peerLocalAddress,
       dialTimeoutMs,
       readTimeoutMs: config.raftReadTimeoutMs,
       writeTimeoutMs: config.raftWriteTimeoutMs,

@@ -4,15 +4,19 @@ import * as auth from "./auth/limits.ts";
 import { flagSpecs } from "./config/index.ts";
 import * as etcdserver from "./etcdserver/limits.ts";
 import * as lease from "./lease/limits.ts";
-import { LEARNERS_MAX } from "./membership/cluster.ts";
 import * as mvcc from "./mvcc/limits.ts";
 import * as http2 from "./rpc/http2/limits.ts";
 import * as rpc from "./rpc/limits.ts";
 import * as transport from "./transport/limits.ts";
 
 const constants: Readonly<Record<string, unknown>> = {
-  ...{ ...auth, ...etcdserver, ...lease, ...mvcc, ...http2, ...rpc, ...transport },
-  LEARNERS_MAX,
+  ...auth,
+  ...etcdserver,
+  ...lease,
+  ...mvcc,
+  ...http2,
+  ...rpc,
+  ...transport,
 };
 
 /** Effective values of flags whose default is a placeholder. */

@@ -110,6 +110,7 @@ describe("openLogger()", () => {
     [{ logger: "foo" }, 'unknown logger option "foo"'],
     [{ logOutputs: ["default", "stdout"] }, 'multi logoutput for "default" is not supported yet'],
     [{ enableLogRotation: true }, "--log-outputs requires a single file path when --log-rotate-config-json is defined"],
+    [{ logFormat: "xml" }, "unknown log format: xml, supported values json, console"],
     [{ logLevel: "loud" }, 'unrecognized level: "loud"'],
   ])("openLogger() refuses %j", (change, message) => {
     expect(() => openLogger({ ...settings, ...change }, clock)).toThrow(message);

@@ -389,6 +389,8 @@ export interface LogSettings {
   readonly logger: string;
   readonly logOutputs: readonly string[];
   readonly logLevel: string;
+  /** `json` (the default) or `console`. */
+  readonly logFormat?: string;
   readonly enableLogRotation: boolean;
   readonly logRotationConfigJson: string;
 }
@@ -407,6 +409,10 @@ export function openLogger(settings: LogSettings, clock: Clock): ZapLogger {
   const outputs = settings.logOutputs.length === 0 ? ["default"] : settings.logOutputs;
   if (outputs.length > 1 && outputs.includes("default")) {
     throw new Error('multi logoutput for "default" is not supported yet');
+  }
+  const format = settings.logFormat || "json";
+  if (format !== "json" && format !== "console") {
+    throw new Error(`unknown log format: ${format}, supported values json, console`);
   }
   const standard = new Set(["default", "stderr", "stdout"]);
   const files = outputs.filter((output) => !standard.has(output) && output !== "systemd/journal");
@@ -437,5 +443,5 @@ export function openLogger(settings: LogSettings, clock: Clock): ZapLogger {
       }
     }
   }
-  return new ZapLogger({ level, sinks, clock }, undefined);
+  return new ZapLogger({ level, sinks, clock, encoder: format === "console" ? encodeConsole : encodeJson });
 }

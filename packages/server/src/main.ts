@@ -156,6 +156,7 @@ function configure(argv: readonly string[]): { settings: Settings; logger: ZapLo
         logger: flags.text("logger"),
         logOutputs: flags.list("log-outputs"),
         logLevel: flags.text("log-level"),
+        logFormat: flags.text("log-format"),
         enableLogRotation: flags.bool("enable-log-rotation"),
         logRotationConfigJson: flags.text("log-rotation-config-json"),
       },

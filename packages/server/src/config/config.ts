@@ -4,12 +4,15 @@
  * cluster) are reported then.
  */
 import { readFileSync } from "node:fs";
+import { isIP } from "node:net";
 import { isDeepStrictEqual } from "node:util";
 import { parse as parseYaml } from "yaml";
-import { flagSpecs } from "./flags.ts";
+import { isSetByGate, resolveAliases } from "./aliases.ts";
+import { gateValue, SET_MEMBER_LOCAL_ADDR } from "./feature-gates.ts";
+import { flagsAndAliases } from "./flags.ts";
 import { ConfigError, type FlagSet, flagsFromFile, parseArguments } from "./parse.ts";
-import { checkBindUrls, checkHostUrls, parseInitialCluster } from "../lib/listen-url.ts";
 import type { EmulatedVersion } from "../lib/version.ts";
+import { checkBindUrls, checkHostUrls, parseEtcdUrl, parseInitialCluster, splitHostPort } from "../lib/listen-url.ts";
 import { goDuration, parseGoDuration } from "../lib/go-format.ts";
 import { checkTlsVersion, checkTlsVersions } from "../lib/tls-versions.ts";
 
@@ -72,8 +75,9 @@ export interface Settings {
   initialCluster: string;
 }
 
-/** Applies etcd's rules for defaults that depend on other settings. */
+/** Applies etcd's rules for aliases and for defaults that depend on other settings. Throws ConfigError. */
 export function settle(flags: FlagSet, isFromFile: boolean): Settings {
+  resolveAliases(flags);
   const settings: Settings = {
     flags,
     isFromFile,
@@ -119,6 +123,10 @@ export function validate(settings: Settings, warn: (message: string) => void): v
     bootstraps.filter((text) => text !== "").length > 1,
     'multiple discovery or bootstrap flags are set. Choose one of "initial-cluster", "discovery" or "discovery-srv"',
   );
+  refuse(
+    (flags.text("discovery-token") === "") !== (flags.list("discovery-endpoints").length === 0),
+    "both --discovery-token and --discovery-endpoints must be set",
+  );
   const tickMs = flags.number("heartbeat-interval");
   const electionMs = flags.number("election-timeout");
   refuse(tickMs === 0, "--heartbeat-interval must be >0 (set to 0ms)");
@@ -136,17 +144,22 @@ export function validate(settings: Settings, warn: (message: string) => void): v
   refuse(!["", "periodic", "revision"].includes(mode), `unknown auto-compaction-mode ${JSON.stringify(mode)}`);
   const checkpoint = flags.bool("experimental-enable-lease-checkpoint");
   const persist = flags.bool("experimental-enable-lease-checkpoint-persist");
+  const isGated =
+    isSetByGate(flags, "experimental-enable-lease-checkpoint") ||
+    isSetByGate(flags, "experimental-enable-lease-checkpoint-persist");
   if (checkpoint && !persist) {
-    warn(
-      "Detected that checkpointing is enabled without persistence. Consider enabling experimental-enable-lease-checkpoint-persist",
-    );
+    const missing = isGated ? "feature gate LeaseCheckpointPersist" : "experimental-enable-lease-checkpoint-persist";
+    warn(`Detected that checkpointing is enabled without persistence. Consider enabling ${missing}`);
   }
   refuse(
     persist && !checkpoint,
-    "setting experimental-enable-lease-checkpoint-persist requires experimental-enable-lease-checkpoint",
+    isGated
+      ? "enabling feature gate LeaseCheckpointPersist requires enabling feature gate LeaseCheckpoint"
+      : "setting experimental-enable-lease-checkpoint-persist requires experimental-enable-lease-checkpoint",
   );
   const hashCheckMs = flags.number("experimental-compact-hash-check-time");
-  refuse(hashCheckMs <= 0, `--experimental-compact-hash-check-time must be >0 (set to ${goDuration(hashCheckMs)})`);
+  const prefix = flags.isSet("compact-hash-check-time") ? "" : "experimental-";
+  refuse(hashCheckMs <= 0, `--${prefix}compact-hash-check-time must be >0 (set to ${goDuration(hashCheckMs)})`);
   const [min, max] = [flags.text("tls-min-version"), flags.text("tls-max-version")];
   asConfigError(() => {
     checkTlsVersion(min);
@@ -236,6 +249,9 @@ export function buildConfig(settings: Settings, isInitialized = false) {
   if (flags.text("discovery") !== "" && !isInitialized) {
     throw new Error("--discovery: the v2 discovery service is not asked; use --initial-cluster or --discovery-srv");
   }
+  if (flags.list("discovery-endpoints").length > 0 && !isInitialized) {
+    throw new Error("--discovery-endpoints: v3 discovery is not supported; use --initial-cluster or --discovery-srv");
+  }
   const deprecation = flags.text("v2-deprecation");
   if (flags.bool("enable-v2") && deprecation !== "not-yet") {
     throw new Error(`--enable-v2 and --v2-deprecation=${deprecation} are mutually exclusive`);
@@ -255,6 +271,10 @@ export function buildConfig(settings: Settings, isInitialized = false) {
     isNewCluster: flags.text("initial-cluster-state") === "new",
     forceNewCluster: flags.bool("force-new-cluster"),
     advertisePeerUrls,
+    /** Source address of connections to peers; undefined lets the system choose. */
+    peerLocalAddress: gateValue(flags.list("feature-gates"), SET_MEMBER_LOCAL_ADDR)
+      ? firstRoutableAddress(advertisePeerUrls)
+      : undefined,
     advertiseClientUrls: settings.advertiseClientUrls ?? [],
     listenPeerUrls: flags.list("listen-peer-urls"),
     listenClientUrls: flags.list("listen-client-urls"),
@@ -270,6 +290,7 @@ export function buildConfig(settings: Settings, isInitialized = false) {
     initialElectionTickAdvance: flags.bool("initial-election-tick-advance"),
     emulatedVersion: flags.text("emulated-version") as EmulatedVersion, // the parser accepts only these
     preVote: flags.bool("pre-vote"),
+    maxLearners: flags.number("max-learners"),
     strictReconfigCheck: flags.bool("strict-reconfig-check"),
     /** Number of entries applied between two raft snapshots. */
     snapshotCount: positiveOr(flags.number("snapshot-count"), 100_000),
@@ -285,6 +306,7 @@ export function buildConfig(settings: Settings, isInitialized = false) {
     messageBytesMax: flags.number("max-request-bytes") + GRPC_OVERHEAD_BYTES,
     maxTxnOps: flags.number("max-txn-ops"),
     warningApplyDurationMs: flags.number("experimental-warning-apply-duration"),
+    warningUnaryRequestDurationMs: flags.number("experimental-warning-unary-request-duration") || 300,
     backendBatchIntervalMs: positiveOr(flags.number("backend-batch-interval"), 100),
     backendBatchLimit: positiveOr(flags.number("backend-batch-limit"), 10_000),
     unsafeNoFsync: flags.bool("unsafe-no-fsync"),
@@ -352,8 +374,8 @@ export function buildConfig(settings: Settings, isInitialized = false) {
     /** Defragments at startup if this would release at least this many MiB; 0: never. */
     bootstrapDefragThresholdMegabytes: flags.number("experimental-bootstrap-defrag-threshold-megabytes"),
     /** Flags that were set but have no effect, with the reason; logged at startup. */
-    withoutEffect: flagSpecs
-      .filter((spec) => spec.withoutEffect !== undefined && flags.isSet(spec.name))
+    withoutEffect: flagsAndAliases
+      .filter((spec) => spec.withoutEffect !== undefined && (flags.isSet(spec.name) || isSetByGate(flags, spec.name)))
       .map((spec) => ({ flag: spec.name, reason: spec.withoutEffect ?? "" })),
   });
 }
@@ -363,6 +385,13 @@ export type Config = ReturnType<typeof buildConfig>;
 
 /** TLS settings of the client or the peer ports. */
 export type TlsSettings = Config["peerTls"];
+
+/** Returns the first host that is an IP address other than a loopback or unspecified one. */
+function firstRoutableAddress(urls: readonly string[]): string | undefined {
+  return urls
+    .map((url) => splitHostPort(parseEtcdUrl(url).host)?.host ?? "")
+    .find((host) => isIP(host) !== 0 && !/^(127\.|0\.0\.0\.0$|[0:]+1?$)/.test(host));
+}
 
 function initialClusterOf(text: string, isInitialized: boolean): ReadonlyMap<string, readonly string[]> {
   try {

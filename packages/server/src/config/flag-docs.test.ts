@@ -3,7 +3,7 @@ import fs from "node:fs";
 import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
 import { flagDocsText } from "./flag-docs.ts";
-import { envName, type FlagSpec, flagSpecs } from "./flags.ts";
+import { envName, type FlagSpec, flagSpecs, flagsAndAliases } from "./flags.ts";
 import { applyEnvironment, FlagSet, type FlagValue, flagsFromFile, parseArguments } from "./parse.ts";
 
 it("docs/flags.md matches the table of flags", () => {
@@ -26,7 +26,7 @@ describe("the table of flags", () => {
       return { name, variable, fileKey };
     });
     const ours = flagSpecs
-      .filter(({ kind }) => kind !== "ignored")
+      .filter(({ kind, since }) => kind !== "ignored" && since === undefined)
       .map(({ name, fileKey }) => ({ name, variable: envName(name), fileKey: fileKey === undefined ? name : fileKey }));
     const byName = (a: { name?: string | undefined }, b: { name?: string | undefined }) =>
       String(a.name) < String(b.name) ? -1 : 1;
@@ -54,6 +54,8 @@ function sampleOf({ kind, fallback, choices }: FlagSpec): { text: string; inFile
     case "strings":
     case "uniqueStrings":
       return { text: "a,b", inFile: ["a", "b"], value: ["a", "b"] };
+    case "gates":
+      return { text: "AllAlpha=1", inFile: "AllAlpha=1", value: ["AllAlpha=true"] };
     case "enum": {
       const other = choices?.find((choice) => choice !== fallback) ?? "";
       return { text: other, inFile: other, value: other };
@@ -74,6 +76,7 @@ function takenBy(flags: FlagSet, { name, kind }: FlagSpec): FlagValue {
     case "cors":
     case "strings":
     case "uniqueStrings":
+    case "gates":
       return flags.list(name);
     default:
       return flags.number(name);
@@ -81,7 +84,7 @@ function takenBy(flags: FlagSet, { name, kind }: FlagSpec): FlagValue {
 }
 
 describe("each flag is accepted", () => {
-  const real = flagSpecs.filter(({ kind }) => kind !== "ignored");
+  const real = flagsAndAliases.filter(({ kind }) => kind !== "ignored");
 
   it.each(real.map((spec) => [spec.name, spec] as const))("--%s on the command line", (name, spec) => {
     const { text, value } = sampleOf(spec);

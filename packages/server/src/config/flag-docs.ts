@@ -1,16 +1,28 @@
 // Generates docs/flags.md from the table of flags; a test compares the two.
-import { envName, type FlagSpec, flagSpecs } from "./flags.ts";
+import { featureGates } from "./feature-gates.ts";
+import { envName, type FlagSpec, flagsAndAliases } from "./flags.ts";
 
 const INTRODUCTION = `# Flags of etcd
 
-Every flag of etcd 3.5 can be set on the command line, by an environment variable or in a configuration file, with etcd's precedence,
+Every flag of etcd 3.5 and 3.6 can be set on the command line, by an environment variable or in a configuration file, with etcd's precedence,
 checks and messages. This page is generated from the server's table of flags:
 \`UPDATE_GOLDEN=1 npx vitest run --project unit packages/server/src/config/flag-docs.test.ts\`.
 
 - With \`--config-file\` (YAML or JSON), all other flags and variables are ignored. It is an error to set both a flag and its variable.
+- Defaults are those of 3.5. It is an error to set a flag both with and without \`experimental-\`.
 - In a file, a duration is a number of nanoseconds, a list of URLs is one string with commas, and any other list is a YAML list.
 - "without effect": the server checks the value, but the flag changes nothing. The server logs a line if the flag is set.
 - "refused": the server does not start with this flag, because it would not do what the flag asks for.
+`;
+
+const GATES = `## Feature gates
+
+\`--feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=true\` sets gates. Alpha gates are off by default, beta gates on.
+\`AllAlpha\` and \`AllBeta\` apply to the gates that are not set otherwise. It is an error to set both a gate and its flag.
+
+| gate | stage | |
+|---|---|---|
+${featureGates.map(({ name, stage, flag, help }) => `| \`${name}\` | ${stage} | ${help ?? `Same as --${flag}.`} |`).join("\n")}
 `;
 
 const PROXIES = `## Proxies
@@ -23,6 +35,7 @@ real records, \`--endpoints-auto-sync-interval\` with changing members, and revo
 /** Flags that are accepted, but with which a new member refuses to start. */
 const REFUSED: Readonly<Record<string, string>> = {
   discovery: "refused for a member without data: there is no client for the v2 discovery service",
+  "discovery-endpoints": "refused for a member without data: v3 discovery is not supported",
   proxy: "`on` and `readonly` are refused for a member without data: there is no v2 proxy",
 };
 
@@ -40,6 +53,7 @@ const typeNames: Readonly<Record<FlagSpec["kind"], string>> = {
   strings: "list",
   uniqueStrings: "list",
   enum: "choice",
+  gates: "text",
   ignored: "bool",
 };
 
@@ -63,7 +77,7 @@ export function stateOf(spec: FlagSpec): string {
 }
 
 export function flagDocsText(): string {
-  const shown = flagSpecs.filter(({ kind }) => kind !== "ignored");
+  const shown = flagsAndAliases.filter(({ kind }) => kind !== "ignored");
   const lines = [INTRODUCTION];
   for (const section of new Set(shown.map((spec) => spec.section))) {
     lines.push(`## ${section}`, "");
@@ -83,7 +97,8 @@ export function flagDocsText(): string {
     }
     lines.push("");
   }
-  const ignored = flagSpecs.filter(({ kind }) => kind === "ignored").map(({ name }) => `\`${name}\``);
+  lines.push(GATES);
+  const ignored = flagsAndAliases.filter(({ kind }) => kind === "ignored").map(({ name }) => `\`${name}\``);
   lines.push("## Obsolete", "", `Accepted and ignored, as in etcd: ${ignored.join(", ")}.`, "");
   lines.push(PROXIES);
   return lines.join("\n");

@@ -1,8 +1,9 @@
 /**
- * The table of all flags of etcd 3.5: type, default, config file key and effect. Command line parsing, environment
- * variables, config files and `--help` all use this table.
+ * The table of all flags of etcd 3.5 and 3.6: type, default, config file key and effect. Command line parsing,
+ * environment variables, config files and `--help` all use this table.
  */
 import { EMULATED_VERSIONS } from "../lib/version.ts";
+import { featureGates, gateNames } from "./feature-gates.ts";
 
 export type FlagKind =
   | "string"
@@ -18,6 +19,7 @@ export type FlagKind =
   | "strings"
   | "uniqueStrings"
   | "enum"
+  | "gates"
   | "ignored";
 
 export interface FlagSpec {
@@ -33,6 +35,12 @@ export interface FlagSpec {
    * Config file key: the flag's name if absent; null if there is none. A dot separates the levels of nested objects.
    */
   readonly fileKey?: string | null;
+  /** Second name, without `experimental-`. */
+  readonly alias?: string | undefined;
+  /** Config file key of the alias, if it is not the alias itself. */
+  readonly aliasFileKey?: string;
+  /** Set if etcd 3.5 does not have the flag. */
+  readonly since?: "3.6" | "etcd-ts";
   /** Why the flag is accepted but has no effect; logged when it is set. */
   readonly withoutEffect?: string;
   /** Not listed in `--help`. */
@@ -42,6 +50,11 @@ export interface FlagSpec {
 const bbolt = "the backend is LMDB, not bbolt";
 const v2 = "the v2 API is not served";
 const proxy = "the v2 proxy is not served";
+const v3Discovery = (key: string): Partial<FlagSpec> => ({
+  since: "3.6",
+  fileKey: `discovery-config.${key}`,
+  withoutEffect: "v3 discovery is not supported",
+});
 
 export const DEFAULT_ROTATION = '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}';
 
@@ -176,6 +189,7 @@ const sections: readonly (readonly [section: string, rows: readonly Row[]])[] = 
       ],
       ["discovery-srv", "string", "", "DNS domain whose SRV records list the members."],
       ["discovery-srv-name", "string", "", "Suffix of the SRV service names."],
+      ["max-learners", "int", "1", "Maximum number of learners; must be equal on all members.", { since: "3.6" }],
       ["strict-reconfig-check", "bool", "true", "Refuse membership changes that would lose the quorum."],
       [
         "pre-vote",
@@ -195,7 +209,7 @@ const sections: readonly (readonly [section: string, rows: readonly Row[]])[] = 
         "enum",
         "auto",
         "Version of etcd to act as; auto is 3.5, or 3.6 in a cluster of that version.",
-        { choices: EMULATED_VERSIONS },
+        { choices: EMULATED_VERSIONS, since: "etcd-ts" },
       ],
       ["enable-v2", "bool", "false", "Serve the v2 API.", { withoutEffect: v2 }],
       ["experimental-enable-v2v3", "string", "", "Prefix under which v3 emulates v2.", { withoutEffect: v2 }],
@@ -209,6 +223,36 @@ const sections: readonly (readonly [section: string, rows: readonly Row[]])[] = 
           withoutEffect: v2,
         },
       ],
+    ],
+  ],
+  [
+    "v3 discovery",
+    [
+      ["discovery-token", "string", "", "Token of the cluster.", v3Discovery("token")],
+      ["discovery-endpoints", "strings", "", "Endpoints of the service.", v3Discovery("client.endpoints")],
+      ["discovery-dial-timeout", "duration", "2s", "Dial timeout.", v3Discovery("client.dial-timeout")],
+      ["discovery-request-timeout", "duration", "5s", "Request timeout.", v3Discovery("client.request-timeout")],
+      ["discovery-keepalive-time", "duration", "2s", "Time between pings.", v3Discovery("client.keepalive-time")],
+      ["discovery-keepalive-timeout", "duration", "6s", "Ping timeout.", v3Discovery("client.keepalive-timeout")],
+      [
+        "discovery-insecure-transport",
+        "bool",
+        "true",
+        "Do not use TLS.",
+        v3Discovery("client.secure.insecure-transport"),
+      ],
+      [
+        "discovery-insecure-skip-tls-verify",
+        "bool",
+        "false",
+        "Accept any certificate.",
+        v3Discovery("client.secure.insecure-skip-tls-verify"),
+      ],
+      ["discovery-cert", "string", "", "Client certificate.", v3Discovery("client.secure.cert")],
+      ["discovery-key", "string", "", "Its key.", v3Discovery("client.secure.key")],
+      ["discovery-cacert", "string", "", "CA certificates.", v3Discovery("client.secure.cacert")],
+      ["discovery-user", "string", "", "User name.", v3Discovery("client.auth.username")],
+      ["discovery-password", "string", "", "Password.", v3Discovery("client.auth.password")],
     ],
   ],
   [
@@ -316,7 +360,7 @@ const sections: readonly (readonly [section: string, rows: readonly Row[]])[] = 
         "bool",
         "false",
         "Do not check that the certificate of a peer contains its address.",
-        { fileKey: null },
+        { fileKey: null, aliasFileKey: "peer-transport-security.skip-client-san-verification" },
       ],
       ["self-signed-cert-validity", "uint", "1", "Lifetime of generated certificates, in years."],
       ["cipher-suites", "strings", "", "Allowed TLS 1.2 cipher suites, with their names in Go."],
@@ -348,6 +392,7 @@ const sections: readonly (readonly [section: string, rows: readonly Row[]])[] = 
       ["logger", "string", "zap", "Format of the log; only zap is supported."],
       ["log-outputs", "uniqueStrings", "default", "default, stderr, stdout, systemd/journal, or file names."],
       ["log-level", "string", "info", "debug, info, warn, error, panic or fatal."],
+      ["log-format", "string", "json", "json or console.", { since: "3.6" }],
       ["enable-log-rotation", "bool", "false", "Rotate the log file."],
       [
         "log-rotation-config-json",
@@ -386,6 +431,13 @@ const sections: readonly (readonly [section: string, rows: readonly Row[]])[] = 
   [
     "Experimental",
     [
+      [
+        "feature-gates",
+        "gates",
+        "",
+        `Name=true or Name=false, separated by commas. Names: ${gateNames.join(", ")}.`,
+        { since: "3.6" },
+      ],
       ["experimental-initial-corrupt-check", "bool", "false", "Compare the data with that of the peers at startup."],
       [
         "experimental-corrupt-check-time",
@@ -432,6 +484,13 @@ const sections: readonly (readonly [section: string, rows: readonly Row[]])[] = 
         "Time between checks of a running downgrade; 0 disables them.",
       ],
       ["experimental-warning-apply-duration", "duration", "100ms", "Requests slower than this are logged."],
+      [
+        "experimental-warning-unary-request-duration",
+        "duration",
+        "0s",
+        "Unary gRPC calls slower than this are logged; 0 means 300ms.",
+        { since: "3.6" },
+      ],
       [
         "experimental-memory-mlock",
         "bool",
@@ -496,9 +555,25 @@ const forgotten = [
   "test.outputdir",
 ];
 
+/** Returns the name in etcd 3.6, which drops the prefix of each experimental flag that is not gone or a feature gate. */
+function aliasOf(name: string): string | undefined {
+  if (name === "experimental-enable-v2v3" || featureGates.some(({ flag }) => flag === name)) return undefined;
+  return /^experimental-(.+)/.exec(name)?.[1];
+}
+
 export const flagSpecs: readonly FlagSpec[] = [
   ...sections.flatMap(([section, rows]) =>
-    rows.map(([name, kind, fallback, help, more]): FlagSpec => ({ name, kind, fallback, section, help, ...more })),
+    rows.map(
+      ([name, kind, fallback, help, more]): FlagSpec => ({
+        name,
+        kind,
+        fallback,
+        section,
+        help,
+        alias: aliasOf(name),
+        ...more,
+      }),
+    ),
   ),
   ...forgotten.map(
     (name): FlagSpec => ({
@@ -513,35 +588,13 @@ export const flagSpecs: readonly FlagSpec[] = [
   ),
 ];
 
+/** One entry per accepted name: each flag, followed by its alias. */
+export const flagsAndAliases: readonly FlagSpec[] = flagSpecs.flatMap(({ alias, ...spec }) =>
+  alias
+    ? [spec, { ...spec, name: alias, fileKey: spec.aliasFileKey ?? alias, help: `Same as --${spec.name}.` }]
+    : [spec],
+);
+
 export function envName(flag: string): string {
   return `ETCD_${flag.toUpperCase().replaceAll("-", "_")}`;
-}
-
-const usageLines = [
-  "Usage:",
-  "",
-  "  etcd [flags]            start a server",
-  "  etcd --version          print the version",
-  "  etcd -h | --help        print all flags",
-  "  etcd --config-file F    start a server with a YAML or JSON file; other flags and variables are then ignored",
-  "",
-];
-
-export function usageText(): string {
-  return `${usageLines.join("\n")}\n`;
-}
-
-/** Returns the text that `--help` prints to standard output. */
-export function flagsText(): string {
-  const lines: string[] = [];
-  for (const [section] of sections) {
-    lines.push(`${section}:`);
-    for (const spec of flagSpecs) {
-      if (spec.section !== section || spec.hidden) continue;
-      lines.push(`  --${spec.name} '${spec.fallback}'`);
-      lines.push(`    ${spec.help}${spec.withoutEffect ? ` Without effect: ${spec.withoutEffect}.` : ""}`);
-    }
-    lines.push("");
-  }
-  return `${lines.join("\n")}\n`;
 }

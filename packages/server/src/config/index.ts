@@ -14,5 +14,6 @@ export {
   UNSET_ADVERTISE,
   validate,
 } from "./config.ts";
-export { envName, flagSpecs, flagsText, usageText } from "./flags.ts";
+export { envName, flagSpecs } from "./flags.ts";
+export { flagsText, usageText } from "./help.ts";
 export { applyEnvironment, ConfigError, type FlagSet, parseArguments, SetupError, UsageError } from "./parse.ts";

@@ -3,7 +3,8 @@
  * ignored. Otherwise flags apply first, then variables for flags that are not set; setting both is a fatal error.
  */
 import { parseGoDuration } from "../lib/go-format.ts";
-import { envName, type FlagSpec, flagSpecs } from "./flags.ts";
+import { gateNames } from "./feature-gates.ts";
+import { envName, type FlagSpec, flagsAndAliases } from "./flags.ts";
 import { parseEtcdUrls } from "../lib/listen-url.ts";
 
 export type FlagValue = string | boolean | number | readonly string[];
@@ -18,7 +19,7 @@ export class ConfigError extends Error {
   override readonly name = "ConfigError";
 }
 
-const specByName: ReadonlyMap<string, FlagSpec> = new Map(flagSpecs.map((spec) => [spec.name, spec]));
+const specByName: ReadonlyMap<string, FlagSpec> = new Map(flagsAndAliases.map((spec) => [spec.name, spec]));
 
 const TRUE = new Set(["1", "t", "T", "TRUE", "true", "True"]);
 const FALSE = new Set(["0", "f", "F", "FALSE", "false", "False"]);
@@ -41,6 +42,19 @@ function boundedInteger(text: string, low: bigint, high: bigint): number {
   if (value === undefined || (low === 0n && /^[+-]/.test(text))) throw new Error(PARSE_ERROR);
   if (value < low || value > high) throw new Error(RANGE_ERROR);
   return Number(value > SAFE ? SAFE : value < -SAFE ? -SAFE : value);
+}
+
+/** Normalizes one pair of `--feature-gates` to `Name=true` or `Name=false`. */
+function parseGate(pair: string): string {
+  const [name = "", value] = pair.split(/=(.*)/s).map((part) => part.trim());
+  if (value === undefined) throw new Error(`missing bool value for ${name}`);
+  if (!TRUE.has(value) && !FALSE.has(value)) {
+    throw new Error(
+      `invalid value of ${name}=${value}, err: strconv.ParseBool: parsing ${JSON.stringify(value)}: invalid syntax`,
+    );
+  }
+  if (!gateNames.includes(name)) throw new Error(`unrecognized feature gate: ${name}`);
+  return `${name}=${TRUE.has(value)}`;
 }
 
 /** Parses the value of a flag. Throws an Error with Go's message. */
@@ -84,6 +98,8 @@ export function parseFlagValue(spec: FlagSpec, text: string): FlagValue {
       return text === "" ? [] : text.split(",");
     case "uniqueStrings":
       return [...new Set(text.split(",").map((part) => part.trim()))].sort();
+    case "gates":
+      return text.split(",").filter(Boolean).map(parseGate);
     case "enum":
       if (!spec.choices?.includes(text)) throw new Error("invalid value");
       return text;
@@ -96,7 +112,7 @@ export class FlagSet {
   readonly #set = new Set<string>();
 
   constructor() {
-    for (const spec of flagSpecs) this.#values.set(spec.name, parseFlagValue(spec, spec.fallback));
+    for (const spec of flagsAndAliases) this.#values.set(spec.name, parseFlagValue(spec, spec.fallback));
   }
 
   set(name: string, value: FlagValue): void {
@@ -117,26 +133,26 @@ export class FlagSet {
     return [...this.#set];
   }
 
-  #get(name: string): FlagValue {
+  get(name: string): FlagValue {
     const value = this.#values.get(name);
     if (value === undefined) throw new Error(`no such flag: ${name}`);
     return value;
   }
 
   text(name: string): string {
-    return String(this.#get(name));
+    return String(this.get(name));
   }
 
   bool(name: string): boolean {
-    return this.#get(name) === true;
+    return this.get(name) === true;
   }
 
   number(name: string): number {
-    return Number(this.#get(name));
+    return Number(this.get(name));
   }
 
   list(name: string): readonly string[] {
-    const value = this.#get(name);
+    const value = this.get(name);
     return Array.isArray(value) ? (value as readonly string[]) : [];
   }
 }
@@ -181,7 +197,8 @@ export function parseArguments(args: readonly string[]): ParsedArguments {
       i++;
     }
     try {
-      flags.set(name, parseFlagValue(spec, value));
+      // Repeated --feature-gates accumulate.
+      flags.set(name, parseFlagValue(spec, spec.kind === "gates" ? [...flags.list(name), value].join(",") : value));
     } catch (error) {
       const reason = (error as Error).message;
       const quoted = JSON.stringify(value);
@@ -222,7 +239,7 @@ export function applyEnvironment(
       fields: { key: "ETCD_VERSION", value: version },
     });
   }
-  for (const spec of [...flagSpecs].sort((a, b) => (a.name < b.name ? -1 : 1))) {
+  for (const spec of [...flagsAndAliases].sort((a, b) => (a.name < b.name ? -1 : 1))) {
     const key = envName(spec.name);
     const value = environment[key];
     if (given.has(key) || !value || key === "ETCD_VERSION") continue;
@@ -270,6 +287,7 @@ const goTypes: Readonly<Record<FlagSpec["kind"], string>> = {
   strings: "[]string",
   uniqueStrings: "[]string",
   enum: "string",
+  gates: "string",
   ignored: "string",
 };
 
@@ -345,6 +363,7 @@ function fileValue(spec: FlagSpec, key: string, value: unknown): FlagValue {
       try {
         return parseFlagValue(spec, text);
       } catch (error) {
+        if (spec.kind === "gates") throw new ConfigError((error as Error).message);
         throw new SetupError(`unexpected error setting up ${urlSettingName(spec.name)}: ${(error as Error).message}`);
       }
     }
@@ -372,7 +391,7 @@ export function flagsFromFile(content: unknown): FlagSet {
     );
   }
   const root = content as Readonly<Record<string, unknown>>;
-  for (const spec of flagSpecs) {
+  for (const spec of flagsAndAliases) {
     if (spec.fileKey === null) continue;
     const path = (spec.fileKey ?? spec.name).split(".");
     let value: unknown = root;

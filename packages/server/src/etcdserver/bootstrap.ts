@@ -24,7 +24,7 @@ import {
   walExists,
 } from "../storage/index.ts";
 import { BootstrapError } from "./bootstrap-error.ts";
-import { joinRunningCluster, type RemoteMembers, verifyInitialCluster } from "./join.ts";
+import { joinRunningCluster, type RemoteMembers, verifyInitialCluster, verifyLearnerCount } from "./join.ts";
 import { MemberDisk } from "./member-disk.ts";
 import type { PeerUrlDeps, ResolveHost } from "./peer-urls.ts";
 import type { Config } from "../config/index.ts";
@@ -123,6 +123,7 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
     const cluster = new Cluster(clusterOptions);
     cluster.setId(nodeId, clusterId);
     cluster.recover(snapshot?.data, backend);
+    if (!standsAlone) verifyLearnerCount(config, cluster.members());
     if (snapshotIndex === 0 && hardState.term === 0 && config.isNewCluster) {
       // The member stopped before it had saved the first entries and the hard state.
       ({ hardState, entries } = await writeFirstEntries(deps, clusterOptions, opened.wal, nodeId));

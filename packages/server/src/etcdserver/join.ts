@@ -137,7 +137,15 @@ export async function joinRunningCluster(
   if (!(await isCompatible(highestClusterVersion(config.emulatedVersion), others, remote, deps.logger))) {
     throw new BootstrapError("incompatible with current running cluster");
   }
+  verifyLearnerCount(config, members);
   return { localId, clusterId, others };
+}
+
+/** Refuses a cluster with more learners than `--max-learners`: this member would reject changes that the others accept. */
+export function verifyLearnerCount(config: Config, members: readonly Member[]): void {
+  if (members.filter(({ isLearner }) => isLearner).length > config.maxLearners) {
+    throw new BootstrapError("membership: too many learner members in cluster");
+  }
 }
 
 /**

@@ -52,8 +52,6 @@ import {
   type Version,
 } from "./version.ts";
 
-export const LEARNERS_MAX = 1;
-
 /** `targetVersion` is `x.y.0`; empty unless a downgrade is in progress. */
 export interface DowngradeInfo {
   readonly enabled: boolean;
@@ -276,10 +274,10 @@ export class Cluster {
   // Changes, called in log order.
 
   /**
-   * Throws EtcdError if a configuration change must be rejected. The result depends only on applied state, so it is the
-   * same on all members. Throws other errors for a malformed context, which end the process.
+   * Throws EtcdError if a configuration change must be rejected. The result depends only on applied state and on
+   * `learnersMax`, which must be equal on all members. Throws other errors for a malformed context, which end the process.
    */
-  validateConfChange(change: ConfChange): void {
+  validateConfChange(change: ConfChange, learnersMax: number): void {
     const id = change.nodeId;
     if (this.#removed.has(id)) throw new EtcdError("MemberNotFound");
     switch (change.type) {
@@ -296,7 +294,7 @@ export class Cluster {
         this.#refuseKnownUrls(member.peerUrls, undefined);
         if (member.isLearner) {
           const learners = this.members().filter((other) => other.isLearner).length;
-          if (learners + 1 > LEARNERS_MAX) throw new EtcdError("TooManyLearners");
+          if (learners + 1 > learnersMax) throw new EtcdError("TooManyLearners");
         }
         return;
       }
@@ -523,6 +521,11 @@ export function storedMembers(reader: BackendReader): Member[] {
     return true;
   });
   return members.sort((a, b) => compareIds(a.id, b.id));
+}
+
+/** Returns whether the backend lists the ID as a current or removed member. */
+export function wasEverMember(reader: BackendReader, id: bigint): boolean {
+  return (reader.get("members", memberKey(id)) ?? reader.get("members_removed", memberKey(id))) !== undefined;
 }
 
 /** Returns the `data` field of a raft snapshot at the backend's index. */

@@ -37,10 +37,10 @@ export {
   type DowngradeInfo,
   downgradeToJson,
   InvalidDowngradeError,
-  LEARNERS_MAX,
   storedMembers,
   storedV2Store,
   type VersionReport,
+  wasEverMember,
 } from "./cluster.ts";
 export {
   allowedDowngradeVersion,

@@ -206,7 +206,7 @@ describe("validateConfChange()", () => {
     const { ConfChangeAddNode: add, ConfChangeAddLearnerNode: addLearner } = ConfChangeType;
     const { ConfChangeRemoveNode: remove, ConfChangeUpdateNode: update } = ConfChangeType;
     const takenUrls = cluster.member(two)?.peerUrls as string[];
-    const check = (cc: ConfChange) => kindOf(() => cluster.validateConfChange(cc));
+    const check = (cc: ConfChange) => kindOf(() => cluster.validateConfChange(cc, 1));
     for (const type of [add, addLearner, remove, update]) {
       expect(check(change(type, gone, member(gone)))).toBe("MemberNotFound");
     }

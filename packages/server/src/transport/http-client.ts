@@ -27,6 +27,8 @@ export interface PeerRequest {
   readonly path: string;
   readonly method: "GET" | "POST";
   readonly headers: Readonly<Record<string, string>>;
+  /** Source address of new TCP connections. */
+  readonly localAddress?: string | undefined;
   /** Time limit for establishing a connection. */
   readonly dialTimeoutMs: number;
   /** Time limit without any data on the connection. */
@@ -34,6 +36,11 @@ export interface PeerRequest {
   readonly signal?: AbortSignal | undefined;
   /** Pool of reusable connections; without it, each request opens its own. */
   readonly agent?: http.Agent | undefined;
+}
+
+/** Picks the settings for new connections from a larger object. */
+export function dialOptions({ dialTimeoutMs, localAddress }: Pick<PeerRequest, "dialTimeoutMs" | "localAddress">) {
+  return { dialTimeoutMs, localAddress };
 }
 
 export interface PeerResponse {
@@ -57,7 +64,12 @@ export function startRequest(request: PeerRequest, tls: PeerTls | undefined): ht
   const place = splitHostPort(host);
   const target: http.RequestOptions = isUnixScheme(scheme)
     ? { socketPath: host + path, headers: { Host: host, ...request.headers } }
-    : { hostname: place?.host, port: place?.port || (isTls ? 443 : 80), headers: { ...request.headers } };
+    : {
+        hostname: place?.host,
+        port: place?.port || (isTls ? 443 : 80),
+        localAddress: request.localAddress,
+        headers: { ...request.headers },
+      };
   const options: https.RequestOptions = {
     ...target,
     ...(isTls ? tls?.() : {}),

@@ -20,6 +20,8 @@ import { BODY_BYTES_MAX } from "./limits.ts";
 
 export interface PeerClientOptions {
   readonly tls?: PeerTls | undefined;
+  /** Source address of new TCP connections. */
+  readonly localAddress?: string | undefined;
   /** Time without any data on a connection after which the next URL is tried. */
   readonly timeoutMs: number;
 }
@@ -55,6 +57,7 @@ export class PeerClient {
         method: asked.method,
         headers: asked.headers ?? {},
         body: asked.body,
+        localAddress: this.#options.localAddress,
         dialTimeoutMs: this.#options.timeoutMs,
         idleTimeoutMs: asked.idleTimeoutMs ?? this.#options.timeoutMs,
         signal: asked.signal,

@@ -29,7 +29,15 @@ import {
   type StreamType,
 } from "./codec.ts";
 import { headerText, requestHeaders, TEXT_CLUSTER_ID_MISMATCH, TEXT_INCOMPATIBLE_VERSION } from "./headers.ts";
-import { PeerRequestError, readBody, request, responseOf, startRequest, writeBody } from "./http-client.ts";
+import {
+  dialOptions,
+  PeerRequestError,
+  readBody,
+  request,
+  responseOf,
+  startRequest,
+  writeBody,
+} from "./http-client.ts";
 import {
   BODY_BYTES_MAX,
   CLOCK_DRIFT_MS,
@@ -43,34 +51,8 @@ import {
 import { StreamWriter } from "./stream-writer.ts";
 import type { TransportDeps } from "./types.ts";
 
+import { UrlPicker } from "./url-picker.ts";
 /** Rotates between the URLs of a peer. */
-export class UrlPicker {
-  #urls: readonly string[];
-  #picked = 0;
-
-  constructor(urls: readonly string[]) {
-    this.#urls = urls;
-  }
-
-  get all(): readonly string[] {
-    return this.#urls;
-  }
-
-  update(urls: readonly string[]): void {
-    this.#urls = urls;
-    this.#picked = 0;
-  }
-
-  pick(): string {
-    return this.#urls[this.#picked] ?? "http://invalid.invalid";
-  }
-
-  /** Moves on to the next URL, unless `url` is no longer the current one. */
-  unreachable(url: string): void {
-    if (url === this.pick() && this.#urls.length > 0) this.#picked = (this.#picked + 1) % this.#urls.length;
-  }
-}
-
 /** Tracks whether the last attempt to reach the peer was successful. */
 export class PeerStatus {
   readonly #deps: TransportDeps;
@@ -262,7 +244,7 @@ export class Peer {
           path: "/raft",
           method: "POST",
           headers: { ...requestHeaders(identity), "Content-Type": "application/protobuf" },
-          dialTimeoutMs: this.#deps.dialTimeoutMs,
+          ...dialOptions(this.#deps),
           idleTimeoutMs: this.#deps.readTimeoutMs,
           signal: this.#stopping.signal,
           agent: this.#agents[/^\s*(https|unixs):/i.test(url) ? 1 : 0],
@@ -368,7 +350,7 @@ export class Peer {
         path: "/raft/snapshot",
         method: "POST",
         headers: { ...requestHeaders(identity), "Content-Type": "application/octet-stream" },
-        dialTimeoutMs: this.#deps.dialTimeoutMs,
+        ...dialOptions(this.#deps),
         idleTimeoutMs: SNAPSHOT_WRITE_TIMEOUT_MS,
         signal: this.#stopping.signal,
       },
@@ -441,7 +423,7 @@ export class Peer {
           path: `/raft/stream/${type}/${hexId(identity.memberId)}`,
           method: "GET",
           headers: { ...requestHeaders(identity), "X-Raft-To": hexId(this.id) },
-          dialTimeoutMs: this.#deps.dialTimeoutMs,
+          ...dialOptions(this.#deps),
           idleTimeoutMs: this.#deps.readTimeoutMs,
           signal: this.#stopping.signal,
         },
@@ -547,7 +529,7 @@ export class Peer {
             path: "/raft/probing",
             method: "GET",
             headers: requestHeaders(identity),
-            dialTimeoutMs: this.#deps.dialTimeoutMs,
+            ...dialOptions(this.#deps),
             idleTimeoutMs: this.#deps.readTimeoutMs,
             signal,
             bytesMax: BODY_BYTES_MAX,

@@ -32,7 +32,7 @@ export class HttpTransport implements Transport {
 
   constructor(deps: TransportDeps) {
     this.#deps = deps;
-    this.#client = new PeerClient({ tls: deps.tls, timeoutMs: deps.readTimeoutMs });
+    this.#client = new PeerClient({ tls: deps.tls, localAddress: deps.localAddress, timeoutMs: deps.readTimeoutMs });
     this.handler = createPeerHandler({
       deps,
       services: () => this.#services,

@@ -34,6 +34,8 @@ export interface TransportDeps {
   readonly logger: Logger;
   readonly observer?: TransportObserver | undefined;
   readonly tls?: PeerTls | undefined;
+  /** Source address of new TCP connections. */
+  readonly localAddress?: string | undefined;
   /** Time limit for connecting: 1 s plus the election timeout. */
   readonly dialTimeoutMs: number;
   /**

@@ -22,7 +22,6 @@ import { electionTimeoutMs } from "../../config/index.ts";
 import type { ApiDeps } from "./context.ts";
 
 const LEADER_LOST_TIMEOUTS = 3;
-const SLOW_UNARY_MS = 300;
 
 const FOR_LEARNERS: ReadonlySet<string> = new Set([
   wire.Maintenance.methods.status.path,
@@ -184,14 +183,17 @@ function statsOf(method: MethodDescriptor, request: unknown, response: unknown):
 }
 
 /** Wraps a service so that slow unary calls are logged (all of them at debug level). */
-export function withRequestStats(registration: ServiceRegistration, { clock, logger }: ApiDeps): ServiceRegistration {
+export function withRequestStats(
+  registration: ServiceRegistration,
+  { clock, config, logger }: ApiDeps,
+): ServiceRegistration {
   const handlers: Record<string, unknown> = { ...registration.handlers };
   for (const [name, method] of Object.entries(registration.service.methods)) {
     if (method.kind !== "unary") continue;
     const run = handlers[name] as UnaryHandler<MethodDescriptor>;
     const tell = (startMs: number, request: unknown, response: unknown, call: CallContext) => {
       const tookMs = clock.monotonicMs() - startMs;
-      if (tookMs <= SLOW_UNARY_MS && !logger.isDebugEnabled) return;
+      if (tookMs <= config.warningUnaryRequestDurationMs && !logger.isDebugEnabled) return;
       const stats = statsOf(method, request, response);
       const fields = {
         "start time": formatLogTime(clock.nowMs() - tookMs),

@@ -17,7 +17,7 @@ import { failpoint } from "../../lib/failpoint.ts";
 import { goDuration } from "../../lib/go-format.ts";
 import { sectionEnded } from "../../lib/loop-watch.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
-import { decodeConfChangeContext } from "../../membership/index.ts";
+import { decodeConfChangeContext, wasEverMember } from "../../membership/index.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { ConfChange, ConfChangeType, type ConfState, type Entry, EntryType, type Snapshot } from "../../pb/raftpb.ts";
 import { ConfChangeError, type RawNode } from "../../raft/index.ts";
@@ -50,7 +50,7 @@ export interface ApplyLoopDeps extends ApplyDeps {
   readonly backend: Backend;
   readonly transport: Transport;
   readonly clock: Clock;
-  readonly config: Pick<Config, "warningApplyDurationMs">;
+  readonly config: Pick<Config, "maxLearners" | "warningApplyDurationMs">;
   /** Index of the last entry that the backend contains. */
   readonly consistentIndex: number;
   /** Index after which raft starts to deliver entries. */
@@ -353,13 +353,19 @@ export class ApplyLoop implements ApplySink {
     });
   }
 
+  /** Returns a limit that repeats the original outcome of an applied entry, as `--max-learners` may have changed since. */
+  #learnersMaxForReplay(id: bigint): number {
+    const { backend, config } = this.#deps;
+    return wasEverMember(backend, id) ? Number.POSITIVE_INFINITY : Math.min(config.maxLearners, 1);
+  }
+
   #applyConfChange(tx: BackendTxn | undefined, entry: Entry): void {
     const deps = this.#deps;
     const { cluster, logger } = deps;
     const change = ConfChange.decode(entry.data ?? new Uint8Array(0));
     const requestNumber = deps.proposals.numberOf(change.id);
     try {
-      cluster.validateConfChange(change);
+      cluster.validateConfChange(change, tx ? deps.config.maxLearners : this.#learnersMaxForReplay(change.nodeId));
       this.#confState = deps.node.applyConfChange(change);
     } catch (thrown) {
       // Raft refuses to remove its last voter. (etcd crashes here, and again at each start.)

@@ -1,0 +1,38 @@
+/** The feature gates of etcd 3.6. Most replace a boolean flag of 3.5. */
+
+interface FeatureGate {
+  readonly name: string;
+  /** Alpha gates are off by default, beta gates on. */
+  readonly stage: "Alpha" | "Beta";
+  readonly flag?: string;
+  /** Only for a gate without a flag. */
+  readonly help?: string;
+}
+
+export const SET_MEMBER_LOCAL_ADDR: FeatureGate = {
+  name: "SetMemberLocalAddr",
+  stage: "Alpha",
+  help: "Connect to peers from the first IP address in --initial-advertise-peer-urls that is not loopback or unspecified.",
+};
+
+export const featureGates: readonly FeatureGate[] = [
+  { name: "CompactHashCheck", stage: "Alpha", flag: "experimental-compact-hash-check-enabled" },
+  { name: "InitialCorruptCheck", stage: "Alpha", flag: "experimental-initial-corrupt-check" },
+  { name: "LeaseCheckpoint", stage: "Alpha", flag: "experimental-enable-lease-checkpoint" },
+  { name: "LeaseCheckpointPersist", stage: "Alpha", flag: "experimental-enable-lease-checkpoint-persist" },
+  SET_MEMBER_LOCAL_ADDR,
+  { name: "StopGRPCServiceOnDefrag", stage: "Alpha", flag: "experimental-stop-grpc-service-on-defrag" },
+  { name: "TxnModeWriteWithSharedBuffer", stage: "Beta", flag: "experimental-txn-mode-write-with-shared-buffer" },
+];
+
+export const gateNames: readonly string[] = ["AllAlpha", "AllBeta", ...featureGates.map(({ name }) => name)];
+
+/** Returns the last value for a name among `Name=true` and `Name=false` pairs. */
+export function explicitGateValue(pairs: readonly string[], name: string): boolean | undefined {
+  return pairs.findLast((pair) => pair.startsWith(`${name}=`))?.endsWith("=true");
+}
+
+/** Returns the value given for a gate or else for its stage, or undefined if the default applies. */
+export function gateValue(pairs: readonly string[], { name, stage }: FeatureGate): boolean | undefined {
+  return explicitGateValue(pairs, name) ?? explicitGateValue(pairs, `All${stage}`);
+}

@@ -1,0 +1,32 @@
+/** The usage and `--help` texts. */
+import { flagSpecs } from "./flags.ts";
+
+const usageLines = [
+  "Usage:",
+  "",
+  "  etcd [flags]            start a server",
+  "  etcd --version          print the version",
+  "  etcd -h | --help        print all flags",
+  "  etcd --config-file F    start a server with a YAML or JSON file; other flags and variables are then ignored",
+  "",
+];
+
+export function usageText(): string {
+  return `${usageLines.join("\n")}\n`;
+}
+
+/** Returns the text that `--help` prints to standard output. */
+export function flagsText(): string {
+  const lines: string[] = [];
+  for (const section of new Set(flagSpecs.map((spec) => spec.section))) {
+    lines.push(`${section}:`);
+    for (const spec of flagSpecs) {
+      if (spec.section !== section || spec.hidden) continue;
+      lines.push(`  --${spec.name} '${spec.fallback}'`);
+      lines.push(`    ${spec.help}${spec.withoutEffect ? ` Without effect: ${spec.withoutEffect}.` : ""}`);
+      if (spec.alias) lines.push(`    Also --${spec.alias}.`);
+    }
+    lines.push("");
+  }
+  return `${lines.join("\n")}\n`;
+}
