@@ -11,6 +11,7 @@ import {
   type Ended,
   freePort,
   type Member,
+  must,
   ourBin,
   realBin,
   run,
@@ -216,6 +217,27 @@ describe.each(bins)("a member that cannot start (%s)", (_which, bin) => {
     );
     await ctl(alone, "put", "k", "after");
   });
+});
+
+it("--force-new-cluster makes a learner, or the backup of a member with a raft snapshot, the only voter", async () => {
+  using folder = temporaryFolder("bootstrap");
+  const all = (await placesFor(folder.path, [ourBin, ourBin])) as [Place, Place];
+  const [first, second] = all;
+  await using voter = await launchAt(first, [first], ["--snapshot-count=1"]);
+  await voter.ready();
+  await ctl(voter, "put", "k", "v");
+  await ctl(voter, "member", "add", "--learner", second.name, "--peer-urls", second.peerUrl);
+  await using learner = await launchAt(second, all, ["--initial-cluster-state=existing"]);
+  await until("the learner serves", () => learner.log.includes("ready to serve client requests"));
+  await Promise.all([voter.stop(), learner.stop()]);
+  const backup = { ...first, dataDir: `${first.dataDir}.backup` };
+  await must("etcdutl", ["backup", "--with-v3", "--data-dir", first.dataDir, "--backup-dir", backup.dataDir]);
+  for (const place of [second, backup]) {
+    await using alone = await launchAt(place, all, ["--force-new-cluster"]);
+    await alone.ready();
+    expect(await ctl(alone, "get", "k", "--print-value-only")).toBe("v\n");
+    expect((await ctl(alone, "member", "list")).trim().split("\n")).toHaveLength(1);
+  }
 });
 
 /** Runs a command as the first process of a namespace, as in a container. */

@@ -78,7 +78,10 @@ export async function standAlone(
     if (entry.type !== EntryType.EntryConfChange || !entry.data) continue;
     const change = ConfChange.decode(entry.data);
     if (change.type === ConfChangeType.ConfChangeUpdateNode) continue;
-    if (change.type === ConfChangeType.ConfChangeRemoveNode) ids.delete(change.nodeId);
+    const isRemoval = change.type === ConfChangeType.ConfChangeRemoveNode;
+    const isRefused = isRemoval && ![...ids].some((id) => id !== change.nodeId && !learners.has(id));
+    if (isRefused) continue;
+    if (isRemoval) ids.delete(change.nodeId);
     else ids.add(change.nodeId);
     if (change.type === ConfChangeType.ConfChangeAddLearnerNode) learners.add(change.nodeId);
     else learners.delete(change.nodeId);
@@ -91,18 +94,18 @@ export async function standAlone(
       Entry.create({ term: hardState.term, index, type: EntryType.EntryConfChange, data: ConfChange.encode(change) }),
     );
   };
-  for (const id of [...ids].sort((a, b) => (a < b ? -1 : 1))) {
-    if (id !== nodeId) append({ id: 0n, type: ConfChangeType.ConfChangeRemoveNode, nodeId: id });
-  }
+  // This member must become a voter first, because raft refuses to remove the last one.
   if (!ids.has(nodeId)) {
     const member = { id: nodeId, name: "", peerUrls: deps.config.advertisePeerUrls, clientUrls: [], isLearner: false };
     const context = encodeConfChangeContext({ member, isPromote: false });
     append({ id: 0n, type: ConfChangeType.ConfChangeAddNode, nodeId, context });
   } else if (learners.has(nodeId)) {
-    // The only member must be a voter.
     const member = { id: nodeId, name: "", peerUrls: [], clientUrls: [], isLearner: false };
     const context = encodeConfChangeContext({ member, isPromote: true });
     append({ id: 0n, type: ConfChangeType.ConfChangeAddNode, nodeId, context });
+  }
+  for (const id of [...ids].sort((a, b) => (a < b ? -1 : 1))) {
+    if (id !== nodeId) append({ id: 0n, type: ConfChangeType.ConfChangeRemoveNode, nodeId: id });
   }
   const standing = { ...hardState, commit: index };
   await wal.save(standing, appended);
