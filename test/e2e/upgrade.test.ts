@@ -5,7 +5,7 @@ import { ctl } from "./harness/cluster.ts";
 import type { WriteLoad } from "./harness/load.ts";
 import { httpGet, Member, must, ourBin, realBin, temporaryFolder, until } from "./harness/processes.ts";
 import { replace, underLoad } from "./harness/scenarios.ts";
-import type { Slot, TestCluster } from "./harness/test-cluster.ts";
+import { type Slot, TestCluster } from "./harness/test-cluster.ts";
 
 /** Folders with the `etcd` of these releases. */
 const real36 = process.env["ETCD_REAL_36_BIN"] ?? "";
@@ -97,6 +97,20 @@ it("a member of 3.6 reports that version's fields, and keeps the version after a
     await untilVersions([restored], expected);
     expect(await ctl(restored, "get", "a")).toBe("a\n1\n");
   }
+});
+
+it("a member that was added during a downgrade can join when all others have become 3.5", async () => {
+  await using cluster = await TestCluster.start({ bins: [ourBin], flagsOf: async () => [AS_36] });
+  const first = cluster.slots[0] as Slot;
+  await untilVersions([first], "3.6 3.6 3.6");
+  await downgrade(first, "enable", "3.5");
+  await untilVersions([first], "3.6 3.5 3.5");
+  const added = await cluster.announce(ourBin, { isLearner: true });
+  await first.member?.stop();
+  first.flags = first.flags.filter((flag) => flag !== AS_36);
+  await cluster.restart(first);
+  await cluster.launch(added);
+  await untilVersions([first, added], "3.5 3.5");
 });
 
 it.skipIf(!real36)("a cluster of etcd 3.6 moves to ours and back, by new members and in place", async () => {

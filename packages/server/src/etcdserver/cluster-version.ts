@@ -115,7 +115,11 @@ export function nextClusterVersion(
     // From 3.6 on, only a downgrade lowers the version: a new member reports 3.5 until it has caught up.
     return downgrade.enabled && downgrade.targetVersion !== current ? downgrade.targetVersion : undefined;
   }
-  if (downgrade.enabled && compareVersions(from, found) < 0) return undefined;
+  const target = parseVersion(downgrade.targetVersion);
+  if (target && compareVersions(target, found) < 0) {
+    // A cluster that was restored during a downgrade may start below the target.
+    return compareVersions(from, target) < 0 ? downgrade.targetVersion : undefined;
+  }
   return isValidVersionChange(from, found) ? formatVersion(found) : undefined;
 }
 

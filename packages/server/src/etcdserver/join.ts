@@ -7,12 +7,9 @@ import type { Logger } from "../lib/log.ts";
 import {
   compareVersions,
   highestClusterVersion,
-  isAtLeast36,
   type Member,
   MIN_CLUSTER_VERSION,
   parseVersion,
-  shortVersion,
-  V3_6,
   type Version,
 } from "../membership/index.ts";
 import { BootstrapError } from "./bootstrap-error.ts";
@@ -151,7 +148,7 @@ export function verifyLearnerCount(config: Config, members: readonly Member[]): 
 /**
  * Returns whether this release can join. At least one of the other members must report a supported cluster version, and
  * none an unsupported one; some may be down. During a downgrade, the cluster version may be one minor version above
- * `own`, the highest that this member can act as. A downgrade without members of 3.6 leads to 3.4, and is refused.
+ * `own`, the highest that this member can act as.
  */
 async function isCompatible(
   own: Version,
@@ -163,7 +160,7 @@ async function isCompatible(
     others.map(async ({ id, peerUrls }) => {
       const version = await remote.version(peerUrls);
       if (!version) logger.warn("failed to get version", { "remote-member-id": hexId(id) });
-      return { id, ...version };
+      return { id, cluster: version?.cluster };
     }),
   );
   let isDowngrading = false;
@@ -177,8 +174,7 @@ async function isCompatible(
     break;
   }
   const highest = isDowngrading ? { ...own, minor: own.minor + 1 } : own;
-  const isLeaving35 = isDowngrading && !versions.some(({ server }) => isAtLeast36(server));
-  const lowest = isLeaving35 ? V3_6 : parseVersion(MIN_CLUSTER_VERSION);
+  const lowest = parseVersion(MIN_CLUSTER_VERSION);
   let isAnyFine = false;
   for (const { id, cluster } of versions) {
     if (cluster === undefined) continue;
@@ -192,7 +188,7 @@ async function isCompatible(
     if (isLow || compareVersions(version, highest) > 0) {
       logger.warn(`cluster version of remote member is not compatible; too ${isLow ? "low" : "high"}`, {
         ...fields,
-        "minimum-cluster-version-supported": lowest && `${shortVersion(lowest)}.0`,
+        "minimum-cluster-version-supported": MIN_CLUSTER_VERSION,
       });
       return false;
     }

@@ -20,7 +20,7 @@ function setUp() {
     firstIndex: () => (compacted.at(-1) ?? 0) + 1,
     compact: (index: number) => void compacted.push(index),
   };
-  const cluster = { formatChanges: 0, localId: 1n, v2StoreBytes: () => new Uint8Array() };
+  const cluster = { forcedSnapshots: 0, localId: 1n, v2StoreBytes: () => new Uint8Array() };
   const snapshotter = new Snapshotter({
     backend: { flush: done },
     cluster,
@@ -59,7 +59,7 @@ it("keeps the log for a follower that has just received a snapshot, for a limite
 it("takes one snapshot for a new cluster version, even while another one is being saved", async () => {
   const { appliedTo, cluster, compacted, snapshotter } = setUp();
   snapshotter.appliedTo(20, {} as never);
-  cluster.formatChanges++;
+  cluster.forcedSnapshots++;
   await appliedTo(21);
   await appliedTo(22);
   expect(compacted).toEqual([15, 16]);

@@ -40,7 +40,7 @@ export interface SnapshotterDeps {
   readonly disk: SnapshotDisk;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly cluster: Pick<Cluster, "formatChanges" | "localId" | "v2StoreBytes">;
+  readonly cluster: Pick<Cluster, "forcedSnapshots" | "localId" | "v2StoreBytes">;
   readonly config: Pick<Config, "snapshotCount" | "snapshotCatchupEntries">;
   readonly transport: Pick<Transport, "activeSinceMs" | "snapshotsInFlight">;
   readonly node: Pick<RawNode, "status">;
@@ -52,8 +52,8 @@ export interface SnapshotterDeps {
 export class Snapshotter {
   readonly #deps: SnapshotterDeps;
   #snapshotIndex: number;
-  /** {@link Cluster.formatChanges} at the last snapshot. */
-  #formatChanges = 0;
+  /** {@link Cluster.forcedSnapshots} at the last snapshot. */
+  #forcedSnapshots = 0;
   #running: Promise<void> | undefined;
   /** Followers that have recently received a snapshot, with the time on the monotonic clock. */
   readonly #receivers = new Map<bigint, number>();
@@ -76,7 +76,7 @@ export class Snapshotter {
     const { cluster, config, logger } = this.#deps;
     const { snapshotCount } = config;
     const isDue = !this.#running && index - this.#snapshotIndex > snapshotCount;
-    if (!isDue && cluster.formatChanges === this.#formatChanges) return;
+    if (!isDue && cluster.forcedSnapshots === this.#forcedSnapshots) return;
     logger.info("triggering snapshot", {
       "local-member-id": hexId(cluster.localId),
       "local-member-applied-index": index,
@@ -84,7 +84,7 @@ export class Snapshotter {
       "local-member-snapshot-count": snapshotCount,
     });
     this.#snapshotIndex = index;
-    this.#formatChanges = cluster.formatChanges;
+    this.#forcedSnapshots = cluster.forcedSnapshots;
     const running = this.#snapshot(index, confState, cluster.v2StoreBytes())
       .catch((error) => this.#deps.failed(error))
       .finally(() => {

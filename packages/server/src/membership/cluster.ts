@@ -102,7 +102,7 @@ export class Cluster {
   #version: Version | undefined;
   /** Describes the backend, so unlike `#version` it does not go back while a restart replays old entries. */
   #isStorage36 = false;
-  #formatChanges = 0;
+  #forcedSnapshots = 0;
   #downgrade = NO_DOWNGRADE;
   #foreign: V2Content["foreign"] = {};
 
@@ -215,11 +215,16 @@ export class Cluster {
   }
 
   /**
-   * Number of times that the cluster version has changed to or from 3.6. Each needs a raft snapshot, so that earlier
-   * entries are never replayed: etcd 3.5 stops at one that sets version 3.6, and etcd 3.7 at a v2 request.
+   * Number of applied entries that need a raft snapshot, so that the log before them is never replayed: changes to or
+   * from version 3.6, and v2 requests since. etcd 3.5 stops at an entry that sets version 3.6, and 3.7 at a v2 request.
    */
-  get formatChanges(): number {
-    return this.#formatChanges;
+  get forcedSnapshots(): number {
+    return this.#forcedSnapshots;
+  }
+
+  /** Records a v2 request. In a cluster of 3.6, it comes from a member that had not applied that version yet. */
+  appliedV2Request(): void {
+    if (isAtLeast36(this.version())) this.#forcedSnapshots++;
   }
 
   downgradeInfo(): DowngradeInfo {
@@ -332,6 +337,8 @@ export class Cluster {
     for (const id of this.#removed) {
       if (!tx.has("members_removed", memberKey(id))) tx.put("members_removed", memberKey(id), REMOVED);
     }
+    // `etcdutl backup` keeps the cluster version only in the raft snapshot.
+    if (this.#version && readClusterVersion(tx) === undefined) writeClusterVersion(tx, formatVersion(this.#version));
     this.#updateStorageVersion(tx);
   }
 
@@ -416,7 +423,7 @@ export class Cluster {
     this.#version = next;
     this.#checkVersion();
     if (previous && previous.minor !== next.minor && Math.max(previous.minor, next.minor) >= V3_6.minor) {
-      this.#formatChanges++;
+      this.#forcedSnapshots++;
     }
     if (tx) {
       writeClusterVersion(tx, formatVersion(next));

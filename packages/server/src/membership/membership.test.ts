@@ -269,6 +269,27 @@ describe("Cluster", () => {
     expect(() => new Cluster(OPTIONS).recover(undefined, tx)).not.toThrow();
   });
 
+  it("needs a snapshot after a change to or from 3.6, and after a v2 request in a cluster of 3.6", () => {
+    const cluster = new Cluster({ ...OPTIONS, emulatedVersion: "auto" });
+    const counts = ["3.0.0", "3.5.0", "v2", "3.6.0", "v2", "3.5.0", "v2"].map((entry) => {
+      if (entry === "v2") cluster.appliedV2Request();
+      else cluster.setVersion(undefined, entry);
+      return cluster.forcedSnapshots;
+    });
+    expect(counts).toEqual([0, 0, 0, 1, 2, 3, 3]);
+  });
+
+  it("keeps acting as 3.6 while it replays older versions, until a downgrade is applied", () => {
+    const tx = new MapTxn();
+    tx.put("cluster", utf8Bytes("clusterVersion"), utf8Bytes("3.6.0"));
+    const cluster = new Cluster({ ...OPTIONS, emulatedVersion: "auto" });
+    cluster.recover(undefined, tx);
+    cluster.setVersion(undefined, "3.5.0");
+    expect(cluster.isActingAs36).toBe(true);
+    cluster.setVersion(tx, "3.5.0");
+    expect(cluster.isActingAs36).toBe(false);
+  });
+
   it("detects changes that would lose the quorum of started members", () => {
     const empty = new Cluster(OPTIONS);
     for (const id of [1n, 2n, 3n]) empty.addMember(undefined, member(id, id === 3n ? {} : { name: `m${id}` }));

@@ -55,4 +55,5 @@ export function applyV2Request(cluster: Cluster, tx: BackendTxn | undefined, req
   const change = v2ChangeOf(request);
   if (change?.kind === "version") cluster.setVersion(tx, change.version);
   else if (change) cluster.updateAttributes(tx, change.memberId, change.attributes);
+  cluster.appliedV2Request();
 }
