@@ -6,6 +6,7 @@
 import fs from "node:fs";
 import { assert } from "../lib/assert.ts";
 import { crc32c, crcMemory } from "../lib/crc32c.ts";
+import type { RowCursor } from "./rows.ts";
 
 const STREAM_BYTES = 1024 * 1024;
 const STREAM_START_BYTES = 64 * 1024;
@@ -106,6 +107,12 @@ export class PageFile {
     return crc32c(buffer.subarray(at, at + length), previous);
   }
 
+  /** Adds the cursor's current key and value to the checksum `previous`. */
+  rowCrc({ keyIn, keyAt, keyEnd, valueIn, valueAt, valueEnd }: RowCursor, previous: number): number {
+    if (keyIn === valueIn && keyEnd === valueAt) return this.crc(keyIn, keyAt, valueEnd - keyAt, previous);
+    return this.crc(valueIn, valueAt, valueEnd - valueAt, this.crc(keyIn, keyAt, keyEnd - keyAt, previous));
+  }
+
   /** Returns the one-page buffer that {@link copyToPage} copies into. Only one caller can use it at a time. */
   takePage(): Buffer {
     assert(!this.#isPageTaken, "page buffer is already in use");
@@ -132,7 +139,8 @@ export class PageFile {
   }
 }
 
-function readFully(fd: number, into: Buffer, at: number, length: number, position: number): number {
+/** Returns the number of bytes read, which is less than `length` only at the end of the file. */
+export function readFully(fd: number, into: Buffer, at: number, length: number, position: number): number {
   let filled = 0;
   while (filled < length) {
     const count = fs.readSync(fd, into, at + filled, length - filled, position + filled);

@@ -1,5 +1,5 @@
 /**
- * Row cursors for the offline tools. A cursor exposes where key and value lie, so that a million rows need no million
+ * Row cursors over database files. A cursor exposes where key and value lie, so that a million rows need no million
  * objects. The bytes are valid until the next step.
  */
 import { EMPTY_BYTES } from "../lib/bytes.ts";
@@ -84,7 +84,7 @@ function view(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
-/** Source of rows for the tools: etcd's buckets by name, independent of the file format. */
+/** Source of rows: etcd's buckets by name, independent of the file format. */
 export interface RowStore {
   /** A missing bucket has no rows. */
   cursor(bucket: string): RowCursor;

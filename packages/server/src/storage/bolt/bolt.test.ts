@@ -22,10 +22,10 @@ import {
   hashKeyValues,
   importBolt,
   importBoltInWorker,
-  importRows,
   openBolt,
   summarize,
 } from "./index.ts";
+import { inspectFile } from "./check.ts";
 import { BoltImage, type ImageSource } from "./image.ts";
 
 const folders: string[] = [];
@@ -109,7 +109,7 @@ describe("BoltWriter and BoltFile", () => {
           const bolt = openBolt(file);
           expect(bolt.check()).toEqual([]);
           expect(bolt.sizeBytes).toBe(size);
-          expect(bolt.pageSizeBytes).toBe(pageSizeBytes);
+          expect(bolt.meta.pageSizeBytes).toBe(pageSizeBytes);
           expect(fs.statSync(file).size).toBe(size);
           for (const [name, rows] of buckets) {
             expect([...bolt.rows(name)].map(([k, v]) => [keyString(k), v.length])).toEqual(
@@ -140,6 +140,45 @@ describe("BoltWriter and BoltFile", () => {
       expect(branchCounts(file, 1024).filter((children) => children < 2)).toEqual([]);
       bolt.close();
     }
+  });
+
+  it("find every key and its successor in a tree of several levels", () => {
+    const file = path.join(temporaryFolder(), "x.db");
+    const rows = counted(2_000);
+    writeFile(file, [["key", rows]], { pageSizeBytes: 1024 });
+    const bolt = openBolt(file);
+    for (const [n, [key, value]] of rows.entries()) {
+      expect(bolt.get("key", key)?.equals(value)).toBe(true);
+      const after = bolt.cursor("key", { start: Buffer.concat([key, Uint8Array.of(0)]) });
+      expect(after.next() ? after.key : undefined).toEqual(rows[n + 1]?.[0]);
+    }
+    expect(bolt.rows("key", Uint8Array.of(0)).length).toBe(rows.length);
+    expect(bolt.lastKey("key")).toEqual(rows.at(-1)?.[0]);
+    bolt.close();
+  });
+
+  it("report a branch whose first key is above the first key of its child", () => {
+    const file = path.join(temporaryFolder(), "x.db");
+    writeFile(file, [["key", counted(2_000)]], { pageSizeBytes: 1024 });
+    const image = fs.readFileSync(file);
+    const element = image.readUInt32LE(image.lastIndexOf("key") + "key".length) * 1024 + 16;
+    image.write("00000001", element + image.readUInt32LE(element));
+    fs.writeFileSync(file, image);
+    const bolt = openBolt(file);
+    expect(bolt.check()).toEqual([expect.stringContaining("is below its parent's")]);
+    expect(() => bolt.rows("key")).toThrow("is below its parent's");
+    bolt.close();
+  });
+
+  it("report an inline bucket that counts more rows than it holds", () => {
+    const file = path.join(temporaryFolder(), "x.db");
+    writeFile(file, [["alarm", []]]);
+    const image = fs.readFileSync(file);
+    // The name is followed by the bucket's header and the page's header, with the count at offset 10.
+    image.writeUInt16LE(1, image.indexOf("alarm") + "alarm".length + 16 + 10);
+    fs.writeFileSync(file, image);
+    expect(inspectFile(file)).toBeUndefined();
+    expect(() => readAll(file)).toThrow("page 0: an element reaches beyond the page");
   });
 
   it("refuses keys out of order, empty keys and keys above bbolt's bound", () => {
@@ -211,7 +250,7 @@ describe("BoltWriter and BoltFile", () => {
     };
     damage(30);
     const bolt = openBolt(file);
-    expect(bolt.transactionId).toBe(1n);
+    expect(bolt.meta.transactionId).toBe(1n);
     expect([...bolt.rows("key")].length).toBe(10);
     bolt.close();
     damage(16, 4096 + 16);
@@ -495,9 +534,7 @@ describe("exportBolt() and importBolt()", () => {
         return opened;
       },
     };
-    const source = openBolt(file);
-    await importRows(source, { backendPath, files });
-    source.close();
+    await importBolt({ boltPath: file, backendPath, files });
     expect(sizes.length).toBeGreaterThanOrEqual(2);
     for (const [n, size] of sizes.entries()) expect(size - (sizes[n - 1] ?? 0)).toBeLessThan(24 * 1024 * 1024);
     expect(fs.readdirSync(folder).sort()).toEqual(["db.lmdb", "x.db"]);

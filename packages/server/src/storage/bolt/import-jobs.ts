@@ -15,7 +15,7 @@ export type ImportJobResult =
   | { readonly kind: "failed"; readonly error: unknown };
 
 /** Runs importBolt in a worker thread. */
-export async function importBoltInWorker(options: ImportOptions): Promise<Imported> {
+export async function importBoltInWorker(options: Omit<ImportOptions, "files">): Promise<Imported> {
   const { boltPath, backendPath, mapSizeBytes, signal } = options;
   signal?.throwIfAborted();
   const job: ImportJob = { boltPath, backendPath, mapSizeBytes };

@@ -1,15 +1,15 @@
-/** Builds an LMDB backend from a bbolt file: for a snapshot from the leader, a restore, or a migration from etcd. */
+/** Builds an LMDB backend from a bbolt file: for a snapshot from the leader, or a data directory of etcd. */
 import fs from "node:fs";
 import { assert } from "../../lib/assert.ts";
 import { BulkLoad } from "../backend/bulk.ts";
 import { BUCKETS } from "../backend/index.ts";
 import type { FileSystem } from "../file-system.ts";
+import type { RowStore } from "../rows.ts";
 import { indexKeyRow, writeIndexMarker } from "../schema/index-rows.ts";
 import { nameKey } from "../schema/names.ts";
 import { mainOfRevisionKey, REVISION_BYTES } from "../schema/revision.ts";
 import { BoltError } from "./format.ts";
 import { openBolt } from "./reader.ts";
-import type { BucketRows } from "./types.ts";
 
 /** Rows and bytes of one transaction, which blocks other work for about 10 ms. */
 const PIECE_ROWS_MAX = 2_000;
@@ -24,6 +24,7 @@ export interface ImportOptions {
   readonly backendPath: string;
   readonly signal?: AbortSignal | undefined;
   readonly mapSizeBytes?: number | undefined;
+  readonly files?: FileSystem | undefined;
 }
 
 export interface Imported {
@@ -45,11 +46,7 @@ export async function importBolt(options: ImportOptions): Promise<Imported> {
   }
 }
 
-/** Like importBolt, with rows from any source. An existing file at `backendPath` is replaced at the very end. */
-export async function importRows(
-  source: BucketRows,
-  options: Omit<ImportOptions, "boltPath"> & { readonly files?: FileSystem | undefined },
-): Promise<Imported> {
+async function importRows(source: RowStore, options: ImportOptions): Promise<Imported> {
   const load = new BulkLoad(options.backendPath, options);
   try {
     const imported = await copyBuckets(source, load, options.signal);
@@ -62,20 +59,19 @@ export async function importRows(
   }
 }
 
-async function copyBuckets(source: BucketRows, load: BulkLoad, signal: AbortSignal | undefined): Promise<Imported> {
+async function copyBuckets(source: RowStore, load: BulkLoad, signal: AbortSignal | undefined): Promise<Imported> {
   let revision = 1;
   let count = 0;
   let unpushedBytes = 0;
   for (const bucket of BUCKETS) {
-    const rows = source.rows(bucket)[Symbol.iterator]();
+    const rows = source.cursor(bucket);
     for (let more = true; more; ) {
       signal?.throwIfAborted();
       more = load.write((target) => {
         let bytes = 0;
         for (let n = 0; n < PIECE_ROWS_MAX && bytes < PIECE_BYTES_MAX; n++) {
-          const next = rows.next();
-          if (next.done) return false;
-          const [key, value] = next.value;
+          if (!rows.next()) return false;
+          const { key, value } = rows;
           if (bucket === "key") {
             if (key.length < REVISION_BYTES) throw new BoltError(`bucket "key": a revision of ${key.length} bytes`);
             target.append("key", key, value);

@@ -10,7 +10,7 @@ export {
 } from "./hash.ts";
 export { type ExportOptions, exportBolt } from "./image-jobs.ts";
 export { importBoltInWorker } from "./import-jobs.ts";
-export { type Imported, type ImportOptions, importBolt, importRows } from "./import.ts";
-export { openBolt } from "./reader.ts";
-export type { BoltExport, BoltFile, BucketRows, Row } from "./types.ts";
+export { type Imported, type ImportOptions, importBolt } from "./import.ts";
+export { type BoltFile, openBolt } from "./reader.ts";
+export type { BoltExport, Row } from "./types.ts";
 export { BoltWriter, type BoltSink, type BoltWriterOptions, type BucketWriter } from "./writer.ts";

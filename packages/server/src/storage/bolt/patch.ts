@@ -12,31 +12,11 @@ import {
   FLAG_LEAF,
   PAGE_HEADER_BYTES,
 } from "./format.ts";
-import { openBolt } from "./reader.ts";
-import { BoltPages, LeafWalk } from "./walk.ts";
+import { BoltPages, bucketRoot, type LeafElement, leafElement, type Page } from "./pages.ts";
 
-interface Element {
-  readonly key: Buffer;
-  readonly value: Buffer;
-  readonly flags: number;
-}
+const elementsOf = (page: Page) => Array.from({ length: page.count }, (_, i) => leafElement(page, i));
 
-function elementsOf(buffer: Buffer, page: number, count: number): Element[] {
-  const elements: Element[] = [];
-  for (let i = 0; i < count; i++) {
-    const at = page + PAGE_HEADER_BYTES + i * ELEMENT_BYTES;
-    const keyAt = at + buffer.readUInt32LE(at + 4);
-    const valueAt = keyAt + buffer.readUInt32LE(at + 8);
-    elements.push({
-      flags: buffer.readUInt32LE(at),
-      key: Buffer.from(buffer.subarray(keyAt, valueAt)),
-      value: Buffer.from(buffer.subarray(valueAt, valueAt + buffer.readUInt32LE(at + 12))),
-    });
-  }
-  return elements;
-}
-
-function leafPage(elements: readonly Element[], number: number, unit: number): Buffer {
+function leafPage(elements: readonly LeafElement[], number: number, unit: number): Buffer {
   let size = PAGE_HEADER_BYTES;
   for (const { key, value } of elements) size += ELEMENT_BYTES + key.length + value.length;
   const page = Buffer.alloc(Math.ceil(size / unit) * unit);
@@ -45,9 +25,9 @@ function leafPage(elements: readonly Element[], number: number, unit: number): B
   page.writeUInt16LE(elements.length, 10);
   page.writeUInt32LE(unit === 1 ? 0 : page.length / unit - 1, 12);
   let data = PAGE_HEADER_BYTES + elements.length * ELEMENT_BYTES;
-  for (const [i, { key, value, flags }] of elements.entries()) {
+  for (const [i, { key, value, isBucket }] of elements.entries()) {
     const at = PAGE_HEADER_BYTES + i * ELEMENT_BYTES;
-    page.writeUInt32LE(flags, at);
+    page.writeUInt32LE(isBucket ? ELEMENT_IS_BUCKET : 0, at);
     page.writeUInt32LE(data - at, at + 4);
     page.writeUInt32LE(key.length, at + 8);
     page.writeUInt32LE(value.length, at + 12);
@@ -67,27 +47,25 @@ export async function patchMeta(
   set: readonly (readonly [key: Uint8Array, value: Uint8Array | null])[],
   files: FileSystem,
 ): Promise<boolean> {
-  const bolt = openBolt(path);
-  const { meta } = bolt;
-  bolt.close();
-  const pages = new BoltPages(path, meta, false);
-  let buckets: Element[];
+  const pages = new BoltPages(path);
+  const { meta } = pages;
+  let buckets: LeafElement[];
   try {
-    const walk = new LeafWalk(pages, meta.root);
-    walk.next();
-    if (walk.number !== meta.root) return false;
-    buckets = elementsOf(walk.buffer, walk.at, walk.count);
+    const page = pages.read(meta.root);
+    if (page.flags !== FLAG_LEAF) return false;
+    buckets = elementsOf(page);
   } finally {
     pages.close();
   }
   const at = buckets.findIndex(({ key }) => key.equals(Buffer.from("meta")));
   const bucket = buckets[at];
-  if (bucket?.value.readBigUInt64LE(0) !== 0n) return false;
-  const inline = bucket.value.subarray(BUCKET_HEADER_BYTES);
-  let rows = elementsOf(inline, 0, inline.readUInt16LE(10));
+  if (!bucket) return false;
+  const inline = bucketRoot(bucket.value, "meta");
+  if (typeof inline === "number") return false;
+  let rows = elementsOf(inline);
   for (const [key, value] of set) {
     rows = rows.filter((row) => !row.key.equals(key));
-    if (value) rows.push({ key: Buffer.from(key), value: Buffer.from(value), flags: 0 });
+    if (value) rows.push({ key: Buffer.from(key), value: Buffer.from(value), isBucket: false });
   }
   rows.sort((a, b) => compareBytes(a.key, b.key));
   const content = leafPage(rows, 0, 1);
@@ -95,7 +73,7 @@ export async function patchMeta(
   buckets[at] = {
     ...bucket,
     value: Buffer.concat([bucket.value.subarray(0, BUCKET_HEADER_BYTES), content]),
-    flags: ELEMENT_IS_BUCKET,
+    isBucket: true,
   };
   const root = leafPage(buckets, meta.highWater, meta.pageSizeBytes);
   const transactionId = meta.transactionId + 1n;

@@ -4,11 +4,11 @@ import { utf8Bytes } from "../../lib/bytes.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { humanBytes } from "../../lib/go-format.ts";
 import { type BoltFile, type DatabaseSummary, openBolt, summarize } from "../bolt/index.ts";
-import { BoltPages, type BoltSummary, inspectBolt } from "../bolt/walk.ts";
+import { inspectFile } from "../bolt/check.ts";
 import { mainOfRevisionKey } from "../schema/revision.ts";
 import { OfflineError, offlineErrorText } from "./errors.ts";
 import type { Job, JobOptions } from "./job.ts";
-import { boltMeta, isDamage, kindOfFile, openStore } from "./store.ts";
+import { isDamage, kindOfFile, openStore } from "./store.ts";
 import { sha256OfFile, TaskThread } from "./tasks.ts";
 
 const HASH_BYTES = 32;
@@ -43,18 +43,6 @@ export function snapshotStatus(file: string, { onProgress }: StatusOptions = {})
     return { hash, revision, totalKey: totalKeys, totalSize: sizeBytes, totalSizeText: humanBytes(sizeBytes) };
   } finally {
     bolt.close();
-  }
-}
-
-/** Returns undefined if the file is damaged, or if it needs the slower check because it stores its freelist. */
-export function inspectFile(path: string, onProgress?: (bytesRead: number) => void): BoltSummary | undefined {
-  const meta = boltMeta(path);
-  if (meta.freelist !== undefined) return undefined;
-  const pages = new BoltPages(path, meta, true);
-  try {
-    return inspectBolt(pages, onProgress);
-  } finally {
-    pages.close();
   }
 }
 
@@ -104,7 +92,7 @@ export function statFile(file: string): void {
   }
 }
 
-export function openDatabase(file: string) {
+function openDatabase(file: string): BoltFile {
   try {
     return openBolt(file);
   } catch (error) {

@@ -8,7 +8,8 @@ import path from "node:path";
 import { type Clock, systemClock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { FileSizes } from "../backend/environment.ts";
-import { BoltPages, bucketPlaces, LeafWalk } from "../bolt/walk.ts";
+import { BoltPages } from "../bolt/pages.ts";
+import { bucketRoots, LeafWalk } from "../bolt/walk.ts";
 import { dataDirPaths } from "../data-dir.ts";
 import { logDefragmentation } from "../defrag-log.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
@@ -17,7 +18,7 @@ import { convert, DEFRAG_FILL, rewriteLmdb } from "./convert.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "./job.ts";
 import { type BackendKind, backendKind, databaseFile, refuseNewerBeside, removeWorkFiles } from "./member-dir.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
-import { boltMeta, damageAsError, namingDamage, openStore } from "./store.ts";
+import { damageAsError, namingDamage, openStore } from "./store.ts";
 
 export interface DefragOptions extends JobOptions {
   readonly dataDir: string;
@@ -79,11 +80,11 @@ function lmdbSizes(path: string): FileSizes {
 
 /** Counts the pages in use, as bbolt does when it opens a file: the file does not store the number of free pages. */
 function boltSizes(path: string): FileSizes {
-  const meta = boltMeta(path);
-  const pages = new BoltPages(path, meta, false);
+  const pages = new BoltPages(path);
+  const { meta } = pages;
   try {
-    for (const { root } of bucketPlaces(pages)) {
-      if (root === undefined) continue;
+    for (const [, root] of bucketRoots(pages)) {
+      if (typeof root !== "number") continue;
       const walk = new LeafWalk(pages, root);
       while (walk.next());
     }

@@ -28,7 +28,7 @@ import { lockDataDir, lockForReading } from "../lock.ts";
 import { removeMigrationNote, writeMigrationNote } from "../migration-note.ts";
 import { readWal, validSnapshots } from "../wal/index.ts";
 import { convert } from "./convert.ts";
-import { inspectFile } from "./database-file.ts";
+import { inspectFile } from "../bolt/check.ts";
 import { OfflineError } from "./errors.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "./job.ts";
 import {

@@ -15,7 +15,7 @@ import { decodeV2Store, encodeKeyValue, revisionKey } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
 import { FaultyFiles } from "../testing/faulty-files.ts";
 import { createWal, openWal, readWal, validSnapshots } from "../wal/index.ts";
-import { inspectFile } from "./database-file.ts";
+import { inspectFile } from "../bolt/check.ts";
 import { databaseFile } from "./member-dir.ts";
 import { bytesToWrite } from "./space.ts";
 import { SortThread } from "./tasks.ts";

@@ -8,6 +8,7 @@ import path from "node:path";
 import { humanBytes } from "../../lib/go-format.ts";
 import { sumBytesOf } from "../backend/sums.ts";
 import { ELEMENT_BYTES, FLAG_LEAF, PAGE_HEADER_BYTES as BOLT_HEADER_BYTES, ELEMENT_IS_BUCKET } from "../bolt/format.ts";
+import { boltMeta } from "../bolt/pages.ts";
 import {
   NODE_HEADER_BYTES,
   NODE_LONG,
@@ -21,7 +22,7 @@ import { REVISION_BYTES, TOMBSTONE_REVISION_BYTES } from "../schema/revision.ts"
 import { OfflineError } from "./errors.ts";
 import type { JobOptions } from "./job.ts";
 import type { BackendKind } from "./member-dir.ts";
-import { boltMeta, isDamage } from "./store.ts";
+import { isDamage } from "./store.ts";
 
 const SAMPLES = 192;
 const PAGE_BYTES = 4096;

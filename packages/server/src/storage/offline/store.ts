@@ -4,8 +4,7 @@ import { crc32c } from "../../lib/crc32c.ts";
 import { compareBytes, utf8Bytes } from "../../lib/bytes.ts";
 import { BUCKETS } from "../backend/types.ts";
 import { openBolt } from "../bolt/reader.ts";
-import { BoltError, type Meta } from "../bolt/format.ts";
-import { BoltCursor, BoltPages, type BucketPlace, bucketPlaces } from "../bolt/walk.ts";
+import { BoltError } from "../bolt/format.ts";
 import { LmdbFileError, MAGIC } from "../lmdb/format.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
 import type { PageFile } from "../page-file.ts";
@@ -23,7 +22,7 @@ export interface Store extends RowStore {
   readonly buckets: readonly string[];
   /** Bytes read so far, for progress. */
   readonly bytesRead: number;
-  /** Opens a cursor; only one may be in use, because they share memory. Long names are sorted by their full text. */
+  /** Opens a cursor; any other read invalidates it, because they share memory. Long names sort by their full text. */
   cursor(bucket: string): RowCursor;
   get(bucket: string, key: Uint8Array): Buffer | undefined;
   /** Returns the key of the last row. */
@@ -50,7 +49,7 @@ export function kindOfFile(path: string): BackendKind {
 /** Throws {@link OfflineError}. Damage found while reading rows raises BoltError or LmdbFileError. */
 export function openStore(path: string, kind: BackendKind): Store {
   try {
-    return kind === "bbolt" ? new BoltStore(path) : new LmdbStore(path);
+    return kind === "bbolt" ? openBoltStore(path) : new LmdbStore(path);
   } catch (error) {
     // Errors of bbolt files keep bbolt's texts; those of LMDB files get the path.
     if (error instanceof LmdbFileError && !error.message.includes(path)) throw damageAsError(path, error);
@@ -78,79 +77,15 @@ export function namingDamage<T>(path: string, run: () => T): T {
   }
 }
 
-/** Returns the current meta page, selected as bbolt does. Throws with bbolt's texts. */
-export function boltMeta(path: string): Meta {
+/** Refuses a damaged list of buckets at once, before the command changes anything. */
+function openBoltStore(path: string): Store {
   const bolt = openBolt(path);
   try {
-    return bolt.meta;
-  } finally {
+    bolt.readRoots();
+    return bolt;
+  } catch (error) {
     bolt.close();
-  }
-}
-
-class BoltStore implements Store {
-  readonly kind = "bbolt";
-  readonly path: string;
-  readonly sizeBytes: number;
-  readonly buckets: readonly string[];
-  readonly #pages: BoltPages;
-  readonly #places: ReadonlyMap<string, BucketPlace>;
-
-  constructor(path: string) {
-    this.path = path;
-    const meta = boltMeta(path);
-    this.sizeBytes = meta.highWater * meta.pageSizeBytes;
-    this.#pages = new BoltPages(path, meta, false);
-    try {
-      this.#places = new Map(bucketPlaces(this.#pages).map((place) => [place.name, place]));
-    } catch (error) {
-      this.#pages.close();
-      throw error;
-    }
-    this.buckets = [...this.#places.keys()];
-  }
-
-  get bytesRead(): number {
-    return this.#pages.file.bytesRead;
-  }
-
-  get pageFile(): PageFile {
-    return this.#pages.file;
-  }
-
-  cursor(bucket: string): RowCursor {
-    const place = this.#places.get(bucket);
-    return place ? new BoltCursor(this.#pages, place) : new ListCursor([]);
-  }
-
-  get(bucket: string, key: Uint8Array): Buffer | undefined {
-    const bolt = openBolt(this.path);
-    try {
-      const value = bolt.get(bucket, key);
-      return value && Buffer.from(value);
-    } finally {
-      bolt.close();
-    }
-  }
-
-  lastKey(bucket: string): Buffer | undefined {
-    const bolt = openBolt(this.path);
-    try {
-      const key = bolt.lastKey(bucket);
-      return key && Buffer.from(key);
-    } finally {
-      bolt.close();
-    }
-  }
-
-  rowCrc({ keyIn, keyAt, keyEnd, valueIn, valueAt, valueEnd }: RowCursor, previous: number): number {
-    const { file } = this.#pages;
-    if (keyIn === valueIn && keyEnd === valueAt) return file.crc(keyIn, keyAt, valueEnd - keyAt, previous);
-    return file.crc(valueIn, valueAt, valueEnd - valueAt, file.crc(keyIn, keyAt, keyEnd - keyAt, previous));
-  }
-
-  close(): void {
-    this.#pages.close();
+    throw error;
   }
 }
 
@@ -199,10 +134,8 @@ class LmdbStore implements Store {
     return this.#file.lastKey(bucket);
   }
 
-  rowCrc({ keyIn, keyAt, keyEnd, valueIn, valueAt, valueEnd }: RowCursor, previous: number): number {
-    const { pages } = this.#file;
-    if (keyIn === valueIn && keyEnd === valueAt) return pages.crc(keyIn, keyAt, valueEnd - keyAt, previous);
-    return pages.crc(valueIn, valueAt, valueEnd - valueAt, pages.crc(keyIn, keyAt, keyEnd - keyAt, previous));
+  rowCrc(row: RowCursor, previous: number): number {
+    return this.#file.pages.rowCrc(row, previous);
   }
 
   close(): void {

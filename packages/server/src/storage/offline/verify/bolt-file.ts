@@ -1,7 +1,7 @@
 /** Verifies etcd's own `db`: structure and row encoding. Without checksums, a wrong value may go unnoticed. */
 import { openBolt } from "../../bolt/index.ts";
-import { isDamage, openStore } from "../store.ts";
-import { inspectFile } from "../database-file.ts";
+import { isDamage } from "../store.ts";
+import { inspectFile } from "../../bolt/check.ts";
 import type { Report } from "./report.ts";
 import { nameOfRowAt, newRowFacts, type RowFacts, takeRow, verifyFacts } from "./rows.ts";
 
@@ -34,24 +34,19 @@ export function verifyBoltFile(
         for (const problem of problems) report.add("lost", file, problem, CONSEQUENCE);
         if (problems.length > 0) return undefined;
       }
-    } finally {
-      bolt.close();
-    }
-    const store = openStore(file, "bbolt");
-    try {
-      for (const bucket of store.buckets) {
-        for (const rows = store.cursor(bucket); rows.next(); onProgress(store.bytesRead)) {
+      for (const bucket of bolt.buckets) {
+        for (const rows = bolt.cursor(bucket); rows.next(); onProgress(bolt.bytesRead)) {
           const problem = takeRow(bucket, rows, facts);
           if (problem === undefined) continue;
           report.add("lost", file, `${nameOfRowAt(bucket, rows.key, rows.value)}: ${problem}`, "this row is lost");
         }
       }
     } finally {
-      store.close();
+      bolt.close();
     }
   } catch (error) {
-    if (!isDamage(error) && !(error instanceof Error && error.name === "OfflineError")) throw error;
-    report.add("lost", file, (error as Error).message, CONSEQUENCE);
+    if (!isDamage(error)) throw error;
+    report.add("lost", file, error.message, CONSEQUENCE);
     return undefined;
   }
   verifyFacts(file, facts, report);

@@ -1,0 +1,213 @@
+/**
+ * Reads the pages of a bbolt file and decodes their elements. Nothing in the file is trusted: page numbers, counts,
+ * offsets and lengths are checked before use, and errors name the page.
+ */
+import fs from "node:fs";
+import { PageFile, readFully } from "../page-file.ts";
+import {
+  BoltError,
+  BUCKET_HEADER_BYTES,
+  decodeMeta,
+  ELEMENT_BYTES,
+  ELEMENT_IS_BUCKET,
+  FLAG_LEAF,
+  META_BYTES,
+  type Meta,
+  PAGE_HEADER_BYTES,
+  pageNumber,
+} from "./format.ts";
+
+const DEFAULT_PAGE_BYTES = 4096;
+/** Levels of a tree; ends the descent if pages form a cycle. */
+export const DEPTH_MAX = 64;
+
+/** Page in memory of its own, including its overflow pages. */
+export interface Page {
+  /** 0 for the page of an inline bucket. */
+  readonly number: number;
+  readonly flags: number;
+  readonly count: number;
+  readonly bytes: Buffer;
+}
+
+/** Number of a tree's root page, or the only page of an inline bucket. */
+export type Root = number | Page;
+
+/** Returns the current meta page, selected as bbolt does. Throws {@link BoltError} with bbolt's texts. */
+export function boltMeta(path: string): Meta {
+  const fd = fs.openSync(path, "r");
+  try {
+    return readMeta(fd);
+  } finally {
+    fs.closeSync(fd);
+  }
+}
+
+function readMeta(fd: number): Meta {
+  const fileBytes = fs.fstatSync(fd).size;
+  if (fileBytes < DEFAULT_PAGE_BYTES) throw new BoltError("invalid database");
+  const pageSizeBytes = findPageSize(fd);
+  if (pageSizeBytes < 512 || pageSizeBytes > 2 ** 24 || (pageSizeBytes & (pageSizeBytes - 1)) !== 0) {
+    throw new BoltError("invalid database");
+  }
+  const [first, second] = [metaAt(fd, 0), metaAt(fd, pageSizeBytes)];
+  const isSecond = !("refusal" in second) && ("refusal" in first || second.transactionId > first.transactionId);
+  const meta = isSecond ? second : first;
+  if ("refusal" in meta) throw new BoltError(meta.refusal);
+  if (fileBytes < 2 * pageSizeBytes) throw new BoltError("file size too small");
+  const sizeBytes = meta.highWater * pageSizeBytes;
+  if (sizeBytes > fileBytes) throw new BoltError(`file is truncated: ${fileBytes} bytes of ${sizeBytes}`);
+  // The two meta pages may disagree; only this page size has been checked.
+  return { ...meta, pageSizeBytes };
+}
+
+/** Asks the first meta page; if that is damaged, looks for the second at every possible page size. */
+function findPageSize(fd: number): number {
+  for (let position = 0; position <= 2 ** 24; position = Math.max(1024, 2 * position)) {
+    const meta = metaAt(fd, position);
+    if (!("refusal" in meta)) return meta.pageSizeBytes;
+  }
+  return DEFAULT_PAGE_BYTES;
+}
+
+function metaAt(fd: number, position: number): ReturnType<typeof decodeMeta> {
+  const record = Buffer.alloc(META_BYTES);
+  return decodeMeta(record.subarray(0, readFully(fd, record, 0, META_BYTES, position + PAGE_HEADER_BYTES)));
+}
+
+export class BoltPages {
+  readonly file: PageFile;
+  readonly meta: Meta;
+  /** Undefined if pages may be reached twice. */
+  readonly #reached: PageSet | undefined;
+  reachedPages = 0;
+  // Location of the current page; set by `locate`.
+  buffer: Buffer = Buffer.alloc(0);
+  at = 0;
+  bytes = 0;
+  flags = 0;
+  count = 0;
+
+  constructor(path: string, { refusesRevisits = false } = {}) {
+    const fd = fs.openSync(path, "r");
+    try {
+      this.meta = readMeta(fd);
+      this.file = new PageFile(fd);
+      this.#reached = refusesRevisits ? new PageSet(this.meta) : undefined;
+    } catch (error) {
+      fs.closeSync(fd);
+      throw error;
+    }
+  }
+
+  /** Makes a page the current one. Its bytes are valid until the next page is read. */
+  locate(number: number): void {
+    const { meta, file } = this;
+    if (!(number >= 2 && number < meta.highWater)) {
+      throw new BoltError(`page ${number}: out of bounds (the file ends before page ${meta.highWater})`);
+    }
+    const position = number * meta.pageSizeBytes;
+    if (!file.locate(position, meta.pageSizeBytes)) throw new BoltError(`page ${number}: the file ends inside it`);
+    let { buffer, at } = file;
+    const overflow = buffer.readUInt32LE(at + 12);
+    if (number + overflow >= meta.highWater) {
+      throw new BoltError(`page ${number}: ${overflow} overflow pages reach beyond the file`);
+    }
+    this.bytes = (overflow + 1) * meta.pageSizeBytes;
+    if (overflow > 0) {
+      if (!file.locate(position, this.bytes)) throw new BoltError(`page ${number}: the file ends inside it`);
+      ({ buffer, at } = file);
+    }
+    if (
+      buffer.readUInt32LE(at) !== number % 0x1_0000_0000 ||
+      buffer.readUInt32LE(at + 4) !== Math.floor(number / 0x1_0000_0000)
+    ) {
+      throw new BoltError(`page ${number}: says that it is page ${pageNumber(buffer.readBigUInt64LE(at))}`);
+    }
+    this.buffer = buffer;
+    this.at = at;
+    this.flags = buffer.readUInt16LE(at + 8);
+    this.count = buffer.readUInt16LE(at + 10);
+    this.reachedPages += overflow + 1;
+    for (let n = number; this.#reached && n <= number + overflow; n++) {
+      if (!this.#reached.add(n)) throw new BoltError(`page ${n}: multiple references`);
+    }
+  }
+
+  /** Returns a copy of a page. */
+  read(number: number): Page {
+    this.locate(number);
+    const { flags, count, buffer, at, bytes } = this;
+    return { number, flags, count, bytes: Buffer.from(buffer.subarray(at, at + bytes)) };
+  }
+
+  close(): void {
+    this.file.close();
+  }
+}
+
+/** Set of page numbers, one bit per page of the file. */
+export class PageSet {
+  readonly #bits: Uint8Array;
+
+  constructor({ highWater }: Meta) {
+    this.#bits = new Uint8Array(Math.ceil(highWater / 8));
+  }
+
+  has(n: number): boolean {
+    return ((this.#bits[n >>> 3] as number) & (1 << (n & 7))) !== 0;
+  }
+
+  /** Returns false if the page was in the set already. */
+  add(n: number): boolean {
+    if (this.has(n)) return false;
+    this.#bits[n >>> 3] = (this.#bits[n >>> 3] as number) | (1 << (n & 7));
+    return true;
+  }
+}
+
+export const beyondPage = (number: number) => new BoltError(`page ${number}: an element reaches beyond the page`);
+
+export interface LeafElement {
+  readonly key: Buffer;
+  readonly value: Buffer;
+  readonly isBucket: boolean;
+}
+
+function part(page: Page, start: number, length: number): Buffer {
+  const end = start + length;
+  if (end > page.bytes.length) throw beyondPage(page.number);
+  return page.bytes.subarray(start, end);
+}
+
+export function leafElement(page: Page, index: number): LeafElement {
+  const at = PAGE_HEADER_BYTES + index * ELEMENT_BYTES;
+  const element = part(page, at, ELEMENT_BYTES);
+  const keyStart = at + element.readUInt32LE(4);
+  const keyLength = element.readUInt32LE(8);
+  return {
+    key: part(page, keyStart, keyLength),
+    value: part(page, keyStart + keyLength, element.readUInt32LE(12)),
+    isBucket: (element.readUInt32LE(0) & ELEMENT_IS_BUCKET) !== 0,
+  };
+}
+
+export function branchElement(page: Page, index: number): { key: Buffer; child: number } {
+  const at = PAGE_HEADER_BYTES + index * ELEMENT_BYTES;
+  const element = part(page, at, ELEMENT_BYTES);
+  return {
+    key: part(page, at + element.readUInt32LE(0), element.readUInt32LE(4)),
+    child: pageNumber(element.readBigUInt64LE(8)),
+  };
+}
+
+export function bucketRoot(value: Buffer, name: string): Root {
+  if (value.length < BUCKET_HEADER_BYTES) throw new BoltError(`bucket "${name}": its header is cut short`);
+  const root = pageNumber(value.readBigUInt64LE(0));
+  if (root !== 0) return root;
+  const bytes = value.subarray(BUCKET_HEADER_BYTES);
+  if (bytes.length < PAGE_HEADER_BYTES || bytes.readUInt16LE(8) !== FLAG_LEAF) {
+    throw new BoltError(`bucket "${name}": its inline page is no leaf`);
+  }
+  return { number: 0, flags: FLAG_LEAF, count: bytes.readUInt16LE(10), bytes };
+}
