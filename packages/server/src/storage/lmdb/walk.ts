@@ -11,10 +11,11 @@ import { SUM_BYTES, SUMS_MARK, sumBytesOf } from "../backend/sums.ts";
 import { TABLES, type Table } from "../backend/types.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { compareRanges, copyRange, PageFile } from "../page-file.ts";
-import { RowCursor, type RowStore } from "../rows.ts";
+import { ListCursor, RowCursor, type RowStore } from "../rows.ts";
 import {
   decodeLmdbMeta,
   decodeTree,
+  EMPTY_TREE,
   LmdbFileError,
   type LmdbMeta,
   LONG_VALUE_BYTES,
@@ -144,13 +145,13 @@ export class LmdbFile implements RowStore {
   /** Returns a cursor over rows as the server sees them. Throws for a row with a wrong checksum. */
   cursor(table: string): RowCursor {
     const tree = this.tables.get(table);
-    if (!tree) return new EmptyCursor();
+    if (!tree) return new ListCursor([]);
     return new TreeCursor(this, tree, this.sumBytes(table), table);
   }
 
   /** Like {@link cursor}, but does not verify the checksums, which stay part of the values. */
   rawCursor(table: string): TreeCursor {
-    return new TreeCursor(this, this.tables.get(table) ?? NO_TREE, 0, table);
+    return new TreeCursor(this, this.tables.get(table) ?? EMPTY_TREE, 0, table);
   }
 
   /**
@@ -233,23 +234,6 @@ export class LmdbFile implements RowStore {
     if (this.#isOwn) this.pages.close();
   }
 }
-
-class EmptyCursor extends RowCursor {
-  next(): boolean {
-    return false;
-  }
-}
-
-const NO_TREE: TreeRecord = {
-  pad: 0,
-  flags: 0,
-  depth: 0,
-  branchPages: 0,
-  leafPages: 0,
-  overflowPages: 0,
-  entries: 0,
-  root: undefined,
-};
 
 interface Branch {
   readonly page: Buffer;
