@@ -9,6 +9,8 @@
 //     --dir DIR        parent of the data dirs; choose the disk to be measured (default: the temporary folder)
 //     --fixtures DIR   keep the filled data dirs there and reuse them
 //     --ours DIR       programs to measure as ours (default: bin/); --ours-flags 'FLAGS' adds flags for them
+//     --together       measure both servers at the same time, so that a noisy machine slows both alike. For comparing
+//                      two builds of this server; it would favour a server with more threads
 //     --profile        write a CPU profile of our server for each row, next to the results
 //
 // Prints a table, and writes it to bench/results/ as Markdown, with all values as JSON and an SVG plot. Each row starts
@@ -42,6 +44,7 @@ const { values } = parseArgs({
     ours: { type: "string" },
     "ours-flags": { type: "string" },
     list: { type: "boolean" },
+    together: { type: "boolean" },
     profile: { type: "boolean" },
   },
 });
@@ -130,9 +133,9 @@ async function measure(name, row, kind, round) {
       cluster,
       seconds,
       quick,
-      scratch: work,
+      scratch: dir,
       generate: withServer,
-      h2load: (load) => h2loadRange({ ...load, port: cluster.endpoints[0].port, scratch: work, pids: cluster.pids }),
+      h2load: (load) => h2loadRange({ ...load, port: cluster.endpoints[0].port, scratch: dir, pids: cluster.pids }),
       firstRead: () => generate({ kind: "firstRead", endpoints: cluster.endpoints }),
       settle: () => sleep((quick ? 2 : SETTLE_SECONDS) * 1000),
       memoryNow: () => memoryOf(cluster.pids),
@@ -169,15 +172,18 @@ for (const [name, row] of wanted) {
     continue;
   }
   const runs = Object.fromEntries(Object.keys(kinds).map((kind) => [kind, []]));
+  for (const kind of Object.values(kinds)) await fixtureDir(kind, row.fixture ?? "empty");
   // Alternate which server is measured first, because the second measurement may be faster or slower.
   for (let round = 0; round < rounds; round++) {
     const order = Object.entries(kinds);
     if (round % 2 === 1) order.reverse();
-    for (const [kind, what] of order) {
+    const run = async ([kind, what]) => {
       const found = await measure(name, row, what, round);
       runs[kind].push(found);
       for (const text of found.errorTexts ?? []) process.stderr.write(`${name}, ${kind}: ${text}\n`);
-    }
+    };
+    if (values.together) await Promise.all(order.map(run));
+    else for (const entry of order) await run(entry);
   }
   all[name] = runs;
   summaries[name] = summarize(row, runs);
