@@ -6,7 +6,7 @@ import { assert } from "../lib/assert.ts";
 import type { Entry, EntryType } from "../pb/raftpb.ts";
 
 /** Larger payloads are referenced instead of copied. */
-const COPIED_BYTES_MAX = 16 * 1024;
+const COPIED_BYTES_MAX = 4 * 1024;
 
 const HAS_DATA = 0x80;
 

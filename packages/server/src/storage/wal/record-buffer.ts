@@ -27,7 +27,7 @@ export const RecordType = { metadata: 1, entry: 2, state: 3, crc: 4, snapshot: 5
 
 export const FRAME_HEADER_BYTES = 8;
 
-/** Memory kept between batches; a larger buffer is released after its batch. */
+/** Memory kept between batches; a larger buffer is released after a batch that did not need it. */
 const KEPT_BYTES_MAX = 4 * 1024 * 1024;
 const FIRST_BYTES = 64 * 1024;
 
@@ -68,10 +68,11 @@ export class RecordBuffer {
   }
 
   clear(): void {
+    if (this.#bytes.length > Math.max(KEPT_BYTES_MAX, 8 * this.#used))
+      this.#bytes = Buffer.allocUnsafeSlow(FIRST_BYTES);
     this.#used = 0;
     this.#separate = [];
     this.#separateBytes = 0;
-    if (this.#bytes.length > KEPT_BYTES_MAX) this.#bytes = Buffer.allocUnsafeSlow(FIRST_BYTES);
   }
 
   #reserve(bytes: number): void {
