@@ -4,7 +4,6 @@ export {
   isLeftOutOfHash,
   readClusterVersion,
   readCompactRevisions,
-  readConfStateJson,
   readConsistentIndex,
   readDowngradeJson,
   readStorageVersion,

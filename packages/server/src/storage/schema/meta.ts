@@ -72,12 +72,7 @@ export function writeFinishedCompactRevision(tx: BackendTxn, revision: number): 
   tx.put("meta", FINISHED_COMPACT_REVISION, revisionRow(revision));
 }
 
-/** Returns the conf state as JSON, with IDs as plain numbers: `{"voters":[7101852577860610209],"auto_leave":false}`. */
-export function readConfStateJson(reader: BackendReader): string | undefined {
-  const bytes = reader.peek("meta", CONF_STATE);
-  return bytes && utf8Text(bytes);
-}
-
+/** Stores the conf state as JSON, with IDs as plain numbers: `{"voters":[7101852577860610209],"auto_leave":false}`. */
 export function writeConfStateJson(tx: BackendTxn, json: string): void {
   tx.put("meta", CONF_STATE, utf8Bytes(json));
 }
