@@ -16,7 +16,7 @@ export const COMPACTION_HASHES_MAX = 10;
 export const FIRST_SLICE_KEYS = 1000;
 
 /** Keys per later slice. It delays other work by about 0.25 ms. Ours. */
-export const READ_SLICE_KEYS = 256;
+export const READ_SLICE_KEYS = 192;
 
 /** Maximum bytes read per slice, except for a single larger pair. Ours. */
 export const READ_SLICE_BYTES = 1024 * 1024;

@@ -6,8 +6,8 @@ import { EncodedMessage, StatusError, StreamedMessage } from "../../rpc/index.ts
 /** Responses up to this size are sent as a whole; larger ones are streamed as fast as the client reads. */
 const WHOLE_BYTES_MAX = 64 * 1024;
 
-/** Size of the groups in which existing pieces are passed on. */
-const PART_BYTES = 4 * 1024 * 1024;
+/** Size of the groups in which existing pieces are passed on. Writes of other clients run between two of them. */
+const PART_BYTES = 256 * 1024;
 
 /** grpc-go's limit. */
 const MESSAGE_BYTES_MAX = 2 ** 31 - 1;

@@ -82,7 +82,8 @@ export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBo
     if (pairs) step = addPairs(source, pairs, part, keysMax, body);
     else {
       const before = body.byteLength;
-      const max = { keysMax: Math.min(keysMax, bounds.read.keysMax), bytesMax: PAIR_CACHE_BLOCK_BYTES_MAX };
+      const readKeysLeft = Math.max(1, bounds.read.keysMax - readKeys);
+      const max = { keysMax: Math.min(keysMax, readKeysLeft), bytesMax: PAIR_CACHE_BLOCK_BYTES_MAX };
       step =
         block.changedAt <= source.revision
           ? listLive(source.reader, part, max, body)

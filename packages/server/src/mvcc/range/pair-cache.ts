@@ -82,6 +82,9 @@ export class BlockPairs {
   indexOf(key: Uint8Array, from = 0): number {
     let low = from;
     let high = this.keys;
+    // Most blocks of a listing lie completely inside its range.
+    if (low >= high || compareBytes(this.key(high - 1), key) < 0) return high;
+    if (compareBytes(this.key(low), key) >= 0) return low;
     while (low < high) {
       const middle = (low + high) >>> 1;
       if (compareBytes(this.key(middle), key) < 0) low = middle + 1;

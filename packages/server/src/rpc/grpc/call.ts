@@ -296,7 +296,9 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
         this.#drain ??= deferred();
         await this.#drain.promise;
       }
-      await message.nextTurn?.();
+      // Without a pause after the last part, the trailers are sent together with it.
+      const pause = left > 0 || !message.isHeld ? message.nextTurn?.() : undefined;
+      if (pause) await pause;
       if (this.over) throw this.over;
     }
     if (left !== 0) throw new Error(`an answer of ${message.byteLength} bytes had ${left} more or less`);

@@ -32,10 +32,16 @@ function storeRows(
   const low = options.start && options.start.length > 0 ? options.start : undefined;
   const high = options.end;
   // In reverse, a missing `end` must be passed explicitly; otherwise lmdb stops before the key of one zero byte.
-  const range = reverse
-    ? { reverse, end: low, inclusiveEnd: low !== undefined, ...(high && { start: high, exclusiveStart: true }) }
-    : { ...(low && { start: low }), ...(high && { end: high }) };
-  const request = { ...range, values: !keysOnly, ...(transaction && { transaction }) };
+  // An object literal, because spreading options into it takes as long as a short scan.
+  const request = {
+    start: reverse ? high : low,
+    end: reverse ? low : high,
+    reverse,
+    exclusiveStart: reverse && high !== undefined,
+    inclusiveEnd: reverse && low !== undefined,
+    values: !keysOnly,
+    transaction,
+  };
   const rows = store.getRange(request as unknown as Parameters<Store["getRange"]>[0]);
   const stored = rows[Symbol.iterator]() as unknown as Iterator<Row | Uint8Array>;
   return keysOnly || store.sumBytes === 0 ? stored : new RowsWithoutSums(stored as Iterator<Row>, store);
