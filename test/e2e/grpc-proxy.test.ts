@@ -210,6 +210,8 @@ it("prints the same help and errors as etcd's proxy", async (context) => {
     const [ours, theirs] = await Promise.all(
       [ourBin, realBin].map((bin) => run("etcd", ["grpc-proxy", ...args], { bin })),
     );
-    expect(ours, args.join(" ")).toEqual(theirs);
+    // These two flags are newer than 3.5.16.
+    const comparable = (ended: typeof ours) => JSON.stringify(ended).replace(/ +--tls-m(in|ax)-version .*?\\n/g, "");
+    expect(comparable(ours), args.join(" ")).toBe(comparable(theirs));
   }
 });

@@ -215,7 +215,9 @@ function ask(member: Member, [method, path, body, headers = {}]: Step, token: st
         response.on("data", (piece: string) => {
           text += piece;
           // The first line of an endless stream is enough.
-          if (/watch|observe/.test(path) && text.includes("\n")) response.destroy();
+          if (!/watch|observe/.test(path) || !text.includes("\n")) return;
+          text = text.substring(0, text.indexOf("\n") + 1);
+          response.destroy();
         });
         response.on("error", () => {});
         response.on("close", () =>
@@ -237,6 +239,7 @@ function shown(path: string, { status, headers, body }: Answer): string {
     .replace(/"(raft_term|dbSize|dbSizeInUse|raftIndex|raftAppliedIndex|hash)":\s*"?\d+"?/g, '"$1":"#"')
     .replace(/"(token|blob|remaining_bytes)":\s*"[^"]+"/g, '"$1":"#"')
     .replace(/"error":"(?:[^"\\]|\\.)*","code"/, '"code"')
+    .replace(/"(version|etcdserver)":\s*"3\.5\.[1-9]\d*"/g, '"$1":"3.5.#"')
     .replace(/"TTL":"(?:99|100)"/g, '"TTL":"#"')
     .replaceAll(/([,:]) (?=["{[])/g, "$1");
   return json({ status, headers: kept.sort(), body: path === "/v3/maintenance/snapshot" ? "" : text });

@@ -26,9 +26,9 @@ afterEach(async () => {
   for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
 });
 
-async function until(what: string, condition: () => boolean, timeoutMs = 20_000): Promise<void> {
+async function until(what: string, condition: () => boolean | Promise<boolean>, timeoutMs = 20_000): Promise<void> {
   const deadline = systemClock.monotonicMs() + timeoutMs;
-  while (!condition()) {
+  while (!(await condition())) {
     if (systemClock.monotonicMs() > deadline) throw new Error(`waited in vain: ${what}`);
     await systemClock.sleep(5);
   }
@@ -763,10 +763,7 @@ describe.skipIf(!realBin)("with a real etcd (ETCD_REAL_BIN)", () => {
     pump();
     await until("leadership given back", () => node.status().state !== "leader");
     // The removal is refused until it has been connected to every member for some time.
-    let removal = "";
-    for (let i = 0; i < 100 && !removal.includes("removed"); i++)
-      removal = await etcdctl("member", "remove", hexId(id));
-    expect(removal).toContain("removed from cluster");
+    await until("removed", async () => (await etcdctl("member", "remove", hexId(id))).includes("removed from cluster"));
     await until("told of the removal", () => isRemoved);
     expect(
       spawnSync(path.join(realBin as string, "etcdctl"), ["--endpoints", client, "get", "more"], {
