@@ -3,9 +3,10 @@
  * next start. The key is ECDSA P-521 with SHA-512; the certificate covers the hosts of the listen URLs.
  */
 import { generateKeyPairSync, webcrypto } from "node:crypto";
-import { existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, rmSync } from "node:fs";
 import { isIP } from "node:net";
 import path from "node:path";
+import { writeFileAtomically } from "../lib/atomic-file.ts";
 import { type Clock, dateAt } from "../lib/clock.ts";
 import { formatLogTime } from "../lib/go-format.ts";
 import { splitHostPort } from "../lib/listen-url.ts";
@@ -65,9 +66,11 @@ export async function selfSignedFiles(options: SelfSignedOptions): Promise<{ cer
     },
     webcrypto as unknown as Parameters<typeof x509.X509CertificateGenerator.createSelfSigned>[1],
   );
-  writeFileSync(certFile, `${certificate.toString("pem")}\n`, { mode: 0o644 });
+  // After a crash between the two writes, an older key must not be used with this certificate.
+  rmSync(keyFile, { force: true });
+  writeFileAtomically(certFile, `${certificate.toString("pem")}\n`, 0o644);
   logger.info("created cert file", { path: certFile });
-  writeFileSync(keyFile, privateKey.export({ type: "sec1", format: "pem" }), { mode: 0o600 });
+  writeFileAtomically(keyFile, privateKey.export({ type: "sec1", format: "pem" }), 0o600);
   logger.info("created key file", { path: keyFile });
   return { certFile, keyFile };
 }

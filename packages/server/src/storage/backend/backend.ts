@@ -28,7 +28,7 @@ import { DatabaseFile, openDatabaseFile, reasonOf, settingsOf } from "./database
 import { defragment, type Replay } from "./defragment.ts";
 import { Environment, type FileSizes, type Store } from "./environment.ts";
 import { ChunkPool, Layer, type ReservedSpace } from "./layer.ts";
-import { prepareEnvironmentFiles } from "./prepare.ts";
+import { createDatabaseAtomically, prepareEnvironmentFiles } from "./prepare.ts";
 import { aheadOf, countLayers, firstOf, indexOf, peekLayers, scanLayers } from "./reader.ts";
 import type {
   Backend,
@@ -524,14 +524,14 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   for (const name of fs.readdirSync(folder)) {
     if (name.startsWith(leftover)) fs.rmSync(path.join(folder, name), { recursive: true, force: true });
   }
-  const isNew = !fs.existsSync(options.path);
   verifyBackendFile(options.path);
+  createDatabaseAtomically(options.path);
   prepareEnvironmentFiles(options.path);
   const settings = settingsOf(options.path, options);
   const environment = new Environment(settings);
   try {
-    // The file's name must be as durable as the data committed to it.
-    if (isNew && !settings.noSync) await systemFiles.syncDirectory(folder);
+    // The file's name must be as durable as the data committed to it, even if a killed process has created it.
+    if (!settings.noSync) await systemFiles.syncDirectory(folder);
     const committer =
       options.commits === "inline"
         ? new InlineCommitter(environment, () => options.clock.monotonicMs())

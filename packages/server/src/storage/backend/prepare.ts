@@ -6,6 +6,7 @@
  * file, the process gets a SIGSEGV, because lmdb's open then uses freed memory.
  */
 import fs from "node:fs";
+import { writeFileAtomically } from "../../lib/atomic-file.ts";
 import { emptyLmdbFile } from "../lmdb/writer.ts";
 
 /** LMDB needs 65,744 bytes for the configured number of readers; a larger file just has more slots. */
@@ -16,8 +17,15 @@ const PERMISSIONS = 0o600;
 export function prepareEnvironmentFiles(file: string): void {
   // LMDB initializes a lock file without a holder, whatever its content.
   write(`${file}-lock`, Buffer.alloc(LOCK_FILE_BYTES));
-  if (!fs.existsSync(file) || fs.statSync(file).size === 0) write(file, emptyLmdbFile());
+  if (isMissing(file)) write(file, emptyLmdbFile());
 }
+
+/** Creates a member's database if there is none. A crash or a full disk leaves either no file or a complete one. */
+export function createDatabaseAtomically(file: string): void {
+  if (isMissing(file)) writeFileAtomically(file, emptyLmdbFile(), PERMISSIONS);
+}
+
+const isMissing = (file: string): boolean => !fs.existsSync(file) || fs.statSync(file).size === 0;
 
 /** Overwrites in place, so that existing blocks are sufficient on a full disk. */
 function write(file: string, content: Uint8Array): void {

@@ -1,7 +1,7 @@
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { afterEach, describe, expect, it } from "vitest";
+import { afterEach, describe, expect, it, vi } from "vitest";
 import { utf8Bytes } from "../../lib/bytes.ts";
 import { systemClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
@@ -79,6 +79,20 @@ describe("verifyBackendFile()", () => {
     second.fill(0, 4096, 4096 + 100);
     fs.writeFileSync(file, second);
     await expect(open(file)).rejects.toThrow(/head is damaged/);
+  });
+
+  it("opens after a first start that wrote only a part of the new file", async () => {
+    const file = await filled();
+    fs.rmSync(file);
+    const { writeFileSync } = fs;
+    const interrupted = vi.spyOn(fs, "writeFileSync").mockImplementation((target, content) => {
+      const bytes = content as Uint8Array;
+      const isLockFile = bytes.every((byte) => byte === 0);
+      writeFileSync(target, isLockFile ? bytes : bytes.subarray(0, 512));
+      if (!isLockFile) throw new Error("interrupted");
+    });
+    await expect(open(file).finally(() => interrupted.mockRestore())).rejects.toThrow("interrupted");
+    await (await open(file)).close();
   });
 
   it("refuses a directory in place of the file or its lock file", async () => {

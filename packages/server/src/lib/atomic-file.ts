@@ -1,0 +1,12 @@
+import fs from "node:fs";
+
+/**
+ * Writes a small file so that a crash or a full disk never leaves a part of it under its name. The name itself is
+ * durable only once the directory is synced. Blocks until the content is on disk, so use it only during startup.
+ */
+export function writeFileAtomically(file: string, content: string | Uint8Array, mode: number): void {
+  const temporary = `${file}.tmp`;
+  // Node 20 ignores `flush` for strings.
+  fs.writeFileSync(temporary, Buffer.from(content), { mode, flush: true });
+  fs.renameSync(temporary, file);
+}
