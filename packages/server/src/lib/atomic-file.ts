@@ -6,7 +6,6 @@ import fs from "node:fs";
  */
 export function writeFileAtomically(file: string, content: string | Uint8Array, mode: number): void {
   const temporary = `${file}.tmp`;
-  // Node 20 ignores `flush` for strings.
   fs.writeFileSync(temporary, Buffer.from(content), { mode, flush: true });
   fs.renameSync(temporary, file);
 }
