@@ -9,8 +9,8 @@
 //     --dir DIR        parent of the data dirs; choose the disk to be measured (default: the temporary folder)
 //     --fixtures DIR   keep the filled data dirs there and reuse them
 //     --ours DIR       programs to measure as ours (default: bin/); --ours-flags 'FLAGS' adds flags for them
-//     --together       measure both servers at the same time, so that a noisy machine slows both alike. For comparing
-//                      two builds of this server; it would favour a server with more threads
+//     --turn-ms N      run both servers at once and pause them in turns, so that a noisy machine slows both alike. Only
+//                      the ratios are meaningful. Use 50 for rates, and 800 for a p99, which must exclude the pauses
 //     --profile        write a CPU profile of our server for each row, next to the results
 //
 // Prints a table, and writes it to bench/results/ as Markdown, with all values as JSON and an SVG plot. Each row starts
@@ -26,6 +26,7 @@ import { parseArgs } from "node:util";
 import { ensure } from "../scripts/ensure.mjs";
 import { sleep } from "./generator/measure.mjs";
 import { h2loadRange, hasH2load } from "./side-by-side/h2load.mjs";
+import { timeSliced } from "./side-by-side/processes.mjs";
 import { markdown, median, number, plain, summarize, svg } from "./side-by-side/report.mjs";
 import { fixtures, rows } from "./side-by-side/rows.mjs";
 import { Cluster, generate, memoryOf } from "./side-by-side/servers.mjs";
@@ -44,13 +45,14 @@ const { values } = parseArgs({
     ours: { type: "string" },
     "ours-flags": { type: "string" },
     list: { type: "boolean" },
-    together: { type: "boolean" },
+    "turn-ms": { type: "string" },
     profile: { type: "boolean" },
   },
 });
 const quick = values.quick ?? false;
 const rounds = Number(values.rounds ?? (quick ? 1 : 3));
 const seconds = Number(values.seconds ?? (quick ? 2 : 5));
+const turnMs = Number(values["turn-ms"] ?? 0);
 const SETTLE_SECONDS = 5;
 
 const wanted = Object.entries(rows).filter(([name, { title }]) => {
@@ -95,7 +97,7 @@ async function fixtureDir(kind, name) {
   const cluster = new Cluster({ kind, dir, flags: kind.flags });
   await cluster.start();
   const load = spec.perTxn > 1 ? { connections: 4, streams: 4 } : { connections: 50, streams: 10 };
-  const { perSecond } = await generate({ kind: "fill", endpoints: cluster.endpoints, ...load, ...spec, keys });
+  const { perSecond } = await generate(kind, { kind: "fill", endpoints: cluster.endpoints, ...load, ...spec, keys });
   await cluster.stop();
   process.stderr.write(`  ${kind.name}: ${keys} keys put at ${number(perSecond)}/s\n`);
   fs.writeFileSync(path.join(dir, "complete"), "");
@@ -126,7 +128,7 @@ async function measure(name, row, kind, round) {
   const { members: size = 1, hasTls } = row;
   const cluster = new Cluster({ kind, dir, size, flags: kind.flags, nodeFlags: profile, hasTls });
   const withServer = (job) =>
-    generate({ ...within(job, fixture?.keys), endpoints: cluster.endpoints, pids: cluster.pids });
+    generate(kind, { ...within(job, fixture?.keys), endpoints: cluster.endpoints, pids: cluster.pids });
   try {
     if (!row.startsItself) await cluster.start();
     const found = await row.run({
@@ -135,8 +137,9 @@ async function measure(name, row, kind, round) {
       quick,
       scratch: dir,
       generate: withServer,
-      h2load: (load) => h2loadRange({ ...load, port: cluster.endpoints[0].port, scratch: dir, pids: cluster.pids }),
-      firstRead: () => generate({ kind: "firstRead", endpoints: cluster.endpoints }),
+      h2load: (load) =>
+        h2loadRange(kind, { ...load, port: cluster.endpoints[0].port, scratch: dir, pids: cluster.pids }),
+      firstRead: () => generate(kind, { kind: "firstRead", endpoints: cluster.endpoints }),
       settle: () => sleep((quick ? 2 : SETTLE_SECONDS) * 1000),
       memoryNow: () => memoryOf(cluster.pids),
     });
@@ -154,7 +157,7 @@ const cpu = os.cpus();
 const context = {
   what:
     `${os.availableParallelism()} cores (${cpu[0]?.model.trim()}), node ${process.version}, ` +
-    `${rounds} round(s) of ${seconds} s, ${new Date().toISOString().slice(0, 10)}`,
+    `${rounds} round(s) of ${seconds} s${turnMs > 0 ? ` in turns of ${turnMs} ms` : ""}, ${new Date().toISOString().slice(0, 10)}`,
 };
 
 function write() {
@@ -175,15 +178,15 @@ for (const [name, row] of wanted) {
   for (const kind of Object.values(kinds)) await fixtureDir(kind, row.fixture ?? "empty");
   // Alternate which server is measured first, because the second measurement may be faster or slower.
   for (let round = 0; round < rounds; round++) {
-    const order = Object.entries(kinds);
+    const order = Object.values(kinds);
     if (round % 2 === 1) order.reverse();
-    const run = async ([kind, what]) => {
-      const found = await measure(name, row, what, round);
-      runs[kind].push(found);
-      for (const text of found.errorTexts ?? []) process.stderr.write(`${name}, ${kind}: ${text}\n`);
+    const run = async (kind) => {
+      const found = await measure(name, row, kind, round);
+      runs[kind.name].push(found);
+      for (const text of found.errorTexts ?? []) process.stderr.write(`${name}, ${kind.name}: ${text}\n`);
     };
-    if (values.together) await Promise.all(order.map(run));
-    else for (const entry of order) await run(entry);
+    if (turnMs > 0) await timeSliced(order, turnMs, run);
+    else for (const kind of order) await run(kind);
   }
   all[name] = runs;
   summaries[name] = summarize(row, runs);

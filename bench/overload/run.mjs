@@ -93,7 +93,7 @@ async function measure(name, run, prepare = () => {}) {
   try {
     await cluster.start();
     const [endpoint] = cluster.endpoints;
-    await prepare(endpoint);
+    await prepare(endpoint, cluster.kind);
     const before = memory();
     let peak = before;
     const watching = setInterval(() => {
@@ -183,9 +183,9 @@ await measure(
     }
     return `5 clients that take 1 kB/s of 1 GB each (${taken} bytes taken)`;
   },
-  async (endpoint) => {
+  async (endpoint, kind) => {
     const load = { connections: 2, streams: 5, prefix: "r/", keys: 17_000, valueBytes: 60_000 };
-    await generate({ kind: "fill", endpoints: [endpoint], ...load });
+    await generate(kind, { kind: "fill", endpoints: [endpoint], ...load });
     await sleep(2000);
   },
 );

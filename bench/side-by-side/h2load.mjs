@@ -5,13 +5,14 @@ import path from "node:path";
 import { framed } from "../generator/connection.mjs";
 import { cpuOf } from "../generator/measure.mjs";
 import { paths, range } from "../generator/messages.mjs";
+import { outputOf } from "./processes.mjs";
 
 export const hasH2load = () => spawnSync("h2load", ["--version"]).status === 0;
 
 /**
  * Measures ranges of one key. h2load does not check gRPC statuses, so the caller must verify one request beforehand.
  */
-export function h2loadRange({ port, connections, streams, seconds, serializable, scratch, pids }) {
+export async function h2loadRange(kind, { port, connections, streams, seconds, serializable, scratch, pids }) {
   const body = path.join(scratch, "h2load-body");
   const log = path.join(scratch, "h2load-log");
   fs.rmSync(log, { force: true });
@@ -24,16 +25,11 @@ export function h2loadRange({ port, connections, streams, seconds, serializable,
     return (Number(fields[13]) + Number(fields[14])) * 10;
   };
   const cpuBefore = childCpu();
-  const { status, stdout, stderr } = spawnSync(
-    "h2load",
-    [
-      ...["-c", String(connections), "-m", String(streams), "-D", String(seconds), "--warm-up-time", "1"],
-      ...["-d", body, "-H", "content-type: application/grpc", "-H", "te: trailers", "--log-file", log],
-      `http://127.0.0.1:${port}${paths.range}`,
-    ],
-    { encoding: "utf8", maxBuffer: 2 ** 26 },
-  );
-  if (status !== 0) throw new Error(`h2load ended with ${status}: ${stderr}`);
+  const stdout = await outputOf(kind, "h2load", [
+    ...["-c", String(connections), "-m", String(streams), "-D", String(seconds), "--warm-up-time", "1"],
+    ...["-d", body, "-H", "content-type: application/grpc", "-H", "te: trailers", "--log-file", log],
+    `http://127.0.0.1:${port}${paths.range}`,
+  ]);
   const count = Number(/requests: \d+ total, \d+ started, (\d+) done, \d+ succeeded/.exec(stdout)?.[1]);
   const perSecond = Number(/finished in [\d.]+s, ([\d.]+) req\/s/.exec(stdout)?.[1]);
   const generatorCpuMs = childCpu() - cpuBefore;

@@ -1,38 +1,19 @@
 // Starts and stops the measured servers, on free ports and with new data directories, and reads their resource usage
 // from /proc.
-import { execFileSync, spawn } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "../../scripts/free-ports.mjs";
+import { outputOf, start } from "./processes.mjs";
 
 const generatorFile = path.join(path.dirname(fileURLToPath(import.meta.url)), "../generator/main.mjs");
 const START_LIMIT_MS = 180_000;
 
-/** Running processes; killed when the benchmark exits for any reason. */
-const running = new Set();
-process.on("exit", () => {
-  for (const child of running) child.kill("SIGKILL");
-});
-for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
-
-/** Runs the load generator with a job and returns its results. */
-export async function generate(job) {
-  const child = spawn(process.execPath, [generatorFile, JSON.stringify(job)], { stdio: ["ignore", "pipe", "pipe"] });
-  running.add(child);
-  let out = "";
-  let err = "";
-  child.stdout.on("data", (chunk) => {
-    out += chunk;
-  });
-  child.stderr.on("data", (chunk) => {
-    err += chunk;
-  });
-  const [code] = await once(child, "close");
-  running.delete(child);
-  if (code !== 0) throw new Error(`the generator exited with code ${code}: ${err.slice(-2000)}`);
-  return JSON.parse(out);
+/** Runs the load generator with a job against a kind of server, and returns its results. */
+export async function generate(kind, job) {
+  return JSON.parse(await outputOf(kind, process.execPath, [generatorFile, JSON.stringify(job)]));
 }
 
 export const endpointOf = (port) => ({ host: "127.0.0.1", port });
@@ -99,7 +80,8 @@ export class Cluster {
       const url = `${this.tls ? "https" : "http"}://127.0.0.1:${port}`;
       const log = fs.openSync(path.join(this.dir, `member-${i}.log`), "a");
       const program = path.join(this.kind.bin, "etcd");
-      const child = spawn(
+      const child = start(
+        this.kind,
         this.nodeFlags ? process.execPath : program,
         [
           ...(this.nodeFlags ? [...this.nodeFlags, program] : []),
@@ -112,12 +94,10 @@ export class Cluster {
           ...(this.tls ? ["--client-cert-auth", "--trusted-ca-file", this.tls.certFile] : []),
           ...this.flags,
         ],
-        { stdio: ["ignore", log, log] },
+        log,
       );
       fs.closeSync(log);
-      running.add(child);
-      const ended = once(child, "close").then(() => running.delete(child));
-      return { child, port, ended };
+      return { child, port, ended: once(child, "close") };
     });
     return startedAt;
   }
@@ -125,7 +105,7 @@ export class Cluster {
   async ready() {
     const answer = Promise.all(
       this.endpoints.map((endpoint) =>
-        generate({ kind: "firstRead", endpoints: [endpoint], mustFind: false, limitMs: START_LIMIT_MS }),
+        generate(this.kind, { kind: "firstRead", endpoints: [endpoint], mustFind: false, limitMs: START_LIMIT_MS }),
       ),
     );
     const early = this.members.map((member, i) =>
