@@ -54,10 +54,7 @@ async function agree(members: readonly Member[]): Promise<void> {
 }
 
 describe("members with certificates", () => {
-  it("form a cluster, reject a wrong certificate name, and reload their certificates for each connection", {
-    // A wait once timed out for an unknown reason; the logs printed below would show it.
-    retry: 1,
-  }, async () => {
+  it("form a cluster, reject a wrong certificate name, and reload their certificates for each connection", async () => {
     using folder = temporaryFolder("peer-tls");
     const authority = await Authority.create(folder.path);
     const all = await places(folder.path, [ourBin, ourBin, ourBin]);
@@ -86,8 +83,8 @@ describe("members with certificates", () => {
       // The wrong name again: existing connections stay open, new ones are rejected.
       await authority.issue(third.name, "stranger");
       await one.kill();
+      // If the third member leads now, the first does not get ready until it accepts that member again.
       one = await launch(first, all, firstFlags);
-      await one.ready();
       await until("the stranger is refused again", () => refused.test(one.log));
 
       // Incomplete certificate files do not stop the server; the next connection reads them again.
