@@ -266,7 +266,7 @@ describe("a member's data", () => {
       expect(stdout).toMatch(/do not remove it.*\n?.*Move .*db\.lmdb away/);
       await using refusing = await Member.launch({ dataDir });
       await refusing.ended();
-      expect(refusing.log).toMatch(/another etcd went on with the one; move the other one away/);
+      expect(refusing.log).toMatch(/another etcd has used this data dir since; move the stale file away/);
       expect(fs.existsSync(theirs)).toBe(true);
       fs.renameSync(ours, path.join(folder.path, "away"));
       await checked();

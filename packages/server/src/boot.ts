@@ -492,8 +492,8 @@ async function refuseIfOvertaken(paths: DataDirPaths, snaps: SnapStore, snapshot
   const index = indexOfDatabase(boltFile, "bbolt");
   if (index === undefined || index < snapshotIndex) return;
   throw new Error(
-    `${boltFile} is at index ${index} and ${backendFile} before ${snapshotIndex}: another etcd went on with the one; ` +
-      "move the other one away",
+    `${boltFile} is at index ${index} and ${backendFile} before ${snapshotIndex}: ` +
+      "another etcd has used this data dir since; move the stale file away",
   );
 }
 

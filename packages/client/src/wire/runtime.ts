@@ -253,6 +253,8 @@ export class Reader {
       return b;
     }
     this.#varint();
+    // `| 0` keeps V8 from storing the value as a double, which would change the layout of all messages of the type.
+    if (this.#hi === 0 && this.#lo <= 0x7fff_ffff) return this.#lo | 0;
     return this.#hi >= 0x200000 ? Number.MAX_SAFE_INTEGER : this.#hi * TWO_32 + this.#lo;
   }
 

@@ -54,7 +54,7 @@ export class Leases {
   grant(request: LeaseGrantRequest, ctx: RequestContext): Answer<LeaseGrantResponse> {
     const { ids, proposals, quota } = this.#deps;
     if (!quota.allows(costOfLeaseGrant(request))) return proposals.refuseForSpace();
-    const leaseGrant = request.id === 0n ? { ...request, id: ids.leaseId() } : request;
+    const leaseGrant = request.id === 0n ? { ttl: request.ttl, id: ids.leaseId() } : request;
     return proposals.askAsUser({ leaseGrant }, ctx);
   }
 

@@ -319,6 +319,25 @@ describe("RaftLoop", () => {
     expect(set.applied.slice(1).join("")).toBe("abcdefghi");
   });
 
+  it.each([
+    { when: "after a shared save", before: ["a", "b"], isIdle: true, expected: [["x", "y"]] },
+    { when: "except after a single caller's save", before: ["a"], isIdle: true, expected: [["x"], ["y"]] },
+    { when: "except when there is other work", before: ["a", "b"], isIdle: false, expected: [["x"], ["y"]] },
+  ])("lets a few callers wait for each other $when", async ({ before, isIdle, expected }) => {
+    const set = setUp();
+    await elect(set);
+    Object.assign(set.state, { callers: 2, isIdle });
+    for (const [requestNumber, text] of before.entries()) propose(set.loop, requestNumber, text);
+    await settle();
+    set.saves.length = 0;
+    propose(set.loop, 20, "x");
+    await yieldToEventLoop();
+    await yieldToEventLoop();
+    propose(set.loop, 21, "y");
+    await settle();
+    expect(set.saves.map(({ entries }) => entries).filter((entries) => entries.length > 0)).toEqual(expected);
+  });
+
   it("sends the responses of a faster save after those of older ones", async () => {
     const set = setUp();
     await elect(set);

@@ -63,9 +63,9 @@ export interface ApplySink {
   install(snapshot: Snapshot): void;
 }
 
-/** With fewer callers, proposals are not held back after a save. */
+/** From this number of callers on, half of them make a full batch. */
 const MANY_CALLERS = 64;
-const BATCHING_TURNS_MAX = 3;
+const BATCHING_TURNS_MAX = 4;
 
 export interface RaftLoopDeps {
   readonly node: RawNode;
@@ -111,6 +111,7 @@ export class RaftLoop {
   #isBatching = false;
   /** Number of turns for which the proposals have been held back since the last save. */
   #batchingTurns = 0;
+  #lastBatchSize = 0;
   #hasTick = false;
   #lastTickMs: number;
   #refusalLoggedAtMs = Number.NEGATIVE_INFINITY;
@@ -261,15 +262,19 @@ export class RaftLoop {
   }
 
   /**
-   * Returns whether to hold proposals back for a larger batch: during a save and, with many callers, for a few turns
-   * after it. The bottleneck is then the CPU, not the disk, and batches of requests and responses cost less.
+   * Returns whether to hold proposals back for a larger batch: during a save, and for a few turns after it. Callers
+   * that were answered together send their next requests at nearly the same time, and can share a sync. A single caller
+   * is never held back, and a few callers only if the member has no other work, because turns are short then.
    */
   #shouldBatch(): boolean {
     const callers = this.#deps.callersToBatch();
     if (callers === 0) return false;
     if (this.#isSaving()) return true;
     const { length } = this.#proposals;
-    return length > 0 && callers >= MANY_CALLERS && length < callers / 2 && this.#batchingTurns++ < BATCHING_TURNS_MAX;
+    if (length === 0) return false;
+    const expectsMore =
+      callers >= MANY_CALLERS ? length < callers / 2 : Math.max(length, this.#lastBatchSize) > 1 && this.#deps.isIdle();
+    return expectsMore && this.#batchingTurns++ < BATCHING_TURNS_MAX;
   }
 
   #isSaving(): boolean {
@@ -317,6 +322,7 @@ export class RaftLoop {
     if (this.#proposals.length > 0 && this.#hasLeader() && this.#node.lead !== 0n && !this.#isBatching) {
       this.#proposalBytes = 0;
       this.#batchingTurns = 0;
+      this.#lastBatchSize = this.#proposals.length;
       this.#stepProposals(take(this.#proposals));
     }
   }

@@ -18,6 +18,9 @@ describe("Pace", () => {
     clock.advance(1);
     await rest;
     clock.advance(5);
+    await expect(pace.rest()).resolves.toBeUndefined();
+    clock.advance(100);
+    expect(pace.rest()).toBeUndefined();
     await pace.nextTurn();
   });
 });

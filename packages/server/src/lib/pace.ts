@@ -8,12 +8,18 @@ import { yieldToEventLoop } from "./wait.ts";
 /** Time after a latency-sensitive request during which slices are followed by pauses, in milliseconds. */
 const BUSY_MS = 5;
 
+/**
+ * Time after such a request during which slices are at least followed by a turn of the event loop. Otherwise the requests
+ * that arrive during a garbage collection or a slow sync would not be noticed until the long work ends.
+ */
+const RECENT_MS = 100;
+
 /** Length of a pause in milliseconds. With slices of a quarter of that, other work gets four fifths of the time. */
 const REST_MS = 1;
 
 export class Pace {
   readonly #clock: Clock;
-  #busyUntilMs = Number.NEGATIVE_INFINITY;
+  #touchedMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -21,12 +27,14 @@ export class Pace {
 
   /** Records a latency-sensitive request. */
   touch(): void {
-    this.#busyUntilMs = this.#clock.monotonicMs() + BUSY_MS;
+    this.#touchedMs = this.#clock.monotonicMs();
   }
 
-  /** Pauses if there were latency-sensitive requests just now; otherwise returns undefined. */
+  /** Pauses if there were latency-sensitive requests recently; otherwise returns undefined. */
   rest(): Promise<void> | undefined {
-    return this.#clock.monotonicMs() < this.#busyUntilMs ? this.#clock.sleep(REST_MS) : undefined;
+    const quietMs = this.#clock.monotonicMs() - this.#touchedMs;
+    if (quietMs < BUSY_MS) return this.#clock.sleep(REST_MS);
+    return quietMs < RECENT_MS ? yieldToEventLoop() : undefined;
   }
 
   /** Pauses between two slices. */

@@ -53,6 +53,5 @@ export {
   parseVersion,
   shortVersion,
   toClusterVersion,
-  V3_6,
   type Version,
 } from "./version.ts";

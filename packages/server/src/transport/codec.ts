@@ -158,7 +158,8 @@ class ReceiveBuffer {
   uint64At(offset: number): number {
     const high = this.#buffer.readUInt32BE(this.#start + offset);
     if (high > 0x001f_ffff) throw new CodecError("number out of range");
-    return high * 2 ** 32 + this.#buffer.readUInt32BE(this.#start + offset + 4);
+    const low = this.#buffer.readUInt32BE(this.#start + offset + 4);
+    return high === 0 ? low : high * 2 ** 32 + low;
   }
 
   view(offset: number, length: number): Buffer {

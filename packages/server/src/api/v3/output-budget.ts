@@ -24,20 +24,19 @@ export class OutputBudget {
   /** Charges work that was done. */
   pay(units: number): void {
     this.#left -= units;
-    void this.#turn();
+    if (!this.#isTurning) void this.#turn();
   }
 
   /** Resolves in a turn with budget left. The caller must do its work, and pay for it, without waiting in between. */
   next(): Promise<void> {
     const place = deferred();
     this.#waiting.add(place);
-    void this.#turn();
+    if (!this.#isTurning) void this.#turn();
     return place.promise;
   }
 
   /** Renews the budget once per turn while there is anybody waiting. */
   async #turn(): Promise<void> {
-    if (this.#isTurning) return;
     this.#isTurning = true;
     do {
       await yieldToEventLoop();

@@ -41,6 +41,9 @@ const PROGRESS_INTERVAL_MIN_MS = 100;
  */
 const ANSWERS_PER_TURN = 256;
 const EVENTS_PER_UNIT = 8;
+/** Units that one stream may send in a row. They share a system call, which costs more than ten small responses. */
+const UNITS_PER_SHARE = 16;
+
 type Sink = ResponseSink<Partial<WatchResponse>>;
 
 /** Errors reported as they are when a create is refused; all others are reported as PermissionDenied. */
@@ -205,17 +208,28 @@ class WatchSession {
     for (;;) {
       if (this.#budget.isSpent) await this.#budget.next();
       if (this.#signal.aborted) throw this.#signal.reason;
-      const delivery = this.#stream.take();
-      if (delivery) {
-        failpoint("beforeSendWatchResponse");
-        const isRoom = this.#deliver(delivery);
-        this.#budget.pay(1 + delivery.events.length / EVENTS_PER_UNIT);
-        if (!isRoom) await this.#out.drained();
-      } else {
+      const state = this.#sendShare();
+      if (state === "full") await this.#out.drained();
+      if (state === "empty") {
         await this.#wake.promise;
         this.#wake = deferred();
       }
     }
+  }
+
+  /** Sends responses until the outbox is empty, the connection is full, or other streams are next. */
+  #sendShare(): "empty" | "full" | "more" {
+    for (let sent = 0; sent < UNITS_PER_SHARE; ) {
+      const delivery = this.#stream.take();
+      if (!delivery) return "empty";
+      failpoint("beforeSendWatchResponse");
+      const hasSpace = this.#deliver(delivery);
+      const units = 1 + delivery.events.length / EVENTS_PER_UNIT;
+      this.#budget.pay(units);
+      sent += units;
+      if (!hasSpace) return "full";
+    }
+    return "more";
   }
 
   #deliver(delivery: WatchDelivery): boolean {
@@ -240,7 +254,7 @@ class WatchSession {
     if (whole.byteLength < limit || events.length < 2) return this.#out.write(whole);
     const marked = [...head, FRAGMENT_BYTES];
     const headLength = marked.reduce((sum, piece) => sum + piece.length, 0);
-    let isRoom = true;
+    let hasSpace = true;
     let from = 0;
     while (from < events.length) {
       let to = from;
@@ -253,10 +267,10 @@ class WatchSession {
         to++;
       }
       const pieces = piecesOf(events.slice(from, to));
-      isRoom = this.#out.write(new EncodedMessage([...(to < events.length ? marked : head), ...pieces]));
+      hasSpace = this.#out.write(new EncodedMessage([...(to < events.length ? marked : head), ...pieces]));
       from = to;
     }
-    return isRoom;
+    return hasSpace;
   }
 
   async #send(message: Partial<WatchResponse>): Promise<void> {

@@ -139,10 +139,11 @@ export function visitPairs(
   const { found, next } = readAt(reader, range, moment, keysMax);
   for (const { userKey, revision } of found) {
     if (readBytes >= READ_SLICE_BYTES) return { keys, next: userKey };
-    const stored = loadKeyValue(reader, revision.main, revision.sub);
+    const { main, sub } = revision;
+    const stored = loadKeyValue(reader, main, sub);
     readBytes += stored.length;
     const { createRevision, version, lease } = readKeyValue(stored);
-    if (!visit(userKey, { ...revision, createRevision, version, lease, inline: undefined })) {
+    if (!visit(userKey, { main, sub, createRevision, version, lease, inline: undefined })) {
       return { keys, next: userKey };
     }
     keys++;

@@ -116,15 +116,20 @@ class InKeyOrder implements Selection {
     this.#added = 0;
     this.#isCut = false;
     let range = this.#range;
-    for (let keysMax = bounds.firstKeysMax; ; keysMax = bounds.keysMax) {
+    // Only a read that can finish in the long first slice gets all of it: by its limit, or else by its count.
+    let keysMax =
+      this.#limit <= bounds.firstKeysMax ? bounds.firstKeysMax : Math.min(bounds.firstKeysMax, bounds.keysMax);
+    for (let isFirst = true; ; isFirst = false) {
       const slice = { ...bounds, keysMax };
       const isWhole = !this.#isFiltered && !this.#request.keysOnly;
       const { keys, next } = isWhole ? this.#list(range, slice, body) : this.#select(range, slice, body);
       this.#seen += keys;
       this.#next = next;
       if (!next || this.#isCut) return;
-      this.#moment.count(this.#range);
-      yield;
+      const count = this.#moment.count(this.#range) ?? Number.POSITIVE_INFINITY;
+      const canFinish = isFirst && keys >= keysMax && count <= bounds.firstKeysMax;
+      if (!canFinish) yield;
+      keysMax = canFinish ? bounds.firstKeysMax : bounds.keysMax;
       range = { ...range, start: next };
     }
   }

@@ -123,8 +123,8 @@ class OtherForms {
     const made = this.#withPrev[index];
     if (made) return made;
     const { isDelete, modRevision: revision, row: stored } = this.#events[index] as WatchEvent;
-    const at = { isDelete, revision };
-    const event = encodeEvent({ ...at, stored, prevStored: previousOf(this.#source, at, stored) });
+    const prevStored = previousOf(this.#source, { isDelete, revision }, stored);
+    const event = encodeEvent({ isDelete, revision, stored, prevStored });
     this.#withPrev[index] = event;
     return event;
   }

@@ -168,9 +168,9 @@ class WatchStream {
     };
     const watcher = new ClientWatcher(id, request, header, client);
     this.#watchers.set(id, watcher);
-    const isRoom = this.#out.write({ header, watchId: id, created: true });
+    const hasSpace = this.#out.write({ header, watchId: id, created: true });
     watches.add(watcher);
-    if (!isRoom) await this.#out.drained();
+    if (!hasSpace) await this.#out.drained();
   }
 
   /** Reads the range without its keys. Throws if the client may not read it. */

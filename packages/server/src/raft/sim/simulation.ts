@@ -170,8 +170,8 @@ class Simulation {
     }
     const change = (): { type: number; nodeId: NodeId } => {
       const kind = this.#world.random.below(5);
-      const isRoom = this.#nodes.size < NODES_MAX;
-      if (kind <= 1 && isRoom) {
+      const hasSpace = this.#nodes.size < NODES_MAX;
+      if (kind <= 1 && hasSpace) {
         const added = this.#addNode(BigInt(this.#nodes.size + 1));
         added.start();
         const type = kind === 0 ? ConfChangeType.ConfChangeAddNode : ConfChangeType.ConfChangeAddLearnerNode;

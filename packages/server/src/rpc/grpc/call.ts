@@ -140,6 +140,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
         // Common case: the whole message is in this piece.
         if (rest.length >= end) {
           this.#message(rest[0] as number, rest.subarray(PREFIX_BYTES, end), end);
+          if (rest.length === end) return;
           rest = rest.subarray(end);
           continue;
         }

@@ -145,7 +145,8 @@ class GrpcServer implements RpcServer {
       finishWithError(stream, Code.Unimplemented, this.#unknown(path));
       return undefined;
     }
-    return { ...route, metadata: new HeaderMetadata(headers), encoding, timeoutMs };
+    // No spread: it is slow, and this runs for every call with a deadline, whose headers are never the same.
+    return { method: route.method, handler: route.handler, metadata: new HeaderMetadata(headers), encoding, timeoutMs };
   }
 
   #unknown(path: string): string {

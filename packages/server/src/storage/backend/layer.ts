@@ -15,7 +15,7 @@
  * effect, because the worker keeps only the last record of each key.
  */
 import { assert } from "../../lib/assert.ts";
-import { type KeyString, keyString } from "../../lib/bytes.ts";
+import type { KeyString } from "../../lib/bytes.ts";
 import { systemRandom } from "../../lib/random.ts";
 import { KEY_BYTES_MAX } from "./types.ts";
 
@@ -199,15 +199,13 @@ class LayerTable implements SortedKeys {
       const chunk = this.#chunks[Math.floor(position / CHUNK_SPAN)] as Buffer;
       const start = (position % CHUNK_SPAN) + HEADER_BYTES;
       const end = start + ((chunk[start - 6] as number) | ((chunk[start - 5] as number) << 8));
-      this.#names.push(keyString(chunk.subarray(start, end)));
+      this.#names.push(chunk.toString("latin1", start, end) as KeyString);
       fresh.push(entry);
     }
     if (fresh.length === 0) return this;
     const names = this.#names;
-    const order = (a: number, b: number): number => {
-      const [left, right] = [names[a] as KeyString, names[b] as KeyString];
-      return left < right ? -1 : left > right ? 1 : 0;
-    };
+    // Different entries never have equal keys.
+    const order = (a: number, b: number): number => ((names[a] as KeyString) < (names[b] as KeyString) ? -1 : 1);
     const sorted = this.#sorted;
     const last = sorted.at(-1);
     if (isAscending(fresh, order) && (last === undefined || order(last, fresh[0] as number) < 0)) {
@@ -215,9 +213,26 @@ class LayerTable implements SortedKeys {
     } else if (fresh.length < 16) {
       for (const entry of fresh) sorted.splice(lowerBound(this, names[entry] as KeyString), 0, entry);
     } else {
-      this.#sorted = merge(sorted, fresh.sort(order), order);
+      this.#merge(fresh.sort(order));
     }
     return this;
+  }
+
+  /** Inserts sorted entries, from the last to the first. Skips most of the old keys, because comparing them is slow. */
+  #merge(fresh: readonly number[]): void {
+    const sorted = this.#sorted;
+    const stride = Math.ceil(sorted.length / fresh.length);
+    let unmoved = sorted.length;
+    for (const entry of fresh) sorted.push(entry);
+    for (let i = fresh.length - 1; i >= 0; i--) {
+      const entry = fresh[i] as number;
+      const key = this.#names[entry] as KeyString;
+      let end = unmoved;
+      while (end > stride && this.key(end - stride) > key) end -= stride;
+      const at = lowerBound(this, key, Math.max(0, end - stride), end);
+      for (; unmoved > at; unmoved--) sorted[unmoved + i] = sorted[unmoved - 1] as number;
+      sorted[at + i] = entry;
+    }
   }
 
   get length(): number {
@@ -240,21 +255,10 @@ function isAscending(entries: readonly number[], order: Order): boolean {
   return true;
 }
 
-function merge(a: readonly number[], b: readonly number[], order: Order): number[] {
-  const merged: number[] = new Array(a.length + b.length);
-  let i = 0;
-  let j = 0;
-  for (let k = 0; k < merged.length; k++) {
-    const takeA = j >= b.length || (i < a.length && order(a[i] as number, b[j] as number) < 0);
-    merged[k] = (takeA ? a[i++] : b[j++]) as number;
-  }
-  return merged;
-}
-
 /** Returns the index of the first key that is not below `key`. */
-export function lowerBound(keys: SortedKeys, key: KeyString): number {
-  let low = 0;
-  let high = keys.length;
+export function lowerBound(keys: SortedKeys, key: KeyString, start = 0, end = keys.length): number {
+  let low = start;
+  let high = end;
   while (low < high) {
     const middle = (low + high) >>> 1;
     if (keys.key(middle) < key) low = middle + 1;

@@ -149,7 +149,7 @@ export async function verifyDataDir(options: VerifyOptions): Promise<Verified> {
     report.add(
       isBehindSnapshot ? (newer.index >= snap.index ? "repairable" : "lost") : "note",
       newer.path,
-      `it is at index ${newer.index}, ahead of ${database} at ${newer.inForceIndex}: another program went on with it`,
+      `it is at index ${newer.index}, ahead of ${database} at ${newer.inForceIndex}: another program has used it`,
       isBehindSnapshot
         ? `do not remove it: it holds what ${database} lacks. Move ${database} away, and this one is in force`
         : "the log still holds what lies between, and the next start of this server applies it",
