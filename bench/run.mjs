@@ -10,7 +10,7 @@
 //     --fixtures DIR   keep the filled data dirs there and reuse them
 //     --ours DIR       programs to measure as ours (default: bin/); --ours-flags 'FLAGS' adds flags for them
 //     --turn-ms N      run both servers at once and pause them in turns, so that a noisy machine slows both alike. Only
-//                      the ratios are meaningful. Use 50 for rates, and 800 for a p99, which must exclude the pauses
+//                      the ratios of rates are meaningful, and goals are not checked; 50 is a good value
 //     --profile        write a CPU profile of our server for each row, next to the results
 //
 // Prints a table, and writes it to bench/results/ as Markdown, with all values as JSON and an SVG plot. Each row starts
@@ -26,7 +26,7 @@ import { parseArgs } from "node:util";
 import { ensure } from "../scripts/ensure.mjs";
 import { sleep } from "./generator/measure.mjs";
 import { h2loadRange, hasH2load } from "./side-by-side/h2load.mjs";
-import { timeSliced } from "./side-by-side/processes.mjs";
+import { inTurns } from "./side-by-side/processes.mjs";
 import { markdown, median, number, plain, summarize, svg } from "./side-by-side/report.mjs";
 import { fixtures, rows } from "./side-by-side/rows.mjs";
 import { Cluster, generate, memoryOf } from "./side-by-side/servers.mjs";
@@ -116,9 +116,8 @@ function within(job, keys) {
 }
 
 async function measure(name, row, kind, round) {
-  const dir = path.join(work, `${name}-${kind.name}`);
+  const dir = path.join(work, kind.name);
   const fixture = await fixtureDir(kind, row.fixture ?? "empty");
-  fs.rmSync(dir, { recursive: true, force: true });
   if (fixture) fs.cpSync(fixture.dir, dir, { recursive: true });
   else fs.mkdirSync(dir, { recursive: true });
   const profile =
@@ -128,7 +127,12 @@ async function measure(name, row, kind, round) {
   const { members: size = 1, hasTls } = row;
   const cluster = new Cluster({ kind, dir, size, flags: kind.flags, nodeFlags: profile, hasTls });
   const withServer = (job) =>
-    generate(kind, { ...within(job, fixture?.keys), endpoints: cluster.endpoints, pids: cluster.pids });
+    generate(kind, {
+      ...within(job, fixture?.keys),
+      endpoints: cluster.endpoints,
+      pids: cluster.pids,
+      cycleMs: 2 * turnMs,
+    });
   try {
     if (!row.startsItself) await cluster.start();
     const found = await row.run({
@@ -147,7 +151,6 @@ async function measure(name, row, kind, round) {
     return found;
   } finally {
     await cluster.stop(values.profile ? "SIGTERM" : "SIGKILL");
-    fs.rmSync(dir, { recursive: true, force: true });
   }
 }
 
@@ -185,11 +188,13 @@ for (const [name, row] of wanted) {
       runs[kind.name].push(found);
       for (const text of found.errorTexts ?? []) process.stderr.write(`${name}, ${kind.name}: ${text}\n`);
     };
-    if (turnMs > 0) await timeSliced(order, turnMs, run);
-    else for (const kind of order) await run(kind);
+    for (const group of turnMs > 0 ? [order] : order.map((kind) => [kind])) {
+      await (turnMs > 0 ? inTurns(group, turnMs, run) : run(group[0]));
+      for (const kind of group) fs.rmSync(path.join(work, kind.name), { recursive: true, force: true });
+    }
   }
   all[name] = runs;
-  summaries[name] = summarize(row, runs);
+  summaries[name] = summarize(turnMs > 0 ? { ...row, goal: undefined } : row, runs);
   const each = Object.entries(runs).map(
     ([kind, list]) => `${kind} ${list.map((run) => number(row.figure(run))).join(" ")}${row.unit}`,
   );

@@ -136,11 +136,12 @@ class ClosedLoop {
 }
 
 /** Warms up and measures; calls `count` with true when the measurement begins, and with false when it ends. */
-async function measured({ warmUpSeconds = WARM_UP_SECONDS, seconds, pids }, count) {
-  await window(warmUpSeconds, pids);
+async function measured(job, count) {
+  const { warmUpSeconds = WARM_UP_SECONDS, seconds, pids, cycleMs } = job;
+  await window(cycleMs > 0 ? 2 * warmUpSeconds : warmUpSeconds, job);
   count(true);
   const cost = new CostWindow(pids);
-  await window(seconds, pids);
+  await window(seconds, job);
   count(false);
   return cost.end();
 }

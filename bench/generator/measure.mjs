@@ -67,9 +67,11 @@ const CPU_SHARE_MIN = 0.6;
 
 /**
  * Waits for a measurement window. If other load on the machine takes CPU time from the servers, extends the window
- * until they have received enough for a valid measurement, up to a limit.
+ * until they have received enough for a valid measurement, up to a limit. Servers that run in turns get a whole number
+ * of cycles instead, so that each has the same share.
  */
-export async function window(seconds, pids) {
+export async function window(seconds, { pids, cycleMs }) {
+  if (cycleMs > 0) return sleep(Math.ceil((seconds * 1000) / cycleMs) * cycleMs);
   const start = performance.now();
   const cpuWanted = cpuOf(pids) + seconds * 1000 * CPU_SHARE_MIN;
   await sleep(seconds * 1000);

@@ -2,6 +2,7 @@
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
+import readline from "node:readline";
 import { framed } from "../generator/connection.mjs";
 import { cpuOf } from "../generator/measure.mjs";
 import { paths, range } from "../generator/messages.mjs";
@@ -35,13 +36,13 @@ export async function h2loadRange(kind, { port, connections, streams, seconds, s
   const generatorCpuMs = childCpu() - cpuBefore;
   // Each line has start time, HTTP status and microseconds.
   const times = [];
-  for (const line of fs.readFileSync(log, "latin1").split("\n")) {
+  for await (const line of readline.createInterface(fs.createReadStream(log, "latin1"))) {
     const tab = line.lastIndexOf("\t");
     if (tab > 0) times.push(Number(line.slice(tab + 1)) / 1000);
   }
   fs.rmSync(log);
-  times.sort((a, b) => a - b);
-  const at = (part) => times[Math.min(times.length - 1, Math.floor(times.length * part))] ?? null;
+  const sorted = Float64Array.from(times).sort();
+  const at = (part) => sorted[Math.min(times.length - 1, Math.floor(times.length * part))] ?? null;
   // The CPU time includes the warm-up.
   const ratio = seconds / (seconds + 1);
   return {

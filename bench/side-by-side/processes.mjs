@@ -10,9 +10,14 @@ process.on("exit", () => {
 });
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
 
+/** The kind whose turn it is; undefined if all may run. */
+let active;
+const isPaused = (kind) => active !== undefined && kind !== active;
+
 export function start(kind, program, args, output) {
   const child = spawn(program, args, { stdio: ["ignore", output, output] });
   running.set(child, kind);
+  if (isPaused(kind)) child.kill("SIGSTOP");
   child.once("close", () => running.delete(child));
   return child;
 }
@@ -25,18 +30,24 @@ export async function outputOf(kind, program, args) {
   return out;
 }
 
-/** Calls `run` for all kinds at once, but lets only the processes of one kind use the machine at any moment. */
-export async function timeSliced(kinds, turnMs, run) {
+/**
+ * Calls `run` for all kinds at once, but lets only the processes of one kind use the machine at any moment. `run` must
+ * not block this process while another kind is measured, because that would lengthen a turn.
+ */
+export async function inTurns(kinds, turnMs, run) {
   let turn = 0;
-  const timer = setInterval(() => {
-    const active = kinds[turn++ % kinds.length];
-    for (const [child, kind] of running) if (kind !== active) child.kill("SIGSTOP");
-    for (const [child, kind] of running) if (kind === active) child.kill("SIGCONT");
-  }, turnMs);
+  activate(kinds[0]);
+  const timer = setInterval(() => activate(kinds[++turn % kinds.length]), turnMs);
   try {
     await Promise.all(kinds.map(run));
   } finally {
     clearInterval(timer);
-    for (const child of running.keys()) child.kill("SIGCONT");
+    activate(undefined);
   }
+}
+
+function activate(next) {
+  active = next;
+  for (const [child, kind] of running) if (isPaused(kind)) child.kill("SIGSTOP");
+  for (const [child, kind] of running) if (!isPaused(kind)) child.kill("SIGCONT");
 }
