@@ -158,6 +158,8 @@ async function stalledWatch({ slot, load }: Stage): Promise<void> {
 const STALLED_WRITES = 1_500;
 /** Revisions written before the load, to be compacted a few at a time. */
 const FILLER_REVISIONS = 6_000;
+/** Few enough to be applied within the request timeout of the members on a busy machine. */
+const FILLED_AT_ONCE = 200;
 const COMPACTED_AT_ONCE = 4;
 const SNAPSHOT_COUNT = 50;
 const CATCH_UP_ENTRIES = 10;
@@ -225,8 +227,10 @@ function killAll(options: ScenarioOptions, steps: readonly Step[]): Promise<Outc
 /** Writes revisions to be compacted; returns the first revision after them. */
 async function writeFiller(cluster: TestCluster): Promise<number> {
   const client = await cluster.client;
-  const numbers = Array.from({ length: FILLER_REVISIONS }, (_, n) => `${n}`);
-  await Promise.all(numbers.map((value) => client.kv.put("filler", value, { timeoutMs: 60_000 })));
+  for (let from = 0; from < FILLER_REVISIONS; from += FILLED_AT_ONCE) {
+    const numbers = Array.from({ length: FILLED_AT_ONCE }, (_, n) => `${from + n}`);
+    await Promise.all(numbers.map((value) => client.kv.put("filler", value, { timeoutMs: 60_000 })));
+  }
   return FILLER_REVISIONS + 2;
 }
 
