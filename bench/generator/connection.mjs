@@ -4,7 +4,7 @@
 // answers pings, and decodes only the parts of a response that the caller listens for.
 import { readFileSync } from "node:fs";
 import { connect } from "node:net";
-import { connect as connectTls } from "node:tls";
+import { connect as connectTls, createSecureContext } from "node:tls";
 import { BlockReader, BlockWriter } from "./hpack.mjs";
 
 const PREFACE = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "latin1");
@@ -29,10 +29,16 @@ const READ_BYTES = 1024 * 1024;
 /** All connections read into the same buffer; data that is kept must be copied. */
 const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES);
 
+/** By certificate file. Creating a context takes longer than a handshake. */
+const contexts = new Map();
+
 /** Returns TLS options for a self-signed certificate, which serves as that of the server, the client and the authority. */
 function credentials({ certFile, keyFile }) {
-  const cert = readFileSync(certFile);
-  return { cert, ca: cert, key: readFileSync(keyFile), ALPNProtocols: ["h2"] };
+  if (!contexts.has(certFile)) {
+    const cert = readFileSync(certFile);
+    contexts.set(certFile, createSecureContext({ cert, ca: cert, key: readFileSync(keyFile) }));
+  }
+  return { secureContext: contexts.get(certFile), ALPNProtocols: ["h2"] };
 }
 
 /** Adds the gRPC length prefix to a protobuf message. */
@@ -112,7 +118,7 @@ export class Connection {
   }
 
   #hello() {
-    this.#room(PREFACE.length + 64);
+    this.#reserve(PREFACE.length + 64);
     this.#slab.set(PREFACE, this.#at);
     this.#at += PREFACE.length;
     this.#header(12, SETTINGS, 0, 0);
@@ -191,7 +197,7 @@ export class Connection {
 
   // ---- Output
 
-  #room(bytes) {
+  #reserve(bytes) {
     if (this.#at + bytes <= SLAB_BYTES) return;
     this.flush();
     this.#slab = Buffer.allocUnsafeSlow(SLAB_BYTES);
@@ -200,7 +206,7 @@ export class Connection {
   }
 
   #header(length, type, flags, id) {
-    this.#room(HEADER_BYTES + length);
+    this.#reserve(HEADER_BYTES + length);
     const slab = this.#slab;
     let at = this.#at;
     slab[at++] = length >>> 16;

@@ -54,7 +54,7 @@ export function txn({ key, value }) {
 export function guardedPut({ key, value, lease, modRevision }) {
   const EQUAL = 0;
   const MOD = 2;
-  const compare = message([1, EQUAL], [2, MOD], [3, key], [6, modRevision || 0n]);
+  const compare = message([1, EQUAL], [2, MOD], [3, key], [6, modRevision]);
   return message([1, compare], [2, requestOp(2, put({ key, value, lease }))], [3, requestOp(1, range({ key }))]);
 }
 

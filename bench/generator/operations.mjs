@@ -1,6 +1,6 @@
 // The requests that jobs make, and the order in which they are mixed.
 import { framed } from "./connection.mjs";
-import { compact, fields, guardedPut, leaseGrant, paths, put, range, txn, varintField } from "./messages.mjs";
+import { compact, fields, guardedPut, leaseGrant, paths, put, range, txn, varint, varintField } from "./messages.mjs";
 
 const KEY_DIGITS = 10;
 
@@ -46,6 +46,14 @@ export class Template {
   }
 }
 
+const REVISION_BYTES = 5;
+
+/** Writes a varint that is padded to a fixed length, so that the rest of the message stays in place. */
+function writeRevision(bytes, at, revision) {
+  for (let i = 0; i < REVISION_BYTES; i++) bytes[at + i] = (revision >>> (7 * i)) | 128;
+  bytes[at + REVISION_BYTES - 1] &= 127;
+}
+
 /** The latest revision that a guarded put returned. */
 let latestRevision = 1;
 
@@ -56,6 +64,9 @@ let latestRevision = 1;
 function guardedPuts({ prefix, keys, value, lease, random }) {
   const IN_FLIGHT = -1;
   const revisions = new Float64Array(keys);
+  const placeholder = 128 ** (REVISION_BYTES - 1);
+  const template = new Template((key) => guardedPut({ key, value, lease, modRevision: placeholder }), prefix);
+  const revisionAt = template.with(0).indexOf(varint(placeholder));
   return {
     path: paths.txn,
     next(call) {
@@ -64,7 +75,9 @@ function guardedPuts({ prefix, keys, value, lease, random }) {
       } while (revisions[call.number] === IN_FLIGHT);
       const modRevision = revisions[call.number];
       revisions[call.number] = IN_FLIGHT;
-      return framed(guardedPut({ key: keyName(prefix, call.number), value, lease, modRevision }));
+      const bytes = template.with(call.number);
+      writeRevision(bytes, revisionAt, modRevision);
+      return bytes;
     },
     onMessage(call, bytes, start, end) {
       let hasSucceeded = false;
