@@ -5,7 +5,7 @@
 import { type OpenFile, writeFully } from "./file-system.ts";
 
 const BUFFER_BYTES = 2 * 1024 * 1024;
-const PUSH_BYTES = 64 * 1024 * 1024;
+const SYNC_INTERVAL_BYTES = 64 * 1024 * 1024;
 
 export class PageOutput {
   readonly file: OpenFile;
@@ -19,11 +19,13 @@ export class PageOutput {
   readonly #full: { readonly bytes: Buffer; readonly length: number; readonly position: number }[] = [];
   readonly #free: Buffer[] = [];
   #writing: Promise<void> | undefined;
-  #pushing: Promise<void> | undefined;
-  #sincePush = 0;
+  #syncing: Promise<void> | undefined;
+  readonly #syncIntervalBytes: number;
+  #bytesSinceSync = 0;
   #failure: unknown;
 
-  constructor(file: OpenFile, position: number) {
+  constructor(file: OpenFile, position: number, syncIntervalBytes = SYNC_INTERVAL_BYTES) {
+    this.#syncIntervalBytes = syncIntervalBytes;
     this.file = file;
     this.position = position;
     this.#bufferFrom = position;
@@ -68,16 +70,18 @@ export class PageOutput {
   async #write({ bytes, length, position }: { bytes: Buffer; length: number; position: number }): Promise<void> {
     await writeFully(this.file, bytes, length, position);
     if (bytes.length === BUFFER_BYTES) this.#free.push(bytes);
-    this.#sincePush += length;
-    if (this.#sincePush < PUSH_BYTES || this.#pushing) return;
-    this.#sincePush = 0;
-    this.#pushing = this.file
+    this.#bytesSinceSync += length;
+    if (this.#bytesSinceSync < this.#syncIntervalBytes) return;
+    // Waiting for the previous sync limits the unsynced data to two intervals.
+    await this.#syncing;
+    this.#bytesSinceSync = 0;
+    this.#syncing = this.file
       .datasync()
       .catch((error: unknown) => {
         this.#failure ??= error;
       })
       .finally(() => {
-        this.#pushing = undefined;
+        this.#syncing = undefined;
       });
   }
 
@@ -92,6 +96,6 @@ export class PageOutput {
   /** Waits for pending writes and syncs, even if they fail. Call it before closing the file. */
   async settle(): Promise<void> {
     await this.#writing;
-    await this.#pushing;
+    await this.#syncing;
   }
 }

@@ -10,7 +10,6 @@ import { compareBytes, keyBytes, keyString, type KeyString, utf8Bytes, utf8Text 
 import { systemClock, VirtualClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { deferred } from "../../lib/wait.ts";
-import { BulkLoad } from "./bulk.ts";
 import { LmdbBackend, openBackend } from "./backend.ts";
 import { DatabaseFile } from "./database-file.ts";
 import { Environment } from "./environment.ts";
@@ -215,6 +214,16 @@ async function agree(steps: readonly Step[], commits: "worker" | "inline"): Prom
     await backend.close();
     fs.rmSync(folder, { recursive: true, force: true });
   }
+}
+
+/** Creates a database with a single row, like one that was converted from a snapshot. */
+async function receivedFile(folder: string): Promise<string> {
+  const file = path.join(folder, "received.lmdb");
+  const backend = await openBackend(options(folder, { path: file, commits: "inline" }));
+  backend.write((tx) => tx.put("key", utf8Bytes("n"), utf8Bytes("new")));
+  await backend.close();
+  fs.rmSync(`${file}-lock`);
+  return file;
 }
 
 describe("backend", () => {
@@ -495,10 +504,7 @@ describe("backend", () => {
     "replaceWith() switches to another state durably, within one turn of the event loop (%s)",
     async (commits) => {
       const folder = temporaryFolder();
-      const other = path.join(folder, "received.lmdb");
-      const load = new BulkLoad(other, { mapSizeBytes: 2 ** 30 });
-      load.write((target) => target.put("key", utf8Bytes("n"), utf8Bytes("new")));
-      await load.finish();
+      const other = await receivedFile(folder);
       const backend = await openBackend(options(folder, { commits }));
       backend.write((tx) => tx.put("key", utf8Bytes("a"), utf8Bytes("durable")));
       const snapshot = await backend.openSnapshot();
@@ -534,10 +540,7 @@ describe("backend", () => {
     "a defragmentation requested during replaceWith() keeps the new rows (%s)",
     async (commits) => {
       const folder = temporaryFolder();
-      const other = path.join(folder, "received.lmdb");
-      const load = new BulkLoad(other, { mapSizeBytes: 2 ** 30 });
-      load.write((target) => target.put("key", utf8Bytes("n"), utf8Bytes("new")));
-      await load.finish();
+      const other = await receivedFile(folder);
       const backend = await openBackend(options(folder, { commits }));
       backend.write((tx) => tx.put("key", utf8Bytes("a"), utf8Bytes("old")));
       const replaced = backend.replaceWith(other);

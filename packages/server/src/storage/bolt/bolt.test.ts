@@ -13,6 +13,7 @@ import { silentLogger } from "../../lib/log.ts";
 import { type Backend, BUCKETS, openBackend } from "../backend/index.ts";
 import { type FileSystem, systemFiles } from "../file-system.ts";
 import { decodeLmdbMeta, encodeLmdbMetaPage } from "../lmdb/format.ts";
+import { importBolt, importBoltInWorker } from "../offline/import.ts";
 import { ListCursor } from "../rows.ts";
 import { encodeKeyValue, hasIndexMarker, nameKey, revisionKey, tombstoneKey } from "../schema/index.ts";
 import {
@@ -20,8 +21,6 @@ import {
   type ExportOptions,
   exportBolt,
   hashKeyValues,
-  importBolt,
-  importBoltInWorker,
   openBolt,
   summarize,
 } from "./index.ts";
@@ -534,7 +533,7 @@ describe("exportBolt() and importBolt()", () => {
         return opened;
       },
     };
-    await importBolt({ boltPath: file, backendPath, files });
+    await importBolt({ boltPath: file, backendPath }, files);
     expect(sizes.length).toBeGreaterThanOrEqual(2);
     for (const [n, size] of sizes.entries()) expect(size - (sizes[n - 1] ?? 0)).toBeLessThan(24 * 1024 * 1024);
     expect(fs.readdirSync(folder).sort()).toEqual(["db.lmdb", "x.db"]);

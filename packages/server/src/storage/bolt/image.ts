@@ -2,12 +2,11 @@
  * Builds a bbolt file on the fly, in two passes over rows that do not change: the first reads only their lengths and
  * fixes the layout, the second builds the pages in order. Nothing is written to disk.
  */
-import { compareBytes, equalBytes } from "../../lib/bytes.ts";
+import { compareBytes } from "../../lib/bytes.ts";
 import { BUCKETS } from "../backend/types.ts";
-import { LmdbFile } from "../lmdb/walk.ts";
-import { ListCursor, type RowCursor, type RowStore } from "../rows.ts";
+import { LmdbBuckets } from "../lmdb/buckets.ts";
+import type { RowStore } from "../rows.ts";
 import { readConsistentIndex } from "../schema/meta.ts";
-import { isLongNameKey, nameOfRow } from "../schema/names.ts";
 import { BoltError } from "./format.ts";
 import { type BoltPlan, planBolt } from "./plan.ts";
 import { BoltWriter, type PageBuffer } from "./writer.ts";
@@ -46,14 +45,14 @@ export class BoltImage {
   /** Performs the second pass; yields after each leaf. */
   *writeTo(sink: ImageSink): Generator<void, void> {
     const { buckets, head, pageSizeBytes, fill } = this.#plan;
-    const room = new ChunkBuffer(sink);
+    const output = new ChunkBuffer(sink);
     for (const page of head) {
-      room.page(page.length);
-      page.copy(room.buffer, room.at);
+      output.page(page.length);
+      page.copy(output.buffer, output.at);
     }
     const writer = new BoltWriter(
       {
-        output: room,
+        output,
         // The meta pages have been sent already; a difference now means that the rows have changed.
         write: (page, position) => {
           if (compareBytes(page, head[position / pageSizeBytes] as Buffer) !== 0) {
@@ -77,7 +76,7 @@ export class BoltImage {
       bucket.finish();
     }
     writer.finish();
-    room.end();
+    output.end();
   }
 }
 
@@ -137,46 +136,6 @@ class ChunkBuffer implements PageBuffer {
   }
 }
 
-/** etcd's buckets in a backend file. */
-export class BackendRows implements ImageSource {
-  readonly #file: LmdbFile;
-
-  constructor(file: LmdbFile) {
-    this.#file = file;
-  }
-
-  eachSize(bucket: string, visit: (keyBytes: number, valueBytes: number) => void): void {
-    const list = this.#inOrderOfNames(bucket);
-    if (list) for (const [key, value] of list) visit(key.length, value.length);
-    else this.#file.eachSize(bucket, visit);
-  }
-
-  cursor(bucket: string): RowCursor {
-    const list = this.#inOrderOfNames(bucket);
-    return list ? new ListCursor(list) : this.#file.cursor(bucket);
-  }
-
-  /** Scans the rows, so only for small tables. */
-  peek(bucket: string, key: Uint8Array): Uint8Array | undefined {
-    const rows = this.#file.cursor(bucket);
-    while (rows.next()) if (equalBytes(rows.key, key)) return rows.value;
-    return undefined;
-  }
-
-  /** Names too long for LMDB are sorted by their hashes; returns them sorted by name. */
-  #inOrderOfNames(bucket: string): [Buffer, Buffer][] | undefined {
-    if (bucket !== "authUsers" && bucket !== "authRoles") return undefined;
-    const rows = this.#file.cursor(bucket);
-    const list: [Buffer, Buffer][] = [];
-    let hasLong = false;
-    while (rows.next()) {
-      hasLong ||= isLongNameKey(rows.key);
-      list.push([Buffer.from(nameOfRow(bucket, rows.key, rows.value)), Buffer.from(rows.value)]);
-    }
-    return hasLong ? list.sort((a, b) => compareBytes(a[0], b[0])) : list;
-  }
-}
-
 /**
  * Image of the newest state of a backend file. `descriptor` must be open for reading, and a read transaction must pin
  * the file's pages until the last chunk has been built.
@@ -186,8 +145,8 @@ export class BackendImage extends BoltImage {
   readonly applied: { readonly index: number; readonly term: number };
 
   constructor(path: string, descriptor: number) {
-    const rows = new BackendRows(new LmdbFile(path, descriptor));
+    const rows = new LmdbBuckets(path, descriptor);
     super(rows, BUCKETS);
-    this.applied = readConsistentIndex(rows);
+    this.applied = readConsistentIndex({ peek: (bucket, key) => rows.get(bucket, key) });
   }
 }

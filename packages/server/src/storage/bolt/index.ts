@@ -9,8 +9,6 @@ export {
   summarize,
 } from "./hash.ts";
 export { type ExportOptions, exportBolt } from "./image-jobs.ts";
-export { importBoltInWorker } from "./import-jobs.ts";
-export { type Imported, type ImportOptions, importBolt } from "./import.ts";
 export { type BoltFile, openBolt } from "./reader.ts";
 export type { BoltExport, Row } from "./types.ts";
 export { BoltWriter, type BoltSink, type BoltWriterOptions, type BucketWriter } from "./writer.ts";

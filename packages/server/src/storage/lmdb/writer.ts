@@ -69,9 +69,9 @@ export class LmdbWriter {
   readonly output: PageOutput;
   readonly #trees = new Map<string, TreeRecord>();
 
-  constructor(file: OpenFile) {
+  constructor(file: OpenFile, syncIntervalBytes?: number) {
     this.#file = file;
-    this.output = new PageOutput(file, 2 * PAGE_BYTES);
+    this.output = new PageOutput(file, 2 * PAGE_BYTES, syncIntervalBytes);
   }
 
   /** Begins a table. `source`: file that most rows come from, whose memory makes copies faster; one table at a time. */

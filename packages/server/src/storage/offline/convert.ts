@@ -41,6 +41,8 @@ export interface ConvertOptions {
   readonly fill?: number | undefined;
   /** Whether to compute the hash of the rows. */
   readonly wantsHash?: boolean | undefined;
+  /** Bytes written between two syncs of the new file. */
+  readonly syncIntervalBytes?: number | undefined;
 }
 
 export interface Converted {
@@ -63,7 +65,7 @@ export async function convert(store: Store, options: ConvertOptions): Promise<Co
 }
 
 async function toBolt(store: Store, file: OpenFile, options: ConvertOptions): Promise<Converted> {
-  const output = new PageOutput(file, 2 * BOLT_PAGE_BYTES);
+  const output = new PageOutput(file, 2 * BOLT_PAGE_BYTES, options.syncIntervalBytes);
   try {
     const metas: Uint8Array[] = [];
     const writer = new BoltWriter(
@@ -86,7 +88,7 @@ async function toBolt(store: Store, file: OpenFile, options: ConvertOptions): Pr
 
 async function toLmdb(store: Store, file: OpenFile, options: ConvertOptions): Promise<Converted> {
   const { job, path } = options;
-  const writer = new LmdbWriter(file);
+  const writer = new LmdbWriter(file, options.syncIntervalBytes);
   const builder = new IndexBuilder(path, job.files);
   const thread = job.hasThreads ? new SortThread(path) : undefined;
   try {
@@ -102,9 +104,7 @@ async function toLmdb(store: Store, file: OpenFile, options: ConvertOptions): Pr
       return {
         put: () => {
           putRow();
-          if (thread) return thread.add(rows);
-          builder.add(rows);
-          return builder.hasRoom() ? undefined : builder.makeRoom();
+          return (thread ?? builder).add(rows);
         },
         finish: () => into.finish(),
       };
@@ -141,8 +141,8 @@ async function eachRow<Bucket extends string>(
     while (rows.next()) {
       if (wantsHash) hash = store.rowCrc(rows, hash);
       count++;
-      const room = target.put();
-      if (room) await room;
+      const backpressure = target.put();
+      if (backpressure) await backpressure;
       if (!output.isFull) continue;
       await output.drain();
       job.signal?.throwIfAborted();

@@ -197,19 +197,12 @@ export class IndexBuilder {
     this.#leases = new RowSorter(`${path}.leases`, files);
   }
 
-  /** Adds the cursor's current row of `key`. If `hasRoom` returns false, await `makeRoom` first. */
-  add(row: RowCursor): void {
+  /** Adds the cursor's current row of `key`. Returns a promise if the caller must wait before adding the next one. */
+  add(row: RowCursor): Promise<void> | undefined {
     const { arena, used } = this.#keys;
     const end = this.#encoder.write(row, arena, used);
     if (end > used) this.#keys.commit(end);
-  }
-
-  hasRoom(): boolean {
-    return this.#keys.hasRoom(RECORD_BYTES_MAX);
-  }
-
-  makeRoom(): Promise<void> {
-    return this.#keys.spill();
+    return this.#keys.hasRoom(RECORD_BYTES_MAX) ? undefined : this.#keys.spill();
   }
 
   /** Writes the three tables from the added rows, or from records that were sorted elsewhere. */

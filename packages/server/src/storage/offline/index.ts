@@ -5,6 +5,7 @@ export { type SnapshotStatus, snapshotStatus } from "./database-file.ts";
 export { type DefragOptions, type DefragResult, defragDataDir } from "./defrag.ts";
 export { isSystemError, NoDatabaseError, OfflineError, OfflineFatal, offlineErrorText } from "./errors.ts";
 export { snapshotHashKv } from "./hash-kv.ts";
+export { importBolt, importBoltInWorker } from "./import.ts";
 export { type Copy, type CopyProblem, type Inspected, inspectDataDirs } from "./inspect.ts";
 export type { JobOptions, Progress } from "./job.ts";
 export { type BackendKind, indexOfDatabase } from "./member-dir.ts";

@@ -3,6 +3,8 @@ import { on } from "node:events";
 import { type MessagePort, workerData } from "node:worker_threads";
 import { ownPort } from "../../lib/worker-file.ts";
 import { systemFiles } from "../file-system.ts";
+import { lowerPriority } from "../low-priority.ts";
+import { importBolt } from "./import.ts";
 import {
   type RecordBatch,
   type RecordsWanted,
@@ -21,6 +23,9 @@ async function perform(request: TaskRequest, port: MessagePort): Promise<unknown
   switch (request.kind) {
     case "sha256":
       return sha256OfFile(request.path, request.bytes);
+    case "import":
+      lowerPriority();
+      return importBolt(request);
     case "sort":
       return sortRecords(request.path, systemFiles, inbox(port), (answer) =>
         port.postMessage(answer, "memory" in answer ? [answer.memory] : []),

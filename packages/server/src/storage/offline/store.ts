@@ -6,10 +6,10 @@ import { BUCKETS } from "../backend/types.ts";
 import { openBolt } from "../bolt/reader.ts";
 import { BoltError } from "../bolt/format.ts";
 import { LmdbFileError, MAGIC } from "../lmdb/format.ts";
-import { LmdbFile } from "../lmdb/walk.ts";
+import { LmdbBuckets } from "../lmdb/buckets.ts";
 import type { PageFile } from "../page-file.ts";
 import { ChainCursor, ListCursor, type RowCursor, type RowStore } from "../rows.ts";
-import { isLongNameKey, nameKey, nameOfRow } from "../schema/names.ts";
+import { nameKey } from "../schema/names.ts";
 import { OfflineError, offlineErrorText } from "./errors.ts";
 import type { BackendKind } from "./member-dir.ts";
 
@@ -49,7 +49,7 @@ export function kindOfFile(path: string): BackendKind {
 /** Throws {@link OfflineError}. Damage found while reading rows raises BoltError or LmdbFileError. */
 export function openStore(path: string, kind: BackendKind): Store {
   try {
-    return kind === "bbolt" ? openBoltStore(path) : new LmdbStore(path);
+    return kind === "bbolt" ? openBoltStore(path) : new LmdbBuckets(path);
   } catch (error) {
     // Errors of bbolt files keep bbolt's texts; those of LMDB files get the path.
     if (error instanceof LmdbFileError && !error.message.includes(path)) throw damageAsError(path, error);
@@ -86,60 +86,6 @@ function openBoltStore(path: string): Store {
   } catch (error) {
     bolt.close();
     throw error;
-  }
-}
-
-class LmdbStore implements Store {
-  readonly kind = "lmdb";
-  readonly path: string;
-  readonly buckets = BUCKETS;
-  readonly #file: LmdbFile;
-
-  constructor(path: string) {
-    this.path = path;
-    this.#file = new LmdbFile(path);
-  }
-
-  get sizeBytes(): number {
-    return this.#file.sizeBytes;
-  }
-
-  get bytesRead(): number {
-    return this.#file.pages.bytesRead;
-  }
-
-  get pageFile(): PageFile {
-    return this.#file.pages;
-  }
-
-  cursor(bucket: string): RowCursor {
-    const cursor = this.#file.cursor(bucket);
-    if (bucket !== "authUsers" && bucket !== "authRoles") return cursor;
-    const rows: [Buffer, Buffer][] = [];
-    let hasLong = false;
-    while (cursor.next()) {
-      hasLong ||= isLongNameKey(cursor.key);
-      rows.push([Buffer.from(nameOfRow(bucket, cursor.key, cursor.value)), Buffer.from(cursor.value)]);
-    }
-    return new ListCursor(hasLong ? rows.sort((a, b) => compareBytes(a[0], b[0])) : rows);
-  }
-
-  get(bucket: string, key: Uint8Array): Buffer | undefined {
-    const cursor = this.#file.cursor(bucket);
-    while (cursor.next()) if (cursor.key.equals(key)) return Buffer.from(cursor.value);
-    return undefined;
-  }
-
-  lastKey(bucket: string): Buffer | undefined {
-    return this.#file.lastKey(bucket);
-  }
-
-  rowCrc(row: RowCursor, previous: number): number {
-    return this.#file.pages.rowCrc(row, previous);
-  }
-
-  close(): void {
-    this.#file.close();
   }
 }
 

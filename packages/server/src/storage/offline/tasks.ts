@@ -1,6 +1,6 @@
 /**
- * Tasks that offline commands run in another thread: the sha256 of a snapshot, and sorting for the index of a new LMDB
- * file. Without worker threads, they run on the calling thread.
+ * Tasks that run in another thread: the sha256 of a snapshot, the import of a received one, and sorting for the index
+ * of a new LMDB file. Without worker threads, they run on the calling thread.
  */
 import { createHash } from "node:crypto";
 import fs from "node:fs";
@@ -17,6 +17,7 @@ const READ_BYTES = 1024 * 1024;
 
 export type TaskRequest =
   | { readonly kind: "sha256"; readonly path: string; readonly bytes: number }
+  | { readonly kind: "import"; readonly boltPath: string; readonly backendPath: string }
   | { readonly kind: "sort"; readonly path: string };
 
 /** Records for a sorting task. The worker returns the memory once it has added them. */
@@ -120,7 +121,7 @@ export class TaskThread<T> {
     this.result.catch(() => {});
   }
 
-  tell(message: RecordBatch | RecordsWanted): void {
+  send(message: RecordBatch | RecordsWanted): void {
     this.#worker.postMessage(message, [message.memory]);
   }
 
@@ -175,28 +176,28 @@ export class SortThread implements IndexRows {
   /** Adds the cursor's current row of `key`. Returns a promise if the caller must wait before adding the next one. */
   add(row: RowCursor): Promise<void> | undefined {
     this.#used = this.#records.write(row, this.#batch, this.#used);
-    return this.#used + RECORD_BYTES_MAX > BATCH_BYTES ? this.#turn() : undefined;
+    return this.#used + RECORD_BYTES_MAX > BATCH_BYTES ? this.#startBatch() : undefined;
   }
 
   #send(): void {
-    this.#thread.tell({ kind: "records", memory: this.#batch.buffer, bytes: this.#used });
+    this.#thread.send({ kind: "records", memory: this.#batch.buffer, bytes: this.#used });
     this.#used = 0;
   }
 
-  async #turn(): Promise<void> {
+  async #startBatch(): Promise<void> {
     this.#send();
-    while (this.#free.length === 0 && this.#batches === BATCHES) await this.#something();
+    while (this.#free.length === 0 && this.#batches === BATCHES) await this.#nextAnswer();
     const free = this.#free.pop();
     if (!free) this.#batches++;
     this.#batch = Buffer.from(free ?? new ArrayBuffer(BATCH_BYTES));
   }
 
-  async #something(): Promise<void> {
-    const came = new Promise<void>((resolve) => {
+  async #nextAnswer(): Promise<void> {
+    const answered = new Promise<void>((resolve) => {
       this.#onFree = resolve;
     });
     // The result settles if the worker fails; then no more memory is returned.
-    await Promise.race([came, this.#thread.result]);
+    await Promise.race([answered, this.#thread.result]);
   }
 
   next(): boolean {
@@ -214,12 +215,12 @@ export class SortThread implements IndexRows {
     if (!this.#isAsking) {
       this.#send();
       // Wait for all memory first, so that everything returned later holds sorted records.
-      while (this.#free.length < this.#batches) await this.#something();
+      while (this.#free.length < this.#batches) await this.#nextAnswer();
       this.#isAsking = true;
-      for (const memory of this.#free.slice(0, BATCHES_WANTED)) this.#thread.tell({ kind: "wanted", memory });
+      for (const memory of this.#free.slice(0, BATCHES_WANTED)) this.#thread.send({ kind: "wanted", memory });
       this.#free.length = 0;
-    } else if (this.#end > 0) this.#thread.tell({ kind: "wanted", memory: this.buffer.buffer });
-    while (this.#sorted.length === 0) await this.#something();
+    } else if (this.#end > 0) this.#thread.send({ kind: "wanted", memory: this.buffer.buffer });
+    while (this.#sorted.length === 0) await this.#nextAnswer();
     const { bytes, used } = this.#sorted.shift() as SortedBatch;
     this.buffer = bytes;
     this.#view = new DataView(bytes.buffer);

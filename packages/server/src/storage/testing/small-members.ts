@@ -10,7 +10,6 @@ import { expect } from "vitest";
 import { keyString, utf8Bytes } from "../../lib/bytes.ts";
 import { systemClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
-import { BulkLoad } from "../backend/bulk.ts";
 import { type Backend, openBackend, type Table } from "../backend/index.ts";
 import { openBolt, summarize } from "../bolt/index.ts";
 import { writeBolt } from "./write-bolt.ts";
@@ -85,16 +84,17 @@ export async function writeSnapshotFile(file: string, withHash = true): Promise<
 }
 
 export async function writeLmdb(file: string): Promise<void> {
-  const load = new BulkLoad(file);
-  load.write((rows) => {
+  const backend = await openInline(file);
+  backend.write((rows) => {
     for (const [key, value] of keyRows()) {
-      rows.append("key", key, value);
+      rows.put("key", key, value);
       indexKeyRow(rows, key, value);
     }
     for (const [table, others] of otherRows) for (const [key, value] of others) rows.put(table as Table, key, value);
     writeIndexMarker(rows);
   });
-  await load.finish();
+  await backend.close();
+  fs.rmSync(`${file}-lock`);
 }
 
 export function openInline(file: string): Promise<Backend> {

@@ -252,8 +252,8 @@ class LmdbCheck {
     try {
       const rows = this.#file.cursor("key");
       while (rows.next()) {
-        builder.add(rows);
-        if (!builder.hasRoom()) await builder.makeRoom();
+        const backpressure = builder.add(rows);
+        if (backpressure) await backpressure;
       }
       const comparing: IndexTarget = {
         table: (name) => {

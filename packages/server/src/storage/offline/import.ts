@@ -1,0 +1,58 @@
+/** Builds a member's LMDB backend from a bbolt file: a snapshot from the leader, or the database of a stopped etcd. */
+import path from "node:path";
+import { assert } from "../../lib/assert.ts";
+import { openBolt } from "../bolt/reader.ts";
+import { type FileSystem, systemFiles } from "../file-system.ts";
+import { mainOfRevisionKey } from "../schema/revision.ts";
+import { convert } from "./convert.ts";
+import { jobOf } from "./job.ts";
+import { TaskThread } from "./tasks.ts";
+
+/** Bytes written between two syncs. Larger syncs would delay those of the WAL. */
+const SYNC_INTERVAL_BYTES = 4 * 1024 * 1024;
+
+export interface ImportPaths {
+  readonly boltPath: string;
+  /** Must not exist. The file gets this name only when it is complete and durable. */
+  readonly backendPath: string;
+}
+
+export interface Imported {
+  /** Main revision of the newest row of `key`; 1 if there is none. */
+  readonly revision: number;
+  /** Number of rows in etcd's buckets. */
+  readonly rows: number;
+}
+
+/** Rejects if the source is damaged, and leaves no file behind then. */
+export async function importBolt(paths: ImportPaths, files: FileSystem = systemFiles): Promise<Imported> {
+  const { boltPath, backendPath } = paths;
+  assert(!(await files.exists(backendPath)), () => `importBolt: ${backendPath} exists`);
+  const temporary = `${backendPath}.tmp.load`;
+  const source = openBolt(boltPath);
+  try {
+    const { rows } = await convert(source, {
+      to: "lmdb",
+      path: temporary,
+      // A second thread for sorting would take CPU time from requests.
+      job: { ...jobOf({ files }), hasThreads: false },
+      what: "importing",
+      syncIntervalBytes: SYNC_INTERVAL_BYTES,
+    });
+    const newest = source.lastKey("key");
+    const revision = newest ? mainOfRevisionKey(newest) : 1;
+    await files.rename(temporary, backendPath);
+    await files.syncDirectory(path.dirname(backendPath));
+    return { revision, rows };
+  } catch (error) {
+    await files.removeTree(temporary);
+    throw error;
+  } finally {
+    source.close();
+  }
+}
+
+/** Runs {@link importBolt} in a thread of low priority, so that the main thread keeps serving. */
+export function importBoltInWorker(paths: ImportPaths): Promise<Imported> {
+  return new TaskThread<Imported>({ kind: "import", ...paths }).result;
+}
