@@ -17,10 +17,7 @@ import { EMPTY_BYTES } from "../lib/bytes.ts";
 import {
   type BackendTxn,
   decodeLiveRow,
-  encodeInlineLiveRow,
-  encodeKeyValue,
   encodeTombstone,
-  INLINE_KEY_VALUE_BYTES_MAX,
   keyValueLength,
   type LiveRow,
   leasedKey,
@@ -128,8 +125,7 @@ export class WriteTxn {
   live(key: Uint8Array): LiveRow | undefined {
     if (this.#lastKey && isSame(this.#lastKey, key)) return this.#lastRow;
     const row = readLive(this.#tx, key);
-    // A row with an inline pair is a view, which the next lookup may overwrite.
-    if (!row?.inline) this.#last(key, row);
+    this.#last(key, row);
     return row;
   }
 
@@ -205,18 +201,11 @@ export class WriteTxn {
     writeKeyValue(place.bytes, place.valueAt, fields);
     if (this.#context.isWatched) this.#logged().addPut(key, place.bytes, place.valueAt, bytes, this.following);
     const rowKey = liveKey(key);
-    if (bytes > INLINE_KEY_VALUE_BYTES_MAX) {
-      const start = place.valueAt;
-      const pair = { bytes: place.bytes, start, end: start + bytes };
-      const row = { main, sub, createRevision, version, lease, inline: undefined };
-      putLiveRow(tx, rowKey, row);
-      this.#last(key, row);
-      // Rows of the open batch do not move during this transaction.
-      this.#lastPair = pair;
-    } else {
-      tx.put("live", rowKey, encodeInlineLiveRow(sub, encodeKeyValue(fields)));
-      this.#last(undefined, undefined);
-    }
+    const row = { main, sub, createRevision, version, lease };
+    this.#last(key, row);
+    // Rows of the open batch do not move during this transaction.
+    this.#lastPair = { bytes: place.bytes, start: place.valueAt, end: place.valueAt + bytes };
+    putLiveRow(tx, rowKey, row);
     if (before) {
       putPastRow(tx, key, before, main);
       this.#state.counts.changed(rowKey, main);

@@ -6,7 +6,6 @@ import {
   type BackendReader,
   decodeLiveRow,
   encodeKeyValue,
-  inlineOfLiveRow,
   type LiveRow,
   liveKey,
   REVISION_BYTES,
@@ -52,7 +51,7 @@ export function loadKeyValue(reader: BackendReader, main: number, sub: number): 
 
 /** Returns the stored KeyValue of an existing key, valid until the next read. */
 export function loadLive(reader: BackendReader, row: LiveRow): Uint8Array {
-  return row.inline ?? loadKeyValue(reader, row.main, row.sub);
+  return loadKeyValue(reader, row.main, row.sub);
 }
 
 /** Returns the stored KeyValue of a key at a point in history, valid until the next read; `undefined` if missing. */
@@ -64,8 +63,6 @@ export function loadAt(reader: BackendReader, userKey: Uint8Array, at: PointInTi
 const liveRevision = { main: 0, sub: 0 };
 
 function storedOf(reader: BackendReader, row: Uint8Array): Uint8Array {
-  const inline = inlineOfLiveRow(row);
-  if (inline) return inline;
   readLiveRevision(row, liveRevision);
   return loadKeyValue(reader, liveRevision.main, liveRevision.sub);
 }
@@ -143,7 +140,7 @@ export function visitPairs(
     const stored = loadKeyValue(reader, main, sub);
     readBytes += stored.length;
     const { createRevision, version, lease } = readKeyValue(stored);
-    if (!visit(userKey, { main, sub, createRevision, version, lease, inline: undefined })) {
+    if (!visit(userKey, { main, sub, createRevision, version, lease })) {
       return { keys, next: userKey };
     }
     keys++;

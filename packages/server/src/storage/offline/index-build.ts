@@ -12,9 +12,7 @@ import { copyRange, viewOf } from "../page-file.ts";
 import type { RowCursor } from "../rows.ts";
 import {
   appendPastRevision,
-  encodeInlineLiveRow,
   encodePastRow,
-  INLINE_KEY_VALUE_BYTES_MAX,
   isLongKeyForPast,
   liveKey,
   pastPrefix,
@@ -37,7 +35,7 @@ const HAS_LEASE = 2;
 const HAS_PREFIX = 4;
 
 /** Row key and prefix of a long key have less than 2 KiB each. */
-export const RECORD_BYTES_MAX = 4096 + INLINE_KEY_VALUE_BYTES_MAX;
+export const RECORD_BYTES_MAX = 4096;
 
 interface KeyNumbers {
   keyAt: number;
@@ -146,14 +144,7 @@ export class IndexRecords {
       into.set(prefix, end);
       end += prefix.length;
     }
-    if (!isTombstone) {
-      if (valueEnd - valueAt > INLINE_KEY_VALUE_BYTES_MAX) end = writeLiveRow(into, end, numbers);
-      else {
-        const inline = encodeInlineLiveRow(numbers.sub, row.value);
-        into.set(inline, end);
-        end += inline.length;
-      }
-    }
+    if (!isTombstone) end = writeLiveRow(into, end, numbers);
     const view = viewOf(into);
     view.setUint32(at, payload - key, true);
     view.setUint32(at + 4, end - payload, true);

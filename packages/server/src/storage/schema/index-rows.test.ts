@@ -6,7 +6,6 @@ import { KEY_BYTES_MAX } from "../backend/index.ts";
 import {
   decodeLiveRow,
   decodePastRow,
-  encodeInlineLiveRow,
   encodeLiveRow,
   encodePastRow,
   isLongKeyForPast,
@@ -125,18 +124,7 @@ describe("index rows", () => {
       fc.property(main, sub, version, lease, fc.nat(100), (atMain, atSub, atVersion, atLease, age) => {
         const createRevision = Math.max(0, atMain - age);
         const row = { main: atMain, sub: atSub, createRevision, version: atVersion, lease: atLease };
-        expect(decodeLiveRow(encodeLiveRow(row))).toEqual({ ...row, inline: undefined });
-        const keyValue = encodeKeyValue({
-          key: Buffer.from("k"),
-          createRevision,
-          modRevision: atMain,
-          version: atVersion,
-          value: Buffer.from("v"),
-          lease: atLease,
-        });
-        const inline = decodeLiveRow(encodeInlineLiveRow(atSub, keyValue));
-        expect({ ...inline, inline: undefined }).toEqual({ ...row, inline: undefined });
-        expect(Buffer.compare(inline.inline as Uint8Array, keyValue)).toBe(0);
+        expect(decodeLiveRow(encodeLiveRow(row))).toEqual(row);
         expect(decodePastRow(encodePastRow(atMain))).toBe(atMain);
       }),
     );

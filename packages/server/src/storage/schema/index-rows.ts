@@ -85,21 +85,18 @@ export interface LiveRow {
   readonly createRevision: number;
   readonly version: number;
   readonly lease: bigint;
-  /** Stored KeyValue as a view of the row, if the row contains it. */
-  readonly inline: Uint8Array | undefined;
 }
 
 const FLAG_LEASE = 1;
-const FLAG_INLINE = 2;
 
 /** Encodes a byte of flags; main, sub, main - create and version as varints; then the lease ID (8 bytes), if any. */
-export function encodeLiveRow(row: Omit<LiveRow, "inline">): Buffer {
+export function encodeLiveRow(row: LiveRow): Buffer {
   const into = Buffer.allocUnsafe(liveRowLength(row));
   writeLiveRow(into, 0, row);
   return into;
 }
 
-function liveRowLength(row: Omit<LiveRow, "inline">): number {
+function liveRowLength(row: LiveRow): number {
   return (
     1 +
     varintLength(row.main) +
@@ -111,7 +108,7 @@ function liveRowLength(row: Omit<LiveRow, "inline">): number {
 }
 
 /** Writes the result of {@link encodeLiveRow} at `offset`; returns the offset after it. */
-export function writeLiveRow(into: Uint8Array, offset: number, row: Omit<LiveRow, "inline">): number {
+export function writeLiveRow(into: Uint8Array, offset: number, row: LiveRow): number {
   const hasLease = row.lease !== 0n;
   into[offset] = hasLease ? FLAG_LEASE : 0;
   let at = writeVarint(into, offset + 1, row.main);
@@ -123,25 +120,7 @@ export function writeLiveRow(into: Uint8Array, offset: number, row: Omit<LiveRow
   return at + 8;
 }
 
-/** Encodes a row that contains the whole KeyValue, so that a range request needs no second lookup. */
-export function encodeInlineLiveRow(sub: number, keyValue: Uint8Array): Buffer {
-  const subBytes = varintLength(sub);
-  const into = Buffer.allocUnsafe(1 + subBytes + keyValue.length);
-  into[0] = FLAG_INLINE;
-  writeVarint(into, 1, sub);
-  into.set(keyValue, 1 + subBytes);
-  return into;
-}
-
-/** Returns the KeyValue that a row contains, as a view of the row, without decoding the rest. */
-export function inlineOfLiveRow(row: Uint8Array): Uint8Array | undefined {
-  if (((row[0] as number) & FLAG_INLINE) === 0) return undefined;
-  let at = 1;
-  while ((row[at] as number) >= 0x80) at++;
-  return row.subarray(at + 1);
-}
-
-/** Reads only the revision of a row without a KeyValue, and allocates nothing. */
+/** Reads only the revision of a row, and allocates nothing. */
 export function readLiveRevision(row: Uint8Array, into: { main: number; sub: number }): void {
   let at = 1;
   for (const part of ["main", "sub"] as const) {
@@ -158,18 +137,12 @@ export function readLiveRevision(row: Uint8Array, into: { main: number; sub: num
 export function decodeLiveRow(value: Uint8Array): LiveRow {
   const flags = value[0] as number;
   const cursor = new VarintCursor(value, 1);
-  if (flags & FLAG_INLINE) {
-    const sub = cursor.next();
-    const inline = value.subarray(cursor.at);
-    const { modRevision, createRevision, version, lease } = readKeyValue(inline);
-    return { main: modRevision, sub, createRevision, version, lease, inline };
-  }
   const main = cursor.next();
   const sub = cursor.next();
   const createRevision = main - cursor.next();
   const version = cursor.next();
   const lease = flags & FLAG_LEASE ? new DataView(value.buffer, value.byteOffset + cursor.at, 8).getBigInt64(0) : 0n;
-  return { main, sub, createRevision, version, lease, inline: undefined };
+  return { main, sub, createRevision, version, lease };
 }
 
 // ---------------------------------------------------------------------------------------------------------- past
@@ -327,8 +300,8 @@ export interface RowPlaces {
   ): { readonly bytes: Uint8Array; readonly keyAt: number; readonly valueAt: number };
 }
 
-/** Writes the row of `live` for a put, without its KeyValue. */
-export function putLiveRow(tx: RowPlaces, rowKey: Uint8Array, row: Omit<LiveRow, "inline">): void {
+/** Writes the row of `live` for a put. */
+export function putLiveRow(tx: RowPlaces, rowKey: Uint8Array, row: LiveRow): void {
   const { bytes, keyAt, valueAt } = tx.reserve("live", rowKey.length, liveRowLength(row));
   copyInto(bytes, keyAt, rowKey);
   writeLiveRow(bytes, valueAt, row);
@@ -364,14 +337,6 @@ export interface IndexRows {
   delete(table: "live" | "leased", key: Uint8Array): void;
 }
 
-/** Maximum size of a KeyValue that is also stored in `live`. Chosen by measurement: docs/adr/0003-index.md. */
-export const INLINE_KEY_VALUE_BYTES_MAX = 0;
-
-/** Encodes the row of `live` for a put, with its KeyValue if that is small enough. */
-export function liveRowFor(row: Omit<LiveRow, "inline">, keyValue: Uint8Array): Buffer {
-  return keyValue.length <= INLINE_KEY_VALUE_BYTES_MAX ? encodeInlineLiveRow(row.sub, keyValue) : encodeLiveRow(row);
-}
-
 /**
  * Adds one row of the `key` table to the index. If called for every row in ascending order, starting with empty index
  * tables, it gives the same tables as the server's own writes. Rows with an empty user key are not indexed.
@@ -394,7 +359,7 @@ export function indexKeyRow(rows: IndexRows, revisionRowKey: Uint8Array, stored:
     return;
   }
   const { createRevision, version, lease } = readKeyValue(stored);
-  rows.put("live", rowKey, liveRowFor({ main, sub, createRevision, version, lease }, stored));
+  rows.put("live", rowKey, encodeLiveRow({ main, sub, createRevision, version, lease }));
   if (lease !== 0n) rows.put("leased", leasedKey(lease, rowKey), EMPTY_BYTES);
 }
 
