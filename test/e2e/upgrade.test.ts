@@ -159,3 +159,16 @@ it.skipIf(!real37)("etcd 3.7 joins and takes over a cluster that has risen from 
     await untilVersions(cluster.slots, "3.7 3.7 3.7");
   });
 });
+
+it.for([["this server", ourBin], ["etcd 3.6", real36]] as const)("%s has the metrics of 3.6", async ([, bin], { skip }) => {
+  skip(bin === "", "needs ETCD_REAL_36_BIN");
+  using folder = temporaryFolder("metrics");
+  const flags = ["--feature-gates=InitialCorruptCheck=true", ...(bin === ourBin ? [AS_36] : [])];
+  await using member = await Member.start({ dataDir: path.join(folder.path, "data"), bin, flags });
+  await expect(must("etcdctl", ["--endpoints", member.endpoint, "get", "a", "--rev=9"])).rejects.toThrow("future");
+  const text = await httpGet(`${member.clientUrl}/metrics`);
+  expect(text).toContain('etcd_server_feature_enabled{name="InitialCorruptCheck",stage="ALPHA"} 1\n');
+  expect(text).toContain('etcd_server_feature_enabled{name="SetMemberLocalAddr",stage="ALPHA"} 0\n');
+  expect(text).toContain('etcd_server_range_duration_seconds_count{success="false"} 1\n');
+  expect(text).toMatch(/^etcd_network_known_peers\{Local="(\w+)",Remote="\1"\} 1$/m);
+});

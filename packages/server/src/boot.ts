@@ -23,6 +23,8 @@ import {
   RAFT_INFLIGHT_MAX,
   RAFT_MESSAGE_BYTES_MAX,
   Server,
+  serverGauges,
+  serverMetrics,
 } from "./etcdserver/index.ts";
 import type { Clock } from "./lib/clock.ts";
 import { goDuration, humanBytes } from "./lib/go-format.ts";
@@ -32,16 +34,17 @@ import { Pace } from "./lib/pace.ts";
 import type { Random } from "./lib/random.ts";
 import { ETCD_VERSION, OWN_VERSION } from "./lib/version.ts";
 import { Lessor } from "./lease/index.ts";
-import { HttpTransport, PeerClient, type PeerTls } from "./transport/index.ts";
-import { MemberMetrics } from "./metrics.ts";
+import { HttpTransport, PeerClient, type PeerTls, transportMetrics } from "./transport/index.ts";
+import { Registry } from "./lib/metrics.ts";
 import { hexId } from "./lib/bytes.ts";
 import { isAtLeast36, storedMembers } from "./membership/index.ts";
-import { MvccStore } from "./mvcc/index.ts";
+import { MvccStore, storeFamilies } from "./mvcc/index.ts";
 import { RawNode } from "./raft/index.ts";
 import type { Tracing } from "./tracing.ts";
 import {
   type Backend,
   type BackendOptions,
+  backendMetrics,
   type DataDirPaths,
   dataDirPaths,
   exportBolt,
@@ -51,8 +54,10 @@ import {
   openBackend,
   prepareDataDir,
   type SnapStore,
+  snapMetrics,
   systemFiles,
   walExists,
+  walMetrics,
   writeMigrationNote,
 } from "./storage/index.ts";
 
@@ -81,7 +86,7 @@ export interface RunningEtcd {
 
 export interface RunningMember extends RunningEtcd {
   readonly server: Server;
-  readonly metrics: MemberMetrics;
+  readonly metrics: Registry;
   /** Handles the requests of other members. */
   readonly peerHandler: HttpTransport["handler"];
 }
@@ -100,7 +105,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
     });
   }
   const isInline = deps.backendCommits === "inline";
-  const metrics = new MemberMetrics();
+  const metrics = new Registry();
   const pace = new Pace(clock);
   const dialTimeoutMs = 1000 + electionTimeoutMs(config);
   const closers: (() => Promise<void> | void)[] = [];
@@ -134,7 +139,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
       batchIntervalMs: config.backendBatchIntervalMs,
       batchOperationsMax: config.backendBatchLimit,
       commits: deps.backendCommits,
-      observer: metrics.backend,
+      observer: backendMetrics(metrics),
     });
     closers.push(() => backend.close());
     logger.info("opened backend db", { path: paths.backendFile, took: goDuration(clock.monotonicMs() - openedAtMs) });
@@ -153,8 +158,8 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
       backend,
       walDir: paths.walDir,
       snapDir: paths.snapDir,
-      walOptions: { clock, logger, unsafeNoFsync: config.unsafeNoFsync, observer: metrics.wal },
-      snapObserver: metrics.snap,
+      walOptions: { clock, logger, unsafeNoFsync: config.unsafeNoFsync, observer: walMetrics(metrics) },
+      snapObserver: snapMetrics(metrics),
       adoptDatabase: async (snaps, snapshotIndex) => {
         await refuseIfOvertaken(paths, snaps, snapshotIndex);
         await backend.replaceWith(await new ReceivedDatabases(snaps, isInline).take(snapshotIndex));
@@ -172,7 +177,6 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
     closers.push(() => booted.wal.close());
     const { cluster, storage } = booted;
     const received = new ReceivedDatabases(booted.snaps, isInline);
-    metrics.setLocalId(cluster.localId);
 
     const lessor = Lessor.open(backend, {
       clock,
@@ -242,7 +246,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
       },
       clock,
       logger,
-      observer: metrics.transport,
+      observer: transportMetrics(metrics, cluster.localId),
       tls: deps.peerTls,
       localAddress: config.peerLocalAddress,
       dialTimeoutMs,
@@ -284,7 +288,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
         consistentIndex: booted.consistentIndex,
         exportImage: (options) => exportBolt(backend, { ...options, isInline }),
         received,
-        observer: { ...metrics.server, proposed: () => pace.touch() },
+        observer: { ...serverMetrics(metrics, cluster, config), proposed: () => pace.touch() },
       },
       transport,
     );
@@ -310,7 +314,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
     const watching = new AbortController();
     void loopWatch.run(watching.signal);
     closers.push(() => watching.abort());
-    metrics.attach({ server, store, backend, quotaBytes: server.quotaBytes, eventLoopDelay: loopWatch.delays });
+    metrics.collect(() => [loopWatch.family(), ...serverGauges(server), ...storeFamilies(store)]);
     fail = (error) => server.abort(error);
     server.start();
     closers.push(() => server.stop());

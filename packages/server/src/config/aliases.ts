@@ -35,3 +35,12 @@ export function resolveAliases(flags: FlagSet): void {
 export function isSetByGate(flags: FlagSet, flag: string): boolean {
   return featureGates.some((gate) => gate.flag === flag && gateValue(flags.list("feature-gates"), gate) !== undefined);
 }
+
+/** Returns the effective state of each feature gate, after {@link resolveAliases}. */
+export function featureStates(flags: FlagSet) {
+  return featureGates.map((gate) => ({
+    name: gate.name,
+    stage: gate.stage.toUpperCase(),
+    isEnabled: gate.flag ? flags.bool(gate.flag) : gateValue(flags.list("feature-gates"), gate) === true,
+  }));
+}

@@ -7,7 +7,7 @@ import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { isDeepStrictEqual } from "node:util";
 import { parse as parseYaml } from "yaml";
-import { isSetByGate, resolveAliases } from "./aliases.ts";
+import { featureStates, isSetByGate, resolveAliases } from "./aliases.ts";
 import { gateValue, SET_MEMBER_LOCAL_ADDR } from "./feature-gates.ts";
 import { flagsAndAliases } from "./flags.ts";
 import { ConfigError, type FlagSet, flagsFromFile, parseArguments } from "./parse.ts";
@@ -289,6 +289,7 @@ export function buildConfig(settings: Settings, isInitialized = false) {
     electionTicks: Math.floor(flags.number("election-timeout") / tickMs),
     initialElectionTickAdvance: flags.bool("initial-election-tick-advance"),
     emulatedVersion: flags.text("emulated-version") as EmulatedVersion, // the parser accepts only these
+    features: featureStates(flags),
     preVote: flags.bool("pre-vote"),
     maxLearners: flags.number("max-learners"),
     strictReconfigCheck: flags.bool("strict-reconfig-check"),

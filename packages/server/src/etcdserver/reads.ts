@@ -15,6 +15,7 @@ import { rangeText, txnResponseText, txnText } from "./apply/request-text.ts";
 import type { EncodedAnswer, RequestContext } from "./api-types.ts";
 import type { Headers } from "./headers.ts";
 import type { ReadIndex } from "./read-index.ts";
+import type { ServerObserver } from "./server-deps.ts";
 import { TRACE_THRESHOLD_MS, type TraceStep, traceIfLong } from "./trace.ts";
 
 export interface ReadsDeps {
@@ -25,7 +26,7 @@ export interface ReadsDeps {
   readonly logger: Logger;
   readonly config: Pick<Config, "warningApplyDurationMs">;
   readonly headers: Headers;
-  observer?: { slowApply?(): void } | undefined;
+  observer?: Pick<ServerObserver, "rangeRead" | "slowApply"> | undefined;
 }
 
 /** Times on the monotonic clock: when a read was requested, and when it could be served. */
@@ -106,13 +107,23 @@ export class Reads {
   ): EncodedAnswer | Promise<EncodedAnswer> {
     this.#check(caller, request);
     const begun = { startMs, agreedMs: this.#deps.clock.monotonicMs() };
-    const found = this.#deps.store.reads.range(request, ctx);
+    let found: RangeAnswer | Promise<RangeAnswer>;
+    try {
+      found = this.#deps.store.reads.range(request, ctx);
+    } catch (error) {
+      this.#fail(error, begun);
+    }
     if (!(found instanceof Promise)) return this.#answer(request, found, begun);
     return found.then((later) => {
       // Other requests ran in the meantime, so the permission may have been revoked.
       this.#check(caller, request);
       return this.#answer(request, later, begun);
-    });
+    }, (error: unknown) => this.#fail(error, begun));
+  }
+
+  #fail(error: unknown, { agreedMs }: Begun): never {
+    this.#deps.observer?.rangeRead?.(false, this.#deps.clock.monotonicMs() - agreedMs);
+    throw error;
   }
 
   /** Checks the permission. The read must follow without an await, so that the permission applies to the data read. */
@@ -125,6 +136,7 @@ export class Reads {
     const { clock, store } = this.#deps;
     const pieces = [this.#encodedHeader(found.revision), ...found.pieces];
     const endMs = clock.monotonicMs();
+    this.#deps.observer?.rangeRead?.(true, endMs - agreedMs);
     if (endMs - agreedMs > this.#deps.config.warningApplyDurationMs) {
       const response = `range_response_count:${found.pairs} size:${sizeOf(pieces)}`;
       this.#warnSlow(endMs - agreedMs, "read-only range ", rangeText(request), response);

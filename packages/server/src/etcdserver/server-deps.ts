@@ -49,10 +49,10 @@ export interface ServerDeps {
 export interface ServerObserver {
   proposed?(): void;
   proposalFailed?(): void;
-  applied?(entries: number): void;
   leaderChanged?(hasLeader: boolean): void;
   /** A request was applied: its kind (`Put`, `LeaseGrant` ...), whether it succeeded, and how long it took. */
   requestApplied?(operation: string, isOk: boolean, durationMs: number): void;
+  rangeRead?(isOk: boolean, durationMs: number): void;
   slowApply?(): void;
   /** A ReadIndex round was repeated. */
   slowRead?(): void;

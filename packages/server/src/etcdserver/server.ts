@@ -295,7 +295,6 @@ export class Server {
   }
 
   #appliedTo(index: number, confState: ConfState): void {
-    this.#deps.observer?.applied?.(index - this.#applied.reached);
     this.#applied.reach(index);
     this.#snapshotter.appliedTo(index, confState);
   }

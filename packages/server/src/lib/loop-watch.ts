@@ -5,7 +5,7 @@
 import type { Clock } from "./clock.ts";
 import { goDuration } from "./go-format.ts";
 import type { Logger } from "./log.ts";
-import { exponentialBounds, Histogram } from "./metrics.ts";
+import { DURATION_BOUNDS, type Family, Histogram } from "./metrics.ts";
 
 /** Milliseconds between two checks. */
 const PROBE_MS = 100;
@@ -28,7 +28,7 @@ export function sectionEnded(tookMs: number, name: () => string): void {
 
 export class LoopWatch {
   /** Timer delays in seconds. */
-  readonly delays = new Histogram(exponentialBounds(0.001, 2, 14));
+  readonly delays = new Histogram(DURATION_BOUNDS);
   readonly #clock: Clock;
   readonly #logger: Logger;
   #loggedMs = Number.NEGATIVE_INFINITY;
@@ -36,6 +36,10 @@ export class LoopWatch {
   constructor(clock: Clock, logger: Logger) {
     this.#clock = clock;
     this.#logger = logger;
+  }
+
+  family(): Family {
+    return this.delays.family("etcd_ts_event_loop_delay_seconds", "How long requests waited for the thread that serves them.");
   }
 
   /** Checks until the signal is aborted. */

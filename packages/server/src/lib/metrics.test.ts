@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { exponentialBounds, Histogram, LabelledHistograms, LabelledValues } from "./metrics.ts";
+import { exponentialBounds, formatFamilies, Histogram, LabelledHistograms, LabelledValues, Registry } from "./metrics.ts";
 
 describe("Histogram", () => {
   it("counts cumulatively: each bucket includes the smaller ones", () => {
@@ -32,4 +32,21 @@ describe("labelled values", () => {
     histograms.observe({ To: "a" }, 3);
     expect(histograms.family("x", "y").samples.at(-1)).toEqual({ suffix: "_count", labels: { To: "a" }, value: 1 });
   });
+});
+
+it("formatFamilies() escapes labels, and omits families without samples", () => {
+  const registry = new Registry();
+  registry.labelled("counter", "unused", "Unused.");
+  registry.labelled("counter", "calls", "Calls.").add({ type: "unary", version: 'a"\\\nb' });
+  registry.duration("sync", "Syncs.", [0.5])(250);
+  expect(formatFamilies(registry.families())).toBe(String.raw`# HELP calls Calls.
+# TYPE calls counter
+calls{type="unary",version="a\"\\\nb"} 1
+# HELP sync Syncs.
+# TYPE sync histogram
+sync_bucket{le="0.5"} 1
+sync_bucket{le="+Inf"} 1
+sync_sum 0.25
+sync_count 1
+`);
 });

@@ -27,6 +27,9 @@ export function exponentialBounds(start: number, factor: number, count: number):
   return Array.from({ length: count }, (_, i) => start * factor ** i);
 }
 
+/** etcd's usual buckets for durations in seconds: from 1 ms to 8 s. */
+export const DURATION_BOUNDS = exponentialBounds(0.001, 2, 14);
+
 export class Histogram {
   readonly #bounds: readonly number[];
   readonly #buckets: Float64Array;
@@ -123,4 +126,72 @@ export class LabelledHistograms {
     const samples = [...this.#histograms.values()].flatMap(({ labels, histogram }) => histogram.samples(labels));
     return { name, help, type: "histogram", samples };
   }
+}
+
+/** Metrics of one member. Each module declares its own in its `metrics.ts`. */
+export class Registry {
+  readonly #collectors: (() => readonly Family[])[] = [];
+
+  /** Adds families whose values are read at each scrape. */
+  collect(families: () => readonly Family[]): void {
+    this.#collectors.push(families);
+  }
+
+  /** Declares a counter, and returns the function that adds 1 to it. */
+  counter(name: string, help: string): () => void {
+    let value = 0;
+    this.collect(() => [counter(name, help, value)]);
+    return () => {
+      value++;
+    };
+  }
+
+  /** Declares a gauge that is 0 or 1, and returns the function that sets it. */
+  flag(name: string, help: string): (isSet: boolean) => void {
+    let value = 0;
+    this.collect(() => [gauge(name, help, value)]);
+    return (isSet) => {
+      value = isSet ? 1 : 0;
+    };
+  }
+
+  /** Declares a histogram in seconds, and returns the function that adds a duration in milliseconds. */
+  duration(name: string, help: string, bounds = DURATION_BOUNDS): (durationMs: number) => void {
+    const histogram = new Histogram(bounds);
+    this.collect(() => [histogram.family(name, help)]);
+    return (durationMs) => histogram.observe(durationMs / 1000);
+  }
+
+  labelled(type: "counter" | "gauge", name: string, help: string): LabelledValues {
+    const values = new LabelledValues();
+    this.collect(() => [values.family(type, name, help)]);
+    return values;
+  }
+
+  histograms(name: string, help: string, bounds: readonly number[]): LabelledHistograms {
+    const histograms = new LabelledHistograms(bounds);
+    this.collect(() => [histograms.family(name, help)]);
+    return histograms;
+  }
+
+  families(): Family[] {
+    return this.#collectors.flatMap((families) => families());
+  }
+}
+
+export const METRICS_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8";
+
+const escapeLabel = (text: string) => text.replace(/[\\"]/g, "\\$&").replaceAll("\n", "\\n");
+
+/** Formats families in Prometheus's text format. As in etcd, a family with labels appears with its first sample. */
+export function formatFamilies(families: readonly Family[]): string {
+  let text = "";
+  for (const { name, help, type, samples } of families) {
+    if (samples.length > 0) text += `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n`;
+    for (const { suffix = "", labels = {}, value } of samples) {
+      const pairs = Object.entries(labels).map(([label, content]) => `${label}="${escapeLabel(content)}"`);
+      text += `${name}${suffix}${pairs.length > 0 ? `{${pairs.join(",")}}` : ""} ${value}\n`;
+    }
+  }
+  return text;
 }

@@ -178,6 +178,10 @@ export class Cluster {
     return this.#removed.has(id);
   }
 
+  removedIds(): bigint[] {
+    return [...this.#removed];
+  }
+
   /** Returns the peer URLs of all members in byte order. */
   peerUrls(): string[] {
     return this.members()

@@ -97,6 +97,6 @@ export interface MvccStats {
   readonly txns: number;
   readonly putBytes: number;
   readonly compactedRows: number;
-  /** Duration of the last finished compaction in ms; 0 if there was none. */
+  /** Unix time of the last finished compaction in ms; 0 if there was none. */
   readonly lastCompactionMs: number;
 }

@@ -20,3 +20,4 @@ export { writeMigrationNote } from "./migration-note.ts";
 export * from "./offline/index.ts";
 export * from "./snap/index.ts";
 export * from "./wal/index.ts";
+export { backendMetrics, snapMetrics, walMetrics } from "./metrics.ts";

@@ -10,3 +10,4 @@ export { PeerClient, type PeerClientOptions, type PeerVersions } from "./peer-cl
 export type { PeerServices } from "./peer-handler.ts";
 export { HttpTransport } from "./transport.ts";
 export type { OutgoingSnapshot, TransportDeps, TransportObserver } from "./types.ts";
+export { transportMetrics } from "./metrics.ts";

@@ -1,10 +1,9 @@
-/** Content of `/metrics`. Hot paths only increment plain numbers; prom-client formats them when a scrape comes in. */
+/** Content of `/metrics`. Hot paths only increment plain numbers, which are formatted when a scrape comes in. */
 import { readdirSync, readFileSync } from "node:fs";
 import { codeName } from "@etcd-ts/client/wire";
-import type { Metric } from "prom-client";
 import type { EtcdServer } from "../../etcdserver/index.ts";
 import { hexId } from "../../lib/bytes.ts";
-import { counter, type Family, gauge, LabelledHistograms } from "../../lib/metrics.ts";
+import { counter, type Family, formatFamilies, gauge, LabelledHistograms } from "../../lib/metrics.ts";
 import type { CallContext, CallHooks, MethodDescriptor, ServiceRegistration } from "../../rpc/index.ts";
 
 const GRPC_CODES = 17;
@@ -140,10 +139,8 @@ export class ServerMetrics {
   }
 
   /** Returns the text of a scrape. */
-  async render(server: EtcdServer | undefined): Promise<{ text: string; contentType: string }> {
-    const { Registry } = await import("prom-client");
+  render(server: EtcdServer | undefined): string {
     this.#scrapes++;
-    const registry = new Registry();
     const families = [
       ...this.#calls(),
       ...this.#health(),
@@ -159,9 +156,7 @@ export class ServerMetrics {
       },
       ...this.#others.flatMap((others) => others()),
     ];
-    // As in etcd: a family with labels appears with its first label set.
-    for (const family of families) if (family.samples.length > 0) registry.registerMetric(asMetric(family));
-    return { text: await registry.metrics(), contentType: registry.contentType };
+    return formatFamilies(families);
   }
 
   #calls(): Family[] {
@@ -248,17 +243,6 @@ export class ServerMetrics {
       },
     ];
   }
-}
-
-/** Adapts a family to the only method that prom-client's registry calls on a metric. */
-function asMetric({ name, help, type, samples }: Family): Metric {
-  const values = samples.map(({ suffix, labels, value }) => ({
-    metricName: suffix === undefined ? name : name + suffix,
-    labels: labels ?? {},
-    value,
-  }));
-  const metric = { name, help, type, get: async () => ({ name, help, type, values, aggregator: "sum" }) };
-  return metric as unknown as Metric;
 }
 
 function labelled(name: string, help: string, label: string, text: string): Family {

@@ -10,6 +10,7 @@ import type { EtcdServer } from "../../etcdserver/index.ts";
 import { hexId } from "../../lib/bytes.ts";
 import { splitHostPort } from "../../lib/listen-url.ts";
 import type { Logger } from "../../lib/log.ts";
+import { METRICS_CONTENT_TYPE } from "../../lib/metrics.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import {
   type HttpHandler,
@@ -152,7 +153,6 @@ function checksRoute({ server, metrics, logger }: HttpDeps, type: CheckType, onl
 }
 
 interface Scrape {
-  readonly contentType: string;
   readonly body: Uint8Array;
   packed?: Promise<Uint8Array>;
 }
@@ -162,8 +162,7 @@ function metricsRoute({ server, metrics }: HttpDeps): Route {
   const render = async (): Promise<Scrape> => {
     await yieldToEventLoop();
     next = undefined;
-    const { text, contentType } = await metrics.render(server);
-    return { contentType, body: Buffer.from(text) };
+    return { body: Buffer.from(metrics.render(server)) };
   };
   return async (request, response) => {
     // All requests of one event loop turn share a scrape, which costs about 7 ms and 150 kB.
@@ -173,7 +172,7 @@ function metricsRoute({ server, metrics }: HttpDeps): Route {
     if (isPacked) scrape.packed ??= promisify(gzip)(scrape.body);
     const body = (isPacked && (await scrape.packed)) || scrape.body;
     response.writeHead(200, {
-      "Content-Type": scrape.contentType,
+      "Content-Type": METRICS_CONTENT_TYPE,
       "Content-Length": String(body.length),
       ...(isPacked ? { "Content-Encoding": "gzip" } : {}),
     });

@@ -8,6 +8,7 @@ import { unknownProfile } from "../../api/http/pprof.ts";
 import { allowMethod, answer, httpError, notFound, type Route, TEXT } from "../../api/http/routes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
+import { METRICS_CONTENT_TYPE } from "../../lib/metrics.ts";
 import { type HttpHandler, type HttpResponse, requestTarget } from "../../rpc/index.ts";
 
 const READ_TIMEOUT_MS = 1000;
@@ -102,10 +103,7 @@ export function proxyHandler(deps: ProxyHttpDeps): HttpHandler {
     ["/proxy/health", healthRoute("/proxy/health", () => proxyProblem(self, clock), logger)],
     [
       "/proxy/metrics",
-      async (_request, response) => {
-        const { text, contentType } = await metrics.render(undefined);
-        answer(response, 200, { "Content-Type": contentType }, text);
-      },
+(_request, response) => answer(response, 200, { "Content-Type": METRICS_CONTENT_TYPE }, metrics.render(undefined)),
     ],
     ...(profiles ?? []),
   ]);

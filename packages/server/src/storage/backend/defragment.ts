@@ -64,6 +64,7 @@ export async function defragment(backend: LmdbBackend, options: BackendOptions, 
   const temporary = `${backend.path}.tmp.${number}`;
   removeEnvironmentFiles(temporary);
   let fresh: DatabaseFile | undefined;
+  observer?.defragmenting?.(true);
   try {
     failpoint("defragOpenFileError");
     prepareEnvironmentFiles(temporary);
@@ -79,6 +80,8 @@ export async function defragment(backend: LmdbBackend, options: BackendOptions, 
     await fresh?.close();
     removeEnvironmentFiles(temporary);
     throw new Error(`write ${temporary}: ${reason}`, { cause: error });
+  } finally {
+    observer?.defragmenting?.(false);
   }
   const oldClosed = backend.adopt(fresh);
   backend.resume();

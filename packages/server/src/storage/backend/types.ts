@@ -155,6 +155,7 @@ export interface Backend extends BackendReader, AsyncDisposable {
 export interface BackendObserver {
   /** A batch became durable: its number of operations, and the time for sorting, writing and syncing it. */
   committed?(batch: { readonly operations: number; readonly durationMs: number }): void;
+  defragmenting?(isRunning: boolean): void;
   defragmented?(durationMs: number): void;
   snapshotted?(durationMs: number): void;
 }
