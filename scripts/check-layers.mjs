@@ -84,6 +84,14 @@ const MAY_IMPORT = {
     "client/src/wire",
     "client/src/concurrency",
   ],
+  "server/src/discovery": [
+    "client/src",
+    "server/src/config",
+    "server/src/etcdserver",
+    "server/src/membership",
+    "server/src/rpc",
+    "server/src/lib",
+  ],
   // boot.ts, main.ts and index.ts wire the modules together.
   "server/src": "all of server/src",
 };

@@ -160,7 +160,10 @@ it.skipIf(!real37)("etcd 3.7 joins and takes over a cluster that has risen from 
   });
 });
 
-it.for([["this server", ourBin], ["etcd 3.6", real36]] as const)("%s has the metrics of 3.6", async ([, bin], { skip }) => {
+it.for([
+  ["this server", ourBin],
+  ["etcd 3.6", real36],
+] as const)("%s has the metrics of 3.6", async ([, bin], { skip }) => {
   skip(bin === "", "needs ETCD_REAL_36_BIN");
   using folder = temporaryFolder("metrics");
   const flags = ["--feature-gates=InitialCorruptCheck=true", ...(bin === ourBin ? [AS_36] : [])];

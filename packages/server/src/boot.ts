@@ -11,7 +11,7 @@ import { EtcdError } from "@etcd-ts/client/wire";
 import { type BoundListeners, bindListeners } from "./api/index.ts";
 import { Auth } from "./auth/index.ts";
 import { type Config, electionTimeoutMs, minLeaseTtlSeconds, requestTimeoutMs } from "./config/index.ts";
-import { type Discovered, discoverCluster, type Names, systemNames } from "./discovery.ts";
+import { type Discovered, discover, type Names, systemNames } from "./discovery/index.ts";
 import {
   ReceivedDatabases,
   type Bootstrapped,
@@ -164,6 +164,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
         await refuseIfOvertaken(paths, snaps, snapshotIndex);
         await backend.replaceWith(await new ReceivedDatabases(snaps, isInline).take(snapshotIndex));
       },
+      discover: async () => (await discover(config, deps)).config,
       remote: {
         members: (urls, { isQuiet }) =>
           peers.members(urls, isQuiet ? undefined : (line, fields) => logger.warn(line, fields)),
@@ -371,12 +372,12 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
   }
 }
 
-/** Returns the configuration with the initial cluster from DNS discovery, if that is configured. */
+/** Returns the configuration with the initial cluster from discovery, if that is configured. */
 async function discovered(config: Config, deps: BootDeps): Promise<Discovered> {
   const { walDir } = dataDirPaths(config.dataDir, config.walDir);
   // A member with a log takes its cluster from there.
-  if (config.discoverySrv === "" || (await walExists(walDir))) return { config, peerServerName: "" };
-  return discoverCluster(config, deps.names ?? systemNames, deps.logger);
+  if (await walExists(walDir)) return { config, peerServerName: "" };
+  return discover(config, deps);
 }
 
 /** Starts tracing if it is enabled; only then is OpenTelemetry loaded. */

@@ -7,10 +7,11 @@ import path from "node:path";
 import { afterEach, describe, expect, it } from "vitest";
 import { startEtcd } from "./boot.ts";
 import { configFromArguments } from "./config/index.ts";
-import { discoverCluster, type Names, type SrvRecord } from "./discovery.ts";
+import { discoverCluster, type Names, type SrvRecord } from "./discovery/dns.ts";
 import { systemClock } from "./lib/clock.ts";
 import { type LogFields, type Logger, silentLogger } from "./lib/log.ts";
 import { systemRandom } from "./lib/random.ts";
+import { createWal, dataDirPaths, readWal } from "./storage/index.ts";
 
 const cleanUps: (() => void)[] = [];
 afterEach(() => {
@@ -151,7 +152,7 @@ describe("DNS discovery", () => {
   });
 });
 
-it("a member joins the cluster from the SRV records, and does not need them after a restart", async () => {
+it("a member needs the SRV records only until its log contains the cluster", async () => {
   const folder = mkdtempSync(path.join(tmpdir(), "etcd-srv-"));
   cleanUps.push(() => rmSync(folder, { recursive: true, force: true }));
   const port = await new Promise<number>((resolve) => {
@@ -177,7 +178,15 @@ it("a member joins the cluster from the SRV records, and does not need them afte
       names,
     });
   const resolveHost = async () => "127.0.0.1";
-  const first = await start({ resolveHost, resolveSrv: async () => [srv("m1.example.test", port)] });
+  const names = { resolveHost, resolveSrv: async () => [srv("m1.example.test", port)] };
+  const interrupted = await start(names);
+  await interrupted.stop();
+  // Leave what a crash during the first start does: a log with the IDs, but without entries.
+  const { memberDir, walDir } = dataDirPaths(config.dataDir);
+  const { metadata } = await readWal(walDir, { index: 0, term: 0 });
+  rmSync(memberDir, { recursive: true });
+  await (await createWal(walDir, metadata, { clock: systemClock, logger: silentLogger })).close();
+  const first = await start(names);
   const { members } = await first.server.members.list({ linearizable: true }, {});
   expect(members.map(({ name, peerUrls }) => [name, peerUrls])).toEqual([["b", [`http://m1.example.test:${port}`]]]);
   await first.stop();

@@ -1,6 +1,6 @@
 import { expect, it } from "vitest";
 import { buildConfig, configFromArguments, settle } from "./config.ts";
-import { flagsFromFile, parseArguments } from "./parse.ts";
+import { flagsFromFile } from "./parse.ts";
 
 const configOf = (line: string) => configFromArguments(line.split(" "));
 
@@ -64,8 +64,8 @@ it("a config file accepts the keys of 3.6", () => {
   });
 });
 
-it("v3 discovery is refused only for a member without data", () => {
-  const settings = settle(parseArguments(["--discovery-token=t", "--discovery-endpoints=a:1"]).flags, false);
-  expect(() => buildConfig(settings)).toThrow("v3 discovery is not supported");
-  expect(buildConfig(settings, true).withoutEffect).toHaveLength(2);
+it("v3 discovery cannot be combined with --initial-cluster", () => {
+  const line = "--discovery-token=t --discovery-endpoints=a:1";
+  expect(configOf(line).initialClusterText).toBe("");
+  expect(() => configOf(`${line} --initial-cluster=a=http://a:2`)).toThrow("multiple discovery or bootstrap flags");
 });

@@ -84,7 +84,7 @@ export function settle(flags: FlagSet, isFromFile: boolean): Settings {
     advertiseClientUrls: flags.list("advertise-client-urls"),
     initialCluster: flags.text("initial-cluster"),
   };
-  const hasDiscovery = flags.text("discovery") !== "" || flags.text("discovery-srv") !== "";
+  const hasDiscovery = ["discovery", "discovery-srv", "discovery-token"].some((name) => flags.text(name) !== "");
   if (isFromFile) {
     const fallback = `${DEFAULT_NAME}=${DEFAULT_PEER_URL}`;
     if (hasDiscovery && settings.initialCluster === fallback) settings.initialCluster = "";
@@ -126,6 +126,10 @@ export function validate(settings: Settings, warn: (message: string) => void): v
   refuse(
     (flags.text("discovery-token") === "") !== (flags.list("discovery-endpoints").length === 0),
     "both --discovery-token and --discovery-endpoints must be set",
+  );
+  refuse(
+    flags.text("discovery-token") !== "" && bootstraps.some((text) => text !== ""),
+    'multiple discovery or bootstrap flags are set. Choose one of "initial-cluster", "discovery", "discovery-endpoints" or "discovery-srv"',
   );
   const tickMs = flags.number("heartbeat-interval");
   const electionMs = flags.number("election-timeout");
@@ -249,9 +253,6 @@ export function buildConfig(settings: Settings, isInitialized = false) {
   if (flags.text("discovery") !== "" && !isInitialized) {
     throw new Error("--discovery: the v2 discovery service is not asked; use --initial-cluster or --discovery-srv");
   }
-  if (flags.list("discovery-endpoints").length > 0 && !isInitialized) {
-    throw new Error("--discovery-endpoints: v3 discovery is not supported; use --initial-cluster or --discovery-srv");
-  }
   const deprecation = flags.text("v2-deprecation");
   if (flags.bool("enable-v2") && deprecation !== "not-yet") {
     throw new Error(`--enable-v2 and --v2-deprecation=${deprecation} are mutually exclusive`);
@@ -284,6 +285,26 @@ export function buildConfig(settings: Settings, isInitialized = false) {
     discoveryUrl: flags.text("discovery"),
     discoverySrv: flags.text("discovery-srv"),
     discoverySrvName: flags.text("discovery-srv-name"),
+    /** v3 discovery; not used if there are no endpoints. */
+    discoveryService: {
+      token: flags.text("discovery-token"),
+      endpoints: flags.list("discovery-endpoints"),
+      requestTimeoutMs: flags.number("discovery-request-timeout"),
+      allowsPlainText: flags.bool("discovery-insecure-transport"),
+      skipVerify: flags.bool("discovery-insecure-skip-tls-verify"),
+      tls: {
+        caFile: flags.text("discovery-cacert"),
+        certFile: flags.text("discovery-cert"),
+        keyFile: flags.text("discovery-key"),
+      },
+      client: {
+        dialTimeoutMs: flags.number("discovery-dial-timeout"),
+        keepAliveTimeMs: flags.number("discovery-keepalive-time"),
+        keepAliveTimeoutMs: flags.number("discovery-keepalive-timeout"),
+        username: flags.text("discovery-user") || undefined,
+        password: flags.text("discovery-password") || undefined,
+      },
+    },
     tickMs,
     /** Election timeout in ticks, rounded down. */
     electionTicks: Math.floor(flags.number("election-timeout") / tickMs),

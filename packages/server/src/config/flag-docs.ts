@@ -35,7 +35,6 @@ real records, \`--endpoints-auto-sync-interval\` with changing members, and revo
 /** Flags that are accepted, but with which a new member refuses to start. */
 const REFUSED: Readonly<Record<string, string>> = {
   discovery: "refused for a member without data: there is no client for the v2 discovery service",
-  "discovery-endpoints": "refused for a member without data: v3 discovery is not supported",
   proxy: "`on` and `readonly` are refused for a member without data: there is no v2 proxy",
 };
 

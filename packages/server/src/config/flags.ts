@@ -50,11 +50,7 @@ export interface FlagSpec {
 const bbolt = "the backend is LMDB, not bbolt";
 const v2 = "the v2 API is not served";
 const proxy = "the v2 proxy is not served";
-const v3Discovery = (key: string): Partial<FlagSpec> => ({
-  since: "3.6",
-  fileKey: `discovery-config.${key}`,
-  withoutEffect: "v3 discovery is not supported",
-});
+const v3Discovery = (key: string): Partial<FlagSpec> => ({ since: "3.6", fileKey: `discovery-config.${key}` });
 
 export const DEFAULT_ROTATION = '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}';
 

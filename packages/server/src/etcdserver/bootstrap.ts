@@ -42,6 +42,8 @@ export interface BootstrapDeps {
   readonly onVersion: NonNullable<ClusterOptions["onVersion"]>;
   /** Replaces the backend's content with the database received with the leader's snapshot at this index. */
   adoptDatabase(snaps: SnapStore, snapshotIndex: number): Promise<void>;
+  /** Returns the configuration with the discovered cluster, for repeating an interrupted first start. */
+  discover(): Promise<Config>;
   /** Requests to members that may be running already. */
   readonly remote: RemoteMembers;
   readonly resolveHost: ResolveHost;
@@ -69,7 +71,7 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
   await snaps.removeTemporaries();
   const isNew = !(await walExists(walDir));
   const remotes: Member[] = [];
-  if (!isNew && config.discoveryUrl !== "") {
+  if (!isNew && (config.discoveryUrl !== "" || config.discoveryService.token !== "")) {
     logger.warn("discovery token is ignored since cluster already initialized; valid logs are found", {
       "wal-dir": walDir,
     });
@@ -126,7 +128,8 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
     if (!standsAlone) verifyLearnerCount(config, cluster.members());
     if (snapshotIndex === 0 && hardState.term === 0 && config.isNewCluster) {
       // The member stopped before it had saved the first entries and the hard state.
-      ({ hardState, entries } = await writeFirstEntries(deps, clusterOptions, opened.wal, nodeId));
+      const discovered = { ...deps, config: await deps.discover() };
+      ({ hardState, entries } = await writeFirstEntries(discovered, clusterOptions, opened.wal, nodeId));
     }
     if (standsAlone) {
       ({ hardState, entries } = await standAlone(deps, opened.wal, {

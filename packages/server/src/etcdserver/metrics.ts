@@ -1,7 +1,14 @@
 /** Metrics of proposals, reads, leases and membership, with etcd's names, labels and buckets. */
 import type { Config } from "../config/index.ts";
 import { hexId } from "../lib/bytes.ts";
-import { exponentialBounds, type Family, gauge, type Histogram, LabelledHistograms, type Registry } from "../lib/metrics.ts";
+import {
+  exponentialBounds,
+  type Family,
+  gauge,
+  type Histogram,
+  LabelledHistograms,
+  type Registry,
+} from "../lib/metrics.ts";
 import type { Cluster } from "../membership/index.ts";
 import type { ServerObserver } from "./server-deps.ts";
 import type { Server } from "./server.ts";
@@ -10,26 +17,48 @@ const REQUEST_BOUNDS = exponentialBounds(0.0001, 2, 20);
 
 export function serverMetrics(registry: Registry, cluster: Cluster, config: Config): ServerObserver {
   const leaderChanged = registry.counter("etcd_server_leader_changes_seen_total", "The number of leader changes seen.");
-  const promoted = registry.counter("etcd_server_learner_promote_successes", "The total number of successful learner promotions while this member is leader.");
-  const refused = registry.labelled("counter", "etcd_server_learner_promote_failures", "The total number of failed learner promotions (likely learner not ready) while this member is leader.");
+  const promoted = registry.counter(
+    "etcd_server_learner_promote_successes",
+    "The total number of successful learner promotions while this member is leader.",
+  );
+  const refused = registry.labelled(
+    "counter",
+    "etcd_server_learner_promote_failures",
+    "The total number of failed learner promotions (likely learner not ready) while this member is leader.",
+  );
   return {
     ...requestMetrics(registry),
     ...leaseMetrics(registry),
     ...metricsOf36(registry, cluster, config),
-    leaderChanged: (hasLeader) => { if (hasLeader) leaderChanged(); },
-    heartbeatLate: registry.counter("etcd_server_heartbeat_send_failures_total", "The total number of leader heartbeat send failures (likely overloaded from slow disk)."),
+    leaderChanged: (hasLeader) => {
+      if (hasLeader) leaderChanged();
+    },
+    heartbeatLate: registry.counter(
+      "etcd_server_heartbeat_send_failures_total",
+      "The total number of leader heartbeat send failures (likely overloaded from slow disk).",
+    ),
     learnerPromoted: (refusal) => (refusal === undefined ? promoted() : refused.add({ Reason: refusal })),
-    installing: registry.flag("etcd_server_snapshot_apply_in_progress_total", "1 if the server is applying the incoming snapshot. 0 if none."),
+    installing: registry.flag(
+      "etcd_server_snapshot_apply_in_progress_total",
+      "1 if the server is applying the incoming snapshot. 0 if none.",
+    ),
   };
 }
 
 /** Returns the metrics that are read from the running server. */
 export function serverGauges({ pendingProposals, quotaBytes }: Server): Family[] {
-  return [gauge("etcd_server_proposals_pending", "The current number of pending proposals to commit.", pendingProposals), gauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.", quotaBytes)];
+  return [
+    gauge("etcd_server_proposals_pending", "The current number of pending proposals to commit.", pendingProposals),
+    gauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.", quotaBytes),
+  ];
 }
 
 function requestMetrics(registry: Registry): ServerObserver {
-  const applied = registry.histograms("etcd_server_apply_duration_seconds", "The latency distributions of v2 apply called by backend.", REQUEST_BOUNDS);
+  const applied = registry.histograms(
+    "etcd_server_apply_duration_seconds",
+    "The latency distributions of v2 apply called by backend.",
+    REQUEST_BOUNDS,
+  );
   // Cached by operation: a lookup by labels would slow down every write.
   const succeeded = new Map<string, Histogram>();
   const failed = new Map<string, Histogram>();
@@ -43,20 +72,42 @@ function requestMetrics(registry: Registry): ServerObserver {
       }
       histogram.observe(durationMs / 1000);
     },
-    proposalFailed: registry.counter("etcd_server_proposals_failed_total", "The total number of failed proposals seen."),
-    slowApply: registry.counter("etcd_server_slow_apply_total", "The total number of slow apply requests (likely overloaded from slow disk)."),
-    slowRead: registry.counter("etcd_server_slow_read_indexes_total", "The total number of pending read indexes not in sync with leader's or timed out read index requests."),
-    readFailed: registry.counter("etcd_server_read_indexes_failed_total", "The total number of failed read indexes seen."),
+    proposalFailed: registry.counter(
+      "etcd_server_proposals_failed_total",
+      "The total number of failed proposals seen.",
+    ),
+    slowApply: registry.counter(
+      "etcd_server_slow_apply_total",
+      "The total number of slow apply requests (likely overloaded from slow disk).",
+    ),
+    slowRead: registry.counter(
+      "etcd_server_slow_read_indexes_total",
+      "The total number of pending read indexes not in sync with leader's or timed out read index requests.",
+    ),
+    readFailed: registry.counter(
+      "etcd_server_read_indexes_failed_total",
+      "The total number of failed read indexes seen.",
+    ),
   };
 }
 
 function leaseMetrics(registry: Registry): ServerObserver {
   const granted = registry.counter("etcd_debugging_lease_granted_total", "The total number of granted leases.");
-  const addTtl = registry.duration("etcd_debugging_lease_ttl_total", "Bucketed histogram of lease TTLs.", exponentialBounds(1, 2, 24));
+  const addTtl = registry.duration(
+    "etcd_debugging_lease_ttl_total",
+    "Bucketed histogram of lease TTLs.",
+    exponentialBounds(1, 2, 24),
+  );
   return {
-    leaseGranted: (ttlSeconds) => { granted(); addTtl(ttlSeconds * 1000); },
+    leaseGranted: (ttlSeconds) => {
+      granted();
+      addTtl(ttlSeconds * 1000);
+    },
     leaseRevoked: registry.counter("etcd_debugging_lease_revoked_total", "The total number of revoked leases."),
-    leaseRenewed: registry.counter("etcd_debugging_lease_renewed_total", "The number of renewed leases seen by the leader."),
+    leaseRenewed: registry.counter(
+      "etcd_debugging_lease_renewed_total",
+      "The number of renewed leases seen by the leader.",
+    ),
     leaseExpired: registry.counter("etcd_debugging_server_lease_expired_total", "The total number of expired leases."),
   };
 }
@@ -82,5 +133,7 @@ function metricsOf36(registry: Registry, cluster: Cluster, { features }: Config)
     },
   ];
   registry.collect(() => (cluster.isActingAs36 ? families() : []));
-  return { rangeRead: (isOk, durationMs) => (isOk ? succeeded : ranges.at({ success: "false" })).observe(durationMs / 1000) };
+  return {
+    rangeRead: (isOk, durationMs) => (isOk ? succeeded : ranges.at({ success: "false" })).observe(durationMs / 1000),
+  };
 }

@@ -114,11 +114,14 @@ export class Reads {
       this.#fail(error, begun);
     }
     if (!(found instanceof Promise)) return this.#answer(request, found, begun);
-    return found.then((later) => {
-      // Other requests ran in the meantime, so the permission may have been revoked.
-      this.#check(caller, request);
-      return this.#answer(request, later, begun);
-    }, (error: unknown) => this.#fail(error, begun));
+    return found.then(
+      (later) => {
+        // Other requests ran in the meantime, so the permission may have been revoked.
+        this.#check(caller, request);
+        return this.#answer(request, later, begun);
+      },
+      (error: unknown) => this.#fail(error, begun),
+    );
   }
 
   #fail(error: unknown, { agreedMs }: Begun): never {

@@ -39,7 +39,10 @@ export class LoopWatch {
   }
 
   family(): Family {
-    return this.delays.family("etcd_ts_event_loop_delay_seconds", "How long requests waited for the thread that serves them.");
+    return this.delays.family(
+      "etcd_ts_event_loop_delay_seconds",
+      "How long requests waited for the thread that serves them.",
+    );
   }
 
   /** Checks until the signal is aborted. */

@@ -1,5 +1,12 @@
 import { describe, expect, it } from "vitest";
-import { exponentialBounds, formatFamilies, Histogram, LabelledHistograms, LabelledValues, Registry } from "./metrics.ts";
+import {
+  exponentialBounds,
+  formatFamilies,
+  Histogram,
+  LabelledHistograms,
+  LabelledValues,
+  Registry,
+} from "./metrics.ts";
 
 describe("Histogram", () => {
   it("counts cumulatively: each bucket includes the smaller ones", () => {

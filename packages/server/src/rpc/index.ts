@@ -58,3 +58,4 @@ export {
   type TlsListenSettings,
 } from "./tls.ts";
 export { createTlsDialler, type TlsDialler, type TlsDialOptions, type TlsDialSettings } from "./tls-dial.ts";
+export { readClientTls } from "./client-tls.ts";

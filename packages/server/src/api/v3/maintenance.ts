@@ -1,6 +1,6 @@
 /** Maintenance service: the state of this member, and snapshots of its store. */
 import { Maintenance, SnapshotResponse } from "@etcd-ts/client/wire";
-import { humanBytes } from "../../lib/go-format.ts";
+import { goDuration, humanBytes } from "../../lib/go-format.ts";
 import { EncodedMessage, type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
 import type { ServingState } from "./health.ts";
@@ -24,7 +24,10 @@ function pieceOf(remainingBytes: number, version: string, blob: Uint8Array): Enc
   return new EncodedMessage([head.subarray(0, at), blob]);
 }
 
-export function maintenanceService({ server, logger, config }: ApiDeps, serving: ServingState): ServiceRegistration {
+export function maintenanceService(
+  { server, logger, config, clock }: ApiDeps,
+  serving: ServingState,
+): ServiceRegistration {
   return serve(Maintenance, {
     alarm: (request, call) => server.maintenance.alarm(request, callerOf(call)),
     status: (_request, call) => server.maintenance.status(callerOf(call)),
@@ -56,6 +59,7 @@ export function maintenanceService({ server, logger, config }: ApiDeps, serving:
     hashKv: (request, call) => server.maintenance.hashKv(request, callerOf(call)),
     async snapshot(requests, out, call) {
       for await (const _request of requests) {
+        const startMs = clock.monotonicMs();
         const snapshot = await server.maintenance.snapshot(callerOf(call));
         try {
           const { totalBytes, version } = snapshot;
@@ -80,7 +84,7 @@ export function maintenanceService({ server, logger, config }: ApiDeps, serving:
           logger.info("successfully sent database snapshot to client", {
             "total-bytes": totalBytes,
             size,
-            took: "now",
+            took: goDuration(clock.monotonicMs() - startMs),
           });
         } finally {
           await snapshot.close();

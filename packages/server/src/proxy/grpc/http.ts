@@ -103,7 +103,8 @@ export function proxyHandler(deps: ProxyHttpDeps): HttpHandler {
     ["/proxy/health", healthRoute("/proxy/health", () => proxyProblem(self, clock), logger)],
     [
       "/proxy/metrics",
-(_request, response) => answer(response, 200, { "Content-Type": METRICS_CONTENT_TYPE }, metrics.render(undefined)),
+      (_request, response) =>
+        answer(response, 200, { "Content-Type": METRICS_CONTENT_TYPE }, metrics.render(undefined)),
     ],
     ...(profiles ?? []),
   ]);

@@ -1,14 +1,13 @@
 /** TLS of the proxy, towards its clients and towards the cluster. */
 import { X509Certificate } from "node:crypto";
 import path from "node:path";
-import { createSecureContext } from "node:tls";
 import type { Flags } from "@etcd-ts/cli";
 import type { TlsOptions } from "@etcd-ts/client";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
 import { checkTlsVersions } from "../../lib/tls-versions.ts";
-import { cipherList, createTlsAcceptor, readPem, selfSignedFiles, type TlsAcceptor } from "../../rpc/index.ts";
+import { cipherList, createTlsAcceptor, readClientTls, selfSignedFiles, type TlsAcceptor } from "../../rpc/index.ts";
 
 export interface TlsDeps {
   readonly clock: Clock;
@@ -53,7 +52,7 @@ export async function listenTls(flags: Flags, deps: TlsDeps): Promise<ListenTls 
     ...{ certFile, keyFile, trustedCaFile, crlFile, clientCertAuth: false, allowedCns: [], allowedHostnames: [] },
     ...{ cipherSuites, minVersion, maxVersion },
   };
-  const self = { ...tlsOptions(trustedCaFile, certFile, keyFile), skipVerify: isEmpty };
+  const self = { ...readClientTls({ caFile: trustedCaFile, certFile, keyFile }), skipVerify: isEmpty };
   return { acceptor: createTlsAcceptor({ settings, logger, side: "client", prefersHttp2: true }), self };
 }
 
@@ -62,7 +61,7 @@ export function memberTls(flags: Flags, logger: Logger): TlsOptions | undefined 
   const [caFile, certFile, keyFile] = [flags.string("cacert"), flags.string("cert"), flags.string("key")];
   const skipVerify = flags.bool("insecure-skip-tls-verify");
   if (caFile === "" && certFile === "" && keyFile === "" && !skipVerify) return undefined;
-  const options = tlsOptions(caFile, certFile, keyFile);
+  const options = readClientTls({ caFile, certFile, keyFile });
   // With a common name, a member would take every request for one of that user.
   const name = options.cert && /^CN=(.+)$/m.exec(new X509Certificate(options.cert).subject)?.[1];
   if (name) throw new Error(`cert has non empty Common Name (${name}): ${certFile}`);
@@ -71,18 +70,4 @@ export function memberTls(flags: Flags, logger: Logger): TlsOptions | undefined 
   }
   logger.info("gRPC proxy client TLS", { "tls-info": `cert = ${certFile}, key = ${keyFile}, trusted-ca = ${caFile}` });
   return { ...options, skipVerify };
-}
-
-function tlsOptions(caFile: string, certFile: string, keyFile: string): TlsOptions {
-  const options = {
-    ...(caFile === "" ? {} : { ca: readPem(caFile) }),
-    ...(certFile === "" && keyFile === "" ? {} : { cert: readPem(certFile), key: readPem(keyFile) }),
-  };
-  try {
-    createSecureContext(options);
-  } catch (error) {
-    const files = `cert = ${certFile}, key = ${keyFile}, trusted-ca = ${caFile}`;
-    throw new Error(`invalid TLS files: ${files}: ${(error as Error).message}`, { cause: error });
-  }
-  return options;
 }

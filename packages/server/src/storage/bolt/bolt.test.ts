@@ -16,14 +16,7 @@ import { decodeLmdbMeta, encodeLmdbMetaPage } from "../lmdb/format.ts";
 import { importBolt, importBoltInWorker } from "../offline/import.ts";
 import { ListCursor } from "../rows.ts";
 import { encodeKeyValue, hasIndexMarker, nameKey, revisionKey, tombstoneKey } from "../schema/index.ts";
-import {
-  BoltWriter,
-  type ExportOptions,
-  exportBolt,
-  hashKeyValues,
-  openBolt,
-  summarize,
-} from "./index.ts";
+import { BoltWriter, type ExportOptions, exportBolt, hashKeyValues, openBolt, summarize } from "./index.ts";
 import { inspectFile } from "./check.ts";
 import { BoltImage, type ImageSource } from "./image.ts";
 

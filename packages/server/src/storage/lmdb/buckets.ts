@@ -68,4 +68,3 @@ export class LmdbBuckets implements RowStore {
     this.#file.close();
   }
 }
-

@@ -4,11 +4,11 @@
  * advertised addresses. The names given to the others do not matter, since member IDs are derived from URLs.
  */
 import { Resolver } from "node:dns/promises";
-import type { Config } from "./config/index.ts";
-import { type ResolveHost, resolveHost } from "./etcdserver/index.ts";
-import { dialErrorText } from "./lib/go-errors.ts";
-import { parseEtcdUrl, parseInitialCluster, splitHostPort } from "./lib/listen-url.ts";
-import type { Logger } from "./lib/log.ts";
+import type { Config } from "../config/index.ts";
+import { type ResolveHost, resolveHost } from "../etcdserver/index.ts";
+import { dialErrorText } from "../lib/go-errors.ts";
+import { parseEtcdUrl, parseInitialCluster, splitHostPort } from "../lib/listen-url.ts";
+import type { Logger } from "../lib/log.ts";
 
 export interface SrvRecord {
   readonly name: string;

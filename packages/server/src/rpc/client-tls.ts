@@ -1,0 +1,22 @@
+/** TLS files for connections that the server opens as a client of another cluster. */
+import { createSecureContext } from "node:tls";
+import { readPem } from "./tls.ts";
+
+/** Reads the files whose names are not empty. Throws if they are invalid or do not match. */
+export function readClientTls({
+  caFile,
+  certFile,
+  keyFile,
+}: Readonly<Record<"caFile" | "certFile" | "keyFile", string>>) {
+  const options = {
+    ...(caFile === "" ? {} : { ca: readPem(caFile) }),
+    ...(certFile === "" && keyFile === "" ? {} : { cert: readPem(certFile), key: readPem(keyFile) }),
+  };
+  try {
+    createSecureContext(options);
+  } catch (error) {
+    const files = `cert = ${certFile}, key = ${keyFile}, trusted-ca = ${caFile}`;
+    throw new Error(`invalid TLS files: ${files}: ${(error as Error).message}`, { cause: error });
+  }
+  return options;
+}
