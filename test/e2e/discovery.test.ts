@@ -2,7 +2,7 @@
 import path from "node:path";
 import { expect, it } from "vitest";
 import { Authority } from "./harness/certificates.ts";
-import { freePort, Member, must, ourBin, temporaryFolder, until } from "./harness/processes.ts";
+import { freePort, httpGet, Member, must, ourBin, temporaryFolder, until } from "./harness/processes.ts";
 
 const SIZE_KEY = "/_etcd/registry/token/_config/size";
 const ctl = ({ endpoint }: Member, ...args: string[]) => must("etcdctl", ["--endpoints", endpoint, ...args]);
@@ -74,4 +74,19 @@ it("a member reaches the service with TLS and a password", async () => {
   const access = [`--discovery-cacert=${authority.caFile}`, "--discovery-user=root", "--discovery-password=secret"];
   await using member = await Member.start(await optionsOf(`${folder.path}/a`, secure, ...access));
   expect(await ctl(member, "member", "list")).toContain(`a, ${member.peerUrl}`);
+  expect(member.log + (await httpGet(`${member.clientUrl}/debug/vars`))).not.toContain("secret");
+});
+
+it("a waiting member ignores deletions, and continues after a restart of the service", async () => {
+  using folder = temporaryFolder("discovery");
+  const options = { dataDir: `${folder.path}/service`, clientPort: await freePort() };
+  await using service = await Member.start(options);
+  await ctl(service, "put", SIZE_KEY, "2");
+  await using member = await Member.launch(await optionsOf(`${folder.path}/a`, service.endpoint));
+  await logged(member, "waiting for peers");
+  await service.kill();
+  await using restarted = await Member.start(options);
+  await ctl(restarted, "del", "--prefix", "/_etcd");
+  await ctl(restarted, "put", "/_etcd/registry/token/members/1", "b=http://127.0.0.1:1");
+  await logged(member, `a=${member.peerUrl},b=http://127.0.0.1:1`);
 });

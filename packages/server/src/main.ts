@@ -28,6 +28,7 @@ import {
   parseArguments,
   SetupError,
   UsageError,
+  hideSecretArguments,
 } from "./config/index.ts";
 import { systemClock } from "./lib/clock.ts";
 import { serveFailpoints } from "./lib/failpoint-control.ts";
@@ -170,7 +171,7 @@ function configure(argv: readonly string[]): { settings: Settings; logger: ZapLo
         { path: file },
       );
     }
-    log.info("Running: ", { args: argv });
+    log.info("Running: ", { args: hideSecretArguments(argv) });
     return { settings, logger: log };
   } catch (error) {
     if (error instanceof Exit) throw error;
@@ -187,7 +188,7 @@ function configure(argv: readonly string[]): { settings: Settings; logger: ZapLo
       throw new Exit(2);
     }
     const log = logger ?? early;
-    log.info("Running: ", { args: argv });
+    log.info("Running: ", { args: hideSecretArguments(argv) });
     log.warn("failed to verify flags", { error });
     if ((error as Error).message === UNSET_ADVERTISE) log.warn("advertise client URLs are not set", { error });
     throw new Exit(1);

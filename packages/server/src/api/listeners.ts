@@ -2,7 +2,7 @@
  * The listening ports of a member. All are bound before the data directory is opened, so that a second server on the
  * same addresses fails first. Peers are served once raft runs, clients once the member has published its name and URLs.
  */
-import type { Config, TlsSettings } from "../config/index.ts";
+import { type Config, hideSecretArguments, type TlsSettings } from "../config/index.ts";
 import type { EtcdServer } from "../etcdserver/index.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { isTlsScheme, parseEtcdUrl } from "../lib/listen-url.ts";
@@ -278,9 +278,11 @@ export class BoundListeners {
       logger,
       cors: config.cors,
       hostWhitelist: config.hostWhitelist,
-      argv: process.argv.slice(1),
+      argv: hideSecretArguments(process.argv.slice(1)),
       gateway: config.enableGrpcGateway ? this.#openGateway(services, server) : undefined,
-      profiles: isProfiled ? pprofRoutes({ clock: this.#deps.clock, argv: process.argv.slice(1) }) : undefined,
+      profiles: isProfiled
+        ? pprofRoutes({ clock: this.#deps.clock, argv: hideSecretArguments(process.argv.slice(1)) })
+        : undefined,
     };
     const serveMetrics = metricsHandler(http);
     // Serves HTTP/2 on ports without gRPC.

@@ -17,3 +17,4 @@ export {
 export { envName, flagSpecs } from "./flags.ts";
 export { flagsText, usageText } from "./help.ts";
 export { applyEnvironment, ConfigError, type FlagSet, parseArguments, SetupError, UsageError } from "./parse.ts";
+export { hideSecretArguments } from "./secrets.ts";

@@ -5,6 +5,7 @@
 import { parseGoDuration } from "../lib/go-format.ts";
 import { gateNames } from "./feature-gates.ts";
 import { envName, type FlagSpec, flagsAndAliases } from "./flags.ts";
+import { hideSecretVariable } from "./secrets.ts";
 import { parseEtcdUrls } from "../lib/listen-url.ts";
 
 export type FlagValue = string | boolean | number | readonly string[];
@@ -253,7 +254,7 @@ export function applyEnvironment(
     notes.push({
       level: "info",
       message: "recognized and used environment variable",
-      fields: { "variable-name": key, "variable-value": value },
+      fields: { "variable-name": key, "variable-value": hideSecretVariable(key, value) },
     });
   }
   for (const [key, value] of Object.entries(environment)) {

@@ -13,15 +13,14 @@ import type { Logger } from "../lib/log.ts";
 import { computeMemberId } from "../membership/index.ts";
 import { readClientTls } from "../rpc/index.ts";
 
-/** Pause before reading the registry again while members are missing. */
-const POLL_MS = 500;
 /** Pause after a failed request. */
 const RETRY_MS = 2000;
 
 interface Registry {
   readonly size: number;
+  readonly revision: number;
   /** Key -> `name=url`, in the order of registration; at most `size` of them. */
-  readonly members: ReadonlyMap<string, string>;
+  readonly members: Map<string, string>;
 }
 
 const refusal = (reason: string) => new Error(`failed to join discovery cluster (discovery: ${reason})`);
@@ -33,21 +32,42 @@ export async function joinThroughService(config: Config, clock: Clock, logger: L
   const prefix = path.posix.join("/_etcd/registry", token, "/");
   const key = `${prefix}members/${hexId(computeMemberId(config.advertisePeerUrls, { token }))}`;
   const value = config.advertisePeerUrls.map((url) => `${config.name}=${url}`).join(",");
-  await using client = await connect(connectOptions(config));
-  let loggedCount = 0;
+  await using client = await connect(connectOptions(config)).catch((error: Error) => {
+    throw refusal(error.message);
+  });
+  const read = async () => {
+    const registry = await retrying(() => readRegistry(client, prefix, timeoutMs), clock, logger);
+    if (isFull(registry) && !registry.members.has(key)) throw refusal("cluster is full");
+    return registry;
+  };
+  await read();
+  await retrying(() => client.kv.put(key, value, { timeoutMs }), clock, logger);
+  const registry = await read();
+  const { size, members, revision } = registry;
+  if (!isFull(registry)) {
+    logger.info("waiting for peers from discovery service", { clusterSize: size, "found-peers": members.size });
+    // Later deletions and changes of the size are ignored, so that all waiting members arrive at the same cluster.
+    for await (const { entry } of client.watchAll(`${prefix}members`, { startRevision: revision + 1 })) {
+      if (entry) addMember(registry, { key: entry.keyBytes, value: entry.value });
+      if (isFull(registry)) break;
+    }
+  }
+  return withCluster(config, [...members.values()].join(","), logger);
+}
+
+const isFull = ({ members, size }: Registry): boolean => members.size === size;
+
+/** Skips the entries that etcd skips: malformed ones, repeated ones, and those beyond the size. */
+function addMember(registry: Registry, entry: { readonly key: Uint8Array; readonly value: Uint8Array }): void {
+  const key = utf8Text(entry.key).trim();
+  const value = utf8Text(entry.value).trim();
+  if (value.includes("=") && !registry.members.has(key) && !isFull(registry)) registry.members.set(key, value);
+}
+
+async function retrying<T>(request: () => Promise<T>, clock: Clock, logger: Logger): Promise<T> {
   for (;;) {
     try {
-      const { size, members } = await readRegistry(client, prefix, timeoutMs);
-      const isFull = members.size === size;
-      if (isFull && !members.has(key)) throw refusal("cluster is full");
-      if (members.get(key) !== value) await client.kv.put(key, value, { timeoutMs });
-      else if (isFull)
-        return withCluster(config, Array.from(members.values(), (text) => text.trim()).join(","), logger);
-      else if (members.size !== loggedCount) {
-        logger.info("waiting for peers from discovery service", { clusterSize: size, "found-peers": members.size });
-        loggedCount = members.size;
-      }
-      await clock.sleep(POLL_MS);
+      return await request();
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
       logger.warn("retry connecting to discovery service", { error });
@@ -68,13 +88,10 @@ async function readRegistry(client: Client, prefix: string, timeoutMs: number): 
   const text = utf8Text(stored.value);
   const size = /^\+?\d+$/.test(text) ? Number(text) : 0;
   if (size === 0) throw refusal("size key is bad");
-  const { kvs } = await client.kv.get(`${prefix}members`, { prefix: true, timeoutMs });
-  const members = kvs
-    .toSorted((a, b) => a.createRevision - b.createRevision)
-    .map(({ key, value }) => [utf8Text(key), utf8Text(value)] as const)
-    // etcd skips such entries too, and all members must choose the same ones.
-    .filter(([, value]) => value.includes("="));
-  return { size, members: new Map(members.slice(0, size)) };
+  const { header, kvs } = await client.kv.get(`${prefix}members`, { prefix: true, timeoutMs });
+  const registry: Registry = { size, revision: header?.revision ?? 0, members: new Map() };
+  for (const entry of kvs.toSorted((a, b) => a.createRevision - b.createRevision)) addMember(registry, entry);
+  return registry;
 }
 
 function withCluster(config: Config, text: string, logger: Logger): Config {
