@@ -29,5 +29,5 @@ export { decodeAnswer } from "./reads.ts";
 export { ReceivedDatabases } from "./received-databases.ts";
 export { Server, type Server as EtcdServer } from "./server.ts";
 export { MemberRemovedError, type ServerDeps, type ServerObserver } from "./server-deps.ts";
-export { nullTransport, type PeerChannel, type Transport, type TransportSink } from "./transport.ts";
+export type { PeerChannel, Transport, TransportSink } from "./transport.ts";
 export { serverGauges, serverMetrics } from "./metrics.ts";

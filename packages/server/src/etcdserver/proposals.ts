@@ -291,7 +291,7 @@ export class Proposals {
     if (endMs - startMs <= TRACE_THRESHOLD_MS) return;
     const steps = [
       { text: "process raft request", endMs: appliedAtMs },
-      { text: "store kv pair into bolt db", endMs },
+      { text: "write keys", endMs },
     ];
     const detail = put
       ? { key: utf8Text(put.key), req_size: putSize(put), response_revision: revision }

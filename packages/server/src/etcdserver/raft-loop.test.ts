@@ -11,7 +11,6 @@ import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, MemoryStorage, RawNode } from 
 import { BLOCKING_SAVE_BYTES_MAX } from "./limits.ts";
 import { PeerMessageError } from "./peer-message.ts";
 import { RaftLoop } from "./raft-loop.ts";
-import { nullTransport } from "./transport.ts";
 
 /** Creates a newly bootstrapped single voter; with `manualDisk`, the test completes the saves. */
 function setUp(options: { manualDisk?: boolean } = {}) {
@@ -56,7 +55,7 @@ function setUp(options: { manualDisk?: boolean } = {}) {
       },
       saveSnapshot: () => Promise.resolve(),
     },
-    transport: nullTransport,
+    transport: { send() {} },
     sink: {
       apply(entries, done) {
         for (const entry of entries) {

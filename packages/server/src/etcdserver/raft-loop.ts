@@ -71,7 +71,7 @@ export interface RaftLoopDeps {
   readonly node: RawNode;
   readonly storage: MemoryStorage;
   readonly disk: RaftDisk;
-  readonly transport: Transport;
+  readonly transport: Pick<Transport, "send">;
   readonly sink: ApplySink;
   readonly clock: Clock;
   readonly logger: Logger;

@@ -2,7 +2,7 @@
  * Network operations of the raft loop. `server/transport` implements them with rafthttp; a single-member cluster needs
  * none.
  */
-import { EtcdError, type LeaseTimeToLiveRequest, type LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
+import type { LeaseTimeToLiveRequest, LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
 import type { Member } from "../membership/index.ts";
 import type { Message } from "../pb/raftpb.ts";
 import type { PeerHash } from "./corruption.ts";
@@ -64,20 +64,3 @@ export interface TransportSink {
   /** A heartbeat was sent to a follower. */
   heartbeatSent?(to: bigint): void;
 }
-
-/** Transport of a single-member cluster. */
-export const nullTransport: Transport = {
-  snapshotsInFlight: 0,
-  send() {},
-  addPeer() {},
-  updatePeer() {},
-  removePeer() {},
-  removeAllPeers() {},
-  activeSinceMs: () => undefined,
-  memberVersion: () => Promise.resolve(undefined),
-  hashKv: () => Promise.reject(new Error("there are no peers")),
-  renewLease: () => Promise.resolve(undefined),
-  leaseTimeToLive: () => Promise.resolve(undefined),
-  promoteMember: () => Promise.reject(new EtcdError("NoLeader")),
-  stop: () => Promise.resolve(),
-};

@@ -12,7 +12,6 @@ export {
   readsPastRevision,
 } from "./check-request.ts";
 export { type KeyRange, keyRange } from "./key-range.ts";
-export { TXN_OPERATIONS_MAX } from "./limits.ts";
 export { MvccStore } from "./store.ts";
 export type {
   AnswerPiece,

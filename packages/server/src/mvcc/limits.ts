@@ -85,9 +85,6 @@ export const CATCH_UP_TURN_MS = 4;
 /** Bytes of history read per slice of catching up, rounded up to whole revisions. Ours. */
 export const CATCH_UP_SLICE_BYTES = 1024 * 1024;
 
-/** Operations per level of a transaction, including nested ones: `--max-txn-ops`. */
-export const TXN_OPERATIONS_MAX = 128;
-
 /** Keys and bytes that a transaction's ranges read while it is applied; the others are read afterwards. Ours. */
 export const TXN_AT_ONCE_KEYS = 100;
 export const TXN_AT_ONCE_BYTES = 64 * 1024;

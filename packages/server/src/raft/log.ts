@@ -276,12 +276,12 @@ export class RaftLog {
 
   nextCommitted(allowUnstable: boolean): Entry[] {
     if (!this.hasNextCommitted(allowUnstable)) return [];
-    const room = this.applyingBytesMax - this.#applyingBytes;
+    const bytesLeft = this.applyingBytesMax - this.#applyingBytes;
     assert(
-      room > 0,
-      () => `applying entry size (${this.applyingBytesMax}-${this.#applyingBytes})=${room} not positive`,
+      bytesLeft > 0,
+      () => `applying entry size (${this.applyingBytesMax}-${this.#applyingBytes})=${bytesLeft} not positive`,
     );
-    const entries = this.slice(this.applying + 1, this.#maxAppliable(allowUnstable) + 1, room);
+    const entries = this.slice(this.applying + 1, this.#maxAppliable(allowUnstable) + 1, bytesLeft);
     assert(entries, "unexpected error when getting unapplied entries (compacted)");
     return entries;
   }

@@ -125,20 +125,20 @@ function applyOperation(
 ): ApplyResult {
   const { store, lessor, quota } = deps;
   if (request.put) {
-    const hasRoom = quota.allows(costOfPut(request.put));
-    return orNoSpace(hasRoom, { response: store.put(tx, request.put) });
+    const fitsQuota = quota.allows(costOfPut(request.put));
+    return orNoSpace(fitsQuota, { response: store.put(tx, request.put) });
   }
   // These requests change nothing, and this member never proposes them.
   if (request.range || request.downgradeVersionTest) return {};
   if (request.deleteRange) return { response: store.deleteRange(tx, request.deleteRange, options.isAwaited) };
   if (request.txn) {
-    const hasRoom = quota.allows(costOfTxn(request.txn));
-    return orNoSpace(hasRoom, { response: store.txn(tx, request.txn, options.isAwaited) });
+    const fitsQuota = quota.allows(costOfTxn(request.txn));
+    return orNoSpace(fitsQuota, { response: store.txn(tx, request.txn, options.isAwaited) });
   }
   if (request.compaction) return applyCompaction(store, tx, request.compaction);
   if (request.leaseGrant) {
-    const hasRoom = quota.allows(costOfLeaseGrant(request.leaseGrant));
-    return orNoSpace(hasRoom, applyLeaseGrant(lessor, tx, request.leaseGrant));
+    const fitsQuota = quota.allows(costOfLeaseGrant(request.leaseGrant));
+    return orNoSpace(fitsQuota, applyLeaseGrant(lessor, tx, request.leaseGrant));
   }
   if (request.leaseRevoke) {
     lessor.revoke(tx, request.leaseRevoke.id, store);
@@ -151,8 +151,8 @@ function applyOperation(
   throw new Error("an entry asks for nothing that this server knows");
 }
 
-function orNoSpace(hasRoom: boolean, result: ApplyResult): ApplyResult {
-  return hasRoom ? result : { ...result, error: new EtcdError("NoSpace") };
+function orNoSpace(fitsQuota: boolean, result: ApplyResult): ApplyResult {
+  return fitsQuota ? result : { ...result, error: new EtcdError("NoSpace") };
 }
 
 function applyCompaction(store: MvccStore, tx: BackendTxn, request: CompactionRequest): ApplyResult {

@@ -6,11 +6,11 @@ import type { WatchStream } from "./stream.ts";
 import type { WatcherState } from "./watcher.ts";
 
 type WatcherEvent =
-  | "write with room"
-  | "write without room"
-  | "slice with room"
-  | "slice without room"
-  | "room"
+  | "write with space"
+  | "write without space"
+  | "slice with space"
+  | "slice without space"
+  | "space"
   | "compaction"
   | "snapshot installed"
   | "cancel";
@@ -21,31 +21,31 @@ type WatcherEvent =
  */
 const transitions: Record<Exclude<WatcherState, "gone">, Record<WatcherEvent, WatcherState | "-">> = {
   synced: {
-    "write with room": "synced",
-    "write without room": "victim",
-    "slice with room": "synced",
-    "slice without room": "-",
-    room: "synced",
+    "write with space": "synced",
+    "write without space": "victim",
+    "slice with space": "synced",
+    "slice without space": "-",
+    space: "synced",
     compaction: "synced",
     "snapshot installed": "synced",
     cancel: "gone",
   },
   unsynced: {
-    "write with room": "unsynced",
-    "write without room": "unsynced",
-    "slice with room": "synced",
-    "slice without room": "victim",
-    room: "unsynced",
+    "write with space": "unsynced",
+    "write without space": "unsynced",
+    "slice with space": "synced",
+    "slice without space": "victim",
+    space: "unsynced",
     compaction: "gone",
     "snapshot installed": "unsynced",
     cancel: "gone",
   },
   victim: {
-    "write with room": "-",
-    "write without room": "victim",
-    "slice with room": "-",
-    "slice without room": "victim",
-    room: "unsynced",
+    "write with space": "-",
+    "write without space": "victim",
+    "slice with space": "-",
+    "slice without space": "victim",
+    space: "unsynced",
     compaction: "victim",
     "snapshot installed": "victim",
     cancel: "gone",
@@ -98,17 +98,17 @@ class Setting {
 
   async on(event: WatcherEvent): Promise<void> {
     const { store } = this.harness;
-    if (event.endsWith("without room") && this.stream.pendingEvents === 0) this.fillOutbox();
+    if (event.endsWith("without space") && this.stream.pendingEvents === 0) this.fillOutbox();
     switch (event) {
-      case "write with room":
-      case "write without room":
+      case "write with space":
+      case "write without space":
         this.put(KEY);
         break;
-      case "slice with room":
-      case "slice without room":
+      case "slice with space":
+      case "slice without space":
         store.watch.catchUpSlice();
         break;
-      case "room":
+      case "space":
         this.emptyOutbox();
         break;
       case "compaction":

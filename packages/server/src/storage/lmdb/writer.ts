@@ -33,7 +33,7 @@ import {
 } from "./format.ts";
 
 const PAGE_BYTES = 4096;
-const ROOM_BYTES = PAGE_BYTES - PAGE_HEADER_BYTES;
+const PAGE_BODY_BYTES = PAGE_BYTES - PAGE_HEADER_BYTES;
 const NODE_BYTES_MAX = nodeBytesMax(PAGE_BYTES);
 const KEY_BYTES_MAX = NODE_BYTES_MAX - (NODE_HEADER_BYTES + 48);
 /** Transaction number of all pages; the newest meta page has the next one. */
@@ -111,7 +111,7 @@ export class TableWriter {
   readonly #page: Buffer;
   readonly #view: DataView;
   #lower = 0;
-  #upper = ROOM_BYTES;
+  #upper = PAGE_BODY_BYTES;
   // First and last key of the current leaf; those of the previous one until the next row is added.
   #firstAt = 0;
   #firstEnd = 0;
@@ -140,8 +140,8 @@ export class TableWriter {
     this.#nodeFlags = nodeFlags;
     this.#done = done;
     this.#levels = new TreeLevels({
-      bytesMax: ROOM_BYTES,
-      childrenMax: ROOM_BYTES,
+      bytesMax: PAGE_BODY_BYTES,
+      childrenMax: PAGE_BODY_BYTES,
       // The first child has no key, so at least three children fit, whatever the key length.
       childBytes: ({ key }, isFirst) => even(NODE_HEADER_BYTES + (isFirst ? 0 : key.length)) + 2,
       write: (children) => this.#writeBranch(children),
@@ -239,7 +239,7 @@ export class TableWriter {
     this.#output.buffer.set(page, this.#output.at);
     this.#leafPages++;
     this.#lower = 0;
-    this.#upper = ROOM_BYTES;
+    this.#upper = PAGE_BODY_BYTES;
     this.#levels.addLeaf({ key: this.#keptKey(this.#firstAt, this.#firstEnd), page: number });
   }
 
@@ -263,7 +263,7 @@ export class TableWriter {
     const { buffer, at } = this.#output;
     buffer.fill(0, at, at + PAGE_BYTES);
     writeHeader(buffer, at, number, PAGE_BRANCH);
-    let upper = ROOM_BYTES;
+    let upper = PAGE_BODY_BYTES;
     for (let i = 0; i < children.length; i++) {
       const { key, page: child } = children[i] as Child;
       // The first child holds everything below the second child's key, so it needs no key.

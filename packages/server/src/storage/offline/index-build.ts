@@ -193,7 +193,7 @@ export class IndexBuilder {
     const { arena, used } = this.#keys;
     const end = this.#encoder.write(row, arena, used);
     if (end > used) this.#keys.commit(end);
-    return this.#keys.hasRoom(RECORD_BYTES_MAX) ? undefined : this.#keys.spill();
+    return this.#keys.tryReserve(RECORD_BYTES_MAX) ? undefined : this.#keys.spill();
   }
 
   /** Writes the three tables from the added rows, or from records that were sorted elsewhere. */
@@ -214,7 +214,7 @@ export class IndexBuilder {
       if (superseded) past.put(superseded, encodePastRow(present.main), isLong);
       if (present.isTombstone) past.put(past.keyOf(present), EMPTY_BYTES, present.hasPrefix);
       if (target.output.isFull) await target.output.drain();
-      if (!this.#leases.hasRoom(RECORD_BYTES_MAX)) await this.#leases.spill();
+      if (!this.#leases.tryReserve(RECORD_BYTES_MAX)) await this.#leases.spill();
     }
     this.#close(present, live);
     live.finish();

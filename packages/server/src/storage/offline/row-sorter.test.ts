@@ -12,7 +12,7 @@ const RECORD_BYTES = RECORD_HEADER_BYTES + 4 + 1;
 /** Adds records with four-byte keys and one-byte payloads, in descending order. */
 function addRecords(sorter: RowSorter, count: number): void {
   for (let n = count; n > 0; n--) {
-    expect(sorter.hasRoom(RECORD_BYTES)).toBe(true);
+    expect(sorter.tryReserve(RECORD_BYTES)).toBe(true);
     const { arena, used } = sorter;
     arena.writeUInt32LE(4, used);
     arena.writeUInt32LE(1, used + 4);

@@ -47,7 +47,7 @@ export class RowSorter {
     this.#files = files;
   }
 
-  /** To add a record, write it at `used`, within the space that `hasRoom` confirmed; then call `commit`. */
+  /** To add a record, write it at `used`, within the space that `tryReserve` confirmed; then call `commit`. */
   get arena(): Buffer {
     this.#arena ??= Buffer.allocUnsafeSlow(FIRST_BYTES);
     return this.#arena;
@@ -102,7 +102,7 @@ export class RowSorter {
   }
 
   /** Returns whether records of `bytes` fit, growing the memory if needed; if not, call `spill` first. */
-  hasRoom(bytes: number): boolean {
+  tryReserve(bytes: number): boolean {
     const end = this.#used + bytes;
     if (end > RUN_BYTES || this.#count + Math.ceil(bytes / HEADER_BYTES) > RUN_RECORDS) return false;
     const { arena } = this;
@@ -319,8 +319,8 @@ class RunReader {
     this.#filled -= this.at;
     this.at = 0;
     while (this.#filled < wanted && this.#left > 0) {
-      const room = Math.min(buffer.length - this.#filled, this.#left);
-      const count = fs.readSync(this.fd as number, buffer, this.#filled, room, this.#position);
+      const length = Math.min(buffer.length - this.#filled, this.#left);
+      const count = fs.readSync(this.fd as number, buffer, this.#filled, length, this.#position);
       if (count === 0) return false;
       this.#position += count;
       this.#left -= count;

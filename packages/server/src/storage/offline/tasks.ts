@@ -64,7 +64,7 @@ export async function sortRecords(
     for await (const message of inbox) {
       const { memory } = message;
       if (message.kind === "records") {
-        if (!sorter.hasRoom(message.bytes)) await sorter.spill();
+        if (!sorter.tryReserve(message.bytes)) await sorter.spill();
         sorter.addAll(Buffer.from(memory, 0, message.bytes));
         answer({ kind: "spent", memory });
         continue;

@@ -12,7 +12,6 @@ export {
   recordedSnapshots,
   repairWal,
   validSnapshots,
-  verifyWal,
   type WalReadOptions,
   type WalStart,
   walExists,

@@ -287,11 +287,6 @@ export async function readWal(dir: string, start: WalStart, options: WalReadOpti
   return { metadata: found.metadata, hardState: found.hardState, entries: found.entries };
 }
 
-/** Reads the log from `start` on and returns its last hard state; a WalError for any damage except a torn write. */
-export async function verifyWal(dir: string, start: WalStart, options: WalReadOptions = {}): Promise<HardState> {
-  return (await readWal(dir, start, options)).hardState;
-}
-
 /** Returns the recorded snapshots up to the last saved commit index, oldest first. */
 export async function validSnapshots(dir: string, options: WalReadOptions = {}): Promise<WalSnapshot[]> {
   const { commit, snapshots } = await recordedSnapshots(dir, options);

@@ -97,8 +97,8 @@ export class RecordReader {
   async #fill(segment: SegmentFile, wanted: number): Promise<number> {
     const have = this.#chunk.length - this.#at;
     if (have >= wanted) return have;
-    const room = Math.min(Math.max(CHUNK_BYTES, wanted), segment.size - this.#validOffset);
-    const chunk = Buffer.allocUnsafeSlow(Math.max(room, have));
+    const chunkBytes = Math.min(Math.max(CHUNK_BYTES, wanted), segment.size - this.#validOffset);
+    const chunk = Buffer.allocUnsafeSlow(Math.max(chunkBytes, have));
     chunk.set(this.#chunk.subarray(this.#at), 0);
     let filled = have;
     while (filled < chunk.length) {

@@ -15,7 +15,7 @@ import { ConfChange, Entry, EntryType, HardState } from "../../pb/raftpb.ts";
 import { Record, Snapshot } from "../../pb/walpb.ts";
 import { computeClusterId, computeMemberId, memberToJson } from "../schema/index.ts";
 import { InjectedError, MemoryFiles } from "../testing/memory-files.ts";
-import { createWal, openWal, readWal, validSnapshots, verifyWal, walExists } from "./open.ts";
+import { createWal, openWal, readWal, validSnapshots, walExists } from "./open.ts";
 import { RecordReader } from "./reader.ts";
 import { RecordBuffer, RecordType } from "./record-buffer.ts";
 import { type Wal, WalError, type WalOptions, WalWriteError } from "./types.ts";
@@ -187,7 +187,7 @@ describe("save()", () => {
     const fromSnapshot = await openWal(path.join(dir, "wal"), { index: 150, term: 1 }, options);
     expect(fromSnapshot.entries.map((e) => e.index)).toEqual(Array.from({ length: 51 }, (_, i) => i + 151));
     await fromSnapshot.wal.close();
-    expect(await verifyWal(path.join(dir, "wal"), { index: 150, term: 1 })).toEqual(state(200));
+    expect((await readWal(path.join(dir, "wal"), { index: 150, term: 1 })).hardState).toEqual(state(200));
   });
 
   it("creates segments of full size, and truncates them to their content when they are full", async () => {
