@@ -535,6 +535,19 @@ describe("exportBolt() and importBolt()", () => {
     await backend.close();
   });
 
+  it("refuse a file whose rows overlap", async () => {
+    const folder = temporaryFolder();
+    const boltPath = path.join(folder, "x.db");
+    const rows = Array.from({ length: 100 }, (_, n) => [utf8Bytes(`u${100 + n}`), utf8Bytes("")] as const);
+    writeFile(boltPath, [["authUsers", rows]]);
+    const image = fs.readFileSync(boltPath);
+    // The keys follow one element of 16 bytes per row, which ends with the length of the value.
+    const keysAt = image.indexOf("u100u101");
+    for (const n of rows.keys()) image.writeUInt32LE(2000, keysAt - 16 * n - 4);
+    fs.writeFileSync(boltPath, image);
+    await expect(importBolt({ boltPath, backendPath: path.join(folder, "db.lmdb") })).rejects.toThrow("rows overlap");
+  });
+
   it("leave no file behind if the source is damaged", async () => {
     const folder = temporaryFolder();
     const file = path.join(folder, "x.db");

@@ -162,6 +162,8 @@ export class BoltCursor extends RowCursor {
   /** View of the current leaf's buffer. */
   #view: DataView = NO_VIEW;
   #next = 0;
+  /** Size of the rows so far. In a crafted file they may overlap, and a copy of them could fill memory or disk. */
+  #rowBytes = 0;
 
   constructor(pages: BoltPages, root: Root, { start, allowsNested = false }: CursorOptions = {}) {
     super();
@@ -170,6 +172,7 @@ export class BoltCursor extends RowCursor {
     while (start && this.next()) {
       if (compareRanges(this.keyIn, this.keyAt, this.keyEnd, start, 0, start.length) < 0) continue;
       this.#next--;
+      this.#rowBytes = 0;
       break;
     }
   }
@@ -194,6 +197,8 @@ export class BoltCursor extends RowCursor {
     this.valueAt = this.keyEnd;
     this.valueEnd = this.keyEnd + view.getUint32(at + 12, true);
     if (this.valueEnd > walk.at + walk.bytes) throw beyondPage(walk.number);
+    this.#rowBytes += ELEMENT_BYTES + this.valueEnd - this.keyAt;
+    if (this.#rowBytes > walk.pages.file.fileBytes) throw new BoltError(`page ${walk.number}: rows overlap`);
     return true;
   }
 }
