@@ -210,7 +210,9 @@ async function syncEndpoints(
       const endpoints = members
         .filter(({ name, isLearner }) => name !== "" && !isLearner)
         .flatMap(({ clientUrls }) => clientUrls);
-      if (endpoints.length > 0) client.setEndpoints(endpoints);
+      if (endpoints.length === 0 || endpoints.join() === client.endpoints.join()) continue;
+      client.setEndpoints(endpoints);
+      logger.info("updated the endpoints", { endpoints });
     } catch (error) {
       if (!signal.aborted) logger.warn("failed to update the endpoints", { error });
     }
