@@ -25,10 +25,17 @@ export function copyBytes(bytes: Uint8Array): Buffer {
 /** Above this length `set` is faster than a loop. */
 const COPY_BY_HAND_MAX = 24;
 
-/** Copies `source` into `bytes` at offset `at`. */
+/**
+ * Above this length `fill` copies faster than `set`, which handles unaligned shared memory byte by byte: 10 kB take
+ * 0.25 us instead of 3.2.
+ */
+const COPY_BY_SET_MAX = 512;
+
+/** Copies `source` into `bytes` at offset `at`. The two ranges must not overlap. */
 export function copyInto(bytes: Uint8Array, at: number, source: Uint8Array): void {
   const { length } = source;
-  if (length > COPY_BY_HAND_MAX) bytes.set(source, at);
+  if (length > COPY_BY_SET_MAX) asBuffer(bytes).fill(source, at, at + length);
+  else if (length > COPY_BY_HAND_MAX) bytes.set(source, at);
   else for (let i = 0; i < length; i++) bytes[at + i] = source[i] as number;
 }
 

@@ -6,7 +6,7 @@
  * can be sent that memory as it is.
  */
 import { type Event, EventType, type KeyValue } from "@etcd-ts/client/wire";
-import { EMPTY_BYTES } from "../../lib/bytes.ts";
+import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
 import {
   encodeKeyValue,
   keyOfKeyValue,
@@ -179,7 +179,7 @@ export function encodeEvent(init: {
   if (prevStored) {
     into[at++] = TAG_PREV_KV;
     at = writeVarint(into, at, prevStored.length);
-    into.set(prevStored, at);
+    copyInto(into, at, prevStored);
   }
   return new WatchEvent(isDelete, revision, into, 0, into.length);
 }
@@ -204,7 +204,7 @@ export class EventLog {
     const memory = this.#reserve(bytes, others);
     const from = this.#used;
     const rowAt = writeHeadOfPut(memory, from, length);
-    memory.set(source.subarray(at, at + length), rowAt);
+    copyInto(memory, rowAt, source.subarray(at, at + length));
     this.#used = from + bytes;
     this.#add(key, new WatchEvent(false, this.#revision, memory, from, this.#used));
   }

@@ -9,6 +9,7 @@
  * of all keys, then the row's position, so that equal keys stay in write order. Rows equal in these five bytes are
  * sorted recursively.
  */
+import { copyInto } from "../../lib/bytes.ts";
 import { DEAD, DELETED, HEADER_BYTES } from "./layer.ts";
 import { SUM_BYTES } from "./sums.ts";
 
@@ -46,7 +47,7 @@ export class BatchRows {
     let start = 0;
     chunks.forEach((chunk, index) => {
       const length = used[index] as number;
-      this.bytes.set(chunk.subarray(0, length), start);
+      copyInto(this.bytes, start, chunk.subarray(0, length));
       this.#read(start, start + length);
       start += length;
     });
