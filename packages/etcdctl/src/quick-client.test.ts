@@ -191,6 +191,14 @@ test("a user authenticates once; a failed authentication is left to the full cli
   for (const { quick } of [good, bad]) await quick[Symbol.asyncDispose]();
 });
 
+test("a write that met a change of users goes to the full client, also without a password", async () => {
+  await using server = await serve((_path, _message, stream) =>
+    refuse(stream, 3, "etcdserver: revision of auth store is old"),
+  );
+  await using quick = client(server.endpoint).quick;
+  expect(await quick.call(KV.methods.put, {})).toBe("from the full client");
+});
+
 test("calls to an unreachable endpoint and large requests go to the full client", async () => {
   let endpoint: string;
   {

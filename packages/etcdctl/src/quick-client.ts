@@ -17,8 +17,8 @@ const UNAVAILABLE = 14;
 const UNAUTHENTICATED = 16;
 const DEADLINE_TEXT = "context deadline exceeded";
 const NO_LEADER_TEXT = "etcdserver: no leader";
-/** After this error the full client authenticates again. The server did not execute the call. */
-const LOGIN_AGAIN_TEXT = "etcdserver: revision of auth store is old";
+/** Users or roles changed during the call, so the server did not execute it. The full client repeats it. */
+const AUTH_CHANGED_TEXT = "etcdserver: revision of auth store is old";
 const LENGTH_PREFIX_BYTES = 5;
 
 /** Calls without side effects, which the full client may retry. */
@@ -162,7 +162,7 @@ export class QuickClient implements CallClient {
     const failure = (code: number, details: string): Error => {
       if (requireLeader && details === NO_LEADER_TEXT) return new TryNext();
       if (code === UNAVAILABLE && mayRepeat) return new Handover();
-      if (this.#token !== undefined && (code === UNAUTHENTICATED || details === LOGIN_AGAIN_TEXT))
+      if (details === AUTH_CHANGED_TEXT || (this.#token !== undefined && code === UNAUTHENTICATED))
         return new Handover();
       const attempt: FailedAttempt = { target, attempt: 0, code, details };
       if (isReported) this.#options.onAttemptFailed?.(attempt);
