@@ -1,7 +1,4 @@
-/**
- * Network operations of the raft loop. `server/transport` implements them with rafthttp; a single-member cluster needs
- * none.
- */
+/** Network operations of the server. `server/transport` implements them with rafthttp. */
 import type { LeaseTimeToLiveRequest, LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
 import type { Member } from "../membership/index.ts";
 import type { Message } from "../pb/raftpb.ts";
