@@ -535,6 +535,20 @@ describe("exportBolt() and importBolt()", () => {
     await backend.close();
   });
 
+  it("give a file whose first commit can change thousands of pages", async () => {
+    const folder = temporaryFolder();
+    const paths = { boltPath: path.join(folder, "x.db"), backendPath: path.join(folder, "db.lmdb") };
+    const keys = Array.from({ length: 30_000 }, (_, n) => revisionKey(n + 2, 0));
+    writeFile(paths.boltPath, [["lease", keys.map((key) => [key, Buffer.alloc(300)] as const)]]);
+    await importBolt(paths);
+    await using backend = await openInline(paths.backendPath);
+    backend.write((tx) => {
+      for (const [n, key] of keys.entries()) if (n % 30 === 0) tx.delete("lease", key);
+    });
+    await backend.flush();
+    expect(backend.count("lease", {})).toBe(29_000);
+  });
+
   it("refuse a file whose rows overlap", async () => {
     const folder = temporaryFolder();
     const boltPath = path.join(folder, "x.db");

@@ -36,7 +36,10 @@ const PAGE_BYTES = 4096;
 const PAGE_BODY_BYTES = PAGE_BYTES - PAGE_HEADER_BYTES;
 const NODE_BYTES_MAX = nodeBytesMax(PAGE_BYTES);
 const KEY_BYTES_MAX = NODE_BYTES_MAX - (NODE_HEADER_BYTES + 48);
-/** Transaction number of all pages; the newest meta page has the next one. */
+/**
+ * Transaction number of all pages. It must be 1, because the tree of free pages is empty: after a later transaction,
+ * lmdb searches that tree while it adds the first record, and crashes if that record lists more than about 250 pages.
+ */
 const PAGE_TRANSACTION = 1;
 /** Block size for copies of first keys; holds those of several hundred leaves. */
 const KEPT_BYTES = 16 * 1024;
@@ -47,20 +50,17 @@ const FREE_TREE_FLAGS = 0x4008;
 interface Content {
   readonly names: TreeRecord;
   readonly lastPage: number;
-  /** Transaction numbers of the two meta pages. */
-  readonly transactions: readonly [number, number];
+  readonly transaction: number;
 }
 
-function metaPages({ names, lastPage, transactions }: Content): Buffer {
+function metaPages({ names, lastPage, transaction }: Content): Buffer {
   const free = { ...EMPTY_TREE, pad: PAGE_BYTES, flags: FREE_TREE_FLAGS };
-  const meta = { magic: MAGIC, version: VERSION, address: 0n, mapSize: MAP_SIZE, free, names, lastPage };
-  return Buffer.concat(
-    transactions.map((transaction, number) => encodeLmdbMetaPage(number, PAGE_BYTES, { ...meta, transaction })),
-  );
+  const meta = { magic: MAGIC, version: VERSION, address: 0n, mapSize: MAP_SIZE, free, names, lastPage, transaction };
+  return Buffer.concat([0, 1].map((number) => encodeLmdbMetaPage(number, PAGE_BYTES, meta)));
 }
 
 /** Returns the content of an LMDB file without tables, as written by LMDB. */
-export const emptyLmdbFile = (): Buffer => metaPages({ names: EMPTY_TREE, lastPage: 1, transactions: [0, 0] });
+export const emptyLmdbFile = (): Buffer => metaPages({ names: EMPTY_TREE, lastPage: 1, transaction: 0 });
 
 const even = (bytes: number): number => (bytes + 1) & -2;
 
@@ -89,8 +89,7 @@ export class LmdbWriter {
     const lastPage = this.output.position / PAGE_BYTES - 1;
     await this.output.finish();
     const names = this.#trees.get("") as TreeRecord;
-    // Transaction n is stored in meta page n % 2.
-    const pages = metaPages({ names, lastPage, transactions: [2, PAGE_TRANSACTION] });
+    const pages = metaPages({ names, lastPage, transaction: PAGE_TRANSACTION });
     await writeFully(this.#file, pages, pages.length, 0);
     return (lastPage + 1) * PAGE_BYTES;
   }
