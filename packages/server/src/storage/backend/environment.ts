@@ -100,8 +100,8 @@ export class Environment {
   }
 
   /**
-   * Throws unless the disk and the free pages of the file can hold `bytes` more. LMDB itself must not run out of space:
-   * while it composes its error message, it overwrites other memory, which can end the process.
+   * Throws unless the disk and the free pages of the file can hold `bytes` more. LMDB itself would report a full disk
+   * only in the middle of a commit.
    */
   requireSpace(bytes: number): void {
     const { fileBytes, inUseBytes } = this.sizes();
