@@ -19,7 +19,7 @@ import { lockForReading } from "../lock.ts";
 import { writeMigrationNote } from "../migration-note.ts";
 import { decodeV2Store, encodeV2Store, type Member, memberToJson } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
-import { createWal, readWal, type WalContent, type WalStart } from "../wal/index.ts";
+import { createWal, readWal, validSnapshots, type WalContent, type WalStart } from "../wal/index.ts";
 import { ListCursor } from "../rows.ts";
 import { convert, warnSkippedBuckets } from "./convert.ts";
 import { counterBytes, metaKeys } from "./database-file.ts";
@@ -90,8 +90,10 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
       await fresh.begin();
       await files.makeDirectory(fresh.snapDir, 0o700);
     });
+    // A killed member may have left a snapshot file that its WAL does not record.
+    const recorded = await step("unable to read WAL", () => validSnapshots(source.walDir, { fileSystem: files }));
     const start = await step("saveSnap(Snapshoter.Load) failed", () =>
-      copySnapFile(options, member, { from: source.snapDir, to: snapDir, files }),
+      copySnapFile(options, member, recorded, { from: source.snapDir, to: snapDir, files }),
     );
     const content = await step("unable to read WAL", () => readWal(source.walDir, start, { fileSystem: files }));
     await step("saveDB failed", () => copyDatabase(options, member, content, { source, snapDir, job }));
@@ -159,11 +161,12 @@ const quiet = (logger: Logger): Logger => ({ ...logger, isDebugEnabled: false, d
 async function copySnapFile(
   options: BackupOptions,
   member: Member,
+  recorded: readonly WalStart[],
   dirs: { readonly from: string; readonly to: string; readonly files: FileSystem },
 ): Promise<WalStart> {
   const { clock = systemClock, logger } = options;
   const common = { clock, logger: quiet(logger), fileSystem: dirs.files };
-  const snapshot = await new SnapStore({ ...common, dir: dirs.from }).loadNewest();
+  const snapshot = await new SnapStore({ ...common, dir: dirs.from }).loadNewestAvailable(recorded);
   if (!snapshot) return { index: 0, term: 0 };
   const { index, term } = snapshot.metadata;
   const data = encodeV2Store({

@@ -235,6 +235,16 @@ function varint(value: bigint): number[] {
 }
 
 describe("backupDataDir()", () => {
+  it("ignores a snapshot file that the WAL does not record", async () => {
+    const folder = temporaryFolder();
+    const [dataDir, backupDir] = [await writeMember(folder, "lmdb"), path.join(folder, "copy")];
+    const snapsOf = (dir: string) => new SnapStore({ dir: dataDirPaths(dir).snapDir, clock: systemClock, logger });
+    const recorded = (await snapsOf(dataDir).newest()) ?? expect.unreachable();
+    await snapsOf(dataDir).save({ ...recorded, metadata: { ...recorded.metadata, index: 3 } });
+    await backupDataDir({ dataDir, walDir: "", backupDir, backupWalDir: "", withV3: true, backend: "bbolt", logger });
+    expect((await snapsOf(backupDir).newest())?.metadata.index).toBe(2);
+  });
+
   it("copies data and log of a stopped member for starting a new cluster", async () => {
     const folder = temporaryFolder();
     await writeSnapshotFile(path.join(folder, "s.db"));
