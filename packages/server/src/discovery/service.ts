@@ -25,7 +25,7 @@ interface Registry {
 
 const refusal = (reason: string) => new Error(`failed to join discovery cluster (discovery: ${reason})`);
 
-/** Registers this member and waits for the others. Keeps trying while the service is unreachable. */
+/** Registers this member and waits for the others. Repeats failed requests, but not a failed login. */
 export async function joinThroughService(config: Config, clock: Clock, logger: Logger): Promise<Config> {
   const { token, requestTimeoutMs: timeoutMs } = config.discoveryService;
   if (!config.isNewCluster) throw refusal("--initial-cluster-state must be new");
@@ -40,6 +40,7 @@ export async function joinThroughService(config: Config, clock: Clock, logger: L
     if (isFull(registry) && !registry.members.has(key)) throw refusal("cluster is full");
     return registry;
   };
+  // Check first, so that a member does not register in a full cluster.
   await read();
   await retrying(() => client.kv.put(key, value, { timeoutMs }), clock, logger);
   const registry = await read();

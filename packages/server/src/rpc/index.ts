@@ -53,7 +53,6 @@ export {
   alternativeNames,
   cipherList,
   createTlsAcceptor,
-  readPem,
   type TlsAcceptorOptions,
   type TlsListenSettings,
 } from "./tls.ts";

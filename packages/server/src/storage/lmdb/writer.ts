@@ -37,7 +37,7 @@ const PAGE_BODY_BYTES = PAGE_BYTES - PAGE_HEADER_BYTES;
 const NODE_BYTES_MAX = nodeBytesMax(PAGE_BYTES);
 const KEY_BYTES_MAX = NODE_BYTES_MAX - (NODE_HEADER_BYTES + 48);
 /**
- * Transaction number of all pages. It must be 1, because the tree of free pages is empty: after a later transaction,
+ * Transaction number of all pages. It must be 1, because the tree of free pages is empty: with a higher number,
  * lmdb searches that tree while it adds the first record, and crashes if that record lists more than about 250 pages.
  */
 const PAGE_TRANSACTION = 1;
