@@ -3,6 +3,7 @@
  * on free ports of 127.0.0.1, uses a temporary folder, and is ended by its pid.
  */
 import { type ChildProcess, spawn } from "node:child_process";
+import dgram from "node:dgram";
 import { once } from "node:events";
 import fs from "node:fs";
 import http from "node:http";
@@ -43,22 +44,36 @@ export function temporaryFolder(name: string): { path: string; [Symbol.dispose](
   return { path: folder, [Symbol.dispose]: () => removeFolder(folder) };
 }
 
-/** Ports below those that systems choose for outgoing connections, any of which could take a port before its server. */
-const FIRST_PORT = 10_240;
-const PORTS = 22_000;
+/**
+ * A port is unused before its server starts and while it restarts, so nobody else may choose it. The conformance kit
+ * chooses ports below this range, and systems choose ports above it for outgoing connections.
+ */
+const FIRST_PORT = 30_000;
+const PORTS = 2_768;
+/** More ports than a test uses at the same time. */
+const RESERVATIONS_MAX = 200;
 let portOffset = Math.floor(Math.random() * PORTS);
+/** Test processes reserve a TCP port by binding the UDP port with the same number. Oldest first. */
+const reservations: dgram.Socket[] = [];
 
-/** Returns a free port, and each port only once per process until all have been used. */
+/** Returns a free port, which other test processes will not choose. */
 export async function freePort(): Promise<number> {
-  for (;;) {
+  for (let tried = 0; tried < PORTS; tried++) {
     const port = FIRST_PORT + (portOffset++ % PORTS);
-    const server = net.createServer();
-    const isFree = await new Promise<boolean>((resolve) => {
-      server.once("error", () => resolve(false));
-      server.listen(port, "127.0.0.1", () => server.close(() => resolve(true)));
-    });
-    if (isFree) return port;
+    const reservation = dgram.createSocket("udp4").unref();
+    try {
+      await once(reservation.bind(port, "127.0.0.1"), "listening");
+      const server = net.createServer().listen(port, "127.0.0.1");
+      await once(server, "listening");
+      await once(server.close(), "close");
+    } catch {
+      reservation.close();
+      continue;
+    }
+    if (reservations.push(reservation) > RESERVATIONS_MAX) reservations.shift()?.close();
+    return port;
   }
+  throw new Error(`no free port from ${FIRST_PORT} to ${FIRST_PORT + PORTS - 1}`);
 }
 
 /** Repeats `condition` until it returns something other than undefined or false; throws after the time limit. */
