@@ -553,35 +553,65 @@ export function bytesString(bytes: Uint8Array): string {
     : decodeBroken(bytes);
 }
 
-/** Decodes valid UTF-8 sequences, and every other byte as a lone surrogate. */
+/**
+ * Decodes valid UTF-8 sequences, and every other byte as a lone surrogate. Anyone can send megabytes of such text, so
+ * this function and its inverse allocate nothing per character.
+ */
 function decodeBroken(bytes: Uint8Array): string {
-  let text = "";
-  let at = 0;
-  while (at < bytes.length) {
-    const size = sequenceLength(bytes, at);
-    if (size === 0) text += String.fromCharCode(0xdc00 + (bytes[at++] as number));
-    else {
-      text += Buffer.from(bytes.subarray(at, at + size)).toString("utf8");
-      at += size;
+  const units = Buffer.allocUnsafe(2 * bytes.length);
+  const view = new DataView(units.buffer, units.byteOffset, units.length);
+  let end = 0;
+  for (let at = 0; at < bytes.length; end += 2) {
+    const first = bytes[at] as number;
+    let code = first < 0x80 ? first : codePointAt(bytes, at);
+    at += code < 0 ? 1 : utf8Length(code);
+    if (code < 0) code = 0xdc00 + first;
+    else if (code > 0xffff) {
+      view.setUint16(end, 0xd800 + ((code - 0x10000) >> 10), true);
+      end += 2;
+      code = 0xdc00 + (code & 0x3ff);
     }
+    view.setUint16(end, code, true);
   }
-  return text;
+  return units.toString("utf16le", 0, end);
 }
 
-/** Returns the length of the UTF-8 sequence at `at`; 0 if there is none. */
-function sequenceLength(bytes: Uint8Array, at: number): number {
-  for (let size = 1; size <= 4 && at + size <= bytes.length; size++) {
-    if (isUtf8(bytes.subarray(at, at + size))) return size;
+function utf8Length(code: number): number {
+  if (code < 0x800) return code < 0x80 ? 1 : 2;
+  return code < 0x10000 ? 3 : 4;
+}
+
+const isSurrogate = (code: number): boolean => code >= 0xd800 && code <= 0xdfff;
+
+/** Returns the code point of the UTF-8 sequence of two to four bytes at `at`; -1 if there is none. */
+function codePointAt(bytes: Uint8Array, at: number): number {
+  const first = bytes[at] as number;
+  // The first byte starts with a one bit for each byte of the sequence.
+  const size = Math.clz32(~first << 24);
+  if (size < 2 || size > 4 || at + size > bytes.length) return -1;
+  let code = first & (0x7f >> size);
+  for (let i = 1; i < size; i++) {
+    const byte = bytes[at + i] as number;
+    if ((byte & 0xc0) !== 0x80) return -1;
+    code = (code << 6) | (byte & 0x3f);
   }
-  return 0;
+  return utf8Length(code) === size && code <= 0x10ffff && !isSurrogate(code) ? code : -1;
 }
 
 function encodeBroken(text: string): Uint8Array {
-  const pieces: Uint8Array[] = [];
-  for (const character of text) {
-    const c = character.charCodeAt(0);
-    const isByte = character.length === 1 && c >= 0xdc80 && c <= 0xdcff;
-    pieces.push(isByte ? Uint8Array.of(c - 0xdc00) : Buffer.from(character, "utf8"));
+  const bytes = Buffer.allocUnsafe(3 * text.length);
+  let end = 0;
+  for (let at = 0; at < text.length; at++) {
+    let code = text.codePointAt(at) as number;
+    if (code < 0x80 || (code >= 0xdc80 && code <= 0xdcff)) {
+      bytes[end++] = code & 0xff;
+      continue;
+    }
+    if (code > 0xffff) at++;
+    else if (isSurrogate(code)) code = 0xfffd;
+    const size = utf8Length(code);
+    bytes[end++] = (0xff00 >> size) | (code >> (6 * (size - 1)));
+    for (let i = size - 2; i >= 0; i--) bytes[end++] = 0x80 | ((code >> (6 * i)) & 0x3f);
   }
-  return Buffer.concat(pieces);
+  return Buffer.from(bytes.subarray(0, end));
 }

@@ -240,6 +240,21 @@ describe("strings", () => {
     );
   });
 
+  it("keeps the valid characters between invalid bytes", () => {
+    // Overlong forms, a surrogate, a code point above the last one, a cut sequence, and bytes that start nothing.
+    const invalid = fc.constantFrom("c080", "e09fbf", "f08fbfbf", "eda080", "f4908080", "e282", "80", "f8", "ff");
+    const valid = fc.string({ unit: "binary" }).map((random) => `${random}\x7f\x80\u07ff\u0800\uffff\u{10080}`);
+    fc.assert(
+      fc.property(valid, invalid.map(hex), (characters, bytes) => {
+        const input = Buffer.concat([bytes, Buffer.from(characters), bytes]);
+        const escaped = String.fromCharCode(...[...bytes].map((byte) => 0xdc00 + byte));
+        expect(wire.bytesString(input)).toBe(escaped + characters + escaped);
+        expect(text(wire.stringBytes(escaped + characters + escaped))).toBe(text(input));
+      }),
+    );
+    expect(text(wire.stringBytes("\ud800a"))).toBe("efbfbd61");
+  });
+
   it("decodes valid UTF-8 correctly, including U+FFFD itself", () => {
     for (const name of ["röt", "漢字".repeat(30), "😀", "\ufffd", "a\u0000b", "x".repeat(100)]) {
       expect(AuthUserAddRequest.decode(AuthUserAddRequest.encode({ name })).name).toBe(name);

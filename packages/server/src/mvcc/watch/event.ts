@@ -145,7 +145,25 @@ export class WatchEvent implements Event, EncodedEvent {
   }
 }
 
-/** Encodes an event in separate memory, from a row of the `key` table and, if needed, the previous row. */
+/**
+ * Small events are written one after another into a block, so that {@link piecesOf} can merge them. An event keeps its
+ * whole block in memory, which is therefore no larger than those of Node's buffer pool.
+ */
+const BLOCK_BYTES = 8 * 1024;
+let block = Buffer.alloc(0);
+let blockUsed = 0;
+
+function allocateEvent(isDelete: boolean, revision: number, bytes: number): WatchEvent {
+  if (bytes >= BLOCK_BYTES / 2) return new WatchEvent(isDelete, revision, Buffer.allocUnsafe(bytes), 0, bytes);
+  if (blockUsed + bytes > block.length) {
+    block = Buffer.allocUnsafe(BLOCK_BYTES);
+    blockUsed = 0;
+  }
+  blockUsed += bytes;
+  return new WatchEvent(isDelete, revision, block, blockUsed - bytes, blockUsed);
+}
+
+/** Encodes an event from a row of the `key` table and, if needed, the previous row. */
 export function encodeEvent(init: {
   readonly isDelete: boolean;
   readonly revision: number;
@@ -165,9 +183,10 @@ export function encodeEvent(init: {
     : stored;
   const prevBytes = prevStored ? eventBytesOf(prevStored.length) : 0;
   const eventBytes = (isDelete ? 2 : 0) + eventBytesOf(kv.length) + prevBytes;
-  const into = Buffer.allocUnsafe(framedBytesOf(eventBytes));
-  into[0] = TAG_EVENTS;
-  let at = writeVarint(into, 1, eventBytes);
+  const event = allocateEvent(isDelete, revision, framedBytesOf(eventBytes));
+  const into = event.memory;
+  into[event.from] = TAG_EVENTS;
+  let at = writeVarint(into, event.from + 1, eventBytes);
   if (isDelete) {
     into[at++] = TAG_TYPE;
     into[at++] = EventType.Delete;
@@ -181,7 +200,7 @@ export function encodeEvent(init: {
     at = writeVarint(into, at, prevStored.length);
     copyInto(into, at, prevStored);
   }
-  return new WatchEvent(isDelete, revision, into, 0, into.length);
+  return event;
 }
 
 /** Events of one write transaction, in order. */

@@ -10,10 +10,14 @@ import { crc32c } from "../../lib/crc32c.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { BatchRows, NO_VALUE } from "./batch-rows.ts";
 import { SUM_BYTES, SUMS_MARK, sumBytesOf } from "./sums.ts";
-import { TABLES } from "./types.ts";
+import { TABLES, type Table } from "./types.ts";
 
 /** Table. Stored values are followed by `sumBytes` of checksum, which do not belong to the row. */
-export type Store = Database<Uint8Array, Uint8Array> & { readonly sumBytes: number };
+export type Store = Database<Uint8Array, Uint8Array> & {
+  readonly sumBytes: number;
+  /** The same table, for scans that need no checksums. */
+  readonly withoutSums: Pick<Database<Uint8Array, Uint8Array>, "getRange">;
+};
 
 /** Methods of lmdb that are missing from its published types. */
 interface Unpublished {
@@ -46,6 +50,18 @@ const APPEND = { append: true } as const;
 const DEFAULT_MAP_SIZE_BYTES = 2 ** 38;
 /** Maximum number of concurrent read transactions; each needs 64 bytes in the lock file. */
 const READERS_MAX = 1024;
+
+/**
+ * Returns a decoder that copies values without their checksum into Node's buffer pool. By default lmdb allocates an
+ * ArrayBuffer for each value, which costs more than reading it.
+ */
+function valueDecoder(sumBytes: number): (stored: Uint8Array) => Buffer {
+  return (stored) => {
+    const value = Buffer.allocUnsafe(Math.max(0, stored.length - sumBytes));
+    value.set(new Uint8Array(stored.buffer, stored.byteOffset, value.length));
+    return value;
+  };
+}
 
 export class Environment {
   readonly root: RootDatabase<Uint8Array, Uint8Array>;
@@ -81,10 +97,16 @@ export class Environment {
       if (names.length === 0) openStore(SUMS_MARK);
       return names.length === 0 || names.includes(`${SUMS_MARK}\0`);
     }, 2);
-    this.stores = this.root.transactionSync(
-      () => TABLES.map((name) => Object.assign(openStore(name), { sumBytes: sumBytesOf(name, this.hasSums) })),
-      2,
-    );
+    const openTable = (name: Table): Store => {
+      const sumBytes = sumBytesOf(name, this.hasSums);
+      const encoder = { encode: (value: Uint8Array) => value, decode: valueDecoder(sumBytes) };
+      const decoded = { name, keyEncoding: "binary", encoder } as const;
+      return Object.assign(openStore(name), {
+        sumBytes,
+        withoutSums: this.root.openDB<Uint8Array, Uint8Array>(decoded),
+      });
+    };
+    this.stores = this.root.transactionSync(() => TABLES.map(openTable), 2);
   }
 
   /**

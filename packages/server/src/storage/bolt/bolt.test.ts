@@ -722,6 +722,17 @@ describe("exportBolt() and importBolt()", () => {
     await expect(exportBolt(backend)).rejects.toThrow("after close");
   });
 
+  it("start one thread at a time, and none for callers that have gone meanwhile", async () => {
+    const backend = await openInline(path.join(temporaryFolder(), "db.lmdb"));
+    const stop = new AbortController();
+    const onWorker = vi.fn(() => stop.abort(new Error("hung up")));
+    process.on("worker", onWorker);
+    await Promise.allSettled(Array.from({ length: 8 }, () => exportBolt(backend, { signal: stop.signal })));
+    process.off("worker", onWorker);
+    expect(onWorker).toHaveBeenCalledOnce();
+    await backend.close();
+  });
+
   it.skipIf(process.platform !== "linux")(
     "an export aborted while its thread starts leaks no file descriptor",
     async () => {

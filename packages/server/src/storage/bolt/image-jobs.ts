@@ -7,6 +7,7 @@
 import { createHash } from "node:crypto";
 import { Worker } from "node:worker_threads";
 import { assert } from "../../lib/assert.ts";
+import { deferred } from "../../lib/wait.ts";
 import { workerFile } from "../../lib/worker-file.ts";
 import { TABLE_LIST, type Backend, type BackendSnapshot } from "../backend/types.ts";
 import { BackendImage } from "./image.ts";
@@ -167,6 +168,9 @@ class InlineExport implements BoltExport {
   }
 }
 
+/** Workers start one at a time: each start needs about 50 ms of CPU time, and many at once would delay requests. */
+let lastStart = Promise.resolve();
+
 class WorkerExport implements BoltExport {
   readonly #signal: AbortSignal | undefined;
   readonly #memory = new SharedArrayBuffer(CHUNKS * CHUNK_BYTES);
@@ -177,8 +181,8 @@ class WorkerExport implements BoltExport {
   #plan: Pick<BoltExport, "sizeBytes" | "applied"> = { sizeBytes: 0, applied: { index: 0, term: 0 } };
   /** Lengths of the chunks received but not taken yet. */
   readonly #chunks: number[] = [];
-  /** The worker has loaded its modules. */
-  #isLoaded = false;
+  /** Resolved when the worker has loaded its modules. */
+  readonly #loaded = deferred();
   #isDone = false;
   #sha256: Uint8Array | undefined;
   #failure: { readonly error: unknown } | undefined;
@@ -212,7 +216,18 @@ class WorkerExport implements BoltExport {
 
   /** Resolves when the size is known. `closed` is called when the thread has ended, unless this rejects. */
   static async begin({ file }: BackendSnapshot, closed: () => void, options: ExportOptions): Promise<WorkerExport> {
-    const image = new WorkerExport(file, options);
+    const previous = lastStart;
+    const started = deferred();
+    lastStart = started.promise;
+    await previous;
+    let image: WorkerExport;
+    try {
+      options.signal?.throwIfAborted();
+      image = new WorkerExport(file, options);
+      await Promise.race([image.#loaded.promise, image.#ended]);
+    } finally {
+      started.resolve();
+    }
     try {
       while (image.#plan.sizeBytes === 0) await image.#news();
       image.#closed = closed;
@@ -261,8 +276,7 @@ class WorkerExport implements BoltExport {
   #receive(message: ImageMessage): void {
     switch (message.kind) {
       case "loaded":
-        this.#isLoaded = true;
-        this.#terminateIfFailed();
+        this.#loaded.resolve();
         break;
       case "planned":
         this.#plan = message;
@@ -283,13 +297,9 @@ class WorkerExport implements BoltExport {
   #fail(error: unknown): void {
     this.#failure ??= { error };
     this.#chunks.length = 0;
-    this.#terminateIfFailed();
+    // Terminating a worker that is still loading its modules would leak file descriptors.
+    void this.#loaded.promise.then(() => this.#worker.terminate());
     this.#wake?.();
-  }
-
-  /** Terminates a failed worker once its modules are loaded; terminating it earlier would leak file descriptors. */
-  #terminateIfFailed(): void {
-    if (this.#failure && this.#isLoaded) void this.#worker.terminate();
   }
 
   close(): Promise<void> {

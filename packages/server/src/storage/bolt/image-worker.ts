@@ -6,7 +6,7 @@ import { ownPort } from "../../lib/worker-file.ts";
 import { TABLE_LIST } from "../backend/types.ts";
 import { BackendImage } from "./image.ts";
 import type { ImageJob, ImageMessage } from "./image-jobs.ts";
-import { lowerPriority } from "../low-priority.ts";
+import { lowerPriority } from "../../lib/low-priority.ts";
 
 /** Chunks announced per message: waking the other thread costs more than a chunk does. */
 const CHUNKS_PER_MESSAGE = 4;

@@ -3,7 +3,7 @@ import { on } from "node:events";
 import { type MessagePort, workerData } from "node:worker_threads";
 import { ownPort } from "../../lib/worker-file.ts";
 import { systemFiles } from "../file-system.ts";
-import { lowerPriority } from "../low-priority.ts";
+import { lowerPriority } from "../../lib/low-priority.ts";
 import { importBolt } from "./import.ts";
 import {
   type RecordBatch,

@@ -263,7 +263,7 @@ describe("backupDataDir()", () => {
     const paths = dataDirPaths(backupDir);
     const [last] = (await validSnapshots(paths.walDir)).slice(-1);
     expect(last?.index).toBe(2);
-    const snap = await new SnapStore({ dir: paths.snapDir, clock: systemClock, logger }).loadNewest();
+    const snap = await new SnapStore({ dir: paths.snapDir, clock: systemClock, logger }).newest();
     const members = [...decodeV2Store(snap?.data as Uint8Array).members.values()];
     expect(members.map(({ name, peerUrls }) => [name, peerUrls])).toEqual([
       ["etcdctl-v2-backup", ["http://use-flag--force-new-cluster:2080"]],

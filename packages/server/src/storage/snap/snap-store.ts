@@ -127,14 +127,23 @@ export class SnapStore {
    * Returns the newest snapshot that the WAL confirms (see `validSnapshots`), or undefined. Renames damaged files to
    * `.broken`, and deletes leftovers of a defragmentation.
    */
-  loadNewestAvailable(walSnapshots: readonly Pick<WalSnapshot, "index" | "term">[]): Promise<RaftSnapshot | undefined> {
+  async loadNewestAvailable(
+    walSnapshots: readonly Pick<WalSnapshot, "index" | "term">[],
+  ): Promise<RaftSnapshot | undefined> {
     const known = new Set(walSnapshots.map(snapFileName));
-    return this.#load((snapshot) => known.has(snapFileName(snapshot.metadata)));
-  }
-
-  /** Returns the newest readable snapshot, regardless of the WAL. For tools. */
-  loadNewest(): Promise<RaftSnapshot | undefined> {
-    return this.#load(() => true);
+    for (const name of await this.#namesNewestFirst()) {
+      const file = path.join(this.dir, name);
+      let snapshot: RaftSnapshot;
+      try {
+        snapshot = decodeSnapFile(await this.#files.readFile(file));
+      } catch (error) {
+        if (!(error instanceof SnapFileError)) throw error;
+        await this.#setAside(file, error);
+        continue;
+      }
+      if (known.has(snapFileName(snapshot.metadata))) return snapshot;
+    }
+    return undefined;
   }
 
   /** Returns the snapshot with the newest name; undefined if there is none or it is damaged. Renames nothing. */
@@ -150,22 +159,6 @@ export class SnapStore {
       if (error instanceof SnapFileError) return undefined;
       throw error;
     }
-  }
-
-  async #load(accept: (snapshot: RaftSnapshot) => boolean): Promise<RaftSnapshot | undefined> {
-    for (const name of await this.#namesNewestFirst()) {
-      const file = path.join(this.dir, name);
-      let snapshot: RaftSnapshot;
-      try {
-        snapshot = decodeSnapFile(await this.#files.readFile(file));
-      } catch (error) {
-        if (!(error instanceof SnapFileError)) throw error;
-        await this.#setAside(file, error);
-        continue;
-      }
-      if (accept(snapshot)) return snapshot;
-    }
-    return undefined;
   }
 
   async #setAside(file: string, error: SnapFileError): Promise<void> {

@@ -78,7 +78,7 @@ describe("SnapStore", () => {
     const all = [10, 20].map((index) => ({ term: 2, index }));
     expect((await store.loadNewestAvailable([...all, { term: 3, index: 15 }]))?.metadata.index).toBe(20);
     expect(await store.loadNewestAvailable([{ term: 9, index: 10 }])).toBeUndefined();
-    expect((await store.loadNewest())?.metadata.index).toBe(30);
+    expect((await store.newest())?.metadata.index).toBe(30);
     expect(await files.list(DIR)).toContain(`${snapFileName({ term: 3, index: 15 })}.broken`);
   });
 
@@ -105,7 +105,7 @@ describe("SnapStore", () => {
         const after = crashing.crash((bound) => (seed === 0 ? 0 : bound - 1));
         const again = new SnapStore({ dir: DIR, clock: systemClock, logger: silentLogger, fileSystem: after });
         await again.removeTemporaries();
-        const loaded = await again.loadNewest();
+        const loaded = await again.loadNewestAvailable([snapshot(7).metadata]);
         if (saved) expect(loaded?.metadata.index).toBe(7);
         else expect([undefined, 7]).toContain(loaded?.metadata.index);
         expect((await after.list(DIR)).filter((name) => !name.endsWith(".snap"))).toEqual([]);
