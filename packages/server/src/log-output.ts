@@ -29,9 +29,13 @@ export function parseLogLevel(text: string): LogLevel | undefined {
   return name === "" ? "info" : name in severity ? (name as LogLevel) : undefined;
 }
 
+/** Longer strings are cut off, so that a request cannot write megabytes to the log. */
+const STRING_CHARS_MAX = 16 * 1024;
+
 /** Encodes a string as zap does: as JSON, with U+2028 and U+2029 escaped. */
 function jsonString(text: string): string {
-  return JSON.stringify(text).replaceAll("\u2028", "\\u2028").replaceAll("\u2029", "\\u2029");
+  const shown = text.length > STRING_CHARS_MAX ? `${text.substring(0, STRING_CHARS_MAX)}...` : text;
+  return JSON.stringify(shown).replaceAll("\u2028", "\\u2028").replaceAll("\u2029", "\\u2029");
 }
 
 function jsonValue(value: unknown, depth = 0): string {

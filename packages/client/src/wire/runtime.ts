@@ -103,6 +103,8 @@ export class Reader {
   depth = 0;
   /** Remaining number of messages, strings, byte strings and unsigned IDs that may be read. */
   fieldsLeft = Number.POSITIVE_INFINITY;
+  /** Remaining number of tags and enum values, which are much cheaper to read. */
+  numbersLeft = Number.POSITIVE_INFINITY;
   repeats = 0;
   /** The last 64-bit varint as two unsigned 32-bit halves. */
   #lo = 0;
@@ -117,6 +119,7 @@ export class Reader {
 
   /** Reads a field's tag: its number and wire type. */
   tag(): number {
+    if (--this.numbersLeft < 0) throw new TooManyFieldsError("too many fields");
     const b = this.buf[this.pos];
     if (b !== undefined && b < 0x80) {
       this.pos++;
@@ -211,6 +214,7 @@ export class Reader {
   }
 
   int32(): number {
+    if (--this.numbersLeft < 0) throw new TooManyFieldsError("too many fields");
     const b = this.buf[this.pos];
     if (b !== undefined && b < 0x80) {
       this.pos++;
@@ -338,9 +342,11 @@ export function readAgain<T>(codec: Codec<T>, before: T, reader: Reader, end: nu
   const again = new Reader(joined);
   again.depth = reader.depth;
   again.fieldsLeft = reader.fieldsLeft;
+  again.numbersLeft = reader.numbersLeft;
   again.repeats = reader.repeats;
   const message = codec.read(again, again.limit);
   reader.fieldsLeft = again.fieldsLeft;
+  reader.numbersLeft = again.numbersLeft;
   reader.repeats = again.repeats;
   return message;
 }
@@ -533,11 +539,14 @@ export function encodeWith<T>(codec: Codec<T>, init: Init<T>): Uint8Array {
 
 /**
  * Decodes a message. `fieldsMax` limits the work: if there are more messages, strings, byte strings and unsigned IDs,
- * at any depth, {@link TooManyFieldsError} is thrown.
+ * at any depth, or over four times as many fields of any type, {@link TooManyFieldsError} is thrown.
  */
 export function decodeWith<T>(codec: Pick<Codec<T>, "read">, bytes: Uint8Array, fieldsMax?: number): T {
   const reader = new Reader(bytes);
-  if (fieldsMax !== undefined) reader.fieldsLeft = fieldsMax;
+  if (fieldsMax !== undefined) {
+    reader.fieldsLeft = fieldsMax;
+    reader.numbersLeft = 4 * fieldsMax;
+  }
   return codec.read(reader, reader.limit);
 }
 

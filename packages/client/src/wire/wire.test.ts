@@ -159,6 +159,13 @@ describe("strict decoding", () => {
     expect(() => decodeWith(TxnRequest, bytes, 13)).toThrow(TooManyFieldsError);
   });
 
+  it("also limits repeated numbers and packed enum values", () => {
+    expect(() => decodeWith(PutRequest, hex("1801".repeat(40)), 10)).not.toThrow();
+    expect(() => decodeWith(PutRequest, hex("1801".repeat(41)), 10)).toThrow(TooManyFieldsError);
+    const filters = WatchCreateRequest.encode({ filters: Array(41).fill(1) });
+    expect(() => decodeWith(WatchCreateRequest, filters, 10)).toThrow(TooManyFieldsError);
+  });
+
   it.each([
     ["a known field with another wire type", "0801"],
     ["a group", "0b0c"],

@@ -21,7 +21,7 @@ export { type BootstrapDeps, type Bootstrapped, bootstrap } from "./bootstrap.ts
 export { BootstrapError } from "./bootstrap-error.ts";
 export { checkInitially, type HistoryHash, type InitialCheckDeps, type PeerHash } from "./corruption.ts";
 export type { RemoteMembers } from "./join.ts";
-export { RAFT_INFLIGHT_MAX, RAFT_MESSAGE_BYTES_MAX } from "./limits.ts";
+export { PEER_URLS_CHARS_MAX, RAFT_INFLIGHT_MAX, RAFT_MESSAGE_BYTES_MAX } from "./limits.ts";
 export { MemberDisk } from "./member-disk.ts";
 export { checkPeerMessage, PeerMessageError } from "./peer-message.ts";
 export { type ResolveHost, resolveHost } from "./peer-urls.ts";

@@ -81,3 +81,6 @@ export const SNAPSHOT_CATCH_UP_MS = 30_000;
 /** A warning is logged if reading a snapshot takes longer than at this rate, and longer than the minimum below. */
 export const SNAPSHOT_BYTES_PER_SECOND = 100 * 1024 * 1024;
 export const SNAPSHOT_WARNING_MS = 30_000;
+
+/** Total length of the peer URLs in a request, which are parsed before the caller is checked. Not from etcd. */
+export const PEER_URLS_CHARS_MAX = 4096;

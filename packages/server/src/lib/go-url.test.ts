@@ -188,3 +188,7 @@ test.each(PRINTED_ANEW)("parseEtcdUrl() normalizes %j to %j", (url, text) => {
 test.each(REFUSED)("parseEtcdUrl() rejects %j", (url) => {
   expect(() => parseEtcdUrl(url)).toThrow();
 });
+
+test("parseEtcdUrl() rejects a million blanks inside a URL without hanging", () => {
+  expect(() => parseEtcdUrl(`a${" ".repeat(1_000_000)}\n:`)).toThrow();
+});

@@ -82,7 +82,7 @@ export function parseJson(text: string, valuesMax = Number.POSITIVE_INFINITY): J
         for (;;) {
           skipBlank();
           const name = readString();
-          if (name in object) throw new JsonError(`duplicate field ${JSON.stringify(name)}`);
+          if (name in object) throw new JsonError(`duplicate field ${JSON.stringify(name.substring(0, 100))}`);
           skipBlank();
           if (text[at] !== ":") fail();
           at++;

@@ -21,8 +21,8 @@ export function splitHostPort(host: string): { readonly host: string; readonly p
  * the input: member IDs are hashes of these texts, so all members must use the same form.
  */
 export function parseEtcdUrl(given: string): EtcdUrl {
-  // Go's TrimSpace removes other characters than JavaScript's trim().
-  const text = given.replace(/^\p{White_Space}+|\p{White_Space}+$/gu, "");
+  // Go's TrimSpace removes other characters than JavaScript's trim(). The lookbehind avoids quadratic time.
+  const text = given.replace(/^\p{White_Space}+|(?<!\p{White_Space})\p{White_Space}+$/gu, "");
   const url = parseGoUrl(text);
   switch (url.scheme) {
     case "http":

@@ -88,6 +88,7 @@ describe("checks of requests", () => {
       };
       expect(check(txn([del("b", "\0"), keep]))).toThrow(duplicate);
       expect(check(txn([del("b", "\0"), nested([], [keep])]))).toThrow(duplicate);
+      expect(check(txn([del("b", "\0"), nested([keep], [put("k")])]))).toThrow(duplicate);
       expect(check(txn([del("l", "\0"), keep]))).not.toThrow();
     }
   });

@@ -13,7 +13,7 @@ import {
   type TxnRequest,
 } from "@etcd-ts/client/wire";
 import { assertNever } from "../lib/assert.ts";
-import { compareBytes, type KeyString, keyString } from "../lib/bytes.ts";
+import { checkOverlap } from "./check-overlap.ts";
 
 export function checkRangeRequest(request: RangeRequest): void {
   if (request.key.length === 0) throw new EtcdError("EmptyKey");
@@ -36,21 +36,8 @@ export function checkDeleteRangeRequest(request: DeleteRangeRequest): void {
 /** Checks the number and content of the operations at all levels, then refuses to write a key twice on one path. */
 export function checkTxnRequest(request: TxnRequest, operationsMax: number): void {
   checkTxnForm(request, operationsMax);
-  if (!arePutsAscending(request.success)) checkOverlap(request.success);
-  if (!arePutsAscending(request.failure)) checkOverlap(request.failure);
-}
-
-/** Fast check for the common case without duplicate keys: only ranges, and puts with ascending keys. */
-function arePutsAscending(operations: readonly RequestOp[]): boolean {
-  let last: Uint8Array | undefined;
-  for (const { request } of operations) {
-    if (request?.kind === "requestRange") continue;
-    if (request?.kind !== "requestPut") return false;
-    const { key } = request.value;
-    if (last && compareBytes(last, key) >= 0) return false;
-    last = key;
-  }
-  return true;
+  checkOverlap(request.success);
+  checkOverlap(request.failure);
 }
 
 function checkTxnForm(request: TxnRequest, operationsMax: number): void {
@@ -80,62 +67,6 @@ function checkOperation(operation: RequestOp, operationsMax: number): void {
     default:
       assertNever(request, "operation");
   }
-}
-
-interface DeletedRange {
-  readonly start: Uint8Array;
-  readonly end: Uint8Array;
-}
-
-/**
- * Returns whether a delete covers a put. An end of one zero byte deletes all keys from `start` on, but etcd does not
- * count this as covering a put, and neither does this function. The exception is a put that keeps the old value or
- * lease: the delete has removed both, and etcd's own members would crash when applying the put.
- */
-function isDeletedBy({ start, end }: DeletedRange, { key, ignoreValue, ignoreLease }: PutRequest): boolean {
-  if (end.length === 0) return compareBytes(start, key) === 0;
-  if (compareBytes(start, key) > 0) return false;
-  return compareBytes(key, end) < 0 || ((ignoreValue || ignoreLease) && end.length === 1 && end[0] === 0);
-}
-
-interface Writes {
-  readonly puts: Map<KeyString, PutRequest>;
-  readonly deletes: DeletedRange[];
-}
-
-/**
- * Refuses two puts of a key, and a put of a deleted key, on one path through a list of operations. The branches of a
- * nested transaction may write the same key, because only one of them runs. Nested transactions are checked in order,
- * each against the list's own deletes and those of earlier nested ones; the list's own puts come last.
- */
-function checkOverlap(operations: readonly RequestOp[]): Writes {
-  const deletes: DeletedRange[] = [];
-  for (const { request } of operations) {
-    if (request?.kind === "requestDeleteRange") {
-      deletes.push({ start: request.value.key, end: request.value.rangeEnd });
-    }
-  }
-  const puts = new Map<KeyString, PutRequest>();
-  for (const { request } of operations) {
-    if (request?.kind !== "requestTxn") continue;
-    const success = checkOverlap(request.value.success);
-    const failure = checkOverlap(request.value.failure);
-    const nestedPuts = new Map([...success.puts, ...failure.puts]);
-    for (const [name, put] of nestedPuts) {
-      if (puts.has(name) || deletes.some((range) => isDeletedBy(range, put))) throw new EtcdError("DuplicateKey");
-    }
-    for (const [name, put] of nestedPuts) puts.set(name, put);
-    deletes.push(...success.deletes, ...failure.deletes);
-  }
-  for (const { request } of operations) {
-    if (request?.kind !== "requestPut") continue;
-    const name = keyString(request.value.key);
-    if (puts.has(name) || deletes.some((range) => isDeletedBy(range, request.value))) {
-      throw new EtcdError("DuplicateKey");
-    }
-    puts.set(name, request.value);
-  }
-  return { puts, deletes };
 }
 
 /** Returns whether both branches contain only ranges. A nested transaction counts as a write, even if it is empty. */

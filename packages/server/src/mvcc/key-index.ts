@@ -61,12 +61,14 @@ export function readLive(reader: BackendReader, userKey: Uint8Array): LiveRow | 
   return row && decodeLiveRow(row);
 }
 
-/** Returns a copy of the full user key of the put at a revision. */
-function userKeyAt(reader: BackendReader, revision: Revision): Uint8Array {
+/** Returns the full user key of the put at a revision, valid until the next read. */
+function peekUserKey(reader: BackendReader, revision: Revision): Uint8Array {
   const stored = reader.peek("key", revisionKey(revision.main, revision.sub));
   assert(stored, () => `the index names revision ${revision.main}.${revision.sub}, which is not there`);
-  return copyBytes(keyOfKeyValue(stored));
+  return keyOfKeyValue(stored);
 }
+
+const userKeyAt = (reader: BackendReader, revision: Revision): Uint8Array => copyBytes(peekUserKey(reader, revision));
 
 /** Returns the bounds in `live` that enclose every key of `range`; groups of long keys at the edges may have others. */
 export function liveBounds(range: KeyRange): { readonly start: Uint8Array; readonly end: Uint8Array | undefined } {
@@ -114,6 +116,16 @@ export function walkLive(reader: BackendReader, range: KeyRange, visit: LiveVisi
   if (!isStopped && group.length > 0) flushGroup();
 }
 
+/** Visits the rows of an interval's living keys until `visit` returns false. Neither copies nor sorts long keys. */
+export function visitLiveRows(reader: BackendReader, range: KeyRange, visit: (row: LiveRow) => boolean): void {
+  if (isEmptyRange(range)) return;
+  reader.scan("live", liveBounds(range), (rowKey, stored) => {
+    const row = decodeLiveRow(stored);
+    const isOutside = isLongLiveKey(rowKey) && !isInRange(range, peekUserKey(reader, row));
+    return isOutside || visit(row);
+  });
+}
+
 /** Counts the living keys of a range by scanning row keys. counts.ts is faster where it can answer. */
 export function countLive(reader: BackendReader, range: KeyRange): number {
   if (range.isSingle) return reader.has("live", liveKey(range.start)) ? 1 : 0;
@@ -123,8 +135,9 @@ export function countLive(reader: BackendReader, range: KeyRange): number {
     return reader.count("live", { start, end });
   }
   let count = 0;
-  walkLive(reader, range, () => {
+  visitLiveRows(reader, range, () => {
     count++;
+    return true;
   });
   return count;
 }

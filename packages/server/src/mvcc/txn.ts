@@ -14,8 +14,8 @@ import {
 } from "@etcd-ts/client/wire";
 import { assertNever } from "../lib/assert.ts";
 import { compareBytes, EMPTY_BYTES } from "../lib/bytes.ts";
-import { type BackendReader, decodeLiveRow, type LiveRow, readKeyValue } from "../storage/index.ts";
-import { readLive, walkLive } from "./key-index.ts";
+import { type BackendReader, type LiveRow, readKeyValue } from "../storage/index.ts";
+import { readLive, visitLiveRows } from "./key-index.ts";
 import { keyRange } from "./key-range.ts";
 import { COMPARED_KEYS_MAX, COMPARED_VALUE_COST } from "./limits.ts";
 import { checkRevision, Moment } from "./range/moment.ts";
@@ -100,9 +100,9 @@ function holds(view: CompareView, compare: Compare): boolean {
     const live = view.live(compare.key);
     if (live) return holdsForRow(reader, compare, live);
   } else {
-    walkLive(reader, range, (_userKey, row) => {
+    visitLiveRows(reader, range, (row) => {
       isFound = true;
-      result = holdsForRow(reader, compare, decodeLiveRow(row));
+      result = holdsForRow(reader, compare, row);
       return result;
     });
   }

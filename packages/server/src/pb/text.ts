@@ -4,19 +4,23 @@
  */
 import type { Codec, Compare, FieldInfo, Init, RequestOp, TxnRequest } from "@etcd-ts/client/wire";
 import { Compare as CompareCodec, PutRequest, RequestOp as RequestOpCodec } from "@etcd-ts/client/wire";
-import { asBuffer, EMPTY_BYTES, utf8Bytes } from "../lib/bytes.ts";
+import { EMPTY_BYTES, utf8Bytes } from "../lib/bytes.ts";
 import { varintSize } from "./entry-writer.ts";
+
+/** Quoting is slow, so long keys and transactions are cut off. */
+const QUOTED_BYTES_MAX = 512;
+const TXN_CHARS_MAX = 8 * 1024;
 
 const escapes: Readonly<Record<number, string>> = { 9: "\\t", 10: "\\n", 13: "\\r", 34: '\\"', 92: "\\\\" };
 
 export function quotedBytes(bytes: Uint8Array): string {
   let text = '"';
-  for (const byte of asBuffer(bytes)) {
+  for (const byte of bytes.subarray(0, QUOTED_BYTES_MAX)) {
     text +=
       escapes[byte] ??
       (byte >= 0x20 && byte < 0x7f ? String.fromCharCode(byte) : `\\${byte.toString(8).padStart(3, "0")}`);
   }
-  return `${text}"`;
+  return bytes.length > QUOTED_BYTES_MAX ? `${text}"...` : `${text}"`;
 }
 
 function scalarText(field: FieldInfo, value: unknown): string {
@@ -24,7 +28,7 @@ function scalarText(field: FieldInfo, value: unknown): string {
     case "bytes":
       return quotedBytes(value as Uint8Array);
     case "string":
-      return quotedBytes(utf8Bytes(String(value)));
+      return quotedBytes(utf8Bytes(String(value).substring(0, QUOTED_BYTES_MAX + 1)));
     case "enum":
       return field.enum?.nameOf[Number(value)] ?? String(value);
     default:
@@ -59,7 +63,6 @@ export function textOf<T>(codec: Codec<T>, message: Init<T>): string {
   return text;
 }
 
-/** Formats a put with the size of its value instead of the value. */
 /** Returns the encoded size without copying the value. */
 export function putSize(put: PutRequest): number {
   const { length } = put.value;
@@ -67,6 +70,7 @@ export function putSize(put: PutRequest): number {
   return length === 0 ? rest : rest + 1 + varintSize(length) + length;
 }
 
+/** Formats a put with the size of its value instead of the value. */
 export function putText(put: Init<PutRequest>): string {
   let text = "";
   if (put.key?.length) text += `key:${quotedBytes(put.key)} `;
@@ -87,18 +91,30 @@ function compareText(compare: Init<Compare>): string {
   return text;
 }
 
-function opText(op: Init<RequestOp>): string {
+function opText(op: Init<RequestOp>, charsMax: number): string {
   switch (op.request?.kind) {
     case "requestPut":
       return `request_put:<${putText(op.request.value)}>`;
     case "requestTxn":
-      return `request_txn:<${txnText(op.request.value)}>`;
+      return `request_txn:<${txnText(op.request.value, charsMax)}>`;
     default:
       return textOf(RequestOpCodec, op);
   }
 }
 
-export function txnText(txn: Init<TxnRequest>): string {
-  const join = (parts: readonly string[] | undefined) => (parts ?? []).join(" ");
-  return `compare:<${join(txn.compare?.map(compareText))}> success:<${join(txn.success?.map(opText))}> failure:<${join(txn.failure?.map(opText))}>`;
+/** Omits the comparisons and operations that would begin after `charsMax` characters. */
+export function txnText(txn: Init<TxnRequest>, charsMax = TXN_CHARS_MAX): string {
+  let charsLeft = charsMax;
+  const join = <T>(items: readonly T[] | undefined, format: (item: T, charsMax: number) => string): string => {
+    const parts: string[] = [];
+    for (const item of items ?? []) {
+      if (charsLeft <= 0) return [...parts, "..."].join(" ");
+      const part = format(item, charsLeft);
+      charsLeft -= part.length;
+      parts.push(part);
+    }
+    return parts.join(" ");
+  };
+  const compare = join(txn.compare, compareText);
+  return `compare:<${compare}> success:<${join(txn.success, opText)}> failure:<${join(txn.failure, opText)}>`;
 }

@@ -29,3 +29,6 @@ export const HTTP_HEADERS_TIMEOUT_MS = 60_000;
 export const HTTP_BODY_TIMEOUT_MS = 5 * 60_000;
 /** Interval at which Node checks open HTTP/1 connections against these timeouts. */
 export const HTTP_HEADERS_CHECK_MS = 10_000;
+
+/** Length of an error text, which may quote the request. Clients drop calls with very large headers. */
+export const STATUS_TEXT_CHARS_MAX = 1024;

@@ -54,7 +54,10 @@ export const SNAPSHOT_WRITE_TIMEOUT_MS = 30_000;
 /** Time for the receiver to make a snapshot durable after the last byte. Not from etcd, which waits forever. */
 export const SNAPSHOT_ANSWER_TIMEOUT_MS = 10 * 60_000;
 
-/** Maximum size of other request and response bodies between members. Not from etcd. */
+/** Maximum size of a request for a hash or a lease, which contains only a few numbers. Not from etcd. */
+export const SMALL_BODY_BYTES_MAX = 4 * 1024;
+
+/** Maximum size of response bodies between members. Not from etcd. */
 export const BODY_BYTES_MAX = 16 * 1024 * 1024;
 
 /** Time limit for receiving a request body, except for snapshots. */

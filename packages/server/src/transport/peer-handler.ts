@@ -27,11 +27,11 @@ import { checkCompatibility, headerText, parseHexId } from "./headers.ts";
 import { type HeldBody, HeldBodies } from "./held-bodies.ts";
 import { readBody } from "./http-client.ts";
 import {
-  BODY_BYTES_MAX,
   BODY_TIMEOUT_MS,
   HELD_BODIES_BYTES_MAX,
   MESSAGE_FIELDS_MAX,
   POSTED_MESSAGE_BYTES_MAX,
+  SMALL_BODY_BYTES_MAX,
   SNAPSHOT_MESSAGE_BYTES_MAX,
 } from "./limits.ts";
 import type { TransportDeps } from "./types.ts";
@@ -429,7 +429,7 @@ class PeerHandler {
     }
     let revision: number;
     try {
-      const parsed = parseJson((await this.#readBody(request, BODY_BYTES_MAX)).toString("utf8"));
+      const parsed = parseJson((await this.#readBody(request, SMALL_BODY_BYTES_MAX)).toString("utf8"));
       const asked = isJsonObject(parsed) ? (parsed["revision"] ?? 0) : 0;
       if (typeof asked !== "number" || !Number.isSafeInteger(asked)) throw new Error("revision is not a number");
       revision = asked;
@@ -467,7 +467,7 @@ class PeerHandler {
     }
     let body: Buffer;
     try {
-      body = await this.#readBody(request, BODY_BYTES_MAX);
+      body = await this.#readBody(request, SMALL_BODY_BYTES_MAX);
     } catch {
       sendText(response, 400, "error reading body");
       return;

@@ -6,6 +6,7 @@ import { handshakes } from "./handshakes.ts";
 import { http1, requestsOverHttp2 } from "./http1.ts";
 import { http2, http2InProcess } from "./http2.ts";
 import { logins } from "./logins.ts";
+import { longFields } from "./long-fields.ts";
 import { jsonBodies, messages } from "./messages.ts";
 import { readers } from "./readers.ts";
 import { slow } from "./slow.ts";
@@ -22,6 +23,7 @@ export const attacks: Readonly<Record<string, Attack>> = {
   messages,
   json: jsonBodies,
   websockets: webSockets,
+  "long-fields": longFields,
   vanish,
   costly,
   "big-values": bigValues,

@@ -69,6 +69,8 @@ interface Route {
 
 /** Requests of one stream handled before yielding to the event loop: one read may contain thousands. */
 const MESSAGES_PER_TURN = 64;
+/** Characters of a request that are scanned per turn of the event loop; 3 ms if all of them are brackets. */
+const CHARS_PER_TURN = 32 * 1024;
 /** Queued responses of one stream above which the handler is told to pause. */
 const SINK_QUEUE_BYTES = 64 * 1024;
 
@@ -144,8 +146,8 @@ export function createGateway(options: GatewayOptions): Gateway {
     }
   }
   // Base64 needs a third more than the bytes it encodes; the rest is for names and numbers.
-  const bodyCharsMax = options.messageBytesMax * 2;
-  const webSockets = new WebSocketAcceptor(bodyCharsMax);
+  const bodyBytesMax = options.messageBytesMax * 2;
+  const webSockets = new WebSocketAcceptor(bodyBytesMax);
 
   const asStatus = (error: unknown, call: GatewayCall): StatusError =>
     error instanceof GatewayInputError || error instanceof JsonError
@@ -167,11 +169,19 @@ export function createGateway(options: GatewayOptions): Gateway {
   /** Yields the request text as it arrives, until the call ends. */
   async function* textOf(carrier: Carrier, call: GatewayCall): AsyncGenerator<string> {
     const pieces = carrier.pieces[Symbol.asyncIterator]();
+    let chars = 0;
     try {
       for (;;) {
         const piece = await orAborted(pieces.next(), call.signal);
         if (piece.done) return;
-        yield piece.value;
+        for (let at = 0; at < piece.value.length; at += CHARS_PER_TURN) {
+          const text = piece.value.substring(at, at + CHARS_PER_TURN);
+          yield text;
+          chars += text.length;
+          if (chars < CHARS_PER_TURN) continue;
+          chars = 0;
+          await orAborted(yieldToEventLoop(), call.signal);
+        }
       }
     } finally {
       // Not awaited: a body that has stopped arriving would block here.
@@ -189,8 +199,8 @@ export function createGateway(options: GatewayOptions): Gateway {
         yield parse(method, text, call);
         if (method.kind === "unary" || method.kind === "serverStream") return;
       }
-      if (splitter.pendingChars > bodyCharsMax) {
-        throw new StatusError(Code.ResourceExhausted, tooLargeMessage(splitter.pendingChars, options.messageBytesMax));
+      if (splitter.pendingBytes > bodyBytesMax) {
+        throw new StatusError(Code.ResourceExhausted, tooLargeMessage(splitter.pendingBytes, options.messageBytesMax));
       }
     }
     const rest = splitter.rest();

@@ -2,15 +2,15 @@
 export class JsonSplitter {
   /** Pieces of the incomplete value. */
   #parts: string[] = [];
-  #pendingChars = 0;
+  #pendingBytes = 0;
   #depth = 0;
   #isInString = false;
   /** The last piece ended with a backslash inside a string. */
   #isEscaped = false;
 
-  /** Number of characters of the incomplete value. */
-  get pendingChars(): number {
-    return this.#pendingChars;
+  /** Size of the incomplete value in UTF-8. */
+  get pendingBytes(): number {
+    return this.#pendingBytes;
   }
 
   /** Returns the values that this piece completes. Only objects and arrays are recognized as complete. */
@@ -42,7 +42,7 @@ export class JsonSplitter {
     }
     if (start < piece.length) {
       this.#parts.push(piece.substring(start));
-      this.#pendingChars += piece.length - start;
+      this.#pendingBytes += Buffer.byteLength(piece.substring(start));
     }
     return values;
   }
@@ -55,7 +55,7 @@ export class JsonSplitter {
   #take(): string {
     const text = this.#parts.join("");
     this.#parts = [];
-    this.#pendingChars = 0;
+    this.#pendingBytes = 0;
     return text;
   }
 }

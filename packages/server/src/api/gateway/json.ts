@@ -34,7 +34,8 @@ const SAFE = BigInt(Number.MAX_SAFE_INTEGER);
 const SHOWN_CHARS_MAX = 100;
 
 function invalid(value: JsonValue, field: FieldInfo): GatewayInputError {
-  const text = Array.isArray(value) ? "[" : typeof value === "object" && value !== null ? "{" : stringifyJson(value);
+  const short = typeof value === "string" ? value.substring(0, SHOWN_CHARS_MAX) : value;
+  const text = Array.isArray(value) ? "[" : typeof value === "object" && value !== null ? "{" : stringifyJson(short);
   const shown = text.length > SHOWN_CHARS_MAX ? `${text.substring(0, SHOWN_CHARS_MAX)}...` : text;
   return new GatewayInputError(`proto: invalid value for ${field.type} field ${field.jsonName}: ${shown}`);
 }
@@ -60,12 +61,23 @@ function integer(value: JsonValue, field: FieldInfo): bigint | number {
   return Number(parsed > SAFE ? SAFE : parsed < -SAFE ? -SAFE : parsed);
 }
 
+/** Uses a loop, because `replace` needs 200 ms for a million matches. */
+function withoutLineBreaks(text: string): string {
+  const bytes = Buffer.from(text);
+  let end = 0;
+  for (let at = 0; at < bytes.length; at++) {
+    const byte = bytes[at] as number;
+    if (byte !== 0x0a && byte !== 0x0d) bytes[end++] = byte;
+  }
+  return bytes.toString("utf8", 0, end);
+}
+
 /** Decodes base64 in either alphabet, with full padding or none; returns undefined for anything else. */
 function fromBase64(text: string): Buffer | undefined {
   const isUrl = text.includes("-") || text.includes("_");
   if (isUrl && (text.includes("+") || text.includes("/"))) return undefined;
   const isPadded = text.length % 4 === 0;
-  const plain = text.includes("\n") || text.includes("\r") ? text.replace(/[\r\n]/g, "") : text;
+  const plain = text.includes("\n") || text.includes("\r") ? withoutLineBreaks(text) : text;
   if (isPadded ? plain.length % 4 !== 0 : plain.length % 4 === 1) return undefined;
   const padding = isPadded && plain.endsWith("=") ? (plain.endsWith("==") ? 2 : 1) : 0;
   const bytes = Buffer.from(plain, "base64");
@@ -91,7 +103,7 @@ function single(value: JsonValue, field: FieldInfo): unknown {
     case "enum": {
       // Skip an unknown name, as an unknown field.
       const number = typeof value === "string" ? (field.enum?.numberOf[value] ?? 0) : value;
-      if (typeof number !== "number") throw invalid(value, field);
+      if (typeof number !== "number" || (number | 0) !== number) throw invalid(value, field);
       return number;
     }
     default:

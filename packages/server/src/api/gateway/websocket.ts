@@ -24,7 +24,7 @@ export function isWebSocketRequest(request: HttpRequest, response: HttpResponse)
 /** Returns the token of a WebSocket client. */
 export function webSocketToken({ headers }: HttpRequest): string | undefined {
   const cookie = /(?:^|;\s*)token=([^;]*)/.exec(headers.cookie ?? "")?.[1];
-  return cookie ?? /Bearer,\s*(.*?)\s*$/.exec(headers["sec-websocket-protocol"] ?? "")?.[1];
+  return cookie ?? /Bearer,(.*)/.exec(headers["sec-websocket-protocol"] ?? "")?.[1]?.trim();
 }
 
 export class WebSocketAcceptor {

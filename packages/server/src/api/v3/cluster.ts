@@ -1,5 +1,6 @@
 /** Cluster service: the member list and its changes. */
 import { Cluster, EtcdError } from "@etcd-ts/client/wire";
+import { PEER_URLS_CHARS_MAX } from "../../etcdserver/index.ts";
 import { parseEtcdUrl } from "../../lib/listen-url.ts";
 import { type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
@@ -11,6 +12,7 @@ import { type ApiDeps, callerOf } from "./context.ts";
 function parsePeerUrls(urls: readonly string[]): string[] {
   try {
     if (urls.length === 0) throw new Error("no valid URLs given");
+    if (urls.join("").length > PEER_URLS_CHARS_MAX) throw new Error("the URLs are too long");
     return urls.map((url) => parseEtcdUrl(url).text);
   } catch (error) {
     throw new EtcdError("MemberBadURLs", { cause: error });

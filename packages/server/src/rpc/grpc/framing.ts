@@ -6,6 +6,7 @@ import { gunzipSync } from "node:zlib";
 import { Code } from "@etcd-ts/client/wire";
 import { RepeatedFields, type ServerStream } from "../http2/index.ts";
 import { StatusError } from "../status.ts";
+import { STATUS_TEXT_CHARS_MAX } from "../limits.ts";
 
 /** Compression flag and length before each message. */
 export const PREFIX_BYTES = 5;
@@ -40,7 +41,12 @@ export function finishOk(stream: ServerStream): void {
 
 /** Ends the call with an error. `headers` are sent if the response has not begun. */
 export function finishWithError(stream: ServerStream, code: number, text: string, headers = HEADERS): void {
-  const status = ["grpc-status", String(code), "grpc-message", percentEncoded(text)];
+  const status = [
+    "grpc-status",
+    String(code),
+    "grpc-message",
+    percentEncoded(text.substring(0, STATUS_TEXT_CHARS_MAX)),
+  ];
   stream.finishEarly(stream.hasHeaders ? status : [...headers, ...status]);
 }
 
