@@ -1,10 +1,20 @@
 /** Tests requests within the size limit whose content would take seconds or hours without further limits. */
+import { once } from "node:events";
 import path from "node:path";
+import { gzipSync } from "node:zlib";
 import { putOp } from "@etcd-ts/client";
-import { AuthRoleGetRequest, MemberAddRequest, PutRequest, TxnRequest } from "@etcd-ts/client/wire";
+import {
+  AuthRoleGetRequest,
+  LeaseKeepAliveRequest,
+  LeaseKeepAliveResponse,
+  MemberAddRequest,
+  PutRequest,
+  TxnRequest,
+} from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
+import { Inspector, inspectable } from "./harness/inspector.ts";
 import { Member, temporaryFolder, until } from "./harness/processes.ts";
-import { call, connect } from "./harness/raw-grpc.ts";
+import { call, connect, framed, unframed } from "./harness/raw-grpc.ts";
 
 it("long URLs, peer requests and numbers are refused, with short errors", async () => {
   using folder = temporaryFolder("content");
@@ -39,4 +49,43 @@ it("failed requests with long keys and names leave short lines in the log", asyn
   const lines = () => member.log.match(/failed to apply request.*\n/g) ?? [];
   await until("the failures are logged", () => lines().length === 3);
   for (const line of lines()) expect(line.length).toBeLessThan(15_000);
+});
+
+const GZIP_CALL = { ":method": "POST", "content-type": "application/grpc", te: "trailers", "grpc-encoding": "gzip" };
+const compressed = (message: Uint8Array): Buffer => framed(gzipSync(message)).fill(1, 0, 1);
+
+it("messages that arrive faster than they are read stay in order, and a cut one fails the call", async () => {
+  using folder = temporaryFolder("content");
+  await using member = await Member.start({ dataDir: path.join(folder.path, "d") });
+  const session = await connect(member.clientUrl);
+  // More than the window of a stream.
+  const ids = Array.from({ length: 40_000 }, (_, n) => 2n ** 60n + BigInt(n));
+  const all = Buffer.concat(ids.map((id, n) => (n % 100 ? framed : compressed)(LeaseKeepAliveRequest.encode({ id }))));
+  const send = async (bytes: Buffer) => {
+    const stream = session.request({ ...GZIP_CALL, ":path": "/etcdserverpb.Lease/LeaseKeepAlive" }).end(bytes);
+    const [pieces, [trailers]] = await Promise.all([stream.toArray(), once(stream, "trailers")]);
+    const answered = unframed(Buffer.concat(pieces)).map((message) => LeaseKeepAliveResponse.decode(message).id);
+    return { answered, status: trailers["grpc-status"] };
+  };
+  expect(await send(all)).toEqual({ answered: ids, status: "0" });
+  expect((await send(all.subarray(0, -1))).status).toBe("13");
+  session.destroy();
+});
+
+it("unread messages use little more memory than on the wire, even empty or compressed ones", async () => {
+  using folder = temporaryFolder("content");
+  await using member = await Member.start({ dataDir: path.join(folder.path, "d"), env: inspectable });
+  using inspector = await Inspector.open(member);
+  const session = await connect(member.clientUrl);
+  const before = await inspector.liveMegabytes();
+  const large = Array(5).fill(compressed(Buffer.alloc(2_000_000)));
+  for (let n = 0; n < 4; n++) {
+    const stream = session.request({ ...GZIP_CALL, ":path": "/grpc.health.v1.Health/Watch" }).on("error", () => {});
+    await new Promise((resolve) =>
+      stream.write(Buffer.concat([Buffer.alloc(5), ...large, Buffer.alloc(400_000)]), resolve),
+    );
+  }
+  await call(session, "/grpc.health.v1.Health/Check", Buffer.alloc(0));
+  expect((await inspector.liveMegabytes()) - before).toBeLessThan(20);
+  session.destroy();
 });

@@ -10,7 +10,7 @@ import type { JWTPayload } from "jose";
 import { type Clock, dateAt } from "../lib/clock.ts";
 import { parseGoDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
-import { JWT_TTL_DEFAULT_MS, VERIFIED_TOKENS_MAX } from "./limits.ts";
+import { JWT_CHARS_MAX, JWT_TTL_DEFAULT_MS, VERIFIED_TOKENS_MAX } from "./limits.ts";
 import { fingerprint, INVALID_OPTIONS, type TokenProvider } from "./tokens.ts";
 import type { Caller } from "./types.ts";
 
@@ -155,6 +155,7 @@ class JwtTokens implements TokenProvider {
   }
 
   callerOf(token: string): Caller | undefined | Promise<Caller | undefined> {
+    if (token.length > JWT_CHARS_MAX) return undefined;
     const verified = this.#verified.get(token);
     if (!verified) return this.#verify(token);
     this.#verified.delete(token);

@@ -31,3 +31,6 @@ export const PASSWORD_THREADS_MAX = 4;
 
 /** Longest user or role name, which is used as a row key. etcd's limit is 32768 bytes; it panics above that. */
 export const NAME_BYTES_MAX = 1024;
+
+/** Longer tokens are refused without being parsed. One with the longest user name has less than 10,000 characters. */
+export const JWT_CHARS_MAX = 16 * 1024;

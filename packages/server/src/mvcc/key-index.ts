@@ -79,6 +79,15 @@ export function liveBounds(range: KeyRange): { readonly start: Uint8Array; reado
   };
 }
 
+/** Counts the keys in the groups of an interval's long bounds. A scan reads them all, even those outside. */
+export function countAtLongBounds(reader: BackendReader, range: KeyRange): number {
+  const countAt = (bound: Uint8Array | undefined): number =>
+    bound && bound.length > SHORT_KEY_BYTES_MAX
+      ? reader.count("live", { start: liveGroupStart(bound), end: liveGroupEnd(bound) })
+      : 0;
+  return range.isSingle ? 0 : countAt(range.start) + countAt(range.end);
+}
+
 /** Visits the living keys of a range in order. */
 export function walkLive(reader: BackendReader, range: KeyRange, visit: LiveVisitor): void {
   if (range.isSingle) {
@@ -91,11 +100,14 @@ export function walkLive(reader: BackendReader, range: KeyRange, visit: LiveVisi
   let isStopped = false;
 
   const flushGroup = (): void => {
-    const members = group.map(({ row }) => ({ userKey: userKeyAt(reader, decodeLiveRow(row)), row }));
+    const members = group.flatMap(({ row }) => {
+      const userKey = peekUserKey(reader, decodeLiveRow(row));
+      return isInRange(range, userKey) ? { userKey: copyBytes(userKey), row } : [];
+    });
     group = [];
     members.sort((a, b) => compareBytes(a.userKey, b.userKey));
     for (const { userKey, row } of members) {
-      if (isInRange(range, userKey) && visit(userKey, row) === false) {
+      if (visit(userKey, row) === false) {
         isStopped = true;
         return;
       }

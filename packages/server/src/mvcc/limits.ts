@@ -92,6 +92,11 @@ export const TXN_AT_ONCE_BYTES = 64 * 1024;
 /** Keys that a transaction's interval comparisons may read (about 20 ms); and the cost of a key with a value. Ours. */
 export const COMPARED_KEYS_MAX = 50_000;
 export const COMPARED_VALUE_COST = 10;
+/** Cost of finding the bounds of an interval, in keys. Ours. */
+export const COMPARED_INTERVAL_COST = 50;
+
+/** Events for all watchers together that are collected at once; further watchers are served later. Ours. */
+export const COLLECTED_EVENTS_MAX = 250_000;
 
 /** Size in bytes of the memory shared by a transaction's events; watchers that get only a few receive copies. Ours. */
 export const EVENT_MEMORY_BYTES = 64 * 1024;

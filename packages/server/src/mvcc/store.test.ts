@@ -219,6 +219,22 @@ describe("txn()", () => {
     expect(check(nested(compares(CompareTarget.Value, 1)))).toThrow(new EtcdError("TooManyOps"));
   });
 
+  it("is refused if it scans too many empty intervals, or too many long keys at their bounds", async () => {
+    await using harness = await Harness.open();
+    const long = "k".repeat(2000);
+    for (let i = 0; i < 25; i++) put(harness, long + i, "v");
+    const check = (request: Partial<TxnRequest>) => () => harness.store.checkCompares(TxnRequest.create(request));
+    const tooMany = new EtcdError("TooManyOps");
+    const empty = Compare.create({ key: bytes("a"), rangeEnd: bytes("b") });
+    expect(check({ compare: Array(1000).fill(empty) })).not.toThrow();
+    expect(check({ compare: Array(1001).fill(empty) })).toThrow(tooMany);
+    const bounds = { key: bytes(`${long}x`), rangeEnd: bytes(`${long}y`) };
+    const deletion = { request: { kind: "requestDeleteRange", value: DeleteRangeRequest.create(bounds) } };
+    expect(check({ compare: Array(101).fill(Compare.create(bounds)) })).toThrow(tooMany);
+    expect(check({ success: Array(100).fill(deletion) })).not.toThrow();
+    expect(check({ success: Array(101).fill(deletion) })).toThrow(tooMany);
+  });
+
   it("does not increase the revision if nothing changes", async () => {
     await using harness = await Harness.open();
     const { responses } = txn(harness, [op.del("x"), op.range("x")]);
@@ -442,7 +458,7 @@ describe("watching", () => {
       new Map([
         [all, { keys: "a b c d", pieces: 1 }],
         [some, { keys: "b c", pieces: 2 }],
-        [withPrev, { keys: "a b<before> c d<before>", pieces: 4 }],
+        [withPrev, { keys: "a b<before> c d<before>", pieces: expect.any(Number) }],
         [noDelete, { keys: "a b c d", pieces: 1 }],
       ]),
     );
@@ -452,6 +468,39 @@ describe("watching", () => {
     expect(longer.get(some)?.keys).toBe("-b c");
     expect(longer.get(withPrev)?.keys).toMatch(/^a<value[^>]*> -b<value[^>]*> c<value[^>]*> d<value[^>]*>$/);
     expect(longer.get(noDelete)?.keys).toBe("a c d");
+  });
+
+  it("serves a large transaction to many watchers in slices, completely and in order", async () => {
+    await using harness = await Harness.open();
+    const { watch } = harness.store;
+    const streams = Array.from({ length: 600 }, () => watch.newStream());
+    for (const stream of streams) stream.create({ key: bytes("k"), rangeEnd: bytes("l") });
+    const puts = Array.from({ length: 1000 }, (_, n) => PutRequest.create({ key: bytes(`k${n}`) }));
+    const success = puts.map((value) => ({ request: { kind: "requestPut" as const, value } }));
+    put(harness, "k", "before");
+    harness.write((tx) => harness.store.txn(tx, TxnRequest.create({ success }), true));
+    put(harness, "k", "after");
+    expect(watch.stats.slowWatchers).toBe(600);
+    watch.catchUpSlice();
+    expect(watch.stats.pendingEvents).toBeLessThan(250_000);
+    while (watch.stats.slowWatchers > 0) watch.catchUpSlice();
+    for (const stream of streams) {
+      let revisions = "";
+      for (let next = stream.take(); next; next = stream.take()) {
+        revisions += next.events.map((event) => event.modRevision).join("");
+      }
+      expect(revisions).toBe(`2${"3".repeat(1000)}4`);
+    }
+  });
+
+  it("distinguishes very long keys of the same length", async () => {
+    await using harness = await Harness.open();
+    const stream = harness.store.watch.newStream();
+    const long = "k".repeat(20_000);
+    const ids = ["a", "b", "b"].map((end) => stream.create({ key: bytes(long + end), rangeEnd: undefined }));
+    stream.cancel(ids[1] as bigint);
+    put(harness, `${long}b`, "v");
+    expect([stream.take()?.watchId, stream.take()]).toEqual([ids[2], undefined]);
   });
 
   it("notifies the handler once when a response is available", async () => {

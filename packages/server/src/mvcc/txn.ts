@@ -15,9 +15,9 @@ import {
 import { assertNever } from "../lib/assert.ts";
 import { compareBytes, EMPTY_BYTES } from "../lib/bytes.ts";
 import { type BackendReader, type LiveRow, readKeyValue } from "../storage/index.ts";
-import { readLive, visitLiveRows } from "./key-index.ts";
+import { countAtLongBounds, readLive, visitLiveRows } from "./key-index.ts";
 import { keyRange } from "./key-range.ts";
-import { COMPARED_KEYS_MAX, COMPARED_VALUE_COST } from "./limits.ts";
+import { COMPARED_INTERVAL_COST, COMPARED_KEYS_MAX, COMPARED_VALUE_COST } from "./limits.ts";
 import { checkRevision, Moment } from "./range/moment.ts";
 import { loadLive } from "./range/pairs.ts";
 import { TxnRanges } from "./range/txn-ranges.ts";
@@ -57,24 +57,32 @@ export function choosePath(view: CompareView, request: TxnRequest): TxnPath {
 
 /**
  * Throws TooManyOps if comparisons of intervals cover too many keys. Every member evaluates them during apply, which
- * blocks all other requests.
+ * blocks all other requests. The long keys that deletions have to examine at their bounds count too.
  */
 export function checkCompares(state: StoreState, request: TxnRequest): void {
-  if (costOfCompares(state, request) > COMPARED_KEYS_MAX) throw new EtcdError("TooManyOps");
+  keysLeftAfter(state, request, COMPARED_KEYS_MAX);
 }
 
-function costOfCompares(state: StoreState, { compare, success, failure }: TxnRequest): number {
-  let cost = 0;
+/** Throws as soon as the limit is exceeded, because counting takes time too. */
+function keysLeftAfter(state: StoreState, { compare, success, failure }: TxnRequest, keysMax: number): number {
+  const { backend, counts } = state;
+  let left = keysMax;
   for (const { key, rangeEnd, target } of compare) {
     if (rangeEnd.length === 0) continue;
-    const keys = state.counts.count(state.backend, keyRange(key, rangeEnd));
-    cost += keys * (target === CompareTarget.Value ? COMPARED_VALUE_COST : 1);
+    const range = keyRange(key, rangeEnd);
+    left -= COMPARED_INTERVAL_COST + COMPARED_VALUE_COST * countAtLongBounds(backend, range);
+    if (left >= 0) left -= counts.count(backend, range) * (target === CompareTarget.Value ? COMPARED_VALUE_COST : 1);
+    if (left < 0) throw new EtcdError("TooManyOps");
   }
   for (const operations of [success, failure]) {
-    for (const { request } of operations)
-      if (request?.kind === "requestTxn") cost += costOfCompares(state, request.value);
+    for (const { request } of operations) {
+      if (request?.kind === "requestTxn") left = keysLeftAfter(state, request.value, left);
+      if (request?.kind !== "requestDeleteRange") continue;
+      left -= COMPARED_VALUE_COST * countAtLongBounds(backend, keyRange(request.value.key, request.value.rangeEnd));
+      if (left < 0) throw new EtcdError("TooManyOps");
+    }
   }
-  return cost;
+  return left;
 }
 
 interface Compared {

@@ -8,8 +8,9 @@ import type { CallContext, CallHooks, MethodDescriptor, ServiceRegistration } fr
 
 const GRPC_CODES = 17;
 const HANDLING_BOUNDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
-/** Clients choose their version string freely, so the number of stored versions is limited. */
+/** Clients choose their version string freely, so the number and length of stored versions are limited. */
 const CLIENT_VERSIONS_MAX = 100;
+const CLIENT_VERSION_CHARS_MAX = 64;
 
 const typeNames = {
   unary: "unary",
@@ -96,7 +97,7 @@ export class ServerMetrics {
     const version = call.metadata.get("client-api-version") ?? "unknown";
     let counts = this.#clientRequests.get(version);
     if (!counts) {
-      if (this.#clientRequests.size >= CLIENT_VERSIONS_MAX) return;
+      if (this.#clientRequests.size >= CLIENT_VERSIONS_MAX || version.length > CLIENT_VERSION_CHARS_MAX) return;
       counts = { unary: 0, stream: 0 };
       this.#clientRequests.set(version, counts);
     }

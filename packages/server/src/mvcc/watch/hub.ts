@@ -33,6 +33,7 @@ import {
   CATCH_UP_SLICE_BYTES,
   CATCH_UP_SLICES_PER_TURN,
   CATCH_UP_TURN_MS,
+  COLLECTED_EVENTS_MAX,
 } from "../limits.ts";
 import { loadAt } from "../range/pairs.ts";
 import { encodeEvent, type EventLog, type WatchEvent } from "./event.ts";
@@ -138,6 +139,17 @@ class OtherForms {
   }
 }
 
+/** Keeps the quarter of the watchers with the fewest events, and returns them. The next sweep serves the others. */
+function keepSmallest(collected: Map<Watcher, WatchEvent[]>): WatcherGroup {
+  const kept = new WatcherGroup();
+  const sorted = [...collected].sort(([, a], [, b]) => a.length - b.length);
+  for (const [watcher] of sorted) {
+    if (kept.size < sorted.length / 4) kept.add(watcher);
+    else collected.delete(watcher);
+  }
+  return kept;
+}
+
 export class WatchHub {
   readonly #source: WatchSource;
   readonly #clock: Clock;
@@ -220,7 +232,9 @@ export class WatchHub {
   #notify(revision: number, { events, keys }: EventLog): void {
     const told = new Map<Watcher, number[]>();
     let index = 0;
+    let matches = 0;
     const tell = (watcher: Watcher): void => {
+      matches++;
       if (revision < watcher.position || !watcher.wants((events[index] as WatchEvent).isDelete)) return;
       const list = told.get(watcher);
       if (list) list.push(index);
@@ -229,6 +243,14 @@ export class WatchHub {
     for (const key of keys) {
       this.#synced.match(keyString(key), tell);
       index++;
+      if (matches <= COLLECTED_EVENTS_MAX) continue;
+      // Too much work for one step: the watchers read this revision from history, in slices.
+      for (const watcher of [...this.#synced]) {
+        if (watcher.position > revision) continue;
+        watcher.position = revision;
+        this.#move(watcher, "unsynced");
+      }
+      return;
     }
     let others: OtherForms | undefined;
     for (const [watcher, list] of told) {
@@ -351,8 +373,15 @@ export class WatchHub {
     assert(from <= this.currentRevision, "a watcher that is behind wants what has not happened");
     const told = new Map<Watcher, WatchEvent[]>();
     for (const watcher of this.#unsynced) if (watcher.position >= from) told.set(watcher, []);
+    let served = this.#unsynced;
+    let matches = 0;
     const upTo = yield* this.#readHistory(from, (change) => {
-      this.#unsynced.match(change.key, (watcher) => {
+      if (matches > COLLECTED_EVENTS_MAX) {
+        served = keepSmallest(told);
+        matches = 0;
+      }
+      served.match(change.key, (watcher) => {
+        matches++;
         if (watcher.position > change.revision || !watcher.wants(change.isDelete)) return;
         told.get(watcher)?.push(change.eventFor(watcher));
       });

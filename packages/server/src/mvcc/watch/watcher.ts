@@ -10,6 +10,7 @@
  *                       +----------------> victim --------+ |                                      |
  *                                             ^-------------+      cancelled, from any state ------+
  */
+import { hash } from "node:crypto";
 import { assert } from "../../lib/assert.ts";
 import { type KeyString, keyString } from "../../lib/bytes.ts";
 import type { KeyRange } from "../key-range.ts";
@@ -64,9 +65,15 @@ export class Watcher {
   }
 }
 
+/** V8 hashes longer strings by their length alone, which would make a Map of them a list. */
+const HASHED_CHARS_MAX = 16_383;
+
+/** Returns a key for Maps. No KeyString contains the character that precedes a digest. */
+const mapKey = (key: KeyString): string => (key.length > HASHED_CHARS_MAX ? `\u0100${hash("sha256", key)}` : key);
+
 export class WatcherGroup implements Iterable<Watcher> {
   readonly #all = new Set<Watcher>();
-  readonly #byKey = new Map<KeyString, Set<Watcher>>();
+  readonly #byKey = new Map<string, Set<Watcher>>();
   readonly #byRange = new IntervalTree<Watcher>();
   #ranges = 0;
 
@@ -86,9 +93,10 @@ export class WatcherGroup implements Iterable<Watcher> {
       this.#byRange.add(watcher.start, watcher.end, watcher);
       return;
     }
-    const watchers = this.#byKey.get(watcher.start);
+    const key = mapKey(watcher.start);
+    const watchers = this.#byKey.get(key);
     if (watchers) watchers.add(watcher);
-    else this.#byKey.set(watcher.start, new Set([watcher]));
+    else this.#byKey.set(key, new Set([watcher]));
   }
 
   delete(watcher: Watcher): void {
@@ -98,14 +106,15 @@ export class WatcherGroup implements Iterable<Watcher> {
       this.#byRange.delete(watcher.start, watcher.end, watcher);
       return;
     }
-    const watchers = this.#byKey.get(watcher.start);
+    const key = mapKey(watcher.start);
+    const watchers = this.#byKey.get(key);
     watchers?.delete(watcher);
-    if (watchers?.size === 0) this.#byKey.delete(watcher.start);
+    if (watchers?.size === 0) this.#byKey.delete(key);
   }
 
   /** Calls `visit` for each watcher whose range contains the key. The group must not be modified meanwhile. */
   match(key: KeyString, visit: (watcher: Watcher) => void): void {
-    const watchers = this.#byKey.get(key);
+    const watchers = this.#byKey.get(mapKey(key));
     if (watchers) watchers.forEach(visit);
     if (this.#ranges > 0) this.#byRange.stab(key, visit);
   }

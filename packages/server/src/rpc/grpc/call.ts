@@ -56,6 +56,12 @@ const CANCELED = canceledError();
 
 /** Messages of one stream that its handler reads before other streams get their turn. */
 const MESSAGES_PER_TURN = 64;
+/** A message counts as one more for each of these. */
+const BYTES_PER_MESSAGE = 4096;
+/** Unread messages above which further data is not split yet: a message of 5 bytes needs hundreds in memory. */
+const UNREAD_MESSAGES_MAX = 16;
+/** Memory of a Buffer besides its content. */
+const BUFFER_COST_BYTES = 128;
 
 /** The context for the handler, and the listener for the stream's events. */
 export class GrpcCall implements CallContext, StreamEvents, ResultListener<unknown> {
@@ -79,7 +85,9 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   #partial: PartialMessage | undefined;
   #hasMessage = false;
   /** Messages of a stream that its handler has not read yet. */
-  readonly #unread: { readonly bytes: Buffer; readonly owedBytes: number }[] | undefined;
+  readonly #unread: { readonly flag: number; readonly bytes: Buffer; readonly owedBytes: number }[] | undefined;
+  /** Data after the unread messages. */
+  #backlog: Buffer[] | undefined;
   #isRequestEnded = false;
   #reader: Deferred<void> | undefined;
   #drain: Deferred<void> | undefined;
@@ -131,37 +139,15 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       this.#stream.giveWindow(bytes.length);
       return;
     }
-    let rest = bytes;
-    while (rest.length > 0 && !this.over) {
-      const length = this.#partial || rest.length < PREFIX_BYTES ? undefined : rest.readUInt32BE(1);
-      if (length !== undefined) {
-        if (!this.#checkLength(length)) return;
-        const end = PREFIX_BYTES + length;
-        // Common case: the whole message is in this piece.
-        if (rest.length >= end) {
-          this.#message(rest[0] as number, rest.subarray(PREFIX_BYTES, end), end);
-          if (rest.length === end) return;
-          rest = rest.subarray(end);
-          continue;
-        }
-      }
-      this.#partial ??= new PartialMessage(length);
-      const partial = this.#partial;
-      const taken = partial.add(rest);
-      rest = rest.subarray(taken);
-      this.#stream.giveWindow(taken);
-      if (!this.#stream.hold(taken) || !this.#checkLength(partial.messageBytes ?? 0)) return;
-      if (!partial.isComplete) continue;
-      this.#partial = undefined;
-      this.#stream.hold(-partial.byteLength);
-      const whole = partial.join();
-      this.#message(whole[0] as number, whole.subarray(PREFIX_BYTES), 0);
-    }
+    const rest = this.#backlog?.length ? bytes : this.#split(bytes);
+    if (!rest || !this.#stream.hold(rest.length + BUFFER_COST_BYTES)) return;
+    this.#backlog ??= [];
+    this.#backlog.push(Buffer.from(rest));
   }
 
   onEnd(): void {
     this.#isRequestEnded = true;
-    if (this.over) return;
+    if (this.over || this.#backlog?.length) return;
     if (this.#partial) this.#fail(new StatusError(Code.Internal, "unexpected EOF"));
     else if (this.kind === "unary" && !this.#hasMessage) this.#fail(new StatusError(Code.Internal, "EOF"));
     else this.#reader?.resolve();
@@ -179,6 +165,49 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
 
   // ---- incoming messages
 
+  /** Splits data into messages. Returns the rest if the handler has to read some of them first. */
+  #split(bytes: Buffer): Buffer | undefined {
+    let rest = bytes;
+    while (rest.length > 0 && !this.over) {
+      if (this.#unread?.length === UNREAD_MESSAGES_MAX) return rest;
+      const length = this.#partial || rest.length < PREFIX_BYTES ? undefined : rest.readUInt32BE(1);
+      if (length !== undefined) {
+        if (!this.#checkLength(length)) return undefined;
+        const end = PREFIX_BYTES + length;
+        // Common case: the whole message is in this piece.
+        if (rest.length >= end) {
+          this.#message(rest[0] as number, rest.subarray(PREFIX_BYTES, end), end);
+          if (rest.length === end) return undefined;
+          rest = rest.subarray(end);
+          continue;
+        }
+      }
+      this.#partial ??= new PartialMessage(length);
+      const partial = this.#partial;
+      const taken = partial.add(rest);
+      rest = rest.subarray(taken);
+      this.#stream.giveWindow(taken);
+      if (!this.#stream.hold(taken) || !this.#checkLength(partial.messageBytes ?? 0)) return undefined;
+      if (!partial.isComplete) continue;
+      this.#partial = undefined;
+      this.#stream.hold(-partial.byteLength);
+      const whole = partial.join();
+      this.#message(whole[0] as number, whole.subarray(PREFIX_BYTES), 0);
+    }
+    return undefined;
+  }
+
+  /** Splits the backlog until there is an unread message. */
+  #splitBacklog(): void {
+    while (this.#backlog?.length && this.#unread?.length === 0) {
+      const bytes = this.#backlog.shift() as Buffer;
+      this.#stream.hold(-(bytes.length + BUFFER_COST_BYTES));
+      const rest = this.#split(bytes);
+      if (rest && this.#stream.hold(rest.length + BUFFER_COST_BYTES)) this.#backlog?.unshift(rest);
+      if (this.#isRequestEnded) this.onEnd();
+    }
+  }
+
   #checkLength(length: number): boolean {
     const { requestBytesMax } = this.#options.limits;
     if (length <= requestBytesMax) return true;
@@ -186,29 +215,29 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     return false;
   }
 
-  /** `owedBytes`: window not returned to the client yet; if above 0, the payload is a view of the socket's buffer. */
-  #message(flag: number, payload: Buffer, owedBytes: number): void {
-    let bytes = payload;
-    if (flag !== 0) {
-      try {
-        bytes = decompress(flag, payload, this.#head.encoding, this.#options.limits.requestBytesMax);
-      } catch (error) {
-        this.#fail(error);
-        return;
-      }
-    }
+  /** `owedBytes`: window not returned to the client yet; if above 0, `bytes` is a view of the socket's buffer. */
+  #message(flag: number, bytes: Buffer, owedBytes: number): void {
     if (this.kind === "unary") {
       this.#stream.giveWindow(owedBytes);
       if (this.#hasMessage) return; // ignore further messages of a unary call
       this.#hasMessage = true;
-      this.#runUnary(bytes);
+      this.#runUnary(flag, bytes);
       return;
     }
     // Return the window only when the handler reads, so that a faster client has to wait.
     if (!this.#stream.hold(bytes.length + PREFIX_BYTES)) return;
-    const isView = owedBytes > 0 && bytes === payload;
-    this.#unread?.push({ bytes: isView ? Buffer.from(bytes) : bytes, owedBytes });
+    this.#unread?.push({ flag, bytes: owedBytes > 0 ? Buffer.from(bytes) : bytes, owedBytes });
     this.#reader?.resolve();
+  }
+
+  #decompressed(flag: number, bytes: Buffer): Buffer {
+    if (flag === 0) return bytes;
+    try {
+      return decompress(flag, bytes, this.#head.encoding, this.#options.limits.requestBytesMax);
+    } catch (error) {
+      this.#fail(error);
+      throw error;
+    }
   }
 
   #decode(bytes: Buffer): unknown {
@@ -218,10 +247,10 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
 
   // ---- handlers
 
-  #runUnary(bytes: Buffer): void {
+  #runUnary(flag: number, bytes: Buffer): void {
     try {
       const run = this.#head.handler as UnaryHandler<MethodDescriptor>;
-      const answer = run(this.#decode(bytes) as never, this);
+      const answer = run(this.#decode(this.#decompressed(flag, bytes)) as never, this);
       if (answer instanceof CallbackResult) {
         this.#watchDeadline();
         answer.listen(this);
@@ -361,13 +390,19 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     let readAtOnce = 0;
     const next = async (): Promise<IteratorResult<unknown>> => {
       // Otherwise, all messages that arrived together, up to 100,000, would be handled in one turn.
-      if (++readAtOnce % MESSAGES_PER_TURN === 0) await yieldToEventLoop();
+      if (++readAtOnce >= MESSAGES_PER_TURN) {
+        readAtOnce = 0;
+        await yieldToEventLoop();
+      }
       for (;;) {
+        this.#splitBacklog();
         const message = isEnded ? undefined : this.#unread?.shift();
         if (message) {
           this.#stream.hold(-(message.bytes.length + PREFIX_BYTES));
           this.#stream.giveWindow(message.owedBytes);
-          return { value: this.#decode(message.bytes), done: false };
+          const bytes = this.#decompressed(message.flag, message.bytes);
+          readAtOnce += Math.floor(bytes.length / BYTES_PER_MESSAGE);
+          return { value: this.#decode(bytes), done: false };
         }
         if (isEnded) break;
         if (this.over) throw this.over;
@@ -462,6 +497,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     this.over = reason;
     this.#timer?.cancel();
     this.#partial = undefined;
+    this.#backlog = undefined;
     if (this.#unread) this.#unread.length = 0;
     this.#abort?.abort(reason);
     if (this.#whenOver) for (const callback of this.#whenOver) callback();

@@ -12,8 +12,11 @@ import {
   LINGER_TIMEOUT_MS,
   RAPID_RESET_MS,
   RESETS_BURST,
+  STREAM_COST_BYTES,
+  STREAMS_ENDED_PER_TURN,
   UNSENT_BYTES_MAX,
 } from "./limits.ts";
+import { MemoryBudget } from "./memory-budget.ts";
 import type { ServerStream } from "./stream.ts";
 
 /** Server end of a connection. The test pushes what the client sends, and splits the server's output into frames. */
@@ -81,6 +84,7 @@ const headers = (streamId: number, flags = 5) => frame(FrameType.Headers, flags,
 const turn = () => new Promise((resolve) => setImmediate(resolve));
 
 interface OpenOptions {
+  readonly memory?: MemoryBudget;
   readonly concurrentStreamsMax?: number;
   readonly pingMinTimeMs?: number;
   readonly onRequest?: (stream: ServerStream) => void;
@@ -94,6 +98,7 @@ function open(options: OpenOptions = {}) {
   let isClosed = false;
   const connection = new ServerConnection(wire, {
     clock,
+    memory: options.memory,
     concurrentStreamsMax: options.concurrentStreamsMax ?? 1000,
     keepAlive: { minTimeMs: options.pingMinTimeMs ?? 5000, intervalMs: 0, timeoutMs: 0 },
     onRequest: (stream) => {
@@ -422,5 +427,38 @@ describe("a connection", () => {
       expect(connection.openStreams().length).toBe(0);
       expect(new Set(gone).size).toBe(gone.length);
     }
+  });
+});
+
+describe("many streams", () => {
+  const requests = (count: number) => Buffer.concat(Array.from({ length: count }, (_, n) => headers(2 * n + 1)));
+
+  it.each(["streams", "bytes"])("close the connection that uses most memory for %s, and no other", async (kind) => {
+    const memory = new MemoryBudget(10.5 * STREAM_COST_BYTES);
+    const large = open({ memory, onRequest: (stream) => stream.hold(kind === "bytes" ? 7 * STREAM_COST_BYTES : 0) });
+    const small = open({ memory });
+    await send(large.wire, PREFACE, SETTINGS, requests(kind === "bytes" ? 1 : 8));
+    expect(large.isClosed()).toBe(false);
+    await send(small.wire, PREFACE, SETTINGS, requests(10));
+    expect(large.wire.goAway()?.code).toBe(ErrorCode.EnhanceYourCalm);
+    expect(small.isClosed()).toBe(false);
+    await send(small.wire, headers(21));
+    expect(small.isClosed()).toBe(true);
+  });
+
+  it("release their memory when they are answered", async () => {
+    const memory = new MemoryBudget(3 * STREAM_COST_BYTES);
+    const { wire, isClosed } = open({ memory, onRequest: (stream) => stream.hold(10_000) && stream.finish(OK) });
+    await send(wire, PREFACE, SETTINGS, requests(10));
+    expect(isClosed()).toBe(false);
+  });
+
+  it("of a closed connection end in several turns", async () => {
+    const { wire, connection, gone, isClosed } = open();
+    await send(wire, PREFACE, SETTINGS, requests(1000));
+    connection.destroy();
+    expect(gone).toHaveLength(STREAMS_ENDED_PER_TURN);
+    while (!isClosed()) await turn();
+    expect(gone).toHaveLength(1000);
   });
 });

@@ -6,6 +6,7 @@
  * ignored, and the server never pushes.
  */
 import type { Duplex } from "node:stream";
+import { getHeapStatistics } from "node:v8";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { AbuseGuard } from "./abuse.ts";
 import {
@@ -31,10 +32,13 @@ import {
   LINGER_TIMEOUT_MS,
   RAPID_RESET_MS,
   READ_SLICE_MS,
+  STREAM_COST_BYTES,
   STREAM_WINDOW_BYTES,
+  STREAMS_ENDED_PER_TURN,
   STREAMS_PER_IDLE_FRAME,
   WINDOW_RETURN_BYTES,
 } from "./limits.ts";
+import { type MemoryAccount, MemoryBudget } from "./memory-budget.ts";
 import { Multiplexer } from "./multiplexer.ts";
 import { ServerStream } from "./stream.ts";
 import { traceHeaders } from "./trace.ts";
@@ -53,12 +57,16 @@ export interface ConnectionOptions {
   readonly clock: Clock;
   readonly concurrentStreamsMax: number;
   readonly keepAlive: KeepAliveOptions;
+  /** By default, all connections of the process share half of the heap. */
+  readonly memory?: MemoryBudget | undefined;
   /** Called for each new request. Sets the stream's `events`, unless it answers at once. */
   readonly onRequest: (stream: ServerStream, headers: HeaderBlock) => void;
   readonly onClose: () => void;
   /** Reports an internal error that occurred while handling a frame; it closes the connection. */
   readonly onFault: (error: unknown) => void;
 }
+
+const processMemory = new MemoryBudget(getHeapStatistics().heap_size_limit / 2);
 
 const EMPTY_BUFFER = Buffer.alloc(0);
 /** Frame bytes handled between two clock checks, and the cost of a frame in addition to its payload. */
@@ -71,6 +79,7 @@ export class ServerConnection {
   readonly #writer: FrameWriter;
   readonly #guard: AbuseGuard;
   readonly #multiplexer: Multiplexer;
+  readonly #memory: MemoryAccount;
   readonly #decoder = new HpackDecoder(DEFAULT_TABLE_BYTES, HEADER_LIST_BYTES_MAX);
 
   #pending: Buffer | undefined;
@@ -88,12 +97,15 @@ export class ServerConnection {
   #timer: Timer | undefined;
 
   constructor(socket: Duplex, options: ConnectionOptions) {
-    const { clock, concurrentStreamsMax, keepAlive } = options;
+    const { clock, concurrentStreamsMax, keepAlive, memory = processMemory } = options;
     this.#socket = socket;
     this.#options = options;
     this.#writer = new FrameWriter(socket);
     this.#guard = new AbuseGuard(clock, keepAlive.minTimeMs);
-    this.#multiplexer = new Multiplexer(this.#writer, this.#guard);
+    this.#memory = memory.open(() =>
+      this.#leave(ErrorCode.EnhanceYourCalm, "too many open streams or unread requests"),
+    );
+    this.#multiplexer = new Multiplexer(this.#writer, this.#guard, this.#memory);
     this.#lastReadMs = clock.monotonicMs();
     const settings: [number, number][] = [
       [Setting.InitialWindowSize, STREAM_WINDOW_BYTES],
@@ -316,9 +328,12 @@ export class ServerConnection {
       this.#guard.idleFrame();
       return;
     }
-    const stream = new ServerStream(streamId, this.#multiplexer, this.#lastReadMs);
+    // Headers grow when they are decoded.
+    const costBytes = STREAM_COST_BYTES + 4 * block.length;
+    const stream = new ServerStream(streamId, this.#multiplexer, this.#lastReadMs, costBytes);
     stream.isRemoteEnded = isEnd;
-    streams.set(streamId, stream);
+    this.#multiplexer.add(stream);
+    if (this.#isClosed) return;
     this.#options.onRequest(stream, headers);
     if (isEnd && !stream.isGone) stream.events?.onEnd();
   }
@@ -478,8 +493,14 @@ export class ServerConnection {
     this.#timer?.cancel();
     this.#pending = undefined;
     this.#block = undefined;
-    for (const stream of this.openStreams()) stream.abandon();
-    this.#options.onClose();
+    this.#memory.close();
+    this.#abandon([...this.#multiplexer.streams.values()]);
+  }
+
+  #abandon(streams: ServerStream[]): void {
+    for (const stream of streams.splice(-STREAMS_ENDED_PER_TURN)) stream.abandon();
+    if (streams.length > 0) setImmediate(() => this.#abandon(streams));
+    else this.#options.onClose();
   }
 }
 

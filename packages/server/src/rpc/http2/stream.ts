@@ -25,6 +25,8 @@ export class ServerStream {
   readonly id: number;
   /** Time at which the request arrived, on the monotonic clock. */
   readonly openedMs: number;
+  /** Approximate memory that the stream uses while it is open. */
+  readonly costBytes: number;
   readonly #multiplexer: Multiplexer;
   events: StreamEvents | undefined;
   /** The client has half-closed the stream. */
@@ -49,7 +51,8 @@ export class ServerStream {
   #trailers: HeaderList | RepeatedFields | undefined;
   #isRestRefused = false;
 
-  constructor(id: number, multiplexer: Multiplexer, openedMs: number) {
+  constructor(id: number, multiplexer: Multiplexer, openedMs: number, costBytes: number) {
+    this.costBytes = costBytes;
     this.id = id;
     this.openedMs = openedMs;
     this.#multiplexer = multiplexer;
@@ -184,11 +187,12 @@ export class ServerStream {
 
   /**
    * Counts `bytes` in the connection's limit for buffered request bytes; a negative value releases them. Returns false if
-   * the limit is exceeded and the stream has been reset.
+   * the stream is closed, for instance because this exceeded a limit.
    */
   hold(bytes: number): boolean {
+    if (this.isGone) return false;
     this.#heldBytes += bytes;
-    if (this.#multiplexer.hold(bytes) || bytes <= 0) return true;
+    if (this.#multiplexer.hold(bytes) || bytes <= 0) return !this.isGone;
     this.reset(ErrorCode.EnhanceYourCalm);
     return false;
   }

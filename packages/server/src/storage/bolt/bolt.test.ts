@@ -183,7 +183,7 @@ describe("BoltWriter and BoltFile", () => {
     expect(() => bucket.put(new Uint8Array(32_769).fill(255), utf8Bytes(""))).toThrow(/32769 bytes/);
   });
 
-  it("detect a flipped bit, unless it only changes bytes within a key or value", () => {
+  it("detect a flipped bit, unless it changes a key or value, or lowers the number of rows in a page", () => {
     const folder = temporaryFolder();
     const file = path.join(folder, "x.db");
     writeFile(
@@ -200,6 +200,8 @@ describe("BoltWriter and BoltFile", () => {
       fc.property(fc.nat(image.length - 1), fc.nat(7), (at, bit) => {
         const damaged = Buffer.from(image);
         damaged[at] = (damaged[at] as number) ^ (1 << bit);
+        // A leaf whose count of rows (at offset 10) is too small is still a valid page.
+        fc.pre(at % 1024 !== 10 || (damaged[at] as number) > (image[at] as number));
         fs.writeFileSync(file, damaged);
         let seen: string | undefined;
         try {

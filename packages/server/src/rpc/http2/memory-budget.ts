@@ -1,0 +1,47 @@
+/**
+ * Limits the memory of open streams and unread requests on all connections together. Above the limit, the connection
+ * that uses most is closed, so that other clients can continue.
+ */
+export interface MemoryAccount {
+  /** A negative value releases memory. May close any connection, including this one. */
+  charge(bytes: number): void;
+  /** Releases everything, and ignores later charges. */
+  close(): void;
+}
+
+interface Usage {
+  bytes: number;
+  isOpen: boolean;
+  readonly onEvicted: () => void;
+}
+
+export class MemoryBudget {
+  readonly #usages = new Set<Usage>();
+  #bytesLeft: number;
+
+  constructor(bytesMax: number) {
+    this.#bytesLeft = bytesMax;
+  }
+
+  open(onEvicted: () => void): MemoryAccount {
+    const usage: Usage = { bytes: 0, isOpen: true, onEvicted };
+    this.#usages.add(usage);
+    return { charge: (bytes) => this.#charge(usage, bytes), close: () => this.#close(usage) };
+  }
+
+  #charge(usage: Usage, bytes: number): void {
+    if (!usage.isOpen) return;
+    usage.bytes += bytes;
+    this.#bytesLeft -= bytes;
+    if (this.#bytesLeft >= 0) return;
+    let largest = usage;
+    for (const other of this.#usages) if (other.bytes > largest.bytes) largest = other;
+    this.#close(largest);
+    largest.onEvicted();
+  }
+
+  #close(usage: Usage): void {
+    if (this.#usages.delete(usage)) this.#bytesLeft += usage.bytes;
+    usage.isOpen = false;
+  }
+}
