@@ -1,5 +1,6 @@
 /** Tests requests within the size limit whose content would take seconds or hours without further limits. */
 import { once } from "node:events";
+import http from "node:http";
 import path from "node:path";
 import { gzipSync } from "node:zlib";
 import { putOp } from "@etcd-ts/client";
@@ -13,7 +14,7 @@ import {
 } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
 import { Inspector, inspectable } from "./harness/inspector.ts";
-import { Member, temporaryFolder, until } from "./harness/processes.ts";
+import { httpGet, Member, temporaryFolder, until } from "./harness/processes.ts";
 import { call, connect, framed, unframed } from "./harness/raw-grpc.ts";
 
 it("long URLs, peer requests and numbers are refused, with short errors", async () => {
@@ -88,4 +89,24 @@ it("unread messages use little more memory than on the wire, even empty or compr
   await call(session, "/grpc.health.v1.Health/Check", Buffer.alloc(0));
   expect((await inspector.liveMegabytes()) - before).toBeLessThan(20);
   session.destroy();
+});
+
+it("incomplete JSON bodies cannot fill the heap", async () => {
+  using folder = temporaryFolder("content");
+  const env = { NODE_OPTIONS: "--max-old-space-size=128" };
+  await using member = await Member.start({ dataDir: path.join(folder.path, "d"), env });
+  const body = Buffer.from(`{"key":"${"A".repeat(4_000_000)}`);
+  const statuses = new Set<number | undefined>();
+  let ended = 0;
+  const requests = Array.from({ length: 60 }, () => {
+    const request = http.request(`${member.clientUrl}/v3/kv/range`, { method: "POST", agent: false });
+    request.on("response", (response) => statuses.add(response.resume().statusCode));
+    request.on("error", () => {}).on("close", () => ended++);
+    request.write(body);
+    return request;
+  });
+  await until("most requests have ended", () => ended > 30);
+  expect(await httpGet(`${member.clientUrl}/version`)).toContain("etcdserver");
+  expect([...statuses].filter((status) => status !== 429)).toEqual([]);
+  for (const request of requests) request.destroy();
 });

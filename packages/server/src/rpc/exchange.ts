@@ -3,6 +3,7 @@ import type { IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http";
 import type { Socket } from "node:net";
 import { Readable, Writable } from "node:stream";
 import { type Clock, dateAt } from "../lib/clock.ts";
+import { PIECE_COST_BYTES } from "../lib/memory-budget.ts";
 import type { HttpHandler, HttpRequest, HttpResponse } from "./http.ts";
 import { ErrorCode, type HeaderList, type ServerStream } from "./http2/index.ts";
 
@@ -13,6 +14,7 @@ class ExchangeRequest extends Readable implements HttpRequest {
   readonly socket: Socket;
   readonly #stream: ServerStream;
   #unreadBytes = 0;
+  #unreadPieces = 0;
   #hasEnded = false;
 
   constructor(stream: ServerStream, fields: HeaderList, socket: Socket) {
@@ -37,7 +39,8 @@ class ExchangeRequest extends Readable implements HttpRequest {
       this.#stream.giveWindow(bytes.length);
       return;
     }
-    if (!this.#stream.hold(bytes.length)) return;
+    if (!this.#stream.hold(bytes.length + PIECE_COST_BYTES)) return;
+    this.#unreadPieces++;
     this.#unreadBytes += bytes.length;
     this.push(Buffer.from(bytes));
   }
@@ -52,7 +55,8 @@ class ExchangeRequest extends Readable implements HttpRequest {
     const bytes = this.#unreadBytes;
     if (bytes === 0) return;
     this.#unreadBytes = 0;
-    this.#stream.hold(-bytes);
+    this.#stream.hold(-(bytes + this.#unreadPieces * PIECE_COST_BYTES));
+    this.#unreadPieces = 0;
     this.#stream.giveWindow(bytes);
   }
 }

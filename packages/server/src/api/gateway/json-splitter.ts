@@ -1,3 +1,5 @@
+import { PIECE_COST_BYTES } from "../../lib/memory-budget.ts";
+
 /** Splits text that arrives in pieces into whole JSON values. Scans each character once. */
 export class JsonSplitter {
   /** Pieces of the incomplete value. */
@@ -11,6 +13,11 @@ export class JsonSplitter {
   /** Size of the incomplete value in UTF-8. */
   get pendingBytes(): number {
     return this.#pendingBytes;
+  }
+
+  /** Memory that the incomplete value may use; V8 needs up to two bytes for a character. */
+  get memoryBytes(): number {
+    return 2 * this.#pendingBytes + this.#parts.length * PIECE_COST_BYTES;
   }
 
   /** Returns the values that this piece completes. Only objects and arrays are recognized as complete. */

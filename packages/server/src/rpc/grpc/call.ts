@@ -7,6 +7,7 @@
  */
 import { Code } from "@etcd-ts/client/wire";
 import type { Timer } from "../../lib/clock.ts";
+import { PIECE_COST_BYTES } from "../../lib/memory-budget.ts";
 import { CallbackResult, type Deferred, deferred, type ResultListener, yieldToEventLoop } from "../../lib/wait.ts";
 import {
   type CallContext,
@@ -60,8 +61,6 @@ const MESSAGES_PER_TURN = 64;
 const BYTES_PER_MESSAGE = 4096;
 /** Unread messages above which further data is not split yet: a message of 5 bytes needs hundreds in memory. */
 const UNREAD_MESSAGES_MAX = 16;
-/** Memory of a Buffer besides its content. */
-const BUFFER_COST_BYTES = 128;
 
 /** The context for the handler, and the listener for the stream's events. */
 export class GrpcCall implements CallContext, StreamEvents, ResultListener<unknown> {
@@ -140,7 +139,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       return;
     }
     const rest = this.#backlog?.length ? bytes : this.#split(bytes);
-    if (!rest || !this.#stream.hold(rest.length + BUFFER_COST_BYTES)) return;
+    if (!rest || !this.#stream.hold(rest.length + PIECE_COST_BYTES)) return;
     this.#backlog ??= [];
     this.#backlog.push(Buffer.from(rest));
   }
@@ -187,10 +186,11 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       const taken = partial.add(rest);
       rest = rest.subarray(taken);
       this.#stream.giveWindow(taken);
-      if (!this.#stream.hold(taken) || !this.#checkLength(partial.messageBytes ?? 0)) return undefined;
+      if (!this.#stream.hold(taken + PIECE_COST_BYTES) || !this.#checkLength(partial.messageBytes ?? 0))
+        return undefined;
       if (!partial.isComplete) continue;
       this.#partial = undefined;
-      this.#stream.hold(-partial.byteLength);
+      this.#stream.hold(-(partial.byteLength + partial.pieces * PIECE_COST_BYTES));
       const whole = partial.join();
       this.#message(whole[0] as number, whole.subarray(PREFIX_BYTES), 0);
     }
@@ -201,9 +201,9 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   #splitBacklog(): void {
     while (this.#backlog?.length && this.#unread?.length === 0) {
       const bytes = this.#backlog.shift() as Buffer;
-      this.#stream.hold(-(bytes.length + BUFFER_COST_BYTES));
+      this.#stream.hold(-(bytes.length + PIECE_COST_BYTES));
       const rest = this.#split(bytes);
-      if (rest && this.#stream.hold(rest.length + BUFFER_COST_BYTES)) this.#backlog?.unshift(rest);
+      if (rest && this.#stream.hold(rest.length + PIECE_COST_BYTES)) this.#backlog?.unshift(rest);
       if (this.#isRequestEnded) this.onEnd();
     }
   }

@@ -67,6 +67,8 @@ function percentEncoded(text: string): string {
 export class PartialMessage {
   #parts: Buffer[] = [];
   byteLength = 0;
+  /** Number of pieces added so far. */
+  pieces = 0;
   /** Length of the message without its prefix; undefined until the prefix is complete. */
   messageBytes: number | undefined;
 
@@ -79,6 +81,7 @@ export class PartialMessage {
     const end = PREFIX_BYTES + (this.messageBytes ?? 0);
     const part = Buffer.from(bytes.subarray(0, end - this.byteLength));
     this.#parts.push(part);
+    this.pieces++;
     this.byteLength += part.length;
     if (this.messageBytes === undefined && this.byteLength === PREFIX_BYTES) {
       this.messageBytes = this.join().readUInt32BE(1);

@@ -3,6 +3,7 @@ import { Duplex } from "node:stream";
 import { describe, expect, it } from "vitest";
 import { VirtualClock } from "../../lib/clock.ts";
 import { SeededRandom } from "../../lib/random.ts";
+import { MemoryBudget } from "../../lib/memory-budget.ts";
 import { ServerConnection } from "./connection.ts";
 import { ErrorCode, FrameType, PREFACE } from "./frames.ts";
 import { encodeStateless } from "./hpack.ts";
@@ -16,7 +17,6 @@ import {
   STREAMS_ENDED_PER_TURN,
   UNSENT_BYTES_MAX,
 } from "./limits.ts";
-import { MemoryBudget } from "./memory-budget.ts";
 import type { ServerStream } from "./stream.ts";
 
 /** Server end of a connection. The test pushes what the client sends, and splits the server's output into frames. */

@@ -6,8 +6,8 @@
  * ignored, and the server never pushes.
  */
 import type { Duplex } from "node:stream";
-import { getHeapStatistics } from "node:v8";
 import type { Clock, Timer } from "../../lib/clock.ts";
+import { type MemoryAccount, type MemoryBudget, requestMemory } from "../../lib/memory-budget.ts";
 import { AbuseGuard } from "./abuse.ts";
 import {
   ConnectionError,
@@ -38,7 +38,6 @@ import {
   STREAMS_PER_IDLE_FRAME,
   WINDOW_RETURN_BYTES,
 } from "./limits.ts";
-import { type MemoryAccount, MemoryBudget } from "./memory-budget.ts";
 import { Multiplexer } from "./multiplexer.ts";
 import { ServerStream } from "./stream.ts";
 import { traceHeaders } from "./trace.ts";
@@ -65,8 +64,6 @@ export interface ConnectionOptions {
   /** Reports an internal error that occurred while handling a frame; it closes the connection. */
   readonly onFault: (error: unknown) => void;
 }
-
-const processMemory = new MemoryBudget(getHeapStatistics().heap_size_limit / 2);
 
 const EMPTY_BUFFER = Buffer.alloc(0);
 /** Frame bytes handled between two clock checks, and the cost of a frame in addition to its payload. */
@@ -97,7 +94,7 @@ export class ServerConnection {
   #timer: Timer | undefined;
 
   constructor(socket: Duplex, options: ConnectionOptions) {
-    const { clock, concurrentStreamsMax, keepAlive, memory = processMemory } = options;
+    const { clock, concurrentStreamsMax, keepAlive, memory = requestMemory } = options;
     this.#socket = socket;
     this.#options = options;
     this.#writer = new FrameWriter(socket);

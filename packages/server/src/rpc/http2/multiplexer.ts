@@ -2,6 +2,7 @@
  * State shared by the streams of a connection: the table for header compression, the connection's send window, and the
  * limit for buffered request bytes. Streams with queued bytes take turns, one frame each.
  */
+import type { MemoryAccount } from "../../lib/memory-budget.ts";
 import type { AbuseGuard } from "./abuse.ts";
 import {
   ConnectionError,
@@ -13,7 +14,6 @@ import {
 } from "./frames.ts";
 import { HeaderEncoder, type HeaderList, type RepeatedFields } from "./hpack.ts";
 import { RECEIVE_BUFFER_BYTES_MAX } from "./limits.ts";
-import type { MemoryAccount } from "./memory-budget.ts";
 import type { ServerStream } from "./stream.ts";
 import type { FrameWriter } from "./writer.ts";
 

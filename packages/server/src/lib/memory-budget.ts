@@ -2,6 +2,11 @@
  * Limits the memory of open streams and unread requests on all connections together. Above the limit, the connection
  * that uses most is closed, so that other clients can continue.
  */
+import { getHeapStatistics } from "node:v8";
+
+/** Memory of a Buffer or a string besides its content. A client can send a request in pieces of one byte. */
+export const PIECE_COST_BYTES = 128;
+
 export interface MemoryAccount {
   /** A negative value releases memory. May close any connection, including this one. */
   charge(bytes: number): void;
@@ -45,3 +50,6 @@ export class MemoryBudget {
     usage.isOpen = false;
   }
 }
+
+/** Shared by the whole process, like the heap that it protects. */
+export const requestMemory = new MemoryBudget(getHeapStatistics().heap_size_limit / 2);
