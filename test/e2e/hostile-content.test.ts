@@ -3,9 +3,10 @@ import { once } from "node:events";
 import http from "node:http";
 import path from "node:path";
 import { gzipSync } from "node:zlib";
-import { putOp } from "@etcd-ts/client";
+import { connect as connectClient, putOp } from "@etcd-ts/client";
 import {
   AuthRoleGetRequest,
+  CompareTarget,
   LeaseKeepAliveRequest,
   LeaseKeepAliveResponse,
   MemberAddRequest,
@@ -107,6 +108,29 @@ it("incomplete JSON bodies cannot fill the heap", async () => {
   });
   await until("most requests have ended", () => ended > 30);
   expect(await httpGet(`${member.clientUrl}/version`)).toContain("etcdserver");
-  expect([...statuses].filter((status) => status !== 429)).toEqual([]);
+  expect([...statuses]).toEqual([429]);
   for (const request of requests) request.destroy();
+});
+
+it("the limit for comparisons tells a client without permission nothing about keys", async () => {
+  using folder = temporaryFolder("content");
+  await using member = await Member.start({ dataDir: path.join(folder.path, "d") });
+  const client = await connectClient({ endpoints: [member.endpoint] });
+  await Promise.all(Array.from({ length: 50 }, (_, n) => client.kv.put(`a${n}`, "v")));
+  await client.auth.userAdd("root", "password");
+  await client.auth.userGrantRole("root", "root");
+  await client.auth.enable();
+  const { token } = await client.auth.authenticate("root", "password");
+  client.close();
+  const session = await connect(member.clientUrl);
+  const errorOf = async (prefix: string, headers = {}) => {
+    const compare = { key: Buffer.from(prefix), rangeEnd: Buffer.from(`${prefix}~`), target: CompareTarget.Value };
+    const inner = { request: { kind: "requestTxn", value: { compare: Array(100).fill(compare) } } } as const;
+    return (await call(session, "/etcdserverpb.KV/Txn", TxnRequest.encode({ success: [inner] }), headers)).message;
+  };
+  expect(await errorOf("a", { token })).toBe("etcdserver: too many operations in txn request");
+  expect(await errorOf("b", { token })).toBe("");
+  expect(await errorOf("a")).toBe("etcdserver: user name is empty");
+  expect(await errorOf("b")).toBe("etcdserver: user name is empty");
+  session.destroy();
 });

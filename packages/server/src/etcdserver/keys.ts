@@ -9,10 +9,11 @@ import {
   type TxnRequest,
   TxnResponse,
 } from "@etcd-ts/client/wire";
+import type { Caller } from "../auth/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/log.ts";
 import { orAborted } from "../lib/wait.ts";
-import { isTxnReadOnly, type MvccStore, readsPastRevision } from "../mvcc/index.ts";
+import { countsKeys, isTxnReadOnly, isTxnSerializable, type MvccStore, readsPastRevision } from "../mvcc/index.ts";
 import type { Backend } from "../storage/index.ts";
 import type { Access } from "./access.ts";
 import type { Answer, EncodedAnswer, RequestContext } from "./api-types.ts";
@@ -56,6 +57,26 @@ export class Keys {
     ctx: RequestContext,
     encoded: (answer: EncodedAnswer) => TxnResponse | T = (answer) => decodeAnswer(TxnResponse, answer),
   ): Answer<TxnResponse | T> {
+    // Otherwise the limit for comparisons would tell anyone how many keys an interval has, and thus their names.
+    if (this.#deps.access.isEnabled && countsKeys(request)) {
+      return this.#checkPermissions(request, ctx).then(() => this.#txn(request, ctx, encoded));
+    }
+    return this.#txn(request, ctx, encoded);
+  }
+
+  async #checkPermissions(request: TxnRequest, ctx: RequestContext): Promise<Caller | undefined> {
+    const { access, reads } = this.#deps;
+    if (!isTxnSerializable(request)) await reads.linearizable(ctx);
+    const caller = await access.caller(ctx);
+    access.auth.store.checkTxn(caller, request);
+    return caller;
+  }
+
+  #txn<T>(
+    request: TxnRequest,
+    ctx: RequestContext,
+    encoded: (answer: EncodedAnswer) => TxnResponse | T,
+  ): Answer<TxnResponse | T> {
     const { proposals, quota, reads, store } = this.#deps;
     store.checkCompares(request);
     if (isTxnReadOnly(request)) return reads.txn(request, ctx, encoded);
@@ -74,10 +95,8 @@ export class Keys {
    * skip the read and apply the writes.
    */
   async #txnAtRevision<T>(request: TxnRequest, ctx: RequestContext, finish: Finish<T>): Promise<T> {
-    const { access, proposals, reads, store } = this.#deps;
-    await reads.linearizable(ctx);
-    const caller = await access.caller(ctx);
-    access.auth.store.checkTxn(caller, request);
+    const { proposals, store } = this.#deps;
+    const caller = await this.#checkPermissions(request, ctx);
     store.checkTxn(request);
     return proposals.submit<T>({ txn: request }, caller, finish);
   }

@@ -27,3 +27,4 @@ export { piecesOf, type WatchEvent } from "./watch/event.ts";
 export type { WatchHub, WatchStats } from "./watch/hub.ts";
 export type { WatchCreate, WatchDelivery, WatchStream } from "./watch/stream.ts";
 export { storeFamilies } from "./metrics.ts";
+export { countsKeys } from "./txn.ts";

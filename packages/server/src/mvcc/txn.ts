@@ -14,7 +14,7 @@ import {
 } from "@etcd-ts/client/wire";
 import { assertNever } from "../lib/assert.ts";
 import { compareBytes, EMPTY_BYTES } from "../lib/bytes.ts";
-import { type BackendReader, type LiveRow, readKeyValue } from "../storage/index.ts";
+import { type BackendReader, type LiveRow, readKeyValue, SHORT_KEY_BYTES_MAX } from "../storage/index.ts";
 import { countAtLongBounds, readLive, visitLiveRows } from "./key-index.ts";
 import { keyRange } from "./key-range.ts";
 import { COMPARED_INTERVAL_COST, COMPARED_KEYS_MAX, COMPARED_VALUE_COST } from "./limits.ts";
@@ -61,6 +61,15 @@ export function choosePath(view: CompareView, request: TxnRequest): TxnPath {
  */
 export function checkCompares(state: StoreState, request: TxnRequest): void {
   keysLeftAfter(state, request, COMPARED_KEYS_MAX);
+}
+
+/** Returns whether the result of {@link checkCompares} can depend on the stored keys. */
+export function countsKeys({ compare, success, failure }: TxnRequest): boolean {
+  const counts = ({ request }: RequestOp): boolean =>
+    request?.kind === "requestDeleteRange"
+      ? Math.max(request.value.key.length, request.value.rangeEnd.length) > SHORT_KEY_BYTES_MAX
+      : request?.kind === "requestTxn" && countsKeys(request.value);
+  return compare.some(({ rangeEnd }) => rangeEnd.length > 0) || success.some(counts) || failure.some(counts);
 }
 
 /** Throws as soon as the limit is exceeded, because counting takes time too. */

@@ -27,10 +27,8 @@ export function raftRequestText(request: InternalRaftRequest): string {
     return `${header} lease_grant:<ttl:${request.leaseGrant.ttl}-second id:${leaseHex(request.leaseGrant.id)}>`;
   }
   if (request.leaseRevoke) return `${header} lease_revoke:<id:${leaseHex(request.leaseRevoke.id)}>`;
-  if (request.authenticate) {
-    const { name, simpleToken } = request.authenticate;
-    return `${header} authenticate:<name:${name} simple_token:${simpleToken}>`;
-  }
+  // Unlike etcd, omit the token: with the entry's index, it would let a reader of the log act as the user.
+  if (request.authenticate) return `${header} authenticate:<name:${request.authenticate.name}>`;
   if (request.authUserAdd) return `${header} auth_user_add:<name:${request.authUserAdd.name}>`;
   if (request.authUserChangePassword) {
     return `${header} auth_user_change_password:<name:${request.authUserChangePassword.name}>`;
