@@ -1,6 +1,6 @@
 /**
- * Limits the memory of open streams and unread requests on all connections together. Above the limit, the connection
- * that uses most is closed, so that other clients can continue.
+ * Limits the memory that many connections or requests use together. Above the limit, the one that uses most is closed,
+ * so that other clients can continue.
  */
 import { getHeapStatistics } from "node:v8";
 
@@ -8,7 +8,7 @@ import { getHeapStatistics } from "node:v8";
 export const PIECE_COST_BYTES = 128;
 
 export interface MemoryAccount {
-  /** A negative value releases memory. May close any connection, including this one. */
+  /** A negative value releases memory. May evict any account, including this one. */
   charge(bytes: number): void;
   /** Releases everything, and ignores later charges. */
   close(): void;

@@ -1,7 +1,7 @@
 /** Requests to peers with node:http, over plain connections, TLS or Unix sockets. */
 import http from "node:http";
 import https from "node:https";
-import type { HeldBody } from "./held-bodies.ts";
+import { type MemoryAccount, PIECE_COST_BYTES } from "../lib/memory-budget.ts";
 import { isTlsScheme, isUnixScheme, parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
 
 /**
@@ -113,13 +113,13 @@ export function responseOf(request: http.ClientRequest): Promise<http.IncomingMe
 }
 
 /** Reads the whole body, up to `bytesMax`. `held` counts the received bytes. */
-export async function readBody(stream: AsyncIterable<Buffer>, bytesMax: number, held?: HeldBody): Promise<Buffer> {
+export async function readBody(stream: AsyncIterable<Buffer>, bytesMax: number, held?: MemoryAccount): Promise<Buffer> {
   const pieces: Buffer[] = [];
   let size = 0;
   for await (const piece of stream) {
     size += piece.length;
     if (size > bytesMax) throw new PeerRequestError(`body of more than ${bytesMax} bytes`);
-    held?.add(piece.length);
+    held?.charge(piece.length + PIECE_COST_BYTES);
     pieces.push(piece);
   }
   return pieces.length === 1 ? (pieces[0] as Buffer) : Buffer.concat(pieces);

@@ -39,12 +39,6 @@ export const MESSAGE_FIELDS_MAX = 512 * 1024;
 /** Total size of all bodies being read; above it, the largest one is cut off. Not from etcd. */
 export const HELD_BODIES_BYTES_MAX = 256 * 1024 * 1024;
 
-/**
- * Maximum size of the message before the database of a snapshot. Not from etcd: Node does not support larger buffers on
- * all platforms.
- */
-export const SNAPSHOT_MESSAGE_BYTES_MAX = 1024 * 1024 * 1024;
-
 /** Snapshots being sent to peers. */
 export const SNAPSHOTS_IN_FLIGHT_MAX = 16;
 

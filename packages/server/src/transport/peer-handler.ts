@@ -18,13 +18,13 @@ import { isoTime } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
 import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
+import { type MemoryAccount, MemoryBudget, PIECE_COST_BYTES } from "../lib/memory-budget.ts";
 import { limitReadTime } from "../lib/wait.ts";
 import { type Member, membersToJson, MIN_CLUSTER_VERSION, type VersionReport } from "../membership/index.ts";
 import { LeaseInternalRequest, LeaseInternalResponse } from "../pb/leasepb.ts";
 import { Message, MessageType, MessageTypeInfo } from "../pb/raftpb.ts";
 import type { StreamType } from "./codec.ts";
 import { checkCompatibility, headerText, parseHexId } from "./headers.ts";
-import { type HeldBody, HeldBodies } from "./held-bodies.ts";
 import { readBody } from "./http-client.ts";
 import {
   BODY_TIMEOUT_MS,
@@ -32,7 +32,6 @@ import {
   MESSAGE_FIELDS_MAX,
   POSTED_MESSAGE_BYTES_MAX,
   SMALL_BODY_BYTES_MAX,
-  SNAPSHOT_MESSAGE_BYTES_MAX,
 } from "./limits.ts";
 import type { TransportDeps } from "./types.ts";
 
@@ -96,7 +95,7 @@ export function createPeerHandler(
 class PeerHandler {
   readonly #host: HandlerHost;
   readonly #deps: TransportDeps;
-  readonly #bodies = new HeldBodies(HELD_BODIES_BYTES_MAX);
+  readonly #bodies = new MemoryBudget(HELD_BODIES_BYTES_MAX);
 
   constructor(host: HandlerHost) {
     this.#host = host;
@@ -157,12 +156,17 @@ class PeerHandler {
   }
 
   async #readBody(request: IncomingMessage, bytesMax: number): Promise<Buffer> {
-    const held = this.#bodies.hold(request);
+    const held = this.#hold(request);
     try {
       return await readBody(request, bytesMax, held);
     } finally {
-      held.release();
+      held.close();
     }
+  }
+
+  #hold(request: IncomingMessage): MemoryAccount {
+    const reason = `all bodies together exceed ${HELD_BODIES_BYTES_MAX} bytes, and this is the largest`;
+    return this.#bodies.open(() => request.destroy(new Error(reason)));
   }
 
   /** Adds an unknown sender with the URLs in its request, so that raft can send responses to it. */
@@ -302,19 +306,19 @@ class PeerHandler {
       request.resume();
     };
     const body = new BodyReader(request);
-    const held = this.#bodies.hold(request);
+    const held = this.#hold(request);
     let message: Message;
     let messageBytes = 0;
     try {
       messageBytes = Number((await body.read(8)).readBigUInt64BE(0));
-      if (messageBytes > SNAPSHOT_MESSAGE_BYTES_MAX) throw new Error("error limit exceeded");
+      if (messageBytes > HELD_BODIES_BYTES_MAX) throw new Error("error limit exceeded");
       message = decodeWith(Message, await body.read(messageBytes, held), MESSAGE_FIELDS_MAX);
     } catch (error) {
       logger.warn("failed to decode Raft message", { ...this.#ids(), "remote-snapshot-sender-id": "0", error });
       refuse(400, `failed to decode raft message (${error instanceof Error ? error.message : error})`);
       return;
     } finally {
-      held.release();
+      held.close();
     }
     const index = message.snapshot?.metadata.index ?? 0;
     const fields = { ...this.#ids(), "remote-snapshot-sender-id": hexId(message.from) };
@@ -551,7 +555,7 @@ class BodyReader {
   }
 
   /** Rejects if the body ends early. `held` counts the received bytes. */
-  async read(length: number, held?: HeldBody): Promise<Buffer> {
+  async read(length: number, held?: MemoryAccount): Promise<Buffer> {
     const pieces: Buffer[] = [this.#left];
     let have = this.#left.length;
     while (have < length) {
@@ -559,7 +563,7 @@ class BodyReader {
       if (next.done) throw new Error("unexpected EOF");
       pieces.push(next.value);
       have += next.value.length;
-      held?.add(next.value.length);
+      held?.charge(next.value.length + PIECE_COST_BYTES);
     }
     const all = pieces.length === 1 ? (pieces[0] as Buffer) : Buffer.concat(pieces);
     this.#left = all.subarray(length);
