@@ -475,6 +475,7 @@ describe("watching", () => {
     const { watch } = harness.store;
     const streams = Array.from({ length: 600 }, () => watch.newStream());
     for (const stream of streams) stream.create({ key: bytes("k"), rangeEnd: bytes("l") });
+    watch.newStream().create({ key: bytes("unaffected"), rangeEnd: undefined });
     const puts = Array.from({ length: 1000 }, (_, n) => PutRequest.create({ key: bytes(`k${n}`) }));
     const success = puts.map((value) => ({ request: { kind: "requestPut" as const, value } }));
     put(harness, "k", "before");
@@ -491,6 +492,19 @@ describe("watching", () => {
       }
       expect(revisions).toBe(`2${"3".repeat(1000)}4`);
     }
+  });
+
+  it("serves a watcher behind the sweep while another one never catches up", async () => {
+    await using harness = await Harness.open();
+    const { watch } = harness.store;
+    const [first, late] = [watch.newStream(), watch.newStream()];
+    const request = { key: bytes("k"), rangeEnd: undefined, startRevision: 2 };
+    for (let round = 0; round < 4; round++) {
+      for (let i = 0; i < 1100; i++) put(harness, "k", "v");
+      [first, late][round]?.create(request);
+      watch.catchUpSlice();
+    }
+    expect(late.take()?.events[0]?.modRevision).toBe(2);
   });
 
   it("distinguishes very long keys of the same length", async () => {

@@ -139,8 +139,9 @@ class OtherForms {
   }
 }
 
-/** Keeps the quarter of the watchers with the fewest events, and returns them. The next sweep serves the others. */
-function keepSmallest(collected: Map<Watcher, WatchEvent[]>): WatcherGroup {
+/** Of the watchers that need `revision`, keeps and returns the quarter with the fewest events. The others come later. */
+function keepSmallest(collected: Map<Watcher, WatchEvent[]>, revision: number): WatcherGroup {
+  for (const watcher of collected.keys()) if (watcher.position > revision) collected.delete(watcher);
   const kept = new WatcherGroup();
   const sorted = [...collected].sort(([, a], [, b]) => a.length - b.length);
   for (const [watcher] of sorted) {
@@ -164,6 +165,8 @@ export class WatchHub {
   #pending: { readonly revision: number; readonly log: EventLog }[] = [];
   /** Revision at which the sweep over history continues. */
   #cursor = 0;
+  /** The current revision when the sweep began. It restarts after it, or continuous writes would keep it going forever. */
+  #sweepEnd = 0;
   #turn: Timer | undefined;
   /** The slice of the sweep that is being read. */
   #sweep: Slices<void> | undefined;
@@ -234,26 +237,30 @@ export class WatchHub {
     let index = 0;
     let matches = 0;
     const tell = (watcher: Watcher): void => {
+      if (revision < watcher.position) return;
       matches++;
-      if (revision < watcher.position || !watcher.wants((events[index] as WatchEvent).isDelete)) return;
+      const isWanted = watcher.wants((events[index] as WatchEvent).isDelete);
       const list = told.get(watcher);
-      if (list) list.push(index);
-      else told.set(watcher, [index]);
+      if (!list) told.set(watcher, isWanted ? [index] : []);
+      else if (isWanted) list.push(index);
     };
+    // A few watchers cost less than the write itself, however large it is.
+    const matchesMax = Math.max(COLLECTED_EVENTS_MAX, 8 * events.length);
     for (const key of keys) {
       this.#synced.match(keyString(key), tell);
       index++;
-      if (matches <= COLLECTED_EVENTS_MAX) continue;
-      // Too much work for one step: the watchers read this revision from history, in slices.
-      for (const watcher of [...this.#synced]) {
-        if (watcher.position > revision) continue;
+      if (matches <= matchesMax) continue;
+      // Too much work for one step: these watchers read the revision from history, in slices.
+      for (const watcher of told.keys()) {
         watcher.position = revision;
         this.#move(watcher, "unsynced");
       }
-      return;
+      told.clear();
+      matches = 0;
     }
     let others: OtherForms | undefined;
     for (const [watcher, list] of told) {
+      if (list.length === 0) continue;
       let given: readonly WatchEvent[] = events;
       if (watcher.prevKv || list.length < events.length) {
         others ??= new OtherForms(this.#source, events);
@@ -377,7 +384,7 @@ export class WatchHub {
     let matches = 0;
     const upTo = yield* this.#readHistory(from, (change) => {
       if (matches > COLLECTED_EVENTS_MAX) {
-        served = keepSmallest(told);
+        served = keepSmallest(told, change.revision);
         matches = 0;
       }
       served.match(change.key, (watcher) => {
@@ -418,7 +425,9 @@ export class WatchHub {
       if (first === undefined || position < first) first = position;
       if (position >= this.#cursor && (ahead === undefined || position < ahead)) ahead = position;
     }
-    return ahead ?? first;
+    if (ahead !== undefined && ahead <= this.#sweepEnd) return ahead;
+    this.#sweepEnd = this.currentRevision;
+    return first;
   }
 
   /**

@@ -61,6 +61,8 @@ const MESSAGES_PER_TURN = 64;
 const BYTES_PER_MESSAGE = 4096;
 /** Unread messages above which further data is not split yet: a message of 5 bytes needs hundreds in memory. */
 const UNREAD_MESSAGES_MAX = 16;
+/** Smaller pieces of that data are joined, so that a full window has only a few hundred. */
+const BACKLOG_PIECE_BYTES = 1024;
 
 /** The context for the handler, and the listener for the stream's events. */
 export class GrpcCall implements CallContext, StreamEvents, ResultListener<unknown> {
@@ -139,9 +141,13 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       return;
     }
     const rest = this.#backlog?.length ? bytes : this.#split(bytes);
-    if (!rest || !this.#stream.hold(rest.length + PIECE_COST_BYTES)) return;
+    if (!rest) return;
     this.#backlog ??= [];
-    this.#backlog.push(Buffer.from(rest));
+    const backlog = this.#backlog;
+    const last = backlog.at(-1);
+    if (last && last.length < BACKLOG_PIECE_BYTES) {
+      if (this.#stream.hold(rest.length)) backlog[backlog.length - 1] = Buffer.concat([last, rest]);
+    } else if (this.#stream.hold(rest.length + PIECE_COST_BYTES)) backlog.push(Buffer.from(rest));
   }
 
   onEnd(): void {

@@ -58,7 +58,7 @@ export class FrameWriter {
     const chunks = this.#ready;
     const listeners = this.#whenFlushed;
     const socket = this.#socket;
-    if ((chunks.length === 0 && listeners.length === 0) || socket.destroyed) return;
+    if ((chunks.length === 0 && listeners.length === 0) || socket.destroyed || socket.writableEnded) return;
     this.#ready = [];
     this.#readyBytes = 0;
     let mayGoOn = true;

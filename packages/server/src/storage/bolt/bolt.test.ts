@@ -200,8 +200,9 @@ describe("BoltWriter and BoltFile", () => {
       fc.property(fc.nat(image.length - 1), fc.nat(7), (at, bit) => {
         const damaged = Buffer.from(image);
         damaged[at] = (damaged[at] as number) ^ (1 << bit);
-        // A leaf whose count of rows (at offset 10) is too small is still a valid page.
-        fc.pre(at % 1024 !== 10 || (damaged[at] as number) > (image[at] as number));
+        // A page whose count of rows is too small is still valid. The page of `meta` is stored inside another one.
+        const isCount = at % 1024 === 10 || at === image.indexOf("consistent_index") - 22;
+        fc.pre(!isCount || (damaged[at] as number) > (image[at] as number));
         fs.writeFileSync(file, damaged);
         let seen: string | undefined;
         try {
