@@ -57,7 +57,7 @@ export class Keys {
     ctx: RequestContext,
     encoded: (answer: EncodedAnswer) => TxnResponse | T = (answer) => decodeAnswer(TxnResponse, answer),
   ): Answer<TxnResponse | T> {
-    // Otherwise the limit for comparisons would tell anyone how many keys an interval has, and thus their names.
+    // Check permissions first: the limit for comparisons reveals how many keys an interval has.
     if (this.#deps.access.isEnabled && countsKeys(request)) {
       return this.#checkPermissions(request, ctx).then(() => this.#txn(request, ctx, encoded));
     }

@@ -15,6 +15,7 @@ export class JsonError extends Error {
 }
 
 const DEPTH_MAX = 200;
+const SHOWN_NAME_CHARS_MAX = 100;
 /** Limits the length of integers, because parsing takes quadratic time. */
 const INTEGER_CHARS_MAX = 1000;
 const NUMBER = /-?(?:0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?/y;
@@ -82,7 +83,8 @@ export function parseJson(text: string, valuesMax = Number.POSITIVE_INFINITY): J
         for (;;) {
           skipBlank();
           const name = readString();
-          if (name in object) throw new JsonError(`duplicate field ${JSON.stringify(name.substring(0, 100))}`);
+          if (name in object)
+            throw new JsonError(`duplicate field ${JSON.stringify(name.substring(0, SHOWN_NAME_CHARS_MAX))}`);
           skipBlank();
           if (text[at] !== ":") fail();
           at++;

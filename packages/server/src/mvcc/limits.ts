@@ -97,6 +97,8 @@ export const COMPARED_INTERVAL_COST = 50;
 
 /** Events for all watchers together that are collected at once; further watchers are served later. Ours. */
 export const COLLECTED_EVENTS_MAX = 250_000;
+/** Watchers of a write that are notified at once however large it is, as they cost less than the write. Ours. */
+export const CHEAP_WATCHERS_MAX = 8;
 
 /** Size in bytes of the memory shared by a transaction's events; watchers that get only a few receive copies. Ours. */
 export const EVENT_MEMORY_BYTES = 64 * 1024;

@@ -33,6 +33,7 @@ import {
   CATCH_UP_SLICE_BYTES,
   CATCH_UP_SLICES_PER_TURN,
   CATCH_UP_TURN_MS,
+  CHEAP_WATCHERS_MAX,
   COLLECTED_EVENTS_MAX,
 } from "../limits.ts";
 import { loadAt } from "../range/pairs.ts";
@@ -165,7 +166,7 @@ export class WatchHub {
   #pending: { readonly revision: number; readonly log: EventLog }[] = [];
   /** Revision at which the sweep over history continues. */
   #cursor = 0;
-  /** The current revision when the sweep began. It restarts after it, or continuous writes would keep it going forever. */
+  /** Last revision of this sweep. Fixed at its start, so that continuous writes cannot delay the next sweep. */
   #sweepEnd = 0;
   #turn: Timer | undefined;
   /** The slice of the sweep that is being read. */
@@ -244,8 +245,7 @@ export class WatchHub {
       if (!list) told.set(watcher, isWanted ? [index] : []);
       else if (isWanted) list.push(index);
     };
-    // A few watchers cost less than the write itself, however large it is.
-    const matchesMax = Math.max(COLLECTED_EVENTS_MAX, 8 * events.length);
+    const matchesMax = Math.max(COLLECTED_EVENTS_MAX, CHEAP_WATCHERS_MAX * events.length);
     for (const key of keys) {
       this.#synced.match(keyString(key), tell);
       index++;

@@ -57,7 +57,7 @@ const CANCELED = canceledError();
 
 /** Messages of one stream that its handler reads before other streams get their turn. */
 const MESSAGES_PER_TURN = 64;
-/** A message counts as one more for each of these. */
+/** Bytes that count as one further message towards {@link MESSAGES_PER_TURN}. */
 const BYTES_PER_MESSAGE = 4096;
 /** Unread messages above which further data is not split yet: a message of 5 bytes needs hundreds in memory. */
 const UNREAD_MESSAGES_MAX = 16;
