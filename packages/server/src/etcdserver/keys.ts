@@ -12,8 +12,17 @@ import {
 import type { Caller } from "../auth/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/log.ts";
-import { orAborted } from "../lib/wait.ts";
-import { countsKeys, isTxnReadOnly, isTxnSerializable, type MvccStore, readsPastRevision } from "../mvcc/index.ts";
+import { runSlices } from "../lib/slices.ts";
+import { orAborted, yieldToEventLoop } from "../lib/wait.ts";
+import {
+  countsKeys,
+  encodeDeletion,
+  hasManyPreviousPairs,
+  isTxnReadOnly,
+  isTxnSerializable,
+  type MvccStore,
+  readsPastRevision,
+} from "../mvcc/index.ts";
 import type { Backend } from "../storage/index.ts";
 import type { Access } from "./access.ts";
 import type { Answer, EncodedAnswer, RequestContext } from "./api-types.ts";
@@ -47,8 +56,18 @@ export class Keys {
     return proposals.ask({ put: request }, ctx);
   }
 
-  deleteRange(request: DeleteRangeRequest, ctx: RequestContext): Answer<DeleteRangeResponse> {
-    return this.#deps.proposals.ask({ deleteRange: request }, ctx);
+  /** @param encoded converts an encoded response, which contains many previous pairs */
+  deleteRange<T = never>(
+    request: DeleteRangeRequest,
+    ctx: RequestContext,
+    encoded?: (answer: EncodedAnswer) => T,
+  ): Answer<DeleteRangeResponse | T> {
+    const { proposals } = this.#deps;
+    return proposals.ask<DeleteRangeResponse | T>({ deleteRange: request }, ctx, (applied) => {
+      const response = proposals.responseOf<DeleteRangeResponse>(applied);
+      if (!encoded || !hasManyPreviousPairs(response)) return response;
+      return runSlices(encodeDeletion(response), yieldToEventLoop, ctx.signal).then((pieces) => encoded({ pieces }));
+    });
   }
 
   /** @param encoded converts an encoded response, which contains large ranges; by default, decodes it */
@@ -78,6 +97,7 @@ export class Keys {
     encoded: (answer: EncodedAnswer) => TxnResponse | T,
   ): Answer<TxnResponse | T> {
     const { proposals, quota, reads, store } = this.#deps;
+    if (store.longWrite && countsKeys(request)) return store.longWrite.then(() => this.#txn(request, ctx, encoded));
     store.checkCompares(request);
     if (isTxnReadOnly(request)) return reads.txn(request, ctx, encoded);
     if (!quota.allows(costOfTxn(request))) return proposals.refuseForSpace();
@@ -97,6 +117,7 @@ export class Keys {
   async #txnAtRevision<T>(request: TxnRequest, ctx: RequestContext, finish: Finish<T>): Promise<T> {
     const { proposals, store } = this.#deps;
     const caller = await this.#checkPermissions(request, ctx);
+    while (store.longWrite) await store.longWrite;
     store.checkTxn(request);
     return proposals.submit<T>({ txn: request }, caller, finish);
   }

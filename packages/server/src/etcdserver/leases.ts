@@ -39,7 +39,7 @@ export interface LeasesDeps {
   readonly proposals: Proposals;
   readonly quota: Quota;
   readonly reads: Pick<Reads, "noteActivity">;
-  readonly store: Pick<MvccStore, "keysOfLease">;
+  readonly store: Pick<MvccStore, "keysOfLease" | "longWrite">;
   readonly transport: Pick<Transport, "renewLease" | "leaseTimeToLive">;
   observer?: { leaseRenewed?(): void; leaseExpired?(): void } | undefined;
 }
@@ -147,6 +147,7 @@ export class Leases {
   async timeToLiveAsLeader(request: LeaseTimeToLiveRequest): Promise<LeaseTimeToLiveResponse> {
     const { headers, leadership, lessor, store } = this.#deps;
     await leadership.waitApplied();
+    while (store.longWrite) await store.longWrite;
     const lease = lessor.lookup(request.id);
     if (!lease) return { header: headers.now(), id: request.id, ttl: -1, grantedTtl: 0, keys: [] };
     if (!Number.isFinite(lease.remainingMs)) throw new EtcdError("LeaderChanged");

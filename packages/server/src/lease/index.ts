@@ -1,15 +1,14 @@
 /**
  * Leases: a TTL shared by any number of keys. The lessor stores which leases exist and, on the leader only, when they
- * expire. It guarantees that the keys of a lease are deleted in one revision, that a lease never expires by a
- * follower's clock, and that granted leases survive a restart (table `lease`).
+ * expire. It guarantees that a lease never expires by a follower's clock, and that granted leases survive a restart
+ * (table `lease`).
  *
  * The lessor is synchronous and never proposes: the server asks it for expired leases and proposes their revocation.
- * Which keys are attached to a lease is stored in mvcc and read through `LeaseKeys`.
+ * Which keys are attached to a lease is stored in mvcc, which deletes them in one revision.
  */
 export {
   type ExpiredLease,
   type LeaseInfo,
-  type LeaseKeys,
   Lessor,
   type LessorOptions,
   type RenewOutcome,

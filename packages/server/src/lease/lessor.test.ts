@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { EtcdError } from "@etcd-ts/client/wire";
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
-import { keyString, utf8Bytes, utf8Text } from "../lib/bytes.ts";
+import { keyString } from "../lib/bytes.ts";
 import { VirtualClock } from "../lib/clock.ts";
 import type { BackendTxn, ScanOptions } from "../storage/index.ts";
 import { DeadlineQueue } from "./deadline-queue.ts";
@@ -48,7 +48,6 @@ function setUp(options: Partial<LessorOptions> = {}) {
 /** Runs the commands of a golden script and formats their results. */
 function interpreter() {
   const { clock, tx, lessor } = setUp();
-  const keys = new Map<bigint, Uint8Array[]>();
   const seconds = (ms: number) => (Number.isFinite(ms) ? `${ms / 1000}s` : "never");
   return (line: string): string => {
     const [command, ...words] = line.split(" ");
@@ -61,21 +60,13 @@ function interpreter() {
       switch (command) {
         case "grant":
           return `granted ${lessor.grant(tx, { id: id(), ttlSeconds: Number(named["ttl"]) })}s`;
-        case "revoke": {
-          const deleted: string[] = [];
-          lessor.revoke(tx, id(), {
-            keysOfLease: (lease) => keys.get(lease) ?? [],
-            deleteKeys: (_tx, gone) => deleted.push(...gone.map(utf8Text)),
-          });
-          return `revoked, keys [${deleted.join(" ")}]`;
-        }
+        case "revoke":
+          lessor.revoke(tx, id());
+          return "revoked";
         case "renew": {
           const outcome = lessor.renew(id());
           return outcome.kind === "renewed" ? `renewed ${outcome.ttlSeconds}s` : outcome.kind;
         }
-        case "keys":
-          keys.set(id(), words.slice(1).map(utf8Bytes));
-          return "ok";
         case "leases":
           return lessor
             .leases()
@@ -191,7 +182,7 @@ describe("lessor", () => {
     clock.advance(5000);
     const outcome = lessor.renew(1n);
     if (outcome.kind !== "expired") throw new Error(outcome.kind);
-    lessor.revoke(tx, 1n, { keysOfLease: () => [], deleteKeys: () => {} });
+    lessor.revoke(tx, 1n);
     await outcome.settled;
     expect(lessor.renew(1n)).toEqual({ kind: "unknown" });
   });

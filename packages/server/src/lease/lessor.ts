@@ -26,14 +26,6 @@ import {
   LEASE_TTL_MAX_SECONDS,
 } from "./limits.ts";
 
-/** The keys attached to leases, which mvcc stores. */
-export interface LeaseKeys {
-  /** Returns the keys in byte order; empty for a lease without keys. */
-  keysOfLease(id: bigint): Uint8Array[];
-  /** Deletes the keys in one revision; creates no revision if there are none. */
-  deleteKeys(tx: BackendTxn, keys: readonly Uint8Array[]): unknown;
-}
-
 export interface LessorOptions {
   readonly clock: Clock;
   /** Minimum TTL: no lease may expire before an election could complete. */
@@ -161,12 +153,10 @@ export class Lessor {
     return lease.ttlSeconds;
   }
 
-  /** Removes the lease and deletes its keys in byte order, in one revision. Throws LeaseNotFound. */
-  revoke(tx: BackendTxn, id: bigint, keys: LeaseKeys): void {
+  /** Removes a lease whose keys have been deleted. Throws LeaseNotFound. */
+  revoke(tx: BackendTxn, id: bigint): void {
     const lease = this.#leases.get(id);
     if (!lease) throw new EtcdError("LeaseNotFound");
-    const attached = keys.keysOfLease(id);
-    if (attached.length > 0) keys.deleteKeys(tx, attached);
     this.#leases.delete(id);
     this.#expiries.delete(id);
     this.#checkpoints.delete(id);

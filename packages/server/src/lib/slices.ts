@@ -22,6 +22,14 @@ export async function runSlices<T>(work: Slices<T>, pause: () => Promise<void>, 
   }
 }
 
+/** Runs all remaining slices without a pause. */
+export function finishSlices<T>(work: Slices<T>): T {
+  for (;;) {
+    const step = work.next();
+    if (step.done) return step.value;
+  }
+}
+
 /** The client on whose behalf work runs. */
 export interface Client {
   /** Client whose share of the event loop the work uses; absent for work of the process itself. */
@@ -72,6 +80,8 @@ export interface SchedulerOptions {
   readonly clock: Clock;
   /** Lets other work run between two turns. */
   readonly pause: () => Promise<void>;
+  /** Returns a promise while no slice may run. */
+  readonly blocked?: () => Promise<void> | undefined;
   /** Maximum number of queued tasks, per client and in total. */
   readonly waitingPerClientMax: number;
   readonly waitingMax: number;
@@ -105,7 +115,7 @@ export class Scheduler {
    * work. Throws the error of that first slice. `name` describes the work in the log.
    */
   run<T>(work: Slices<T>, client: Client, name: () => string): T | Promise<T> {
-    const isNew = this.#new > 0 || isTurnFull(this.#atOnce, this.#atOnceMs);
+    const isNew = this.#new > 0 || isTurnFull(this.#atOnce, this.#atOnceMs) || !!this.#options.blocked?.();
     if (!isNew) {
       const step = this.#next(work, name);
       if (step.done) return step.value;
@@ -167,10 +177,11 @@ export class Scheduler {
   }
 
   async #run(): Promise<void> {
-    const { clock, pause } = this.#options;
+    const { blocked, clock, pause } = this.#options;
     this.#isRunning = true;
     while (this.#clients.size > 0) {
       await pause();
+      while (blocked?.()) await blocked();
       const startMs = clock.monotonicMs();
       for (let i = 1; this.#turn() && !isTurnFull(i, clock.monotonicMs() - startMs); i++);
     }

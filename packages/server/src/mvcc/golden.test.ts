@@ -96,7 +96,7 @@ class Script {
       }
       case "del": {
         const request = { key, rangeEnd: bytes(words[1]), prevKv: false };
-        const { deleted } = harness.write((tx) => store.deleteRange(tx, request));
+        const { deleted } = harness.apply((tx) => store.deleteRange(tx, request));
         return [`rev=${store.currentRevision} deleted=${deleted}`];
       }
       case "group": {
@@ -107,8 +107,9 @@ class Script {
         return [`rev=${store.currentRevision}`];
       }
       case "revoke": {
-        const keys = store.keysOfLease(BigInt(words[0] as string));
-        harness.write((tx) => store.deleteKeys(tx, keys));
+        const lease = BigInt(words[0] as string);
+        const keys = store.keysOfLease(lease);
+        harness.apply((tx) => store.deleteLeaseKeys(tx, lease));
         return [`rev=${store.currentRevision} keys=[${keys.map(shown).join(" ")}]`];
       }
       case "compact": {

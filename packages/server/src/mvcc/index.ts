@@ -28,3 +28,4 @@ export type { WatchHub, WatchStats } from "./watch/hub.ts";
 export type { WatchCreate, WatchDelivery, WatchStream } from "./watch/stream.ts";
 export { storeFamilies } from "./metrics.ts";
 export { countsKeys } from "./txn.ts";
+export { encodeDeletion, hasManyPreviousPairs } from "./previous-pairs.ts";

@@ -88,8 +88,8 @@ export function countAtLongBounds(reader: BackendReader, range: KeyRange): numbe
   return range.isSingle ? 0 : countAt(range.start) + countAt(range.end);
 }
 
-/** Visits the living keys of a range in order. */
-export function walkLive(reader: BackendReader, range: KeyRange, visit: LiveVisitor): void {
+/** Visits the living keys of a range in order. `withDeleted`: also recently deleted short keys, with an empty row. */
+export function walkLive(reader: BackendReader, range: KeyRange, visit: LiveVisitor, withDeleted = false): void {
   if (range.isSingle) {
     const row = reader.get("live", liveKey(range.start));
     if (row) visit(range.start, row);
@@ -114,8 +114,10 @@ export function walkLive(reader: BackendReader, range: KeyRange, visit: LiveVisi
     }
   };
 
-  reader.scan("live", liveBounds(range), (rowKey, row) => {
+  const { start, end } = liveBounds(range);
+  reader.scan("live", { start, end, withDeleted }, (rowKey, row) => {
     const isLong = isLongLiveKey(rowKey);
+    if (isLong && row.length === 0) return true;
     const first = group[0];
     if (first && !(isLong && isSameLiveGroup(first.rowKey, rowKey))) {
       flushGroup();

@@ -24,6 +24,13 @@ export const READ_SLICE_BYTES = 1024 * 1024;
 /** Rows of older revisions scanned per slice, most of which may be irrelevant for the read. Ours. */
 export const PAST_ROWS_PER_SLICE = 4096;
 
+/** Keys that a write reads or changes per slice, in about 4 ms; and the bytes that count as one more key. Ours. */
+export const WRITE_SLICE_KEYS = 1000;
+export const WRITE_BYTES_PER_KEY = 2048;
+
+/** Changes from which a write is committed before scans continue, as buffered rows are slow to scan. Ours. */
+export const COMMIT_FIRST_CHANGES_MIN = 10_000;
+
 /** Attempts of a read whose revision is compacted in the meantime. Ours. */
 export const READ_ATTEMPTS_MAX = 3;
 

@@ -28,6 +28,8 @@ export class StoreState {
   generation = 0;
   /** Main revision of the last change; ahead of {@link currentRevision} within a write transaction. */
   changedRevision = 1;
+  /** Set while reads must wait for a write that takes several slices: see long-write.ts. Never rejects. */
+  longWrite: Promise<void> | undefined;
   readonly limits: MvccLimits;
   readonly #clock: Clock;
   readonly #pairs = new PairCache(PAIR_CACHE_BYTES_MAX);

@@ -369,7 +369,7 @@ class Run {
     const before = { current: harness.store.currentRevision, keys: rows(harness, "key") };
     let response: TxnResponse;
     try {
-      response = harness.write((tx) => harness.store.txn(tx, request, true));
+      response = harness.apply((tx) => harness.store.txn(tx, request, true));
     } catch (error) {
       // The value or lease of a missing key should be kept: the whole transaction is refused.
       expect(error).toEqual(new EtcdError("KeyNotFound"));
@@ -421,7 +421,7 @@ class Run {
       }
       case "delete": {
         const request = { key: keyBytes(one.key), rangeEnd: keyBytes(one.rangeEnd), prevKv: true };
-        const response = harness.write((tx) => store.deleteRange(tx, request));
+        const response = harness.apply((tx) => store.deleteRange(tx, request));
         const expected = model.deleteRange(one.key, one.rangeEnd);
         expect(response.deleted).toBe(expected.length);
         expect(response.prevKvs.map(wireKv)).toEqual(expected.map(modelKv));
@@ -482,7 +482,7 @@ class Run {
         const attached = model.at(model.currentRevision).filter((row) => row.lease === one.lease && one.lease !== 0n);
         const keysOfLease = store.keysOfLease(one.lease);
         if (one.lease !== 0n) expect(keysOfLease.map(keyString)).toEqual(attached.map((row) => row.key));
-        harness.write((tx) => store.deleteKeys(tx, keysOfLease));
+        harness.apply((tx) => store.deleteLeaseKeys(tx, one.lease));
         const doomed = attached.map((row) => row.key);
         if (doomed.length > 0) {
           model.txn(
@@ -633,6 +633,7 @@ describe("MvccStore against a model of full history", () => {
           firstSliceKeys: 2,
           readSliceKeys: 1,
           txnRangeKeys: 2,
+          writeSliceKeys: 1 + (steps.length % 8),
         });
         const run = new Run(harness);
         for (const one of steps) await run.run(one);

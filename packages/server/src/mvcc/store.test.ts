@@ -33,7 +33,7 @@ function put(harness: Harness, key: string, value = "", more: Partial<PutRequest
 
 function del(harness: Harness, key: string, rangeEnd = "") {
   const request = { key: bytes(key), rangeEnd: bytes(rangeEnd), prevKv: false };
-  return harness.write((tx) => harness.store.deleteRange(tx, request));
+  return harness.apply((tx) => harness.store.deleteRange(tx, request));
 }
 
 const get = (harness: Harness, key: string, rangeEnd = "", more: Partial<RangeRequest> = {}) =>
@@ -53,7 +53,7 @@ const op = {
 };
 
 function txn(harness: Harness, success: RequestOp[], compare: Compare[] = [], failure: RequestOp[] = []): TxnResponse {
-  return harness.write((tx) => harness.store.txn(tx, TxnRequest.create({ compare, success, failure }), true));
+  return harness.apply((tx) => harness.store.txn(tx, TxnRequest.create({ compare, success, failure }), true));
 }
 
 describe("range()", () => {
@@ -435,7 +435,7 @@ describe("watching", () => {
       request: { kind: "requestDeleteRange" as const, value: DeleteRangeRequest.create({ key: bytes(key) }) },
     });
     const told = (success: RequestOp[]) => {
-      harness.write((tx) => harness.store.txn(tx, TxnRequest.create({ success }), true));
+      harness.apply((tx) => harness.store.txn(tx, TxnRequest.create({ success }), true));
       const found = new Map<bigint, { keys: string; pieces: number }>();
       for (let delivery = stream.take(); delivery; delivery = stream.take()) {
         const pieces = piecesOf(delivery.events);
@@ -479,7 +479,7 @@ describe("watching", () => {
     const puts = Array.from({ length: 1000 }, (_, n) => PutRequest.create({ key: bytes(`k${n}`) }));
     const success = puts.map((value) => ({ request: { kind: "requestPut" as const, value } }));
     put(harness, "k", "before");
-    harness.write((tx) => harness.store.txn(tx, TxnRequest.create({ success }), true));
+    harness.apply((tx) => harness.store.txn(tx, TxnRequest.create({ success }), true));
     put(harness, "k", "after");
     expect(watch.stats.slowWatchers).toBe(600);
     watch.catchUpSlice();

@@ -3,12 +3,12 @@
  * put, delete, transaction, compaction and hash, with etcd's own row format. Only block boundaries and a limited cache
  * of recently listed pairs are kept in memory, and opening takes constant time.
  *
- *   apply --- put, deleteRange, txn, deleteKeys, compact ---> WriteTxn ---> backend (key, live, past, leased)
+ *   apply --- put, deleteRange, txn, deleteLeaseKeys, compact -> WriteTxn ---> backend (key, live, past, leased)
  *        \--- endWrite, when the backend's write has returned ------------> watchers
  *   readers - reads (range/reader.ts), hash ------------------------------> backend
  *
- * Writes are synchronous, so partial changes are never visible. Reads, hashes and the removal of compacted rows run in
- * slices.
+ * Reads, hashes, large writes (long-write.ts) and the removal of compacted rows run in slices. Each slice of a write must
+ * run within a write of the backend.
  */
 import type {
   DeleteRangeRequest,
@@ -20,7 +20,6 @@ import type {
 } from "@etcd-ts/client/wire";
 import { EtcdError } from "@etcd-ts/client/wire";
 import { assert } from "../lib/assert.ts";
-import { copyBytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
@@ -30,21 +29,17 @@ import {
   type Backend,
   type BackendReader,
   type BackendTxn,
-  decodeLiveRow,
-  isLongLiveKey,
-  keyOfKeyValue,
-  leasedPrefix,
-  liveKeyOfLeasedKey,
   mainOfRevisionKey,
   readCompactRevisions,
   writeScheduledCompactRevision,
 } from "../storage/index.ts";
-import { type Client, laterSlices, runSlices, type Slices } from "../lib/slices.ts";
-import { Slots, yieldToEventLoop } from "../lib/wait.ts";
+import { type Client, finishSlices, laterSlices, runSlices, type Slices } from "../lib/slices.ts";
+import { orAborted, Slots, yieldToEventLoop } from "../lib/wait.ts";
 import { removeCompacted } from "./compaction.ts";
 import { COUNT_BLOCK_KEYS } from "./counts.ts";
 import { hashAll, hashKeyTable } from "./hash.ts";
 import { readLive } from "./key-index.ts";
+import { readLeaseKeys } from "./lease-keys.ts";
 import {
   COMPACTION_BATCH_ROWS,
   COMPACTION_HASHES_MAX,
@@ -56,8 +51,9 @@ import {
   READ_SLICE_KEYS,
   TXN_AT_ONCE_KEYS,
   WAITING_READS_PER_CLIENT_MAX,
+  WRITE_SLICE_KEYS,
 } from "./limits.ts";
-import { loadLive } from "./range/pairs.ts";
+import { LongWrite } from "./long-write.ts";
 import { RangeReader } from "./range/reader.ts";
 import { isIndexUsable, rebuildIndex } from "./rebuild.ts";
 import { NEVER_COMPACTED, StoreState } from "./state.ts";
@@ -87,6 +83,7 @@ export class MvccStore {
   #compactionHashes: KeyValueHash[] = [];
   /** Queue of compactions, which run one after the other; resolves after the last one. Never rejects. */
   #compactions: Promise<void> = Promise.resolve();
+  #longWrite: LongWrite | undefined;
   #jobs = new AbortController();
   /** Limits concurrent hashes, because each pins a snapshot. */
   readonly #hashing = new Slots(HASHES_MAX);
@@ -116,6 +113,7 @@ export class MvccStore {
       firstSliceKeys: FIRST_SLICE_KEYS,
       readSliceKeys: READ_SLICE_KEYS,
       txnRangeKeys: TXN_AT_ONCE_KEYS,
+      writeSliceKeys: WRITE_SLICE_KEYS,
       heldAnswersBytesMax: HELD_ANSWERS_BYTES_MAX,
       ...options.limits,
     };
@@ -131,6 +129,7 @@ export class MvccStore {
         reader: () => state.backend,
         currentRevision: () => state.currentRevision,
         compactRevision: () => state.compactRevision,
+        longWrite: () => state.longWrite,
       },
       clock: options.clock,
       outboxResponsesMax: this.#limits.outboxResponsesMax,
@@ -238,26 +237,18 @@ export class MvccStore {
 
   /** Returns the keys attached to a lease, in ascending order; the caller owns the result. */
   keysOfLease(lease: bigint): Uint8Array[] {
-    const prefix = leasedPrefix(lease);
-    const keys: Uint8Array[] = [];
-    this.#state.backend.scan("leased", { start: prefix, keysOnly: true }, (rowKey) => {
-      if (Buffer.compare(rowKey.subarray(0, prefix.length), prefix) !== 0) return false;
-      keys.push(copyBytes(liveKeyOfLeasedKey(rowKey)));
-      return true;
-    });
-    if (!keys.some(isLongLiveKey)) return keys;
-    return keys.map((rowKey) => (isLongLiveKey(rowKey) ? this.#wholeKey(rowKey) : rowKey)).sort(Buffer.compare);
+    return finishSlices(readLeaseKeys(this.#state.backend, lease, Number.POSITIVE_INFINITY));
   }
 
-  #wholeKey(rowKey: Uint8Array): Uint8Array {
-    const row = this.#state.backend.get("live", rowKey);
-    assert(row, "a key of a lease is not alive");
-    return copyBytes(keyOfKeyValue(loadLive(this.#state.backend, decodeLiveRow(row))));
+  /** Set during a write of several slices. The next write, {@link keysOfLease} and {@link checkTxn} must await it. */
+  get longWrite(): Promise<void> | undefined {
+    return this.#state.longWrite;
   }
 
   // -------------------------------------------------------------------------------------------------- writes
 
   #begin(tx: BackendTxn): WriteTxn {
+    assert(!this.#longWrite, "a write began before a long one had ended");
     return new WriteTxn(tx, { state: this.#state, leases: this.#leases, isWatched: this.watch.isWatched });
   }
 
@@ -266,12 +257,27 @@ export class MvccStore {
     this.#stats.putBytes += txn.putBytes;
     assert(txn.revision === this.#state.currentRevision + 1, "two write transactions were open at once");
     this.#state.currentRevision = txn.revision;
-    if (txn.log) this.watch.written(txn.revision, txn.log);
+    if (txn.log && !this.#longWrite) this.watch.written(txn.revision, txn.log);
+  }
+
+  *#write<T>(txn: WriteTxn, work: Slices<T>): Slices<T> {
+    const first = work.next();
+    if (first.done) {
+      this.#end(txn);
+      return first.value;
+    }
+    this.#longWrite = new LongWrite(this.#state, this.watch, txn);
+    const result = yield* laterSlices(work);
+    this.#end(txn);
+    this.#longWrite.isWritten = true;
+    return result;
   }
 
   /** Notifies watchers. Called after the backend's write, which may contain several entries, has returned. */
   endWrite(): void {
     this.watch.deliver();
+    this.#longWrite?.afterSlice();
+    if (this.#longWrite?.isWritten) this.#longWrite = undefined;
   }
 
   /**
@@ -287,26 +293,22 @@ export class MvccStore {
     return response;
   }
 
-  deleteRange(tx: BackendTxn, request: DeleteRangeRequest, isAwaited = true): DeleteRangeResponse {
+  deleteRange(tx: BackendTxn, request: DeleteRangeRequest, isAwaited = true): Slices<DeleteRangeResponse> {
     this.#stats.deletes++;
     const txn = this.#begin(tx);
-    const response = txn.deleteRange(request, isAwaited);
-    this.#end(txn);
-    return response;
+    return this.#write(txn, txn.deleteRange(request, isAwaited));
   }
 
   /**
    * Executes a transaction. Throws before writing anything if one of its operations would fail: see checkPath in
    * txn.ts. Large ranges are left to {@link RangeReader.finishTxn}; without a waiting caller, all ranges are skipped.
    */
-  txn(tx: BackendTxn, request: TxnRequest, isAwaited: boolean): TxnResponse {
+  txn(tx: BackendTxn, request: TxnRequest, isAwaited: boolean): Slices<TxnResponse> {
     this.#stats.txns++;
     const txn = this.#begin(tx);
     const path = choosePath(txn, request);
     checkPath(this.#state, this.#leases, path);
-    const response = runPath(txn, path, isAwaited);
-    this.#end(txn);
-    return response;
+    return this.#write(txn, runPath(txn, path, isAwaited));
   }
 
   /** Must be called before a transaction is proposed or read. Throws TooManyOps. */
@@ -321,12 +323,10 @@ export class MvccStore {
     checkPath(this.#state, this.#leases, path);
   }
 
-  /** Deletes the keys of a revoked lease in one revision, in the given order. Returns how many existed. */
-  deleteKeys(tx: BackendTxn, keys: readonly Uint8Array[]): number {
+  /** Deletes the keys of a revoked lease in one revision, in ascending order. */
+  deleteLeaseKeys(tx: BackendTxn, lease: bigint): Slices<void> {
     const txn = this.#begin(tx);
-    const deleted = txn.deleteKeys(keys);
-    this.#end(txn);
-    return deleted;
+    return this.#write(txn, txn.deleteLeaseKeys(lease));
   }
 
   // ---------------------------------------------------------------------------------------------- compaction
@@ -365,6 +365,7 @@ export class MvccStore {
     if (compactionPauseMs > 0) await this.#clock.sleep(compactionPauseMs, signal);
     else await yieldToEventLoop();
     await this.#state.backend.pressure();
+    if (this.longWrite) await orAborted(this.longWrite, signal);
   }
 
   /** Waits, for a limited time, for reads that need rows which the compaction will remove. */

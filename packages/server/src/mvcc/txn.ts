@@ -12,8 +12,9 @@ import {
   type TxnRequest,
   type TxnResponse,
 } from "@etcd-ts/client/wire";
-import { assertNever } from "../lib/assert.ts";
+import { assert } from "../lib/assert.ts";
 import { compareBytes, EMPTY_BYTES } from "../lib/bytes.ts";
+import type { Slices } from "../lib/slices.ts";
 import { type BackendReader, type LiveRow, readKeyValue, SHORT_KEY_BYTES_MAX } from "../storage/index.ts";
 import { countAtLongBounds, readLive, visitLiveRows } from "./key-index.ts";
 import { keyRange } from "./key-range.ts";
@@ -182,8 +183,9 @@ export function checkPath(state: StoreState, leases: LeaseAttacher, path: TxnPat
 function checkPuts(state: StoreState, leases: LeaseAttacher, path: TxnPath): void {
   let nested = 0;
   for (const { request } of path.operations) {
-    if (request?.kind === "requestTxn") checkPuts(state, leases, path.nested[nested++] as TxnPath);
-    if (request?.kind !== "requestPut") continue;
+    if (!request) throw new EtcdError("KeyNotFound");
+    if (request.kind === "requestTxn") checkPuts(state, leases, path.nested[nested++] as TxnPath);
+    if (request.kind !== "requestPut") continue;
     const { key, lease, ignoreValue, ignoreLease } = request.value;
     if ((ignoreValue || ignoreLease) && !readLive(state.backend, key)) throw new EtcdError("KeyNotFound");
     if (lease !== 0n && !leases.has(lease)) throw new EtcdError("LeaseNotFound");
@@ -202,29 +204,30 @@ function checkRanges(state: StoreState, path: TxnPath): void {
  * Executes a checked path. Response headers are empty; the caller sets the outermost one. Skips the ranges if no caller
  * waits for the response, because they change nothing.
  */
-export function runPath(txn: WriteTxn, path: TxnPath, isAwaited: boolean): TxnResponse {
+export function* runPath(txn: WriteTxn, path: TxnPath, isAwaited: boolean): Slices<TxnResponse> {
   let nested = 0;
   let lastPut: ResponseOp | undefined;
-  const responses = path.operations.map(({ request }, index): ResponseOp => {
-    if (!request) throw new EtcdError("KeyNotFound");
-    txn.following = path.operations.length - 1 - index;
-    switch (request.kind) {
-      case "requestRange":
-        return { response: isAwaited ? { kind: "responseRange", value: txn.range(request.value) } : undefined };
-      case "requestPut": {
-        const value = txn.putUnchecked(request.value);
-        // Most puts have the same response, so share it.
-        if (lastPut?.response?.value !== value) lastPut = { response: { kind: "responsePut", value } };
-        return lastPut;
-      }
-      case "requestDeleteRange":
-        return { response: { kind: "responseDeleteRange", value: txn.deleteRange(request.value, isAwaited) } };
-      case "requestTxn":
-        return { response: { kind: "responseTxn", value: runPath(txn, path.nested[nested++] as TxnPath, isAwaited) } };
-      default:
-        return assertNever(request, "operation");
+  const responses: ResponseOp[] = [];
+  while (responses.length < path.operations.length) {
+    if (txn.spend(1)) yield;
+    const { request } = path.operations[responses.length] as RequestOp;
+    assert(request, "an empty operation in a checked path");
+    txn.following = path.operations.length - 1 - responses.length;
+    if (request.kind === "requestRange") {
+      responses.push({ response: isAwaited ? { kind: "responseRange", value: txn.range(request.value) } : undefined });
+    } else if (request.kind === "requestPut") {
+      const value = txn.putUnchecked(request.value);
+      // Most puts have the same response, so share it.
+      if (lastPut?.response?.value !== value) lastPut = { response: { kind: "responsePut", value } };
+      responses.push(lastPut);
+    } else if (request.kind === "requestDeleteRange") {
+      const value = yield* txn.deleteRange(request.value, isAwaited);
+      responses.push({ response: { kind: "responseDeleteRange", value } });
+    } else {
+      const value = yield* runPath(txn, path.nested[nested++] as TxnPath, isAwaited);
+      responses.push({ response: { kind: "responseTxn", value } });
     }
-  });
+  }
   return { header: emptyHeader(), succeeded: path.succeeded, responses };
 }
 

@@ -39,6 +39,8 @@ export interface MvccLimits {
   readonly readSliceKeys: number;
   /** Keys that a transaction's ranges may read while it is applied. */
   readonly txnRangeKeys: number;
+  /** Keys that a write reads or changes per slice. */
+  readonly writeSliceKeys: number;
 }
 
 /**

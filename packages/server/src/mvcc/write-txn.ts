@@ -14,10 +14,12 @@ import type {
 } from "@etcd-ts/client/wire";
 import { EtcdError } from "@etcd-ts/client/wire";
 import { EMPTY_BYTES } from "../lib/bytes.ts";
+import type { Slices } from "../lib/slices.ts";
 import {
   type BackendTxn,
   decodeLiveRow,
   encodeTombstone,
+  isSameLiveGroup,
   keyValueLength,
   type LiveRow,
   leasedKey,
@@ -31,8 +33,10 @@ import {
   writeKeyValue,
   writeRevisionKey,
 } from "../storage/index.ts";
-import { readLive, walkLive } from "./key-index.ts";
-import { keyRange } from "./key-range.ts";
+import { type LiveVisitor, readLive, walkLive } from "./key-index.ts";
+import { type KeyRange, keyRange } from "./key-range.ts";
+import { readLeaseKeys } from "./lease-keys.ts";
+import { WRITE_BYTES_PER_KEY } from "./limits.ts";
 import { Moment } from "./range/moment.ts";
 import { isFiltered, loadLive } from "./range/pairs.ts";
 import { TxnRanges } from "./range/txn-ranges.ts";
@@ -78,6 +82,8 @@ export class WriteTxn {
   following = 0;
   /** Number of changes so far, which is the sub revision of the next one. */
   #count = 0;
+  /** Work in this slice, in keys. */
+  #spent = 0;
   /** Bytes of keys and values put, for the metric. */
   putBytes = 0;
   /**
@@ -110,6 +116,20 @@ export class WriteTxn {
   #logged(): EventLog {
     this.#log ??= new EventLog(this.revision);
     return this.#log;
+  }
+
+  /** Accounts for work on some keys. Returns true if the caller must end the slice. */
+  spend(keys: number): boolean {
+    this.#spent += keys;
+    if (this.#spent < this.#state.limits.writeSliceKeys) return false;
+    this.#spent = 0;
+    // Read further ranges afterwards, because they might have to skip all the deleted rows.
+    this.#ranges = new TxnRanges(0);
+    return true;
+  }
+
+  get changes(): number {
+    return this.#count;
   }
 
   get hasChanges(): boolean {
@@ -171,8 +191,7 @@ export class WriteTxn {
   /** Puts without checks, for operations of a transaction, which are checked together beforehand. */
   putUnchecked(request: PutRequest, before = this.live(request.key)): PutResponse {
     const needsStored = request.prevKv || request.ignoreValue;
-    const previous =
-      before && needsStored ? (readKeyValue(Buffer.from(loadLive(this.#tx, before))) as KeyValue) : undefined;
+    const previous = before && needsStored ? this.#pairOf(before) : undefined;
     // If this transaction has deleted the key before, there is no value or lease to keep.
     const value = request.ignoreValue ? (previous?.value ?? EMPTY_BYTES) : request.value;
     const lease = request.ignoreLease ? (before?.lease ?? 0n) : request.lease;
@@ -219,29 +238,50 @@ export class WriteTxn {
   }
 
   /** Reads the previous pairs, which may be all data of the store, only if a caller waits for the response. */
-  deleteRange(request: DeleteRangeRequest, isAwaited: boolean): DeleteRangeResponse {
-    const matching: { key: Uint8Array; row: LiveRow }[] = [];
-    walkLive(this.#tx, keyRange(request.key, request.rangeEnd), (key, row) => {
-      matching.push({ key, row: decodeLiveRow(row) });
-    });
-    const prevKvs =
-      request.prevKv && isAwaited
-        ? matching.map(({ row }) => readKeyValue(Buffer.from(loadLive(this.#tx, row))) as KeyValue)
-        : [];
-    for (const { key, row } of matching) this.#remove(key, row);
-    return { header: revisionHeader(this.currentRevision), deleted: matching.length, prevKvs };
+  *deleteRange(request: DeleteRangeRequest, isAwaited: boolean): Slices<DeleteRangeResponse> {
+    const countBefore = this.#count;
+    const prevKvs: KeyValue[] = [];
+    for (let range = keyRange(request.key, request.rangeEnd); ; ) {
+      const { found, next } = this.#findSome(range);
+      for (const { key, row } of found) {
+        if (request.prevKv && isAwaited) prevKvs.push(this.#pairOf(row));
+        this.#remove(key, row);
+        if (this.spend(1)) yield;
+      }
+      if (!next) return { header: revisionHeader(this.currentRevision), deleted: this.#count - countBefore, prevKvs };
+      if (this.spend(0)) yield;
+      range = { ...range, start: next };
+    }
   }
 
-  /** Deletes the keys that exist, in the given order; returns their number. */
-  deleteKeys(keys: readonly Uint8Array[]): number {
-    let deleted = 0;
-    for (const key of keys) {
+  /** Returns the first living keys of a range, and the start of the rest. */
+  #findSome(range: KeyRange) {
+    const found: { key: Uint8Array; row: LiveRow }[] = [];
+    let next: Uint8Array | undefined;
+    let left = this.#state.limits.writeSliceKeys;
+    const visit: LiveVisitor = (key, row) => {
+      // Never stop within a group of long keys, because the next scan would read all of it again.
+      if (left-- <= 0 && !isSameLiveGroup(key, found.at(-1)?.key ?? EMPTY_BYTES)) next = key;
+      else if (row.length > 0) found.push({ key, row: decodeLiveRow(row) });
+      else this.#spent++;
+      return !next;
+    };
+    walkLive(this.#tx, range, visit, true);
+    return { found, next };
+  }
+
+  #pairOf(row: LiveRow): KeyValue {
+    const stored = loadLive(this.#tx, row);
+    this.#spent += Math.floor(stored.length / WRITE_BYTES_PER_KEY);
+    return readKeyValue(Buffer.from(stored)) as KeyValue;
+  }
+
+  *deleteLeaseKeys(lease: bigint): Slices<void> {
+    for (const key of yield* readLeaseKeys(this.#tx, lease, this.#state.limits.writeSliceKeys)) {
       const row = readLive(this.#tx, key);
-      if (!row) continue;
-      this.#remove(key, row);
-      deleted++;
+      if (row) this.#remove(key, row);
+      if (this.spend(1)) yield;
     }
-    return deleted;
   }
 
   #remove(key: Uint8Array, row: LiveRow): void {
@@ -249,6 +289,8 @@ export class WriteTxn {
     const main = this.revision;
     const sub = this.#nextSub();
     const stored = encodeTombstone(key);
+    // The key is written four times.
+    this.#spent += Math.floor((4 * key.length) / WRITE_BYTES_PER_KEY);
     const rowKey = liveKey(key);
     this.#last(undefined, undefined);
     tx.put("key", tombstoneKey(main, sub), stored);

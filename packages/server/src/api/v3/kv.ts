@@ -22,7 +22,8 @@ export function kvService({ server, config }: ApiDeps): ServiceRegistration {
     },
     deleteRange(request, call) {
       checkDeleteRangeRequest(request);
-      return server.keys.deleteRange(request, callerOf(call));
+      const ctx = callerOf(call);
+      return server.keys.deleteRange(request, ctx, (answer) => messageOf(server, answer, ctx));
     },
     txn(request, call) {
       checkTxnRequest(request, config.maxTxnOps);

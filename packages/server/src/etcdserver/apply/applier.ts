@@ -18,6 +18,7 @@ import {
 import type { AuthStore } from "../../auth/index.ts";
 import { hexId } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
+import type { Slices } from "../../lib/slices.ts";
 import type { Lessor } from "../../lease/index.ts";
 import type { Cluster } from "../../membership/index.ts";
 import type { MvccStore } from "../../mvcc/index.ts";
@@ -42,6 +43,8 @@ export interface ApplyResult {
   readonly error?: Error | undefined;
   /** For a compaction: resolves when the old revisions have been deleted. */
   readonly compacted?: Promise<void> | undefined;
+  /** For a write that takes several slices: runs the next one. Only the last result is for the caller. */
+  readonly resume?: (() => ApplyResult) | undefined;
 }
 
 export interface ApplyOptions {
@@ -130,25 +133,34 @@ function applyOperation(
   }
   // These requests change nothing, and this member never proposes them.
   if (request.range || request.downgradeVersionTest) return {};
-  if (request.deleteRange) return { response: store.deleteRange(tx, request.deleteRange, options.isAwaited) };
+  if (request.deleteRange) return applySlice(store.deleteRange(tx, request.deleteRange, options.isAwaited));
   if (request.txn) {
     const fitsQuota = quota.allows(costOfTxn(request.txn));
-    return orNoSpace(fitsQuota, { response: store.txn(tx, request.txn, options.isAwaited) });
+    return applySlice(store.txn(tx, request.txn, options.isAwaited), fitsQuota);
   }
   if (request.compaction) return applyCompaction(store, tx, request.compaction);
   if (request.leaseGrant) {
     const fitsQuota = quota.allows(costOfLeaseGrant(request.leaseGrant));
     return orNoSpace(fitsQuota, applyLeaseGrant(lessor, tx, request.leaseGrant));
   }
-  if (request.leaseRevoke) {
-    lessor.revoke(tx, request.leaseRevoke.id, store);
-    return { response: {} };
-  }
+  if (request.leaseRevoke) return applySlice(revokeLease(deps, tx, request.leaseRevoke.id));
   if (request.leaseCheckpoint) return applyLeaseCheckpoint(lessor, tx, request.leaseCheckpoint);
   if (request.alarm) return { response: applyAlarm(deps, tx, request.alarm) };
   const response = deps.auth.apply(tx, request, options.index);
   if (response !== undefined) return { response };
   throw new Error("an entry asks for nothing that this server knows");
+}
+
+function applySlice(work: Slices<unknown>, fitsQuota = true): ApplyResult {
+  const { done, value } = work.next();
+  return done ? orNoSpace(fitsQuota, { response: value }) : { resume: () => applySlice(work, fitsQuota) };
+}
+
+function* revokeLease({ lessor, store }: ApplyDeps, tx: BackendTxn, id: bigint): Slices<object> {
+  if (!lessor.has(id)) throw new EtcdError("LeaseNotFound");
+  yield* store.deleteLeaseKeys(tx, id);
+  lessor.revoke(tx, id);
+  return {};
 }
 
 function orNoSpace(fitsQuota: boolean, result: ApplyResult): ApplyResult {

@@ -1,5 +1,5 @@
 /**
- * Applies committed entries in order, synchronously, one chunk at a time.
+ * Applies committed entries in order, one chunk at a time. A large write takes several slices (mvcc/long-write.ts).
  *
  * A group of entries shares one `backend.write`, which is never split across batches, and one write of the consistent
  * index after their rows. So after a crash, the backend contains the effects of exactly the entries up to its
@@ -69,6 +69,13 @@ export interface ApplyLoopDeps extends ApplyDeps {
   failed(error: unknown): void;
 }
 
+interface StartedRequest {
+  readonly request: InternalRaftRequest;
+  readonly entry: Entry;
+  readonly requestNumber: number | undefined;
+  readonly startMs: number;
+}
+
 type Work =
   | { readonly kind: "entries"; readonly entries: readonly Entry[]; at: number; readonly done: () => void }
   | { readonly kind: "snapshot"; readonly snapshot: Snapshot };
@@ -91,6 +98,8 @@ export class ApplyLoop implements ApplySink {
   #lapMs = 0;
   /** Actions to run after the group, because they affect other modules. */
   #after: (() => void)[] = [];
+  /** Runs the next slice of the first queued entry, if that is partly applied. */
+  #resume: (() => void) | undefined;
 
   constructor(deps: ApplyLoopDeps) {
     this.#deps = deps;
@@ -117,9 +126,21 @@ export class ApplyLoop implements ApplySink {
     if (!this.#isRunning) this.#run();
   }
 
+  /** Finishes a partly applied entry, because earlier ones in its batch cannot be committed without it. */
   stop(): void {
+    const [work] = this.#queue;
     this.#isStopped = true;
     this.#queue = [];
+    try {
+      while (this.#resume && work?.kind === "entries") this.#applyGroup(work.entries, work.at, work.at + 1);
+    } catch (error) {
+      this.#abandonLongWrite(error);
+    }
+  }
+
+  #abandonLongWrite(error: unknown): void {
+    this.#resume = undefined;
+    if (this.#deps.store.longWrite) this.#deps.backend.refuseCommits(error);
   }
 
   /** Resets the state after a snapshot was installed. Its database may be ahead of the snapshot's index. */
@@ -148,6 +169,7 @@ export class ApplyLoop implements ApplySink {
       );
     } catch (error) {
       this.#isStopped = true;
+      this.#abandonLongWrite(error);
       this.#deps.failed(error);
     }
   }
@@ -169,14 +191,17 @@ export class ApplyLoop implements ApplySink {
     while (!this.#isStopped) {
       const work = this.#queue[0];
       if (!work) return undefined;
-      const pressure = deps.backend.pressure();
+      const isResumed = this.#resume !== undefined;
+      const pressure = isResumed
+        ? undefined
+        : (deps.store.longWrite?.then(yieldToEventLoop) ?? deps.backend.pressure());
       if (pressure) return pressure;
       if (work.kind === "snapshot") {
         this.#queue.shift();
         return deps.installSnapshot(work.snapshot);
       }
       if (budget <= 0 || deps.clock.monotonicMs() > untilMs) return yieldToEventLoop();
-      const end = Math.min(work.entries.length, work.at + Math.min(APPLY_GROUP_ENTRIES, budget));
+      const end = Math.min(work.entries.length, work.at + (isResumed ? 1 : Math.min(APPLY_GROUP_ENTRIES, budget)));
       const next = this.#applyGroup(work.entries, work.at, end);
       budget -= next - work.at;
       work.at = next;
@@ -185,6 +210,8 @@ export class ApplyLoop implements ApplySink {
         deps.appliedTo(this.#appliedIndex, this.#confState);
         work.done();
       }
+      // Give the waiting reads a turn between two long writes.
+      if (isResumed && !this.#resume) return yieldToEventLoop();
     }
     return undefined;
   }
@@ -209,7 +236,9 @@ export class ApplyLoop implements ApplySink {
           this.#deps.cluster.store(tx);
           this.#areMembersStored = true;
         }
-        this.#applyEntry(isReplayed ? undefined : tx, entry);
+        if (this.#resume) this.#resume();
+        else this.#applyEntry(isReplayed ? undefined : tx, entry);
+        if (this.#resume) break;
         this.#appliedIndex = entry.index;
         if (!isReplayed) last = entry;
       }
@@ -284,10 +313,19 @@ export class ApplyLoop implements ApplySink {
       return;
     }
     const result = applyRequest(deps, tx, request, { index: entry.index, isAwaited: requestNumber !== undefined });
+    this.#afterSlice({ request, entry, requestNumber, startMs: this.#lapMs }, result);
+  }
+
+  #afterSlice(started: StartedRequest, result: ApplyResult): void {
+    const deps = this.#deps;
+    const { request, entry, requestNumber, startMs } = started;
     const now = deps.clock.monotonicMs();
-    const tookMs = now - this.#lapMs;
+    sectionEnded(now - this.#lapMs, () => `apply of a ${requestKind(request)} of ${entry.data?.length} bytes`);
     this.#lapMs = now;
-    sectionEnded(tookMs, () => `apply of a ${requestKind(request)} of ${entry.data?.length} bytes`);
+    const { resume } = result;
+    this.#resume = resume && (() => this.#afterSlice(started, resume()));
+    if (resume) return;
+    const tookMs = now - startMs;
     if (deps.observer) observeApplied(deps.observer, request, result, tookMs);
     if (tookMs > deps.config.warningApplyDurationMs) this.#warnSlow(request, result, tookMs);
     const { error } = result;
@@ -298,7 +336,7 @@ export class ApplyLoop implements ApplySink {
         return;
       }
     }
-    this.#answer(requestNumber, result, now - tookMs);
+    this.#answer(requestNumber, result, startMs);
   }
 
   #answer(requestNumber: number | undefined, result: ApplyResult, appliedAtMs = 0): void {

@@ -56,7 +56,7 @@ describe("listings by blocks", () => {
         };
         const remove = (from: string, end: string): void => {
           const request = DeleteRangeRequest.create({ key: Buffer.from(from), rangeEnd: Buffer.from(end) });
-          harness.write((tx) => harness.store.deleteRange(tx, request));
+          harness.apply((tx) => harness.store.deleteRange(tx, request));
           for (const key of living.keys()) if (key >= from && key < end) living.delete(key);
           remember();
         };
@@ -131,7 +131,7 @@ it("a block is derived from a cached one, with changes before and after the requ
     living.set(key, `${key}=${value}@${store.currentRevision}`);
   };
   const remove = (key: string): void => {
-    harness.write((tx) => store.deleteRange(tx, DeleteRangeRequest.create({ key: Buffer.from(key) })));
+    harness.apply((tx) => store.deleteRange(tx, DeleteRangeRequest.create({ key: Buffer.from(key) })));
     living.delete(key);
   };
   const lines = (): string[] => [...living].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, line]) => line);

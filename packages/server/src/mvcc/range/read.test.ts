@@ -116,7 +116,7 @@ it("counts at older revisions stay right while blocks are split, merged and empt
     expected.set(harness.store.currentRevision, await countsAt(0));
     const at = (round * 611) % 1500;
     const deleted = { key: Buffer.from(keyOf(at)), rangeEnd: Buffer.from(keyOf(at + round * 4 + 1)) };
-    if (round % 2 === 0) harness.write((tx) => harness.store.deleteRange(tx, DeleteRangeRequest.create(deleted)));
+    if (round % 2 === 0) harness.apply((tx) => harness.store.deleteRange(tx, DeleteRangeRequest.create(deleted)));
     else for (let i = 0; i < round * 5; i++) put(harness, `${keyOf(at)}/${i}`, Buffer.alloc(1));
     for (const [revision, counts] of expected) expect(await countsAt(revision)).toEqual(counts);
   }
@@ -126,7 +126,7 @@ it("a deletion reads the previous pairs only on the member whose caller waits", 
   const request = DeleteRangeRequest.create({ ...ALL, prevKv: true });
   for (const isAwaited of [true, false]) {
     await using harness = await filled(10);
-    const { deleted, prevKvs } = harness.write((tx) => harness.store.deleteRange(tx, request, isAwaited));
+    const { deleted, prevKvs } = harness.apply((tx) => harness.store.deleteRange(tx, request, isAwaited));
     expect([deleted, prevKvs.length]).toEqual([10, isAwaited ? 10 : 0]);
   }
 });
@@ -248,7 +248,7 @@ it("large ranges of a transaction are read after it, each as of its position in 
     remove("k00003"),
     range({ limit: 45 }),
   ];
-  const response = harness.write((tx) => store.txn(tx, TxnRequest.create({ success }), true));
+  const response = harness.apply((tx) => store.txn(tx, TxnRequest.create({ success }), true));
   for (let i = 0; i < 50; i++) put(harness, keyOf(i), Buffer.from("later"));
   const seen: string[] = [];
   const collect = (all: typeof response.responses): void => {

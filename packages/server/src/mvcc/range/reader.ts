@@ -6,7 +6,10 @@
 import { EtcdError, RangeRequest, TxnRequest, type TxnResponse } from "@etcd-ts/client/wire";
 import type { Clock } from "../../lib/clock.ts";
 import { type Client, oneSlice, Scheduler, type Slices } from "../../lib/slices.ts";
+import { liveKey } from "../../storage/index.ts";
+import { readLive } from "../key-index.ts";
 import { READ_ATTEMPTS_MAX, READ_SLICE_BYTES, WAITING_READS_MAX, WAITING_READS_PER_CLIENT_MAX } from "../limits.ts";
+import { hasManyPreviousPairs } from "../previous-pairs.ts";
 import type { StoreState } from "../state.ts";
 import { runReadOnly } from "../txn.ts";
 import type { AnswerPiece, RangeAnswer } from "../types.ts";
@@ -52,6 +55,7 @@ export class RangeReader {
     this.#scheduler = new Scheduler({
       clock,
       pause: nextTurn,
+      blocked: () => state.longWrite,
       waitingPerClientMax: WAITING_READS_PER_CLIENT_MAX,
       waitingMax: WAITING_READS_MAX,
       refuse: () => new EtcdError("TooManyRequests"),
@@ -68,11 +72,18 @@ export class RangeReader {
   #smallPair(request: RangeRequest): RangeAnswer | undefined {
     const { backend, currentRevision: revision } = this.#state;
     const isPlain = request.rangeEnd.length === 0 && request.revision <= 0 && !request.keysOnly && !request.countOnly;
-    if (!isPlain || isFiltered(request)) return undefined;
+    if (!isPlain || isFiltered(request) || this.#mayBeInLongWrite(request.key)) return undefined;
     const stored = peekStored(backend, request.key);
     if (!stored) return { pieces: [], pairs: 0, more: false, count: 0, revision };
     if (stored.length > SMALL_PAIR_BYTES_MAX) return undefined;
     return { pieces: [encodeOnePair(stored)], pairs: 1, more: false, count: 1, revision };
+  }
+
+  #mayBeInLongWrite(key: Uint8Array): boolean {
+    const { backend, changedRevision, currentRevision } = this.#state;
+    if (changedRevision <= currentRevision) return false;
+    const row = readLive(backend, key);
+    return row ? row.main > currentRevision : backend.isInOpenBatch("live", liveKey(key));
   }
 
   *#range(request: RangeRequest, client: Client): Slices<RangeAnswer> {
@@ -119,12 +130,12 @@ export class RangeReader {
     return this.#inSlices(work, client, TxnRequest, request);
   }
 
-  /** Reads the ranges that a transaction left, and encodes its response; `undefined` if there are none. */
+  /** Reads the ranges that a transaction left, and encodes its response; `undefined` if it is complete and small. */
   finishTxn(response: TxnResponse, client: Client): Promise<{ readonly pieces: readonly AnswerPiece[] }> | undefined {
     const revision = lowestUnreadRevision(response);
-    if (revision === undefined) return undefined;
+    if (revision === undefined && !hasManyPreviousPairs(response)) return undefined;
     const rest = (memory: Memory) => readRest(response, memory, this.#bounds);
-    return this.run(this.#hold(revision, client, rest), client, "ranges of a Txn");
+    return this.run(this.#hold(revision ?? this.#state.currentRevision, client, rest), client, "ranges of a Txn");
   }
 
   /** Runs work in slices; the log identifies it by its request. */

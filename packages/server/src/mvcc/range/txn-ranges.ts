@@ -14,6 +14,7 @@ import type { Slices } from "../../lib/slices.ts";
 import { varintLength, writeVarint } from "../../storage/index.ts";
 import { keyRange } from "../key-range.ts";
 import { TXN_AT_ONCE_BYTES } from "../limits.ts";
+import { encodeDeletion } from "../previous-pairs.ts";
 import type { AnswerPiece } from "../types.ts";
 import type { Moment } from "./moment.ts";
 import { type Memory, type PartBounds, readRange } from "./read.ts";
@@ -116,6 +117,8 @@ export function* readRest(
       encoded = asField(1, [RangeResponse.encode({ header }), ...answer.pieces]);
     } else if (response?.kind === "responseTxn") {
       encoded = asField(4, (yield* readRest(response.value, memory, bounds)).pieces);
+    } else if (response?.kind === "responseDeleteRange") {
+      encoded = asField(3, yield* encodeDeletion(response.value));
     } else encoded = [ResponseOp.encode(operation)];
     pieces.push(...asField(3, encoded));
     yield;

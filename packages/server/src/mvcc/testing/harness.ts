@@ -5,7 +5,7 @@ import path from "node:path";
 import { EtcdError, type RangeRequest, RangeResponse, TxnResponse } from "@etcd-ts/client/wire";
 import { VirtualClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
-import type { Client } from "../../lib/slices.ts";
+import type { Client, Slices } from "../../lib/slices.ts";
 import { type Backend, type BackendTxn, INDEX_MARKER_KEY, openBackend } from "../../storage/index.ts";
 import { MvccStore } from "../store.ts";
 import type { AnswerPiece, MvccLimits } from "../types.ts";
@@ -69,6 +69,16 @@ export class Harness implements AsyncDisposable {
     this.store.endWrite();
     if ("refusal" in outcome) throw outcome.refusal;
     return outcome.result;
+  }
+
+  /** Applies one entry that may take several slices, and calls `between` after each but the last. */
+  apply<T>(begin: (tx: BackendTxn) => Slices<T>, between?: () => void): T {
+    const work = this.write(begin);
+    for (;;) {
+      const step = this.write(() => work.next());
+      if (step.done) return step.value;
+      between?.();
+    }
   }
 
   /** `revision`: that of the store when it was read. */

@@ -46,6 +46,8 @@ export interface WatchSource {
   reader(): BackendReader;
   currentRevision(): number;
   compactRevision(): number;
+  /** Returns a promise while history must not be read. */
+  longWrite(): Promise<void> | undefined;
 }
 
 export interface WatchHubOptions {
@@ -134,10 +136,26 @@ class OtherForms {
   detached(index: number): WatchEvent {
     const made = this.#detached[index];
     if (made) return made;
-    const event = (this.#events[index] as WatchEvent).detached();
+    const shared = this.#events[index] as WatchEvent;
+    // Deletions share only small blocks of memory.
+    if (shared.isDelete) return shared;
+    const event = shared.detached();
     this.#detached[index] = event;
     return event;
   }
+}
+
+/** Events of one revision and their recipients. */
+interface Delivery {
+  readonly revision: number;
+  readonly log: EventLog;
+  readonly forms: OtherForms;
+  /** Indexes of the events for each watcher. */
+  readonly recipients: Map<Watcher, number[]>;
+  /** The first event whose recipients are not known yet. */
+  index: number;
+  /** Work so far, in pairs of an event and a watcher. */
+  matches: number;
 }
 
 /** Of the watchers that need `revision`, keeps and returns the quarter with the fewest events. The others come later. */
@@ -164,6 +182,8 @@ export class WatchHub {
   readonly #victims = new Set<Watcher>();
   /** Changes that synced watchers have not been notified of yet. */
   #pending: { readonly revision: number; readonly log: EventLog }[] = [];
+  /** During a write of several slices: the watchers added since its start, and its events. */
+  #longWrite: { readonly added: Set<Watcher>; delivery?: Delivery } | undefined;
   /** Revision at which the sweep over history continues. */
   #cursor = 0;
   /** Last revision of this sweep. Fixed at its start, so that continuous writes cannot delay the next sweep. */
@@ -233,38 +253,73 @@ export class WatchHub {
     }
   }
 
-  #notify(revision: number, { events, keys }: EventLog): void {
-    const told = new Map<Watcher, number[]>();
-    let index = 0;
-    let matches = 0;
+  /** Called after the first slice of a write that takes several. */
+  beginLongWrite(): void {
+    this.#longWrite = { added: new Set() };
+  }
+
+  /** Finds the recipients of a long write's events so far. */
+  prepareLongWrite(revision: number, log: EventLog): void {
+    assert(this.#longWrite, "no long write has begun");
+    this.#longWrite.delivery ??= this.#newDelivery(revision, log);
+    this.#findRecipients(this.#longWrite.delivery);
+  }
+
+  /** Notifies watchers of a long write. Those added after its start read it from history. */
+  endLongWrite(): void {
+    assert(this.#longWrite, "no long write has begun");
+    const { added, delivery } = this.#longWrite;
+    this.#longWrite = undefined;
+    for (const watcher of added) {
+      if (watcher.state === "synced" && watcher.position <= this.currentRevision) this.#move(watcher, "unsynced");
+    }
+    if (delivery) this.#giveAll(delivery);
+  }
+
+  #newDelivery(revision: number, log: EventLog): Delivery {
+    const forms = new OtherForms(this.#source, log.events);
+    return { revision, log, forms, recipients: new Map(), index: 0, matches: 0 };
+  }
+
+  #notify(revision: number, log: EventLog): void {
+    const delivery = this.#newDelivery(revision, log);
+    this.#findRecipients(delivery);
+    this.#giveAll(delivery);
+  }
+
+  #findRecipients(delivery: Delivery): void {
+    const { revision, log, forms, recipients } = delivery;
     const tell = (watcher: Watcher): void => {
       if (revision < watcher.position) return;
-      matches++;
-      const isWanted = watcher.wants((events[index] as WatchEvent).isDelete);
-      const list = told.get(watcher);
-      if (!list) told.set(watcher, isWanted ? [index] : []);
+      delivery.matches++;
+      const { index } = delivery;
+      const isWanted = watcher.wants((log.events[index] as WatchEvent).isDelete);
+      const list = recipients.get(watcher);
+      if (!list) recipients.set(watcher, isWanted ? [index] : []);
       else if (isWanted) list.push(index);
+      // Read previous pairs now, so that a long write spreads this work over its slices.
+      if (isWanted && watcher.prevKv) forms.withPrev(index);
     };
-    const matchesMax = Math.max(COLLECTED_EVENTS_MAX, CHEAP_WATCHERS_MAX * events.length);
-    for (const key of keys) {
-      this.#synced.match(keyString(key), tell);
-      index++;
-      if (matches <= matchesMax) continue;
+    const matchesMax = Math.max(COLLECTED_EVENTS_MAX, CHEAP_WATCHERS_MAX * log.events.length);
+    for (; delivery.index < log.keys.length; delivery.index++) {
+      this.#synced.match(keyString(log.keys[delivery.index] as Uint8Array), tell);
+      if (delivery.matches <= matchesMax) continue;
       // Too much work for one step: these watchers read the revision from history, in slices.
-      for (const watcher of told.keys()) {
+      for (const watcher of recipients.keys()) {
+        if (watcher.state !== "synced") continue;
         watcher.position = revision;
         this.#move(watcher, "unsynced");
       }
-      told.clear();
-      matches = 0;
+      recipients.clear();
+      delivery.matches = 0;
     }
-    let others: OtherForms | undefined;
-    for (const [watcher, list] of told) {
-      if (list.length === 0) continue;
+  }
+
+  #giveAll({ revision, log: { events }, forms, recipients }: Delivery): void {
+    for (const [watcher, list] of recipients) {
+      if (list.length === 0 || watcher.state !== "synced") continue;
       let given: readonly WatchEvent[] = events;
       if (watcher.prevKv || list.length < events.length) {
-        others ??= new OtherForms(this.#source, events);
-        const forms = others;
         given = list.map((at) => (watcher.prevKv ? forms.withPrev(at) : forms.detached(at)));
       }
       if (this.#give(watcher, revision, given)) watcher.position = revision + 1;
@@ -305,6 +360,7 @@ export class WatchHub {
   // ------------------------------------------------------------------------------------------------- streams
 
   add(watcher: Watcher): void {
+    this.#longWrite?.added.add(watcher);
     // Recorded changes may be pending for other watchers, and must not reach this one out of order.
     this.#move(watcher, watcher.position > this.currentRevision ? "synced" : "unsynced");
   }
@@ -342,7 +398,8 @@ export class WatchHub {
 
   #schedule(): void {
     if (this.#turn || this.#isClosed) return;
-    this.#turn = this.#clock.after(0, () => {
+    this.#turn = this.#clock.after(0, async () => {
+      while (this.#source.longWrite()) await this.#source.longWrite();
       this.#turn = undefined;
       try {
         this.#catchUp();

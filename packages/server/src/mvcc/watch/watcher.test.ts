@@ -200,7 +200,7 @@ describe("a watcher's states", () => {
     const keys = Array.from({ length: 2 * CATCH_UP_EVENTS_MIN + 1 }, (_, i) => Buffer.from(`k${i}`));
     for (const key of keys) setting.put(key);
     const all = { key: KEY, rangeEnd: Buffer.from("l") };
-    harness.write((tx) => store.deleteRange(tx, DeleteRangeRequest.create(all)));
+    harness.apply((tx) => store.deleteRange(tx, DeleteRangeRequest.create(all)));
     const deletion = store.currentRevision;
     const early = setting.stream.create({ ...all, startRevision: deletion });
     const gone = setting.stream.create({ ...all, startRevision: deletion });
@@ -229,7 +229,7 @@ describe("a watcher's states", () => {
     const setting = new Setting(harness);
     for (let i = 0; i <= CATCH_UP_EVENTS_MIN; i++) setting.put(Buffer.from(`k${i}`));
     const all = { key: KEY, rangeEnd: Buffer.from("l") };
-    harness.write((tx) => store.deleteRange(tx, DeleteRangeRequest.create(all)));
+    harness.apply((tx) => store.deleteRange(tx, DeleteRangeRequest.create(all)));
     setting.id = setting.stream.create({ ...all, startRevision: store.currentRevision });
     store.watch.catchUpSlice(0);
     setting.put(KEY);

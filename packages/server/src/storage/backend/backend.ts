@@ -10,7 +10,8 @@
  *
  * Guarantees:
  * - A batch ends between two calls of `write`, never inside one, so the changes of one call (an entry's effects and its
- *   consistent index) are committed atomically. Batches become durable in order.
+ *   consistent index) are committed atomically. `holdBatch` extends this to several calls.
+ * - Batches become durable in order.
  * - A written row is visible to every later read: its layer is dropped only after the commit, once the main thread has
  *   renewed its read transaction.
  * - A failed commit is reported once to `onFatal`; nothing is reported as durable afterwards.
@@ -92,6 +93,7 @@ export class LmdbBackend implements Backend {
   /** Pause of the worker between commits: see PAUSE_INTERVALS. */
   #rest: Timer | undefined;
   #isPaused = false;
+  #isHeld = false;
   #isWriting = false;
   #scanning = -1;
   #openSnapshots = 0;
@@ -190,7 +192,7 @@ export class LmdbBackend implements Backend {
       failpoint("beforeWritebackBuf");
     } catch (error) {
       // A partial change must never be committed, so disable all further commits.
-      this.#refuseCommits(error instanceof Error ? error : new Error(String(error)));
+      this.refuseCommits(error);
       throw error;
     } finally {
       this.#isWriting = false;
@@ -199,6 +201,19 @@ export class LmdbBackend implements Backend {
     else if (this.#open.operations > 0) this.#armTimer();
     failpoint("afterWritebackBuf");
     return result;
+  }
+
+  holdBatch(): () => void {
+    assert(this.#isWriting && !this.#isHeld, "a batch is held once, from within a write");
+    this.#isHeld = true;
+    return () => {
+      this.#isHeld = false;
+      this.#continueCommits();
+    };
+  }
+
+  isInOpenBatch(table: Table, key: Uint8Array): boolean {
+    return this.#open.find(indexOf(table), key) !== undefined;
   }
 
   #put(table: Table, key: Uint8Array, value: Uint8Array | undefined): void {
@@ -246,7 +261,7 @@ export class LmdbBackend implements Backend {
 
   /** Freezes the open layer and commits it, unless a commit is running; in that case, its end triggers the next one. */
   #startCommit(): void {
-    if (this.#committing || this.#isPaused || this.#failure || this.#open.operations === 0) return;
+    if (this.#committing || this.#isPaused || this.#isHeld || this.#failure || this.#open.operations === 0) return;
     this.#timer?.cancel();
     this.#timer = undefined;
     this.#rest?.cancel();
@@ -273,14 +288,14 @@ export class LmdbBackend implements Backend {
         this.#restFor(Math.max(durationMs, PAUSE_INTERVALS * this.#batchIntervalMs));
         if (replayed) void replayed.finally(() => layer.release());
         else layer.release();
-        this.#afterCommit();
+        this.#continueCommits();
       },
       (error: Error) =>
         this.#fail(new Error(`failed to commit to ${this.path}: ${reasonOf(error, this.path)}`, { cause: error })),
     );
   }
 
-  #afterCommit(): void {
+  #continueCommits(): void {
     const waiters = this.#waiters;
     this.#waiters = waiters.filter((waiter) => waiter.layer > this.#durable);
     for (const waiter of waiters) if (waiter.layer <= this.#durable) waiter.resolve();
@@ -289,9 +304,9 @@ export class LmdbBackend implements Backend {
     this.relieve();
   }
 
-  /** Disables commits. The layer already frozen may still become durable, but nothing after it. */
-  #refuseCommits(error: Error): void {
+  refuseCommits(cause: unknown): void {
     if (this.#failure) return;
+    const error = cause instanceof Error ? cause : new Error(String(cause));
     this.#failure = error;
     this.#timer?.cancel();
     this.#rest?.cancel();
@@ -303,7 +318,7 @@ export class LmdbBackend implements Backend {
   #fail(error: Error): void {
     if (this.#hasCommitFailed) return;
     this.#hasCommitFailed = true;
-    this.#refuseCommits(error);
+    this.refuseCommits(error);
     // Reads fail after a failed commit, so a write may have thrown before its result arrived. The commit is the cause.
     this.#failure = error;
     this.#options.logger.error("failed to commit backend transaction", { path: this.path, error });

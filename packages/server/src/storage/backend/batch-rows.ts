@@ -31,6 +31,17 @@ function grown(array: Int32Array<ArrayBuffer>): Int32Array<ArrayBuffer> {
   return larger;
 }
 
+/** Size at which a part ends. Positions in a part have 31 bits, but a single deletion can fill gigabytes. */
+const PART_BYTES = 128 * 1024 * 1024;
+
+/** Splits a layer into parts that must be written in order. All but very large layers are a single part. */
+export function* inParts(chunks: readonly Uint8Array[], used: readonly number[]): Generator<BatchRows> {
+  for (let start = 0, end = 0; start < used.length; start = end) {
+    for (let bytes = 0; end < used.length && bytes < PART_BYTES; end++) bytes += used[end] as number;
+    yield new BatchRows(chunks.slice(start, end), used.slice(start, end));
+  }
+}
+
 export class BatchRows {
   /** Has space for a checksum after the last value. */
   readonly bytes: Buffer;

@@ -8,7 +8,7 @@ import { type Database, open, type RootDatabase } from "lmdb";
 import { assert } from "../../lib/assert.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { failpoint } from "../../lib/failpoint.ts";
-import { BatchRows, NO_VALUE } from "./batch-rows.ts";
+import { type BatchRows, inParts, NO_VALUE } from "./batch-rows.ts";
 import { SUM_BYTES, SUMS_MARK, sumBytesOf } from "./sums.ts";
 import { TABLES, type Table } from "./types.ts";
 
@@ -138,13 +138,14 @@ export class Environment {
    */
   commit(chunks: readonly Uint8Array[], used: readonly number[]): number {
     this.requireSpace(used.reduce((sum, bytes) => sum + bytes, 0));
-    const batch = new BatchRows(chunks, used);
     failpoint("beforeStartDBTxn");
     const rows = this.root.transactionSync(() => {
       failpoint("afterStartDBTxn");
       let count = 0;
-      for (let table = 0; table < this.stores.length; table++)
-        count += writeTable(this.stores[table] as Store, batch, table);
+      for (const batch of inParts(chunks, used)) {
+        for (let table = 0; table < this.stores.length; table++)
+          count += writeTable(this.stores[table] as Store, batch, table);
+      }
       failpoint("beforeCommit");
       return count;
     }, 2);

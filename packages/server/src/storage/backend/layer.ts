@@ -35,6 +35,10 @@ export const DEAD = 1;
 /** Positions are byte offsets across all chunks, as if each had this length; an oversized one has a single record. */
 const CHUNK_SPAN = CHUNK_BYTES;
 
+// Positions exceed 32 bits after a very large deletion. The mask still works, because the span is a power of two.
+const chunkOf = (position: number): number => Math.floor(position / CHUNK_SPAN);
+const offsetOf = (position: number): number => position & (CHUNK_SPAN - 1);
+
 /** Pool of reusable chunks, so that a steady load allocates none. */
 export class ChunkPool {
   readonly #free: Buffer[] = [];
@@ -67,8 +71,8 @@ const FIRST_RECORDS = 64;
 const FIRST_SLOTS = 128;
 const NO_ENTRY = -1;
 
-function grown(array: Int32Array<ArrayBuffer>): Int32Array<ArrayBuffer> {
-  const larger = new Int32Array(array.length * 2);
+function grown(array: Float64Array<ArrayBuffer>): Float64Array<ArrayBuffer> {
+  const larger = new Float64Array(array.length * 2);
   larger.set(array);
   return larger;
 }
@@ -93,15 +97,15 @@ export interface SortedKeys {
 class LayerTable implements SortedKeys {
   readonly #chunks: readonly Buffer[];
   /** Positions of the records, in write order. */
-  #records = new Int32Array(FIRST_RECORDS);
+  #records = new Float64Array(FIRST_RECORDS);
   #count = 0;
   /** Number of records that have been added to the index. */
   #indexed = 0;
   /** Hash table with linear probing: entry + 1, or 0 for a free slot. */
   #slots = new Int32Array(FIRST_SLOTS);
   /** By entry: position of the key's newest record, and the key's hash. */
-  #newest = new Int32Array(FIRST_RECORDS);
-  #hashes = new Int32Array(FIRST_RECORDS);
+  #newest = new Float64Array(FIRST_RECORDS);
+  #hashes = new Float64Array(FIRST_RECORDS);
   #entries = 0;
   /** By entry: key as a string, for the entries sorted so far. */
   readonly #names: KeyString[] = [];
@@ -140,8 +144,8 @@ class LayerTable implements SortedKeys {
       if (entry < 0) return slot;
       if (this.#hashes[entry] !== hash) continue;
       const position = this.#newest[entry] as number;
-      const chunk = this.#chunks[Math.floor(position / CHUNK_SPAN)] as Buffer;
-      const at = position % CHUNK_SPAN;
+      const chunk = this.#chunks[chunkOf(position)] as Buffer;
+      const at = offsetOf(position);
       if (((chunk[at + 2] as number) | ((chunk[at + 3] as number) << 8)) !== length) continue;
       let i = 0;
       while (i < length && chunk[at + HEADER_BYTES + i] === bytes[start + i]) i++;
@@ -152,8 +156,8 @@ class LayerTable implements SortedKeys {
   #index(mayMark: boolean): void {
     for (; this.#indexed < this.#count; this.#indexed++) {
       const position = this.#records[this.#indexed] as number;
-      const chunk = this.#chunks[Math.floor(position / CHUNK_SPAN)] as Buffer;
-      const start = (position % CHUNK_SPAN) + HEADER_BYTES;
+      const chunk = this.#chunks[chunkOf(position)] as Buffer;
+      const start = offsetOf(position) + HEADER_BYTES;
       const end = start + ((chunk[start - 6] as number) | ((chunk[start - 5] as number) << 8));
       const hash = hashBytes(chunk, start, end);
       const slot = this.#slotOf(chunk, start, end, hash);
@@ -162,8 +166,8 @@ class LayerTable implements SortedKeys {
         const replaced = this.#newest[known] as number;
         this.#newest[known] = position;
         if (mayMark) {
-          const old = this.#chunks[Math.floor(replaced / CHUNK_SPAN)] as Buffer;
-          old[(replaced % CHUNK_SPAN) + 1] = DEAD;
+          const old = this.#chunks[chunkOf(replaced)] as Buffer;
+          old[offsetOf(replaced) + 1] = DEAD;
         }
         continue;
       }
@@ -196,8 +200,8 @@ class LayerTable implements SortedKeys {
     const fresh: number[] = [];
     for (let entry = this.#names.length; entry < this.#entries; entry++) {
       const position = this.#newest[entry] as number;
-      const chunk = this.#chunks[Math.floor(position / CHUNK_SPAN)] as Buffer;
-      const start = (position % CHUNK_SPAN) + HEADER_BYTES;
+      const chunk = this.#chunks[chunkOf(position)] as Buffer;
+      const start = offsetOf(position) + HEADER_BYTES;
       const end = start + ((chunk[start - 6] as number) | ((chunk[start - 5] as number) << 8));
       this.#names.push(chunk.toString("latin1", start, end) as KeyString);
       fresh.push(entry);
@@ -368,8 +372,8 @@ export class Layer {
   }
 
   #at(position: number): Buffer | null {
-    const chunk = this.chunks[Math.floor(position / CHUNK_SPAN)] as Buffer;
-    const at = position % CHUNK_SPAN;
+    const chunk = this.chunks[chunkOf(position)] as Buffer;
+    const at = offsetOf(position);
     const length = chunk.readUInt32LE(at + 4);
     if (length === DELETED) return null;
     const start = at + HEADER_BYTES + chunk.readUInt16LE(at + 2);
@@ -381,7 +385,6 @@ export class Layer {
     const own = bytes > CHUNK_BYTES / 2;
     const chunk = this.#pool.take(own ? Math.max(bytes, CHUNK_BYTES + 1) : CHUNK_BYTES);
     this.chunks.push(chunk);
-    assert(this.chunks.length < 2 ** 31 / CHUNK_SPAN, "a layer of more than 2 GiB");
     this.used.push(0);
     this.#current = chunk;
     this.#free = own ? bytes : CHUNK_BYTES;

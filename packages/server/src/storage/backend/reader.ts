@@ -236,9 +236,9 @@ export function scanLayers(
       } else if (next !== undefined && from) {
         const value = from.layer.valueOf(table, from.entry);
         for (const cursor of cursors) if (cursor.key === next) cursor.advance();
-        if (value) {
+        if (value || options.withDeleted) {
           left--;
-          if (visit(keyBytes(next), keysOnly ? EMPTY_BYTES : copyBytes(value)) === false) return;
+          if (visit(keyBytes(next), keysOnly || !value ? EMPTY_BYTES : copyBytes(value)) === false) return;
         }
         if (rowKey !== next) continue;
       } else return;

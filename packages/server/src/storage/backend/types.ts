@@ -50,6 +50,8 @@ export interface ScanOptions {
   readonly limit?: number | undefined;
   /** Does not read values; `visit` gets empty ones. */
   readonly keysOnly?: boolean | undefined;
+  /** Also visits buffered deletions, with empty values. Skipping them takes time, which `visit` can thus limit. */
+  readonly withDeleted?: boolean | undefined;
 }
 
 /** Returning `false` stops the scan. Both arrays may be kept. Must not write to the table being scanned. */
@@ -120,6 +122,12 @@ export interface Backend extends BackendReader, AsyncDisposable {
    * treat this as fatal, and no buffered write becomes durable any more.
    */
   write<T>(fn: (tx: BackendTxn) => T): T;
+  /** Keeps the open batch from ending until the result is called, so that several writes are committed atomically. */
+  holdBatch(): () => void;
+  /** Disables commits for good. A batch that has ended may still become durable, but nothing after it. */
+  refuseCommits(cause: unknown): void;
+  /** Returns whether the open batch puts or deletes a row. */
+  isInOpenBatch(table: Table, key: Uint8Array): boolean;
   /** Resolves when everything written before the call is durable in LMDB. Rejects after a failed commit or a close. */
   flush(): Promise<void>;
   /** The error after which nothing is committed any more; undefined if there was none. */
