@@ -1,8 +1,8 @@
-import { PermissionType, PutRequest } from "@etcd-ts/client/wire";
-import { describe, expect, it } from "vitest";
+import { PermissionType, PutRequest, TxnRequest } from "@etcd-ts/client/wire";
+import { describe, expect, it, vi } from "vitest";
 import { EMPTY_BYTES, utf8Bytes } from "../lib/bytes.ts";
 import { InternalRaftRequest } from "../pb/etcdserverpb.ts";
-import { noTokenStore, outcomeOf, StoreHarness } from "./testing/store.ts";
+import { leasesWith, noTokenStore, outcomeOf, StoreHarness } from "./testing/store.ts";
 
 const READ = PermissionType.Read;
 const READ_WRITE = PermissionType.ReadWrite;
@@ -223,8 +223,28 @@ describe("checks", () => {
     expect(read()).toBe("PermissionDenied");
   });
 
+  it("the keys of a lease are looked up once per permitted interval and transaction", async () => {
+    const keys = ["a1", "a2", "a3", "x1", "x2"].map(utf8Bytes);
+    const keysOf = vi.fn(() => keys);
+    await using harness = await StoreHarness.open({ leases: leasesWith(keysOf) });
+    addRoot(harness);
+    harness.apply({ authUserAdd: { name: "u", options: { noPassword: true } } });
+    harness.apply({ authRoleAdd: { name: "r" } });
+    harness.apply({ authRoleGrantPermission: { name: "r", perm: perm(READ_WRITE, "a", "b") } });
+    harness.apply({ authRoleGrantPermission: { name: "r", perm: perm(READ_WRITE, "x", "y") } });
+    harness.apply({ authUserGrantRole: { user: "u", role: "r" } });
+    harness.apply({ authEnable: {} });
+    const success = keys.map((key) => ({ request: { kind: "requestPut" as const, value: { key, lease: 7n } } }));
+    const caller = { username: "u", authRevision: harness.store.revision };
+    const check = () => outcomeOf(() => harness.store.checkTxn(caller, TxnRequest.create({ success })));
+    expect(check()).toBe("ok");
+    expect(keysOf).toHaveBeenCalledTimes(3);
+    keys.push(utf8Bytes("b"));
+    expect(check()).toBe("PermissionDenied");
+  });
+
   it("permissions are the same after a restart", async () => {
-    const leases = { keysOfLease: (id: bigint) => (id === 7n ? [utf8Bytes("other")] : []) };
+    const leases = leasesWith((id) => (id === 7n ? [utf8Bytes("other")] : []));
     await using harness = await StoreHarness.open({ leases });
     addRoot(harness);
     harness.apply({ authUserAdd: { name: "u", options: { noPassword: true } } });

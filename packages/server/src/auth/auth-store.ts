@@ -116,12 +116,13 @@ export class AuthStore {
     this.#checkKeys(caller ?? NOBODY, key, rangeEnd, "read");
   }
 
-  checkPut(caller: Caller | undefined, request: PutRequest): void {
+  checkPut(caller: Caller | undefined, request: PutRequest, checkedLeases?: Set<bigint>): void {
     if (!this.#isEnabled) return;
     const who = caller ?? NOBODY;
     this.#checkKeys(who, request.key, EMPTY_BYTES, "write");
     // Attaching a key to a lease requires permission to revoke the lease.
-    if (request.lease !== 0n) this.checkLeaseWrite(who, request.lease);
+    if (request.lease !== 0n && !checkedLeases?.has(request.lease)) this.checkLeaseWrite(who, request.lease);
+    checkedLeases?.add(request.lease);
     if (request.prevKv) this.#checkKeys(who, request.key, EMPTY_BYTES, "read");
   }
 
@@ -135,7 +136,7 @@ export class AuthStore {
   }
 
   /** Checks every operation of both branches, at every level of nesting. */
-  checkTxn(caller: Caller | undefined, request: TxnRequest): void {
+  checkTxn(caller: Caller | undefined, request: TxnRequest, checkedLeases = new Set<bigint>()): void {
     if (!this.#isEnabled) return;
     for (const { key, rangeEnd } of request.compare) this.checkRange(caller, key, rangeEnd);
     for (const branch of [request.success, request.failure]) {
@@ -145,13 +146,13 @@ export class AuthStore {
             this.checkRange(caller, operation.value.key, operation.value.rangeEnd);
             break;
           case "requestPut":
-            this.checkPut(caller, operation.value);
+            this.checkPut(caller, operation.value, checkedLeases);
             break;
           case "requestDeleteRange":
             this.checkDeleteRange(caller, operation.value);
             break;
           case "requestTxn":
-            this.checkTxn(caller, operation.value);
+            this.checkTxn(caller, operation.value, checkedLeases);
             break;
         }
       }
@@ -176,8 +177,14 @@ export class AuthStore {
 
   #checkLeases(caller: Caller | undefined, leaseIds: Iterable<bigint>, access: Access): void {
     if (!this.#isEnabled || this.#adminRefusal(caller) === undefined) return;
+    const who = caller ?? NOBODY;
     for (const id of leaseIds) {
-      for (const key of this.#leases.keysOfLease(id)) this.#checkKeys(caller ?? NOBODY, key, EMPTY_BYTES, access);
+      // A lease can have millions of keys, so check only the first one in each permitted interval.
+      for (let key = this.#leases.firstKeyOfLease(id, EMPTY_BYTES); key; ) {
+        this.#checkKeys(who, key, EMPTY_BYTES, access);
+        const gap = this.#permissionsOf(who.username)?.[access].gapAfter(key);
+        key = gap && this.#leases.firstKeyOfLease(id, gap);
+      }
     }
   }
 

@@ -8,7 +8,7 @@ import { EMPTY_BYTES, utf8Bytes } from "../lib/bytes.ts";
 import { SeededRandom } from "../lib/random.ts";
 import { InternalRaftRequest, type RequestHeader } from "../pb/etcdserverpb.ts";
 import { Atoms, type Range } from "./testing/atoms.ts";
-import { StoreHarness } from "./testing/store.ts";
+import { leasesWith, StoreHarness } from "./testing/store.ts";
 import type { Caller } from "./types.ts";
 
 const DECISIONS = 1_050_000;
@@ -127,7 +127,7 @@ describe("permissions", () => {
     const pick = <T>(list: readonly T[]): T => list[random.below(list.length)] as T;
     const chance = (oneIn: number) => random.below(oneIn) === 0;
     const model = new Model();
-    await using harness = await StoreHarness.open({ leases: { keysOfLease: (id) => model.leases.get(id) ?? [] } });
+    await using harness = await StoreHarness.open({ leases: leasesWith((id) => model.leases.get(id) ?? []) });
     const { store } = harness;
     const range = (): Range => ({ key: pick(KEYS), rangeEnd: pick(ENDS) });
 

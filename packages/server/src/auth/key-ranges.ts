@@ -5,7 +5,7 @@
  * Ranges are written as in requests: an empty end means a single key, an end of one zero byte means all keys from the
  * start on.
  */
-import { type KeyString, keyString } from "../lib/bytes.ts";
+import { type KeyString, keyBytes, keyString } from "../lib/bytes.ts";
 
 interface Interval {
   readonly start: KeyString;
@@ -44,9 +44,23 @@ export class KeyRanges {
    * alone.
    */
   covers(key: Uint8Array, rangeEnd: Uint8Array): boolean {
-    const intervals = this.#intervals;
-    if (intervals.length === 0) return false;
     const start = keyString(key);
+    const found = this.#lastStartingBy(start);
+    if (!found) return false;
+    if (found.end === undefined) return true;
+    if (start >= found.end) return false;
+    const end = endOf(key, rangeEnd);
+    return end !== undefined && end <= found.end;
+  }
+
+  /** For a key of the set, returns the next key outside of the set; undefined if there is none. */
+  gapAfter(key: Uint8Array): Uint8Array | undefined {
+    const end = this.#lastStartingBy(keyString(key))?.end;
+    return end === undefined ? undefined : keyBytes(end);
+  }
+
+  #lastStartingBy(start: KeyString): Interval | undefined {
+    const intervals = this.#intervals;
     let low = 0;
     let high = intervals.length;
     while (low < high) {
@@ -54,11 +68,6 @@ export class KeyRanges {
       if ((intervals[middle] as Interval).start <= start) low = middle + 1;
       else high = middle;
     }
-    const found = intervals[low - 1];
-    if (!found) return false;
-    if (found.end === undefined) return true;
-    if (start >= found.end) return false;
-    const end = endOf(key, rangeEnd);
-    return end !== undefined && end <= found.end;
+    return intervals[low - 1];
   }
 }

@@ -23,6 +23,6 @@ export interface Credentials {
 
 /** Keys attached to leases, provided by mvcc. */
 export interface LeaseKeys {
-  /** Ascending; empty for a lease without keys or an unknown lease. */
-  keysOfLease(id: bigint): Iterable<Uint8Array>;
+  /** Returns the lowest key of the lease from `start` on, if there is one. */
+  firstKeyOfLease(id: bigint, start: Uint8Array): Uint8Array | undefined;
 }

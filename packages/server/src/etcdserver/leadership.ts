@@ -122,11 +122,11 @@ export class Leadership {
   }
 
   /** Waits until everything committed before the call has been applied. */
-  async waitApplied(): Promise<void> {
+  async waitApplied(limitMs = APPLIED_INDEX_WAIT_MS): Promise<void> {
     const { applied, clock } = this.#deps;
     const index = this.#raft().committedIndex;
     if (index <= applied.reached) return;
-    await applied.waitAtMost(index, APPLIED_INDEX_WAIT_MS, clock);
+    await applied.waitAtMost(index, limitMs, clock);
   }
 
   /**

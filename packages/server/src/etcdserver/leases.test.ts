@@ -5,7 +5,11 @@ import { Leases, type LeasesDeps } from "./leases.ts";
 
 const headers = new Headers({ clusterId: 1n, memberId: 2n, currentRevision: () => 9, raftTerm: () => 3 });
 
-function setUp(isLeader: boolean, outcomes: readonly { readonly kind: string; readonly ttlSeconds?: number }[]) {
+function setUp(
+  isLeader: boolean,
+  outcomes: readonly { readonly kind: string; readonly ttlSeconds?: number }[],
+  longWrite?: Promise<void>,
+) {
   const proposed: unknown[] = [];
   const renewals = [...outcomes];
   const leases = new Leases({
@@ -14,12 +18,13 @@ function setUp(isLeader: boolean, outcomes: readonly { readonly kind: string; re
     leadership: {
       isLocal: isLeader,
       hasTicked: () => true,
-      hasAppliedAll: () => true,
+      hasAppliedAll: () => !longWrite,
       isConfirmed: async () => true,
-      waitApplied: async () => {},
+      waitApplied: async () => longWrite,
       ask: (request: (leaderId: bigint) => Promise<unknown>) => request(7n),
     },
-    lessor: { renew: () => renewals.shift() },
+    store: { longWrite },
+    lessor: { isPrimary: true, has: (id: bigint) => id === 4n, renew: () => renewals.shift() },
     proposals: { proposeLocally: async (body: unknown) => void proposed.push(body), refuseForSpace },
     quota: { allows: () => false },
     reads: { noteActivity: () => {} },
@@ -41,6 +46,11 @@ it("keepAlive() clears a checkpointed TTL through raft before it renews the leas
   const { leases, proposed } = setUp(true, [checkpointed, checkpointed, { kind: "renewed", ttlSeconds: 5 }]);
   expect(await leases.keepAlive(4n, {})).toMatchObject({ ttl: 5 });
   expect(proposed).toEqual([{ leaseCheckpoint: { checkpoints: [{ id: 4n, remainingTtl: 0 }] } }]);
+});
+
+it("keepAlive() renews a known lease during a long write, and waits for the grant of another", async () => {
+  const { leases } = setUp(true, Array(2).fill({ kind: "renewed", ttlSeconds: 5 }), new Promise(() => {}));
+  expect(await Promise.race([leases.keepAlive(3n, {}), leases.keepAlive(4n, {})])).toMatchObject({ id: 4n, ttl: 5 });
 });
 
 it("grant() refuses a lease over quota", async () => {

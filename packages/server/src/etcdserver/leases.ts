@@ -24,7 +24,7 @@ import { costOfLeaseGrant, type Quota } from "./apply/quota.ts";
 import { leaseHex } from "./apply/request-text.ts";
 import type { Headers } from "./headers.ts";
 import type { Leadership } from "./leadership.ts";
-import { LEASE_REVOKES_IN_FLIGHT_MAX } from "./limits.ts";
+import { LEASE_REVOKES_IN_FLIGHT_MAX, RENEWAL_WAIT_MS } from "./limits.ts";
 import type { Proposals } from "./proposals.ts";
 import type { Reads } from "./reads.ts";
 import type { RequestIds } from "./request-ids.ts";
@@ -75,7 +75,7 @@ export class Leases {
   async #keepAlive(header: ResponseHeader, leaseId: bigint, ctx: RequestContext): Promise<LeaseKeepAliveResponse> {
     const { access, leadership, transport } = this.#deps;
     if (access.isEnabled) {
-      if (leadership.isLocal) await leadership.waitApplied();
+      if (leadership.isLocal) await this.#waitBeforeRenewal(leaseId);
       access.auth.store.checkLeaseWrite(await access.requireUser(ctx), leaseId);
     }
     const ttl = await leadership.ask(
@@ -84,6 +84,13 @@ export class Leases {
       ctx,
     );
     return { header, id: leaseId, ttl };
+  }
+
+  /** Waits for a pending grant or revocation, but not for a long write, behind which a known lease could expire. */
+  async #waitBeforeRenewal(leaseId: bigint): Promise<void> {
+    const { leadership, lessor, store } = this.#deps;
+    if (!lessor.isPrimary || !lessor.has(leaseId)) await leadership.waitApplied();
+    else if (!store.longWrite) await leadership.waitApplied(RENEWAL_WAIT_MS).catch(() => {});
   }
 
   /** Like {@link renewAsLeader}, if no waiting is needed; otherwise returns undefined and does nothing. */
@@ -101,7 +108,7 @@ export class Leases {
     const { leadership, lessor, observer, proposals } = this.#deps;
     if (!leadership.isLocal) return undefined;
     if (!(await leadership.isConfirmed())) throw new EtcdError("NotPrimaryLessor");
-    await leadership.waitApplied();
+    await this.#waitBeforeRenewal(leaseId);
     for (;;) {
       const outcome = lessor.renew(leaseId);
       if (outcome.kind === "renewed") {
@@ -161,8 +168,9 @@ export class Leases {
   }
 
   async list(ctx: RequestContext): Promise<LeaseLeasesResponse> {
-    const { access, headers, lessor } = this.#deps;
+    const { access, headers, lessor, store } = this.#deps;
     const caller = await access.requireUser(ctx);
+    while (store.longWrite) await store.longWrite;
     const ids = lessor.leases().map(({ id }) => id);
     access.auth.store.checkLeaseRead(caller, ids);
     return { header: headers.now(), leases: ids.map((id) => ({ id })) };

@@ -3,6 +3,9 @@
 /** Committed but unapplied entries above which new proposals are refused. */
 export const APPLY_LAG_MAX = 5000;
 
+/** Time that the renewal of a known lease waits for earlier entries to be applied. Our own. */
+export const RENEWAL_WAIT_MS = 200;
+
 /** Entries applied before other work gets a turn: about 5 ms at 10 µs per entry. */
 export const APPLY_CHUNK_ENTRIES = 512;
 

@@ -161,9 +161,10 @@ export class Scheduler {
     { client = "", signal }: Client,
     job: { readonly name: () => string; readonly isNew: boolean },
   ): Promise<T> {
-    const { waitingMax, waitingPerClientMax, refuse } = this.#options;
+    const { blocked, waitingMax, waitingPerClientMax, refuse } = this.#options;
     const jobs = this.#clients.get(client) ?? [];
-    if (this.#waiting >= waitingMax || jobs.length >= waitingPerClientMax) {
+    // While all work is blocked, a long queue is not the client's fault.
+    if (this.#waiting >= waitingMax || (jobs.length >= waitingPerClientMax && !blocked?.())) {
       work.return(undefined as T);
       return Promise.reject(refuse());
     }

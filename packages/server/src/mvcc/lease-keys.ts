@@ -6,22 +6,27 @@ import {
   type BackendReader,
   decodeLiveRow,
   isLongLiveKey,
+  isSameLiveGroup,
   keyOfKeyValue,
+  leasedKey,
   leasedPrefix,
+  liveGroupStart,
   liveKeyOfLeasedKey,
 } from "../storage/index.ts";
 import { loadLive } from "./range/pairs.ts";
 
+/** Returns the end of a lease's rows. They are sorted by unsigned ID, so -1 is the last one. */
+const endOfLease = (lease: bigint): Uint8Array | undefined =>
+  lease === -1n ? undefined : leasedPrefix(BigInt.asIntN(64, lease + 1n));
+
 /** Returns the keys of a lease in ascending order. They must not change between the slices. */
 export function* readLeaseKeys(reader: BackendReader, lease: bigint, sliceKeys: number): Slices<Uint8Array[]> {
-  const prefix = leasedPrefix(lease);
   const keys: Uint8Array[] = [];
   let hasLongKeys = false;
-  for (let start: Uint8Array = prefix; ; yield) {
+  for (let start: Uint8Array = leasedPrefix(lease); ; yield) {
     const keysMax = keys.length + sliceKeys;
     let next: Uint8Array | undefined;
-    reader.scan("leased", { start, keysOnly: true }, (rowKey) => {
-      if (compareBytes(rowKey.subarray(0, prefix.length), prefix) !== 0) return false;
+    reader.scan("leased", { start, end: endOfLease(lease), keysOnly: true }, (rowKey) => {
       if (keys.length === keysMax) {
         next = rowKey;
         return false;
@@ -34,6 +39,21 @@ export function* readLeaseKeys(reader: BackendReader, lease: bigint, sliceKeys: 
     if (!next) return hasLongKeys ? keys.sort(compareBytes) : keys;
     start = next;
   }
+}
+
+/** Returns the lowest key of a lease from `start` on. */
+export function firstLeaseKey(reader: BackendReader, lease: bigint, start: Uint8Array): Uint8Array | undefined {
+  const from = leasedKey(lease, isLongLiveKey(start) ? liveGroupStart(start) : start);
+  let first: Uint8Array | undefined;
+  reader.scan("leased", { start: from, end: endOfLease(lease), keysOnly: true }, (rowKey) => {
+    const stored = liveKeyOfLeasedKey(rowKey);
+    if (first && !isSameLiveGroup(first, stored)) return false;
+    const key = isLongLiveKey(stored) ? wholeKey(reader, stored) : stored;
+    if (compareBytes(key, start) >= 0 && (!first || compareBytes(key, first) < 0)) first = key;
+    // A group of long keys is not sorted, so read all of it.
+    return isLongLiveKey(stored);
+  });
+  return first;
 }
 
 function wholeKey(reader: BackendReader, rowKey: Uint8Array): Uint8Array {

@@ -97,3 +97,17 @@ it("watchers get a long write once and whole, even if they were added during it"
   expect(responses[0]?.events[0]?.prevKv?.modRevision).toBe(2);
   expect(stream.take()).toBeUndefined();
 });
+
+it("ranges of an earlier transaction delay compactions while they wait for a long write", async () => {
+  await using harness = await filled();
+  const success = Array(8).fill({ request: { kind: "requestRange", value: RangeRequest.create(all) } });
+  const response = harness.apply((tx) => harness.store.txn(tx, TxnRequest.create({ success }), true));
+  const finish = beginDeletion(harness);
+  const reading = harness.finished(response);
+  const mayCompact = harness.store.reads.untilNoneBefore(KEYS + 2, new AbortController().signal).then(() => true);
+  const isEarly = await Promise.race([mayCompact, passTurns(harness).then(() => false)]);
+  finish();
+  expect(isEarly).toBe(false);
+  expect((await reading).responses.at(-1)?.response?.value).toMatchObject({ count: KEYS });
+  await mayCompact;
+});

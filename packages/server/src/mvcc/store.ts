@@ -39,7 +39,7 @@ import { removeCompacted } from "./compaction.ts";
 import { COUNT_BLOCK_KEYS } from "./counts.ts";
 import { hashAll, hashKeyTable } from "./hash.ts";
 import { readLive } from "./key-index.ts";
-import { readLeaseKeys } from "./lease-keys.ts";
+import { firstLeaseKey, readLeaseKeys } from "./lease-keys.ts";
 import {
   COMPACTION_BATCH_ROWS,
   COMPACTION_HASHES_MAX,
@@ -240,6 +240,10 @@ export class MvccStore {
     return finishSlices(readLeaseKeys(this.#state.backend, lease, Number.POSITIVE_INFINITY));
   }
 
+  firstKeyOfLease(lease: bigint, start: Uint8Array): Uint8Array | undefined {
+    return firstLeaseKey(this.#state.backend, lease, start);
+  }
+
   /** Set during a write of several slices. The next write, {@link keysOfLease} and {@link checkTxn} must await it. */
   get longWrite(): Promise<void> | undefined {
     return this.#state.longWrite;
@@ -390,6 +394,7 @@ export class MvccStore {
     const hashed = { revision, compactRevision: previousRevision, isOfCompaction: true };
     const hash = await runSlices(hashKeyTable(backend, hashed), yieldToEventLoop, signal);
     await this.#waitForReaders(revision, signal);
+    if (this.longWrite) await orAborted(this.longWrite, signal);
     this.#state.removedRevision = revision;
     this.#stats.compactedRows += await removeCompacted(backend, revision, {
       batchRows: this.#limits.compactionBatchRows,
@@ -466,7 +471,7 @@ export class MvccStore {
     try {
       await using snapshot = await this.#state.backend.openSnapshot();
       const startMs = this.#clock.monotonicMs();
-      const result = await this.reads.run(laterSlices(hash(snapshot)), client, "a hash");
+      const result = await orAborted(this.reads.run(laterSlices(hash(snapshot)), client, "a hash"), client.signal);
       took.observe((this.#clock.monotonicMs() - startMs) / 1000);
       return result;
     } finally {

@@ -122,6 +122,8 @@ export interface CallContext {
   readonly signal: AbortSignal;
   /** Calls back when the call is over, at once if it is already. Much cheaper than {@link signal}. */
   whenOver(callback: () => void): void;
+  /** Counts memory towards the limit for all connections until the response is sent; a negative value releases it. */
+  chargeMemory?(bytes: number): void;
   /** Deadline on the server's monotonic clock, in ms; undefined if the caller set none. */
   readonly deadlineMs: number | undefined;
 }

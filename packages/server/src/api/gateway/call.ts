@@ -1,5 +1,7 @@
 /** Call context and metadata of calls through the JSON gateway. */
 import type { TLSSocket } from "node:tls";
+import { Code } from "@etcd-ts/client/wire";
+import { type MemoryAccount, requestMemory } from "../../lib/memory-budget.ts";
 import {
   type CallContext,
   type CallMetadata,
@@ -8,7 +10,7 @@ import {
   type MethodKind,
   type PeerInfo,
   remoteAddressOf,
-  type StatusError,
+  StatusError,
 } from "../../rpc/index.ts";
 
 const METADATA_HEADER = "grpc-metadata-";
@@ -73,6 +75,7 @@ export class GatewayCall implements CallContext {
   /** The request was received completely, so a unary call must be answered. */
   hasRequest = false;
   readonly #abort = new AbortController();
+  #memory: MemoryAccount | undefined;
 
   /** `token` overrides the authentication header of the request. */
   constructor(method: MethodDescriptor, request: HttpRequest, token: string | undefined) {
@@ -90,12 +93,21 @@ export class GatewayCall implements CallContext {
     return this.#abort.signal;
   }
 
+  chargeMemory(bytes: number): void {
+    if (this.signal.aborted) return;
+    this.#memory ??= requestMemory.open(() =>
+      this.end(new StatusError(Code.ResourceExhausted, "etcdserver: too many requests")),
+    );
+    this.#memory.charge(bytes);
+  }
+
   whenOver(callback: () => void): void {
     if (this.signal.aborted) callback();
     else this.signal.addEventListener("abort", callback, { once: true });
   }
 
   end(reason: StatusError): void {
+    this.#memory?.close();
     if (!this.#abort.signal.aborted) this.#abort.abort(reason);
   }
 }

@@ -7,7 +7,6 @@ import { Code, type Codec } from "@etcd-ts/client/wire";
 import type { Clock } from "../../lib/clock.ts";
 import { JsonError, parseJson } from "../../lib/json.ts";
 import type { Logger } from "../../lib/log.ts";
-import { requestMemory } from "../../lib/memory-budget.ts";
 import { type Deferred, deferred, orAborted, Slots, yieldToEventLoop } from "../../lib/wait.ts";
 import {
   type CallHooks,
@@ -192,15 +191,11 @@ export function createGateway(options: GatewayOptions): Gateway {
 
   async function* messages(method: Route["method"], carrier: Carrier, call: GatewayCall): AsyncGenerator<unknown> {
     const splitter = new JsonSplitter();
-    const memory = requestMemory.open(() =>
-      call.end(new StatusError(Code.ResourceExhausted, "etcdserver: too many requests")),
-    );
-    call.whenOver(memory.close);
     let count = 0;
     for await (const piece of textOf(carrier, call)) {
       const bytesBefore = splitter.memoryBytes;
       const texts = splitter.push(piece);
-      memory.charge(splitter.memoryBytes - bytesBefore);
+      call.chargeMemory(splitter.memoryBytes - bytesBefore);
       for (const text of texts) {
         count++;
         if (count % MESSAGES_PER_TURN === 0) await yieldToEventLoop();

@@ -4,12 +4,15 @@ import {
   Election,
   EtcdError,
   EventType,
+  type KeyValue,
   type LeaderKey,
+  LeaderResponse,
   PutRequest,
+  type ResponseHeader,
   TxnRequest,
 } from "@etcd-ts/client/wire";
 import { equalBytes, prefixEnd } from "../../lib/bytes.ts";
-import { type ServiceRegistration, serve } from "../../rpc/index.ts";
+import { EncodedMessage, type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
 import { asUnknown, createdAt, createOrGet, keyUnder, LocalClient, prefixOf, rangeOf } from "./local-client.ts";
 
@@ -33,6 +36,15 @@ export function ifStillLeader(
 function given(leader: LeaderKey | undefined): LeaderKey {
   if (!leader) throw new EtcdError("LeaderFieldMissing");
   return leader;
+}
+
+/** Observers get the same object for an event, and so share its encoded form. */
+const encodedPairs = new WeakMap<KeyValue, Uint8Array>();
+
+function leaderMessage(header: ResponseHeader | undefined, kv: KeyValue): EncodedMessage {
+  const pair = encodedPairs.get(kv) ?? LeaderResponse.encode({ kv });
+  encodedPairs.set(kv, pair);
+  return new EncodedMessage([LeaderResponse.encode({ header }), pair]);
 }
 
 export function electionService({ server }: ApiDeps): ServiceRegistration {
@@ -86,7 +98,7 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
     observe: (requests, out, call) =>
       asUnknown(async () => {
         const client = new LocalClient(server, callerOf(call));
-        const send = async (message: Parameters<typeof out.write>[0]) => {
+        const send = async (message: EncodedMessage) => {
           if (!out.write(message)) await out.drained();
         };
         for await (const request of requests) {
@@ -105,13 +117,17 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
               }
             }
             if (!kv) return;
-            await send({ header, kv });
+            // This observer has its own copy of the pair, both decoded and encoded.
+            const ownBytes = 2 * (kv.key.length + kv.value.length);
+            call.chargeMemory?.(ownBytes);
+            await send(leaderMessage(header, kv));
             watching: for await (const batch of client.watch(kv.key, undefined, (header?.revision ?? 0) + 1)) {
               for (const event of batch.events) {
                 if (event.type === EventType.Delete) break watching;
-                if (event.kv) await send({ header: batch.header, kv: event.kv });
+                if (event.kv) await send(leaderMessage(batch.header, event.kv));
               }
             }
+            call.chargeMemory?.(-ownBytes);
           }
         }
       }),

@@ -12,6 +12,10 @@ import { AuthStore } from "../auth-store.ts";
 import type { TokenStore } from "../tokens.ts";
 import type { LeaseKeys } from "../types.ts";
 
+export const leasesWith = (keysOf: (id: bigint) => readonly Uint8Array[]): LeaseKeys => ({
+  firstKeyOfLease: (id, start) => [...keysOf(id)].sort(Buffer.compare).find((key) => Buffer.compare(key, start) >= 0),
+});
+
 export const noTokenStore: TokenStore = {
   assign: ({ prefix, index }) => `${prefix}.${index}`,
   enable() {},
@@ -47,7 +51,7 @@ export class StoreHarness implements AsyncDisposable {
     this.folder = folder;
     this.#backend = backend;
     this.#tokens = options.tokens ?? noTokenStore;
-    this.#leases = options.leases ?? { keysOfLease: () => [] };
+    this.#leases = options.leases ?? leasesWith(() => []);
     this.#logger = options.logger ?? silentLogger;
     this.#store = this.#open();
   }

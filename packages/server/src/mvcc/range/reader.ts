@@ -135,7 +135,9 @@ export class RangeReader {
     const revision = lowestUnreadRevision(response);
     if (revision === undefined && !hasManyPreviousPairs(response)) return undefined;
     const rest = (memory: Memory) => readRest(response, memory, this.#bounds);
-    return this.run(this.#hold(revision ?? this.#state.currentRevision, client, rest), client, "ranges of a Txn");
+    // Delay compactions from now on, because the first slice may have to wait.
+    const queued = this.#open.open(revision ?? this.#state.currentRevision);
+    return this.run(this.#hold(queued.revision, client, rest), client, "ranges of a Txn").finally(() => queued.close());
   }
 
   /** Runs work in slices; the log identifies it by its request. */
@@ -149,8 +151,8 @@ export class RangeReader {
   }
 
   /** Runs other long work in the client's turns. */
-  run<T>(work: Slices<T>, client: Client, name: string): Promise<T> {
-    return Promise.resolve(this.#scheduler.run(work, client, () => name));
+  async run<T>(work: Slices<T>, client: Client, name: string): Promise<T> {
+    return this.#scheduler.run(work, client, () => name);
   }
 
   /** Must be awaited before each part of a response that is read while it is sent. */

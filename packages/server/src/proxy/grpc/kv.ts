@@ -1,5 +1,5 @@
 /** KV service of the proxy: serializable reads are answered from the cache, everything else is forwarded. */
-import { Code, CompactionResponse, KV, type RangeRequest, type RequestOp, type TxnRequest } from "@etcd-ts/client/wire";
+import { Code, CompactionResponse, KV, type RangeRequest, type TxnRequest } from "@etcd-ts/client/wire";
 import {
   type CallContext,
   type EncodedMessage,
@@ -7,7 +7,7 @@ import {
   type ServiceRegistration,
   StatusError,
 } from "../../rpc/index.ts";
-import type { RangeCache } from "./range-cache.ts";
+import type { Keys, RangeCache } from "./range-cache.ts";
 import { callKeys, optionsOf, tokenOf, type Upstream } from "./upstream.ts";
 
 /** Attempts per endpoint to find a member that is not behind, as in etcd. */
@@ -18,28 +18,20 @@ function revisionOf({ pieces }: EncodedMessage): number {
   return CompactionResponse.decode(pieces[0] as Uint8Array).header?.revision ?? 0;
 }
 
-/** Removes what a transaction reads or writes, whichever branch is taken. */
-function invalidateTxn(cache: RangeCache, { compare, success, failure }: TxnRequest): void {
+/** Returns what a transaction compares or writes, whichever branch is taken. */
+function keysOf({ compare, success, failure }: TxnRequest): Keys[] {
+  const written = [...success, ...failure].flatMap(({ request }): Keys[] => {
+    if (request?.kind === "requestTxn") return keysOf(request.value);
+    return !request || request.kind === "requestRange" ? [] : [request.value];
+  });
   // A client that compares with an old value from the cache must not read it again.
-  for (const each of compare) cache.invalidate(each);
-  for (const { request } of [...success, ...failure]) invalidateOperation(cache, request);
-}
-
-function invalidateOperation(cache: RangeCache, operation: RequestOp["request"]): void {
-  switch (operation?.kind) {
-    case "requestPut":
-    case "requestDeleteRange":
-      cache.invalidate(operation.value);
-      break;
-    case "requestTxn":
-      invalidateTxn(cache, operation.value);
-      break;
-  }
+  return [...compare, ...written];
 }
 
 /** @param isOrdered whether reads never return an older revision than an earlier read */
 export function kvService(upstream: Upstream, cache: RangeCache, isOrdered: boolean): ServiceRegistration {
-  const received = (response: EncodedMessage): EncodedMessage => {
+  const received = (response: EncodedMessage, call: CallContext): EncodedMessage => {
+    call.chargeMemory?.(response.byteLength);
     cache.latestRevision = Math.max(cache.latestRevision, revisionOf(response));
     return response;
   };
@@ -55,16 +47,20 @@ export function kvService(upstream: Upstream, cache: RangeCache, isOrdered: bool
       const revision = revisionOf(response);
       if (revision < minRevision) continue;
       cache.add(request, token, response, revision);
-      return received(response);
+      return received(response, call);
     }
     const text = "etcdclient: no cluster members have a revision higher than the previously received revision";
     throw new StatusError(Code.Unknown, text);
   };
 
   /** Forwards a write. A failed one may still have been applied, so the cache forgets its keys in any case. */
-  const write = async (answer: Promise<EncodedMessage>, invalidate: () => void): Promise<EncodedMessage> => {
+  const write = async (
+    call: CallContext,
+    answer: Promise<EncodedMessage>,
+    invalidate: () => void,
+  ): Promise<EncodedMessage> => {
     try {
-      return received(await answer);
+      return received(await answer, call);
     } finally {
       invalidate();
     }
@@ -73,11 +69,12 @@ export function kvService(upstream: Upstream, cache: RangeCache, isOrdered: bool
   const { range, put, deleteRange, txn, compact } = KV.methods;
   const handlers: Omit<ServiceHandlers<typeof KV>, "rangeStream"> = {
     range: read,
-    put: (request, call) => write(callKeys(upstream, put, request, optionsOf(call)), () => cache.invalidate(request)),
+    put: (request, call) =>
+      write(call, callKeys(upstream, put, request, optionsOf(call)), () => cache.invalidate(request)),
     deleteRange: (request, call) =>
-      write(callKeys(upstream, deleteRange, request, optionsOf(call)), () => cache.invalidate(request)),
+      write(call, callKeys(upstream, deleteRange, request, optionsOf(call)), () => cache.invalidate(request)),
     txn: (request, call) =>
-      write(callKeys(upstream, txn, request, optionsOf(call)), () => invalidateTxn(cache, request)),
+      write(call, callKeys(upstream, txn, request, optionsOf(call)), () => cache.invalidateAll(keysOf(request))),
     async compact(request, call) {
       const response = await callKeys(upstream, compact, request, optionsOf(call));
       cache.compact(request.revision);

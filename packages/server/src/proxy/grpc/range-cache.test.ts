@@ -19,6 +19,15 @@ describe("RangeCache", () => {
     expect([cache.hits, cache.misses, cache.size]).toEqual([1, 3, 1]);
   });
 
+  it("keeps no long requests, and nothing after a write of very many keys", () => {
+    const cache = new RangeCache();
+    for (const key of ["a", "b", "c".repeat(10_000)]) cache.add(read(key), "", response("x"), 5);
+    cache.invalidateAll([read("a"), read("z")]);
+    expect(cache.size).toBe(1);
+    cache.invalidateAll(Array(1000).fill(read("z")));
+    expect(cache.size).toBe(0);
+  });
+
   it("forgets the reads that a write concerns, except those at a given revision", () => {
     const reads = {
       key: read("b"),

@@ -2,7 +2,7 @@
  * Responses to Range requests, for serializable reads. A write or a compaction through this proxy removes what it has
  * changed. Changes by other clients of the cluster are not noticed, as in etcd's proxy: a serializable read may be old.
  */
-import { EtcdError, type KeyValue, RangeRequest } from "@etcd-ts/client/wire";
+import { EtcdError, RangeRequest } from "@etcd-ts/client/wire";
 import { type KeyString, keyString } from "../../lib/bytes.ts";
 import type { EncodedMessage } from "../../rpc/index.ts";
 
@@ -10,6 +10,15 @@ import type { EncodedMessage } from "../../rpc/index.ts";
 const ENTRIES_MAX = 2048;
 /** Total size of the responses; etcd has no such limit. */
 const BYTES_MAX = 64 * 1024 * 1024;
+/** Longer requests are not cached, so that all of them together use little memory. Includes the token. */
+const REQUEST_BYTES_MAX = 8192;
+/** Each key or interval of a write costs a scan of the cache, so a write with more of them empties it instead. */
+const INVALIDATIONS_MAX = 256;
+
+export interface Keys {
+  readonly key: Uint8Array;
+  readonly rangeEnd?: Uint8Array;
+}
 
 interface Entry {
   readonly response: EncodedMessage;
@@ -27,7 +36,7 @@ interface KeySpan {
 /** Sorts after every key. */
 const LAST = "\u{ffff}";
 
-function spanOf({ key, rangeEnd }: { readonly key: KeyValue["key"]; readonly rangeEnd?: Uint8Array }): KeySpan {
+function spanOf({ key, rangeEnd }: Keys): KeySpan {
   const start = keyString(key);
   const end = keyString(rangeEnd ?? new Uint8Array(0));
   return { start, end: end === "" ? `${start}\0` : end === "\0" ? LAST : end };
@@ -72,6 +81,7 @@ export class RangeCache {
     const isPinned = request.revision > 0;
     if (isPinned ? request.revision <= this.#compactedRevision : revision < this.latestRevision) return;
     const id = idOf(request, token);
+    if (id.length > REQUEST_BYTES_MAX) return;
     this.#delete(id);
     this.#entries.set(id, { response, revision, range: isPinned ? undefined : spanOf(request) });
     this.#bytes += response.byteLength;
@@ -82,11 +92,16 @@ export class RangeCache {
   }
 
   /** Removes the responses with any of these keys. */
-  invalidate(keys: { readonly key: Uint8Array; readonly rangeEnd?: Uint8Array }): void {
+  invalidate(keys: Keys): void {
     const { start, end } = spanOf(keys);
     for (const [id, { range }] of this.#entries) {
       if (range && range.start < end && start < range.end) this.#delete(id);
     }
+  }
+
+  invalidateAll(list: readonly Keys[]): void {
+    if (list.length > INVALIDATIONS_MAX) for (const id of this.#entries.keys()) this.#delete(id);
+    else for (const keys of list) this.invalidate(keys);
   }
 
   compact(revision: number): void {

@@ -174,13 +174,12 @@ export class SharedWatches {
     // The header has the current revision if the events are old, and the revision of the events if they are new.
     watch.isBehind = batch.revision < (batch.response.header?.revision ?? 0);
     if (batch.response.events.length > 0) this.sharedEvents += receivers.size - 1;
-    const full = [...receivers].filter((receiver) => !receiver.deliver(batch));
-    if (full.length === 0) return;
-    if (full.length === receivers.size) {
+    const full = new Set([...receivers].filter((receiver) => !receiver.deliver(batch)));
+    if (full.size === 0) return;
+    if (full.size === receivers.size) {
       watch.isWaiting = true;
-      await Promise.race(full.map((receiver) => receiver.drained()));
+      await Promise.race([...full].map((receiver) => receiver.drained().then(() => full.delete(receiver))));
       watch.isWaiting = false;
-      return;
     }
     for (const receiver of full) {
       this.#leave(receiver);

@@ -38,6 +38,7 @@ class ClientWatcher implements Receiver {
   isBehind: boolean;
   readonly #id: bigint;
   readonly #request: WatchCreateRequest;
+  readonly #filters: ReadonlySet<number>;
   readonly #out: Sink;
   readonly #onEnd: () => void;
   /** Header of the last response. */
@@ -53,6 +54,7 @@ class ClientWatcher implements Receiver {
     this.rangeEnd = request.rangeEnd;
     this.#id = id;
     this.#request = request;
+    this.#filters = new Set(request.filters);
     this.header = header;
     const currentRevision = header?.revision ?? 0;
     this.nextRevision = request.startRevision > 0 ? request.startRevision : currentRevision + 1;
@@ -78,9 +80,8 @@ class ClientWatcher implements Receiver {
   }
 
   #wants(event: Event): boolean {
-    const { filters } = this.#request;
     if ((event.kv?.modRevision ?? 0) < this.nextRevision) return false;
-    return !filters.includes(event.type === EventType.Put ? FilterType.NoPut : FilterType.NoDelete);
+    return !this.#filters.has(event.type === EventType.Put ? FilterType.NoPut : FilterType.NoDelete);
   }
 
   async drained(): Promise<void> {

@@ -113,6 +113,10 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     return this.#abort.signal;
   }
 
+  chargeMemory(bytes: number): void {
+    this.#stream.chargeMemory(bytes);
+  }
+
   whenOver(callback: () => void): void {
     if (this.over) callback();
     else if (this.#whenOver) this.#whenOver.push(callback);

@@ -446,6 +446,18 @@ describe("many streams", () => {
     expect(small.isClosed()).toBe(true);
   });
 
+  it("count the memory of their responses until they end", async () => {
+    const onRequest = (stream: ServerStream): void => {
+      stream.chargeMemory(5 * STREAM_COST_BYTES);
+      if (stream.id < 10) stream.finish(OK);
+    };
+    const { wire, isClosed } = open({ memory: new MemoryBudget(10 * STREAM_COST_BYTES), onRequest });
+    await send(wire, PREFACE, SETTINGS, requests(6));
+    expect(isClosed()).toBe(false);
+    await send(wire, headers(13));
+    expect(isClosed()).toBe(true);
+  });
+
   it("release their memory when they are answered", async () => {
     const memory = new MemoryBudget(3 * STREAM_COST_BYTES);
     const { wire, isClosed } = open({ memory, onRequest: (stream) => stream.hold(10_000) && stream.finish(OK) });

@@ -31,12 +31,12 @@ export class Multiplexer {
   streamWindow = DEFAULT_WINDOW_BYTES;
   /** Sent bytes not yet returned with WINDOW_UPDATE. Each counts twice: for its stream and for the connection. */
   returnable = 0;
-  readonly #memory: MemoryAccount;
+  readonly memory: MemoryAccount;
   #heldBytes = 0;
   #onEmpty: (() => void) | undefined;
 
   constructor(writer: FrameWriter, guard: AbuseGuard, memory: MemoryAccount) {
-    this.#memory = memory;
+    this.memory = memory;
     this.writer = writer;
     this.guard = guard;
   }
@@ -49,11 +49,11 @@ export class Multiplexer {
 
   add(stream: ServerStream): void {
     this.streams.set(stream.id, stream);
-    this.#memory.charge(stream.costBytes);
+    this.memory.charge(stream.costBytes);
   }
 
   remove(stream: ServerStream): void {
-    this.#memory.charge(-stream.costBytes);
+    this.memory.charge(-stream.costBytes);
     this.streams.delete(stream.id);
     this.#waiting.delete(stream);
     if (this.streams.size === 0) this.#onEmpty?.();
@@ -75,7 +75,7 @@ export class Multiplexer {
   /** Counts buffered request bytes; a negative value releases them. Returns false if the limit is exceeded. */
   hold(bytes: number): boolean {
     this.#heldBytes += bytes;
-    this.#memory.charge(bytes);
+    this.memory.charge(bytes);
     return this.#heldBytes <= RECEIVE_BUFFER_BYTES_MAX;
   }
 

@@ -26,7 +26,7 @@ export class ServerStream {
   /** Time at which the request arrived, on the monotonic clock. */
   readonly openedMs: number;
   /** Approximate memory that the stream uses while it is open. */
-  readonly costBytes: number;
+  costBytes: number;
   readonly #multiplexer: Multiplexer;
   events: StreamEvents | undefined;
   /** The client has half-closed the stream. */
@@ -60,6 +60,13 @@ export class ServerStream {
   }
 
   // ---- the response
+
+  /** Counts memory for the response until the stream closes. May close this connection or another one. */
+  chargeMemory(bytes: number): void {
+    if (this.isGone) return;
+    this.costBytes += bytes;
+    this.#multiplexer.memory.charge(bytes);
+  }
 
   sendHeaders(fields: HeaderList | RepeatedFields): void {
     if (this.isGone || this.hasHeaders) return;

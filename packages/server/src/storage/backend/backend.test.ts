@@ -13,6 +13,7 @@ import { deferred } from "../../lib/wait.ts";
 import { LmdbBackend, openBackend } from "./backend.ts";
 import { DatabaseFile } from "./database-file.ts";
 import { Environment } from "./environment.ts";
+import { CHUNK_BYTES, ChunkPool, Layer } from "./layer.ts";
 import type { BackendOptions, BackendReader, ScanOptions, Table } from "./types.ts";
 
 const folders: string[] = [];
@@ -49,6 +50,31 @@ function rows(reader: BackendReader, table: Table, scan: ScanOptions = {}): [str
   });
   return seen;
 }
+
+it("commits a very large batch in parts, with the last write of each key", async () => {
+  await using backend = await openBackend(options(temporaryFolder(), { commits: "inline" }));
+  const filler = Buffer.alloc(1024 * 1024);
+  backend.write((tx) => {
+    for (const key of ["a", "b", "c"]) tx.put("meta", utf8Bytes(key), utf8Bytes("old"));
+    for (let i = 0; i < 130; i++) tx.put("key", utf8Bytes("filler"), filler);
+    tx.put("meta", utf8Bytes("a"), utf8Bytes("new"));
+    tx.delete("meta", utf8Bytes("b"));
+  });
+  await backend.flush();
+  expect(Object.fromEntries(rows(backend, "meta"))).toEqual({ a: "new", c: "old" });
+});
+
+it("a layer holds more than 2 GiB", () => {
+  const layer = new Layer(new ChunkPool());
+  const space = { bytes: new Uint8Array(0), keyAt: 0, valueAt: 0 };
+  // The values are never written, so they take no physical memory.
+  for (let bytes = 0; bytes <= 2 ** 31; bytes += CHUNK_BYTES) layer.reserve(0, 1, CHUNK_BYTES, space);
+  for (const key of [1, 2]) {
+    layer.reserve(0, 1, 1, space);
+    space.bytes.set([key, 10 * key], space.keyAt);
+  }
+  expect(layer.find(0, Uint8Array.of(2))).toEqual(Buffer.of(20));
+});
 
 type Model = Map<Table, Map<KeyString, KeyString>>;
 

@@ -1,0 +1,25 @@
+import { PutRequest } from "@etcd-ts/client/wire";
+import { expect, it } from "vitest";
+import { utf8Text } from "../lib/bytes.ts";
+import { SHORT_KEY_BYTES_MAX } from "../storage/index.ts";
+import { Harness } from "./testing/harness.ts";
+
+it.for([5n, -1n, -2n, 2n ** 63n - 1n])("finds the short and long keys of lease %s in order", async (lease) => {
+  await using harness = await Harness.open();
+  const { store } = harness;
+  const put = (key: string, id: bigint): void => {
+    harness.leases.add(id);
+    harness.write((tx) => store.put(tx, PutRequest.create({ key: Buffer.from(key), lease: id })));
+  };
+  const group = (letter: string) => ["", "1", "2", "3", "4"].map((end) => letter.repeat(SHORT_KEY_BYTES_MAX) + end);
+  const keys = ["a", ...group("k"), ...group("l").slice(1), "z"];
+  for (const key of keys) put(key, lease);
+  put("previous", lease - 1n);
+  put("next", BigInt.asIntN(64, lease + 1n));
+
+  expect(store.keysOfLease(lease).map(utf8Text)).toEqual(keys);
+  for (const start of ["", ...keys, ...keys.map((key) => `${key}\0`)]) {
+    const first = store.firstKeyOfLease(lease, Buffer.from(start));
+    expect(first && utf8Text(first)).toBe(keys.find((key) => key >= start));
+  }
+});
