@@ -308,7 +308,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
         if (ttl === 0) throw new EtcdError("LeaseNotFound");
         return ttl;
       },
-      leaseTimeToLive: (request) => server.leases.timeToLiveAsLeader(request),
+      leaseTimeToLive: (request, signal) => server.leases.timeToLiveAsLeader(request, { signal }),
     });
     for (const { id, peerUrls } of booted.remotes) transport.addRemote(id, peerUrls);
     const loopWatch = new LoopWatch(clock, logger);

@@ -1,13 +1,22 @@
 /** The attacked cluster: three members, the leader of which listens on every kind of port, with honest clients. */
 import path from "node:path";
 import { connect, putOp } from "@etcd-ts/client";
-import { PermissionType } from "@etcd-ts/client/wire";
+import { Lease, PermissionType } from "@etcd-ts/client/wire";
 import { Authority } from "../harness/certificates.ts";
 import { Inspector, inspectable } from "../harness/inspector.ts";
 import { freePort, type Member } from "../harness/processes.ts";
 import { type Slot, TestCluster, threeOfOurs } from "../harness/test-cluster.ts";
 import { returnedTo, type Vitals, vitalsOf } from "../harness/vitals.ts";
-import { BIG_KEY, Finding, HOSTILE_PREFIX, type Port, STORED_KEYS, stored, type Target } from "./attacker.ts";
+import {
+  BIG_KEY,
+  Finding,
+  HOSTILE_PREFIX,
+  type Port,
+  STORED_KEYS,
+  STORED_LEASE,
+  stored,
+  type Target,
+} from "./attacker.ts";
 import { HONEST_PREFIX, HonestClients } from "./honest.ts";
 
 const PASSWORD = "correct";
@@ -130,9 +139,12 @@ export class Site implements AsyncDisposable {
 /** Stores the attackers' keys, creates the users and enables authentication. */
 async function prepare(endpoint: string): Promise<Pick<Target, "guestToken" | "rootToken">> {
   const client = await connect({ endpoints: [endpoint] });
+  await client.call(Lease.methods.leaseGrant, { id: STORED_LEASE, ttl: 24 * 3600 });
   for (let n = 0; n < STORED_KEYS; n += OPERATIONS_A_TRANSACTION) {
     const puts = Array.from({ length: OPERATIONS_A_TRANSACTION }, (_, i) =>
-      putOp(`${stored.key}${String(n + i).padStart(5, "0")}`, `${(n + i) * 7919}`.padEnd(100, "v")),
+      putOp(`${stored.key}${String(n + i).padStart(5, "0")}`, `${(n + i) * 7919}`.padEnd(100, "v"), {
+        lease: STORED_LEASE,
+      }),
     );
     await client.kv
       .txn()

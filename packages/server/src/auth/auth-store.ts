@@ -161,31 +161,33 @@ export class AuthStore {
 
   /** Throws unless the caller may write every key attached to the lease. */
   checkLeaseWrite(caller: Caller | undefined, leaseId: bigint): void {
-    this.#checkLeases(caller, [leaseId], "write");
+    this.#checkLease(caller, leaseId, "write");
   }
 
-  /** Throws unless the caller may read every key attached to any of the leases. */
-  checkLeaseRead(caller: Caller | undefined, leaseIds: Iterable<bigint>): void {
-    this.#checkLeases(caller, leaseIds, "read");
+  /** Throws unless the caller may read every key attached to the lease. */
+  checkLeaseRead(caller: Caller | undefined, leaseId: bigint): void {
+    this.#checkLease(caller, leaseId, "read");
   }
 
   /** Throws unless the caller may read these keys, which are attached to a lease. */
   checkLeaseKeys(caller: Caller | undefined, keys: readonly Uint8Array[]): void {
-    if (!this.#isEnabled || this.#adminRefusal(caller) === undefined) return;
+    if (!this.#isEnabled || this.#isRoot(caller)) return;
     for (const key of keys) this.#checkKeys(caller ?? NOBODY, key, EMPTY_BYTES, "read");
   }
 
-  #checkLeases(caller: Caller | undefined, leaseIds: Iterable<bigint>, access: Access): void {
-    if (!this.#isEnabled || this.#adminRefusal(caller) === undefined) return;
+  #checkLease(caller: Caller | undefined, id: bigint, access: Access): void {
+    if (!this.#isEnabled || this.#isRoot(caller)) return;
     const who = caller ?? NOBODY;
-    for (const id of leaseIds) {
-      // A lease can have millions of keys, so check only the first one in each permitted interval.
-      for (let key = this.#leases.firstKeyOfLease(id, EMPTY_BYTES); key; ) {
-        this.#checkKeys(who, key, EMPTY_BYTES, access);
-        const gap = this.#permissionsOf(who.username)?.[access].gapAfter(key);
-        key = gap && this.#leases.firstKeyOfLease(id, gap);
-      }
+    // A lease can have millions of keys, so check only the first one in each permitted interval.
+    for (let key = this.#leases.firstKeyOfLease(id, EMPTY_BYTES); key; ) {
+      this.#checkKeys(who, key, EMPTY_BYTES, access);
+      const gap = this.#permissionsOf(who.username)?.[access].gapAfter(key);
+      key = gap && this.#leases.firstKeyOfLease(id, gap);
     }
+  }
+
+  #isRoot(caller: Caller | undefined): boolean {
+    return !!caller?.username && this.#permissionsOf(caller.username)?.isRoot === true;
   }
 
   /** Throws if the caller is anonymous. */

@@ -21,7 +21,7 @@ function setUp(active: Readonly<Record<string, number>> = {}) {
       cluster: { localId: 1n, votingMembers: () => members, member: () => undefined } as never,
       config,
       logger: silentLogger,
-      readIndex: { wait: () => Promise.resolve() },
+      readIndex: { confirmLeader: () => Promise.resolve() },
       stop: new AbortController().signal,
       transport: { activeSinceMs: (id) => active[String(id)] },
     },

@@ -21,7 +21,7 @@ export interface LeadershipDeps {
   readonly logger: Logger;
   readonly cluster: Cluster;
   readonly transport: Pick<Transport, "activeSinceMs">;
-  readonly readIndex: Pick<ReadIndex, "wait">;
+  readonly readIndex: Pick<ReadIndex, "confirmLeader">;
   readonly applied: IndexWaiters;
   /** Aborted when the server stops. */
   readonly stop: AbortSignal;
@@ -104,7 +104,7 @@ export class Leadership {
     if (this.hasTicked()) return true;
     const { logger, readIndex } = this.#deps;
     try {
-      await readIndex.wait();
+      await readIndex.confirmLeader();
     } catch (error) {
       logger.warn("Failed to check current member's leadership", { error });
       return false;

@@ -24,7 +24,8 @@ function setUp(
       ask: (request: (leaderId: bigint) => Promise<unknown>) => request(7n),
     },
     store: { longWrite },
-    lessor: { isPrimary: true, has: (id: bigint) => id === 4n, renew: () => renewals.shift() },
+    revocations: { has: (id: bigint) => id === 5n },
+    lessor: { isPrimary: true, has: (id: bigint) => id >= 4n, renew: () => renewals.shift() },
     proposals: { proposeLocally: async (body: unknown) => void proposed.push(body), refuseForSpace },
     quota: { allows: () => false },
     reads: { noteActivity: () => {} },
@@ -48,9 +49,9 @@ it("keepAlive() clears a checkpointed TTL through raft before it renews the leas
   expect(proposed).toEqual([{ leaseCheckpoint: { checkpoints: [{ id: 4n, remainingTtl: 0 }] } }]);
 });
 
-it("keepAlive() renews a known lease during a long write, and waits for the grant of another", async () => {
-  const { leases } = setUp(true, Array(2).fill({ kind: "renewed", ttlSeconds: 5 }), new Promise(() => {}));
-  expect(await Promise.race([leases.keepAlive(3n, {}), leases.keepAlive(4n, {})])).toMatchObject({ id: 4n, ttl: 5 });
+it("keepAlive() renews a known lease during a long write, and waits for pending grants and revocations", async () => {
+  const { leases } = setUp(true, Array(3).fill({ kind: "renewed", ttlSeconds: 5 }), new Promise(() => {}));
+  expect(await Promise.race([3n, 5n, 4n].map((id) => leases.keepAlive(id, {})))).toMatchObject({ id: 4n, ttl: 5 });
 });
 
 it("grant() refuses a lease over quota", async () => {

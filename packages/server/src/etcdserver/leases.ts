@@ -7,6 +7,7 @@ import {
   type LeaseLeasesResponse,
   type LeaseRevokeRequest,
   type LeaseRevokeResponse,
+  type LeaseStatus,
   type LeaseTimeToLiveRequest,
   type LeaseTimeToLiveResponse,
   type ResponseHeader,
@@ -15,16 +16,18 @@ import { hexId } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
 import type { Logger } from "../lib/log.ts";
+import type { Slices } from "../lib/slices.ts";
 import { orAborted } from "../lib/wait.ts";
 import { EXPIRED_LEASE_SCAN_MS, type Lessor } from "../lease/index.ts";
-import type { MvccStore } from "../mvcc/index.ts";
+import type { Memory, MvccStore } from "../mvcc/index.ts";
 import type { Access } from "./access.ts";
 import type { Answer, RequestContext } from "./api-types.ts";
 import { costOfLeaseGrant, type Quota } from "./apply/quota.ts";
 import { leaseHex } from "./apply/request-text.ts";
 import type { Headers } from "./headers.ts";
 import type { Leadership } from "./leadership.ts";
-import { LEASE_REVOKES_IN_FLIGHT_MAX, RENEWAL_WAIT_MS } from "./limits.ts";
+import { LEASE_REVOKES_IN_FLIGHT_MAX, LISTED_LEASE_BYTES, LISTED_LEASES_PER_SLICE, RENEWAL_WAIT_MS } from "./limits.ts";
+import type { PendingRevocations } from "./pending-revocations.ts";
 import type { Proposals } from "./proposals.ts";
 import type { Reads } from "./reads.ts";
 import type { RequestIds } from "./request-ids.ts";
@@ -39,7 +42,8 @@ export interface LeasesDeps {
   readonly proposals: Proposals;
   readonly quota: Quota;
   readonly reads: Pick<Reads, "noteActivity">;
-  readonly store: Pick<MvccStore, "keysOfLease" | "longWrite">;
+  readonly revocations: Pick<PendingRevocations, "has">;
+  readonly store: Pick<MvccStore, "keysOfLease" | "longWrite" | "reads">;
   readonly transport: Pick<Transport, "renewLease" | "leaseTimeToLive">;
   observer?: { leaseRenewed?(): void; leaseExpired?(): void } | undefined;
 }
@@ -86,11 +90,19 @@ export class Leases {
     return { header, id: leaseId, ttl };
   }
 
-  /** Waits for a pending grant or revocation, but not for a long write, behind which a known lease could expire. */
+  /** Waits for a pending grant or revocation of the lease, but not long for other writes, as it could expire. */
   async #waitBeforeRenewal(leaseId: bigint): Promise<void> {
-    const { leadership, lessor, store } = this.#deps;
-    if (!lessor.isPrimary || !lessor.has(leaseId)) await leadership.waitApplied();
-    else if (!store.longWrite) await leadership.waitApplied(RENEWAL_WAIT_MS).catch(() => {});
+    const { leadership, lessor, revocations, store } = this.#deps;
+    if (lessor.isPrimary && lessor.has(leaseId)) {
+      const hasWaited =
+        !store.longWrite &&
+        (await leadership.waitApplied(RENEWAL_WAIT_MS).then(
+          () => true,
+          () => false,
+        ));
+      if (hasWaited || !revocations.has(leaseId)) return;
+    }
+    await leadership.waitApplied();
   }
 
   /** Like {@link renewAsLeader}, if no waiting is needed; otherwise returns undefined and does nothing. */
@@ -132,7 +144,7 @@ export class Leases {
       leadership.ask(
         (leaderId) =>
           leadership.isLocal
-            ? this.timeToLiveAsLeader(request)
+            ? this.timeToLiveAsLeader(request, ctx)
             : transport.leaseTimeToLive(leaderId, request, ctx.signal),
         ctx,
       );
@@ -140,7 +152,7 @@ export class Leases {
     if (!access.isEnabled) return ask();
     const caller = await access.requireUser(ctx);
     const { revision } = store;
-    if (request.keys) store.checkLeaseRead(caller, [request.id]);
+    if (request.keys) store.checkLeaseRead(caller, request.id);
     const response = await ask();
     if (request.keys) {
       if (store.revision !== revision) throw new EtcdError("AuthOldRevision");
@@ -151,9 +163,10 @@ export class Leases {
   }
 
   /** Only the leader knows when a lease expires. */
-  async timeToLiveAsLeader(request: LeaseTimeToLiveRequest): Promise<LeaseTimeToLiveResponse> {
+  async timeToLiveAsLeader(request: LeaseTimeToLiveRequest, ctx: RequestContext): Promise<LeaseTimeToLiveResponse> {
     const { headers, leadership, lessor, store } = this.#deps;
     await leadership.waitApplied();
+    const keys = request.keys ? await store.keysOfLease(request.id, ctx) : [];
     while (store.longWrite) await store.longWrite;
     const lease = lessor.lookup(request.id);
     if (!lease) return { header: headers.now(), id: request.id, ttl: -1, grantedTtl: 0, keys: [] };
@@ -163,17 +176,24 @@ export class Leases {
       id: request.id,
       ttl: Math.trunc(lease.remainingMs / 1000),
       grantedTtl: lease.grantedTtlSeconds,
-      keys: request.keys ? store.keysOfLease(request.id) : [],
+      keys,
     };
   }
 
   async list(ctx: RequestContext): Promise<LeaseLeasesResponse> {
     const { access, headers, lessor, store } = this.#deps;
     const caller = await access.requireUser(ctx);
-    while (store.longWrite) await store.longWrite;
-    const ids = lessor.leases().map(({ id }) => id);
-    access.auth.store.checkLeaseRead(caller, ids);
-    return { header: headers.now(), leases: ids.map((id) => ({ id })) };
+    function* read(memory: Memory): Slices<LeaseStatus[]> {
+      memory.takeMemory(lessor.size * LISTED_LEASE_BYTES);
+      const leases: LeaseStatus[] = [];
+      for (const id of yield* lessor.ids()) {
+        access.auth.store.checkLeaseRead(caller, id);
+        if (leases.push({ id }) % LISTED_LEASES_PER_SLICE === 0) yield;
+      }
+      return leases;
+    }
+    const leases = await store.reads.runWithMemory(read, ctx, "the list of leases");
+    return { header: headers.now(), leases };
   }
 
   /** As the leader, revokes expired leases and stores due checkpoints. Runs until `stop` is aborted. */

@@ -87,3 +87,7 @@ export const SNAPSHOT_WARNING_MS = 30_000;
 
 /** Total length of the peer URLs in a request, which are parsed before the caller is checked. Not from etcd. */
 export const PEER_URLS_CHARS_MAX = 4096;
+
+/** Memory of one lease while all are listed, and the leases whose permissions are checked per slice. Ours. */
+export const LISTED_LEASE_BYTES = 48;
+export const LISTED_LEASES_PER_SLICE = 500;

@@ -45,6 +45,19 @@ describe("ReadIndex", () => {
     expect(requests).toHaveLength(2);
   });
 
+  it("confirms the leader while an earlier read still waits for apply", async () => {
+    const { reads, answer, applied, outcome } = setUp();
+    const read = outcome(reads.wait());
+    answer(10);
+    await yieldToEventLoop();
+    const confirmed = reads.confirmLeader().then(() => "confirmed");
+    await yieldToEventLoop();
+    answer(10);
+    expect(await Promise.race([read, confirmed])).toBe("confirmed");
+    applied.reach(10);
+    expect(await read).toBe("ok");
+  });
+
   it("waits until the index is applied locally", async () => {
     const { reads, answer, applied, outcome } = setUp();
     let result: string | undefined;

@@ -39,6 +39,10 @@ export class ReadIndex {
   readonly #deps: ReadIndexDeps;
   /** Waiters of the next round; undefined if there are none. */
   #next: Deferred | undefined;
+  /** Callers of the next round that do not wait for apply. */
+  #nextConfirmation: Deferred | undefined;
+  /** Begins the next round although the readers of the last one still wait for apply. */
+  #continue: (() => void) | undefined;
   #round: Round | undefined;
   #isRunning = false;
   #isStopped = false;
@@ -52,6 +56,16 @@ export class ReadIndex {
     if (this.#isStopped) return Promise.reject(new EtcdError("Stopped"));
     this.#next ??= deferred();
     const { promise } = this.#next;
+    if (!this.#isRunning) void this.#run();
+    return promise;
+  }
+
+  /** Resolves when a quorum has confirmed the leader, however far apply lags. */
+  confirmLeader(): Promise<void> {
+    if (this.#isStopped) return Promise.reject(new EtcdError("Stopped"));
+    this.#nextConfirmation ??= deferred();
+    const { promise } = this.#nextConfirmation;
+    this.#continue?.();
     if (!this.#isRunning) void this.#run();
     return promise;
   }
@@ -88,35 +102,56 @@ export class ReadIndex {
     this.#round?.index.reject(new EtcdError("Stopped"));
     this.#next?.reject(new EtcdError("Stopped"));
     this.#next = undefined;
+    this.#nextConfirmation?.reject(new EtcdError("Stopped"));
+    this.#nextConfirmation = undefined;
   }
 
   async #run(): Promise<void> {
     this.#isRunning = true;
-    while (this.#next && !this.#isStopped) {
+    while ((this.#next || this.#nextConfirmation) && !this.#isStopped) {
       const readers = this.#next;
+      const confirmation = this.#nextConfirmation;
       this.#next = undefined;
+      this.#nextConfirmation = undefined;
       const startMs = this.#deps.clock.monotonicMs();
       try {
         const index = await this.#confirmedIndex();
-        const confirmedMs = this.#deps.clock.monotonicMs();
-        const appliedIndex = this.#deps.applied.reached;
-        await this.#deps.applied.wait(index);
-        readers.resolve();
-        traceIfLong(this.#deps, {
-          operation: "linearizableReadLoop",
-          startMs,
-          detail: { readStateIndex: index, appliedIndex },
-          steps: [
-            { text: "read index received", endMs: confirmedMs },
-            { text: "applied index is now lower than readState.Index", endMs: this.#deps.clock.monotonicMs() },
-          ],
-          hasAllSteps: true,
+        confirmation?.resolve();
+        if (!readers) continue;
+        const released = this.#releaseWhenApplied(readers, index, startMs);
+        if (this.#nextConfirmation) continue;
+        await new Promise<void>((resolve) => {
+          this.#continue = resolve;
+          void released.then(resolve);
         });
       } catch (error) {
-        readers.reject(error);
+        confirmation?.reject(error);
+        readers?.reject(error);
       }
     }
     this.#isRunning = false;
+  }
+
+  async #releaseWhenApplied(readers: Deferred, index: number, startMs: number): Promise<void> {
+    const { applied, clock } = this.#deps;
+    const confirmedMs = clock.monotonicMs();
+    const appliedIndex = applied.reached;
+    try {
+      await applied.wait(index);
+    } catch (error) {
+      return readers.reject(error);
+    }
+    readers.resolve();
+    traceIfLong(this.#deps, {
+      operation: "linearizableReadLoop",
+      startMs,
+      detail: { readStateIndex: index, appliedIndex },
+      steps: [
+        { text: "read index received", endMs: confirmedMs },
+        { text: "applied index is now lower than readState.Index", endMs: clock.monotonicMs() },
+      ],
+      hasAllSteps: true,
+    });
   }
 
   async #confirmedIndex(): Promise<number> {

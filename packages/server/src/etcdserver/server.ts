@@ -22,6 +22,7 @@ import { Leases } from "./leases.ts";
 import { BLOCKING_SAVE_CALLERS_MAX, BLOCKING_SAVE_QUIET_MS } from "./limits.ts";
 import { Maintenance } from "./maintenance.ts";
 import { Members } from "./members.ts";
+import { PendingRevocations } from "./pending-revocations.ts";
 import { Proposals } from "./proposals.ts";
 import { publishMember } from "./publish.ts";
 import { RaftLoop } from "./raft-loop.ts";
@@ -163,7 +164,7 @@ export class Server {
 
     this.reads = reads;
     this.keys = new Keys(parts);
-    this.leases = new Leases(parts);
+    this.leases = new Leases({ ...parts, revocations: new PendingRevocations(deps.node, applied) });
     this.members = new Members(parts);
     this.maintenance = new Maintenance({ ...parts, raftView: () => this.raftView() });
     this.users = new Users(parts);

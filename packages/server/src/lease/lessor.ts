@@ -14,6 +14,8 @@ import { EtcdError } from "@etcd-ts/client/wire";
 import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
+import type { Slices } from "../lib/slices.ts";
+import { sortInSlices } from "../lib/sort.ts";
 import { type Deferred, deferred } from "../lib/wait.ts";
 import { Lease as LeaseRecord } from "../pb/leasepb.ts";
 import type { BackendReader, BackendTxn } from "../storage/index.ts";
@@ -178,11 +180,12 @@ export class Lessor {
     return lease && this.#info(lease);
   }
 
-  /** Returns all leases ordered by deadline; those without a deadline are ordered by ID. */
-  leases(): LeaseInfo[] {
-    return [...this.#leases.values()]
-      .sort((a, b) => (a.expiresAtMs === b.expiresAtMs ? compareIds(a.id, b.id) : a.expiresAtMs - b.expiresAtMs))
-      .map((lease) => this.#info(lease));
+  /** Lists the current leases by deadline; those without a deadline are ordered by ID. */
+  *ids(): Slices<bigint[]> {
+    const sorted = yield* sortInSlices([...this.#leases.values()], (a, b) =>
+      a.expiresAtMs === b.expiresAtMs ? compareIds(a.id, b.id) : a.expiresAtMs - b.expiresAtMs,
+    );
+    return sorted.map(({ id }) => id);
   }
 
   /** Restarts the lease's TTL. Works only on the primary and before the deadline. */

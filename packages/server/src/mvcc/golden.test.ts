@@ -108,7 +108,7 @@ class Script {
       }
       case "revoke": {
         const lease = BigInt(words[0] as string);
-        const keys = store.keysOfLease(lease);
+        const keys = await store.keysOfLease(lease);
         harness.apply((tx) => store.deleteLeaseKeys(tx, lease));
         return [`rev=${store.currentRevision} keys=[${keys.map(shown).join(" ")}]`];
       }

@@ -29,3 +29,4 @@ export type { WatchCreate, WatchDelivery, WatchStream } from "./watch/stream.ts"
 export { storeFamilies } from "./metrics.ts";
 export { countsKeys } from "./txn.ts";
 export { encodeDeletion, hasManyPreviousPairs } from "./previous-pairs.ts";
+export type { Memory } from "./range/read.ts";

@@ -17,9 +17,22 @@ it.for([5n, -1n, -2n, 2n ** 63n - 1n])("finds the short and long keys of lease %
   put("previous", lease - 1n);
   put("next", BigInt.asIntN(64, lease + 1n));
 
-  expect(store.keysOfLease(lease).map(utf8Text)).toEqual(keys);
+  expect((await store.keysOfLease(lease)).map(utf8Text)).toEqual(keys);
   for (const start of ["", ...keys, ...keys.map((key) => `${key}\0`)]) {
     const first = store.firstKeyOfLease(lease, Buffer.from(start));
     expect(first && utf8Text(first)).toBe(keys.find((key) => key >= start));
   }
+});
+
+it("keysOfLease() takes several turns for many keys, and stops when its caller has gone", async () => {
+  await using harness = await Harness.open({ firstSliceKeys: 2 });
+  const { store } = harness;
+  const keys = [..."abcdefg"];
+  harness.leases.add(5n);
+  for (const key of keys) harness.write((tx) => store.put(tx, PutRequest.create({ key: Buffer.from(key), lease: 5n })));
+  const caller = new AbortController();
+  const abandoned = store.keysOfLease(5n, { signal: caller.signal });
+  setImmediate(() => caller.abort(new Error("gone")));
+  await expect(abandoned).rejects.toThrow("gone");
+  expect((await store.keysOfLease(5n)).map(utf8Text)).toEqual(keys);
 });

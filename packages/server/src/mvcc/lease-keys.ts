@@ -2,6 +2,7 @@
 import { assert } from "../lib/assert.ts";
 import { compareBytes, copyBytes } from "../lib/bytes.ts";
 import type { Slices } from "../lib/slices.ts";
+import { sortInSlices } from "../lib/sort.ts";
 import {
   type BackendReader,
   decodeLiveRow,
@@ -13,30 +14,46 @@ import {
   liveGroupStart,
   liveKeyOfLeasedKey,
 } from "../storage/index.ts";
+import { READ_SLICE_BYTES } from "./limits.ts";
 import { loadLive } from "./range/pairs.ts";
+import type { Memory } from "./range/read.ts";
 
 /** Returns the end of a lease's rows. They are sorted by unsigned ID, so -1 is the last one. */
 const endOfLease = (lease: bigint): Uint8Array | undefined =>
   lease === -1n ? undefined : leasedPrefix(BigInt.asIntN(64, lease + 1n));
 
-/** Returns the keys of a lease in ascending order. They must not change between the slices. */
-export function* readLeaseKeys(reader: BackendReader, lease: bigint, sliceKeys: number): Slices<Uint8Array[]> {
+const weightOf = (key: Uint8Array): number => 1 + key.length / 1024;
+
+/** Memory of a listed key, without its bytes. */
+const KEY_OVERHEAD_BYTES = 48;
+
+/** Returns the keys of a lease in ascending order. One that is attached or removed meanwhile may be included or not. */
+export function* readLeaseKeys(
+  reader: BackendReader,
+  lease: bigint,
+  sliceKeys: number,
+  memory?: Memory,
+): Slices<Uint8Array[]> {
   const keys: Uint8Array[] = [];
   let hasLongKeys = false;
   for (let start: Uint8Array = leasedPrefix(lease); ; yield) {
-    const keysMax = keys.length + sliceKeys;
+    let bytes = 0;
     let next: Uint8Array | undefined;
+    const keysMax = keys.length + sliceKeys;
     reader.scan("leased", { start, end: endOfLease(lease), keysOnly: true }, (rowKey) => {
-      if (keys.length === keysMax) {
+      if (keys.length === keysMax || bytes >= READ_SLICE_BYTES) {
         next = rowKey;
         return false;
       }
-      const key = liveKeyOfLeasedKey(rowKey);
-      hasLongKeys ||= isLongLiveKey(key);
-      keys.push(isLongLiveKey(key) ? wholeKey(reader, key) : key);
+      const stored = liveKeyOfLeasedKey(rowKey);
+      const key = isLongLiveKey(stored) ? wholeKey(reader, stored) : stored;
+      hasLongKeys ||= key !== stored;
+      keys.push(key);
+      bytes += key.length + KEY_OVERHEAD_BYTES;
       return true;
     });
-    if (!next) return hasLongKeys ? keys.sort(compareBytes) : keys;
+    memory?.takeMemory(bytes);
+    if (!next) return hasLongKeys ? yield* sortInSlices(keys, compareBytes, weightOf) : keys;
     start = next;
   }
 }

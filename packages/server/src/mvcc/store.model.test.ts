@@ -480,7 +480,7 @@ class Run {
         break;
       case "revoke": {
         const attached = model.at(model.currentRevision).filter((row) => row.lease === one.lease && one.lease !== 0n);
-        const keysOfLease = store.keysOfLease(one.lease);
+        const keysOfLease = await store.keysOfLease(one.lease);
         if (one.lease !== 0n) expect(keysOfLease.map(keyString)).toEqual(attached.map((row) => row.key));
         harness.apply((tx) => store.deleteLeaseKeys(tx, one.lease));
         const doomed = attached.map((row) => row.key);

@@ -175,7 +175,7 @@ describe("put()", () => {
       value: new Uint8Array(bytes("w")),
       version: 3,
     });
-    expect(harness.store.keysOfLease(5n)).toEqual([]);
+    expect(await harness.store.keysOfLease(5n)).toEqual([]);
   });
 });
 
@@ -492,6 +492,25 @@ describe("watching", () => {
       }
       expect(revisions).toBe(`2${"3".repeat(1000)}4`);
     }
+  });
+
+  it("charges streams their share of events from history until these are sent", async () => {
+    await using harness = await Harness.open();
+    const { watch } = harness.store;
+    put(harness, "k", "v".repeat(100_000));
+    let charged = 0;
+    const streams = Array.from({ length: 4 }, () => watch.newStream());
+    for (const stream of streams) {
+      stream.chargeMemory = (bytes) => {
+        charged += bytes;
+      };
+      stream.create({ key: bytes("k"), rangeEnd: undefined, startRevision: 1 });
+    }
+    watch.catchUpSlice();
+    for (const stream of streams) expect(stream.take()?.events).toHaveLength(1);
+    expect(charged).toBeCloseTo(100_000, -3);
+    for (const stream of streams) expect(stream.take()).toBeUndefined();
+    expect(charged).toBe(0);
   });
 
   it("serves a watcher behind the sweep while another one never catches up", async () => {

@@ -33,7 +33,7 @@ import {
   readCompactRevisions,
   writeScheduledCompactRevision,
 } from "../storage/index.ts";
-import { type Client, finishSlices, laterSlices, runSlices, type Slices } from "../lib/slices.ts";
+import { type Client, laterSlices, runSlices, type Slices } from "../lib/slices.ts";
 import { orAborted, Slots, yieldToEventLoop } from "../lib/wait.ts";
 import { removeCompacted } from "./compaction.ts";
 import { COUNT_BLOCK_KEYS } from "./counts.ts";
@@ -54,6 +54,7 @@ import {
   WRITE_SLICE_KEYS,
 } from "./limits.ts";
 import { LongWrite } from "./long-write.ts";
+import type { Memory } from "./range/read.ts";
 import { RangeReader } from "./range/reader.ts";
 import { isIndexUsable, rebuildIndex } from "./rebuild.ts";
 import { NEVER_COMPACTED, StoreState } from "./state.ts";
@@ -187,13 +188,13 @@ export class MvccStore {
    * positions. The visible state changes before the first await, unless the index has to be rebuilt.
    */
   async reload(backend: Backend): Promise<void> {
-    const toldRevision = this.#state.currentRevision;
+    const notifiedRevision = this.#state.currentRevision;
     if (!this.#jobs.signal.aborted) await this.pause();
     this.#jobs = new AbortController();
     this.#state.enter(backend);
     this.#compactionHashes = [];
     await this.#load(false);
-    this.watch.restart(toldRevision);
+    this.watch.restart(notifiedRevision);
   }
 
   async close(): Promise<void> {
@@ -236,15 +237,16 @@ export class MvccStore {
   // --------------------------------------------------------------------------------------------------- reads
 
   /** Returns the keys attached to a lease, in ascending order; the caller owns the result. */
-  keysOfLease(lease: bigint): Uint8Array[] {
-    return finishSlices(readLeaseKeys(this.#state.backend, lease, Number.POSITIVE_INFINITY));
+  keysOfLease(lease: bigint, client: Client = {}): Promise<Uint8Array[]> {
+    const read = (memory: Memory) => readLeaseKeys(this.#state.backend, lease, this.#limits.firstSliceKeys, memory);
+    return this.reads.runWithMemory(read, client, "the keys of a lease");
   }
 
   firstKeyOfLease(lease: bigint, start: Uint8Array): Uint8Array | undefined {
     return firstLeaseKey(this.#state.backend, lease, start);
   }
 
-  /** Set during a write of several slices. The next write, {@link keysOfLease} and {@link checkTxn} must await it. */
+  /** Set during a write of several slices. The next write and {@link checkTxn} must await it. */
   get longWrite(): Promise<void> | undefined {
     return this.#state.longWrite;
   }

@@ -313,6 +313,13 @@ export class RawNode {
     return this.#raft.log.lastIndex();
   }
 
+  /** Returns the committed entries from `index` on, whether durable or not, unless they are compacted. */
+  committedEntries(index: number): Entry[] {
+    const { log } = this.#raft;
+    const first = Math.max(index, log.firstIndex());
+    return first > log.committed ? [] : (log.slice(first, log.committed + 1, Number.POSITIVE_INFINITY) ?? []);
+  }
+
   status(): Status {
     const { tracker, state } = this.#raft;
     const progress = state === "leader" ? [...tracker.progress].map(([id, one]) => [id, one.status()] as const) : [];

@@ -102,6 +102,7 @@ class ExchangeResponse extends Writable implements HttpResponse {
     this.flushHeaders();
     if (!this.#hasBody || this.#stream.write([chunk])) done();
     else this.#drained = done;
+    this.#stream.chargeQueue();
   }
 
   override _final(done: (error?: Error | null) => void): void {

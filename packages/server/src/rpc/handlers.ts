@@ -55,6 +55,9 @@ export class EncodedMessage {
   }
 }
 
+/** Response whose pieces other streams send too, so that they do not count as memory of this stream. */
+export class SharedMessage extends EncodedMessage {}
+
 /**
  * Large response that is sent in parts, as fast as the caller reads. Its length is known in advance. Parts may be
  * encoded on demand; if that fails, the call can only be aborted.

@@ -9,6 +9,7 @@ export {
   type CallHooks,
   type CallMetadata,
   EncodedMessage,
+  SharedMessage,
   type HandlerFor,
   type MethodDescriptor,
   type MethodKind,

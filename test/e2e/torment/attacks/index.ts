@@ -2,6 +2,7 @@ import type { Attack } from "../attacker.ts";
 import { bigValues, costly } from "./costly.ts";
 import { deletions } from "./deletions.ts";
 import { firstBytes } from "./first-bytes.ts";
+import { floods } from "./floods.ts";
 import { handshakes } from "./handshakes.ts";
 import { http1, requestsOverHttp2 } from "./http1.ts";
 import { http2, http2InProcess } from "./http2.ts";
@@ -26,6 +27,7 @@ export const attacks: Readonly<Record<string, Attack>> = {
   "long-fields": longFields,
   vanish,
   costly,
+  floods,
   "big-values": bigValues,
   deletions,
   handshakes,

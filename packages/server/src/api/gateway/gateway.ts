@@ -4,10 +4,11 @@
  * own port: it calls the same handlers directly, with the same checks.
  */
 import { Code, type Codec } from "@etcd-ts/client/wire";
+import { backlog } from "../../lib/backlog.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { JsonError, parseJson } from "../../lib/json.ts";
 import type { Logger } from "../../lib/log.ts";
-import { type Deferred, deferred, orAborted, Slots, yieldToEventLoop } from "../../lib/wait.ts";
+import { type Deferred, deferred, orAborted, Slots } from "../../lib/wait.ts";
 import {
   type CallHooks,
   canceledError,
@@ -67,10 +68,8 @@ interface Route {
   readonly handler: unknown;
 }
 
-/** Requests of one stream handled before yielding to the event loop: one read may contain thousands. */
-const MESSAGES_PER_TURN = 64;
-/** Characters of a request that are scanned per turn of the event loop; 3 ms if all of them are brackets. */
-const CHARS_PER_TURN = 32 * 1024;
+/** Characters of a request that are scanned per slice; 3 ms if all of them are brackets. */
+const CHARS_PER_SLICE = 32 * 1024;
 /** Queued responses of one stream above which the handler is told to pause. */
 const SINK_QUEUE_BYTES = 64 * 1024;
 
@@ -174,13 +173,13 @@ export function createGateway(options: GatewayOptions): Gateway {
       for (;;) {
         const piece = await orAborted(pieces.next(), call.signal);
         if (piece.done) return;
-        for (let at = 0; at < piece.value.length; at += CHARS_PER_TURN) {
-          const text = piece.value.substring(at, at + CHARS_PER_TURN);
+        for (let at = 0; at < piece.value.length; at += CHARS_PER_SLICE) {
+          const text = piece.value.substring(at, at + CHARS_PER_SLICE);
           yield text;
           chars += text.length;
-          if (chars < CHARS_PER_TURN) continue;
+          if (chars < CHARS_PER_SLICE) continue;
           chars = 0;
-          await orAborted(yieldToEventLoop(), call.signal);
+          await orAborted(backlog.next(), call.signal);
         }
       }
     } finally {
@@ -197,8 +196,8 @@ export function createGateway(options: GatewayOptions): Gateway {
       const texts = splitter.push(piece);
       call.chargeMemory(splitter.memoryBytes - bytesBefore);
       for (const text of texts) {
-        count++;
-        if (count % MESSAGES_PER_TURN === 0) await yieldToEventLoop();
+        // One read may contain thousands of requests.
+        if (count++ > 0) await backlog.next();
         yield parse(method, text, call);
         if (method.kind === "unary" || method.kind === "serverStream") return;
       }

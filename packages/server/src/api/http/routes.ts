@@ -7,6 +7,7 @@ import type { TLSSocket } from "node:tls";
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
 import type { EtcdServer } from "../../etcdserver/index.ts";
+import { backlog } from "../../lib/backlog.ts";
 import { hexId } from "../../lib/bytes.ts";
 import { splitHostPort } from "../../lib/listen-url.ts";
 import type { Logger } from "../../lib/log.ts";
@@ -171,6 +172,7 @@ function metricsRoute({ server, metrics }: HttpDeps): Route {
     const isPacked = /(?:^|,)\s*gzip\s*(?:[,;]|$)/.test(String(request.headers["accept-encoding"]));
     if (isPacked) scrape.packed ??= promisify(gzip)(scrape.body);
     const body = (isPacked && (await scrape.packed)) || scrape.body;
+    await backlog.next();
     response.writeHead(200, {
       "Content-Type": METRICS_CONTENT_TYPE,
       "Content-Length": String(body.length),

@@ -12,7 +12,7 @@ import {
   TxnRequest,
 } from "@etcd-ts/client/wire";
 import { equalBytes, prefixEnd } from "../../lib/bytes.ts";
-import { EncodedMessage, type ServiceRegistration, serve } from "../../rpc/index.ts";
+import { SharedMessage, type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
 import { asUnknown, createdAt, createOrGet, keyUnder, LocalClient, prefixOf, rangeOf } from "./local-client.ts";
 
@@ -41,10 +41,10 @@ function given(leader: LeaderKey | undefined): LeaderKey {
 /** Observers get the same object for an event, and so share its encoded form. */
 const encodedPairs = new WeakMap<KeyValue, Uint8Array>();
 
-function leaderMessage(header: ResponseHeader | undefined, kv: KeyValue): EncodedMessage {
+function leaderMessage(header: ResponseHeader | undefined, kv: KeyValue): SharedMessage {
   const pair = encodedPairs.get(kv) ?? LeaderResponse.encode({ kv });
   encodedPairs.set(kv, pair);
-  return new EncodedMessage([LeaderResponse.encode({ header }), pair]);
+  return new SharedMessage([LeaderResponse.encode({ header }), pair]);
 }
 
 export function electionService({ server }: ApiDeps): ServiceRegistration {
@@ -98,7 +98,7 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
     observe: (requests, out, call) =>
       asUnknown(async () => {
         const client = new LocalClient(server, callerOf(call));
-        const send = async (message: EncodedMessage) => {
+        const send = async (message: SharedMessage) => {
           if (!out.write(message)) await out.drained();
         };
         for await (const request of requests) {

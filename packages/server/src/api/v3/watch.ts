@@ -25,7 +25,7 @@ import { deferred } from "../../lib/wait.ts";
 import { piecesOf, type WatchDelivery, type WatchStream } from "../../mvcc/index.ts";
 import {
   type CallContext,
-  EncodedMessage,
+  SharedMessage,
   type ResponseSink,
   type ServiceRegistration,
   serve,
@@ -114,6 +114,7 @@ class WatchSession {
     this.#signal = call.signal;
     this.#stream = deps.server.watch.newStream();
     this.#stream.onReadable = () => this.#wake.resolve();
+    this.#stream.chargeMemory = (bytes) => call.chargeMemory?.(bytes);
   }
 
   async run(requests: AsyncIterable<WatchRequest>): Promise<void> {
@@ -244,12 +245,12 @@ class WatchSession {
     const header = this.#headers.at(revision);
     const idBytes = flags ? flags.idBytes : WatchResponse.encode({ watchId });
     // All parts are encoded already and shared with other streams; they are only concatenated.
-    const whole = new EncodedMessage([header, idBytes, ...piecesOf(events)]);
+    const whole = new SharedMessage([header, idBytes, ...piecesOf(events)]);
     return flags?.fragment ? this.#writeFragments(whole, [header, idBytes], events) : this.#out.write(whole);
   }
 
   /** Writes the response in fragments below the limit, all but the last marked. A single larger event is not split. */
-  #writeFragments(whole: EncodedMessage, head: readonly Uint8Array[], events: WatchDelivery["events"]): boolean {
+  #writeFragments(whole: SharedMessage, head: readonly Uint8Array[], events: WatchDelivery["events"]): boolean {
     const limit = this.#deps.config.messageBytesMax;
     if (whole.byteLength < limit || events.length < 2) return this.#out.write(whole);
     const marked = [...head, FRAGMENT_BYTES];
@@ -267,7 +268,7 @@ class WatchSession {
         to++;
       }
       const pieces = piecesOf(events.slice(from, to));
-      hasSpace = this.#out.write(new EncodedMessage([...(to < events.length ? marked : head), ...pieces]));
+      hasSpace = this.#out.write(new SharedMessage([...(to < events.length ? marked : head), ...pieces]));
       from = to;
     }
     return hasSpace;

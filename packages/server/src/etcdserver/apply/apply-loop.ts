@@ -155,16 +155,14 @@ export class ApplyLoop implements ApplySink {
   #run(): void {
     const { clock } = this.#deps;
     const startMs = clock.monotonicMs();
+    // Set before the chunk, because `done` of a piece of work can queue the next one.
+    this.#isRunning = true;
     try {
       const pause = this.#applySome(startMs + APPLY_CHUNK_MS - this.#spentMs);
       this.#spend(clock.monotonicMs() - startMs);
-      if (!pause) return;
-      this.#isRunning = true;
-      pause.then(
-        () => {
-          this.#isRunning = false;
-          this.#run();
-        },
+      this.#isRunning = pause !== undefined;
+      pause?.then(
+        () => this.#run(),
         (error) => this.#deps.failed(error),
       );
     } catch (error) {

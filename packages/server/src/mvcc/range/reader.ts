@@ -155,6 +155,12 @@ export class RangeReader {
     return this.#scheduler.run(work, client, () => name);
   }
 
+  /** Like {@link run}, for work whose memory counts towards the limit of reads until it ends. */
+  async runWithMemory<T>(work: (memory: Memory) => Slices<T>, client: Client, name: string): Promise<T> {
+    const open = this.#open.open(Number.POSITIVE_INFINITY);
+    return this.run(work(open), client, name).finally(() => open.close());
+  }
+
   /** Must be awaited before each part of a response that is read while it is sent. */
   nextTurn(client: Client): Promise<void> {
     return this.#scheduler.turn(client);

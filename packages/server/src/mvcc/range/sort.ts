@@ -5,6 +5,7 @@
 import { type RangeRequest, SortOrder, SortTarget } from "@etcd-ts/client/wire";
 import { compareBytes, copyBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { oneSlice, type Slices } from "../../lib/slices.ts";
+import { SORT_SLICE, sortInSlices } from "../../lib/sort.ts";
 import { encodeKeyValue, type LiveRow, readKeyValue } from "../../storage/index.ts";
 import type { KeyRange } from "../key-range.ts";
 import { READ_SLICE_BYTES } from "../limits.ts";
@@ -12,9 +13,6 @@ import type { PairBody } from "./body.ts";
 import type { Moment } from "./moment.ts";
 import { type Bounds, countKeys, isFiltered, loadKeyValue, loadLive, passesFilter, visitPairs } from "./pairs.ts";
 import type { Memory, PartBounds, RangeResult, Selection } from "./read.ts";
-
-/** Items sorted, or comparisons made while merging, per slice. */
-const SORT_SLICE = 2048;
 
 /** Bytes of values whose comparison costs as much as that of two numbers. */
 const VALUE_BYTES_PER_ITEM = 1024;
@@ -30,8 +28,6 @@ interface Candidate {
   readonly value: Uint8Array;
 }
 
-type Comparator = (a: Candidate, b: Candidate) => number;
-
 const weightOf = ({ value }: Candidate): number => 1 + value.length / VALUE_BYTES_PER_ITEM;
 
 export function* sortPairs(
@@ -46,7 +42,8 @@ export function* sortPairs(
   // Without a sort order, 3.5 reads only the first limit + 1 keys and sorts those.
   const seenMax = request.sortOrder === SortOrder.None && !isFiltered(request) ? limit + 1 : Number.POSITIVE_INFINITY;
   const direction = request.sortOrder === SortOrder.Descend ? -1 : 1;
-  const compare: Comparator = (a, b) => direction * (a.rank - b.rank || compareBytes(a.value, b.value));
+  const compare = (a: Candidate, b: Candidate): number =>
+    direction * (a.rank - b.rank || compareBytes(a.value, b.value));
 
   let kept: Candidate[] = [];
   /** Sorting cost of the candidates: of those present after the last sort, and of all. */
@@ -72,7 +69,7 @@ export function* sortPairs(
     seen += slice.keys;
     next = slice.next;
     if (kept.length > limit && weight - sortedWeight > Math.max(SORT_SLICE, sortedWeight)) {
-      const cut = (yield* sortInSlices(kept, compare)).splice(0, limit);
+      const cut = (yield* sortInSlices(kept, compare, weightOf)).splice(0, limit);
       const bytes = (all: readonly Candidate[]): number =>
         all.reduce((sum, { value }) => sum + value.length + CANDIDATE_BYTES, 0);
       memory.takeMemory(bytes(cut) - bytes(kept));
@@ -84,7 +81,7 @@ export function* sortPairs(
     if (next) yield;
   }
   const count = next ? (moment.count(range) ?? seen + (yield* countKeys(moment, { ...range, start: next }))) : seen;
-  kept = yield* sortInSlices(kept, compare);
+  kept = yield* sortInSlices(kept, compare, weightOf);
   if (kept.length > limit) kept.length = limit;
   return new Sorted(moment, kept, request.keysOnly, { more: passed > limit, count });
 }
@@ -104,44 +101,6 @@ function rankOf(target: number, row: LiveRow, place: number): number {
       // pairs in key order.
       return 0;
   }
-}
-
-/** Performs a stable merge sort. */
-function* sortInSlices(items: readonly Candidate[], compare: Comparator): Slices<Candidate[]> {
-  let runs: Candidate[][] = [];
-  for (let at = 0; at < items.length; ) {
-    const run: Candidate[] = [];
-    for (let weight = 0; at < items.length && weight < SORT_SLICE; at++) {
-      run.push(items[at] as Candidate);
-      weight += weightOf(items[at] as Candidate);
-    }
-    runs.push(run.sort(compare));
-    if (at < items.length) yield;
-  }
-  while (runs.length > 1) {
-    const merged: Candidate[][] = [];
-    for (let i = 0; i < runs.length; i += 2) merged.push(yield* merge(runs[i] ?? [], runs[i + 1] ?? [], compare));
-    runs = merged;
-  }
-  return runs[0] ?? [];
-}
-
-function* merge(a: readonly Candidate[], b: readonly Candidate[], compare: Comparator): Slices<Candidate[]> {
-  const merged: Candidate[] = [];
-  let weight = 0;
-  for (let i = 0, j = 0; i < a.length || j < b.length; ) {
-    const [first, second] = [a[i], b[j]];
-    const takesFirst = first && (!second || compare(first, second) <= 0);
-    const taken = (takesFirst ? first : second) as Candidate;
-    if (takesFirst) i++;
-    else j++;
-    merged.push(taken);
-    weight += weightOf(taken);
-    if (weight < SORT_SLICE) continue;
-    weight = 0;
-    yield;
-  }
-  return merged;
 }
 
 class Sorted implements Selection {

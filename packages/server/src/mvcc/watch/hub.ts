@@ -86,6 +86,10 @@ class PastChange {
     this.revision = at.revision;
   }
 
+  get encodedBytes(): number {
+    return (this.#plain?.sizeBytes ?? 0) + (this.#withPrev?.sizeBytes ?? 0);
+  }
+
   eventFor(watcher: Watcher): WatchEvent {
     const { isDelete, revision } = this;
     const stored = this.#stored;
@@ -289,7 +293,7 @@ export class WatchHub {
 
   #findRecipients(delivery: Delivery): void {
     const { revision, log, forms, recipients } = delivery;
-    const tell = (watcher: Watcher): void => {
+    const addRecipient = (watcher: Watcher): void => {
       if (revision < watcher.position) return;
       delivery.matches++;
       const { index } = delivery;
@@ -302,7 +306,7 @@ export class WatchHub {
     };
     const matchesMax = Math.max(COLLECTED_EVENTS_MAX, CHEAP_WATCHERS_MAX * log.events.length);
     for (; delivery.index < log.keys.length; delivery.index++) {
-      this.#synced.match(keyString(log.keys[delivery.index] as Uint8Array), tell);
+      this.#synced.match(keyString(log.keys[delivery.index] as Uint8Array), addRecipient);
       if (delivery.matches <= matchesMax) continue;
       // Too much work for one step: these watchers read the revision from history, in slices.
       for (const watcher of recipients.keys()) {
@@ -351,8 +355,9 @@ export class WatchHub {
     this.#move(watcher, "victim");
   }
 
-  #give(watcher: Watcher, revision: number, events: readonly WatchEvent[]): boolean {
-    if (!watcher.stream.offer({ watchId: watcher.id, revision, compactRevision: 0, events })) return false;
+  #give(watcher: Watcher, revision: number, events: readonly WatchEvent[], historyBytes = 0): boolean {
+    if (!watcher.stream.offer({ watchId: watcher.id, revision, compactRevision: 0, events, historyBytes }))
+      return false;
     this.#events += events.length;
     return true;
   }
@@ -435,26 +440,29 @@ export class WatchHub {
     const from = this.#nextPosition();
     if (from === undefined) return;
     assert(from <= this.currentRevision, "a watcher that is behind wants what has not happened");
-    const told = new Map<Watcher, WatchEvent[]>();
-    for (const watcher of this.#unsynced) if (watcher.position >= from) told.set(watcher, []);
+    const collected = new Map<Watcher, WatchEvent[]>();
+    for (const watcher of this.#unsynced) if (watcher.position >= from) collected.set(watcher, []);
     let served = this.#unsynced;
     let matches = 0;
+    let encodedBytes = 0;
     const upTo = yield* this.#readHistory(from, (change) => {
       if (matches > COLLECTED_EVENTS_MAX) {
-        served = keepSmallest(told, change.revision);
+        served = keepSmallest(collected, change.revision);
         matches = 0;
       }
       served.match(change.key, (watcher) => {
         matches++;
         if (watcher.position > change.revision || !watcher.wants(change.isDelete)) return;
-        told.get(watcher)?.push(change.eventFor(watcher));
+        collected.get(watcher)?.push(change.eventFor(watcher));
       });
+      encodedBytes += change.encodedBytes;
     });
     if (upTo === undefined) return;
     const { currentRevision } = this;
-    for (const [watcher, events] of told) {
+    const recipients = [...collected.values()].filter((events) => events.length > 0).length;
+    for (const [watcher, events] of collected) {
       if (watcher.state !== "unsynced" || watcher.position > upTo) continue;
-      if (events.length > 0 && !this.#give(watcher, currentRevision, events)) {
+      if (events.length > 0 && !this.#give(watcher, currentRevision, events, Math.ceil(encodedBytes / recipients))) {
         this.#move(watcher, "victim");
         continue;
       }
@@ -535,15 +543,15 @@ export class WatchHub {
   // ----------------------------------------------------------------------------------------------- lifecycle
 
   /**
-   * Continues after the state was replaced with a received snapshot: all watchers read on from history. `toldRevision`
+   * Continues after the state was replaced with a received snapshot: all watchers read on from history. `notifiedRevision`
    * is the previous current revision, up to which synced watchers have received everything.
    */
-  restart(toldRevision: number): void {
+  restart(notifiedRevision: number): void {
     this.#cursor = 0;
     this.#sweep = undefined;
     for (const watcher of [...this.#synced]) {
       // Keep positions in the future.
-      watcher.position = Math.max(watcher.position, toldRevision + 1);
+      watcher.position = Math.max(watcher.position, notifiedRevision + 1);
       if (watcher.position <= this.currentRevision) this.#move(watcher, "unsynced");
     }
   }

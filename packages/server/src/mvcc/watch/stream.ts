@@ -36,6 +36,8 @@ export interface WatchDelivery {
   /** Not 0: the watcher needed a compacted revision and has ended. */
   readonly compactRevision: number;
   readonly events: readonly WatchEvent[];
+  /** This response's share of the memory that was read from history for it and others. */
+  readonly historyBytes?: number;
 }
 
 /** FIFO queue of responses. */
@@ -43,6 +45,7 @@ class Outbox {
   #queue: WatchDelivery[] = [];
   #head = 0;
   #bytes = 0;
+  historyBytes = 0;
 
   get size(): number {
     return this.#queue.length - this.#head;
@@ -55,6 +58,7 @@ class Outbox {
   push(delivery: WatchDelivery): void {
     this.#queue.push(delivery);
     this.#bytes += sizeOf(delivery);
+    this.historyBytes += delivery.historyBytes ?? 0;
   }
 
   shift(): WatchDelivery | undefined {
@@ -62,6 +66,7 @@ class Outbox {
     if (!delivery) return undefined;
     this.#head++;
     this.#bytes -= sizeOf(delivery);
+    this.historyBytes -= delivery.historyBytes ?? 0;
     if (this.#head === this.#queue.length) {
       this.#queue = [];
       this.#head = 0;
@@ -78,6 +83,7 @@ class Outbox {
     this.#queue = this.#queue.filter((delivery, index) => index >= this.#head && delivery.watchId !== watchId);
     this.#head = 0;
     this.#bytes = this.#queue.reduce((sum, delivery) => sum + sizeOf(delivery), 0);
+    this.historyBytes = this.#queue.reduce((sum, { historyBytes = 0 }) => sum + historyBytes, 0);
     return this.size < size;
   }
 
@@ -103,6 +109,11 @@ export class WatchStream {
    * only schedule work, and must not call take() synchronously.
    */
   onReadable: (() => void) | undefined;
+  /** Counts memory for events from history; a negative value releases it. Must not close the stream synchronously. */
+  chargeMemory: ((bytes: number) => void) | undefined;
+  #chargedBytes = 0;
+  /** `historyBytes` of the response that is being sent. */
+  #takenBytes = 0;
   readonly #hub: WatchHub;
   readonly #responsesMax: number;
   readonly #watchers = new Map<bigint, Watcher>();
@@ -211,6 +222,8 @@ export class WatchStream {
   /** Returns the next response to send, or `undefined`. */
   take(): WatchDelivery | undefined {
     const delivery = this.#outbox.shift();
+    this.#takenBytes = delivery?.historyBytes ?? 0;
+    this.#updateCharge();
     if (this.#victims.size > 0 && this.#outbox.size <= this.#responsesMax / 2) {
       const victims = [...this.#victims];
       this.#victims.clear();
@@ -250,6 +263,14 @@ export class WatchStream {
   #push(delivery: WatchDelivery): void {
     const wasEmpty = this.#outbox.size === 0;
     this.#outbox.push(delivery);
+    this.#updateCharge();
     if (wasEmpty) this.onReadable?.();
+  }
+
+  #updateCharge(): void {
+    const change = this.#outbox.historyBytes + this.#takenBytes - this.#chargedBytes;
+    if (change === 0) return;
+    this.#chargedBytes += change;
+    this.chargeMemory?.(change);
   }
 }

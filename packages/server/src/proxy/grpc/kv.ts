@@ -30,8 +30,7 @@ function keysOf({ compare, success, failure }: TxnRequest): Keys[] {
 
 /** @param isOrdered whether reads never return an older revision than an earlier read */
 export function kvService(upstream: Upstream, cache: RangeCache, isOrdered: boolean): ServiceRegistration {
-  const received = (response: EncodedMessage, call: CallContext): EncodedMessage => {
-    call.chargeMemory?.(response.byteLength);
+  const received = (response: EncodedMessage): EncodedMessage => {
     cache.latestRevision = Math.max(cache.latestRevision, revisionOf(response));
     return response;
   };
@@ -47,20 +46,16 @@ export function kvService(upstream: Upstream, cache: RangeCache, isOrdered: bool
       const revision = revisionOf(response);
       if (revision < minRevision) continue;
       cache.add(request, token, response, revision);
-      return received(response, call);
+      return received(response);
     }
     const text = "etcdclient: no cluster members have a revision higher than the previously received revision";
     throw new StatusError(Code.Unknown, text);
   };
 
   /** Forwards a write. A failed one may still have been applied, so the cache forgets its keys in any case. */
-  const write = async (
-    call: CallContext,
-    answer: Promise<EncodedMessage>,
-    invalidate: () => void,
-  ): Promise<EncodedMessage> => {
+  const write = async (answer: Promise<EncodedMessage>, invalidate: () => void): Promise<EncodedMessage> => {
     try {
-      return received(await answer, call);
+      return received(await answer);
     } finally {
       invalidate();
     }
@@ -69,12 +64,11 @@ export function kvService(upstream: Upstream, cache: RangeCache, isOrdered: bool
   const { range, put, deleteRange, txn, compact } = KV.methods;
   const handlers: Omit<ServiceHandlers<typeof KV>, "rangeStream"> = {
     range: read,
-    put: (request, call) =>
-      write(call, callKeys(upstream, put, request, optionsOf(call)), () => cache.invalidate(request)),
+    put: (request, call) => write(callKeys(upstream, put, request, optionsOf(call)), () => cache.invalidate(request)),
     deleteRange: (request, call) =>
-      write(call, callKeys(upstream, deleteRange, request, optionsOf(call)), () => cache.invalidate(request)),
+      write(callKeys(upstream, deleteRange, request, optionsOf(call)), () => cache.invalidate(request)),
     txn: (request, call) =>
-      write(call, callKeys(upstream, txn, request, optionsOf(call)), () => cache.invalidateAll(keysOf(request))),
+      write(callKeys(upstream, txn, request, optionsOf(call)), () => cache.invalidateAll(keysOf(request))),
     async compact(request, call) {
       const response = await callKeys(upstream, compact, request, optionsOf(call));
       cache.compact(request.revision);

@@ -20,7 +20,7 @@ import type { Logger } from "../../lib/log.ts";
 import { keyString } from "../../lib/bytes.ts";
 import {
   type CallContext,
-  EncodedMessage,
+  SharedMessage,
   type ResponseSink,
   type ServiceRegistration,
   serve,
@@ -74,9 +74,9 @@ class ClientWatcher implements Receiver {
     if (!isDue) return true;
     this.header = header;
     const head = WatchResponse.encode({ header, watchId: this.#id });
-    if (wanted.length === 0) return this.#write(new EncodedMessage([head]));
+    if (wanted.length === 0) return this.#write(new SharedMessage([head]));
     const body = wanted.length === events.length ? batch.encoded(prevKv) : encodeEvents(wanted, prevKv);
-    return this.#write(new EncodedMessage([head, body]));
+    return this.#write(new SharedMessage([head, body]));
   }
 
   #wants(event: Event): boolean {
@@ -94,7 +94,7 @@ class ClientWatcher implements Receiver {
     this.#write({ ...response, header: response.header ?? this.header, watchId: this.#id, created: false, events: [] });
   }
 
-  #write(message: Partial<WatchResponse> | EncodedMessage): boolean {
+  #write(message: Partial<WatchResponse> | SharedMessage): boolean {
     try {
       return this.#out.write(message);
     } catch {

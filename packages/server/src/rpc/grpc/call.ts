@@ -6,9 +6,10 @@
  * buffer, and the response goes into the buffer that is written at the end of the event-loop turn.
  */
 import { Code } from "@etcd-ts/client/wire";
+import { backlog, INPUT_SLICE_MS } from "../../lib/backlog.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { PIECE_COST_BYTES } from "../../lib/memory-budget.ts";
-import { CallbackResult, type Deferred, deferred, type ResultListener, yieldToEventLoop } from "../../lib/wait.ts";
+import { CallbackResult, type Deferred, deferred, type ResultListener } from "../../lib/wait.ts";
 import {
   type CallContext,
   type CallMetadata,
@@ -17,6 +18,7 @@ import {
   type MethodKind,
   type PeerInfo,
   type ResponseSink,
+  SharedMessage,
   StreamedMessage,
   type StreamHandler,
   type UnaryHandler,
@@ -55,14 +57,10 @@ export interface RequestHead {
 /** Ends calls whose response is on its way. The stack is irrelevant, so one instance is enough. */
 const CANCELED = canceledError();
 
-/** Messages of one stream that its handler reads before other streams get their turn. */
-const MESSAGES_PER_TURN = 64;
-/** Bytes that count as one further message towards {@link MESSAGES_PER_TURN}. */
-const BYTES_PER_MESSAGE = 4096;
 /** Unread messages above which further data is not split yet: a message of 5 bytes needs hundreds in memory. */
 const UNREAD_MESSAGES_MAX = 16;
 /** Smaller pieces of that data are joined, so that a full window has only a few hundred. */
-const BACKLOG_PIECE_BYTES = 1024;
+const UNSPLIT_PIECE_BYTES = 1024;
 
 /** The context for the handler, and the listener for the stream's events. */
 export class GrpcCall implements CallContext, StreamEvents, ResultListener<unknown> {
@@ -88,7 +86,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   /** Messages of a stream that its handler has not read yet. */
   readonly #unread: { readonly flag: number; readonly bytes: Buffer; readonly owedBytes: number }[] | undefined;
   /** Data after the unread messages. */
-  #backlog: Buffer[] | undefined;
+  #unsplit: Buffer[] | undefined;
   #isRequestEnded = false;
   #reader: Deferred<void> | undefined;
   #drain: Deferred<void> | undefined;
@@ -144,19 +142,19 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       this.#stream.giveWindow(bytes.length);
       return;
     }
-    const rest = this.#backlog?.length ? bytes : this.#split(bytes);
+    const rest = this.#unsplit?.length ? bytes : this.#split(bytes);
     if (!rest) return;
-    this.#backlog ??= [];
-    const backlog = this.#backlog;
-    const last = backlog.at(-1);
-    if (last && last.length < BACKLOG_PIECE_BYTES) {
-      if (this.#stream.hold(rest.length)) backlog[backlog.length - 1] = Buffer.concat([last, rest]);
-    } else if (this.#stream.hold(rest.length + PIECE_COST_BYTES)) backlog.push(Buffer.from(rest));
+    this.#unsplit ??= [];
+    const unsplit = this.#unsplit;
+    const last = unsplit.at(-1);
+    if (last && last.length < UNSPLIT_PIECE_BYTES) {
+      if (this.#stream.hold(rest.length)) unsplit[unsplit.length - 1] = Buffer.concat([last, rest]);
+    } else if (this.#stream.hold(rest.length + PIECE_COST_BYTES)) unsplit.push(Buffer.from(rest));
   }
 
   onEnd(): void {
     this.#isRequestEnded = true;
-    if (this.over || this.#backlog?.length) return;
+    if (this.over || this.#unsplit?.length) return;
     if (this.#partial) this.#fail(new StatusError(Code.Internal, "unexpected EOF"));
     else if (this.kind === "unary" && !this.#hasMessage) this.#fail(new StatusError(Code.Internal, "EOF"));
     else this.#reader?.resolve();
@@ -207,13 +205,13 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     return undefined;
   }
 
-  /** Splits the backlog until there is an unread message. */
-  #splitBacklog(): void {
-    while (this.#backlog?.length && this.#unread?.length === 0) {
-      const bytes = this.#backlog.shift() as Buffer;
+  /** Splits further data until there is an unread message. */
+  #splitMore(): void {
+    while (this.#unsplit?.length && this.#unread?.length === 0) {
+      const bytes = this.#unsplit.shift() as Buffer;
       this.#stream.hold(-(bytes.length + PIECE_COST_BYTES));
       const rest = this.#split(bytes);
-      if (rest && this.#stream.hold(rest.length + PIECE_COST_BYTES)) this.#backlog?.unshift(rest);
+      if (rest && this.#stream.hold(rest.length + PIECE_COST_BYTES)) this.#unsplit?.unshift(rest);
       if (this.#isRequestEnded) this.onEnd();
     }
   }
@@ -314,6 +312,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     const stream = this.#stream;
     sendHeaders(stream);
     writeMessage(stream, encoded.pieces, encoded.byteLength);
+    stream.chargeQueue();
     finishOk(stream);
     this.#end(CANCELED);
   }
@@ -332,7 +331,11 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     let left = message.byteLength;
     for (const pieces of message.pieces()) {
       for (const piece of pieces) left -= piece.length;
-      if (!stream.write(pieces)) {
+      const hasSpace = stream.write(pieces);
+      // A held response counts towards the limit of reads.
+      if (!message.isHeld) stream.chargeQueue();
+      if (this.over) throw this.over;
+      if (!hasSpace) {
         this.#drain ??= deferred();
         await this.#drain.promise;
       }
@@ -396,23 +399,26 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
    * Returns the request messages. Written by hand because an async generator takes three microtask turns per message.
    */
   #requests(): AsyncIterable<unknown> {
+    const { clock } = this.#options;
     let isEnded = false;
-    let readAtOnce = 0;
+    let sliceEndMs: number | undefined;
     const next = async (): Promise<IteratorResult<unknown>> => {
       // Otherwise, all messages that arrived together, up to 100,000, would be handled in one turn.
-      if (++readAtOnce >= MESSAGES_PER_TURN) {
-        readAtOnce = 0;
-        await yieldToEventLoop();
-      }
+      if (this.#unread?.length || this.#unsplit?.length) {
+        const nowMs = clock.monotonicMs();
+        sliceEndMs ??= nowMs + INPUT_SLICE_MS;
+        if (nowMs > sliceEndMs) {
+          await backlog.next();
+          sliceEndMs = clock.monotonicMs() + INPUT_SLICE_MS;
+        }
+      } else sliceEndMs = undefined;
       for (;;) {
-        this.#splitBacklog();
+        this.#splitMore();
         const message = isEnded ? undefined : this.#unread?.shift();
         if (message) {
           this.#stream.hold(-(message.bytes.length + PREFIX_BYTES));
           this.#stream.giveWindow(message.owedBytes);
-          const bytes = this.#decompressed(message.flag, message.bytes);
-          readAtOnce += Math.floor(bytes.length / BYTES_PER_MESSAGE);
-          return { value: this.#decode(bytes), done: false };
+          return { value: this.#decode(this.#decompressed(message.flag, message.bytes)), done: false };
         }
         if (isEnded) break;
         if (this.over) throw this.over;
@@ -439,6 +445,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
         sendHeaders(stream);
         const { pieces, byteLength } = this.#encoded(message);
         mayGoOn = writeMessage(stream, pieces, byteLength);
+        if (!(message instanceof SharedMessage)) stream.chargeQueue();
         return mayGoOn;
       },
       drained: () => {
@@ -507,7 +514,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     this.over = reason;
     this.#timer?.cancel();
     this.#partial = undefined;
-    this.#backlog = undefined;
+    this.#unsplit = undefined;
     if (this.#unread) this.#unread.length = 0;
     this.#abort?.abort(reason);
     if (this.#whenOver) for (const callback of this.#whenOver) callback();

@@ -458,6 +458,19 @@ describe("many streams", () => {
     expect(isClosed()).toBe(true);
   });
 
+  it("count responses that wait for window, and release them when they are sent", async () => {
+    const onRequest = (stream: ServerStream): void => {
+      stream.write([Buffer.alloc(10 * STREAM_COST_BYTES)]);
+      stream.chargeQueue();
+    };
+    const windowFor = (id: number) => frame(FrameType.WindowUpdate, 0, id, Buffer.from([0, 0x10, 0, 0]));
+    const { wire, isClosed } = open({ memory: new MemoryBudget(15 * STREAM_COST_BYTES), onRequest });
+    await send(wire, PREFACE, SETTINGS, headers(1), windowFor(0), windowFor(1), headers(3));
+    expect(isClosed()).toBe(false);
+    await send(wire, headers(5));
+    expect(isClosed()).toBe(true);
+  });
+
   it("release their memory when they are answered", async () => {
     const memory = new MemoryBudget(3 * STREAM_COST_BYTES);
     const { wire, isClosed } = open({ memory, onRequest: (stream) => stream.hold(10_000) && stream.finish(OK) });

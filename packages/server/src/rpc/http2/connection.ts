@@ -6,6 +6,7 @@
  * ignored, and the server never pushes.
  */
 import type { Duplex } from "node:stream";
+import { backlog, INPUT_SLICE_MS } from "../../lib/backlog.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { type MemoryAccount, type MemoryBudget, requestMemory } from "../../lib/memory-budget.ts";
 import { AbuseGuard } from "./abuse.ts";
@@ -31,7 +32,6 @@ import {
   HEADER_LIST_BYTES_MAX,
   LINGER_TIMEOUT_MS,
   RAPID_RESET_MS,
-  READ_SLICE_MS,
   STREAM_COST_BYTES,
   STREAM_WINDOW_BYTES,
   STREAMS_ENDED_PER_TURN,
@@ -84,6 +84,7 @@ export class ServerConnection {
   #hasSettings = false;
   #lastStreamId = 0;
   #isClosed = false;
+  #isInBacklog = false;
   /** GOAWAY was sent: no new streams. */
   #isLeaving = false;
   #receiveWindow = CONNECTION_WINDOW_BYTES;
@@ -168,7 +169,7 @@ export class ServerConnection {
         uncheckedBytes += length + FRAME_COST_BYTES;
         if (uncheckedBytes < CLOCK_CHECK_BYTES) continue;
         uncheckedBytes = 0;
-        if (clock.monotonicMs() - startedMs > READ_SLICE_MS) {
+        if (clock.monotonicMs() - startedMs > INPUT_SLICE_MS) {
           this.#readOnLater();
           break;
         }
@@ -185,12 +186,15 @@ export class ServerConnection {
     if (at < bytes.length) this.#pending = at === 0 && bytes !== chunk ? bytes : Buffer.from(bytes.subarray(at));
   }
 
-  /** Handles the remaining frames in a later turn, so that other connections get theirs. */
+  /** Handles the remaining frames later, so that other connections get their turn. */
   #readOnLater(): void {
     this.#socket.pause();
-    setImmediate(() => {
-      if (!this.#writer.isReadingStopped) this.#socket.resume();
+    if (this.#isInBacklog) return;
+    this.#isInBacklog = true;
+    void backlog.next().then(() => {
+      this.#isInBacklog = false;
       this.#read(EMPTY_BUFFER);
+      if (!this.#isInBacklog && !this.#writer.isReadingStopped) this.#socket.resume();
     });
   }
 

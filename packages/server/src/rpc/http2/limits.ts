@@ -46,8 +46,6 @@ export const STREAM_QUEUE_BYTES = 64 * 1024;
 export const SOCKET_QUEUE_BYTES = 1024 * 1024;
 /** Unsent bytes above which the server stops reading from a client that does not read its responses. */
 export const UNSENT_BYTES_MAX = 4 * SOCKET_QUEUE_BYTES;
-/** Time in ms for handling the frames of one connection before others get their turn. */
-export const READ_SLICE_MS = 5;
 
 /** Time for a client to send its preface and SETTINGS. */
 export const HANDSHAKE_TIMEOUT_MS = 120_000;

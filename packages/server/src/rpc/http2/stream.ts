@@ -1,4 +1,5 @@
-/** One request and its response on an HTTP/2 multiplexer. */
+/** One request and its response on an HTTP/2 connection. */
+import { PIECE_COST_BYTES } from "../../lib/memory-budget.ts";
 import { ErrorCode, Flag, FrameType } from "./frames.ts";
 import type { HeaderList, RepeatedFields } from "./hpack.ts";
 import { STREAM_QUEUE_BYTES, STREAM_WINDOW_BYTES, WINDOW_RETURN_BYTES } from "./limits.ts";
@@ -45,6 +46,7 @@ export class ServerStream {
   /** Pieces waiting for window, for their turn or for the socket. */
   #queue = NO_PIECES;
   queuedBytes = 0;
+  #queueCostBytes = 0;
   needsDrain = false;
   /** Called once the queue is empty and everything has been sent. */
   #onSent: (() => void) | undefined;
@@ -66,6 +68,14 @@ export class ServerStream {
     if (this.isGone) return;
     this.costBytes += bytes;
     this.#multiplexer.memory.charge(bytes);
+  }
+
+  /** Counts the send queue in the same way until it is empty, for responses that no other stream shares. */
+  chargeQueue(): void {
+    const change = this.queuedBytes + this.#queue.length * PIECE_COST_BYTES - this.#queueCostBytes;
+    if (change === 0) return;
+    this.#queueCostBytes += change;
+    this.chargeMemory(change);
   }
 
   sendHeaders(fields: HeaderList | RepeatedFields): void {
@@ -139,6 +149,7 @@ export class ServerStream {
     this.queuedBytes -= bytes;
     if (this.queuedBytes > 0) multiplexer.waitIfReady(this);
     else {
+      this.chargeQueue();
       if (this.#onSent) writer.whenFlushed(this.#onSent);
       this.#onSent = undefined;
       if (this.isLocalEnded) this.#sendEnd();

@@ -1,0 +1,50 @@
+/**
+ * Shares the event loop among connections and streams that have many requests to handle. Each one handles requests for
+ * one slice, and then waits in the backlog. So a turn takes about equally long however many clients flood the member,
+ * and a client with few requests never waits here.
+ */
+import { type Clock, systemClock } from "./clock.ts";
+import { yieldToEventLoop } from "./wait.ts";
+
+/** Time in ms for which one connection or stream may handle requests before it waits. */
+export const INPUT_SLICE_MS = 1;
+
+/** Time in ms that the waiting ones get together per turn of the event loop. */
+export const BACKLOG_TURN_MS = 4;
+
+export class Backlog {
+  readonly #clock: Clock;
+  readonly #waiting = new Set<() => void>();
+  #isRunning = false;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Resolves when the caller may run its next slice, after all earlier callers. */
+  next(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#waiting.add(resolve);
+      if (!this.#isRunning) void this.#run();
+    });
+  }
+
+  async #run(): Promise<void> {
+    this.#isRunning = true;
+    while (this.#waiting.size > 0) {
+      await yieldToEventLoop();
+      const untilMs = this.#clock.monotonicMs() + BACKLOG_TURN_MS;
+      for (const resume of this.#waiting) {
+        this.#waiting.delete(resume);
+        resume();
+        // A tick follows all pending microtasks, so the time of async handlers counts too.
+        await new Promise((resolve) => process.nextTick(resolve));
+        if (this.#clock.monotonicMs() >= untilMs) break;
+      }
+    }
+    this.#isRunning = false;
+  }
+}
+
+/** Shared by the whole process, like the event loop. */
+export const backlog = new Backlog(systemClock);
