@@ -41,7 +41,7 @@ ensure();
 process.env.ETCD_TEST_BIN = values.bin
   ? path.resolve(values.bin)
   : (process.env.ETCD_TEST_BIN ?? path.join(root, "bin"));
-const { attacks, torment } = await importBundled("test/e2e/torment/torment.ts");
+const { attacks, quantile, torment } = await importBundled("test/e2e/torment/torment.ts");
 if (values.list) {
   for (const [name, { about }] of Object.entries(attacks)) process.stdout.write(`${name.padEnd(18)}${about}\n`);
   process.exit(0);
@@ -56,6 +56,7 @@ const SEEDS_PER_ROUND = 10_000;
 /** Much longer than any response takes, even on a busy machine. */
 const RESPONSE_TIMEOUT_MS = 30_000;
 let findings = 0;
+let allWaitsMs = [];
 let seed = wholeNumber(values.seed, "seed");
 do {
   process.stdout.write(`seed ${seed}\n`);
@@ -65,9 +66,16 @@ do {
     casesOf: cases === undefined ? undefined : () => cases,
     patienceMs: RESPONSE_TIMEOUT_MS,
     p99MsMax,
+    measured: (waitsMs) => {
+      allWaitsMs = allWaitsMs.concat(waitsMs);
+    },
     say: (line) => process.stdout.write(`${line}\n`),
   });
   seed += SEEDS_PER_ROUND;
 } while (performance.now() < endMs);
+const [p50, p99, longest] = [0.5, 0.99, 1].map((share) => quantile(allWaitsMs, share).toFixed(1));
+process.stdout.write(
+  `all ${allWaitsMs.length} honest puts and gets: p50 ${p50} ms, p99 ${p99} ms, longest ${longest} ms\n`,
+);
 process.stdout.write(`${findings} findings\n`);
 process.exit(findings === 0 ? 0 : 1);

@@ -30,8 +30,8 @@ export const HOSTILE_END = Buffer.from("hostile0");
 /** {@link STORED_KEYS} keys that exist from the start and that attackers cannot delete. */
 export const stored = { key: Buffer.from("stored/"), rangeEnd: Buffer.from("stored0") };
 export const STORED_KEYS = 25_600;
-/** The lease of these keys. */
-export const STORED_LEASE = 7n;
+/** The lease of these keys. Random requests do not name it, so that they cannot revoke it. */
+export const STORED_LEASE = 7_654_321n;
 /** A key with a value of 60 kB. */
 export const BIG_KEY = `${stored.key}big`;
 

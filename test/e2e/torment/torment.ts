@@ -5,7 +5,7 @@ import { type Attack, Attacker, Finding } from "./attacker.ts";
 import { attacks } from "./attacks/index.ts";
 import { Site } from "./site.ts";
 
-export { attacks };
+export { attacks, quantile };
 
 export interface TormentOptions {
   /** Names in {@link attacks}. */
@@ -18,6 +18,8 @@ export interface TormentOptions {
   readonly patienceMs: number;
   /** Limit of the honest clients' 99th percentile of puts and gets; absent if timings are not meaningful. */
   readonly p99MsMax?: number | undefined;
+  /** Receives the latencies of the honest clients during each kind of attack. */
+  measured?(waitsMs: readonly number[]): void;
   say(line: string): void;
 }
 
@@ -87,6 +89,7 @@ export async function torment(options: TormentOptions): Promise<number> {
         await runRound(attack, site, seeds);
         const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
         const [p50, p99, longest] = [0.5, 0.99, 1].map((share) => quantile(site?.honest.waitsMs ?? [], share));
+        options.measured?.([...site.honest.waitsMs]);
         const held = await site.checkReleased();
         say(
           `${kind}: ${seeds.length} cases in ${seconds} s; honest put and get: p50 ${p50?.toFixed(1)} ms, ` +

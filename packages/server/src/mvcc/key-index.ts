@@ -200,14 +200,14 @@ function isVisibleAt(reader: BackendReader, rowKey: Uint8Array, value: Uint8Arra
 
 /**
  * Visits the keys of a range that existed at a point in history and have been superseded since, in order. Returns the
- * key at which it stopped because it had scanned too many rows.
+ * number of rows scanned, and the key at which it stopped if they were too many.
  */
 function walkPast(
   reader: BackendReader,
   range: KeyRange,
   at: PointInTime,
   visit: RevisionVisitor,
-): Uint8Array | undefined {
+): { readonly rows: number; readonly stoppedAt: Uint8Array | undefined } {
   const options: ScanOptions = {
     end: range.end && (isLongKeyForPast(range.end) ? pastGroupEnd(range.end) : pastBound(range.end)),
   };
@@ -282,7 +282,7 @@ function walkPast(
     }
   }
   if (!isStopped && group.length > 0) flushGroup();
-  return stoppedAt && copyBytes(stoppedAt);
+  return { rows: PAST_ROWS_PER_SLICE - rowsLeft, stoppedAt: stoppedAt && copyBytes(stoppedAt) };
 }
 
 export interface FoundAt {
@@ -292,19 +292,20 @@ export interface FoundAt {
 
 /**
  * Returns the first part of a range as of a point in history, in key order, with the revisions of the values. Scans
- * about `keysMax` keys in each table; `next` is the start of the rest, `undefined` if there is none.
+ * about `keysMax` keys in each table; `next` is the start of the rest, `undefined` if there is none. `rows` were scanned
+ * in both.
  */
 export function readAt(
   reader: BackendReader,
   range: KeyRange,
   at: PointInTime,
   keysMax: number,
-): { readonly found: readonly FoundAt[]; readonly next: Uint8Array | undefined } {
+): { readonly found: readonly FoundAt[]; readonly next: Uint8Array | undefined; readonly rows: number } {
   if (range.isSingle) {
     const revision = findAt(reader, range.start, at);
-    return { found: revision ? [{ userKey: range.start, revision }] : [], next: undefined };
+    return { found: revision ? [{ userKey: range.start, revision }] : [], next: undefined, rows: 1 };
   }
-  if (isEmptyRange(range)) return { found: [], next: undefined };
+  if (isEmptyRange(range)) return { found: [], next: undefined, rows: 0 };
   const living: FoundAt[] = [];
   let seen = 0;
   let next: Uint8Array | undefined;
@@ -316,14 +317,20 @@ export function readAt(
     return false;
   });
   const past: FoundAt[] = [];
-  const stoppedAt = walkPast(reader, { ...range, end: next ?? range.end }, at, (userKey, revision) => {
-    past.push({ userKey, revision });
-    if (past.length < keysMax) return true;
-    next = keyAfter(userKey);
-    return false;
-  });
+  const { rows: pastRows, stoppedAt } = walkPast(
+    reader,
+    { ...range, end: next ?? range.end },
+    at,
+    (userKey, revision) => {
+      past.push({ userKey, revision });
+      if (past.length < keysMax) return true;
+      next = keyAfter(userKey);
+      return false;
+    },
+  );
   next = stoppedAt ?? next;
-  if (past.length === 0 && !stoppedAt) return { found: living, next };
+  const rows = seen + pastRows;
+  if (past.length === 0 && !stoppedAt) return { found: living, next, rows };
   const found: FoundAt[] = [];
   let i = 0;
   for (const entry of past) {
@@ -339,5 +346,5 @@ export function readAt(
     if (next && compareBytes(other.userKey, next) >= 0) break;
     found.push(other);
   }
-  return { found, next };
+  return { found, next, rows };
 }

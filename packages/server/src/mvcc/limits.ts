@@ -22,7 +22,7 @@ export const READ_SLICE_KEYS = 192;
 export const READ_SLICE_BYTES = 1024 * 1024;
 
 /** Rows of older revisions scanned per slice, most of which may be irrelevant for the read. Ours. */
-export const PAST_ROWS_PER_SLICE = 4096;
+export const PAST_ROWS_PER_SLICE = 2048;
 
 /** Keys that a write reads or changes per slice, in about 4 ms; and the bytes that count as one more key. Ours. */
 export const WRITE_SLICE_KEYS = 1000;

@@ -3,8 +3,10 @@ import { DeleteRangeRequest, PutRequest, RangeRequest, type RangeResponse } from
 import fc from "fast-check";
 import { describe, expect, it, vi } from "vitest";
 import { utf8Text } from "../../lib/bytes.ts";
+import { yieldToEventLoop } from "../../lib/wait.ts";
 import { Counts } from "../counts.ts";
 import { encodeKeyValue } from "../../storage/index.ts";
+import { PAST_ROWS_PER_SLICE } from "../limits.ts";
 import { Harness } from "../testing/harness.ts";
 import { listBlocks } from "./blocks.ts";
 import { PairBody } from "./body.ts";
@@ -33,6 +35,21 @@ const linesOf = ({ kvs }: RangeResponse): string[] =>
   kvs.map(({ key, value, modRevision }) => `${utf8Text(key)}=${utf8Text(value)}@${modRevision}`);
 
 describe("listings by blocks", () => {
+  it("a listing ends its slice after the history of many deleted keys", async () => {
+    await using harness = await Harness.open();
+    const { store } = harness;
+    const put = (key: string) => harness.write((tx) => store.put(tx, PutRequest.create({ key: Buffer.from(key) })));
+    const all = { key: Buffer.from("k"), rangeEnd: Buffer.from("l") };
+    for (let n = 0; n < 4 * PAST_ROWS_PER_SLICE; n++) put(`k${n}`);
+    harness.apply((tx) => store.deleteRange(tx, DeleteRangeRequest.create(all)));
+    const revision = store.currentRevision;
+    put("k");
+    while (store.stats.keys === undefined || store.longWrite) await yieldToEventLoop();
+    const listing = store.reads.range(RangeRequest.create({ ...all, revision }), {});
+    expect(listing).toBeInstanceOf(Promise);
+    expect(await listing).toMatchObject({ count: 0 });
+  });
+
   it("return the pairs of one revision, whatever is cached or written between their slices", async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 120, size: "max" }), async (steps) => {

@@ -20,6 +20,9 @@ import { type Bounds, type ListProgress, listLive, listOld, loadAt, peekStored }
 /** Number of pairs whose copying from a cached block costs as much as one read. */
 const PATCHED_KEYS_FREE = 16;
 
+/** Number of index rows whose scan costs as much as one read. */
+const SCANNED_ROWS_PER_READ = 4;
+
 export interface BlockSource {
   /** Current state of the store. */
   readonly reader: BackendReader;
@@ -88,7 +91,7 @@ export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBo
         block.changedAt <= source.revision
           ? listLive(source.reader, part, max, body)
           : listOld(source.reader, part, point, max, body);
-      readKeys += Math.max(1, step.keys);
+      readKeys += Math.max(1, step.keys, Math.floor((step.rows ?? 0) / SCANNED_ROWS_PER_READ));
       readBytes += body.byteLength - before;
     }
     keys += step.keys;

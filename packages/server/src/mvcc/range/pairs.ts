@@ -31,6 +31,8 @@ export interface ListProgress {
   readonly keys: number;
   /** Start of the rest; `undefined` if the end of the interval was reached. */
   readonly next: Uint8Array | undefined;
+  /** Rows scanned for an older revision, including those of other revisions. */
+  readonly rows?: number;
 }
 
 /** Receives stored KeyValues and copies them. */
@@ -99,14 +101,14 @@ export function listOld(
   sink: PairSink,
 ): ListProgress {
   const endBytes = sink.byteLength + bounds.bytesMax;
-  const { found, next } = readAt(reader, range, at, bounds.keysMax);
+  const { found, next, rows } = readAt(reader, range, at, bounds.keysMax);
   let keys = 0;
   for (const { userKey, revision } of found) {
-    if (keys === bounds.keysMax || sink.byteLength >= endBytes) return { keys, next: userKey };
+    if (keys === bounds.keysMax || sink.byteLength >= endBytes) return { keys, next: userKey, rows };
     keys++;
     sink.add(loadKeyValue(reader, revision.main, revision.sub));
   }
-  return { keys, next };
+  return { keys, next, rows };
 }
 
 /**
