@@ -3,7 +3,6 @@ import { EtcdError } from "@etcd-ts/client/wire";
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { keyString } from "../lib/bytes.ts";
-import { finishSlices } from "../lib/slices.ts";
 import { VirtualClock } from "../lib/clock.ts";
 import type { BackendTxn, ScanOptions } from "../storage/index.ts";
 import { DeadlineQueue } from "./deadline-queue.ts";
@@ -69,7 +68,7 @@ function interpreter() {
           return outcome.kind === "renewed" ? `renewed ${outcome.ttlSeconds}s` : outcome.kind;
         }
         case "leases":
-          return finishSlices(lessor.ids())
+          return (lessor.ids().next().value ?? [])
             .flatMap((id) => lessor.lookup(id) ?? [])
             .map((l) => `${l.id}: granted ${l.grantedTtlSeconds}s, ends ${seconds(l.remainingMs)}`)
             .join("\n");

@@ -39,8 +39,11 @@ export function copyInto(bytes: Uint8Array, at: number, source: Uint8Array): voi
   else for (let i = 0; i < length; i++) bytes[at + i] = source[i] as number;
 }
 
+/** What `Buffer.toString("latin1")` calls. It takes any Uint8Array, which saves creating a Buffer for each key. */
+const latin1Slice: (this: Uint8Array, start: number, end: number) => KeyString = Buffer.prototype.latin1Slice;
+
 export function keyString(bytes: Uint8Array): KeyString {
-  return asBuffer(bytes).toString("latin1") as KeyString;
+  return latin1Slice.call(bytes, 0, bytes.length);
 }
 
 /** The inverse of {@link keyString}; returns a new Buffer. */

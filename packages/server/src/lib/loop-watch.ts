@@ -15,7 +15,7 @@ const LOGGED_MS = 100;
 const LOG_INTERVAL_MS = 10_000;
 
 /** Minimum duration of a reported section, in milliseconds. */
-const SECTION_MS = 20;
+export const SECTION_MS = 20;
 
 /** Shared by the whole process, like the event loop. */
 let longest: { readonly tookMs: number; readonly name: string } | undefined;

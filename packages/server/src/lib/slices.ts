@@ -22,14 +22,6 @@ export async function runSlices<T>(work: Slices<T>, pause: () => Promise<void>, 
   }
 }
 
-/** Runs all remaining slices without a pause. */
-export function finishSlices<T>(work: Slices<T>): T {
-  for (;;) {
-    const step = work.next();
-    if (step.done) return step.value;
-  }
-}
-
 /** The client on whose behalf work runs. */
 export interface Client {
   /** Client whose share of the event loop the work uses; absent for work of the process itself. */

@@ -20,9 +20,9 @@ async function filled(): Promise<Harness> {
 
 /** Runs the first slice of a deletion of all keys. Returns a function that runs the others. */
 function beginDeletion(harness: Harness): () => void {
-  const work = harness.write((tx) => harness.store.deleteRange(tx, deleteAll));
-  expect(harness.write(() => work.next()).done).toBe(false);
-  return () => harness.apply(() => work);
+  const written = harness.write((tx) => harness.store.deleteRange(tx, deleteAll));
+  expect(written.resume).toBeDefined();
+  return () => harness.apply(() => written);
 }
 
 async function passTurns(harness: Harness): Promise<void> {

@@ -59,7 +59,16 @@ import { RangeReader } from "./range/reader.ts";
 import { isIndexUsable, rebuildIndex } from "./rebuild.ts";
 import { NEVER_COMPACTED, StoreState } from "./state.ts";
 import { checkCompares, checkPath, choosePath, runPath } from "./txn.ts";
-import type { HashAt, KeyValueHash, LeaseAttacher, MvccLimits, MvccOptions, MvccStats, MvccTimes } from "./types.ts";
+import type {
+  HashAt,
+  KeyValueHash,
+  LeaseAttacher,
+  MvccLimits,
+  MvccOptions,
+  MvccStats,
+  MvccTimes,
+  Written,
+} from "./types.ts";
 import { WatchHub } from "./watch/hub.ts";
 import { WriteTxn } from "./write-txn.ts";
 
@@ -266,17 +275,26 @@ export class MvccStore {
     if (txn.log && !this.#longWrite) this.watch.written(txn.revision, txn.log);
   }
 
-  *#write<T>(txn: WriteTxn, work: Slices<T>): Slices<T> {
+  /** Runs the first slice of a write. */
+  #write<T>(txn: WriteTxn, work: Slices<T>): Written<T> {
     const first = work.next();
     if (first.done) {
       this.#end(txn);
-      return first.value;
+      return { response: first.value };
     }
     this.#longWrite = new LongWrite(this.#state, this.watch, txn);
-    const result = yield* laterSlices(work);
-    this.#end(txn);
-    this.#longWrite.isWritten = true;
-    return result;
+    return this.#unfinished(txn, work, this.#longWrite);
+  }
+
+  #unfinished<T>(txn: WriteTxn, work: Slices<T>, longWrite: LongWrite): Written<T> {
+    const resume = (): Written<T> => {
+      const step = work.next();
+      if (!step.done) return { resume };
+      this.#end(txn);
+      longWrite.isWritten = true;
+      return { response: step.value };
+    };
+    return { resume };
   }
 
   /** Notifies watchers. Called after the backend's write, which may contain several entries, has returned. */
@@ -299,7 +317,7 @@ export class MvccStore {
     return response;
   }
 
-  deleteRange(tx: BackendTxn, request: DeleteRangeRequest, isAwaited = true): Slices<DeleteRangeResponse> {
+  deleteRange(tx: BackendTxn, request: DeleteRangeRequest, isAwaited = true): Written<DeleteRangeResponse> {
     this.#stats.deletes++;
     const txn = this.#begin(tx);
     return this.#write(txn, txn.deleteRange(request, isAwaited));
@@ -309,7 +327,7 @@ export class MvccStore {
    * Executes a transaction. Throws before writing anything if one of its operations would fail: see checkPath in
    * txn.ts. Large ranges are left to {@link RangeReader.finishTxn}; without a waiting caller, all ranges are skipped.
    */
-  txn(tx: BackendTxn, request: TxnRequest, isAwaited: boolean): Slices<TxnResponse> {
+  txn(tx: BackendTxn, request: TxnRequest, isAwaited: boolean): Written<TxnResponse> {
     this.#stats.txns++;
     const txn = this.#begin(tx);
     const path = choosePath(txn, request);
@@ -330,7 +348,7 @@ export class MvccStore {
   }
 
   /** Deletes the keys of a revoked lease in one revision, in ascending order. */
-  deleteLeaseKeys(tx: BackendTxn, lease: bigint): Slices<void> {
+  deleteLeaseKeys(tx: BackendTxn, lease: bigint): Written<void> {
     const txn = this.#begin(tx);
     return this.#write(txn, txn.deleteLeaseKeys(lease));
   }

@@ -84,13 +84,16 @@ function keysLeftAfter(state: StoreState, { compare, success, failure }: TxnRequ
     if (left >= 0) left -= counts.count(backend, range) * (target === CompareTarget.Value ? COMPARED_VALUE_COST : 1);
     if (left < 0) throw new EtcdError("TooManyOps");
   }
-  for (const operations of [success, failure]) {
-    for (const { request } of operations) {
-      if (request?.kind === "requestTxn") left = keysLeftAfter(state, request.value, left);
-      if (request?.kind !== "requestDeleteRange") continue;
-      left -= COMPARED_VALUE_COST * countAtLongBounds(backend, keyRange(request.value.key, request.value.rangeEnd));
-      if (left < 0) throw new EtcdError("TooManyOps");
-    }
+  return keysLeftAfterOperations(state, failure, keysLeftAfterOperations(state, success, left));
+}
+
+function keysLeftAfterOperations(state: StoreState, operations: readonly RequestOp[], keysMax: number): number {
+  let left = keysMax;
+  for (const { request } of operations) {
+    if (request?.kind === "requestTxn") left = keysLeftAfter(state, request.value, left);
+    if (request?.kind !== "requestDeleteRange") continue;
+    left -= COMPARED_VALUE_COST * countAtLongBounds(state.backend, keyRange(request.value.key, request.value.rangeEnd));
+    if (left < 0) throw new EtcdError("TooManyOps");
   }
   return left;
 }

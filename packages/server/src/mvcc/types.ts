@@ -102,3 +102,8 @@ export interface MvccStats {
   /** Unix time of the last finished compaction in ms; 0 if there was none. */
   readonly lastCompactionMs: number;
 }
+
+/** Result of one slice of a write: its response, or a function that runs the next slice in another backend write. */
+export type Written<T> =
+  | { readonly response: T; readonly resume?: undefined }
+  | { readonly resume: () => Written<T>; readonly response?: undefined };

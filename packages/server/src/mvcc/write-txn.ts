@@ -92,7 +92,7 @@ export class WriteTxn {
    */
   #lastKey: Uint8Array | undefined;
   #lastRow: LiveRow | undefined;
-  #lastPair: { readonly bytes: Uint8Array; readonly start: number; readonly end: number } | undefined;
+  #lastPair: KeyValue | undefined;
   /** Shared response for all puts that do not ask for the previous pair. */
   #plainPut: PutResponse | undefined;
   #ranges: TxnRanges | undefined;
@@ -159,9 +159,7 @@ export class WriteTxn {
     const header = revisionHeader(this.currentRevision);
     const pair = this.#lastPair;
     if (pair && this.#lastKey && isSame(this.#lastKey, request.key) && isOfOnePair(request)) {
-      // Responses live briefly, so the copies for them may share memory, unlike those of copyBytes().
-      const stored = Buffer.from(pair.bytes.subarray(pair.start, pair.end));
-      return { header, kvs: [readKeyValue(stored) as KeyValue], more: false, count: 1 };
+      return { header, kvs: [pair], more: false, count: 1 };
     }
     const { limits } = this.#state;
     this.#ranges ??= new TxnRanges(limits.txnRangeKeys);
@@ -218,12 +216,11 @@ export class WriteTxn {
     const place = tx.reserve("key", REVISION_BYTES, bytes);
     writeRevisionKey(place.bytes, main, sub, place.keyAt);
     writeKeyValue(place.bytes, place.valueAt, fields);
-    if (this.#context.isWatched) this.#logged().addPut(key, place.bytes, place.valueAt, bytes, this.following);
+    if (this.#context.isWatched) this.#logged().addPut(fields, bytes, this.following);
     const rowKey = liveKey(key);
     const row = { main, sub, createRevision, version, lease };
     this.#last(key, row);
-    // Rows of the open batch do not move during this transaction.
-    this.#lastPair = { bytes: place.bytes, start: place.valueAt, end: place.valueAt + bytes };
+    this.#lastPair = fields;
     putLiveRow(tx, rowKey, row);
     if (before) {
       putPastRow(tx, key, before, main);

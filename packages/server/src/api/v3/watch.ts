@@ -96,6 +96,8 @@ class WatchSession {
   readonly #out: Sink;
   readonly #caller: RequestContext;
   readonly #signal: AbortSignal;
+  /** Cheaper to read than the signal. */
+  #isAborted = false;
   readonly #stream: WatchStream;
   readonly #flags = new Map<bigint, WatcherFlags>();
   #wake = deferred();
@@ -118,7 +120,11 @@ class WatchSession {
   }
 
   async run(requests: AsyncIterable<WatchRequest>): Promise<void> {
-    const onAbort = () => this.#wake.resolve();
+    const onAbort = () => {
+      this.#isAborted = true;
+      this.#wake.resolve();
+    };
+    this.#isAborted = this.#signal.aborted;
     this.#signal.addEventListener("abort", onAbort, { once: true });
     this.#startTicker();
     this.#read(requests).catch((error: unknown) => this.#failed.reject(error));
@@ -208,7 +214,7 @@ class WatchSession {
   async #pump(): Promise<void> {
     for (;;) {
       if (this.#budget.isSpent) await this.#budget.next();
-      if (this.#signal.aborted) throw this.#signal.reason;
+      if (this.#isAborted) throw this.#signal.reason;
       const state = this.#sendShare();
       if (state === "full") await this.#out.drained();
       if (state === "empty") {
@@ -245,7 +251,7 @@ class WatchSession {
     const header = this.#headers.at(revision);
     const idBytes = flags ? flags.idBytes : WatchResponse.encode({ watchId });
     // All parts are encoded already and shared with other streams; they are only concatenated.
-    const whole = new SharedMessage([header, idBytes, ...piecesOf(events)]);
+    const whole = new SharedMessage(piecesOf(events, [header, idBytes]));
     return flags?.fragment ? this.#writeFragments(whole, [header, idBytes], events) : this.#out.write(whole);
   }
 
@@ -267,8 +273,8 @@ class WatchSession {
         length += next;
         to++;
       }
-      const pieces = piecesOf(events.slice(from, to));
-      hasSpace = this.#out.write(new SharedMessage([...(to < events.length ? marked : head), ...pieces]));
+      const pieces = piecesOf(events.slice(from, to), [...(to < events.length ? marked : head)]);
+      hasSpace = this.#out.write(new SharedMessage(pieces));
       from = to;
     }
     return hasSpace;

@@ -18,7 +18,6 @@ import {
 import type { AuthStore } from "../../auth/index.ts";
 import { hexId } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
-import type { Slices } from "../../lib/slices.ts";
 import type { Lessor } from "../../lease/index.ts";
 import type { Cluster } from "../../membership/index.ts";
 import type { MvccStore } from "../../mvcc/index.ts";
@@ -133,17 +132,21 @@ function applyOperation(
   }
   // These requests change nothing, and this member never proposes them.
   if (request.range || request.downgradeVersionTest) return {};
-  if (request.deleteRange) return applySlice(store.deleteRange(tx, request.deleteRange, options.isAwaited));
+  if (request.deleteRange) return store.deleteRange(tx, request.deleteRange, options.isAwaited);
   if (request.txn) {
     const fitsQuota = quota.allows(costOfTxn(request.txn));
-    return applySlice(store.txn(tx, request.txn, options.isAwaited), fitsQuota);
+    return orNoSpace(fitsQuota, store.txn(tx, request.txn, options.isAwaited));
   }
   if (request.compaction) return applyCompaction(store, tx, request.compaction);
   if (request.leaseGrant) {
     const fitsQuota = quota.allows(costOfLeaseGrant(request.leaseGrant));
     return orNoSpace(fitsQuota, applyLeaseGrant(lessor, tx, request.leaseGrant));
   }
-  if (request.leaseRevoke) return applySlice(revokeLease(deps, tx, request.leaseRevoke.id));
+  if (request.leaseRevoke) {
+    const { id } = request.leaseRevoke;
+    if (!lessor.has(id)) throw new EtcdError("LeaseNotFound");
+    return finishRevocation(lessor, tx, id, store.deleteLeaseKeys(tx, id));
+  }
   if (request.leaseCheckpoint) return applyLeaseCheckpoint(lessor, tx, request.leaseCheckpoint);
   if (request.alarm) return { response: applyAlarm(deps, tx, request.alarm) };
   const response = deps.auth.apply(tx, request, options.index);
@@ -151,20 +154,17 @@ function applyOperation(
   throw new Error("an entry asks for nothing that this server knows");
 }
 
-function applySlice(work: Slices<unknown>, fitsQuota = true): ApplyResult {
-  const { done, value } = work.next();
-  return done ? orNoSpace(fitsQuota, { response: value }) : { resume: () => applySlice(work, fitsQuota) };
-}
-
-function* revokeLease({ lessor, store }: ApplyDeps, tx: BackendTxn, id: bigint): Slices<object> {
-  if (!lessor.has(id)) throw new EtcdError("LeaseNotFound");
-  yield* store.deleteLeaseKeys(tx, id);
+/** Removes the lease after the last slice that deletes its keys. */
+function finishRevocation(lessor: Lessor, tx: BackendTxn, id: bigint, { resume }: ApplyResult): ApplyResult {
+  if (resume) return { resume: () => finishRevocation(lessor, tx, id, resume()) };
   lessor.revoke(tx, id);
-  return {};
+  return { response: {} };
 }
 
 function orNoSpace(fitsQuota: boolean, result: ApplyResult): ApplyResult {
-  return fitsQuota ? result : { ...result, error: new EtcdError("NoSpace") };
+  if (fitsQuota) return result;
+  const { resume } = result;
+  return resume ? { resume: () => orNoSpace(false, resume()) } : { ...result, error: new EtcdError("NoSpace") };
 }
 
 function applyCompaction(store: MvccStore, tx: BackendTxn, request: CompactionRequest): ApplyResult {

@@ -15,7 +15,7 @@ import { hexId } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { goDuration } from "../../lib/go-format.ts";
-import { sectionEnded } from "../../lib/loop-watch.ts";
+import { SECTION_MS, sectionEnded } from "../../lib/loop-watch.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import { decodeConfChangeContext, wasEverMember } from "../../membership/index.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
@@ -74,6 +74,10 @@ interface StartedRequest {
   readonly entry: Entry;
   readonly requestNumber: number | undefined;
   readonly startMs: number;
+}
+
+function reportSlice({ request, entry }: StartedRequest, tookMs: number): void {
+  sectionEnded(tookMs, () => `apply of a ${requestKind(request)} of ${entry.data?.length} bytes`);
 }
 
 type Work =
@@ -314,15 +318,19 @@ export class ApplyLoop implements ApplySink {
     this.#afterSlice({ request, entry, requestNumber, startMs: this.#lapMs }, result);
   }
 
+  #nextSlice(started: StartedRequest, resume: () => ApplyResult): () => void {
+    return () => this.#afterSlice(started, resume());
+  }
+
   #afterSlice(started: StartedRequest, result: ApplyResult): void {
     const deps = this.#deps;
-    const { request, entry, requestNumber, startMs } = started;
+    const { request, requestNumber, startMs } = started;
     const now = deps.clock.monotonicMs();
-    sectionEnded(now - this.#lapMs, () => `apply of a ${requestKind(request)} of ${entry.data?.length} bytes`);
+    const sliceMs = now - this.#lapMs;
     this.#lapMs = now;
-    const { resume } = result;
-    this.#resume = resume && (() => this.#afterSlice(started, resume()));
-    if (resume) return;
+    if (sliceMs >= SECTION_MS) reportSlice(started, sliceMs);
+    this.#resume = result.resume && this.#nextSlice(started, result.resume);
+    if (this.#resume) return;
     const tookMs = now - startMs;
     if (deps.observer) observeApplied(deps.observer, request, result, tookMs);
     if (tookMs > deps.config.warningApplyDurationMs) this.#warnSlow(request, result, tookMs);

@@ -134,9 +134,13 @@ export class RangeReader {
   finishTxn(response: TxnResponse, client: Client): Promise<{ readonly pieces: readonly AnswerPiece[] }> | undefined {
     const revision = lowestUnreadRevision(response);
     if (revision === undefined && !hasManyPreviousPairs(response)) return undefined;
+    return this.#readRest(response, revision ?? this.#state.currentRevision, client);
+  }
+
+  #readRest(response: TxnResponse, revision: number, client: Client) {
     const rest = (memory: Memory) => readRest(response, memory, this.#bounds);
     // Delay compactions from now on, because the first slice may have to wait.
-    const queued = this.#open.open(revision ?? this.#state.currentRevision);
+    const queued = this.#open.open(revision);
     return this.run(this.#hold(queued.revision, client, rest), client, "ranges of a Txn").finally(() => queued.close());
   }
 

@@ -5,10 +5,10 @@ import path from "node:path";
 import { EtcdError, type RangeRequest, RangeResponse, TxnResponse } from "@etcd-ts/client/wire";
 import { VirtualClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
-import type { Client, Slices } from "../../lib/slices.ts";
+import type { Client } from "../../lib/slices.ts";
 import { type Backend, type BackendTxn, INDEX_MARKER_KEY, openBackend } from "../../storage/index.ts";
 import { MvccStore } from "../store.ts";
-import type { AnswerPiece, MvccLimits } from "../types.ts";
+import type { AnswerPiece, MvccLimits, Written } from "../types.ts";
 
 /** Returns the complete response, including parts that are read while it is sent. */
 export function bytesOf({ pieces }: { readonly pieces: readonly AnswerPiece[] }): Buffer {
@@ -72,13 +72,13 @@ export class Harness implements AsyncDisposable {
   }
 
   /** Applies one entry that may take several slices, and calls `between` after each but the last. */
-  apply<T>(begin: (tx: BackendTxn) => Slices<T>, between?: () => void): T {
-    const work = this.write(begin);
-    for (;;) {
-      const step = this.write(() => work.next());
-      if (step.done) return step.value;
+  apply<T>(begin: (tx: BackendTxn) => Written<T>, between?: () => void): T {
+    let written = this.write(begin);
+    while (written.resume) {
       between?.();
+      written = this.write(written.resume);
     }
+    return written.response;
   }
 
   /** `revision`: that of the store when it was read. */

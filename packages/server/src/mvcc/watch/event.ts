@@ -13,6 +13,7 @@ import {
   readKeyValue,
   VarintCursor,
   varintLength,
+  writeKeyValue,
   writeVarint,
 } from "../../storage/index.ts";
 import { EVENT_MEMORY_BYTES } from "../limits.ts";
@@ -42,9 +43,8 @@ export interface EncodedEvent {
   readonly to: number;
 }
 
-/** Returns the memory ranges of the events in order; adjacent events are merged. */
-export function piecesOf(events: readonly EncodedEvent[]): Uint8Array[] {
-  const pieces: Uint8Array[] = [];
+/** Appends the memory ranges of the events to `pieces`, and returns it. Adjacent events are merged. */
+export function piecesOf(events: readonly EncodedEvent[], pieces: Uint8Array[] = []): Uint8Array[] {
   for (let i = 0; i < events.length; ) {
     const { memory, from, to } = events[i++] as EncodedEvent;
     let end = to;
@@ -54,7 +54,7 @@ export function piecesOf(events: readonly EncodedEvent[]): Uint8Array[] {
       end = next.to;
       i++;
     }
-    pieces.push(memory.subarray(from, end));
+    pieces.push(from === 0 && end === memory.length ? memory : memory.subarray(from, end));
   }
   return pieces;
 }
@@ -217,15 +217,14 @@ export class EventLog {
     this.#revision = revision;
   }
 
-  /** Adds a put whose row has `length` bytes at `at`; `others`: maximum number of changes still to come. */
-  addPut(key: Uint8Array, source: Uint8Array, at: number, length: number, others: number): void {
+  /** Adds a put whose row has `length` bytes; `others`: maximum number of changes still to come. */
+  addPut(pair: KeyValue, length: number, others: number): void {
     const bytes = framedBytesOf(eventBytesOf(length));
     const memory = this.#reserve(bytes, others);
     const from = this.#used;
-    const rowAt = writeHeadOfPut(memory, from, length);
-    copyInto(memory, rowAt, source.subarray(at, at + length));
+    writeKeyValue(memory, writeHeadOfPut(memory, from, length), pair);
     this.#used = from + bytes;
-    this.#add(key, new WatchEvent(false, this.#revision, memory, from, this.#used));
+    this.#add(pair.key, new WatchEvent(false, this.#revision, memory, from, this.#used));
   }
 
   /** Adds a deletion; `stored` is its row, which contains only the key. */

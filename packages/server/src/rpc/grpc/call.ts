@@ -57,6 +57,8 @@ export interface RequestHead {
 /** Ends calls whose response is on its way. The stack is irrelevant, so one instance is enough. */
 const CANCELED = canceledError();
 
+const NO_MORE_MESSAGES: IteratorResult<unknown> = { value: undefined, done: true };
+
 /** Unread messages above which further data is not split yet: a message of 5 bytes needs hundreds in memory. */
 const UNREAD_MESSAGES_MAX = 16;
 /** Smaller pieces of that data are joined, so that a full window has only a few hundred. */
@@ -88,7 +90,10 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   /** Data after the unread messages. */
   #unsplit: Buffer[] | undefined;
   #isRequestEnded = false;
-  #reader: Deferred<void> | undefined;
+  /** Set while the handler waits for a message. */
+  #reader: Deferred<IteratorResult<unknown>> | undefined;
+  /** End of the slice in which the handler reads messages that have piled up. */
+  #sliceEndMs: number | undefined;
   #drain: Deferred<void> | undefined;
   #sent: Deferred<void> | undefined;
 
@@ -157,7 +162,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     if (this.over || this.#unsplit?.length) return;
     if (this.#partial) this.#fail(new StatusError(Code.Internal, "unexpected EOF"));
     else if (this.kind === "unary" && !this.#hasMessage) this.#fail(new StatusError(Code.Internal, "EOF"));
-    else this.#reader?.resolve();
+    else this.#wakeReader();
   }
 
   onGone(): void {
@@ -232,10 +237,24 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       this.#runUnary(flag, bytes);
       return;
     }
-    // Return the window only when the handler reads, so that a faster client has to wait.
-    if (!this.#stream.hold(bytes.length + PREFIX_BYTES)) return;
-    this.#unread?.push({ flag, bytes: owedBytes > 0 ? Buffer.from(bytes) : bytes, owedBytes });
-    this.#reader?.resolve();
+    const kept = owedBytes > 0 ? Buffer.from(bytes) : bytes;
+    const reader = this.#reader;
+    if (!reader) {
+      // Return the window only when the handler reads, so that a faster client has to wait.
+      if (this.#stream.hold(bytes.length + PREFIX_BYTES)) this.#unread?.push({ flag, bytes: kept, owedBytes });
+      return;
+    }
+    this.#reader = undefined;
+    try {
+      reader.resolve(this.#read(flag, kept, owedBytes));
+    } catch (error) {
+      reader.reject(error);
+    }
+  }
+
+  #read(flag: number, bytes: Buffer, owedBytes: number): IteratorResult<unknown> {
+    this.#stream.giveWindow(owedBytes);
+    return { value: this.#decode(this.#decompressed(flag, bytes)), done: false };
   }
 
   #decompressed(flag: number, bytes: Buffer): Buffer {
@@ -399,41 +418,44 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
    * Returns the request messages. Written by hand because an async generator takes three microtask turns per message.
    */
   #requests(): AsyncIterable<unknown> {
-    const { clock } = this.#options;
     let isEnded = false;
-    let sliceEndMs: number | undefined;
-    const next = async (): Promise<IteratorResult<unknown>> => {
-      // Otherwise, all messages that arrived together, up to 100,000, would be handled in one turn.
-      if (this.#unread?.length || this.#unsplit?.length) {
-        const nowMs = clock.monotonicMs();
-        sliceEndMs ??= nowMs + INPUT_SLICE_MS;
-        if (nowMs > sliceEndMs) {
-          await backlog.next();
-          sliceEndMs = clock.monotonicMs() + INPUT_SLICE_MS;
-        }
-      } else sliceEndMs = undefined;
-      for (;;) {
-        this.#splitMore();
-        const message = isEnded ? undefined : this.#unread?.shift();
-        if (message) {
-          this.#stream.hold(-(message.bytes.length + PREFIX_BYTES));
-          this.#stream.giveWindow(message.owedBytes);
-          return { value: this.#decode(this.#decompressed(message.flag, message.bytes)), done: false };
-        }
-        if (isEnded) break;
-        if (this.over) throw this.over;
-        if (this.#isRequestEnded) break;
-        this.#reader = deferred();
-        await this.#reader.promise;
-        this.#reader = undefined;
-      }
-      return { value: undefined, done: true };
-    };
     const end = async (): Promise<IteratorResult<unknown>> => {
       isEnded = true;
-      return { value: undefined, done: true };
+      return NO_MORE_MESSAGES;
     };
-    return { [Symbol.asyncIterator]: () => ({ next, return: end }) };
+    return { [Symbol.asyncIterator]: () => ({ next: () => (isEnded ? end() : this.#nextMessage()), return: end }) };
+  }
+
+  #nextMessage(): Promise<IteratorResult<unknown>> {
+    if (this.over) return Promise.reject(this.over);
+    if (this.#unread?.length || this.#unsplit?.length) return this.#nextUnread();
+    if (this.#isRequestEnded) return Promise.resolve(NO_MORE_MESSAGES);
+    this.#sliceEndMs = undefined;
+    this.#reader = deferred();
+    return this.#reader.promise;
+  }
+
+  /** Pauses after each slice, because up to 100,000 messages can arrive together. */
+  async #nextUnread(): Promise<IteratorResult<unknown>> {
+    const { clock } = this.#options;
+    const nowMs = clock.monotonicMs();
+    this.#sliceEndMs ??= nowMs + INPUT_SLICE_MS;
+    if (nowMs > this.#sliceEndMs) {
+      await backlog.next();
+      this.#sliceEndMs = clock.monotonicMs() + INPUT_SLICE_MS;
+    }
+    this.#splitMore();
+    const message = this.#unread?.shift();
+    if (!message) return this.#nextMessage();
+    this.#stream.hold(-(message.bytes.length + PREFIX_BYTES));
+    return this.#read(message.flag, message.bytes, message.owedBytes);
+  }
+
+  /** Ends the handler's wait when no message will follow. */
+  #wakeReader(): void {
+    if (this.over) this.#reader?.reject(this.over);
+    else this.#reader?.resolve(NO_MORE_MESSAGES);
+    this.#reader = undefined;
   }
 
   #sink(): ResponseSink<unknown> {
@@ -518,7 +540,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     if (this.#unread) this.#unread.length = 0;
     this.#abort?.abort(reason);
     if (this.#whenOver) for (const callback of this.#whenOver) callback();
-    this.#reader?.resolve();
+    this.#wakeReader();
     if (this.#drain) {
       // There may be no waiter left, and an unhandled rejection would end the process.
       this.#drain.promise.catch(() => {});
