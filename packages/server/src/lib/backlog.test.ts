@@ -9,7 +9,7 @@ it("the backlog resumes callers in rotation, and ends a turn when their async wo
   let slices = "";
   const flood = async (name: string) => {
     for (let slice = 0; slice < 2; slice++) {
-      await backlog.next();
+      await backlog.next(name);
       for (let step = 0; step < 10; step++) await undefined;
       nowMs += BACKLOG_TURN_MS / 2;
       slices += name;
@@ -21,4 +21,11 @@ it("the backlog resumes callers in rotation, and ends a turn when their async wo
     slices += "|";
   }
   expect(slices).toBe("ab|ca|bc|");
+});
+
+it("a connection with many waiting streams gets no more turns in the backlog than another one", async () => {
+  const backlog = new Backlog({ monotonicMs: () => 0 } as Clock);
+  const order: string[] = [];
+  await Promise.all([..."aaab"].map((name) => backlog.next(name).then(() => order.push(name))));
+  expect(order.join("")).toBe("abaa");
 });

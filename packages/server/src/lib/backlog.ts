@@ -14,17 +14,18 @@ export const BACKLOG_TURN_MS = 4;
 
 export class Backlog {
   readonly #clock: Clock;
-  readonly #waiting = new Set<() => void>();
+  /** Waiting callers by connection, in the order of the connections' turns. No set is empty. */
+  readonly #waiting = new Map<unknown, Set<() => void>>();
   #isRunning = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** Resolves when the caller may run its next slice, after all earlier callers. */
-  next(): Promise<void> {
+  /** Resolves when the caller may run its next slice. All callers with the same `connection` share its turns. */
+  next(connection: unknown): Promise<void> {
     return new Promise((resolve) => {
-      this.#waiting.add(resolve);
+      this.#waiting.set(connection, (this.#waiting.get(connection) ?? new Set()).add(resolve));
       if (!this.#isRunning) void this.#run();
     });
   }
@@ -34,8 +35,11 @@ export class Backlog {
     while (this.#waiting.size > 0) {
       await yieldToEventLoop();
       const untilMs = this.#clock.monotonicMs() + BACKLOG_TURN_MS;
-      for (const resume of this.#waiting) {
-        this.#waiting.delete(resume);
+      for (const [connection, callers] of this.#waiting) {
+        const resume = callers.values().next().value as () => void;
+        callers.delete(resume);
+        this.#waiting.delete(connection);
+        if (callers.size > 0) this.#waiting.set(connection, callers);
         resume();
         // A tick follows all pending microtasks, so the time of async handlers counts too.
         await new Promise((resolve) => process.nextTick(resolve));

@@ -1,6 +1,7 @@
-import { PutRequest } from "@etcd-ts/client/wire";
+import { PutRequest, TxnRequest } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
 import { utf8Text } from "../lib/bytes.ts";
+import { yieldToEventLoop } from "../lib/wait.ts";
 import { SHORT_KEY_BYTES_MAX } from "../storage/index.ts";
 import { Harness } from "./testing/harness.ts";
 
@@ -24,7 +25,7 @@ it.for([5n, -1n, -2n, 2n ** 63n - 1n])("finds the short and long keys of lease %
   }
 });
 
-it("keysOfLease() takes several turns for many keys, and stops when its caller has gone", async () => {
+it("keysOfLease() lists one state of a lease in several turns, and stops when its caller has gone", async () => {
   await using harness = await Harness.open({ firstSliceKeys: 2 });
   const { store } = harness;
   const keys = [..."abcdefg"];
@@ -34,5 +35,20 @@ it("keysOfLease() takes several turns for many keys, and stops when its caller h
   const abandoned = store.keysOfLease(5n, { signal: caller.signal });
   setImmediate(() => caller.abort(new Error("gone")));
   await expect(abandoned).rejects.toThrow("gone");
-  expect((await store.keysOfLease(5n)).map(utf8Text)).toEqual(keys);
+
+  const attach = (key: string, lease: bigint) => ({
+    request: { kind: "requestPut", value: PutRequest.create({ key: Buffer.from(key), lease }) } as const,
+  });
+  let listed: Uint8Array[] | undefined;
+  void store.keysOfLease(5n).then((found) => {
+    listed = found;
+  });
+  // Each turn replaces the lowest key of the lease with a new highest one.
+  for (let n = 0; !listed; n++) {
+    keys.push(`z${1_000_000 + n}`);
+    const success = [attach(keys.shift() as string, 0n), attach(keys.at(-1) as string, 5n)];
+    harness.apply((tx) => store.txn(tx, TxnRequest.create({ success }), true));
+    await yieldToEventLoop();
+  }
+  expect(listed).toHaveLength(keys.length);
 });

@@ -27,7 +27,7 @@ const weightOf = (key: Uint8Array): number => 1 + key.length / 1024;
 /** Memory of a listed key, without its bytes. */
 const KEY_OVERHEAD_BYTES = 48;
 
-/** Returns the keys of a lease in ascending order. One that is attached or removed meanwhile may be included or not. */
+/** Returns the keys of a lease in ascending order. They must not change between the slices. */
 export function* readLeaseKeys(
   reader: BackendReader,
   lease: bigint,

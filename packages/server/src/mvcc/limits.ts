@@ -50,8 +50,8 @@ export const SENT_PART_BYTES = 64 * 1024;
 export const WAITING_READS_PER_CLIENT_MAX = 1000;
 export const WAITING_READS_MAX = 10_000;
 
-/** Concurrent hashes of the store, each of which needs a snapshot; further ones are queued. Ours. */
-export const HASHES_MAX = 4;
+/** Concurrent reads of one kind that need a snapshot, such as hashes; further ones are queued. Ours. */
+export const SNAPSHOT_READS_MAX = 4;
 
 /** Time in ms that a compaction waits for running reads of older revisions before it removes rows. Ours. */
 export const COMPACTION_WAIT_MS = 60_000;

@@ -13,7 +13,7 @@ import {
   SortOrder,
   SortTarget,
   TxnRequest,
-  type TxnResponse,
+  TxnResponse,
   WatchResponse,
 } from "@etcd-ts/client/wire";
 import { describe, expect, it, vi } from "vitest";
@@ -492,6 +492,17 @@ describe("watching", () => {
       }
       expect(revisions).toBe(`2${"3".repeat(1000)}4`);
     }
+  });
+
+  it("a transaction that reads its own large put many times leaves the ranges to later slices", async () => {
+    await using harness = await Harness.open();
+    const key = bytes("k");
+    const write = { kind: "requestPut", value: PutRequest.create({ key, value: Buffer.alloc(10_000) }) } as const;
+    const read = { kind: "requestRange", value: RangeRequest.create({ key }) } as const;
+    const success = [write, ...Array(100).fill(read)].map((request) => ({ request }));
+    const response = harness.apply((tx) => harness.store.txn(tx, TxnRequest.create({ success }), true));
+    expect(TxnResponse.encode(response).length).toBeLessThan(200_000);
+    expect(TxnResponse.encode(await harness.finished(response)).length).toBeGreaterThan(1_000_000);
   });
 
   it("charges streams their share of events from history until these are sent", async () => {

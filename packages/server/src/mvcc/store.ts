@@ -33,7 +33,7 @@ import {
   readCompactRevisions,
   writeScheduledCompactRevision,
 } from "../storage/index.ts";
-import { type Client, laterSlices, runSlices, type Slices } from "../lib/slices.ts";
+import { type Client, laterSlices, oneSlice, runSlices, type Slices } from "../lib/slices.ts";
 import { orAborted, Slots, yieldToEventLoop } from "../lib/wait.ts";
 import { removeCompacted } from "./compaction.ts";
 import { COUNT_BLOCK_KEYS } from "./counts.ts";
@@ -45,10 +45,10 @@ import {
   COMPACTION_HASHES_MAX,
   COMPACTION_WAIT_MS,
   FIRST_SLICE_KEYS,
-  HASHES_MAX,
   HELD_ANSWERS_BYTES_MAX,
   OUTBOX_RESPONSES_MAX,
   READ_SLICE_KEYS,
+  SNAPSHOT_READS_MAX,
   TXN_AT_ONCE_KEYS,
   WAITING_READS_PER_CLIENT_MAX,
   WRITE_SLICE_KEYS,
@@ -95,8 +95,9 @@ export class MvccStore {
   #compactions: Promise<void> = Promise.resolve();
   #longWrite: LongWrite | undefined;
   #jobs = new AbortController();
-  /** Limits concurrent hashes, because each pins a snapshot. */
-  readonly #hashing = new Slots(HASHES_MAX);
+  /** Limit concurrent hashes and long listings of a lease's keys, because each pins a snapshot. */
+  readonly #hashing = new Slots(SNAPSHOT_READS_MAX);
+  readonly #listing = new Slots(SNAPSHOT_READS_MAX);
   #stats = { puts: 0, deletes: 0, txns: 0, putBytes: 0, compactedRows: 0, lastCompactionMs: 0 };
 
   /** Opens the store: reads its revisions, rebuilds a missing index, and resumes an interrupted compaction. */
@@ -246,9 +247,20 @@ export class MvccStore {
   // --------------------------------------------------------------------------------------------------- reads
 
   /** Returns the keys attached to a lease, in ascending order; the caller owns the result. */
-  keysOfLease(lease: bigint, client: Client = {}): Promise<Uint8Array[]> {
-    const read = (memory: Memory) => readLeaseKeys(this.#state.backend, lease, this.#limits.firstSliceKeys, memory);
-    return this.reads.runWithMemory(read, client, "the keys of a lease");
+  async keysOfLease(lease: bigint, client: Client = {}): Promise<Uint8Array[]> {
+    const name = "the keys of a lease";
+    const read = (reader: BackendReader, memory?: Memory) =>
+      readLeaseKeys(reader, lease, this.#limits.firstSliceKeys, memory);
+    const first = await this.reads.run(
+      oneSlice(() => read(this.#state.backend).next()),
+      client,
+      name,
+    );
+    if (first.done) return first.value;
+    // The table `leased` has no history, so only a snapshot hides the writes between slices.
+    return this.#withSnapshot(this.#listing, client, (snapshot) =>
+      this.reads.runWithMemory((memory) => read(snapshot, memory), client, name),
+    );
   }
 
   firstKeyOfLease(lease: bigint, start: Uint8Array): Uint8Array | undefined {
@@ -485,17 +497,23 @@ export class MvccStore {
     });
   }
 
-  async #hashSnapshot<T>(client: Client, took: Histogram, hash: (snapshot: BackendReader) => Slices<T>): Promise<T> {
-    if (this.#hashing.waiting >= WAITING_READS_PER_CLIENT_MAX) throw new EtcdError("TooManyRequests");
-    await this.#hashing.enter(client.signal);
-    try {
-      await using snapshot = await this.#state.backend.openSnapshot();
+  #hashSnapshot<T>(client: Client, took: Histogram, hash: (snapshot: BackendReader) => Slices<T>): Promise<T> {
+    return this.#withSnapshot(this.#hashing, client, async (snapshot) => {
       const startMs = this.#clock.monotonicMs();
-      const result = await orAborted(this.reads.run(laterSlices(hash(snapshot)), client, "a hash"), client.signal);
+      const result = await this.reads.run(laterSlices(hash(snapshot)), client, "a hash");
       took.observe((this.#clock.monotonicMs() - startMs) / 1000);
       return result;
+    });
+  }
+
+  async #withSnapshot<T>(slots: Slots, client: Client, read: (snapshot: BackendReader) => Promise<T>): Promise<T> {
+    if (slots.waiting >= WAITING_READS_PER_CLIENT_MAX) throw new EtcdError("TooManyRequests");
+    await slots.enter(client.signal);
+    try {
+      await using snapshot = await this.#state.backend.openSnapshot();
+      return await orAborted(read(snapshot), client.signal);
     } finally {
-      this.#hashing.leave();
+      slots.leave();
     }
   }
 

@@ -36,7 +36,7 @@ import {
 import { type LiveVisitor, readLive, walkLive } from "./key-index.ts";
 import { type KeyRange, keyRange } from "./key-range.ts";
 import { readLeaseKeys } from "./lease-keys.ts";
-import { WRITE_BYTES_PER_KEY } from "./limits.ts";
+import { TXN_AT_ONCE_BYTES, WRITE_BYTES_PER_KEY } from "./limits.ts";
 import { Moment } from "./range/moment.ts";
 import { isFiltered, loadLive } from "./range/pairs.ts";
 import { TxnRanges } from "./range/txn-ranges.ts";
@@ -93,6 +93,7 @@ export class WriteTxn {
   #lastKey: Uint8Array | undefined;
   #lastRow: LiveRow | undefined;
   #lastPair: KeyValue | undefined;
+  #cachedBytesLeft = TXN_AT_ONCE_BYTES;
   /** Shared response for all puts that do not ask for the previous pair. */
   #plainPut: PutResponse | undefined;
   #ranges: TxnRanges | undefined;
@@ -159,7 +160,9 @@ export class WriteTxn {
     const header = revisionHeader(this.currentRevision);
     const pair = this.#lastPair;
     if (pair && this.#lastKey && isSame(this.#lastKey, request.key) && isOfOnePair(request)) {
-      return { header, kvs: [pair], more: false, count: 1 };
+      // A transaction can ask for a large pair thousands of times, and its response is encoded in one step.
+      this.#cachedBytesLeft -= pair.key.length + pair.value.length;
+      if (this.#cachedBytesLeft >= 0) return { header, kvs: [pair], more: false, count: 1 };
     }
     const { limits } = this.#state;
     this.#ranges ??= new TxnRanges(limits.txnRangeKeys);

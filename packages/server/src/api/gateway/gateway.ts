@@ -179,7 +179,7 @@ export function createGateway(options: GatewayOptions): Gateway {
           chars += text.length;
           if (chars < CHARS_PER_SLICE) continue;
           chars = 0;
-          await orAborted(backlog.next(), call.signal);
+          await orAborted(backlog.next(call.peer.address), call.signal);
         }
       }
     } finally {
@@ -197,7 +197,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       call.chargeMemory(splitter.memoryBytes - bytesBefore);
       for (const text of texts) {
         // One read may contain thousands of requests.
-        if (count++ > 0) await backlog.next();
+        if (count++ > 0) await backlog.next(call.peer.address);
         yield parse(method, text, call);
         if (method.kind === "unary" || method.kind === "serverStream") return;
       }

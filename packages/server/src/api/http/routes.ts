@@ -172,7 +172,7 @@ function metricsRoute({ server, metrics }: HttpDeps): Route {
     const isPacked = /(?:^|,)\s*gzip\s*(?:[,;]|$)/.test(String(request.headers["accept-encoding"]));
     if (isPacked) scrape.packed ??= promisify(gzip)(scrape.body);
     const body = (isPacked && (await scrape.packed)) || scrape.body;
-    await backlog.next();
+    await backlog.next(request.socket);
     response.writeHead(200, {
       "Content-Type": METRICS_CONTENT_TYPE,
       "Content-Length": String(body.length),

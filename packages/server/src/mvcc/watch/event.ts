@@ -145,6 +145,12 @@ export class WatchEvent implements Event, EncodedEvent {
   }
 }
 
+export function sizeOfEvents(events: readonly WatchEvent[]): number {
+  let bytes = 0;
+  for (const event of events) bytes += event.sizeBytes;
+  return bytes;
+}
+
 /**
  * Small events are written one after another into a block, so that {@link piecesOf} can merge them. An event keeps its
  * whole block in memory, which is therefore no larger than those of Node's buffer pool.

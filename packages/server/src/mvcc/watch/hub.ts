@@ -37,7 +37,7 @@ import {
   COLLECTED_EVENTS_MAX,
 } from "../limits.ts";
 import { loadAt } from "../range/pairs.ts";
-import { encodeEvent, type EventLog, type WatchEvent } from "./event.ts";
+import { encodeEvent, type EventLog, sizeOfEvents, type WatchEvent } from "./event.ts";
 import { WatchStream } from "./stream.ts";
 import { type Watcher, WatcherGroup } from "./watcher.ts";
 
@@ -459,10 +459,12 @@ export class WatchHub {
     });
     if (upTo === undefined) return;
     const { currentRevision } = this;
-    const recipients = [...collected.values()].filter((events) => events.length > 0).length;
+    let collectedBytes = 0;
+    for (const events of collected.values()) collectedBytes += sizeOfEvents(events);
     for (const [watcher, events] of collected) {
       if (watcher.state !== "unsynced" || watcher.position > upTo) continue;
-      if (events.length > 0 && !this.#give(watcher, currentRevision, events, Math.ceil(encodedBytes / recipients))) {
+      const historyBytes = Math.ceil((encodedBytes * sizeOfEvents(events)) / collectedBytes);
+      if (events.length > 0 && !this.#give(watcher, currentRevision, events, historyBytes)) {
         this.#move(watcher, "victim");
         continue;
       }

@@ -8,7 +8,7 @@ import { copyBytes } from "../../lib/bytes.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { isEmptyRange, type KeyRange } from "../key-range.ts";
 import { OUTBOX_BYTES_MAX } from "../limits.ts";
-import type { WatchEvent } from "./event.ts";
+import { sizeOfEvents, type WatchEvent } from "./event.ts";
 import type { WatchHub } from "./hub.ts";
 import { Watcher, type WatcherState } from "./watcher.ts";
 
@@ -57,7 +57,7 @@ class Outbox {
 
   push(delivery: WatchDelivery): void {
     this.#queue.push(delivery);
-    this.#bytes += sizeOf(delivery);
+    this.#bytes += sizeOfEvents(delivery.events);
     this.historyBytes += delivery.historyBytes ?? 0;
   }
 
@@ -65,7 +65,7 @@ class Outbox {
     const delivery = this.#queue[this.#head];
     if (!delivery) return undefined;
     this.#head++;
-    this.#bytes -= sizeOf(delivery);
+    this.#bytes -= sizeOfEvents(delivery.events);
     this.historyBytes -= delivery.historyBytes ?? 0;
     if (this.#head === this.#queue.length) {
       this.#queue = [];
@@ -82,7 +82,7 @@ class Outbox {
     const { size } = this;
     this.#queue = this.#queue.filter((delivery, index) => index >= this.#head && delivery.watchId !== watchId);
     this.#head = 0;
-    this.#bytes = this.#queue.reduce((sum, delivery) => sum + sizeOf(delivery), 0);
+    this.#bytes = this.#queue.reduce((sum, delivery) => sum + sizeOfEvents(delivery.events), 0);
     this.historyBytes = this.#queue.reduce((sum, { historyBytes = 0 }) => sum + historyBytes, 0);
     return this.size < size;
   }
@@ -96,12 +96,6 @@ class Outbox {
 
 /** Watch ID for progress of all watchers of a stream. */
 const ALL_WATCHERS = -1n;
-
-function sizeOf(delivery: WatchDelivery): number {
-  let bytes = 0;
-  for (const event of delivery.events) bytes += event.sizeBytes;
-  return bytes;
-}
 
 export class WatchStream {
   /**

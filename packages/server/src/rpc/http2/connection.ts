@@ -191,7 +191,7 @@ export class ServerConnection {
     this.#socket.pause();
     if (this.#isInBacklog) return;
     this.#isInBacklog = true;
-    void backlog.next().then(() => {
+    void backlog.next(this).then(() => {
       this.#isInBacklog = false;
       this.#read(EMPTY_BUFFER);
       if (!this.#isInBacklog && !this.#writer.isReadingStopped) this.#socket.resume();
