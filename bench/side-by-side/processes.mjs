@@ -25,8 +25,8 @@ export function start(kind, program, args, output) {
 /** Runs a program to its end and returns its standard output. */
 export async function outputOf(kind, program, args) {
   const child = start(kind, program, args, "pipe");
-  const [out, err, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, "close")]);
-  if (code !== 0) throw new Error(`${program} exited with code ${code}: ${err.slice(-2000)}`);
+  const [out, err, [code, signal]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, "close")]);
+  if (code !== 0) throw new Error(`${program} ended with ${signal ?? `code ${code}`}: ${err.slice(-2000)}`);
   return out;
 }
 

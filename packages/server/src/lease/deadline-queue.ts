@@ -1,40 +1,36 @@
-/** A binary min-heap of IDs ordered by time. An ID occurs at most once and can be moved. */
+/** A binary min-heap of IDs ordered by time. The caller keeps each entry, to move or delete it without a lookup. */
 
-interface Entry {
+export interface Deadline {
   readonly id: bigint;
   atMs: number;
   position: number;
 }
 
 export class DeadlineQueue {
-  #heap: Entry[] = [];
-  readonly #byId = new Map<bigint, Entry>();
+  #heap: Deadline[] = [];
 
   get size(): number {
     return this.#heap.length;
   }
 
-  /** Adds the ID, or moves it if it is already queued. */
-  set(id: bigint, atMs: number): void {
-    const known = this.#byId.get(id);
-    if (known) {
-      const before = known.atMs;
-      known.atMs = atMs;
-      if (atMs < before) this.#up(known);
-      else this.#down(known);
-      return;
-    }
-    const entry: Entry = { id, atMs, position: this.#heap.length };
-    this.#heap.push(entry);
-    this.#byId.set(id, entry);
+  /** Moves `known` if it is still queued, and otherwise adds the ID. Returns the entry. */
+  set(id: bigint, atMs: number, known: Deadline | undefined): Deadline {
+    const entry = this.#has(known) ? known : { id, atMs, position: this.#heap.length };
+    entry.atMs = atMs;
+    this.#heap[entry.position] = entry;
     this.#up(entry);
+    this.#down(entry);
+    return entry;
   }
 
-  delete(id: bigint): void {
-    const entry = this.#byId.get(id);
-    if (!entry) return;
-    this.#byId.delete(id);
-    const last = this.#heap.pop() as Entry; // not empty: contains at least `entry`
+  #has(entry: Deadline | undefined): entry is Deadline {
+    return entry !== undefined && this.#heap[entry.position] === entry;
+  }
+
+  /** Ignores an entry that is not queued. */
+  delete(entry: Deadline | undefined): void {
+    if (!this.#has(entry)) return;
+    const last = this.#heap.pop() as Deadline; // not empty: contains at least `entry`
     if (last === entry) return;
     last.position = entry.position;
     this.#heap[last.position] = last;
@@ -43,24 +39,23 @@ export class DeadlineQueue {
   }
 
   /** Returns the ID with the earliest time. */
-  peek(): { readonly id: bigint; readonly atMs: number } | undefined {
+  peek(): Deadline | undefined {
     return this.#heap[0];
   }
 
   clear(): void {
     this.#heap = [];
-    this.#byId.clear();
   }
 
-  #up(entry: Entry): void {
+  #up(entry: Deadline): void {
     while (entry.position > 0) {
-      const parent = this.#heap[(entry.position - 1) >> 1] as Entry; // in range: 0 <= index < position
+      const parent = this.#heap[(entry.position - 1) >> 1] as Deadline; // in range: 0 <= index < position
       if (parent.atMs <= entry.atMs) return;
       this.#swap(parent, entry);
     }
   }
 
-  #down(entry: Entry): void {
+  #down(entry: Deadline): void {
     for (;;) {
       const left = this.#heap[2 * entry.position + 1];
       const right = this.#heap[2 * entry.position + 2];
@@ -70,7 +65,7 @@ export class DeadlineQueue {
     }
   }
 
-  #swap(a: Entry, b: Entry): void {
+  #swap(a: Deadline, b: Deadline): void {
     const position = a.position;
     a.position = b.position;
     b.position = position;

@@ -5,7 +5,7 @@ import { describe, expect, it } from "vitest";
 import { keyString } from "../lib/bytes.ts";
 import { VirtualClock } from "../lib/clock.ts";
 import type { BackendTxn, ScanOptions } from "../storage/index.ts";
-import { DeadlineQueue } from "./deadline-queue.ts";
+import { type Deadline, DeadlineQueue } from "./deadline-queue.ts";
 import { Lessor, type LessorOptions } from "./lessor.ts";
 import { EXPIRED_LEASE_SCAN_MS } from "./limits.ts";
 
@@ -195,13 +195,14 @@ describe("DeadlineQueue", () => {
         fc.array(fc.record({ id: fc.bigInt(0n, 20n), at: fc.integer({ min: 0, max: 50 }), remove: fc.boolean() })),
         (steps) => {
           const queue = new DeadlineQueue();
+          const entries = new Map<bigint, Deadline>();
           const model = new Map<bigint, number>();
           for (const { id, at, remove } of steps) {
             if (remove) {
-              queue.delete(id);
+              queue.delete(entries.get(id));
               model.delete(id);
             } else {
-              queue.set(id, at);
+              entries.set(id, queue.set(id, at, entries.get(id)));
               model.set(id, at);
             }
             expect(queue.size).toBe(model.size);

@@ -19,7 +19,7 @@ import { sortInSlices } from "../lib/sort.ts";
 import { type Deferred, deferred } from "../lib/wait.ts";
 import { Lease as LeaseRecord } from "../pb/leasepb.ts";
 import type { BackendReader, BackendTxn } from "../storage/index.ts";
-import { DeadlineQueue } from "./deadline-queue.ts";
+import { type Deadline, DeadlineQueue } from "./deadline-queue.ts";
 import {
   CHECKPOINT_BATCH_MAX,
   CHECKPOINT_INTERVAL_SECONDS,
@@ -75,6 +75,8 @@ interface Lease {
    * TTL.
    */
   queuedAtMs: number;
+  expiry: Deadline | undefined;
+  checkpoint: Deadline | undefined;
   gone: Deferred | undefined;
 }
 
@@ -115,6 +117,8 @@ export class Lessor {
         remainingTtlSeconds: record.remainingTtl,
         expiresAtMs: Number.POSITIVE_INFINITY,
         queuedAtMs: Number.POSITIVE_INFINITY,
+        expiry: undefined,
+        checkpoint: undefined,
         gone: undefined,
       });
     });
@@ -147,6 +151,8 @@ export class Lessor {
       remainingTtlSeconds: 0,
       expiresAtMs: Number.POSITIVE_INFINITY,
       queuedAtMs: Number.POSITIVE_INFINITY,
+      expiry: undefined,
+      checkpoint: undefined,
       gone: undefined,
     };
     this.#leases.set(lease.id, lease);
@@ -160,8 +166,8 @@ export class Lessor {
     const lease = this.#leases.get(id);
     if (!lease) throw new EtcdError("LeaseNotFound");
     this.#leases.delete(id);
-    this.#expiries.delete(id);
-    this.#checkpoints.delete(id);
+    this.#expiries.delete(lease.expiry);
+    this.#checkpoints.delete(lease.checkpoint);
     tx.delete("lease", leaseKey(id));
     lease.gone?.resolve();
   }
@@ -266,7 +272,7 @@ export class Lessor {
     while (due.length < CHECKPOINT_BATCH_MAX) {
       const next = this.#checkpoints.peek();
       if (!next || next.atMs > now) break;
-      this.#checkpoints.delete(next.id);
+      this.#checkpoints.delete(next);
       const lease = this.#leases.get(next.id);
       if (!lease || lease.expiresAtMs <= now) continue;
       const remainingTtlSeconds = Math.ceil((lease.expiresAtMs - now) / 1000);
@@ -294,7 +300,7 @@ export class Lessor {
 
   #enqueue(lease: Lease, atMs: number): void {
     lease.queuedAtMs = atMs;
-    this.#expiries.set(lease.id, atMs);
+    lease.expiry = this.#expiries.set(lease.id, atMs, lease.expiry);
   }
 
   #wakeWaiters(lease: Lease): void {
@@ -306,7 +312,8 @@ export class Lessor {
     if (!this.#options.checkpoints) return;
     const seconds = lease.remainingTtlSeconds > 0 ? lease.remainingTtlSeconds : lease.ttlSeconds;
     if (seconds > CHECKPOINT_INTERVAL_SECONDS) {
-      this.#checkpoints.set(lease.id, this.#clock.monotonicMs() + CHECKPOINT_INTERVAL_SECONDS * 1000);
+      const atMs = this.#clock.monotonicMs() + CHECKPOINT_INTERVAL_SECONDS * 1000;
+      lease.checkpoint = this.#checkpoints.set(lease.id, atMs, lease.checkpoint);
     }
   }
 
