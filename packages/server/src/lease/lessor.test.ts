@@ -3,6 +3,8 @@ import { EtcdError } from "@etcd-ts/client/wire";
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { keyString } from "../lib/bytes.ts";
+import { runSlices } from "../lib/slices.ts";
+import { SORT_SLICE } from "../lib/sort.ts";
 import { VirtualClock } from "../lib/clock.ts";
 import type { BackendTxn, ScanOptions } from "../storage/index.ts";
 import { type Deadline, DeadlineQueue } from "./deadline-queue.ts";
@@ -173,6 +175,16 @@ describe("lessor", () => {
     lessor.reload(tx);
     lessor.promote(0);
     expect(lessor.lookup(1n)?.remainingMs).toBe(500_000);
+  });
+
+  it("ids() sorts thousands of leases by deadline in slices", async () => {
+    const { tx, lessor } = setUp();
+    lessor.promote(0);
+    const ids = Array.from({ length: 3 * SORT_SLICE }, (_, n) => BigInt(n + 1));
+    for (const id of ids) lessor.grant(tx, { id, ttlSeconds: 100_000 - Number(id) });
+    let pauses = 0;
+    expect(await runSlices(lessor.ids(), async () => void pauses++)).toEqual(ids.toReversed());
+    expect(pauses).toBeGreaterThan(3);
   });
 
   it("renew() of an expired lease settles when the revocation is applied", async () => {

@@ -1,6 +1,7 @@
 /** Hostile or broken clients: GOAWAY or a stream reset as RFC 9113 demands, never an exception, leak or hang. */
 import { Duplex } from "node:stream";
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, vi } from "vitest";
+import { INPUT_SLICE_MS } from "../../lib/backlog.ts";
 import { VirtualClock } from "../../lib/clock.ts";
 import { SeededRandom } from "../../lib/random.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
@@ -469,6 +470,21 @@ describe("many streams", () => {
     expect(isClosed()).toBe(false);
     await send(wire, headers(5));
     expect(isClosed()).toBe(true);
+  });
+
+  it("are handled in order and in slices, for which connections take turns", async () => {
+    const handled: string[] = [];
+    const flood = (name: string) => {
+      const { wire, clock } = open({ onRequest: ({ id }) => void handled.push(`${name}${id}`) });
+      vi.spyOn(clock, "monotonicMs").mockImplementation(() => handled.length * INPUT_SLICE_MS);
+      return send(wire, Buffer.concat([PREFACE, SETTINGS, requests(100)]));
+    };
+    await Promise.all([flood("a"), flood("b")]);
+    while (handled.length < 200) await turn();
+    expect(handled.filter((name) => name.startsWith("a"))).toEqual(
+      Array.from({ length: 100 }, (_, n) => `a${2 * n + 1}`),
+    );
+    expect(handled.indexOf("b101")).toBeLessThan(handled.indexOf("a199"));
   });
 
   it("release their memory when they are answered", async () => {
