@@ -2,7 +2,7 @@
 import { assert } from "../lib/assert.ts";
 import { compareBytes, copyBytes } from "../lib/bytes.ts";
 import type { Slices } from "../lib/slices.ts";
-import { sortInSlices } from "../lib/sort.ts";
+import { sortInSlices, weightOfBytes } from "../lib/sort.ts";
 import {
   type BackendReader,
   decodeLiveRow,
@@ -21,8 +21,6 @@ import type { Memory } from "./range/read.ts";
 /** Returns the end of a lease's rows. They are sorted by unsigned ID, so -1 is the last one. */
 const endOfLease = (lease: bigint): Uint8Array | undefined =>
   lease === -1n ? undefined : leasedPrefix(BigInt.asIntN(64, lease + 1n));
-
-const weightOf = (key: Uint8Array): number => 1 + key.length / 1024;
 
 /** Memory of a listed key, without its bytes. */
 const KEY_OVERHEAD_BYTES = 48;
@@ -53,7 +51,7 @@ export function* readLeaseKeys(
       return true;
     });
     memory?.takeMemory(bytes);
-    if (!next) return hasLongKeys ? yield* sortInSlices(keys, compareBytes, weightOf) : keys;
+    if (!next) return hasLongKeys ? yield* sortInSlices(keys, compareBytes, weightOfBytes) : keys;
     start = next;
   }
 }

@@ -5,7 +5,7 @@
 import { type RangeRequest, SortOrder, SortTarget } from "@etcd-ts/client/wire";
 import { compareBytes, copyBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { oneSlice, type Slices } from "../../lib/slices.ts";
-import { SORT_SLICE, sortInSlices } from "../../lib/sort.ts";
+import { SORT_SLICE, sortInSlices, weightOfBytes } from "../../lib/sort.ts";
 import { encodeKeyValue, type LiveRow, readKeyValue } from "../../storage/index.ts";
 import type { KeyRange } from "../key-range.ts";
 import { READ_SLICE_BYTES } from "../limits.ts";
@@ -13,9 +13,6 @@ import type { PairBody } from "./body.ts";
 import type { Moment } from "./moment.ts";
 import { type Bounds, countKeys, isFiltered, loadKeyValue, loadLive, passesFilter, visitPairs } from "./pairs.ts";
 import type { Memory, PartBounds, RangeResult, Selection } from "./read.ts";
-
-/** Bytes of values whose comparison costs as much as that of two numbers. */
-const VALUE_BYTES_PER_ITEM = 1024;
 
 /** Memory of a candidate, without its value. */
 const CANDIDATE_BYTES = 80;
@@ -28,7 +25,7 @@ interface Candidate {
   readonly value: Uint8Array;
 }
 
-const weightOf = ({ value }: Candidate): number => 1 + value.length / VALUE_BYTES_PER_ITEM;
+const weightOf = ({ value }: Candidate): number => weightOfBytes(value);
 
 export function* sortPairs(
   moment: Moment,
