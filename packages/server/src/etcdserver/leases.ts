@@ -90,7 +90,7 @@ export class Leases {
     return { header, id: leaseId, ttl };
   }
 
-  /** Waits for a pending grant or revocation of the lease, but not long for other writes, as it could expire. */
+  /** Waits for a pending grant or revocation. Waits only briefly for other writes, or the lease could expire. */
   async #waitBeforeRenewal(leaseId: bigint): Promise<void> {
     const { leadership, lessor, revocations, store } = this.#deps;
     if (lessor.isPrimary && lessor.has(leaseId)) {

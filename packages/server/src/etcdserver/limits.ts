@@ -88,6 +88,8 @@ export const SNAPSHOT_WARNING_MS = 30_000;
 /** Total length of the peer URLs in a request, which are parsed before the caller is checked. Not from etcd. */
 export const PEER_URLS_CHARS_MAX = 4096;
 
-/** Memory of one lease while all are listed, and the leases whose permissions are checked per slice. Ours. */
+/** Bytes of memory per lease in a listing. Ours. */
 export const LISTED_LEASE_BYTES = 48;
+
+/** Leases whose permissions a listing checks per slice. Ours. */
 export const LISTED_LEASES_PER_SLICE = 500;

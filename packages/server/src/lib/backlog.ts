@@ -1,7 +1,7 @@
 /**
  * Shares the event loop among connections and streams that have many requests to handle. Each one handles requests for
- * one slice, and then waits in the backlog. So a turn takes about equally long however many clients flood the member,
- * and a client with few requests never waits here.
+ * one slice, and then waits in the backlog. So the length of a turn hardly depends on the number of clients that flood
+ * the member. Occasional gRPC calls do not wait here.
  */
 import { type Clock, systemClock } from "./clock.ts";
 import { yieldToEventLoop } from "./wait.ts";
@@ -9,7 +9,7 @@ import { yieldToEventLoop } from "./wait.ts";
 /** Time in ms for which one connection or stream may handle requests before it waits. */
 export const INPUT_SLICE_MS = 1;
 
-/** Time in ms that the waiting ones get together per turn of the event loop. */
+/** Time in ms that all waiting connections share per turn of the event loop. */
 export const BACKLOG_TURN_MS = 4;
 
 export class Backlog {

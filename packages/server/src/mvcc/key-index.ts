@@ -292,8 +292,8 @@ export interface FoundAt {
 
 /**
  * Returns the first part of a range as of a point in history, in key order, with the revisions of the values. Scans
- * about `keysMax` keys in each table; `next` is the start of the rest, `undefined` if there is none. `rows` were scanned
- * in both.
+ * about `keysMax` keys in each table; `next` is the start of the rest, `undefined` if there is none. `rows` is the
+ * number of rows scanned in both tables.
  */
 export function readAt(
   reader: BackendReader,

@@ -318,6 +318,7 @@ export class ApplyLoop implements ApplySink {
     this.#afterSlice({ request, entry, requestNumber, startMs: this.#lapMs }, result);
   }
 
+  /** A method of its own, so that entries with a single slice allocate nothing for the closure. */
   #nextSlice(started: StartedRequest, resume: () => ApplyResult): () => void {
     return () => this.#afterSlice(started, resume());
   }
