@@ -12,30 +12,31 @@
  *   finished      meta: finishedCompactRev = R
  */
 import { assert } from "../lib/assert.ts";
-import { copyBytes } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
 import {
-  type Backend,
   type BackendTxn,
   decodePastRow,
+  LONG_KEY_REVISIONS,
+  longKeyRow,
   mainOfPastKey,
   revisionKey,
+  STORED_ROW_KEY_BYTES_MAX,
   subOfPastKey,
   tombstoneKey,
   writeFinishedCompactRevision,
 } from "../storage/index.ts";
+import type { IndexReader } from "./index-reader.ts";
 import { keyAfter } from "./key-range.ts";
+import { weightOfRow } from "./limits.ts";
+import type { StoreState } from "./state.ts";
 
 /** Rows scanned per row that a batch may remove, because history that is kept is scanned as well. */
 const WALKED_PER_REMOVED = 4;
 
-/** Start of the rows in `past`, after the index marker. */
-const PAST_START = Uint8Array.of(0, 1);
-
 /** Removes all rows affected by a compaction and marks it as finished. Resolves with the number of removed rows. */
 export async function removeCompacted(
-  backend: Backend,
+  { backend, reader }: StoreState,
   compactRevision: number,
   {
     batchRows,
@@ -53,14 +54,14 @@ export async function removeCompacted(
   },
 ): Promise<number> {
   let removed = 0;
-  let start: Uint8Array | undefined = PAST_START;
+  let start: Uint8Array | undefined = LONG_KEY_REVISIONS.end;
   while (start) {
     signal.throwIfAborted();
     const from: Uint8Array = start;
     const startMs = clock.monotonicMs();
     const batch = backend.write((tx) => {
       failpoint("compactAfterAcquiredBatchTxLock");
-      return removeBatch(tx, from, compactRevision, batchRows);
+      return removeBatch(tx, reader, from, compactRevision, batchRows);
     });
     took(clock.monotonicMs() - startMs);
     removed += batch.removed;
@@ -79,6 +80,7 @@ export async function removeCompacted(
 
 function removeBatch(
   tx: BackendTxn,
+  reader: IndexReader,
   start: Uint8Array,
   compactRevision: number,
   batchRows: number,
@@ -86,7 +88,8 @@ function removeBatch(
   const garbage: { readonly pastRow: Uint8Array; readonly historyRow: Uint8Array }[] = [];
   let next: Uint8Array | undefined;
   let walked = 0;
-  tx.scan("past", { start }, (rowKey, value) => {
+  let weight = 0;
+  reader.scan("past", { start }, (rowKey, value) => {
     const main = mainOfPastKey(rowKey);
     const supersededBy = decodePastRow(value);
     const isGarbage = supersededBy === undefined ? main < compactRevision : supersededBy <= compactRevision;
@@ -95,14 +98,17 @@ function removeBatch(
       const sub = subOfPastKey(rowKey);
       const historyRow = supersededBy === undefined ? tombstoneKey(main, sub) : revisionKey(main, sub);
       garbage.push({ pastRow: rowKey, historyRow });
+      weight += weightOfRow(rowKey);
     }
-    if (garbage.length < batchRows && ++walked < batchRows * WALKED_PER_REMOVED) return true;
-    next = keyAfter(copyBytes(rowKey));
+    if (weight < batchRows && ++walked < batchRows * WALKED_PER_REMOVED) return true;
+    next = keyAfter(rowKey);
     return false;
   });
   for (const { pastRow, historyRow } of garbage) {
     tx.delete("key", historyRow);
-    tx.delete("past", pastRow);
+    const isOfLongKey = pastRow.length > STORED_ROW_KEY_BYTES_MAX;
+    if (isOfLongKey) reader.longKeys.delete("past", pastRow);
+    tx.delete("past", isOfLongKey ? longKeyRow(historyRow) : pastRow);
   }
   return { removed: garbage.length, next };
 }

@@ -7,7 +7,7 @@ import { type KeyString, keyBytes } from "../lib/bytes.ts";
 import { systemClock } from "../lib/clock.ts";
 import { silentLogger } from "../lib/log.ts";
 import { yieldToEventLoop } from "../lib/wait.ts";
-import { type Backend, liveKey, openBackend } from "../storage/index.ts";
+import { type Backend, openBackend } from "../storage/index.ts";
 import { Counts } from "./counts.ts";
 import { keyRange } from "./key-range.ts";
 
@@ -62,7 +62,7 @@ describe("Counts", () => {
             if (one.kind === "add" && !model.has(one.key)) {
               model.add(one.key);
               backend.write((tx) => {
-                tx.put("live", liveKey(keyBytes(one.key)), Buffer.from("row"));
+                tx.put("live", keyBytes(one.key), Buffer.from("row"));
                 counts.added(tx, keyBytes(one.key), 2);
               });
             } else if (one.kind === "remove" && model.delete(one.key)) {

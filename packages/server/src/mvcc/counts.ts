@@ -8,8 +8,8 @@
  *   blocks   [ 301 keys )[ 256 keys )[ 412 keys     )[ 87 keys ...
  *   count of [c, u):      scan c.."k" + 412 + scan "t41"..u
  *
- * Groups of blocks have a sum, so a count adds a few numbers and scans at most the two blocks at its ends. A fence is a
- * short user key, so a group of long keys (see index-rows.ts) is never split. Memory: one fence per few hundred keys.
+ * Groups of blocks have a sum, so a count adds a few numbers and scans at most the two blocks at its ends. Memory: one
+ * fence per few hundred keys. Long keys are not counted here, because they are not in the backend (long-keys.ts).
  *
  * For listings, a block may also have cached key-value pairs (pair-cache.ts). They are valid for certain revisions, and
  * store which keys have changed since. After a call of `track`, a block also has the revision of its last change.
@@ -20,8 +20,8 @@
 import { assert, verifyAll } from "../lib/assert.ts";
 import { type KeyString, keyBytes, keyString } from "../lib/bytes.ts";
 import { yieldToEventLoop } from "../lib/wait.ts";
-import { type BackendReader, isLongLiveKey, liveGroupEnd, liveKey, SHORT_KEY_BYTES_MAX } from "../storage/index.ts";
-import { countLive } from "./key-index.ts";
+import type { BackendReader } from "../storage/index.ts";
+import { storedBounds } from "./index-reader.ts";
 import { isEmptyRange, type KeyRange } from "./key-range.ts";
 import type { BlockPairs, PairCache } from "./range/pair-cache.ts";
 
@@ -69,6 +69,8 @@ interface Position {
 }
 
 const FIRST = "" as KeyString;
+
+const countLive = (reader: BackendReader, range: KeyRange): number => reader.count("live", range);
 
 function newGroup(fences: KeyString[], counts: number[], changedAt: number[] = counts.map(() => 0)): Group {
   const sum = counts.reduce((all, count) => all + count, 0);
@@ -161,16 +163,11 @@ export class Counts {
     return undefined;
   }
 
-  /**
-   * Splits the block at `start` before the row key `fence`; `keys` is the number of rows before it. Returns false for a
-   * long key.
-   */
-  cutAt(start: KeyString, fence: Uint8Array, keys: number): boolean {
-    if (fence.length > SHORT_KEY_BYTES_MAX) return false;
+  /** Splits the block at `start` before the key `fence`; `keys` is the number of rows before it. */
+  cutAt(start: KeyString, fence: Uint8Array, keys: number): void {
     const at = this.#find(start);
     const left = (this.#groups[at.group] as Group).counts[at.block] as number;
     this.#putFences(at, [keyString(fence)], [keys, left - keys]);
-    return true;
   }
 
   /** Splits the block of a key if it has grown, to limit what a listing reads and caches at a time. */
@@ -198,14 +195,13 @@ export class Counts {
     this.#cache?.drop(pairs);
   }
 
-  /** Records that a key of a block was changed at a revision; without a key, the block's bounds have changed. */
+  /** Records that a key of a block was changed at a revision; without a key, its cached pairs are dropped. */
   #note(group: Group, block: number, revision: number, key?: KeyString): void {
     if (this.#trackedFrom === undefined) return;
     group.changedAt[block] = revision;
     const pairs = group.pairs[block];
     if (!pairs) return;
-    // The position of a long key within its group cannot be determined from its row key.
-    const isNoted = key !== undefined && key.length <= SHORT_KEY_BYTES_MAX && pairs.noteChange(key, revision);
+    const isNoted = key !== undefined && pairs.noteChange(key, revision);
     if (!isNoted || pairs.isDropped) this.#forget(group, block);
   }
 
@@ -215,6 +211,13 @@ export class Counts {
     const key = keyString(rowKey);
     const { group, block } = this.#find(key);
     this.#note(this.#groups[group] as Group, block, revision, key);
+  }
+
+  /** Records the put or deletion of a long key. A block that has such keys is never cached. */
+  changedLongKey(key: Uint8Array, revision: number): void {
+    if (this.#trackedFrom === undefined) return;
+    const { group, block } = this.#find(keyString(key));
+    this.#note(this.#groups[group] as Group, block, revision);
   }
 
   /** Starts counting the existing keys in the background. Writes may continue; ranges not counted yet are scanned. */
@@ -250,14 +253,12 @@ export class Counts {
   /** Adds the next block of the initial scan. */
   #append(reader: BackendReader, from: KeyString): void {
     const start = keyBytes(from);
-    const ahead = reader.ahead("live", start, this.#blockKeys);
-    let end = this.#shortKeyFrom(reader, ahead.key);
-    let count = end === ahead.key ? ahead.count : reader.count("live", { start, end });
+    let { key: end, count } = reader.ahead("live", start, this.#blockKeys);
     if (count > 2 * this.#blockKeys) {
-      // Many rows are not in the file yet, or are long keys: search for a short key to split at.
+      // Many rows are not in the file yet: search for a key to split at.
       let seen = 0;
       reader.scan("live", { start, end, keysOnly: true }, (rowKey) => {
-        if (seen >= this.#blockKeys && !isLongLiveKey(rowKey)) {
+        if (seen >= this.#blockKeys) {
           end = rowKey;
           return false;
         }
@@ -282,13 +283,6 @@ export class Counts {
       group.sum += count;
     }
     this.#scannedTo = end && keyString(end);
-  }
-
-  /** Returns the first short row key at or after this one. */
-  #shortKeyFrom(reader: BackendReader, rowKey: Uint8Array | undefined): Uint8Array | undefined {
-    let key = rowKey;
-    while (key && isLongLiveKey(key)) key = reader.first("live", { start: liveGroupEnd(key), keysOnly: true })?.key;
-    return key;
   }
 
   #find(key: KeyString): Position {
@@ -360,7 +354,7 @@ export class Counts {
         keysOnly: true,
       },
       (rowKey) => {
-        if (inBlock >= this.#blockKeys && !isLongLiveKey(rowKey)) {
+        if (inBlock >= this.#blockKeys) {
           fences.push(keyString(rowKey));
           counts.push(inBlock);
           left -= inBlock;
@@ -371,8 +365,6 @@ export class Counts {
         return true;
       },
     );
-    // A block that consists of long keys with a common prefix cannot be split.
-    if (fences.length === 0) return;
     this.#putFences({ group: index, block }, fences, [...counts, left]);
   }
 
@@ -406,9 +398,9 @@ export class Counts {
     return fences[block + 1] ?? this.#groups[group + 1]?.fences[0] ?? this.#scannedTo;
   }
 
-  /** Returns the number of living keys in a range; `reader` must match the changes recorded so far. */
-  count(reader: BackendReader, range: KeyRange): number {
-    if (range.isSingle) return reader.has("live", liveKey(range.start)) ? 1 : 0;
+  /** Returns the number of short living keys in an interval; `reader` must match the changes recorded so far. */
+  count(reader: BackendReader, interval: KeyRange): number {
+    const range = storedBounds(interval);
     if (isEmptyRange(range)) return 0;
     const count = this.#count(reader, range);
     if (verifyAll) assert(count === countLive(reader, range), "the counted blocks do not fit the rows");
@@ -447,13 +439,11 @@ export class Counts {
   #isWholeFrom(reader: BackendReader, at: Position, start: KeyString): boolean {
     const fence = (this.#groups[at.group] as Group).fences[at.block] as KeyString;
     if (fence === start) return true;
-    if (start.length > SHORT_KEY_BYTES_MAX) return false;
     return !reader.first("live", { start: keyBytes(fence), end: keyBytes(start), keysOnly: true });
   }
 
   /** Returns whether a block has no row at or after `end`, which is inside it. */
   #isWholeTo(reader: BackendReader, at: Position, end: KeyString): boolean {
-    if (end.length > SHORT_KEY_BYTES_MAX) return false;
     const fence = this.#fenceAfter(at);
     return !reader.first("live", { start: keyBytes(end), end: fence && keyBytes(fence), keysOnly: true });
   }

@@ -11,10 +11,12 @@ import {
   decodeLiveRow,
   decodePastRow,
   isTombstoneKey,
+  LONG_KEY_REVISIONS,
   mainOfPastKey,
   mainOfRevisionKey,
   prefixOfPastKey,
   readKeyValue,
+  revisionOfLongKeyRow,
   subOfPastKey,
   subOfRevisionKey,
   userKeyOfPastPrefix,
@@ -208,16 +210,17 @@ class Script {
     backend.scan("live", {}, (rowKey, row) => {
       const live = decodeLiveRow(row);
       const lease = live.lease === 0n ? "" : ` lease=${live.lease}`;
-      const name = shown(rowKey.subarray(0, 1936)) + (rowKey.length > 1936 ? "#" : "");
       lines.push(
-        `live   ${name} -> ${live.main}.${live.sub} create=${live.createRevision} version=${live.version}${lease}`,
+        `live   ${shown(rowKey)} -> ${live.main}.${live.sub} create=${live.createRevision} version=${live.version}${lease}`,
       );
     });
-    backend.scan("past", { start: Uint8Array.of(0, 1) }, (rowKey, row) => {
-      const prefix = prefixOfPastKey(rowKey);
-      const userKey = userKeyOfPastPrefix(prefix);
+    backend.scan("past", LONG_KEY_REVISIONS, (rowKey) => {
+      const revision = revisionOfLongKeyRow(rowKey);
+      lines.push(`past   long key at ${mainOfRevisionKey(revision)}.${subOfRevisionKey(revision)}`);
+    });
+    backend.scan("past", { start: LONG_KEY_REVISIONS.end }, (rowKey, row) => {
+      const name = shown(userKeyOfPastPrefix(prefixOfPastKey(rowKey)));
       const by = decodePastRow(row);
-      const name = userKey ? shown(userKey) : `${shown(prefix.subarray(0, prefix.length - 34))}#`;
       const at = `${mainOfPastKey(rowKey)}.${subOfPastKey(rowKey)}`;
       lines.push(`past   ${name} ${at} ${by === undefined ? "tombstone" : `until ${by}`}`);
     });

@@ -19,13 +19,13 @@ import {
   isLeftOutOfHash,
   isTombstoneKey,
   keyOfKeyValue,
-  liveKey,
   mainOfRevisionKey,
   pastKey,
   revisionKey,
   subOfRevisionKey,
   type Table,
 } from "../storage/index.ts";
+import type { IndexReader } from "./index-reader.ts";
 import { readAt } from "./key-index.ts";
 import { keyAfter } from "./key-range.ts";
 import { READ_SLICE_KEYS, SCAN_SLICE_BYTES, SCAN_SLICE_ROWS } from "./limits.ts";
@@ -81,18 +81,18 @@ export interface KeyTableHashRequest {
   readonly isOfCompaction?: boolean;
 }
 
-export function* hashKeyTable(reader: BackendReader, request: KeyTableHashRequest): Slices<number> {
+export function* hashKeyTable(reader: IndexReader, request: KeyTableHashRequest): Slices<number> {
   const { revision, compactRevision } = request;
   const aliveAt = compactRevision >= 0 && (yield* isAnythingKept(reader, request)) ? revision : compactRevision;
   let hash = crc32c(utf8Bytes("key"));
-  yield* scanInSlices(reader, "key", { end: revisionKey(Math.max(revision + 1, 0), 0) }, (key, value) => {
+  yield* scanInSlices(reader.backend, "key", { end: revisionKey(Math.max(revision + 1, 0), 0) }, (key, value) => {
     if (mainOfRevisionKey(key) <= compactRevision && !isAliveAt(reader, key, value, aliveAt)) return;
     hash = crc32c(value, crc32c(key, hash));
   });
   return hash;
 }
 
-function* isAnythingKept(reader: BackendReader, { revision, isOfCompaction }: KeyTableHashRequest): Slices<boolean> {
+function* isAnythingKept(reader: IndexReader, { revision, isOfCompaction }: KeyTableHashRequest): Slices<boolean> {
   const at = { revision, subEnd: Number.POSITIVE_INFINITY };
   for (let start: Uint8Array | undefined = Uint8Array.of(0); start; ) {
     const { found, next } = readAt(reader, { start, end: undefined, isSingle: false }, at, READ_SLICE_KEYS);
@@ -110,14 +110,14 @@ function* isAnythingKept(reader: BackendReader, { revision, isOfCompaction }: Ke
 }
 
 /** Returns whether a row of the `key` table was current at `revision`, which must not be before the row. */
-function isAliveAt(reader: BackendReader, key: Uint8Array, value: Uint8Array, revision: number): boolean {
+function isAliveAt(reader: IndexReader, key: Uint8Array, value: Uint8Array, revision: number): boolean {
   if (isTombstoneKey(key)) return false;
   const userKey = keyOfKeyValue(value);
   // A row written by `restore --bump-revision`: it has no key and is never superseded.
   if (userKey.length === 0) return true;
   const main = mainOfRevisionKey(key);
   const sub = subOfRevisionKey(key);
-  const live = reader.peek("live", liveKey(userKey));
+  const live = reader.peek("live", userKey);
   if (live) {
     const row = decodeLiveRow(live);
     if (row.main === main && row.sub === sub) return true;

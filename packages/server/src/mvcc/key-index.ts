@@ -3,40 +3,24 @@
  *
  * At the current revision, a range is a scan of `live`. At an older one, it merges two scans: the live rows that are
  * old enough, and the past rows that had not been superseded yet. No key occurs in both.
- *
- * Long keys are stored in groups sorted by hash. A scan collects each group, reads the full keys from the `key` rows
- * and sorts them, so only users of such keys pay for them.
  */
-import { assert } from "../lib/assert.ts";
 import { compareBytes, copyBytes } from "../lib/bytes.ts";
 import {
   appendPastRevision,
-  type BackendReader,
   decodeLiveRow,
   decodePastRow,
-  isLongKeyForPast,
-  isLongLiveKey,
-  isSameLiveGroup,
-  keyOfKeyValue,
   type LiveRow,
-  liveGroupEnd,
-  liveGroupStart,
-  liveKey,
   mainOfPastKey,
-  pastBound,
-  pastGroupEnd,
   pastPrefix,
   pastPrefixEnd,
   prefixOfPastKey,
   type Revision,
-  revisionKey,
-  SHORT_KEY_BYTES_MAX,
-  type ScanOptions,
   subOfPastKey,
   userKeyOfPastPrefix,
 } from "../storage/index.ts";
-import { isEmptyRange, isInRange, type KeyRange, keyAfter } from "./key-range.ts";
-import { PAST_ROWS_PER_SLICE } from "./limits.ts";
+import type { IndexReader } from "./index-reader.ts";
+import { isEmptyRange, type KeyRange, keyAfter } from "./key-range.ts";
+import { PAST_ROWS_PER_SLICE, weightOfRow } from "./limits.ts";
 
 /** Past rows of one key that a scan skips one by one before it seeks instead. */
 const PAST_ROWS_BEFORE_SEEK = 32;
@@ -54,106 +38,19 @@ export interface PointInTime {
   readonly subEnd: number;
 }
 
-export function readLive(reader: BackendReader, userKey: Uint8Array): LiveRow | undefined {
+export function readLive(reader: IndexReader, userKey: Uint8Array): LiveRow | undefined {
   // Keys are never empty, and LMDB throws for an empty one.
   if (userKey.length === 0) return undefined;
-  const row = reader.peek("live", liveKey(userKey));
+  const row = reader.peek("live", userKey);
   return row && decodeLiveRow(row);
 }
 
-/** Returns the full user key of the put at a revision, valid until the next read. */
-function peekUserKey(reader: BackendReader, revision: Revision): Uint8Array {
-  const stored = reader.peek("key", revisionKey(revision.main, revision.sub));
-  assert(stored, () => `the index names revision ${revision.main}.${revision.sub}, which is not there`);
-  return keyOfKeyValue(stored);
-}
-
-const userKeyAt = (reader: BackendReader, revision: Revision): Uint8Array => copyBytes(peekUserKey(reader, revision));
-
-/** Returns the bounds in `live` that enclose every key of `range`; groups of long keys at the edges may have others. */
-export function liveBounds(range: KeyRange): { readonly start: Uint8Array; readonly end: Uint8Array | undefined } {
-  const { start, end } = range;
-  return {
-    start: start.length > SHORT_KEY_BYTES_MAX ? liveGroupStart(start) : start,
-    end: end && end.length > SHORT_KEY_BYTES_MAX ? liveGroupEnd(end) : end,
-  };
-}
-
-/** Counts the keys in the groups of an interval's long bounds. A scan reads them all, even those outside. */
-export function countAtLongBounds(reader: BackendReader, range: KeyRange): number {
-  const countAt = (bound: Uint8Array | undefined): number =>
-    bound && bound.length > SHORT_KEY_BYTES_MAX
-      ? reader.count("live", { start: liveGroupStart(bound), end: liveGroupEnd(bound) })
-      : 0;
-  return range.isSingle ? 0 : countAt(range.start) + countAt(range.end);
-}
-
-/** Visits the living keys of a range in order. `withDeleted`: also recently deleted short keys, with an empty row. */
-export function walkLive(reader: BackendReader, range: KeyRange, visit: LiveVisitor, withDeleted = false): void {
+/** Visits the living keys of a range in order. `withDeleted`: also recently deleted keys, with an empty row. */
+export function walkLive(reader: IndexReader, range: KeyRange, visit: LiveVisitor, withDeleted = false): void {
   if (range.isSingle) {
-    const row = reader.get("live", liveKey(range.start));
+    const row = range.start.length > 0 && reader.get("live", range.start);
     if (row) visit(range.start, row);
-    return;
-  }
-  if (isEmptyRange(range)) return;
-  let group: { readonly rowKey: Uint8Array; readonly row: Uint8Array }[] = [];
-  let isStopped = false;
-
-  const flushGroup = (): void => {
-    const members = group.flatMap(({ row }) => {
-      const userKey = peekUserKey(reader, decodeLiveRow(row));
-      return isInRange(range, userKey) ? { userKey: copyBytes(userKey), row } : [];
-    });
-    group = [];
-    members.sort((a, b) => compareBytes(a.userKey, b.userKey));
-    for (const { userKey, row } of members) {
-      if (visit(userKey, row) === false) {
-        isStopped = true;
-        return;
-      }
-    }
-  };
-
-  const { start, end } = liveBounds(range);
-  reader.scan("live", { start, end, withDeleted }, (rowKey, row) => {
-    const isLong = isLongLiveKey(rowKey);
-    if (isLong && row.length === 0) return true;
-    const first = group[0];
-    if (first && !(isLong && isSameLiveGroup(first.rowKey, rowKey))) {
-      flushGroup();
-      if (isStopped) return false;
-    }
-    if (isLong) group.push({ rowKey, row });
-    else if (visit(rowKey, row) === false) isStopped = true;
-    return !isStopped;
-  });
-  if (!isStopped && group.length > 0) flushGroup();
-}
-
-/** Visits the rows of an interval's living keys until `visit` returns false. Neither copies nor sorts long keys. */
-export function visitLiveRows(reader: BackendReader, range: KeyRange, visit: (row: LiveRow) => boolean): void {
-  if (isEmptyRange(range)) return;
-  reader.scan("live", liveBounds(range), (rowKey, stored) => {
-    const row = decodeLiveRow(stored);
-    const isOutside = isLongLiveKey(rowKey) && !isInRange(range, peekUserKey(reader, row));
-    return isOutside || visit(row);
-  });
-}
-
-/** Counts the living keys of a range by scanning row keys. counts.ts is faster where it can answer. */
-export function countLive(reader: BackendReader, range: KeyRange): number {
-  if (range.isSingle) return reader.has("live", liveKey(range.start)) ? 1 : 0;
-  if (isEmptyRange(range)) return 0;
-  const { start, end } = range;
-  if (start.length <= SHORT_KEY_BYTES_MAX && (end === undefined || end.length <= SHORT_KEY_BYTES_MAX)) {
-    return reader.count("live", { start, end });
-  }
-  let count = 0;
-  visitLiveRows(reader, range, () => {
-    count++;
-    return true;
-  });
-  return count;
+  } else if (!isEmptyRange(range)) reader.scan("live", { start: range.start, end: range.end, withDeleted }, visit);
 }
 
 function isBefore(main: number, sub: number, at: PointInTime): boolean {
@@ -161,8 +58,8 @@ function isBefore(main: number, sub: number, at: PointInTime): boolean {
 }
 
 /** Returns the revision of a key's value at a point in history, or `undefined` if the key did not exist then. */
-export function findAt(reader: BackendReader, userKey: Uint8Array, at: PointInTime): Revision | undefined {
-  const row = reader.peek("live", liveKey(userKey));
+export function findAt(reader: IndexReader, userKey: Uint8Array, at: PointInTime): Revision | undefined {
+  const row = reader.peek("live", userKey);
   if (row) {
     const { main, sub } = decodeLiveRow(row);
     if (isBefore(main, sub, at)) return { main, sub };
@@ -177,7 +74,7 @@ function pastEndAt(prefix: Uint8Array, { revision, subEnd }: PointInTime): Uint8
     : appendPastRevision(prefix, revision, subEnd);
 }
 
-function findPast(reader: BackendReader, prefix: Uint8Array, at: PointInTime): Revision | undefined {
+function findPast(reader: IndexReader, prefix: Uint8Array, at: PointInTime): Revision | undefined {
   const newest = reader.first("past", { start: prefix, end: pastEndAt(prefix, at), reverse: true });
   if (!newest) return undefined;
   return isVisibleAt(reader, newest.key, newest.value, at)
@@ -185,7 +82,7 @@ function findPast(reader: BackendReader, prefix: Uint8Array, at: PointInTime): R
     : undefined;
 }
 
-function isVisibleAt(reader: BackendReader, rowKey: Uint8Array, value: Uint8Array, at: PointInTime): boolean {
+function isVisibleAt(reader: IndexReader, rowKey: Uint8Array, value: Uint8Array, at: PointInTime): boolean {
   const supersededBy = decodePastRow(value);
   const main = mainOfPastKey(rowKey);
   const sub = subOfPastKey(rowKey);
@@ -194,7 +91,7 @@ function isVisibleAt(reader: BackendReader, rowKey: Uint8Array, value: Uint8Arra
   // Superseded within that same revision, before or after the point: check the next row of the key.
   const prefix = prefixOfPastKey(rowKey);
   if (reader.first("past", { start: keyAfter(rowKey), end: pastEndAt(prefix, at), keysOnly: true })) return false;
-  const live = readLive(reader, userKeyOfPastPrefix(prefix) ?? userKeyAt(reader, { main, sub }));
+  const live = readLive(reader, userKeyOfPastPrefix(prefix));
   return !live || !isBefore(live.main, live.sub, at);
 }
 
@@ -203,42 +100,18 @@ function isVisibleAt(reader: BackendReader, rowKey: Uint8Array, value: Uint8Arra
  * number of rows scanned, and the key at which it stopped if they were too many.
  */
 function walkPast(
-  reader: BackendReader,
+  reader: IndexReader,
   range: KeyRange,
   at: PointInTime,
   visit: RevisionVisitor,
 ): { readonly rows: number; readonly stoppedAt: Uint8Array | undefined } {
-  const options: ScanOptions = {
-    end: range.end && (isLongKeyForPast(range.end) ? pastGroupEnd(range.end) : pastBound(range.end)),
-  };
-  let start: Uint8Array | undefined = pastBound(range.start);
+  const end = range.end && pastPrefix(range.end);
+  let start: Uint8Array | undefined = pastPrefix(range.start);
   let isStopped = false;
   let stoppedAt: Uint8Array | undefined;
   let rowsLeft = PAST_ROWS_PER_SLICE;
-  let group: Revision[] = [];
-  /** Common prefix of the row keys of the long keys in `group`. */
-  let groupPrefix: Uint8Array | undefined;
-
-  const flushGroup = (): void => {
-    const members = group.map((revision) => ({ userKey: userKeyAt(reader, revision), revision }));
-    group = [];
-    groupPrefix = undefined;
-    members.sort((a, b) => compareBytes(a.userKey, b.userKey));
-    for (const { userKey, revision } of members) {
-      if (isInRange(range, userKey) && visit(userKey, revision) === false) {
-        isStopped = true;
-        return;
-      }
-    }
-  };
   const found = (prefix: Uint8Array, revision: Revision): void => {
-    const userKey = userKeyOfPastPrefix(prefix);
-    if (userKey) {
-      if (visit(userKey, revision) === false) isStopped = true;
-      return;
-    }
-    groupPrefix ??= prefix.subarray(0, prefix.length - 32);
-    group.push(revision);
+    isStopped = visit(userKeyOfPastPrefix(prefix), revision) === false;
   };
 
   while (start && !isStopped) {
@@ -246,24 +119,19 @@ function walkPast(
     let rows = 0;
     let isFound = false;
     let seekBehind: Uint8Array | undefined;
-    reader.scan("past", { ...options, start }, (rowKey, value) => {
+    reader.scan("past", { start, end }, (rowKey, value) => {
       const rowPrefix = prefixOfPastKey(rowKey);
-      rowsLeft--;
       if (!prefix || compareBytes(prefix, rowPrefix) !== 0) {
-        prefix = rowPrefix;
-        rows = 0;
-        isFound = false;
-        if (groupPrefix && compareBytes(groupPrefix, rowPrefix.subarray(0, groupPrefix.length)) !== 0) {
-          flushGroup();
-          if (isStopped) return false;
-        }
-        // A group of long keys is not sorted, so finish it before stopping.
-        if (rowsLeft < 0 && !groupPrefix) stoppedAt = userKeyOfPastPrefix(rowPrefix);
-        if (stoppedAt) {
+        if (rowsLeft <= 0) {
+          stoppedAt = copyBytes(userKeyOfPastPrefix(rowPrefix));
           isStopped = true;
           return false;
         }
+        prefix = rowPrefix;
+        rows = 0;
+        isFound = false;
       }
+      rowsLeft -= weightOfRow(rowKey);
       if (isVisibleAt(reader, rowKey, value, at)) {
         isFound = true;
         found(rowPrefix, { main: mainOfPastKey(rowKey), sub: subOfPastKey(rowKey) });
@@ -281,8 +149,7 @@ function walkPast(
       start = pastPrefixEnd(seekBehind);
     }
   }
-  if (!isStopped && group.length > 0) flushGroup();
-  return { rows: PAST_ROWS_PER_SLICE - rowsLeft, stoppedAt: stoppedAt && copyBytes(stoppedAt) };
+  return { rows: PAST_ROWS_PER_SLICE - rowsLeft, stoppedAt };
 }
 
 export interface FoundAt {
@@ -296,7 +163,7 @@ export interface FoundAt {
  * number of rows scanned in both tables.
  */
 export function readAt(
-  reader: BackendReader,
+  reader: IndexReader,
   range: KeyRange,
   at: PointInTime,
   keysMax: number,
@@ -312,7 +179,8 @@ export function readAt(
   walkLive(reader, range, (userKey, row) => {
     const { main, sub } = decodeLiveRow(row);
     if (isBefore(main, sub, at)) living.push({ userKey, revision: { main, sub } });
-    if (++seen < keysMax) return true;
+    seen += weightOfRow(userKey);
+    if (seen < keysMax) return true;
     next = keyAfter(userKey);
     return false;
   });

@@ -2,7 +2,6 @@ import { PutRequest, TxnRequest } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
 import { utf8Text } from "../lib/bytes.ts";
 import { yieldToEventLoop } from "../lib/wait.ts";
-import { SHORT_KEY_BYTES_MAX } from "../storage/index.ts";
 import { Harness } from "./testing/harness.ts";
 
 it.for([5n, -1n, -2n, 2n ** 63n - 1n])("finds the short and long keys of lease %s in order", async (lease) => {
@@ -12,7 +11,7 @@ it.for([5n, -1n, -2n, 2n ** 63n - 1n])("finds the short and long keys of lease %
     harness.leases.add(id);
     harness.write((tx) => store.put(tx, PutRequest.create({ key: Buffer.from(key), lease: id })));
   };
-  const group = (letter: string) => ["", "1", "2", "3", "4"].map((end) => letter.repeat(SHORT_KEY_BYTES_MAX) + end);
+  const group = (letter: string) => ["", "1", "2", "3", "4"].map((end) => letter.repeat(1920) + end);
   const keys = ["a", ...group("k"), ...group("l").slice(1), "z"];
   for (const key of keys) put(key, lease);
   put("previous", lease - 1n);

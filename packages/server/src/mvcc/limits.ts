@@ -24,6 +24,9 @@ export const READ_SLICE_BYTES = 1024 * 1024;
 /** Rows of older revisions scanned per slice, most of which may be irrelevant for the read. Ours. */
 export const PAST_ROWS_PER_SLICE = 2048;
 
+/** Returns the cost of scanning or removing an index row, in rows with short keys. Ours. */
+export const weightOfRow = (rowKey: Uint8Array): number => 1 + (rowKey.length >>> 10);
+
 /** Keys that a write reads or changes per slice, in about 4 ms; and the bytes that count as one more key. Ours. */
 export const WRITE_SLICE_KEYS = 1000;
 export const WRITE_BYTES_PER_KEY = 2048;

@@ -12,9 +12,10 @@ import {
   hasIndexMarker,
   INDEX_MARKER_KEY,
   indexKeyRow,
+  isLongKey,
   isTombstoneKey,
   keyOfKeyValue,
-  liveKey,
+  longKeyRow,
   mainOfRevisionKey,
   pastKey,
   subOfRevisionKey,
@@ -30,10 +31,11 @@ export function isIndexUsable(reader: BackendReader): boolean {
   if (!newest) return !reader.first("live", {});
   const userKey = keyOfKeyValue(newest.value);
   if (userKey.length === 0) return true;
+  if (isLongKey(userKey)) return reader.has("past", longKeyRow(newest.key));
   const main = mainOfRevisionKey(newest.key);
   const sub = subOfRevisionKey(newest.key);
   if (isTombstoneKey(newest.key)) return reader.has("past", pastKey(userKey, main, sub));
-  const row = reader.peek("live", liveKey(userKey));
+  const row = reader.peek("live", userKey);
   if (!row) return false;
   const live = decodeLiveRow(row);
   return live.main === main && live.sub === sub;

@@ -2,7 +2,11 @@
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Backend } from "../storage/index.ts";
 import { Counts } from "./counts.ts";
+import { IndexReader } from "./index-reader.ts";
+import { readLive } from "./key-index.ts";
+import type { KeyRange } from "./key-range.ts";
 import { PAIR_CACHE_BYTES_MAX, PAIR_CACHE_IDLE_MS } from "./limits.ts";
+import { LongKeys } from "./long-keys.ts";
 import type { BlockSource } from "./range/blocks.ts";
 import { PairCache } from "./range/pair-cache.ts";
 import type { MvccLimits } from "./types.ts";
@@ -12,6 +16,7 @@ export const NEVER_COMPACTED = -1;
 
 export class StoreState {
   backend: Backend;
+  reader: IndexReader;
   counts: Counts;
   /**
    * Main revision of the last finished write transaction; 1 in an empty store, so the first write gets 2. Invariant:
@@ -28,8 +33,10 @@ export class StoreState {
   generation = 0;
   /** Main revision of the last change; ahead of {@link currentRevision} within a write transaction. */
   changedRevision = 1;
-  /** Set while reads must wait for a write that takes several slices: see long-write.ts. Never rejects. */
+  /** Set while reads must wait: for a write of several slices (long-write.ts), or for loading. Never rejects. */
   longWrite: Promise<void> | undefined;
+  /** Set while the index of a received snapshot is loaded. */
+  isLoading = false;
   readonly limits: MvccLimits;
   readonly #clock: Clock;
   readonly #pairs = new PairCache(PAIR_CACHE_BYTES_MAX);
@@ -37,6 +44,7 @@ export class StoreState {
 
   constructor(backend: Backend, clock: Clock, limits: MvccLimits) {
     this.backend = backend;
+    this.reader = new IndexReader(backend, new LongKeys());
     this.limits = limits;
     this.#clock = clock;
     this.counts = this.#newCounts();
@@ -44,6 +52,13 @@ export class StoreState {
 
   #newCounts(): Counts {
     return new Counts({ blockKeys: this.limits.countBlockKeys }, this.#pairs);
+  }
+
+  /** Returns the number of living keys in a range. */
+  count(range: KeyRange): number {
+    const { backend, counts, reader } = this;
+    if (range.isSingle) return readLive(reader, range.start) ? 1 : 0;
+    return counts.count(backend, range) + reader.longKeys.live.count(range);
   }
 
   /** Called before the rows are replaced: running reads must restart. */
@@ -57,6 +72,7 @@ export class StoreState {
   enter(backend: Backend): void {
     this.generation++;
     this.backend = backend;
+    this.reader = new IndexReader(backend, new LongKeys());
     this.counts = this.#newCounts();
   }
 
@@ -67,7 +83,7 @@ export class StoreState {
   trackBlocks(keysMax: number): Omit<BlockSource, "revision"> | undefined {
     if (keysMax < this.limits.countBlockKeys / 2 || !this.counts.track(this.changedRevision)) return undefined;
     this.#sweep ??= this.#clock.after(PAIR_CACHE_IDLE_MS, () => this.#sweepPairs(), { unref: true });
-    return { reader: this.backend, counts: this.counts, nowMs: this.#clock.monotonicMs() };
+    return { reader: this.reader, counts: this.counts, nowMs: this.#clock.monotonicMs() };
   }
 
   #sweepPairs(): void {

@@ -219,20 +219,13 @@ describe("txn()", () => {
     expect(check(nested(compares(CompareTarget.Value, 1)))).toThrow(new EtcdError("TooManyOps"));
   });
 
-  it("is refused if it scans too many empty intervals, or too many long keys at their bounds", async () => {
+  it("is refused if it scans too many empty intervals", async () => {
     await using harness = await Harness.open();
-    const long = "k".repeat(2000);
-    for (let i = 0; i < 25; i++) put(harness, long + i, "v");
     const check = (request: Partial<TxnRequest>) => () => harness.store.checkCompares(TxnRequest.create(request));
     const tooMany = new EtcdError("TooManyOps");
     const empty = Compare.create({ key: bytes("a"), rangeEnd: bytes("b") });
     expect(check({ compare: Array(1000).fill(empty) })).not.toThrow();
     expect(check({ compare: Array(1001).fill(empty) })).toThrow(tooMany);
-    const bounds = { key: bytes(`${long}x`), rangeEnd: bytes(`${long}y`) };
-    const deletion = { request: { kind: "requestDeleteRange", value: DeleteRangeRequest.create(bounds) } };
-    expect(check({ compare: Array(101).fill(Compare.create(bounds)) })).toThrow(tooMany);
-    expect(check({ success: Array(100).fill(deletion) })).not.toThrow();
-    expect(check({ success: Array(101).fill(deletion) })).toThrow(tooMany);
   });
 
   it("does not increase the revision if nothing changes", async () => {

@@ -34,10 +34,11 @@ import {
   writeScheduledCompactRevision,
 } from "../storage/index.ts";
 import { type Client, laterSlices, oneSlice, runSlices, type Slices } from "../lib/slices.ts";
-import { orAborted, Slots, yieldToEventLoop } from "../lib/wait.ts";
+import { deferred, orAborted, Slots, yieldToEventLoop } from "../lib/wait.ts";
 import { removeCompacted } from "./compaction.ts";
 import { COUNT_BLOCK_KEYS } from "./counts.ts";
 import { hashAll, hashKeyTable } from "./hash.ts";
+import { IndexReader } from "./index-reader.ts";
 import { readLive } from "./key-index.ts";
 import { firstLeaseKey, readLeaseKeys } from "./lease-keys.ts";
 import {
@@ -53,6 +54,7 @@ import {
   WAITING_READS_PER_CLIENT_MAX,
   WRITE_SLICE_KEYS,
 } from "./limits.ts";
+import { LongKeys } from "./long-keys.ts";
 import { LongWrite } from "./long-write.ts";
 import type { Memory } from "./range/read.ts";
 import { RangeReader } from "./range/reader.ts";
@@ -137,7 +139,7 @@ export class MvccStore {
     });
     this.watch = new WatchHub({
       source: {
-        reader: () => state.backend,
+        reader: () => state.reader,
         currentRevision: () => state.currentRevision,
         compactRevision: () => state.compactRevision,
         longWrite: () => state.longWrite,
@@ -149,8 +151,9 @@ export class MvccStore {
   }
 
   async #load(isStart: boolean): Promise<void> {
-    const { backend } = this.#state;
+    const { backend, reader } = this.#state;
     if (!isIndexUsable(backend)) await rebuildIndex(backend, this.#logger);
+    await runSlices(reader.longKeys.load(backend), yieldToEventLoop);
     this.#readHead(backend, isStart);
     this.#logger.info("kvstore restored", { "current-rev": this.#state.currentRevision });
     this.#state.counts.start(backend, this.#jobs.signal);
@@ -195,7 +198,7 @@ export class MvccStore {
 
   /**
    * Switches to another backend, or to new content of the same one, after {@link pause}. Watchers catch up from their
-   * positions. The visible state changes before the first await, unless the index has to be rebuilt.
+   * positions. Reads wait until the index is loaded.
    */
   async reload(backend: Backend): Promise<void> {
     const notifiedRevision = this.#state.currentRevision;
@@ -203,8 +206,14 @@ export class MvccStore {
     this.#jobs = new AbortController();
     this.#state.enter(backend);
     this.#compactionHashes = [];
+    const loaded = deferred();
+    this.#state.longWrite = loaded.promise;
+    this.#state.isLoading = true;
     await this.#load(false);
+    this.#state.longWrite = undefined;
+    this.#state.isLoading = false;
     this.watch.restart(notifiedRevision);
+    loaded.resolve();
   }
 
   async close(): Promise<void> {
@@ -241,7 +250,9 @@ export class MvccStore {
   };
 
   get stats(): MvccStats {
-    return { ...this.#stats, ranges: this.reads.ranges, keys: this.#state.counts.total };
+    const { counts, reader } = this.#state;
+    const keys = counts.total === undefined ? undefined : counts.total + reader.longKeys.live.count({});
+    return { ...this.#stats, ranges: this.reads.ranges, keys };
   }
 
   // --------------------------------------------------------------------------------------------------- reads
@@ -249,10 +260,10 @@ export class MvccStore {
   /** Returns the keys attached to a lease, in ascending order; the caller owns the result. */
   async keysOfLease(lease: bigint, client: Client = {}): Promise<Uint8Array[]> {
     const name = "the keys of a lease";
-    const read = (reader: BackendReader, memory?: Memory) =>
+    const read = (reader: IndexReader, memory?: Memory) =>
       readLeaseKeys(reader, lease, this.#limits.firstSliceKeys, memory);
     const first = await this.reads.run(
-      oneSlice(() => read(this.#state.backend).next()),
+      oneSlice(() => read(this.#state.reader).next()),
       client,
       name,
     );
@@ -264,7 +275,7 @@ export class MvccStore {
   }
 
   firstKeyOfLease(lease: bigint, start: Uint8Array): Uint8Array | undefined {
-    return firstLeaseKey(this.#state.backend, lease, start);
+    return firstLeaseKey(this.#state.reader, lease, start);
   }
 
   /** Set during a write of several slices. The next write and {@link checkTxn} must await it. */
@@ -354,8 +365,8 @@ export class MvccStore {
 
   /** Throws the error that {@link txn} would throw now. */
   checkTxn(request: TxnRequest): void {
-    const { backend } = this.#state;
-    const path = choosePath({ reader: backend, live: (key) => readLive(backend, key) }, request);
+    const { reader } = this.#state;
+    const path = choosePath({ reader, live: (key) => readLive(reader, key) }, request);
     checkPath(this.#state, this.#leases, path);
   }
 
@@ -424,11 +435,11 @@ export class MvccStore {
     failpoint("compactAfterCommitScheduledCompact");
     // Rows up to the compacted revision are only changed below, so the hash needs no snapshot.
     const hashed = { revision, compactRevision: previousRevision, isOfCompaction: true };
-    const hash = await runSlices(hashKeyTable(backend, hashed), yieldToEventLoop, signal);
+    const hash = await runSlices(hashKeyTable(this.#state.reader, hashed), yieldToEventLoop, signal);
     await this.#waitForReaders(revision, signal);
     if (this.longWrite) await orAborted(this.longWrite, signal);
     this.#state.removedRevision = revision;
-    this.#stats.compactedRows += await removeCompacted(backend, revision, {
+    this.#stats.compactedRows += await removeCompacted(this.#state, revision, {
       batchRows: this.#limits.compactionBatchRows,
       took: (durationMs) => this.times.compactionPause.observe(durationMs),
       clock: this.#clock,
@@ -472,8 +483,8 @@ export class MvccStore {
 
   /** Hashes all tables, for Maintenance.Hash; `revision` is the newest one included. */
   async hash(client: Client = {}): Promise<{ readonly hash: number; readonly revision: number }> {
-    return this.#hashSnapshot(client, this.times.hash, function* (snapshot) {
-      return { hash: yield* hashAll(snapshot), revision: historyHead(snapshot).revision };
+    return this.#hashSnapshot(client, this.times.hash, function* ({ backend }) {
+      return { hash: yield* hashAll(backend), revision: historyHead(backend).revision };
     });
   }
 
@@ -497,7 +508,7 @@ export class MvccStore {
     });
   }
 
-  #hashSnapshot<T>(client: Client, took: Histogram, hash: (snapshot: BackendReader) => Slices<T>): Promise<T> {
+  #hashSnapshot<T>(client: Client, took: Histogram, hash: (snapshot: IndexReader) => Slices<T>): Promise<T> {
     return this.#withSnapshot(this.#hashing, client, async (snapshot) => {
       const startMs = this.#clock.monotonicMs();
       const result = await this.reads.run(laterSlices(hash(snapshot)), client, "a hash");
@@ -506,12 +517,15 @@ export class MvccStore {
     });
   }
 
-  async #withSnapshot<T>(slots: Slots, client: Client, read: (snapshot: BackendReader) => Promise<T>): Promise<T> {
+  async #withSnapshot<T>(slots: Slots, client: Client, read: (snapshot: IndexReader) => Promise<T>): Promise<T> {
     if (slots.waiting >= WAITING_READS_PER_CLIENT_MAX) throw new EtcdError("TooManyRequests");
     await slots.enter(client.signal);
     try {
       await using snapshot = await this.#state.backend.openSnapshot();
-      return await orAborted(read(snapshot), client.signal);
+      while (this.longWrite) await orAborted(this.longWrite, client.signal);
+      // The long keys may be newer than the snapshot. They have their history, so this does not change a hash.
+      const longKeys = new LongKeys(this.#state.reader.longKeys);
+      return await orAborted(read(new IndexReader(snapshot, longKeys)), client.signal);
     } finally {
       slots.leave();
     }

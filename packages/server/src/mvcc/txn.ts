@@ -15,8 +15,9 @@ import {
 import { assert } from "../lib/assert.ts";
 import { compareBytes, EMPTY_BYTES } from "../lib/bytes.ts";
 import type { Slices } from "../lib/slices.ts";
-import { type BackendReader, type LiveRow, readKeyValue, SHORT_KEY_BYTES_MAX } from "../storage/index.ts";
-import { countAtLongBounds, readLive, visitLiveRows } from "./key-index.ts";
+import { decodeLiveRow, type LiveRow, readKeyValue } from "../storage/index.ts";
+import type { IndexReader } from "./index-reader.ts";
+import { readLive, walkLive } from "./key-index.ts";
 import { keyRange } from "./key-range.ts";
 import { COMPARED_INTERVAL_COST, COMPARED_KEYS_MAX, COMPARED_VALUE_COST } from "./limits.ts";
 import { checkRevision, Moment } from "./range/moment.ts";
@@ -38,7 +39,7 @@ const NONE_NESTED: readonly TxnPath[] = [];
 
 /** State on which comparisons are evaluated. */
 export interface CompareView {
-  readonly reader: BackendReader;
+  readonly reader: IndexReader;
   /** Returns the row of `live`. */
   live(key: Uint8Array): LiveRow | undefined;
 }
@@ -58,7 +59,7 @@ export function choosePath(view: CompareView, request: TxnRequest): TxnPath {
 
 /**
  * Throws TooManyOps if comparisons of intervals cover too many keys. Every member evaluates them during apply, which
- * blocks all other requests. The long keys that deletions have to examine at their bounds count too.
+ * blocks all other requests.
  */
 export function checkCompares(state: StoreState, request: TxnRequest): void {
   keysLeftAfter(state, request, COMPARED_KEYS_MAX);
@@ -66,22 +67,18 @@ export function checkCompares(state: StoreState, request: TxnRequest): void {
 
 /** Returns whether the result of {@link checkCompares} can depend on the stored keys. */
 export function countsKeys({ compare, success, failure }: TxnRequest): boolean {
-  const counts = ({ request }: RequestOp): boolean =>
-    request?.kind === "requestDeleteRange"
-      ? Math.max(request.value.key.length, request.value.rangeEnd.length) > SHORT_KEY_BYTES_MAX
-      : request?.kind === "requestTxn" && countsKeys(request.value);
+  const counts = ({ request }: RequestOp): boolean => request?.kind === "requestTxn" && countsKeys(request.value);
   return compare.some(({ rangeEnd }) => rangeEnd.length > 0) || success.some(counts) || failure.some(counts);
 }
 
 /** Throws as soon as the limit is exceeded, because counting takes time too. */
 function keysLeftAfter(state: StoreState, { compare, success, failure }: TxnRequest, keysMax: number): number {
-  const { backend, counts } = state;
   let left = keysMax;
   for (const { key, rangeEnd, target } of compare) {
     if (rangeEnd.length === 0) continue;
-    const range = keyRange(key, rangeEnd);
-    left -= COMPARED_INTERVAL_COST + COMPARED_VALUE_COST * countAtLongBounds(backend, range);
-    if (left >= 0) left -= counts.count(backend, range) * (target === CompareTarget.Value ? COMPARED_VALUE_COST : 1);
+    left -= COMPARED_INTERVAL_COST;
+    if (left >= 0)
+      left -= state.count(keyRange(key, rangeEnd)) * (target === CompareTarget.Value ? COMPARED_VALUE_COST : 1);
     if (left < 0) throw new EtcdError("TooManyOps");
   }
   return keysLeftAfterOperations(state, failure, keysLeftAfterOperations(state, success, left));
@@ -91,9 +88,6 @@ function keysLeftAfterOperations(state: StoreState, operations: readonly Request
   let left = keysMax;
   for (const { request } of operations) {
     if (request?.kind === "requestTxn") left = keysLeftAfter(state, request.value, left);
-    if (request?.kind !== "requestDeleteRange") continue;
-    left -= COMPARED_VALUE_COST * countAtLongBounds(state.backend, keyRange(request.value.key, request.value.rangeEnd));
-    if (left < 0) throw new EtcdError("TooManyOps");
   }
   return left;
 }
@@ -121,9 +115,9 @@ function holds(view: CompareView, compare: Compare): boolean {
     const live = view.live(compare.key);
     if (live) return holdsForRow(reader, compare, live);
   } else {
-    visitLiveRows(reader, range, (row) => {
+    walkLive(reader, range, (_key, row) => {
       isFound = true;
-      result = holdsForRow(reader, compare, row);
+      result = holdsForRow(reader, compare, decodeLiveRow(row));
       return result;
     });
   }
@@ -131,7 +125,7 @@ function holds(view: CompareView, compare: Compare): boolean {
   return compare.target !== CompareTarget.Value && holdsFor(compare, NO_KEY);
 }
 
-function holdsForRow(reader: BackendReader, compare: Compare, live: LiveRow): boolean {
+function holdsForRow(reader: IndexReader, compare: Compare, live: LiveRow): boolean {
   const { main, createRevision, version, lease } = live;
   const value = compare.target === CompareTarget.Value ? readKeyValue(loadLive(reader, live)).value : EMPTY_BYTES;
   return holdsFor(compare, { version, createRevision, modRevision: main, lease, value });
@@ -190,7 +184,7 @@ function checkPuts(state: StoreState, leases: LeaseAttacher, path: TxnPath): voi
     if (request.kind === "requestTxn") checkPuts(state, leases, path.nested[nested++] as TxnPath);
     if (request.kind !== "requestPut") continue;
     const { key, lease, ignoreValue, ignoreLease } = request.value;
-    if ((ignoreValue || ignoreLease) && !readLive(state.backend, key)) throw new EtcdError("KeyNotFound");
+    if ((ignoreValue || ignoreLease) && !readLive(state.reader, key)) throw new EtcdError("KeyNotFound");
     if (lease !== 0n && !leases.has(lease)) throw new EtcdError("LeaseNotFound");
   }
 }
@@ -236,8 +230,8 @@ export function* runPath(txn: WriteTxn, path: TxnPath, isAwaited: boolean): Slic
 
 /** Executes a transaction that contains only ranges. Throws like {@link checkPath}. */
 export function runReadOnly(state: StoreState, request: TxnRequest): TxnResponse {
-  const { backend, currentRevision } = state;
-  const path = choosePath({ reader: backend, live: (key) => readLive(backend, key) }, request);
+  const { reader, currentRevision } = state;
+  const path = choosePath({ reader, live: (key) => readLive(reader, key) }, request);
   checkRanges(state, path);
   const ranges = new TxnRanges(state.limits.txnRangeKeys);
   const header = revisionHeader(currentRevision);

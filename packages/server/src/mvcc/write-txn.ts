@@ -19,24 +19,27 @@ import {
   type BackendTxn,
   decodeLiveRow,
   encodeTombstone,
-  isSameLiveGroup,
+  indexChange,
+  isLongKey,
   keyValueLength,
   type LiveRow,
   leasedKey,
-  liveKey,
+  longKeyRow,
   pastKey,
   putLiveRow,
   putPastRow,
   REVISION_BYTES,
   readKeyValue,
+  revisionKey,
   tombstoneKey,
   writeKeyValue,
   writeRevisionKey,
 } from "../storage/index.ts";
+import type { IndexReader } from "./index-reader.ts";
 import { type LiveVisitor, readLive, walkLive } from "./key-index.ts";
 import { type KeyRange, keyRange } from "./key-range.ts";
 import { readLeaseKeys } from "./lease-keys.ts";
-import { TXN_AT_ONCE_BYTES, WRITE_BYTES_PER_KEY } from "./limits.ts";
+import { TXN_AT_ONCE_BYTES, WRITE_BYTES_PER_KEY, weightOfRow } from "./limits.ts";
 import { Moment } from "./range/moment.ts";
 import { isFiltered, loadLive } from "./range/pairs.ts";
 import { TxnRanges } from "./range/txn-ranges.ts";
@@ -73,7 +76,7 @@ function isOfOnePair(request: RangeRequest): boolean {
 }
 
 export class WriteTxn {
-  readonly reader: BackendTxn;
+  readonly reader: IndexReader;
   /** Main revision of everything written in this transaction. */
   readonly revision: number;
   /** Events for watchers; undefined without watchers or before the first change. */
@@ -105,7 +108,7 @@ export class WriteTxn {
     this.#tx = tx;
     this.#context = context;
     this.#state = context.state;
-    this.reader = tx;
+    this.reader = context.state.reader;
     this.revision = context.state.currentRevision + 1;
   }
 
@@ -145,7 +148,7 @@ export class WriteTxn {
   /** Returns the row of `live`. */
   live(key: Uint8Array): LiveRow | undefined {
     if (this.#lastKey && isSame(this.#lastKey, key)) return this.#lastRow;
-    const row = readLive(this.#tx, key);
+    const row = readLive(this.reader, key);
     this.#last(key, row);
     return row;
   }
@@ -220,21 +223,32 @@ export class WriteTxn {
     writeRevisionKey(place.bytes, main, sub, place.keyAt);
     writeKeyValue(place.bytes, place.valueAt, fields);
     if (this.#context.isWatched) this.#logged().addPut(fields, bytes, this.following);
-    const rowKey = liveKey(key);
     const row = { main, sub, createRevision, version, lease };
     this.#last(key, row);
     this.#lastPair = fields;
-    putLiveRow(tx, rowKey, row);
+    this.putBytes += key.length + value.length;
+    if (isLongKey(key)) {
+      this.#indexLongKey(key, revisionKey(main, sub), sub, row);
+      return;
+    }
+    putLiveRow(tx, key, row);
     if (before) {
       putPastRow(tx, key, before, main);
-      this.#state.counts.changed(rowKey, main);
-    } else this.#state.counts.added(tx, rowKey, main);
+      this.#state.counts.changed(key, main);
+    } else this.#state.counts.added(tx, key, main);
     const leaseBefore = before?.lease ?? 0n;
     if (leaseBefore !== lease) {
-      if (leaseBefore !== 0n) tx.delete("leased", leasedKey(leaseBefore, rowKey));
-      if (lease !== 0n) tx.put("leased", leasedKey(lease, rowKey), EMPTY_BYTES);
+      if (leaseBefore !== 0n) tx.delete("leased", leasedKey(leaseBefore, key));
+      if (lease !== 0n) tx.put("leased", leasedKey(lease, key), EMPTY_BYTES);
     }
-    this.putBytes += key.length + value.length;
+  }
+
+  /** `row` is undefined for a deletion. */
+  #indexLongKey(key: Uint8Array, revisionRowKey: Uint8Array, sub: number, row?: LiveRow): void {
+    this.#spent += weightOfRow(key);
+    this.#tx.put("past", longKeyRow(revisionRowKey), EMPTY_BYTES);
+    indexChange(this.reader.longKeys, key, { main: this.revision, sub }, row);
+    this.#state.counts.changedLongKey(key, this.revision);
   }
 
   /** Reads the previous pairs, which may be all data of the store, only if a caller waits for the response. */
@@ -260,25 +274,24 @@ export class WriteTxn {
     let next: Uint8Array | undefined;
     let left = this.#state.limits.writeSliceKeys;
     const visit: LiveVisitor = (key, row) => {
-      // Never stop within a group of long keys, because the next scan would read all of it again.
-      if (left-- <= 0 && !isSameLiveGroup(key, found.at(-1)?.key ?? EMPTY_BYTES)) next = key;
+      if (left-- <= 0) next = key;
       else if (row.length > 0) found.push({ key, row: decodeLiveRow(row) });
       else this.#spent++;
       return !next;
     };
-    walkLive(this.#tx, range, visit, true);
+    walkLive(this.reader, range, visit, true);
     return { found, next };
   }
 
   #pairOf(row: LiveRow): KeyValue {
-    const stored = loadLive(this.#tx, row);
+    const stored = loadLive(this.reader, row);
     this.#spent += Math.floor(stored.length / WRITE_BYTES_PER_KEY);
     return readKeyValue(Buffer.from(stored)) as KeyValue;
   }
 
   *deleteLeaseKeys(lease: bigint): Slices<void> {
-    for (const key of yield* readLeaseKeys(this.#tx, lease, this.#state.limits.writeSliceKeys)) {
-      const row = readLive(this.#tx, key);
+    for (const key of yield* readLeaseKeys(this.reader, lease, this.#state.limits.writeSliceKeys)) {
+      const row = readLive(this.reader, key);
       if (row) this.#remove(key, row);
       if (this.spend(1)) yield;
     }
@@ -291,14 +304,17 @@ export class WriteTxn {
     const stored = encodeTombstone(key);
     // The key is written four times.
     this.#spent += Math.floor((4 * key.length) / WRITE_BYTES_PER_KEY);
-    const rowKey = liveKey(key);
+    const rowKey = tombstoneKey(main, sub);
     this.#last(undefined, undefined);
-    tx.put("key", tombstoneKey(main, sub), stored);
-    tx.delete("live", rowKey);
-    putPastRow(tx, key, row, main);
-    tx.put("past", pastKey(key, main, sub), EMPTY_BYTES);
-    if (row.lease !== 0n) tx.delete("leased", leasedKey(row.lease, rowKey));
-    this.#state.counts.removed(rowKey, main);
+    tx.put("key", rowKey, stored);
+    if (isLongKey(key)) this.#indexLongKey(key, rowKey, sub);
+    else {
+      tx.delete("live", key);
+      putPastRow(tx, key, row, main);
+      tx.put("past", pastKey(key, main, sub), EMPTY_BYTES);
+      if (row.lease !== 0n) tx.delete("leased", leasedKey(row.lease, key));
+      this.#state.counts.removed(key, main);
+    }
     if (this.#context.isWatched) this.#logged().addDelete(key, stored);
   }
 }

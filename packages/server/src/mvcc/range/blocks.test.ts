@@ -6,7 +6,9 @@ import { utf8Text } from "../../lib/bytes.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import { Counts } from "../counts.ts";
 import { encodeKeyValue } from "../../storage/index.ts";
+import { IndexReader } from "../index-reader.ts";
 import { PAST_ROWS_PER_SLICE } from "../limits.ts";
+import { LongKeys } from "../long-keys.ts";
 import { Harness } from "../testing/harness.ts";
 import { listBlocks } from "./blocks.ts";
 import { PairBody } from "./body.ts";
@@ -188,7 +190,12 @@ it("splits a block of large pairs, and then serves all of it from the cache", as
     const body = new PairBody();
     const bounds = { keysMax: 1e9, read: { keysMax: 1e9, bytesMax: 1e9 }, addedBytesMax: 1e9 };
     const range = { start: Buffer.from("k"), end: Buffer.from("l"), isSingle: false };
-    const source = { reader: backend, counts, revision: store.currentRevision, nowMs: 0 };
+    const source = {
+      reader: new IndexReader(backend, new LongKeys()),
+      counts,
+      revision: store.currentRevision,
+      nowMs: 0,
+    };
     expect(listBlocks(source, range, bounds, body)).toEqual({ keys: 200, next: undefined });
     return Buffer.concat(body.take());
   };

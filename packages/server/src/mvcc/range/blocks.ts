@@ -9,8 +9,8 @@
  */
 import { assert, verifyAll } from "../../lib/assert.ts";
 import { compareBytes, equalBytes, keyBytes, keyString } from "../../lib/bytes.ts";
-import type { BackendReader } from "../../storage/index.ts";
 import type { Block, Counts } from "../counts.ts";
+import type { IndexReader } from "../index-reader.ts";
 import { type KeyRange, keyAfter } from "../key-range.ts";
 import { PAIR_CACHE_BLOCK_BYTES_MAX } from "../limits.ts";
 import type { PairBody } from "./body.ts";
@@ -25,7 +25,7 @@ const SCANNED_ROWS_PER_READ = 4;
 
 export interface BlockSource {
   /** Current state of the store. */
-  readonly reader: BackendReader;
+  readonly reader: IndexReader;
   /** Must be tracking changes: see {@link Counts.track}. */
   readonly counts: Counts;
   /** Revision to read; must not be compacted. */
@@ -55,7 +55,7 @@ export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBo
     if (keys >= bounds.keysMax || body.byteLength >= addedEnd) return { keys, next: start };
     const key = keyString(start);
     let block = source.counts.blockOf(key);
-    if (block && !block.pairs && source.counts.refine(source.reader, key)) block = source.counts.blockOf(key);
+    if (block && !block.pairs && source.counts.refine(source.reader.backend, key)) block = source.counts.blockOf(key);
     assert(block, "a listing by blocks without tracking");
     const kept = block.pairs && block.pairs.since <= source.revision ? block.pairs : undefined;
     const isAsKept = kept !== undefined && source.revision < kept.changedAt;
@@ -72,10 +72,10 @@ export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBo
       pairs = patchBlock(source, block, kept);
       readKeys += kept.changes + Math.ceil(pairs.keys / PATCHED_KEYS_FREE);
       readBytes += pairs.bytes.length / PATCHED_KEYS_FREE;
-    } else if (isWorthIt && !isAsKept && block.changedAt <= source.revision) {
+    } else if (isWorthIt && !isAsKept && block.changedAt <= source.revision && !hasLongKeys(source, block)) {
       const found = readBlock(source, block);
-      readKeys += found.keys;
-      readBytes += found.bytes;
+      readKeys += found.pairs.keys;
+      readBytes += found.pairs.bytes.length;
       // The block was too large and has been split: look it up again.
       if (found.isCut) continue;
       pairs = found.pairs;
@@ -131,12 +131,11 @@ const rangeOf = (block: Block): KeyRange => ({
   isSingle: false,
 });
 
+const hasLongKeys = ({ reader }: BlockSource, block: Block): boolean => reader.longKeys.live.count(rangeOf(block)) > 0;
+
 interface ReadBlock {
-  readonly keys: number;
-  readonly bytes: number;
   readonly isCut: boolean;
-  /** `undefined` for a block that is too large for the cache and cannot be split. */
-  readonly pairs: BlockPairs | undefined;
+  readonly pairs: BlockPairs;
 }
 
 /** Reads the current pairs of a block and caches them. Splits a block that is too large after the pairs read. */
@@ -145,12 +144,10 @@ function readBlock({ reader, counts, nowMs }: BlockSource, block: Block): ReadBl
   const bounds = { keysMax: Number.POSITIVE_INFINITY, bytesMax: PAIR_CACHE_BLOCK_BYTES_MAX };
   const { next } = listLive(reader, rangeOf(block), bounds, writer);
   const pairs = writer.finish(block.changedAt);
-  const found = { keys: pairs.keys, bytes: pairs.bytes.length };
-  const isCut = next !== undefined && counts.cutAt(block.start, next, pairs.keys);
-  if (next && !isCut) return { ...found, isCut: false, pairs: undefined };
-  assert(isCut || pairs.keys === block.keys, "the counted blocks do not fit the rows");
+  if (next) counts.cutAt(block.start, next, pairs.keys);
+  else assert(pairs.keys === block.keys, "the counted blocks do not fit the rows");
   counts.keep(block.start, pairs, nowMs);
-  return { ...found, isCut, pairs };
+  return { isCut: next !== undefined, pairs };
 }
 
 /** Derives the pairs of a block at the revision from cached ones and the changed keys. Caches them if current. */

@@ -3,7 +3,7 @@
  * newest state, which is faster to read; afterwards, rows are looked up as of this revision.
  */
 import { EtcdError } from "@etcd-ts/client/wire";
-import type { BackendReader } from "../../storage/index.ts";
+import type { IndexReader } from "../index-reader.ts";
 import type { PointInTime } from "../key-index.ts";
 import type { KeyRange } from "../key-range.ts";
 import type { StoreState } from "../state.ts";
@@ -44,8 +44,8 @@ export class Moment implements PointInTime {
     this.#changes = isNewest ? state.changes : undefined;
   }
 
-  get reader(): BackendReader {
-    return this.#state.backend;
+  get reader(): IndexReader {
+    return this.#state.reader;
   }
 
   /** Returns whether nothing has been written since. Throws Compacted if rows of this state may have been removed. */
@@ -65,19 +65,18 @@ export class Moment implements PointInTime {
    * need it later should call this before other writes can run.
    */
   count(range: KeyRange): number | undefined {
-    const { counts, backend } = this.#state;
-    if (this.#count === undefined && this.isNewest && counts.isCounted(range))
-      this.#count = counts.count(backend, range);
+    const { counts } = this.#state;
+    if (this.#count === undefined && this.isNewest && counts.isCounted(range)) this.#count = this.#state.count(range);
     return this.#count;
   }
 
   /** Counts the keys of a range without a scan, up to `next`: the first block that may have changed since. */
   countUnchanged(range: KeyRange): { readonly keys: number; readonly next: Uint8Array | undefined } {
-    const { counts, backend } = this.#state;
-    if (this.isNewest && counts.isCounted(range)) return { keys: counts.count(backend, range), next: undefined };
+    const { counts } = this.#state;
+    if (this.isNewest && counts.isCounted(range)) return { keys: this.#state.count(range), next: undefined };
     if (range.isSingle || this.subEnd !== Number.POSITIVE_INFINITY) return { keys: 0, next: range.start };
     const next = counts.firstChangedAfter(this.revision, range);
-    return { keys: counts.count(backend, { ...range, end: next ?? range.end }), next };
+    return { keys: this.#state.count({ ...range, end: next ?? range.end }), next };
   }
 
   /** Returns the cached blocks for a listing of `keysMax` keys; none for a point within a revision. */

@@ -3,17 +3,16 @@ import type { RangeRequest } from "@etcd-ts/client/wire";
 import { assert } from "../../lib/assert.ts";
 import { copyBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
 import {
-  type BackendReader,
   decodeLiveRow,
   encodeKeyValue,
   type LiveRow,
-  liveKey,
   REVISION_BYTES,
   readKeyValue,
   readLiveRevision,
   writeRevisionKey,
 } from "../../storage/index.ts";
 import { COUNT_BLOCK_KEYS } from "../counts.ts";
+import type { IndexReader } from "../index-reader.ts";
 import { findAt, type PointInTime, readAt, walkLive } from "../key-index.ts";
 import type { KeyRange } from "../key-range.ts";
 import { READ_SLICE_BYTES } from "../limits.ts";
@@ -44,7 +43,7 @@ interface PairSink {
 const revisionRowKey = Buffer.alloc(REVISION_BYTES);
 
 /** Returns the stored KeyValue of a put, valid until the next read. */
-export function loadKeyValue(reader: BackendReader, main: number, sub: number): Uint8Array {
+export function loadKeyValue(reader: IndexReader, main: number, sub: number): Uint8Array {
   writeRevisionKey(revisionRowKey, main, sub);
   const stored = reader.peek("key", revisionRowKey);
   assert(stored, () => `revision ${main}.${sub} is in the index but not in the key table`);
@@ -52,31 +51,31 @@ export function loadKeyValue(reader: BackendReader, main: number, sub: number): 
 }
 
 /** Returns the stored KeyValue of an existing key, valid until the next read. */
-export function loadLive(reader: BackendReader, row: LiveRow): Uint8Array {
+export function loadLive(reader: IndexReader, row: LiveRow): Uint8Array {
   return loadKeyValue(reader, row.main, row.sub);
 }
 
 /** Returns the stored KeyValue of a key at a point in history, valid until the next read; `undefined` if missing. */
-export function loadAt(reader: BackendReader, userKey: Uint8Array, at: PointInTime): Uint8Array | undefined {
+export function loadAt(reader: IndexReader, userKey: Uint8Array, at: PointInTime): Uint8Array | undefined {
   const revision = findAt(reader, userKey, at);
   return revision && loadKeyValue(reader, revision.main, revision.sub);
 }
 
 const liveRevision = { main: 0, sub: 0 };
 
-function storedOf(reader: BackendReader, row: Uint8Array): Uint8Array {
+function storedOf(reader: IndexReader, row: Uint8Array): Uint8Array {
   readLiveRevision(row, liveRevision);
   return loadKeyValue(reader, liveRevision.main, liveRevision.sub);
 }
 
 /** Returns the current KeyValue of a key, valid until the next read; `undefined` if it does not exist. */
-export function peekStored(reader: BackendReader, userKey: Uint8Array): Uint8Array | undefined {
-  const row = reader.peek("live", liveKey(userKey));
+export function peekStored(reader: IndexReader, userKey: Uint8Array): Uint8Array | undefined {
+  const row = reader.peek("live", userKey);
   return row && storedOf(reader, row);
 }
 
 /** Adds the current pairs of a range. */
-export function listLive(reader: BackendReader, range: KeyRange, bounds: Bounds, sink: PairSink): ListProgress {
+export function listLive(reader: IndexReader, range: KeyRange, bounds: Bounds, sink: PairSink): ListProgress {
   const endBytes = sink.byteLength + bounds.bytesMax;
   let keys = 0;
   let next: Uint8Array | undefined;
@@ -94,7 +93,7 @@ export function listLive(reader: BackendReader, range: KeyRange, bounds: Bounds,
 
 /** Adds the pairs of a range as of a point in history. */
 export function listOld(
-  reader: BackendReader,
+  reader: IndexReader,
   range: KeyRange,
   at: PointInTime,
   bounds: Bounds,

@@ -6,7 +6,7 @@
 import { EtcdError, RangeRequest, TxnRequest, type TxnResponse } from "@etcd-ts/client/wire";
 import type { Clock } from "../../lib/clock.ts";
 import { type Client, oneSlice, Scheduler, type Slices } from "../../lib/slices.ts";
-import { liveKey } from "../../storage/index.ts";
+import { isLongKey } from "../../storage/index.ts";
 import { readLive } from "../key-index.ts";
 import { READ_ATTEMPTS_MAX, READ_SLICE_BYTES, WAITING_READS_MAX, WAITING_READS_PER_CLIENT_MAX } from "../limits.ts";
 import { hasManyPreviousPairs } from "../previous-pairs.ts";
@@ -70,20 +70,22 @@ export class RangeReader {
 
   /** Fast path for the most common request: the current pair of one key. `undefined` for others and for large pairs. */
   #smallPair(request: RangeRequest): RangeAnswer | undefined {
-    const { backend, currentRevision: revision } = this.#state;
+    const { reader, currentRevision: revision } = this.#state;
     const isPlain = request.rangeEnd.length === 0 && request.revision <= 0 && !request.keysOnly && !request.countOnly;
-    if (!isPlain || isFiltered(request) || this.#mayBeInLongWrite(request.key)) return undefined;
-    const stored = peekStored(backend, request.key);
+    if (!isPlain || isFiltered(request) || this.#mustWait(request.key)) return undefined;
+    const stored = peekStored(reader, request.key);
     if (!stored) return { pieces: [], pairs: 0, more: false, count: 0, revision };
     if (stored.length > SMALL_PAIR_BYTES_MAX) return undefined;
     return { pieces: [encodeOnePair(stored)], pairs: 1, more: false, count: 1, revision };
   }
 
-  #mayBeInLongWrite(key: Uint8Array): boolean {
-    const { backend, changedRevision, currentRevision } = this.#state;
+  /** Returns whether the key may be part of an unfinished write, or of an index that is being loaded. */
+  #mustWait(key: Uint8Array): boolean {
+    const { backend, reader, changedRevision, currentRevision, isLoading } = this.#state;
+    if (isLoading) return true;
     if (changedRevision <= currentRevision) return false;
-    const row = readLive(backend, key);
-    return row ? row.main > currentRevision : backend.isInOpenBatch("live", liveKey(key));
+    const row = readLive(reader, key);
+    return row ? row.main > currentRevision : isLongKey(key) || backend.isInOpenBatch("live", key);
   }
 
   *#range(request: RangeRequest, client: Client): Slices<RangeAnswer> {

@@ -18,14 +18,8 @@ import { copyBytes, type KeyString, keyString } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import type { Slices } from "../../lib/slices.ts";
-import {
-  type BackendReader,
-  isTombstoneKey,
-  keyOfKeyValue,
-  mainOfRevisionKey,
-  readKeyValue,
-  revisionKey,
-} from "../../storage/index.ts";
+import { isTombstoneKey, keyOfKeyValue, mainOfRevisionKey, readKeyValue, revisionKey } from "../../storage/index.ts";
+import type { IndexReader } from "../index-reader.ts";
 import {
   CATCH_UP_EVENTS,
   CATCH_UP_EVENTS_MIN,
@@ -43,7 +37,7 @@ import { type Watcher, WatcherGroup } from "./watcher.ts";
 
 /** Parts of the store that watching needs. */
 export interface WatchSource {
-  reader(): BackendReader;
+  reader(): IndexReader;
   currentRevision(): number;
   compactRevision(): number;
   /** Returns a promise while history must not be read. */

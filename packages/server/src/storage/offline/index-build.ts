@@ -11,12 +11,11 @@ import type { FileSystem } from "../file-system.ts";
 import { copyRange, viewOf } from "../page-file.ts";
 import type { RowCursor } from "../rows.ts";
 import {
-  appendPastRevision,
   encodePastRow,
-  isLongKeyForPast,
-  liveKey,
-  pastPrefix,
-  SHORT_KEY_BYTES_MAX,
+  isLongKey,
+  LONG_KEY_BYTES_MIN,
+  longKeyRow,
+  pastKey,
   writeIndexMarker,
   writeLiveRow,
 } from "../schema/index-rows.ts";
@@ -27,15 +26,14 @@ import { OfflineError } from "./errors.ts";
 import { RECORD_HEADER_BYTES, RowSorter } from "./row-sorter.ts";
 
 /*
- * Payload of a record: flags; main and sub as varints; the lease ID (8 bytes), if any; length (u16) and bytes of the
- * key's prefix in `past`, if it cannot be derived from the row key; then, except for a tombstone, the row of `live`.
+ * Payload of a record: flags; main and sub as varints; the lease ID (8 bytes), if any; then, except for a tombstone, the
+ * row of `live`. The record of a long key has an empty key, so that it sorts first, and its row key in `key` as payload.
  */
 const TOMBSTONE = 1;
 const HAS_LEASE = 2;
-const HAS_PREFIX = 4;
 
-/** Row key and prefix of a long key have less than 2 KiB each. */
-export const RECORD_BYTES_MAX = 4096;
+/** Upper bound for the size of a record. */
+export const RECORD_BYTES_MAX = 2048;
 
 interface KeyNumbers {
   keyAt: number;
@@ -123,27 +121,19 @@ export class IndexRecords {
     if (userKeyLength === 0) return at;
     numbers.main = readCounter(keyIn, keyAt);
     numbers.sub = readCounter(keyIn, keyAt + 9);
-    let rowKey: Uint8Array | undefined;
-    let prefix: Uint8Array = EMPTY_BYTES;
-    if (userKeyLength > 900) {
-      const userKey = valueIn.subarray(numbers.keyAt, numbers.keyEnd);
-      if (userKeyLength > SHORT_KEY_BYTES_MAX) rowKey = liveKey(userKey);
-      if (isLongKeyForPast(userKey)) prefix = pastPrefix(userKey);
-    }
     const key = at + RECORD_HEADER_BYTES;
-    const payload = key + (rowKey ? rowKey.length : userKeyLength);
-    if (rowKey) into.set(rowKey, key);
-    else copyRange(valueIn, numbers.keyAt, numbers.keyEnd, into, key);
+    if (userKeyLength >= LONG_KEY_BYTES_MIN && isLongKey(valueIn.subarray(numbers.keyAt, numbers.keyEnd))) {
+      into.writeUInt32LE(0, at);
+      into.writeUInt32LE(length, at + 4);
+      return key + keyIn.copy(into, key, keyAt, keyEnd);
+    }
+    const payload = key + userKeyLength;
+    copyRange(valueIn, numbers.keyAt, numbers.keyEnd, into, key);
     const hasLease = !isTombstone && numbers.lease !== 0n;
-    into[payload] = (isTombstone ? TOMBSTONE : 0) | (hasLease ? HAS_LEASE : 0) | (prefix.length > 0 ? HAS_PREFIX : 0);
+    into[payload] = (isTombstone ? TOMBSTONE : 0) | (hasLease ? HAS_LEASE : 0);
     let end = writeVarint(into, payload + 1, numbers.main);
     end = writeVarint(into, end, numbers.sub);
     if (hasLease) end = into.writeBigInt64BE(numbers.lease, end);
-    if (prefix.length > 0) {
-      end = into.writeUInt16LE(prefix.length, end);
-      into.set(prefix, end);
-      end += prefix.length;
-    }
     if (!isTombstone) end = writeLiveRow(into, end, numbers);
     const view = viewOf(into);
     view.setUint32(at, payload - key, true);
@@ -199,20 +189,22 @@ export class IndexBuilder {
   /** Writes the three tables from the added rows, or from records that were sorted elsewhere. */
   async write(target: IndexTarget, sorted?: IndexRows): Promise<void> {
     const live = target.table("live");
-    const past = new PastTable(target.table("past"));
-    past.begin();
+    const past = target.table("past");
+    writeIndexMarker({ put: (_table, key, value) => past.put(key, value) });
     const present = new Present();
     const rows = sorted ?? (await this.#keys.sorted());
     while (rows.next() || (await rows.more())) {
       const { buffer, keyAt, keyEnd, payloadAt, payloadEnd } = rows;
-      const isSameKey = present.isOf(buffer, keyAt, keyEnd);
-      if (!isSameKey) this.#close(present, live);
-      // A put followed by another change of its key is superseded by it.
-      const superseded = isSameKey && !present.isTombstone ? past.keyOf(present) : undefined;
-      const isLong = present.hasPrefix;
-      present.take(buffer, { keyAt, keyEnd, payloadAt, payloadEnd }, isSameKey);
-      if (superseded) past.put(superseded, encodePastRow(present.main), isLong);
-      if (present.isTombstone) past.put(past.keyOf(present), EMPTY_BYTES, present.hasPrefix);
+      if (keyAt === keyEnd) past.put(longKeyRow(buffer.subarray(payloadAt, payloadEnd)), EMPTY_BYTES);
+      else {
+        const isSameKey = present.isOf(buffer, keyAt, keyEnd);
+        if (!isSameKey) this.#close(present, live);
+        // A put followed by another change of its key is superseded by it.
+        const superseded = isSameKey && !present.isTombstone ? present.pastKey() : undefined;
+        present.take(buffer, { keyAt, keyEnd, payloadAt, payloadEnd }, isSameKey);
+        if (superseded) past.put(superseded, encodePastRow(present.main));
+        if (present.isTombstone) past.put(present.pastKey(), EMPTY_BYTES);
+      }
       if (target.output.isFull) await target.output.drain();
       if (!this.#leases.tryReserve(RECORD_BYTES_MAX)) await this.#leases.spill();
     }
@@ -266,7 +258,6 @@ class Present {
   sub = 0;
   /** Position of the lease ID, if any. */
   leaseAt = 0;
-  #prefixAt = 0;
   rowAt = 0;
   end = 0;
 
@@ -276,10 +267,6 @@ class Present {
 
   get hasLease(): boolean {
     return (this.#flags & HAS_LEASE) !== 0;
-  }
-
-  get hasPrefix(): boolean {
-    return (this.#flags & HAS_PREFIX) !== 0;
   }
 
   isOf(buffer: Buffer, keyAt: number, keyEnd: number): boolean {
@@ -301,8 +288,7 @@ class Present {
     this.main = this.#varint(length + 1);
     this.sub = this.#varint(this.#at);
     this.leaseAt = this.#at;
-    this.#prefixAt = this.leaseAt + (this.hasLease ? 8 : 0);
-    this.rowAt = this.#prefixAt + (this.hasPrefix ? 2 + bytes.readUInt16LE(this.#prefixAt) : 0);
+    this.rowAt = this.leaseAt + (this.hasLease ? 8 : 0);
     this.end = length + payloadEnd - payloadAt;
   }
 
@@ -320,69 +306,8 @@ class Present {
     return value;
   }
 
-  /** Returns the prefix of the key's row keys in `past`. */
-  pastPrefix(): Uint8Array {
-    if (!this.hasPrefix) return pastPrefix(this.bytes.subarray(0, this.keyLength));
-    return this.bytes.subarray(this.#prefixAt + 2, this.rowAt);
-  }
-}
-
-const HASH_AND_REVISION_BYTES = 32 + 16;
-
-/** Writes `past`, in which long keys with a common prefix are sorted by their hashes. */
-class PastTable {
-  readonly #table: IndexTable;
-  #group: LongGroup | undefined;
-
-  constructor(table: IndexTable) {
-    this.#table = table;
-  }
-
-  begin(): void {
-    writeIndexMarker({ put: (_table, key, value) => this.#table.put(key, value) });
-  }
-
-  keyOf(row: Present): Buffer {
-    return appendPastRevision(row.pastPrefix(), row.main, row.sub);
-  }
-
-  put(key: Buffer, value: Uint8Array, isLong: boolean): void {
-    if (this.#group && !(isLong && this.#group.takes(key))) this.#endGroup();
-    if (!isLong) this.#table.put(key, value);
-    else {
-      this.#group ??= new LongGroup(key);
-      this.#group.add(key, value);
-    }
-  }
-
-  #endGroup(): void {
-    for (const [key, value] of this.#group?.sorted() ?? []) this.#table.put(key, value);
-    this.#group = undefined;
-  }
-
-  finish(): void {
-    this.#endGroup();
-    this.#table.finish();
-  }
-}
-
-class LongGroup {
-  readonly #beginning: Buffer;
-  readonly #rows: (readonly [Buffer, Uint8Array])[] = [];
-
-  constructor(key: Buffer) {
-    this.#beginning = key.subarray(0, key.length - HASH_AND_REVISION_BYTES);
-  }
-
-  takes(key: Buffer): boolean {
-    return this.#beginning.equals(key.subarray(0, key.length - HASH_AND_REVISION_BYTES));
-  }
-
-  add(key: Buffer, value: Uint8Array): void {
-    this.#rows.push([key, value]);
-  }
-
-  sorted(): readonly (readonly [Buffer, Uint8Array])[] {
-    return this.#rows.sort((a, b) => Buffer.compare(a[0], b[0]));
+  /** Returns the row key of this record in `past`. */
+  pastKey(): Buffer {
+    return pastKey(this.bytes.subarray(0, this.keyLength), this.main, this.sub);
   }
 }

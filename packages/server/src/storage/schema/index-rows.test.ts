@@ -8,22 +8,16 @@ import {
   decodePastRow,
   encodeLiveRow,
   encodePastRow,
-  isLongKeyForPast,
-  isLongLiveKey,
+  isLongKey,
   leasedKey,
-  liveGroupEnd,
-  liveGroupStart,
-  liveKey,
-  liveKeyOfLeasedKey,
   mainOfPastKey,
-  pastBound,
-  pastGroupEnd,
   pastKey,
   pastPrefix,
   pastPrefixEnd,
   prefixOfPastKey,
-  SHORT_KEY_BYTES_MAX,
+  STORED_ROW_KEY_BYTES_MAX,
   subOfPastKey,
+  userKeyOfLeasedKey,
   userKeyOfPastPrefix,
 } from "./index-rows.ts";
 import { encodeKeyValue, keyOfKeyValue, readKeyValue } from "./key-value.ts";
@@ -42,7 +36,7 @@ import { VarintCursor, varintLength, writeVarint } from "./varint.ts";
 const userKey = fc
   .tuple(
     fc.constantFrom("", "a", "\0", "\xff", "x".repeat(900), "\0".repeat(900)),
-    fc.constantFrom("", "x".repeat(1000), "x".repeat(1036), "x".repeat(1037), "\0".repeat(60), "\0".repeat(120)),
+    fc.constantFrom("", "x".repeat(1000), "x".repeat(1019), "x".repeat(1020), "\0".repeat(60), "\0".repeat(120)),
     fc.array(fc.constantFrom("\0", "\x01", "\x02", "a", "\xff"), { maxLength: 4 }),
   )
   .map((parts) => keyBytes(parts.flat().join("") as KeyString))
@@ -52,25 +46,6 @@ const main = fc.oneof(fc.nat(5), fc.maxSafeInteger().map(Math.abs));
 const sub = fc.nat(1000);
 
 describe("index rows", () => {
-  it("sort like the user keys, except for long keys with a common prefix", () => {
-    fc.assert(
-      fc.property(userKey, userKey, (a, b) => {
-        const order = Math.sign(compareBytes(a, b));
-        const live = Math.sign(compareBytes(liveKey(a), liveKey(b)));
-        const isOneGroup =
-          isLongLiveKey(liveKey(a)) &&
-          isLongLiveKey(liveKey(b)) &&
-          compareBytes(a.subarray(0, SHORT_KEY_BYTES_MAX), b.subarray(0, SHORT_KEY_BYTES_MAX)) === 0;
-        if (!isOneGroup || order === 0) expect(live).toBe(order);
-        const past = Math.sign(compareBytes(pastPrefix(a), pastPrefix(b)));
-        const isOnePastGroup =
-          isLongKeyForPast(a) && isLongKeyForPast(b) && compareBytes(pastBound(a), pastBound(b)) === 0;
-        if (!isOnePastGroup || order === 0) expect(past).toBe(order);
-      }),
-      { numRuns: 2000 },
-    );
-  });
-
   it("keep all past revisions of a key together, in order, and outside the bounds of other keys", () => {
     fc.assert(
       fc.property(userKey, main, sub, userKey, main, sub, (a, mainA, subA, b, mainB, subB) => {
@@ -79,39 +54,29 @@ describe("index rows", () => {
         expect([mainOfPastKey(rowA), subOfPastKey(rowA)]).toEqual([mainA, subA]);
         expect(compareBytes(prefixOfPastKey(rowA), pastPrefix(a))).toBe(0);
         expect(compareBytes(rowA, pastPrefixEnd(pastPrefix(a)))).toBeLessThan(0);
-        expect(compareBytes(pastBound(a), rowA)).toBeLessThan(0);
+        expect(compareBytes(pastPrefix(a), rowA)).toBeLessThan(0);
         const order = Math.sign(compareBytes(a, b));
         if (order === 0) {
           expect(Math.sign(compareBytes(rowA, rowB))).toBe(Math.sign(mainA - mainB || subA - subB));
-        } else if (!(isLongKeyForPast(a) && isLongKeyForPast(b))) {
+        } else {
           expect(Math.sign(compareBytes(rowA, rowB))).toBe(order);
           // As an end, a bound excludes its key and everything above it; as a start, it includes them.
-          if (order < 0) expect(compareBytes(rowA, pastBound(b))).toBeLessThan(0);
-          else expect(compareBytes(pastBound(b), rowA)).toBeLessThan(0);
+          if (order < 0) expect(compareBytes(rowA, pastPrefix(b))).toBeLessThan(0);
+          else expect(compareBytes(pastPrefix(b), rowA)).toBeLessThan(0);
         }
       }),
       { numRuns: 2000 },
     );
   });
 
-  it("fit into LMDB's key limit, and the bounds of a group enclose its keys", () => {
+  it("fit into LMDB's key limit unless the key is long, and contain the user key", () => {
+    expect(STORED_ROW_KEY_BYTES_MAX).toBeLessThan(KEY_BYTES_MAX);
     fc.assert(
       fc.property(userKey, main, sub, (key, atMain, atSub) => {
-        expect(leasedKey(1n, liveKey(key)).length).toBeLessThanOrEqual(KEY_BYTES_MAX);
-        const row = pastKey(key, atMain, atSub);
-        expect(row.length).toBeLessThanOrEqual(KEY_BYTES_MAX);
-        if (isLongLiveKey(liveKey(key))) {
-          expect(compareBytes(liveGroupStart(key), liveKey(key))).toBeLessThan(0);
-          expect(compareBytes(liveKey(key), liveGroupEnd(key))).toBeLessThan(0);
-          expect(compareBytes(key.subarray(0, SHORT_KEY_BYTES_MAX), liveGroupStart(key))).toBeLessThan(0);
-        }
-        if (isLongKeyForPast(key)) {
-          expect(userKeyOfPastPrefix(pastPrefix(key))).toBeUndefined();
-          expect(compareBytes(row, pastGroupEnd(key))).toBeLessThan(0);
-        } else {
-          expect(keyString(userKeyOfPastPrefix(pastPrefix(key)) as Uint8Array)).toBe(keyString(key));
-        }
-        expect(keyString(liveKeyOfLeasedKey(leasedKey(-1n, liveKey(key))))).toBe(keyString(liveKey(key)));
+        expect(pastKey(key, atMain, atSub).length > STORED_ROW_KEY_BYTES_MAX).toBe(isLongKey(key));
+        if (!isLongKey(key)) expect(leasedKey(1n, key).length).toBeLessThanOrEqual(STORED_ROW_KEY_BYTES_MAX);
+        expect(keyString(userKeyOfPastPrefix(pastPrefix(key)))).toBe(keyString(key));
+        expect(keyString(userKeyOfLeasedKey(leasedKey(-1n, key)))).toBe(keyString(key));
       }),
       { numRuns: 2000 },
     );

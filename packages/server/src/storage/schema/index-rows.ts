@@ -4,7 +4,7 @@
  *
  *   live    user key                                 -> revision of the newest put, and its metadata
  *   past    user key (escaped), end mark, revision   -> main revision that superseded it; empty for a tombstone
- *   leased  lease id, live row key                   -> empty
+ *   leased  lease id, user key                       -> empty
  *
  *   history of k:  put@5   put@7   delete@9   put@12
  *     past:        k 5->7  k 7->9  k 9 (tombstone)
@@ -13,70 +13,66 @@
  * The version of a key visible at revision N is the past row with main <= N < superseding main, or the live row if its
  * main <= N.
  *
- * Long keys: LMDB's keys are limited to 1,978 bytes, while etcd's may have 1.5 MB. A key longer than
- * {@link SHORT_KEY_BYTES_MAX} is stored as a prefix followed by the SHA-256 of the whole key. All long keys with the
- * same prefix form a group that is sorted correctly among the short keys, but internally by hash. Code that walks the
- * table must sort each group by the full keys, which are in the `key` rows.
- *
  * In `past`, a revision follows the key, and the rows must still sort by user key. So 0x00 is escaped as 0x00 0xff, and
- * the key ends with 0x00 0x01, or with 0x00 0x02 and the hash if it is long.
+ * the key ends with 0x00 0x01.
+ *
+ * Long keys: LMDB's keys are limited to 1,978 bytes, while etcd's may have 1.5 MB. The rows of such keys are kept in
+ * memory (mvcc/long-keys.ts). The file only lists their revisions, at the start of `past`:
+ *
+ *   past    0x00 0x00, row key in `key`              -> empty
  */
-import { createHash } from "node:crypto";
 import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { keyOfKeyValue, readKeyValue } from "./key-value.ts";
-import { isTombstoneKey, mainOfRevisionKey, readCounter, subOfRevisionKey, writeCounter } from "./revision.ts";
+import {
+  isTombstoneKey,
+  mainOfRevisionKey,
+  type Revision,
+  readCounter,
+  subOfRevisionKey,
+  writeCounter,
+} from "./revision.ts";
 import { VarintCursor, varintLength, writeVarint } from "./varint.ts";
 
-const HASH_BYTES = 32;
-
-/**
- * Maximum length in bytes of a user key stored in full in `live`. Within LMDB's 1,978 bytes, it leaves space for the
- * hash, for the lease ID in `leased`, and for a byte that bounds a group.
- */
-export const SHORT_KEY_BYTES_MAX = 1_936;
-
-/** Maximum length of the escaped key in `past`; with end mark, hash and revision it fits into LMDB's 1,978 bytes. */
+/** Maximum length of an escaped key whose rows are stored in the file. */
 const ESCAPED_KEY_BYTES_MAX = 1_920;
 
 const PAST_REVISION_BYTES = 16;
-const END_SHORT = 0x01;
-const END_LONG = 0x02;
+const END_MARK = 0x01;
 
-function hashOf(userKey: Uint8Array): Buffer {
-  return createHash("sha256").update(userKey).digest();
+/** Length of the shortest long key, which consists of zero bytes. */
+export const LONG_KEY_BYTES_MIN = ESCAPED_KEY_BYTES_MAX / 2 + 1;
+
+/** Maximum length of the key of an index row in the file. */
+export const STORED_ROW_KEY_BYTES_MAX = ESCAPED_KEY_BYTES_MAX + 2 + PAST_REVISION_BYTES;
+
+function escapedLength(userKey: Uint8Array): number {
+  const firstZero = userKey.indexOf(0);
+  let { length } = userKey;
+  if (firstZero >= 0) for (let i = firstZero; i < userKey.length; i++) if (userKey[i] === 0) length++;
+  return length;
+}
+
+// ----------------------------------------------------------------------------------------------------- long keys
+
+/** Returns whether the index rows of a key are kept in memory instead of the file. */
+export function isLongKey(userKey: Uint8Array): boolean {
+  if (userKey.length < LONG_KEY_BYTES_MIN) return false;
+  return userKey.length > ESCAPED_KEY_BYTES_MAX || escapedLength(userKey) > ESCAPED_KEY_BYTES_MAX;
+}
+
+/** Rows of `past` that list the revisions of long keys. The rows of user keys follow them. */
+export const LONG_KEY_REVISIONS = { start: Uint8Array.of(0, 0), end: Uint8Array.of(0, 1) } as const;
+
+/** Returns the key of the row in `past` that lists a row of `key`. */
+export function longKeyRow(revisionRowKey: Uint8Array): Buffer {
+  return Buffer.concat([LONG_KEY_REVISIONS.start, revisionRowKey]);
+}
+
+export function revisionOfLongKeyRow(rowKey: Uint8Array): Uint8Array {
+  return rowKey.subarray(LONG_KEY_REVISIONS.start.length);
 }
 
 // ---------------------------------------------------------------------------------------------------------- live
-
-/** Returns the row key of a user key in `live`. For a short key, this is the argument itself. */
-export function liveKey(userKey: Uint8Array): Uint8Array {
-  if (userKey.length <= SHORT_KEY_BYTES_MAX) return userKey;
-  return Buffer.concat([userKey.subarray(0, SHORT_KEY_BYTES_MAX), hashOf(userKey)]);
-}
-
-/** Returns whether a row of `live` stands for a long key, whose user key has to be read from the `key` row. */
-export function isLongLiveKey(rowKey: Uint8Array): boolean {
-  return rowKey.length > SHORT_KEY_BYTES_MAX;
-}
-
-/** Returns the start of a long key's group in `live`: right after the short key that equals its prefix. */
-export function liveGroupStart(longKey: Uint8Array): Uint8Array {
-  const bound = Buffer.alloc(SHORT_KEY_BYTES_MAX + 1);
-  bound.set(longKey.subarray(0, SHORT_KEY_BYTES_MAX));
-  return bound;
-}
-
-/** Returns the end (exclusive) of a long key's group in `live`. */
-export function liveGroupEnd(longKey: Uint8Array): Uint8Array {
-  const bound = Buffer.alloc(SHORT_KEY_BYTES_MAX + HASH_BYTES + 1, 0xff);
-  bound.set(longKey.subarray(0, SHORT_KEY_BYTES_MAX));
-  return bound;
-}
-
-/** Returns whether two long keys (user keys or row keys of `live`) are in the same group. */
-export function isSameLiveGroup(a: Uint8Array, b: Uint8Array): boolean {
-  return Buffer.compare(a.subarray(0, SHORT_KEY_BYTES_MAX), b.subarray(0, SHORT_KEY_BYTES_MAX)) === 0;
-}
 
 /** Newest put of a key, as stored in `live`. */
 export interface LiveRow {
@@ -147,33 +143,24 @@ export function decodeLiveRow(value: Uint8Array): LiveRow {
 
 // ---------------------------------------------------------------------------------------------------------- past
 
-/** Returns the part of a `past` row key that stands for the user key: escaped, with end mark, without revision. */
+/**
+ * Returns the part of a `past` row key that stands for the user key: escaped, with end mark, without revision. As the
+ * start of a scan it includes the key, as the end it excludes it.
+ */
 export function pastPrefix(userKey: Uint8Array): Buffer {
-  const firstZero = userKey.indexOf(0);
-  if (firstZero < 0 && userKey.length <= ESCAPED_KEY_BYTES_MAX) {
-    const prefix = Buffer.allocUnsafe(userKey.length + 2);
-    prefix.set(userKey);
-    prefix[userKey.length] = 0;
-    prefix[userKey.length + 1] = END_SHORT;
-    return prefix;
+  const length = escapedLength(userKey);
+  const prefix = Buffer.allocUnsafe(length + 2);
+  if (length === userKey.length) prefix.set(userKey);
+  else {
+    for (let from = 0, at = 0; from < userKey.length; from++) {
+      const byte = userKey[from] as number;
+      prefix[at++] = byte;
+      if (byte === 0) prefix[at++] = 0xff;
+    }
   }
-  const into = Buffer.allocUnsafe(ESCAPED_KEY_BYTES_MAX + 2 + HASH_BYTES);
-  let at = 0;
-  let taken = 0;
-  for (; taken < userKey.length; taken++) {
-    const byte = userKey[taken] as number;
-    if (at + (byte === 0 ? 2 : 1) > ESCAPED_KEY_BYTES_MAX) break;
-    into[at++] = byte;
-    if (byte === 0) into[at++] = 0xff;
-  }
-  into[at++] = 0;
-  if (taken === userKey.length) {
-    into[at++] = END_SHORT;
-    return into.subarray(0, at);
-  }
-  into[at++] = END_LONG;
-  into.set(hashOf(userKey), at);
-  return into.subarray(0, at + HASH_BYTES);
+  prefix[length] = 0;
+  prefix[length + 1] = END_MARK;
+  return prefix;
 }
 
 /** Returns the full row key in `past`. */
@@ -197,36 +184,6 @@ export function pastPrefixEnd(prefix: Uint8Array): Buffer {
   return end;
 }
 
-/**
- * Returns the position of a user key in `past`: as a start bound it includes the key, as an end bound it excludes it.
- * For a long key, this is the start of its group, so the caller must also compare full keys.
- */
-export function pastBound(userKey: Uint8Array): Uint8Array {
-  const prefix = pastPrefix(userKey);
-  return isLongPastPrefix(prefix) ? prefix.subarray(0, prefix.length - HASH_BYTES) : prefix;
-}
-
-/** Returns the end (exclusive) of a long key's group in `past`. */
-export function pastGroupEnd(longKey: Uint8Array): Uint8Array {
-  const prefix = pastPrefix(longKey);
-  const end = Buffer.from(prefix.subarray(0, prefix.length - HASH_BYTES));
-  end[end.length - 1] = END_LONG + 1;
-  return end;
-}
-
-function isLongPastPrefix(prefix: Uint8Array): boolean {
-  // A short prefix ends with 0x00 0x01. A hash may end so too, but then the prefix is too long for a short one.
-  return prefix.length > ESCAPED_KEY_BYTES_MAX + 2;
-}
-
-export function isLongKeyForPast(userKey: Uint8Array): boolean {
-  if (userKey.length > ESCAPED_KEY_BYTES_MAX) return true;
-  if (userKey.length * 2 <= ESCAPED_KEY_BYTES_MAX) return false;
-  let length = userKey.length;
-  for (const byte of userKey) if (byte === 0) length++;
-  return length > ESCAPED_KEY_BYTES_MAX;
-}
-
 /** Returns a `past` row key without its revision, which identifies the user key. */
 export function prefixOfPastKey(rowKey: Uint8Array): Uint8Array {
   return rowKey.subarray(0, rowKey.length - PAST_REVISION_BYTES);
@@ -240,23 +197,18 @@ export function subOfPastKey(rowKey: Uint8Array): number {
   return readCounter(rowKey, rowKey.length - PAST_REVISION_BYTES + 8);
 }
 
-/** Returns the user key of a `past` prefix, as a view if nothing was escaped; undefined for a long key. */
-export function userKeyOfPastPrefix(prefix: Uint8Array): Uint8Array | undefined {
-  if (isLongPastPrefix(prefix)) return undefined;
+/** Returns the user key of a `past` prefix, as a view if nothing was escaped. */
+export function userKeyOfPastPrefix(prefix: Uint8Array): Uint8Array {
   const escaped = prefix.subarray(0, prefix.length - 2);
-  let zero = escaped.indexOf(0);
-  if (zero < 0) return escaped;
+  if (!escaped.includes(0)) return escaped;
   const key = Buffer.allocUnsafe(escaped.length);
   let at = 0;
-  let from = 0;
-  while (zero >= 0) {
-    key.set(escaped.subarray(from, zero + 1), at);
-    at += zero + 1 - from;
-    from = zero + 2;
-    zero = escaped.indexOf(0, from);
+  for (let from = 0; from < escaped.length; from++) {
+    const byte = escaped[from] as number;
+    key[at++] = byte;
+    if (byte === 0) from++;
   }
-  key.set(escaped.subarray(from), at);
-  return key.subarray(0, at + escaped.length - from);
+  return key.subarray(0, at);
 }
 
 /** Encodes the row of a superseded put. */
@@ -273,10 +225,10 @@ export function decodePastRow(value: Uint8Array): number | undefined {
 
 // -------------------------------------------------------------------------------------------------------- leased
 
-export function leasedKey(lease: bigint, rowKey: Uint8Array): Buffer {
-  const key = Buffer.allocUnsafe(8 + rowKey.length);
+export function leasedKey(lease: bigint, userKey: Uint8Array): Buffer {
+  const key = Buffer.allocUnsafe(8 + userKey.length);
   key.writeBigInt64BE(lease, 0);
-  key.set(rowKey, 8);
+  key.set(userKey, 8);
   return key;
 }
 
@@ -285,7 +237,7 @@ export function leasedPrefix(lease: bigint): Buffer {
   return leasedKey(lease, EMPTY_BYTES);
 }
 
-export function liveKeyOfLeasedKey(rowKey: Uint8Array): Uint8Array {
+export function userKeyOfLeasedKey(rowKey: Uint8Array): Uint8Array {
   return rowKey.subarray(8);
 }
 
@@ -301,9 +253,9 @@ export interface RowPlaces {
 }
 
 /** Writes the row of `live` for a put. */
-export function putLiveRow(tx: RowPlaces, rowKey: Uint8Array, row: LiveRow): void {
-  const { bytes, keyAt, valueAt } = tx.reserve("live", rowKey.length, liveRowLength(row));
-  copyInto(bytes, keyAt, rowKey);
+export function putLiveRow(tx: RowPlaces, userKey: Uint8Array, row: LiveRow): void {
+  const { bytes, keyAt, valueAt } = tx.reserve("live", userKey.length, liveRowLength(row));
+  copyInto(bytes, keyAt, userKey);
   writeLiveRow(bytes, valueAt, row);
 }
 
@@ -315,14 +267,14 @@ export function putPastRow(
   supersededBy: number,
 ): void {
   const { length } = userKey;
-  if (length > ESCAPED_KEY_BYTES_MAX || userKey.includes(0)) {
+  if (userKey.includes(0)) {
     tx.put("past", pastKey(userKey, at.main, at.sub), encodePastRow(supersededBy));
     return;
   }
   const { bytes, keyAt, valueAt } = tx.reserve("past", length + 2 + PAST_REVISION_BYTES, varintLength(supersededBy));
   copyInto(bytes, keyAt, userKey);
   bytes[keyAt + length] = 0;
-  bytes[keyAt + length + 1] = END_SHORT;
+  bytes[keyAt + length + 1] = END_MARK;
   writeCounter(bytes, keyAt + length + 2, at.main);
   writeCounter(bytes, keyAt + length + 10, at.sub);
   writeVarint(bytes, valueAt, supersededBy);
@@ -337,35 +289,43 @@ export interface IndexRows {
   delete(table: "live" | "leased", key: Uint8Array): void;
 }
 
-/**
- * Adds one row of the `key` table to the index. If called for every row in ascending order, starting with empty index
- * tables, it gives the same tables as the server's own writes. Rows with an empty user key are not indexed.
- */
-export function indexKeyRow(rows: IndexRows, revisionRowKey: Uint8Array, stored: Uint8Array): void {
-  const userKey = keyOfKeyValue(stored);
-  if (userKey.length === 0) return;
-  const main = mainOfRevisionKey(revisionRowKey);
-  const sub = subOfRevisionKey(revisionRowKey);
-  const rowKey = liveKey(userKey);
-  const before = rows.get("live", rowKey);
+/** Records a put in the index tables, or a deletion if `row` is undefined. */
+export function indexChange(rows: IndexRows, userKey: Uint8Array, { main, sub }: Revision, row?: LiveRow): void {
+  const before = rows.get("live", userKey);
   if (before) {
     const superseded = decodeLiveRow(before);
     rows.put("past", pastKey(userKey, superseded.main, superseded.sub), encodePastRow(main));
-    if (superseded.lease !== 0n) rows.delete("leased", leasedKey(superseded.lease, rowKey));
+    if (superseded.lease !== 0n) rows.delete("leased", leasedKey(superseded.lease, userKey));
   }
-  if (isTombstoneKey(revisionRowKey)) {
+  if (!row) {
     rows.put("past", pastKey(userKey, main, sub), EMPTY_BYTES);
-    if (before) rows.delete("live", rowKey);
+    if (before) rows.delete("live", userKey);
     return;
   }
-  const { createRevision, version, lease } = readKeyValue(stored);
-  rows.put("live", rowKey, encodeLiveRow({ main, sub, createRevision, version, lease }));
-  if (lease !== 0n) rows.put("leased", leasedKey(lease, rowKey), EMPTY_BYTES);
+  rows.put("live", userKey, encodeLiveRow(row));
+  if (row.lease !== 0n) rows.put("leased", leasedKey(row.lease, userKey), EMPTY_BYTES);
 }
 
-/** Sorts before every other row of `past`: those have at least 19 bytes and start with 0x00 0xff or higher. */
+/** Calls {@link indexChange} for a row of the `key` table. */
+export function indexStoredChange(rows: IndexRows, revisionRowKey: Uint8Array, stored: Uint8Array): void {
+  const at = { main: mainOfRevisionKey(revisionRowKey), sub: subOfRevisionKey(revisionRowKey) };
+  const { key, createRevision, version, lease } = readKeyValue(stored);
+  indexChange(rows, key, at, isTombstoneKey(revisionRowKey) ? undefined : { ...at, createRevision, version, lease });
+}
+
+/**
+ * Adds one row of the `key` table to the index in the file. If called for every row in ascending order, starting with
+ * empty index tables, it gives the same tables as the server's own writes. Rows with an empty user key are not indexed.
+ */
+export function indexKeyRow(rows: IndexRows, revisionRowKey: Uint8Array, stored: Uint8Array): void {
+  const userKey = keyOfKeyValue(stored);
+  if (isLongKey(userKey)) rows.put("past", longKeyRow(revisionRowKey), EMPTY_BYTES);
+  else if (userKey.length > 0) indexStoredChange(rows, revisionRowKey, stored);
+}
+
+/** Sorts before every other row of `past`. */
 export const INDEX_MARKER_KEY: Uint8Array = Uint8Array.of(0);
-const INDEX_FORMAT = Uint8Array.of(1);
+const INDEX_FORMAT = Uint8Array.of(2);
 
 /** Marks the index as complete. Without the marker, or with another format, the index is rebuilt at the next start. */
 export function writeIndexMarker(rows: Pick<IndexRows, "put">): void {

@@ -12,7 +12,7 @@ import { BUCKETS, TABLES } from "../../backend/types.ts";
 import { systemFiles } from "../../file-system.ts";
 import { LmdbFileError, type TreeRecord } from "../../lmdb/format.ts";
 import { LmdbFile, TreeCursor } from "../../lmdb/walk.ts";
-import { INDEX_MARKER_KEY } from "../../schema/index-rows.ts";
+import { hasIndexMarker } from "../../schema/index-rows.ts";
 import { isLongNameKey, nameOfRow } from "../../schema/names.ts";
 import { ListCursor } from "../../rows.ts";
 import { IndexBuilder, type IndexTable, type IndexTarget } from "../index-build.ts";
@@ -239,7 +239,10 @@ class LmdbCheck {
     }
     const marker = this.#file.rawCursor("past");
     try {
-      if (!marker.next() || !marker.key.equals(INDEX_MARKER_KEY)) {
+      if (
+        !marker.next() ||
+        !hasIndexMarker({ get: (_table, key) => (marker.key.equals(key) ? marker.value : undefined) })
+      ) {
         this.#report.add("note", this.#path, "the index is not complete", "the next start rebuilds it");
         return;
       }
