@@ -4,8 +4,8 @@
 //   npm run torment -- --minutes 60               repeated for this time, with new seeds each round
 //   npm run torment -- --only http1,http2         only these kinds; --list prints all of them
 //   npm run torment -- --only http1 --seed 17 --cases 1    replays a case; findings print this command
-//   npm run torment -- --p99-ms 20                latency limit of well-behaved clients (default 50, or 250 with fewer
-//                                                 than 8 CPUs, which they share with the attackers; 0: none)
+//   npm run torment -- --p99-ms 20                latency limit of well-behaved clients over the whole run (default 50;
+//                                                 0: none). Each single attack may take 5 times as long
 //   npm run torment -- --bin DIR                  another build: the folder that contains its etcd
 //
 // Starts three members on free ports of 127.0.0.1 and stops them at the end. After each kind of attack, the same
@@ -14,7 +14,6 @@
 // check has failed.
 //
 //   npm run torment -- --help                     prints this
-import os from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { chosen, exitOnSignals, importBundled, printHead, wholeNumber } from "./bundled.mjs";
@@ -28,7 +27,7 @@ const { values } = parseArgs({
     only: { type: "string" },
     seed: { type: "string", default: "1" },
     cases: { type: "string" },
-    "p99-ms": { type: "string", default: os.availableParallelism() < 8 ? "250" : "50" },
+    "p99-ms": { type: "string", default: "50" },
     bin: { type: "string" },
   },
 });
@@ -55,8 +54,10 @@ const cases = values.cases === undefined ? undefined : wholeNumber(values.cases,
 const SEEDS_PER_ROUND = 10_000;
 /** Much longer than any response takes, even on a busy machine. */
 const RESPONSE_TIMEOUT_MS = 30_000;
+/** An attack may last only a hundred requests, so that its 99th percentile is its slowest one. */
+const ONE_ATTACK_FACTOR = 5;
 let findings = 0;
-let allWaitsMs = [];
+const waitsMsByKind = new Map();
 let seed = wholeNumber(values.seed, "seed");
 do {
   process.stdout.write(`seed ${seed}\n`);
@@ -65,17 +66,22 @@ do {
     seed,
     casesOf: cases === undefined ? undefined : () => cases,
     patienceMs: RESPONSE_TIMEOUT_MS,
-    p99MsMax,
-    measured: (waitsMs) => {
-      allWaitsMs = allWaitsMs.concat(waitsMs);
-    },
+    p99MsMax: p99MsMax && p99MsMax * ONE_ATTACK_FACTOR,
+    measured: (kind, waitsMs) => waitsMsByKind.set(kind, (waitsMsByKind.get(kind) ?? []).concat(waitsMs)),
     say: (line) => process.stdout.write(`${line}\n`),
   });
   seed += SEEDS_PER_ROUND;
 } while (performance.now() < endMs);
-const [p50, p99, longest] = [0.5, 0.99, 1].map((share) => quantile(allWaitsMs, share).toFixed(1));
-process.stdout.write(
-  `all ${allWaitsMs.length} honest puts and gets: p50 ${p50} ms, p99 ${p99} ms, longest ${longest} ms\n`,
-);
+const allWaitsMs = [...waitsMsByKind.values()].flat();
+process.stdout.write("honest puts and gets over all rounds:\n");
+for (const [kind, waitsMs] of [...waitsMsByKind, ["all", allWaitsMs]]) {
+  const [p50, p99, longest] = [0.5, 0.99, 1].map((share) => quantile(waitsMs, share).toFixed(1));
+  process.stdout.write(`  ${kind}: ${waitsMs.length}, p50 ${p50} ms, p99 ${p99} ms, longest ${longest} ms\n`);
+}
+const isWholeRun = values.only === undefined && cases === undefined;
+if (isWholeRun && quantile(allWaitsMs, 0.99) > p99MsMax) {
+  findings++;
+  process.stdout.write(`   FOUND: honest clients waited longer than ${p99MsMax} ms\n`);
+}
 process.stdout.write(`${findings} findings\n`);
 process.exit(findings === 0 ? 0 : 1);

@@ -16,10 +16,10 @@ export interface TormentOptions {
   readonly casesOf?: ((attack: Attack) => number) | undefined;
   /** Time within which the member must respond. */
   readonly patienceMs: number;
-  /** Limit of the honest clients' 99th percentile of puts and gets; absent if timings are not meaningful. */
+  /** Limit of the honest clients' 99th percentile of puts and gets during one attack; absent if timings are not meaningful. */
   readonly p99MsMax?: number | undefined;
   /** Receives the latencies of the honest clients during each kind of attack. */
-  measured?(waitsMs: readonly number[]): void;
+  measured?(kind: string, waitsMs: readonly number[]): void;
   say(line: string): void;
 }
 
@@ -89,7 +89,7 @@ export async function torment(options: TormentOptions): Promise<number> {
         await runRound(attack, site, seeds);
         const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
         const [p50, p99, longest] = [0.5, 0.99, 1].map((share) => quantile(site?.honest.waitsMs ?? [], share));
-        options.measured?.([...site.honest.waitsMs]);
+        options.measured?.(kind, [...site.honest.waitsMs]);
         const held = await site.checkReleased();
         say(
           `${kind}: ${seeds.length} cases in ${seconds} s; honest put and get: p50 ${p50?.toFixed(1)} ms, ` +

@@ -26,7 +26,13 @@ import { costOfLeaseGrant, type Quota } from "./apply/quota.ts";
 import { leaseHex } from "./apply/request-text.ts";
 import type { Headers } from "./headers.ts";
 import type { Leadership } from "./leadership.ts";
-import { LEASE_REVOKES_IN_FLIGHT_MAX, LISTED_LEASE_BYTES, LISTED_LEASES_PER_SLICE, RENEWAL_WAIT_MS } from "./limits.ts";
+import {
+  CHECKED_KEYS_PER_SLICE,
+  LEASE_REVOKES_IN_FLIGHT_MAX,
+  LISTED_LEASE_BYTES,
+  LISTED_LEASES_PER_SLICE,
+  RENEWAL_WAIT_MS,
+} from "./limits.ts";
 import type { PendingRevocations } from "./pending-revocations.ts";
 import type { Proposals } from "./proposals.ts";
 import type { Reads } from "./reads.ts";
@@ -154,10 +160,12 @@ export class Leases {
     const { revision } = store;
     if (request.keys) store.checkLeaseRead(caller, request.id);
     const response = await ask();
-    if (request.keys) {
+    if (!request.keys) return response;
+    // The leader may know of keys that this member had not applied when it checked.
+    for (let at = 0; at === 0 || at < response.keys.length; at += CHECKED_KEYS_PER_SLICE) {
+      if (at > 0) await this.#deps.store.reads.nextTurn(ctx);
       if (store.revision !== revision) throw new EtcdError("AuthOldRevision");
-      // The leader may know of keys that this member had not applied when it checked.
-      store.checkLeaseKeys(caller, response.keys);
+      store.checkLeaseKeys(caller, response.keys.slice(at, at + CHECKED_KEYS_PER_SLICE));
     }
     return response;
   }

@@ -93,3 +93,12 @@ export const LISTED_LEASE_BYTES = 48;
 
 /** Leases whose permissions a listing checks per slice. Ours. */
 export const LISTED_LEASES_PER_SLICE = 500;
+
+/** Linearizable reads that continue together after their round, in about 2 ms. Ours. */
+export const READS_RELEASED_AT_ONCE = 128;
+
+/** Keys of a lease whose permission is checked in one slice. Ours. */
+export const CHECKED_KEYS_PER_SLICE = 2000;
+
+/** Trace lines per second. Each takes 0.1 ms, so without a limit they would make an overloaded member slower. Ours. */
+export const TRACES_PER_SECOND_MAX = 100;

@@ -3,6 +3,7 @@ import { describe, expect, it } from "vitest";
 import { VirtualClock } from "../lib/clock.ts";
 import { silentLogger } from "../lib/log.ts";
 import { yieldToEventLoop } from "../lib/wait.ts";
+import { READS_RELEASED_AT_ONCE } from "./limits.ts";
 import { ReadIndex } from "./read-index.ts";
 import { IndexWaiters } from "./waiters.ts";
 
@@ -43,6 +44,19 @@ describe("ReadIndex", () => {
     answer(10);
     expect(await Promise.all([second, third])).toEqual(["ok", "ok"]);
     expect(requests).toHaveLength(2);
+  });
+
+  it("lets thousands of reads of one round continue over several turns of the event loop", async () => {
+    const { reads, answer } = setUp();
+    void reads.wait();
+    let served = 0;
+    const all = Promise.all(Array.from({ length: 5000 }, () => reads.wait().then(() => served++)));
+    answer(0);
+    await yieldToEventLoop();
+    answer(0);
+    await yieldToEventLoop();
+    expect(served).toBe(READS_RELEASED_AT_ONCE);
+    await all;
   });
 
   it("confirms the leader while an earlier read still waits for apply", async () => {

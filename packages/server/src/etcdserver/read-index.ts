@@ -6,12 +6,13 @@
  * same ID, so that the response to an earlier round is never mistaken for this one's.
  */
 import { EtcdError } from "@etcd-ts/client/wire";
+import { backlog } from "../lib/backlog.ts";
 import type { Clock } from "../lib/clock.ts";
 import { goDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 import { type Deferred, deferred } from "../lib/wait.ts";
 import type { ReadState } from "../raft/index.ts";
-import { READ_INDEX_RETRY_MS } from "./limits.ts";
+import { READ_INDEX_RETRY_MS, READS_RELEASED_AT_ONCE } from "./limits.ts";
 import { traceIfLong } from "./trace.ts";
 import type { IndexWaiters } from "./waiters.ts";
 
@@ -35,10 +36,36 @@ interface Round {
   readonly index: Deferred<number>;
 }
 
+/** Reads that wait for one round. Many of them continue in groups, so that they do not block the event loop together. */
+class Readers {
+  readonly #groups: Deferred[] = [];
+  #count = 0;
+
+  add(): Promise<void> {
+    if (this.#count++ % READS_RELEASED_AT_ONCE === 0) this.#groups.push(deferred());
+    return (this.#groups.at(-1) as Deferred).promise;
+  }
+
+  resolve(): void {
+    void this.#release((group) => group.resolve());
+  }
+
+  reject(error: unknown): void {
+    void this.#release((group) => group.reject(error));
+  }
+
+  async #release(settle: (group: Deferred) => void): Promise<void> {
+    for (const group of this.#groups) {
+      if (group !== this.#groups[0]) await backlog.next(this);
+      settle(group);
+    }
+  }
+}
+
 export class ReadIndex {
   readonly #deps: ReadIndexDeps;
   /** Waiters of the next round; undefined if there are none. */
-  #next: Deferred | undefined;
+  #next: Readers | undefined;
   /** Callers of the next round that do not wait for apply. */
   #nextConfirmation: Deferred | undefined;
   /** Begins the next round although the readers of the last one still wait for apply. */
@@ -54,8 +81,8 @@ export class ReadIndex {
   /** Resolves when a read that starts now may be served from the applied state. */
   wait(): Promise<void> {
     if (this.#isStopped) return Promise.reject(new EtcdError("Stopped"));
-    this.#next ??= deferred();
-    const { promise } = this.#next;
+    this.#next ??= new Readers();
+    const promise = this.#next.add();
     if (!this.#isRunning) void this.#run();
     return promise;
   }
@@ -132,7 +159,7 @@ export class ReadIndex {
     this.#isRunning = false;
   }
 
-  async #releaseWhenApplied(readers: Deferred, index: number, startMs: number): Promise<void> {
+  async #releaseWhenApplied(readers: Readers, index: number, startMs: number): Promise<void> {
     const { applied, clock } = this.#deps;
     const confirmedMs = clock.monotonicMs();
     const appliedIndex = applied.reached;

@@ -1,5 +1,5 @@
-import { EtcdError, RangeRequest, RangeResponse } from "@etcd-ts/client/wire";
-import { expect, it } from "vitest";
+import { EtcdError, RangeRequest, RangeResponse, TxnRequest, TxnResponse } from "@etcd-ts/client/wire";
+import { expect, it, vi } from "vitest";
 import { VirtualClock } from "../lib/clock.ts";
 import { silentLogger } from "../lib/log.ts";
 import { deferred } from "../lib/wait.ts";
@@ -15,6 +15,8 @@ function setUp() {
       throw new EtcdError("PermissionDenied");
     },
   };
+  const finishTxn = vi.fn();
+  const txn = () => TxnResponse.create({ succeeded: true });
   const reads = new Reads({
     auth: { store: auth, callerOf: () => undefined },
     clock: new VirtualClock(),
@@ -22,9 +24,9 @@ function setUp() {
     headers: new Headers({ clusterId: 1n, memberId: 2n, currentRevision: () => 9, raftTerm: () => 3 }),
     logger: silentLogger,
     readIndex: { wait: () => agreed.promise },
-    store: { reads: { range: () => found.promise }, currentRevision: 9 },
+    store: { reads: { range: () => found.promise, txn, finishTxn }, currentRevision: 9 },
   } as unknown as ReadsDeps);
-  return { agreed, auth, found, reads };
+  return { agreed, auth, finishTxn, found, reads };
 }
 
 const request = RangeRequest.create({ key: Buffer.from("a") });
@@ -55,4 +57,13 @@ it("range() returns nothing to a caller whose permission was revoked during the 
   auth.isEnabled = true;
   found.resolve(nothing);
   await expect(answer).rejects.toMatchObject({ kind: "PermissionDenied" });
+});
+
+it("txn() starts again if its revision is compacted while it reads", async () => {
+  const { agreed, reads, finishTxn } = setUp();
+  agreed.resolve();
+  finishTxn.mockRejectedValueOnce(new EtcdError("Compacted"));
+  await expect(reads.txn(TxnRequest.create({}), {}, () => undefined)).resolves.toMatchObject({ succeeded: true });
+  finishTxn.mockRejectedValue(new EtcdError("Compacted"));
+  await expect(reads.txn(TxnRequest.create({}), {}, () => undefined)).rejects.toMatchObject({ kind: "Compacted" });
 });

@@ -10,7 +10,13 @@ import type { Clock } from "../lib/clock.ts";
 import { goDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 import { orAborted } from "../lib/wait.ts";
-import { type AnswerPiece, isTxnSerializable, type MvccStore, type RangeAnswer } from "../mvcc/index.ts";
+import {
+  type AnswerPiece,
+  isTxnSerializable,
+  type MvccStore,
+  type RangeAnswer,
+  READ_ATTEMPTS_MAX,
+} from "../mvcc/index.ts";
 import { rangeText, txnResponseText, txnText } from "./apply/request-text.ts";
 import type { EncodedAnswer, RequestContext } from "./api-types.ts";
 import type { Headers } from "./headers.ts";
@@ -181,7 +187,7 @@ export class Reads {
     ctx: RequestContext,
     encoded: (answer: EncodedAnswer) => T,
   ): Promise<TxnResponse | T> {
-    const { auth, clock, readIndex, store } = this.#deps;
+    const { auth, clock, readIndex } = this.#deps;
     const startMs = clock.monotonicMs();
     this.lastMs = startMs;
     const isSerializable = isTxnSerializable(request);
@@ -192,9 +198,7 @@ export class Reads {
     };
     check();
     const agreedMs = clock.monotonicMs();
-    const response = await store.reads.txn(request, ctx);
-    response.header = this.#deps.headers.at(response.header?.revision ?? 0);
-    const answer = await store.reads.finishTxn(response, ctx);
+    const { response, answer } = await this.#readTxn(request, ctx, READ_ATTEMPTS_MAX);
     check();
     const endMs = clock.monotonicMs();
     if (endMs - agreedMs > this.#deps.config.warningApplyDurationMs) {
@@ -204,11 +208,28 @@ export class Reads {
     const detail = {
       read_only: true,
       number_of_response: response.responses.length,
-      response_revision: response.header.revision,
+      response_revision: response.header?.revision ?? 0,
     };
     const steps = this.#steps(isSerializable, agreedMs, endMs);
     traceIfLong(this.#deps, { operation: "transaction", startMs, detail, steps });
     return answer ? encoded(answer) : response;
+  }
+
+  /** Starts again if a compaction or a received snapshot removes the revision while the ranges are read. */
+  async #readTxn(
+    request: TxnRequest,
+    ctx: RequestContext,
+    attempts: number,
+  ): Promise<{ readonly response: TxnResponse; readonly answer: EncodedAnswer | undefined }> {
+    const { headers, store } = this.#deps;
+    const response = await store.reads.txn(request, ctx);
+    response.header = headers.at(response.header?.revision ?? 0);
+    try {
+      return { response, answer: await store.reads.finishTxn(response, ctx) };
+    } catch (error) {
+      if (attempts === 1 || !(error instanceof EtcdError) || error.kind !== "Compacted") throw error;
+      return this.#readTxn(request, ctx, attempts - 1);
+    }
   }
 
   /**

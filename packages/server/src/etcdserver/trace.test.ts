@@ -42,6 +42,16 @@ describe("traceIfLong()", () => {
     expect(Date.parse(String(fields["end"])) - Date.parse(String(fields["start"]))).toBe(101);
   });
 
+  it("logs at most 100 operations per second", () => {
+    const { clock, lines, deps } = setUp();
+    const traced = { operation: "range", startMs: clock.monotonicMs(), detail: {}, steps: [] };
+    for (const expected of [100, 200]) {
+      clock.advance(1000);
+      for (let i = 0; i < 150; i++) traceIfLong(deps, traced);
+      expect(lines).toHaveLength(expected);
+    }
+  });
+
   it("logs every step if requested; two spaces if there are no fields", () => {
     const { clock, lines, deps } = setUp();
     const startMs = clock.monotonicMs();

@@ -6,6 +6,7 @@ import type { Clock } from "../lib/clock.ts";
 import { formatLogTime, goDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 import { systemRandom } from "../lib/random.ts";
+import { TRACES_PER_SECOND_MAX } from "./limits.ts";
 
 /** Operations slower than this are logged. Same value as in etcd; not configurable. */
 export const TRACE_THRESHOLD_MS = 100;
@@ -39,12 +40,23 @@ function braces(fields: TraceFields): string {
   return parts.length === 0 ? "" : `{${parts.join("")}}`;
 }
 
+/** Number of lines in the current second. The logger's own limit is per message, and each trace has a new one. */
+const written = new WeakMap<Logger, { readonly second: number; lines: number }>();
+
+function mayWrite(logger: Logger, nowMs: number): boolean {
+  const second = Math.floor(nowMs / 1000);
+  const last = written.get(logger);
+  if (last?.second === second) return ++last.lines <= TRACES_PER_SECOND_MAX;
+  written.set(logger, { second, lines: 1 });
+  return true;
+}
+
 /** Logs an operation that has just ended, if it was slow. */
 export function traceIfLong({ clock, logger }: TraceDeps, traced: TracedOperation): void {
   if (logger.isInfoEnabled === false) return;
   const endMs = clock.monotonicMs();
   const { operation, startMs, steps } = traced;
-  if (endMs - startMs <= TRACE_THRESHOLD_MS) return;
+  if (endMs - startMs <= TRACE_THRESHOLD_MS || !mayWrite(logger, endMs)) return;
   const name = `trace[${systemRandom.below(2 ** 31)}]`;
   const leastMs = traced.hasAllSteps ? 0 : TRACE_THRESHOLD_MS / (steps.length + 1);
   const told: string[] = [];

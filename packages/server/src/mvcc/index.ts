@@ -27,6 +27,7 @@ export { piecesOf, type WatchEvent } from "./watch/event.ts";
 export type { WatchHub, WatchStats } from "./watch/hub.ts";
 export type { WatchCreate, WatchDelivery, WatchStream } from "./watch/stream.ts";
 export { storeFamilies } from "./metrics.ts";
+export { READ_ATTEMPTS_MAX } from "./limits.ts";
 export { countsKeys } from "./txn.ts";
 export { encodeDeletion, hasManyPreviousPairs } from "./previous-pairs.ts";
 export type { Memory } from "./range/read.ts";

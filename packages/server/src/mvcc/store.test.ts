@@ -19,6 +19,7 @@ import {
 import { describe, expect, it, vi } from "vitest";
 import { deferred } from "../lib/wait.ts";
 import { readCompactRevisions } from "../storage/index.ts";
+import { UNREAD_CHECK_MS } from "./limits.ts";
 import { Harness } from "./testing/harness.ts";
 import { piecesOf } from "./watch/event.ts";
 
@@ -226,6 +227,24 @@ describe("txn()", () => {
     const empty = Compare.create({ key: bytes("a"), rangeEnd: bytes("b") });
     expect(check({ compare: Array(1000).fill(empty) })).not.toThrow();
     expect(check({ compare: Array(1001).fill(empty) })).toThrow(tooMany);
+  });
+
+  it("reads a large value once for many comparisons with short values", async () => {
+    await using harness = await Harness.open();
+    const value = "v".repeat(100_000);
+    put(harness, "k", value);
+    const compare = (result: CompareResult, wanted: string) =>
+      Compare.create({
+        key: bytes("k"),
+        target: CompareTarget.Value,
+        result,
+        targetUnion: { kind: "value", value: bytes(wanted) },
+      });
+    const short = [compare(CompareResult.Greater, "v".repeat(4095)), compare(CompareResult.Less, "w")];
+    const long = [compare(CompareResult.Greater, "v".repeat(4096)), compare(CompareResult.Equal, value)];
+    const peek = vi.spyOn(harness.backend, "peek");
+    expect(txn(harness, [], [...Array(50).fill(short).flat(), ...long]).succeeded).toBe(true);
+    expect(peek.mock.calls.filter(([table]) => table === "key")).toHaveLength(1 + long.length);
   });
 
   it("does not increase the revision if nothing changes", async () => {
@@ -514,6 +533,27 @@ describe("watching", () => {
     for (const stream of streams) expect(stream.take()?.events).toHaveLength(1);
     expect(charged).toBeCloseTo(100_000, -3);
     for (const stream of streams) expect(stream.take()).toBeUndefined();
+    expect(charged).toBe(0);
+  });
+
+  it("charges a stream for new events once it has not read them for a while", async () => {
+    await using harness = await Harness.open();
+    const stream = harness.store.watch.newStream();
+    let charged = 0;
+    stream.chargeMemory = (bytes) => {
+      charged += bytes;
+    };
+    stream.create({ key: bytes("k"), rangeEnd: undefined });
+    for (let i = 0; i < 2; i++) put(harness, "k", "v".repeat(100_000));
+    stream.take();
+    harness.clock.advance(UNREAD_CHECK_MS);
+    put(harness, "k", "v".repeat(100_000));
+    expect(charged).toBe(0);
+    harness.clock.advance(UNREAD_CHECK_MS);
+    expect(charged).toBeCloseTo(200_000, -3);
+    harness.clock.advance(3 * UNREAD_CHECK_MS);
+    expect(charged).toBeCloseTo(300_000, -3);
+    while (stream.take());
     expect(charged).toBe(0);
   });
 

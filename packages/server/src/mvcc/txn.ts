@@ -13,13 +13,19 @@ import {
   type TxnResponse,
 } from "@etcd-ts/client/wire";
 import { assert } from "../lib/assert.ts";
-import { compareBytes, EMPTY_BYTES } from "../lib/bytes.ts";
+import { compareBytes, copyBytes, EMPTY_BYTES } from "../lib/bytes.ts";
 import type { Slices } from "../lib/slices.ts";
 import { decodeLiveRow, type LiveRow, readKeyValue } from "../storage/index.ts";
 import type { IndexReader } from "./index-reader.ts";
 import { readLive, walkLive } from "./key-index.ts";
 import { keyRange } from "./key-range.ts";
-import { COMPARED_INTERVAL_COST, COMPARED_KEYS_MAX, COMPARED_VALUE_COST } from "./limits.ts";
+import {
+  COMPARED_INTERVAL_COST,
+  COMPARED_KEYS_MAX,
+  COMPARED_VALUE_COST,
+  COMPARED_PREFIX_BYTES,
+  COMPARED_LONG_VALUE_COST,
+} from "./limits.ts";
 import { checkRevision, Moment } from "./range/moment.ts";
 import { loadLive } from "./range/pairs.ts";
 import { TxnRanges } from "./range/txn-ranges.ts";
@@ -35,6 +41,9 @@ export interface TxnPath {
   readonly nested: readonly TxnPath[];
 }
 
+/** Size from which reading a pair again takes longer than keeping a prefix of its value. */
+const LARGE_PAIR_BYTES = 8 * COMPARED_PREFIX_BYTES;
+
 const NONE_NESTED: readonly TxnPath[] = [];
 
 /** State on which comparisons are evaluated. */
@@ -44,15 +53,42 @@ export interface CompareView {
   live(key: Uint8Array): LiveRow | undefined;
 }
 
+/** Reads values for comparisons. A small transaction can compare a large pair thousands of times, and reads it once. */
+class ComparedValues {
+  readonly #reader: IndexReader;
+  /** Prefixes of the values of large pairs, by revision. */
+  #prefixes: Map<string, Uint8Array> | undefined;
+
+  constructor(reader: IndexReader) {
+    this.#reader = reader;
+  }
+
+  /** Returns enough of a value to compare it with `wanted`; valid until the next read. */
+  read(row: LiveRow, wanted: Uint8Array): Uint8Array {
+    const known = wanted.length < COMPARED_PREFIX_BYTES && this.#prefixes?.get(`${row.main}.${row.sub}`);
+    if (known) return known;
+    const stored = loadLive(this.#reader, row);
+    const { value } = readKeyValue(stored);
+    if (stored.length > LARGE_PAIR_BYTES) {
+      this.#prefixes ??= new Map();
+      this.#prefixes.set(`${row.main}.${row.sub}`, copyBytes(value.subarray(0, COMPARED_PREFIX_BYTES)));
+    }
+    return value;
+  }
+}
+
+const wantedValue = ({ targetUnion }: Compare): Uint8Array =>
+  targetUnion?.kind === "value" ? targetUnion.value : EMPTY_BYTES;
+
 /** Chooses the branches on all levels, based on the state of `view`. */
-export function choosePath(view: CompareView, request: TxnRequest): TxnPath {
-  const succeeded = request.compare.every((compare) => holds(view, compare));
+export function choosePath(view: CompareView, request: TxnRequest, values = new ComparedValues(view.reader)): TxnPath {
+  const succeeded = request.compare.every((compare) => holds(view, values, compare));
   const operations = succeeded ? request.success : request.failure;
   let nested: TxnPath[] | undefined;
   for (const { request: operation } of operations) {
     if (operation?.kind !== "requestTxn") continue;
     nested ??= [];
-    nested.push(choosePath(view, operation.value));
+    nested.push(choosePath(view, operation.value, values));
   }
   return { succeeded, operations, nested: nested ?? NONE_NESTED };
 }
@@ -71,14 +107,18 @@ export function countsKeys({ compare, success, failure }: TxnRequest): boolean {
   return compare.some(({ rangeEnd }) => rangeEnd.length > 0) || success.some(counts) || failure.some(counts);
 }
 
+function costPerKey(compare: Compare): number {
+  if (compare.target !== CompareTarget.Value) return 1;
+  return wantedValue(compare).length < COMPARED_PREFIX_BYTES ? COMPARED_VALUE_COST : COMPARED_LONG_VALUE_COST;
+}
+
 /** Throws as soon as the limit is exceeded, because counting takes time too. */
 function keysLeftAfter(state: StoreState, { compare, success, failure }: TxnRequest, keysMax: number): number {
   let left = keysMax;
-  for (const { key, rangeEnd, target } of compare) {
-    if (rangeEnd.length === 0) continue;
+  for (const one of compare) {
+    if (one.rangeEnd.length === 0) continue;
     left -= COMPARED_INTERVAL_COST;
-    if (left >= 0)
-      left -= state.count(keyRange(key, rangeEnd)) * (target === CompareTarget.Value ? COMPARED_VALUE_COST : 1);
+    if (left >= 0) left -= state.count(keyRange(one.key, one.rangeEnd)) * costPerKey(one);
     if (left < 0) throw new EtcdError("TooManyOps");
   }
   return keysLeftAfterOperations(state, failure, keysLeftAfterOperations(state, success, left));
@@ -106,18 +146,18 @@ const NO_KEY: Compared = { version: 0, createRevision: 0, modRevision: 0, lease:
  * Returns whether a condition holds for every key of its interval. If there is no key, its numbers count as 0, and a
  * condition on its value is false.
  */
-function holds(view: CompareView, compare: Compare): boolean {
+function holds(view: CompareView, values: ComparedValues, compare: Compare): boolean {
   const { reader } = view;
   let isFound = false;
   let result = true;
   const range = keyRange(compare.key, compare.rangeEnd);
   if (range.isSingle) {
     const live = view.live(compare.key);
-    if (live) return holdsForRow(reader, compare, live);
+    if (live) return holdsForRow(values, compare, live);
   } else {
     walkLive(reader, range, (_key, row) => {
       isFound = true;
-      result = holdsForRow(reader, compare, decodeLiveRow(row));
+      result = holdsForRow(values, compare, decodeLiveRow(row));
       return result;
     });
   }
@@ -125,9 +165,9 @@ function holds(view: CompareView, compare: Compare): boolean {
   return compare.target !== CompareTarget.Value && holdsFor(compare, NO_KEY);
 }
 
-function holdsForRow(reader: IndexReader, compare: Compare, live: LiveRow): boolean {
+function holdsForRow(values: ComparedValues, compare: Compare, live: LiveRow): boolean {
   const { main, createRevision, version, lease } = live;
-  const value = compare.target === CompareTarget.Value ? readKeyValue(loadLive(reader, live)).value : EMPTY_BYTES;
+  const value = compare.target === CompareTarget.Value ? values.read(live, wantedValue(compare)) : EMPTY_BYTES;
   return holdsFor(compare, { version, createRevision, modRevision: main, lease, value });
 }
 
@@ -148,10 +188,11 @@ function holdsFor(compare: Compare, pair: Compared): boolean {
 }
 
 /** Compares only the union member that the target selects; if another one or none is set, it counts as zero. */
-function compareWith({ target, targetUnion: wanted }: Compare, pair: Compared): number {
+function compareWith(compare: Compare, pair: Compared): number {
+  const { target, targetUnion: wanted } = compare;
   switch (target) {
     case CompareTarget.Value:
-      return compareBytes(pair.value, wanted?.kind === "value" ? wanted.value : EMPTY_BYTES);
+      return compareBytes(pair.value, wantedValue(compare));
     case CompareTarget.Create:
       return pair.createRevision - (wanted?.kind === "createRevision" ? wanted.value : 0);
     case CompareTarget.Mod:

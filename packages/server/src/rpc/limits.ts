@@ -9,8 +9,6 @@ export const FIRST_BYTES_TIMEOUT_MS = 120_000;
 export const TCP_KEEP_ALIVE_MS = 15_000;
 /** Timeout for progress within a TLS handshake. */
 export const TLS_HANDSHAKE_TIMEOUT_MS = 30_000;
-/** TLS handshakes started per turn of the event loop; together they take about 3 ms of CPU time. */
-export const HANDSHAKES_PER_TURN = 2;
 /** Lifetime of a resumable TLS session. The certificate's expiry is not checked again within this time. */
 export const TLS_SESSION_SECONDS = 300;
 /**

@@ -9,6 +9,7 @@ import { rmSync, statSync } from "node:fs";
 import type { Server as HttpServer, IncomingMessage, ServerResponse } from "node:http";
 import { createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
+import { backlog } from "../lib/backlog.ts";
 import type { Clock } from "../lib/clock.ts";
 import { type EtcdUrl, isUnixScheme, parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
 import type { Logger } from "../lib/log.ts";
@@ -18,7 +19,6 @@ import { PREFACE } from "./http2/index.ts";
 import {
   FIRST_BYTES_TIMEOUT_MS,
   FULL_WARNING_INTERVAL_MS,
-  HANDSHAKES_PER_TURN,
   HTTP_HEADERS_CHECK_MS,
   HTTP_HEADERS_TIMEOUT_MS,
   TCP_KEEP_ALIVE_MS,
@@ -139,8 +139,6 @@ export class OnePortListener {
   /** Open connections whose protocol is not known yet or whose TLS handshake is not complete; oldest first. */
   readonly #undecided = new Set<Socket>();
   #nextWarningMs = 0;
-  /** TLS handshakes waiting to start. */
-  readonly #handshakes: (() => void)[] = [];
 
   private constructor(options: ListenOptions, server: Server) {
     this.url = options.url;
@@ -319,21 +317,15 @@ export class OnePortListener {
     socket.on("readable", onReadable);
   }
 
-  /** Starts a few TLS handshakes per turn of the event loop, because each takes 1-2 ms of CPU time. */
+  /** Starts a TLS handshake from the backlog, because it takes 1-2 ms of CPU time. */
   #shakeHands(socket: Socket, decided: () => void): void {
-    this.#handshakes.push(() => {
+    void backlog.next(this).then(() => {
       if (socket.destroyed) return;
       this.#tls?.accept(socket, (secure, commonName) => {
         decided();
         this.#secured(secure, socket, commonName);
       });
     });
-    if (this.#handshakes.length > 1) return;
-    const startSome = () => {
-      for (const start of this.#handshakes.splice(0, HANDSHAKES_PER_TURN)) start();
-      if (this.#handshakes.length > 0) setImmediate(startSome);
-    };
-    setImmediate(startSome);
   }
 
   #secured(secure: TLSSocket, raw: Socket, commonName: string | undefined): void {

@@ -30,7 +30,8 @@ it("limitPipelining() allows some pipelined requests and closes a connection tha
   const closed = once(socket, "close");
   socket.write(request.repeat(10 * PIPELINED_REQUESTS_MAX));
   await closed;
-  expect(started).toBe(PIPELINED_REQUESTS_MAX);
+  // The others were still in the backlog when the connection was closed.
+  expect(started).toBe(1);
   server.closeAllConnections();
   server.close();
 });

@@ -1,6 +1,7 @@
 /** Node starts all pipelined HTTP/1 requests of a connection at once; Go answers them one after the other. */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
+import { backlog } from "../lib/backlog.ts";
 import type { HttpResponse } from "./http.ts";
 
 /** Maximum number of unanswered requests per connection. Few clients pipeline requests at all. */
@@ -20,7 +21,7 @@ export function reserveConnection(socket: Socket, response: HttpResponse): void 
 
 /**
  * Closes a connection that has more unanswered requests than allowed. Without the limit, 3 such connections kept other
- * clients waiting for a minute.
+ * clients waiting for a minute. A request behind an unanswered one starts from the backlog.
  */
 export function limitPipelining(
   handler: (request: IncomingMessage, response: ServerResponse) => unknown,
@@ -30,11 +31,12 @@ export function limitPipelining(
     const { socket } = request;
     const count = (unanswered.get(socket) ?? 0) + 1;
     unanswered.set(socket, count);
-    if (count > PIPELINED_REQUESTS_MAX || reserved.has(socket)) {
-      socket.destroy();
-      return undefined;
-    }
     response.once("close", () => unanswered.set(socket, (unanswered.get(socket) ?? 1) - 1));
-    return handler(request, response);
+    if (count > PIPELINED_REQUESTS_MAX) socket.destroy();
+    const start = (): unknown => {
+      if (reserved.has(socket)) socket.destroy();
+      return socket.destroyed ? undefined : handler(request, response);
+    };
+    return count === 1 || socket.destroyed ? start() : backlog.next(socket).then(start);
   };
 }

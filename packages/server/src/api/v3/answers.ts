@@ -9,6 +9,9 @@ const WHOLE_BYTES_MAX = 64 * 1024;
 /** Size of the groups in which existing pieces are passed on. Writes of other clients run between two of them. */
 const PART_BYTES = 256 * 1024;
 
+/** Cost of encoding an item of a list, in bytes, besides its content. */
+const ITEM_BYTES = 64;
+
 /** grpc-go's limit. */
 const MESSAGE_BYTES_MAX = 2 ** 31 - 1;
 
@@ -30,6 +33,31 @@ export function messageOf(
   }
   const nextTurn = isHeld ? () => server.reads.rest() : () => server.reads.nextTurn(ctx);
   return new StreamedMessage(byteLength, () => partsOf(pieces), { items: count, isHeld, nextTurn });
+}
+
+/** Response whose last field is a list. */
+interface List<T> {
+  /** The other fields, encoded. */
+  readonly head: Uint8Array;
+  readonly items: readonly T[];
+  bytesOf(item: T): number;
+  /** Encodes a response that has nothing but these items. */
+  encode(items: T[]): Uint8Array;
+}
+
+/** Encodes a list of any length in slices. */
+export async function encodeList<T>(
+  server: EtcdServer,
+  ctx: RequestContext,
+  { head, items, bytesOf, encode }: List<T>,
+): Promise<EncodedMessage | StreamedMessage> {
+  const pieces = [head];
+  for (let start = 0, end = 0; start < items.length; start = end) {
+    if (start > 0) await server.reads.nextTurn(ctx);
+    for (let bytes = 0; end < items.length && bytes < PART_BYTES; end++) bytes += ITEM_BYTES + bytesOf(items[end] as T);
+    pieces.push(encode(items.slice(start, end)));
+  }
+  return messageOf(server, { pieces, count: items.length }, ctx);
 }
 
 /** Yields existing pieces in groups, and others as they are produced. */

@@ -29,6 +29,7 @@ import {
   CATCH_UP_TURN_MS,
   CHEAP_WATCHERS_MAX,
   COLLECTED_EVENTS_MAX,
+  UNREAD_CHECK_MS,
 } from "../limits.ts";
 import { loadAt } from "../range/pairs.ts";
 import { encodeEvent, type EventLog, sizeOfEvents, type WatchEvent } from "./event.ts";
@@ -187,6 +188,7 @@ export class WatchHub {
   /** Last revision of this sweep. Fixed at its start, so that continuous writes cannot delay the next sweep. */
   #sweepEnd = 0;
   #turn: Timer | undefined;
+  #unreadCheck: Timer | undefined;
   /** The slice of the sweep that is being read. */
   #sweep: Slices<void> | undefined;
   #untilMs = 0;
@@ -203,7 +205,17 @@ export class WatchHub {
   newStream(): WatchStream {
     const stream = new WatchStream(this, this.#outboxResponsesMax);
     this.#streams.add(stream);
+    this.#checkUnreadLater();
     return stream;
+  }
+
+  #checkUnreadLater(): void {
+    const check = (): void => {
+      this.#unreadCheck = undefined;
+      for (const stream of this.#streams) stream.chargeUnread();
+      if (this.#streams.size > 0) this.#checkUnreadLater();
+    };
+    this.#unreadCheck ??= this.#clock.after(UNREAD_CHECK_MS, check, { unref: true });
   }
 
   get stats(): WatchStats {
@@ -349,8 +361,8 @@ export class WatchHub {
     this.#move(watcher, "victim");
   }
 
-  #give(watcher: Watcher, revision: number, events: readonly WatchEvent[], historyBytes = 0): boolean {
-    if (!watcher.stream.offer({ watchId: watcher.id, revision, compactRevision: 0, events, historyBytes }))
+  #give(watcher: Watcher, revision: number, events: readonly WatchEvent[], chargedBytes = 0): boolean {
+    if (!watcher.stream.offer({ watchId: watcher.id, revision, compactRevision: 0, events, chargedBytes }))
       return false;
     this.#events += events.length;
     return true;
@@ -500,16 +512,18 @@ export class WatchHub {
     const compactRevision = this.#source.compactRevision();
     // In the worst case every watcher wants every event, so the slice gets shorter with the number of watchers.
     const changesMax = CATCH_UP_EVENTS / this.#unsynced.size;
+    const changesMin = Math.min(CATCH_UP_EVENTS_MIN, changesMax);
     const end = revisionKey(currentRevision + 1, 0);
     let upTo = currentRevision;
     let last = 0;
     let [revisions, changes, bytes] = [0, 0, 0];
     for (let start: Uint8Array | undefined = revisionKey(from, 0); start; ) {
       let next: Uint8Array | undefined;
-      let changesNow = 0;
+      const [changesBefore, bytesBefore] = [changes, bytes];
       this.#source.reader().scan("key", { start, end }, (rowKey, stored) => {
         const revision = mainOfRevisionKey(rowKey);
-        const isLate = changesNow >= CATCH_UP_EVENTS_MIN && this.#clock.monotonicMs() >= this.#untilMs;
+        const hasProgress = changes - changesBefore >= changesMin || bytes - bytesBefore >= CATCH_UP_SLICE_BYTES;
+        const isLate = hasProgress && this.#clock.monotonicMs() >= this.#untilMs;
         if (revision !== last) {
           const isFull = changes >= changesMax || bytes >= CATCH_UP_SLICE_BYTES || revisions >= CATCH_UP_REVISIONS_MAX;
           if (revisions > 0 && (isFull || isLate)) {
@@ -523,7 +537,6 @@ export class WatchHub {
           return false;
         }
         changes++;
-        changesNow++;
         bytes += stored.length;
         visit(new PastChange(this.#source, { isDelete: isTombstoneKey(rowKey), revision }, stored));
         return true;
@@ -556,6 +569,7 @@ export class WatchHub {
     this.#isClosed = true;
     this.#turn?.cancel();
     this.#turn = undefined;
+    this.#unreadCheck?.cancel();
     for (const stream of [...this.#streams]) stream.close();
   }
 }

@@ -36,8 +36,22 @@ export interface WatchDelivery {
   /** Not 0: the watcher needed a compacted revision and has ended. */
   readonly compactRevision: number;
   readonly events: readonly WatchEvent[];
-  /** This response's share of the memory that was read from history for it and others. */
-  readonly historyBytes?: number;
+  /** Memory counted for the client: its share of what was read from history; all events once it is slow to read. */
+  chargedBytes?: number;
+  /** Number of checks at which the response was still unsent. */
+  age?: number;
+}
+
+/** Age from which a response may be all that keeps its events in memory. */
+const UNREAD_AGE = 2;
+
+/** Increases the age of a response. Returns the bytes that it is charged in addition. */
+function growOlder(delivery: WatchDelivery): number {
+  delivery.age = (delivery.age ?? 0) + 1;
+  if (delivery.age !== UNREAD_AGE) return 0;
+  const before = delivery.chargedBytes ?? 0;
+  delivery.chargedBytes = sizeOfEvents(delivery.events);
+  return delivery.chargedBytes - before;
 }
 
 /** FIFO queue of responses. */
@@ -45,7 +59,7 @@ class Outbox {
   #queue: WatchDelivery[] = [];
   #head = 0;
   #bytes = 0;
-  historyBytes = 0;
+  chargedBytes = 0;
 
   get size(): number {
     return this.#queue.length - this.#head;
@@ -58,7 +72,7 @@ class Outbox {
   push(delivery: WatchDelivery): void {
     this.#queue.push(delivery);
     this.#bytes += sizeOfEvents(delivery.events);
-    this.historyBytes += delivery.historyBytes ?? 0;
+    this.chargedBytes += delivery.chargedBytes ?? 0;
   }
 
   shift(): WatchDelivery | undefined {
@@ -66,7 +80,7 @@ class Outbox {
     if (!delivery) return undefined;
     this.#head++;
     this.#bytes -= sizeOfEvents(delivery.events);
-    this.historyBytes -= delivery.historyBytes ?? 0;
+    this.chargedBytes -= delivery.chargedBytes ?? 0;
     if (this.#head === this.#queue.length) {
       this.#queue = [];
       this.#head = 0;
@@ -77,13 +91,20 @@ class Outbox {
     return delivery;
   }
 
+  growOlder(): void {
+    // The responses before an old one are old too.
+    for (let i = this.#queue.length - 1; i >= this.#head && this.#queue[i]?.age !== UNREAD_AGE; i--) {
+      this.chargedBytes += growOlder(this.#queue[i] as WatchDelivery);
+    }
+  }
+
   /** Removes all responses for a watcher. Returns whether there were any. */
   dropFor(watchId: bigint): boolean {
     const { size } = this;
     this.#queue = this.#queue.filter((delivery, index) => index >= this.#head && delivery.watchId !== watchId);
     this.#head = 0;
     this.#bytes = this.#queue.reduce((sum, delivery) => sum + sizeOfEvents(delivery.events), 0);
-    this.historyBytes = this.#queue.reduce((sum, { historyBytes = 0 }) => sum + historyBytes, 0);
+    this.chargedBytes = this.#queue.reduce((sum, { chargedBytes = 0 }) => sum + chargedBytes, 0);
     return this.size < size;
   }
 
@@ -103,11 +124,11 @@ export class WatchStream {
    * only schedule work, and must not call take() synchronously.
    */
   onReadable: (() => void) | undefined;
-  /** Counts memory for events from history; a negative value releases it. Must not close the stream synchronously. */
+  /** Counts memory for events that only this client needs; a negative value releases it. Must not close the stream synchronously. */
   chargeMemory: ((bytes: number) => void) | undefined;
   #chargedBytes = 0;
-  /** `historyBytes` of the response that is being sent. */
-  #takenBytes = 0;
+  /** The response that is being sent. */
+  #taken: WatchDelivery | undefined;
   readonly #hub: WatchHub;
   readonly #responsesMax: number;
   readonly #watchers = new Map<bigint, Watcher>();
@@ -216,7 +237,7 @@ export class WatchStream {
   /** Returns the next response to send, or `undefined`. */
   take(): WatchDelivery | undefined {
     const delivery = this.#outbox.shift();
-    this.#takenBytes = delivery?.historyBytes ?? 0;
+    this.#taken = delivery;
     this.#updateCharge();
     if (this.#victims.size > 0 && this.#outbox.size <= this.#responsesMax / 2) {
       const victims = [...this.#victims];
@@ -250,6 +271,13 @@ export class WatchStream {
     this.#push({ watchId: watcher.id, revision: 0, compactRevision, events: [] });
   }
 
+  /** Called periodically. New events are shared with other streams, but count for a client that does not read them. */
+  chargeUnread(): void {
+    this.#outbox.growOlder();
+    if (this.#taken) growOlder(this.#taken);
+    this.#updateCharge();
+  }
+
   addVictim(watcher: Watcher): void {
     this.#victims.add(watcher);
   }
@@ -262,7 +290,7 @@ export class WatchStream {
   }
 
   #updateCharge(): void {
-    const change = this.#outbox.historyBytes + this.#takenBytes - this.#chargedBytes;
+    const change = this.#outbox.chargedBytes + (this.#taken?.chargedBytes ?? 0) - this.#chargedBytes;
     if (change === 0) return;
     this.#chargedBytes += change;
     this.chargeMemory?.(change);
