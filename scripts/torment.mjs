@@ -73,8 +73,9 @@ do {
   seed += SEEDS_PER_ROUND;
 } while (performance.now() < endMs);
 const allWaitsMs = [...waitsMsByKind.values()].flat();
+const pairsMs = allWaitsMs.flatMap((getMs, i) => (i % 2 === 1 ? [allWaitsMs[i - 1] + getMs] : []));
 process.stdout.write("honest puts and gets over all rounds:\n");
-for (const [kind, waitsMs] of [...waitsMsByKind, ["all", allWaitsMs]]) {
+for (const [kind, waitsMs] of [...waitsMsByKind, ["all", allWaitsMs], ["a put and its get together", pairsMs]]) {
   const [p50, p99, longest] = [0.5, 0.99, 1].map((share) => quantile(waitsMs, share).toFixed(1));
   process.stdout.write(`  ${kind}: ${waitsMs.length}, p50 ${p50} ms, p99 ${p99} ms, longest ${longest} ms\n`);
 }

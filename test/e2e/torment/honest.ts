@@ -49,7 +49,7 @@ export interface HonestOptions {
 export class HonestClients implements Disposable {
   /** Problems in the order in which they occurred. */
   readonly problems: string[] = [];
-  /** Latencies of puts and gets since they were last read. */
+  /** Latencies since they were last read: of a put, of the get after it, and so on. */
   waitsMs: number[] = [];
   readonly #options: HonestOptions;
   readonly #session: http2.ClientHttp2Session;
@@ -127,12 +127,13 @@ export class HonestClients implements Disposable {
       "/etcdserverpb.KV/Put",
       PutRequest.encode({ key: Buffer.from(key), value: Buffer.from(value) }),
     );
+    const putMs = performance.eventLoopUtilization(before).idle;
     const revision = PutResponse.decode(put).header?.revision ?? 0;
     this.#writes.push({ revision, key, value });
     const got = RangeResponse.decode(
       await this.#ask("/etcdserverpb.KV/Range", RangeRequest.encode({ key: Buffer.from(key) })),
     );
-    this.waitsMs.push(performance.eventLoopUtilization(before).idle);
+    this.waitsMs.push(putMs, performance.eventLoopUtilization(before).idle - putMs);
     const found = got.kvs[0];
     if (!found || found.modRevision < revision) {
       throw new Error(`${key} has revision ${found?.modRevision} after a put with revision ${revision}`);

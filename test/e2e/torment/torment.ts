@@ -92,7 +92,7 @@ export async function torment(options: TormentOptions): Promise<number> {
         options.measured?.(kind, [...site.honest.waitsMs]);
         const held = await site.checkReleased();
         say(
-          `${kind}: ${seeds.length} cases in ${seconds} s; honest put and get: p50 ${p50?.toFixed(1)} ms, ` +
+          `${kind}: ${seeds.length} cases in ${seconds} s; honest puts and gets: p50 ${p50?.toFixed(1)} ms, ` +
             `p99 ${p99?.toFixed(1)} ms, longest ${longest?.toFixed(0)} ms; ${JSON.stringify(held)}`,
         );
         if (!attack.delaysWrites && (p99 ?? 0) > p99MsMax) {
