@@ -557,6 +557,24 @@ describe("watching", () => {
     expect(charged).toBe(0);
   });
 
+  it.for([
+    ["large keys", { watchers: 1, keyBytes: 500_000 }],
+    ["many watchers", { watchers: 5000, keyBytes: 1 }],
+  ] as const)("reads one revision from history in several slices for %s", async ([, { watchers, keyBytes }]) => {
+    await using harness = await Harness.open();
+    const { watch } = harness.store;
+    txn(
+      harness,
+      [..."abcdefghij"].map((letter) => op.put(letter.repeat(keyBytes))),
+    );
+    const stream = watch.newStream();
+    for (let i = 0; i < watchers; i++) stream.create({ key: bytes("a"), rangeEnd: bytes("z"), startRevision: 1 });
+    let slices = 0;
+    for (; stream.pendingEvents === 0; slices++) watch.catchUpSlice(0);
+    expect(slices).toBeGreaterThanOrEqual(3);
+    expect(stream.take()?.events).toHaveLength(10);
+  });
+
   it("serves a watcher behind the sweep while another one never catches up", async () => {
     await using harness = await Harness.open();
     const { watch } = harness.store;
