@@ -2,6 +2,7 @@
 import { compareBytes, copyBytes, EMPTY_BYTES } from "../lib/bytes.ts";
 import {
   type BackendReader,
+  firstOf,
   LONG_KEY_BYTES_MIN,
   type ScanOptions,
   type ScanVisitor,
@@ -72,11 +73,6 @@ export class IndexReader {
   }
 
   first(table: Table, options: Omit<ScanOptions, "limit">): Row | undefined {
-    let found: Row | undefined;
-    this.scan(table, options, (key, value) => {
-      found = { key, value };
-      return false;
-    });
-    return found;
+    return firstOf(this, table, options);
   }
 }

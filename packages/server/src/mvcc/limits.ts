@@ -1,4 +1,5 @@
 /** Limits of mvcc, with unit and source. etcd's values unless marked as ours. */
+import { weightOfBytes } from "../lib/sort.ts";
 
 /** Rows that a compaction removes per batch before other work gets a turn. */
 export const COMPACTION_BATCH_ROWS = 1000;
@@ -25,7 +26,7 @@ export const READ_SLICE_BYTES = 1024 * 1024;
 export const PAST_ROWS_PER_SLICE = 2048;
 
 /** Returns the cost of scanning or removing an index row, in rows with short keys. Ours. */
-export const weightOfRow = (rowKey: Uint8Array): number => 1 + (rowKey.length >>> 10);
+export const weightOfRow = (rowKey: Uint8Array): number => Math.floor(weightOfBytes(rowKey));
 
 /** Keys that a write reads or changes per slice, in about 4 ms; and the bytes that count as one more key. Ours. */
 export const WRITE_SLICE_KEYS = 1000;

@@ -12,3 +12,4 @@ export type {
   Table,
 } from "./types.ts";
 export { BUCKETS, KEY_BYTES_MAX, TABLES } from "./types.ts";
+export { firstOf } from "./reader.ts";

@@ -309,10 +309,15 @@ export function peekLayers(
   return peekStore(store, key, undefined);
 }
 
-export function firstOf(reader: BackendReader, table: Table, options: Omit<ScanOptions, "limit">): Row | undefined {
+export function firstOf(
+  reader: Pick<BackendReader, "scan">,
+  table: Table,
+  options: Omit<ScanOptions, "limit">,
+): Row | undefined {
   let found: Row | undefined;
   reader.scan(table, { ...options, limit: 1 }, (key, value) => {
     found = { key, value };
+    return false;
   });
   return found;
 }
