@@ -16,7 +16,7 @@ export interface TormentOptions {
   readonly casesOf?: ((attack: Attack) => number) | undefined;
   /** Time within which the member must respond. */
   readonly patienceMs: number;
-  /** Limit of the honest clients' 99th percentile of puts and gets during one attack; absent if timings are not meaningful. */
+  /** Limit of the honest clients' p99 during one attack; absent if timings are not meaningful. */
   readonly p99MsMax?: number | undefined;
   /** Receives the latencies of the honest clients during each kind of attack. */
   measured?(kind: string, waitsMs: readonly number[]): void;

@@ -36,7 +36,7 @@ interface Round {
   readonly index: Deferred<number>;
 }
 
-/** Reads that wait for one round. Many of them continue in groups, so that they do not block the event loop together. */
+/** Reads that wait for one round. They are released in groups, so that thousands do not block the event loop. */
 class Readers {
   readonly #groups: Deferred[] = [];
   #count = 0;

@@ -40,7 +40,7 @@ function braces(fields: TraceFields): string {
   return parts.length === 0 ? "" : `{${parts.join("")}}`;
 }
 
-/** Number of lines in the current second. The logger's own limit is per message, and each trace has a new one. */
+/** Trace lines in the current second. The logger limits equal messages only, and each trace has a unique one. */
 const written = new WeakMap<Logger, { readonly second: number; lines: number }>();
 
 function mayWrite(logger: Logger, nowMs: number): boolean {

@@ -17,7 +17,7 @@ type Bounds = Pick<ScanOptions, "start" | "end">;
 const isTooLong = (key: Uint8Array | undefined): key is Uint8Array =>
   key !== undefined && key.length > STORED_ROW_KEY_BYTES_MAX;
 
-/** Shortens the bounds of a range for LMDB. It has the same stored index rows, because these are shorter still. */
+/** Truncates long bounds for LMDB. The range still selects the same index rows, because their keys are shorter. */
 export function storedBounds<T extends Bounds>(range: T): T {
   const { start, end } = range;
   if (!isTooLong(start) && !isTooLong(end)) return range;

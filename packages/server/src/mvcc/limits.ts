@@ -87,7 +87,7 @@ export const CATCH_UP_EVENTS_MIN = 500;
 /** Bytes of events queued per watch stream, except for a single larger response. Ours. */
 export const OUTBOX_BYTES_MAX = 8 * 1024 * 1024;
 
-/** Interval in ms of the check for responses that watchers do not read; after two checks they count as theirs. Ours. */
+/** Interval in ms of the check for unread watch responses. The second check charges them to their client. Ours. */
 export const UNREAD_CHECK_MS = 5000;
 
 /** Slices of catching up per turn of the event loop, within {@link CATCH_UP_TURN_MS}. Ours. */
@@ -106,8 +106,9 @@ export const TXN_AT_ONCE_BYTES = 64 * 1024;
 /** Keys that a transaction's interval comparisons may read (about 20 ms); and the cost of a key with a value. Ours. */
 export const COMPARED_KEYS_MAX = 50_000;
 export const COMPARED_VALUE_COST = 10;
-/** Length of a compared value from which a pair is read for each comparison; and the cost of a key then. Ours. */
+/** Bytes of a large value that a transaction caches for its comparisons. Ours. */
 export const COMPARED_PREFIX_BYTES = 4096;
+/** Cost of a key whose value is compared with at least that many bytes, and is thus read each time. Ours. */
 export const COMPARED_LONG_VALUE_COST = 250;
 /** Cost of finding the bounds of an interval, in keys. Ours. */
 export const COMPARED_INTERVAL_COST = 50;

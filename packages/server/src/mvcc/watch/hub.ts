@@ -522,8 +522,8 @@ export class WatchHub {
       const [changesBefore, bytesBefore] = [changes, bytes];
       this.#source.reader().scan("key", { start, end }, (rowKey, stored) => {
         const revision = mainOfRevisionKey(rowKey);
-        const hasProgress = changes - changesBefore >= changesMin || bytes - bytesBefore >= CATCH_UP_SLICE_BYTES;
-        const isLate = hasProgress && this.#clock.monotonicMs() >= this.#untilMs;
+        const hasReadMinimum = changes - changesBefore >= changesMin || bytes - bytesBefore >= CATCH_UP_SLICE_BYTES;
+        const isLate = hasReadMinimum && this.#clock.monotonicMs() >= this.#untilMs;
         if (revision !== last) {
           const isFull = changes >= changesMax || bytes >= CATCH_UP_SLICE_BYTES || revisions >= CATCH_UP_REVISIONS_MAX;
           if (revisions > 0 && (isFull || isLate)) {

@@ -36,17 +36,17 @@ export interface WatchDelivery {
   /** Not 0: the watcher needed a compacted revision and has ended. */
   readonly compactRevision: number;
   readonly events: readonly WatchEvent[];
-  /** Memory counted for the client: its share of what was read from history; all events once it is slow to read. */
+  /** Bytes charged to the client: at first its share of what was read from history, from UNREAD_AGE on all events. */
   chargedBytes?: number;
   /** Number of checks at which the response was still unsent. */
   age?: number;
 }
 
-/** Age from which a response may be all that keeps its events in memory. */
+/** Age at which a response is charged in full, because other streams have probably released its events. */
 const UNREAD_AGE = 2;
 
-/** Increases the age of a response. Returns the bytes that it is charged in addition. */
-function growOlder(delivery: WatchDelivery): number {
+/** Increases the age of a response. Returns the additional bytes to charge. */
+function increaseAge(delivery: WatchDelivery): number {
   delivery.age = (delivery.age ?? 0) + 1;
   if (delivery.age !== UNREAD_AGE) return 0;
   const before = delivery.chargedBytes ?? 0;
@@ -91,10 +91,10 @@ class Outbox {
     return delivery;
   }
 
-  growOlder(): void {
-    // The responses before an old one are old too.
+  increaseAge(): void {
+    // Stop at the first response that is charged in full: all earlier ones are too.
     for (let i = this.#queue.length - 1; i >= this.#head && this.#queue[i]?.age !== UNREAD_AGE; i--) {
-      this.chargedBytes += growOlder(this.#queue[i] as WatchDelivery);
+      this.chargedBytes += increaseAge(this.#queue[i] as WatchDelivery);
     }
   }
 
@@ -124,7 +124,7 @@ export class WatchStream {
    * only schedule work, and must not call take() synchronously.
    */
   onReadable: (() => void) | undefined;
-  /** Counts memory for events that only this client needs; a negative value releases it. Must not close the stream synchronously. */
+  /** Charges memory to the client; a negative value releases it. Must not close the stream synchronously. */
   chargeMemory: ((bytes: number) => void) | undefined;
   #chargedBytes = 0;
   /** The response that is being sent. */
@@ -271,10 +271,10 @@ export class WatchStream {
     this.#push({ watchId: watcher.id, revision: 0, compactRevision, events: [] });
   }
 
-  /** Called periodically. New events are shared with other streams, but count for a client that does not read them. */
+  /** Charges the client for responses that it has not read since the previous call. */
   chargeUnread(): void {
-    this.#outbox.growOlder();
-    if (this.#taken) growOlder(this.#taken);
+    this.#outbox.increaseAge();
+    if (this.#taken) increaseAge(this.#taken);
     this.#updateCharge();
   }
 
