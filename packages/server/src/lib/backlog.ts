@@ -12,6 +12,12 @@ export const INPUT_SLICE_MS = 1;
 /** Time in ms that all waiting connections share per turn of the event loop. */
 export const BACKLOG_TURN_MS = 4;
 
+/** Time in ms per turn of the event loop in which input is handled as it arrives, counted from the first input. */
+export const INPUT_TURN_MS = 10;
+
+/** Input of this size holds a few requests at most. */
+export const SMALL_INPUT_BYTES = 512;
+
 export class Backlog {
   readonly #clock: Clock;
   /** Waiting callers by connection, in the order of the connections' turns. No set is empty. */
@@ -52,3 +58,46 @@ export class Backlog {
 
 /** Shared by the whole process, like the event loop. */
 export const backlog = new Backlog(systemClock);
+
+/**
+ * Decides whether input is handled when it arrives. Thousands of connections can have input in the same turn of the
+ * event loop, and even one slice for each would take seconds.
+ */
+export class InputGate {
+  readonly #clock: Clock;
+  readonly #large: Backlog;
+  /** A backlog of its own, so that a single request does not wait for a slice of every flooding connection. */
+  readonly #small: Backlog;
+  /** Undefined until the first input of a turn. */
+  #turnEndMs: number | undefined;
+
+  constructor(clock: Clock, large: Backlog) {
+    this.#clock = clock;
+    this.#large = large;
+    this.#small = new Backlog(clock);
+  }
+
+  /** Returns whether input that arrives now must wait for {@link next}. */
+  isTurnFull(): boolean {
+    const nowMs = this.#clock.monotonicMs();
+    if (this.#turnEndMs !== undefined) return nowMs > this.#turnEndMs;
+    this.#turnEndMs = nowMs + INPUT_TURN_MS;
+    setImmediate(() => {
+      this.#turnEndMs = undefined;
+    });
+    return false;
+  }
+
+  /** Resolves when `connection` may handle one slice of the `bytes` that it has received. */
+  next(connection: unknown, bytes: number): Promise<void> {
+    return (bytes > SMALL_INPUT_BYTES ? this.#large : this.#small).next(connection);
+  }
+
+  /** Handles an event without data, such as the end of a connection: now, or later if the turn is full. */
+  run(connection: unknown, handle: () => void): void {
+    if (this.isTurnFull()) void this.#large.next(connection).then(handle);
+    else handle();
+  }
+}
+
+export const inputGate = new InputGate(systemClock, backlog);

@@ -24,6 +24,7 @@ import {
   TCP_KEEP_ALIVE_MS,
   UNDECIDED_CONNECTIONS_MAX,
 } from "./limits.ts";
+import { PacedSocket, splitLines, TLS_HEADER_BYTES } from "./paced-socket.ts";
 import { limitPipelining } from "./pipelining.ts";
 import type { RpcServer } from "./server.ts";
 import { serveWebSocketRequests, UpgradableRequest } from "./upgrade.ts";
@@ -56,9 +57,8 @@ export interface ListenOptions {
   readonly logger: Logger;
 }
 
-/** First byte of a TLS handshake record; the last two bytes of the record header hold its length. */
+/** First byte of a TLS handshake record. */
 const TLS_HANDSHAKE = 0x16;
-const TLS_HEADER_BYTES = 5;
 const TLS_RECORD_BYTES_MAX = 2 ** 14;
 
 /**
@@ -338,8 +338,7 @@ export class OnePortListener {
     if (isHttp2 && this.#services?.grpc) {
       this.#services.grpc.accept(socket, peer, this.#httpOnHttp2);
     } else if (!isHttp2 && this.#http) {
-      this.#http.emit("connection", socket);
-      socket.resume();
+      this.#http.emit("connection", new PacedSocket(socket, splitLines));
     } else {
       this.#logger.debug("closing connection: protocol not served", { address: peer.address });
       socket.destroy();

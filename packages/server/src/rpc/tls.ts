@@ -15,8 +15,9 @@ import {
 import { alertText, verifyErrorText } from "../lib/go-errors.ts";
 import type { Logger } from "../lib/log.ts";
 import { isRevoked } from "./crl.ts";
-import { TLS_HANDSHAKE_TIMEOUT_MS, TLS_SESSION_SECONDS } from "./limits.ts";
+import { DIRECT_HANDSHAKES_MAX, TLS_HANDSHAKE_TIMEOUT_MS, TLS_SESSION_SECONDS } from "./limits.ts";
 import { remoteAddressOf, type TlsAcceptor } from "./listener.ts";
+import { createRecordSplitter, PacedSocket } from "./paced-socket.ts";
 
 export interface TlsListenSettings {
   readonly certFile: string;
@@ -174,6 +175,8 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
   const ca = settings.trustedCaFile === "" ? undefined : readPem(settings.trustedCaFile);
   const ciphers = cipherList(settings.cipherSuites);
   const wantsCertificate = settings.clientCertAuth || ca !== undefined;
+  /** Connections that TLS reads without pacing, and whose client has not been accepted yet. */
+  const directHandshakes = new Set<Socket>();
   let made: { readonly cert: Buffer; readonly key: Buffer; readonly context: SecureContext } | undefined;
 
   /** Returns the TLS context for the current files; creates a new one only if they have changed. */
@@ -236,9 +239,15 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
   return {
     refusePlain: (raw) => reject(raw, undefined, "tls: first record does not look like a TLS handshake"),
     accept(raw, onSecure) {
+      // Paced input costs about 20% of the request rate, so clients that must present a certificate are spared.
+      const isDirect = wantsCertificate && directHandshakes.size < DIRECT_HANDSHAKES_MAX;
+      if (isDirect) {
+        directHandshakes.add(raw);
+        raw.once("close", () => directHandshakes.delete(raw));
+      }
       let secure: TLSSocket;
       try {
-        secure = new TLSSocket(raw, {
+        secure = new TLSSocket(isDirect ? raw : new PacedSocket(raw, createRecordSplitter()), {
           isServer: true,
           secureContext: context(),
           requestCert: wantsCertificate,
@@ -250,6 +259,11 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
         reject(raw, undefined, (error as Error).message);
         return;
       }
+      // Node finds the address only if TLS runs directly on a socket.
+      Object.defineProperties(secure, {
+        remoteAddress: { value: raw.remoteAddress },
+        remotePort: { value: raw.remotePort },
+      });
       const onError = (error: Error) => reject(raw, secure, handshakeText(error));
       const onEnd = () => reject(raw, secure, "EOF");
       const onTimeout = () => reject(raw, secure, "tls: handshake took too long");
@@ -265,6 +279,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
         (secure as unknown as { secureConnecting: boolean }).secureConnecting = false;
         try {
           const commonName = await checkClient(secure, raw);
+          directHandshakes.delete(raw);
           if (!secure.destroyed) onSecure(secure, commonName);
         } catch (error) {
           reject(raw, secure, (error as Error).message);

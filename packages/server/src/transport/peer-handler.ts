@@ -284,8 +284,6 @@ class PeerHandler {
       sendText(response, 412, "to field mismatch");
       return;
     }
-    request.socket.setNoDelay(true);
-    request.socket.setTimeout(0);
     response.writeHead(200);
     response.flushHeaders();
     this.#host.attach(from, match[1] as StreamType, response);
@@ -298,7 +296,6 @@ class PeerHandler {
     this.#setClusterId(response);
     if (!this.#requireCompatible(request, response)) return;
     this.#addRemote(request);
-    request.socket.setTimeout(0);
     const refuse = (status: number, text: string) => {
       // The sender is still writing; discard the rest.
       response.setHeader("Connection", "close");

@@ -15,7 +15,7 @@ import {
   RAPID_RESET_MS,
   RESETS_BURST,
   STREAM_COST_BYTES,
-  STREAMS_ENDED_PER_TURN,
+  STREAMS_ENDED_PER_SLICE,
   UNSENT_BYTES_MAX,
 } from "./limits.ts";
 import type { ServerStream } from "./stream.ts";
@@ -498,7 +498,7 @@ describe("many streams", () => {
     const { wire, connection, gone, isClosed } = open();
     await send(wire, PREFACE, SETTINGS, requests(1000));
     connection.destroy();
-    expect(gone).toHaveLength(STREAMS_ENDED_PER_TURN);
+    expect(gone).toHaveLength(STREAMS_ENDED_PER_SLICE);
     while (!isClosed()) await turn();
     expect(gone).toHaveLength(1000);
   });

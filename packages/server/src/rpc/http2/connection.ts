@@ -6,7 +6,7 @@
  * ignored, and the server never pushes.
  */
 import type { Duplex } from "node:stream";
-import { backlog, INPUT_SLICE_MS } from "../../lib/backlog.ts";
+import { backlog, INPUT_SLICE_MS, inputGate } from "../../lib/backlog.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { type MemoryAccount, type MemoryBudget, requestMemory } from "../../lib/memory-budget.ts";
 import { AbuseGuard } from "./abuse.ts";
@@ -34,7 +34,7 @@ import {
   RAPID_RESET_MS,
   STREAM_COST_BYTES,
   STREAM_WINDOW_BYTES,
-  STREAMS_ENDED_PER_TURN,
+  STREAMS_ENDED_PER_SLICE,
   STREAMS_PER_IDLE_FRAME,
   WINDOW_RETURN_BYTES,
 } from "./limits.ts";
@@ -65,7 +65,6 @@ export interface ConnectionOptions {
   readonly onFault: (error: unknown) => void;
 }
 
-const EMPTY_BUFFER = Buffer.alloc(0);
 /** Frame bytes handled between two clock checks, and the cost of a frame in addition to its payload. */
 const CLOCK_CHECK_BYTES = 4096;
 const FRAME_COST_BYTES = 256;
@@ -116,12 +115,12 @@ export class ServerConnection {
       if (!this.#hasSettings) this.destroy();
     };
     this.#timer = clock.after(HANDSHAKE_TIMEOUT_MS, onTimeout, { unref: true });
-    socket.on("data", (chunk: Buffer) => this.#read(chunk));
+    socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     socket.on("drain", () => {
       this.#writer.drained();
       this.#multiplexer.pump();
     });
-    for (const event of ["end", "error", "close"]) socket.on(event, () => this.destroy());
+    for (const event of ["end", "error", "close"]) socket.on(event, () => inputGate.run(this, () => this.destroy()));
     socket.resume();
   }
 
@@ -131,16 +130,23 @@ export class ServerConnection {
 
   // ---- reading
 
-  #read(chunk: Buffer): void {
+  #receive(chunk: Buffer): void {
     if (this.#isClosed) return;
+    this.#lastReadMs = this.#options.clock.monotonicMs();
+    this.#pending = this.#pending ? Buffer.concat([this.#pending, chunk]) : chunk;
+    if (this.#isInBacklog) this.#socket.pause();
+    else if (inputGate.isTurnFull()) this.#readAfter(inputGate.next(this, this.#pending.length));
+    else this.#read();
+  }
+
+  /** Handles the pending frames for one slice. */
+  #read(): void {
+    const bytes = this.#pending;
+    if (!bytes) return;
+    this.#pending = undefined;
     const { clock } = this.#options;
     const startedMs = clock.monotonicMs();
     this.#lastReadMs = startedMs;
-    let bytes = chunk;
-    if (this.#pending) {
-      bytes = chunk.length === 0 ? this.#pending : Buffer.concat([this.#pending, chunk]);
-      this.#pending = undefined;
-    }
     let at = 0;
     let uncheckedBytes = 0;
     try {
@@ -170,7 +176,7 @@ export class ServerConnection {
         if (uncheckedBytes < CLOCK_CHECK_BYTES) continue;
         uncheckedBytes = 0;
         if (clock.monotonicMs() - startedMs > INPUT_SLICE_MS) {
-          this.#readOnLater();
+          this.#readAfter(backlog.next(this));
           break;
         }
       }
@@ -183,17 +189,16 @@ export class ServerConnection {
       return;
     }
     // Copy the incomplete frame, so that it does not pin the whole chunk in memory.
-    if (at < bytes.length) this.#pending = at === 0 && bytes !== chunk ? bytes : Buffer.from(bytes.subarray(at));
+    if (at < bytes.length) this.#pending = at === 0 ? bytes : Buffer.from(bytes.subarray(at));
   }
 
   /** Handles the remaining frames later, so that other connections get their turn. */
-  #readOnLater(): void {
+  #readAfter(turn: Promise<void>): void {
     this.#socket.pause();
-    if (this.#isInBacklog) return;
     this.#isInBacklog = true;
-    void backlog.next(this).then(() => {
+    void turn.then(() => {
       this.#isInBacklog = false;
-      this.#read(EMPTY_BUFFER);
+      this.#read();
       if (!this.#isInBacklog && !this.#writer.isReadingStopped) this.#socket.resume();
     });
   }
@@ -499,8 +504,8 @@ export class ServerConnection {
   }
 
   #abandon(streams: ServerStream[]): void {
-    for (const stream of streams.splice(-STREAMS_ENDED_PER_TURN)) stream.abandon();
-    if (streams.length > 0) setImmediate(() => this.#abandon(streams));
+    for (const stream of streams.splice(-STREAMS_ENDED_PER_SLICE)) stream.abandon();
+    if (streams.length > 0) void backlog.next(this).then(() => this.#abandon(streams));
     else this.#options.onClose();
   }
 }

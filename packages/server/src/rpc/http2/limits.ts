@@ -10,8 +10,8 @@ export const WINDOW_RETURN_BYTES = STREAM_WINDOW_BYTES / 4;
 export const RECEIVE_BUFFER_BYTES_MAX = 64 * 1024 * 1024;
 /** Approximate memory of an open stream and its handler, without its headers. */
 export const STREAM_COST_BYTES = 16 * 1024;
-/** Streams of a closed connection that are ended per turn of the event loop; each takes about 30 µs. */
-export const STREAMS_ENDED_PER_TURN = 256;
+/** Streams of a closed connection that are ended in one slice; each takes about 30 µs. */
+export const STREAMS_ENDED_PER_SLICE = 64;
 /** Encoded size of one header block, HEADERS and CONTINUATION frames together. */
 export const HEADER_BLOCK_BYTES_MAX = 64 * 1024;
 /** Decoded size of one header block, computed as in RFC 9113 section 6.5.2; announced in SETTINGS. */
