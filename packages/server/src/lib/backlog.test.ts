@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import { BACKLOG_TURN_MS, Backlog } from "./backlog.ts";
+import { BACKLOG_TURN_MS, Backlog, INPUT_TURN_MS, InputGate, SMALL_INPUT_BYTES } from "./backlog.ts";
 import type { Clock } from "./clock.ts";
 import { yieldToEventLoop } from "./wait.ts";
 
@@ -28,4 +28,32 @@ it("a connection with many waiting streams gets no more turns in the backlog tha
   const order: string[] = [];
   await Promise.all([..."aaab"].map((name) => backlog.next(name).then(() => order.push(name))));
   expect(order.join("")).toBe("abaa");
+});
+
+it("the input gate is closed from the end of the input's time until the next turn", async () => {
+  let nowMs = 100;
+  const clock = { monotonicMs: () => nowMs } as Clock;
+  const gate = new InputGate(clock, new Backlog(clock));
+  const handled: string[] = [];
+  gate.run("a", () => handled.push("a"));
+  nowMs += INPUT_TURN_MS + 1;
+  gate.run("b", () => handled.push("b"));
+  expect(handled).toEqual(["a"]);
+  await yieldToEventLoop();
+  expect(handled).toEqual(["a", "b"]);
+  expect(gate.isTurnFull()).toBe(false);
+});
+
+it("small input does not wait for all connections with large input", async () => {
+  let nowMs = 0;
+  const clock = { monotonicMs: () => nowMs } as Clock;
+  const gate = new InputGate(clock, new Backlog(clock));
+  let order = "";
+  const handle = async (name: string) => {
+    await gate.next(name, name === "s" ? SMALL_INPUT_BYTES : SMALL_INPUT_BYTES + 1);
+    nowMs += BACKLOG_TURN_MS;
+    order += name;
+  };
+  await Promise.all([..."abcs"].map(handle));
+  expect(order).toBe("asbc");
 });

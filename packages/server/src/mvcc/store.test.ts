@@ -399,6 +399,16 @@ describe("compact()", () => {
 });
 
 describe("the store's hash", () => {
+  it("of the current revision succeeds if a compaction overtakes it", async () => {
+    await using harness = await Harness.open();
+    put(harness, "a", "1");
+    const hash = harness.store.hashKv(0);
+    put(harness, "a", "2");
+    const { done } = harness.write((tx) => harness.store.compact(tx, 3));
+    expect(await hash).toMatchObject({ revision: 3, compactRevision: 3 });
+    await done;
+  });
+
   it("does not include the log position", async () => {
     await using harness = await Harness.open();
     put(harness, "a");

@@ -505,6 +505,10 @@ export class MvccStore {
         const hash = yield* hashKeyTable(snapshot, { revision: upTo, compactRevision });
         return { hash, revision: upTo, compactRevision, currentRevision };
       })();
+    }).catch((error: unknown) => {
+      // A compaction has overtaken the revision that was current when the hash began to wait.
+      if (revision === 0 && error instanceof EtcdError && error.kind === "Compacted") return this.hashKv(0, client);
+      throw error;
     });
   }
 

@@ -6,7 +6,7 @@
  * while a member has not joined its cluster yet.
  */
 import { rmSync, statSync } from "node:fs";
-import type { Server as HttpServer, IncomingMessage, ServerResponse } from "node:http";
+import type { Server as HttpServer } from "node:http";
 import { createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { backlog } from "../lib/backlog.ts";
@@ -25,14 +25,14 @@ import {
   UNDECIDED_CONNECTIONS_MAX,
 } from "./limits.ts";
 import { PacedSocket, splitLines, TLS_HEADER_BYTES } from "./paced-socket.ts";
-import { limitPipelining } from "./pipelining.ts";
+import { type Http1Handler, inOrder } from "./pipelining.ts";
 import type { RpcServer } from "./server.ts";
 import { serveWebSocketRequests, UpgradableRequest } from "./upgrade.ts";
 
 /** Servers for the connections of a port. If `http` or `grpc` is missing, connections with that protocol are closed. */
 export interface PortServices {
   readonly grpc?: RpcServer | undefined;
-  readonly http?: ((request: IncomingMessage, response: ServerResponse) => unknown) | undefined;
+  readonly http?: Http1Handler | undefined;
   /** Handles HTTP/2 requests that are not gRPC. */
   readonly httpOnHttp2?: HttpHandler | undefined;
 }
@@ -75,6 +75,16 @@ function protocolOf(bytes: Buffer): "tls" | "http2" | "http1" | undefined {
   if (PREFACE.compare(bytes, 0, length, 0, length) !== 0) return "http1";
   return length === PREFACE.length ? "http2" : undefined;
 }
+
+/** Wraps `handler` so that an HTTP/1.1 request without a Host header is refused, as RFC 9112 demands. */
+function requireHost(handler: Http1Handler): Http1Handler {
+  return (request, response) =>
+    request.httpVersion === "1.1" && request.headers.host === undefined
+      ? response.writeHead(400, { Connection: "close" }).end()
+      : handler(request, response);
+}
+
+const refuseExpectation: Http1Handler = (_request, response) => response.writeHead(417).end();
 
 /** Returns whether Node supports SO_REUSEPORT (since 22.12 and 23.1). */
 export function canReusePort(): boolean {
@@ -210,10 +220,12 @@ export class OnePortListener {
     const deps = { clock: this.#clock, logger: this.#logger };
     if (services.http) {
       const { createServer: createHttpServer } = await import("node:http");
-      const handler = containFailures(limitPipelining(services.http), deps);
+      const handler = containFailures(inOrder(requireHost(services.http)), deps);
       this.#http = createHttpServer(
         {
           IncomingMessage: UpgradableRequest,
+          // Requests that Node answers itself would not wait for earlier ones.
+          requireHostHeader: false,
           keepAliveTimeout: 0,
           headersTimeout: HTTP_HEADERS_TIMEOUT_MS,
           // No limit for the body: gateway streams are requests that never end.
@@ -222,6 +234,7 @@ export class OnePortListener {
         },
         handler,
       );
+      this.#http.on("checkExpectation", containFailures(inOrder(refuseExpectation), deps));
       serveWebSocketRequests(this.#http, handler);
       // As in Go, a client that has closed its sending side still gets its response.
       Object.assign(this.#http, { httpAllowHalfOpen: true });
@@ -338,7 +351,8 @@ export class OnePortListener {
     if (isHttp2 && this.#services?.grpc) {
       this.#services.grpc.accept(socket, peer, this.#httpOnHttp2);
     } else if (!isHttp2 && this.#http) {
-      this.#http.emit("connection", new PacedSocket(socket, splitLines));
+      const onFault = (error: unknown) => this.#logger.warn("failed to serve an HTTP request", { error });
+      this.#http.emit("connection", new PacedSocket(socket, splitLines, onFault));
     } else {
       this.#logger.debug("closing connection: protocol not served", { address: peer.address });
       socket.destroy();

@@ -58,16 +58,20 @@ export function createRecordSplitter(): Splitter {
 export class PacedSocket extends Duplex {
   readonly #socket: Socket;
   readonly #split: Splitter;
-  #isInBacklog = false;
-  /** The connection has waited in the backlog, so its next piece does not wait again. */
+  readonly #onFault: (error: unknown) => void;
+  /** Number of promises that the input waits for. */
+  #holds = 0;
+  /** The connection has just waited, so its next piece does not wait again. */
   #hasTurn = false;
   #isReaderPaused = false;
 
-  constructor(socket: Socket, split: Splitter) {
+  /** `onFault` reports an error that the reader has thrown; it closes the connection. */
+  constructor(socket: Socket, split: Splitter, onFault: (error: unknown) => void) {
     // No read buffer: its pieces would all be parsed at once when the reader resumes.
     super({ readableHighWaterMark: 0, writableHighWaterMark: socket.writableHighWaterMark, decodeStrings: false });
     this.#socket = socket;
     this.#split = split;
+    this.#onFault = onFault;
     // An error only means that the client is gone, which "close" reports too.
     this.on("error", () => {});
     socket.on("data", (bytes: Buffer) => this.#receive(bytes));
@@ -98,6 +102,16 @@ export class PacedSocket extends Duplex {
     this.end(() => this.destroy());
   }
 
+  /** Passes on no further piece before `until` resolves. */
+  holdInput(until: Promise<void>): void {
+    this.#socket.pause();
+    this.#holds++;
+    void until.then(() => {
+      this.#hasTurn = true;
+      if (--this.#holds === 0 && !this.#isReaderPaused) this.#socket.resume();
+    });
+  }
+
   #receive(bytes: Buffer): void {
     if (!this.#hasTurn && inputGate.isTurnFull()) {
       this.#postpone(bytes, inputGate.next(this, bytes.length));
@@ -106,27 +120,26 @@ export class PacedSocket extends Duplex {
     this.#hasTurn = false;
     const length = this.#split(bytes);
     const isWhole = length === bytes.length;
-    this.#isReaderPaused = !this.push(isWhole ? bytes : bytes.subarray(0, length));
+    try {
+      this.#isReaderPaused = !this.push(isWhole ? bytes : bytes.subarray(0, length));
+    } catch (error) {
+      this.#onFault(error);
+      this.destroy();
+      return;
+    }
     if (this.#isReaderPaused) this.#socket.pause();
-    // In the backlog, the rest waits behind the pipelined requests of this piece.
     if (!isWhole) this.#postpone(bytes.subarray(length), backlog.next(this));
   }
 
   /** Puts `bytes` back, and reads on when it is this connection's turn. */
   #postpone(bytes: Buffer, turn: Promise<void>): void {
-    this.#socket.pause();
+    this.holdInput(turn);
     this.#socket.unshift(bytes);
-    this.#isInBacklog = true;
-    void turn.then(() => {
-      this.#isInBacklog = false;
-      this.#hasTurn = true;
-      if (!this.#isReaderPaused) this.#socket.resume();
-    });
   }
 
   override _read(): void {
     this.#isReaderPaused = false;
-    if (!this.#isInBacklog) this.#socket.resume();
+    if (this.#holds === 0) this.#socket.resume();
   }
 
   override _writev(

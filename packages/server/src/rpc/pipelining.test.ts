@@ -1,62 +1,82 @@
 import { once } from "node:events";
-import { createServer } from "node:http";
-import { type AddressInfo, connect } from "node:net";
-import { expect, it } from "vitest";
-import { limitPipelining, PIPELINED_REQUESTS_MAX, reserveConnection } from "./pipelining.ts";
+import { connect, type Socket } from "node:net";
+import { expect, it, onTestFinished } from "vitest";
+import { systemClock } from "../lib/clock.ts";
+import { silentLogger } from "../lib/log.ts";
+import { yieldToEventLoop } from "../lib/wait.ts";
+import { OnePortListener } from "./listener.ts";
+import { PIECE_ITEMS_MAX } from "./paced-socket.ts";
+import { type Http1Handler, reserveConnection, unansweredRequests } from "./pipelining.ts";
 
-it("limitPipelining() allows some pipelined requests and closes a connection that floods", async () => {
-  let isAnswering = true;
-  let started = 0;
-  const server = createServer(
-    limitPipelining((_request, response) => {
-      started++;
-      if (isAnswering) response.end("x");
-    }),
-  );
-  server.listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address() as AddressInfo;
-  const socket = connect(port, "127.0.0.1");
-  socket.on("error", () => {});
-  const request = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
-  // Answered requests do not count.
-  let text = "";
-  for (let i = 1; i <= 3; i++) {
-    socket.write(request.repeat(PIPELINED_REQUESTS_MAX / 2));
-    while (text.split("200 OK").length - 1 < (i * PIPELINED_REQUESTS_MAX) / 2) text += (await once(socket, "data"))[0];
-  }
-  isAnswering = false;
-  started = 0;
-  const closed = once(socket, "close");
-  socket.write(request.repeat(10 * PIPELINED_REQUESTS_MAX));
-  await closed;
-  // The others were still in the backlog when the connection was closed.
-  expect(started).toBe(1);
-  server.closeAllConnections();
-  server.close();
+const get = (path: string, headers = "") => `GET ${path} HTTP/1.1\r\nHost: a\r\n${headers}\r\n`;
+const UPGRADE = "Connection: Upgrade\r\nUpgrade: websocket\r\n";
+
+/** Returns a client's connection to `http`. */
+async function connectTo(http: Http1Handler): Promise<Socket> {
+  const listener = await OnePortListener.bind({ url: "http://127.0.0.1:0", clock: systemClock, logger: silentLogger });
+  await listener.serve({ http });
+  const socket = connect({ port: listener.port, host: "127.0.0.1", allowHalfOpen: true }).on("error", () => {});
+  onTestFinished(() => {
+    socket.destroy();
+    listener.destroy();
+  });
+  return socket;
+}
+
+it("pipelined requests run one after the other, and only a few are parsed ahead", async () => {
+  let running = 0;
+  let unansweredMax = 0;
+  const socket = await connectTo(async (request, response) => {
+    running++;
+    unansweredMax = Math.max(unansweredMax, unansweredRequests(request.socket));
+    await yieldToEventLoop();
+    response.end(`${request.url}:${running--}`);
+  });
+  const paths = Array.from({ length: 500 }, (_, n) => `/${n}`);
+  socket.end(paths.map((path) => get(path)).join(""));
+  expect((await socket.toArray()).join("").match(/\/\d+:\d+/g)).toEqual(paths.map((path) => `${path}:1`));
+  expect(unansweredMax).toBeLessThan(PIECE_ITEMS_MAX);
 });
 
-it("reserveConnection() closes the connection at the next request, unless the response has ended", async () => {
-  const answers: string[] = [];
-  const server = createServer(
-    limitPipelining((request, response) => {
-      answers.push(request.url ?? "");
-      reserveConnection(request.socket, response);
-      if (request.url === "/ends") response.end("x");
-      else response.write("x");
-    }),
-  );
-  server.listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const socket = connect((server.address() as AddressInfo).port, "127.0.0.1");
-  socket.on("error", () => {});
-  const request = (path: string) => `GET ${path} HTTP/1.1\r\nHost: a\r\n\r\n`;
-  for (const path of ["/ends", "/stays"]) {
-    socket.write(request(path));
+it.each([
+  ["an unknown expectation", get("/", "Expect: x\r\n"), "417"],
+  ["a request without a host", "GET / HTTP/1.1\r\n\r\n", "400"],
+  ["a WebSocket request, as a normal one,", get("/", UPGRADE), "200"],
+])("%s is answered behind another request", async (_name, second, status) => {
+  const socket = await connectTo((_request, response) => setImmediate(() => response.end()));
+  socket.end(get("/") + second);
+  expect((await socket.toArray()).join("").match(/(?<=HTTP\/1\.1 )\d+/g)).toEqual(["200", status]);
+});
+
+it("a refused WebSocket request closes its connection, even if the client keeps it open", async () => {
+  let closed: Promise<unknown> | undefined;
+  const socket = await connectTo((request, response) => {
+    closed = once(request.socket, "close");
+    response.writeHead(404).end();
+  });
+  socket.write(`${get("/", UPGRADE)}more`);
+  expect(String(await once(socket, "data"))).toMatch(/^HTTP\/1\.1 404/);
+  await closed;
+});
+
+it.each([
+  ["a later request", [get("/ends"), get("/stays"), get("/late")]],
+  ["a request that waits already", [get("/ends") + get("/stays") + get("/late")]],
+  ["an unknown expectation", [get("/ends"), get("/stays"), get("/late", "Expect: x\r\n")]],
+  ["a request without a host", [get("/ends"), get("/stays"), "GET /late HTTP/1.1\r\n\r\n"]],
+])("reserveConnection() closes the connection for %s", async (_name, writes) => {
+  const started: unknown[] = [];
+  const socket = await connectTo((request, response) => {
+    started.push(request.url);
+    if (request.url === "/stays" || writes.length > 1) reserveConnection(request.socket, response);
+    if (request.url === "/ends") response.end("x");
+    else response.write("x");
+  });
+  for (const text of writes.slice(0, -1)) {
+    socket.write(text);
     await once(socket, "data");
   }
-  socket.write(request("/late"));
-  await once(socket, "close");
-  expect(answers).toEqual(["/ends", "/stays"]);
-  server.close();
+  socket.write(writes.at(-1) as string);
+  await socket.toArray();
+  expect(started).toEqual(["/ends", "/stays"]);
 });

@@ -1,4 +1,5 @@
 import { generateKeyPairSync, webcrypto } from "node:crypto";
+import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { request } from "node:https";
 import net from "node:net";
@@ -6,12 +7,14 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import tls from "node:tls";
 import * as x509 from "@peculiar/x509";
-import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { systemClock, VirtualClock } from "../lib/clock.ts";
 import { type LogFields, type Logger, silentLogger } from "../lib/log.ts";
 import { SeededRandom } from "../lib/random.ts";
 import { deferred } from "../lib/wait.ts";
+import { DIRECT_HANDSHAKES_MAX } from "./limits.ts";
 import { OnePortListener } from "./listener.ts";
+import { PacedSocket } from "./paced-socket.ts";
 import { selfSignedFiles } from "./self-signed.ts";
 import { alternativeNames, cipherList, createTlsAcceptor, type TlsListenSettings } from "./tls.ts";
 
@@ -177,6 +180,28 @@ describe("createTlsAcceptor()", () => {
     const { port } = await serveWith({});
     const answers = await Promise.all(Array.from({ length: 20 }, () => get(port)));
     expect(new Set(answers)).toEqual(new Set(["secure"]));
+  });
+
+  it("paces a client without a certificate, and one with a certificate behind many unfinished handshakes", async () => {
+    const write = vi.spyOn(PacedSocket.prototype, "_writev");
+    onTestFinished(() => write.mockRestore());
+    const isPaced = async (port: number) => {
+      write.mockClear();
+      expect(await http2(port, alice)).toMatch(/^h2 true/);
+      return write.mock.calls.length > 0;
+    };
+    const { port } = await serveWith({ trustedCaFile: file("ca.pem") });
+    expect(await isPaced(port)).toBe(false);
+    const emptyRecord = Buffer.from([0x16, 3, 1, 0, 0]);
+    for (let n = 0; n < DIRECT_HANDSHAKES_MAX; n++) {
+      const socket = net.connect(port, "127.0.0.1").on("error", () => {});
+      onTestFinished(() => void socket.destroy());
+      socket.write(emptyRecord);
+      await once(socket, "connect");
+    }
+    expect(await isPaced(port)).toBe(true);
+    await expect(http2(port)).rejects.toThrow(/certificate required/);
+    expect(await isPaced((await serveWith({})).port)).toBe(true);
   });
 
   it("prefers HTTP/2 if the client offers both, for gRPC behind proxies that negotiate once for all requests", async () => {

@@ -245,9 +245,10 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
         directHandshakes.add(raw);
         raw.once("close", () => directHandshakes.delete(raw));
       }
+      const onFault = (error: unknown) => reject(raw, undefined, String(error));
       let secure: TLSSocket;
       try {
-        secure = new TLSSocket(isDirect ? raw : new PacedSocket(raw, createRecordSplitter()), {
+        secure = new TLSSocket(isDirect ? raw : new PacedSocket(raw, createRecordSplitter(), onFault), {
           isServer: true,
           secureContext: context(),
           requestCert: wantsCertificate,

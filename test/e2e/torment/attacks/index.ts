@@ -1,5 +1,6 @@
 import type { Attack } from "../attacker.ts";
 import { bigValues, costly } from "./costly.ts";
+import { crowds } from "./crowds.ts";
 import { deletions } from "./deletions.ts";
 import { firstBytes } from "./first-bytes.ts";
 import { floods } from "./floods.ts";
@@ -10,6 +11,7 @@ import { logins } from "./logins.ts";
 import { longFields } from "./long-fields.ts";
 import { jsonBodies, messages } from "./messages.ts";
 import { readers } from "./readers.ts";
+import { sequences } from "./sequences.ts";
 import { slow } from "./slow.ts";
 import { vanish } from "./vanish.ts";
 import { webSockets } from "./web-sockets.ts";
@@ -18,6 +20,7 @@ import { webSockets } from "./web-sockets.ts";
 export const attacks: Readonly<Record<string, Attack>> = {
   "first-bytes": firstBytes,
   http1,
+  sequences,
   "http1-over-2": requestsOverHttp2,
   http2,
   "http2-in-process": http2InProcess,
@@ -28,6 +31,7 @@ export const attacks: Readonly<Record<string, Attack>> = {
   vanish,
   costly,
   floods,
+  crowds,
   "big-values": bigValues,
   deletions,
   handshakes,

@@ -20,6 +20,8 @@ export interface Carrier {
   open(): void;
   /** Ends a stream; `error` is undefined on success. */
   end(error: StatusError | undefined): Promise<void>;
+  /** Breaks off a response that cannot be completed. */
+  abort(): void;
 }
 
 const HTTP_STATUS: Readonly<Record<number, number>> = {
@@ -77,7 +79,16 @@ export class HttpCarrier implements Carrier {
     this.#response = response;
     this.#signal = signal;
     request.setEncoding("utf8");
-    this.pieces = request.iterator({ destroyOnReturn: false }) as AsyncIterable<string>;
+    this.pieces = this.#read();
+  }
+
+  async *#read(): AsyncGenerator<string> {
+    try {
+      yield* this.#request.iterator({ destroyOnReturn: false });
+    } finally {
+      // Discard the rest: a paused connection would not notice when the client disconnects.
+      this.#request.resume();
+    }
   }
 
   async reply(parts: AsyncIterable<string>, isSmall: boolean): Promise<void> {
@@ -112,6 +123,10 @@ export class HttpCarrier implements Carrier {
     if (!this.#response.headersSent) this.#response.writeHead(error ? httpStatus(error) : 200, JSON_HEADERS);
     this.#response.end(error && `${streamErrorText(error)}\n`);
     await this.#finished();
+  }
+
+  abort(): void {
+    this.#response.destroy();
   }
 
   /** Writes a message of usual size in one chunk, because some clients treat each chunk as a message. */

@@ -199,7 +199,6 @@ export function createGateway(options: GatewayOptions): Gateway {
         // One read may contain thousands of requests.
         if (count++ > 0) await backlog.next(call.peer.address);
         yield parse(method, text, call);
-        if (method.kind === "unary" || method.kind === "serverStream") return;
       }
       if (splitter.pendingBytes > bodyBytesMax) {
         throw new StatusError(Code.ResourceExhausted, tooLargeMessage(splitter.pendingBytes, options.messageBytesMax));
@@ -211,15 +210,22 @@ export function createGateway(options: GatewayOptions): Gateway {
     else if (count === 0 && method.kind !== "bidi") yield parse(method, "{}", call);
   }
 
+  /** Returns the only request of a call, and stops reading, so that further input is discarded. */
+  async function onlyMessage(method: Route["method"], carrier: Carrier, call: GatewayCall): Promise<unknown> {
+    for await (const message of messages(method, carrier, call)) return message;
+    return undefined;
+  }
+
+  async function* requestsOf(method: Route["method"], carrier: Carrier, call: GatewayCall): AsyncGenerator<unknown> {
+    if (method.kind === "serverStream") yield await onlyMessage(method, carrier, call);
+    else yield* messages(method, carrier, call);
+  }
+
   async function unary({ method, handler }: Route, call: GatewayCall, carrier: Carrier): Promise<void> {
     let hasStarted = false;
     let answer: EncodedMessage | StreamedMessage;
     try {
-      let request: unknown;
-      for await (const message of messages(method, carrier, call)) {
-        request = message;
-        break;
-      }
+      const request = await onlyMessage(method, carrier, call);
       hooks.started?.(call);
       hasStarted = true;
       hooks.admit?.(call);
@@ -247,7 +253,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       hooks.started?.(call);
       hasStarted = true;
       hooks.admit?.(call);
-      const requests = messages(method, carrier, call) as AsyncIterable<never>;
+      const requests = requestsOf(method, carrier, call) as AsyncIterable<never>;
       await (handler as StreamHandler<MethodDescriptor>)(requests, sink, call);
     } catch (error) {
       status = asStatus(error, call);
@@ -274,6 +280,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     } catch (error) {
       // The client has disconnected and needs no response.
       if (!call.signal.aborted) throw error;
+      carrier.abort();
     } finally {
       calls.delete(call);
       call.end(canceledError());
@@ -287,7 +294,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     const { path } = requestTarget(request);
     const route = routes.get(path.replace(/^\/v3beta\//, "/v3/"));
     if (!route) return httpError(response, 404, "Not Found");
-    if (isWebSocketRequest(request, response)) {
+    if (isWebSocketRequest(request)) {
       const call = new GatewayCall(route.method, request, webSocketToken(request));
       webSockets.accept(request, response, (socket) => {
         const carrier = new WebSocketCarrier(socket, (reason) => call.end(reason));
@@ -306,13 +313,18 @@ export function createGateway(options: GatewayOptions): Gateway {
     const timer = options.clock.after(HTTP_BODY_TIMEOUT_MS, onSlowBody, { unref: true });
     if (!isShort(call)) reserveConnection(request.socket, response);
     const cancel = () => call.end(canceledError());
-    // A client that only closes its sending side looks like one that has disconnected. As in etcd, this ends its call.
+    // A client that only closes its sending side looks like one that has disconnected. As in etcd, this ends its call,
+    // unless the response is already being sent.
+    const onEnd = () => {
+      if (call.kind !== "unary" || !response.headersSent) cancel();
+    };
     const { socket } = request;
     // Concurrent requests of a connection add a listener each; without this, Node prints a warning about a leak.
     socket.setMaxListeners(0);
-    socket.once("end", cancel);
+    socket.once("end", onEnd);
+    if (!socket.readable) cancel();
     response.once("close", () => {
-      socket.off("end", cancel);
+      socket.off("end", onEnd);
       timer.cancel();
       cancel();
     });

@@ -3,7 +3,7 @@
  * and each server message is one response. Browsers do not let scripts set headers, so the token may be sent as a
  * subprotocol, `Bearer, <token>`, or as the cookie `token`.
  */
-import { type IncomingMessage, ServerResponse } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
 import { type RawData, WebSocket, WebSocketServer } from "ws";
 import { deferred } from "../../lib/wait.ts";
 import { canceledError, type HttpRequest, type HttpResponse, type StatusError } from "../../rpc/index.ts";
@@ -16,9 +16,9 @@ const UNREAD_PONG_BYTES = 1024 * 1024;
 
 const CLOSE_NORMAL = 1000;
 
-/** Returns whether the request is a WebSocket handshake that can be accepted, which requires HTTP/1. */
-export function isWebSocketRequest(request: HttpRequest, response: HttpResponse): boolean {
-  return response instanceof ServerResponse && request.headers.upgrade?.toLowerCase() === "websocket";
+/** Returns whether the request is a WebSocket handshake whose connection the HTTP/1 server has given up. */
+export function isWebSocketRequest(request: HttpRequest): boolean {
+  return "upgrade" in request && request.upgrade === true;
 }
 
 /** Returns the token of a WebSocket client. */
@@ -56,6 +56,7 @@ export class WebSocketCarrier implements Carrier {
   readonly #socket: WebSocket;
   #unread = "";
   #arrived = deferred();
+  #isInputNeeded = true;
 
   /** `onGone` is called when the connection has ended. */
   constructor(socket: WebSocket, onGone: (reason: StatusError) => void) {
@@ -75,6 +76,7 @@ export class WebSocketCarrier implements Carrier {
   }
 
   #receive(data: RawData): void {
+    if (!this.#isInputNeeded) return;
     // The JSON of a request may span several messages, so join them with newlines.
     this.#unread += `${data.toString()}\n`;
     if (this.#unread.length > UNREAD_CHARS) this.#socket.pause();
@@ -82,16 +84,22 @@ export class WebSocketCarrier implements Carrier {
   }
 
   async *#read(): AsyncGenerator<string> {
-    for (;;) {
-      const text = this.#unread;
-      if (text !== "") {
-        this.#unread = "";
-        if (this.#socket.isPaused) this.#socket.resume();
-        yield text;
-      } else if (this.#socket.readyState === WebSocket.OPEN) {
-        this.#arrived = deferred();
-        await this.#arrived.promise;
-      } else return;
+    try {
+      for (;;) {
+        const text = this.#unread;
+        if (text !== "") {
+          this.#unread = "";
+          if (this.#socket.isPaused) this.#socket.resume();
+          yield text;
+        } else if (this.#socket.readyState === WebSocket.OPEN) {
+          this.#arrived = deferred();
+          await this.#arrived.promise;
+        } else return;
+      }
+    } finally {
+      // Discard further messages: a paused socket would not notice when the client disconnects.
+      this.#isInputNeeded = false;
+      this.#socket.resume();
     }
   }
 
@@ -114,6 +122,10 @@ export class WebSocketCarrier implements Carrier {
   async end(error: StatusError | undefined): Promise<void> {
     if (error) await this.#write(streamErrorText(error));
     this.#socket.close(CLOSE_NORMAL);
+  }
+
+  abort(): void {
+    this.#socket.terminate();
   }
 
   /** Resolves when the operating system has accepted the message. */

@@ -1,7 +1,7 @@
 /** Hostile or broken clients: GOAWAY or a stream reset as RFC 9113 demands, never an exception, leak or hang. */
 import { Duplex } from "node:stream";
-import { describe, expect, it, vi } from "vitest";
-import { INPUT_SLICE_MS } from "../../lib/backlog.ts";
+import { beforeEach, describe, expect, it, vi } from "vitest";
+import { INPUT_SLICE_MS, inputGate } from "../../lib/backlog.ts";
 import { VirtualClock } from "../../lib/clock.ts";
 import { SeededRandom } from "../../lib/random.ts";
 import { MemoryBudget } from "../../lib/memory-budget.ts";
@@ -83,6 +83,10 @@ const STATUS_200 = [":status", "200"];
 const OK = ["grpc-status", "0"];
 const headers = (streamId: number, flags = 5) => frame(FrameType.Headers, flags, streamId, REQUEST);
 const turn = () => new Promise((resolve) => setImmediate(resolve));
+
+// The gate reads the real clock.
+const isTurnFull = vi.spyOn(inputGate, "isTurnFull");
+beforeEach(() => void isTurnFull.mockReturnValue(false));
 
 interface OpenOptions {
   readonly memory?: MemoryBudget;
@@ -485,6 +489,17 @@ describe("many streams", () => {
       Array.from({ length: 100 }, (_, n) => `a${2 * n + 1}`),
     );
     expect(handled.indexOf("b101")).toBeLessThan(handled.indexOf("a199"));
+  });
+
+  it("wait in the backlog if they arrive when the turn is full", async () => {
+    const handled: number[] = [];
+    const { wire } = open({ onRequest: ({ id }) => void handled.push(id) });
+    await send(wire, PREFACE, SETTINGS);
+    isTurnFull.mockReturnValue(true);
+    wire.push(headers(1));
+    wire.push(headers(3));
+    expect(handled).toEqual([]);
+    await vi.waitFor(() => expect(handled).toEqual([1, 3]));
   });
 
   it("release their memory when they are answered", async () => {
