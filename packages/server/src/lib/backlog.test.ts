@@ -57,3 +57,15 @@ it("small input does not wait for all connections with large input", async () =>
   await Promise.all([..."abcs"].map(handle));
   expect(order).toBe("asbc");
 });
+
+it("a caller leaves the backlog when its signal is aborted", async () => {
+  const backlog = new Backlog({ monotonicMs: () => 0 } as Clock);
+  const gone = new AbortController();
+  let order = "";
+  const all = [..."abc"].map((name) =>
+    backlog.next("connection", name === "b" ? gone.signal : undefined).then(() => (order += name)),
+  );
+  gone.abort();
+  await Promise.all(all);
+  expect(order).toBe("bac");
+});

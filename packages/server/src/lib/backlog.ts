@@ -28,10 +28,22 @@ export class Backlog {
     this.#clock = clock;
   }
 
-  /** Resolves when the caller may run its next slice. All callers with the same `connection` share its turns. */
-  next(connection: unknown): Promise<void> {
+  /**
+   * Resolves when the caller may run its next slice. All callers with the same `connection` share its turns. Also
+   * resolves when `signal` is aborted, so that cancelled requests do not pile up.
+   */
+  next(connection: unknown, signal?: AbortSignal): Promise<void> {
     return new Promise((resolve) => {
-      this.#waiting.set(connection, (this.#waiting.get(connection) ?? new Set()).add(resolve));
+      if (signal?.aborted) return resolve();
+      const callers = this.#waiting.get(connection) ?? new Set();
+      const resume = () => {
+        signal?.removeEventListener("abort", resume);
+        callers.delete(resume);
+        if (callers.size === 0) this.#waiting.delete(connection);
+        resolve();
+      };
+      signal?.addEventListener("abort", resume);
+      this.#waiting.set(connection, callers.add(resume));
       if (!this.#isRunning) void this.#run();
     });
   }
@@ -42,11 +54,9 @@ export class Backlog {
       await yieldToEventLoop();
       const untilMs = this.#clock.monotonicMs() + BACKLOG_TURN_MS;
       for (const [connection, callers] of this.#waiting) {
-        const resume = callers.values().next().value as () => void;
-        callers.delete(resume);
         this.#waiting.delete(connection);
-        if (callers.size > 0) this.#waiting.set(connection, callers);
-        resume();
+        this.#waiting.set(connection, callers);
+        callers.values().next().value?.();
         // A tick follows all pending microtasks, so the time of async handlers counts too.
         await new Promise((resolve) => process.nextTick(resolve));
         if (this.#clock.monotonicMs() >= untilMs) break;

@@ -141,7 +141,7 @@ export function startExchange(
   response.once("finish", () => request.resume());
   // Must precede the handler: no events follow if the request is already complete.
   if (stream.isRemoteEnded) request.endBody();
-  handler(request, response);
+  const handled = Promise.resolve(handler(request, response));
   stream.events = {
     onData: (bytes) => request.receive(bytes),
     onEnd: () => request.endBody(),
@@ -150,6 +150,7 @@ export function startExchange(
       // Destroy with an error, so that a truncated body never looks complete.
       request.destroy(new Error("aborted"));
       response.destroy();
+      stream.chargeUntil(handled);
     },
   };
 }

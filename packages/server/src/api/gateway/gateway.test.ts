@@ -6,6 +6,7 @@ import {
   AuthRoleListResponse,
   Code,
   type Codec,
+  Election,
   EtcdError,
   type Init,
   KV,
@@ -79,10 +80,28 @@ const watch = serve(Watch, {
   },
 });
 
+/** Receives the signal of each call that waits until its client is gone. */
+let onWaiting: (signal: AbortSignal) => void;
+async function waitForever(signal: AbortSignal): Promise<never> {
+  onWaiting(signal);
+  await once(signal, "abort");
+  throw signal.reason;
+}
+const election = serve(Election, {
+  campaign: (_, { signal }) => waitForever(signal),
+  proclaim: unimplemented,
+  leader: () => ({ kv: { value: Buffer.alloc(100 * JSON_PART_BYTES) } }),
+  async observe(requests, _out, { signal }) {
+    await requests[Symbol.asyncIterator]().next();
+    await waitForever(signal);
+  },
+  resign: unimplemented,
+});
+
 const clock = new VirtualClock();
 let sentBytes = 0;
 const gateway = createGateway({
-  services: [kv, watch],
+  services: [kv, watch, election],
   hooks: {
     sent: (_call, byteLength) => {
       sentBytes += byteLength;
@@ -445,6 +464,22 @@ describe("the JSON gateway over a WebSocket", () => {
     expect((await post("/v3/kv/put", "")).status).toBe(200);
   });
 
+  it("ends a waiting call whose client sends more messages and disconnects", async () => {
+    const waiting = deferred<AbortSignal>();
+    onWaiting = waiting.resolve;
+    const { socket } = await open("/v3/election/campaign");
+    socket.send("{}");
+    const ended = once(await waiting.promise, "abort");
+    for (let n = 0; n < 200; n++) socket.send(" ".repeat(1000));
+    socket.close();
+    await ended;
+  });
+
+  it("treats a request without `Connection: Upgrade` as a normal one", async () => {
+    const headers = { upgrade: "websocket", "sec-websocket-version": "13", "sec-websocket-key": `${"A".repeat(22)}==` };
+    expect((await post("/v3/watch", "", { method: "GET", headers })).body).toBe("Method Not Allowed\n");
+  });
+
   it("ignores upgrades to protocols other than WebSocket", async () => {
     const headers = { connection: "Upgrade, HTTP2-Settings", upgrade: "h2c", "http2-settings": "" };
     expect((await post("/v3/kv/put", '{"key":"YQ==","value":"YmJi"}', { headers })).status).toBe(200);
@@ -460,6 +495,24 @@ it("ends the call of a client that has closed its sending side", async () => {
   socket.end();
   await compactionEnded.promise;
   expect(await readText(socket)).toContain("context canceled");
+});
+
+it.each(["campaign", "observe"])("ends %s when a client that has sent too much disconnects", async (method) => {
+  const waiting = deferred<AbortSignal>();
+  onWaiting = waiting.resolve;
+  const socket = connect((server.address() as AddressInfo).port, "127.0.0.1").resume();
+  socket.write(`POST /v3/election/${method} HTTP/1.1\r\nHost: a\r\nContent-Length: 200002\r\n\r\n{}`);
+  const ended = once(await waiting.promise, "abort");
+  socket.end(" ".repeat(200_000));
+  await ended;
+});
+
+it("completes a large response for a client that closes its sending side meanwhile", async () => {
+  const socket = connect({ port: (server.address() as AddressInfo).port, host: "127.0.0.1", allowHalfOpen: true });
+  socket.write("POST /v3/election/leader HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}");
+  await once(socket, "readable");
+  socket.end();
+  expect((await readText(socket)).slice(-9)).toBe("}}\r\n0\r\n\r\n");
 });
 
 it("stop() ends streams and incomplete requests at once, and refuses new calls", async () => {

@@ -3,6 +3,8 @@
  * line, and both over WebSockets as well. Responses match grpc-gateway v1, but the gateway does not dial the member's
  * own port: it calls the same handlers directly, with the same checks.
  */
+import { ServerResponse } from "node:http";
+import type { Duplex } from "node:stream";
 import { Code, type Codec } from "@etcd-ts/client/wire";
 import { backlog } from "../../lib/backlog.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -134,6 +136,19 @@ class GatewaySink implements ResponseSink<never> {
   }
 }
 
+/**
+ * An HTTP/1 client that only closes its sending side looks like one that has disconnected. As in etcd, this ends its
+ * call, unless the response of a unary call is already being sent.
+ */
+function cancelAtEnd(socket: Duplex, response: HttpResponse, call: GatewayCall): void {
+  const onEnd = () => {
+    if (call.kind !== "unary" || !response.headersSent) call.end(canceledError());
+  };
+  socket.once("end", onEnd);
+  response.once("close", () => socket.off("end", onEnd));
+  if (!socket.readable) onEnd();
+}
+
 export function createGateway(options: GatewayOptions): Gateway {
   const { hooks } = options;
   const routes = new Map<string, Route>();
@@ -165,6 +180,11 @@ export function createGateway(options: GatewayOptions): Gateway {
     return message;
   };
 
+  async function nextSlice(call: GatewayCall): Promise<void> {
+    await backlog.next(call.peer.address, call.signal);
+    call.signal.throwIfAborted();
+  }
+
   /** Yields the request text as it arrives, until the call ends. */
   async function* textOf(carrier: Carrier, call: GatewayCall): AsyncGenerator<string> {
     const pieces = carrier.pieces[Symbol.asyncIterator]();
@@ -179,7 +199,7 @@ export function createGateway(options: GatewayOptions): Gateway {
           chars += text.length;
           if (chars < CHARS_PER_SLICE) continue;
           chars = 0;
-          await orAborted(backlog.next(call.peer.address), call.signal);
+          await nextSlice(call);
         }
       }
     } finally {
@@ -197,7 +217,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       call.chargeMemory(splitter.memoryBytes - bytesBefore);
       for (const text of texts) {
         // One read may contain thousands of requests.
-        if (count++ > 0) await backlog.next(call.peer.address);
+        if (count++ > 0) await nextSlice(call);
         yield parse(method, text, call);
       }
       if (splitter.pendingBytes > bodyBytesMax) {
@@ -311,23 +331,14 @@ export function createGateway(options: GatewayOptions): Gateway {
       if (call.kind === "unary" && !call.hasRequest) request.destroy(new Error("i/o timeout"));
     };
     const timer = options.clock.after(HTTP_BODY_TIMEOUT_MS, onSlowBody, { unref: true });
-    if (!isShort(call)) reserveConnection(request.socket, response);
-    const cancel = () => call.end(canceledError());
-    // A client that only closes its sending side looks like one that has disconnected. As in etcd, this ends its call,
-    // unless the response is already being sent.
-    const onEnd = () => {
-      if (call.kind !== "unary" || !response.headersSent) cancel();
-    };
-    const { socket } = request;
-    // Concurrent requests of a connection add a listener each; without this, Node prints a warning about a leak.
-    socket.setMaxListeners(0);
-    socket.once("end", onEnd);
-    if (!socket.readable) cancel();
     response.once("close", () => {
-      socket.off("end", onEnd);
       timer.cancel();
-      cancel();
+      call.end(canceledError());
     });
+    if (response instanceof ServerResponse) {
+      if (!isShort(call)) reserveConnection(request.socket, response);
+      cancelAtEnd(request.socket, response, call);
+    }
     return serve(route, call, new HttpCarrier(request, response, call.signal));
   };
 

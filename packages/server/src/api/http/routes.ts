@@ -166,13 +166,16 @@ function metricsRoute({ server, metrics }: HttpDeps): Route {
     return { body: Buffer.from(metrics.render(server)) };
   };
   return async (request, response) => {
+    const gone = new AbortController();
+    response.once("close", () => gone.abort());
     // All requests of one event loop turn share a scrape, which costs about 7 ms and 150 kB.
     next ??= render();
     const scrape = await next;
     const isPacked = /(?:^|,)\s*gzip\s*(?:[,;]|$)/.test(String(request.headers["accept-encoding"]));
     if (isPacked) scrape.packed ??= promisify(gzip)(scrape.body);
     const body = (isPacked && (await scrape.packed)) || scrape.body;
-    await backlog.next(request.socket);
+    await backlog.next(request.socket, gone.signal);
+    if (gone.signal.aborted) return;
     response.writeHead(200, {
       "Content-Type": METRICS_CONTENT_TYPE,
       "Content-Length": String(body.length),

@@ -441,7 +441,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     const nowMs = clock.monotonicMs();
     this.#sliceEndMs ??= nowMs + INPUT_SLICE_MS;
     if (nowMs > this.#sliceEndMs) {
-      await backlog.next(this.peer.address);
+      await backlog.next(this.peer.address, this.signal);
       this.#sliceEndMs = clock.monotonicMs() + INPUT_SLICE_MS;
     }
     this.#splitMore();

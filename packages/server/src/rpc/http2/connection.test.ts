@@ -15,6 +15,7 @@ import {
   RAPID_RESET_MS,
   RESETS_BURST,
   STREAM_COST_BYTES,
+  STREAM_QUEUE_BYTES,
   STREAMS_ENDED_PER_SLICE,
   UNSENT_BYTES_MAX,
 } from "./limits.ts";
@@ -204,6 +205,17 @@ describe("a connection ends with GOAWAY", () => {
     }
     expect(wire.goAway()?.code).toBe(ErrorCode.EnhanceYourCalm);
     expect(gone.length).toBeGreaterThanOrEqual(RESETS_BURST);
+  });
+
+  it.each([
+    ["DATA after the end", (id: number) => frame(FrameType.Data, 1, id)],
+    ["a second request", (id: number) => headers(id)],
+    ["a window update of 0", (id: number) => frame(FrameType.WindowUpdate, 0, id, Buffer.alloc(4))],
+  ])("after many resets that the client provokes with %s", async (_name, invalid) => {
+    const { wire } = open();
+    const frames = Array.from({ length: RESETS_BURST + 1 }, (_, n) => [headers(2 * n + 1), invalid(2 * n + 1)]);
+    await send(wire, PREFACE, SETTINGS, Buffer.concat(frames.flat()));
+    expect(wire.goAway()).toEqual({ code: ErrorCode.EnhanceYourCalm, reason: "too many resets" });
   });
 
   it("after a flood of SETTINGS", async () => {
@@ -449,6 +461,49 @@ describe("many streams", () => {
     expect(small.isClosed()).toBe(false);
     await send(small.wire, headers(21));
     expect(small.isClosed()).toBe(true);
+  });
+
+  it("count their headers as decoded", async () => {
+    const { wire, isClosed } = open({ memory: new MemoryBudget(6 * STREAM_COST_BYTES) });
+    // A table entry of 4,000 bytes, and 14 references to it.
+    const block = [REQUEST, Buffer.from("400178" + "7fa11e", "hex"), Buffer.alloc(4000, "a"), Buffer.alloc(14, 0xbe)];
+    await send(wire, PREFACE, SETTINGS, frame(FrameType.Headers, 5, 1, Buffer.concat(block)));
+    expect([isClosed(), wire.goAway()?.code]).toEqual([true, ErrorCode.EnhanceYourCalm]);
+  });
+
+  it("count after their reset until the handler has ended", async () => {
+    const onRequest = (stream: ServerStream): void => {
+      stream.reset(ErrorCode.InternalError);
+      stream.chargeUntil(stream.id < 10 ? Promise.resolve() : new Promise(() => {}));
+    };
+    const { wire, isClosed } = open({ memory: new MemoryBudget(3 * STREAM_COST_BYTES), onRequest });
+    await send(wire, PREFACE, SETTINGS);
+    for (let id = 1; id <= 13; id += 2) await send(wire, headers(id));
+    expect(isClosed()).toBe(false);
+    await send(wire, headers(15));
+    expect(isClosed()).toBe(true);
+  });
+
+  it("that write again when they are drained do not nest their calls", async () => {
+    const streams: ServerStream[] = [];
+    const { wire } = open({ onRequest: (stream) => void streams.push(stream) });
+    const windowOf = (hex: string) => frame(FrameType.Settings, 0, 0, Buffer.from(`0004${hex}`, "hex"));
+    const connectionWindow = frame(FrameType.WindowUpdate, 0, 0, Buffer.from("10000000", "hex"));
+    await send(wire, PREFACE, windowOf("00000000"), connectionWindow, requests(5));
+    let depth = 0;
+    const depths: number[] = [];
+    for (const stream of streams) {
+      stream.write([Buffer.alloc(STREAM_QUEUE_BYTES + 1)]);
+      Object.assign(stream.events ?? {}, {
+        onDrain() {
+          depths.push(++depth);
+          stream.write([Buffer.alloc(1)]);
+          depth--;
+        },
+      });
+    }
+    await send(wire, windowOf("10000000"));
+    expect(depths).toEqual([1, 1, 1, 1, 1]);
   });
 
   it("count the memory of their responses until they end", async () => {

@@ -118,7 +118,11 @@ export class ServerConnection {
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     socket.on("drain", () => {
       this.#writer.drained();
-      this.#multiplexer.pump();
+      try {
+        this.#multiplexer.pump();
+      } catch (error) {
+        this.#fail(error);
+      }
     });
     for (const event of ["end", "error", "close"]) socket.on(event, () => inputGate.run(this, () => this.destroy()));
     socket.resume();
@@ -181,15 +185,19 @@ export class ServerConnection {
         }
       }
     } catch (error) {
-      if (error instanceof ConnectionError) this.#leave(error.code, error.message);
-      else {
-        this.#options.onFault(error);
-        this.#leave(ErrorCode.InternalError, "internal error");
-      }
+      this.#fail(error);
       return;
     }
     // Copy the incomplete frame, so that it does not pin the whole chunk in memory.
     if (at < bytes.length) this.#pending = at === 0 ? bytes : Buffer.from(bytes.subarray(at));
+  }
+
+  #fail(error: unknown): void {
+    if (error instanceof ConnectionError) this.#leave(error.code, error.message);
+    else {
+      this.#options.onFault(error);
+      this.#leave(ErrorCode.InternalError, "internal error");
+    }
   }
 
   /** Handles the remaining frames later, so that other connections get their turn. */
@@ -265,11 +273,11 @@ export class ServerConnection {
     const stream = this.#multiplexer.streams.get(streamId);
     if (!stream) return; // reset or answered recently; these bytes were already on their way
     if (stream.isRemoteEnded) {
-      stream.reset(ErrorCode.StreamClosed);
+      this.#streamError(stream, ErrorCode.StreamClosed);
       return;
     }
     if (length > stream.receiveWindow) {
-      stream.reset(ErrorCode.FlowControlError);
+      this.#streamError(stream, ErrorCode.FlowControlError);
       return;
     }
     stream.receiveWindow -= length;
@@ -319,7 +327,7 @@ export class ServerConnection {
     const known = streams.get(streamId);
     if (known) {
       // Request trailers have no effect.
-      if (known.isRemoteEnded || !isEnd) known.reset(ErrorCode.ProtocolError);
+      if (known.isRemoteEnded || !isEnd) this.#streamError(known, ErrorCode.ProtocolError);
       else known.endRequest();
       return;
     }
@@ -334,14 +342,20 @@ export class ServerConnection {
       this.#guard.idleFrame();
       return;
     }
-    // Headers grow when they are decoded.
-    const costBytes = STREAM_COST_BYTES + 4 * block.length;
+    // Handlers may copy the headers.
+    const costBytes = STREAM_COST_BYTES + 2 * headers.sizeBytes;
     const stream = new ServerStream(streamId, this.#multiplexer, this.#lastReadMs, costBytes);
     stream.isRemoteEnded = isEnd;
     this.#multiplexer.add(stream);
     if (this.#isClosed) return;
     this.#options.onRequest(stream, headers);
     if (isEnd && !stream.isGone) stream.events?.onEnd();
+  }
+
+  /** Resets a stream after an invalid frame. Counts like a reset by the client, which it can replace (CVE-2025-8671). */
+  #streamError(stream: ServerStream, errorCode: number): void {
+    this.#guard.rapidReset();
+    stream.reset(errorCode);
   }
 
   #reset(streamId: number, payload: Buffer): void {
@@ -430,8 +444,8 @@ export class ServerConnection {
     const stream = multiplexer.streams.get(streamId);
     if (!stream) return; // closed recently
     stream.sendWindow += increment;
-    if (increment === 0) stream.reset(ErrorCode.ProtocolError);
-    else if (stream.sendWindow > WINDOW_BYTES_MAX) stream.reset(ErrorCode.FlowControlError);
+    if (increment === 0) this.#streamError(stream, ErrorCode.ProtocolError);
+    else if (stream.sendWindow > WINDOW_BYTES_MAX) this.#streamError(stream, ErrorCode.FlowControlError);
     else {
       multiplexer.waitIfReady(stream);
       multiplexer.pump();

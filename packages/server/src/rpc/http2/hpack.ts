@@ -91,6 +91,8 @@ export const DEFAULT_TABLE_BYTES = 4096;
  */
 export interface HeaderBlock {
   readonly fields: HeaderList;
+  /** Decoded size as in RFC 9113 section 6.5.2. One byte of the block can stand for a field of 4 KiB. */
+  readonly sizeBytes: number;
   /** Cache slot for the caller's parsed form of the fields; lives as long as the block. */
   memo: unknown;
 }
@@ -134,7 +136,9 @@ export class HpackDecoder {
 
   #new(block: Buffer): HeaderBlock | undefined {
     const fields = this.decode(block);
-    return fields && { fields, memo: undefined };
+    if (!fields) return undefined;
+    const sizeBytes = fields.reduce((sum, text) => sum + text.length + ENTRY_OVERHEAD_BYTES / 2, 0);
+    return { fields, sizeBytes, memo: undefined };
   }
 
   /**

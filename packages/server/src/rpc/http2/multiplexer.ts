@@ -33,6 +33,7 @@ export class Multiplexer {
   returnable = 0;
   readonly memory: MemoryAccount;
   #heldBytes = 0;
+  #isPumping = false;
   #onEmpty: (() => void) | undefined;
 
   constructor(writer: FrameWriter, guard: AbuseGuard, memory: MemoryAccount) {
@@ -100,12 +101,19 @@ export class Multiplexer {
 
   /** Sends one frame for each waiting stream in turn, while there is send window and the socket accepts data. */
   pump(): void {
-    // A stream that is added again during the loop gets its next turn after the others.
-    for (const stream of this.#waiting) {
-      if (this.sendWindow <= 0 || this.writer.isFull) break;
-      this.#waiting.delete(stream);
-      stream.sendQueued();
-      this.writer.flushIfLarge();
+    // A drained stream may write again at once. With thousands of streams, nested calls would overflow the stack.
+    if (this.#isPumping) return;
+    this.#isPumping = true;
+    try {
+      // A stream that is added again during the loop gets its next turn after the others.
+      for (const stream of this.#waiting) {
+        if (this.sendWindow <= 0 || this.writer.isFull) break;
+        this.#waiting.delete(stream);
+        stream.sendQueued();
+        this.writer.flushIfLarge();
+      }
+    } finally {
+      this.#isPumping = false;
     }
   }
 }

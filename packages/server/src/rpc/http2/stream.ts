@@ -70,6 +70,14 @@ export class ServerStream {
     this.#multiplexer.memory.charge(bytes);
   }
 
+  /** Counts the memory of a closed stream again, until its handler has released the request. */
+  chargeUntil(released: Promise<unknown>): void {
+    const { memory } = this.#multiplexer;
+    const release = () => memory.charge(-this.costBytes);
+    memory.charge(this.costBytes);
+    released.then(release, release);
+  }
+
   /** Counts the send queue in the same way until it is empty, for responses that no other stream shares. */
   chargeQueue(): void {
     const change = this.queuedBytes + this.#queue.length * PIECE_COST_BYTES - this.#queueCostBytes;
