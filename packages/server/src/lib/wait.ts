@@ -157,6 +157,8 @@ export function yieldToEventLoop(): Promise<void> {
 
 /** Destroys a stream that has not been read to its end within `timeoutMs`. */
 export function limitReadTime(stream: Readable, timeoutMs: number, clock: Clock): void {
+  // Its "close" event may be over, and the timer would keep it in memory.
+  if (stream.destroyed) return;
   const onTimeout = () => {
     if (!stream.readableEnded) stream.destroy(new Error("i/o timeout"));
   };

@@ -34,7 +34,7 @@ export {
   remoteAddressOf,
   type TlsAcceptor,
 } from "./listener.ts";
-export { reserveConnection } from "./pipelining.ts";
+export { reserveConnection, whenInputEnds } from "./pipelining.ts";
 export { type HttpHandler, type HttpRequest, type HttpResponse, type RequestTarget, requestTarget } from "./http.ts";
 export { HTTP_BODY_TIMEOUT_MS } from "./limits.ts";
 export { createRpcServer } from "./grpc/server.ts";

@@ -72,6 +72,8 @@ export class PacedSocket extends Duplex {
     this.#socket = socket;
     this.#split = split;
     this.#onFault = onFault;
+    // Each pipelined request of a piece adds a listener.
+    this.setMaxListeners(0);
     // An error only means that the client is gone, which "close" reports too.
     this.on("error", () => {});
     socket.on("data", (bytes: Buffer) => this.#receive(bytes));

@@ -1,19 +1,20 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
-import { expect, it, onTestFinished } from "vitest";
-import { systemClock } from "../lib/clock.ts";
+import { expect, it, onTestFinished, vi } from "vitest";
+import { type Clock, systemClock } from "../lib/clock.ts";
 import { silentLogger } from "../lib/log.ts";
 import { yieldToEventLoop } from "../lib/wait.ts";
+import { HTTP_BODY_TIMEOUT_MS } from "./limits.ts";
 import { OnePortListener } from "./listener.ts";
 import { PIECE_ITEMS_MAX } from "./paced-socket.ts";
-import { type Http1Handler, reserveConnection, unansweredRequests } from "./pipelining.ts";
+import { type Http1Handler, openResponses, reserveConnection } from "./pipelining.ts";
 
 const get = (path: string, headers = "") => `GET ${path} HTTP/1.1\r\nHost: a\r\n${headers}\r\n`;
 const UPGRADE = "Connection: Upgrade\r\nUpgrade: websocket\r\n";
 
 /** Returns a client's connection to `http`. */
-async function connectTo(http: Http1Handler): Promise<Socket> {
-  const listener = await OnePortListener.bind({ url: "http://127.0.0.1:0", clock: systemClock, logger: silentLogger });
+async function connectTo(http: Http1Handler, clock = systemClock): Promise<Socket> {
+  const listener = await OnePortListener.bind({ url: "http://127.0.0.1:0", clock, logger: silentLogger });
   await listener.serve({ http });
   const socket = connect({ port: listener.port, host: "127.0.0.1", allowHalfOpen: true }).on("error", () => {});
   onTestFinished(() => {
@@ -28,7 +29,7 @@ it("pipelined requests run one after the other, and only a few are parsed ahead"
   let unansweredMax = 0;
   const socket = await connectTo(async (request, response) => {
     running++;
-    unansweredMax = Math.max(unansweredMax, unansweredRequests(request.socket));
+    unansweredMax = Math.max(unansweredMax, openResponses(request.socket).length);
     await yieldToEventLoop();
     response.end(`${request.url}:${running--}`);
   });
@@ -79,4 +80,55 @@ it.each([
   socket.write(writes.at(-1) as string);
   await socket.toArray();
   expect(started).toEqual(["/ends", "/stays"]);
+});
+
+it("a WebSocket request waits for a response that has ended but is not sent yet", async () => {
+  const socket = await connectTo((request, response) => response.end(`upgrade ${Reflect.get(request, "upgrade")};`));
+  socket.write(get("/") + get("/", UPGRADE));
+  expect((await socket.toArray()).join("").match(/upgrade \w+/g)).toEqual(["upgrade false", "upgrade true"]);
+});
+
+it("a response that has ended no longer reserves its connection, even if it is not sent yet", async () => {
+  const socket = await connectTo((request, response) => {
+    if (request.url === "/stream") reserveConnection(request.socket, response);
+    response.end(request.url === "/stream" ? Buffer.alloc(16_000_000) : "next");
+  });
+  socket.end(get("/stream") + get("/"));
+  expect(String(Buffer.concat(await socket.toArray()).subarray(-4))).toBe("next");
+});
+
+it("closes a connection whose handler has stopped reading the body", async () => {
+  const socket = await connectTo(async (request, response) => {
+    for await (const _piece of request) break;
+    response.writeHead(400).end();
+  });
+  socket.write("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 999999\r\n\r\nbody");
+  expect((await socket.toArray()).join("")).toMatch(/^HTTP\/1\.1 400/);
+});
+
+it.each([
+  ["a request that was read", "POST /read HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n1"],
+  ["an incomplete request", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n1"],
+  ["a refused WebSocket request", get("/", UPGRADE)],
+])("no timer keeps %s in memory after its connection", async (_name, text) => {
+  let timers = 0;
+  const after: Clock["after"] = (ms) => {
+    const count = Number(ms === HTTP_BODY_TIMEOUT_MS);
+    timers += count;
+    return {
+      cancel() {
+        timers -= count;
+      },
+    };
+  };
+  const clock = { after } as Clock;
+  const socket = await connectTo(async (request, response) => {
+    if (request.url === "/read") await Promise.all([once(request, "close"), request.toArray()]);
+    response.end();
+  }, clock);
+  socket.write(text);
+  await once(socket, "data");
+  await yieldToEventLoop();
+  socket.destroy();
+  await vi.waitFor(() => expect(timers).toBe(0));
 });

@@ -10,30 +10,47 @@ import { PacedSocket } from "./paced-socket.ts";
 
 export type Http1Handler = (request: IncomingMessage, response: ServerResponse) => unknown;
 
-/** Number of unanswered requests of each connection. */
-const unanswered = new WeakMap<Duplex, number>();
-/** Connections whose current response may never end. */
-const reserved = new WeakSet<Duplex>();
+/** Responses of each connection that are not closed yet, in the order of their requests. */
+const responses = new WeakMap<Duplex, ServerResponse[]>();
+/** Responses that may never end. */
+const endless = new WeakSet<HttpResponse>();
 
-export function unansweredRequests(socket: Duplex): number {
-  return unanswered.get(socket) ?? 0;
+export function openResponses(socket: Duplex): readonly ServerResponse[] {
+  return responses.get(socket) ?? [];
 }
 
 /**
- * Closes the connection if another request arrives before this response is closed. That request could not be answered,
+ * Closes the connection if another request arrives before this response has ended. That request could not be answered,
  * and while it waits, the server would not notice when the client disconnects.
  */
 export function reserveConnection(socket: Duplex, response: HttpResponse): void {
-  if (unansweredRequests(socket) > 1) socket.destroy();
-  reserved.add(socket);
-  response.once("close", () => reserved.delete(socket));
+  if (openResponses(socket).length > 1) socket.destroy();
+  endless.add(response);
+}
+
+/** Calls `fn` if the client closes its sending side before the response is closed. A disconnect looks the same. */
+export function whenInputEnds(socket: Duplex, response: HttpResponse, fn: () => void): void {
+  socket.once("end", fn);
+  response.once("close", () => socket.off("end", fn));
+  if (!socket.readable) fn();
+}
+
+/** Ends a request and its connection together. Node no longer does so once the response is sent. */
+function link(request: IncomingMessage, response: ServerResponse): void {
+  const { socket } = request;
+  const onClose = () => request.destroy();
+  socket.once("close", onClose);
+  request.once("close", () => socket.off("close", onClose));
+  response.once("finish", () => {
+    // The handler has given up the body, so the connection would never be read again.
+    if (request.destroyed && !request.complete) socket.destroySoon();
+  });
 }
 
 /** Resolves when all earlier responses of the connection are sent; never if it is closed before. */
 async function turnOf(socket: Duplex, response: ServerResponse): Promise<void> {
-  // The previous response may have been sent already, and only its "close" event is missing.
   await backlog.next(socket);
-  if (reserved.has(socket)) socket.destroy();
+  if (openResponses(socket).some((open) => endless.has(open) && !open.writableEnded)) socket.destroy();
   if (response.socket) return;
   await new Promise((resolve) => response.once("socket", resolve));
   await backlog.next(socket);
@@ -43,10 +60,12 @@ async function turnOf(socket: Duplex, response: ServerResponse): Promise<void> {
 export function inOrder(handler: Http1Handler): Http1Handler {
   return (request, response) => {
     const { socket } = request;
-    const isFirst = unansweredRequests(socket) === 0;
-    unanswered.set(socket, unansweredRequests(socket) + 1);
-    response.once("close", () => unanswered.set(socket, unansweredRequests(socket) - 1));
-    if (isFirst) return handler(request, response);
+    const open = responses.get(socket) ?? [];
+    responses.set(socket, open);
+    open.push(response);
+    response.once("close", () => open.splice(open.indexOf(response), 1));
+    link(request, response);
+    if (open.length === 1) return handler(request, response);
     const turn = turnOf(socket, response);
     if (socket instanceof PacedSocket) socket.holdInput(turn);
     return turn.then(() => (socket.destroyed ? undefined : handler(request, response)));

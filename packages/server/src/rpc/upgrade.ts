@@ -5,7 +5,13 @@
  */
 import { IncomingMessage, type Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
-import { type Http1Handler, unansweredRequests } from "./pipelining.ts";
+import { type Http1Handler, openResponses } from "./pipelining.ts";
+
+/** Returns whether all requests of a connection are answered. The last response may still be on its way. */
+function isAnswered(socket: Socket): boolean {
+  const [first, second] = openResponses(socket);
+  return first === undefined || (first.writableEnded && second === undefined);
+}
 
 /** Tells Node's HTTP server, before it reads the request's body, whether the connection is upgraded. */
 export class UpgradableRequest extends IncomingMessage {
@@ -17,13 +23,13 @@ export class UpgradableRequest extends IncomingMessage {
 
   set upgrade(isUpgrade: boolean | null) {
     // The constructor of the base class calls this before the private field exists.
-    if (#isUpgrade in this) this.#isUpgrade = isUpgrade && unansweredRequests(this.socket) === 0;
+    if (#isUpgrade in this) this.#isUpgrade = isUpgrade && isAnswered(this.socket);
   }
 }
 
 export function serveWebSocketRequests(server: Server, handler: Http1Handler): void {
-  server.on("upgrade", (request: IncomingMessage, socket: Socket, head: Buffer) => {
-    if (head.length > 0) socket.unshift(head);
+  const start = (request: IncomingMessage, socket: Socket): void => {
+    if (socket.destroyed) return;
     const response = new ServerResponse(request);
     response.shouldKeepAlive = false;
     response.assignSocket(socket);
@@ -34,5 +40,11 @@ export function serveWebSocketRequests(server: Server, handler: Http1Handler): v
       socket.destroySoon();
     });
     void handler(request, response);
+  };
+  server.on("upgrade", (request: IncomingMessage, socket: Socket, head: Buffer) => {
+    if (head.length > 0) socket.unshift(head);
+    const [previous] = openResponses(socket);
+    if (previous) previous.once("close", () => start(request, socket));
+    else start(request, socket);
   });
 }

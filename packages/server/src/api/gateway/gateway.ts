@@ -4,7 +4,6 @@
  * own port: it calls the same handlers directly, with the same checks.
  */
 import { ServerResponse } from "node:http";
-import type { Duplex } from "node:stream";
 import { Code, type Codec } from "@etcd-ts/client/wire";
 import { backlog } from "../../lib/backlog.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -31,6 +30,7 @@ import {
   stoppedError,
   tooLargeMessage,
   type UnaryHandler,
+  whenInputEnds,
 } from "../../rpc/index.ts";
 import { httpError } from "../http/routes.ts";
 import { GatewayCall } from "./call.ts";
@@ -134,19 +134,6 @@ class GatewaySink implements ResponseSink<never> {
   flushHeaders(): void {
     this.#carrier.open();
   }
-}
-
-/**
- * An HTTP/1 client that only closes its sending side looks like one that has disconnected. As in etcd, this ends its
- * call, unless the response of a unary call is already being sent.
- */
-function cancelAtEnd(socket: Duplex, response: HttpResponse, call: GatewayCall): void {
-  const onEnd = () => {
-    if (call.kind !== "unary" || !response.headersSent) call.end(canceledError());
-  };
-  socket.once("end", onEnd);
-  response.once("close", () => socket.off("end", onEnd));
-  if (!socket.readable) onEnd();
 }
 
 export function createGateway(options: GatewayOptions): Gateway {
@@ -337,7 +324,10 @@ export function createGateway(options: GatewayOptions): Gateway {
     });
     if (response instanceof ServerResponse) {
       if (!isShort(call)) reserveConnection(request.socket, response);
-      cancelAtEnd(request.socket, response, call);
+      // As in etcd, this ends the call. A unary response that is already being sent is completed.
+      whenInputEnds(request.socket, response, () => {
+        if (call.kind !== "unary" || !response.headersSent) call.end(canceledError());
+      });
     }
     return serve(route, call, new HttpCarrier(request, response, call.signal));
   };

@@ -1,5 +1,5 @@
 import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, connect } from "node:net";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { systemClock } from "../../lib/clock.ts";
 import { requestTarget } from "../../rpc/index.ts";
@@ -13,6 +13,8 @@ const server = createServer((request, response) => {
     response.writeHead(500).end(String(error)),
   );
 });
+// As in the listener.
+Object.assign(server, { httpAllowHalfOpen: true });
 const routes = pprofRoutes({ clock: systemClock, argv: [], traceBytesMax: TRACE_BYTES_MAX });
 
 beforeAll(async () => {
@@ -56,4 +58,10 @@ it("only one trace runs at a time, and a client that disconnects ends its trace"
   gone.abort();
   expect(await Promise.all(long)).toContain("gone");
   while ((await statusOf()) !== 200);
+});
+
+it("a profile ends early when its client closes the connection", async () => {
+  const socket = connect({ port: (server.address() as AddressInfo).port, host: "127.0.0.1", allowHalfOpen: true });
+  socket.end("GET /debug/pprof/profile?seconds=600 HTTP/1.1\r\nHost: a\r\n\r\n");
+  expect((await socket.toArray()).join("")).toMatch(/^HTTP\/1\.1 200/);
 });

@@ -12,9 +12,10 @@
  *
  * Nothing is loaded or sampled unless these paths are enabled.
  */
+import { ServerResponse } from "node:http";
 import type { HeapProfiler, Profiler, Session } from "node:inspector";
 import type { Clock } from "../../lib/clock.ts";
-import type { HttpRequest, HttpResponse } from "../../rpc/index.ts";
+import { type HttpRequest, type HttpResponse, reserveConnection, whenInputEnds } from "../../rpc/index.ts";
 import { encodeProfile, type ProfileFunction, type ProfileSample } from "./profile-format.ts";
 import { answer, httpError, type Route, redirect, TEXT } from "./routes.ts";
 
@@ -105,6 +106,11 @@ async function pause(
 ): Promise<void> {
   const onClose = () => end.abort();
   response.once("close", onClose);
+  if (response instanceof ServerResponse) {
+    const { socket } = response.req.resume();
+    reserveConnection(socket, response);
+    whenInputEnds(socket, response, onClose);
+  }
   try {
     await clock.sleep(seconds * 1000, end.signal);
   } catch {
