@@ -204,6 +204,19 @@ describe("createTlsAcceptor()", () => {
     expect(await isPaced((await serveWith({})).port)).toBe(true);
   });
 
+  it("closes a connection that is reset right after its handshake and its request", async () => {
+    const { port } = await serveWith({ trustedCaFile: file("ca.pem") });
+    const destroy = vi.spyOn(PacedSocket.prototype, "_destroy");
+    onTestFinished(() => destroy.mockRestore());
+    const socket = net.connect(port, "127.0.0.1");
+    const secure = tls.connect({ socket, rejectUnauthorized: false, ...alice }).on("error", () => {});
+    await once(secure, "secureConnect");
+    const { localPort } = socket;
+    secure.write("GET / HTTP/1.1\r\nHost: a\r\n\r\n", () => socket.resetAndDestroy());
+    const closedPorts = () => (destroy.mock.contexts as PacedSocket[]).map(({ remotePort }) => remotePort);
+    await vi.waitFor(() => expect(closedPorts()).toContain(localPort));
+  });
+
   it("prefers HTTP/2 if the client offers both, for gRPC behind proxies that negotiate once for all requests", async () => {
     const { port } = await serveWith({});
     expect(await http2(port, { ALPNProtocols: ["http/1.1", "h2"] })).toBe("h2 true undefined");

@@ -158,6 +158,15 @@ function handshakeText(error: Error & { readonly code?: string }): string {
   return alertText(error) ?? error.message;
 }
 
+/**
+ * Closes a TCP connection that the client has reset during the handshake. Node ignores that it could not write the
+ * session tickets, and then no later write ever ends.
+ */
+function closeIfReset(secure: TLSSocket): void {
+  // The kernel knows no remote address after a reset. Unix sockets have no port.
+  if (secure.remoteFamily === undefined && secure.localPort !== undefined) secure.destroy();
+}
+
 export interface TlsAcceptorOptions {
   readonly settings: TlsListenSettings;
   readonly logger: Logger;
@@ -276,6 +285,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
         secure.off("error", onError);
         secure.off("end", onEnd);
         secure.on("error", () => {});
+        if (isDirect) setImmediate(() => closeIfReset(secure));
         // A tls.Server would reset this flag; HTTP/2 waits for it.
         (secure as unknown as { secureConnecting: boolean }).secureConnecting = false;
         try {
