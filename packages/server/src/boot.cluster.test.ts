@@ -296,10 +296,11 @@ it("any member can be asked to add, promote, update and remove members", async (
   const add = () => asked.members.add({ peerUrls: [d.url], isLearner: true }, {});
   // Refused until the members have been connected for five seconds.
   await expect(add()).rejects.toMatchObject({ kind: "Unhealthy" });
+  // On a busy machine, a change can succeed although its call fails. It is then refused when it is repeated.
   await until(() =>
     add().then(
       () => true,
-      () => false,
+      ({ kind }) => kind === "PeerURLExist",
     ),
   );
   const dId =
@@ -335,16 +336,17 @@ it("any member can be asked to add, promote, update and remove members", async (
   await until(() =>
     asked.members.promote({ id: dId }, {}).then(
       () => true,
-      () => false,
+      ({ kind }) => kind === "MemberNotLearner",
     ),
   );
   await until(() => !serverOf(d).raftView().isLearner);
-  await moveLeader(all, d);
 
   // The leader removes itself once it has been connected for long enough. The others continue, and it stops.
   let left: (string | undefined)[] = [];
-  await until(() =>
-    serverOf(d)
+  await until(async () => {
+    // A follower may learn of its removal from its peers, and stop without an answer.
+    await moveLeader(all, d);
+    return serverOf(d)
       .members.remove({ id: dId }, {})
       .then(
         ({ members }) => {
@@ -352,8 +354,8 @@ it("any member can be asked to add, promote, update and remove members", async (
           return true;
         },
         () => false,
-      ),
-  );
+      );
+  });
   expect(left).toEqual(["a", "b", "c"]);
   expect(await serverOf(d).stopped).toMatchObject({ name: "MemberRemovedError" });
   await stop(d);

@@ -5,6 +5,7 @@ import { request } from "node:https";
 import net from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { Duplex } from "node:stream";
 import tls from "node:tls";
 import * as x509 from "@peculiar/x509";
 import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
@@ -123,7 +124,8 @@ async function serveWith(change: Partial<TlsListenSettings>, alsoPlain = false) 
   });
   open.push(listener);
   await listener.serve({
-    http: (message, response) => response.end((message.socket as tls.TLSSocket).encrypted ? "secure" : "plain"),
+    http: ({ socket }, response) =>
+      setImmediate(() => response.end((socket as tls.TLSSocket).encrypted ? "secure" : "plain")),
     grpc: {
       accept: (socket, peer) => socket.end(`h2 ${peer.isTls} ${peer.commonName}`),
       stop: async () => {},
@@ -209,10 +211,23 @@ describe("createTlsAcceptor()", () => {
     const destroy = vi.spyOn(PacedSocket.prototype, "_destroy");
     onTestFinished(() => destroy.mockRestore());
     const socket = net.connect(port, "127.0.0.1");
-    const secure = tls.connect({ socket, rejectUnauthorized: false, ...alice }).on("error", () => {});
+    const held: Buffer[] = [];
+    // Holds everything after the first reply of the server, so that it arrives together with the reset.
+    const link = new Duplex({
+      read() {},
+      write(chunk, _encoding, done) {
+        if (socket.bytesRead === 0) socket.write(chunk);
+        else held.push(chunk);
+        done();
+      },
+    });
+    socket.on("data", (chunk) => link.push(chunk));
+    const secure = tls.connect({ socket: link, rejectUnauthorized: false, ...alice }).on("error", () => {});
     await once(secure, "secureConnect");
+    await new Promise((resolve) => secure.write("GET / HTTP/1.1\r\nHost: a\r\n\r\n", resolve));
+    socket.write(Buffer.concat(held));
     const { localPort } = socket;
-    secure.write("GET / HTTP/1.1\r\nHost: a\r\n\r\n", () => socket.resetAndDestroy());
+    socket.resetAndDestroy();
     const closedPorts = () => (destroy.mock.contexts as PacedSocket[]).map(({ remotePort }) => remotePort);
     await vi.waitFor(() => expect(closedPorts()).toContain(localPort));
   });
