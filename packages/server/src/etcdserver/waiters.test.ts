@@ -1,6 +1,9 @@
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { VirtualClock } from "../lib/clock.ts";
+import { yieldToEventLoop } from "../lib/wait.ts";
 import { InternalRaftRequest } from "../pb/etcdserverpb.ts";
 import { RequestIds } from "./request-ids.ts";
 import { IndexWaiters, PendingRequests } from "./waiters.ts";
@@ -49,6 +52,23 @@ describe("PendingRequests", () => {
       expect(pending.takeOwn(data[i] as Uint8Array)).toMatchObject({ requestNumber: i });
       expect(pending.resolve(i, "done")).toBe(true);
     }
+    expect(pending.size).toBe(0);
+  });
+
+  it("releases answered proposals on a follower, which gets copies of their bytes", async () => {
+    const { pending } = setUp();
+    const proposed = Array.from({ length: 10 }, (_, number) => {
+      const data = Uint8Array.of(number);
+      pending.register(number, { data, request: InternalRaftRequest.create() }, plain);
+      pending.handOver(number);
+      expect(pending.takeOwn(data.slice())).toBeUndefined();
+      pending.resolve(number, "done");
+      return new WeakRef(data);
+    });
+    await yieldToEventLoop();
+    setFlagsFromString("--expose-gc");
+    runInNewContext("gc()");
+    expect(proposed.filter((data) => data.deref())).toHaveLength(0);
     expect(pending.size).toBe(0);
   });
 

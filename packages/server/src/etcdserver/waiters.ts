@@ -5,7 +5,7 @@
 import { EtcdError } from "@etcd-ts/client/wire";
 import { assert } from "../lib/assert.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
-import { CallbackResult } from "../lib/wait.ts";
+import { CallbackResult, withEitherSignal } from "../lib/wait.ts";
 import type { InternalRaftRequest } from "../pb/etcdserverpb.ts";
 import { NUMBER_END } from "./request-ids.ts";
 
@@ -36,7 +36,7 @@ class Waiter<R, T> extends CallbackResult<T> {
 
 const FIRST_SLOTS = 64;
 
-/** Settled entries allowed at the head of the queue before it is compacted. */
+/** Empty entries allowed at the head of the queue before it is compacted. */
 const HANDED_OVER_DONE_MAX = 1024;
 
 /**
@@ -57,8 +57,8 @@ export class PendingRequests<R> {
   #first = 0;
   #span = 0;
   #size = 0;
-  /** Proposals passed to raft, in order; those before #nextOwn are done. */
-  #handedOver: Waiter<R, unknown>[] = [];
+  /** Proposals passed to raft, in order; those before #nextOwn are removed. */
+  #handedOver: (Waiter<R, unknown> | undefined)[] = [];
   #nextOwn = 0;
   #timer: Timer | undefined;
 
@@ -128,23 +128,18 @@ export class PendingRequests<R> {
   takeOwn(
     data: Uint8Array,
   ): { readonly requestNumber: number; readonly request: InternalRaftRequest | undefined } | undefined {
+    const waiter = this.#handedOver[this.#nextOwn];
+    if (waiter?.data !== data) return undefined;
+    this.#dropOldestHandedOver();
+    return waiter;
+  }
+
+  #dropOldestHandedOver(): void {
     const queue = this.#handedOver;
-    while (this.#nextOwn < queue.length) {
-      const waiter = queue[this.#nextOwn] as Waiter<R, unknown>;
-      if (waiter.data !== data) {
-        if (!waiter.isSettled) return undefined;
-        this.#nextOwn++;
-        continue;
-      }
-      if (++this.#nextOwn >= queue.length || this.#nextOwn >= HANDED_OVER_DONE_MAX) {
-        queue.splice(0, this.#nextOwn);
-        this.#nextOwn = 0;
-      }
-      return waiter;
-    }
-    queue.length = 0;
+    queue[this.#nextOwn++] = undefined;
+    if (this.#nextOwn < queue.length && this.#nextOwn < HANDED_OVER_DONE_MAX) return;
+    queue.splice(0, this.#nextOwn);
     this.#nextOwn = 0;
-    return undefined;
   }
 
   /** Returns the start time (monotonic clock) and request of a waiting proposal. */
@@ -178,6 +173,12 @@ export class PendingRequests<R> {
     if (!waiter) return undefined;
     this.#slots[requestNumber & (this.#slots.length - 1)] = undefined;
     this.#size--;
+    // Proposals that are found by ID, or are lost, leave the queue here.
+    for (;;) {
+      const oldest = this.#handedOver[this.#nextOwn];
+      if (!oldest || this.has(oldest.requestNumber)) break;
+      this.#dropOldestHandedOver();
+    }
     // Advance over the gaps, so that the ring only needs to span from the oldest to the newest waiter.
     if (requestNumber === this.#first) {
       const mask = this.#slots.length - 1;
@@ -277,7 +278,7 @@ export class IndexWaiters {
     const overdue = new AbortController();
     const timer = clock.after(limitMs, () => overdue.abort(new EtcdError("TimeoutWaitAppliedIndex")), { unref: true });
     try {
-      await this.wait(index, signal ? AbortSignal.any([signal, overdue.signal]) : overdue.signal);
+      await withEitherSignal(signal, overdue.signal, (end) => this.wait(index, end));
     } finally {
       timer.cancel();
     }

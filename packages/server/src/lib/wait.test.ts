@@ -1,8 +1,9 @@
+import { getEventListeners, once } from "node:events";
 import { PassThrough } from "node:stream";
 import { text } from "node:stream/consumers";
 import { describe, expect, it } from "vitest";
 import { VirtualClock } from "./clock.ts";
-import { CallbackResult, limitReadTime } from "./wait.ts";
+import { CallbackResult, limitReadTime, withEitherSignal } from "./wait.ts";
 
 function listenerOf(told: unknown[]) {
   return {
@@ -78,4 +79,15 @@ it("limitReadTime() destroys a stream still being read after the timeout, even i
   slow.write("b");
   clock.advance(1);
   expect(await texts[0]).toBe("i/o timeout");
+});
+
+it.each([0, 1])("withEitherSignal() passes on the reason of signal %i, and leaves no listener", async (aborted) => {
+  const sources = [new AbortController(), new AbortController()] as const;
+  const reason = withEitherSignal(sources[0].signal, sources[1].signal, async (signal) => {
+    await once(signal, "abort");
+    return signal.reason;
+  });
+  sources[aborted]?.abort("gone");
+  expect(await reason).toBe("gone");
+  expect(sources.flatMap(({ signal }) => getEventListeners(signal, "abort"))).toEqual([]);
 });

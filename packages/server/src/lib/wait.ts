@@ -112,6 +112,27 @@ export function orAborted<T>(promise: Promise<T>, signal: AbortSignal | undefine
   });
 }
 
+/**
+ * Runs `work` with a signal that is aborted together with either of the two. In Node 20, `AbortSignal.any` leaves some
+ * memory on its sources for as long as they live.
+ */
+export async function withEitherSignal<T>(
+  first: AbortSignal | undefined,
+  second: AbortSignal,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  if (!first) return work(second);
+  const either = new AbortController();
+  const onAbort = () => either.abort(first.aborted ? first.reason : second.reason);
+  if (first.aborted || second.aborted) onAbort();
+  for (const source of [first, second]) source.addEventListener("abort", onAbort);
+  try {
+    return await work(either.signal);
+  } finally {
+    for (const source of [first, second]) source.removeEventListener("abort", onAbort);
+  }
+}
+
 /** A counting semaphore; waiters are served in order of arrival. */
 export class Slots {
   #free: number;

@@ -539,10 +539,24 @@ describe("watching", () => {
       };
       stream.create({ key: bytes("k"), rangeEnd: undefined, startRevision: 1 });
     }
+    charged = 0;
     watch.catchUpSlice();
     for (const stream of streams) expect(stream.take()?.events).toHaveLength(1);
     expect(charged).toBeCloseTo(100_000, -3);
     for (const stream of streams) expect(stream.take()).toBeUndefined();
+    expect(charged).toBe(0);
+  });
+
+  it("charges a stream for the keys of a watcher until it is cancelled", async () => {
+    await using harness = await Harness.open();
+    const stream = harness.store.watch.newStream();
+    let charged = 0;
+    stream.chargeMemory = (bytes) => {
+      charged += bytes;
+    };
+    const id = stream.create({ key: bytes("a".repeat(100_000)), rangeEnd: bytes("b".repeat(100_000)) });
+    expect(charged).toBeGreaterThan(200_000);
+    stream.cancel(id);
     expect(charged).toBe(0);
   });
 
@@ -554,6 +568,7 @@ describe("watching", () => {
       charged += bytes;
     };
     stream.create({ key: bytes("k"), rangeEnd: undefined });
+    charged = 0;
     for (let i = 0; i < 2; i++) put(harness, "k", "v".repeat(100_000));
     stream.take();
     harness.clock.advance(UNREAD_CHECK_MS);

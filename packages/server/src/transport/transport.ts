@@ -1,10 +1,12 @@
 /** Transport between members: peers by ID, heartbeats on their streams, and the handler of the peer port. */
+import { setMaxListeners } from "node:events";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { LeaseTimeToLiveRequest, LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
 import { EtcdError } from "@etcd-ts/client/wire";
 import type { PeerHash, Transport } from "../etcdserver/index.ts";
 import { hexId } from "../lib/bytes.ts";
 import { isEtcdUrl } from "../lib/listen-url.ts";
+import { withEitherSignal } from "../lib/wait.ts";
 import type { Member } from "../membership/index.ts";
 import { type Message, MessageType, MessageTypeInfo } from "../pb/raftpb.ts";
 import type { StreamType } from "./codec.ts";
@@ -32,6 +34,8 @@ export class HttpTransport implements Transport {
 
   constructor(deps: TransportDeps) {
     this.#deps = deps;
+    // Each running request to a peer listens to it.
+    setMaxListeners(0, this.#stopping.signal);
     this.#client = new PeerClient({ tls: deps.tls, localAddress: deps.localAddress, timeoutMs: deps.readTimeoutMs });
     this.handler = createPeerHandler({
       deps,
@@ -185,11 +189,11 @@ export class HttpTransport implements Transport {
 
   hashKv(url: string, revision: number, signal: AbortSignal): Promise<PeerHash> {
     const { clusterId } = this.#deps.identity;
-    return this.#client.hashKv(url, revision, hexId(clusterId), this.#signal(signal));
+    return this.#untilStopped(signal, (end) => this.#client.hashKv(url, revision, hexId(clusterId), end));
   }
 
   renewLease(leaderId: bigint, leaseId: bigint, signal: AbortSignal | undefined): Promise<number | undefined> {
-    return this.#client.renewLease(this.#urls(leaderId), leaseId, this.#signal(signal));
+    return this.#untilStopped(signal, (end) => this.#client.renewLease(this.#urls(leaderId), leaseId, end));
   }
 
   leaseTimeToLive(
@@ -197,7 +201,7 @@ export class HttpTransport implements Transport {
     request: LeaseTimeToLiveRequest,
     signal: AbortSignal | undefined,
   ): Promise<LeaseTimeToLiveResponse | undefined> {
-    return this.#client.leaseTimeToLive(this.#urls(leaderId), request, this.#signal(signal));
+    return this.#untilStopped(signal, (end) => this.#client.leaseTimeToLive(this.#urls(leaderId), request, end));
   }
 
   promoteMember(
@@ -207,11 +211,11 @@ export class HttpTransport implements Transport {
   ): Promise<readonly Member[]> {
     const urls = this.#urls(leaderId);
     if (urls.length === 0) return Promise.reject(new EtcdError("NoLeader"));
-    return this.#client.promoteMember(urls, memberId, { signal: this.#signal(signal), token });
+    return this.#untilStopped(signal, (end) => this.#client.promoteMember(urls, memberId, { signal: end, token }));
   }
 
-  #signal(signal: AbortSignal | undefined): AbortSignal {
-    return signal ? AbortSignal.any([signal, this.#stopping.signal]) : this.#stopping.signal;
+  #untilStopped<T>(signal: AbortSignal | undefined, ask: (end: AbortSignal) => Promise<T>): Promise<T> {
+    return withEitherSignal(signal, this.#stopping.signal, ask);
   }
 
   async stop(): Promise<void> {

@@ -14,7 +14,16 @@ import {
 import { equalBytes, prefixEnd } from "../../lib/bytes.ts";
 import { SharedMessage, type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
-import { asUnknown, createdAt, createOrGet, keyUnder, LocalClient, prefixOf, rangeOf } from "./local-client.ts";
+import {
+  asUnknown,
+  chargeWaitingCall,
+  createdAt,
+  createOrGet,
+  keyUnder,
+  LocalClient,
+  prefixOf,
+  rangeOf,
+} from "./local-client.ts";
 
 /** Returns a transaction that changes the value of a leader key, or deletes it, if its owner is still the leader. */
 export function ifStillLeader(
@@ -51,6 +60,7 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
   return serve(Election, {
     campaign: (request, call) =>
       asUnknown(async () => {
+        chargeWaitingCall(call, request.name.length + request.value.length);
         const client = new LocalClient(server, callerOf(call));
         const lease = await client.session(request.lease);
         const prefix = prefixOf(request.name);
@@ -102,6 +112,7 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
           if (!out.write(message)) await out.drained();
         };
         for await (const request of requests) {
+          chargeWaitingCall(call, request.name.length);
           const prefix = prefixOf(request.name);
           while (!call.signal.aborted) {
             const now = await client.oldest(prefix);

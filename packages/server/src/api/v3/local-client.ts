@@ -22,11 +22,19 @@ import {
 import { decodeAnswer, type EtcdServer, type RequestContext } from "../../etcdserver/index.ts";
 import { concatBytes, prefixEnd, utf8Bytes } from "../../lib/bytes.ts";
 import { checkTxnRequest } from "../../mvcc/index.ts";
-import { StatusError, statusOf } from "../../rpc/index.ts";
+import { type CallContext, StatusError, statusOf } from "../../rpc/index.ts";
 import { watchLocally } from "./watch.ts";
 
 /** TTL of a lease that is granted for a caller without one. */
 const SESSION_TTL_SECONDS = 60;
+
+/** Copies of its name and value that a waiting call holds at most: in the request, keys, ranges and the watcher. */
+const COPIES_PER_CALL = 8;
+
+/** Charges the client of a call that may wait for ever. */
+export function chargeWaitingCall(call: CallContext, requestBytes: number): void {
+  call.chargeMemory?.(COPIES_PER_CALL * requestBytes);
+}
 
 /** Converts all errors to Unknown, as these two services do in etcd. */
 export async function asUnknown<T>(work: () => Promise<T>): Promise<T> {

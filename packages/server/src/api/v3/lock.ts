@@ -3,12 +3,13 @@ import { EtcdError, Lock } from "@etcd-ts/client/wire";
 import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
-import { asUnknown, createOrGet, keyUnder, LocalClient, prefixOf, rangeOf } from "./local-client.ts";
+import { asUnknown, chargeWaitingCall, createOrGet, keyUnder, LocalClient, prefixOf, rangeOf } from "./local-client.ts";
 
 export function lockService({ server }: ApiDeps): ServiceRegistration {
   return serve(Lock, {
     lock: (request, call) =>
       asUnknown(async () => {
+        chargeWaitingCall(call, request.name.length);
         const client = new LocalClient(server, callerOf(call));
         const lease = await client.session(request.lease);
         const prefix = prefixOf(request.name);

@@ -115,6 +115,11 @@ class Outbox {
   }
 }
 
+/** Approximate memory of a watcher without its keys. */
+const WATCHER_COST_BYTES = 512;
+
+const costOf = ({ start, end }: Watcher): number => WATCHER_COST_BYTES + start.length + (end?.length ?? 0);
+
 /** Watch ID for progress of all watchers of a stream. */
 const ALL_WATCHERS = -1n;
 
@@ -184,6 +189,7 @@ export class WatchStream {
     });
     this.#watchers.set(id, watcher);
     this.#hub.add(watcher);
+    this.chargeMemory?.(costOf(watcher));
     // A queued progress response for the stream would also cover the new watcher, which may still have events to come.
     if (this.#outbox.size > 0 && this.#outbox.dropFor(ALL_WATCHERS)) this.requestProgressAll();
     return id;
@@ -206,6 +212,7 @@ export class WatchStream {
     this.#victims.delete(watcher);
     this.#hub.remove(watcher);
     this.#outbox.dropFor(watchId);
+    this.chargeMemory?.(-costOf(watcher));
     return true;
   }
 
