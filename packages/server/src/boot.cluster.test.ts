@@ -140,9 +140,15 @@ async function get(server: Server, key: string): Promise<string | undefined> {
   return kvs[0] && utf8Text(kvs[0].value);
 }
 
-/** Resolves when the condition holds; the test timeout limits the wait. */
+const UNTIL_MS = 60_000;
+
+/** Resolves when the condition holds. Fails before the test's timeout, which would not name the place. */
 async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await condition())) await systemClock.sleep(20);
+  const endMs = systemClock.monotonicMs() + UNTIL_MS;
+  while (!(await condition())) {
+    if (systemClock.monotonicMs() > endMs) throw new Error(`still false: ${condition}`);
+    await systemClock.sleep(20);
+  }
 }
 
 const serverOf = (place: Place): Server => (place.member as RunningMember).server;
@@ -293,6 +299,13 @@ it("any member can be asked to add, promote, update and remove members", async (
   await Promise.all(three.map((place) => start(place, three)));
   await moveLeader(three, a);
   const asked = serverOf(b);
+  // A follower can apply a change before the leader does. Until then the leader drops the next one, as in etcd, and a
+  // call without a deadline waits for ever.
+  const appliedEverywhere = () =>
+    until(() => {
+      const running = all.filter(({ member }) => member);
+      return new Set(running.map((place) => serverOf(place).raftView().appliedIndex)).size === 1;
+    });
   const add = () => asked.members.add({ peerUrls: [d.url], isLearner: true }, {});
   // Refused until the members have been connected for five seconds.
   await expect(add()).rejects.toMatchObject({ kind: "Unhealthy" });
@@ -305,9 +318,11 @@ it("any member can be asked to add, promote, update and remove members", async (
   );
   const dId =
     (await asked.members.list({ linearizable: true }, {})).members.find(({ isLearner }) => isLearner)?.id ?? 0n;
+  await appliedEverywhere();
   await expect(asked.members.add({ peerUrls: [a.url], isLearner: false }, {})).rejects.toMatchObject({
     kind: "PeerURLExist",
   });
+  await appliedEverywhere();
   await expect(asked.members.add({ peerUrls: ["http://127.0.0.1:1"], isLearner: true }, {})).rejects.toMatchObject({
     kind: "TooManyLearners",
   });
@@ -324,13 +339,16 @@ it("any member can be asked to add, promote, update and remove members", async (
   });
 
   // Changing the URLs does not turn a learner into a voter.
+  await appliedEverywhere();
   const moved = await asked.members.update({ id: dId, peerUrls: [d.url, "http://127.0.0.1:1"] }, {});
   expect(moved.members.find(({ id }) => id === dId)).toMatchObject({
     isLearner: true,
     peerUrls: [d.url, "http://127.0.0.1:1"],
   });
+  await appliedEverywhere();
   await asked.members.update({ id: dId, peerUrls: [d.url] }, {});
 
+  await appliedEverywhere();
   await start(d, all, { isNewCluster: false });
   expect(serverOf(d).raftView().isLearner).toBe(true);
   await until(() =>
@@ -340,6 +358,7 @@ it("any member can be asked to add, promote, update and remove members", async (
     ),
   );
   await until(() => !serverOf(d).raftView().isLearner);
+  await appliedEverywhere();
 
   // The leader removes itself once it has been connected for long enough. The others continue, and it stops.
   let left: (string | undefined)[] = [];
@@ -361,6 +380,7 @@ it("any member can be asked to add, promote, update and remove members", async (
   await stop(d);
   await until(() => three.some((place) => serverOf(place).raftView().isLeader));
   await put(serverOf(c), "after", "removal");
+  await appliedEverywhere();
   const updated = await serverOf(c).members.update(
     { id: serverOf(c).member.id, peerUrls: [c.url, "http://127.0.0.1:1"] },
     {},
