@@ -11,7 +11,7 @@ export const TCP_KEEP_ALIVE_MS = 15_000;
 export const TLS_HANDSHAKE_TIMEOUT_MS = 30_000;
 /**
  * Unfinished handshakes of one port that TLS reads directly from the socket. They can all continue in the same turn of
- * the event loop, at 1-2 ms each. Further connections are paced.
+ * the event loop, at 1-2 ms each. Further connections are read through a PacedSocket.
  */
 export const DIRECT_HANDSHAKES_MAX = 128;
 /** Lifetime of a resumable TLS session. The certificate's expiry is not checked again within this time. */

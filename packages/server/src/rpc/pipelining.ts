@@ -35,20 +35,23 @@ export function whenInputEnds(socket: Duplex, response: HttpResponse, fn: () => 
   if (!socket.readable) fn();
 }
 
-/** Ends a request and its connection together. Node no longer does so once the response is sent. */
-function link(request: IncomingMessage, response: ServerResponse): void {
+/**
+ * Destroys the request when its connection closes, and closes the connection if the request's body is abandoned. Node
+ * does neither once the response is sent.
+ */
+function closeTogether(request: IncomingMessage, response: ServerResponse): void {
   const { socket } = request;
   const onClose = () => request.destroy();
   socket.once("close", onClose);
   request.once("close", () => socket.off("close", onClose));
   response.once("finish", () => {
-    // The handler has given up the body, so the connection would never be read again.
+    // The handler has stopped reading the body, so the connection would never be read again.
     if (request.destroyed && !request.complete) socket.destroySoon();
   });
 }
 
 /** Resolves when all earlier responses of the connection are sent; never if it is closed before. */
-async function turnOf(socket: Duplex, response: ServerResponse): Promise<void> {
+async function waitForEarlierResponses(socket: Duplex, response: ServerResponse): Promise<void> {
   await backlog.next(socket);
   if (openResponses(socket).some((open) => endless.has(open) && !open.writableEnded)) socket.destroy();
   if (response.socket) return;
@@ -64,9 +67,9 @@ export function inOrder(handler: Http1Handler): Http1Handler {
     responses.set(socket, open);
     open.push(response);
     response.once("close", () => open.splice(open.indexOf(response), 1));
-    link(request, response);
+    closeTogether(request, response);
     if (open.length === 1) return handler(request, response);
-    const turn = turnOf(socket, response);
+    const turn = waitForEarlierResponses(socket, response);
     if (socket instanceof PacedSocket) socket.holdInput(turn);
     return turn.then(() => (socket.destroyed ? undefined : handler(request, response)));
   };

@@ -248,7 +248,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
   return {
     refusePlain: (raw) => reject(raw, undefined, "tls: first record does not look like a TLS handshake"),
     accept(raw, onSecure) {
-      // Paced input costs about 20% of the request rate, so clients that must present a certificate are spared.
+      // PacedSocket costs about 20% of the request rate, so it is avoided where clients must present a certificate.
       const isDirect = wantsCertificate && directHandshakes.size < DIRECT_HANDSHAKES_MAX;
       if (isDirect) {
         directHandshakes.add(raw);

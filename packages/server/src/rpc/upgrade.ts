@@ -1,7 +1,7 @@
 /**
  * WebSocket requests on an HTTP server. They go to the same handler as all others, which may answer them or take over
  * the connection. Upgrade requests for any other protocol are served as normal requests, because some clients offer
- * HTTP/2 that way. So is a WebSocket request behind an unanswered one, whose response still needs the connection.
+ * HTTP/2 that way. A WebSocket request behind an unanswered request is also served as a normal one.
  */
 import { IncomingMessage, type Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";

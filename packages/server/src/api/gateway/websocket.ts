@@ -16,7 +16,7 @@ const UNREAD_PONG_BYTES = 1024 * 1024;
 
 const CLOSE_NORMAL = 1000;
 
-/** Returns whether the request is a WebSocket handshake whose connection the HTTP/1 server has given up. */
+/** Returns whether the request is a WebSocket handshake whose connection Node no longer parses as HTTP/1. */
 export function isWebSocketRequest(request: HttpRequest): boolean {
   return "upgrade" in request && request.upgrade === true;
 }

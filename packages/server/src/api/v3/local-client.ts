@@ -31,7 +31,7 @@ const SESSION_TTL_SECONDS = 60;
 /** Copies of its name and value that a waiting call holds at most: in the request, keys, ranges and the watcher. */
 const COPIES_PER_CALL = 8;
 
-/** Charges the client of a call that may wait for ever. */
+/** Counts the request of a call that may wait forever towards its client's memory budget. */
 export function chargeWaitingCall(call: CallContext, requestBytes: number): void {
   call.chargeMemory?.(COPIES_PER_CALL * requestBytes);
 }
