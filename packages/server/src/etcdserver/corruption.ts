@@ -15,6 +15,7 @@ import { hexId } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { goDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
+import { withEitherSignal } from "../lib/wait.ts";
 import type { Member } from "../membership/index.ts";
 
 /** Hash of a member's history up to a revision, with the member's revisions. */
@@ -253,8 +254,7 @@ async function ask(
     unref: true,
   });
   try {
-    const end = signal ? AbortSignal.any([signal, overdue.signal]) : overdue.signal;
-    return await deps.peerHashKv(url, revision, end);
+    return await withEitherSignal(signal, overdue.signal, (end) => deps.peerHashKv(url, revision, end));
   } finally {
     timer.cancel();
   }

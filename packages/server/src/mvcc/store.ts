@@ -34,7 +34,7 @@ import {
   writeScheduledCompactRevision,
 } from "../storage/index.ts";
 import { type Client, laterSlices, oneSlice, runSlices, type Slices } from "../lib/slices.ts";
-import { deferred, orAborted, Slots, yieldToEventLoop } from "../lib/wait.ts";
+import { deferred, orAborted, Slots, yieldToEventLoop, withEitherSignal } from "../lib/wait.ts";
 import { removeCompacted } from "./compaction.ts";
 import { COUNT_BLOCK_KEYS } from "./counts.ts";
 import { hashAll, hashKeyTable } from "./hash.ts";
@@ -419,7 +419,7 @@ export class MvccStore {
   async #waitForReaders(revision: number, signal: AbortSignal): Promise<void> {
     const overdue = new AbortController();
     const timer = this.#clock.after(COMPACTION_WAIT_MS, () => overdue.abort());
-    const ended = this.reads.untilNoneBefore(revision, AbortSignal.any([signal, overdue.signal]));
+    const ended = withEitherSignal(signal, overdue.signal, (end) => this.reads.untilNoneBefore(revision, end));
     await ended.catch(() => signal.throwIfAborted());
     timer.cancel();
   }
