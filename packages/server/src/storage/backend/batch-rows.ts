@@ -102,13 +102,18 @@ export class BatchRows {
     // Most tables of most batches are already sorted without duplicates, because revisions ascend.
     if (this.#isAscending(rows)) return rows;
     this.#sort(rows, 0);
+    return rows.subarray(0, this.#dropOverwritten(rows));
+  }
+
+  /** Moves the last of each run of equal keys to the front. Returns their number. */
+  #dropOverwritten(rows: Int32Array): number {
     let kept = 0;
     for (let i = 0; i < rows.length; i++) {
       const row = rows[i] as number;
       if (i + 1 < rows.length && this.#compare(row, rows[i + 1] as number) === 0) continue;
       rows[kept++] = row;
     }
-    return rows.subarray(0, kept);
+    return kept;
   }
 
   #compare(a: number, b: number): number {
@@ -144,18 +149,29 @@ export class BatchRows {
       rows.sort((a, b) => this.#compare(a, b) || a - b);
       return;
     }
-    const { bytes } = this;
     const words = new BigUint64Array(count);
     const halves = new Uint32Array(words.buffer);
-    for (let i = 0; i < count; i++) {
-      const row = rows[i] as number;
-      const length = this.keyBytes[row] as number;
-      const at = this.keyAt[row] as number;
-      const byte = (offset: number): number => (from + offset < length ? (bytes[at + from + offset] as number) : 0);
-      halves[2 * i + HIGH] = (byte(0) << 24) | (byte(1) << 16) | (byte(2) << 8) | byte(3);
-      halves[2 * i + LOW] = (byte(4) << 24) | i;
-    }
+    this.#writeWords(rows, from, halves);
     words.sort();
+    this.#reorder(rows, from, halves);
+  }
+
+  /** Writes the integer of each row, with its key bytes at `from`. */
+  #writeWords(rows: Int32Array, from: number, halves: Uint32Array): void {
+    for (let i = 0; i < rows.length; i++) {
+      const row = rows[i] as number;
+      const length = (this.keyBytes[row] as number) - from;
+      const at = (this.keyAt[row] as number) + from;
+      let prefix = 0;
+      for (let n = 0; n < 4; n++) prefix = (prefix << 8) | (n < length ? (this.bytes[at + n] as number) : 0);
+      halves[2 * i + HIGH] = prefix;
+      halves[2 * i + LOW] = (length > 4 ? (this.bytes[at + 4] as number) << 24 : 0) | i;
+    }
+  }
+
+  /** Puts the rows in the order of their sorted integers, and sorts each run of rows with the same five bytes. */
+  #reorder(rows: Int32Array, from: number, halves: Uint32Array): void {
+    const count = rows.length;
     const before = rows.slice();
     let runStart = 0;
     for (let i = 0; i < count; i++) {
