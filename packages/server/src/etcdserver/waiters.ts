@@ -128,10 +128,15 @@ export class PendingRequests<R> {
   takeOwn(
     data: Uint8Array,
   ): { readonly requestNumber: number; readonly request: InternalRaftRequest | undefined } | undefined {
-    const waiter = this.#handedOver[this.#nextOwn];
+    const waiter = this.#oldestHandedOver();
     if (waiter?.data !== data) return undefined;
     this.#dropOldestHandedOver();
     return waiter;
+  }
+
+  #oldestHandedOver(): Waiter<R, unknown> | undefined {
+    // Reading beyond the end would make V8 discard the optimized code of the whole apply loop.
+    return this.#nextOwn < this.#handedOver.length ? this.#handedOver[this.#nextOwn] : undefined;
   }
 
   #dropOldestHandedOver(): void {
@@ -175,7 +180,7 @@ export class PendingRequests<R> {
     this.#size--;
     // Proposals that are found by ID, or are lost, leave the queue here.
     for (;;) {
-      const oldest = this.#handedOver[this.#nextOwn];
+      const oldest = this.#oldestHandedOver();
       if (!oldest || this.has(oldest.requestNumber)) break;
       this.#dropOldestHandedOver();
     }

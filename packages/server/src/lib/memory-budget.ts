@@ -14,40 +14,50 @@ export interface MemoryAccount {
   close(): void;
 }
 
-interface Usage {
-  bytes: number;
-  isOpen: boolean;
-  readonly onEvicted: () => void;
+/** State that the accounts of a budget share. */
+interface Pool {
+  bytesLeft: number;
+  readonly accounts: Set<Account>;
+}
+
+class Account implements MemoryAccount {
+  readonly #pool: Pool;
+  readonly #onEvicted: () => void;
+  #bytes = 0;
+  #isOpen = true;
+
+  constructor(pool: Pool, onEvicted: () => void) {
+    this.#pool = pool;
+    this.#onEvicted = onEvicted;
+    pool.accounts.add(this);
+  }
+
+  charge(bytes: number): void {
+    if (!this.#isOpen) return;
+    this.#bytes += bytes;
+    this.#pool.bytesLeft -= bytes;
+    if (this.#pool.bytesLeft >= 0) return;
+    let largest: Account = this;
+    for (const other of this.#pool.accounts) if (other.#bytes > largest.#bytes) largest = other;
+    largest.close();
+    largest.#onEvicted();
+  }
+
+  close(): void {
+    if (this.#pool.accounts.delete(this)) this.#pool.bytesLeft += this.#bytes;
+    this.#isOpen = false;
+  }
 }
 
 export class MemoryBudget {
-  readonly #usages = new Set<Usage>();
-  #bytesLeft: number;
+  readonly #pool: Pool;
 
   constructor(bytesMax: number) {
-    this.#bytesLeft = bytesMax;
+    this.#pool = { bytesLeft: bytesMax, accounts: new Set() };
   }
 
   open(onEvicted: () => void): MemoryAccount {
-    const usage: Usage = { bytes: 0, isOpen: true, onEvicted };
-    this.#usages.add(usage);
-    return { charge: (bytes) => this.#charge(usage, bytes), close: () => this.#close(usage) };
-  }
-
-  #charge(usage: Usage, bytes: number): void {
-    if (!usage.isOpen) return;
-    usage.bytes += bytes;
-    this.#bytesLeft -= bytes;
-    if (this.#bytesLeft >= 0) return;
-    let largest = usage;
-    for (const other of this.#usages) if (other.bytes > largest.bytes) largest = other;
-    this.#close(largest);
-    largest.onEvicted();
-  }
-
-  #close(usage: Usage): void {
-    if (this.#usages.delete(usage)) this.#bytesLeft += usage.bytes;
-    usage.isOpen = false;
+    return new Account(this.#pool, onEvicted);
   }
 }
 

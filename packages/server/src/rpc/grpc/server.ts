@@ -23,15 +23,22 @@ const TIMEOUT_UNIT_MS: Readonly<Record<string, number>> = {
 
 class HeaderMetadata implements CallMetadata {
   readonly #headers: HeaderList;
+  /** The last lookup, which the next call with the same headers usually repeats. */
+  #name: string | undefined;
+  #value: string | undefined;
 
   constructor(headers: HeaderList) {
     this.#headers = headers;
   }
 
   get(name: string): string | undefined {
+    if (name === this.#name) return this.#value;
     const headers = this.#headers;
-    for (let i = 0; i < headers.length; i += 2) if (headers[i] === name) return headers[i + 1];
-    return undefined;
+    let at = 0;
+    while (at < headers.length && headers[at] !== name) at += 2;
+    this.#name = name;
+    this.#value = at < headers.length ? headers[at + 1] : undefined;
+    return this.#value;
   }
 }
 

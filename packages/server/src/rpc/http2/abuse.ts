@@ -19,6 +19,7 @@ class Budget {
   readonly #clock: Clock;
   #left: number;
   #at: number;
+  #earned = 0;
 
   constructor(burst: number, perSecond: number, clock: Clock) {
     this.#burst = burst;
@@ -28,7 +29,10 @@ class Budget {
     this.#at = clock.monotonicMs();
   }
 
-  take(cost: number): boolean {
+  /** `earned`: total of the tokens that the client has earned in addition to those that come with time. */
+  take(cost: number, earned: number): boolean {
+    this.#left = Math.min(this.#burst, this.#left + earned - this.#earned);
+    this.#earned = earned;
     if (this.#left < cost) {
       const now = this.#clock.monotonicMs();
       this.#left = Math.min(this.#burst, this.#left + (now - this.#at) * this.#perMs);
@@ -38,10 +42,6 @@ class Budget {
     this.#left -= cost;
     return true;
   }
-
-  give(): void {
-    if (this.#left < this.#burst) this.#left++;
-  }
 }
 
 /** Counts the frames of one client. Its methods throw a {@link ConnectionError} when a limit is exceeded. */
@@ -50,6 +50,7 @@ export class AbuseGuard {
   readonly #pingMinTimeMs: number;
   readonly #resets: Budget;
   readonly #idleFrames: Budget;
+  #answers = 0;
   #pingStrikes = 0;
   #lastPingMs = Number.NEGATIVE_INFINITY;
 
@@ -63,18 +64,18 @@ export class AbuseGuard {
 
   /** Counts a frame without progress. */
   idleFrame(cost = 1): void {
-    if (!this.#idleFrames.take(cost)) throw new ConnectionError(ErrorCode.EnhanceYourCalm, "too many control frames");
+    if (!this.#idleFrames.take(cost, this.#answers))
+      throw new ConnectionError(ErrorCode.EnhanceYourCalm, "too many control frames");
   }
 
   /** Counts a request that was reset right after it was sent. */
   rapidReset(): void {
-    if (!this.#resets.take(1)) throw new ConnectionError(ErrorCode.EnhanceYourCalm, "too many resets");
+    if (!this.#resets.take(1, this.#answers)) throw new ConnectionError(ErrorCode.EnhanceYourCalm, "too many resets");
   }
 
   /** Each answered request allows one more frame and reset. */
   answered(): void {
-    this.#resets.give();
-    this.#idleFrames.give();
+    this.#answers++;
   }
 
   /** Counts pings as grpc-go does: one sent too early is a strike, and a response since the last one resets them. */

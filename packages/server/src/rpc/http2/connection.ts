@@ -39,6 +39,7 @@ import {
   WINDOW_RETURN_BYTES,
 } from "./limits.ts";
 import { Multiplexer } from "./multiplexer.ts";
+import { readDirectly } from "./socket-reader.ts";
 import { ServerStream } from "./stream.ts";
 import { traceHeaders } from "./trace.ts";
 import { FrameWriter } from "./writer.ts";
@@ -115,7 +116,7 @@ export class ServerConnection {
       if (!this.#hasSettings) this.destroy();
     };
     this.#timer = clock.after(HANDSHAKE_TIMEOUT_MS, onTimeout, { unref: true });
-    socket.on("data", (chunk: Buffer) => this.#receive(chunk));
+    readDirectly(socket, (chunk) => this.#receive(chunk));
     socket.on("drain", () => {
       this.#writer.drained();
       try {

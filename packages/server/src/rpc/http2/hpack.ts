@@ -97,13 +97,19 @@ export interface HeaderBlock {
   memo: unknown;
 }
 
+interface DecodedBlock extends HeaderBlock {
+  /** Bytes of a cached block, with one char per byte. */
+  readonly encoded: string;
+}
+
 /** Longer blocks are not cached, ... */
 const REMEMBERED_BYTES_MAX = 64;
 /** ... nor are more blocks than this; well-behaved clients use a few. */
 const REMEMBERED_MAX = 64;
 
 export class HpackDecoder {
-  readonly #remembered = new Map<string, HeaderBlock>();
+  /** A list, because a client uses so few blocks that comparing them is faster than hashing. */
+  readonly #remembered: DecodedBlock[] = [];
   readonly #tableBytesMax: number;
   readonly #listBytesMax: number;
   /** Dynamic table, newest entry last. Entries before #first are evicted and removed later in bulk. */
@@ -124,21 +130,18 @@ export class HpackDecoder {
 
   /** Like {@link decode}, but caches blocks. */
   read(block: Buffer): HeaderBlock | undefined {
-    if (block.length > REMEMBERED_BYTES_MAX) return this.#new(block);
-    const name = block.toString("latin1", 0, block.length);
-    const known = this.#remembered.get(name);
-    if (known) return known;
-    const isReferences = areReferences(block);
-    const decoded = this.#new(block);
-    if (isReferences && decoded && this.#remembered.size < REMEMBERED_MAX) this.#remembered.set(name, decoded);
+    if (block.length > REMEMBERED_BYTES_MAX || !areReferences(block)) return this.#new(block, "");
+    for (const known of this.#remembered) if (isEncodedAs(known.encoded, block)) return known;
+    const decoded = this.#new(block, block.toString("latin1"));
+    if (decoded && this.#remembered.length < REMEMBERED_MAX) this.#remembered.push(decoded);
     return decoded;
   }
 
-  #new(block: Buffer): HeaderBlock | undefined {
+  #new(block: Buffer, encoded: string): DecodedBlock | undefined {
     const fields = this.decode(block);
     if (!fields) return undefined;
     const sizeBytes = fields.reduce((sum, text) => sum + text.length + ENTRY_OVERHEAD_BYTES / 2, 0);
-    return { fields, sizeBytes, memo: undefined };
+    return { fields, sizeBytes, memo: undefined, encoded };
   }
 
   /**
@@ -175,7 +178,7 @@ export class HpackDecoder {
         const size = this.#integer(5);
         if (size > this.#tableBytesMax) throw new HpackError("a table larger than allowed");
         this.#tableLimit = size;
-        this.#remembered.clear();
+        this.#remembered.length = 0;
         this.#evict(0);
         continue;
       } else {
@@ -231,7 +234,7 @@ export class HpackDecoder {
   }
 
   #add(name: string, value: string): void {
-    this.#remembered.clear();
+    this.#remembered.length = 0;
     const bytes = name.length + value.length + ENTRY_OVERHEAD_BYTES;
     this.#evict(bytes);
     if (bytes > this.#tableLimit) return;
@@ -262,6 +265,12 @@ function areReferences(block: Buffer): boolean {
     const byte = block[i] as number;
     if (byte < 0x80 || byte === 0xff) return false;
   }
+  return true;
+}
+
+function isEncodedAs(encoded: string, block: Buffer): boolean {
+  if (encoded.length !== block.length) return false;
+  for (let i = 0; i < encoded.length; i++) if (encoded.charCodeAt(i) !== block[i]) return false;
   return true;
 }
 

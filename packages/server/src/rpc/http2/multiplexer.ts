@@ -56,7 +56,7 @@ export class Multiplexer {
   remove(stream: ServerStream): void {
     this.memory.charge(-stream.costBytes);
     this.streams.delete(stream.id);
-    this.#waiting.delete(stream);
+    if (this.#waiting.size > 0) this.#waiting.delete(stream);
     if (this.streams.size === 0) this.#onEmpty?.();
   }
 
