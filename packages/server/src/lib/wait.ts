@@ -164,6 +164,16 @@ export class Slots {
     }
   }
 
+  /** Runs `work` in a slot. */
+  async run<T>(signal: AbortSignal | undefined, work: () => Promise<T>): Promise<T> {
+    await this.enter(signal);
+    try {
+      return await work();
+    } finally {
+      this.leave();
+    }
+  }
+
   leave(): void {
     const next = this.#waiting.shift();
     if (next) next.resolve();

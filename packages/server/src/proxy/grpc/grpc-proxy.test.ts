@@ -18,7 +18,9 @@ import { FakeServer, type FakeStream, Status } from "../../../../client/src/test
 import { systemClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { systemRandom } from "../../lib/random.ts";
+import { deferred } from "../../lib/wait.ts";
 import { runGrpcProxy } from "./index.ts";
+import { FORWARDED_PER_CONNECTION_MAX } from "./limits.ts";
 
 async function run(args: readonly string[]) {
   let [stdout, stderr] = ["", ""];
@@ -236,6 +238,36 @@ describe("etcd grpc-proxy", () => {
     streams[0]?.send({ header: { revision: 12 }, events: [put(12)] });
     expect(await old()).toEqual(["put 12"]);
     expect([await current(), await current()]).toEqual([["put 11"], ["put 12"]]);
+  });
+
+  it("chooses an ID for each of several watches on one stream", async () => {
+    await using member = await FakeServer.start();
+    acceptWatches(member);
+    using proxy = await openProxy(member);
+    const stream = await proxy.client.duplex(Watch.methods.watch);
+    for (const key of ["a", "b"]) stream.write({ requestUnion: { kind: "createRequest", value: { key: bytes(key) } } });
+    const responses = stream[Symbol.asyncIterator]();
+    for (const watchId of [0n, 1n]) expect((await responses.next()).value).toMatchObject({ watchId, canceled: false });
+  });
+
+  it("forwards a limited number of calls for each connection", async () => {
+    await using member = await FakeServer.start();
+    const released = deferred();
+    let reads = 0;
+    member
+      .on(KV.methods.put, () => ({}))
+      .on(KV.methods.range, () => {
+        reads++;
+        return released.promise.then(() => ({}));
+      });
+    using proxy = await openProxy(member);
+    await using other = await connect({ endpoints: proxy.endpoint });
+    const answers = Array.from({ length: 200 }, () => proxy.client.kv.get("a"));
+    await expect.poll(() => reads).toBeGreaterThanOrEqual(FORWARDED_PER_CONNECTION_MAX);
+    await other.kv.put("a", "1");
+    expect(reads).toBe(FORWARDED_PER_CONNECTION_MAX);
+    released.resolve();
+    expect(await Promise.all(answers)).toHaveLength(200);
   });
 
   it("reports a compacted start revision", async () => {

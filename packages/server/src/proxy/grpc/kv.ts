@@ -1,14 +1,17 @@
 /** KV service of the proxy: serializable reads are answered from the cache, everything else is forwarded. */
 import { Code, CompactionResponse, KV, type RangeRequest, type TxnRequest } from "@etcd-ts/client/wire";
+import { Slots } from "../../lib/wait.ts";
 import {
   type CallContext,
   type EncodedMessage,
+  type PeerInfo,
   type ServiceHandlers,
   type ServiceRegistration,
   StatusError,
 } from "../../rpc/index.ts";
+import { FORWARDED_CALLS_MAX, FORWARDED_PER_CONNECTION_MAX } from "./limits.ts";
 import type { Keys, RangeCache } from "./range-cache.ts";
-import { callKeys, optionsOf, tokenOf, type Upstream } from "./upstream.ts";
+import { callKeys, type KeysMethod, optionsOf, tokenOf, type Upstream } from "./upstream.ts";
 
 /** Attempts per endpoint to find a member that is not behind, as in etcd. */
 const ATTEMPTS_PER_ENDPOINT = 5;
@@ -35,6 +38,16 @@ export function kvService(upstream: Upstream, cache: RangeCache, isOrdered: bool
     return response;
   };
 
+  const allSlots = new Slots(FORWARDED_CALLS_MAX);
+  const slotsByConnection = new WeakMap<PeerInfo, Slots>();
+  /** Like {@link callKeys}, but waits while too many calls are being forwarded. */
+  const forward = <Request, Response>(method: KeysMethod<Request, Response>, request: Request, call: CallContext) => {
+    const ownSlots = slotsByConnection.get(call.peer) ?? new Slots(FORWARDED_PER_CONNECTION_MAX);
+    slotsByConnection.set(call.peer, ownSlots);
+    const send = () => callKeys(upstream, method, request, optionsOf(call));
+    return ownSlots.run(call.signal, () => allSlots.run(call.signal, send));
+  };
+
   const read = async (request: RangeRequest, call: CallContext): Promise<EncodedMessage> => {
     const minRevision = isOrdered ? cache.latestRevision : 0;
     const token = tokenOf(call.metadata);
@@ -42,7 +55,7 @@ export function kvService(upstream: Upstream, cache: RangeCache, isOrdered: bool
     if (cached) return cached;
     const attempts = ATTEMPTS_PER_ENDPOINT * upstream.client.endpoints.length;
     for (let attempt = 0; attempt <= attempts; attempt++) {
-      const response = await callKeys(upstream, KV.methods.range, request, optionsOf(call));
+      const response = await forward(KV.methods.range, request, call);
       const revision = revisionOf(response);
       if (revision < minRevision) continue;
       cache.add(request, token, response, revision);
@@ -53,24 +66,22 @@ export function kvService(upstream: Upstream, cache: RangeCache, isOrdered: bool
   };
 
   /** Forwards a write. A failed one may still have been applied, so the cache forgets its keys in any case. */
-  const write = async (answer: Promise<EncodedMessage>, invalidate: () => void): Promise<EncodedMessage> => {
+  const write = async (answer: Promise<EncodedMessage>, keys: readonly Keys[]): Promise<EncodedMessage> => {
     try {
       return received(await answer);
     } finally {
-      invalidate();
+      cache.invalidate(keys);
     }
   };
 
   const { range, put, deleteRange, txn, compact } = KV.methods;
   const handlers: Omit<ServiceHandlers<typeof KV>, "rangeStream"> = {
     range: read,
-    put: (request, call) => write(callKeys(upstream, put, request, optionsOf(call)), () => cache.invalidate(request)),
-    deleteRange: (request, call) =>
-      write(callKeys(upstream, deleteRange, request, optionsOf(call)), () => cache.invalidate(request)),
-    txn: (request, call) =>
-      write(callKeys(upstream, txn, request, optionsOf(call)), () => cache.invalidateAll(keysOf(request))),
+    put: (request, call) => write(forward(put, request, call), [request]),
+    deleteRange: (request, call) => write(forward(deleteRange, request, call), [request]),
+    txn: (request, call) => write(forward(txn, request, call), keysOf(request)),
     async compact(request, call) {
-      const response = await callKeys(upstream, compact, request, optionsOf(call));
+      const response = await forward(compact, request, call);
       cache.compact(request.revision);
       return response;
     },

@@ -1,7 +1,9 @@
 import { RangeRequest, type Init } from "@etcd-ts/client/wire";
 import { describe, expect, it } from "vitest";
+import { VirtualClock } from "../../lib/clock.ts";
 import { EncodedMessage } from "../../rpc/index.ts";
-import { RangeCache } from "./range-cache.ts";
+import { CACHE_LIFETIME_MS } from "./limits.ts";
+import { type Keys, RangeCache } from "./range-cache.ts";
 
 const bytes = (text: string) => Buffer.from(text);
 const read = (key: string, rest: Init<RangeRequest> = {}) => RangeRequest.create({ key: bytes(key), ...rest });
@@ -9,7 +11,7 @@ const response = (text: string) => new EncodedMessage([bytes(text)]);
 
 describe("RangeCache", () => {
   it("returns the response to the same request, linearizable or not, of the same user", () => {
-    const cache = new RangeCache();
+    const cache = new RangeCache(new VirtualClock());
     const one = response("one");
     cache.add(read("a"), "token", one, 5);
     expect(cache.get(read("a", { serializable: true }), "token")).toBe(one);
@@ -20,11 +22,11 @@ describe("RangeCache", () => {
   });
 
   it("keeps no long requests, and nothing after a write of very many keys", () => {
-    const cache = new RangeCache();
+    const cache = new RangeCache(new VirtualClock());
     for (const key of ["a", "b", "c".repeat(10_000)]) cache.add(read(key), "", response("x"), 5);
-    cache.invalidateAll([read("a"), read("z")]);
+    cache.invalidate([read("a"), read("z")]);
     expect(cache.size).toBe(1);
-    cache.invalidateAll(Array(1000).fill(read("z")));
+    cache.invalidate(Array(1000).fill(read("z")));
     expect(cache.size).toBe(0);
   });
 
@@ -36,10 +38,10 @@ describe("RangeCache", () => {
       before: read("a", { rangeEnd: bytes("b") }),
       pinned: read("b", { revision: 4 }),
     };
-    const leftAfter = (written: Parameters<RangeCache["invalidate"]>[0]) => {
-      const cache = new RangeCache();
+    const leftAfter = (written: Keys) => {
+      const cache = new RangeCache(new VirtualClock());
       for (const request of Object.values(reads)) cache.add(request, "", response("x"), 5);
-      cache.invalidate(written);
+      cache.invalidate([written]);
       return Object.keys(reads).filter((name) => cache.get(reads[name as keyof typeof reads]));
     };
     expect(leftAfter({ key: bytes("b") })).toEqual(["before", "pinned"]);
@@ -48,21 +50,40 @@ describe("RangeCache", () => {
   });
 
   it("does not keep a response that is older than a write", () => {
-    const cache = new RangeCache();
+    const cache = new RangeCache(new VirtualClock());
     cache.latestRevision = 6;
     cache.add(read("a"), "", response("old"), 5);
     expect(cache.get(read("a"))).toBeUndefined();
   });
 
+  it("does not return an old response, which its user may no longer read", () => {
+    const clock = new VirtualClock();
+    const cache = new RangeCache(clock);
+    cache.add(read("a"), "", response("x"), 5);
+    clock.advance(CACHE_LIFETIME_MS - 1);
+    expect(cache.get(read("a"))).toBeDefined();
+    clock.advance(1);
+    expect(cache.get(read("a"))).toBeUndefined();
+  });
+
+  it("forgets everything instead of comparing all entries with long keys", () => {
+    const cache = new RangeCache(new VirtualClock());
+    cache.add(read("a"), "", response("x"), 5);
+    cache.invalidate([{ key: bytes("b".repeat(3000)) }]);
+    expect(cache.size).toBe(1);
+    cache.invalidate([{ key: bytes("b".repeat(3000)) }, { key: bytes("c".repeat(3000)) }]);
+    expect(cache.size).toBe(0);
+  });
+
   it("refuses reads at a compacted revision", () => {
-    const cache = new RangeCache();
+    const cache = new RangeCache(new VirtualClock());
     cache.add(read("a", { revision: 4 }), "", response("x"), 5);
     cache.compact(5);
     expect(() => cache.get(read("a", { revision: 4 }))).toThrow("required revision has been compacted");
   });
 
   it("drops the least recently used responses", () => {
-    const cache = new RangeCache();
+    const cache = new RangeCache(new VirtualClock());
     for (let i = 0; i < 2049; i++) {
       cache.add(read(`${i}`), "", response("x"), 5);
       cache.get(read("0"));

@@ -1,10 +1,13 @@
 /**
  * Responses to Range requests, for serializable reads. A write or a compaction through this proxy removes what it has
- * changed. Changes by other clients of the cluster are not noticed, as in etcd's proxy: a serializable read may be old.
+ * changed. Changes by other clients of the cluster are not noticed, as in etcd's proxy: a serializable read may be old,
+ * but by at most {@link CACHE_LIFETIME_MS}.
  */
 import { EtcdError, RangeRequest } from "@etcd-ts/client/wire";
 import { type KeyString, keyString } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
 import type { EncodedMessage } from "../../rpc/index.ts";
+import { CACHE_LIFETIME_MS } from "./limits.ts";
 
 /** Number of responses kept, as in etcd. */
 const ENTRIES_MAX = 2048;
@@ -12,8 +15,10 @@ const ENTRIES_MAX = 2048;
 const BYTES_MAX = 64 * 1024 * 1024;
 /** Longer requests are not cached, so that all of them together use little memory. Includes the token. */
 const REQUEST_BYTES_MAX = 8192;
-/** Each key or interval of a write costs a scan of the cache, so a write with more of them empties it instead. */
-const INVALIDATIONS_MAX = 256;
+/** Each key of a write is compared with all entries, so a write whose keys are longer in total empties the cache. */
+const COMPARED_BYTES_MAX = 4096;
+/** Cost of comparing a key, apart from its bytes. */
+const KEY_COST_BYTES = 16;
 
 export interface Keys {
   readonly key: Uint8Array;
@@ -24,6 +29,7 @@ interface Entry {
   readonly response: EncodedMessage;
   /** Revision in the response's header. */
   readonly revision: number;
+  readonly expiresMs: number;
   /** Keys from `start` to before `end`; undefined for a read at a given revision, which never changes. */
   readonly range: KeySpan | undefined;
 }
@@ -43,6 +49,7 @@ function spanOf({ key, rangeEnd }: Keys): KeySpan {
 }
 
 export class RangeCache {
+  readonly #clock: Clock;
   /** Least recently used first. */
   readonly #entries = new Map<string, Entry>();
   #bytes = 0;
@@ -51,6 +58,10 @@ export class RangeCache {
   latestRevision = 0;
   hits = 0;
   misses = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
 
   get size(): number {
     return this.#entries.size;
@@ -67,7 +78,7 @@ export class RangeCache {
     }
     const id = idOf(request, token);
     const entry = this.#entries.get(id);
-    if (!entry || entry.revision < minRevision) {
+    if (!entry || entry.revision < minRevision || entry.expiresMs <= this.#clock.monotonicMs()) {
       this.misses++;
       return undefined;
     }
@@ -83,7 +94,8 @@ export class RangeCache {
     const id = idOf(request, token);
     if (id.length > REQUEST_BYTES_MAX) return;
     this.#delete(id);
-    this.#entries.set(id, { response, revision, range: isPinned ? undefined : spanOf(request) });
+    const expiresMs = this.#clock.monotonicMs() + CACHE_LIFETIME_MS;
+    this.#entries.set(id, { response, revision, expiresMs, range: isPinned ? undefined : spanOf(request) });
     this.#bytes += response.byteLength;
     for (const oldest of this.#entries.keys()) {
       if (this.#entries.size <= ENTRIES_MAX && this.#bytes <= BYTES_MAX) break;
@@ -92,16 +104,21 @@ export class RangeCache {
   }
 
   /** Removes the responses with any of these keys. */
-  invalidate(keys: Keys): void {
-    const { start, end } = spanOf(keys);
-    for (const [id, { range }] of this.#entries) {
-      if (range && range.start < end && start < range.end) this.#delete(id);
+  invalidate(list: readonly Keys[]): void {
+    const bytes = list.reduce(
+      (sum, { key, rangeEnd }) => sum + KEY_COST_BYTES + key.length + (rangeEnd?.length ?? 0),
+      0,
+    );
+    if (bytes > COMPARED_BYTES_MAX) {
+      this.#entries.clear();
+      this.#bytes = 0;
+      return;
     }
-  }
-
-  invalidateAll(list: readonly Keys[]): void {
-    if (list.length > INVALIDATIONS_MAX) for (const id of this.#entries.keys()) this.#delete(id);
-    else for (const keys of list) this.invalidate(keys);
+    for (const { start, end } of list.map(spanOf)) {
+      for (const [id, { range }] of this.#entries) {
+        if (range && range.start < end && start < range.end) this.#delete(id);
+      }
+    }
   }
 
   compact(revision: number): void {

@@ -4,11 +4,13 @@
  * A watcher joins an existing watch if that one will still deliver all events that the watcher needs. Otherwise it gets
  * a watch of its own, which is merged into another one as soon as it has caught up. A client that does not read leaves
  * a shared watch, so that it does not delay the others, and continues later where it left off. If no client of a watch
- * reads, the proxy stops reading that watch from the member.
+ * reads, the proxy closes that watch, because the client library would keep receiving its events.
  */
 import { codeOf, type Keyspace, type Watcher } from "@etcd-ts/client";
-import { cancelReasonOf, Code, type Event, WatchResponse } from "@etcd-ts/client/wire";
+import { cancelReasonOf, Code, EventType, WatchResponse } from "@etcd-ts/client/wire";
 import { keyString } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
+import { CLUSTER_WATCH_COST_BYTES, WATCHED_KEY_COPIES, UNREAD_WATCH_MS } from "./limits.ts";
 
 /** Watcher of a client. */
 export interface Receiver {
@@ -23,36 +25,62 @@ export interface Receiver {
   deliver(batch: Batch): boolean;
   /** Resolves when the client can take more or has gone; never rejects. */
   drained(): Promise<void>;
+  /** Counts memory towards the client's connection; a negative value releases it. */
+  chargeMemory(bytes: number): void;
   /** Ends the watcher with the cluster's response. Never throws. */
   cancel(response: WatchResponse): void;
 }
 
-/**
- * Response of the cluster. However many watchers receive its events, they are encoded at most twice: with and without
- * previous values.
- */
+/** What a watcher wants to receive. */
+export interface EventOptions {
+  readonly puts: boolean;
+  readonly deletes: boolean;
+  readonly prevKv: boolean;
+}
+
+interface EncodedEvents {
+  readonly bytes: Buffer;
+  /** Revision of each event, and its position in `bytes`. */
+  readonly starts: readonly { readonly revision: number; readonly at: number }[];
+}
+
+/** Response of the cluster. However many watchers receive its events, they are encoded once for equal options. */
 export class Batch {
   readonly response: WatchResponse;
   /** Everything up to this revision has been delivered with this response. */
   readonly revision: number;
-  /** Encoded events, by whether they have their previous values. */
-  readonly #encoded = new Map<boolean, Uint8Array>();
+  /** Size of all encoded forms. */
+  encodedBytes = 0;
+  readonly #encoded = new Map<string, EncodedEvents>();
 
   constructor(response: WatchResponse) {
     this.response = response;
     this.revision = response.events.at(-1)?.kv?.modRevision ?? response.header?.revision ?? 0;
   }
 
-  /** Returns all events as an encoded part of a WatchResponse. */
-  encoded(prevKv: boolean): Uint8Array {
-    const encoded = this.#encoded.get(prevKv) ?? encodeEvents(this.response.events, prevKv);
-    this.#encoded.set(prevKv, encoded);
-    return encoded;
+  /** Returns the events from `fromRevision` on as an encoded part of a WatchResponse; undefined if there are none. */
+  encoded(options: EventOptions, fromRevision: number): Uint8Array | undefined {
+    const id = `${options.puts} ${options.deletes} ${options.prevKv}`;
+    const encoded = this.#encoded.get(id) ?? this.#encode(options);
+    this.#encoded.set(id, encoded);
+    const first = encoded.starts.find(({ revision }) => revision >= fromRevision);
+    return first && encoded.bytes.subarray(first.at);
   }
-}
 
-export function encodeEvents(events: readonly Event[], prevKv: boolean): Uint8Array {
-  return WatchResponse.encode({ events: prevKv ? events : events.map(({ type, kv }) => ({ type, kv })) });
+  #encode({ puts, deletes, prevKv }: EventOptions): EncodedEvents {
+    const starts = [];
+    const pieces = [];
+    let at = 0;
+    for (const event of this.response.events) {
+      if (!(event.type === EventType.Put ? puts : deletes)) continue;
+      const piece = WatchResponse.encode({ events: [prevKv ? event : { type: event.type, kv: event.kv }] });
+      starts.push({ revision: event.kv?.modRevision ?? 0, at });
+      pieces.push(piece);
+      at += piece.length;
+    }
+    this.encodedBytes += at;
+    return { bytes: Buffer.concat(pieces), starts };
+  }
 }
 
 /** One watch of the cluster. */
@@ -61,6 +89,8 @@ interface SharedWatch {
   /** Token of the client that it was created for. */
   readonly token: string | undefined;
   readonly receivers: Set<Receiver>;
+  /** The receiver whose client is charged for the memory of the watch. */
+  payer?: Receiver | undefined;
   nextRevision: number;
   /** Whether it may still have old events to deliver. */
   isBehind: boolean;
@@ -73,8 +103,22 @@ const canTake = (watch: SharedWatch, nextRevision: number): boolean =>
   !watch.isWaiting &&
   (watch.nextRevision === nextRevision || (!watch.isBehind && watch.nextRevision < nextRevision));
 
+/** Charges the first receiver for the watch; must be called after each change of its receivers. */
+function updatePayer(watch: SharedWatch): void {
+  const [first] = watch.receivers;
+  const { payer } = watch;
+  if (first === payer) return;
+  watch.payer = first;
+  payer?.chargeMemory(-costOf(payer));
+  first?.chargeMemory(costOf(first));
+}
+
+const costOf = ({ key, rangeEnd }: Receiver): number =>
+  CLUSTER_WATCH_COST_BYTES + WATCHED_KEY_COPIES * (key.length + rangeEnd.length);
+
 export class SharedWatches {
   readonly #keys: Keyspace;
+  readonly #clock: Clock;
   /** By key and range end. */
   readonly #groups = new Map<string, Set<SharedWatch>>();
   /** The watch of each watcher; undefined while it waits for its client to read. */
@@ -82,7 +126,8 @@ export class SharedWatches {
   /** Number of times that a watcher received events from the watch of another one. */
   sharedEvents = 0;
 
-  constructor(keys: Keyspace) {
+  constructor(keys: Keyspace, clock: Clock) {
+    this.#clock = clock;
     this.#keys = keys;
   }
 
@@ -125,6 +170,7 @@ export class SharedWatches {
   #move(receiver: Receiver, watch: SharedWatch): void {
     watch.receivers.add(receiver);
     this.#watchOf.set(receiver, watch);
+    updatePayer(watch);
   }
 
   #leave(receiver: Receiver): void {
@@ -132,6 +178,7 @@ export class SharedWatches {
     if (!watch) return;
     watch.receivers.delete(receiver);
     this.#watchOf.set(receiver, undefined);
+    updatePayer(watch);
     if (watch.receivers.size === 0) watch.source.close();
   }
 
@@ -156,9 +203,12 @@ export class SharedWatches {
       end = WatchResponse.create({ canceled: true, cancelReason });
     }
     group.delete(watch);
+    const receivers = [...watch.receivers];
+    watch.receivers.clear();
+    updatePayer(watch);
     if (!end) return;
     const { compactRevision } = end;
-    for (const receiver of watch.receivers) {
+    for (const receiver of receivers) {
       // Another client may still have the permission or the valid token that the first one has lost.
       const isOver = compactRevision > 0 ? receiver.nextRevision < compactRevision : receiver.token === watch.token;
       if (isOver) {
@@ -178,13 +228,19 @@ export class SharedWatches {
     if (full.size === 0) return;
     if (full.size === receivers.size) {
       watch.isWaiting = true;
-      await Promise.race([...full].map((receiver) => receiver.drained().then(() => full.delete(receiver))));
+      await new Promise<void>((resolve) => {
+        this.#clock.after(UNREAD_WATCH_MS, resolve, { unref: true });
+        for (const receiver of full) void receiver.drained().then(() => full.delete(receiver) && resolve());
+      });
       watch.isWaiting = false;
     }
+    const unreadBytes = Math.ceil(batch.encodedBytes / full.size);
     for (const receiver of full) {
       this.#leave(receiver);
       receiver.isBehind = true;
+      receiver.chargeMemory(unreadBytes);
       void receiver.drained().then(() => {
+        receiver.chargeMemory(-unreadBytes);
         if (this.#watchOf.has(receiver) && !this.#watchOf.get(receiver)) this.add(receiver);
       });
     }

@@ -20,16 +20,13 @@ import { checkFlags, startFlags } from "./flags.ts";
 import { proxyHandler } from "./http.ts";
 import { kvService } from "./kv.ts";
 import { leaseService } from "./lease.ts";
+import { PROXY_REQUEST_BYTES_MAX, PROXY_REQUEST_FIELDS_MAX } from "./limits.ts";
 import { RangeCache } from "./range-cache.ts";
 import { SharedWatches } from "./shared-watches.ts";
 import { listenTls, memberTls } from "./tls.ts";
 import { forwardingService, type Upstream, withMemberStatus } from "./upstream.ts";
 import { watchService } from "./watch.ts";
 
-/** Largest request, the default of grpc-go. */
-const REQUEST_BYTES_MAX = 4 * 1024 * 1024;
-/** Messages and byte strings in a request, each of which takes about 1 µs to decode. */
-const REQUEST_FIELDS_MAX = 100_000;
 /** Used for `--max-concurrent-streams=0`. */
 const UNLIMITED_STREAMS = 2 ** 32 - 1;
 const ORDERING_RETRY_MS = 1000;
@@ -103,10 +100,10 @@ async function startProxy(flags: Flags, deps: GrpcProxyDeps, signal: AbortSignal
   };
   void syncEndpoints(client, flags.milliseconds("endpoints-auto-sync-interval"), clock, logger, signal);
 
-  const cache = new RangeCache();
+  const cache = new RangeCache(clock);
   const isOrdered = flags.bool("experimental-serializable-ordering");
   if (isOrdered) cache.latestRevision = await currentRevision(client, clock, logger, signal);
-  const watches = new SharedWatches(upstream.keys);
+  const watches = new SharedWatches(upstream.keys, clock);
   const advertised = flags.string("advertise-client-url");
   const prefix = flags.string("resolver-prefix");
   const registrations =
@@ -131,8 +128,8 @@ async function startProxy(flags: Flags, deps: GrpcProxyDeps, signal: AbortSignal
     const server = createRpcServer({
       services: served,
       limits: {
-        requestBytesMax: REQUEST_BYTES_MAX,
-        requestFieldsMax: REQUEST_FIELDS_MAX,
+        requestBytesMax: PROXY_REQUEST_BYTES_MAX,
+        requestFieldsMax: PROXY_REQUEST_FIELDS_MAX,
         concurrentStreamsMax: flags.number("max-concurrent-streams") || UNLIMITED_STREAMS,
       },
       keepAlive: {

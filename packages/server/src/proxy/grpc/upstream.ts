@@ -30,10 +30,14 @@ function undecoded<Request>({ path, request }: MethodOf<Request, unknown>): Meth
   return { path, request, response: { decode: (bytes) => new EncodedMessage([bytes]) } };
 }
 
+export type KeysMethod<Request, Response> = MethodOf<Request, Response> & {
+  readonly response: { encode(response: Response): Uint8Array };
+};
+
 /** Calls a method of the KV service. Responses are only decoded if their keys must be translated. */
 export async function callKeys<Request, Response>(
   { client, keys, isNamespaced }: Upstream,
-  method: MethodOf<Request, Response> & { readonly response: { encode(response: Response): Uint8Array } },
+  method: KeysMethod<Request, Response>,
   request: Request,
   options: CallOptions,
 ): Promise<EncodedMessage> {

@@ -5,8 +5,6 @@
 import { codeOf } from "@etcd-ts/client";
 import {
   cancelReasonOf,
-  type Event,
-  EventType,
   FilterType,
   KV,
   ResponseHeader,
@@ -16,8 +14,9 @@ import {
   type WatchRequest,
   WatchResponse,
 } from "@etcd-ts/client/wire";
+import { backlog } from "../../lib/backlog.ts";
+import { copyBytes, keyString } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
-import { keyString } from "../../lib/bytes.ts";
 import {
   type CallContext,
   SharedMessage,
@@ -25,7 +24,8 @@ import {
   type ServiceRegistration,
   serve,
 } from "../../rpc/index.ts";
-import { type Batch, encodeEvents, type Receiver, type SharedWatches } from "./shared-watches.ts";
+import { PROXY_WATCHER_COST_BYTES, REMOVED_WATCHERS_PER_SLICE } from "./limits.ts";
+import type { Batch, EventOptions, Receiver, SharedWatches } from "./shared-watches.ts";
 import { optionsOf, tokenOf, type Upstream } from "./upstream.ts";
 
 type Sink = ResponseSink<Partial<WatchResponse>>;
@@ -37,8 +37,9 @@ class ClientWatcher implements Receiver {
   nextRevision: number;
   isBehind: boolean;
   readonly #id: bigint;
-  readonly #request: WatchCreateRequest;
-  readonly #filters: ReadonlySet<number>;
+  readonly #options: EventOptions;
+  readonly #wantsProgress: boolean;
+  readonly #call: CallContext;
   readonly #out: Sink;
   readonly #onEnd: () => void;
   /** Header of the last response. */
@@ -48,40 +49,45 @@ class ClientWatcher implements Receiver {
     id: bigint,
     request: WatchCreateRequest,
     header: ResponseHeader | undefined,
-    client: { readonly token: string | undefined; readonly out: Sink; readonly onEnd: () => void },
+    client: { readonly call: CallContext; readonly out: Sink; readonly onEnd: () => void },
   ) {
-    this.key = request.key;
-    this.rangeEnd = request.rangeEnd;
+    // Keep nothing of the request, which can have megabytes of filters.
+    this.key = copyBytes(request.key);
+    this.rangeEnd = copyBytes(request.rangeEnd);
     this.#id = id;
-    this.#request = request;
-    this.#filters = new Set(request.filters);
+    this.#options = {
+      puts: !request.filters.includes(FilterType.NoPut),
+      deletes: !request.filters.includes(FilterType.NoDelete),
+      prevKv: request.prevKv,
+    };
+    this.#wantsProgress = request.progressNotify;
     this.header = header;
     const currentRevision = header?.revision ?? 0;
     this.nextRevision = request.startRevision > 0 ? request.startRevision : currentRevision + 1;
     this.isBehind = this.nextRevision <= currentRevision;
-    this.token = client.token;
+    this.token = tokenOf(client.call.metadata);
+    this.#call = client.call;
     this.#out = client.out;
     this.#onEnd = client.onEnd;
   }
 
-  deliver(batch: Batch): boolean {
-    const { header, events } = batch.response;
-    const { prevKv, progressNotify } = this.#request;
-    const wanted = events.filter((event) => this.#wants(event));
-    const isDue =
-      wanted.length > 0 || (events.length === 0 && progressNotify && batch.revision + 1 >= this.nextRevision);
-    this.nextRevision = Math.max(this.nextRevision, batch.revision + 1);
-    if (!isDue) return true;
-    this.header = header;
-    const head = WatchResponse.encode({ header, watchId: this.#id });
-    if (wanted.length === 0) return this.#write(new SharedMessage([head]));
-    const body = wanted.length === events.length ? batch.encoded(prevKv) : encodeEvents(wanted, prevKv);
-    return this.#write(new SharedMessage([head, body]));
+  get costBytes(): number {
+    return PROXY_WATCHER_COST_BYTES + this.key.length + this.rangeEnd.length;
   }
 
-  #wants(event: Event): boolean {
-    if ((event.kv?.modRevision ?? 0) < this.nextRevision) return false;
-    return !this.#filters.has(event.type === EventType.Put ? FilterType.NoPut : FilterType.NoDelete);
+  chargeMemory(bytes: number): void {
+    this.#call.chargeMemory?.(bytes);
+  }
+
+  deliver(batch: Batch): boolean {
+    const { header, events } = batch.response;
+    const body = batch.encoded(this.#options, this.nextRevision);
+    const isProgress = events.length === 0 && this.#wantsProgress && batch.revision + 1 >= this.nextRevision;
+    this.nextRevision = Math.max(this.nextRevision, batch.revision + 1);
+    if (!body && !isProgress) return true;
+    this.header = header;
+    const head = WatchResponse.encode({ header, watchId: this.#id });
+    return this.#write(new SharedMessage(body ? [head, body] : [head]));
   }
 
   async drained(): Promise<void> {
@@ -139,8 +145,25 @@ class WatchStream {
       // As in etcd, a client that sends no more requests still receives events.
       if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
     } finally {
-      for (const watcher of this.#watchers.values()) this.#deps.watches.remove(watcher);
+      void this.#removeAll();
     }
+  }
+
+  async #removeAll(): Promise<void> {
+    let removed = 0;
+    for (const id of this.#watchers.keys()) {
+      this.#remove(id);
+      if (++removed % REMOVED_WATCHERS_PER_SLICE === 0) await backlog.next(this.#call.peer.address);
+    }
+  }
+
+  #remove(id: bigint): ClientWatcher | undefined {
+    const watcher = this.#watchers.get(id);
+    if (!watcher) return undefined;
+    this.#watchers.delete(id);
+    this.#deps.watches.remove(watcher);
+    watcher.chargeMemory(-watcher.costBytes);
+    return watcher;
   }
 
   async #create(given: WatchCreateRequest): Promise<void> {
@@ -158,17 +181,14 @@ class WatchStream {
     const { startRevision } = request;
     if (startRevision < 0) return this.#refuse(header, "etcdserver: mvcc: required revision has been compacted");
     if (!isValidRange(request.key, request.rangeEnd)) return this.#refuse(header, "mvcc: watcher range is empty");
-    if (this.#watchers.has(request.watchId)) {
+    if (request.watchId !== 0n && this.#watchers.has(request.watchId)) {
       return this.#refuse(header, "mvcc: duplicate watch ID provided on the WatchStream");
     }
     const id = this.#chooseId(request.watchId);
-    const client = {
-      token: tokenOf(this.#call.metadata),
-      out: this.#out,
-      onEnd: () => void this.#watchers.delete(id),
-    };
+    const client = { call: this.#call, out: this.#out, onEnd: () => void this.#remove(id) };
     const watcher = new ClientWatcher(id, request, header, client);
     this.#watchers.set(id, watcher);
+    watcher.chargeMemory(watcher.costBytes);
     const hasSpace = this.#out.write({ header, watchId: id, created: true });
     watches.add(watcher);
     if (!hasSpace) await this.#out.drained();
@@ -191,11 +211,8 @@ class WatchStream {
   }
 
   async #cancel(watchId: bigint): Promise<void> {
-    const watcher = this.#watchers.get(watchId);
-    if (!watcher) return;
-    this.#watchers.delete(watchId);
-    this.#deps.watches.remove(watcher);
-    await this.#send({ header: watcher.header, watchId, canceled: true });
+    const watcher = this.#remove(watchId);
+    if (watcher) await this.#send({ header: watcher.header, watchId, canceled: true });
   }
 
   async #send(message: Partial<WatchResponse>): Promise<void> {

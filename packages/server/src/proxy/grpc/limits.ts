@@ -1,0 +1,26 @@
+/** Limits of the gRPC proxy. */
+
+/** Largest request, the default of grpc-go. */
+export const PROXY_REQUEST_BYTES_MAX = 4 * 1024 * 1024;
+/** Messages and byte strings in a request, each of which takes about 1 µs to decode. */
+export const PROXY_REQUEST_FIELDS_MAX = 100_000;
+/** Copies of a watched key that the proxy and its client library hold at most. */
+export const WATCHED_KEY_COPIES = 4;
+
+/**
+ * Reads and writes that are forwarded at a time, for one connection and for all. All clients share one connection to
+ * each member, which the member closes if its responses use too much memory.
+ */
+export const FORWARDED_PER_CONNECTION_MAX = 64;
+export const FORWARDED_CALLS_MAX = 1024;
+
+/** Age of a cached response. Bounds how long a user can read it after losing the permission. */
+export const CACHE_LIFETIME_MS = 5000;
+
+/** Memory of a watcher without its keys, and of a watch of the cluster in the proxy and the member together. */
+export const PROXY_WATCHER_COST_BYTES = 1024;
+export const CLUSTER_WATCH_COST_BYTES = 32 * 1024;
+/** Time for which a watch of the cluster stays open while none of its clients reads. */
+export const UNREAD_WATCH_MS = 200;
+/** Watchers of a closed stream that are removed in one slice. Closing a watch of the cluster takes 0.1 ms or more. */
+export const REMOVED_WATCHERS_PER_SLICE = 8;
