@@ -91,6 +91,13 @@ async function login(server: Server, name: string): Promise<RequestContext> {
 }
 
 describe("every call", () => {
+  it("a token that names a future entry is refused without waiting for that entry", async () => {
+    // The request timeout is longer than the time limit of this test.
+    const { server } = await start(temporaryDir(), { electionTicks: 5000 });
+    await withUsers(server);
+    expect(await outcome(server.keys.put(put("a"), { token: "invented.99999999" }))).toBe("InvalidAuthToken");
+  });
+
   it("every call is authorized for its caller", async () => {
     const { server } = await start(temporaryDir());
     await withUsers(server);

@@ -71,6 +71,22 @@ describe("rows", () => {
 });
 
 describe("changes", () => {
+  it("a snapshot ends all tokens if it changes users or roles", async () => {
+    const disable = vi.fn();
+    await using follower = await StoreHarness.open({ tokens: { ...noTokenStore, disable } });
+    await using leader = await StoreHarness.open();
+    for (const member of [follower, leader]) {
+      addRoot(member);
+      member.apply({ authEnable: {} });
+    }
+    disable.mockClear();
+    follower.store.reload(leader.backend);
+    expect(disable).not.toHaveBeenCalled();
+    leader.apply({ authUserChangePassword: { name: "root", hashedPassword: hashed("$2a$new") } });
+    follower.store.reload(leader.backend);
+    expect(disable).toHaveBeenCalledOnce();
+  });
+
   it("only effective changes increment the auth revision", async () => {
     await using harness = await StoreHarness.open();
     const { store } = harness;

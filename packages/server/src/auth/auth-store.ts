@@ -99,10 +99,12 @@ export class AuthStore {
   reload(reader: BackendReader): void {
     this.#reader = reader;
     this.#isEnabled = readIsEnabled(reader);
-    this.#revision = readRevision(reader);
-    this.#permissions.clear();
+    const revision = readRevision(reader);
+    // The entries that a snapshot replaces may have changed passwords or deleted users, which ends their tokens.
+    if (!this.#isEnabled || revision !== this.#revision) this.#tokens.disable();
     if (this.#isEnabled) this.#tokens.enable();
-    else this.#tokens.disable();
+    this.#revision = revision;
+    this.#permissions.clear();
   }
 
   user(name: string): User | undefined {

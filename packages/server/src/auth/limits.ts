@@ -8,8 +8,6 @@ export const TOKEN_TTL_DEFAULT_SECONDS = 300;
 export const TOKEN_SWEEP_MS = 1000;
 /** Simple tokens per user; one more invalidates the user's oldest. Each takes about 200 bytes. */
 export const TOKENS_PER_USER_MAX = 10_000;
-/** Requests waiting for the log entry that their simple token names; further ones are refused at once. */
-export const TOKENS_AWAITED_MAX = 1000;
 /** Cached verified JWTs, so that their signatures need not be checked again. */
 export const VERIFIED_TOKENS_MAX = 1024;
 export const JWT_TTL_DEFAULT_MS = 300_000;

@@ -81,14 +81,14 @@ describe("simple tokens", () => {
     expect(tokens.size).toBe(10_001);
   });
 
-  it("at most 1,000 requests wait for the log entry of an unknown token", async () => {
+  it("invented tokens that wait do not make a valid one fail", async () => {
     const arrived = deferred<boolean>();
-    const { who } = open({ waitForIndex: () => arrived.promise });
-    const judged = Array.from({ length: 1001 }, (_, i) => who(`abcdefghijklmnop.${i}`));
-    expect(judged.filter((caller) => caller === undefined)).toHaveLength(1);
-    arrived.resolve(false);
-    expect(await Promise.all(judged)).toEqual(judged.map(() => undefined));
-    expect(who("abcdefghijklmnop.1")).toBeInstanceOf(Promise);
+    const { who, tokens } = open({ waitForIndex: () => arrived.promise });
+    for (let i = 0; i < 2000; i++) void who(`invented.${i}`);
+    const valid = who("abcdefghijklmnop.20");
+    tokens.assign({ username: "ann", prefix: "abcdefghijklmnop", index: 21 });
+    arrived.resolve(true);
+    expect(await valid).toEqual({ username: "ann", authRevision: 5 });
   });
 
   it("a token whose log entry is not applied yet is checked after the entry has been applied", async () => {

@@ -6,13 +6,7 @@
  */
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
-import {
-  TOKEN_PREFIX_LETTERS,
-  TOKEN_SWEEP_MS,
-  TOKEN_TTL_DEFAULT_SECONDS,
-  TOKENS_AWAITED_MAX,
-  TOKENS_PER_USER_MAX,
-} from "./limits.ts";
+import { TOKEN_PREFIX_LETTERS, TOKEN_SWEEP_MS, TOKEN_TTL_DEFAULT_SECONDS, TOKENS_PER_USER_MAX } from "./limits.ts";
 import type { TokenProvider } from "./tokens.ts";
 import type { Caller } from "./types.ts";
 
@@ -37,7 +31,6 @@ export class SimpleTokens implements TokenProvider {
   readonly #known = new Map<string, Known>();
   /** The same tokens by user, oldest first. */
   readonly #byUser = new Map<string, Set<string>>();
-  #awaited = 0;
   #isEnabled = false;
   /** Runs while there are tokens. */
   #sweep: Timer | undefined;
@@ -93,13 +86,9 @@ export class SimpleTokens implements TokenProvider {
     if (known) return { username: known.username, authRevision };
     const index = Number(FORM.exec(token)?.[1] ?? Number.NaN);
     if (Number.isNaN(index)) return undefined;
-    // Clients can invent tokens of this form.
-    if (this.#awaited >= TOKENS_AWAITED_MAX) return undefined;
     const waiting = this.#waitForIndex(index + 1, signal);
     if (!waiting) return undefined;
-    this.#awaited++;
     return waiting.then((isApplied) => {
-      this.#awaited--;
       const found = isApplied ? this.#use(token) : undefined;
       return found && { username: found.username, authRevision };
     });

@@ -4,7 +4,7 @@
  */
 import { AlarmType, EtcdError, type ResponseHeader } from "@etcd-ts/client/wire";
 import { hexId } from "../lib/bytes.ts";
-import { deferred } from "../lib/wait.ts";
+import { deferred, withEitherSignal } from "../lib/wait.ts";
 import type { WatchHub } from "../mvcc/index.ts";
 import type { ConfState, Message } from "../pb/raftpb.ts";
 import { Access } from "./access.ts";
@@ -331,14 +331,18 @@ export class Server {
     });
   }
 
-  /** Returns undefined if the index is applied already; otherwise resolves with whether it was applied in time. */
+  /**
+   * Returns undefined if the index is applied already; otherwise resolves with whether it was applied in time. Gives up
+   * as soon as everything committed has been applied, because clients can name any index in a token.
+   */
   waitUntilApplied(index: number, signal: AbortSignal | undefined): Promise<boolean> | undefined {
     if (index <= this.#applied.reached) return undefined;
     const { clock, config } = this.#deps;
-    return this.#applied.waitAtMost(index, requestTimeoutMs(config), clock, signal).then(
-      () => true,
-      () => false,
-    );
+    const caughtUp = new AbortController();
+    this.#readIndex.wait().then(caughtUp.abort.bind(caughtUp), () => {});
+    const wait = (end: AbortSignal) => this.#applied.waitAtMost(index, requestTimeoutMs(config), clock, end);
+    const isApplied = () => index <= this.#applied.reached;
+    return withEitherSignal(signal, caughtUp.signal, wait).then(isApplied, isApplied);
   }
 
   // ------------------------------------------------------------------------------------------------------- state
