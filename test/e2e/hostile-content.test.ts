@@ -9,6 +9,7 @@ import {
   CompareTarget,
   LeaseKeepAliveRequest,
   LeaseKeepAliveResponse,
+  LockRequest,
   MemberAddRequest,
   PutRequest,
   TxnRequest,
@@ -17,6 +18,7 @@ import { expect, it } from "vitest";
 import { Inspector, inspectable } from "./harness/inspector.ts";
 import { httpGet, Member, temporaryFolder, until } from "./harness/processes.ts";
 import { call, connect, framed, unframed } from "./harness/raw-grpc.ts";
+import { TestCluster, threeOfOurs } from "./harness/test-cluster.ts";
 
 it("long URLs, peer requests and numbers are refused, with short errors", async () => {
   using folder = temporaryFolder("content");
@@ -110,6 +112,37 @@ it("incomplete JSON bodies cannot fill the heap", async () => {
   expect(await httpGet(`${member.clientUrl}/version`)).toContain("etcdserver");
   expect([...statuses]).toEqual([429]);
   for (const request of requests) request.destroy();
+});
+
+it("clients that wait for a lock with a long name cannot fill the heap", async () => {
+  using folder = temporaryFolder("content");
+  const env = { NODE_OPTIONS: "--max-old-space-size=128" };
+  await using member = await Member.start({ dataDir: path.join(folder.path, "d"), env });
+  const session = await connect(member.clientUrl);
+  const request = LockRequest.encode({ name: Buffer.alloc(200_000, "n") });
+  for (let n = 0; n < 80; n++) void call(session, "/v3lockpb.Lock/Lock", request).catch(() => {});
+  await until("the connection is closed", () => session.destroyed);
+  expect(await httpGet(`${member.clientUrl}/version`)).toContain("etcdserver");
+});
+
+it("requests that time out without a quorum cannot fill the heap", async () => {
+  const env = async () => ({ NODE_OPTIONS: "--max-old-space-size=128" });
+  await using cluster = await TestCluster.start({ bins: threeOfOurs, env });
+  for (const slot of cluster.slots.slice(1)) await cluster.kill(slot);
+  const member = cluster.slots[0]?.member as Member;
+  const session = await connect(member.clientUrl);
+  // 25 kB, and 1 MB when decoded.
+  const gets = Array(60).fill({ request: { kind: "requestRange", value: { key: Buffer.from("a") } } });
+  const request = TxnRequest.encode({
+    success: Array(60).fill({ request: { kind: "requestTxn", value: { success: gets } } }),
+  });
+  const errors = new Set<string>();
+  for (let n = 0; n < 400; n++) {
+    errors.add((await call(session, "/etcdserverpb.KV/Txn", request, { "grpc-timeout": "5m" })).message);
+  }
+  session.destroy();
+  expect(errors).toContain("etcdserver: too many requests");
+  expect(await httpGet(`${member.clientUrl}/version`)).toContain("etcdserver");
 });
 
 it("the limit for comparisons tells a client without permission nothing about keys", async () => {

@@ -5,6 +5,7 @@ import { flagSpecs } from "./config/index.ts";
 import * as etcdserver from "./etcdserver/limits.ts";
 import * as lease from "./lease/limits.ts";
 import * as mvcc from "./mvcc/limits.ts";
+import * as proxy from "./proxy/grpc/limits.ts";
 import * as http2 from "./rpc/http2/limits.ts";
 import * as rpc from "./rpc/limits.ts";
 import * as transport from "./transport/limits.ts";
@@ -14,6 +15,7 @@ const constants: Readonly<Record<string, unknown>> = {
   ...etcdserver,
   ...lease,
   ...mvcc,
+  ...proxy,
   ...http2,
   ...rpc,
   ...transport,

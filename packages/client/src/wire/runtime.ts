@@ -117,6 +117,16 @@ export class Reader {
     this.limit = buf.length;
   }
 
+  /**
+   * Limits the work: if there are more messages, strings, byte strings and unsigned IDs, at any depth, or over four
+   * times as many fields of any type, reading throws {@link TooManyFieldsError}.
+   */
+  limitFields(fieldsMax: number): this {
+    this.fieldsLeft = fieldsMax;
+    this.numbersLeft = 4 * fieldsMax;
+    return this;
+  }
+
   /** Reads a field's tag: its number and wire type. */
   tag(): number {
     if (--this.numbersLeft < 0) throw new TooManyFieldsError("too many fields");
@@ -537,16 +547,10 @@ export function encodeWith<T>(codec: Codec<T>, init: Init<T>): Uint8Array {
   return shared.finish();
 }
 
-/**
- * Decodes a message. `fieldsMax` limits the work: if there are more messages, strings, byte strings and unsigned IDs,
- * at any depth, or over four times as many fields of any type, {@link TooManyFieldsError} is thrown.
- */
+/** Decodes a message. For `fieldsMax`, see {@link Reader.limitFields}. */
 export function decodeWith<T>(codec: Pick<Codec<T>, "read">, bytes: Uint8Array, fieldsMax?: number): T {
   const reader = new Reader(bytes);
-  if (fieldsMax !== undefined) {
-    reader.fieldsLeft = fieldsMax;
-    reader.numbersLeft = 4 * fieldsMax;
-  }
+  if (fieldsMax !== undefined) reader.limitFields(fieldsMax);
   return codec.read(reader, reader.limit);
 }
 

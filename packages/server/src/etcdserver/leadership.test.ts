@@ -1,10 +1,10 @@
 import { expect, it } from "vitest";
 import { VirtualClock } from "../lib/clock.ts";
 import { silentLogger } from "../lib/log.ts";
-import { Leadership } from "./leadership.ts";
+import { type LeaderRequest, Leadership } from "./leadership.ts";
 import type { RaftLoop } from "./raft-loop.ts";
 import { configFromArguments } from "../config/index.ts";
-import { APPLIED_INDEX_WAIT_MS } from "./limits.ts";
+import { APPLIED_INDEX_WAIT_MS, FORWARD_AGAIN_MS, FORWARDED_REQUESTS_MAX } from "./limits.ts";
 import { IndexWaiters } from "./waiters.ts";
 
 /** Creates member 1 of three; `active` says since when it has been connected to the others. */
@@ -42,6 +42,12 @@ function setUp(active: Readonly<Record<string, number>> = {}) {
   return { applied, clock, lead, leadership, raft, run };
 }
 
+const renewal = (forward: LeaderRequest<string>["forward"]): LeaderRequest<string> => ({
+  kind: "renewal",
+  serve: () => Promise.resolve("here"),
+  forward,
+});
+
 it("names the probable cause of a time-out", () => {
   const { clock, lead, leadership } = setUp({ 2: 0 });
   const startMs = clock.monotonicMs();
@@ -64,10 +70,13 @@ it("names the probable cause of a time-out", () => {
 it("asks again until the leader answers, and gives up after the request time-out", async () => {
   const { lead, leadership, run } = setUp();
   const asked: bigint[] = [];
-  const answer = leadership.ask((leaderId) => {
-    asked.push(leaderId);
-    return Promise.resolve(leaderId === 3n ? "yes" : undefined);
-  }, {});
+  const answer = leadership.ask(
+    renewal((leaderId) => {
+      asked.push(leaderId);
+      return Promise.resolve(leaderId === 3n ? "yes" : undefined);
+    }),
+    {},
+  );
   await run(1_000);
   expect(asked).toEqual([]);
   lead(2n);
@@ -76,11 +85,42 @@ it("asks again until the leader answers, and gives up after the request time-out
   await run(1_000);
   expect(await answer).toBe("yes");
   expect(new Set(asked)).toEqual(new Set([2n, 3n]));
-  const refused = expect(leadership.ask(() => Promise.resolve(undefined), {})).rejects.toMatchObject({
+  const refused = expect(
+    leadership.ask(
+      renewal(() => Promise.resolve(undefined)),
+      {},
+    ),
+  ).rejects.toMatchObject({
     kind: "Timeout",
   });
   await run(20_000);
   await refused;
+});
+
+it("asks a dead leader at a bounded rate, however many requests wait", async () => {
+  const { lead, leadership, run } = setUp();
+  lead(2n);
+  let attempts = 0;
+  const request = renewal(async () => void attempts++);
+  const answers = Array.from({ length: 2000 }, () => leadership.ask(request, {}));
+  await run(2 * FORWARD_AGAIN_MS);
+  expect(attempts).toBeLessThanOrEqual(3 * FORWARDED_REQUESTS_MAX);
+  lead(1n);
+  expect(new Set(await Promise.all(answers))).toEqual(new Set(["here"]));
+});
+
+it("stops waiting for a silent leader when another one is elected", async () => {
+  const { lead, leadership, run } = setUp();
+  lead(2n);
+  const request = renewal((leaderId, signal) =>
+    leaderId === 3n
+      ? Promise.resolve("yes")
+      : new Promise((resolve) => signal.addEventListener("abort", () => resolve(undefined))),
+  );
+  const answer = leadership.ask(request, {});
+  await run(100);
+  lead(3n);
+  expect(await answer).toBe("yes");
 });
 
 it("waits until everything committed has been applied", async () => {

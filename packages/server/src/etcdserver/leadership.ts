@@ -1,4 +1,5 @@
 // The current leader as seen by this member: who it is, whether this member can still act as leader, and its transfer.
+import { setMaxListeners } from "node:events";
 import { EtcdError } from "@etcd-ts/client/wire";
 import { hexId } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
@@ -6,9 +7,10 @@ import { failpoint } from "../lib/failpoint.ts";
 import { goDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 import { quorumOf } from "../lib/quorum.ts";
+import { Slots, withEitherSignal } from "../lib/wait.ts";
 import type { Cluster } from "../membership/index.ts";
 import type { RequestContext } from "./api-types.ts";
-import { APPLIED_INDEX_WAIT_MS } from "./limits.ts";
+import { APPLIED_INDEX_WAIT_MS, ASK_AGAIN_MS, FORWARD_AGAIN_MS, FORWARDED_REQUESTS_MAX } from "./limits.ts";
 import type { RaftLoop } from "./raft-loop.ts";
 import type { ReadIndex } from "./read-index.ts";
 import { electionTimeoutMs, requestTimeoutMs, type Config } from "../config/index.ts";
@@ -27,6 +29,20 @@ export interface LeadershipDeps {
   readonly stop: AbortSignal;
 }
 
+/** A request that only the leader can serve. Both functions resolve with undefined if it has to be repeated. */
+export interface LeaderRequest<T> {
+  /** Each kind has its own limit, so that slow requests do not delay renewals of leases. */
+  readonly kind: "renewal" | "timeToLive" | "promotion";
+  serve(): Promise<T | undefined>;
+  forward(leaderId: bigint, signal: AbortSignal): Promise<T | undefined>;
+}
+
+function controllerForMany(): AbortController {
+  const controller = new AbortController();
+  setMaxListeners(0, controller.signal);
+  return controller;
+}
+
 export class Leadership {
   readonly #deps: LeadershipDeps;
   readonly #raft: () => RaftLoop;
@@ -36,6 +52,9 @@ export class Leadership {
   readonly #raftLogger: Logger;
   /** Leader ID in the last leader-change log line. */
   #loggedLeaderId = 0n;
+  /** Aborted and replaced when the leader changes. */
+  #leaderChange = controllerForMany();
+  readonly #forwarding = new Map<LeaderRequest<unknown>["kind"], Slots>();
 
   constructor(deps: LeadershipDeps, raft: () => RaftLoop) {
     this.#deps = deps;
@@ -56,6 +75,8 @@ export class Leadership {
   changed(leaderId: bigint): void {
     this.#logChange(leaderId);
     if (leaderId !== 0n) this.#electedAtMs = this.#deps.clock.monotonicMs();
+    this.#leaderChange.abort();
+    this.#leaderChange = controllerForMany();
   }
 
   #logChange(leaderId: bigint): void {
@@ -130,22 +151,39 @@ export class Leadership {
   }
 
   /**
-   * Asks the leader, and waits for one if there is none, until `request` returns a value other than undefined.
+   * Asks the leader, and waits for one if there is none, until it answers.
    *
    * @throws EtcdError Timeout or NoLeader after the request timeout
    */
-  async ask<T>(request: (leaderId: bigint) => Promise<T | undefined>, ctx: RequestContext): Promise<T> {
+  async ask<T>(request: LeaderRequest<T>, ctx: RequestContext): Promise<T> {
     const { clock, config } = this.#deps;
     const deadlineMs = clock.monotonicMs() + requestTimeoutMs(config);
     for (;;) {
-      const answer = await request(await this.#waitLeader(deadlineMs, ctx));
+      await this.#waitLeader(deadlineMs, ctx);
+      const { isLocal } = this;
+      const answer = await (isLocal ? request.serve() : this.#forward(request, deadlineMs, ctx));
       if (answer !== undefined) return answer;
       if (clock.monotonicMs() >= deadlineMs) throw new EtcdError("Timeout");
-      await clock.sleep(50, ctx.signal);
+      if (isLocal) await clock.sleep(ASK_AGAIN_MS, ctx.signal);
+      else ctx.signal?.throwIfAborted();
     }
   }
 
-  async #waitLeader(deadlineMs: number, ctx: RequestContext): Promise<bigint> {
+  /** A failed request keeps its slot during the pause, so that a dead leader is not asked thousands of times. */
+  #forward<T>(request: LeaderRequest<T>, deadlineMs: number, ctx: RequestContext): Promise<T | undefined> {
+    const { clock } = this.#deps;
+    const slots = this.#forwarding.get(request.kind) ?? new Slots(FORWARDED_REQUESTS_MAX);
+    this.#forwarding.set(request.kind, slots);
+    const attempt = async (signal: AbortSignal): Promise<T | undefined> => {
+      if (this.leaderId === 0n || this.isLocal || clock.monotonicMs() >= deadlineMs) return undefined;
+      const answer = await request.forward(this.leaderId, signal);
+      if (answer === undefined) await clock.sleep(FORWARD_AGAIN_MS, signal).catch(() => {});
+      return answer;
+    };
+    return slots.run(ctx.signal, () => withEitherSignal(ctx.signal, this.#leaderChange.signal, attempt));
+  }
+
+  async #waitLeader(deadlineMs: number, ctx: RequestContext): Promise<void> {
     const { clock, config, stop } = this.#deps;
     while (this.leaderId === 0n) {
       const leftMs = deadlineMs - clock.monotonicMs();
@@ -153,7 +191,6 @@ export class Leadership {
       if (stop.aborted) throw new EtcdError("Stopped");
       await clock.sleep(Math.min(electionTimeoutMs(config), leftMs), ctx.signal);
     }
-    return this.leaderId;
   }
 
   /** @throws EtcdError TimeoutLeaderTransfer if the signal is aborted first */

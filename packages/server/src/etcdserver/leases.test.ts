@@ -1,6 +1,7 @@
 import { expect, it } from "vitest";
 import { EtcdError } from "@etcd-ts/client/wire";
 import { Headers } from "./headers.ts";
+import type { LeaderRequest } from "./leadership.ts";
 import { Leases, type LeasesDeps } from "./leases.ts";
 
 const headers = new Headers({ clusterId: 1n, memberId: 2n, currentRevision: () => 9, raftTerm: () => 3 });
@@ -21,7 +22,8 @@ function setUp(
       hasAppliedAll: () => !longWrite,
       isConfirmed: async () => true,
       waitApplied: async () => longWrite,
-      ask: (request: (leaderId: bigint) => Promise<unknown>) => request(7n),
+      ask: (request: LeaderRequest<unknown>) =>
+        isLeader ? request.serve() : request.forward(7n, new AbortController().signal),
     },
     store: { longWrite },
     revocations: { has: (id: bigint) => id === 5n },

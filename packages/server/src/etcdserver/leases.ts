@@ -89,8 +89,11 @@ export class Leases {
       access.auth.store.checkLeaseWrite(await access.requireUser(ctx), leaseId);
     }
     const ttl = await leadership.ask(
-      (leaderId) =>
-        leadership.isLocal ? this.renewAsLeader(leaseId, ctx) : transport.renewLease(leaderId, leaseId, ctx.signal),
+      {
+        kind: "renewal",
+        serve: () => this.renewAsLeader(leaseId, ctx),
+        forward: (leaderId, signal) => transport.renewLease(leaderId, leaseId, signal),
+      },
       ctx,
     );
     return { header, id: leaseId, ttl };
@@ -148,10 +151,11 @@ export class Leases {
     failpoint("beforeLookupWhenLeaseTimeToLive");
     const ask = (): Promise<LeaseTimeToLiveResponse> =>
       leadership.ask(
-        (leaderId) =>
-          leadership.isLocal
-            ? this.timeToLiveAsLeader(request, ctx)
-            : transport.leaseTimeToLive(leaderId, request, ctx.signal),
+        {
+          kind: "timeToLive",
+          serve: () => this.timeToLiveAsLeader(request, ctx),
+          forward: (leaderId, signal) => transport.leaseTimeToLive(leaderId, request, signal),
+        },
         ctx,
       );
     const { store } = access.auth;

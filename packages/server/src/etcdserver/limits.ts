@@ -102,3 +102,13 @@ export const CHECKED_KEYS_PER_SLICE = 2000;
 
 /** Trace lines per second. Each takes 0.1 ms, so without a limit they would make an overloaded member slower. Ours. */
 export const TRACES_PER_SECOND_MAX = 100;
+
+/** Linearizable reads that wait for the next round, including those whose callers have gone. Ours. */
+export const READS_PER_ROUND_MAX = 50_000;
+
+/** Requests of one kind that a follower forwards to the leader at a time, each on its own connection. Ours. */
+export const FORWARDED_REQUESTS_MAX = 128;
+
+/** Pause before the leader is asked again. A forwarded request continues earlier if the leader changes. */
+export const ASK_AGAIN_MS = 50;
+export const FORWARD_AGAIN_MS = 250;

@@ -140,16 +140,20 @@ export class Members {
     const { access, leadership, transport } = this.#deps;
     await access.requireAdmin(ctx);
     if (leadership.isLocal) return this.#response(await this.#promoteAsLeader(id, ctx));
-    const members = await leadership.ask(async (leaderId) => {
-      try {
-        if (leadership.isLocal) return await this.#promoteAsLeader(id, ctx);
-        return await transport.promoteMember(leaderId, id, ctx);
-      } catch (error) {
-        if (ctx.signal?.aborted || (error instanceof EtcdError && finalRefusals.has(error.kind))) throw error;
-        // It may no longer be the leader: ask again.
-        return undefined;
-      }
-    }, ctx);
+    const askAgain = (error: unknown): undefined => {
+      if (ctx.signal?.aborted || (error instanceof EtcdError && finalRefusals.has(error.kind))) throw error;
+      // The member may no longer be the leader.
+      return undefined;
+    };
+    const members = await leadership.ask(
+      {
+        kind: "promotion",
+        serve: () => this.#promoteAsLeader(id, ctx).catch(askAgain),
+        forward: (leaderId, signal) =>
+          transport.promoteMember(leaderId, id, { signal, token: ctx.token }).catch(askAgain),
+      },
+      ctx,
+    );
     return this.#response(members);
   }
 

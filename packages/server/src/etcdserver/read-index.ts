@@ -12,7 +12,7 @@ import { goDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 import { type Deferred, deferred } from "../lib/wait.ts";
 import type { ReadState } from "../raft/index.ts";
-import { READ_INDEX_RETRY_MS, READS_RELEASED_AT_ONCE } from "./limits.ts";
+import { READ_INDEX_RETRY_MS, READS_PER_ROUND_MAX, READS_RELEASED_AT_ONCE } from "./limits.ts";
 import { traceIfLong } from "./trace.ts";
 import type { IndexWaiters } from "./waiters.ts";
 
@@ -42,6 +42,7 @@ class Readers {
   #count = 0;
 
   add(): Promise<void> {
+    if (this.#count === READS_PER_ROUND_MAX) return Promise.reject(new EtcdError("TooManyRequests"));
     if (this.#count++ % READS_RELEASED_AT_ONCE === 0) this.#groups.push(deferred());
     return (this.#groups.at(-1) as Deferred).promise;
   }

@@ -4,6 +4,7 @@
  * `listener.ts` accepts connections and passes those with HTTP/2 to `grpc/`, which runs the handlers that `handlers.ts`
  * defines. Below it, `http2/` implements the protocol; `exchange.ts` adapts its streams for requests that are not gRPC.
  */
+export { HeldRequest } from "./held-request.ts";
 export {
   type CallContext,
   type CallHooks,

@@ -1,4 +1,4 @@
-/** Limits for connections that have not sent a request yet. */
+/** Limits for connections and requests that apply to all protocols. */
 
 /**
  * Time from accept until a connection has shown its protocol, including the TLS handshake. Go allows the same time for
@@ -35,3 +35,10 @@ export const HTTP_HEADERS_CHECK_MS = 10_000;
 
 /** Length of an error text, which may quote the request. Clients drop calls with very large headers. */
 export const STATUS_TEXT_CHARS_MAX = 1024;
+
+/** Memory of one field of a decoded request, apart from its content. */
+export const DECODED_FIELD_COST_BYTES = 128;
+/** Memory of a handler that still runs after its call has ended, apart from its request. */
+export const ABANDONED_CALL_COST_BYTES = 4 * 1024;
+/** Decoded requests above this size are refused first if such handlers use too much memory. */
+export const LARGE_REQUEST_COST_BYTES = 16 * 1024;

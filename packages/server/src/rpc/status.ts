@@ -2,7 +2,7 @@
  * Converts errors to gRPC statuses; no other file does. An EtcdError keeps its code and text; anything else becomes
  * Unknown with its message, like a plain Go error.
  */
-import { Code, decodeWith, EtcdError, TooManyFieldsError } from "@etcd-ts/client/wire";
+import { Code, EtcdError, Reader, TooManyFieldsError } from "@etcd-ts/client/wire";
 import { InvariantError } from "../lib/assert.ts";
 import type { Logger } from "../lib/log.ts";
 import type { MethodDescriptor } from "./handlers.ts";
@@ -79,18 +79,27 @@ export function tooLargeMessage(byteLength: number, limit: number): string {
   return `grpc: received message larger than max (${byteLength} vs. ${limit})`;
 }
 
-/** Decodes a request. On failure, throws the status that ends the call, with grpc-go's text for a malformed message. */
+/**
+ * Decodes a request, and reports its size to `held`. On failure, throws the status that ends the call, with grpc-go's
+ * text for a malformed message.
+ */
 export function decodeRequest(
   { request }: MethodDescriptor,
   bytes: Uint8Array,
-  { requestFieldsMax }: RpcLimits,
+  { requestFieldsMax = 2 ** 27 }: RpcLimits,
+  held?: { hold(encodedBytes: number, fields: number): void },
 ): unknown {
+  const reader = new Reader(bytes).limitFields(requestFieldsMax);
+  const numbersMax = reader.numbersLeft;
+  let message: unknown;
   try {
-    return decodeWith(request, bytes, requestFieldsMax);
+    message = request.read(reader, reader.limit);
   } catch (error) {
     // Only transactions contain lists of messages.
     if (error instanceof TooManyFieldsError) throw statusOf(new EtcdError("TooManyOps"));
     const text = `grpc: error unmarshalling request: ${(error as Error).message}`;
     throw new StatusError(Code.Internal, text, { cause: error });
   }
+  held?.hold(bytes.length, numbersMax - reader.numbersLeft);
+  return message;
 }

@@ -5,6 +5,7 @@ import { type MemoryAccount, requestMemory } from "../../lib/memory-budget.ts";
 import {
   type CallContext,
   type CallMetadata,
+  HeldRequest,
   type HttpRequest,
   type MethodDescriptor,
   type MethodKind,
@@ -74,6 +75,7 @@ export class GatewayCall implements CallContext {
   readonly deadlineMs: number | undefined = undefined;
   /** The request was received completely, so a unary call must be answered. */
   hasRequest = false;
+  readonly request = new HeldRequest(this);
   readonly #abort = new AbortController();
   #memory: MemoryAccount | undefined;
 
@@ -108,6 +110,7 @@ export class GatewayCall implements CallContext {
 
   end(reason: StatusError): void {
     this.#memory?.close();
+    this.request.callEnded();
     if (!this.#abort.signal.aborted) this.#abort.abort(reason);
   }
 }

@@ -162,6 +162,8 @@ export function createGateway(options: GatewayOptions): Gateway {
     if (length > options.messageBytesMax) {
       throw new StatusError(Code.ResourceExhausted, tooLargeMessage(length, options.messageBytesMax));
     }
+    call.request.hold(length, countFields(text, options.valuesMax));
+    call.signal.throwIfAborted();
     call.hasRequest = true;
     hooks.received?.(call, length);
     return message;
@@ -278,18 +280,14 @@ export function createGateway(options: GatewayOptions): Gateway {
     calls.add(call);
     try {
       if (allEnded) return await carrier.refuse(stoppedError());
-      await slots.enter(call.signal);
-      try {
-        await (route.method.kind === "unary" ? unary : stream)(route, call, carrier);
-      } finally {
-        slots.leave();
-      }
+      await slots.run(call.signal, () => (route.method.kind === "unary" ? unary : stream)(route, call, carrier));
     } catch (error) {
       // The client has disconnected and needs no response.
       if (!call.signal.aborted) throw error;
       carrier.abort();
     } finally {
       calls.delete(call);
+      call.request.handlerEnded();
       call.end(canceledError());
       if (calls.size === 0) allEnded?.resolve();
     }
@@ -345,4 +343,12 @@ export function createGateway(options: GatewayOptions): Gateway {
       timer.cancel();
     },
   };
+}
+
+/** Estimates the number of fields in a JSON text from its colons and commas. */
+function countFields(text: string, fieldsMax = Number.POSITIVE_INFINITY): number {
+  const separators = /[:,]/g;
+  let count = 0;
+  while (count < fieldsMax && separators.test(text)) count++;
+  return count;
 }

@@ -13,6 +13,7 @@ function begin(method: MethodDescriptor, handler: unknown, monotonicMs = () => 0
   const finished = deferred<unknown>();
   const stream = {
     hold: () => true,
+    chargeMemory() {},
     giveWindow() {},
     sendHeaders() {},
     beginData() {},

@@ -23,6 +23,7 @@ import {
   type StreamHandler,
   type UnaryHandler,
 } from "../handlers.ts";
+import { HeldRequest } from "../held-request.ts";
 import { ErrorCode, type ServerStream, type StreamEvents } from "../http2/index.ts";
 import type { RpcServerOptions } from "../server.ts";
 import {
@@ -76,6 +77,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   readonly #head: RequestHead;
   readonly #options: RpcServerOptions;
   readonly #stream: ServerStream;
+  readonly #request = new HeldRequest(this);
   #abort: AbortController | undefined;
   #whenOver: (() => void)[] | undefined;
   #timer: Timer | undefined;
@@ -269,7 +271,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
 
   #decode(bytes: Buffer): unknown {
     this.#options.hooks?.received?.(this, bytes.length);
-    return decodeRequest(this.#head.method, bytes, this.#options.limits);
+    return decodeRequest(this.#head.method, bytes, this.#options.limits, this.#request);
   }
 
   // ---- handlers
@@ -289,11 +291,11 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       }
       this.#watchDeadline();
       answer.then(
-        (message) => this.#reply(message),
-        (error) => this.#fail(error),
+        (message) => this.resolved(message),
+        (error) => this.rejected(error),
       );
     } catch (error) {
-      this.#fail(error);
+      this.rejected(error);
     }
   }
 
@@ -307,10 +309,12 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   }
 
   rejected(error: unknown): void {
+    this.#request.handlerEnded();
     this.#fail(error);
   }
 
   #reply(message: unknown): void {
+    this.#request.handlerEnded();
     if (this.over) {
       this.#hooksEnded(this.over);
       return;
@@ -401,6 +405,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       const run = this.#head.handler as StreamHandler<MethodDescriptor>;
       this.#watchDeadline();
       await run(this.#requests() as AsyncIterable<never>, this.#sink(), this);
+      this.#request.handlerEnded();
       if (this.over) {
         this.#hooksEnded(this.over);
         return;
@@ -410,7 +415,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       finishOk(this.#stream);
       this.#end(CANCELED);
     } catch (error) {
-      this.#fail(error);
+      this.rejected(error);
     }
   }
 
@@ -534,6 +539,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   #end(reason: StatusError): void {
     if (this.over) return;
     this.over = reason;
+    this.#request.callEnded();
     this.#timer?.cancel();
     this.#partial = undefined;
     this.#unsplit = undefined;
