@@ -8,6 +8,7 @@ import { getHeapStatistics } from "node:v8";
 export const PIECE_COST_BYTES = 128;
 
 export interface MemoryAccount {
+  readonly usesHalfOfBudget: boolean;
   /** A negative value releases memory. May evict any account, including this one. */
   charge(bytes: number): void;
   /** Releases everything, and ignores later charges. */
@@ -16,6 +17,7 @@ export interface MemoryAccount {
 
 /** State that the accounts of a budget share. */
 interface Pool {
+  readonly bytesMax: number;
   bytesLeft: number;
   readonly accounts: Set<Account>;
 }
@@ -30,6 +32,10 @@ class Account implements MemoryAccount {
     this.#pool = pool;
     this.#onEvicted = onEvicted;
     pool.accounts.add(this);
+  }
+
+  get usesHalfOfBudget(): boolean {
+    return this.#bytes > this.#pool.bytesMax / 2;
   }
 
   charge(bytes: number): void {
@@ -53,7 +59,7 @@ export class MemoryBudget {
   readonly #pool: Pool;
 
   constructor(bytesMax: number) {
-    this.#pool = { bytesLeft: bytesMax, accounts: new Set() };
+    this.#pool = { bytesMax, bytesLeft: bytesMax, accounts: new Set() };
   }
 
   open(onEvicted: () => void): MemoryAccount {

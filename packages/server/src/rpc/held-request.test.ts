@@ -2,35 +2,49 @@ import { expect, it } from "vitest";
 import { HeldRequest } from "./held-request.ts";
 
 function setUp() {
-  const abandoned = { bytes: 0, bytesMax: 1_000_000 };
+  const abandoned = { smallBytes: 0, largeBytes: 0, bytesMax: 100_000 };
   const charges: number[] = [];
+  const owner = { chargeMemory: (bytes: number) => charges.push(bytes), usesHalfOfBudget: false };
   const hold = (encodedBytes: number, fields = 0) => {
-    const request = new HeldRequest({ chargeMemory: (bytes) => charges.push(bytes) }, abandoned);
+    const request = new HeldRequest(owner, abandoned);
     request.hold(encodedBytes, fields);
     return request;
   };
-  return { abandoned, charges, hold };
+  return { abandoned, charges, hold, owner };
 }
 
-it("charges the connection for the newest request of a call", () => {
+it("charges the connection for the newest request of a call, until its handler ends", () => {
   const { abandoned, charges, hold } = setUp();
   const request = hold(100, 10);
   request.hold(50, 10);
   request.handlerEnded();
+  request.hold(50, 10);
   request.callEnded();
   expect(charges).toEqual([1480, -100]);
-  expect(abandoned.bytes).toBe(0);
+  expect(abandoned.smallBytes).toBe(0);
 });
 
-it("refuses large requests first while handlers outlive their calls", () => {
+it("refuses only large requests while large ones outlive their calls", () => {
   const { abandoned, hold } = setUp();
-  const [first, second] = [hold(600_000), hold(600_000)];
-  first.callEnded();
+  const request = hold(600_000);
+  request.callEnded();
   expect(() => hold(100, 1000)).toThrow("too many requests");
   hold(100);
-  second.callEnded();
-  expect(() => hold(100)).toThrow("too many requests");
-  first.handlerEnded();
-  second.handlerEnded();
-  expect(abandoned.bytes).toBe(0);
+  request.handlerEnded();
+  expect(abandoned.largeBytes).toBe(0);
+});
+
+it("refuses new calls while many small requests outlive theirs, but lets streams continue", () => {
+  const { hold } = setUp();
+  const stream = hold(10);
+  for (const request of Array.from({ length: 30 }, () => hold(10))) request.callEnded();
+  expect(() => hold(10)).toThrow("too many requests");
+  stream.hold(10, 0);
+});
+
+it("refuses the large requests of a connection that uses half of the budget", () => {
+  const { hold, owner } = setUp();
+  owner.usesHalfOfBudget = true;
+  hold(100);
+  expect(() => hold(100_000)).toThrow("too many requests");
 });

@@ -1,57 +1,79 @@
 /**
  * Accounts for the memory of a decoded request. While its call is open, it counts towards the caller's connection. A
  * handler can outlive its call, for example while a write waits for a leader. Such abandoned requests have no connection
- * that could be closed, so new requests are refused while they use too much.
+ * that could be closed, so new requests of their size are refused while they use too much.
  */
 import { getHeapStatistics } from "node:v8";
 import { EtcdError } from "@etcd-ts/client/wire";
-import type { CallContext } from "./handlers.ts";
 import { ABANDONED_CALL_COST_BYTES, DECODED_FIELD_COST_BYTES, LARGE_REQUEST_COST_BYTES } from "./limits.ts";
 import { statusOf } from "./status.ts";
 
+/** Memory of abandoned requests. Small ones are counted separately, so that a few large ones cannot block them. */
 export interface AbandonedRequests {
-  bytes: number;
-  /** Above this, large requests are refused; above twice as much, all are. */
+  smallBytes: number;
+  largeBytes: number;
+  /** Limit for each of the two. */
   readonly bytesMax: number;
 }
 
 /** Shared by the whole process, like the heap that it protects. */
-const allAbandoned: AbandonedRequests = { bytes: 0, bytesMax: getHeapStatistics().heap_size_limit / 16 };
+const allAbandoned: AbandonedRequests = {
+  smallBytes: 0,
+  largeBytes: 0,
+  bytesMax: getHeapStatistics().heap_size_limit / 16,
+};
+
+/** The connection of a call. */
+export interface RequestOwner {
+  chargeMemory(bytes: number): void;
+  /** Its large requests are refused then, so that it does not grow until it is closed. */
+  readonly usesHalfOfBudget?: boolean;
+}
 
 export class HeldRequest {
-  readonly #call: Pick<CallContext, "chargeMemory">;
+  readonly #owner: RequestOwner;
   readonly #abandoned: AbandonedRequests;
-  #state: "none" | "held" | "abandoned" = "none";
+  #state: "new" | "held" | "abandoned" | "done" = "new";
   #costBytes = 0;
 
-  constructor(call: Pick<CallContext, "chargeMemory">, abandoned = allAbandoned) {
-    this.#call = call;
+  constructor(owner: RequestOwner, abandoned = allAbandoned) {
+    this.#owner = owner;
     this.#abandoned = abandoned;
   }
 
   /** Counts a request instead of the previous one of the stream. Throws the status for a refused request. */
   hold(encodedBytes: number, fields: number): void {
-    if (this.#state === "abandoned") return;
+    if (this.#state === "abandoned" || this.#state === "done") return;
     // The content exists twice: in the request, and in its proposal.
     const costBytes = 2 * encodedBytes + DECODED_FIELD_COST_BYTES * fields;
-    const { bytes, bytesMax } = this.#abandoned;
-    if (bytes > (costBytes > LARGE_REQUEST_COST_BYTES ? bytesMax : 2 * bytesMax)) {
-      throw statusOf(new EtcdError("TooManyRequests"));
-    }
+    if (this.#isRefused(costBytes)) throw statusOf(new EtcdError("TooManyRequests"));
     const change = costBytes - this.#costBytes;
     this.#state = "held";
     this.#costBytes = costBytes;
-    this.#call.chargeMemory?.(change);
+    this.#owner.chargeMemory(change);
+  }
+
+  #isRefused(costBytes: number): boolean {
+    const { smallBytes, largeBytes, bytesMax } = this.#abandoned;
+    if (costBytes > LARGE_REQUEST_COST_BYTES) return largeBytes > bytesMax || this.#owner.usesHalfOfBudget === true;
+    // An open stream continues, because it may keep a lease alive.
+    return smallBytes > bytesMax && this.#state === "new";
   }
 
   callEnded(): void {
-    if (this.#state !== "held") return;
-    this.#state = "abandoned";
-    this.#abandoned.bytes += ABANDONED_CALL_COST_BYTES + this.#costBytes;
+    if (this.#state === "held") {
+      this.#state = "abandoned";
+      this.#count(1);
+    } else if (this.#state === "new") this.#state = "done";
   }
 
   handlerEnded(): void {
-    if (this.#state === "abandoned") this.#abandoned.bytes -= ABANDONED_CALL_COST_BYTES + this.#costBytes;
-    this.#state = "none";
+    if (this.#state === "abandoned") this.#count(-1);
+    this.#state = "done";
+  }
+
+  #count(sign: 1 | -1): void {
+    const size = this.#costBytes > LARGE_REQUEST_COST_BYTES ? "largeBytes" : "smallBytes";
+    this.#abandoned[size] += sign * (ABANDONED_CALL_COST_BYTES + this.#costBytes);
   }
 }

@@ -36,9 +36,9 @@ export const HTTP_HEADERS_CHECK_MS = 10_000;
 /** Length of an error text, which may quote the request. Clients drop calls with very large headers. */
 export const STATUS_TEXT_CHARS_MAX = 1024;
 
-/** Memory of one field of a decoded request, apart from its content. */
+/** Memory of a message, string or byte string in a decoded request, apart from its content. */
 export const DECODED_FIELD_COST_BYTES = 128;
 /** Memory of a handler that still runs after its call has ended, apart from its request. */
 export const ABANDONED_CALL_COST_BYTES = 4 * 1024;
-/** Decoded requests above this size are refused first if such handlers use too much memory. */
+/** A decoded request above this size counts as large. */
 export const LARGE_REQUEST_COST_BYTES = 16 * 1024;

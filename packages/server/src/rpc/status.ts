@@ -90,7 +90,6 @@ export function decodeRequest(
   held?: { hold(encodedBytes: number, fields: number): void },
 ): unknown {
   const reader = new Reader(bytes).limitFields(requestFieldsMax);
-  const numbersMax = reader.numbersLeft;
   let message: unknown;
   try {
     message = request.read(reader, reader.limit);
@@ -100,6 +99,6 @@ export function decodeRequest(
     const text = `grpc: error unmarshalling request: ${(error as Error).message}`;
     throw new StatusError(Code.Internal, text, { cause: error });
   }
-  held?.hold(bytes.length, numbersMax - reader.numbersLeft);
+  held?.hold(bytes.length, requestFieldsMax - reader.fieldsLeft);
   return message;
 }

@@ -77,7 +77,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   readonly #head: RequestHead;
   readonly #options: RpcServerOptions;
   readonly #stream: ServerStream;
-  readonly #request = new HeldRequest(this);
+  readonly #request: HeldRequest;
   #abort: AbortController | undefined;
   #whenOver: (() => void)[] | undefined;
   #timer: Timer | undefined;
@@ -104,6 +104,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     this.#options = options;
     this.#head = head;
     this.#stream = stream;
+    this.#request = new HeldRequest(stream);
     this.path = method.path;
     this.kind = method.kind;
     this.peer = peer;

@@ -70,6 +70,11 @@ export class ServerStream {
     this.#multiplexer.memory.charge(bytes);
   }
 
+  /** Whether the connection uses half of the memory for all connections. */
+  get usesHalfOfBudget(): boolean {
+    return this.#multiplexer.memory.usesHalfOfBudget;
+  }
+
   /** Counts the memory of a closed stream again, until its handler has released the request. */
   chargeUntil(released: Promise<unknown>): void {
     const { memory } = this.#multiplexer;
