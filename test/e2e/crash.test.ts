@@ -4,10 +4,10 @@
  */
 import path from "node:path";
 import { type Client, connect } from "@etcd-ts/client";
-import { type KeyValue, SortTarget } from "@etcd-ts/client/wire";
+import { DowngradeAction, type KeyValue, KV, Maintenance, SortTarget } from "@etcd-ts/client/wire";
 import { describe, expect, it } from "vitest";
 import { hashOfPuts } from "./harness/hash.ts";
-import { Member, temporaryFolder } from "./harness/processes.ts";
+import { Member, temporaryFolder, until } from "./harness/processes.ts";
 
 const ROUNDS = 8;
 const PUTS = 30_000;
@@ -106,4 +106,21 @@ describe("a server killed under load", () => {
     restartsMs.sort((a, b) => a - b);
     process.stdout.write(`restart to healthy: median ${restartsMs[ROUNDS >> 1]} ms, longest ${restartsMs.at(-1)} ms\n`);
   }, 900_000);
+});
+
+it("a member that is killed after it has cancelled a downgrade starts again", async () => {
+  using folder = temporaryFolder("crash-downgrade");
+  const options = { dataDir: path.join(folder.path, "d") };
+  await using first = await Member.start(options);
+  await using client = await connect({ endpoints: [first.endpoint] });
+  const { downgrade } = Maintenance.methods;
+  await until("the downgrade is enabled", () =>
+    client.call(downgrade, { action: DowngradeAction.Enable, version: "3.4" }),
+  );
+  // Commits the backend.
+  await client.call(KV.methods.compact, { revision: 1, physical: true });
+  await client.call(downgrade, { action: DowngradeAction.Cancel });
+  await first.kill();
+  await using second = await Member.start(options);
+  expect(await second.isHealthy()).toBe(true);
 });

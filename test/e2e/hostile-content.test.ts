@@ -6,6 +6,7 @@ import { gzipSync } from "node:zlib";
 import { connect as connectClient, putOp } from "@etcd-ts/client";
 import {
   AuthRoleGetRequest,
+  Cluster,
   CompareTarget,
   LeaseKeepAliveRequest,
   LeaseKeepAliveResponse,
@@ -25,7 +26,7 @@ it("long URLs, peer requests and numbers are refused, with short errors", async 
   await using member = await Member.start({ dataDir: path.join(folder.path, "d") });
   const session = await connect(member.clientUrl);
   const many = Array.from({ length: 1000 }, (_, n) => `http://127.0.0.1:1?${n}`);
-  for (const peerUrls of [[`a${" ".repeat(1_000_000)}a`], many]) {
+  for (const peerUrls of [[`a${" ".repeat(1_000_000)}a`], many, ["unix:/%2f :1"]]) {
     const request = MemberAddRequest.encode({ peerUrls, isLearner: true });
     const { message } = await call(session, "/etcdserverpb.Cluster/MemberAdd", request);
     expect(message).toBe("etcdserver: given member URLs are invalid");
@@ -120,9 +121,28 @@ it("clients that wait for a lock with a long name cannot fill the heap", async (
   await using member = await Member.start({ dataDir: path.join(folder.path, "d"), env });
   const session = await connect(member.clientUrl);
   const request = LockRequest.encode({ name: Buffer.alloc(200_000, "n") });
-  for (let n = 0; n < 80; n++) void call(session, "/v3lockpb.Lock/Lock", request).catch(() => {});
-  await until("the connection is closed", () => session.destroyed);
+  const errors = new Set<string>();
+  const lock = async () => errors.add((await call(session, "/v3lockpb.Lock/Lock", request)).message);
+  for (let n = 0; n < 50; n++) void lock().catch(() => {});
+  await until("a call is refused", () => errors.has("etcdserver: too many requests"));
+  session.destroy();
   expect(await httpGet(`${member.clientUrl}/version`)).toContain("etcdserver");
+});
+
+it("changes of members with impossible IDs are refused, and the cluster continues", async () => {
+  await using cluster = await TestCluster.start({ bins: threeOfOurs });
+  for (const { endpoint } of cluster.slots) {
+    await using client = await connectClient({ endpoints: [endpoint] });
+    for (const id of [0n, 2n ** 64n - 2n, 2n ** 64n - 1n]) {
+      const notFound = { kind: "MemberNotFound" };
+      await expect(client.call(Cluster.methods.memberRemove, { id })).rejects.toMatchObject(notFound);
+      const update = { id, peerUrls: ["http://127.0.0.1:1"] };
+      await expect(client.call(Cluster.methods.memberUpdate, update)).rejects.toMatchObject(notFound);
+      await expect(client.call(Cluster.methods.memberPromote, { id })).rejects.toMatchObject(notFound);
+    }
+    await client.kv.put("a", endpoint);
+  }
+  await cluster.settledHash();
 });
 
 it("requests that time out without a quorum cannot fill the heap", async () => {

@@ -49,6 +49,12 @@ it("add() refuses a change while a voter is disconnected, unless the check is di
   expect((await setUp({ connected: 2, isStrict: false }).members.add(request, {})).member).toMatchObject(request);
 });
 
+it("add() gives a learner and a voter with the same URLs different IDs", async () => {
+  const { changes, members } = setUp();
+  for (const isLearner of [true, false]) await members.add({ peerUrls: ["http://a:1"], isLearner }, {});
+  expect(changes[0]?.nodeId).not.toBe(changes[1]?.nodeId);
+});
+
 // As since etcd 3.5.30.
 it("add() accepts a member while one of five voters is disconnected", async () => {
   const { members } = setUp({ voters: 5, connected: 4 });

@@ -73,7 +73,10 @@ export class Members {
   async add({ isLearner, peerUrls }: MemberAddRequest, ctx: RequestContext): Promise<MemberAddResponse> {
     const { access, clock, config } = this.#deps;
     await access.requireAdmin(ctx);
-    const id = computeMemberId(peerUrls, { addedAtSeconds: Math.floor(clock.nowMs() / 1000) });
+    const seconds = Math.floor(clock.nowMs() / 1000);
+    // A refused learner must not share its ID with a voter that is added in the same second: a restart would conclude
+    // from that ID that the learner had been accepted.
+    const id = computeMemberId(peerUrls, isLearner ? { token: `learner ${seconds}` } : { addedAtSeconds: seconds });
     if (config.strictReconfigCheck) this.#checkAddition(id, isLearner);
     const member: Member = { id, name: "", peerUrls, clientUrls: [], isLearner };
     const members = await this.#change(

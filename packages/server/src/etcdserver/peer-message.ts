@@ -150,10 +150,12 @@ function checkConfChange(entry: Entry): void {
   // etcd never proposes ConfChangeV2.
   if (entry.type !== EntryType.EntryConfChange) throw new PeerMessageError(`entry of type ${entry.type}`);
   const { type, nodeId, context } = decoded("conf change", () => ConfChange.decode(entry.data ?? EMPTY_BYTES));
-  if (!(type in ConfChangeTypeInfo.nameOf) || !isMemberId(nodeId)) {
+  if (!(type in ConfChangeTypeInfo.nameOf)) throw new PeerMessageError(`conf change of type ${type}`);
+  // Clients can name any ID in a removal or an update; apply refuses those that are not members.
+  if (type === ConfChangeType.ConfChangeRemoveNode) return;
+  if (type !== ConfChangeType.ConfChangeUpdateNode && !isMemberId(nodeId)) {
     throw new PeerMessageError(`conf change of type ${type} for ${hexId(nodeId)}`);
   }
-  if (type === ConfChangeType.ConfChangeRemoveNode) return;
   const { member } = decoded("conf change", () => decodeConfChangeContext(context ?? EMPTY_BYTES));
   if (member.id !== nodeId) throw new PeerMessageError(`conf change for ${hexId(nodeId)} names ${hexId(member.id)}`);
 }

@@ -13,7 +13,10 @@ function parsePeerUrls(urls: readonly string[]): string[] {
   try {
     if (urls.length === 0) throw new Error("no valid URLs given");
     if (urls.join("").length > PEER_URLS_CHARS_MAX) throw new Error("the URLs are too long");
-    return urls.map((url) => parseEtcdUrl(url).text);
+    const texts = urls.map((url) => parseEtcdUrl(url).text);
+    // The stored text must be valid too, or Go members stop when they apply it.
+    for (const text of texts) parseEtcdUrl(text);
+    return texts;
   } catch (error) {
     throw new EtcdError("MemberBadURLs", { cause: error });
   }

@@ -343,7 +343,9 @@ export class ApplyLoop implements ApplySink {
         return;
       }
     }
-    this.#answer(requestNumber, result, startMs);
+    // A start reads the state of a downgrade from the backend, before it replays the log.
+    if (request.downgradeInfoSet) this.#answerLater(requestNumber, result, () => deps.backend.flush());
+    else this.#answer(requestNumber, result, startMs);
   }
 
   #answer(requestNumber: number | undefined, result: ApplyResult, appliedAtMs = 0): void {
@@ -368,13 +370,15 @@ export class ApplyLoop implements ApplySink {
       "quota-size": quota.limitText,
       error: applyErrorText(error),
     });
-    const revision = this.#deps.store.currentRevision;
-    this.#after.push(() => {
-      void this.#deps.proposals.raiseNoSpace().then(() => {
-        if (requestNumber !== undefined)
-          this.#deps.proposals.resolve(requestNumber, { ...result, revision, appliedAtMs: 0 });
-      });
-    });
+    this.#answerLater(requestNumber, result, () => this.#deps.proposals.raiseNoSpace());
+  }
+
+  /** Runs `work` after the group, and then answers the caller. */
+  #answerLater(requestNumber: number | undefined, result: ApplyResult, work: () => Promise<void>): void {
+    const { failed, proposals, store } = this.#deps;
+    const applied = { ...result, revision: store.currentRevision, appliedAtMs: 0 };
+    const answer = () => requestNumber !== undefined && proposals.resolve(requestNumber, applied);
+    this.#after.push(() => void work().then(answer, failed));
   }
 
   #warnSlow(request: InternalRaftRequest, result: ApplyResult, tookMs: number): void {
