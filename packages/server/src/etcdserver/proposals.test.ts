@@ -4,6 +4,7 @@ import { VirtualClock } from "../lib/clock.ts";
 import { silentLogger } from "../lib/log.ts";
 import { InternalRaftRequest } from "../pb/etcdserverpb.ts";
 import { ConfChangeType } from "../pb/raftpb.ts";
+import { RaftError } from "../raft/index.ts";
 import type { Access } from "./access.ts";
 import { Headers } from "./headers.ts";
 import { APPLY_LAG_MAX } from "./limits.ts";
@@ -105,4 +106,11 @@ it("rejects all waiting requests when the server stops", async () => {
   proposals.stop();
   expect((await outcomes).map((outcome) => outcome.status)).toEqual(["rejected", "rejected"]);
   expect(() => proposals.ask(put, {})).toThrow("etcdserver: server stopped");
+});
+
+it("raiseAlarm() resolves if raft drops the proposal", async () => {
+  const { proposals, proposed } = setUp();
+  const raised = proposals.raiseNoSpace();
+  proposals.reject(proposed[0]?.requestNumber ?? 0, new RaftError("proposalDropped"));
+  await expect(raised).resolves.toBeUndefined();
 });

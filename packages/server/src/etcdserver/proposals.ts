@@ -15,6 +15,7 @@ import { type CallbackResult, orAborted } from "../lib/wait.ts";
 import { InternalRaftRequest, Request } from "../pb/etcdserverpb.ts";
 import type { ConfChange } from "../pb/raftpb.ts";
 import { putSize } from "../pb/text.ts";
+import { RaftError } from "../raft/index.ts";
 import type { Access } from "./access.ts";
 import type { Answer, RequestContext } from "./api-types.ts";
 import type { Applied, OwnRequest } from "./apply/apply-loop.ts";
@@ -207,7 +208,8 @@ export class Proposals {
     try {
       await this.proposeLocally({ alarm: { ...alarm, action: AlarmAction.Activate } });
     } catch (error) {
-      if (!(error instanceof EtcdError)) throw error;
+      // Raft drops proposals while the leadership is transferred.
+      if (!(error instanceof EtcdError || error instanceof RaftError)) throw error;
     }
   }
 
