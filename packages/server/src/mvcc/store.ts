@@ -523,16 +523,13 @@ export class MvccStore {
 
   async #withSnapshot<T>(slots: Slots, client: Client, read: (snapshot: IndexReader) => Promise<T>): Promise<T> {
     if (slots.waiting >= WAITING_READS_PER_CLIENT_MAX) throw new EtcdError("TooManyRequests");
-    await slots.enter(client.signal);
-    try {
+    return slots.run(client.signal, async () => {
       await using snapshot = await this.#state.backend.openSnapshot();
       while (this.longWrite) await orAborted(this.longWrite, client.signal);
       // The long keys may be newer than the snapshot. They have their history, so this does not change a hash.
       const longKeys = new LongKeys(this.#state.reader.longKeys);
       return await orAborted(read(new IndexReader(snapshot, longKeys)), client.signal);
-    } finally {
-      slots.leave();
-    }
+    });
   }
 
   #checkHashRevision(revision: number): void {
