@@ -37,7 +37,8 @@ export interface LeaderRequest<T> {
   forward(leaderId: bigint, signal: AbortSignal): Promise<T | undefined>;
 }
 
-function controllerForMany(): AbortController {
+/** Returns a controller whose signal accepts any number of listeners without a warning. */
+function unlimitedAbortController(): AbortController {
   const controller = new AbortController();
   setMaxListeners(0, controller.signal);
   return controller;
@@ -53,7 +54,7 @@ export class Leadership {
   /** Leader ID in the last leader-change log line. */
   #loggedLeaderId = 0n;
   /** Aborted and replaced when the leader changes. */
-  #leaderChange = controllerForMany();
+  #leaderChange = unlimitedAbortController();
   readonly #forwarding = new Map<LeaderRequest<unknown>["kind"], Slots>();
 
   constructor(deps: LeadershipDeps, raft: () => RaftLoop) {
@@ -76,7 +77,7 @@ export class Leadership {
     this.#logChange(leaderId);
     if (leaderId !== 0n) this.#electedAtMs = this.#deps.clock.monotonicMs();
     this.#leaderChange.abort();
-    this.#leaderChange = controllerForMany();
+    this.#leaderChange = unlimitedAbortController();
   }
 
   #logChange(leaderId: bigint): void {

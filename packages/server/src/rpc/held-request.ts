@@ -5,7 +5,12 @@
  */
 import { getHeapStatistics } from "node:v8";
 import { EtcdError } from "@etcd-ts/client/wire";
-import { ABANDONED_CALL_COST_BYTES, DECODED_FIELD_COST_BYTES, LARGE_REQUEST_COST_BYTES } from "./limits.ts";
+import {
+  ABANDONED_CALL_COST_BYTES,
+  ABANDONED_HEAP_SHARE,
+  DECODED_FIELD_COST_BYTES,
+  LARGE_REQUEST_COST_BYTES,
+} from "./limits.ts";
 import { statusOf } from "./status.ts";
 
 /** Memory of abandoned requests. Small ones are counted separately, so that a few large ones cannot block them. */
@@ -20,13 +25,13 @@ export interface AbandonedRequests {
 const allAbandoned: AbandonedRequests = {
   smallBytes: 0,
   largeBytes: 0,
-  bytesMax: getHeapStatistics().heap_size_limit / 16,
+  bytesMax: getHeapStatistics().heap_size_limit * ABANDONED_HEAP_SHARE,
 };
 
 /** The connection of a call. */
 export interface RequestOwner {
   chargeMemory(bytes: number): void;
-  /** Its large requests are refused then, so that it does not grow until it is closed. */
+  /** If true, large requests are refused, which keeps the connection below the size at which it would be closed. */
   readonly usesHalfOfBudget?: boolean;
 }
 

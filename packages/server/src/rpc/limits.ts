@@ -40,5 +40,7 @@ export const STATUS_TEXT_CHARS_MAX = 1024;
 export const DECODED_FIELD_COST_BYTES = 128;
 /** Memory of a handler that still runs after its call has ended, apart from its request. */
 export const ABANDONED_CALL_COST_BYTES = 4 * 1024;
+/** Share of the heap that such handlers may use, once for large requests and once for small ones. */
+export const ABANDONED_HEAP_SHARE = 1 / 16;
 /** A decoded request above this size counts as large. */
 export const LARGE_REQUEST_COST_BYTES = 16 * 1024;

@@ -79,6 +79,9 @@ export function tooLargeMessage(byteLength: number, limit: number): string {
   return `grpc: received message larger than max (${byteLength} vs. ${limit})`;
 }
 
+/** Finite, so that the fields of a request can still be counted. */
+const UNLIMITED_FIELDS = 2 ** 27;
+
 /**
  * Decodes a request, and reports its size to `held`. On failure, throws the status that ends the call, with grpc-go's
  * text for a malformed message.
@@ -86,7 +89,7 @@ export function tooLargeMessage(byteLength: number, limit: number): string {
 export function decodeRequest(
   { request }: MethodDescriptor,
   bytes: Uint8Array,
-  { requestFieldsMax = 2 ** 27 }: RpcLimits,
+  { requestFieldsMax = UNLIMITED_FIELDS }: RpcLimits,
   held?: { hold(encodedBytes: number, fields: number): void },
 ): unknown {
   const reader = new Reader(bytes).limitFields(requestFieldsMax);

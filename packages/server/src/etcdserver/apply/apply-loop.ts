@@ -343,7 +343,7 @@ export class ApplyLoop implements ApplySink {
         return;
       }
     }
-    // A start reads the state of a downgrade from the backend, before it replays the log.
+    // At startup, the downgrade state is read from the backend before the log is replayed, so it must be on disk.
     if (request.downgradeInfoSet) this.#answerLater(requestNumber, result, () => deps.backend.flush());
     else this.#answer(requestNumber, result, startMs);
   }

@@ -17,8 +17,9 @@ export const FORWARDED_CALLS_MAX = 1024;
 /** Age of a cached response. Bounds how long a user can read it after losing the permission. */
 export const CACHE_LIFETIME_MS = 5000;
 
-/** Memory of a watcher without its keys, and of a watch of the cluster in the proxy and the member together. */
+/** Memory of a client's watcher, without its keys. */
 export const PROXY_WATCHER_COST_BYTES = 1024;
+/** Memory of a watch that the proxy opens on the cluster, in the proxy and the member together. */
 export const CLUSTER_WATCH_COST_BYTES = 32 * 1024;
 /** Time for which a watch of the cluster stays open while none of its clients reads. */
 export const UNREAD_WATCH_MS = 200;
