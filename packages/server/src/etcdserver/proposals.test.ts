@@ -83,11 +83,10 @@ it("refuses requests that are too large, or too many for apply", () => {
   expect(proposed).toEqual([]);
 });
 
-it("a configuration change waits as long as its caller does", async () => {
+it("a configuration change ends with its result, with its caller, or with a timeout", async () => {
   const { applied, clock, proposals, proposed } = setUp();
   const type = ConfChangeType.ConfChangeRemoveNode;
   const change = proposals.change({ type, nodeId: 4n, context: undefined }, {});
-  clock.advance(60_000);
   const [first] = proposed as [Proposal];
   expect([proposals.isAwaited(first.requestNumber), proposals.handOver(first.requestNumber)]).toEqual([true, true]);
   proposals.resolve(first.requestNumber, applied(7));
@@ -97,6 +96,10 @@ it("a configuration change waits as long as its caller does", async () => {
   caller.abort(new Error("the client hung up"));
   await expect(given).rejects.toThrow("the client hung up");
   expect(proposals.size).toBe(0);
+  const lost = proposals.change({ type, nodeId: 4n, context: undefined }, {});
+  proposals.handOver((proposed.at(-1) as Proposal).requestNumber);
+  clock.advance(7_000);
+  await expect(lost).rejects.toMatchObject({ kind: "TimeoutDueToLeaderFail" });
 });
 
 it("rejects all waiting requests when the server stops", async () => {

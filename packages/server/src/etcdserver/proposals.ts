@@ -76,8 +76,6 @@ export class Proposals {
   readonly #deps: ProposalsDeps;
   readonly #path: () => ProposalPath;
   readonly #pending: PendingRequests<Applied>;
-  /** Configuration changes by number; they wait as long as their callers do. */
-  readonly #changes = new Map<number, { resolve(value: Applied): void; reject(error: Error): void }>();
   #isStopped = false;
 
   constructor(deps: ProposalsDeps, path: () => ProposalPath) {
@@ -93,13 +91,9 @@ export class Proposals {
     });
   }
 
-  /** Number of requests waiting to be applied, without configuration changes. */
-  get requests(): number {
-    return this.#pending.size;
-  }
-
+  /** Number of requests waiting to be applied. */
   get size(): number {
-    return this.#pending.size + this.#changes.size;
+    return this.#pending.size;
   }
 
   // ------------------------------------------------------------------------------------------------ for callers
@@ -175,12 +169,12 @@ export class Proposals {
     await applied;
   }
 
-  /** Proposes a configuration change and waits for its apply for as long as the caller does. */
+  /** Proposes a configuration change, unless its caller gives up before there is a leader. */
   async change(change: Omit<ConfChange, "id">, ctx: RequestContext): Promise<Applied> {
     if (this.#isStopped) throw new EtcdError("Stopped");
     const { ids } = this.#deps;
     const number = ids.next();
-    const applied = new Promise<Applied>((resolve, reject) => this.#changes.set(number, { resolve, reject }));
+    const applied = Promise.resolve(this.#pending.register(number, undefined, asApplied));
     this.#path().raft.propose({
       kind: "confChange",
       requestNumber: number,
@@ -188,8 +182,9 @@ export class Proposals {
     });
     try {
       return await orAborted(applied, ctx.signal);
-    } finally {
-      this.#changes.delete(number);
+    } catch (error) {
+      this.#pending.reject(number, error as Error);
+      throw error;
     }
   }
 
@@ -241,12 +236,12 @@ export class Proposals {
   // ------------------------------------------------------------------------------- for the raft and apply loops
 
   isAwaited(number: number): boolean {
-    return this.#pending.has(number) || this.#changes.has(number);
+    return this.#pending.has(number);
   }
 
   /** Called when raft gets the request. Returns false if no caller waits for it any more. */
   handOver(number: number): boolean {
-    return this.#pending.handOver(number) || this.#changes.has(number);
+    return this.#pending.handOver(number);
   }
 
   /** Returns the local request for the data of a committed entry, so that it need not be decoded. */
@@ -266,18 +261,16 @@ export class Proposals {
       return;
     }
     this.#trace(number, result);
-    if (!this.#pending.resolve(number, result)) this.#changes.get(number)?.resolve(result);
+    this.#pending.resolve(number, result);
   }
 
   reject(number: number, error: Error): void {
     this.#pending.reject(number, error);
-    this.#changes.get(number)?.reject(error);
   }
 
   stop(): void {
     this.#isStopped = true;
     this.#pending.rejectAll(() => new EtcdError("Stopped"));
-    for (const change of this.#changes.values()) change.reject(new EtcdError("Stopped"));
   }
 
   /** Logs the steps of a slow put or transaction. */

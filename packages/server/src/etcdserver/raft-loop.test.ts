@@ -40,6 +40,8 @@ function setUp(options: { manualDisk?: boolean } = {}) {
     readonly done: Deferred;
   }[] = [];
   const applied: string[] = [];
+  /** While this is a list, applies are reported only when the test calls them. */
+  const slow: { applies?: (() => void)[] | undefined } = {};
   const reads: string[] = [];
   const dropped: number[] = [];
   const loop: RaftLoop = new RaftLoop({
@@ -63,7 +65,8 @@ function setUp(options: { manualDisk?: boolean } = {}) {
             node.applyConfChange(ConfChange.decode(entry.data as Uint8Array));
           else applied.push(utf8Text(entry.data ?? new Uint8Array()));
         }
-        done();
+        if (slow.applies) slow.applies.push(done);
+        else done();
       },
       install: () => {},
     },
@@ -84,7 +87,7 @@ function setUp(options: { manualDisk?: boolean } = {}) {
       state.leader = leader;
     },
   });
-  return { clock, loop, saves, applied, reads, dropped, state };
+  return { clock, loop, node, saves, applied, slow, reads, dropped, state };
 }
 
 const loops: RaftLoop[] = [];
@@ -352,6 +355,27 @@ describe("RaftLoop", () => {
     for (const save of set.saves) save.done.resolve();
     await settle();
     expect(set.applied).toEqual(["", "a", "b"]);
+  });
+
+  it.each(["local", "forwarded"])("holds a %s change of members until the previous one is applied", async (origin) => {
+    const set = setUp();
+    await elect(set);
+    const applies: (() => void)[] = [];
+    set.slow.applies = applies;
+    const type = ConfChangeType.ConfChangeRemoveNode;
+    const added = ConfChange.create({ type: ConfChangeType.ConfChangeAddLearnerNode, nodeId: 2n });
+    set.loop.propose({ kind: "confChange", requestNumber: 1, change: added });
+    await settle();
+    const change = ConfChange.create({ type, nodeId: 2n });
+    const entries = [Entry.create({ type: EntryType.EntryConfChange, data: ConfChange.encode(change) })];
+    if (origin === "local") set.loop.propose({ kind: "confChange", requestNumber: 2, change });
+    else set.loop.process(Message.create({ type: MessageType.MsgProp, from: 2n, to: 1n, entries }));
+    await settle();
+    expect([...set.node.status().progress.keys()]).toEqual([1n, 2n]);
+    set.slow.applies = undefined;
+    for (const done of applies) done();
+    await settle();
+    expect([...set.node.status().progress.keys()]).toEqual([1n]);
   });
 
   it("answers reads during a save, at the committed index", async () => {

@@ -20,7 +20,15 @@ import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
 import type { Logger } from "../lib/log.ts";
 import { type Deferred, deferred, yieldToEventLoop } from "../lib/wait.ts";
-import type { ConfChange, Entry, HardState, Message, Snapshot } from "../pb/raftpb.ts";
+import {
+  type ConfChange,
+  type Entry,
+  EntryType,
+  type HardState,
+  type Message,
+  MessageType,
+  type Snapshot,
+} from "../pb/raftpb.ts";
 import {
   LOCAL_APPEND_THREAD,
   LOCAL_APPLY_THREAD,
@@ -107,6 +115,8 @@ export class RaftLoop {
   #calls: ((node: RawNode) => void)[] = [];
   /** Responses of finished saves and applies; never dropped. */
   #responses: Message[] = [];
+  /** Proposes the configuration change that waits for the apply of the previous one. */
+  #heldChange: (() => void) | undefined;
   /** Proposals are held back in this iteration, to build a larger batch. */
   #isBatching = false;
   /** Number of turns for which the proposals have been held back since the last save. */
@@ -303,6 +313,7 @@ export class RaftLoop {
 
   #takeInputs(): void {
     for (const message of take(this.#responses)) this.#node.step(message);
+    if (this.#heldChange) this.#releaseChange(this.#heldChange);
     for (const call of take(this.#calls)) call(this.#node);
     for (const message of take(this.#messages)) this.#stepFromPeer(message);
     if (this.#hasTick) {
@@ -335,7 +346,23 @@ export class RaftLoop {
       this.#refused(message, error);
       return;
     }
-    this.#node.step(message);
+    if (proposesChange(message)) this.#holdChange(() => this.#node.step(message));
+    else this.#node.step(message);
+  }
+
+  /**
+   * A follower may apply a configuration change, and answer its caller, before a leader with a slower disk does. Raft
+   * would ignore that caller's next change, so one change waits here. Of concurrent changes, the others time out.
+   */
+  #holdChange(propose: () => void): void {
+    if (this.#node.isApplyingConfChange && !this.#heldChange) this.#heldChange = propose;
+    else propose();
+  }
+
+  #releaseChange(propose: () => void): void {
+    if (this.#node.isApplyingConfChange) return;
+    this.#heldChange = undefined;
+    propose();
   }
 
   #refused(message: Message, error: PeerMessageError): void {
@@ -364,7 +391,7 @@ export class RaftLoop {
         batch.push(proposal);
       } else {
         flush();
-        this.#dropIf(this.#node.proposeConfChange(proposal.change), [proposal]);
+        this.#holdChange(() => this.#dropIf(this.#node.proposeConfChange(proposal.change), [proposal]));
       }
     }
     flush();
@@ -485,6 +512,10 @@ function isSmall(entries: readonly Entry[]): boolean {
   let bytes = 0;
   for (const { data } of entries) bytes += data?.length ?? 0;
   return entries.length > 0 && bytes <= BLOCKING_SAVE_BYTES_MAX;
+}
+
+function proposesChange({ type, entries }: Message): boolean {
+  return type === MessageType.MsgProp && entries[0]?.type === EntryType.EntryConfChange;
 }
 
 function bytesOf(proposal: Proposal): number {

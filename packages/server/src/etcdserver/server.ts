@@ -157,7 +157,7 @@ export class Server {
       tickMs: config.tickMs,
       isRemoved: (id) => cluster.isRemoved(id),
       isIdle: () => this.#isIdle(),
-      callersToBatch: () => (this.#isAlone() ? proposals.requests : 0),
+      callersToBatch: () => (this.#isAlone() ? proposals.size : 0),
       readStates: (states) => readIndex.receive(states),
       leaderChanged: (leaderId) => this.#leaderChanged(leaderId),
     });
@@ -272,7 +272,7 @@ export class Server {
   /** Returns whether this is a single-member cluster with few callers, all waiting for the disk, and no recent read. */
   #isIdle(): boolean {
     return (
-      this.#proposals.requests <= BLOCKING_SAVE_CALLERS_MAX &&
+      this.#proposals.size <= BLOCKING_SAVE_CALLERS_MAX &&
       this.#isAlone() &&
       this.#deps.clock.monotonicMs() - this.reads.lastMs > BLOCKING_SAVE_QUIET_MS
     );

@@ -304,6 +304,12 @@ export class RawNode {
     return this.#raft.lead;
   }
 
+  /** Whether this leader would ignore a configuration change only because it has not yet applied a committed one. */
+  get isApplyingConfChange(): boolean {
+    const raft = this.#raft;
+    return raft.hasPendingConfChange() && raft.pendingConfIndex <= raft.log.committed;
+  }
+
   get term(): number {
     return this.#raft.term;
   }
