@@ -1,11 +1,11 @@
-// `npm run bench`: compares the server with the real etcd, row by row (A B A B), on the same machine with the same load
-// generator.
+// `npm run bench`: compares the server with the real etcd, row by row, on the same machine with the same load
+// generator. The order of the servers alternates between rounds: A B, B A, A B.
 //
 //   npm run bench -- --peer DIR            DIR contains the real etcd; without it only this server is measured
 //     --only REGEX     rows whose name or title matches (see --list)
 //     --rounds N       measurements of each row per server, alternating (default 3)
 //     --seconds N      length of one measurement (default 5)
-//     --quick          one round of 2 s, with fixtures of a tenth of the size
+//     --quick          one round of 2 s, with a tenth of the keys in each fixture (never reduced below 10,000)
 //     --dir DIR        parent of the data dirs; choose the disk to be measured (default: the temporary folder)
 //     --fixtures DIR   keep the filled data dirs there and reuse them
 //     --ours DIR       programs to measure as ours (default: bin/); --ours-flags 'FLAGS' adds flags for them
@@ -85,7 +85,7 @@ for (const { bin } of Object.values(kinds)) {
   if (!fs.existsSync(path.join(bin, "etcd"))) throw new Error(`${bin} does not contain etcd`);
 }
 
-/** Returns a data dir with the content of a fixture, which the server itself writes once. */
+/** Returns a fixture's data dir and number of keys. On first use, fills the dir through a server of this kind. */
 async function fixtureDir(kind, name) {
   const spec = fixtures[name];
   if (!spec) return undefined;

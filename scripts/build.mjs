@@ -1,8 +1,8 @@
-// Bundles the programs and the library entries into dist/. scripts/ensure.mjs runs it when a source file has changed.
+// Bundles the programs and their worker threads into dist/. scripts/ensure.mjs runs it when a source file has changed.
 //
 //   node scripts/build.mjs
 //   node scripts/build.mjs --failpoints    builds only the server, with failpoints, into dist-failpoints/
-//   node scripts/build.mjs --grpc-js       builds only the server, on the tests' gRPC reference, into dist-grpc-js/
+//   node scripts/build.mjs --grpc-js       builds only the server, with grpc-js as its gRPC server, into dist-grpc-js/
 //   node scripts/build.mjs --package       builds what packages/etcd-ts publishes, into its bin/ and dist/
 //
 // bin/ starts dist/etcd.mjs, dist/etcdctl.cjs and dist/etcdutl.mjs; files named *-worker.mjs are entry points of worker
@@ -91,7 +91,7 @@ const present = (entries) =>
 
 /**
  * Copies the chunks of the previous build: a running server may still load one of them later. Their names contain a
- * hash.
+ * hash, so old and new ones do not collide.
  */
 function keepChunksOf(previous, next) {
   const from = path.join(previous, "chunks");
@@ -116,7 +116,7 @@ function addFilesOfPackage(modules) {
 }
 
 fs.rmSync(fresh, { recursive: true, force: true });
-// Ctrl-C at the first start must not leave half a tree.
+// Ctrl-C at the first start must not leave an incomplete build behind.
 for (const signal of ["SIGINT", "SIGTERM"]) {
   process.on(signal, () => {
     fs.rmSync(fresh, { recursive: true, force: true });

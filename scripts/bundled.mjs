@@ -12,8 +12,8 @@ export async function bundle(input, file, options = {}) {
     input,
     cwd: root,
     platform: "node",
-    // Packages are resolved from the repository's node_modules, because the bundle is inside it; rolldown adds
-    // @oxc-project.
+    // Third-party packages stay external: the bundle is inside the repository's node_modules and finds them there.
+    // @oxc-project is bundled, because rolldown itself adds imports of it.
     external: (id) => !path.isAbsolute(id) && !/^(\.|@etcd-ts\/|@oxc-project\/)/.test(id),
     resolve: { conditionNames: ["etcd-ts-source", "import", "node", "default"] },
     transform: { target: "node20.19" },
@@ -58,7 +58,7 @@ export function wholeNumber(text, name) {
   return /^\d{1,9}$/.test(text) ? Number(text) : refuse(`--${name} takes a whole number, not ${text}`);
 }
 
-/** Returns the names if there are such scenarios; without names, all of them. */
+/** Returns `names`, or all scenario names if it is empty. Exits if a name is unknown. */
 export function chosen(names, scenarios) {
   const known = Object.keys(scenarios);
   const unknown = names.find((name) => !known.includes(name));

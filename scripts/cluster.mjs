@@ -48,7 +48,7 @@ function readArguments() {
   return { members: Number(values.members), data: values.data, isHelp: values.help === true, flags };
 }
 
-/** Returns the members' names, ports and folders: those of the last run in this folder, or new ones. */
+/** Returns the members' names and ports: those of the last run in this folder, or new ones. */
 async function planMembers(folder, count) {
   const file = path.join(folder, "cluster.json");
   if (fs.existsSync(file)) {
@@ -89,7 +89,7 @@ function lastWords(logFile) {
   for (const line of lines.reverse()) {
     try {
       const { level, msg, error } = JSON.parse(line);
-      // The last line is always `discovery failed`, whatever the reason.
+      // The server logs `discovery failed` for many unrelated reasons, so show only the error of that line.
       if (level === "fatal" || (level === "warn" && error))
         return msg === "discovery failed" ? error : `${msg}: ${error}`;
     } catch {

@@ -1,4 +1,4 @@
-// Shows a person who starts the server on a terminal where it listens and what to try, or why it did not start. The log
+// When the server is started on a terminal, prints its address and commands to try, or why it did not start. The log
 // goes to a file. `npm start` and `npx etcd-ts` use this.
 import fs from "node:fs";
 import os from "node:os";

@@ -178,7 +178,7 @@ export function tableOf(types, groupOf) {
 
 const splitName = (name) => [name.slice(0, name.lastIndexOf(".")), name.slice(name.lastIndexOf(".") + 1)];
 
-/** Stable versions first, of them those of core: they give their names to what others share with them. */
+/** Sorts stable versions first, and core first among them. The first of several equal messages names all of them. */
 function byAge(a, b) {
   const rank = (name) => `${/\/v\d+\./.test(name) ? 0 : 1}${name.startsWith("core/") ? 0 : 1}${name}`;
   return rank(a) < rank(b) ? -1 : 1;

@@ -6,6 +6,7 @@
 // Options in the .proto files that this generator uses:
 //   [jstype = JS_NUMBER]             a counter: `number`, saturated at the safe integers; other 64-bit fields: `bigint`
 //   [(etcdts.always_written) = true] see proto/internal/options.proto
+//   (etcdts.empty_is_absent)         see the same file
 //   (google.api.http)                routes of the JSON gateway
 // Comments before a message, field, enum, service or method become doc comments.
 import fs from "node:fs";

@@ -1,5 +1,5 @@
-// Publishes the packages `etcd-ts` and `@etcd-ts/client`: packs them, installs the tarballs in an empty project outside the
-// repository, runs the programs and the examples from there, and publishes the same tarballs.
+// Publishes the packages `etcd-ts` and `@etcd-ts/client`: packs them, installs the tarballs in an empty project outside
+// the repository, runs the programs and the examples from there, and publishes the same tarballs.
 //
 //   npm run release -- --dry-run          everything but publishing
 //   npm run release -- --version 0.2.0    sets this version in all packages, and nothing else

@@ -55,7 +55,7 @@ const cases = values.cases === undefined ? undefined : wholeNumber(values.cases,
 const SEEDS_PER_ROUND = 10_000;
 /** Much longer than any response takes, even on a busy machine. */
 const RESPONSE_TIMEOUT_MS = 30_000;
-/** An attack may last only a hundred requests, so that its 99th percentile is its slowest one. */
+/** An attack may last only a hundred requests; its 99th percentile is then the slowest request. */
 const ONE_ATTACK_FACTOR = 5;
 let findings = 0;
 const waitsMsByKind = new Map();

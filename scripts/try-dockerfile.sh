@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the Dockerfile without Docker: each stage is a copy-on-write view of this machine, which replaces the base image.
-# Then starts the container's command in a network of its own, waits for the health check, and writes a key. Needs Linux,
-# root, Node and npm; everything disappears with the process.
+# Then starts the container's command in a network of its own, waits for the health check, and writes a key. Needs
+# Linux, root, Node and npm; everything disappears with the process.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 if [ "${1-}" != inside ]; then exec unshare --mount --pid --fork --kill-child "$0" inside; fi

@@ -1,7 +1,7 @@
 // A client connection with minimal CPU cost: encodes and decodes HTTP/2 frames directly on a socket, with gRPC on top.
 //
-// It assumes that the server follows the protocol, accepts data at any rate (its flow-control windows are 1 GB),
-// answers pings, and decodes only the parts of a response that the caller listens for.
+// It assumes that the server follows the protocol. The client accepts data at any rate (its flow-control windows are
+// 1 GB), answers pings, and decodes only the parts of a response that the caller listens for.
 import { readFileSync } from "node:fs";
 import { connect } from "node:net";
 import { connect as connectTls, createSecureContext } from "node:tls";
@@ -29,10 +29,10 @@ const READ_BYTES = 1024 * 1024;
 /** All connections read into the same buffer; data that is kept must be copied. */
 const readBuffer = Buffer.allocUnsafeSlow(READ_BYTES);
 
-/** By certificate file. Creating a context takes longer than a handshake. */
+/** TLS contexts by certificate file, cached because creating one takes longer than a handshake. */
 const contexts = new Map();
 
-/** Returns TLS options for a self-signed certificate, which serves as that of the server, the client and the authority. */
+/** Returns TLS options that use one self-signed certificate as server, client and CA certificate. */
 function credentials({ certFile, keyFile }) {
   if (!contexts.has(certFile)) {
     const cert = readFileSync(certFile);
@@ -66,7 +66,7 @@ export class Connection {
   #isReading = false;
   #flushIsDue = false;
   #rest;
-  /** A DATA frame whose payload has not arrived completely. */
+  /** Payload bytes of the current DATA frame that have not arrived yet. */
   #dataLeft = 0;
   #dataCall;
   #dataEnds = false;

@@ -3,8 +3,9 @@
 // After the first responses on a connection, all header blocks consist of table references only, which do not change
 // the table. So decoded blocks are cached by their bytes until an insertion changes the meaning of the references.
 
-/** Static table entries that occur in responses of gRPC servers; the others are only counted. */
+/** Number of entries in the static table; indexes of the dynamic table start after them. */
 const STATIC_COUNT = 61;
+/** Static table entries that occur in responses of gRPC servers; any other is decoded as a placeholder. */
 const STATIC = new Map([
   [8, [":status", "200"]],
   [9, [":status", "204"]],
@@ -35,7 +36,10 @@ const HUFFMAN_LENGTHS = [
   5, 6, 6, 6, 5, 7, 7, 6, 6, 6, 5, 6, 7, 6, 5, 5, 6, 7, 7, 7, 7, 7, 15, 11, 14, 13, 28,
 ];
 
-/** Huffman codes of ASCII characters by `length:code`; longer codes do not occur in the servers' responses. */
+/**
+ * ASCII characters by Huffman code, keyed by `length * 65536 + code`. Omits codes of more than 15 bits, which do not
+ * occur in the servers' responses.
+ */
 const SYMBOLS = (() => {
   const symbols = new Map();
   let code = 0;

@@ -1,11 +1,11 @@
 // The kinds of jobs of the load generator. Each one receives its description and returns its results.
 //
-//   unary      calls in a closed loop: connections x streams, one call in flight each; optionally on a new connection for
-//              each call, or beside other calls and watchers
+//   unary      calls in a closed loop: connections x streams, one call in flight each; optionally on a new connection
+//              for each call, or while other calls and watchers run
 //   fill       writes a number of keys as fast as the server accepts them
 //   keepAlive  renews one lease on each of many streams in a closed loop
 //   watch      watchers, and writers that produce events for them
-//   stall      one reader without pauses while something else happens to the server
+//   stall      measures the latency of one reader during a maintenance call, such as defragment
 //   firstRead  repeats a linearizable read until it succeeds, and returns the time
 //   snapshot   reads the Snapshot stream and writes it to a file
 import { closeSync, fsyncSync, openSync, writeSync } from "node:fs";
@@ -290,8 +290,9 @@ async function keepAlive(job) {
 const TIME_BYTES = 13;
 
 /**
- * Runs `watchers` on `connections` connections, one stream each. They watch a single key, one of `keys` keys each, or
- * all keys. `writers` write transactions of `perTxn` puts. Each value contains the time at which it was written.
+ * Runs `watchers` on `connections` connections, with one stream per connection. They watch a single key, one of `keys`
+ * keys each, or all keys. `writerConnections` x `writerStreams` writers send `perTxn` puts per request. Each value
+ * contains the time at which it was written.
  */
 async function watch(job) {
   const { prefix = "k/", watchers, keys, valueBytes = 300, watchAll = false, perTxn = 1, backlog = 0 } = job;
@@ -306,7 +307,7 @@ async function watch(job) {
     allCreated = resolve;
   });
   let failure;
-  /** The time in microseconds stands at the end of a value, as digits. */
+  /** Each value ends with the time of its write, in microseconds as decimal digits. */
   const onMessage = (bytes, start, end) => {
     let firstValue = -1;
     let here = 0;
@@ -447,7 +448,7 @@ async function stall(job) {
   return { ...loop.findings(spent.tookMs), ...spent, actionMs };
 }
 
-/** Returns the time in nanoseconds of the machine's monotonic clock, which all processes share. */
+/** Returns the time of the first successful read, in ns on the machine's monotonic clock, which all processes share. */
 async function firstRead(job) {
   const deadline = performance.now() + (job.limitMs ?? 120_000);
   const { key = "k/0000000000" } = job;

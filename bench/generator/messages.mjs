@@ -95,7 +95,7 @@ export function fields(bytes, from, end, visit) {
   }
 }
 
-/** Returns the value of the first varint field `number`, or 0. */
+/** Returns the value of the last varint field `number`, or 0. */
 export function varintField(bytes, start, end, number) {
   let found = 0;
   fields(bytes, start, end, (field, type, value) => {

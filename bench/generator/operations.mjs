@@ -9,7 +9,7 @@ export const keyName = (prefix, number) => `${prefix}${String(number).padStart(K
 export const prefixEnd = (prefix) =>
   prefix.slice(0, -1) + String.fromCharCode(prefix.charCodeAt(prefix.length - 1) + 1);
 
-/** Creates incompressible filler that is the same in every run. */
+/** Creates a value of pseudo-random lower-case letters that is the same in every run. */
 export function filler(bytes) {
   const value = Buffer.allocUnsafe(bytes);
   for (let i = 0, x = 1; i < bytes; i++) {
@@ -58,8 +58,8 @@ function writeRevision(bytes, at, revision) {
 let latestRevision = 1;
 
 /**
- * Puts keys as the API server of Kubernetes does. Remembers the mod_revision of each key, so all comparisons succeed. The keys
- * must not exist at the start.
+ * Puts keys as the Kubernetes API server does. Remembers the mod_revision of each key, so all comparisons succeed. The
+ * keys must not exist at the start.
  */
 function guardedPuts({ prefix, keys, value, lease, random }) {
   const IN_FLIGHT = -1;
@@ -107,7 +107,7 @@ function pages({ prefix, keys, limit, revision }) {
   };
 }
 
-/** Compacts at the revision that was the latest one at the call before, so that watchers have time to read it. */
+/** Compacts at the revision that was the latest at the previous call, so that watchers have time to catch up. */
 function compactions() {
   let revision = 1;
   return {

@@ -1,7 +1,8 @@
 // Compares etcdutl with the original on the same file: status, restore, defrag and migrate, in alternating runs. Prints
 // medians, ratios and peak resident memory.
 //
-//   node bench/offline/run.mjs --real DIR [--keys 1000000] [--value-bytes 650] [--rounds 3] [--dir DIR] [--keep] [--only REGEX]
+//   node bench/offline/run.mjs --real DIR [--keys 1000000] [--value-bytes 650] [--rounds 3] [--dir DIR] [--keep]
+//     [--only REGEX]
 //
 // --real is the folder of the original etcdutl. With the default options, the snapshot has 1 GB, and the disk needs 6
 // GB of free space. etcdutl 3.5 has no `migrate`, so that row is compared with its defrag, which also rewrites the

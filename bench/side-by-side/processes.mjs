@@ -1,4 +1,5 @@
-// Child processes of the benchmark. Each belongs to one kind of server, as a member or as its load generator.
+// Child processes of the benchmark. Each belongs to one kind of server (ours or the peer), as a member or as its load
+// generator.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { text } from "node:stream/consumers";

@@ -20,7 +20,7 @@ const put = { name: "put", keys: KEYS_WRITTEN, valueBytes: VALUE_BYTES };
 
 const get = { name: "range", keys: 10_000 };
 const apiServerPut = { name: "guardedPut", prefix: "o/", keys: 10_000, valueBytes: OBJECT_BYTES };
-/** A fixture has one revision per key, from 2 on. */
+/** The fixtures of the paging rows have one revision per key, starting at 2. */
 const pages = { name: "pages", keys: OBJECTS, limit: PAGE, revision: OBJECTS + 1 };
 
 const closedLoop = (load, operations, more = {}) => ({

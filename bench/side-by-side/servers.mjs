@@ -32,7 +32,7 @@ export function memoryOf(pids) {
   return { anonymous, mapped };
 }
 
-/** Creates a certificate like those of kubeadm, which serves as that of the server, the client and the authority. */
+/** Creates a certificate like those of kubeadm, for use as server, client and CA certificate. */
 function makeCertificate(dir) {
   const tls = { certFile: path.join(dir, "tls.crt"), keyFile: path.join(dir, "tls.key") };
   const subject = ["-subj", "/CN=etcd", "-addext", "subjectAltName=IP:127.0.0.1"];
@@ -44,7 +44,7 @@ function makeCertificate(dir) {
 /** A cluster of one or more members of the same kind of server. */
 export class Cluster {
   /**
-   * `nodeFlags`: the program is a script to be started by node with these flags. `hasTls`: clients use TLS and identify
+   * `nodeFlags`: if set, the server is started through node with these flags. `hasTls`: clients use TLS and identify
    * themselves with a certificate.
    */
   constructor({ kind, dir, size = 1, flags = [], nodeFlags, hasTls = false }) {

@@ -11,7 +11,7 @@ import { normalize } from "./normalize.mjs";
 import { splitWords } from "./scenario.mjs";
 
 const TIMEOUT_MS = 60_000;
-/** What commands print with a new ID. */
+/** Matches the ID of a new lease or member in the output of a command. */
 const NEW_ID = /(?:lease|Member) ([0-9a-f]+) (?:granted|added)/;
 const CERTS = path.join(root, "../shared/conformance/certs");
 const tlsFlags = (name) => `--cacert=${CERTS}/ca.crt --cert=${CERTS}/${name}.crt --key=${CERTS}/${name}.key`;

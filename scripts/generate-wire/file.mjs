@@ -19,7 +19,7 @@ const RUNTIME = [
 
 /**
  * @param types the enums, messages and services of the file, in order
- * @param homeOf returns the output of a type
+ * @param homeOf returns the output file into which a type is generated
  * @param recursive the messages that contain themselves
  */
 export function fileCode(output, types, { homeOf, recursive }) {

@@ -15,7 +15,7 @@ export interface Candidates {
 export const isCompletionRequest = ([first]: readonly string[]): boolean =>
   first === "__complete" || first === "__completeNoDesc";
 
-/** What the word being typed completes. */
+/** Kind of the word being typed, with its candidates if the command tree has them. */
 export type Completing =
   | { readonly kind: "names"; readonly candidates: Candidates }
   | { readonly kind: "flagValue"; readonly flag: Flag; readonly written: string }

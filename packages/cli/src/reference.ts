@@ -16,11 +16,15 @@ function section(command: AnyCommand): string {
     `${command.summary()}.`,
     `    ${program?.name()} ${name} ${command.synopsis}`,
     command.description(),
-    command.exampleLines.map((line) => `    $ ${line}`).join("\n"),
+    command.exampleLines.map(withPrompt).join("\n"),
     flagTable(below.flatMap(({ options }) => options)).trimEnd(),
   ];
   return `${parts.filter((part) => part !== "").join("\n\n")}\n`;
 }
+
+/** A line that continues the previous one gets no prompt. */
+const withPrompt = (line: string, index: number, lines: readonly string[]): string =>
+  `    ${lines[index - 1]?.endsWith("\\") ? " " : "$"} ${line}`;
 
 function flagTable(flags: readonly Flag[]): string {
   const rows = sortedByName(flags.filter((flag) => flag.name() !== "help")).map((flag) => {

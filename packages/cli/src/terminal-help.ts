@@ -106,7 +106,7 @@ function list(rows: readonly Row[], { columns, colors }: TerminalHelpOptions): s
     .join("");
 }
 
-/** Returns an example, divided before flags if it is too long. */
+/** Returns an example; if it is too long, breaks it into lines before flags. */
 function exampleText(line: string, columns: number): string {
   const lineEnd = ` \\\n${INDENT}`;
   return line.length <= columns ? line : wrap(line.split(/ (?=-)/), columns - lineEnd.length, lineEnd);

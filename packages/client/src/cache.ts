@@ -21,7 +21,7 @@ import { Code, EtcdError, EventType, type KeyValue } from "./wire/index.ts";
 const RELOAD_PAUSE_MS = 100;
 
 /**
- * The keys with one prefix, in memory. Reading takes no request; iterating yields the entries in no particular order.
+ * The keys with one prefix, in memory. Reading sends no request; iterating yields the entries in no particular order.
  *
  * As an async iterable the cache yields itself: at once, and again whenever its keys have changed.
  *
@@ -38,7 +38,7 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
   readonly #prefix: BytesLike;
   readonly #stop = new AbortController();
   readonly #signal: AbortSignal;
-  /** By {@link idOfKey}. */
+  /** Keyed by {@link idOfKey}. */
   #entries = new Map<string, Entry>();
   #revision = 0;
   /** Set when the cache is no longer kept up to date; without an error if it was closed. */
@@ -131,7 +131,7 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
     this.#finish({ error: this.#signal.reason });
   }
 
-  /** Reads all keys; again from the start if their revision is compacted meanwhile. */
+  /** Reads all keys, and starts over if their revision is compacted meanwhile. */
   async #load(): Promise<void> {
     const entries = new Map<string, Entry>();
     let revision = 0;
@@ -167,7 +167,7 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
   }
 }
 
-/** Decoded bytes are views that would keep the whole message in memory. */
+/** Copies key and value: decoded bytes are views that would keep the whole message in memory. */
 const copy = (kv: KeyValue): Entry =>
   new Entry({ ...kv, key: Uint8Array.from(kv.key), value: Uint8Array.from(kv.value) });
 

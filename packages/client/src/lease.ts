@@ -59,7 +59,7 @@ class Keeper {
     const ttlMs = response.ttl * 1000;
     this.nextSendMs = nowMs + ttlMs / 3;
     if (this.sentMs !== undefined) {
-      // Count the TTL from the time of the request. The server counts it from later on, so this client stops first.
+      // Count the TTL from the request. The server starts counting later, so this client gives up the lease first.
       clearTimeout(this.#expiry);
       this.#expiry = setTimeout(() => this.finish({}), Math.min(this.sentMs + ttlMs - nowMs, TIMEOUT_MAX_MS));
       this.sentMs = undefined;
@@ -137,8 +137,9 @@ export class LeaseClient {
 
   /**
    * Keeps a lease alive for as long as the caller iterates, and yields each response. Ends when the lease no longer
-   * exists; throws when the signal is aborted or the server returns an error. `aliveMs` is how long the lease lives
-   * without a renewal, if known; default: 5,000 until the first response.
+   * exists, when no renewal was confirmed within its TTL, or when the client closes; throws when the signal is aborted
+   * or the server returns an error. `aliveMs` is how long the lease lives without a renewal, if known; default: 5,000
+   * until the first response.
    */
   async *keepAlive(
     id: bigint,

@@ -53,7 +53,7 @@ export class Lock {
 
 /** A lock that this process holds. */
 export class HeldLock implements AsyncDisposable {
-  /** Aborted when the lock is lost because its lease was not renewed in time, and after the release. */
+  /** Aborted when the lock is lost because its lease was revoked or not renewed in time, and after the release. */
   readonly signal: AbortSignal;
   readonly #session: Session;
   readonly #mutex: Mutex;

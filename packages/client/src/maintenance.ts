@@ -46,8 +46,8 @@ export class MaintenanceClient {
   }
 
   /**
-   * Returns a hash of one member's whole database: also of leases, users and the membership. etcd intends it for tests
-   * only.
+   * Returns a hash of one member's whole database, including leases, users and the membership. etcd intends it for
+   * tests only.
    */
   hash(options: CallOptions = {}): Promise<HashResponse> {
     return this.#client.call(Maintenance.methods.hash, {}, options);

@@ -40,11 +40,11 @@ export interface ClientOptions {
    */
   readonly token?: string | (() => string | Promise<string>) | undefined;
   /**
-   * Timeout for authentication in connect(), and for the first connection if a call has no timeout of its own. Default:
-   * 5,000 ms.
+   * Timeout for authentication in connect(), and for the first connection if a unary call has no timeout of its own.
+   * Default: 5,000 ms.
    */
   readonly dialTimeoutMs?: number | undefined;
-  /** Whether calls without a timeout keep trying although no server has ever been reached. Default: false. */
+  /** Whether unary calls without a timeout keep trying although no server has ever been reached. Default: false. */
   readonly keepsTrying?: boolean | undefined;
   /** Idle time before a keepalive ping; at least 10,000 ms, as in etcd's client. 0 or absent: no pings. */
   readonly keepAliveTimeMs?: number | undefined;
@@ -80,7 +80,7 @@ export interface CallOptions {
   readonly token?: string | undefined;
 }
 
-/** Returns a function that returns the options with what is left of `timeoutMs`, for several calls in a row. */
+/** Lets several calls share one deadline: the returned function gives the options with the remaining `timeoutMs`. */
 export function withDeadline(options: CallOptions): () => CallOptions {
   const { timeoutMs } = options;
   if (timeoutMs === undefined) return () => options;
@@ -116,7 +116,7 @@ export function parseEndpoint(endpoint: string, tls: TlsOptions | undefined): Pa
   const [, socket, path] = /^(unixs?):(?:\/\/)?(.*)$/.exec(endpoint) ?? [];
   if (path !== undefined) {
     const authority = path.replace(/\/+$/, "").replace(/^.*\//, "");
-    // grpc-js would take what follows two slashes for a host.
+    // grpc-js would parse the text after two leading slashes as a host name.
     return { target: `unix:${path.replace(/^\/+/, "/")}`, isTls: socket === "unixs" || tls !== undefined, authority };
   }
   const [, scheme, rest] = /^([a-z]+):\/\/(.*)$/.exec(endpoint) ?? [];

@@ -53,7 +53,7 @@ export async function* rangePages(
     // The next page may come from another member, which must have reached the first page's revision: never
     // serializable.
     const next = ask({ key, revision, limit: Math.min(size, wanted - taken), serializable: false });
-    next.catch(() => {}); // the error is thrown when this page's turn comes, if ever
+    next.catch(() => {}); // the await below throws the error, unless the consumer stops first
     yield { ...page, header, count };
     page = await next;
   }

@@ -11,7 +11,7 @@ import { Auth, Cluster, Code, KV, Lease, Maintenance, type TxnRequest, type Requ
 const REPEATABLE_PATHS: ReadonlySet<string> = new Set(
   [
     KV.methods.range,
-    // A lease granted twice expires unused; revoking a lease twice has no further effect.
+    // If a grant runs twice, the extra lease expires unused; revoking a lease twice has no further effect.
     Lease.methods.leaseGrant,
     Lease.methods.leaseRevoke,
     Lease.methods.leaseTimeToLive,

@@ -13,7 +13,7 @@ import { type CallOptions, withDeadline } from "./options.ts";
 import { sleep } from "./retry.ts";
 import { EtcdError, type Init, KeyValue, type RangeResponse, type RequestOp } from "./wire/index.ts";
 
-/** Longest pause after a conflict; the pause is random and doubles with each attempt. */
+/** Longest pause after a conflict; the pause is random, and its upper bound doubles with each attempt. */
 const PAUSE_MAX_MS = 250;
 
 interface Write {

@@ -39,7 +39,7 @@ export type WatchInit = Init<WatchCreateRequest>;
 export interface WatchOptions extends Omit<CallOptions, "timeoutMs"> {
   /**
    * What to do when the member has lost its leader, and therefore may miss changes. Absent: continue on another member;
-   * true: throw NoLeader; false: stay.
+   * true: throw NoLeader; false: stay on this member.
    */
   readonly requireLeader?: boolean | undefined;
   /** Called when a new stream has replaced a broken one; `error` is the reason for the break. */
@@ -236,7 +236,7 @@ export function throwIfCanceled({ canceled, compactRevision, cancelReason }: Wat
 }
 
 /**
- * Creates a request that watches `key` or its range from `startRevision` on (0 or absent: from the current revision).
+ * Creates a request that watches `key` or its range from `startRevision` on (0 or absent: only future changes).
  */
 export function watchInit(key: BytesLike, options: KeyRange & Omit<WatchInit, "key" | "rangeEnd"> = {}): WatchInit {
   const { prefix, fromKey, rangeEnd, ...rest } = options;

@@ -1,9 +1,10 @@
 // The child process of a server that startEtcd() or startTestEtcd() has started. It ends when its parent has ended,
 // however that happened: the IPC channel closes then.
 //
-//   member.mjs BUNDLE "" FLAGS...        runs the server; it stops as after SIGTERM
-//   member.mjs BUNDLE FOLDER FLAGS...    runs the server; it ends at once and deletes FOLDER
-//   member.mjs "" FOLDER [PID]           deletes FOLDER of a server that is not running or, with its PID, paused
+//   member.mjs BUNDLE "" FLAGS...        runs the server; when the channel closes, stops it as SIGTERM would
+//   member.mjs BUNDLE FOLDER FLAGS...    runs the server; when the channel closes, deletes FOLDER and exits at once
+//   member.mjs "" FOLDER [PID]           runs no server; when the channel closes, kills the paused server PID,
+//                                        if given, and deletes FOLDER
 import { spawn } from "node:child_process";
 import fs from "node:fs";
 import { fileURLToPath, pathToFileURL } from "node:url";

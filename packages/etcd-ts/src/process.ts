@@ -35,7 +35,7 @@ function run(args: readonly string[], stderr: "pipe" | "inherit" | "ignore"): Ch
   });
 }
 
-/** Starts a process that deletes the folder of a server when this process ends; with a PID, it kills that first. */
+/** Starts a process that deletes the folder of a server when this process ends; it first kills `pausedPid`. */
 export function guard(folder: string, pausedPid?: number): ChildProcess {
   const child = run(["", folder, ...(pausedPid === undefined ? [] : [String(pausedPid)])], "ignore");
   letExit(child);
@@ -48,7 +48,7 @@ export class ServerProcess {
   readonly ready: Promise<void>;
   readonly exited: Promise<void>;
 
-  /** `temporaryFolder` is created, and deleted when the server ends together with this process. */
+  /** The server creates `temporaryFolder`, and deletes it when this process ends or calls {@link end}. */
   constructor(flags: Flags, temporaryFolder = "") {
     const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
     const logFile = String(flags["log-outputs"]);

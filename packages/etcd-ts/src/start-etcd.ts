@@ -13,7 +13,7 @@ export interface EtcdOptions {
   readonly clientUrl?: string | undefined;
   /** URL for other members; port 0 takes a free one. Default: a free port of 127.0.0.1. */
   readonly peerUrl?: string | undefined;
-  /** PEM files for `https` clients. With a CA, each client needs a certificate that it has signed. */
+  /** PEM files for `https` clients. With a CA, each client needs a certificate signed by that CA. */
   readonly tls?:
     | { readonly certFile: string; readonly keyFile: string; readonly caFile?: string | undefined }
     | undefined;

@@ -50,7 +50,7 @@ function temporaryRoot(): string {
       const { bavail, bsize } = fs.statfsSync("/dev/shm");
       if (bavail * bsize >= MEMORY_BYTES_MIN) return "/dev/shm";
     } catch {
-      // There is none.
+      // There is no /dev/shm.
     }
   }
   return os.tmpdir();

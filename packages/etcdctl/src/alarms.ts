@@ -13,7 +13,7 @@ export const listAlarms = ({ client, timeoutMs }: Connection) =>
 export const disarm = ({ client, timeoutMs }: Connection, { memberId, alarm }: AlarmMember) =>
   client.call(Maintenance.methods.alarm, { action: AlarmAction.Deactivate, memberId, alarm }, { timeoutMs });
 
-/** Returns the alarms in the status of members, each once. Every member reports all of them. */
+/** Returns the alarms in status responses, without duplicates: every member reports all alarms of the cluster. */
 export function alarmsIn(statuses: readonly StatusResponse[]): readonly { memberId: bigint; alarm: string }[] {
   const errors = new Set(statuses.flatMap((status) => status.errors));
   return [...errors].flatMap((error) => {

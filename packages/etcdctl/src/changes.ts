@@ -24,7 +24,7 @@ export const READ_KEYS = 64;
 /** The server's default limits are 128 operations in a transaction, and 1.5 MiB for a request. */
 const WRITE_KEYS_MAX = 128;
 const WRITE_BYTES_MAX = 1 << 20;
-/** Ended leases named in a message. */
+/** Maximum number of ended (expired or revoked) leases that a message lists. */
 const LEASES_NAMED_MAX = 5;
 
 /** A key as it should be. */
@@ -36,7 +36,7 @@ export interface Wanted {
     | undefined;
 }
 
-/** Lists the keys that may have to change since a revision, in groups of at most READ_KEYS. */
+/** Lists the wanted states of keys in groups of at most READ_KEYS; they are compared with those at `revision`. */
 export type Listing = (revision: number) => AsyncIterable<readonly Wanted[]>;
 
 /** @param leaseChoices what can be done with keys whose lease has ended, in addition to skipping them */
@@ -77,7 +77,7 @@ export async function makeChanges(
     const { readKubernetes: readObject } = await import("@etcd-ts/cli/kubernetes");
     const leases = new Leases(connected, choice, true);
     const planned = { put: 0, deleted: 0 };
-    // Printed changes would mix with a line about the progress.
+    // On a terminal, the printed changes would mix with the progress line.
     const progress = isDryRun && io.out.isTerminal ? undefined : await startProgress(io, "Comparing keys");
     try {
       for await (const event of plan(leases)) {
@@ -175,7 +175,7 @@ class Leases {
   readonly #choice: string;
   readonly #isPreview: boolean;
   #live: Set<bigint> | undefined;
-  /** Number of wanted keys by ended lease. */
+  /** Number of keys for each ended lease. */
   readonly #ended = new Map<bigint, number>();
 
   constructor(connected: Connected, choice: string, isPreview: boolean) {

@@ -4,7 +4,7 @@ import type { Io } from "@etcd-ts/cli";
 /** Returns whether a person can answer a question. */
 export const canAsk = ({ input, err }: Io): boolean => input.isTerminal && err.isTerminal;
 
-/** Asks a question that ends in `?`; only `y` and `yes` agree. */
+/** Asks a question, which must end in `?`; returns true only for the answers `y` and `yes`. */
 export async function isConfirmed(io: Io, question: string): Promise<boolean> {
   io.err.write(`${question} [y/N] `);
   return /^y(?:es)?$/i.test((await io.input.readLine(false)).trim());

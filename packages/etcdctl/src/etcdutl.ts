@@ -1,4 +1,4 @@
-// Runs commands that work on files, which etcdctl 3.5 still has, with etcdutl: etcdctl itself does not include the
+// Delegates the offline commands that etcdctl 3.5 still has to etcdutl, because etcdctl does not include the
 // storage code. Starts the etcdutl installed beside it and exits with the same code.
 import { ERROR, ExitError, exitSilently } from "@etcd-ts/cli";
 import type { CommandContext } from "./context.ts";

@@ -24,7 +24,7 @@ import type { Trace } from "./make-context.ts";
 const DEADLINE_EXCEEDED = 4;
 const UNAVAILABLE = 14;
 
-/** The next step after an error that contains a text. */
+/** Advice to print if an error message contains the given text. */
 const ADVICE: readonly (readonly [text: string, advice: string])[] = [
   ["etcdserver: mvcc: database space exceeded", "etcdctl space recover --dry-run"],
   ["etcdserver: root user does not exist", "etcdctl user add root"],
@@ -100,7 +100,7 @@ export async function reportFailure(io: Io, error: unknown, { command, trace, fl
   return exitCode;
 }
 
-/** Explains why nothing happens: streams wait without a time limit until an endpoint answers. */
+/** Prints a diagnosis if no endpoint is usable, because streams wait silently and without a timeout until one is. */
 export async function explainOutage(io: Io, color: string, trace: Trace): Promise<void> {
   const found = await findings(trace);
   if (found.length === 0 || found.includes(undefined)) return;
@@ -115,7 +115,7 @@ function writeFindings(io: Io, colors: Colors, findings: readonly (Finding | und
   if (found.length === 0 && findings.length > 0) {
     io.err.write(`  all endpoints answer now\n    ${colors.faint("try: again, or with a longer --command-timeout")}\n`);
   }
-  // All members without a leader lack it for the same reason.
+  // Print "no leader" only once: the reason is the same for all members.
   const first = found.find(({ step }) => step === "no leader");
   for (const { advice, endpoint, problem, step } of found.filter(
     (each) => each.step !== "no leader" || each === first,

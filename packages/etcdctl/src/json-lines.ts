@@ -32,7 +32,7 @@ function decode(text: unknown): Uint8Array {
   const { base64 } = (text ?? {}) as { base64?: unknown };
   const [given, encoding] = typeof text === "string" ? [text, "utf8" as const] : [base64, "base64" as const];
   const bytes = typeof given === "string" ? Buffer.from(given, encoding) : undefined;
-  // Other text, such as a lone surrogate, would be stored as other bytes.
+  // Refuse text that does not round-trip, such as a lone surrogate: it would be stored as different bytes.
   if (bytes && bytes.toString(encoding) === given) return bytes;
   throw new TypeError('keys and values are strings or {"base64": "..."}');
 }

@@ -39,7 +39,7 @@ export const fromKeyRange = (key: Uint8Array): KeyRange => ({
   rangeEnd: NO_END,
 });
 
-/** Returns a phrase that names the range after a number of keys, such as `under /config/`. */
+/** Describes a range for messages, such as `under /config/` in "Delete 3 keys under /config/?". */
 export function rangeText({ key, rangeEnd }: KeyRange): string {
   const start = keyText(key);
   if (isOpen(rangeEnd)) return Buffer.compare(key, FIRST_KEY) <= 0 ? "in the whole cluster" : `from ${start} on`;

@@ -163,7 +163,7 @@ export function makeContext(
       const connected = await connectWith(openFully, options);
       if (io.err.isTerminal && !options?.isProbe) {
         const { explainOutage } = await import("./failure.ts");
-        // Meanwhile the command runs.
+        // Not awaited: the diagnosis runs concurrently with the command.
         explainOutage(io, flags.string("color"), trace).catch(() => {});
       }
       return connected;

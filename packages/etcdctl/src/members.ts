@@ -74,7 +74,7 @@ export async function allMembers(connected: Connected): Promise<readonly MemberS
   return leaderLast(found);
 }
 
-/** Reads a key, which the leader has to confirm. It has also done so if the member then refuses the read. */
+/** Makes a linearizable read. "Permission denied" counts as success: the leader has confirmed the read by then. */
 export async function confirmRead(client: CallClient, options: CallOptions): Promise<void> {
   try {
     await client.call(KV.methods.range, { key: READ_KEY }, options);

@@ -82,14 +82,14 @@ export class Metrics {
   }
 }
 
-/** Returns the URL of the page that a server has at its client endpoint. */
+/** Returns the URL of the metrics page at a client endpoint. */
 export function metricsUrl(endpoint: string, tls: TlsOptions | undefined): string {
   const host = endpoint.replace(/^[a-z]+:\/\//, "");
   const isTls = endpoint.startsWith("https://") || (tls !== undefined && !endpoint.startsWith("http://"));
   return `${isTls ? "https" : "http"}://${host}/metrics`;
 }
 
-/** Returns the value of a metric above 0. @throws Error whose message is one line for the user */
+/** Returns the value of a metric, which must be positive. @throws Error whose message is one line for the user */
 export async function readMetric(name: string, endpoint: string, tls: TlsOptions | undefined): Promise<number> {
   const { text } = await fetchPage(metricsUrl(endpoint, tls), tls).catch((error: unknown) => {
     throw new Error(`fetch error: ${(error as Error).message}`);
@@ -104,7 +104,7 @@ export async function readMetric(name: string, endpoint: string, tls: TlsOptions
 export interface Page {
   readonly status: number;
   readonly text: string;
-  /** The server's clock when it answered, in whole seconds; undefined if the response has no date. */
+  /** The Date header: the server's time in whole seconds; undefined if the response has none. */
   readonly date: string | undefined;
 }
 

@@ -37,7 +37,7 @@ const READS = new Set([
   "RoleList",
 ]);
 
-/** Returns whether this client supports all of the endpoints, and the limits of messages. */
+/** Returns whether this client can be used: it supports all endpoints, and no message size limit is set. */
 export const isQuick = ({ endpoints, tls, sendBytesMax, receiveBytesMax }: ClientOptions): boolean =>
   sendBytesMax === undefined &&
   receiveBytesMax === undefined &&

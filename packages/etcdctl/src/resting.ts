@@ -4,7 +4,10 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Client } from "@etcd-ts/client";
 import type { CallClient } from "./context.ts";
 
-/** While other clients write, each call is followed by a pause of this many times its duration. */
+/**
+ * If the revision has changed since the previous call, by any client's write including our own, the next call waits
+ * this many times the last call's duration.
+ */
 const REST_FACTOR = 19;
 const REST_MS_MAX = 3_000;
 

@@ -130,7 +130,7 @@ export async function tlsOptions(settings: TlsSettings): Promise<TlsOptions | un
   };
 }
 
-/** Limits for the size of messages; the client's own if undefined. @throws ExitError 2 */
+/** Returns the message size limits; undefined selects the client's default. @throws ExitError 2 */
 export function messageLimits(flags: Flags): Pick<ClientOptions, "sendBytesMax" | "receiveBytesMax"> {
   const send = Math.max(flags.number("max-request-bytes"), 0);
   const receive = Math.max(flags.number("max-recv-bytes"), 0);

@@ -25,7 +25,7 @@ import { runJob } from "./run-job.ts";
 import { withSnapshot } from "./snapshot-input.ts";
 
 export interface Change {
-  /** Views, valid during the call. */
+  /** `key` and `value` are views, valid only during the call of `visit`. */
   readonly key: Uint8Array;
   readonly value: Uint8Array;
   readonly isDeletion: boolean;

@@ -24,7 +24,7 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 - If a command was interrupted, run it again: a file gets its final name only when it is complete.
 - A command refuses a data directory that a running server uses. For the original etcd, this works only on Linux.
 - Databases may be larger than memory. On a terminal, commands that take longer than a second show their progress.
-- With \`-w json\`, every command except \`version\` prints one object.
+- With \`-w json\`, every command except \`version\`, \`check v2store\`, \`help\` and \`completion\` prints one object.
 - \`--backend\`, or the variable ETCDUTL_BACKEND, selects the format of the database to write: \`lmdb\` (default) or \`bbolt\`.
 `;
 

@@ -70,7 +70,7 @@ export class KeyTable {
   #isEqual(i: number, bytes: Uint8Array, start: number, end: number): boolean {
     let at = this.#ends[i] as number;
     if (at - this.#start(i) !== end - start) return false;
-    // Neighbouring keys differ at their ends.
+    // Compare backwards, because keys often share a prefix.
     for (let j = end - 1; j >= start; j--) if (this.#bytes[--at] !== bytes[j]) return false;
     return true;
   }

@@ -8,7 +8,10 @@ import { withProgress } from "./progress.ts";
 export const runJob = <T>({ io }: CommandContext, run: (job: JobOptions) => Promise<T>): Promise<T> =>
   interruptible((signal) => withProgress(io, (onProgress) => run({ signal, onProgress })));
 
-/** With `-w json`, prints the result as one object. In other formats the log lines have reported it, except on a terminal. */
+/**
+ * With `-w json`, prints the result as one object. In other formats, prints "Done" on a terminal; elsewhere the log
+ * lines have already reported the result.
+ */
 export function printDone({ flags, io }: CommandContext, done: Readonly<Record<string, unknown>>): void {
   if (flags.string("write-out") === "json") io.out.write(`${JSON.stringify(done)}\n`);
   else if (io.err.isTerminal) {

@@ -1,9 +1,9 @@
 /**
- * Creates the modules of a member and connects them. Only this file defines the order of startup and shutdown:
+ * Creates the modules of a member and connects them. Startup and shutdown run in this order:
  *
  *   start   ports bound -> data dir locked -> backend -> members, log -> lessor, store -> raft loop
  *           -> peers served -> name published through raft -> clients served
- *   stop    clients (with a grace period) -> leadership transferred -> raft loop, apply, jobs -> WAL -> store
+ *   stop    clients (with a grace period) -> leadership transferred -> raft loop, apply, jobs -> store -> WAL
  *           -> backend -> lock -> ports
  */
 import os from "node:os";
@@ -109,7 +109,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
   const pace = new Pace(clock);
   const dialTimeoutMs = 1000 + electionTimeoutMs(config);
   const closers: (() => Promise<void> | void)[] = [];
-  // Until there is a server that can be stopped, the next step of the startup fails on a broken disk.
+  // Only logs until there is a server to stop: with a broken disk, the next step of the startup fails by itself.
   let fail = (error: unknown): void => logger.error("the start cannot succeed", { error });
   /** Closes everything even if some of it fails, and logs the first error at the end. */
   const closeAll = async () => {
@@ -487,9 +487,9 @@ async function describe(config: Config): Promise<Record<string, unknown>> {
 }
 
 /**
- * Refuses to start if another etcd has used the data directory since this one. Its snapshot then truncated the log, so
- * writes acknowledged since are only in its own database, while ours lies beside it. The operator must decide which one
- * to keep.
+ * Refuses to start if another etcd has used the data directory since our last run and truncated the log at a snapshot.
+ * The writes that it acknowledged before that snapshot are then only in its bbolt file, not in our backend. The
+ * operator must decide which of the two to keep.
  */
 async function refuseIfOvertaken(paths: DataDirPaths, snaps: SnapStore, snapshotIndex: number): Promise<void> {
   const { boltFile, backendFile } = paths;

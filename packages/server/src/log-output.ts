@@ -271,7 +271,7 @@ class Sampler {
   }
 }
 
-/** Drift between the two clocks above which the wall clock is used again. */
+/** Drift between the monotonic and the wall clock above which {@link FineTime} resynchronizes with the wall clock. */
 const CLOCK_DRIFT_MS = 5;
 
 /** Wall-clock time with sub-millisecond resolution, which is monotonic unless the wall clock is changed. */

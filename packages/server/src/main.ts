@@ -1,9 +1,9 @@
 /**
- * The `etcd` program: starts a member from arguments, environment and configuration file, and stops it on signals. The
- * only file that accesses `process` directly.
+ * The `etcd` program: starts a member from arguments, environment and configuration file, and stops it on signals.
  *
- * Exit codes: 0 after a regular stop or removal from the cluster; 1 for an invalid configuration or a failed start; 2 for
- * an invalid command line; 143 and 130 after SIGTERM and SIGINT, which are raised again once everything is closed.
+ * Exit codes: 0 after removal from the cluster; 1 for an invalid configuration, a failed start or a fatal error; 2 for
+ * an invalid command line or log level; 143 and 130 after SIGTERM and SIGINT, which are raised again once everything is
+ * closed (as PID 1, the process exits with 0 instead, or with 2 during startup).
  * SIGHUP only ends a process that is attached to a terminal.
  */
 import { execFile } from "node:child_process";
@@ -330,7 +330,7 @@ function isRemoval(error: unknown): boolean {
   return error instanceof Error && error.name === "MemberRemovedError";
 }
 
-/** Rethrows the error of an import. If lmdb lacks its native module, which it reports in many lines, says what to do. */
+/** Rethrows the error of an import. Replaces lmdb's long error about a missing native module with instructions. */
 function explainMissingLmdb(error: Error): never {
   if (!error.message.startsWith("No native build was found")) throw error;
   throw new Error(

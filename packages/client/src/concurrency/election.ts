@@ -128,7 +128,7 @@ export class Election {
     this.#header = response.header;
   }
 
-  /** Resigns, so that the next candidate in the queue is elected. Does nothing if this candidate does not lead. */
+  /** Deletes this candidate's key, if it has one, even while it waits. If it led, the next candidate is elected. */
   async resign(options: CallOptions = {}): Promise<void> {
     const candidacy = this.#candidacy;
     if (candidacy === undefined) return;

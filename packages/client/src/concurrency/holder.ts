@@ -54,7 +54,7 @@ export interface WaitOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Time to delete the key of a canceled wait, in case the cluster is unreachable. */
+/** Timeout for deleting the key of a canceled wait, in case the cluster is unreachable. */
 export const CLEAN_UP_TIMEOUT_MS = 5_000;
 
 /** `NAME/` */

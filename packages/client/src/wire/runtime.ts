@@ -118,8 +118,8 @@ export class Reader {
   }
 
   /**
-   * Limits the work: if there are more messages, strings, byte strings and unsigned IDs, at any depth, or over four
-   * times as many fields of any type, reading throws {@link TooManyFieldsError}.
+   * Limits the work of decoding. Reading throws {@link TooManyFieldsError} after more than `fieldsMax` messages,
+   * strings, byte strings and unsigned IDs, at any depth, or after more than four times as many tags and enum values.
    */
   limitFields(fieldsMax: number): this {
     this.fieldsLeft = fieldsMax;

@@ -56,7 +56,7 @@ export const get = () =>
       };
       // With --consistency=s the next page may come from a member that has not reached the revision of the first.
       const mayChangeMember = request.serializable === true && client.endpoints.length > 1;
-      // With these limits the server reads all the rest of the range for each page.
+      // With revision filters, the server would read the whole remaining range for each page.
       const { minCreateRevision, maxCreateRevision, minModRevision, maxModRevision } = request;
       const isFiltered = Boolean(minCreateRevision || maxCreateRevision || minModRevision || maxModRevision);
       if (!printer.pagedRange || !canPage(request) || mayChangeMember || isFiltered) {
@@ -80,7 +80,7 @@ export const get = () =>
       hintAtResult(context, first);
     });
 
-/** Tells people that there are no keys, or how to read the objects of Kubernetes, which are binary. */
+/** On a terminal, reports that no keys were found, or suggests `-w yaml` for binary Kubernetes objects. */
 function hintAtResult({ flags, io }: CommandContext, first: KeyValue | undefined): void {
   if (!isPerson(io) || flags.string("write-out") !== "simple") return;
   if (!first) io.err.write("No keys found.\n");
@@ -124,7 +124,7 @@ export function rangeRequest(flags: Flags, args: readonly string[]): Init<RangeR
   };
 }
 
-/** Returns the values of two flags of etcdctl 3.6; 0 is no limit. @throws ExitError if no revision is within them */
+/** Returns --min-KIND-rev and --max-KIND-rev (flags of etcdctl 3.6); 0 is no limit. @throws ExitError if min > max */
 function revisionLimits(flags: Flags, kind: "create" | "mod"): readonly [min: number, max: number] {
   const min = Math.max(flags.number(`min-${kind}-rev`), 0);
   const max = Math.max(flags.number(`max-${kind}-rev`), 0);

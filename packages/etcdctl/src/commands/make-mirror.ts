@@ -1,9 +1,10 @@
 // make-mirror copies the keys under a prefix to another cluster and then follows the changes, with one transaction per
-// source revision. Leases are not copied.
+// source revision (several if it exceeds --max-txn-ops). Leases are not copied.
 //
 // The watch survives a broken connection. If the source has compacted revisions that were not read yet, all keys are
 // copied again, and keys deleted at the source in the meantime are deleted at the destination. Only keys written at the
-// destination since the mirror started are deleted: older ones are not copies.
+// destination since the mirror started are deleted: older ones are not copies. With --rev above 1, such a compaction is
+// an error instead.
 import { badArgs, ERROR, ExitError, flag, onlyArgument, toBytes } from "@etcd-ts/cli";
 import { EtcdError, type Event, EventType, type Init, KV, type RequestOp } from "@etcd-ts/client/wire";
 import { type CtlClient, command } from "../context.ts";
@@ -80,18 +81,21 @@ export class Mirror {
   readonly #options: MirrorOptions;
   /** Keys written or deleted at the destination so far. */
   copied = 0;
-  /** Revision of the destination when the mirror started. */
+  /** Revision of the mirror's first write at the destination. */
   #destinationStart: number | undefined;
 
   constructor(options: MirrorOptions) {
     this.#options = options;
   }
 
-  /** Runs until the source's watch ends for a reason other than compaction. */
+  /**
+   * Runs until the source's watch ends for a reason other than compaction. If `startRevision` is above 1, throws on a
+   * compaction.
+   */
   async run(): Promise<void> {
     const { startRevision } = this.#options;
     if (startRevision > 1) {
-      // Keys deleted in a compacted revision could not be told from others at the destination.
+      // No full copy here: at the destination, copies of deleted keys would look the same as unrelated keys.
       if (await this.#follow(startRevision - 1)) throw new EtcdError("Compacted");
       return;
     }

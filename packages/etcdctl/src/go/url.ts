@@ -69,7 +69,10 @@ function parseHost(text: string): string {
   return checkEscapes(text, true);
 }
 
-/** Checks that every percent sign precedes two hexadecimal digits; in hosts only non-ASCII bytes may be encoded. */
+/**
+ * Checks that every percent sign precedes two hexadecimal digits; in hosts only non-ASCII bytes and `%` itself may be
+ * encoded.
+ */
 function checkEscapes(text: string, isHost: boolean): string {
   for (let i = 0; i < text.length; i++) {
     const triple = text.slice(i, i + 3);

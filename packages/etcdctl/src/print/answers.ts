@@ -129,7 +129,7 @@ export interface PrintTarget {
   readonly valueOnly: boolean;
   /** Print `metadata.managedFields` of Kubernetes objects (yaml format). */
   readonly managedFields: boolean;
-  /** Reads values whose changes are printed by field. */
+  /** Decodes values to objects, so that their changes can be printed field by field. */
   readonly readObject: ReadObject | undefined;
   readonly colors: Colors;
   /** Colours of standard error. */
@@ -157,7 +157,7 @@ export function printRange({ first, keys, last }: PagedRange, target: PrintTarge
   last?.(target, range, range.kvs.length > 0);
 }
 
-/** Prints the response to one request of a transaction like that of the command for it. */
+/** Prints the response to one operation of a transaction as the corresponding command would. */
 export function printOperation(format: Format, target: PrintTarget, { response }: ResponseOp): void {
   if (response?.kind === "responseRange") format.get?.(target, response.value);
   else if (response?.kind === "responsePut") format.put?.(target, response.value);

@@ -1,10 +1,10 @@
 // Compares two values: JSON and Kubernetes objects by field, regardless of layout and order, and text line by line.
 import { isUtf8 } from "node:buffer";
 
-/** Larger comparisons list all lines between the first and the last difference. */
+/** Maximum size of the LCS table. Beyond it, the diff lists all lines between the first and the last difference. */
 const CELLS_MAX = 4_000_000;
 
-/** Returns the object in a value, or a text instead; undefined if there is none. */
+/** Decodes the object in a value. Returns a description (string) if it is encrypted, undefined if there is none. */
 export type ReadObject = (value: Uint8Array) => unknown;
 
 /**

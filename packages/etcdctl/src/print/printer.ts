@@ -41,7 +41,7 @@ export interface PrintOptions {
   readonly valueOnly?: boolean;
   /** Print `metadata.managedFields` of Kubernetes objects (yaml format). */
   readonly managedFields?: boolean;
-  /** Reads values whose changes are printed by field. */
+  /** Decodes values to objects, so that their changes can be printed field by field. */
   readonly readObject?: ReadObject;
 }
 

@@ -1,4 +1,5 @@
-// The response message in protobuf encoding. For lease responses etcdctl 3.5 prints only the header, and so does this.
+// The response message in protobuf encoding. As in etcdctl 3.5, lease commands print only the header, and
+// `lease revoke` fails.
 import { BAD_FEATURE, ExitError } from "@etcd-ts/cli";
 import {
   AlarmResponse,

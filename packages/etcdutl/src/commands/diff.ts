@@ -5,7 +5,10 @@ import { type DatabaseFacts, readChanges } from "../database.ts";
 import { KeyTable } from "../key-table.ts";
 import { requireFormat } from "../print.ts";
 
-/** Numbers of each key: its bytes in the first database, 0 if it is missing, and its fingerprint; then in the second. */
+/**
+ * Offsets in a key's KeyTable numbers: its size (0 if it is missing) and fingerprint in the first database, then the
+ * same for the second.
+ */
 const BYTES = 0;
 const FINGERPRINT = 1;
 const SECOND = 2;
@@ -48,7 +51,7 @@ export const diff = () =>
         if (oldBytes === newBytes && oldPrint === newPrint) return;
         const [added, removed] = [oldBytes === 0 ? 1 : 0, newBytes === 0 ? 1 : 0];
         const growth = newBytes - oldBytes;
-        // The weight also counts keys whose size has not changed.
+        // Add 1 to the weight, so that changed keys of the same size count too.
         sums.add(key, Math.abs(growth) + 1, growth, added, 1 - added - removed, removed);
         if (!flags.bool("keys")) return;
         const line = `${added ? "+" : removed ? "-" : "~"} ${keyText(key)}`;

@@ -13,12 +13,12 @@ import { readChanges } from "../database.ts";
 import { KeyTable } from "../key-table.ts";
 import { requireFormat } from "../print.ts";
 
-/** Numbers of each key. */
+/** Offsets in a key's KeyTable numbers. */
 const STORED = 0;
 const LIVE = 1;
 const REVISIONS = 2;
 
-/** Number of keys listed for their revisions. */
+/** Length of the list of keys with the most revisions. */
 const BUSIEST = 5;
 
 interface BusyKey {

@@ -1,6 +1,7 @@
 /**
- * api: the interface to clients. `v3/` contains the gRPC handlers, `http/` health, metrics and version, `listeners.ts`
- * the ports. All requests go to an EtcdServer; nothing here writes to a store or depends on raft.
+ * api: the interface to clients. `v3/` contains the gRPC handlers, `gateway/` the JSON gateway, `http/` health, metrics
+ * and version, `listeners.ts` the ports. All requests go to an EtcdServer; nothing here writes to a store or depends on
+ * raft.
  */
 export { allowMethod, httpError, notFound } from "./http/routes.ts";
 export { bindListeners, BoundListeners, type ListenersDeps } from "./listeners.ts";

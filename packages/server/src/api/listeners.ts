@@ -34,8 +34,8 @@ const OWN_FILES = 150;
 /** Share of the remaining descriptors for all peer ports together; client and metrics ports get the rest. */
 const PEER_SHARE = 1 / 4;
 /**
- * Decoded messages, keys and values per operation of `--max-txn-ops`; larger requests are refused. An operation has
- * four in each of three lists; the rest is for nested transactions.
+ * Fields (messages, keys and values) that a request may contain per unit of `--max-txn-ops`; larger requests are
+ * refused. An operation needs four, in each of a transaction's three lists; the rest is for nested transactions.
  */
 const FIELDS_PER_OPERATION_MAX = 100;
 const FILES_CHECK_INTERVAL_MS = 10 * 60 * 1000;

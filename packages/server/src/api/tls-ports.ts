@@ -56,7 +56,7 @@ export async function tlsOf(
     tls =
       side === "client"
         ? { ...tls, ...made }
-        : // Members with self-signed certificates cannot verify each other, so only the dialling side is configured.
+        : // Members with self-signed certificates cannot verify each other, so drop the client certificate settings.
           {
             ...tls,
             ...made,
@@ -119,7 +119,7 @@ export function acceptorOf(
 }
 
 /**
- * Returns the TLS settings for dialling other members. Needed without own certificates as well, as the URLs of the
+ * Returns the TLS settings for dialling other members. A member without certificates needs them too, as the URLs of the
  * others may still be `https`. `tls` is the result of {@link tlsOf} for the peer side.
  */
 export function diallerOf(
@@ -150,7 +150,7 @@ export function diallerOf(
   );
 }
 
-/** Logs URLs and certificates that do not match; throws if nothing could be served. */
+/** Warns about plain-text URLs, which ignore the TLS settings. Throws for a TLS URL if there is no certificate. */
 export function checkSchemes(
   side: "client" | "peer",
   urls: readonly string[],

@@ -112,8 +112,8 @@ function pairedKeys(
 }
 
 /**
- * Compares keys as etcd does: only keys that differ in every component count as a mismatch. The public key derived from
- * the private key is then used.
+ * Compares keys as etcd does: only keys that differ in every component count as a mismatch. Other differences are
+ * ignored, and tokens are verified with the public key derived from the private key.
  */
 function isMismatch(own: KeyObject, given: KeyObject): boolean {
   const a = own.export({ format: "jwk" });

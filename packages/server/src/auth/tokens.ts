@@ -19,9 +19,9 @@ export interface TokenStore {
   assign(grant: { readonly username: string; readonly prefix: string; readonly index: number }): string;
   /** Called when auth is enabled. */
   enable(): void;
-  /** Called when auth is disabled; invalidates all tokens. */
+  /** Invalidates all simple tokens. Called when auth is disabled, or when a snapshot changes the auth revision. */
   disable(): void;
-  /** Invalidates a user's tokens after the user was deleted or its password changed. */
+  /** Invalidates a user's simple tokens after the user was deleted or its password changed. */
   forget(username: string): void;
 }
 

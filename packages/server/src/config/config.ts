@@ -210,8 +210,8 @@ export function configFromArguments(
 
 /**
  * Builds the frozen configuration. Throws a plain Error for settings that etcd checks only during startup (fatal
- * `discovery failed`, exit code 1): the initial cluster and the retention. `isInitialized` tells that the member has
- * data; the initial cluster is then ignored.
+ * `discovery failed`, exit code 1), such as the initial cluster and the retention, and for unsupported v2 settings.
+ * `isInitialized` means that the member has data; the initial cluster, `--proxy` and `--discovery` are then ignored.
  */
 export function buildConfig(settings: Settings, isInitialized = false) {
   const { flags } = settings;

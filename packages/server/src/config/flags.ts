@@ -551,7 +551,7 @@ const forgotten = [
   "test.outputdir",
 ];
 
-/** Returns the name in etcd 3.6, which drops the prefix of each experimental flag that is not gone or a feature gate. */
+/** Returns the name in etcd 3.6, without `experimental-`; undefined if it was not renamed in this way. */
 function aliasOf(name: string): string | undefined {
   if (name === "experimental-enable-v2v3" || featureGates.some(({ flag }) => flag === name)) return undefined;
   return /^experimental-(.+)/.exec(name)?.[1];

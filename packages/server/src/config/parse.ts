@@ -223,7 +223,7 @@ export interface EnvironmentNote {
 const SHADOWED =
   "conflicting environment variable is shadowed by corresponding command-line flag (either unset environment variable or disable flag))";
 
-/** Applies variables to flags that are not set. etcd continues after an invalid value, so the last one is the error. */
+/** Applies variables to unset flags. Like etcd, continues after an invalid value and returns the last error. */
 export function applyEnvironment(
   flags: FlagSet,
   environment: Readonly<Record<string, string | undefined>>,

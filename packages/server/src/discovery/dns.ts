@@ -40,7 +40,7 @@ interface Service {
   readonly name: string;
 }
 
-/** Discovers the initial cluster. Throws etcd's error text if the records contain no cluster, or not this member. */
+/** Discovers the initial cluster. Throws etcd's error text if there are no records, or none for this member. */
 export async function discoverCluster(config: Config, names: Names, logger: Logger): Promise<Discovered> {
   const suffix = config.discoverySrvName === "" ? "" : `-${config.discoverySrvName}`;
   const found: string[] = [];

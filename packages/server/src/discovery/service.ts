@@ -1,7 +1,7 @@
 /**
  * v3 discovery: the members of a new cluster register in another etcd cluster, below `/_etcd/registry/<token>/`. The
- * operator puts their number at `_config/size`, and each member puts `name=url` at `members/<ID>`. The first ones to
- * register form the cluster.
+ * operator puts the cluster size at `_config/size`, and each member puts `name=url` at `members/<ID>`. The first ones
+ * to register form the cluster.
  */
 import path from "node:path";
 import { type Client, connect, type ConnectOptions, RpcError } from "@etcd-ts/client";

@@ -23,7 +23,7 @@ export class Access {
     return this.auth.store.isEnabled;
   }
 
-  /** Returns the authenticated user, or undefined if auth is disabled. */
+  /** Returns the authenticated user, or undefined if the caller is anonymous or auth is disabled. */
   caller(ctx: RequestContext): Caller | undefined | Promise<Caller | undefined> {
     return this.isEnabled ? this.auth.callerOf(ctx) : undefined;
   }

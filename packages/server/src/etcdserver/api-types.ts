@@ -3,7 +3,10 @@ import type { Outcome } from "../lib/wait.ts";
 import type { AnswerPiece } from "../mvcc/index.ts";
 import type { Status as RaftStatus } from "../raft/index.ts";
 
-/** Identity and lifetime of a request. The rpc layer answers cancelled and overdue calls; the signal only ends the wait. */
+/**
+ * Identity and lifetime of a request. The rpc layer answers cancelled and timed-out calls; the signal only ends the
+ * server's wait for the result.
+ */
 export interface RequestContext {
   readonly signal?: AbortSignal | undefined;
   /** Calls back when the request is over. */

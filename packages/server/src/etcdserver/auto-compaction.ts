@@ -1,7 +1,7 @@
 /**
- * Automatic compaction. Mode periodic keeps about the last `retentionMs` of history; mode revision keeps the last
- * `retention` revisions. Only the leader compacts; the other members also take samples, so that a new leader knows the
- * history.
+ * Automatic compaction. Mode periodic keeps about the last `retention` milliseconds of history; mode revision keeps the
+ * last `retention` revisions. Only the leader compacts; in mode periodic, the other members also sample the revision,
+ * so that a new leader knows the history.
  */
 import { EtcdError } from "@etcd-ts/client/wire";
 import type { Clock } from "../lib/clock.ts";
@@ -91,7 +91,7 @@ async function runRevision(deps: AutoCompactionDeps, signal: AbortSignal): Promi
   }
 }
 
-/** Ignores that another compaction went further. */
+/** Awaits a compaction. Ignores the error Compacted: another compaction has already reached that revision. */
 async function orCompacted(compaction: Promise<unknown>): Promise<void> {
   try {
     await compaction;

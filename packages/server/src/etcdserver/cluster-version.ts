@@ -68,7 +68,7 @@ export async function decideClusterVersion(options: {
   return smallest && toClusterVersion(smallest);
 }
 
-/** Returns whether every member has the target of a downgrade as its own and its cluster version. Logs one that has not. */
+/** Returns whether every member reports the downgrade target as server and cluster version. Logs the first mismatch. */
 export async function isDowngraded(options: {
   readonly cluster: Pick<Cluster, "members" | "serverVersion" | "version">;
   readonly memberId: bigint;

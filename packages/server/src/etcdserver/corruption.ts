@@ -7,8 +7,8 @@
  *              member is ahead of it
  *   compact    the leader compares the hashes stored by compactions, which is cheap
  *
- * If the leader finds a difference, it raises the CORRUPT alarm, which blocks all writes. The alarm names no member,
- * because it is unknown which one has the wrong data.
+ * If the leader finds a difference, it raises the CORRUPT alarm, which blocks key writes, compactions, and lease grants
+ * and revocations. The alarm names no member, because it is unknown which one has the wrong data.
  */
 import { EtcdError } from "@etcd-ts/client/wire";
 import { hexId } from "../lib/bytes.ts";

@@ -1,7 +1,7 @@
 /**
  * Speeds up the first election. A newly started member would wait for a leader as long as one that has just lost it,
  * although there may be none. A single member campaigns immediately. In a larger cluster, the member skips all but two
- * ticks of the election timeout once it is connected to its peers.
+ * ticks of the election timeout once it is connected to at least two peers.
  */
 import { hexId } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";

@@ -138,7 +138,7 @@ export async function joinRunningCluster(
   return { localId, clusterId, others };
 }
 
-/** Refuses a cluster with more learners than `--max-learners`: this member would reject changes that the others accept. */
+/** Refuses a cluster with more learners than `--max-learners`: this member would reject changes that others accept. */
 export function verifyLearnerCount(config: Config, members: readonly Member[]): void {
   if (members.filter(({ isLearner }) => isLearner).length > config.maxLearners) {
     throw new BootstrapError("membership: too many learner members in cluster");

@@ -56,7 +56,7 @@ export class Keys {
     return proposals.ask({ put: request }, ctx);
   }
 
-  /** @param encoded converts an encoded response, which contains many previous pairs */
+  /** @param encoded converts the response if it was encoded in advance, because it has many previous key-value pairs */
   deleteRange<T = never>(
     request: DeleteRangeRequest,
     ctx: RequestContext,
@@ -70,7 +70,7 @@ export class Keys {
     });
   }
 
-  /** @param encoded converts an encoded response, which contains large ranges; by default, decodes it */
+  /** @param encoded converts the response if it was encoded in advance (for large ranges); by default, decodes it */
   txn<T = never>(
     request: TxnRequest,
     ctx: RequestContext,

@@ -48,7 +48,7 @@ export class Leadership {
   readonly #deps: LeadershipDeps;
   readonly #raft: () => RaftLoop;
   readonly #localId: bigint;
-  /** Start on the monotonic clock. */
+  /** Time on the monotonic clock at which this member last learned of a new leader. */
   #electedAtMs = Number.NEGATIVE_INFINITY;
   readonly #raftLogger: Logger;
   /** Leader ID in the last leader-change log line. */
@@ -152,7 +152,7 @@ export class Leadership {
   }
 
   /**
-   * Asks the leader, and waits for one if there is none, until it answers.
+   * Has the leader serve a request, retrying until it answers. Waits for a leader if there is none.
    *
    * @throws EtcdError Timeout or NoLeader after the request timeout
    */
@@ -170,7 +170,7 @@ export class Leadership {
     }
   }
 
-  /** A failed request keeps its slot during the pause, so that a dead leader is not asked thousands of times. */
+  /** A failed request keeps its slot during the retry delay, so that a dead leader is not asked thousands of times. */
   #forward<T>(request: LeaderRequest<T>, deadlineMs: number, ctx: RequestContext): Promise<T | undefined> {
     const { clock } = this.#deps;
     const slots = this.#forwarding.get(request.kind) ?? new Slots(FORWARDED_REQUESTS_MAX);

@@ -6,10 +6,10 @@ export const APPLY_LAG_MAX = 5000;
 /** Time that the renewal of a known lease waits for earlier entries to be applied. Our own. */
 export const RENEWAL_WAIT_MS = 200;
 
-/** Entries applied before other work gets a turn: about 5 ms at 10 µs per entry. */
+/** Entries applied before other work gets a turn: about 5 ms at 10 µs per entry. Our own. */
 export const APPLY_CHUNK_ENTRIES = 512;
 
-/** Time after which other work gets a turn even if fewer entries were applied. */
+/** Time after which other work gets a turn even if fewer entries were applied. Our own. */
 export const APPLY_CHUNK_MS = 10;
 
 /** Entries that share one backend write, and thus one consistent index. Our own. */
@@ -22,8 +22,8 @@ export const WAITING_PROPOSALS_MAX = 20_000;
 export const WAITING_PROPOSAL_BYTES_MAX = 256 * 1024 * 1024;
 
 /**
- * The main thread syncs the disk itself, instead of using another thread, if no more callers than this are waiting and
- * there was no recent read, because a read would be blocked by the sync. Our own.
+ * In a single-member cluster, the main thread syncs a small save itself, instead of using another thread, if no more
+ * callers than this are waiting and there was no recent read, because a read would be blocked by the sync. Our own.
  */
 export const BLOCKING_SAVE_CALLERS_MAX = 16;
 export const BLOCKING_SAVE_QUIET_MS = 100;
@@ -32,7 +32,7 @@ export const BLOCKING_SAVE_BYTES_MAX = 32 * 1024;
 /** Peer messages queued for the raft loop; further ones are dropped, which raft tolerates. */
 export const WAITING_MESSAGES_MAX = 4096;
 
-/** Size of a peer message's context. etcd sends at most 16 bytes. */
+/** Size of a peer message's context. etcd sends at most 16 bytes. Our own. */
 export const MESSAGE_CONTEXT_BYTES_MAX = 64;
 
 /**
@@ -41,11 +41,12 @@ export const MESSAGE_CONTEXT_BYTES_MAX = 64;
  */
 export const TERMS_AHEAD_MAX = 2 ** 32;
 
-/** Index of a received snapshot; leaves enough room up to 2^53. Our own. */
+/** Highest index of a received snapshot, so that later indexes stay below 2^53. Our own. */
 export const LOG_INDEX_MAX = 2 ** 52;
 
 /**
- * Operations of a forwarded transaction, whose sender may allow more than this member; checks are quadratic. Our own.
+ * Operations in a forwarded transaction. Its sender may have a higher `--max-txn-ops` than this member, but validation
+ * takes quadratic time, so there must be a bound. Our own.
  */
 export const FORWARDED_OPERATIONS_MAX = 10_000;
 
@@ -78,7 +79,7 @@ export const RECOMMENDED_QUOTA_BYTES_MAX = 8 * 1024 * 1024 * 1024;
 export const RAFT_MESSAGE_BYTES_MAX = 1024 * 1024;
 export const RAFT_INFLIGHT_MAX = 512;
 
-/** Time for which a follower that got a snapshot keeps the log that follows it. */
+/** Time for which the leader keeps the log entries that a follower still needs after it received a snapshot. */
 export const SNAPSHOT_CATCH_UP_MS = 30_000;
 
 /** A warning is logged if reading a snapshot takes longer than at this rate, and longer than the minimum below. */
@@ -94,7 +95,7 @@ export const LISTED_LEASE_BYTES = 48;
 /** Leases whose permissions a listing checks per slice. Ours. */
 export const LISTED_LEASES_PER_SLICE = 500;
 
-/** Linearizable reads that continue together after their round, in about 2 ms. Ours. */
+/** Linearizable reads released at once after their ReadIndex round; they run in about 2 ms. Ours. */
 export const READS_RELEASED_AT_ONCE = 128;
 
 /** Keys of a lease whose permission is checked in one slice. Ours. */

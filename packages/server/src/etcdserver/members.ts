@@ -91,11 +91,11 @@ export class Members {
   #checkAddition(id: bigint, isLearner: boolean): void {
     const { clock, cluster, leadership } = this.#deps;
     const fields = { "requested-member-add": hexId(id) };
-    // The connected voters must be a quorum even while the new member is down; a single voter cannot be, and may still
-    // add one. Applies to learners too, as in etcd.
     if (!isLearner && !cluster.isReadyToAddVotingMember()) {
       throw this.#refusal("MemberNotEnoughStarted", "member add request; not enough healthy members", fields);
     }
+    // The connected voters must be a quorum even while the new member is down. A single voter is exempt, as it could
+    // never add a member otherwise. Applies to learners too, as in etcd.
     const voters = cluster.votingMembers().length;
     const quorum = voters === 1 ? 1 : quorumOf(voters + 1);
     if (leadership.connectedVoters(clock.monotonicMs() - HEALTHY_PERIOD_MS) < quorum) {
@@ -118,7 +118,7 @@ export class Members {
         "requested-member-remove-id": hexId(id),
       });
     }
-    // An unreachable member may always be removed.
+    // Removing an unreachable member does not reduce the number of connected voters.
     if (id !== cluster.localId && transport.activeSinceMs(id) === undefined) return;
     const voters = cluster.votingMembers().length;
     const active = leadership.connectedVoters(clock.monotonicMs() - HEALTHY_PERIOD_MS);

@@ -45,7 +45,7 @@ const FORWARDED: ReadonlySet<MessageType> = new Set([
   MessageType.MsgTransferLeader,
 ]);
 
-/** Forwarded without a term. All others have one: raft treats a message with term 0 as its own. */
+/** Forwarded without a term. All others have one: raft treats a message with term 0 as local. */
 const WITHOUT_TERM: ReadonlySet<MessageType> = new Set([MessageType.MsgProp, MessageType.MsgReadIndex]);
 
 function isMemberId(id: NodeId): boolean {
@@ -207,8 +207,8 @@ function checkVersionText(text: string): Version {
 }
 
 /**
- * Checks a forwarded cluster version, which would stop every member below it. A higher one than 3.5 is only set by the
- * leader itself, which has asked all members.
+ * Refuses a forwarded cluster version above 3.5, because it would stop every member that does not support it. Only the
+ * leader itself proposes such a version, after it has asked all members.
  */
 function checkClusterVersion(text: string): void {
   if (compareVersions(checkVersionText(text), toClusterVersion(checkVersionText(ETCD_VERSION))) > 0) {

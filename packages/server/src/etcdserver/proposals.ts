@@ -98,7 +98,7 @@ export class Proposals {
 
   // ------------------------------------------------------------------------------------------------ for callers
 
-  /** Proposes a request for its caller. The response header has the revision right after the request was applied. */
+  /** Proposes a request with the caller's rights. The response header has the revision right after its apply. */
   ask<T>(body: Body, ctx: RequestContext, finish: Finish<T> = this.responseOf as Finish<T>): Answer<T> {
     const { access } = this.#deps;
     if (access.isEnabled) return this.#askAs<T>(body, access.caller(ctx), finish);
@@ -153,7 +153,7 @@ export class Proposals {
     return this.#putEncoded((id) => Request.encode({ id, method: "PUT", path, val }));
   }
 
-  /** Proposes a request that replaces those of {@link putV2} since 3.6. */
+  /** Proposes member attributes or the cluster version in the format of 3.6; 3.5 uses {@link putV2}. */
   putRecord(body: Pick<Body, "clusterVersionSet" | "clusterMemberAttrSet">): Promise<void> {
     return this.#putEncoded((id) => InternalRaftRequest.encode({ header: { id }, ...body }));
   }
@@ -169,7 +169,7 @@ export class Proposals {
     await applied;
   }
 
-  /** Proposes a configuration change, unless its caller gives up before there is a leader. */
+  /** Proposes a configuration change. An abort withdraws it only while it is still queued in the raft loop. */
   async change(change: Omit<ConfChange, "id">, ctx: RequestContext): Promise<Applied> {
     if (this.#isStopped) throw new EtcdError("Stopped");
     const { ids } = this.#deps;
@@ -198,7 +198,7 @@ export class Proposals {
     return this.raiseAlarm({ memberId: this.#deps.memberId, alarm: AlarmType.NoSpace });
   }
 
-  /** Raises an alarm. Also resolves if that failed, because the cause will trigger it again. */
+  /** Raises an alarm. Ignores a failed proposal: the same condition will raise the alarm again. */
   async raiseAlarm(alarm: { readonly memberId: bigint; readonly alarm: number }): Promise<void> {
     try {
       await this.proposeLocally({ alarm: { ...alarm, action: AlarmAction.Activate } });
@@ -208,7 +208,7 @@ export class Proposals {
     }
   }
 
-  /** Returns the response of an applied request with its header. Apply created it for this caller only. */
+  /** Sets the header of an applied request's response in place, which is safe because the response is not shared. */
   readonly responseOf = <T extends WithHeader>(applied: Applied): T => {
     const response = applied.response as T;
     response.header = this.headerOf(applied);

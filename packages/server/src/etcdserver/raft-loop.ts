@@ -71,7 +71,7 @@ export interface ApplySink {
   install(snapshot: Snapshot): void;
 }
 
-/** From this number of callers on, half of them make a full batch. */
+/** With at least this many waiting callers, a batch is full once it holds proposals from half of them. */
 const MANY_CALLERS = 64;
 const BATCHING_TURNS_MAX = 4;
 

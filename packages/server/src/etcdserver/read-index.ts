@@ -113,7 +113,7 @@ export class ReadIndex {
     }
   }
 
-  /** Fails the current round, because it is unknown whether the old leader confirmed it. The callers retry. */
+  /** Fails the current round, because it is unknown whether the old leader confirmed it. Clients may retry. */
   leaderChanged(): void {
     this.#round?.index.reject(new EtcdError("LeaderChanged"));
   }

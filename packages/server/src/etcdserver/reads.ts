@@ -76,7 +76,7 @@ export class Reads {
     return this.#deps.store.reads.nextTurn(ctx);
   }
 
-  /** Pauses between two parts of a response in memory if other clients need it. */
+  /** Pauses between two parts of an in-memory response if there were latency-sensitive requests recently. */
   rest(): Promise<void> | undefined {
     return this.#deps.store.reads.rest();
   }

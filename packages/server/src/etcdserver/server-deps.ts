@@ -60,7 +60,7 @@ export interface ServerObserver {
   leaseGranted?(ttlSeconds: number): void;
   leaseRevoked?(): void;
   leaseRenewed?(): void;
-  /** As the leader, this member revoked an expired lease. */
+  /** As the leader, this member found an expired lease and is about to propose its revocation. */
   leaseExpired?(): void;
   /** As the leader, this member sent a heartbeat late. */
   heartbeatLate?(): void;

@@ -258,7 +258,7 @@ export class Server {
 
   #removed(): void {
     const { clock, config } = this.#deps;
-    // Wait until the other members have learned that the change is committed.
+    // Give the other members an election timeout to learn that the change is committed.
     clock.after(electionTimeoutMs(config), () => this.#fail(new MemberRemovedError()));
   }
 

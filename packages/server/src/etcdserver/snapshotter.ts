@@ -104,8 +104,8 @@ export class Snapshotter {
   }
 
   /**
-   * Returns the lowest index that a connected, recent receiver of a snapshot has reached. If the log were compacted beyond it, the
-   * follower would need another snapshot, and under constant load never catch up.
+   * Returns the lowest index that a connected, recent receiver of a snapshot has reached. If the log were compacted
+   * beyond it, the follower would need another snapshot, and under constant load never catch up.
    */
   #reachedByReceivers(): number {
     const { clock, node, transport } = this.#deps;

@@ -1,6 +1,6 @@
 /**
- * Trace lines: operations slower than 100 ms are logged with their steps, using etcd's names. Fast operations store
- * nothing: the caller knows when its steps ended, and calls this module only at the end.
+ * Trace lines: operations slower than 100 ms are logged with their steps, using etcd's names. Callers keep their
+ * own timestamps and call this module once at the end, so fast operations need no trace state.
  */
 import type { Clock } from "../lib/clock.ts";
 import { formatLogTime, goDuration } from "../lib/go-format.ts";
@@ -40,7 +40,7 @@ function braces(fields: TraceFields): string {
   return parts.length === 0 ? "" : `{${parts.join("")}}`;
 }
 
-/** Trace lines in the current second. The logger limits equal messages only, and each trace has a unique one. */
+/** Trace lines in the current second. The logger rate-limits only identical messages, and traces all differ. */
 const written = new WeakMap<Logger, { readonly second: number; lines: number }>();
 
 function mayWrite(logger: Logger, nowMs: number): boolean {

@@ -1,6 +1,6 @@
 /**
- * Waiters: proposals wait for the result of their apply, reads for an applied index. Every wait ends with the result,
- * with a timeout that is the same for all (so one timer for the oldest is enough), or when the server stops.
+ * Waiters: proposals wait for the result of their apply, reads for an applied index. A proposal's wait ends with the
+ * result, with a timeout that is the same for all (so one timer for the oldest is enough), or when the server stops.
  */
 import { EtcdError } from "@etcd-ts/client/wire";
 import { assert } from "../lib/assert.ts";

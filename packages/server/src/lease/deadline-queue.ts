@@ -38,7 +38,7 @@ export class DeadlineQueue {
     this.#down(last);
   }
 
-  /** Returns the ID with the earliest time. */
+  /** Returns the entry with the earliest time. */
   peek(): Deadline | undefined {
     return this.#heap[0];
   }

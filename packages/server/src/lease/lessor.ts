@@ -72,7 +72,7 @@ interface Lease {
   expiresAtMs: number;
   /**
    * When the queue returns the lease: no later than its deadline, and earlier by at most {@link QUEUE_LAG_PART} of the
-   * TTL.
+   * TTL. After the lease was returned as expired, this is the time of the retry.
    */
   queuedAtMs: number;
   expiry: Deadline | undefined;
@@ -210,8 +210,9 @@ export class Lessor {
   }
 
   /**
-   * Called when this member becomes leader. Each lease gets its full TTL (or the checkpointed rest) plus `extendMs`. If
-   * many leases would expire in the same second, their deadlines are spread, so that they are not all revoked at once.
+   * Called when this member becomes leader. Each lease gets its full TTL (or its checkpointed remaining TTL) plus
+   * `extendMs`. If many leases would expire in the same second, their deadlines are spread, so that they are not all
+   * revoked at once.
    */
   promote(extendMs: number): void {
     this.#isPrimary = true;
@@ -318,7 +319,7 @@ export class Lessor {
   }
 
   /**
-   * Limits each second to three quarters of the revocation rate and delays the remaining leases of a crowded second.
+   * Limits the expiries per second to three quarters of the revocation rate, by postponing the excess deadlines.
    */
   #spreadExpiries(extendMs: number): void {
     const now = this.#clock.monotonicMs();

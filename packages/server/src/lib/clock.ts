@@ -1,6 +1,6 @@
 /**
- * Time. Only this module and lib/random use `Date`, timers and random numbers. Every other module receives a {@link
- * Clock}, so that a simulation with a virtual clock can be replayed from its seed.
+ * Time. Only this module uses `Date` and the global `setTimeout`. Other modules use a {@link Clock},
+ * so that a simulation with a virtual clock can be replayed from its seed.
  */
 
 export interface Timer {

@@ -183,7 +183,7 @@ export const METRICS_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 
 const escapeLabel = (text: string) => text.replace(/[\\"]/g, "\\$&").replaceAll("\n", "\\n");
 
-/** Formats families in Prometheus's text format. As in etcd, a family with labels appears with its first sample. */
+/** Formats families in Prometheus's text format. As in etcd, a family without samples is omitted. */
 export function formatFamilies(families: readonly Family[]): string {
   let text = "";
   for (const { name, help, type, samples } of families) {

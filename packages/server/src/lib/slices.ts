@@ -48,8 +48,8 @@ export function* laterSlices<T>(work: Slices<T>): Slices<T> {
 const AT_ONCE_MS = 5;
 
 /**
- * Number of short tasks for which a turn may take up to twice its budget: on a busy machine the clock includes other
- * processes.
+ * Until this many short tasks have run, a turn may take twice its budget: on a busy machine, the elapsed time includes
+ * that of other processes.
  */
 const AT_ONCE_MIN = 8;
 

@@ -6,7 +6,7 @@ export function checkTlsVersion(text: string): void {
   throw new Error(`unexpected TLS version ${JSON.stringify(text)} (must be one of: TLS1.2, TLS1.3)`);
 }
 
-/** Throws if nothing lies between the two versions, or if they leave the cipher suites without effect. */
+/** Throws if `min` is above `max`, or if cipher suites are set although only TLS 1.3 is enabled. */
 export function checkTlsVersions(min: string, max: string, cipherSuites: readonly string[]): void {
   if (max !== "" && min > max) throw new Error(`min version (${min}) is greater than max version (${max})`);
   if (min === "TLS1.3" && cipherSuites.length > 0) {

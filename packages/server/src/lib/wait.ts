@@ -113,8 +113,8 @@ export function orAborted<T>(promise: Promise<T>, signal: AbortSignal | undefine
 }
 
 /**
- * Runs `work` with a signal that is aborted together with either of the two. In Node 20, `AbortSignal.any` leaves some
- * memory on its sources for as long as they live.
+ * Runs `work` with a signal that is aborted when `first` or `second` is. Avoids `AbortSignal.any`, which in Node 20
+ * leaks memory for as long as its source signals live.
  */
 export async function withEitherSignal<T>(
   first: AbortSignal | undefined,
@@ -188,7 +188,7 @@ export function yieldToEventLoop(): Promise<void> {
 
 /** Destroys a stream that has not been read to its end within `timeoutMs`. */
 export function limitReadTime(stream: Readable, timeoutMs: number, clock: Clock): void {
-  // Its "close" event may be over, and the timer would keep it in memory.
+  // The stream may have emitted "close" already, and the timer would then keep it in memory.
   if (stream.destroyed) return;
   const onTimeout = () => {
     if (!stream.readableEnded) stream.destroy(new Error("i/o timeout"));

@@ -96,7 +96,7 @@ export class Cluster {
   readonly #onVersion: ((version: string, previous: string | undefined) => void) | undefined;
   #id = 0n;
   #localId = 0n;
-  /** No ID is in both. A removed ID can never be used again. */
+  /** No ID is in both `#members` and `#removed`. A removed ID can never be used again. */
   #members = new Map<bigint, Member>();
   #removed = new Set<bigint>();
   #version: Version | undefined;
@@ -220,7 +220,8 @@ export class Cluster {
 
   /**
    * Number of applied entries that need a raft snapshot, so that the log before them is never replayed: changes to or
-   * from version 3.6, and v2 requests since. etcd 3.5 stops at an entry that sets version 3.6, and 3.7 at a v2 request.
+   * from version 3.6, and v2 requests applied at version 3.6. etcd 3.5 stops at an entry that sets version 3.6, and
+   * etcd 3.7 at a v2 request.
    */
   get forcedSnapshots(): number {
     return this.#forcedSnapshots;
@@ -284,7 +285,7 @@ export class Cluster {
 
   /**
    * Throws EtcdError if a configuration change must be rejected. The result depends only on applied state and on
-   * `learnersMax`, which must be equal on all members. Throws other errors for a malformed context, which end the process.
+   * `learnersMax`, which must be equal on all members. A malformed context throws another error and ends the process.
    */
   validateConfChange(change: ConfChange, learnersMax: number): void {
     const id = change.nodeId;

@@ -26,7 +26,10 @@ interface Writes {
   readonly deletions: readonly Deletion[];
 }
 
-/** Throws DuplicateKey for two puts of a key, and for a put of a deleted key, on one path through the operations. */
+/**
+ * Throws DuplicateKey if operations that can run together put a key twice, or both put and delete it. As in etcd, some
+ * overlaps of a put and a deletion are allowed: see {@link isDeleted} and {@link checkWrites}.
+ */
 export function checkOverlap(operations: readonly RequestOp[]): void {
   if (!arePutsAscending(operations)) checkWrites(operations, rankKeys(operations));
 }
@@ -78,9 +81,9 @@ function isDeleted({ key, needsOldPair }: Put, deletions: readonly Deletion[]): 
 }
 
 /**
- * The branches of a nested transaction may write the same key, because only one of them runs. Nested transactions are
- * checked in order, each against the list's own deletions and those of earlier nested ones. The list's own puts come
- * last.
+ * Checks a list of operations and returns its writes, including nested ones. It collects the list's own deletions, then
+ * the nested transactions in order, then the list's own puts. Each put is checked only against the writes collected
+ * before it. The two branches of a nested transaction may write the same key, because only one of them runs.
  */
 function checkWrites(operations: readonly RequestOp[], rankOf: RankOf): Writes {
   const deletions: Deletion[] = [];

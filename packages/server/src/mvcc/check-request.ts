@@ -33,7 +33,7 @@ export function checkDeleteRangeRequest(request: DeleteRangeRequest): void {
   if (request.key.length === 0) throw new EtcdError("EmptyKey");
 }
 
-/** Checks the number and content of the operations at all levels, then refuses to write a key twice on one path. */
+/** Checks the number and content of the operations at all levels, then that no execution writes a key twice. */
 export function checkTxnRequest(request: TxnRequest, operationsMax: number): void {
   checkTxnForm(request, operationsMax);
   checkOverlap(request.success);

@@ -8,7 +8,7 @@
  *
  *   requested     meta: scheduledCompactRev = R, in the requesting transaction. Reads below R fail from here on.
  *   hash          of all rows up to R, for comparing members (same cost as in etcd: every row up to R)
- *   batches       1,000 rows each, with other work in between; after a crash, the next run removes the remaining rows
+ *   batches       1,000 rows by default, with other work in between; after a crash, the next run removes the rest
  *   finished      meta: finishedCompactRev = R
  */
 import { assert } from "../lib/assert.ts";

@@ -9,7 +9,7 @@
  *   count of [c, u):      scan c.."k" + 412 + scan "t41"..u
  *
  * Groups of blocks have a sum, so a count adds a few numbers and scans at most the two blocks at its ends. Memory: one
- * fence per few hundred keys. Long keys are not counted here, because they are not in the backend (long-keys.ts).
+ * fence per few hundred keys. Long keys are not counted here: their index rows are in memory (long-keys.ts).
  *
  * For listings, a block may also have cached key-value pairs (pair-cache.ts). They are valid for certain revisions, and
  * store which keys have changed since. After a call of `track`, a block also has the revision of its last change.
@@ -29,7 +29,7 @@ import type { BlockPairs, PairCache } from "./range/pair-cache.ts";
 export const COUNT_BLOCK_KEYS = 256;
 
 /**
- * Size at which a block is split, in blocks of normal size. A lower limit would cause more splits, and each one scans
+ * A block is split at this multiple of its normal size. A lower limit would cause more splits, and each one scans
  * the block, which sorts its buffered rows.
  */
 export const CUT_AT_BLOCKS = 4;
@@ -392,7 +392,7 @@ export class Counts {
     this.#groups.splice(index + 1, 0, second);
   }
 
-  /** Returns the end of a block; `undefined` for the last one. During the initial scan, that ends at its position. */
+  /** Returns the end of a block. For the last one: how far the initial scan has got, or `undefined` once it is done. */
   #fenceAfter({ group, block }: Position): KeyString | undefined {
     const fences = (this.#groups[group] as Group).fences;
     return fences[block + 1] ?? this.#groups[group + 1]?.fences[0] ?? this.#scannedTo;

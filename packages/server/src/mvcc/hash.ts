@@ -60,7 +60,7 @@ export function* scanInSlices(
   }
 }
 
-/** Computes the hash for Maintenance.Hash: all of etcd's tables, except for the log position. */
+/** Computes the hash for Maintenance.Hash: etcd's tables, without consistent index, term and storage version. */
 export function* hashAll(reader: BackendReader): Slices<number> {
   let hash = 0;
   for (const bucket of BUCKETS) {

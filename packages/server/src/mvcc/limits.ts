@@ -7,7 +7,7 @@ export const COMPACTION_BATCH_ROWS = 1000;
 /** Rows read per slice of a hash or an index rebuild. Ours. */
 export const SCAN_SLICE_ROWS = 500;
 
-/** Maximum bytes read per such slice, except for a single larger row. Ours. */
+/** Bytes after which such a slice ends; its last row may exceed the limit. Ours. */
 export const SCAN_SLICE_BYTES = 1024 * 1024;
 
 /** Number of stored hashes of finished compactions. */
@@ -19,7 +19,7 @@ export const FIRST_SLICE_KEYS = 1000;
 /** Keys per later slice. It delays other work by about 0.25 ms. Ours. */
 export const READ_SLICE_KEYS = 192;
 
-/** Maximum bytes read per slice, except for a single larger pair. Ours. */
+/** Bytes after which a slice of a read ends; its last pair may exceed the limit. Ours. */
 export const READ_SLICE_BYTES = 1024 * 1024;
 
 /** Rows of older revisions scanned per slice, most of which may be irrelevant for the read. Ours. */
@@ -32,7 +32,7 @@ export const weightOfRow = (rowKey: Uint8Array): number => Math.floor(weightOfBy
 export const WRITE_SLICE_KEYS = 1000;
 export const WRITE_BYTES_PER_KEY = 2048;
 
-/** Changes from which a write is committed before scans continue, as buffered rows are slow to scan. Ours. */
+/** A write with this many changes is committed before reads resume, as buffered rows are slow to scan. Ours. */
 export const COMMIT_FIRST_CHANGES_MIN = 10_000;
 
 /** Attempts of a read whose revision is compacted in the meantime. Ours. */
@@ -47,7 +47,7 @@ export const HELD_ANSWERS_BYTES_MAX = 64 * 1024 * 1024;
 /** Bytes held by all reads together, including sort buffers. Ours. */
 export const READS_BYTES_MAX = 192 * 1024 * 1024;
 
-/** Bytes read at a time for a response that is read while it is sent, except for a single larger pair. Ours. */
+/** Bytes per part of a response that is read while it is sent; the last pair or block may exceed the limit. Ours. */
 export const SENT_PART_BYTES = 64 * 1024;
 
 /** Queued reads of more than one slice, per client and in total; further ones are refused. Ours. */
@@ -84,7 +84,7 @@ export const CATCH_UP_EVENTS = 10_000;
 /** Events that a slice of catching up reads even if its time is up. Ours. */
 export const CATCH_UP_EVENTS_MIN = 500;
 
-/** Bytes of events queued per watch stream, except for a single larger response. Ours. */
+/** Bytes of events queued per watch stream; the last response may exceed the limit. Ours. */
 export const OUTBOX_BYTES_MAX = 8 * 1024 * 1024;
 
 /** Interval in ms of the check for unread watch responses. The second check charges them to their client. Ours. */
@@ -108,15 +108,15 @@ export const COMPARED_KEYS_MAX = 50_000;
 export const COMPARED_VALUE_COST = 10;
 /** Bytes of a large value that a transaction caches for its comparisons. Ours. */
 export const COMPARED_PREFIX_BYTES = 4096;
-/** Cost of a key whose value is compared with at least that many bytes, and is thus read each time. Ours. */
+/** Cost of a key if the compared value has {@link COMPARED_PREFIX_BYTES} or more, so the cache is not used. Ours. */
 export const COMPARED_LONG_VALUE_COST = 250;
 /** Cost of finding the bounds of an interval, in keys. Ours. */
 export const COMPARED_INTERVAL_COST = 50;
 
 /** Events for all watchers together that are collected at once; further watchers are served later. Ours. */
 export const COLLECTED_EVENTS_MAX = 250_000;
-/** Watchers of a write that are notified at once however large it is, as they cost less than the write. Ours. */
+/** This many watchers are notified at once even of a huge write, as that costs less than the write itself. Ours. */
 export const CHEAP_WATCHERS_MAX = 8;
 
-/** Size in bytes of the memory shared by a transaction's events; watchers that get only a few receive copies. Ours. */
+/** Maximum bytes of a buffer shared by a transaction's events; watchers that get only some receive copies. Ours. */
 export const EVENT_MEMORY_BYTES = 64 * 1024;

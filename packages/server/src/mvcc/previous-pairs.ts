@@ -1,4 +1,4 @@
-/** Encodes the previous pairs that a write returns. They can be all data of the store, so this may take slices. */
+/** Encodes the previous pairs that a write returns. They can be the whole store, so this runs in slices. */
 import { DeleteRangeResponse, type KeyValue, type TxnResponse } from "@etcd-ts/client/wire";
 import type { Slices } from "../lib/slices.ts";
 import { WRITE_BYTES_PER_KEY, WRITE_SLICE_KEYS } from "./limits.ts";

@@ -25,7 +25,7 @@ export class StoreState {
   currentRevision = 1;
   /** Reads below this revision fail. Raised before any row is removed. */
   compactRevision = NEVER_COMPACTED;
-  /** Rows superseded before this revision may have been removed. */
+  /** Rows superseded at or before this revision may have been removed. */
   removedRevision = NEVER_COMPACTED;
   /** Incremented with each change of a row, including those of an open write transaction. */
   changes = 0;

@@ -1,7 +1,8 @@
 /**
  * The multi-version store: every change of every key, numbered by revision. It implements etcd's semantics of range,
- * put, delete, transaction, compaction and hash, with etcd's own row format. Only block boundaries and a limited cache
- * of recently listed pairs are kept in memory, and opening takes constant time.
+ * put, delete, transaction, compaction and hash, with etcd's own row format. Only block boundaries, a limited cache of
+ * recently listed pairs and the index of long keys (long-keys.ts) are kept in memory. Opening takes constant time,
+ * except for loading the long keys and rebuilding a missing index.
  *
  *   apply --- put, deleteRange, txn, deleteLeaseKeys, compact -> WriteTxn ---> backend (key, live, past, leased)
  *        \--- endWrite, when the backend's write has returned ------------> watchers
@@ -328,7 +329,7 @@ export class MvccStore {
   }
 
   /**
-   * Throws LeaseNotFound, or KeyNotFound if the value or lease of a missing key should be kept; nothing has been
+   * Throws LeaseNotFound, or KeyNotFound for `ignoreValue` or `ignoreLease` on a missing key; nothing has been
    * written then. Like all such errors, it must be caught within the backend's write, which treats an exception as a
    * corrupted state.
    */
@@ -406,7 +407,7 @@ export class MvccStore {
     return this.#compactions;
   }
 
-  /** Lets other work run between two batches: at least everything pending, and for the configured pause. */
+  /** Pauses between two batches: for the configured time, or else for one turn of the event loop. */
   async #pauseCompaction(signal: AbortSignal): Promise<void> {
     const { compactionPauseMs } = this.#limits;
     if (compactionPauseMs > 0) await this.#clock.sleep(compactionPauseMs, signal);
@@ -433,7 +434,7 @@ export class MvccStore {
     failpoint("compactBeforeCommitScheduledCompact");
     await backend.flush();
     failpoint("compactAfterCommitScheduledCompact");
-    // Rows up to the compacted revision are only changed below, so the hash needs no snapshot.
+    // Only the removal below changes rows up to the compact revision, so the hash needs no snapshot.
     const hashed = { revision, compactRevision: previousRevision, isOfCompaction: true };
     const hash = await runSlices(hashKeyTable(this.#state.reader, hashed), yieldToEventLoop, signal);
     await this.#waitForReaders(revision, signal);

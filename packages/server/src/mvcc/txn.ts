@@ -53,7 +53,7 @@ export interface CompareView {
   live(key: Uint8Array): LiveRow | undefined;
 }
 
-/** Reads values for comparisons. A small transaction can compare a large pair thousands of times, and reads it once. */
+/** Reads values for comparisons. Caches prefixes of large ones, which a transaction can compare thousands of times. */
 class ComparedValues {
   readonly #reader: IndexReader;
   /** Prefixes of the values of large pairs, by revision. */
@@ -239,8 +239,8 @@ function checkRanges(state: StoreState, path: TxnPath): void {
 }
 
 /**
- * Executes a checked path. Response headers are empty; the caller sets the outermost one. Skips the ranges if no caller
- * waits for the response, because they change nothing.
+ * Executes a checked path. The header of each TxnResponse is empty; the caller sets the outermost one. Skips the ranges
+ * if no caller waits for the response, because they change nothing.
  */
 export function* runPath(txn: WriteTxn, path: TxnPath, isAwaited: boolean): Slices<TxnResponse> {
   let nested = 0;

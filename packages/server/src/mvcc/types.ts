@@ -62,7 +62,7 @@ export interface RangeAnswer {
   readonly pairs: number;
   readonly more: boolean;
   readonly count: number;
-  /** Revision of the store that was read, or the older one requested. */
+  /** Current revision of the store when the read began, even if an older one was requested. */
   readonly revision: number;
 }
 

@@ -127,7 +127,7 @@ export class WriteTxn {
     this.#spent += keys;
     if (this.#spent < this.#state.limits.writeSliceKeys) return false;
     this.#spent = 0;
-    // Read further ranges afterwards, because they might have to skip all the deleted rows.
+    // Defer later ranges until after the write, because they might have to skip all the deleted rows.
     this.#ranges = new TxnRanges(0);
     return true;
   }
@@ -181,7 +181,7 @@ export class WriteTxn {
   }
 
   /**
-   * Throws KeyNotFound if the value or lease of a missing key should be kept, and LeaseNotFound for an unknown lease.
+   * Throws KeyNotFound for `ignoreValue` or `ignoreLease` on a missing key, and LeaseNotFound for an unknown lease.
    * Nothing has been written in these cases.
    */
   put(request: PutRequest): PutResponse {
@@ -251,7 +251,7 @@ export class WriteTxn {
     this.#state.counts.changedLongKey(key, this.revision);
   }
 
-  /** Reads the previous pairs, which may be all data of the store, only if a caller waits for the response. */
+  /** Reads the previous pairs, which may be the whole store, only if a caller waits for the response. */
   *deleteRange(request: DeleteRangeRequest, isAwaited: boolean): Slices<DeleteRangeResponse> {
     const countBefore = this.#count;
     const prevKvs: KeyValue[] = [];

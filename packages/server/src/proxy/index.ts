@@ -1,6 +1,6 @@
 /**
- * Proxies between clients and a cluster. `etcd gateway` forwards TCP connections. Depends on the network and the
- * logger, not on any module of the server.
+ * Proxies between clients and a cluster. `etcd gateway` forwards TCP connections; `etcd grpc-proxy` is in `grpc/`.
+ * Neither uses a module that holds a member's state.
  */
 export {
   type GatewayDeps,

@@ -1,4 +1,4 @@
-/** Shared frame of `etcd gateway` and `etcd grpc-proxy`: parses the arguments, prints help and errors, returns the exit code. */
+/** Command line of `etcd gateway` and `etcd grpc-proxy`: argument parsing, help, errors and exit codes. */
 import { Command, FlagError, type Flag, type Flags, usageText } from "@etcd-ts/cli";
 
 export interface Printers {

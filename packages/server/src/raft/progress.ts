@@ -7,7 +7,7 @@
  *     |   rejection, unreachable               v
  *     +------------------------------------ snapshot   (from probe as well)
  *        reported sent or failed, or the follower
- *        acknowledges an index the log reaches
+ *        acknowledges all compacted entries
  *
  * `probe` sends one append per heartbeat interval, to find out where the logs agree. `replicate` sends entries without
  * waiting for acknowledgements, limited by the inflights. `snapshot` sends nothing.
@@ -74,7 +74,7 @@ export class Progress {
     this.inflights.reset();
   }
 
-  /** Assumes that the follower has received a snapshot that was sent to it. */
+  /** Enters `probe`. When leaving `snapshot`, assumes that the follower has received the pending snapshot. */
   becomeProbe(): void {
     const from = this.state === "snapshot" ? Math.max(this.match, this.pendingSnapshot) : this.match;
     this.#enter("probe");

@@ -9,8 +9,8 @@
  *        higher term; a leader of this term; lost vote; (leader) CheckQuorum, removal
  *
  * Outgoing messages go to `messages` and may be sent at once, except responses to appends and votes. Those go to
- * `messagesAfterAppend` and are sent when everything that is unstable now is durable (thesis 3.8). A leader acknowledges
- * its own entries, and a candidate its own vote, by such a message to itself.
+ * `messagesAfterAppend` and are sent when everything that is unstable now is durable (thesis 3.8). A leader
+ * acknowledges its own entries, and a candidate its own vote, by sending such a message to itself.
  *
  * Internal class; use RawNode. Each rule that safety depends on is a separate method, so that the simulator's tests can
  * break it and verify that the violation is detected.
@@ -129,7 +129,7 @@ export class Raft {
    * after it has applied entries up to this index.
    */
   pendingConfIndex = 0;
-  /** Payload bytes of the leader's uncommitted entries; never more than the actual size. */
+  /** Payload bytes that this leader has appended but not applied yet; may be an underestimate. */
   uncommittedBytes = 0;
   readOnly = new ReadOnlyQueue();
   /** Reads received before this leader has committed an entry of its term. */
@@ -381,8 +381,8 @@ export class Raft {
   }
 
   /**
-   * Adds to the size of uncommitted entries unless the limit is exceeded. Empty payloads are always accepted: a new
-   * leader's first entry, and leaving a joint configuration.
+   * Adds to the size of uncommitted entries unless that would exceed the limit. Any proposal is accepted while the size
+   * is 0. Empty payloads are always accepted: a new leader's first entry, and leaving a joint configuration.
    */
   #increaseUncommitted(entries: readonly Entry[]): boolean {
     const bytes = payloadsSize(entries);
@@ -613,7 +613,7 @@ export class Raft {
     const last = this.log.lastEntryId();
     for (const id of this.tracker.voterIds()) {
       if (id === this.id) {
-        // The own vote counts once it is durable.
+        // This node's own vote counts once it is durable.
         const own = newMessage(voteResponseType(type), id);
         own.term = term;
         this.send(own);
@@ -687,8 +687,8 @@ export class Raft {
     const response = newMessage(voteResponseType(m.type), m.from);
     if (this.canVote(m) && this.isCandidateUpToDate(m)) {
       this.#logVote("cast", "for", m);
-      // Respond with the candidate's term, which is later than ours for a pre-vote: it ignores responses with a lower
-      // term.
+      // Respond with the candidate's term, which is later than ours for a pre-vote. The candidate ignores responses
+      // with a lower term.
       response.term = m.term;
       this.send(response);
       if (m.type === MessageType.MsgVote) {
@@ -938,7 +938,7 @@ export class Raft {
   }
 
   #handleAppendAck(m: Message, progress: Progress): void {
-    // A known index still ends probing: the logs agree at least up to match.
+    // An index that was acknowledged before still ends probing: the logs agree at least up to match.
     const isNews = progress.maybeUpdate(m.index);
     if (!isNews && !(progress.match === m.index && progress.state === "probe")) return;
     switch (progress.state) {
@@ -1072,7 +1072,7 @@ export class Raft {
   }
 
   #startRead(m: Message): void {
-    // A leader that removed itself may lead a single other voter, which it has to ask.
+    // The only voter needs no confirmation. A leader that removed itself must ask even a single remaining voter.
     if (this.tracker.isQuorum(this.id)) {
       this.#answerRead(m, this.log.committed);
       return;
@@ -1259,7 +1259,7 @@ export class Raft {
 
   #forgetLeader(): void {
     if (this.readOnlyOption === "leaseBased") {
-      // A lease guarantees that followers do not forget their leader.
+      // Lease-based reads are safe only if followers do not forget their leader.
       this.#logger.error("ignoring MsgForgetLeader due to ReadOnlyLeaseBased");
       return;
     }

@@ -319,7 +319,7 @@ export class RawNode {
     return this.#raft.log.lastIndex();
   }
 
-  /** Returns the committed entries from `index` on, whether durable or not, unless they are compacted. */
+  /** Returns the committed entries from `index` on, whether durable or not. Skips those that were compacted. */
   committedEntries(index: number): Entry[] {
     const { log } = this.#raft;
     const first = Math.max(index, log.firstIndex());

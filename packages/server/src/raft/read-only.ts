@@ -1,7 +1,7 @@
 /**
- * Queue of linearizable reads that wait for confirmation of the leadership, in order of arrival and identified by their
- * context. Heartbeats carry the context of a read. When a quorum has returned it, this read and all earlier ones can be
- * answered with the commit index at their arrival (thesis 6.4).
+ * Queue of linearizable reads that wait for confirmation of the leadership, in order of arrival and identified by a
+ * context that the queue generates. Heartbeats carry the context of a read. When a quorum has returned it, this read
+ * and all earlier ones can be answered with the commit index at their arrival (thesis 6.4).
  */
 import { EMPTY_BYTES, keyString } from "../lib/bytes.ts";
 import type { Message } from "../pb/raftpb.ts";

@@ -86,8 +86,8 @@ export class ProgressTracker {
   }
 
   /**
-   * Returns whether a quorum including `self` was heard from within `timeoutTicks` before `nowTick`. For a new member,
-   * the time starts now.
+   * Returns whether a quorum including `self` was heard from within `timeoutTicks` before `nowTick`. A member that has
+   * not been heard from yet counts as heard at its first check.
    */
   isQuorumHeard(self: NodeId, nowTick: number, timeoutTicks: number): boolean {
     const heard = new Map<NodeId, boolean>();

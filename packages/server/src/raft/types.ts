@@ -46,9 +46,9 @@ export interface RaftConfig {
    * done, and `advance` is not used. Several appends may be in progress at once. Default false.
    */
   readonly asyncStorageWrites?: boolean | undefined;
-  /** Encoded size of the entries in one MsgApp, which always contains at least one entry; Infinity means no limit. */
+  /** Maximum encoded size of the entries in one MsgApp; a single entry may exceed it. Infinity means no limit. */
   readonly messageBytesMax: number;
-  /** Encoded size of entries being applied at once. Default `messageBytesMax`. */
+  /** Maximum encoded size of the entries being applied at once. Default `messageBytesMax`. */
   readonly committedBytesPerReadyMax?: number | undefined;
   /** Payload bytes of uncommitted entries above which a leader drops proposals. Default: no limit. */
   readonly uncommittedBytesMax?: number | undefined;
@@ -125,7 +125,7 @@ export interface Ready {
 /** Replication state of one follower. */
 export type ProgressState = "probe" | "replicate" | "snapshot";
 
-/** Snapshot of a leader's progress for one member, including itself. */
+/** Copy of a leader's progress for one member, which may be the leader itself. */
 export interface ProgressStatus {
   /** The member's log is known to match the leader's up to this index. */
   readonly match: number;

@@ -55,7 +55,7 @@ export class EncodedMessage {
   }
 }
 
-/** Response whose pieces other streams send too, so that they do not count as memory of this stream. */
+/** Response whose pieces are shared with other streams, and therefore do not count as memory of this stream. */
 export class SharedMessage extends EncodedMessage {}
 
 /**
@@ -181,7 +181,10 @@ export function serve<S extends ServiceDescriptor>(service: S, handlers: Service
   return { service, handlers: handlers as Readonly<Record<string, unknown>> };
 }
 
-/** Callbacks that every transport runs for each call, in this order. They must return quickly. */
+/**
+ * Callbacks for each call, which must return quickly. They run in this order, except that the JSON gateway runs
+ * `received` first for a unary call.
+ */
 export interface CallHooks {
   started?(context: CallContext): void;
   /** Runs before the handler. Throws to refuse the call. */

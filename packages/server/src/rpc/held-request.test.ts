@@ -13,7 +13,7 @@ function setUp() {
   return { abandoned, charges, hold, owner };
 }
 
-it("charges the connection for the newest request of a call, until its handler ends", () => {
+it("replaces the charge for the previous request, and does nothing after the handler has ended", () => {
   const { abandoned, charges, hold } = setUp();
   const request = hold(100, 10);
   request.hold(50, 10);
@@ -24,7 +24,7 @@ it("charges the connection for the newest request of a call, until its handler e
   expect(abandoned.smallBytes).toBe(0);
 });
 
-it("refuses only large requests while large ones outlive their calls", () => {
+it("refuses only large requests while abandoned large requests exceed their limit", () => {
   const { abandoned, hold } = setUp();
   const request = hold(600_000);
   request.callEnded();
@@ -34,7 +34,7 @@ it("refuses only large requests while large ones outlive their calls", () => {
   expect(abandoned.largeBytes).toBe(0);
 });
 
-it("refuses new calls while many small requests outlive theirs, but lets streams continue", () => {
+it("refuses new calls, but not open streams, while abandoned small requests exceed their limit", () => {
   const { hold } = setUp();
   const stream = hold(10);
   for (const request of Array.from({ length: 30 }, () => hold(10))) request.callEnded();

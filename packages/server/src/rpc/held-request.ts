@@ -1,7 +1,7 @@
 /**
  * Accounts for the memory of a decoded request. While its call is open, it counts towards the caller's connection. A
  * handler can outlive its call, for example while a write waits for a leader. Such abandoned requests have no connection
- * that could be closed, so new requests of their size are refused while they use too much.
+ * that could be closed, so while they use too much memory, new requests of their class (small or large) are refused.
  */
 import { getHeapStatistics } from "node:v8";
 import { EtcdError } from "@etcd-ts/client/wire";
@@ -46,7 +46,7 @@ export class HeldRequest {
     this.#abandoned = abandoned;
   }
 
-  /** Counts a request instead of the previous one of the stream. Throws the status for a refused request. */
+  /** Charges a request's memory, replacing the charge for the call's previous request. Throws if it is refused. */
   hold(encodedBytes: number, fields: number): void {
     if (this.#state === "abandoned" || this.#state === "done") return;
     // The content exists twice: in the request, and in its proposal.

@@ -41,7 +41,7 @@ export function requestTarget(request: Pick<HttpRequest, "url">): RequestTarget 
 }
 
 /**
- * Wraps `handler` so that a failure is logged once and answered with status 500, or ends the response if its headers
+ * Wraps `handler` so that a failure is logged once and answered with status 500, or aborts the response if its headers
  * have been sent. Disconnects a client that keeps sending its body after the response.
  */
 export function containFailures<Request extends HttpRequest, Response extends HttpResponse>(

@@ -1,8 +1,8 @@
 /** Limits for connections and requests that apply to all protocols. */
 
 /**
- * Time from accept until a connection has shown its protocol, including the TLS handshake. Go allows the same time for
- * the HTTP/2 preface.
+ * Time for a connection to show its protocol, including the TLS handshake; it runs only once the port is served. Go
+ * allows the same time for the HTTP/2 preface.
  */
 export const FIRST_BYTES_TIMEOUT_MS = 120_000;
 /** Silence after which the kernel probes a connection, to notice clients that vanished. Go uses the same value. */
@@ -30,7 +30,7 @@ export const HTTP_HEADERS_TIMEOUT_MS = 60_000;
  * uses the same value for its peer ports.
  */
 export const HTTP_BODY_TIMEOUT_MS = 5 * 60_000;
-/** Interval at which Node checks open HTTP/1 connections against these timeouts. */
+/** Interval at which Node checks open HTTP/1 connections against HTTP_HEADERS_TIMEOUT_MS. */
 export const HTTP_HEADERS_CHECK_MS = 10_000;
 
 /** Length of an error text, which may quote the request. Clients drop calls with very large headers. */

@@ -360,7 +360,7 @@ export class OnePortListener {
   }
 }
 
-/** Removes the socket file that a killed server left behind. If another server listens on it, bind still fails. */
+/** Removes the socket file that a killed server left behind. Does not check whether a server still listens on it. */
 function removeStaleSocket(file: string): void {
   try {
     if (statSync(file).isSocket()) rmSync(file);

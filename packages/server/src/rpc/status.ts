@@ -1,6 +1,6 @@
 /**
- * Converts errors to gRPC statuses; no other file does. An EtcdError keeps its code and text; anything else becomes
- * Unknown with its message, like a plain Go error.
+ * Converts errors to gRPC statuses. An EtcdError keeps its code and text, and an error caused by a bug becomes
+ * Internal; anything else becomes Unknown with its message, like a plain Go error.
  */
 import { Code, EtcdError, Reader, TooManyFieldsError } from "@etcd-ts/client/wire";
 import { InvariantError } from "../lib/assert.ts";

@@ -1,7 +1,7 @@
 /**
  * TLS for outgoing connections, with etcd's rules: the certificate is read again for every connection, so it can be
  * renewed by replacing the files. The server's certificate must be signed by the CA, match the dialled host and, if
- * names are configured, contain one of them. Self-signed certificates of members are not verified.
+ * names are configured, contain one of them. `skipsVerification` turns these checks off.
  */
 import { type ConnectionOptions, checkServerIdentity, type PeerCertificate, type SecureVersion } from "node:tls";
 import type { Logger } from "../lib/log.ts";
@@ -35,9 +35,7 @@ export type TlsDialOptions = Pick<
 /** Returns the TLS options for one connection. Logs and throws if the files cannot be read. */
 export type TlsDialler = () => TlsDialOptions;
 
-/**
- * Throws if the files are unreadable or hold no valid certificate: a member that cannot dial others should not start.
- */
+/** Throws if the files are unreadable: a member that cannot dial others should not start. Does not parse them. */
 export function createTlsDialler(settings: TlsDialSettings, logger: Logger): TlsDialler {
   const ca = settings.trustedCaFile === "" ? undefined : readPem(settings.trustedCaFile);
   const ciphers = cipherList(settings.cipherSuites);

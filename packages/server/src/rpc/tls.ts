@@ -286,7 +286,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
         secure.off("end", onEnd);
         secure.on("error", () => {});
         if (isDirect) setImmediate(() => closeIfReset(secure));
-        // A tls.Server would reset this flag; HTTP/2 waits for it.
+        // Reset this flag as a tls.Server would.
         (secure as unknown as { secureConnecting: boolean }).secureConnecting = false;
         try {
           const commonName = await checkClient(secure, raw);

@@ -7,7 +7,7 @@ import path from "node:path";
 import { hasCode } from "./file-system.ts";
 import type { LockTarget } from "./lock.ts";
 
-/** Returns a sentence about the first of the member's files that another program has locked. */
+/** Returns an error message for the first of the member's files that another program has locked. */
 export async function findLockedFile(target: LockTarget): Promise<string | undefined> {
   if (process.platform !== "linux") return undefined;
   let table: string;

@@ -41,7 +41,7 @@ export interface FileSystem {
   syncDirectory(path: string): Promise<void>;
 }
 
-/** Uses fs callbacks and a plain descriptor, which cost a third of a FileHandle on the write path. */
+/** Uses fs callbacks on a plain descriptor: on the write path, that costs a third as much as using a FileHandle. */
 class SystemFile implements OpenFile {
   readonly path: string;
   readonly #fd: number;
@@ -105,8 +105,8 @@ class SystemFile implements OpenFile {
 }
 
 /**
- * Creates the parents one by one: Node's recursive mkdir never returns if a directory cannot be created for another
- * reason than a missing parent, e.g. below /proc.
+ * Creates the parents one by one: Node's recursive mkdir never returns if mkdir fails with ENOENT although the parent
+ * exists, e.g. below /proc.
  */
 async function makeDirectories(dir: string, permissions: number, noSync = false): Promise<void> {
   const parent = path.dirname(dir);

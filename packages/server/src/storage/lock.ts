@@ -128,7 +128,7 @@ class Owner implements DataDirLock {
     try {
       await fs.rename(path.join(this.#dir, temporary.name), path.join(this.#dir, socketName(this.#id)));
     } catch (error) {
-      // Only the new holder removes temporary names.
+      // Only a process that has just got the lock removes the temporary names of others.
       if (hasCode(error, "ENOENT")) throw inUse(this.#dir);
       throw error;
     }
@@ -139,7 +139,7 @@ class Owner implements DataDirLock {
     }
   }
 
-  /** Returns whether there are other candidates that will give up. Rejects if this one has to. */
+  /** Returns whether there are other candidates that will give up. Rejects if this candidate has to give up. */
   async #hasRivals(isTooLate: boolean): Promise<boolean> {
     let hasRivals = false;
     const own = socketName(this.#id);

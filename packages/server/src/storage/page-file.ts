@@ -125,8 +125,8 @@ export class PageFile {
   }
 
   /**
-   * Copies bytes that {@link locate} found to that page. Returns false, without copying, if they are in other memory or
-   * do not fit.
+   * Copies bytes that {@link locate} found to the buffer of {@link takePage}. Returns false, without copying, if they
+   * are in other memory or do not fit.
    */
   copyToPage(buffer: Buffer, at: number, end: number, to: number): boolean {
     if (buffer !== this.#memory || to + end - at > PAGE_BYTES) return false;

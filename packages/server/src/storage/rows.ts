@@ -1,6 +1,6 @@
 /**
- * Row cursors over database files. A cursor exposes where key and value lie, so that a million rows need no million
- * objects. The bytes are valid until the next step.
+ * Row cursors over database files. A cursor exposes the offsets of key and value, so that no object is allocated per
+ * row. The bytes are valid until the next step.
  */
 import { EMPTY_BYTES } from "../lib/bytes.ts";
 

@@ -1,6 +1,6 @@
 /**
  * Builds the branches of a tree bottom-up from sorted leaves. Keeps one unfinished branch per level in memory, and the
- * one before it, because no branch may end up with a single child.
+ * one before it, which can give up a child so that the last branch does not end up with only one.
  */
 export interface Child<Key extends { readonly length: number } = Uint8Array> {
   readonly key: Key;

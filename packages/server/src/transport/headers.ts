@@ -69,7 +69,7 @@ export function checkCompatibility(headers: IncomingHttpHeaders, identity: Ident
   return undefined;
 }
 
-/** Compares minor versions only. */
+/** Compares major and minor versions, ignoring the patch level. */
 function isOlder(a: Version, b: Version): boolean {
   return compareVersions(toClusterVersion(a), toClusterVersion(b)) < 0;
 }

@@ -112,7 +112,7 @@ export function responseOf(request: http.ClientRequest): Promise<http.IncomingMe
   });
 }
 
-/** Reads the whole body, up to `bytesMax`. `held` counts the received bytes. */
+/** Reads the whole body; rejects if it exceeds `bytesMax`. `held` counts the received bytes. */
 export async function readBody(stream: AsyncIterable<Buffer>, bytesMax: number, held?: MemoryAccount): Promise<Buffer> {
   const pieces: Buffer[] = [];
   let size = 0;

@@ -31,8 +31,8 @@ export const MESSAGE_BYTES_MAX = 512 * 1024 * 1024;
 export const POSTED_MESSAGE_BYTES_MAX = STREAM_WAITING_BYTES_MAX;
 
 /**
- * Maximum number of messages, byte strings and IDs within a posted message, as two encoded bytes may need a hundred in
- * memory. Not from etcd; 1 MiB of entries has a tenth of this.
+ * Maximum number of nested messages, byte strings and IDs in a posted message, as a field of two bytes may take a
+ * hundred bytes in memory. Not from etcd; 1 MiB of entries has a tenth of this.
  */
 export const MESSAGE_FIELDS_MAX = 512 * 1024;
 

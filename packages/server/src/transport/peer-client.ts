@@ -1,6 +1,6 @@
 /**
  * Client for requests to other members outside raft: member list, versions, and leases and promotions, which only the
- * leader can handle. Each call tries the URLs of a peer in turn.
+ * leader can handle. Each call except `hashKv` tries the URLs of a peer in turn.
  */
 import {
   EtcdError,
@@ -86,8 +86,8 @@ export class PeerClient {
   }
 
   /**
-   * Returns the cluster ID and members from the first URL that responds. Calls `refused` for each of the others, with
-   * etcd's log message.
+   * Returns the cluster ID and members from the first URL that returns a non-empty list. Calls `refused`, with etcd's
+   * log message, for each URL that fails or sends a malformed response.
    */
   async members(
     urls: readonly string[],
@@ -142,7 +142,7 @@ export class PeerClient {
     }
   }
 
-  /** Returns undefined if the peer does not respond. Versions before 3.5 do not know this request, which means no. */
+  /** Returns undefined if the peer does not respond. Versions before 3.5 respond with 404, which means false. */
   async isDowngradeEnabled(urls: readonly string[], signal?: AbortSignal): Promise<boolean | undefined> {
     const answer = await this.#ask(urls, { path: "/downgrade/enabled", method: "GET", signal });
     if (answer?.status === 404) return false;
@@ -151,7 +151,7 @@ export class PeerClient {
   }
 
   /**
-   * Returns the hash of a peer's store up to `revision`, or 0 for the latest one. Rejects with the peer's EtcdError if
+   * Returns the hash of a peer's store up to `revision` (0: the latest one). Rejects with the peer's EtcdError if
    * it refuses, and with other errors if it does not respond. The peer may take long; only the signal limits the time.
    */
   async hashKv(url: string, revision: number, clusterId: string, signal: AbortSignal): Promise<PeerHash> {

@@ -2,8 +2,8 @@
  * Connection to one remote member.
  *
  * ```
- *   sending:    MsgApp   -> the msgapp stream that it has opened to us  --+
- *               others   -> the message stream that it has opened to us   +--> without a stream: POST /raft, four at a time
+ *   sending:    MsgApp   -> the msgapp stream that it has opened to us; without that stream, like the others
+ *               others   -> the message stream that it has opened to us; without it, POST /raft, four at a time
  *               MsgSnap  -> POST /raft/snapshot, one at a time
  *   receiving:  both streams that we open to it, and its POST requests (peer-handler.ts)
  * ```
@@ -50,9 +50,8 @@ import {
 } from "./limits.ts";
 import { StreamWriter } from "./stream-writer.ts";
 import type { TransportDeps } from "./types.ts";
-
 import { UrlPicker } from "./url-picker.ts";
-/** Rotates between the URLs of a peer. */
+
 /** Tracks whether the last attempt to reach the peer was successful. */
 export class PeerStatus {
   readonly #deps: TransportDeps;

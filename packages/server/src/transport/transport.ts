@@ -34,7 +34,7 @@ export class HttpTransport implements Transport {
 
   constructor(deps: TransportDeps) {
     this.#deps = deps;
-    // Each running request to a peer listens to it.
+    // Each running request to a peer adds a listener to this signal.
     setMaxListeners(0, this.#stopping.signal);
     this.#client = new PeerClient({ tls: deps.tls, localAddress: deps.localAddress, timeoutMs: deps.readTimeoutMs });
     this.handler = createPeerHandler({

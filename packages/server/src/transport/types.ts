@@ -39,7 +39,7 @@ export interface TransportDeps {
   /** Time limit for connecting: 1 s plus the election timeout. */
   readonly dialTimeoutMs: number;
   /**
-   * Time after which a silent peer is disconnected: `--raft-read-timeout`. Links are kept alive three times per
+   * Time after which a silent peer is disconnected: `--raft-read-timeout`. Three link heartbeats are sent per
    * timeout.
    */
   readonly readTimeoutMs: number;

@@ -1,3 +1,4 @@
+/** Rotates between the URLs of a peer. */
 export class UrlPicker {
   #urls: readonly string[];
   #picked = 0;

@@ -27,7 +27,7 @@ export interface Load {
 
 export type Loads = Readonly<Record<"s" | "m" | "l" | "xl", Load>>;
 
-/** Workers that share a connection. */
+/** Maximum number of workers that share a connection. */
 const CLIENTS_PER_CONNECTION = 50;
 const CLEAN_UP_TIMEOUT_MS = 30_000;
 

@@ -7,7 +7,10 @@ import { parseRule } from "./rule.ts";
 /** A comparison in a rule that needs the quota. */
 const QUOTA_SHARE = /size[^&|]*%/;
 
-/** `defrag --cluster` with a rule: chooses members, prints the plan and carries it out. */
+/**
+ * Runs `defrag --cluster` with --when, --pause, --move-leader or --dry-run: chooses members, prints the plan and,
+ * except in a dry run, carries it out.
+ */
 export async function defragmentByPlan(context: CommandContext): Promise<void> {
   const { flags, io } = context;
   const rule = flags.changed("when") ? parseRule(flags.string("when")) : () => true;
@@ -46,7 +49,7 @@ export async function defragmentByPlan(context: CommandContext): Promise<void> {
     printer.print("report", { text: `would release about ${humanBytes(expected)}\n`, json: { dryRun: true, ...json } });
     return;
   }
-  /** Transfers leadership to a member that has been defragmented, or need not be. */
+  /** With --move-leader, transfers leadership to a voter that is already defragmented or was not chosen. */
   const moveLeader = async ({ endpoint, isLeader }: MemberStatus): Promise<void> => {
     const successor = members.find((member) => !member.isLeader && !member.status.isLearner);
     if (!isLeader || !successor || !flags.bool("move-leader")) return;

@@ -2,7 +2,7 @@
 import { badArgs } from "@etcd-ts/cli";
 
 export interface DatabaseSizes {
-  /** The file, with free pages. */
+  /** Size of the file, including free pages. */
   readonly size: number;
   readonly used: number;
   readonly free: number;

@@ -145,7 +145,7 @@ async function readPage(url: string, { tls, timeoutMs }: Pick<Connected, "tls" |
   }
 }
 
-/** Returns the given metrics pages by the ID of their member. */
+/** Maps member IDs to the given metrics URLs; each page names its member. */
 async function metricsUrlsById(connected: Connected, urls: readonly string[]): Promise<ReadonlyMap<string, string>> {
   const found = await Promise.all(
     urls.map(async (given): Promise<[string, string]> => {
@@ -158,7 +158,7 @@ async function metricsUrlsById(connected: Connected, urls: readonly string[]): P
   return new Map(found);
 }
 
-/** Returns the error of the read if it fails. */
+/** Times a Status call and a linearizable read. Returns the error text if the read fails, "" if Status fails. */
 async function timeCalls(
   { io }: CommandContext,
   { client, timeoutMs }: Connected,

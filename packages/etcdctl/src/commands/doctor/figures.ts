@@ -52,12 +52,12 @@ export interface Range {
 export interface CallTimes {
   /** Time of a Status call, which a member answers alone. */
   readonly statusMs: number;
-  /** Time of a linearizable read, for which the leader asks a majority. */
+  /** Time of a linearizable read, for which a quorum must confirm the leader. */
   readonly readMs: number;
 }
 
 export interface Certificate {
-  /** `server certificate of a`, `client certificate`. */
+  /** `server certificate`, `peer certificate` or `client certificate`. */
   readonly title: string;
   readonly validFromMs: number;
   readonly validToMs: number;
@@ -78,7 +78,7 @@ export function increase({ metrics }: MemberFigures, name: string): number | und
 export interface Timing {
   readonly count: number;
   readonly meanMs: number;
-  /** The slowest took longer than this. */
+  /** Lower bound of the longest duration, from the histogram buckets. */
   readonly slowestMs: number;
   /** False if nothing was measured between the samples; the values then cover the time since the member's start. */
   readonly isRecent: boolean;

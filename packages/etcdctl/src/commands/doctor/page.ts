@@ -24,7 +24,7 @@ export function pageText(examination: Examination, findings: readonly Finding[],
   );
 }
 
-/** Groups neighbours that differ only in the member. */
+/** Groups consecutive findings with the same step, severity and source. */
 function alikeFindings(findings: readonly Finding[]): readonly (readonly Finding[])[] {
   const groups: Finding[][] = [];
   for (const finding of findings) {

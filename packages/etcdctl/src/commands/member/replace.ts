@@ -68,7 +68,7 @@ export const memberReplace = () =>
           ),
         );
       }
-      // A new voter counts before it has started. If the others cannot make up for it, it starts as a learner.
+      // A new voter raises the quorum before it has started. If the others cannot reach that quorum, add a learner.
       const isLearner = old.isLearner || others.length < quorumOf(left + 1);
       const leader = found.find(({ member, isLeader }) => member === old && isLeader);
       const steps = [

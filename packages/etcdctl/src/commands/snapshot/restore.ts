@@ -16,7 +16,10 @@ const RESTORE_FLAGS = [
   "mark-compacted",
 ];
 
-/** Unlike etcdutl's, the data directory has a default. The database is written as bbolt, which both servers accept. */
+/**
+ * Unlike in etcdutl, --data-dir has a default. Unless ETCDUTL_BACKEND is set, writes a bbolt database, which both this
+ * server and the original etcd accept.
+ */
 export const snapshotRestore = () =>
   command("restore", "<filename> [options]")
     .summary("Restore a snapshot into a data directory (use etcdutl)")

@@ -71,7 +71,7 @@ export const snapshotSave = () =>
       io.out.write(`Snapshot saved at ${file}\n`);
     });
 
-/** How links to the streams of a process start, such as /dev/stdout. */
+/** Matches the target of a symbolic link to a process's stream, such as that of /dev/stdout. */
 const STREAM_LINK = /^(?:\/proc\/|\/dev\/|fd\/)/;
 
 /** Refuses devices, pipes and sockets, which the final rename would replace. A directory makes the rename fail. */
@@ -100,7 +100,7 @@ async function save(
   return check.size;
 }
 
-/** Compresses quickly rather than well: the member keeps replaced pages until the whole snapshot has been read. */
+/** Compresses quickly rather than well: the member cannot reuse freed pages until the whole snapshot has been read. */
 function compressed(pieces: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
   const gzip = createGzip({ level: constants.Z_BEST_SPEED, chunkSize: 128 * 1024 });
   // If one of the streams fails, the other one is closed, and the error is thrown to the reader of the result.
@@ -134,7 +134,7 @@ async function* download(
       progress.update(`Saving ${bar(check.size, total)}  ${humanBytes(check.size)} of ${humanBytes(total)}`);
     }
   } catch (error) {
-    // Before the log lines.
+    // Stop the spinner before writing log lines.
     progress.stop();
     const isAnswered = error instanceof Error && error.name === "EtcdError";
     if (check.size === 0 && isAnswered) reportOpened();
@@ -159,7 +159,7 @@ async function* download(
   throw new ExitError(INTERRUPTED, text);
 }
 
-/** A duration in the relative wording of this log line. */
+/** Formats a duration as in etcd's "fetched snapshot" log line: `now`, `3 seconds ago`. */
 function ago(ms: number): string {
   const seconds = Math.floor(ms / 1000);
   if (seconds < 1) return "now";

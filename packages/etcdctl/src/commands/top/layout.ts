@@ -77,7 +77,7 @@ function clusterLines(view: View, columns: number): readonly Line[] {
 const tableLines = (rows: readonly (readonly string[])[]): readonly string[] =>
   alignColumns(rows).trimEnd().split("\n");
 
-/** Columns that are omitted, in this order, until the names fit. */
+/** Columns that are omitted, in this order, until the table fits the terminal. */
 const EXPENDABLE = ["WATCH", "RTT", "USED", "COMMIT", "QUOTA", "READ", "FSYNC", "SIZE"];
 
 function narrowed(rows: readonly (readonly string[])[], columns: number): readonly string[] {

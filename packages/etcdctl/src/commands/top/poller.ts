@@ -1,4 +1,4 @@
-// Polls all members, with three small requests to each: for its metrics page, its status and a read.
+// Polls all members, with three requests to each: for its metrics page, its status and a read.
 import type { Io } from "@etcd-ts/cli";
 import { Cluster, Lease, Maintenance, type Member } from "@etcd-ts/client/wire";
 import type { Connected, CtlClient } from "../../context.ts";
@@ -11,9 +11,12 @@ import type { MemberSamples } from "./report.ts";
 
 /** Timeout of each request, so that one slow member does not delay the others. */
 const ANSWER_TIMEOUT_MS = 2_000;
-/** Latencies cover this time. It is longer than the 30 s after which members measure their round trips again. */
+/** Time window for latencies. Longer than the 30 s interval at which members measure round-trip times. */
 const HISTORY_MS = 60_000;
-/** Minimum pause between two counts of the leases, also as a multiple of a count's duration, which may be long. */
+/**
+ * Counting leases may be slow: the pause after a count is at least this long, and at least its duration times the
+ * factor.
+ */
 const LEASES_PAUSE_MS = 10_000;
 const LEASES_PAUSE_FACTOR = 100;
 
@@ -26,7 +29,7 @@ interface Watched {
 export class Poller {
   readonly #connected: Connected<CtlClient>;
   readonly #io: Io;
-  /** By member ID. A member that is added later is reached at its client URL. */
+  /** Endpoints by member ID. A member that is added later is reached at its client URL. */
   readonly #endpoints: ReadonlyMap<bigint | undefined, string | undefined>;
   #watched: readonly Watched[];
   /** Undefined if it is not known. */
@@ -43,7 +46,7 @@ export class Poller {
   /** Takes one sample of each member. */
   async poll(): Promise<readonly MemberSamples[]> {
     await this.#updateMembers();
-    // Step by step for all members at once, so that their log indexes are those of the same moment.
+    // Each step runs on all members concurrently, so that their log indexes are read at about the same time.
     const figures = await Promise.all(this.#watched.map((each) => this.#figures(each)));
     const atMs = this.#io.now();
     const statuses = await Promise.all(

@@ -29,6 +29,6 @@ export function prefixRates(
     const [count, bytes] = isByBytes ? [second, first] : [first, second];
     return { prefix, level, sums: [count * scale, bytes * scale] };
   });
-  // A prefix comes before those within it in byte order, too.
+  // Byte order preserves the tree: a prefix sorts before the longer ones that start with it.
   return order === "name" ? rates.toSorted((a, b) => Buffer.compare(a.prefix, b.prefix)) : rates;
 }

@@ -117,7 +117,7 @@ function lastStep({ samples }: MemberSamples): Step | undefined {
   return { before: first.figures, after: last.figures, seconds: (last.atMs - first.atMs) / 1000 };
 }
 
-/** Returns the sums of all members, the largest first. */
+/** Returns the rate of each method, summed over the members, the highest first. */
 function methodRates(steps: readonly Step[]): readonly MethodRate[] {
   const names = new Set(steps.flatMap(({ after }) => [...after.received.keys(), ...after.failed.keys()]));
   const rate = (method: string, counts: "received" | "failed"): number =>
@@ -140,7 +140,10 @@ function latency(samples: readonly Sample[], pick: (figures: Figures) => Duratio
   return { seconds: percentile(isRecent ? durationsSince(first, last) : last, PERCENTILE), isRecent };
 }
 
-/** Estimates a percentile as Prometheus does: values are spread evenly over a bucket, and the last one has no end. */
+/**
+ * Estimates a percentile as Prometheus does: values are spread evenly over a bucket, and the last bucket has no upper
+ * bound.
+ */
 export function percentile({ count, buckets }: Durations, part: number): number {
   const rank = count * part;
   const at = buckets.findIndex((bucket) => bucket.count >= rank);

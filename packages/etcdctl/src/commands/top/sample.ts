@@ -14,7 +14,7 @@ export interface Sample {
 export interface Figures {
   /** Start of the process. If it changes, all counters have started again. */
   readonly startedAt: number | undefined;
-  /** Messages received by gRPC method: one for each unary call, and those of the streams. */
+  /** Messages received, by gRPC method: unary requests and messages on streams. */
   readonly received: ReadonlyMap<string, number>;
   /** Calls that ended with an error, by gRPC method. */
   readonly failed: ReadonlyMap<string, number>;

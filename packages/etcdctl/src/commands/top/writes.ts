@@ -16,7 +16,7 @@ export interface Write {
 
 export interface WriteSample {
   readonly writes: readonly Write[];
-  /** Part of the revisions since the last sample that this one covers. */
+  /** Fraction of the revisions since the last sample that this sample covers. */
   readonly share: number;
   /** Why there is no watch. */
   readonly problem: string | undefined;
@@ -71,7 +71,7 @@ export class WriteSampler implements Disposable {
         for (const { kv } of response.events) {
           if (!kv) continue;
           const bytes = kv.key.length + kv.value.length;
-          // A view would keep the whole response.
+          // Copy the key: a view would keep the whole response in memory.
           this.#writes.push({ key: Uint8Array.from(kv.key), bytes });
           this.#bytes += bytes;
         }

@@ -35,7 +35,7 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
     markCompacted: bump.amount > 0n,
     initialMemoryMapSize: flags.bigint("initial-memory-map-size"),
     backend: chosenBackend(context),
-    // The steps of each member would hide the result.
+    // Drop the info lines of each member, which would bury the result.
     logger: { ...logger, info: () => {} },
     isDryRun: flags.bool("dry-run"),
   };
@@ -89,7 +89,10 @@ function chosenBump({ flags }: CommandContext, snapshotName: string): Bump {
   };
 }
 
-/** Prints a shell script of comments and one command for each member. They also work with etcdutl 3.5 and 3.6. */
+/**
+ * Prints a shell script of comments and one command for each member. Without --backend, the commands also work with
+ * etcdutl 3.5 and 3.6.
+ */
 function printCommands(
   context: CommandContext,
   snapshotName: string,

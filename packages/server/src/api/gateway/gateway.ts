@@ -54,14 +54,14 @@ export interface GatewayOptions {
    * to its server.
    */
   readonly concurrentStreamsMax: number;
-  /** As in the options of an RpcServer. */
+  /** See `RpcServerOptions.waitingMethods`. */
   readonly waitingMethods?: ReadonlySet<string>;
   readonly onFatal: (error: unknown) => void;
 }
 
 export interface Gateway {
   readonly handler: HttpHandler;
-  /** As RpcServer's, but does not cut the remaining calls after `graceMs`. */
+  /** Like `RpcServer.stop`, but does not abort the calls that remain after `graceMs`. */
   stop(graceMs: number): Promise<void>;
 }
 
@@ -282,7 +282,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       if (allEnded) return await carrier.refuse(stoppedError());
       await slots.run(call.signal, () => (route.method.kind === "unary" ? unary : stream)(route, call, carrier));
     } catch (error) {
-      // The client has disconnected and needs no response.
+      // An aborted call needs no response: the client has disconnected, or the call was ended early.
       if (!call.signal.aborted) throw error;
       carrier.abort();
     } finally {

@@ -15,7 +15,7 @@ export interface HealthResult {
 
 const alarmNames: Readonly<Record<number, string>> = { [AlarmType.NoSpace]: "NOSPACE", [AlarmType.Corrupt]: "CORRUPT" };
 
-/** Performs a read as a client would, without authorization. The key does not matter. */
+/** Checks that a read could be served. Reads no key and needs no authorization. */
 async function read(server: EtcdServer, isSerializable: boolean): Promise<void> {
   if (isSerializable) server.header();
   else await server.reads.linearizable({});

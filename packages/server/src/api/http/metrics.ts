@@ -299,7 +299,7 @@ function serverFamilies(server: EtcdServer): Family[] {
   return families;
 }
 
-/** Returns the soft limit and the number of open files from /proc, or undefined if there is no /proc. */
+/** Returns the number of open files and the soft limits for files and address space; undefined without /proc. */
 export function fileDescriptors():
   | { readonly used: number; readonly limit: number; readonly addressSpace: number }
   | undefined {

@@ -43,7 +43,7 @@ function functionOf({ functionName, url, lineNumber }: Frame): ProfileFunction {
   };
 }
 
-/** Frames of the runtime without information, as omitted by Go. */
+/** V8's pseudo-frames, which carry no information and are left out of profiles. */
 const HIDDEN = new Set(["(root)", "(idle)"]);
 
 /** Converts a CPU profile to samples, with equal stacks added up and idle time omitted. */

@@ -1,6 +1,6 @@
 /**
- * HTTP/1 beside gRPC: health, metrics, version and variables. The peer and metrics ports serve a subset. Unknown paths
- * return 404 as from Go's mux. The host whitelist and CORS are checked before everything else.
+ * HTTP routes beside gRPC: health, metrics, version and variables. The metrics ports serve only health and metrics.
+ * Unknown paths return 404 as from Go's mux. On the client ports, the host whitelist and CORS are handled first.
  */
 import { posix } from "node:path";
 import type { TLSSocket } from "node:tls";
@@ -280,7 +280,7 @@ function addCors(response: HttpResponse, origin: string): void {
   response.setHeader("Access-Control-Allow-Headers", "accept, content-type, authorization");
 }
 
-/** HTTP/1 handler of the client ports. */
+/** Handler for the requests on client ports that are not gRPC, over HTTP/1 or HTTP/2. */
 export function clientHandler(deps: HttpDeps): HttpHandler {
   const { server, logger, gateway } = deps;
   const routes = monitoringRoutes(deps);

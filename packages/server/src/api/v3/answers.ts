@@ -3,10 +3,10 @@ import { Code } from "@etcd-ts/client/wire";
 import type { EncodedAnswer, EtcdServer, RequestContext } from "../../etcdserver/index.ts";
 import { EncodedMessage, StatusError, StreamedMessage } from "../../rpc/index.ts";
 
-/** Responses up to this size are sent as a whole; larger ones are streamed as fast as the client reads. */
+/** Responses in memory up to this size are sent as a whole; all others are streamed as fast as the client reads. */
 const WHOLE_BYTES_MAX = 64 * 1024;
 
-/** Size of the groups in which existing pieces are passed on. Writes of other clients run between two of them. */
+/** Size of the parts in which a response in memory is encoded or sent. Other clients' writes run between two parts. */
 const PART_BYTES = 256 * 1024;
 
 /** Cost of encoding an item of a list, in bytes, besides its content. */
@@ -60,7 +60,7 @@ export async function encodeList<T>(
   return messageOf(server, { pieces, count: items.length }, ctx);
 }
 
-/** Yields existing pieces in groups, and others as they are produced. */
+/** Yields pieces that are in memory in groups, and pieces that are read on demand as they are produced. */
 function* partsOf(pieces: EncodedAnswer["pieces"]): Generator<readonly Uint8Array[]> {
   let group: Uint8Array[] = [];
   let bytes = 0;

@@ -80,7 +80,7 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
             if (!changed.succeeded) throw new EtcdError("ElectionNotLeader");
           }
           await client.waitDeletes(prefix, rev - 1);
-          // The own key is deleted when its lease expires; another candidate may then be first.
+          // This candidate's key is deleted if its lease expires; another candidate may then be the leader.
           const [own] = (await client.get(key)).kvs;
           if (own?.createRevision !== rev) throw new EtcdError("ElectionNotLeader");
         } catch (error) {

@@ -28,7 +28,7 @@ import { watchLocally } from "./watch.ts";
 /** TTL of a lease that is granted for a caller without one. */
 const SESSION_TTL_SECONDS = 60;
 
-/** Copies of its name and value that a waiting call holds at most: in the request, keys, ranges and the watcher. */
+/** Maximum copies of the requested name and value that a waiting call holds: in request, keys, ranges and watcher. */
 const COPIES_PER_CALL = 8;
 
 /** Counts the request of a call that may wait forever towards its client's memory budget. */

@@ -32,7 +32,7 @@ export function maintenanceService(
     alarm: (request, call) => server.maintenance.alarm(request, callerOf(call)),
     status: (_request, call) => server.maintenance.status(callerOf(call)),
     async defragment(_request, call) {
-      // Change the serving status only after authorization: other callers must not be able to stop the service.
+      // Change the serving status only after authorization, so that unauthorized callers cannot stop the service.
       let isStarted = false;
       const started = () => {
         isStarted = true;

@@ -1,6 +1,6 @@
 /**
- * Reference model for ranges of keys. Divides all possible keys into pieces, which begin at each key that a test uses
- * and right after it. A range is then a list of whole pieces.
+ * Reference model for ranges of keys. Splits the key space into atoms: each key that a test uses, and the gap after it.
+ * Every range of a test is a union of atoms.
  */
 import { compareBytes } from "../../lib/bytes.ts";
 
@@ -12,7 +12,7 @@ export interface Range {
 export const isOpenEnded = (rangeEnd: Uint8Array): boolean => rangeEnd.length === 1 && rangeEnd[0] === 0;
 
 export class Atoms {
-  /** Start of each piece. A piece ends where the next one starts; the last one is unbounded. */
+  /** Start of each atom. An atom ends where the next one starts; the last one is unbounded. */
   readonly starts: readonly Uint8Array[];
 
   /** Cached results of {@link requested}, keyed by array identity: tests reuse a few arrays many times. */
@@ -23,7 +23,7 @@ export class Atoms {
     this.starts = all.filter((key, i) => i === 0 || compareBytes(all[i - 1] as Uint8Array, key) !== 0);
   }
 
-  /** Returns one flag per piece. */
+  /** Returns, for each atom, whether it lies in the range. */
   inRange({ key, rangeEnd }: Range): boolean[] {
     return this.starts.map((start) => {
       if (rangeEnd.length === 0) return compareBytes(start, key) === 0;
@@ -31,7 +31,7 @@ export class Atoms {
     });
   }
 
-  /** Returns the indexes of the pieces in a range. An empty range counts as its first key. */
+  /** Returns the indexes of the atoms in a range. An empty range counts as its first key. */
   requested(range: Range): readonly number[] {
     let byEnd = this.#requested.get(range.key);
     if (!byEnd) {
@@ -40,8 +40,8 @@ export class Atoms {
     }
     let requested = byEnd.get(range.rangeEnd);
     if (!requested) {
-      const pieces = this.inRange(range);
-      const flags = pieces.includes(true) ? pieces : this.inRange({ key: range.key, rangeEnd: new Uint8Array(0) });
+      const atoms = this.inRange(range);
+      const flags = atoms.includes(true) ? atoms : this.inRange({ key: range.key, rangeEnd: new Uint8Array(0) });
       requested = flags.flatMap((isRequested, i) => (isRequested ? [i] : []));
       byEnd.set(range.rangeEnd, requested);
     }

@@ -36,7 +36,7 @@ import { applyV2Request, asV2Request } from "./v2-request.ts";
 /** Applied request, with the store's revision right after it. */
 export interface Applied extends ApplyResult {
   readonly revision: number;
-  /** Start of its apply on the monotonic clock; 0 for changes to the cluster. */
+  /** Start of its apply on the monotonic clock; 0 for configuration changes, v2 requests and delayed answers. */
   readonly appliedAtMs: number;
 }
 
@@ -60,7 +60,7 @@ export interface ApplyLoopDeps extends ApplyDeps {
   readonly proposals: Pick<Proposals, "takeOwn" | "numberOf" | "resolve" | "raiseNoSpace">;
   /** The first entry of a new leader was applied, and thus everything from earlier terms. */
   firstCommitInTerm(): void;
-  /** Called after each chunk. */
+  /** Called after each batch of committed entries from raft has been applied completely. */
   appliedTo(index: number, confState: ConfState): void;
   /** This member was removed from the cluster. */
   removed(): void;
@@ -402,7 +402,7 @@ export class ApplyLoop implements ApplySink {
     });
   }
 
-  /** Returns a limit that repeats the original outcome of an applied entry, as `--max-learners` may have changed since. */
+  /** Returns a limit that gives a replayed entry its original outcome, as `--max-learners` may have changed since. */
   #learnersMaxForReplay(id: bigint): number {
     const { backend, config } = this.#deps;
     return wasEverMember(backend, id) ? Number.POSITIVE_INFINITY : Math.min(config.maxLearners, 1);
@@ -474,7 +474,8 @@ function observeApplied(
 
 /**
  * Returns whether a replayed entry may be one of the three cluster requests. Their field numbers are above the
- * header's, so such an entry starts with the header; all frequent requests start with a lower field.
+ * header's, so such an entry starts with the header, or with the ID (field 1). An embedded v2 request (field 2) matches
+ * too. All frequent requests start with a field between these and the header.
  */
 function mayConcernMembership(data: Uint8Array): boolean {
   const isHeaderFirst = data[0] === 0xa2 && data[1] === 0x06;

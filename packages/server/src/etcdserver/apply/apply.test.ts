@@ -60,7 +60,7 @@ describe("applyErrorText()", () => {
     expect(applyErrorText(new EtcdError("UserAlreadyExist"))).toBe("auth: user already exists");
   });
 
-  it("uses the caller's text if etcd has no other", () => {
+  it("falls back to the error's message", () => {
     expect(applyErrorText(new EtcdError("KeyNotFound"))).toBe("etcdserver: key not found");
     expect(applyErrorText(new Error("disk on fire"))).toBe("disk on fire");
   });
@@ -76,7 +76,7 @@ describe("quota", () => {
     expect(costOfTxn(txn)).toBe(258);
   });
 
-  it("ignores the size of an empty database", () => {
+  it("does not count the space that an empty LMDB database needs beyond bbolt", () => {
     let size = LAYOUT_ALLOWANCE_BYTES;
     const quota = createQuota({ configuredBytes: 1000, sizeBytes: () => size, logger: silentLogger });
     expect(quota.allows(999)).toBe(true);
@@ -97,7 +97,7 @@ describe("quota", () => {
 });
 
 describe("asV2Request()", () => {
-  it("recognizes a v2 request by its method, for any length of the ID", () => {
+  it("recognizes a v2 request by its method", () => {
     for (const method of ["PUT", "POST", "DELETE", "QGET", "SYNC"]) {
       const data = Request.encode({ id: 0x694d23456789ab01n, method, path: "/0/version", val: "3.5.0" });
       expect(asV2Request(data)?.method).toBe(method);

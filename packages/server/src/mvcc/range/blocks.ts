@@ -38,7 +38,7 @@ export interface BlockBounds {
   readonly keysMax: number;
   /** Limits for pairs that are read; cached ones are free. The block that exceeds a limit is still completed. */
   readonly read: Bounds;
-  /** Maximum bytes to add, including cached ones, except for a single larger block. */
+  /** Bytes to add, including cached ones; the last block may exceed the limit. */
   readonly addedBytesMax: number;
 }
 
@@ -101,7 +101,7 @@ export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBo
   }
 }
 
-/** Returns whether to cache a block: whole blocks, and those at the ends of a larger interval if enough is needed. */
+/** Returns whether to cache a block: not if `keysMax` is below half of it, or the range starts and ends inside it. */
 function isWorthKeeping(block: Block, range: KeyRange, part: KeyRange, isLast: boolean, keysMax: number): boolean {
   if (keysMax * 2 < block.keys) return false;
   const beginsHere = compareBytes(part.start, range.start) === 0;
@@ -138,7 +138,7 @@ interface ReadBlock {
   readonly pairs: BlockPairs;
 }
 
-/** Reads the current pairs of a block and caches them. Splits a block that is too large after the pairs read. */
+/** Reads the current pairs of a block and caches them. If the block is too large, splits off the unread rest. */
 function readBlock({ reader, counts, nowMs }: BlockSource, block: Block): ReadBlock {
   writer.reset();
   const bounds = { keysMax: Number.POSITIVE_INFINITY, bytesMax: PAIR_CACHE_BLOCK_BYTES_MAX };

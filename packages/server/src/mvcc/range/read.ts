@@ -28,7 +28,7 @@ import { sortPairs } from "./sort.ts";
 
 /** Memory accounting of a read. */
 export interface Memory {
-  /** Reserves memory for the response; negative: releases it. False: this part must be read again while it is sent. */
+  /** Reserves memory for the response; negative: releases it. If it returns false, read the data again when sending. */
   holdAnswer(bytes: number): boolean;
   /** Reserves memory for processing; negative: releases it. Throws TooManyRequests at the limit for all reads. */
   takeMemory(bytes: number): void;
@@ -116,7 +116,7 @@ class InKeyOrder implements Selection {
     this.#added = 0;
     this.#isCut = false;
     let range = this.#range;
-    // Only a read that can finish in the long first slice gets all of it: by its limit, or else by its count.
+    // Use the larger first slice only if the limit, or else the key count, shows that the read can finish in it.
     let keysMax =
       this.#limit <= bounds.firstKeysMax ? bounds.firstKeysMax : Math.min(bounds.firstKeysMax, bounds.keysMax);
     for (let isFirst = true; ; isFirst = false) {

@@ -28,7 +28,7 @@ export class RangeReader {
   readonly #scheduler: Scheduler;
   readonly #open: OpenReads;
   readonly #bounds: PartBounds;
-  /** Must be awaited between two parts of a response in memory. */
+  /** Pause to await between sending two parts of a response that is held in memory. */
   readonly rest: () => Promise<void> | undefined;
   /** Number of range requests. */
   ranges = 0;

@@ -1,6 +1,6 @@
 /**
  * Sorted ranges. Collects the metadata of all pairs that pass the filter, sorts and limits them, and reads only the
- * remaining values. With a limit, about twice as many pairs are kept at a time.
+ * remaining values. With a limit, it keeps up to about twice the limit, or SORT_SLICE more than a small limit.
  */
 import { type RangeRequest, SortOrder, SortTarget } from "@etcd-ts/client/wire";
 import { compareBytes, copyBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
@@ -43,7 +43,7 @@ export function* sortPairs(
     direction * (a.rank - b.rank || compareBytes(a.value, b.value));
 
   let kept: Candidate[] = [];
-  /** Sorting cost of the candidates: of those present after the last sort, and of all. */
+  /** Sorting cost of the candidates left by the last sort (`sortedWeight`), and of all candidates (`weight`). */
   let sortedWeight = 0;
   let weight = 0;
   let seen = 0;

@@ -2,8 +2,8 @@
  * Change as sent to watchers. An event is created once and shared by all its watchers: the encoded form contains the
  * stored KeyValue, and the decoded form is only created on demand.
  *
- * The events of one transaction are contiguous in shared memory ({@link EventLog}), so a watcher that gets all of them
- * can be sent that memory as it is.
+ * The events of one transaction lie next to each other in shared buffers ({@link EventLog}), so a watcher that gets all
+ * of them can be sent those buffers without copying.
  */
 import { type Event, EventType, type KeyValue } from "@etcd-ts/client/wire";
 import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
@@ -153,7 +153,7 @@ export function sizeOfEvents(events: readonly WatchEvent[]): number {
 
 /**
  * Small events are written one after another into a block, so that {@link piecesOf} can merge them. An event keeps its
- * whole block in memory, which is therefore no larger than those of Node's buffer pool.
+ * whole block in memory, so blocks are no larger than those of Node's buffer pool.
  */
 const BLOCK_BYTES = 8 * 1024;
 let block = Buffer.alloc(0);

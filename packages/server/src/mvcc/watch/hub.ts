@@ -157,7 +157,7 @@ interface Delivery {
   matches: number;
 }
 
-/** Of the watchers that need `revision`, keeps and returns the quarter with the fewest events. The others come later. */
+/** Keeps and returns the quarter of the watchers that need `revision` with the fewest events; defers the others. */
 function keepSmallest(collected: Map<Watcher, WatchEvent[]>, revision: number): WatcherGroup {
   for (const watcher of collected.keys()) if (watcher.position > revision) collected.delete(watcher);
   const kept = new WatcherGroup();

@@ -36,9 +36,9 @@ export interface WatchDelivery {
   /** Not 0: the watcher needed a compacted revision and has ended. */
   readonly compactRevision: number;
   readonly events: readonly WatchEvent[];
-  /** Bytes charged to the client: at first its share of what was read from history, from UNREAD_AGE on all events. */
+  /** Bytes charged to the client: its share of the events read from history, or the full size from UNREAD_AGE on. */
   chargedBytes?: number;
-  /** Number of checks at which the response was still unsent. */
+  /** Number of periodic checks (UNREAD_CHECK_MS) at which the response was still unsent. */
   age?: number;
 }
 

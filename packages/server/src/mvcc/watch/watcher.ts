@@ -65,7 +65,7 @@ export class Watcher {
   }
 }
 
-/** V8 hashes longer strings by their length alone, which would make a Map of them a list. */
+/** V8 hashes longer strings by their length alone, so lookups in a Map of them would take linear time. */
 const HASHED_CHARS_MAX = 16_383;
 
 /** Returns a key for Maps. No KeyString contains the character that precedes a digest. */

@@ -1,6 +1,6 @@
 /**
- * Cluster service of the proxy. To clients that look for members, the proxies are the members: with
- * `--resolver-prefix`, all that have registered there, otherwise this one.
+ * Cluster service of the proxy. If an address is advertised, MemberList returns proxies instead of members: all that
+ * have registered under `--resolver-prefix`, or else only this one.
  */
 import { hostname } from "node:os";
 import type { Cache, Keyspace } from "@etcd-ts/client";

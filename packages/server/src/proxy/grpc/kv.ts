@@ -21,13 +21,13 @@ function revisionOf({ pieces }: EncodedMessage): number {
   return CompactionResponse.decode(pieces[0] as Uint8Array).header?.revision ?? 0;
 }
 
-/** Returns what a transaction compares or writes, whichever branch is taken. */
+/** Returns the key ranges that a transaction compares, or writes in either branch. */
 function keysOf({ compare, success, failure }: TxnRequest): Keys[] {
   const written = [...success, ...failure].flatMap(({ request }): Keys[] => {
     if (request?.kind === "requestTxn") return keysOf(request.value);
     return !request || request.kind === "requestRange" ? [] : [request.value];
   });
-  // A client that compares with an old value from the cache must not read it again.
+  // Include compared keys: after a failed comparison, the client must not get the same stale value from the cache.
   return [...compare, ...written];
 }
 

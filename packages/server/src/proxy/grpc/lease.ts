@@ -1,5 +1,5 @@
 /**
- * Lease service of the proxy. All clients with the same token renew their leases over one stream of the cluster, and
+ * Lease service of the proxy. All clients with the same token renew their leases over one stream to the cluster, and
  * simultaneous renewals of a lease are sent once. A broken stream is replaced without the clients noticing.
  */
 import { type Client, type Duplex, isBrokenConnection } from "@etcd-ts/client";
@@ -11,7 +11,7 @@ import { forwardingService, optionsOf, tokenOf, type Upstream } from "./upstream
 
 const RECONNECT_PAUSE_MS = 100;
 
-/** Renewals over one stream of the cluster. */
+/** Renewals over one stream to the cluster. */
 class SharedRenewals {
   readonly #client: Client;
   readonly #clock: Clock;
@@ -45,7 +45,7 @@ class SharedRenewals {
     this.#stop.abort();
   }
 
-  /** Runs until the stream ends while no client waits for a response. */
+  /** Opens the stream, and reopens it after it ends as long as a client waits for a response. */
   async #run(): Promise<void> {
     const { signal } = this.#stop;
     this.#isRunning = true;

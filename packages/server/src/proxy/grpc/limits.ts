@@ -14,7 +14,7 @@ export const WATCHED_KEY_COPIES = 4;
 export const FORWARDED_PER_CONNECTION_MAX = 64;
 export const FORWARDED_CALLS_MAX = 1024;
 
-/** Age of a cached response. Bounds how long a user can read it after losing the permission. */
+/** Maximum age of a cached response. Bounds how long a user can read it after losing the permission. */
 export const CACHE_LIFETIME_MS = 5000;
 
 /** Memory of a client's watcher, without its keys. */

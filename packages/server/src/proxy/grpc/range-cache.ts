@@ -1,7 +1,7 @@
 /**
- * Responses to Range requests, for serializable reads. A write or a compaction through this proxy removes what it has
- * changed. Changes by other clients of the cluster are not noticed, as in etcd's proxy: a serializable read may be old,
- * but by at most {@link CACHE_LIFETIME_MS}.
+ * Cache of Range responses, for serializable reads. A write through this proxy evicts the responses for its keys; after
+ * a compaction through it, reads of compacted revisions fail. Changes by other clients of the cluster are not noticed,
+ * as in etcd's proxy: a response may be stale, but is served for at most {@link CACHE_LIFETIME_MS}.
  */
 import { EtcdError, RangeRequest } from "@etcd-ts/client/wire";
 import { type KeyString, keyString } from "../../lib/bytes.ts";
@@ -13,7 +13,7 @@ import { CACHE_LIFETIME_MS } from "./limits.ts";
 const ENTRIES_MAX = 2048;
 /** Total size of the responses; etcd has no such limit. */
 const BYTES_MAX = 64 * 1024 * 1024;
-/** Longer requests are not cached, so that all of them together use little memory. Includes the token. */
+/** Longer requests (token included) are not cached, which bounds the memory of the cache keys. */
 const REQUEST_BYTES_MAX = 8192;
 /** Each key of a write is compared with all entries, so a write whose keys are longer in total empties the cache. */
 const COMPARED_BYTES_MAX = 4096;

@@ -1,6 +1,6 @@
 /**
- * `etcd grpc-proxy start`: a gRPC server in front of a cluster. It saves the members work that many clients have in
- * common: it caches reads, and shares watches and the stream that renews leases.
+ * `etcd grpc-proxy start`: a gRPC server in front of a cluster. It reduces the load on the members by caching reads,
+ * and by sharing watches and lease keep-alive streams among clients.
  */
 import { setMaxListeners } from "node:events";
 import type { Flags } from "@etcd-ts/cli";
@@ -68,7 +68,7 @@ export function runGrpcProxy(args: readonly string[], deps: GrpcProxyDeps): Prom
   return runStartCommand<GrpcProxyOutcome>(command, args, deps);
 }
 
-/** Returns the port, which is closed when the signal is aborted. */
+/** Starts the proxy and returns its port. The proxy stops when the signal is aborted. */
 async function startProxy(flags: Flags, deps: GrpcProxyDeps, signal: AbortSignal): Promise<number> {
   const { clock } = deps;
   const logger = deps.logger(flags.bool("debug") ? "debug" : "info");

@@ -62,7 +62,7 @@ export function memberTls(flags: Flags, logger: Logger): TlsOptions | undefined 
   const skipVerify = flags.bool("insecure-skip-tls-verify");
   if (caFile === "" && certFile === "" && keyFile === "" && !skipVerify) return undefined;
   const options = readClientTls({ caFile, certFile, keyFile });
-  // With a common name, a member would take every request for one of that user.
+  // Members would authenticate the proxy's clients as the user in the certificate's common name.
   const name = options.cert && /^CN=(.+)$/m.exec(new X509Certificate(options.cert).subject)?.[1];
   if (name) throw new Error(`cert has non empty Common Name (${name}): ${certFile}`);
   if (skipVerify) {

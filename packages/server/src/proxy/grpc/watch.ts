@@ -1,6 +1,6 @@
 /**
  * Watch service of the proxy. A create request is answered after a read that checks the client's permission and, for a
- * watch from now on, tells the current revision. The events come from {@link SharedWatches}.
+ * watch without a start revision, supplies the current one. The events come from {@link SharedWatches}.
  */
 import { codeOf } from "@etcd-ts/client";
 import {
@@ -194,7 +194,7 @@ class WatchStream {
     if (!hasSpace) await this.#out.drained();
   }
 
-  /** Reads the range without its keys. Throws if the client may not read it. */
+  /** Sends a count-only read of the range and returns its header. Throws if the client may not read the range. */
   async #check({ key, rangeEnd }: WatchCreateRequest): Promise<ResponseHeader | undefined> {
     const request = { key, rangeEnd, serializable: true, countOnly: true, limit: 1 };
     return (await this.#deps.upstream.keys.call(KV.methods.range, request, optionsOf(this.#call))).header;

@@ -3,7 +3,7 @@
  * are grpc-go's.
  *
  * A unary call whose message arrives in one frame needs no copy and no queue: the message is decoded from the socket's
- * buffer, and the response goes into the buffer that is written at the end of the event-loop turn.
+ * buffer, and the response goes into the connection's write buffer, which is flushed on the next tick.
  */
 import { Code } from "@etcd-ts/client/wire";
 import { backlog, INPUT_SLICE_MS } from "../../lib/backlog.ts";
@@ -55,14 +55,14 @@ export interface RequestHead {
   readonly timeoutMs: number | undefined;
 }
 
-/** Ends calls whose response is on its way. The stack is irrelevant, so one instance is enough. */
+/** End reason of calls that were answered or whose stream is gone. Its stack is irrelevant, so it is shared. */
 const CANCELED = canceledError();
 
 const NO_MORE_MESSAGES: IteratorResult<unknown> = { value: undefined, done: true };
 
-/** Unread messages above which further data is not split yet: a message of 5 bytes needs hundreds in memory. */
+/** Unread messages at which further data is left unsplit: a 5-byte message takes hundreds of bytes in memory. */
 const UNREAD_MESSAGES_MAX = 16;
-/** Smaller pieces of that data are joined, so that a full window has only a few hundred. */
+/** Unsplit pieces below this size are joined, so that a full stream window has only a few hundred pieces. */
 const UNSPLIT_PIECE_BYTES = 1024;
 
 /** The context for the handler, and the listener for the stream's events. */
@@ -89,7 +89,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   #hasMessage = false;
   /** Messages of a stream that its handler has not read yet. */
   readonly #unread: { readonly flag: number; readonly bytes: Buffer; readonly owedBytes: number }[] | undefined;
-  /** Data after the unread messages. */
+  /** Data that follows the unread messages and is not split into messages yet. */
   #unsplit: Buffer[] | undefined;
   #isRequestEnded = false;
   /** Set while the handler waits for a message. */
@@ -356,7 +356,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     for (const pieces of message.pieces()) {
       for (const piece of pieces) left -= piece.length;
       const hasSpace = stream.write(pieces);
-      // A held response counts towards the limit of reads.
+      // A held response is not charged here: it counts towards the memory limit for reads.
       if (!message.isHeld) stream.chargeQueue();
       if (this.over) throw this.over;
       if (!hasSpace) {
@@ -375,9 +375,9 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   }
 
   /**
-   * Aborts a response that has begun: headers cannot be taken back, so the stream is reset. Calls answered in parts are
-   * read-only, so RefusedStream tells clients that a retry is safe. Most libraries then retry automatically, and
-   * receive the error if it persists.
+   * Aborts a response that has begun: headers cannot be taken back, so the stream is reset. RefusedStream tells clients
+   * that a retry is safe. Most libraries then retry automatically, and receive the error if it persists. This assumes a
+   * read-only call, but a Txn that writes and also reads large ranges is answered in parts too.
    */
   #cutOff(error: unknown): void {
     if (this.over) {

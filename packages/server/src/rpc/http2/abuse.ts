@@ -73,12 +73,12 @@ export class AbuseGuard {
     if (!this.#resets.take(1, this.#answers)) throw new ConnectionError(ErrorCode.EnhanceYourCalm, "too many resets");
   }
 
-  /** Each answered request allows one more frame and reset. */
+  /** Counts an answered request, which allows one more frame without progress and one more reset. */
   answered(): void {
     this.#answers++;
   }
 
-  /** Counts pings as grpc-go does: one sent too early is a strike, and a response since the last one resets them. */
+  /** Counts pings as grpc-go does: an early ping is a strike; a response since the last ping clears the strikes. */
   ping(hasSentResponse: boolean, hasStreams: boolean): void {
     if (this.#pingMinTimeMs <= 0) return;
     const now = this.#clock.monotonicMs();

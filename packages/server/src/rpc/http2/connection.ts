@@ -1,9 +1,9 @@
 /**
  * Server side of one HTTP/2 connection: reads frames, checks them, and passes them to their streams.
  *
- * Reading: the connection's window is returned as soon as bytes arrive, a stream's window when the caller has consumed
- * them. Connection errors of RFC 9113 end the connection with GOAWAY, stream errors reset the stream. Priorities are
- * ignored, and the server never pushes.
+ * Reading: the connection's window is returned for bytes that have arrived, a stream's window for bytes that the caller
+ * has consumed, both in batches. Connection errors of RFC 9113 end the connection with GOAWAY, stream errors reset the
+ * stream. Priorities are ignored, and the server never pushes.
  */
 import type { Duplex } from "node:stream";
 import { backlog, INPUT_SLICE_MS, inputGate } from "../../lib/backlog.ts";
@@ -49,7 +49,7 @@ export interface KeepAliveOptions {
   readonly minTimeMs: number;
   /** Time without traffic after which the server pings the client; 0 disables pings. */
   readonly intervalMs: number;
-  /** Time to wait for the ping's answer before closing the connection. */
+  /** Time to wait for any traffic after a ping before closing the connection; 0 also disables pings. */
   readonly timeoutMs: number;
 }
 
@@ -353,7 +353,7 @@ export class ServerConnection {
     if (isEnd && !stream.isGone) stream.events?.onEnd();
   }
 
-  /** Resets a stream after an invalid frame. Counts like a reset by the client, which it can replace (CVE-2025-8671). */
+  /** Resets a stream after an invalid frame. Counts as a rapid reset, since clients can provoke it (CVE-2025-8671). */
   #streamError(stream: ServerStream, errorCode: number): void {
     this.#guard.rapidReset();
     stream.reset(errorCode);

@@ -86,8 +86,8 @@ const ENTRY_OVERHEAD_BYTES = 32;
 export const DEFAULT_TABLE_BYTES = 4096;
 
 /**
- * Decoded header block. A block that consists of table references only keeps its meaning until the table changes, so it
- * is decoded once and shared by all requests that send it.
+ * Decoded header block. A block with nothing but table references decodes to the same fields until the table changes,
+ * so it is decoded once and shared by all requests that send it.
  */
 export interface HeaderBlock {
   readonly fields: HeaderList;
@@ -332,8 +332,8 @@ const TABLE_SIZE_ZERO = 0x20;
 
 /**
  * Encodes the header blocks of one connection; they must be sent in the order of the calls. Repeated fields are added to
- * the client's table once and then take one byte each; all of a connection must fit into DEFAULT_TABLE_BYTES. If the
- * client announces a smaller table, the blocks do not use it.
+ * the client's table once and then take one byte each; together they must fit into DEFAULT_TABLE_BYTES. If the client
+ * announces a smaller table, the blocks do not use it.
  */
 export class HeaderEncoder {
   /** Entries of the client's table, oldest first. */

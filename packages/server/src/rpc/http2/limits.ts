@@ -32,7 +32,7 @@ export const RAPID_RESET_MS = 20;
 export const IDLE_FRAMES_BURST = 10_000;
 /** ... and the rate on top of it. Each answered request allows one more. */
 export const IDLE_FRAMES_PER_SECOND = 1_000;
-/** Open streams whose windows SETTINGS may change for the cost of one such frame. */
+/** A SETTINGS frame that changes the stream windows counts as one more such frame per this many open streams. */
 export const STREAMS_PER_IDLE_FRAME = 100;
 
 /** Early pings allowed before the client gets GOAWAY (as in grpc-go). */

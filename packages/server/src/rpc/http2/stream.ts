@@ -70,7 +70,7 @@ export class ServerStream {
     this.#multiplexer.memory.charge(bytes);
   }
 
-  /** Whether the connection uses half of the memory for all connections. */
+  /** Whether the connection uses more than half of the memory budget that all connections share. */
   get usesHalfOfBudget(): boolean {
     return this.#multiplexer.memory.usesHalfOfBudget;
   }
@@ -83,7 +83,7 @@ export class ServerStream {
     released.then(release, release);
   }
 
-  /** Counts the send queue in the same way until it is empty, for responses that no other stream shares. */
+  /** Counts the send queue with {@link chargeMemory} until it is empty. For responses that no other stream shares. */
   chargeQueue(): void {
     const change = this.queuedBytes + this.#queue.length * PIECE_COST_BYTES - this.#queueCostBytes;
     if (change === 0) return;
@@ -98,8 +98,8 @@ export class ServerStream {
   }
 
   /**
-   * Begins a DATA frame of `bytes` bytes, which the caller must write next; so a short message needs no buffer of its own.
-   * Returns undefined if the frame cannot be sent immediately, and the caller has to use {@link write}.
+   * Begins a DATA frame of `bytes` bytes, which the caller must write next. This saves a short message its own buffer.
+   * Returns undefined if the frame cannot be sent immediately; the caller then has to use {@link write}.
    */
   beginData(bytes: number): FrameWriter | undefined {
     const multiplexer = this.#multiplexer;
@@ -180,7 +180,7 @@ export class ServerStream {
     else this.#multiplexer.writer.whenFlushed(fn);
   }
 
-  /** Ends the response. The trailers are sent as headers, with a status, if nothing has been sent yet. */
+  /** Ends the response. If no headers were sent, the trailers take their place and must include `:status`. */
   finish(trailers?: HeaderList | RepeatedFields): void {
     if (this.isGone || this.isLocalEnded) return;
     this.isLocalEnded = true;

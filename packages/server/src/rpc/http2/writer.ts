@@ -1,6 +1,6 @@
 /**
- * Writes frames to a socket. Those of one turn of the event loop are written together at its end, so that a hundred
- * responses take one system call.
+ * Writes frames to a socket. Frames are buffered and flushed together on the next tick (`process.nextTick`), so that a
+ * hundred responses take one system call.
  */
 import type { Duplex } from "node:stream";
 import { asBuffer, copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";

@@ -4,9 +4,10 @@
  *     write() -> open layer --freeze--> committing layer --worker--> LMDB
  *     read()  -> open layer, else committing layer, else LMDB
  *
- * The raft log makes writes durable, so the backend may lag behind it. Writes go into a layer in memory. Every
+ * The raft log makes writes durable, so the backend may lag behind it. Writes go into a layer in memory. After
  * `batchIntervalMs` or `batchOperationsMax`, the layer is frozen and passed to a worker thread, which writes it in one
- * durable LMDB transaction. In the meantime, a new layer accepts writes. There are never more than these two.
+ * durable LMDB transaction. In the meantime, a new layer accepts writes. There are never more than these two. After
+ * each commit the worker pauses for 30 intervals (3 s by default), which delays the next one: see PAUSE_INTERVALS.
  *
  * Guarantees:
  * - A batch ends between two calls of `write`, never inside one, so the changes of one call (an entry's effects and its
@@ -50,8 +51,9 @@ const BUFFERED_OPERATIONS_MAX = 200_000;
 const BUFFERED_BYTES_MAX = 64 * 1024 * 1024;
 /**
  * The worker pauses between commits for this many intervals, and at least for the duration of the last commit, unless
- * more than the limits below is buffered. Fewer and larger commits cost much less: rows on the same page are written
- * once, and each commit's sync delays those of the WAL. Buffered data is safe in the WAL.
+ * the open layer reaches one of the two limits below; `flush()` and backpressure also end the pause. Fewer and larger
+ * commits cost much less: rows on the same page are written once, and each commit's sync delays those of the WAL.
+ * Buffered data is safe in the WAL.
  */
 const PAUSE_INTERVALS = 30;
 const UNPAUSED_OPERATIONS_MIN = 90_000;
@@ -363,7 +365,7 @@ export class LmdbBackend implements Backend {
     return this.#pressure.promise;
   }
 
-  /** Wakes the writers that wait in {@link pressure}, if they may go on. */
+  /** Wakes the writers that wait in {@link pressure}, if the buffered data is below the limits again. */
   relieve(): void {
     if (!this.#pressure || this.#isPressed()) return;
     const { resolve } = this.#pressure;
@@ -397,7 +399,7 @@ export class LmdbBackend implements Backend {
     return this.#defragmenting;
   }
 
-  /** Serializes replacements of the file: a defragmentation during an installation would restore the old rows. */
+  /** Serializes replacements of the file: a defragmentation during `replaceWith` would restore the old rows. */
   async #replace<T>(work: () => Promise<T>): Promise<T> {
     const before = this.#replacing;
     const turn = deferred();
@@ -413,7 +415,7 @@ export class LmdbBackend implements Backend {
   /** Resolves when no commit is running; none starts until {@link resume}. */
   async pause(): Promise<void> {
     this.#isPaused = true;
-    // A failed commit never ends, so waiting for it would take forever.
+    // A failed commit never becomes durable, so waiting for it would take forever.
     if (this.#failure) throw this.#failure;
     if (!this.#committing) return;
     await new Promise<void>((resolve, reject) => {
@@ -421,7 +423,7 @@ export class LmdbBackend implements Backend {
     });
   }
 
-  /** Copies the current file. Commits must be paused until this returns. */
+  /** Copies the current file. Commits must be paused during the call, but may resume before its promise resolves. */
   copyTo(fresh: DatabaseFile): Promise<unknown> {
     return fresh.committer.copyFrom(this.path, this.#file.environment);
   }
@@ -437,8 +439,8 @@ export class LmdbBackend implements Backend {
   }
 
   /**
-   * Renames the new file over the old one. Commits must be paused. The caller must {@link adopt} the new file in the same
-   * turn in which this resolves.
+   * Renames the new file over the old one. Commits must be paused. The caller must {@link adopt} the new file in the
+   * same turn in which this resolves.
    */
   async rename(name: string): Promise<void> {
     assert(!this.#committing, "a file swapped under a running commit");

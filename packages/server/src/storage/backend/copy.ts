@@ -1,4 +1,4 @@
-/** Copies all rows into a new file: the only way to release free pages of an LMDB file (its own copy keeps them). */
+/** Copies all rows into a new file: the only way to release free pages of an LMDB file (LMDB's copy keeps them). */
 import { failpoint } from "../../lib/failpoint.ts";
 import type { Environment, Store } from "./environment.ts";
 import { withSum } from "./sums.ts";
@@ -18,7 +18,7 @@ export function copyRows(source: Environment, target: Environment): number {
     for (let table = 0; table < TABLES.length; table++) {
       const from = source.stores[table] as Store;
       const to = target.stores[table] as Store;
-      // Add checksums to rows from a file without them; otherwise copy them unchanged, even if they are wrong.
+      // Add checksums if the source has none. Existing checksums are copied unchanged, even if they are wrong.
       const addsSums = to.sumBytes > 0 && from.sumBytes === 0;
       const rows = from.getRange({ transaction })[Symbol.iterator]();
       for (let more = true; more; ) {

@@ -36,8 +36,8 @@ export class DatabaseFile {
   }
 
   /**
-   * Open snapshots remain readable. The last close frees the space of a deleted file, which takes long for a large one;
-   * so let it be the worker's.
+   * Open snapshots remain readable. The worker closes the file after this thread, because the last close of a deleted
+   * file frees its disk space, which takes long for a large one.
    */
   async close(): Promise<void> {
     await this.#release();

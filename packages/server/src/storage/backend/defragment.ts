@@ -1,7 +1,7 @@
 /**
- * Defragmentation: fills a new file from a snapshot while batches are still committed to the old one. Every batch frozen
- * since then is written to the new file as well, which then replaces the old one. Writing a batch that the snapshot
- * already contains is idempotent, as long as all later batches follow.
+ * Defragmentation: fills a new file from a snapshot while batches are still committed to the old one. Every batch
+ * frozen since the snapshot is also written to the new file, which then replaces the old one. Writing a batch that the
+ * snapshot already contains is idempotent, as long as all later batches follow.
  */
 import fs from "node:fs";
 import { failpoint } from "../../lib/failpoint.ts";
@@ -98,7 +98,7 @@ async function copyWhileServing(backend: LmdbBackend, fresh: DatabaseFile): Prom
   const copied = backend.copyTo(fresh);
   backend.resume(replay);
   await copied;
-  // Catch up while commits continue, then pause them for the small rest.
+  // Catch up while commits continue, then pause them and replay the remaining layers.
   await replay.settled();
   await backend.pause();
   await replay.settled();

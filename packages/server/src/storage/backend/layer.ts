@@ -26,7 +26,7 @@ export interface ReservedSpace {
   valueAt: number;
 }
 
-/** Size of a normal chunk in bytes. A record that needs more than half of it gets its own chunk. */
+/** Bytes in a normal chunk. A record over half this size gets its own chunk, unless it fits into the current one. */
 export const CHUNK_BYTES = 256 * 1024;
 export const HEADER_BYTES = 8;
 export const DELETED = 0xffffffff;

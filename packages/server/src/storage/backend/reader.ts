@@ -32,7 +32,7 @@ function storeRows(
   const low = options.start && options.start.length > 0 ? options.start : undefined;
   const high = options.end;
   // In reverse, a missing `end` must be passed explicitly; otherwise lmdb stops before the key of one zero byte.
-  // An object literal, because spreading options into it takes as long as a short scan.
+  // List the fields one by one: spreading `options` takes as long as a short scan.
   const request = {
     start: reverse ? high : low,
     end: reverse ? low : high,
@@ -59,7 +59,7 @@ export function peekStore(
 ): Uint8Array | undefined {
   const fast = store as unknown as FastStore;
   const found = fast.getBinaryFast(key, transaction ? { transaction } : undefined);
-  // lmdb returns a shared buffer that is larger than the value, so it must not leave this function.
+  // lmdb returns a shared buffer that is larger than the value, so return a view of the value only.
   return found && new Uint8Array(found.buffer, found.byteOffset, Math.max(0, fast.lastSize - store.sumBytes));
 }
 

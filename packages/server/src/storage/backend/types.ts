@@ -50,7 +50,7 @@ export interface ScanOptions {
   readonly limit?: number | undefined;
   /** Does not read values; `visit` gets empty ones. */
   readonly keysOnly?: boolean | undefined;
-  /** Also visits buffered deletions, with empty values. Skipping them takes time, which `visit` can thus limit. */
+  /** Also visits buffered deletions, with empty values. This lets `visit` bound the time spent on them. */
   readonly withDeleted?: boolean | undefined;
 }
 
@@ -64,7 +64,7 @@ export interface BackendReader {
   /** Returns the value, without a copy if possible: valid until the next call on the backend, never across an await. */
   peek(table: Table, key: Uint8Array): Uint8Array | undefined;
   has(table: Table, key: Uint8Array): boolean;
-  /** Visits the rows of a range in key order. Synchronous, so the table does not change; `limit` large ranges. */
+  /** Visits the rows of a range in key order. Synchronous, so the table cannot change. Limit large scans. */
   scan(table: Table, options: ScanOptions, visit: ScanVisitor): void;
   /** Returns the number of rows in a range, using a scan in native code. */
   count(table: Table, range: Pick<ScanOptions, "start" | "end">): number;
@@ -128,7 +128,7 @@ export interface Backend extends BackendReader, AsyncDisposable {
   refuseCommits(cause: unknown): void;
   /** Returns whether the open batch puts or deletes a row. */
   isInOpenBatch(table: Table, key: Uint8Array): boolean;
-  /** Resolves when everything written before the call is durable in LMDB. Rejects after a failed commit or a close. */
+  /** Resolves when everything written before the call is durable in LMDB. Rejects once `failure` is set. */
   flush(): Promise<void>;
   /** The error after which nothing is committed any more; undefined if there was none. */
   readonly failure: Error | undefined;
@@ -180,7 +180,7 @@ export interface BackendOptions {
   readonly onFatal: (error: Error) => void;
   /** `--unsafe-no-fsync`: commits are not synced. */
   readonly unsafeNoFsync?: boolean | undefined;
-  /** `--backend-batch-interval`; default 100. */
+  /** `--backend-batch-interval`; default 100. After a commit, the worker normally pauses for 30 intervals. */
   readonly batchIntervalMs?: number | undefined;
   /** `--backend-batch-limit`; default 10,000. */
   readonly batchOperationsMax?: number | undefined;

@@ -21,7 +21,7 @@ const DEFAULT_PAGE_BYTES = 4096;
 /** Levels of a tree; ends the descent if pages form a cycle. */
 export const DEPTH_MAX = 64;
 
-/** Page in memory of its own, including its overflow pages. */
+/** Copy of a page, including its overflow pages. */
 export interface Page {
   /** 0 for the page of an inline bucket. */
   readonly number: number;
@@ -61,7 +61,7 @@ function readMeta(fd: number): Meta {
   return { ...meta, pageSizeBytes };
 }
 
-/** Asks the first meta page; if that is damaged, looks for the second at every possible page size. */
+/** Reads the size from the first meta page; if that is damaged, looks for the second at every possible page size. */
 function findPageSize(fd: number): number {
   for (let position = 0; position <= 2 ** 24; position = Math.max(1024, 2 * position)) {
     const meta = metaAt(fd, position);

@@ -27,7 +27,7 @@ export interface BoltPlan {
   readonly buckets: readonly BucketPlan[];
 }
 
-/** Key as seen by a branch. */
+/** Stand-in for a key: the layout of a branch depends only on key lengths. */
 interface KeyLength {
   readonly length: number;
 }

@@ -1,6 +1,6 @@
 /**
- * Writes a compact bbolt file in one pass from sorted rows. Each node is written as soon as it is full; only one
- * unfinished node per level is kept in memory. The meta pages, which make the file valid, are written last.
+ * Writes a compact bbolt file in one pass from sorted rows. Each leaf is written as soon as it is full; at most two
+ * branches per level are kept in memory. The meta pages, which make the file valid, are written last.
  */
 import {
   BoltError,

@@ -4,7 +4,7 @@
  * one long value, or free. Offsets inside a page are relative to the end of its header.
  *
  *     page   number u64 | transaction u64 | pad u16 | flags u16 | lower u16, upper u16 (a run: pages u32)
- *     node   size or child, low 32 bits | flags u16, of a branch the child's top 16 bits | key length u16 | key | value
+ *     node   size or child, low 32 bits | flags u16 (in a branch: child, top 16 bits) | key length u16 | key | value
  *     tree   pad u32 | flags u16 | depth u16 | branch, leaf, overflow pages u64 | entries u64 | root u64
  *     meta   magic u32 | version u32 | address u64 | map size u64 | tree of free pages | tree of names |
  *            last page u64 | transaction u64 | boot id u64

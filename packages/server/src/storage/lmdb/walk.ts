@@ -197,7 +197,7 @@ export class LmdbFile implements RowStore {
       if (isLeaf) visit((buffer[node + 6] as number) | ((buffer[node + 7] as number) << 8), (low >>> 0) - sumBytes);
       else children.push((low >>> 0) + buffer.readUInt16LE(node + 4) * 0x1_0000_0000);
     }
-    // The recursion reuses the page's memory.
+    // Descend only after reading the whole page, because the recursion reuses its memory.
     for (const child of children) this.#sizesBelow(child, depth + 1, sumBytes, visit);
   }
 

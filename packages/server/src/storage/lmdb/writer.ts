@@ -74,7 +74,10 @@ export class LmdbWriter {
     this.output = new PageOutput(file, 2 * PAGE_BYTES, syncIntervalBytes);
   }
 
-  /** Begins a table. `source`: file that most rows come from, whose memory makes copies faster; one table at a time. */
+  /**
+   * Begins a table. `source` is the file that most rows come from; building pages in its memory makes copies faster.
+   * Only one unfinished table can use a given `source`.
+   */
   table(name: Table, source?: PageFile): TableWriter {
     return new TableWriter(this.output, sumBytesOf(name, true), 0, (tree) => this.#trees.set(name, tree), source);
   }

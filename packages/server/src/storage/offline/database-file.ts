@@ -18,7 +18,7 @@ export interface SnapshotStatus {
   readonly revision: number;
   readonly totalKey: number;
   readonly totalSize: number;
-  /** `20 kB` */
+  /** Formatted size, e.g. `20 kB`. */
   readonly totalSizeText: string;
 }
 
@@ -26,7 +26,7 @@ export interface StatusOptions {
   readonly onProgress?: JobOptions["onProgress"];
 }
 
-/** Returns the data of `snapshot status`, after bbolt's integrity check. An LMDB file is treated like its snapshot. */
+/** Returns the data of `snapshot status`, after bbolt's integrity check. Also accepts an LMDB file. */
 export function snapshotStatus(file: string, { onProgress }: StatusOptions = {}): SnapshotStatus {
   statFile(file);
   const { size } = fs.statSync(file);
@@ -46,7 +46,7 @@ export function snapshotStatus(file: string, { onProgress }: StatusOptions = {})
   }
 }
 
-/** Reports the problems of a file; if the only peculiarity is a stored freelist, returns its summary. */
+/** Throws if bbolt's full check finds problems; otherwise (e.g. with a stored freelist) returns the summary. */
 function inspectSlowly(bolt: BoltFile): DatabaseSummary {
   const problems = bolt.check();
   if (problems.length > 0) {

@@ -1,7 +1,7 @@
 /**
  * Defragments the database of a stopped member. All rows are copied to a new file beside the old one; once durable, it
  * replaces the old one. The old file is not modified before, so an interruption leaves it intact, plus at most a
- * temporary file, which the next run overwrites and the next server start removes.
+ * temporary file, which the next run or the next server start removes.
  */
 import fs from "node:fs";
 import path from "node:path";

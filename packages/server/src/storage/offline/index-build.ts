@@ -1,6 +1,6 @@
 /**
  * Builds the index tables of a new LMDB file (`live`, `past`, `leased`) from the rows of `key` with one pass and a
- * sort, while the server's own rebuild looks up every key. The result equals that of `indexKeyRow` on all rows in
+ * sort, whereas the server's own rebuild looks up every key. The result equals that of `indexKeyRow` on all rows in
  * order.
  *
  * Each row becomes a record: the user key plus about twenty bytes. After sorting the records by user key, those of one
@@ -26,8 +26,9 @@ import { OfflineError } from "./errors.ts";
 import { RECORD_HEADER_BYTES, RowSorter } from "./row-sorter.ts";
 
 /*
- * Payload of a record: flags; main and sub as varints; the lease ID (8 bytes), if any; then, except for a tombstone, the
- * row of `live`. The record of a long key has an empty key, so that it sorts first, and its row key in `key` as payload.
+ * Payload of a record: flags; main and sub as varints; the lease ID (8 bytes), if any; then, except for a tombstone,
+ * the row of `live`. The record of a long key has an empty key, so that it sorts first; its payload is the revision key
+ * of its row in `key`.
  */
 const TOMBSTONE = 1;
 const HAS_LEASE = 2;
@@ -249,7 +250,7 @@ interface RecordPlace {
   readonly payloadEnd: number;
 }
 
-/** Newest record so far of the current key, copied: row key, then payload. */
+/** Copy of the newest record so far of the current key: user key, then payload. */
 class Present {
   readonly bytes = Buffer.alloc(RECORD_BYTES_MAX);
   keyLength = 0;

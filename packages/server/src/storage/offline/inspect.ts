@@ -22,7 +22,7 @@ export interface Copy {
   readonly problem: CopyProblem | undefined;
   /** The copy has all entries up to this index that were committed; `--force-new-cluster` continues from here. */
   readonly committedIndex: number;
-  /** Number of committed entries that only the newest copy has. */
+  /** Number of committed entries that the newest copy has and this one lacks. */
   readonly lacks: number;
 }
 

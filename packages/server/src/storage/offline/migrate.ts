@@ -267,7 +267,7 @@ export interface EngineMigration {
   readonly isChanged: boolean;
   readonly beforeBytes: number;
   readonly afterBytes: number;
-  /** Hash of the old and the new database, as printed by `snapshot status`. */
+  /** Hash of the old and the new database, as printed by `snapshot status`; 0 if a dry run would change the format. */
   readonly hash: number;
   readonly clusterId: bigint;
   readonly memberId: bigint;

@@ -1,6 +1,6 @@
 /**
- * `snapshot restore --all`: creates the data directories of all members of a cluster in a new folder. The folder gets its
- * name once all of them are complete, because only directories of the same run fit together.
+ * `snapshot restore --all`: creates the data directories of all members of a cluster in a new folder. The folder gets
+ * its final name once all of them are complete, because only directories of the same run fit together.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -51,7 +51,7 @@ export async function restoreCluster(options: ClusterRestoreOptions): Promise<Re
   });
   const [first] = cluster;
   if (!first) throw new OfflineError("the initial cluster has no members");
-  // Fails early, and in one line, if the snapshot or the description of the cluster is wrong.
+  // A dry run fails early, before anything is written, if the snapshot or the description of the cluster is wrong.
   const expected = await restoreSnapshot({ ...optionsOf(first, dataDir), isDryRun: true });
   const perMember = bytesToWrite({ path: snapshotPath, from: kindOfFile(snapshotPath), to: backend });
   requireSpace(dataDir, cluster.length * perMember, options);
@@ -78,14 +78,14 @@ export async function restoreCluster(options: ClusterRestoreOptions): Promise<Re
   }
 }
 
-/** Throws if the empty directory is a mount point, which a complete one cannot replace. */
+/** Throws if the empty directory is a mount point, which the finished folder cannot replace by a rename. */
 function requireReplaceable(dataDir: string): void {
   const present = fs.statSync(dataDir, { throwIfNoEntry: false });
   if (!present || present.dev === fs.statSync(path.dirname(dataDir)).dev) return;
   throw new OfflineError(`data-dir "${dataDir}" is a mount point: name a new folder in it`);
 }
 
-/** Throws if the folder of an interrupted run contains anything else, which its removal would delete. */
+/** Throws if the folder of an interrupted run has entries that a restore did not create: it is about to be removed. */
 function requireOwnLeftovers(unfinished: string, names: ReadonlySet<string>): void {
   if (!fs.existsSync(unfinished)) return;
   const foreign = fs.readdirSync(unfinished).find((name) => !isLockFile(name) && !names.has(name));

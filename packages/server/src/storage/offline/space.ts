@@ -102,13 +102,16 @@ class Packing {
   }
 }
 
-/** Returns the rows of `key` on a page; undefined if it has none and keeps its size, "other" if it is not copied. */
+/**
+ * Returns the rows of `key` on a page. Undefined: the page has none and counts with its present size. "other": the page
+ * is left out of the sample.
+ */
 type PageReader = (page: Buffer, number: number) => RowLengths[] | "other" | undefined;
 
 const isRevision = (page: Buffer, at: number, length: number): boolean =>
   (length === REVISION_BYTES || length === TOMBSTONE_REVISION_BYTES) && page[at + 8] === 0x5f;
 
-/** Reads the user key's length, which is at the start of a KeyValue; assumes 32 for anything else. */
+/** Reads the user key's length at the start of a KeyValue: 0 if no key comes first, 32 if the length is unreadable. */
 function userKeyLength(page: Buffer, at: number, end: number): number {
   if (page[at] !== 0x0a) return 0;
   let length = 0;

@@ -22,7 +22,10 @@ export interface Store extends RowStore {
   readonly buckets: readonly string[];
   /** Bytes read so far, for progress. */
   readonly bytesRead: number;
-  /** Opens a cursor; any other read invalidates it, because they share memory. Long names sort by their full text. */
+  /**
+   * Opens a cursor; any other read invalidates it, because they share memory. Users and roles are sorted by their full
+   * names, even if LMDB stores them under shortened keys.
+   */
   cursor(bucket: string): RowCursor;
   get(bucket: string, key: Uint8Array): Buffer | undefined;
   /** Returns the key of the last row. */

@@ -134,7 +134,7 @@ const BATCH_BYTES = 512 * 1024;
 /** Maximum number of batches that the worker may lag behind. */
 const BATCHES = 16;
 
-/** Number of these used for returning the sorted records. */
+/** Number of batches reused for returning the sorted records. */
 const BATCHES_WANTED = 4;
 
 interface SortedBatch {

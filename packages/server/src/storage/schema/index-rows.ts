@@ -1,6 +1,7 @@
 /**
  * Rows of the index tables, which replace etcd's in-memory tree. They are derived from the `key` table, so they are
- * rebuilt rather than exported; offline tools do that with {@link indexKeyRow}.
+ * rebuilt rather than exported; the server does that with {@link indexKeyRow}, offline tools with
+ * offline/index-build.ts.
  *
  *   live    user key                                 -> revision of the newest put, and its metadata
  *   past    user key (escaped), end mark, revision   -> main revision that superseded it; empty for a tombstone
@@ -39,7 +40,7 @@ const ESCAPED_KEY_BYTES_MAX = 1_920;
 const PAST_REVISION_BYTES = 16;
 const END_MARK = 0x01;
 
-/** Length of the shortest long key, which consists of zero bytes. */
+/** Length of the shortest long key, in which every byte is 0x00 and must be escaped. */
 export const LONG_KEY_BYTES_MIN = ESCAPED_KEY_BYTES_MAX / 2 + 1;
 
 /** Maximum length of the key of an index row in the file. */

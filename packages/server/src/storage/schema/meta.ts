@@ -1,4 +1,4 @@
-/** Typed access to rows of the `meta`, `alarm`, `cluster` and `auth` tables, in etcd's encodings. */
+/** Typed access to rows of the `meta` and `cluster` tables, in etcd's encodings. */
 import { equalBytes, utf8Bytes, utf8Text } from "../../lib/bytes.ts";
 import type { BackendReader, BackendTxn } from "../backend/index.ts";
 

@@ -248,8 +248,8 @@ export class SnapStore {
   }
 
   /**
-   * Saves a received database and returns its size. It is complete and durable on success, absent on failure. `check` gets the
-   * file before it is renamed, and rejects a damaged one.
+   * Saves a received database and returns its size. It is complete and durable on success, absent on failure.
+   * `check` gets the file before it is renamed, and rejects a damaged one.
    */
   async saveDatabase(
     source: AsyncIterable<Uint8Array>,

@@ -35,7 +35,7 @@ describe(".snap files", () => {
     expect(Buffer.from(encodeSnapFile(decoded)).equals(GOLDEN)).toBe(true);
   });
 
-  it("report damage in any byte", () => {
+  it("report a flipped bit or a truncation", () => {
     for (let at = 0; at < GOLDEN.length; at += 13) {
       const broken = Buffer.from(GOLDEN);
       broken[at] = (broken[at] as number) ^ 0x10;

@@ -7,7 +7,7 @@ import { WalError } from "./types.ts";
 export interface SegmentName {
   readonly name: string;
   readonly sequence: number;
-  /** Lowest index of an entry in the segment. */
+  /** Next index when the segment began. Entries that replace those of an earlier leader may have lower ones. */
   readonly firstIndex: number;
 }
 

@@ -321,7 +321,8 @@ export async function recordedSnapshots(
 
 /**
  * Removes the torn record from the last segment, after copying the file to `<name>.broken`. Returns false if the damage
- * is of another kind, or if the disk fails. Synced data is never lost.
+ * is of another kind, or if reading fails; rejects if writing fails. A torn record was never synced, so no synced data
+ * is lost, unless other damage looks like a torn write (see reader.ts).
  */
 export async function repairWal(dir: string, options: WalOptions): Promise<boolean> {
   const files = options.fileSystem ?? systemFiles;

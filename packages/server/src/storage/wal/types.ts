@@ -65,7 +65,7 @@ export interface Wal extends AsyncDisposable {
   releaseTo(index: number): void;
   /** Returns the names of the segments still needed, oldest first. */
   neededSegments(): string[];
-  /** Deletes unneeded segments, oldest first, while there are more than `keepFiles`. Returns the deleted names. */
+  /** Deletes unneeded segments, oldest first, down to `keepFiles` files; 0 keeps all. Returns the deleted names. */
   purge(keepFiles: number): Promise<string[]>;
   close(): Promise<void>;
 }

@@ -5,7 +5,7 @@
  *   save() -> [ open batch ] -> sealed batches -> one write, one fdatasync a batch -> promises resolve
  * ```
  *
- * `save` encodes immediately into the open batch. A single loop takes the batch, writes it with one call, syncs once
+ * `save` encodes immediately into the open batch. A single loop takes the batch, writes it, syncs once
  * and resolves all waiting callers; records saved in the meantime form the next batch. Segments end during encoding,
  * because the CRC chain continues in the next segment's header: the batch that exceeds the limit is sealed and is the
  * last one of its file, and the new open batch starts with CRC, metadata and state.
@@ -40,10 +40,10 @@ const WRITE_NOW_BYTES_MAX = 256 * 1024;
 /** Records that need no sync are written once this many bytes are buffered. */
 const UNSYNCED_BYTES_MAX = 128 * 1024;
 const SLOW_SYNC_MS = 1000;
-/** If a sync has blocked the calling thread for longer than this, other threads sync for a while. */
+/** If a sync has blocked the calling thread for longer than this, syncs are asynchronous for BLOCKING_PAUSE_MS. */
 const BLOCKING_SYNC_MS_MAX = 25;
 const BLOCKING_PAUSE_MS = 1000;
-/** Zeros are written ahead of batches up to this size: ZEROS_AHEAD_BYTES, if less than ZEROS_LEFT_BYTES remain. */
+/** After a batch up to this size, ZEROS_AHEAD_BYTES zeros are written if fewer than ZEROS_LEFT_BYTES remain ahead. */
 const ZEROS_BATCH_BYTES_MAX = 32 * 1024;
 const ZEROS_AHEAD_BYTES = 512 * 1024;
 const ZEROS_LEFT_BYTES = 32 * 1024;
@@ -250,7 +250,7 @@ export class WalWriter implements Wal {
         this.#current = batch;
         if (mayBlock && this.#mayBlockFor(batch)) this.#writeBlocking(batch);
         else await this.#write(batch);
-        // Callers that save during a write are not alone, so do not block for them.
+        // A save during a write shows that the thread has other work, so later batches do not block it.
         mayBlock = false;
         this.#current = undefined;
         const { length } = batch.buffer;

@@ -1,10 +1,10 @@
 import type { Examination, Range } from "../figures.ts";
 import { type Finding, shownMs } from "../finding.ts";
 
-/** From this difference etcd logs "prober found high clock drift". */
+/** Above this difference, etcd logs "prober found high clock drift". */
 const DIFFERENCE_MS = 1_000;
 
-/** Returns how far a clock is ahead of ours, from an answer with its time in whole seconds. */
+/** Returns bounds on how far a member's clock is ahead of ours, from a Date header, which has whole seconds. */
 export function clockRange(answer: { sentMs: number; receivedMs: number; date: string }): Range | undefined {
   const dateMs = Date.parse(answer.date);
   if (Number.isNaN(dateMs)) return undefined;

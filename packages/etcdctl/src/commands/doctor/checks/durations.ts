@@ -3,7 +3,7 @@ import { type Examination, isLeader, type Timing, timing } from "../figures.ts";
 import { type Finding, shownMs } from "../finding.ts";
 
 interface Limits {
-  /** Average from which a step is reported as a notice, and from which it is a problem. */
+  /** Thresholds for the average duration: for a notice, and for a problem. */
   readonly noticeMs: number;
   readonly problemMs: number;
   /** A single longer duration is a problem, because other members may mistake it for a failure. */
@@ -33,7 +33,7 @@ export const measuredSteps: readonly MeasuredStep[] = [
     command: "iostat -x 1 5",
   },
   {
-    // etcd logs "apply request took too long" from 100 ms.
+    // etcd logs "apply request took too long" above 100 ms.
     ...{ step: "apply", noticeMs: 20, problemMs: 100, stallMs: STALL_MS },
     metric: "etcd_server_apply_duration_seconds",
     command: "journalctl -u etcd | grep 'took too long' | tail",

@@ -19,7 +19,7 @@ export const checkNetwork = ({ members, intervalMs }: Examination): readonly Fin
       const severity = time && judge(time, LIMITS);
       if (!time || !severity) return [];
       const text = `to ${to.name} and back ${shownTiming(time, intervalMs)}`;
-      // etcd 3.5 records it every 30 s, so that a short interval may contain none.
+      // etcd 3.5 measures round trips every 30 s, so a short interval may contain no measurement.
       const next = time.isRecent
         ? { next: `ping -c 10 ${addressOf(to.peerUrls[0] ?? to.name, undefined).host}`, nextOn: from.name }
         : { next: "etcdctl doctor --interval 35s" };

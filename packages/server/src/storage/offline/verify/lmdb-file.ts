@@ -136,7 +136,8 @@ class LmdbCheck {
   readonly #free: number[] = [];
 
   /**
-   * Reads a record of free pages: a count, then page numbers. A negative number is the length of a run at the next one.
+   * Reads a record of free pages: a count, then page numbers. A negative number -n means that the next number starts a
+   * run of n pages.
    */
   #takeFree(cursor: TreeCursor): void {
     const { value } = cursor;
