@@ -69,6 +69,8 @@ export class StreamedMessage {
   readonly #pieces: () => Iterable<readonly Uint8Array[]>;
   /** The parts exist already, and are not encoded on demand. */
   readonly isHeld: boolean;
+  /** The call has changed data, so its client must not repeat it if the response is aborted. */
+  readonly hasWritten: boolean;
   /** Awaited after each part. */
   readonly nextTurn: (() => Promise<void> | undefined) | undefined;
 
@@ -79,6 +81,7 @@ export class StreamedMessage {
     options: {
       readonly items?: number | undefined;
       readonly isHeld?: boolean;
+      readonly hasWritten?: boolean;
       readonly nextTurn?: () => Promise<void> | undefined;
     } = {},
   ) {
@@ -86,6 +89,7 @@ export class StreamedMessage {
     this.#pieces = pieces;
     this.items = options.items;
     this.isHeld = options.isHeld ?? false;
+    this.hasWritten = options.hasWritten ?? false;
     this.nextTurn = options.nextTurn;
   }
 

@@ -31,6 +31,11 @@ import {
 } from "./index.ts";
 import { createRpcServer as createGrpcJsServer } from "./testing/grpc-js-server.ts";
 
+function* compactedHalfway(): Generator<Uint8Array[]> {
+  yield [Buffer.alloc(10)];
+  throw new EtcdError("Compacted");
+}
+
 const REQUEST_BYTES_MAX = 4096;
 
 let listener: OnePortListener;
@@ -55,10 +60,9 @@ const kv = serve(KV, {
         return new EncodedMessage([bytes.subarray(0, 1), bytes.subarray(1)]);
       }
       case "cut off":
-        return new StreamedMessage(1000, function* () {
-          yield [Buffer.alloc(10)];
-          throw new EtcdError("Compacted");
-        });
+        return new StreamedMessage(1000, compactedHalfway);
+      case "cut off after a write":
+        return new StreamedMessage(1000, compactedHalfway, { hasWritten: true });
       case "broken off":
         return new StreamedMessage(1000, function* () {
           yield [Buffer.alloc(10)];
@@ -183,10 +187,12 @@ describe.each(TRANSPORTS)("transport %s", (name, create) => {
       });
     });
 
-    it("are retryable if a response fails halfway, unless the error was unexpected", async () => {
+    it("are retryable if a response fails halfway, unless the call has written or the error was unexpected", async () => {
       // grpc-js sends nothing before the whole response is encoded.
       const isWhole = name === "grpc-js";
       await expect(range("cut off")).rejects.toMatchObject({ code: isWhole ? Code.OutOfRange : Code.Unavailable });
+      const afterWrite = range("cut off after a write");
+      await expect(afterWrite).rejects.toMatchObject({ code: isWhole ? Code.OutOfRange : Code.Internal });
       await expect(range("broken off")).rejects.toMatchObject({ code: isWhole ? Code.Unknown : Code.Internal });
     });
 

@@ -19,6 +19,7 @@ export function messageOf(
   server: EtcdServer,
   { pieces, count }: EncodedAnswer,
   ctx: RequestContext,
+  hasWritten = false,
 ): EncodedMessage | StreamedMessage {
   let byteLength = 0;
   let isHeld = true;
@@ -32,7 +33,7 @@ export function messageOf(
     throw new StatusError(Code.ResourceExhausted, text);
   }
   const nextTurn = isHeld ? () => server.reads.rest() : () => server.reads.nextTurn(ctx);
-  return new StreamedMessage(byteLength, () => partsOf(pieces), { items: count, isHeld, nextTurn });
+  return new StreamedMessage(byteLength, () => partsOf(pieces), { items: count, isHeld, hasWritten, nextTurn });
 }
 
 /** Response whose last field is a list. */

@@ -1,6 +1,12 @@
 /** KV service: validates requests, then forwards them to the server. */
 import { EtcdError, KV } from "@etcd-ts/client/wire";
-import { checkDeleteRangeRequest, checkPutRequest, checkRangeRequest, checkTxnRequest } from "../../mvcc/index.ts";
+import {
+  checkDeleteRangeRequest,
+  checkPutRequest,
+  checkRangeRequest,
+  checkTxnRequest,
+  isTxnReadOnly,
+} from "../../mvcc/index.ts";
 import { type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { messageOf } from "./answers.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
@@ -23,12 +29,12 @@ export function kvService({ server, config }: ApiDeps): ServiceRegistration {
     deleteRange(request, call) {
       checkDeleteRangeRequest(request);
       const ctx = callerOf(call);
-      return server.keys.deleteRange(request, ctx, (answer) => messageOf(server, answer, ctx));
+      return server.keys.deleteRange(request, ctx, (answer) => messageOf(server, answer, ctx, true));
     },
     txn(request, call) {
       checkTxnRequest(request, config.maxTxnOps);
       const ctx = callerOf(call);
-      return server.keys.txn(request, ctx, (answer) => messageOf(server, answer, ctx));
+      return server.keys.txn(request, ctx, (answer) => messageOf(server, answer, ctx, !isTxnReadOnly(request)));
     },
     compact(request, call) {
       return server.keys.compact(request, callerOf(call));

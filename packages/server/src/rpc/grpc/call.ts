@@ -321,7 +321,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       return;
     }
     if (message instanceof StreamedMessage) {
-      this.#replyInParts(message).catch((error: unknown) => this.#cutOff(error));
+      this.#replyInParts(message).catch((error: unknown) => this.#cutOff(error, message.hasWritten));
       return;
     }
     let encoded: EncodedMessage;
@@ -368,7 +368,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       if (pause) await pause;
       if (this.over) throw this.over;
     }
-    if (left !== 0) throw new Error(`an answer of ${message.byteLength} bytes had ${left} more or less`);
+    if (left !== 0) throw new Error(`announced ${message.byteLength} bytes, but wrote ${message.byteLength - left}`);
     this.#hooksEnded(undefined);
     finishOk(stream);
     this.#end(CANCELED);
@@ -376,10 +376,10 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
 
   /**
    * Aborts a response that has begun: headers cannot be taken back, so the stream is reset. RefusedStream tells clients
-   * that a retry is safe. Most libraries then retry automatically, and receive the error if it persists. This assumes a
-   * read-only call, but a Txn that writes and also reads large ranges is answered in parts too.
+   * that a retry is safe. Most libraries then retry automatically, and receive the error if it persists. A call that has
+   * written must not be repeated, so it gets InternalError, like a call that failed because of a bug.
    */
-  #cutOff(error: unknown): void {
+  #cutOff(error: unknown, hasWritten: boolean): void {
     if (this.over) {
       this.#hooksEnded(this.over);
       return;
@@ -387,8 +387,8 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     this.#options.logger.warn("response aborted", { method: this.path, error });
     const status = endingStatus(error, this.path, this.#options);
     this.#end(status);
-    const isLasting = status.code === Code.Unknown || status.code === Code.Internal;
-    this.#stream.reset(isLasting ? ErrorCode.InternalError : ErrorCode.RefusedStream);
+    const isRepeatable = !hasWritten && status.code !== Code.Unknown && status.code !== Code.Internal;
+    this.#stream.reset(isRepeatable ? ErrorCode.RefusedStream : ErrorCode.InternalError);
     this.#hooksEnded(status);
   }
 
