@@ -145,6 +145,14 @@ describe("lease", () => {
     expect((await client.lease.keepAliveOnce(5n)).ttl).toBe(9);
   });
 
+  it("keepAliveOnce() counts its retries towards its timeout", async () => {
+    const { client, fake } = await pair();
+    fake.onStream(Lease.methods.leaseKeepAlive, (stream) => stream.end(new EtcdError("Timeout")));
+    await expect(client.lease.keepAliveOnce(5n, { timeoutMs: 200 })).rejects.toMatchObject({
+      details: "context deadline exceeded",
+    });
+  });
+
   it("keepAliveOnce() fails after its timeout", async () => {
     const { client, fake } = await pair();
     fake.onStream(Lease.methods.leaseKeepAlive, () => {});

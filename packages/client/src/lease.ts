@@ -12,7 +12,7 @@
  */
 import type { Client, Duplex } from "./client.ts";
 import { isBrokenConnection } from "./errors.ts";
-import { ATTEMPTS_MAX, type CallOptions } from "./options.ts";
+import { ATTEMPTS_MAX, type CallOptions, withDeadline } from "./options.ts";
 import { expectListeners, sleep } from "./retry.ts";
 import {
   EtcdError,
@@ -115,11 +115,12 @@ export class LeaseClient {
 
   /** Renews a lease once; throws LeaseNotFound if it has expired or was revoked. */
   async keepAliveOnce(id: bigint, options: CallOptions = {}): Promise<LeaseKeepAliveResponse> {
+    const remaining = withDeadline(options);
     for (let attempt = 1; ; attempt++) {
       try {
         const stream = await this.#client.duplex<Init<LeaseKeepAliveRequest>, LeaseKeepAliveResponse>(
           Lease.methods.leaseKeepAlive,
-          options,
+          remaining(),
         );
         stream.write({ id });
         for await (const response of stream) {
