@@ -56,6 +56,8 @@ test("lease keep-alive prints renewals and the expiry", async () => {
   const { out, exit } = await etcdctl(["lease", "keep-alive", "1f"], { keepAlive });
   const line = "lease 000000000000001f keepalived with TTL(10)\n";
   expect({ out, exit }).toEqual({ out: `${line}${line}lease 000000000000001f expired or revoked.\n`, exit: 0 });
+  const asYaml = await etcdctl(["lease", "keep-alive", "1f", "-w", "yaml"], { keepAlive });
+  expect(asYaml.out.split("---\n")).toHaveLength(2);
 });
 
 test("member list reads from the contacted member alone with --consistency=s", async () => {

@@ -179,7 +179,7 @@ function show(context: CommandContext, printer: Connected["printer"], response: 
     if (compactRevision > 0 && io.err.isTerminal) {
       const last = compactRevision - 1;
       const missed = next === last ? `revision ${last} is` : `revisions ${next} to ${last} are`;
-      io.err.write(`watch: ${missed} compacted and was missed; continue with --rev=${compactRevision}\n`);
+      io.err.write(`watch: ${missed} compacted and cannot be shown; continue with --rev=${compactRevision}\n`);
     }
   } else if (events.length === 0 && header && header.revision > 0) {
     io.out.write(`progress notify: ${header.revision}\n`);

@@ -119,6 +119,8 @@ export type AnswerKind = keyof Answers;
 
 /** Output of a format. */
 export interface PrintTarget {
+  /** Whether an earlier response was printed. */
+  readonly hasPrinted: boolean;
   /** Appends text or bytes to standard output. */
   out(piece: string | Uint8Array): void;
   /** Writes one line to standard error. */

@@ -58,6 +58,7 @@ export async function openPrinter(
   const open = Object.hasOwn(formats, name) ? formats[name] : undefined;
   if (!open) throw new ExitError(BAD_FEATURE, "unsupported output format");
   const format = await open();
+  let hasPrinted = false;
   const collect = (write: (target: PrintTarget) => void, options: PrintOptions = {}): void => {
     const pieces: (string | Uint8Array)[] = [];
     let text = "";
@@ -80,6 +81,7 @@ export async function openPrinter(
         flush();
         err.write(`${line}\n`);
       },
+      hasPrinted,
       hex,
       valueOnly: options.valueOnly ?? false,
       managedFields: options.managedFields ?? false,
@@ -88,6 +90,7 @@ export async function openPrinter(
       errColors,
       columns: out.columns,
     };
+    hasPrinted = true;
     try {
       write(target);
     } finally {

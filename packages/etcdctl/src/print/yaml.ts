@@ -1,5 +1,5 @@
 // YAML with the fields of the json format. Printable keys and values are text, others !!binary; Kubernetes objects look
-// as in kubectl. Each watch response is a separate document. etcdctl 3.5 does not have this format.
+// as in kubectl. Each response is a separate document. etcdctl 3.5 does not have this format.
 import type { ReadOptions } from "@etcd-ts/cli/kubernetes";
 import { readableBytes, valuesText, yamlText } from "@etcd-ts/cli/yaml";
 import { isList, type Json, omitEmpty } from "../go/json.ts";
@@ -42,7 +42,10 @@ const pagedRange: PagedRange = {
 };
 
 export const yaml: Format = {
-  ...formatOf((target, value, kind) => target.out(`${kind === "watch" ? "---\n" : ""}${textOf(value, target)}`)),
+  ...formatOf((target, value, kind) => {
+    const separator = kind === "watch" || target.hasPrinted ? "---\n" : "";
+    target.out(separator + textOf(value, target));
+  }),
   pagedRange,
   get: (target, range) => printRange(pagedRange, target, range),
 };

@@ -1,10 +1,11 @@
 import { once } from "node:events";
 import http from "node:http";
 import type { AddressInfo } from "node:net";
+import { noColors } from "@etcd-ts/cli";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { histogram } from "../../testing/examination.ts";
+import { examined, histogram } from "../../testing/examination.ts";
 import { type Answers, etcdctl, header } from "../../testing/harness.ts";
-import { withoutSecrets } from "./page.ts";
+import { pageText, withoutSecrets } from "./page.ts";
 
 /** Three members whose metrics pages are real; the clock of the last is a minute ahead, and its disk is slow. */
 const servers: http.Server[] = [];
@@ -88,6 +89,12 @@ test("doctor reads the metrics pages given by --metrics-urls", async () => {
   expect((await etcdctl(words, { answers: moved })).out).toMatch(/^no problem found on 1 member, but not everything/);
   const { out } = await etcdctl([...words, `--metrics-urls=${urls[2]}`], { answers: moved });
   expect(out).toMatch(/^1 problem: disk sync \(m3\)\n/);
+});
+
+test("pageText() shows the next command of each of several similar findings", () => {
+  const finding = { step: "lag", severity: "notice", text: "has caught up", source: "Status" } as const;
+  const findings = ["a", "b"].map((member) => ({ ...finding, member, next: `promote ${member}` }));
+  expect(pageText(examined(), findings, noColors).match(/promote ./g)).toEqual(["promote a", "promote b"]);
 });
 
 test("doctor refuses arguments and an empty interval", async () => {

@@ -24,13 +24,16 @@ export function pageText(examination: Examination, findings: readonly Finding[],
   );
 }
 
-/** Groups consecutive findings with the same step, severity and source. */
+/** Groups consecutive findings with the same step, severity, source and next command. */
 function alikeFindings(findings: readonly Finding[]): readonly (readonly Finding[])[] {
   const groups: Finding[][] = [];
   for (const finding of findings) {
     const [other] = groups.at(-1) ?? [];
     const isAlike =
-      other?.step === finding.step && other.severity === finding.severity && other.source === finding.source;
+      other?.step === finding.step &&
+      other.severity === finding.severity &&
+      other.source === finding.source &&
+      other.next === finding.next;
     if (isAlike) groups.at(-1)?.push(finding);
     else groups.push([finding]);
   }

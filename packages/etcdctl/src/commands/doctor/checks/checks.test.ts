@@ -194,7 +194,7 @@ const rows: readonly (readonly [string, Readonly<Record<string, MemberChanges>>,
   [
     "a member that is cut off",
     { c: { status: { leader: 0n } } },
-    "problem: quorum (c): no leader, while a, b have one: it is cut off",
+    "problem: quorum (c): no leader, unlike a, b: it is cut off",
   ],
   [
     "a cluster that cannot agree on a leader",

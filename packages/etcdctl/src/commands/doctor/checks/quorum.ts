@@ -22,7 +22,7 @@ export function checkQuorum({ members }: Examination): readonly Finding[] {
     findings.push({ step: "quorum", severity: "problem", member: undefined, text, source: "Status: leader", ...next });
   } else {
     for (const { name } of leaderless) {
-      const text = `no leader, while ${led.map((member) => member.name).join(", ")} have one: it is cut off`;
+      const text = `no leader, unlike ${led.map((member) => member.name).join(", ")}: it is cut off`;
       const next = { next: "journalctl -u etcd -n 50", nextOn: name };
       findings.push({ step: "quorum", severity: "problem", member: name, text, source: "Status: leader", ...next });
     }
