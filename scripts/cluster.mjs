@@ -54,7 +54,7 @@ async function planMembers(folder, count) {
   if (fs.existsSync(file)) {
     const plan = JSON.parse(fs.readFileSync(file, "utf8"));
     if (plan.length !== count) {
-      throw new Refusal(`${folder} holds a cluster of ${plan.length} members: say --members ${plan.length}`);
+      throw new Refusal(`${folder} holds a cluster of ${plan.length} members: pass --members ${plan.length}`);
     }
     return plan;
   }
@@ -96,7 +96,7 @@ function lastWords(logFile) {
       if (line !== "") return line;
     }
   }
-  return "it said nothing";
+  return "it printed nothing";
 }
 
 class Cluster {
@@ -243,7 +243,7 @@ async function main() {
         "  bin/etcdctl endpoint status --cluster -w table",
         "  bin/etcdctl put foo bar",
         "",
-        `Logs are in ${folder}${isTemporary ? ", which goes with the cluster" : ""}. Ctrl-C stops all members.`,
+        `Logs are in ${folder}${isTemporary ? ", which is deleted when the cluster stops" : ""}. Ctrl-C stops all members.`,
         "",
       ].join("\n"),
     );

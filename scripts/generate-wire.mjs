@@ -90,7 +90,7 @@ if (process.argv[1] === fileURLToPath(import.meta.url)) {
     const before = fs.existsSync(full) ? fs.readFileSync(full, "utf8") : undefined;
     if (before === text) continue;
     stale++;
-    if (isCheck) process.stdout.write(`${file}: not what proto/ says; run node scripts/generate-wire.mjs\n`);
+    if (isCheck) process.stdout.write(`${file}: does not match proto/; run node scripts/generate-wire.mjs\n`);
     else {
       fs.mkdirSync(path.dirname(full), { recursive: true });
       fs.writeFileSync(full, text);

@@ -168,7 +168,7 @@ export class Connection {
    * Queues a message until the connection's window allows it. Messages larger than the stream's window are an error.
    */
   send(id, bytes, isEnd = false) {
-    if (bytes.length > this.#peerStreamWindow) throw new Error("the bench's client sends no message that needs window");
+    if (bytes.length > this.#peerStreamWindow) throw new Error("request exceeds the stream's flow-control window");
     if (this.#sendWindow < bytes.length || this.#waiting.length > 0) {
       this.#waiting.push({ id, bytes: Buffer.from(bytes), isEnd });
       this.#sendWaiting();

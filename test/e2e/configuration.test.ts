@@ -143,7 +143,10 @@ describe("flags with a visible effect", () => {
     const found = await run("etcd", ["--discovery=http://127.0.0.1:1/x", "--discovery-fallback=exit"], {
       cwd: folder.path,
     });
-    expect([found.code, found.stderr]).toEqual([1, expect.stringContaining("the v2 discovery service is not asked")]);
+    expect([found.code, found.stderr]).toEqual([
+      1,
+      expect.stringContaining("the v2 discovery service is not supported"),
+    ]);
   });
 
   it("--experimental-bootstrap-defrag-threshold-megabytes frees space before serving", async () => {

@@ -71,7 +71,7 @@ describe("npm run cluster", () => {
     const other = await start("--data", folder.path, "--members", "5").ended;
     expect([other.code, other.err]).toEqual([
       1,
-      `cluster: ${folder.path} holds a cluster of 3 members: say --members 3\n`,
+      `cluster: ${folder.path} holds a cluster of 3 members: pass --members 3\n`,
     ]);
   });
 

@@ -110,7 +110,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
   const dialTimeoutMs = 1000 + electionTimeoutMs(config);
   const closers: (() => Promise<void> | void)[] = [];
   // Only logs until there is a server to stop: with a broken disk, the next step of the startup fails by itself.
-  let fail = (error: unknown): void => logger.error("the start cannot succeed", { error });
+  let fail = (error: unknown): void => logger.error("failed to start", { error });
   /** Closes everything even if some of it fails, and logs the first error at the end. */
   const closeAll = async () => {
     let refusal: unknown;
@@ -121,7 +121,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
         refusal ??= error;
       }
     }
-    if (refusal !== undefined) logger.warn("failed to close the member in good order", { error: refusal });
+    if (refusal !== undefined) logger.warn("failed to close the member cleanly", { error: refusal });
   };
   try {
     const paths = dataDirPaths(config.dataDir, config.walDir);

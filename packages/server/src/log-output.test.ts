@@ -119,6 +119,7 @@ describe("openLogger()", () => {
   it("parseLogLevel() accepts zap's levels", () => {
     expect(parseLogLevel("PANIC")).toBe("panic");
     expect(parseLogLevel("verbose")).toBeUndefined();
+    expect(parseLogLevel("constructor")).toBeUndefined();
   });
 });
 

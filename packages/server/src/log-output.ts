@@ -26,7 +26,7 @@ const severity: Readonly<Record<LogLevel, number>> = {
 /** Returns undefined for a level that zap does not know; etcd panics then. */
 export function parseLogLevel(text: string): LogLevel | undefined {
   const name = text.toLowerCase();
-  return name === "" ? "info" : name in severity ? (name as LogLevel) : undefined;
+  return name === "" ? "info" : Object.hasOwn(severity, name) ? (name as LogLevel) : undefined;
 }
 
 /** Longer strings are cut off, so that a request cannot write megabytes to the log. */
@@ -427,7 +427,7 @@ export function openLogger(settings: LogSettings, clock: Clock): ZapLogger {
     rotation = parseRotationConfig(settings.logRotationConfigJson);
   }
   if (outputs.includes("systemd/journal")) {
-    throw new Error("can't find journal (dial unixgram: the native journal protocol is not spoken)");
+    throw new Error("can't find journal (dial unixgram: the native journal protocol is not supported)");
   }
   const level = parseLogLevel(settings.logLevel);
   if (level === undefined) throw new LogLevelError(`unrecognized level: ${JSON.stringify(settings.logLevel)}`);

@@ -89,7 +89,7 @@ export function parseDuration(text: string): bigint {
     rest = rest.slice(number[0].length);
     const unit = (/^[^.0-9]*/.exec(rest) as RegExpExecArray)[0];
     if (unit === "") throw new ParseError(`time: missing unit in duration ${quote(text)}`);
-    const scale = UNIT_NANOSECONDS[unit];
+    const scale = Object.hasOwn(UNIT_NANOSECONDS, unit) ? UNIT_NANOSECONDS[unit] : undefined;
     if (scale === undefined) throw new ParseError(`time: unknown unit ${quote(unit)} in duration ${quote(text)}`);
     rest = rest.slice(unit.length);
     total += BigInt(whole || "0") * scale;

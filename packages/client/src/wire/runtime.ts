@@ -306,7 +306,7 @@ export class Reader {
 
   /** Checks that the message's last field ended exactly at the message's end. */
   done(end: number): void {
-    if (this.pos !== end) throw new WireError("a field leaves its message");
+    if (this.pos !== end) throw new WireError("a field extends beyond its message");
   }
 
   /** Handles a tag without a case: rejects a known field with a wrong wire type, skips an unknown field. */

@@ -55,6 +55,7 @@ describe("parseArguments()", () => {
       "--initial-cluster",
       "a=http://localhost:2380",
       "--snapshot-count=0x10",
+      "--quota-backend-bytes=8_000_000",
       "--pre-vote=false",
       "--unsafe-no-fsync",
       "--grpc-keepalive-timeout",
@@ -63,6 +64,7 @@ describe("parseArguments()", () => {
     expect(config).toMatchObject({
       name: "a",
       snapshotCount: 16,
+      quotaBackendBytes: 8_000_000,
       preVote: false,
       unsafeNoFsync: true,
       grpcKeepAliveTimeoutMs: 90_000,

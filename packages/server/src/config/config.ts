@@ -251,7 +251,7 @@ export function buildConfig(settings: Settings, isInitialized = false) {
     throw new Error(`--proxy=${flags.text("proxy")}: the v2 proxy is not served`);
   }
   if (flags.text("discovery") !== "" && !isInitialized) {
-    throw new Error("--discovery: the v2 discovery service is not asked; use --initial-cluster or --discovery-srv");
+    throw new Error("--discovery: the v2 discovery service is not supported; use --initial-cluster or --discovery-srv");
   }
   const deprecation = flags.text("v2-deprecation");
   if (flags.bool("enable-v2") && deprecation !== "not-yet") {

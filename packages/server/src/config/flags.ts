@@ -101,7 +101,7 @@ const sections: readonly (readonly [section: string, rows: readonly Row[]])[] = 
         "backend-batch-interval",
         "duration",
         "0s",
-        "A thirtieth of the time between two commits of the backend; 0 means 100ms, so one commit every 3s.",
+        "The backend commits once in 30 of these intervals; 0 means 100ms, so one commit every 3s.",
       ],
       [
         "backend-batch-limit",
@@ -181,7 +181,7 @@ const sections: readonly (readonly [section: string, rows: readonly Row[]])[] = 
         "string",
         "",
         "HTTP proxy for requests to the discovery service.",
-        { withoutEffect: "the v2 discovery service is not asked" },
+        { withoutEffect: "the v2 discovery service is not supported" },
       ],
       ["discovery-srv", "string", "", "DNS domain whose SRV records list the members."],
       ["discovery-srv-name", "string", "", "Suffix of the SRV service names."],

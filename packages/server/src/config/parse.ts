@@ -27,9 +27,9 @@ const FALSE = new Set(["0", "f", "F", "FALSE", "false", "False"]);
 const PARSE_ERROR = "parse error";
 const RANGE_ERROR = "value out of range";
 
-/** Parses integers in Go's syntax: base prefixes, and underscores between digits if there is a prefix. */
+/** Parses integers in Go's syntax: base prefixes, and underscores between digits. */
 function parseGoInteger(text: string): bigint | undefined {
-  const match = /^([+-]?)(0[xX][0-9a-fA-F_]+|0[bB][01_]+|0[oO][0-7_]+|0[0-7_]*|[1-9][0-9]*)$/.exec(text);
+  const match = /^([+-]?)(0[xX][0-9a-fA-F_]+|0[bB][01_]+|0[oO][0-7_]+|0[0-7_]*|[1-9](?:_?[0-9])*)$/.exec(text);
   if (!match) return undefined;
   const digits = (match[2] as string).replaceAll("_", "");
   const value = /^0[0-7]+$/.test(digits) ? BigInt(`0o${digits.substring(1)}`) : BigInt(digits);

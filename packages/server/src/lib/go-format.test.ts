@@ -24,6 +24,7 @@ describe("parseGoDuration()", () => {
     ["foo", 'time: invalid duration "foo"'],
     ["5", 'time: missing unit in duration "5"'],
     ["5x", 'time: unknown unit "x" in duration "5x"'],
+    ["5constructor", 'time: unknown unit "constructor" in duration "5constructor"'],
     [".s", 'time: invalid duration ".s"'],
   ])("refuses %j", (text, message) => {
     expect(() => parseGoDuration(text)).toThrow(message);

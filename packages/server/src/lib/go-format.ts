@@ -50,7 +50,7 @@ export function parseGoDuration(text: string): number {
     const unit = (/^[^\d.]*/.exec(rest) as RegExpExecArray)[0];
     if (unit === "") throw new Error(`time: missing unit in duration ${quoted}`);
     rest = rest.substring(unit.length);
-    const factor = unitMs[unit];
+    const factor = Object.hasOwn(unitMs, unit) ? unitMs[unit] : undefined;
     if (factor === undefined) throw new Error(`time: unknown unit ${JSON.stringify(unit)} in duration ${quoted}`);
     total += Number(`${number[1] || "0"}${number[2] === undefined || number[2] === "." ? "" : number[2]}`) * factor;
   }

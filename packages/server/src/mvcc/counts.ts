@@ -122,7 +122,7 @@ export class Counts {
 
   /** Stops recording changes. The cache must be empty. */
   untrack(): void {
-    assert(!this.#cache || this.#cache.isEmpty, "pairs are kept and changes no longer noted");
+    assert(!this.#cache || this.#cache.isEmpty, "pairs are cached although changes are no longer tracked");
     if (this.#trackedFrom === undefined) return;
     this.#trackedFrom = undefined;
     for (const group of this.#groups) {

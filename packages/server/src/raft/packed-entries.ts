@@ -23,7 +23,7 @@ export class PackedEntries {
   /** Packs `entries` from `from` up to but excluding `to`, at least one. */
   constructor(entries: readonly Entry[], from: number, to: number) {
     const first = entries[from];
-    assert(first && to <= entries.length, "a run of no entries");
+    assert(first && to <= entries.length, "a run must contain entries");
     this.firstIndex = first.index;
     this.#terms = new Float64Array(to - from);
     this.#kinds = new Uint8Array(to - from);

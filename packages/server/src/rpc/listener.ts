@@ -199,7 +199,7 @@ export class OnePortListener {
         );
       }
     });
-    server.on("error", (error) => options.logger.warn("closing peer listener", { address: options.url, error }));
+    server.on("error", (error) => options.logger.warn("listener reported an error", { address: options.url, error }));
     return listener;
   }
 

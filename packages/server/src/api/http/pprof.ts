@@ -283,9 +283,9 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
   const about: Readonly<Record<string, string>> = {
     cmdline: "The command line of this process.",
     goroutine: "What the event loop waits for, by kind.",
-    heap: "Living objects of the JavaScript heap, by the place of their allocation.",
+    heap: "Live objects of the JavaScript heap, by allocation site.",
     profile: "CPU time of the main thread; ?seconds=N says for how long.",
-    symbol: "Always says that there are symbols: profiles carry their names.",
+    symbol: "Needs no lookup: profiles already contain function names.",
     trace: "Trace events of Node and V8, as JSON; ?seconds=N says for how long.",
   };
   const index: Route = (_request, response) => {

@@ -151,7 +151,7 @@ function applyOperation(
   if (request.alarm) return { response: applyAlarm(deps, tx, request.alarm) };
   const response = deps.auth.apply(tx, request, options.index);
   if (response !== undefined) return { response };
-  throw new Error("an entry asks for nothing that this server knows");
+  throw new Error("log entry contains no known request type");
 }
 
 /** Removes the lease after the last slice that deletes its keys. */

@@ -445,7 +445,7 @@ export class WatchHub {
     this.#endCompacted();
     const from = this.#nextPosition();
     if (from === undefined) return;
-    assert(from <= this.currentRevision, "a watcher that is behind wants what has not happened");
+    assert(from <= this.currentRevision, "a lagging watcher starts at a future revision");
     const collected = new Map<Watcher, WatchEvent[]>();
     for (const watcher of this.#unsynced) if (watcher.position >= from) collected.set(watcher, []);
     let served = this.#unsynced;

@@ -308,7 +308,7 @@ export class ServerConnection {
 
   #continuation(flags: number, streamId: number, payload: Buffer): void {
     const block = this.#block;
-    if (!block) throw new ConnectionError(ErrorCode.ProtocolError, "CONTINUATION of nothing");
+    if (!block) throw new ConnectionError(ErrorCode.ProtocolError, "CONTINUATION without HEADERS");
     block.parts.push(Buffer.from(payload));
     block.bytes += payload.length;
     block.count++;
@@ -431,7 +431,7 @@ export class ServerConnection {
     if (increment > 0 && increment <= multiplexer.returnable) multiplexer.returnable -= increment;
     else this.#guard.idleFrame();
     if (streamId === 0) {
-      if (increment === 0) throw new ConnectionError(ErrorCode.ProtocolError, "WINDOW_UPDATE of nothing");
+      if (increment === 0) throw new ConnectionError(ErrorCode.ProtocolError, "WINDOW_UPDATE with an increment of 0");
       multiplexer.sendWindow += increment;
       if (multiplexer.sendWindow > WINDOW_BYTES_MAX) {
         throw new ConnectionError(ErrorCode.FlowControlError, "window too large");

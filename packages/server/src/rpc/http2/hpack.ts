@@ -216,7 +216,7 @@ export class HpackDecoder {
     this.#at = end;
     if (first < 0x80) return this.#bytes.toString("latin1", start, end);
     const text = huffmanDecode(this.#bytes, start, end, this.#listBytesMax);
-    if (text === undefined) throw new HpackError("a text that is no Huffman code");
+    if (text === undefined) throw new HpackError("invalid Huffman code");
     return text;
   }
 

@@ -114,7 +114,7 @@ export class WorkerCommitter implements Committer {
   #receive(response: WorkerResponse): void {
     const id = response.kind === "ready" ? 0 : response.id;
     const waiting = this.#waiting.get(id);
-    assert(waiting, "an answer of the backend's writer thread to no question");
+    assert(waiting, "the backend's writer thread sent a response without a request");
     this.#waiting.delete(id);
     switch (response.kind) {
       case "ready":

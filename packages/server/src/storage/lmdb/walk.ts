@@ -180,7 +180,7 @@ export class LmdbFile implements RowStore {
     const isLeaf = buffer.readUInt16LE(at + 18) === PAGE_LEAF;
     if (!isLeaf && buffer.readUInt16LE(at + 18) !== PAGE_BRANCH) fail("neither branch nor leaf");
     const lower = buffer.readUInt16LE(at + 20);
-    if (lower > pageBytes - PAGE_HEADER_BYTES) fail(`its bound ${lower} cannot be`);
+    if (lower > pageBytes - PAGE_HEADER_BYTES) fail(`its bound ${lower} is invalid`);
     const count = lower >> 1;
     const last = pageBytes - NODE_HEADER_BYTES;
     const children: number[] = [];
@@ -337,7 +337,7 @@ export class TreeCursor extends RowCursor {
       upper > pageBytes - PAGE_HEADER_BYTES ||
       buffer.readUInt16LE(at + 16) !== 0
     ) {
-      this.#fail(`its bounds ${lower} and ${upper} cannot be`, number);
+      this.#fail(`its bounds ${lower} and ${upper} are invalid`, number);
     }
     const count = lower / 2;
     if (flags === PAGE_LEAF) {
@@ -452,7 +452,7 @@ export class TreeCursor extends RowCursor {
       this.#fail("is no value of its row", number);
     }
     if (buffer.readBigUInt64LE(from + 8) > BigInt(meta.transaction) || buffer.readUInt16LE(from + 16) !== 0) {
-      this.#fail("its header cannot be", number);
+      this.#fail("its header is invalid", number);
     }
     this.#visit?.(number, count, "overflow");
     this.#file.pagesSeen += count;

@@ -94,7 +94,7 @@ function detectVersion(store: Store): Version {
   const stored = store.get("meta", STORAGE_VERSION);
   if (stored) {
     const match = /^(\d+)\.(\d+)\.\d+/.exec(utf8Text(stored));
-    if (!match) throw new OfflineError(`the storage version ${JSON.stringify(utf8Text(stored))} is none`);
+    if (!match) throw new OfflineError(`the storage version ${JSON.stringify(utf8Text(stored))} is invalid`);
     return { major: Number(match[1]), minor: Number(match[2]) };
   }
   const term = store.get("meta", TERM);
@@ -323,7 +323,7 @@ function refuseUnknownBuckets(store: Store, to: BackendKind): void {
   const strange = unknownBuckets(store);
   if (to === "bbolt" || strange.length === 0) return;
   throw new OfflineError(
-    `${store.path} has buckets that no etcd makes and that a database of this server has no place for: ` +
+    `${store.path} has unknown buckets, which an LMDB database cannot store: ` +
       `${strange.map((name) => JSON.stringify(name)).join(", ")}`,
   );
 }

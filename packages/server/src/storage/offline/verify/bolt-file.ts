@@ -13,7 +13,7 @@ export interface DatabaseContent {
 }
 
 const CONSEQUENCE =
-  "all rows below it is lost to this member: restore a snapshot, or remove the member and add it anew";
+  "all rows below it are lost to this member: restore a snapshot, or remove the member and add it anew";
 
 export function verifyBoltFile(
   file: string,

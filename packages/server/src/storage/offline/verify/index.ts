@@ -151,7 +151,7 @@ export async function verifyDataDir(options: VerifyOptions): Promise<Verified> {
       newer.path,
       `it is at index ${newer.index}, ahead of ${database} at ${newer.inForceIndex}: another program has used it`,
       isBehindSnapshot
-        ? `do not remove it: it holds what ${database} lacks. Move ${database} away, and this one is in force`
+        ? `do not remove it: it holds what ${database} lacks. Move ${database} away, so that this one is used`
         : "the log still holds what lies between, and the next start of this server applies it",
     );
   }

@@ -71,7 +71,7 @@ class LmdbCheck {
     this.#report.add("repairable", this.#path, problem, consequence);
   }
 
-  #lost(problem: string, consequence = `all rows below it is ${LOST}`): void {
+  #lost(problem: string, consequence = `all rows below it are ${LOST}`): void {
     this.#report.add("lost", this.#path, problem, consequence);
   }
 
