@@ -454,7 +454,7 @@ describe("migrateEngine()", () => {
     const whole = boltContent(boltFile);
     const { hash } = snapshotStatus(boltFile);
     expect(whole).toContain("later a b");
-    await expect(migrateEngine({ dataDir, walDir: "", logger, to: "lmdb" })).rejects.toThrow(/no place for: "later"/);
+    await expect(migrateEngine({ dataDir, walDir: "", logger, to: "lmdb" })).rejects.toThrow(/cannot store: "later"/);
     expect(namesIn(snapDir)).toEqual(["db"]);
     await defragDataDir({ dataDir, logger });
     expect(boltContent(boltFile)).toEqual(whole);
