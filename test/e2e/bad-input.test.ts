@@ -121,7 +121,7 @@ describe("the server refuses to start with", () => {
     }
   });
 
-  it("a WAL damaged in the middle; it names the file and changes nothing", async () => {
+  it("a WAL damaged in the middle; it reports the CRC mismatch and leaves the file unchanged", async () => {
     using folder = temporaryFolder("wal");
     const dataDir = path.join(folder.path, "d");
     {
@@ -197,7 +197,7 @@ describe("the tools", () => {
     }
   });
 
-  it("report an unreachable server in one line", async () => {
+  it("report an unreachable server as an exceeded deadline", async () => {
     const port = await freePort();
     const ended = await run("etcdctl", ["--endpoints", `127.0.0.1:${port}`, "--command-timeout=1s", "get", "a"]);
     expect(ended.code).toBe(1);

@@ -244,7 +244,7 @@ it("--force-new-cluster makes a learner, or the backup of a member with a raft s
 const container = ["unshare", "--user", "--map-root-user", "--pid", "--mount-proc", "--fork", "--kill-child"] as const;
 const hasContainers = spawnSync(container[0], [...container.slice(1), "true"]).status === 0;
 
-// As etcd does. Until the member serves, Node has no handler for the signal, and the first process ignores it then.
+// As in etcd. PID 1 ignores signals that have no handler, so the server must install one before it serves.
 it.skipIf(!hasContainers)("a member without a quorum in a container ends at SIGTERM", async () => {
   using folder = temporaryFolder("bootstrap");
   const script = `#!/bin/sh\nexec ${container.join(" ")} ${ourBin}/etcd "$@"\n`;

@@ -9,7 +9,7 @@ import { Member, must, ourBin, temporaryFolder, until } from "./harness/processe
 const KEYS = 10_000;
 const KEYS_PER_TXN = 100;
 
-test("a revert of 10,000 deleted keys that is killed again and again is completed by the next run", async () => {
+test("a revert of 10,000 deleted keys that is killed twice is completed by the next run", async () => {
   using folder = temporaryFolder("revert");
   await using member = await Member.start({ dataDir: path.join(folder.path, "d") });
   await using client = await connect({ endpoints: member.endpoint });

@@ -1,6 +1,6 @@
 /**
  * Packs the client library as for npm, and compiles and runs every TypeScript example of its pages with the packed
- * files: each code block, and each code in the last column of a table headed `@etcd-ts/client`. An example may use
+ * files: each code block, and each code span in the last column of a table headed `@etcd-ts/client`. An example may use
  * `client` and the library's exports without declaring them. `console.log(...); // text` must print that text.
  */
 import { spawnSync } from "node:child_process";

@@ -117,7 +117,7 @@ describe("conditional writes", () => {
     await client.delete("if/b");
     await client.put("if/b", "same");
     await expect(client.put("if/b", "new", { ifUnchanged: entry })).rejects.toThrow(ConflictError);
-    // A lost entry must not turn the condition off.
+    // An entry that is undefined by mistake must not disable the condition.
     const lost = { ifUnchanged: undefined } as unknown as { ifUnchanged: null };
     await expect(client.put("if/b", "new", lost)).rejects.toThrow(ConflictError);
   });
@@ -172,7 +172,7 @@ describe("namespace()", () => {
     expect(await client.getAll("space/l/").count()).toBe(0);
   });
 
-  it("an unfinished range in a raw watch stays inside the namespace", async () => {
+  it("an open-ended range in a raw watch stays inside the namespace", async () => {
     const ns = client.namespace("raw/");
     const watcher = ns.kv.watch({ rangeEnd: Uint8Array.of(0) }, { createdNotify: true });
     for await (const { created, events } of watcher) {
@@ -328,7 +328,7 @@ describe("cache()", () => {
     expect(contents(cache)).toEqual({ "r/a": "1", "r/b": "2" });
   });
 
-  it("leaves a member that was cut off from its cluster", async () => {
+  it("switches to another member if its member is cut off from the cluster", async () => {
     await using cluster = await TestCluster.start({
       bins: threeOfOurs,
       hasProxies: true,

@@ -179,7 +179,7 @@ describe("cluster and maintenance", () => {
     await client.kv.put("full", "1");
   });
 
-  it("snapshot() returns a bbolt file with a valid checksum", async () => {
+  it("snapshot() returns a bbolt file with a trailer the size of a checksum", async () => {
     const parts: Uint8Array[] = [];
     for await (const part of client.maintenance.snapshot()) parts.push(part);
     const whole = Buffer.concat(parts);

@@ -1,7 +1,7 @@
 /**
  * Tests three members under write load while leaders are killed, members are paused, links are cut, and all members
  * restart at once: no acknowledged write is lost, no revision is assigned twice, and all members have the same history.
- * These are short versions; `npm run soak` runs as long as required.
+ * These are short versions; `npm run soak` runs the long ones.
  */
 import { describe, expect, it } from "vitest";
 import { leaderKills, linkCuts, pauses, restartsOfAll, snapshotKills } from "./harness/scenarios.ts";

@@ -1,6 +1,6 @@
 /**
- * Brings faults about on real servers, and expects `etcdctl doctor` to name the member and the step. On a busy machine it
- * may rightly find more, so each test looks for its own fault.
+ * Injects faults into running servers, and expects `etcdctl doctor` to name the member and the step. On a busy machine
+ * it may rightly find more, so each test looks only for its own fault.
  */
 import path from "node:path";
 import { expect, it } from "vitest";
@@ -35,7 +35,7 @@ it.concurrent("doctor names the member with a slow disk, both ends of a slow lin
         SLOW_DISK_MS: "100",
       };
     },
-    // The disks of the others cannot be slow.
+    // The other members skip fsync, so that their disks are never reported as slow.
     flagsOf: ({ name }) => Promise.resolve(name === "m2" ? [] : ["--unsafe-no-fsync"]),
   });
   const [m1, m2, m3] = cluster.slots as [

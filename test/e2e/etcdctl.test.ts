@@ -1,5 +1,5 @@
 /**
- * Runs every command of etcdctl against a real server. testdata/etcdctl.txt contains the commands and the expected
+ * Runs every command of etcdctl against a live server. testdata/etcdctl.txt contains the commands and the expected
  * output, which is also that of etcd 3.5.16. `ETCD_TEST_BIN=DIR` runs the same script with other programs.
  */
 import { spawn } from "node:child_process";
@@ -34,7 +34,7 @@ test("all commands print the output in testdata/etcdctl.txt", { timeout: 600_000
     if (added) names.set("member", added);
     let hidden = text;
     for (const [name, value] of names) hidden = hidden.replaceAll(value, `<${name}>`);
-    // The new member's ID is random, and therefore its width and its position in the list.
+    // The new member's ID is random, and so are its width and its position in the list.
     const byName = (list: string): string => list.split(",").sort().join(",");
     return hidden
       .replace(/^Member +</gm, "Member <")

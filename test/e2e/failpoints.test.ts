@@ -1,6 +1,6 @@
 /**
- * Kills members at selected steps of a write, a snapshot, a compaction and a defragmentation. `npm run soak --
- * failpoints` covers all failpoints.
+ * Kills members at two failpoints: one in a write, one in the installation of a snapshot. `npm run soak -- failpoints`
+ * covers all failpoints.
  */
 import { expect, it } from "vitest";
 import { failpointKills } from "./harness/failpoints.ts";

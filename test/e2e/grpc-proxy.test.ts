@@ -103,7 +103,7 @@ it("serves etcdctl like a member", async () => {
   expect(member.isRunning).toBe(true);
 });
 
-it("needs one watch of the member for 200 equal watchers, also after the member was restarted", async () => {
+it("serves 200 identical watchers with one watch on the member, and resumes them after its restart", async () => {
   using folder = temporaryFolder("grpc-proxy-watch");
   const [clientPort, peerPort] = [await freePort(), await freePort()];
   const { member: first, proxy: opened } = await startBoth(folder.path, [], { clientPort, peerPort });
@@ -154,7 +154,7 @@ it("ends the watch of a client that vanishes, and does not let one that stops re
   await until("nobody watches", async () => (await watching()) === 0);
 });
 
-it("limits clients to a namespace, and registers", async () => {
+it("limits clients to a namespace, and registers itself under --resolver-prefix", async () => {
   using folder = temporaryFolder("grpc-proxy-namespace");
   const registration = ["--resolver-prefix=proxies", "--resolver-ttl=60"];
   const { member: first, proxy: opened } = await startBoth(folder.path, ["--namespace=team/", ...registration]);

@@ -1,5 +1,6 @@
 /**
- * Tests connections that end, stop or send invalid data at any moment: the process survives and serves other clients.
+ * Tests connections that end or stall within their first bytes, or send invalid request targets: the process survives
+ * and serves other clients.
  */
 import { once } from "node:events";
 import net from "node:net";

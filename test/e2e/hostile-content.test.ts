@@ -59,7 +59,7 @@ it("failed requests with long keys and names leave short lines in the log", asyn
 const GZIP_CALL = { ":method": "POST", "content-type": "application/grpc", te: "trailers", "grpc-encoding": "gzip" };
 const compressed = (message: Uint8Array): Buffer => framed(gzipSync(message)).fill(1, 0, 1);
 
-it("messages that arrive faster than they are read stay in order, and a cut one fails the call", async () => {
+it("messages that arrive faster than they are read stay in order, and a truncated one fails the call", async () => {
   using folder = temporaryFolder("content");
   await using member = await Member.start({ dataDir: path.join(folder.path, "d") });
   const session = await connect(member.clientUrl);
@@ -77,7 +77,7 @@ it("messages that arrive faster than they are read stay in order, and a cut one 
   session.destroy();
 });
 
-it("unread messages use little more memory than on the wire, even empty or compressed ones", async () => {
+it("unread messages use little memory, even empty or compressed ones", async () => {
   using folder = temporaryFolder("content");
   await using member = await Member.start({ dataDir: path.join(folder.path, "d"), env: inspectable });
   using inspector = await Inspector.open(member);

@@ -67,7 +67,7 @@ describe("the server closes a connection that floods it with", () => {
   it("SETTINGS", () => flood(SETTINGS, 30_000));
   it("pings", () => flood(frame(6, 0, 0, Buffer.alloc(8)), 30_000));
   // Node's HTTP/2, which the reference transport uses, accepts these without limit.
-  it.skipIf(isOnReferenceTransport)("empty DATA frames and WINDOW_UPDATE on idle streams", () =>
+  it.skipIf(isOnReferenceTransport)("WINDOW_UPDATE frames while it has no stream", () =>
     flood(frame(8, 0, 0, Buffer.from([0, 0, 0, 1])), 30_000),
   );
 

@@ -1,11 +1,11 @@
-/** Runs the shell blocks of README.md in order, in an imitation of a clone, so that data and logs stay out of this one. */
+/** Runs the shell blocks of README.md in order, in a folder of symlinks, so that data and logs stay out of the repo. */
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
 import { codeBlocks, runScript } from "./harness/doc-blocks.ts";
 import { freePort, repoRoot } from "./harness/processes.ts";
-// Both pack the client library into the same folder, so they must not run at the same time.
+// Imported so that its test never overlaps with those below: both files pack the client library in the same folder.
 import "./client-examples.ts";
 
 /**
@@ -92,7 +92,7 @@ it("the shell blocks of the packages' pages, and the examples of etcd3, work in 
   if (output.includes("npm")) expect(output).toMatch(/^foo\nbar\n[\s\S]*^etcd3 done$/m);
 }, 900_000);
 
-it("the example of README.md is the one that the tests of the package run", () => {
+it("the TypeScript example of README.md is also in the README of the etcd-ts package", () => {
   const examples = codeBlocks("README.md", "ts");
   expect(examples).toHaveLength(1);
   expect(fs.readFileSync(path.join(repoRoot, "packages", "etcd-ts", "README.md"), "utf8")).toContain(examples[0]);

@@ -29,7 +29,7 @@ function withSharedRevision(operations: readonly Operation[]): Operation[] {
   });
 }
 
-/** Changes one range response so that it shows the previous value of a key. */
+/** Changes one range response so that it shows an outdated version number for a key. */
 function withOldValue(listings: readonly Listing[]): Listing[] {
   const at = listings.findLastIndex(({ rows }) => rows.length > 0);
   expect(at).toBeGreaterThanOrEqual(0);

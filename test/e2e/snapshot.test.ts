@@ -71,7 +71,7 @@ describe("snapshots", () => {
     await roundTrip({ source: real, save: real, restore: ourBin, target: ourBin });
   });
 
-  it("that are truncated, modified or invalid are rejected in one line, without creating a data dir", async () => {
+  it("that are truncated, modified or invalid are rejected without a stack trace, and leave no WAL", async () => {
     using folder = temporaryFolder("bad-snapshot");
     const good = path.join(folder.path, "good.db");
     {

@@ -1,4 +1,4 @@
-/** Tests `npm start`: what it prints on a terminal, and that a pipe gets the log alone. */
+/** Tests `npm start`: what it prints on a terminal, and that a pipe gets only the log. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
@@ -45,7 +45,7 @@ it.skipIf(!hasScript)("a terminal shows what to try or why the start failed, and
   expect(await screen.end()).toBe(130);
 });
 
-it("a pipe gets the log alone", async () => {
+it("a pipe gets only the log", async () => {
   using folder = temporaryFolder("start");
   const [node, ...script] = command;
   const child = spawn(node, [...script, "--data-dir", path.join(folder.path, "d"), ...(await portFlags())], {

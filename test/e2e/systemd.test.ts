@@ -17,7 +17,7 @@ it.skipIf(!has("systemd-analyze"))("systemd-analyze verify accepts deploy/etcd.s
   expect([status, stderr]).toEqual([0, ""]);
 });
 
-/** Prints the first datagram that arrives at a socket; Node has no such sockets. */
+/** Prints the first datagram that arrives at a socket. In Python, because Node has no Unix datagram sockets. */
 const RECEIVER = `import socket, sys
 receiver = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 receiver.bind(sys.argv[1])

@@ -10,7 +10,7 @@ const RESTORED = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 const HELP_LINE = "q quit ";
 
 test.skipIf(!hasScript)(
-  "top shows writes, and members that go and come back, and restores the terminal at each end",
+  "top shows writes, and members that fail and return, and restores the terminal on q, SIGTSTP and SIGTERM",
   async () => {
     using folder = temporaryFolder("top");
     const places = await placesFor(folder.path, [ourBin, ourBin]);

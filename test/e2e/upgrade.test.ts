@@ -1,4 +1,4 @@
-/** Tests clusters that rise to version 3.6 and return to 3.5 under writes, alone and with real members. */
+/** Tests upgrades to version 3.6 and downgrades to 3.5 under write load, with and without real etcd members. */
 import path from "node:path";
 import { expect, it } from "vitest";
 import { ctl } from "./harness/cluster.ts";
@@ -45,7 +45,7 @@ const downgrade = ({ endpoint }: Slot, ...args: string[]) =>
 
 const threeOf = (cluster: TestCluster) => [...cluster.slots] as [Slot, Slot, Slot];
 
-it("a cluster rises to 3.6 with its last member, and returns to 3.5 by a downgrade", async () => {
+it("a cluster becomes 3.6 when its last member is upgraded, and returns to 3.5 by a downgrade", async () => {
   await underLoad(LIGHT_LOAD, async (cluster, load) => {
     const [first, second, third] = threeOf(cluster);
     await untilVersions(cluster.slots, "3.5 3.5");
@@ -147,13 +147,13 @@ it.skipIf(!real36 || !realBin).each([
   });
 });
 
-it.skipIf(!real37)("etcd 3.7 joins and takes over a cluster that has risen from 3.5 to 3.6", async () => {
+it.skipIf(!real37)("etcd 3.7 joins and takes over a cluster that was upgraded from 3.5 to 3.6", async () => {
   await underLoad(LIGHT_LOAD, async (cluster, load) => {
     const [first, second, third] = threeOf(cluster);
     for (const slot of cluster.slots) await restartAs(cluster, load, slot, ourBin, AS_36);
     await untilVersions(cluster.slots, "3.6 3.6 3.6");
     await replace(cluster, load, first, real37);
-    // A v2 request of this new member would stop etcd 3.7.
+    // This new member must not send a v2 request, which would stop etcd 3.7.
     await replace(cluster, load, second, ourBin);
     for (const slot of [third, threeOf(cluster)[2]]) await restartAs(cluster, load, slot, real37);
     await untilVersions(cluster.slots, "3.7 3.7 3.7");

@@ -118,7 +118,7 @@ test("resolve() finds commands after flags and by any unambiguous prefix", () =>
   expect(find("lease", "nothing")).toEqual(["ctl lease", ["nothing"]]);
   expect(find("endpoint", "--cluster", "health")).toEqual(["ctl endpoint health", ["--cluster"]]);
   expect(find("--", "get")).toEqual(["ctl", ["--", "get"]]);
-  // An addition to etcd's tool does not make a prefix ambiguous.
+  // `groups` is an extra command, which etcd's tool lacks, so it does not make the prefix ambiguous.
   expect(find("gr")).toEqual(["ctl great", []]);
   expect(() => find("--nosuch", "get", "k")).toThrow('unknown command "k" for "ctl"');
 });

@@ -76,7 +76,7 @@ Options for all commands: tool help options
 `);
 });
 
-test("terminalOptions() lists the flags of all commands", () => {
+test("terminalOptions() lists the global flags", () => {
   expect(terminalOptions(tool(), options)).toContain("    --four string   option four\n");
 });
 

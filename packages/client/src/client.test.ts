@@ -106,7 +106,7 @@ describe("call()", () => {
     expect(asked).toBe(1);
   });
 
-  it("call() retries exactly the methods that etcd's client retries", async () => {
+  it("call() retries grant, status and a read-only txn, but not defragment or a txn that writes", async () => {
     const fake = await server();
     const asked = new Map<string, number>();
     const once = (name: string) => () => {

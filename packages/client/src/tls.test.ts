@@ -28,7 +28,7 @@ afterAll(async () => {
   await mutual.stop();
 });
 
-/** Returns `ok` or the code of the failed read. A rejected certificate is not retried, so the timeout is short. */
+/** Returns `ok` or the code of the failed read. If the handshake fails, the read waits for its timeout. */
 async function read(target: FakeServer, options: Partial<ClientOptions>): Promise<string> {
   await using client = await connect({ endpoints: [target.endpoint], ...options });
   try {

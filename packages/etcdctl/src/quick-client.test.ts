@@ -170,7 +170,7 @@ test("a call goes to the next endpoint if one is down or has no leader", async (
   expect(refused).toBeGreaterThan(0);
 });
 
-test("a user authenticates once; a failed authentication is left to the full client", async () => {
+test("each call carries the user's token; a failed authentication is left to the full client", async () => {
   const tokens: unknown[] = [];
   await using server = await serve((path, message, stream) => {
     if (path !== Auth.methods.authenticate.path) {
@@ -191,7 +191,7 @@ test("a user authenticates once; a failed authentication is left to the full cli
   for (const { quick } of [good, bad]) await quick[Symbol.asyncDispose]();
 });
 
-test("a write that met a change of users goes to the full client, also without a password", async () => {
+test("a write rejected for an old auth revision goes to the full client, also without a password", async () => {
   await using server = await serve((_path, _message, stream) =>
     refuse(stream, 3, "etcdserver: revision of auth store is old"),
   );

@@ -37,7 +37,7 @@ test.each([
   expect(JSON.parse(err)).toMatchObject({ code, exitCode });
 });
 
-test("ETCDCTL_ERRORS=json has the same effect", async () => {
+test("ETCDCTL_ERRORS=json has the same effect as --errors=json", async () => {
   const { err } = await etcdctl(["get"], { env: { ETCDCTL_ERRORS: "json" } });
   expect(JSON.parse(err)).toMatchObject({ code: "BadArgs" });
 });
@@ -106,7 +106,7 @@ test("help on a terminal fits 80 columns and lists the commands in groups", asyn
   }
 });
 
-test("suggestions for a mistyped command or flag are printed only on a terminal", async () => {
+test("a mistyped subcommand or flag gets a suggestion on a terminal", async () => {
   const person = { isTerminal: true, env: { TERM: "dumb" } };
   expect((await etcdctl(["lease", "grnt"], person)).err).toBe(
     'etcdctl lease has no command "grnt"\nDid you mean grant?\n',
@@ -249,7 +249,7 @@ test("completion requests keys, users, roles, leases, members and endpoints from
   expect(await complete(["role", "grant-permission", "reader", "re"], answers)).toBe("read\nreadwrite\n:done\n");
 });
 
-test("completion prints nothing if the cluster is unreachable", async () => {
+test("completion offers no candidates if the cluster is unreachable", async () => {
   const { out, err, exit } = await etcdctl(["__complete", "get", "a"], { answers: fail(rpcError(14, "gone")) });
   expect({ out, err, exit }).toEqual({ out: ":done\n", err: "", exit: 0 });
 });

@@ -181,7 +181,7 @@ describe("etcdutl", () => {
     });
   });
 
-  it("restore creates a member that restore and defrag accept, and logs in zap's console format", async () => {
+  it("restore creates a member that defrag accepts, never overwrites, and logs in zap's console format", async () => {
     const folder = temporaryFolder();
     const file = path.join(folder, "s.db");
     writeSnapshot(file, 500);
@@ -210,7 +210,7 @@ describe("etcdutl", () => {
     expect((await run(["snapshot", "restore", file, "--data-dir", "x", "--backend", "y"])).code).toBe(128);
   });
 
-  it("every command prints JSON, and dry runs print their plan", async () => {
+  it("snapshot and maintenance commands print JSON, and dry runs print their plan", async () => {
     const folder = temporaryFolder();
     const file = path.join(folder, "s.db");
     writeSnapshot(file, 100);
@@ -273,7 +273,7 @@ describe("etcdutl", () => {
     expect(lost.out).toMatch(
       /^lost: .*db\.lmdb: revision 50 of key "key50" is damaged \(page \d+\): its checksum is wrong\n/,
     );
-    // A number in `live`, which is derived from the keys.
+    // Damages a number in the `live` bucket, which is derived from the keys.
     flip(whole.lastIndexOf(Buffer.from("key50")) + 6);
     const repairable = await run(["verify", "--data-dir", dataDir]);
     expect([repairable.code, repairable.out.trim().split("\n").at(-1)]).toEqual([10, "repairable"]);
@@ -370,7 +370,7 @@ describe.skipIf(!fs.existsSync(bundle))("etcdutl killed at any moment", () => {
       await killWhenBusy(start(["defrag", "--data-dir", dataDir]), snapDir, turns);
       expect(await finish(start(["defrag", "--data-dir", dataDir]))).toBe(0);
       expect(fs.readdirSync(snapDir).filter((name) => name.includes(".tmp"))).toEqual([]);
-      // A backup with all of v3 reads the whole database; its size and hash show that nothing is missing.
+      // A backup reads the whole database; its row count and hash show that nothing is missing.
       const backupDir = path.join(folder, `backup${turns}`);
       const backup = ["backup", "--data-dir", dataDir, "--backup-dir", backupDir, "--backend", "bbolt"];
       expect(await finish(start(backup))).toBe(0);

@@ -24,7 +24,7 @@ function pieces(bytes: Uint8Array): Uint8Array[] {
   return all;
 }
 
-it("all commands read compressed snapshots and standard input like the file itself", async () => {
+it("commands read compressed snapshots and standard input like the file itself", async () => {
   const { folder, file, compressed, bytes } = snapshots();
   const commands = [
     ["snapshot", "status"],
@@ -56,7 +56,7 @@ it("snapshot restore logs the name of a compressed snapshot and leaves only the 
 it("a damaged or incomplete snapshot is reported in one line, and nothing is restored", async () => {
   const { folder, compressed, bytes } = snapshots();
   const damaged = Buffer.from(bytes);
-  // A value, which the check of the structure does not cover.
+  // Damages a value, which the structural check does not cover.
   damaged[bytes.indexOf(Buffer.alloc(100, 50)) + 3] = 1;
   const packed = fs.readFileSync(compressed);
   const flipped = Buffer.from(packed);

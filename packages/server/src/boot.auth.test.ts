@@ -69,7 +69,7 @@ const put = (key: string, init: Partial<PutRequest> = {}) =>
 const range = (key: string, rangeEnd: Uint8Array = EMPTY_BYTES, init: Partial<RangeRequest> = {}) =>
   RangeRequest.create({ key: bytes(key), rangeEnd, ...init });
 
-/** Creates users root and ann, where ann may read and write [a, c) and read d, and enables auth. */
+/** Creates users root and ann, where ann may read and write [a, c), read d and write w, and enables auth. */
 async function withUsers(server: Server): Promise<void> {
   await server.users.userAdd({ name: "root", password: "rootpw", options: undefined, hashedPassword: "" }, {});
   await server.users.userGrantRole({ user: "root", role: "root" }, {});
@@ -286,7 +286,7 @@ describe("every call", () => {
 });
 
 describe("logins", () => {
-  it("a login needs the right password, and becomes invalid when the password or the users change", async () => {
+  it("a login needs the right password, and its token becomes invalid when the password changes", async () => {
     const { server } = await start(temporaryDir());
     expect(await outcome(server.users.authenticate({ name: "root", password: "x" }, {}))).toBe("AuthNotEnabled");
     await withUsers(server);
@@ -313,7 +313,7 @@ describe("logins", () => {
     expect(await outcome(server.users.authenticate({ name: "ann", password: "new" }, {}))).toBe("ok");
   });
 
-  it("simple tokens end with a restart of the member, while users and roles remain", async () => {
+  it("a restart of the member invalidates simple tokens, but keeps users and roles", async () => {
     const dataDir = temporaryDir();
     const member = await start(dataDir);
     await withUsers(member.server);
@@ -379,7 +379,7 @@ describe("logins", () => {
     expect(await reading).toBe("InvalidAuthToken");
   });
 
-  it("an expired lease is revoked without any request", async () => {
+  it("the server revokes an expired lease by itself while auth is enabled", async () => {
     const { server } = await start(temporaryDir());
     await withUsers(server);
     const root = await login(server, "root");

@@ -142,7 +142,7 @@ async function get(server: Server, key: string): Promise<string | undefined> {
 
 const UNTIL_MS = 60_000;
 
-/** Resolves when the condition holds. Fails before the test's timeout, which would not name the place. */
+/** Resolves when the condition holds. Fails before the test's timeout, which would not name the condition. */
 async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
   const endMs = systemClock.monotonicMs() + UNTIL_MS;
   while (!(await condition())) {
@@ -390,7 +390,7 @@ it("any member can be asked to add, promote, update and remove members", async (
     "http://127.0.0.1:1",
   ]);
 
-  // Without a quorum, a linearizable member list fails, a serializable one works, and no member is removed.
+  // Without a quorum, a linearizable member list fails, but a serializable one works.
   await stop(a);
   await stop(b);
   const last = serverOf(c);
@@ -401,7 +401,7 @@ it("any member can be asked to add, promote, update and remove members", async (
 it("a running compaction does not delay apply or reads when a snapshot is installed", async () => {
   const all = await places(["a", "b", "c"]);
   const [a, , c] = all as [Place, Place, Place];
-  // Pause after every ten rows, so that this member's compaction outlasts the rest of the test.
+  // Pause after every ten rows, so that the compaction on c outlasts the rest of the test.
   const slow = { compactionBatchLimit: 10, compactionSleepIntervalMs: 500 };
   await Promise.all(all.map((place) => start(place, all, place === c ? slow : {})));
   const puts = Array.from({ length: 100 }, (_, i) => ({
@@ -413,7 +413,7 @@ it("a running compaction does not delay apply or reads when a snapshot is instal
   for (let i = 0; i < 20; i++) await serverOf(a).keys.txn(TxnRequest.create({ success: puts }), {});
   const { revision } = serverOf(a).header();
   await serverOf(a).keys.compact(CompactionRequest.create({ revision }), {});
-  // The linearizable read shows that this member has applied the compaction, which is now running.
+  // The linearizable read shows that c has applied the compaction, which is now running.
   expect(await get(serverOf(c), "k0")).toBe("v");
   await stop(c);
   for (let i = 0; i < 200; i++) await put(serverOf(a), `later-${i}`, `${i}`);

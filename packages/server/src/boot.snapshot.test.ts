@@ -272,7 +272,7 @@ it("a log that continues from a missing snapshot file is refused, with the name 
   await stop();
   const { walDir } = dataDirPaths(dataDir);
   const { wal, hardState } = await openWal(walDir, { index: 0, term: 0 }, storageOptions);
-  // Received instead of entries that conflict with the leader's.
+  // Record a received snapshot that replaces conflicting entries, but do not write its file.
   const term = snapshot.metadata.term + 1;
   await wal.saveSnapshot({ ...snapshot.metadata, term });
   await wal.save({ ...hardState, term }, []);
@@ -292,7 +292,7 @@ it("the member records in the backend follow the log, whatever an etcd before 3.
   const backend = await open();
   const right = storedMembers(backend);
   backend.write((tx) => {
-    // One was promoted long ago, the other one removed.
+    // Stale records: a voter that is still marked as a learner, and a member that was removed.
     for (const zombie of [
       { ...(right[0] as Member), isLearner: true },
       { ...(right[0] as Member), id: 7n },

@@ -127,7 +127,7 @@ function imitateWindows(): void {
 }
 
 describe("a member", () => {
-  it("starts, refuses a second process and starts again under the rules of Windows", async () => {
+  it("starts, locks its data directory and restarts on simulated Windows", async () => {
     imitateWindows();
     const dataDir = path.join(temporaryDir(), "new");
     const first = await start(dataDir);
@@ -261,7 +261,7 @@ describe("a member", () => {
     expect(after.server.header().revision).toBe(151);
   });
 
-  it("the member takes snapshots, truncates its log, and restarts from the newest snapshot", async () => {
+  it("the member takes snapshots, and restarts with its keys, members and cluster version", async () => {
     const dataDir = temporaryDir();
     const changes = { snapshotCount: 50, snapshotCatchupEntries: 10 };
     const before = await start(dataDir, changes);

@@ -109,7 +109,7 @@ describe("DNS discovery", () => {
     expect(lines.filter(({ message }) => message === "got bootstrap from DNS for etcd-server")).toHaveLength(3);
   });
 
-  it("uses the https records, and verifies peers by the discovery domain unless an authority is set", async () => {
+  it("uses the https records, and verifies peers by the discovery domain unless a trusted CA is set", async () => {
     const names = await namesFrom({ "_etcd-server-ssl-blue._tcp.example.test": three });
     const https = [
       ...["--discovery-srv-name", "blue"],
@@ -181,7 +181,7 @@ it("a member needs the SRV records only until its log contains the cluster", asy
   const names = { resolveHost, resolveSrv: async () => [srv("m1.example.test", port)] };
   const interrupted = await start(names);
   await interrupted.stop();
-  // Leave what a crash during the first start does: a log with the IDs, but without entries.
+  // Simulate a crash during the first start, which leaves a log with the IDs, but without entries.
   const { memberDir, walDir } = dataDirPaths(config.dataDir);
   const { metadata } = await readWal(walDir, { index: 0, term: 0 });
   rmSync(memberDir, { recursive: true });

@@ -109,7 +109,7 @@ describe("checkLinearizable()", () => {
     expect(verdict(...lost, write, wasRead([600, 601], "b", ["1", 2], 2))).toBe("linearizable");
   });
 
-  it("accepts histories of a sequential store, and rejects them after any change to a single answer", () => {
+  it("accepts histories of a sequential store, and rejects them if one answer has a future revision", () => {
     const step = fc.oneof(
       fc.record({ kind: fc.constant("get" as const), key: fc.constantFrom("a", "b") }),
       fc.record({ kind: fc.constant("put" as const), key: fc.constantFrom("a", "b"), value: fc.uuid() }),

@@ -270,7 +270,7 @@ export async function* history(
 ): AsyncGenerator<HistoryEvent> {
   if (until < 2) return;
   const all = watchInit("", { fromKey: true, startRevision: from });
-  // If the last revision deleted nothing it has no event; then a progress notification reports that the end is reached.
+  // If no event has the revision `until`, a progress notification reports that the end is reached.
   const watcher = client.kv.watch(all, { endpoint, createdNotify: true });
   let last = 0;
   for await (const { created, canceled, events, header, cancelReason } of watcher) {

@@ -30,7 +30,7 @@ export interface RobustnessOutcome {
   readonly watched: number;
 }
 
-/** Number of operations during a fault, and after it. */
+/** Number of answered operations to wait for before the first fault, and after each fault has ended. */
 const OPERATIONS_A_PHASE = 60;
 
 /** A log so short that a member needs a snapshot after a short absence. */

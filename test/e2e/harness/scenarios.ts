@@ -122,7 +122,10 @@ export function leaderKills(options: ScenarioOptions): Promise<Outcome> {
   });
 }
 
-/** Stops one member after the other with SIGSTOP for longer than an election takes; every other time the leader. */
+/**
+ * Stops one member per round with SIGSTOP until the others accept writes, and for up to two election timeouts more.
+ * Every other round stops the leader.
+ */
 export function pauses(options: ScenarioOptions): Promise<Outcome> {
   return underLoad(options, async (cluster, load, gapsMs) => {
     for (const round of rounds(options.rounds)) {

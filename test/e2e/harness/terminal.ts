@@ -8,7 +8,7 @@ if (!hasScript) console.warn("tests on a terminal are skipped: there is no util-
 
 const quoted = (word: string): string => `'${word.replaceAll("'", `'\\''`)}'`;
 
-/** A program on a terminal: its screen output, and functions to type. */
+/** A program on a terminal: its screen output, and keyboard input for it. */
 export class Terminal {
   readonly #child: ChildProcess;
   #shown = "";

@@ -196,7 +196,7 @@ export class TestCluster implements AsyncDisposable {
     return asked.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
   }
 
-  /** Returns the member that considers itself leader in the highest term, once a majority of the voters agrees. */
+  /** Returns the member that considers itself leader in the highest term, once a majority of all members agrees. */
   leader(): Promise<Slot> {
     return until("there is one leader", async () => {
       const states = await this.states();
@@ -279,8 +279,8 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /**
-   * Waits until all running members have applied the same entries, without writes in flight, and throws unless their
-   * hashKV is equal. Returns the hash and its revision.
+   * Waits until all members report the same revision, and throws unless their hashKV is equal. Call it with no writes
+   * in flight. Returns the hash and its revision.
    */
   async settledHash(): Promise<{ readonly hash: number; readonly revision: number }> {
     const client = await this.client;

@@ -52,7 +52,7 @@ const SLACK: Vitals = { megabytes: 150, descriptors: 8, handles: 10, calls: 3, w
 /** Longest interval between two checks. */
 const CHECK_INTERVAL_MS = 1_000;
 
-/** Waits until the server holds no more than `before`; throws an error that lists the excess. */
+/** Waits until the server holds no more than `before` plus {@link SLACK}; throws an error that lists the excess. */
 export async function returnedTo(
   before: Vitals,
   member: Member,

@@ -3,7 +3,7 @@
  *
  * Synced data is always present. File systems guarantee almost nothing about the rest, so the cut chooses:
  *
- * - File content: of the writes since the last sync none, all, the first ones, or for each sector the first ones.
+ * - File content: keeps none, all or a prefix of the writes since the last sync, or a separate prefix for each sector.
  * - Names (creations, renames, removals): "journal" keeps them in order, and any fsync makes all of them durable, as in
  *   ext4 and XFS. "posix" makes them durable only with a sync of their directory, and keeps any subset of the others.
  *

@@ -1,6 +1,7 @@
 /**
- * Makes one disk operation of a running member fail. The member may exit with an error, or continue without the failed
- * operation, but must not hang. After a restart, also after a power cut, it must have all acknowledged writes.
+ * Makes one disk operation of a running member fail, or simulates a full disk. The member may exit with an error, or
+ * continue without the failed operation, but must not hang. After a restart, also after a power cut, it must have all
+ * acknowledged writes.
  */
 import fs from "node:fs";
 import os from "node:os";
@@ -16,7 +17,7 @@ interface FaultKind {
   readonly fault: Omit<Fault, "first">;
 }
 
-/** Of the first member. */
+/** The first member's folder, relative to the mount. */
 const memberFolder = "m0/data/member";
 const inWal = `${memberFolder}/wal`;
 const inSnap = `${memberFolder}/snap`;
@@ -47,7 +48,7 @@ export interface FaultOutcome {
   readonly problems: readonly string[];
 }
 
-/** Runs `members` members; the first one's disk fails from the `first` matching operation on. */
+/** Runs `members` members; the fault begins at matching operation number `first` on the first member's disk. */
 export async function runWithFault(
   kind: FaultKind,
   first: number,

@@ -91,7 +91,7 @@ export class Session implements AsyncDisposable {
     return `127.0.0.1:${(this.places[i] as Place).clientPort}`;
   }
 
-  /** Returns when this many writes have been acknowledged or no member is running. Throws if none is acknowledged. */
+  /** Writes until `count` more writes are acknowledged or no member is running. Throws if the writes stall. */
   async write(count: number, valueBytes?: readonly number[]): Promise<void> {
     const client = await this.client();
     const answered = () => this.writes.reduce((sum, { answeredNs }) => sum + (answeredNs === undefined ? 0 : 1), 0);

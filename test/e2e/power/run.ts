@@ -49,8 +49,8 @@ async function runCuts(name: string, { cuts, seed, cut, flags, say, recording: k
 }
 
 /**
- * For each kind of fault, makes each of the first operations fail, then every few ones, until members no longer get
- * that far.
+ * For each kind of fault, fails the nth matching operation in one run after another. n grows by a tenth (at least 1)
+ * until the member no longer reaches that operation.
  */
 async function runFaults(members: number, { seed, flags, say }: PowerOptions) {
   let done = 0;
@@ -86,7 +86,7 @@ export const scenarios: Readonly<Record<string, Scenario>> = {
 
 export { whyNoMount };
 
-/** Runs scenarios, one per CPU at a time. Returns whether no acknowledged write was lost. */
+/** Runs scenarios, one per CPU at a time. Returns whether no cut or fault revealed a problem. */
 export async function runPower(names: readonly string[], options: PowerOptions): Promise<boolean> {
   const { say } = options;
   const waiting = [...names];

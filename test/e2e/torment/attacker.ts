@@ -36,7 +36,7 @@ export const STORED_LEASE = 7_654_321n;
 export const BIG_KEY = `${stored.key}big`;
 
 /**
- * A kind of attack. To add one, create a file beside the others and add a line to attacks/index.ts.
+ * A kind of attack. To add one, create a file in attacks/ and add a line to attacks/index.ts.
  *
  * Each case is determined by one seed. Network errors end a case without a finding; a {@link Finding} that it throws is
  * a violated guarantee. Checks that apply to all attacks (same process, honest clients served, resources released) are

@@ -1,6 +1,6 @@
 /**
  * Well-behaved clients that use the same member as the hostile ones: they write and read back, watch, keep a lease
- * alive and authenticate. Any failure is a problem, because these clients do not retry.
+ * alive and authenticate. Any failure is a problem, because these clients retry only after {@link OLD_AUTH_REVISION}.
  */
 import type http2 from "node:http2";
 import { isDeepStrictEqual } from "node:util";
@@ -54,7 +54,7 @@ export class HonestClients implements Disposable {
   readonly #options: HonestOptions;
   readonly #session: http2.ClientHttp2Session;
   #token = "";
-  /** While true, only what keeps streams and leases alive goes on. */
+  /** While true, the writers pause; the watch, logins and lease keep-alives continue. */
   isResting = false;
   #isStopping = false;
   #isClosed = false;

@@ -11,9 +11,7 @@ const EXTREMES = [
   Buffer.from("9".repeat(400)),
 ];
 
-/**
- * Applies `times` random changes. The result is never longer than the bytes with the repetitions and inserted values.
- */
+/** Returns a copy of `bytes` with up to `times` random changes. */
 export function mutate(chance: Chance, bytes: Uint8Array, times: number): Buffer {
   let mutated = Buffer.from(bytes);
   for (let i = 0; i < times && mutated.length > 0; i++) {

@@ -22,7 +22,7 @@ import { HONEST_PREFIX, HonestClients } from "./honest.ts";
 const PASSWORD = "correct";
 const OPERATIONS_A_TRANSACTION = 128;
 const RELEASE_LIMIT_MS = 60_000;
-/** The member keeps at most this many log entries in memory. */
+/** The sum of these two limits the log entries that the member keeps in memory. */
 const SNAPSHOT_COUNT = 100;
 const CATCH_UP_ENTRIES = 10;
 
@@ -136,7 +136,7 @@ export class Site implements AsyncDisposable {
   }
 }
 
-/** Stores the attackers' keys, creates the users and enables authentication. */
+/** Stores the keys that attackers may only read, creates the users and enables authentication. */
 async function prepare(endpoint: string): Promise<Pick<Target, "guestToken" | "rootToken">> {
   const client = await connect({ endpoints: [endpoint] });
   await client.call(Lease.methods.leaseGrant, { id: STORED_LEASE, ttl: 24 * 3600 });

@@ -163,7 +163,7 @@ test("readKubernetes() never throws for damaged objects, and returns undefined f
   );
 });
 
-test("readKubernetes() shows too deeply nested messages as bytes, and returns undefined for such JSON", () => {
+test("readKubernetes() accepts deeply nested protobuf, and returns undefined for too deeply nested JSON", () => {
   let nested: Uint8Array = Buffer.from([10, 0]);
   while (nested.length < 10_000) nested = Buffer.concat([Uint8Array.of(10), varint(BigInt(nested.length)), nested]);
   expect(readKubernetes(stored("example.com/v1", "Pod", { metadata, spec: nested }))).toMatchObject({ kind: "Pod" });

@@ -154,12 +154,12 @@ describe("strict decoding", () => {
     const put = { request: { kind: "requestPut" as const, value: { key: hex("61"), value: hex("62") } } };
     const nested = { request: { kind: "requestTxn" as const, value: { success: [put, put] } } };
     const bytes = TxnRequest.encode({ success: [put, nested] });
-    // Two operations, the put with key and value, and the nested transaction with two such operations.
+    // 14 fields: each of the three puts has 4 (operation, request, key, value), and the nested transaction has 2.
     expect(() => decodeWith(TxnRequest, bytes, 14)).not.toThrow();
     expect(() => decodeWith(TxnRequest, bytes, 13)).toThrow(TooManyFieldsError);
   });
 
-  it("also limits repeated numbers and packed enum values", () => {
+  it("limits repetitions of a numeric field, and packed enum values", () => {
     expect(() => decodeWith(PutRequest, hex("1801".repeat(40)), 10)).not.toThrow();
     expect(() => decodeWith(PutRequest, hex("1801".repeat(41)), 10)).toThrow(TooManyFieldsError);
     const filters = WatchCreateRequest.encode({ filters: Array(41).fill(1) });

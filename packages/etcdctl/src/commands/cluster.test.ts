@@ -68,7 +68,7 @@ test("member list reads from the contacted member alone with --consistency=s", a
   expect(await requests("--consistency=x")).toEqual([]);
 });
 
-test("member list supports all formats", async () => {
+test("member list prints the simple, JSON and table formats", async () => {
   const learner = { id: 5n, name: "", peerUrls: ["http://a:1", "http://b:1"], clientUrls: [], isLearner: true };
   const answers = { MemberList: () => ({ header: noRevision, members: [member, learner] }) };
   const out = async (...words: string[]) => (await etcdctl(["member", "list", ...words], { answers })).out;

@@ -279,7 +279,7 @@ test.each(rows.map((each) => [each.line.join(" "), each] as const))("etcdctl %s"
   expect(outcome.calls.map(({ method }) => method)).toEqual(calls);
 });
 
-test("snapshot restore, snapshot status and defrag of a directory run etcdutl", async () => {
+test("snapshot restore runs etcdutl, with the bbolt backend by default", async () => {
   const { children } = await etcdctl(["snapshot", "restore", "s.db", "--name=n"], etcdutl);
   expect(children[0]?.words).toEqual([
     "/our/etcdutl",

@@ -51,7 +51,7 @@ test("revert does not overwrite keys that other clients change meanwhile", async
   expect(store.values).toEqual({ a: "1", b: "1", c: "new" });
 });
 
-test("revert keeps what is written between the question and the answer", async () => {
+test("revert keeps a key that is written during the confirmation prompt", async () => {
   const store = changedStore();
   let asked = 0;
   const answers = { ...store.answers };
@@ -61,7 +61,7 @@ test("revert keeps what is written between the question and the answer", async (
     stdin: "y\n",
     answers: {
       ...answers,
-      // The first write follows the answer.
+      // Another client writes just before revert's first write, which follows the confirmation.
       Txn: (request) => {
         const { compare = [] } = request as { compare?: unknown[] };
         if (compare.length > 0 && asked++ === 0) store.write({ b: "3" });

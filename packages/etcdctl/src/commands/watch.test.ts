@@ -36,7 +36,7 @@ test("watch prints an empty response if it is rejected", async () => {
   expect(out).toBe('{"Header":{},"Events":null,"CompactRevision":0,"Canceled":true,"Created":false}\n');
 });
 
-test("watch prints progress notifications in every format", async () => {
+test("watch prints progress notifications", async () => {
   const { out } = await etcdctl(["watch", "a", "--progress-notify"], { watch: () => [watchResponse({})] });
   expect(out).toBe("progress notify: 7\n");
 });

@@ -8,7 +8,7 @@ import { etcdctl } from "../testing/harness.ts";
 
 const folder = new URL("../../../cli/src/kubernetes/testdata/", import.meta.url);
 
-/** An object as etcd has it, in base64, and as Kubernetes prints it. */
+/** An object as etcd stores it, in base64, and as Kubernetes prints it. */
 interface Sample {
   readonly name: string;
   readonly value: string;
@@ -28,7 +28,7 @@ const kv = (key: string, value: Uint8Array | string, modRevision = 2): KeyValue 
 const kvOf = ({ name, value }: Sample): KeyValue => kv(`/registry/${name}`, Buffer.from(value, "base64"));
 const stored = (...kvs: KeyValue[]) => ({ answers: { Range: () => RangeResponse.create({ kvs, count: kvs.length }) } });
 
-test("get -w yaml prints objects of all stable kinds byte by byte as Kubernetes does", async () => {
+test("get -w yaml prints objects of all stable kinds byte for byte as Kubernetes does", async () => {
   expect(objects.length).toBeGreaterThan(50);
   const words = ["get", "--prefix", "/registry/", "-w", "yaml", "--print-value-only", "--show-managed-fields"];
   const { out } = await etcdctl(words, stored(...objects.map(kvOf)));

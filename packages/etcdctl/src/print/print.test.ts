@@ -1,4 +1,4 @@
-// Compares every kind of response in every format with testdata/formats.txt (UPDATE_GOLDEN=1 rewrites it). If recorded
+// Compares every kind of response in five formats with testdata/formats.txt (UPDATE_GOLDEN=1 rewrites it). If recorded
 // output of the real etcdctl is available, also parses its JSON and encodes it again.
 
 import fs from "node:fs";
@@ -171,7 +171,7 @@ async function printed(format: string, kind: AnswerKind, answer: Answers[AnswerK
 const visible = (text: string): string =>
   text.replace(/[\udc80-\udcff\0]/g, (c) => `\\x${(c.charCodeAt(0) & 0xff).toString(16).padStart(2, "0")}`);
 
-test("every kind of response in every format matches testdata/formats.txt", async () => {
+test("every kind of response in etcdctl's five original formats matches testdata/formats.txt", async () => {
   const file = fileURLToPath(new URL("../testdata/formats.txt", import.meta.url));
   let trace = "";
   for (const kind of Object.keys(samples) as AnswerKind[]) {

@@ -1,7 +1,7 @@
 // A fake cluster of three members with their own sizes, for commands that work on all members.
 import { type Answers, header, type Recorded } from "./harness.ts";
 
-/** Nothing listens on these ports, so the quota is estimated from the size before. */
+/** Nothing listens on these ports, so the quota is estimated from the size before defragmentation. */
 export const urls = ["http://127.0.0.1:1", "http://127.0.0.1:2", "http://127.0.0.1:3"];
 const BEFORE_BYTES = 1_000_000;
 

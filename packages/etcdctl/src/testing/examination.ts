@@ -6,7 +6,7 @@ import { Metrics } from "../metrics.ts";
 type Status = Partial<StatusResponse>;
 
 export interface MemberChanges extends Partial<Omit<MemberFigures, "status" | "metrics">> {
-  /** Fields of the status in both samples, and in the last one only. */
+  /** `status` applies to both samples, `lastStatus` only to the last one. */
   readonly status?: Status | undefined;
   readonly lastStatus?: Status;
   /** Lines of the metrics page in each sample. */

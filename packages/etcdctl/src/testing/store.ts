@@ -1,4 +1,4 @@
-// A store with revisions, for tests of commands that read the past and write under conditions.
+// A store with revisions, for tests of commands that read old revisions and write conditionally.
 import {
   type Compare,
   type Init,

@@ -71,7 +71,7 @@ describe("rows", () => {
 });
 
 describe("changes", () => {
-  it("a snapshot ends all tokens if it changes users or roles", async () => {
+  it("installing a snapshot invalidates all tokens only if its users or roles differ", async () => {
     const disable = vi.fn();
     await using follower = await StoreHarness.open({ tokens: { ...noTokenStore, disable } });
     await using leader = await StoreHarness.open();

@@ -131,7 +131,7 @@ describe("permissions", () => {
     const { store } = harness;
     const range = (): Range => ({ key: pick(KEYS), rangeEnd: pick(ENDS) });
 
-    /** Applies a change to both; they must agree on whether it is valid. */
+    /** Applies a change to the store and the model; they must agree on whether it is valid. */
     const change = (entry: Parameters<StoreHarness["apply"]>[0], isPossible: boolean, effect: () => void) => {
       const outcome = harness.apply(entry);
       expect(typeof outcome === "object", `${String(outcome)} of ${JSON.stringify(Object.keys(entry))}`).toBe(

@@ -110,7 +110,7 @@ describe("queued password checks", () => {
       expect(answered.count).toBe(40);
     }));
 
-  it("the queue is bounded: the newest job of the caller with the most jobs is refused", () =>
+  it("the queue is bounded: when it is full, jobs of the caller with the most jobs are refused", () =>
     withPasswords(async (passwords) => {
       const gone = new AbortController();
       const answered = flood(passwords, PASSWORD_JOBS_MAX + 100, (i) => `wrong ${i}`, gone.signal);

@@ -53,7 +53,7 @@ describe("simple tokens", () => {
     expect(who(token)).toBeDefined();
   });
 
-  it("tokens end with their user, and all tokens end when auth is disabled", () => {
+  it("forget() invalidates the tokens of one user, and disable() those of all users", () => {
     const { login, who, tokens } = open();
     const ann = login("ann", 1);
     const bob = login("bob", 2);
@@ -81,7 +81,7 @@ describe("simple tokens", () => {
     expect(tokens.size).toBe(10_001);
   });
 
-  it("invented tokens that wait do not make a valid one fail", async () => {
+  it("forged tokens that wait for a log entry do not make a valid one fail", async () => {
     const arrived = deferred<boolean>();
     const { who, tokens } = open({ waitForIndex: () => arrived.promise });
     for (let i = 0; i < 2000; i++) void who(`invented.${i}`);

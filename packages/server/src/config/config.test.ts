@@ -307,7 +307,7 @@ describe("buildConfig()", () => {
     ]);
   });
 
-  it("replaces 0.0.0.0 in advertised URLs with the machine's address", () => {
+  it("advertises the machine's address instead of the default URLs when listening on 0.0.0.0", () => {
     const settings = settle(
       parseArguments([
         "--listen-client-urls=http://0.0.0.0:2379",

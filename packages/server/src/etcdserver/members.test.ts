@@ -4,7 +4,7 @@ import { silentLogger } from "../lib/log.ts";
 import { Headers } from "./headers.ts";
 import { Members, type MembersDeps } from "./members.ts";
 
-/** Creates member 1, the leader of some voters, and a learner 4 that has `match` of 100 entries. */
+/** Creates the leader, member 1, with 100 log entries. Member 4 is a learner that has replicated `match` of them. */
 function setUp({ voters = 3, connected = 3, isStrict = true, match = 100 } = {}) {
   const changes: { readonly nodeId: bigint }[] = [];
   const members = new Members({
@@ -41,7 +41,7 @@ function setUp({ voters = 3, connected = 3, isStrict = true, match = 100 } = {})
   return { changes, members };
 }
 
-it("add() refuses a change while a voter is disconnected, unless the check is disabled", async () => {
+it("add() refuses a change while one of three voters is disconnected, unless the check is disabled", async () => {
   const request = { peerUrls: ["http://a:1"], isLearner: false };
   const { changes, members } = setUp({ connected: 2 });
   await expect(members.add(request, {})).rejects.toMatchObject({ kind: "Unhealthy" });
@@ -55,7 +55,7 @@ it("add() gives a learner and a voter with the same URLs different IDs", async (
   expect(changes[0]?.nodeId).not.toBe(changes[1]?.nodeId);
 });
 
-// As since etcd 3.5.30.
+// As in etcd 3.5.30 and later.
 it("add() accepts a member while one of five voters is disconnected", async () => {
   const { members } = setUp({ voters: 5, connected: 4 });
   await members.add({ peerUrls: ["http://a:1"], isLearner: false }, {});

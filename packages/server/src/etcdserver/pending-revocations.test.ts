@@ -4,7 +4,7 @@ import { Entry } from "../pb/raftpb.ts";
 import { PendingRevocations } from "./pending-revocations.ts";
 import { IndexWaiters } from "./waiters.ts";
 
-it("a revocation is pending from its commit until the last one of its lease is applied", () => {
+it("a lease has a pending revocation until all its committed revocations are applied", () => {
   const log: Entry[] = [Entry.create({ index: 1 })];
   const commit = (request: Partial<InternalRaftRequest>) =>
     log.push(Entry.create({ index: log.length + 1, data: InternalRaftRequest.encode(request) }));

@@ -47,7 +47,7 @@ function setUp() {
 
 const put = { put: { key: Buffer.from("a"), value: Buffer.from("b") } } as never;
 
-it("sets the revision right after the apply in the response header", async () => {
+it("the response header has the revision at which the request was applied", async () => {
   const { applied, proposals, proposed } = setUp();
   const answer = proposals.ask<{ header: unknown }>(put, {});
   const [proposal] = proposed as [Extract<Proposal, { kind: "entry" }>];
@@ -74,7 +74,7 @@ it("names the cause of a timeout only if raft had the request", async () => {
   expect(await Promise.all(outcomes)).toEqual(["TimeoutDueToLeaderFail", "ContextDeadlineExceeded"]);
 });
 
-it("refuses requests that are too large, or too many for apply", () => {
+it("refuses a request that is too large, or that arrives while apply lags too far behind", () => {
   const { proposals, proposed, raft } = setUp();
   const large = { put: { key: Buffer.from("a"), value: Buffer.alloc(1_000) } } as never;
   expect(() => proposals.ask(large, {})).toThrow("etcdserver: request is too large");
@@ -83,7 +83,7 @@ it("refuses requests that are too large, or too many for apply", () => {
   expect(proposed).toEqual([]);
 });
 
-it("a configuration change ends with its result, with its caller, or with a timeout", async () => {
+it("change() settles when the change is applied, when its caller cancels, or after the timeout", async () => {
   const { applied, clock, proposals, proposed } = setUp();
   const type = ConfChangeType.ConfChangeRemoveNode;
   const change = proposals.change({ type, nodeId: 4n, context: undefined }, {});

@@ -40,7 +40,7 @@ function setUp(options: { manualDisk?: boolean } = {}) {
     readonly done: Deferred;
   }[] = [];
   const applied: string[] = [];
-  /** While this is a list, applies are reported only when the test calls them. */
+  /** While `applies` is set, it collects the completion callbacks of apply for the test to call. */
   const slow: { applies?: (() => void)[] | undefined } = {};
   const reads: string[] = [];
   const dropped: number[] = [];
@@ -111,7 +111,7 @@ async function elect(set: ReturnType<typeof setUp>): Promise<{ readonly ended: P
   return { ended };
 }
 
-/** Mostly close to the log's current values, as an attacker would choose them. */
+/** Random messages whose terms and indexes are mostly close to the log's, as an attacker would choose them. */
 const anyPeerMessage: fc.Arbitrary<Message> = (() => {
   const ids = fc.constantFrom(0n, 1n, 2n, 3n, LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD);
   const counter = fc.oneof({ weight: 9, arbitrary: fc.nat(6) }, fc.constantFrom(1000, Number.MAX_SAFE_INTEGER - 3));
@@ -402,7 +402,7 @@ describe("RaftLoop", () => {
     expect(set.applied).toEqual([""]);
   });
 
-  it("ticks with the clock, only once after a pause", async () => {
+  it("hasTickedWithin() is false after a pause, until the loop ticks again", async () => {
     const set = setUp();
     await elect(set);
     expect(set.loop.hasTickedWithin(100)).toBe(true);

@@ -96,7 +96,7 @@ describe("ReadIndex", () => {
     expect(await waiting).toBe("Timeout");
   });
 
-  it("ignores the response to an older request", async () => {
+  it("a read succeeds after a late response to an older request", async () => {
     const { clock, requests, reads, answer, applied, outcome } = setUp();
     applied.reach(10);
     const old = outcome(reads.wait());

@@ -32,7 +32,7 @@ function setUp() {
 const request = RangeRequest.create({ key: Buffer.from("a") });
 const nothing = { revision: 9, pairs: 0, count: 0, pieces: [] };
 
-it("range() waits for the agreement of the members, unless it is serializable", async () => {
+it("range() waits for the read index, unless it is serializable", async () => {
   const { agreed, found, reads } = setUp();
   found.resolve(nothing);
   let isAnswered = false;

@@ -6,7 +6,7 @@ import { type SnapshotDisk, Snapshotter, type SnapshotterDeps } from "./snapshot
 
 const FOLLOWER = 2n;
 
-/** Creates a snapshotter for every 10 entries that keeps 5 of them, and the list of indexes it compacts to. */
+/** Creates a snapshotter that takes a snapshot every 10 entries and keeps 5. Records the indexes it compacts to. */
 function setUp() {
   const clock = new VirtualClock();
   const progress = new Map([[FOLLOWER, { match: 0 }]]);

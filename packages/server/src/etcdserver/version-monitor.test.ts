@@ -5,7 +5,7 @@ import { silentLogger } from "../lib/log.ts";
 import { Headers } from "./headers.ts";
 import { VersionMonitor, type VersionMonitorDeps } from "./version-monitor.ts";
 
-/** Creates the leader, member 1, of two; the other one runs `other`. */
+/** Creates the monitor of the leader in a cluster of two; the other member runs version `other`. */
 function setUp({ current, other = "3.5.9" }: { readonly current?: string; readonly other?: string }) {
   const proposed: unknown[] = [];
   const cluster = {

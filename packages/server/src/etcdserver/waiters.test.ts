@@ -72,7 +72,7 @@ describe("PendingRequests", () => {
     expect(pending.size).toBe(0);
   });
 
-  it("keeps distant numbers apart in any order of removal, also when they wrap around", () => {
+  it("tracks sparse request numbers in any order of removal, also when they wrap around", () => {
     fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 500 }),
@@ -134,7 +134,7 @@ describe("IndexWaiters", () => {
     expect(waiters.reached).toBe(2);
   });
 
-  it("removes waiters that gave up", async () => {
+  it("rejects a waiter whose signal is aborted, and keeps the others", async () => {
     const waiters = new IndexWaiters();
     const gaveUp = new AbortController();
     const waiting = waiters.wait(5, gaveUp.signal);

@@ -122,7 +122,7 @@ describe("lessor", () => {
     expect(actual).toBe(text);
   });
 
-  it("promote() limits a thousand leases that expire together to 750 per second", () => {
+  it("promote() spreads 2000 leases with the same deadline so that at most 1000 expire per second", () => {
     const { lessor, tx, clock } = setUp();
     for (let id = 1n; id <= 2000n; id++) lessor.grant(tx, { id, ttlSeconds: 10 });
     lessor.promote(0);
@@ -139,7 +139,7 @@ describe("lessor", () => {
     expect(Math.max(...perSecond)).toBeLessThanOrEqual(1000);
   });
 
-  it("takeExpired() returns at most a thousand leases per second, each within 100 ms of its deadline", () => {
+  it("takeExpired() returns at most a thousand leases per second, in scans at most 100 ms apart", () => {
     const { lessor, tx, clock } = setUp();
     lessor.promote(0);
     for (let id = 1n; id <= 1200n; id++) lessor.grant(tx, { id, ttlSeconds: 5 });

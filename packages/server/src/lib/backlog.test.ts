@@ -30,7 +30,7 @@ it("a connection with many waiting streams gets no more turns in the backlog tha
   expect(order.join("")).toBe("abaa");
 });
 
-it("the input gate is closed from the end of the input's time until the next turn", async () => {
+it("the input gate defers input to the next turn once INPUT_TURN_MS has passed", async () => {
   let nowMs = 100;
   const clock = { monotonicMs: () => nowMs } as Clock;
   const gate = new InputGate(clock, new Backlog(clock));

@@ -30,7 +30,7 @@ it("the scheduler runs short work at once up to a budget, and long work one slic
   expect(done.join("")).toBe("aaaaaaaa|b|c|defghb|c|hb|c|hh");
 });
 
-it("long work that begins later leaves the current turn alone", async () => {
+it("work wrapped in laterSlices() does not start in the current turn, and runs one slice per turn", async () => {
   const clock = new VirtualClock();
   const refuse = () => new Error("too much");
   const scheduler = new Scheduler({ clock, pause: yieldToEventLoop, refuse, waitingMax: 9, waitingPerClientMax: 9 });

@@ -64,7 +64,7 @@ describe("checks of requests", () => {
     expect(check(txn([...many(63, "k"), nested(many(65, "n"))]))).toThrow(new EtcdError("TooManyOps"));
   });
 
-  it("refuse two writes of a key on one path, in etcd's order", () => {
+  it("refuse two writes of a key on one execution path, with etcd's order-dependent check", () => {
     const duplicate = new EtcdError("DuplicateKey");
     expect(check(txn([put("a"), put("a")]))).toThrow(duplicate);
     expect(check(txn([put("b"), del("a", "c")]))).toThrow(duplicate);
@@ -81,7 +81,7 @@ describe("checks of requests", () => {
     // As in etcd, this check compares the end "\0" (all keys from b on) like any other key, and so finds no overlap
     // with k.
     expect(check(txn([put("k"), del("b", "\0")]))).not.toThrow();
-    // But a put that keeps the deleted value or lease is refused. On etcd's own members, it causes a crash.
+    // But a put that keeps the deleted value or lease is refused. Such a put crashes etcd.
     for (const kept of [{ ignoreValue: true }, { ignoreLease: true }]) {
       const keep: RequestOp = {
         request: { kind: "requestPut", value: PutRequest.create({ key: bytes("k"), ...kept }) },

@@ -23,7 +23,7 @@ it("a range with a limit reads only the pairs that it returns, however many keys
   expect(peek).toHaveBeenCalledTimes(1);
 });
 
-it("a count over the history of huge keys ends its slices by their bytes", async () => {
+it("a count over the history of huge keys limits each slice by bytes", async () => {
   await using harness = await Harness.open();
   putKeys(harness, 20, "\0".repeat(1_000_000));
   const all = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
@@ -58,7 +58,7 @@ it("reads and hashes wait until the long keys of a received snapshot are loaded"
   expect([last.count, all.count, hashed.hash]).toEqual([1, 2000, hash]);
 });
 
-it("a compaction removes the superseded revisions of long keys from the list in the backend", async () => {
+it("a compaction removes the superseded revisions of long keys from the table `past`", async () => {
   await using harness = await Harness.open();
   putKeys(harness, 3);
   putKeys(harness, 2);

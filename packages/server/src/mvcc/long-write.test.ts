@@ -32,7 +32,7 @@ async function passTurns(harness: Harness): Promise<void> {
   }
 }
 
-it("reads of unchanged keys are served during a long write, and all others see its result", async () => {
+it("reads of keys not changed yet are served during a long write, and all others see its result", async () => {
   await using harness = await filled();
   const finish = beginDeletion(harness);
   const read = (request: Partial<RangeRequest>) => harness.range(RangeRequest.create(request));

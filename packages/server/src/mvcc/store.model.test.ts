@@ -60,7 +60,7 @@ const rangeEnd = fc.oneof(
 );
 const value = fc.constantFrom("", "v", "w", "value".repeat(100)) as fc.Arbitrary<KeyString>;
 const lease = fc.constantFrom(...LEASES);
-/** Position in history: 0 is the oldest readable revision, 1 the current one; rarely outside of both. */
+/** Position in history: 0 is the oldest readable revision, 1 the current one. Sometimes a future or compacted one. */
 const place = fc.oneof(
   { weight: 2, arbitrary: fc.constant("now" as const) },
   { weight: 3, arbitrary: fc.double({ min: 0, max: 1, noNaN: true }) },
@@ -373,7 +373,7 @@ class Run {
     try {
       response = harness.apply((tx) => harness.store.txn(tx, request, true));
     } catch (error) {
-      // The value or lease of a missing key should be kept: the whole transaction is refused.
+      // A put asked to keep the value or lease of a missing key, so the whole transaction is refused.
       expect(error).toEqual(new EtcdError("KeyNotFound"));
       expect({ current: harness.store.currentRevision, keys: rows(harness, "key") }).toEqual(before);
       return;
@@ -610,7 +610,7 @@ function stored_(row: ModelRow): [Uint8Array, Uint8Array] {
   return [revisionKey(row.main, row.sub), stored];
 }
 
-/** Returns whether a delete "from a key on" hides a duplicate write from etcd's check; this is tested separately. */
+/** Returns whether etcd's check might miss a duplicate write: any open-ended delete, or both a delete and a put. */
 function hasHiddenOverlap(request: TxnRequest): boolean {
   const operations = [...request.success, ...request.failure].flatMap(function flat(operation): RequestOp[] {
     if (operation.request?.kind !== "requestTxn") return [operation];

@@ -181,7 +181,7 @@ describe("put()", () => {
 });
 
 describe("txn()", () => {
-  it("shows each range the writes before it, and sets the revision at that point in the header", async () => {
+  it("lets each range see the writes before it, and sets its header to the revision at that point", async () => {
     await using harness = await Harness.open();
     put(harness, "a", "1");
     const { responses, header, succeeded } = txn(harness, [
@@ -274,7 +274,7 @@ describe("txn()", () => {
     expect(harness.store.currentRevision).toBe(1);
   });
 
-  it("evaluates all levels on the state before it, and comparisons of ranges on all their keys", async () => {
+  it("evaluates nested comparisons on the initial state, and comparisons of ranges on all their keys", async () => {
     await using harness = await Harness.open();
     put(harness, "a", "1");
     put(harness, "b", "1");
@@ -291,7 +291,7 @@ describe("txn()", () => {
     expect(holds(compare({ ...missing, target: CompareTarget.Value }))).toBe(false);
     // The API refuses this, but it must be applied if it is in the log.
     expect(holds(compare({ target: CompareTarget.Create }))).toBe(true);
-    // Unknown numbers from other programs: an unknown result is true, an unknown target means equal.
+    // Unknown enum values from other programs: an unknown result is true, an unknown target means equal.
     expect(holds(compare({ key: bytes("a"), result: 9 as 0 }))).toBe(true);
     expect(holds(compare({ key: bytes("a"), target: 9 as 0 }))).toBe(true);
     const nested = TxnRequest.create({
@@ -376,7 +376,7 @@ describe("compact()", () => {
     expect(readCompactRevisions(harness.backend)).toEqual({ scheduled: 9, finished: 9 });
   });
 
-  it("measures its only batch", async () => {
+  it("records one duration sample for a compaction of one batch", async () => {
     await using harness = await Harness.open();
     for (const value of ["1", "2"]) put(harness, "a", value);
     await harness.write((tx) => harness.store.compact(tx, 3)).done;
@@ -409,7 +409,7 @@ describe("the store's hash", () => {
     await done;
   });
 
-  it("does not include the log position", async () => {
+  it("does not include the consistent index", async () => {
     await using harness = await Harness.open();
     put(harness, "a");
     const { hash, revision } = await harness.store.hash();
@@ -441,7 +441,7 @@ describe("watching", () => {
     }
   });
 
-  it("gives the events of a transaction in one piece to a watcher of all, and separately to others", async () => {
+  it("gives a transaction's events in one piece to a watcher that matches all, and separately to others", async () => {
     await using harness = await Harness.open();
     put(harness, "b", "before");
     put(harness, "d", "before");
@@ -647,7 +647,7 @@ describe("watching", () => {
     expect(harness.store.watch.stats).toMatchObject({ streams: 0, watchers: 0, pendingEvents: 0 });
   });
 
-  it("catches up with its own timer", async () => {
+  it("syncs an unsynced watcher when the hub's timer fires", async () => {
     await using harness = await Harness.open();
     for (let i = 0; i < 3000; i++) put(harness, "k", String(i));
     const stream = harness.store.watch.newStream();

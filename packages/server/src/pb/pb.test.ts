@@ -62,7 +62,7 @@ describe("internal records", () => {
     },
   );
 
-  it("an InternalRaftRequest does not decode as a v2 request", () => {
+  it("an InternalRaftRequest can carry a v2 request", () => {
     const bytes = etcdserverpb.InternalRaftRequest.encode({ header: { id: 1n }, v2: { id: 5n, method: "PUT" } });
     expect(etcdserverpb.InternalRaftRequest.decode(bytes).v2?.method).toBe("PUT");
   });

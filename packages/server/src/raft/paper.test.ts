@@ -454,8 +454,8 @@ describe("thesis 6.2 A leader without contact to a quorum steps down", () => {
     return members;
   };
   /**
-   * Returns how many ticks a leader lasts after its last contact with all others, `after` ticks into an election
-   * timeout.
+   * Cuts the leader off from all others `after` ticks into an election timeout, and returns the number of ticks until
+   * it steps down.
    */
   const lasts = (members: readonly Member[], after: number): number => {
     const leader = members[0] as Member;
@@ -479,7 +479,7 @@ describe("thesis 6.2 A leader without contact to a quorum steps down", () => {
     expect(lasts(ledCluster(3, false), 1)).toBe(2 * electionTicks - 1);
   });
 
-  test("one response of two is enough, and a new member has a full timeout to respond", () => {
+  test("a response from one of two followers is enough, and a new member has a full timeout to respond", () => {
     const members = ledCluster(3, true);
     const [leader, second, third] = members as [Member, Member, Member];
     const { electionTicks } = leader.core;

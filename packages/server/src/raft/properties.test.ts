@@ -135,7 +135,7 @@ describe("sizes", () => {
 });
 
 describe("the log", () => {
-  /** The model is the list of terms of the entries 1, 2, ... */
+  /** Actions on the log and on its model, a plain array of the entries 1, 2, ... */
   const action = fc.oneof(
     fc.record({ kind: fc.constant("append" as const), back: fc.nat(5), count: fc.nat(4) }),
     fc.record({ kind: fc.constant("persist" as const) }),
@@ -248,7 +248,7 @@ describe("MemoryStorage", () => {
     expect(before.map(({ term }) => term)).toEqual([4, 5]);
   });
 
-  test("refuses snapshots that are older than its own", () => {
+  test("refuses snapshots that are not newer than its own", () => {
     const storage = filled();
     const snapshot = storage.createSnapshot(4, { ...emptyConfState(), voters: [1n] }, undefined);
     expect(snapshot.metadata).toEqual({ index: 4, term: 4, confState: { ...emptyConfState(), voters: [1n] } });

@@ -83,7 +83,7 @@ describe("a request over HTTP/2 that is not gRPC", () => {
     expect(String((await ask({})).body)).toBe("well");
   });
 
-  it("notifies the handler when the client disconnects", async () => {
+  it("notifies the handler when the client cancels the stream", async () => {
     const gone = new Promise((resolve) => {
       handler = (request, response) => {
         response.flushHeaders();

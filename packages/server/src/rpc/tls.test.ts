@@ -42,7 +42,7 @@ async function makeAuthority(): Promise<void> {
   });
 }
 
-/** `cn`: several CNs are separated by `+`. */
+/** Issues a certificate. `cn` may hold several CNs, separated by `+`. */
 async function issue(cn: string, serialNumber: string, host: string): Promise<Issued> {
   const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
   const imported = await webcrypto.subtle.importKey(
@@ -105,7 +105,7 @@ const base: TlsListenSettings = {
   maxVersion: "",
 };
 
-/** Serves a port that answers with how it was reached; `warned` resolves with its first log line. */
+/** Starts a listener whose responses say whether TLS was used; `warned` resolves with its first warning. */
 async function serveWith(change: Partial<TlsListenSettings>, alsoPlain = false) {
   const warned = deferred<LogFields>();
   const logger: Logger = {
@@ -283,7 +283,7 @@ describe("createTlsAcceptor()", () => {
     [{ allowedHostnames: ["bob.example"] }, "failed"],
     [{ allowedCns: ["alice"] }, "secure"],
     [{ allowedCns: ["bob"] }, "failed"],
-  ])("with %j, alice is %s", async (change, expected) => {
+  ])("with %j, alice's request has the result %s", async (change, expected) => {
     const { port } = await serveWith({ trustedCaFile: file("ca.pem"), ...change });
     expect(await get(port, alice)).toBe(expected);
   });

@@ -297,7 +297,7 @@ describe.each(TRANSPORTS)("transport %s", (name, create) => {
       expect(await error).toMatchObject({ code: 14, details: "etcdserver: no leader" });
     });
 
-    it("abort their signal when the caller disconnects", async () => {
+    it("abort their signal when the caller cancels", async () => {
       lastSignal = deferred();
       const call = open();
       call.on("error", () => {});
@@ -449,7 +449,7 @@ describe.each(TRANSPORTS)("transport %s", (name, create) => {
     port.destroy();
   });
 
-  it("every call ends exactly once", () => {
+  it("the ended hook runs once for the refused call and once for the failed stream", () => {
     expect(ended.filter((text) => text === "etcdserver: rpc not supported for learner").length).toBe(1);
     expect(ended.filter((text) => text === "etcdserver: no leader").length).toBe(1);
   });

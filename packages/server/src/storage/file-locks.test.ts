@@ -2,7 +2,7 @@ import { describe, expect, it } from "vitest";
 import { parseProcLocks } from "./file-locks.ts";
 
 describe("parseProcLocks()", () => {
-  it("returns the write locks on whole files by device and inode", () => {
+  it("returns the held flock and OFD write locks by device and inode", () => {
     const table = [
       "1: OFDLCK ADVISORY  WRITE -1 fe:00:2146967 0 EOF",
       "2: FLOCK  ADVISORY  WRITE 15668 fe:00:2146965 0 EOF",

@@ -121,7 +121,7 @@ describe("lockDataDir()", () => {
     expect(fs.readdirSync(dir)).toEqual([]);
   });
 
-  it("gives the lock to one of many processes that start together after a kill, each in its own network namespace", async () => {
+  it("gives the lock to one of many processes racing after a kill, in network namespaces if possible", async () => {
     const prefix = commandInNamespace("net");
     const contenders = await Promise.all(Array.from({ length: 6 }, () => contender(prefix)));
     for (let round = 0; round < 6; round++) {

@@ -104,7 +104,7 @@ describe("the msgapp stream", () => {
     expect(decodeAll(new MsgAppDecoder(LOCAL, REMOTE), bytes)).toEqual([first, second, third].map(again));
   });
 
-  it("an append has the same bytes whether large data is copied or not", () => {
+  it("appends with large entries round-trip, and the encoder does not copy the data", () => {
     const data = "d".repeat(40_000);
     const messages = [1, 2, 3].map((n) =>
       app({ term: 1, logTerm: 1, index: 2 * n, commit: n, entries: [entry(1, 2 * n + 1, data), entry(1, 2 * n + 2)] }),

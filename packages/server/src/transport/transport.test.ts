@@ -165,9 +165,9 @@ function ask(url: string, options: http.RequestOptions & { body?: Uint8Array | s
       response.setEncoding("utf8");
       response.on("data", (piece) => {
         text += piece;
-        // A stream never ends, so resolve with its headers.
       });
       response.on("end", () => resolve({ status: response.statusCode ?? 0, headers: response.headers, text }));
+      // A stream never ends, so resolve with its headers.
       if (response.statusCode === 200 && url.includes("/raft/stream/")) {
         resolve({ status: 200, headers: response.headers, text: "" });
         request.destroy();
@@ -209,7 +209,7 @@ describe("two transports", () => {
     expect(b.received[0]?.entries[0]?.data?.length).toBe(5_000_000);
   });
 
-  it("two transports reconnect after all connections were lost, and report possibly lost messages", async () => {
+  it("two transports reconnect after all connections were lost", async () => {
     const [a, b] = await pair();
     await until(
       "streams",
@@ -633,7 +633,7 @@ describe.skipIf(!realBin)("with a real etcd (ETCD_REAL_BIN)", () => {
     const asked = await new PeerClient({ timeoutMs: 2000 }).members([peer]);
     const realId = asked?.members[0]?.id as bigint;
 
-    // A member of this project: raft in memory behind the transport.
+    // The second member is a raft node with in-memory storage, connected through the transport under test.
     const mine = await Endpoint.open();
     const added = await etcdctl("member", "add", "ours", "--learner", `--peer-urls=${mine.url}`);
     const id = BigInt(`0x${/Member ([0-9a-f]+) added/.exec(added)?.[1]}`);
@@ -762,7 +762,7 @@ describe.skipIf(!realBin)("with a real etcd (ETCD_REAL_BIN)", () => {
     node.transferLeadership(realId);
     pump();
     await until("leadership given back", () => node.status().state !== "leader");
-    // The removal is refused until it has been connected to every member for some time.
+    // The real etcd refuses the removal until it has been connected to every member for some time.
     await until("removed", async () => (await etcdctl("member", "remove", hexId(id))).includes("removed from cluster"));
     await until("told of the removal", () => isRemoved);
     expect(

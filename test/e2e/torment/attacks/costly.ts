@@ -1,4 +1,4 @@
-/** Small valid requests that are expensive for the member; half of the callers do not wait for the response. */
+/** Requests that are expensive for the member; about half of the unary gRPC callers do not wait for the response. */
 import { PutRequest, RangeRequest, TxnRequest, WatchRequest } from "@etcd-ts/client/wire";
 import { framed } from "../../harness/raw-grpc.ts";
 import { answered, type Attack, type Attacker, endOf, HOSTILE_PREFIX, stored } from "../attacker.ts";

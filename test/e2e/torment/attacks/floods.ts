@@ -1,4 +1,4 @@
-/** Thousands of valid requests at once, on many connections or streams, whose responses are read late or never. */
+/** Thousands of valid requests at once, on many connections or streams, whose responses are never read. */
 import {
   LeaseKeepAliveRequest,
   LeaseTimeToLiveRequest,

@@ -1,4 +1,4 @@
-/** TLS handshakes that are incomplete, damaged or resumed, and floods of silent connections. */
+/** TLS handshakes that are incomplete or damaged, and floods of silent connections. */
 import { Duplex } from "node:stream";
 import tls from "node:tls";
 import { type Attack, type Attacker, endOf } from "../attacker.ts";

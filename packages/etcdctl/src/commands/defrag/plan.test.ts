@@ -16,7 +16,7 @@ function unevenCluster(): Answers {
   };
 }
 
-test("defrag --when takes only members to which the rule applies, the leader last", async () => {
+test("defrag --when defragments only members to which the rule applies, the leader last", async () => {
   const { exit, out, calls } = await etcdctl(defrag("--when", "free > 50%"), { answers: unevenCluster() });
   expect([exit, changes(calls)]).toEqual([0, ["Defragment 2", "Defragment 0"]]);
   expect(out).toContain("1.0 MB     0 B     0%          no  http://127.0.0.1:2\n");

@@ -97,7 +97,7 @@ test("pageText() shows the next command of each of several similar findings", ()
   expect(pageText(examined(), findings, noColors).match(/promote ./g)).toEqual(["promote a", "promote b"]);
 });
 
-test("doctor refuses arguments and an empty interval", async () => {
+test("doctor refuses arguments and a zero interval", async () => {
   expect((await doctor(["now"])).exit).toBe(128);
   expect((await doctor(["--interval=0s"])).exit).toBe(128);
 });

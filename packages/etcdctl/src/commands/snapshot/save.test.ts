@@ -49,10 +49,10 @@ test("snapshot save --compress leaves no file after a failure", async () => {
   expect(fs.readdirSync(folder)).toEqual([]);
 });
 
-test.skipIf(process.platform === "win32")("snapshot save replaces nothing but regular files", async () => {
+test.skipIf(process.platform === "win32")("snapshot save replaces only regular files and links to them", async () => {
   const pipe = path.join(folder, "pipe");
   expect(spawnSync("mkfifo", [pipe]).status).toBe(0);
-  // As /dev/stdout, if standard output is redirected to a file.
+  // Like /dev/stdout when standard output is redirected to a file.
   const redirected = path.join(folder, "stdout");
   const output = fs.openSync(path.join(folder, "out"), "w");
   fs.symlinkSync(`/proc/self/fd/${output}`, redirected);

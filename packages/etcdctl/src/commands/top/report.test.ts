@@ -27,13 +27,13 @@ test("reportOf() computes rates from the last two samples, and sums them over th
   expect(members.map(({ requestsPerSecond }) => requestsPerSecond)).toEqual([11, 1]);
 });
 
-test("reportOf() knows no rates after one sample", () => {
+test("reportOf() reports no rates after one sample", () => {
   const { methods, members } = reportOf([member(1n, "a", { samples: [sample(0)] })]);
   expect(methods).toBeUndefined();
   expect(members[0]?.requestsPerSecond).toBeUndefined();
 });
 
-test("reportOf() takes latencies of all samples, or since the member's start if there are none", () => {
+test("reportOf() computes recent latencies, or those since the member's start if there are no recent ones", () => {
   const samples = [
     sample(0, { fsync: durations(0, 0, 50), commit: durations(0, 100, 0) }),
     sample(1_000, { fsync: durations(0, 0, 50), commit: durations(0, 100, 0) }),

@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
 import { etcdctl, header, kv, watchResponse } from "../../testing/harness.ts";
 
-/** Serves a metrics page with counters that grow by each request. */
+/** Serves a metrics page with counters that grow with each request. */
 async function metricsServer() {
   let requests = 0;
   const server = http.createServer((_, response) => {

@@ -87,8 +87,8 @@ it("restore --all refuses wrong arguments and damaged snapshots, and creates not
   bytes[bytes.indexOf(Buffer.alloc(100, 50))] = 1;
   fs.writeFileSync(file, bytes);
   expect((await run([...restore, file, ...words])).err).toMatch(/^Error: expected sha256 .*\n$/);
-  // This folder is not from an interrupted run.
   writeSnapshot(file, 100);
+  // This folder is not from an interrupted run.
   fs.mkdirSync(path.join(folder, "new.restoring", "photos"), { recursive: true });
   expect((await run([...restore, file, ...words])).err).toMatch(/^Error: .*new\.restoring is in the way: remove it\n$/);
   expect(fs.readdirSync(folder).sort()).toEqual(["new.restoring", "s.db"]);

@@ -342,7 +342,7 @@ describe("the JSON gateway", () => {
     expect(sentBytes).toBe(created.length + WatchResponse.encode({ events: [{ kv: { key: bytes("a") } }] }).length);
   });
 
-  it("returns Internal for an exception in a handler, and logs it", async () => {
+  it("returns Internal for an exception in a handler", async () => {
     expect(await post("/v3/kv/txn", "{}")).toMatchObject({ status: 500, body: expect.stringContaining('"code":13') });
   });
 
@@ -427,7 +427,7 @@ describe("the JSON gateway over a WebSocket", () => {
     return { socket, next };
   };
 
-  it("carries streams, with one JSON message per request and response", async () => {
+  it("carries streams: a request may span messages, and each response is one message", async () => {
     const { socket, next } = await open("/v3/watch");
     for (let i = 0; i < 2; i++) {
       socket.send('{"create_request":{');

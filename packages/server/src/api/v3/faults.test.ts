@@ -1,4 +1,4 @@
-/** An exception in any handler ends its call with an error, and affects no other client. */
+/** An exception in any handler ends its call, and affects no other client. */
 import { createServer, request as httpRequest } from "node:http";
 import type { AddressInfo } from "node:net";
 import * as grpc from "@grpc/grpc-js";
@@ -109,7 +109,7 @@ describe.each([
       listener.destroy();
     });
 
-    it("ends each call with an error and leaves other streams open", async () => {
+    it("ends each call without revealing the exception, and leaves other streams open", async () => {
       // A client that waits during the whole test must still be connected at the end.
       const other = client.makeServerStreamRequest(Health.methods.watch.path, asIs, asIs, Buffer.alloc(0));
       const first = deferred<Buffer>();

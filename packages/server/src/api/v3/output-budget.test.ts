@@ -34,7 +34,7 @@ describe("OutputBudget", () => {
     expect(new Set(worked[1])).toEqual(new Set(["a", "b", "c"]));
   });
 
-  it("is renewed for a caller that comes when all others have finished", async () => {
+  it("is renewed for a caller that arrives after all others have finished", async () => {
     const budget = new OutputBudget(9);
     budget.pay(9);
     await budget.next();

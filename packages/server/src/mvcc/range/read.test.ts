@@ -82,7 +82,7 @@ async function countInTurns(harness: Harness, revision: number): Promise<{ count
   return { count, turns };
 }
 
-it("counts right after a start stop scanning once the blocks are counted", async () => {
+it("count requests sent right after a restart stop scanning once the blocks are counted", async () => {
   await using harness = await filled(9000, { countBlockKeys: 256 });
   await harness.restart();
   expect(harness.store.stats.keys).toBeUndefined();

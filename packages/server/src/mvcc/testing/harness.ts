@@ -81,7 +81,7 @@ export class Harness implements AsyncDisposable {
     return written.response;
   }
 
-  /** `revision`: that of the store when it was read. */
+  /** Reads a range. `revision` is the store's revision at the time of the read. */
   async range(request: RangeRequest, client: Client = {}): Promise<RangeResponse & { readonly revision: number }> {
     const answer = await this.store.reads.range(request, client);
     return { ...RangeResponse.decode(bytesOf(answer)), revision: answer.revision };

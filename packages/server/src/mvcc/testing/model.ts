@@ -130,7 +130,7 @@ export class Model {
     return { kvs, more, count: all.length };
   }
 
-  /** Returns the results of all executed operations in order; those of nested transactions are flattened. */
+  /** Runs a transaction. Returns the results of its executed ranges in order, including nested ones. */
   txn(request: TxnRequest): { succeeded: boolean; ranges: ModelRange[] } {
     const paths = new Map<TxnRequest, boolean>();
     const decide = (level: TxnRequest): void => {

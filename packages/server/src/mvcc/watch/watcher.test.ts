@@ -205,7 +205,7 @@ describe("a watcher's states", () => {
     const early = setting.stream.create({ ...all, startRevision: deletion });
     const gone = setting.stream.create({ ...all, startRevision: deletion });
     store.watch.catchUpSlice(0);
-    // Changes between two slices affect neither the events nor the watchers of the current one.
+    // Changes between two slices add neither events nor watchers to the read in progress.
     setting.stream.cancel(gone);
     const late = setting.stream.create({ ...all, startRevision: deletion });
     setting.put(KEY);

@@ -30,7 +30,7 @@ describe("RangeCache", () => {
     expect(cache.size).toBe(0);
   });
 
-  it("forgets the reads that a write concerns, except those at a given revision", () => {
+  it("invalidates the reads that a write overlaps, except those at a given revision", () => {
     const reads = {
       key: read("b"),
       range: read("a", { rangeEnd: bytes("c") }),
@@ -56,7 +56,7 @@ describe("RangeCache", () => {
     expect(cache.get(read("a"))).toBeUndefined();
   });
 
-  it("does not return an old response, which its user may no longer read", () => {
+  it("does not return an expired response, as its user may have lost the permission", () => {
     const clock = new VirtualClock();
     const cache = new RangeCache(clock);
     cache.add(read("a"), "", response("x"), 5);

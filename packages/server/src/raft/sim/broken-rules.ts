@@ -14,9 +14,7 @@ import { runSeed, type SimulationResult } from "./simulation.ts";
 /** Short runs with many faults; the default plan. */
 const STORM: Partial<Plan> = { faultyMs: 8000, faultEveryMs: 250, proposeEveryMs: 100, snapshotEvery: 50 };
 
-/**
- * One entry per message, one message at a time, and slow disks, so that entries appended together arrive separately.
- */
+/** One entry per message and one message at a time, so that entries appended together arrive separately. */
 const PIECEMEAL: Plan["raft"] = {
   messageBytesMax: 0,
   inflightMessagesMax: 1,
@@ -26,7 +24,7 @@ const PIECEMEAL: Plan["raft"] = {
 
 export interface BrokenRule {
   readonly name: string;
-  /** Plan for which this rule matters most. Default: {@link STORM}. */
+  /** Overrides parts of {@link STORM}, to create the conditions in which this rule matters most. */
   readonly plan?: Partial<Plan>;
   readonly sabotage: Sabotage;
   /** One of the seeds from 1 to this number must detect the violation. */

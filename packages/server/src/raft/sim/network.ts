@@ -23,7 +23,7 @@ export class Network {
     oracle.sent(m);
     const sender = this.#nodes.get(m.from);
     const isLost = this.#cut.has(`${m.from}>${m.to}`) || (!isQuiet && this.#world.chance(plan.lossRate));
-    // Delivery must be reported for a snapshot, and may be reported for other messages.
+    // The outcome of sending a snapshot must be reported; the loss of any message may be reported.
     let hasArrived = false;
     if (m.type === MessageType.MsgSnap && sender?.isAlive) {
       m.snapshot = sender.freshSnapshot();

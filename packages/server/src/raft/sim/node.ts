@@ -38,7 +38,7 @@ function mix(digest: number, entry: Entry): number {
   return hash >>> 0;
 }
 
-/** Returns the content of a snapshot. */
+/** Encodes the state machine's hash as the data of a snapshot. */
 export function encodeDigest(digest: number): Uint8Array {
   const data = new Uint8Array(4);
   new DataView(data.buffer).setUint32(0, digest);
@@ -66,7 +66,7 @@ export class SimNode {
   /** Duration of one tick of this node's clock. */
   readonly #tickMs: number;
   #storage!: MemoryStorage;
-  /** Number of starts and crashes: callbacks of an earlier life must not reach a later one. */
+  /** Number of starts and crashes: callbacks scheduled before a crash must not run after it. */
   #life = 0;
   /** Without asynchronous writes: a Ready is being handled. */
   #isBusy = false;
@@ -124,7 +124,7 @@ export class SimNode {
     this.#world.oracle.hardStateIsDurable(this.id, this.disk.hardState);
   }
 
-  /** Schedules a callback for the current life. If the node is paused then, the callback waits until it resumes. */
+  /** Schedules a callback, which is dropped if the node crashes first, and delayed while the node is paused. */
   later(delayMs: number, run: () => void): void {
     const { queue } = this.#world;
     const life = this.#life;

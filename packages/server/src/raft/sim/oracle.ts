@@ -13,7 +13,7 @@
  *  - a leader appends a configuration change only after it has applied all earlier ones, and no node campaigns while it
  *    has a committed but unapplied one.
  *
- * The oracle never changes any state. As it remembers the history, it only needs to check the node that acted last.
+ * The oracle never changes a node. As it remembers the history, it only needs to check the node that acted last.
  */
 import { equalBytes, EMPTY_BYTES, hexId } from "../../lib/bytes.ts";
 import { type ConfState, type Entry, EntryType, type HardState, type Message, MessageType } from "../../pb/raftpb.ts";

@@ -2,7 +2,7 @@
 import type { Random } from "../../lib/random.ts";
 import type { RaftConfig } from "../types.ts";
 
-/** Faults, repeated according to their frequency. */
+/** Kinds of faults; one that is listed several times is picked more often. */
 const FAULTS = [
   "crash",
   "crash",

@@ -20,7 +20,7 @@ import { World, type WorldOptions } from "./world.ts";
 const NODES_MAX = 9;
 /** Length of the quiet period, in which the members must converge. */
 const QUIET_MS = 20_000;
-/** Last part of the quiet period, without new requests, so that all members can catch up. */
+/** Additional time after QUIET_MS, without new requests, so that all members can catch up. */
 const LAST_MS = 5_000;
 
 export interface SimulationOptions extends WorldOptions {
@@ -32,7 +32,7 @@ export interface SimulationOptions extends WorldOptions {
 export interface SimulationResult {
   readonly virtualMs: number;
   readonly events: number;
-  /** Number of entries on which all members agreed. */
+  /** The highest index that any node has committed. */
   readonly committed: number;
   /**
    * The cluster cannot make progress, and Raft provides no way out. Either no leader can be elected: a removed node's
@@ -260,7 +260,7 @@ class Simulation {
     });
   }
 
-  /** Makes several nodes campaign at once, and crashes one of them meanwhile. */
+  /** Makes about half of the running nodes campaign at once, and crashes `node` shortly afterwards. */
   #rivalry(node: SimNode): void {
     for (const one of this.#alive()) {
       if (!this.#world.chance(0.5)) continue;

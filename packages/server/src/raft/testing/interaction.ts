@@ -56,7 +56,7 @@ class Output {
   }
 }
 
-/** Storage that returns the newest snapshot of the state machine, even if the log was compacted further. */
+/** Storage that always returns the newest snapshot of the state machine, regardless of log compaction. */
 class HistoryStorage extends MemoryStorage {
   history: Snapshot[] = [];
 

@@ -85,7 +85,7 @@ const OK = ["grpc-status", "0"];
 const headers = (streamId: number, flags = 5) => frame(FrameType.Headers, flags, streamId, REQUEST);
 const turn = () => new Promise((resolve) => setImmediate(resolve));
 
-// The gate reads the real clock.
+// The input gate reads the real clock, so it is mocked to keep the tests deterministic.
 const isTurnFull = vi.spyOn(inputGate, "isTurnFull");
 beforeEach(() => void isTurnFull.mockReturnValue(false));
 
@@ -154,11 +154,11 @@ describe("a connection ends with GOAWAY", () => {
   });
 
   const endings: [string, Buffer[], number][] = [
-    ["that is no HTTP/2", [Buffer.from("GET / HTTP/1.1\r\nhost: x\r\n\r\n")], ErrorCode.ProtocolError],
-    ["whose first frame is not SETTINGS", [PREFACE, headers(1)], ErrorCode.ProtocolError],
+    ["if the input is not HTTP/2", [Buffer.from("GET / HTTP/1.1\r\nhost: x\r\n\r\n")], ErrorCode.ProtocolError],
+    ["if the first frame is not SETTINGS", [PREFACE, headers(1)], ErrorCode.ProtocolError],
     ["with a frame too large", [PREFACE, SETTINGS, frame(0, 0, 1, Buffer.alloc(16_385))], ErrorCode.FrameSizeError],
     ["with HEADERS on an even stream", [PREFACE, SETTINGS, headers(2)], ErrorCode.ProtocolError],
-    ["with a stream number that goes back", [PREFACE, SETTINGS, headers(5), headers(3)], ErrorCode.StreamClosed],
+    ["with a decreasing stream ID", [PREFACE, SETTINGS, headers(5), headers(3)], ErrorCode.StreamClosed],
     ["with DATA on an idle stream", [PREFACE, SETTINGS, frame(0, 0, 1, Buffer.of(1))], ErrorCode.ProtocolError],
     ["with a push", [PREFACE, SETTINGS, frame(FrameType.PushPromise, 0, 1)], ErrorCode.ProtocolError],
     [
@@ -411,7 +411,7 @@ describe("a connection", () => {
     expect(isClosed()).toBe(true);
   });
 
-  it("survives mutated frames: no exception, and no stream outlives the connection", async () => {
+  it("survives mutated frames: no uncaught exception, and no stream outlives the connection", async () => {
     const random = new SeededRandom(7);
     for (let round = 0; round < 400; round++) {
       const opened: ServerStream[] = [];

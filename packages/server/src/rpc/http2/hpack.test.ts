@@ -16,7 +16,7 @@ function huffmanEncode(text: string): Buffer {
 }
 
 describe("Huffman code", () => {
-  it("matches RFC 7541's examples (C.4.1, C.6.1)", () => {
+  it("matches RFC 7541's examples (C.4.1, C.4.2, C.6.1)", () => {
     const examples: [string, string][] = [
       ["www.example.com", "f1e3c2e5f23a6ba0ab90f4ff"],
       ["no-cache", "a8eb10649cbf"],

@@ -312,7 +312,7 @@ describe("backend", () => {
     await backend.close();
   });
 
-  it("always returns committed rows, while batches are being committed", async () => {
+  it("always returns the newest writes while batches are being committed", async () => {
     const folder = temporaryFolder();
     const backend = await openBackend(options(folder, { batchOperationsMax: 50, batchIntervalMs: 1 }));
     const key = (n: number) => Buffer.from(String(n).padStart(8, "0"));
@@ -448,7 +448,7 @@ describe("backend", () => {
     await expect(backend.close()).rejects.toThrow("No space left on device");
   });
 
-  it("pressure() returns a promise while the writer lags far behind, and resolves it when it has caught up", async () => {
+  it("a writer that awaits pressure() finishes, and no backpressure remains after flush()", async () => {
     const folder = temporaryFolder();
     const backend = await openBackend(options(folder, { clock: new VirtualClock() }));
     const value = Buffer.alloc(1024 * 1024);
@@ -622,7 +622,7 @@ describe("backend", () => {
       const backend = await openBackend(options(folder));
       const last = Number(text(backend.get("meta", utf8Bytes("consistent_index"))) ?? "0");
       expect(last).toBeGreaterThanOrEqual(flushed);
-      // Write n puts row n into two tables, and the index. So all rows up to the index must exist, and no others.
+      // Write n puts row n into two tables and sets the consistent index to n. So exactly rows 1 to `last` must exist.
       const seen = rows(backend, "key", { keysOnly: true }).map(([key]) => Number(key));
       expect(seen.length).toBe(last);
       expect(seen.at(-1) ?? 0).toBe(last);
@@ -648,7 +648,7 @@ async function bundledWriter(): Promise<string> {
   return file;
 }
 
-/** Starts a writer process, kills it after `writes` flushes, and returns the last number it reported as durable. */
+/** Starts a writer process, kills it after `killAfter` flushes, and returns the last number it reported durable. */
 async function killedWriter(
   writer: string,
   folder: string,
@@ -672,7 +672,7 @@ async function killedWriter(
 }
 
 describe("a write that throws", () => {
-  it("never commits its partial changes, nor anything else that is not frozen yet", async () => {
+  it("never commits its partial changes", async () => {
     const folder = temporaryFolder();
     const backend = await openBackend(options(folder, { commits: "inline", batchIntervalMs: 3_600_000 }));
     backend.write((tx) => tx.put("meta", utf8Bytes("durable"), utf8Bytes("1")));

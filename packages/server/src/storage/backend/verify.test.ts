@@ -42,13 +42,13 @@ async function filled(): Promise<string> {
 }
 
 describe("verifyBackendFile()", () => {
-  it("refuses a truncated file of any length", async () => {
+  it("refuses a truncated file, unless all its rows are still readable", async () => {
     const file = await filled();
     const whole = fs.readFileSync(file);
     const pageBytes = whole.readUInt32LE(48);
     const lastPage = Math.max(...[0, pageBytes].map((at) => Number(whole.readBigUInt64LE(at + 144))));
     expect(() => verifyBackendFile(file)).not.toThrow();
-    // Every length that loses pages in use; the last pages may be free.
+    // Cut within every 7th page. A cut that loses only free pages at the end may be accepted.
     let refused = 0;
     for (let pages = 1; pages <= lastPage; pages += 7) {
       fs.writeFileSync(file, whole.subarray(0, pages * pageBytes - 100));

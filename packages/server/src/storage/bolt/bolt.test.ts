@@ -222,7 +222,7 @@ describe("BoltWriter and BoltFile", () => {
     );
   });
 
-  it("refuse a truncated file of any length", () => {
+  it("refuse a file truncated at various lengths", () => {
     const folder = temporaryFolder();
     const file = path.join(folder, "x.db");
     writeFile(file, [["key", counted(300)]]);
@@ -268,7 +268,7 @@ function branchCounts(file: string, pageSizeBytes: number): number[] {
   return counts;
 }
 
-/** Returns whether two dumps differ only inside keys and values. */
+/** Returns whether two dumps have the same number of rows in each bucket. */
 function differingBits(whole: string, seen: string): boolean {
   const shape = (text: string) =>
     (JSON.parse(text) as [string, [string, string][]][]).map(([, rows]) => rows.map(([k, v]) => [k.length, v.length]));
@@ -538,7 +538,7 @@ describe("exportBolt() and importBolt()", () => {
     await backend.close();
   });
 
-  it("give a file whose first commit can change thousands of pages", async () => {
+  it("give a file whose first commit can change a thousand pages", async () => {
     const folder = temporaryFolder();
     const paths = { boltPath: path.join(folder, "x.db"), backendPath: path.join(folder, "db.lmdb") };
     const keys = Array.from({ length: 30_000 }, (_, n) => revisionKey(n + 2, 0));
@@ -686,7 +686,7 @@ describe("exportBolt() and importBolt()", () => {
     backend.write((tx) => {
       for (let n = 2; n < 9_000; n++) tx.put("key", revisionKey(n, 0), row(n));
     });
-    // More than there are threads for: some are queued, and all of them end.
+    // More exports than threads: some are queued, and all of them end.
     const stop = new AbortController();
     const stopped = Array.from({ length: 20 }, () => exportBolt(backend, { signal: stop.signal }));
     stop.abort(new Error("enough"));

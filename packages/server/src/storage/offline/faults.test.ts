@@ -77,8 +77,8 @@ async function withFaults(fault: Fault, { prepare, attempt, check }: Trial): Pro
       () => undefined,
       (thrown: Error) => thrown,
     );
-    // Report the operation too: the WAL preallocates its next segment in parallel, so the order varies. It ignores a
-    // failure of that.
+    // Report the operation too: the WAL preallocates its next segment in parallel, so the order varies. The WAL
+    // ignores a failed preallocation.
     const operation = files.operations[at - 1] ?? "none";
     const place = `${fault} at ${at}, ${operation}`;
     const isAheadOfNeed = /^write zeros \S*wal\/| \S*wal\/\d+\.tmp$|^none$/.test(operation);
@@ -114,7 +114,7 @@ describe("a fault at any step of", () => {
           prepare,
           attempt: async (files) => void (await defragDataDir({ dataDir, logger, files })),
           check: async () => {
-            // They are removed by the next run or the next start of the server.
+            // Temporary files are removed by the next run or the next start of the server.
             const leftovers = fs.readdirSync(paths.snapDir).filter((name) => name.includes(".tmp"));
             expect(leftovers.length).toBeLessThanOrEqual(2);
             const result = await defragDataDir({ dataDir, logger });

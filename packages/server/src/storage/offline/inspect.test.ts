@@ -46,7 +46,7 @@ async function append(dataDir: string, term: number, to: { readonly last: number
   await wal.close();
 }
 
-/** Everything in a folder with its content and times. */
+/** Lists everything in a folder with its size and timestamps. */
 function stateOf(folder: string): string[] {
   return fs
     .readdirSync(folder, { recursive: true, encoding: "utf8" })
@@ -61,7 +61,7 @@ function stateOf(folder: string): string[] {
 it("inspectDataDirs() puts the copy with most committed entries first and changes nothing", async () => {
   const folder = temporaryFolder();
   await cluster(folder, ["a", "b"]);
-  // "a" has the longer log, but does not know whether its end was committed: a start of it alone drops that.
+  // "a" has the longer log, but its tail is not known to be committed, so --force-new-cluster would drop it.
   await append(path.join(folder, "a"), 2, { last: 40, commit: 7 });
   await append(path.join(folder, "b"), 3, { last: 12, commit: 10 });
   const before = stateOf(folder);

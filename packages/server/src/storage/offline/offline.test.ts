@@ -293,7 +293,7 @@ describe("backupDataDir()", () => {
 });
 
 describe("inspectFile()", () => {
-  it("detects damage anywhere in a file", async () => {
+  it("detects damage near the start and near the end of a file", async () => {
     const file = path.join(temporaryFolder(), "s.db");
     const rows: Rows = [];
     for (let main = 2; main < 6_000; main++) {
@@ -327,7 +327,7 @@ describe("inspectFile()", () => {
       const parent = (number: number) => {
         const reference = Buffer.alloc(8);
         reference.writeBigUInt64LE(BigInt(number));
-        // Search after its own header: branches follow their children.
+        // Skip the leaf, whose header has the same page number; branches follow their children.
         return image.indexOf(reference, leaf + 4_096);
       };
       const twice = (bytes: Buffer) => void bytes.writeBigUInt64LE(BigInt(other), parent(leaf / 4_096));
@@ -390,7 +390,7 @@ describe("migrateEngine()", () => {
     expect(namesIn(path.dirname(boltFile))).toEqual(["db", "db.lmdb"]);
   });
 
-  it("save, backup and defrag refuse that too, and verify reports which database is newer", async () => {
+  it("other commands also refuse if the other database is newer, and verify reports it", async () => {
     const folder = temporaryFolder();
     const dataDir = await writeMember(folder, "lmdb");
     const { backendFile, boltFile, memberDir } = dataDirPaths(dataDir);
@@ -735,7 +735,7 @@ describe("disk space and dry runs", () => {
     expect(fs.readFileSync(backendFile).equals(before)).toBe(true);
   });
 
-  it("an interrupted command leaves no file under a final name", async () => {
+  it("a command whose signal is already aborted leaves no file under a final name", async () => {
     const folder = temporaryFolder();
     const dataDir = await writeMember(folder, "lmdb");
     const { snapDir } = dataDirPaths(dataDir);

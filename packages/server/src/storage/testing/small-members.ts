@@ -109,7 +109,7 @@ export function openInline(file: string): Promise<Backend> {
   });
 }
 
-/** Returns all rows of etcd's tables and of the index tables as text. */
+/** Returns the rows of the index tables and of `key`, `lease`, `members` and `meta` as text. */
 export async function lmdbContent(file: string): Promise<string[]> {
   const backend = await openInline(file);
   const rows: string[] = [];

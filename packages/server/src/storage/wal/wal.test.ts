@@ -190,7 +190,7 @@ describe("save()", () => {
     expect((await readWal(path.join(dir, "wal"), { index: 150, term: 1 })).hardState).toEqual(state(200));
   });
 
-  it("creates segments of full size, and truncates them to their content when they are full", async () => {
+  it("creates the first segment at full size, with access for the owner only", async () => {
     const options: WalOptions = { clock: systemClock, logger: silentLogger };
     const walDir = path.join(dir, "wal");
     const wal = await createWal(walDir, METADATA, options);
@@ -227,7 +227,7 @@ describe("save()", () => {
     await expectSyncs(["datasyncNow"], [wal.save(undefined, [entry(2)], true), wal.save(undefined, [entry(3)], true)]);
     await expectSyncs(["datasync"], [wal.save(undefined, [entry(4)], true), wal.save(undefined, [entry(5)])]);
     await expectSyncs(["datasync"], [wal.save(state(5, 2), [])]);
-    // Only a new commit index may share the batch.
+    // A hard state that needs no sync does not prevent the blocking sync.
     await expectSyncs(["datasyncNow"], [wal.save(state(5, 2), []), wal.save(undefined, [entry(6, "x", 2)], true)]);
     const behind = wal.save(undefined, [entry(7, "x", 2)]);
     await Promise.resolve();
@@ -371,7 +371,7 @@ describe("save()", () => {
       await expect(wal.sync()).rejects.toThrow(WalWriteError);
       expect(failures).toBe(1);
       await expect(wal.close()).rejects.toThrow(WalWriteError);
-      // The other entries may be in the page cache, but not on the disk.
+      // The writer truncates the unsynced entries, which might be only in the page cache.
       expect((await readWal("/d/wal", START, { fileSystem: files })).entries.map(({ index }) => index)).toEqual([1]);
     }
   });
@@ -471,7 +471,7 @@ describe("opening", () => {
     }
   });
 
-  it("refuses a damaged record without a torn sector, and one in an earlier segment", async () => {
+  it("refuses a damaged record in either of the first two segments, and names the file", async () => {
     const files = new MemoryFiles();
     const wal = await createWal("/d/wal", METADATA, memoryOptions(files, 2048));
     for (let i = 1; i < 40; i++) await wal.save(undefined, [entry(i, "v".repeat(100))]);
@@ -487,7 +487,7 @@ describe("opening", () => {
     }
   });
 
-  it("overwrites garbage after a zero length", async () => {
+  it("overwrites garbage after the zero length field that ends the log", async () => {
     const files = new MemoryFiles();
     const wal = await createWal("/d/wal", METADATA, memoryOptions(files));
     await wal.save(undefined, [entry(1)]);
@@ -519,7 +519,7 @@ describe("damage", () => {
     return { bytes: Buffer.from(files.bytes(`/d/wal/${FIRST}`).subarray(0, last.end)), ends };
   }
 
-  it("truncation at any byte: recovers exactly the complete records before it", async () => {
+  it("truncation at many offsets: recovers exactly the complete records before the cut", async () => {
     const { bytes, ends } = await sample();
     const headEnd = (ends[2] as { end: number }).end;
     for (let cut = headEnd; cut <= bytes.length; cut += 1 + (cut % 11)) {
@@ -580,7 +580,7 @@ describe("crashes", () => {
       [model.state.term, String(model.state.vote), model.state.commit],
     ]);
 
-  /** Simulates a process that dies at a random operation on a machine that loses unsynced data; twice in a row. */
+  /** Simulates a process that dies at a random operation on a machine that loses unsynced data, three times. */
   async function crashOnce(seed: number): Promise<void> {
     const random = new SeededRandom(seed);
     const chance = (bound: number) => random.below(bound);
@@ -602,7 +602,7 @@ describe("crashes", () => {
           return chance(10) === 0 ? Math.min(length, end - position) : length;
         },
       };
-      // Every state of the log, record by record, and the number of acknowledged ones.
+      // Every state of the log, record by record, and the position of the last acknowledged one.
       const history: string[] = [text(model)];
       let acknowledged = 0;
       try {
