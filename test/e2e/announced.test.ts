@@ -94,6 +94,7 @@ it("--unsafe-no-fsync stops the fsyncs of the WAL", async () => {
   await using client = await connect({ endpoints: [member.endpoint] });
   const name = "etcd_disk_wal_fsync_duration_seconds_count";
   const before = await metric(member, name);
+  expect(before).not.toBeNaN();
   for (let i = 0; i < 50; i++) await client.kv.put(`k${i}`, "v");
   expect(await metric(member, name)).toBe(before);
 });

@@ -1,13 +1,13 @@
 /**
  * Tests etcdutl with data of the real server and ours. Requires ETCD_REAL_BIN (a folder with etcd 3.5's programs);
- * ETCD_REAL_BIN_34 adds tests with data of etcd 3.4.
+ * ETCD_REAL_34_BIN adds tests with data of etcd 3.4.
  */
 import fs from "node:fs";
 import path from "node:path";
 import { describe, expect, it } from "vitest";
 import { hashKv, Member, must, ourBin, realBin, run, temporaryFolder } from "./harness/processes.ts";
 
-const oldBin = process.env["ETCD_REAL_BIN_34"];
+const oldBin = process.env["ETCD_REAL_34_BIN"];
 
 /** On a busy machine a command may take longer than etcdctl's default timeout of five seconds. */
 const PATIENCE = { ETCDCTL_API: "3", ETCDCTL_COMMAND_TIMEOUT: "60s", ETCDCTL_DIAL_TIMEOUT: "60s" };

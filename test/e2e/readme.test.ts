@@ -56,9 +56,9 @@ it("all shell blocks of README.md work in order", async () => {
   expect(output.match(/^foo\nbar$/gm)).toHaveLength(2);
 }, 900_000);
 
-it("the shell blocks of the packages' pages, and the examples of etcd3, work in a new project", async () => {
+it("the shell blocks of the packages' pages, and the examples of etcd3, work in a new project", async ({ skip }) => {
   const output = await runScript(async (folder) => {
-    if (!hasRegistry(folder)) return { script: "", env: process.env };
+    skip(!hasRegistry(folder), "there is no registry");
     const blocks = [
       ...codeBlocks("packages/client/README.md", "sh"),
       ...codeBlocks("packages/etcd-ts/README.md", "sh"),
@@ -89,7 +89,7 @@ it("the shell blocks of the packages' pages, and the examples of etcd3, work in 
     return { script: script.join("\n"), env: await onFreePorts() };
   });
   expect(output).toMatch(/exit code 0$/);
-  if (output.includes("npm")) expect(output).toMatch(/^foo\nbar\n[\s\S]*^etcd3 done$/m);
+  expect(output).toMatch(/^foo\nbar\n[\s\S]*^etcd3 done$/m);
 }, 900_000);
 
 it("the TypeScript example of README.md is also in the README of the etcd-ts package", () => {

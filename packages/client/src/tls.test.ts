@@ -42,11 +42,8 @@ async function read(target: FakeServer, options: Partial<ClientOptions>): Promis
 const refused = String(Code.DeadlineExceeded);
 
 describe("TLS", () => {
-  it("connects to a server whose CA is trusted", async () => {
-    expect(await read(server, { tls: { ca: ca.cert } })).toBe("ok");
-  });
-
-  it("does not send an IP address as server name, which would make Node print a warning", async () => {
+  // Must be the first test: Node prints this warning only once per process.
+  it("connects to a server whose CA is trusted, without Node's warning about an IP address as server name", async () => {
     const warnings: Error[] = [];
     const keep = (warning: Error) => warnings.push(warning);
     process.on("warning", keep);

@@ -46,7 +46,7 @@ test.each(allCommands(program()).map((command) => [command.fullName, command] as
   (_name, command) => {
     const text = helpText(command);
     expect(command.exampleLines.length).toBeGreaterThan(0);
-    expect(text.indexOf("EXAMPLES:")).toBeLessThan(text.indexOf("USAGE:"));
+    expect(text).toMatch(/EXAMPLES:.*USAGE:/s);
     expect(text).toMatch(/USAGE:\n\tetcdctl.* \[flags\]\n/);
     expect(text.endsWith("\n")).toBe(true);
   },

@@ -220,7 +220,7 @@ describe("every call", () => {
       "userGet, another": [(ctx) => server.users.userGet({ name: "root" }, ctx), admins],
       userList: [(ctx) => server.users.userList({}, ctx), admins],
       userDelete: [(ctx) => server.users.userDelete({ name: "x" }, ctx), [nobody, "PermissionDenied", "UserNotFound"]],
-      "userChangePassword, one's own": [
+      "userChangePassword, unknown user": [
         (ctx) => server.users.userChangePassword({ name: "x", password: "p", hashedPassword: "" }, ctx),
         [nobody, "PermissionDenied", "UserNotFound"],
       ],

@@ -105,7 +105,7 @@ export const soaks: Readonly<Record<string, Soak>> = {
     needsReal: true,
   },
   "real-robustness": {
-    about: "the same with real members, to try the checks themselves",
+    about: "random faults on real members, to test the checks themselves",
     rounds: 10,
     run: (options) => randomFaults({ ...options, bins: mixed(0) }),
     needsReal: true,

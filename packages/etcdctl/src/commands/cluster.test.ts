@@ -219,7 +219,7 @@ test("endpoint hashkv --cluster queries the listed members", async () => {
 test("alarm disarm disarms and prints the active alarms", async () => {
   const raised = { memberId: MEMBER, alarm: 1 };
   const answers = {
-    Alarm: ({ action }: { action: number }) => ({ alarms: action === 0 ? [raised] : [raised] }),
+    Alarm: () => ({ alarms: [raised] }),
   };
   const { out, calls } = await etcdctl(["alarm", "disarm"], { answers });
   expect(out).toBe("memberID:10276657743932975437 alarm:NOSPACE \n");

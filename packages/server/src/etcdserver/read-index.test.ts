@@ -96,7 +96,7 @@ describe("ReadIndex", () => {
     expect(await waiting).toBe("Timeout");
   });
 
-  it("a read succeeds after a late response to an older request", async () => {
+  it("ignores a late response to an older request", async () => {
     const { clock, requests, reads, answer, applied, outcome } = setUp();
     applied.reach(10);
     const old = outcome(reads.wait());
@@ -104,7 +104,7 @@ describe("ReadIndex", () => {
     expect(await old).toBe("Timeout");
     const waiting = outcome(reads.wait());
     reads.receive([{ index: 1, context: requests[0] as Uint8Array }]);
-    await yieldToEventLoop();
+    expect(await Promise.race([waiting, yieldToEventLoop().then(() => "waiting")])).toBe("waiting");
     answer(10);
     expect(await waiting).toBe("ok");
   });

@@ -546,9 +546,8 @@ class Run {
       );
       for (const event of watched.got) this.checkPrevious(watched, event);
       if (watched.compactRevision === 0) continue;
-      // Its next missing event was compacted, or its start revision was.
-      const next = all[watched.got.length]?.main ?? watched.from;
-      expect(Math.min(next, watched.from)).toBeLessThan(watched.compactRevision);
+      // The first revision that it still needed was compacted.
+      expect(Math.max(watched.from, watched.lastRevision + 1)).toBeLessThan(watched.compactRevision);
     }
   }
 
@@ -575,7 +574,7 @@ class Run {
     for (const row of all) {
       if (row.main > revision) break;
       if (row.main <= compactRevision && !alive.has(row)) continue;
-      const [rowKey, stored] = stored_(row);
+      const [rowKey, stored] = encodedRow(row);
       hash = crc32c(stored, crc32c(rowKey, hash));
     }
     return hash;
@@ -590,14 +589,14 @@ class Run {
     );
     expect(rows(this.harness, "key")).toEqual(
       kept.map((row) => {
-        const [rowKey, stored] = stored_(row);
+        const [rowKey, stored] = encodedRow(row);
         return [keyString(rowKey), keyString(stored)];
       }),
     );
   }
 }
 
-function stored_(row: ModelRow): [Uint8Array, Uint8Array] {
+function encodedRow(row: ModelRow): [Uint8Array, Uint8Array] {
   if (row.isDelete) return [tombstoneKey(row.main, row.sub), encodeTombstone(keyBytes(row.key))];
   const stored = encodeKeyValue({
     key: keyBytes(row.key),
@@ -610,18 +609,19 @@ function stored_(row: ModelRow): [Uint8Array, Uint8Array] {
   return [revisionKey(row.main, row.sub), stored];
 }
 
-/** Returns whether etcd's check might miss a duplicate write: any open-ended delete, or both a delete and a put. */
+/** Returns whether etcd's check has let a put of a deleted key pass, which the model does not cover. */
 function hasHiddenOverlap(request: TxnRequest): boolean {
   const operations = [...request.success, ...request.failure].flatMap(function flat(operation): RequestOp[] {
     if (operation.request?.kind !== "requestTxn") return [operation];
     const nested = operation.request.value;
     return [...nested.success, ...nested.failure].flatMap(flat);
   });
-  const openDelete = operations.some(
-    ({ request: one }) => one?.kind === "requestDeleteRange" && keyString(one.value.rangeEnd) === "\0",
-  );
-  const twice = operations.filter(({ request: one }) => one?.kind === "requestDeleteRange").length > 0;
-  return openDelete || (twice && operations.some(({ request: one }) => one?.kind === "requestPut"));
+  const keys = operations.flatMap(({ request: one }) => (one?.kind === "requestPut" ? [keyString(one.value.key)] : []));
+  return operations.some(({ request: one }) => {
+    if (one?.kind !== "requestDeleteRange") return false;
+    const [start, end] = [keyString(one.value.key), keyString(one.value.rangeEnd)];
+    return keys.some((key) => (end === "" ? key === start : key >= start && (end === "\0" || key < end)));
+  });
 }
 
 describe("MvccStore against a model of full history", () => {

@@ -575,8 +575,7 @@ describe("8 Client interaction", () => {
   test("a leader starts its term with an empty entry, to learn the commit index", () => {
     const leader = new Member(1n, THREE, { log: [1], term: 1 }).lead();
     expect(leader.terms()).toEqual([1, 2]);
-    const appends = leader.take().filter(({ type }) => type === MsgApp);
-    expect(appends.every(({ entries }) => entries.at(-1)?.data === undefined)).toBe(true);
+    expect(leader.core.log.slice(2, 3, Number.POSITIVE_INFINITY)).toMatchObject([{ index: 2, data: undefined }]);
   });
 
   test("a read waits for a round of heartbeats, so that a deposed leader cannot answer it", () => {

@@ -153,21 +153,24 @@ describe("lockDataDir()", () => {
     }
   });
 
-  it.skipIf(process.platform !== "linux")("refuses if another program has locked one of the files", async () => {
-    fs.mkdirSync(path.join(dir, "snap"));
-    fs.writeFileSync(path.join(dir, "snap/db"), "");
-    const child = spawn("flock", ["-x", path.join(dir, "snap/db"), "-c", "echo locked; exec cat"], {
-      stdio: ["pipe", "pipe", "ignore"],
-    });
-    children.push(child);
-    const started = await Promise.race([
-      once(child, "error").then(() => false),
-      once(child.stdout, "data").then(() => true),
-    ]);
-    if (!started) return; // flock(1) is not installed.
-    await expect(lockDataDir(target())).rejects.toThrow(/snap\/db is locked by another process/);
-    child.stdin.end();
-    await once(child, "exit");
-    await (await lockDataDir(target())).release();
-  });
+  it.skipIf(process.platform !== "linux")(
+    "refuses if another program has locked one of the files",
+    async ({ skip }) => {
+      fs.mkdirSync(path.join(dir, "snap"));
+      fs.writeFileSync(path.join(dir, "snap/db"), "");
+      const child = spawn("flock", ["-x", path.join(dir, "snap/db"), "-c", "echo locked; exec cat"], {
+        stdio: ["pipe", "pipe", "ignore"],
+      });
+      children.push(child);
+      const started = await Promise.race([
+        once(child, "error").then(() => false),
+        once(child.stdout, "data").then(() => true),
+      ]);
+      skip(!started, "flock(1) is not installed");
+      await expect(lockDataDir(target())).rejects.toThrow(/snap\/db is locked by another process/);
+      child.stdin.end();
+      await once(child, "exit");
+      await (await lockDataDir(target())).release();
+    },
+  );
 });

@@ -415,7 +415,7 @@ describe("a connection", () => {
     const random = new SeededRandom(7);
     for (let round = 0; round < 400; round++) {
       const opened: ServerStream[] = [];
-      const { wire, connection, gone, isClosed } = open({ onRequest: (stream) => opened.push(stream) });
+      const { wire, connection, faults, gone, isClosed } = open({ onRequest: (stream) => opened.push(stream) });
       const parts = [PREFACE, SETTINGS];
       for (let i = 0; i < 30; i++) {
         const streamId = 1 + 2 * random.below(10);
@@ -443,6 +443,7 @@ describe("a connection", () => {
       expect(isClosed()).toBe(true);
       expect(connection.openStreams().length).toBe(0);
       expect(new Set(gone).size).toBe(gone.length);
+      expect(faults).toEqual([]);
     }
   });
 });

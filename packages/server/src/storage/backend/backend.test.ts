@@ -448,16 +448,20 @@ describe("backend", () => {
     await expect(backend.close()).rejects.toThrow("No space left on device");
   });
 
-  it("a writer that awaits pressure() finishes, and no backpressure remains after flush()", async () => {
+  it("pressure() makes a fast writer wait, and ends after flush()", async () => {
     const folder = temporaryFolder();
     const backend = await openBackend(options(folder, { clock: new VirtualClock() }));
     const value = Buffer.alloc(1024 * 1024);
     expect(backend.pressure()).toBeUndefined();
+    let waits = 0;
     for (let n = 0; n < 140; n++) {
       backend.write((tx) => tx.put("key", Buffer.from(String(n)), value));
       const pressure = backend.pressure();
-      if (pressure) await pressure;
+      if (!pressure) continue;
+      waits++;
+      await pressure;
     }
+    expect(waits).toBeGreaterThan(0);
     await backend.flush();
     expect(backend.pressure()).toBeUndefined();
     expect(rows(backend, "key", { keysOnly: true }).length).toBe(140);
