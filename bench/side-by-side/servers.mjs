@@ -115,7 +115,7 @@ export class Cluster {
       }),
     );
     const all = Promise.race([answer, ...early]);
-    // Members that end after this point are stopped on purpose.
+    // Avoids an unhandled rejection: `early` also rejects when stop() ends the members.
     for (const promise of [answer, ...early]) promise.catch(() => {});
     await all;
   }

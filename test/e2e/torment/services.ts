@@ -18,7 +18,7 @@ export const allMethods = Object.values<unknown>(wire)
 
 const key = fc.nat(300).map((n) => Buffer.from(`${HOSTILE_PREFIX}${String(n).padStart(5, "0")}`));
 
-/** Uses existing keys and IDs; otherwise most requests would be rejected immediately. */
+/** Draws keys and IDs from small sets, so that requests often hit existing ones. */
 function meaningful({ name, type }: FieldInfo): fc.Arbitrary<unknown> | undefined {
   if (name === "range_end") return fc.oneof(fc.constant(Buffer.alloc(0)), key, fc.constant(HOSTILE_END));
   if (type === "bytes" && (name === "key" || name === "name")) return key;

@@ -17,7 +17,7 @@ describe("bytes", () => {
     }
   });
 
-  it("prefixEnd() returns the first key after the prefix, and a zero byte if there is none", () => {
+  it("prefixEnd() returns the smallest key above all keys with the prefix, or else a zero byte", () => {
     expect([...prefixEnd(utf8Bytes("ab"))]).toEqual([0x61, 0x63]);
     expect([...prefixEnd(Uint8Array.of(1, 0xff, 0xff))]).toEqual([2]);
     expect([...prefixEnd(Uint8Array.of(0xff))]).toEqual([0]);

@@ -103,7 +103,7 @@ describe("checks of requests", () => {
     expect(isTxnSerializable(txn([get("a", true)]))).toBe(true);
   });
 
-  it("isTxnSerializable() treats a transaction with only comparisons as a linearizable read", () => {
+  it("isTxnSerializable() returns false for a transaction without operations", () => {
     expect(isTxnSerializable(txn([]))).toBe(false);
   });
 });

@@ -32,7 +32,7 @@ export const HEADER_BYTES = 8;
 export const DELETED = 0xffffffff;
 export const DEAD = 1;
 
-/** Positions are byte offsets across all chunks, as if each had this length; an oversized one has a single record. */
+/** A position is chunk index * CHUNK_SPAN + offset. An oversized chunk holds one record, at offset 0. */
 const CHUNK_SPAN = CHUNK_BYTES;
 
 // Positions exceed 32 bits after a very large deletion. The mask still works, because the span is a power of two.
@@ -308,7 +308,7 @@ export class Layer {
     this.#isFrozen = true;
   }
 
-  /** Reserves a record; `valueLength` undefined: a deletion. The caller writes key and value as `space` says. */
+  /** Reserves a record (a deletion if `valueLength` is undefined), and sets `space` to where key and value go. */
   reserve(table: number, keyLength: number, valueLength: number | undefined, space: ReservedSpace): void {
     assert(keyLength > 0 && keyLength <= KEY_BYTES_MAX, () => `a backend key of ${keyLength} bytes`);
     assert(!this.#isFrozen, "a write to a frozen layer");

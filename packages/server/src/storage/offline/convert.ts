@@ -35,7 +35,7 @@ export interface ConvertOptions {
   readonly path: string;
   readonly changes?: Changes | undefined;
   readonly job: Job;
-  /** Activity for progress reports: `restoring`. */
+  /** Label in progress reports, such as `restoring`. */
   readonly what: string;
   /** Fraction of each bbolt page to fill. */
   readonly fill?: number | undefined;

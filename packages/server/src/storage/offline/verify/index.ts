@@ -49,7 +49,7 @@ export interface Verified {
   readonly term: number;
 }
 
-/** Returns undefined if there is no database but a log. Throws if there is neither. */
+/** Returns undefined if the member has a log but no database. Throws if there is neither. */
 function backendOf(paths: DataDirPaths): BackendKind | undefined {
   try {
     return backendKind(paths);
@@ -95,7 +95,7 @@ function reportNoDatabase(
   return undefined;
 }
 
-/** Reports whether the database from which the LMDB file was created can replace it, together with the log. */
+/** Adds a note if the old bbolt file and the log can replace the damaged LMDB file. */
 function reportReplacement(
   paths: DataDirPaths,
   inForce: BackendKind | undefined,
