@@ -169,7 +169,7 @@ export class Proposals {
     await applied;
   }
 
-  /** Proposes a configuration change. An abort withdraws it only while it is still queued in the raft loop. */
+  /** Proposes a configuration change. An abort withdraws it only if {@link handOver} has not been called for it yet. */
   async change(change: Omit<ConfChange, "id">, ctx: RequestContext): Promise<Applied> {
     if (this.#isStopped) throw new EtcdError("Stopped");
     const { ids } = this.#deps;

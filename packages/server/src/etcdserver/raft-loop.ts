@@ -352,7 +352,8 @@ export class RaftLoop {
 
   /**
    * A follower may apply a configuration change, and answer its caller, before a leader with a slower disk does. Raft
-   * would ignore that caller's next change, so one change waits here. Of concurrent changes, the others time out.
+   * would ignore that caller's next change, so one change waits here, and is proposed even if its caller gives up.
+   * Raft ignores further changes that arrive meanwhile; their callers time out.
    */
   #holdChange(propose: () => void): void {
     if (this.#node.isApplyingConfChange && !this.#heldChange) this.#heldChange = propose;
