@@ -1,5 +1,5 @@
-import { afterEach, describe, expect, it } from "vitest";
-import { type Client, connect } from "./index.ts";
+import { afterEach, describe, expect, it, onTestFinished, vi } from "vitest";
+import { type CallOptions, type Client, Code, connect, LeaseClient, RpcError } from "./index.ts";
 import { FakeServer } from "./testing/fake-server.ts";
 import { EtcdError, Lease } from "./wire/index.ts";
 
@@ -151,6 +151,23 @@ describe("lease", () => {
     await expect(client.lease.keepAliveOnce(5n, { timeoutMs: 200 })).rejects.toMatchObject({
       details: "context deadline exceeded",
     });
+  });
+
+  it("keepAliveOnce() does not pause between retries beyond its timeout", async () => {
+    vi.useFakeTimers();
+    onTestFinished(() => void vi.useRealTimers());
+    const timeout = new RpcError(Code.DeadlineExceeded, "context deadline exceeded");
+    const unavailable = {
+      isStaleLogin: () => false,
+      duplex: (_method: unknown, { timeoutMs = 0 }: CallOptions) =>
+        Promise.reject(timeoutMs > 0 ? new EtcdError("Stopped") : timeout),
+    };
+    const onError = vi.fn();
+    new LeaseClient(unavailable as unknown as Client).keepAliveOnce(5n, { timeoutMs: 700 }).catch(onError);
+    await vi.advanceTimersByTimeAsync(699);
+    expect(onError).not.toHaveBeenCalled();
+    await vi.advanceTimersByTimeAsync(1);
+    expect(onError).toHaveBeenCalledWith(timeout);
   });
 
   it("keepAliveOnce() fails after its timeout", async () => {

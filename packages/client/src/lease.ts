@@ -131,7 +131,8 @@ export class LeaseClient {
       } catch (error) {
         if (this.#client.isStaleLogin(error) && attempt < ATTEMPTS_MAX) await this.#client.renewLogin();
         else if (!isBrokenConnection(error)) throw error;
-        await sleep(KEEP_ALIVE_TICK_MS, options.signal);
+        const { timeoutMs: leftMs = Number.POSITIVE_INFINITY } = remaining();
+        await sleep(Math.max(0, Math.min(KEEP_ALIVE_TICK_MS, leftMs)), options.signal);
       }
     }
   }
