@@ -6,7 +6,17 @@
  */
 import { setMaxListeners } from "node:events";
 import { ATTEMPTS_MAX, RETRY_PAUSE_MS } from "./options.ts";
-import { Auth, Cluster, Code, KV, Lease, Maintenance, type TxnRequest, type RequestOp } from "./wire/index.ts";
+import {
+  Auth,
+  Cluster,
+  Code,
+  type Init,
+  KV,
+  Lease,
+  Maintenance,
+  type RequestOp,
+  type TxnRequest,
+} from "./wire/index.ts";
 
 const REPEATABLE_PATHS: ReadonlySet<string> = new Set(
   [
@@ -31,31 +41,19 @@ const REPEATABLE_PATHS: ReadonlySet<string> = new Set(
   ].map((method) => method.path),
 );
 
-function writes(op: { readonly request?: RequestOp["request"] }): boolean {
-  switch (op.request?.kind) {
-    case "requestRange":
-    case undefined:
-      return false;
-    case "requestTxn":
-      return isWriteTxn(op.request.value);
-    default:
-      return true;
-  }
+/** Returns whether a transaction contains a write in either branch, at any depth. */
+function hasWrite({ success = [], failure = [] }: Init<TxnRequest>): boolean {
+  return success.some(isWrite) || failure.some(isWrite);
 }
 
-/** Returns whether a transaction contains a write in either branch. */
-export function isWriteTxn(request: Pick<TxnRequest, "success" | "failure">): boolean {
-  return request.success.some(writes) || request.failure.some(writes);
+function isWrite({ request }: Init<RequestOp>): boolean {
+  if (request?.kind === "requestTxn") return hasWrite(request.value);
+  return request !== undefined && request.kind !== "requestRange";
 }
 
 /** Returns whether a call may be retried after its connection broke. */
 export function isRepeatable(path: string, request: unknown): boolean {
-  if (REPEATABLE_PATHS.has(path)) return true;
-  if (path === KV.methods.txn.path) {
-    const { success = [], failure = [] } = request as Partial<TxnRequest>;
-    return !isWriteTxn({ success, failure });
-  }
-  return false;
+  return path === KV.methods.txn.path ? !hasWrite(request as Init<TxnRequest>) : REPEATABLE_PATHS.has(path);
 }
 
 /** Returns whether grpc reports that it had no connection for this attempt. */
