@@ -14,23 +14,19 @@ export * from "./gen/health.gen.ts";
 export * from "./gen/kv.gen.ts";
 export * from "./gen/lock.gen.ts";
 export * from "./gen/rpc.gen.ts";
+export { EMPTY_BYTES, NESTING_MAX, Reader } from "./reader.ts";
 export {
-  bytesString,
   type Codec,
   decodeWith,
-  EMPTY_BYTES,
   type EnumInfo,
   encodeWith,
   type FieldInfo,
   type Init,
-  NESTING_MAX,
-  Reader,
   readAgain,
   type ScalarType,
-  stringBytes,
-  TooManyFieldsError,
-  WireError,
-  Writer,
 } from "./runtime.ts";
 export type { MethodInfo, MethodKind, RequestOf, ResponseOf, ServiceInfo } from "./services.ts";
+export { bytesString, stringBytes } from "./strings.ts";
 export { cancelReasonOf, refusedWatch } from "./watch-replies.ts";
+export { TooManyFieldsError, WireError } from "./wire-error.ts";
+export { Writer } from "./writer.ts";

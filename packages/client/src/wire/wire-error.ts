@@ -1,0 +1,9 @@
+/** Malformed protobuf input, or a value that its field cannot represent. */
+export class WireError extends Error {
+  override readonly name: string = "WireError";
+}
+
+/** The message has more length-delimited fields than `Reader.limitFields()` allows. */
+export class TooManyFieldsError extends WireError {
+  override readonly name = "TooManyFieldsError";
+}
