@@ -43,7 +43,7 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
   #revision = 0;
   /** Set when the cache is no longer kept up to date; without an error if it was closed. */
   #end: { readonly error?: unknown } | undefined;
-  #waiting: (() => void)[] = [];
+  readonly #waiting: (() => void)[] = [];
 
   private constructor(kv: KvClient, prefix: BytesLike, signal: AbortSignal | undefined) {
     this.#kv = kv;
@@ -113,9 +113,7 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
   }
 
   #notify(): void {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const wake of waiting) wake();
+    for (const wake of this.#waiting.splice(0)) wake();
   }
 
   async #run(): Promise<void> {

@@ -5,9 +5,9 @@
  */
 import { isIP } from "node:net";
 import type { ChannelCredentials, Client as GrpcClient, ChannelOptions as GrpcOptions } from "@grpc/grpc-js";
-import { ConnectionError, DEADLINE_TEXT, RpcError } from "./errors.ts";
+import { ConnectionError, closedError, DEADLINE_TEXT, noEndpointsError, RpcError } from "./errors.ts";
 import { type ClientOptions, DEFAULT_DIAL_TIMEOUT_MS, parseEndpoint, RECEIVE_BYTES_MAX } from "./options.ts";
-import { expectListeners } from "./retry.ts";
+import { expectListeners, orAborted } from "./retry.ts";
 import { Code } from "./wire/index.ts";
 
 export type Grpc = typeof import("@grpc/grpc-js");
@@ -24,6 +24,9 @@ const PROBE_PATH = "/grpc.health.v1.Health/Check";
 const STATE_WATCH_MS = 1_000;
 /** grpc fails the probe immediately if it has no connection; this bounds the call if a connection exists after all. */
 const PROBLEM_TIMEOUT_MS = 100;
+/** Extracts the reason from grpc's error for a channel without a connection. */
+const NO_CONNECTION =
+  /^No connection established\. Last error: (?:\w*Error(?: \[\w+\])?: )?(.*?)\.? Resolution note: /s;
 
 /**
  * Converts the keepalive settings to grpc options. A server treats more than two pings within its minimum interval (5
@@ -95,8 +98,8 @@ export class Channels {
       "grpc.enable_retries": 0,
       "grpc.enable_http_proxy": 0,
       "grpc.use_local_subchannel_pool": 1,
+      ...keepAliveOptions(this.#options),
     };
-    Object.assign(options, keepAliveOptions(this.#options));
     if (authority) {
       options["grpc.default_authority"] = authority;
       options["grpc.ssl_target_name_override"] = authority.replace(/:\d+$/, "");
@@ -124,10 +127,10 @@ export class Channels {
     expectListeners(signal);
     let problem: Promise<ConnectionError | undefined> | undefined;
     for (;;) {
-      if (this.#isClosed) throw new RpcError(Code.Canceled, "the client is closed");
+      if (this.#isClosed) throw closedError();
       signal?.throwIfAborted();
       const candidates = only !== undefined ? [only] : this.#endpoints;
-      if (candidates.length === 0) throw new RpcError(Code.Unavailable, "etcdclient: no available endpoints");
+      if (candidates.length === 0) throw noEndpointsError();
       const states: { channel: Channel; state: number }[] = [];
       for (let i = 0; i < candidates.length; i++) {
         const connection = this.#connection(candidates[(this.#next + i) % candidates.length] as string);
@@ -145,48 +148,31 @@ export class Channels {
         const cause = await problem;
         throw new RpcError(Code.DeadlineExceeded, DEADLINE_TEXT, cause && { cause });
       }
-      await this.#change(states, Math.min(deadlineMs, Date.now() + STATE_WATCH_MS), signal);
+      await orAborted(this.#change(states, Math.min(deadlineMs, Date.now() + STATE_WATCH_MS)), signal);
     }
   }
 
   /** Finds out why a channel has no connection; grpc reports the reason only to a call that does not wait for one. */
   #problem({ endpoint, grpc }: Connection): Promise<ConnectionError | undefined> {
     return new Promise((resolve) => {
-      const none = Buffer.alloc(0);
+      const empty = () => Buffer.alloc(0);
       const options = { deadline: Date.now() + PROBLEM_TIMEOUT_MS };
-      grpc.makeUnaryRequest(
-        PROBE_PATH,
-        () => none,
-        () => none,
-        none,
-        new this.#grpc.Metadata(),
-        options,
-        (error) => {
-          const text = error?.code === Code.Unavailable ? error.details : "";
-          const reason =
-            /^No connection established\. Last error: (?:\w*Error(?: \[\w+\])?: )?(.*?)\.? Resolution note: /s.exec(
-              text,
-            )?.[1] ?? (text.startsWith("Name resolution failed") ? text : undefined);
-          resolve(reason === undefined ? undefined : new ConnectionError(endpoint, reason));
-        },
-      );
+      grpc.makeUnaryRequest(PROBE_PATH, empty, empty, undefined, new this.#grpc.Metadata(), options, (error) => {
+        const text = error?.code === Code.Unavailable ? error.details : "";
+        const reason = text.startsWith("Name resolution failed") ? text : NO_CONNECTION.exec(text)?.[1];
+        resolve(reason === undefined ? undefined : new ConnectionError(endpoint, reason));
+      });
     });
   }
 
-  /** Resolves when a channel changes its state or the deadline passes; rejects when the signal is aborted. */
-  #change(states: { channel: Channel; state: number }[], deadlineMs: number, signal?: AbortSignal): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const onAbort = () => reject(signal?.reason);
-      signal?.addEventListener("abort", onAbort, { once: true });
-      const done = () => {
-        signal?.removeEventListener("abort", onAbort);
-        resolve();
-      };
+  /** Resolves when a channel changes its state or the deadline passes. */
+  #change(states: { channel: Channel; state: number }[], deadlineMs: number): Promise<void> {
+    return new Promise((resolve) => {
       for (const { channel, state } of states) {
         try {
-          channel.watchConnectivityState(state, deadlineMs, done);
+          channel.watchConnectivityState(state, deadlineMs, () => resolve());
         } catch {
-          done(); // closed in the meantime: pick() checks again
+          resolve(); // closed in the meantime: pick() checks again
         }
       }
     });

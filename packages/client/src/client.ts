@@ -10,7 +10,15 @@ import type { ClientDuplexStream, ClientReadableStream, Metadata } from "@grpc/g
 import { AuthClient } from "./auth.ts";
 import { Channels, type Connection, dialTimeoutMs, type Grpc } from "./channels.ts";
 import { ClusterClient } from "./cluster.ts";
-import { ConnectionError, codeOf, DEADLINE_TEXT, RpcError, statusError } from "./errors.ts";
+import {
+  ConnectionError,
+  closedError,
+  codeOf,
+  DEADLINE_TEXT,
+  noEndpointsError,
+  RpcError,
+  statusError,
+} from "./errors.ts";
 import { Keyspace } from "./keyspace.ts";
 import { LeaseClient } from "./lease.ts";
 import { MaintenanceClient } from "./maintenance.ts";
@@ -71,9 +79,7 @@ export class Client extends Keyspace implements AsyncDisposable {
   /** @internal */
   static async open(options: ConnectOptions): Promise<Client> {
     const endpoints = [options.endpoints ?? DEFAULT_ENDPOINT].flat();
-    if (endpoints.every((endpoint) => endpoint === "")) {
-      throw new RpcError(Code.Unavailable, "etcdclient: no available endpoints");
-    }
+    if (endpoints.every((endpoint) => endpoint === "")) throw noEndpointsError();
     const client = new Client(await import("@grpc/grpc-js"), { ...options, endpoints });
     try {
       await client.login();
@@ -173,9 +179,7 @@ export class Client extends Keyspace implements AsyncDisposable {
    * etcd.
    */
   async #renewed(path: string, error: unknown, attempt: number, options: CallOptions): Promise<boolean> {
-    if (!(error instanceof EtcdError) || attempt + 1 >= ATTEMPTS_MAX || path === Auth.methods.authenticate.path) {
-      return false;
-    }
+    if (attempt + 1 >= ATTEMPTS_MAX || path === Auth.methods.authenticate.path) return false;
     if (!this.isStaleLogin(error, options)) return false;
     if (attempt > 0) await sleep(pauseMs(), options.signal);
     await this.renewLogin();
@@ -277,9 +281,7 @@ export class Client extends Keyspace implements AsyncDisposable {
         }
         return;
       } catch (error) {
-        if (hasAnswered || attempt + 1 >= ATTEMPTS_MAX || !this.isStaleLogin(error, options)) throw error;
-        if (attempt > 0) await sleep(pauseMs(), options.signal);
-        await this.renewLogin();
+        if (hasAnswered || !(await this.#renewed(method.path, error, attempt, options))) throw error;
       }
     }
   }
@@ -305,12 +307,8 @@ export class Client extends Keyspace implements AsyncDisposable {
       write(request) {
         if (call.writable) call.write(method.request.encode(request));
       },
-      end() {
-        call.end();
-      },
-      cancel() {
-        call.cancel();
-      },
+      end: () => void call.end(),
+      cancel: () => call.cancel(),
       [Symbol.asyncIterator]: () => this.#read(call, method.response.decode, options.signal),
     };
   }
@@ -382,8 +380,6 @@ const TOKEN_ERRORS: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
 
 const passBytes = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 const keepBytes = (bytes: Buffer): Uint8Array => bytes;
-
-const closedError = (): RpcError => new RpcError(Code.Canceled, "the client is closed");
 
 function callError(error: unknown): Error {
   const { code, details } = error as { code?: unknown; details?: unknown };

@@ -46,6 +46,9 @@ export class ConflictError extends Error {
 /** Message of a call that exceeded its deadline; the same text as in etcd's client. */
 export const DEADLINE_TEXT = "context deadline exceeded";
 
+export const closedError = (): RpcError => new RpcError(Code.Canceled, "the client is closed");
+export const noEndpointsError = (): RpcError => new RpcError(Code.Unavailable, "etcdclient: no available endpoints");
+
 export function statusError(code: number, details: string, cause?: unknown): EtcdError | RpcError {
   return etcdErrorFromStatus(code, details) ?? new RpcError(code, details, cause === undefined ? undefined : { cause });
 }

@@ -35,6 +35,8 @@ const TIMEOUT_MAX_MS = 2 ** 31 - 1;
 /** Maximum number of responses buffered for a slow consumer; the oldest are dropped. */
 const ANSWERS_KEPT = 16;
 
+type KeepAliveStream = Duplex<Init<LeaseKeepAliveRequest>, LeaseKeepAliveResponse>;
+
 /** One consumer of {@link LeaseClient.keepAlive}. */
 class Keeper {
   readonly id: bigint;
@@ -118,10 +120,7 @@ export class LeaseClient {
     const remaining = withDeadline(options);
     for (let attempt = 1; ; attempt++) {
       try {
-        const stream = await this.#client.duplex<Init<LeaseKeepAliveRequest>, LeaseKeepAliveResponse>(
-          Lease.methods.leaseKeepAlive,
-          remaining(),
-        );
+        const stream: KeepAliveStream = await this.#client.duplex(Lease.methods.leaseKeepAlive, remaining());
         stream.write({ id });
         for await (const response of stream) {
           if (response.ttl <= 0) throw new EtcdError("LeaseNotFound");
@@ -196,21 +195,9 @@ export class LeaseClient {
 
   async #run(signal: AbortSignal): Promise<void> {
     while (this.#keepers.size > 0 && !signal.aborted) {
-      let stream: Duplex<Init<LeaseKeepAliveRequest>, LeaseKeepAliveResponse> | undefined;
       try {
-        stream = await this.#client.duplex(Lease.methods.leaseKeepAlive, { signal });
-        for (const keeper of this.#keepers) {
-          keeper.nextSendMs = 0;
-          keeper.sentMs = undefined;
-        }
-        const sender = this.#send(stream, signal);
-        for await (const response of stream) {
-          for (const keeper of this.#keepers) if (keeper.id === response.id) keeper.take(response, performance.now());
-        }
-        stream.cancel();
-        await sender;
+        await this.#renewOn(await this.#client.duplex(Lease.methods.leaseKeepAlive, { signal }));
       } catch (error) {
-        stream?.cancel();
         if (signal.aborted) return;
         if (this.#client.isStaleLogin(error)) await this.#client.renewLogin().catch(() => {});
         else if (!isBrokenConnection(error)) {
@@ -218,35 +205,36 @@ export class LeaseClient {
           return;
         }
       }
-      try {
-        await sleep(KEEP_ALIVE_TICK_MS, signal);
-      } catch {
-        return;
-      }
+      await sleep(KEEP_ALIVE_TICK_MS, signal).catch(() => {});
     }
   }
 
-  async #send(stream: Duplex<Init<LeaseKeepAliveRequest>, LeaseKeepAliveResponse>, outer: AbortSignal): Promise<void> {
-    let isOpen = true;
-    const cancel = stream.cancel.bind(stream);
-    stream.cancel = () => {
-      isOpen = false;
-      cancel();
-    };
-    while (isOpen && !outer.aborted) {
-      const now = performance.now();
-      for (const keeper of this.#keepers) {
-        if (keeper.nextSendMs > now) continue;
-        // If no response arrives, the request is repeated two ticks later.
-        keeper.nextSendMs = now + 2 * KEEP_ALIVE_TICK_MS;
-        keeper.sentMs ??= now;
-        stream.write({ id: keeper.id });
+  /** Renews all leases on one stream until it ends. */
+  async #renewOn(stream: KeepAliveStream): Promise<void> {
+    for (const keeper of this.#keepers) {
+      keeper.nextSendMs = 0;
+      keeper.sentMs = undefined;
+    }
+    const timer = setInterval(() => this.#sendDue(stream), KEEP_ALIVE_TICK_MS);
+    try {
+      this.#sendDue(stream);
+      for await (const response of stream) {
+        for (const keeper of this.#keepers) if (keeper.id === response.id) keeper.take(response, performance.now());
       }
-      try {
-        await sleep(KEEP_ALIVE_TICK_MS, outer);
-      } catch {
-        return;
-      }
+    } finally {
+      clearInterval(timer);
+      stream.cancel();
+    }
+  }
+
+  #sendDue(stream: KeepAliveStream): void {
+    const now = performance.now();
+    for (const keeper of this.#keepers) {
+      if (keeper.nextSendMs > now) continue;
+      // If no response arrives, the request is repeated two ticks later.
+      keeper.nextSendMs = now + 2 * KEEP_ALIVE_TICK_MS;
+      keeper.sentMs ??= now;
+      stream.write({ id: keeper.id });
     }
   }
 }

@@ -18,8 +18,8 @@ export class Listing implements AsyncIterable<Entry> {
     this.#options = { ...options, prefix: true };
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<Entry, void, void> {
-    yield* this.#read({});
+  [Symbol.asyncIterator](): AsyncGenerator<Entry, void, void> {
+    return this.#read({});
   }
 
   async *#read(options: GetOptions): AsyncGenerator<Entry, void, void> {

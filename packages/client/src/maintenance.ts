@@ -20,7 +20,6 @@ import {
   type HashResponse,
   Maintenance,
   type MoveLeaderResponse,
-  type SnapshotResponse,
   type StatusResponse,
 } from "./wire/index.ts";
 
@@ -86,12 +85,7 @@ export class MaintenanceClient {
   async *snapshot(options: CallOptions = {}): AsyncGenerator<Uint8Array, void, void> {
     const hash = createHash("sha256");
     let held: Uint8Array | undefined;
-    const responses = this.#client.serverStream<Record<string, never>, SnapshotResponse>(
-      Maintenance.methods.snapshot,
-      {},
-      options,
-    );
-    for await (const { blob } of responses) {
+    for await (const { blob } of this.#client.serverStream(Maintenance.methods.snapshot, {}, options)) {
       if (blob.length === 0) continue;
       if (held) hash.update(held);
       held = blob;

@@ -119,17 +119,7 @@ export function parseEndpoint(endpoint: string, tls: TlsOptions | undefined): Pa
     // grpc-js would parse the text after two leading slashes as a host name.
     return { target: `unix:${path.replace(/^\/+/, "/")}`, isTls: socket === "unixs" || tls !== undefined, authority };
   }
-  const [, scheme, rest] = /^([a-z]+):\/\/(.*)$/.exec(endpoint) ?? [];
-  switch (scheme) {
-    case undefined:
-      return { target: `dns:${endpoint}`, isTls: tls !== undefined };
-    case "http":
-      return { target: `dns:${hostPart(rest ?? "")}`, isTls: false };
-    case "https":
-      return { target: `dns:${hostPart(rest ?? "")}`, isTls: true };
-    default:
-      return { target: endpoint, isTls: tls !== undefined };
-  }
+  const [, scheme, host] = /^([a-z]+):\/\/([^/]*)/.exec(endpoint) ?? [];
+  if (scheme === "http" || scheme === "https") return { target: `dns:${host}`, isTls: scheme === "https" };
+  return { target: scheme === undefined ? `dns:${endpoint}` : endpoint, isTls: tls !== undefined };
 }
-
-const hostPart = (rest: string): string => rest.replace(/\/.*$/, "");

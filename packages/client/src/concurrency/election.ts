@@ -12,21 +12,34 @@
  * ```
  */
 
-import type { CallOptions } from "../index.ts";
-import { type BytesLike, throwIfCanceled, toBytes } from "../index.ts";
-import { EtcdError, EventType, type KeyValue, KV, type RangeResponse, type ResponseHeader } from "../wire/index.ts";
+import {
+  type BytesLike,
+  type CallOptions,
+  compare,
+  deleteOp,
+  getOp,
+  putOp,
+  throwIfCanceled,
+  toBytes,
+  watchInit,
+} from "../index.ts";
+import {
+  EtcdError,
+  EventType,
+  type Init,
+  type KeyValue,
+  KV,
+  type RangeResponse,
+  type RequestOp,
+  type ResponseHeader,
+} from "../wire/index.ts";
 import {
   CLEAN_UP_TIMEOUT_MS,
   contenderKey,
-  createRevisionIs,
-  deleteOp,
-  endOf,
   firstUnder,
   foundBy,
   type Holder,
   prefixOf,
-  putOp,
-  rangeOp,
   type WaitOptions,
   waitDeletes,
 } from "./holder.ts";
@@ -85,9 +98,9 @@ export class Election {
     const response = await client.call(
       KV.methods.txn,
       {
-        compare: [createRevisionIs(key, 0)],
-        success: [putOp(key, bytes, leaseId)],
-        failure: [rangeOp({ key })],
+        compare: [compare(key, "create", "=", 0)],
+        success: [putOp(key, bytes, { lease: leaseId })],
+        failure: [getOp(key)],
       },
       options,
     );
@@ -111,16 +124,9 @@ export class Election {
 
   /** Changes the leader's value without a new election. Throws ElectionNotLeader if the key no longer exists. */
   async proclaim(value: BytesLike, options: CallOptions = {}): Promise<void> {
-    const candidacy = this.#candidacy;
-    if (candidacy === undefined) throw new EtcdError("ElectionNotLeader");
-    const response = await this.#holder.client.call(
-      KV.methods.txn,
-      {
-        compare: [createRevisionIs(candidacy.key, candidacy.createRevision)],
-        success: [putOp(candidacy.key, toBytes(value), this.#holder.leaseId)],
-      },
-      options,
-    );
+    if (!this.#candidacy) throw new EtcdError("ElectionNotLeader");
+    const put = putOp(this.#candidacy.key, value, { lease: this.#holder.leaseId });
+    const response = await this.#runIfValid(this.#candidacy, put, options);
     if (!response.succeeded) {
       this.#candidacy = undefined;
       throw new EtcdError("ElectionNotLeader");
@@ -130,18 +136,16 @@ export class Election {
 
   /** Deletes this candidate's key, if it has one, even while it waits. If it led, the next candidate is elected. */
   async resign(options: CallOptions = {}): Promise<void> {
-    const candidacy = this.#candidacy;
-    if (candidacy === undefined) return;
-    const response = await this.#holder.client.call(
-      KV.methods.txn,
-      {
-        compare: [createRevisionIs(candidacy.key, candidacy.createRevision)],
-        success: [deleteOp(candidacy.key)],
-      },
-      options,
-    );
+    if (!this.#candidacy) return;
+    const response = await this.#runIfValid(this.#candidacy, deleteOp(this.#candidacy.key), options);
     this.#header = response.header;
     this.#candidacy = undefined;
+  }
+
+  /** Runs the operation if the key of the candidacy still exists. */
+  #runIfValid({ key, createRevision }: Candidacy, operation: Init<RequestOp>, options: CallOptions) {
+    const request = { compare: [compare(key, "create", "=", createRevision)], success: [operation] };
+    return this.#holder.client.call(KV.methods.txn, request, options);
   }
 
   /** Returns the current leader. Throws ElectionNoLeader if there is none. */
@@ -168,17 +172,18 @@ export class Election {
       yield leadership;
       const { kv } = leadership;
       const seenRevision = leadership.header?.revision ?? kv.modRevision;
-      for await (const next of this.#changes(kv.key, seenRevision + 1, options)) yield next;
+      yield* this.#changes(kv.key, seenRevision + 1, options);
     }
   }
 
   /** Waits for the first key under the prefix. */
   async #firstPut(startRevision: number, options: WaitOptions): Promise<Leadership> {
-    const request = { key: this.#prefix, rangeEnd: endOf(this.#prefix), startRevision };
-    for await (const { events, header, ...response } of this.#holder.client.kv.watch(request, options)) {
+    const request = watchInit(this.#prefix, { prefix: true, startRevision });
+    for await (const response of this.#holder.client.kv.watch(request, options)) {
+      const { events, header } = response;
       const kv = events.find((event) => event.type === EventType.Put)?.kv;
       if (kv) return { header: header && { ...header, revision: kv.modRevision }, kv };
-      throwIfCanceled({ events, header, ...response });
+      throwIfCanceled(response);
     }
     options.signal?.throwIfAborted();
     throw new Error("lost watcher waiting for a leader");

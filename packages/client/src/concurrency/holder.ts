@@ -6,17 +6,13 @@
  * each contender owns the key `NAME/LEASE` (lease ID in lower-case hex), and the smallest create revision comes first.
  * Each contender watches only the key directly before its own, so that a release wakes one contender instead of all.
  */
-import { type CallOptions, type MethodOf, throwIfCanceled } from "../index.ts";
+import { type CallOptions, type MethodOf, prefixRangeEnd, throwIfCanceled } from "../index.ts";
 import {
-  type Compare,
-  CompareResult,
-  CompareTarget,
   EventType,
   type Init,
   type KeyValue,
   KV,
   type RangeRequest,
-  type RangeResponse,
   type RequestOp,
   type ResponseHeader,
   SortOrder,
@@ -67,43 +63,19 @@ export function contenderKey(prefix: Uint8Array, leaseId: bigint): Uint8Array {
   return Buffer.concat([prefix, Buffer.from(leaseId.toString(16))]);
 }
 
-/** Returns the end of the range of keys under a prefix that ends with `/`; the byte after `/` is `0`. */
-export function endOf(prefix: Uint8Array): Uint8Array {
-  const end = Uint8Array.from(prefix);
-  end[end.length - 1] = "0".charCodeAt(0);
-  return end;
-}
-
 /** Creates a request for the oldest key under the prefix. */
 export function firstUnder(prefix: Uint8Array): Init<RangeRequest> {
   return {
     key: prefix,
-    rangeEnd: endOf(prefix),
+    rangeEnd: prefixRangeEnd(prefix),
     limit: 1,
     sortOrder: SortOrder.Ascend,
     sortTarget: SortTarget.Create,
   };
 }
 
-export function createRevisionIs(key: Uint8Array, revision: number): Init<Compare> {
-  return {
-    key,
-    target: CompareTarget.Create,
-    result: CompareResult.Equal,
-    targetUnion: { kind: "createRevision", value: revision },
-  };
-}
-
 export function rangeOp(value: Init<RangeRequest>): Init<RequestOp> {
   return { request: { kind: "requestRange", value } };
-}
-
-export function putOp(key: Uint8Array, value: Uint8Array, lease: bigint): Init<RequestOp> {
-  return { request: { kind: "requestPut", value: { key, value, lease } } };
-}
-
-export function deleteOp(key: Uint8Array): Init<RequestOp> {
-  return { request: { kind: "requestDeleteRange", value: { key } } };
 }
 
 /** Returns the pairs found by the range operation at `index` of a transaction. */
@@ -138,15 +110,12 @@ export async function waitDeletes(
   options: WaitOptions,
 ): Promise<ResponseHeader | undefined> {
   const request: Init<RangeRequest> = {
-    key: prefix,
-    rangeEnd: endOf(prefix),
-    limit: 1,
+    ...firstUnder(prefix),
     sortOrder: SortOrder.Descend,
-    sortTarget: SortTarget.Create,
     maxCreateRevision: createRevisionMax,
   };
   for (;;) {
-    const response: RangeResponse = await client.call(KV.methods.range, request, options);
+    const response = await client.call(KV.methods.range, request, options);
     const newest = response.kvs[0];
     if (newest === undefined) return response.header;
     await waitDelete(client, Uint8Array.from(newest.key), response.header?.revision ?? 0, options);

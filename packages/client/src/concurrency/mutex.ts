@@ -12,24 +12,19 @@
  * ```
  */
 
-import type { CallOptions } from "../index.ts";
-import { type BytesLike, toBytes } from "../index.ts";
-import { type Compare, EtcdError, type Init, KV, type ResponseHeader, type TxnResponse } from "../wire/index.ts";
+import { type BytesLike, type CallOptions, compare, getOp, putOp, toBytes } from "../index.ts";
+import { type Compare, EtcdError, type Init, KV, type ResponseHeader } from "../wire/index.ts";
 import {
   CLEAN_UP_TIMEOUT_MS,
   contenderKey,
-  createRevisionIs,
   firstUnder,
   foundBy,
   type Holder,
   prefixOf,
-  putOp,
   rangeOp,
   type WaitOptions,
   waitDeletes,
 } from "./holder.ts";
-
-const NOTHING = new Uint8Array(0);
 
 /** A named lock, held by a lease. */
 export class Mutex {
@@ -62,7 +57,7 @@ export class Mutex {
 
   /** Returns a transaction condition that holds only while this contender's key exists. */
   isOwner(): Init<Compare> {
-    return createRevisionIs(this.#key ?? Uint8Array.of(0), this.#key ? this.#createRevision : -1);
+    return compare(this.#key ?? Uint8Array.of(0), "create", "=", this.#key ? this.#createRevision : -1);
   }
 
   /**
@@ -70,11 +65,7 @@ export class Mutex {
    * deletes the key and throws the signal's reason. Locking twice with the same lease acquires the same lock.
    */
   async lock(options: WaitOptions = {}): Promise<void> {
-    const response = await this.#enter(options);
-    if (this.#isFirst(response)) {
-      this.#header = response.header;
-      return;
-    }
+    if (await this.#tryAcquire(options)) return;
     const { client } = this.#holder;
     const key = this.#key as Uint8Array;
     try {
@@ -94,11 +85,7 @@ export class Mutex {
 
   /** Acquires the lock if it is free; otherwise throws Locked without waiting. */
   async tryLock(options: CallOptions = {}): Promise<void> {
-    const response = await this.#enter(options);
-    if (this.#isFirst(response)) {
-      this.#header = response.header;
-      return;
-    }
+    if (await this.#tryAcquire(options)) return;
     await this.unlock(options);
     throw new EtcdError("Locked");
   }
@@ -116,17 +103,17 @@ export class Mutex {
     this.#createRevision = 0;
   }
 
-  /** Creates the key unless it exists, and reads the first key in the queue. */
-  async #enter(options: CallOptions): Promise<TxnResponse> {
+  /** Creates the key unless it exists, and returns whether it is the first in the queue. */
+  async #tryAcquire(options: CallOptions): Promise<boolean> {
     const { client, leaseId } = this.#holder;
     const key = contenderKey(this.#prefix, leaseId);
     const first = rangeOp(firstUnder(this.#prefix));
     const response = await client.call(
       KV.methods.txn,
       {
-        compare: [createRevisionIs(key, 0)],
-        success: [putOp(key, NOTHING, leaseId), first],
-        failure: [rangeOp({ key }), first],
+        compare: [compare(key, "create", "=", 0)],
+        success: [putOp(key, "", { lease: leaseId }), first],
+        failure: [getOp(key), first],
       },
       options,
     );
@@ -134,11 +121,9 @@ export class Mutex {
     this.#createRevision = response.succeeded
       ? (response.header?.revision ?? 0)
       : (foundBy(response, 0)[0]?.createRevision ?? 0);
-    return response;
-  }
-
-  #isFirst(response: TxnResponse): boolean {
     const owner = foundBy(response, 1)[0];
-    return owner === undefined || owner.createRevision === this.#createRevision;
+    if (owner !== undefined && owner.createRevision !== this.#createRevision) return false;
+    this.#header = response.header;
+    return true;
   }
 }

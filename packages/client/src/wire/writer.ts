@@ -15,15 +15,9 @@ const KEPT_CAPACITY_MAX = 4 * 1024 * 1024;
 
 /** Writes a message backwards, from its last byte to its first. */
 export class Writer {
-  #buf: Buffer;
-  #pos: number;
-  #capacity: number;
-
-  constructor() {
-    this.#buf = Buffer.allocUnsafeSlow(FIRST_CAPACITY);
-    this.#capacity = FIRST_CAPACITY;
-    this.#pos = FIRST_CAPACITY;
-  }
+  #buf: Buffer = Buffer.allocUnsafeSlow(FIRST_CAPACITY);
+  #pos = FIRST_CAPACITY;
+  #capacity = FIRST_CAPACITY;
 
   reset(): void {
     this.#pos = this.#capacity;
