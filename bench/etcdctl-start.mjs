@@ -5,9 +5,8 @@
 //   node bench/etcdctl-start.mjs [--endpoints=127.0.0.1:2379] [--runs=20]
 import { spawnSync } from "node:child_process";
 import path from "node:path";
-import { fileURLToPath } from "node:url";
 
-const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
+const root = path.dirname(import.meta.dirname);
 const option = (name, preset) =>
   process.argv.find((word) => word.startsWith(`--${name}=`))?.slice(name.length + 3) ?? preset;
 const endpoints = `--endpoints=${option("endpoints", "127.0.0.1:2379")}`;
@@ -42,9 +41,6 @@ const median = (list) => list.toSorted((a, b) => a - b)[Math.floor(list.length /
 const goal = 1.3 * median(times["node -e 0"]) + 25;
 console.log(`node ${process.version}, ${runs} runs, median and least in ms; the goal is ${goal.toFixed(0)}`);
 for (const [name, list] of Object.entries(times)) {
-  console.log(
-    `${name.padEnd(22)} ${median(list).toFixed(0).padStart(6)} ${Math.min(...list)
-      .toFixed(0)
-      .padStart(6)}`,
-  );
+  const cells = [median(list), Math.min(...list)].map((ms) => ms.toFixed(0).padStart(6));
+  console.log(name.padEnd(22), ...cells);
 }

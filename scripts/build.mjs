@@ -10,11 +10,10 @@
 // bundle.
 import fs from "node:fs";
 import path from "node:path";
-import { fileURLToPath } from "node:url";
 import { rolldown } from "rolldown";
 import { licensesOf } from "./licenses.mjs";
 
-const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
+const root = path.dirname(import.meta.dirname);
 const variant = ["failpoints", "grpc-js"].find((name) => process.argv.includes(`--${name}`));
 const published = path.join(root, "packages", "etcd-ts");
 const isPackage = process.argv.includes("--package");
@@ -26,9 +25,6 @@ const version = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf
 
 /** Native modules, and packages that load files at run time, are not bundled. */
 const external = [/^node:/, "lmdb", /^@lmdb\//];
-
-/** Programs bundled as CommonJS, which Node loads faster: short-lived commands. */
-const quick = new Set(["etcdctl"]);
 
 const programs = {
   etcd: "packages/server/src/main.ts",
@@ -42,17 +38,11 @@ const treeshake = variant === "failpoints" ? true : { manualPureFunctions: ["fai
 const reference = path.join(root, "packages/server/src/rpc/testing/grpc-js-server.ts");
 const alias = variant === "grpc-js" ? { "./grpc/server.ts": reference } : {};
 
+/** Returns the entry points of the worker threads, by name. */
 function workers() {
-  const found = {};
-  const visit = (folder) => {
-    for (const entry of fs.readdirSync(folder, { withFileTypes: true })) {
-      const file = path.join(folder, entry.name);
-      if (entry.isDirectory()) visit(file);
-      else if (entry.name.endsWith("-worker.ts")) found[entry.name.slice(0, -3)] = path.relative(root, file);
-    }
-  };
-  visit(path.join(root, "packages/server/src"));
-  return found;
+  const folder = "packages/server/src";
+  const files = fs.readdirSync(path.join(root, folder), { recursive: true }).filter((f) => f.endsWith("-worker.ts"));
+  return Object.fromEntries(files.map((file) => [path.basename(file, ".ts"), path.join(folder, file)]));
 }
 
 /** Writes a bundle, and returns the paths of the modules that it contains. */
@@ -71,23 +61,21 @@ async function bundle(input, folder) {
       handler(level, log);
     },
   });
-  const isQuick = Object.keys(input).every((name) => quick.has(name));
-  const ending = isQuick ? "cjs" : "mjs";
+  // etcdctl is a short-lived command, and Node loads CommonJS faster.
+  const isCommonJs = "etcdctl" in input;
+  const ending = isCommonJs ? "cjs" : "mjs";
   const { output } = await build.write({
     dir: folder,
-    format: isQuick ? "cjs" : "esm",
+    format: isCommonJs ? "cjs" : "esm",
     entryFileNames: `[name].${ending}`,
     chunkFileNames: `chunks/[name]-[hash].${ending}`,
     sourcemap: false,
-    // Smaller files compile faster, and these programs never show stack traces.
-    minify: isQuick,
+    // Smaller files compile faster, and etcdctl never shows stack traces.
+    minify: isCommonJs,
   });
   await build.close();
   return output.flatMap(({ moduleIds = [] }) => moduleIds);
 }
-
-const present = (entries) =>
-  Object.fromEntries(Object.entries(entries).filter(([, file]) => fs.existsSync(path.join(root, file))));
 
 /**
  * Copies the chunks of the previous build: a running server may still load one of them later. Their names contain a
@@ -125,12 +113,9 @@ for (const signal of ["SIGINT", "SIGTERM"]) {
 }
 try {
   // One pass per program, so that etcdctl does not load code that only the server needs.
-  const passes = [workers(), ...Object.entries(present(programs)).map(([name, file]) => ({ [name]: file }))];
+  const passes = [workers(), ...Object.entries(programs).map(([name, file]) => ({ [name]: file }))];
   const modules = [];
-  for (const input of passes) {
-    if (Object.keys(input).length > 0) modules.push(...(await bundle(input, fresh)));
-  }
-  fs.mkdirSync(fresh, { recursive: true });
+  for (const input of passes) modules.push(...(await bundle(input, fresh)));
   const old = `${out}.old-${process.pid}`;
   if (!isPackage) keepChunksOf(out, fresh);
   if (fs.existsSync(out)) fs.renameSync(out, old);

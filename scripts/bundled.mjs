@@ -3,6 +3,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
+import { parseArgs } from "node:util";
 import { rolldown } from "rolldown";
 import { root } from "./ensure.mjs";
 
@@ -37,14 +38,13 @@ export async function importBundled(input) {
   }
 }
 
-/** Prints the comment at the top of a script as its usage. */
-export function printHead(url) {
-  const lines = fs.readFileSync(new URL(url), "utf8").split("\n");
-  const head = lines.slice(
-    0,
-    lines.findIndex((line) => !line.startsWith("//")),
-  );
-  process.stdout.write(`${head.map((line) => line.replace(/^\/\/ ?/, "")).join("\n")}\n`);
+/** Parses the command line like `parseArgs`. With --help, prints the comment at the top of the script and exits. */
+export function parseCommandLine(scriptUrl, config) {
+  const parsed = parseArgs({ ...config, options: { ...config.options, help: { type: "boolean", short: "h" } } });
+  if (!parsed.values.help) return parsed;
+  const [head] = fs.readFileSync(new URL(scriptUrl), "utf8").split("\nimport ");
+  console.log(head.replaceAll(/^\/\/ ?/gm, ""));
+  process.exit(0);
 }
 
 /** Ends the process because of wrong arguments. */
@@ -53,8 +53,10 @@ export function refuse(problem) {
   process.exit(2);
 }
 
-/** Parses an integer option. */
-export function wholeNumber(text, name) {
+/** Parses an integer option; returns undefined if it is not set. */
+export function wholeNumber(values, name) {
+  const text = values[name];
+  if (text === undefined) return undefined;
   return /^\d{1,9}$/.test(text) ? Number(text) : refuse(`--${name} takes a whole number, not ${text}`);
 }
 

@@ -120,13 +120,7 @@ function resolveImport(from, specifier) {
   if (specifier.startsWith(".")) return path.resolve(path.dirname(from), specifier);
   const own = /^@etcd-ts\/([a-z]+)(?:\/(.+))?$/.exec(specifier);
   if (!own) return undefined;
-  const indexFile = {
-    undefined: "index.ts",
-    wire: "wire/index.ts",
-    concurrency: "concurrency/index.ts",
-    storage: "storage/index.ts",
-  };
-  return path.join(packages, own[1], "src", indexFile[own[2]] ?? `${own[2]}/index.ts`);
+  return path.join(packages, own[1], "src", own[2] ?? "", "index.ts");
 }
 
 let checked = 0;

@@ -10,11 +10,11 @@
 // Each member logs to DIR/NAME.log. Exit codes: 0 after Ctrl-C or SIGTERM, 1 if a member cannot run, 2 for invalid
 // options.
 import { spawn } from "node:child_process";
+import { once } from "node:events";
 import fs from "node:fs";
 import http from "node:http";
 import os from "node:os";
 import path from "node:path";
-import process from "node:process";
 import { parseArgs } from "node:util";
 import { ensure, root } from "./ensure.mjs";
 import { freePorts } from "./free-ports.mjs";
@@ -23,12 +23,7 @@ const READY_LIMIT_MS = 120_000;
 const STOP_LIMIT_MS = 20_000;
 const HOST = "127.0.0.1";
 
-class Refusal extends Error {
-  constructor(message, code = 1) {
-    super(message);
-    this.code = code;
-  }
-}
+class UsageError extends Error {}
 
 function readArguments() {
   const words = process.argv.slice(2);
@@ -41,9 +36,9 @@ function readArguments() {
       options: { members: { type: "string", default: "3" }, data: { type: "string" }, help: { type: "boolean" } },
     }));
   } catch (error) {
-    throw new Refusal(`${error.message}\nusage: npm run cluster -- [--members N] [--data DIR] [-- ETCD FLAGS]`, 2);
+    throw new UsageError(`${error.message}\nusage: npm run cluster -- [--members N] [--data DIR] [-- ETCD FLAGS]`);
   }
-  if (!/^[1-7]$/.test(values.members)) throw new Refusal(`--members takes 1 to 7, not ${values.members}`, 2);
+  if (!/^[1-7]$/.test(values.members)) throw new UsageError(`--members takes 1 to 7, not ${values.members}`);
   const flags = split === -1 ? [] : words.slice(split + 1);
   return { members: Number(values.members), data: values.data, isHelp: values.help === true, flags };
 }
@@ -54,7 +49,7 @@ async function planMembers(folder, count) {
   if (fs.existsSync(file)) {
     const plan = JSON.parse(fs.readFileSync(file, "utf8"));
     if (plan.length !== count) {
-      throw new Refusal(`${folder} holds a cluster of ${plan.length} members: pass --members ${plan.length}`);
+      throw new Error(`${folder} holds a cluster of ${plan.length} members: pass --members ${plan.length}`);
     }
     return plan;
   }
@@ -133,19 +128,12 @@ class Cluster {
         { stdio: ["ignore", log, log], detached: true },
       );
       fs.closeSync(log);
-      const member = { name, clientPort, logFile, child, isEnded: false, signal: null, ended: undefined };
-      member.ended = new Promise((resolve) => {
-        child.once("error", (error) => {
-          fs.appendFileSync(logFile, `${error.message}\n`);
-          resolve();
+      const member = { name, clientPort, logFile, child, isEnded: false };
+      member.ended = once(child, "exit")
+        .catch((error) => fs.appendFileSync(logFile, `${error.message}\n`))
+        .then(() => {
+          member.isEnded = true;
         });
-        child.once("exit", (_code, signal) => {
-          member.signal = signal;
-          resolve();
-        });
-      }).then(() => {
-        member.isEnded = true;
-      });
       this.#members.push(member);
     }
   }
@@ -159,7 +147,7 @@ class Cluster {
         const ended = this.#members.find(({ isEnded }) => isEnded);
         if (ended) throw this.#failure(ended);
         if (Date.now() > deadline)
-          throw new Refusal(`${member.name} is not ready after two minutes; see ${member.logFile}`);
+          throw new Error(`${member.name} is not ready after two minutes; see ${member.logFile}`);
         await new Promise((resolve) => setTimeout(resolve, 50));
       }
     }
@@ -170,10 +158,10 @@ class Cluster {
     return this.#stopping !== undefined;
   }
 
-  #failure({ name, logFile, signal }) {
-    if (signal) return new Refusal(`${name} ended by ${signal}`);
+  #failure({ name, logFile, child }) {
+    if (child.signalCode) return new Error(`${name} ended by ${child.signalCode}`);
     const words = lastWords(logFile);
-    return new Refusal(`${name} ended: ${words}${this.#isTemporary ? "" : ` (${logFile})`}`);
+    return new Error(`${name} ended: ${words}${this.#isTemporary ? "" : ` (${logFile})`}`);
   }
 
   /** Resolves when the members were stopped on purpose; rejects if all of them ended for another reason. */
@@ -184,7 +172,7 @@ class Cluster {
       });
     }
     await Promise.all(this.#members.map(({ ended }) => ended));
-    if (!this.#stopping) throw new Refusal("no member is left");
+    if (!this.#stopping) throw new Error("no member is left");
     await this.#stopping;
   }
 
@@ -231,22 +219,18 @@ async function main() {
     const members = plan.map(
       ({ name, clientPort, peerPort }) => `  ${name}  http://${HOST}:${clientPort}  (peers: ${peerPort})`,
     );
-    process.stdout.write(
-      [
-        `A cluster of ${plan.length} is ready:`,
-        "",
-        ...members,
-        "",
-        "In another terminal:",
-        "",
-        `  export ETCDCTL_ENDPOINTS=${endpoints}`,
-        "  bin/etcdctl endpoint status --cluster -w table",
-        "  bin/etcdctl put foo bar",
-        "",
-        `Logs are in ${folder}${isTemporary ? ", which is deleted when the cluster stops" : ""}. Ctrl-C stops all members.`,
-        "",
-      ].join("\n"),
-    );
+    process.stdout.write(`A cluster of ${plan.length} is ready:
+
+${members.join("\n")}
+
+In another terminal:
+
+  export ETCDCTL_ENDPOINTS=${endpoints}
+  bin/etcdctl endpoint status --cluster -w table
+  bin/etcdctl put foo bar
+
+Logs are in ${folder}${isTemporary ? ", which is deleted when the cluster stops" : ""}. Ctrl-C stops all members.
+`);
     await running;
   } finally {
     await cluster.stop();
@@ -257,5 +241,5 @@ try {
   await main();
 } catch (error) {
   process.stderr.write(`cluster: ${error.message}\n`);
-  process.exitCode = error.code === 2 ? 2 : 1;
+  process.exitCode = error instanceof UsageError ? 2 : 1;
 }

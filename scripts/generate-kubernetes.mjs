@@ -124,12 +124,9 @@ export function tableOf(types, groupOf) {
     if (SPECIAL.has(special) && !/^[a-z]+\/v/.test(name)) return special;
     if (!Array.isArray(types.get(name))) throw new Error(`unknown type ${name}`);
     if (!reached.has(name)) {
-      reached.set(name, []);
-      reached.set(
-        name,
-        types.get(name).filter(({ number }) => number > 0),
-      );
-      for (const field of reached.get(name)) entryOf(field, types, reach);
+      const fields = types.get(name).filter(({ number }) => number > 0);
+      reached.set(name, fields);
+      for (const field of fields) entryOf(field, types, reach);
     }
     return name;
   };

@@ -14,14 +14,12 @@
 // code is 1 otherwise.
 //
 //   npm run power -- --help                       prints this
-import { parseArgs } from "node:util";
-import { chosen, exitOnSignals, importBundled, printHead, refuse, wholeNumber } from "./bundled.mjs";
+import { chosen, exitOnSignals, importBundled, parseCommandLine, refuse, wholeNumber } from "./bundled.mjs";
 import { ensure } from "./ensure.mjs";
 
-const { values, positionals } = parseArgs({
+const { values, positionals } = parseCommandLine(import.meta.url, {
   allowPositionals: true,
   options: {
-    help: { type: "boolean", short: "h", default: false },
     cuts: { type: "string", default: "100" },
     seed: { type: "string" },
     cut: { type: "string" },
@@ -29,10 +27,6 @@ const { values, positionals } = parseArgs({
     "unsafe-no-fsync": { type: "boolean", default: false },
   },
 });
-if (values.help) {
-  printHead(import.meta.url);
-  process.exit(0);
-}
 
 ensure();
 const { runPower, scenarios, whyNoMount } = await importBundled("test/e2e/power/run.ts");
@@ -40,9 +34,9 @@ exitOnSignals();
 const problem = whyNoMount();
 if (problem) refuse(problem);
 const isGood = await runPower(chosen(positionals, scenarios), {
-  cuts: wholeNumber(values.cuts, "cuts"),
-  seed: values.seed === undefined ? Math.floor(Math.random() * 1e9) : wholeNumber(values.seed, "seed"),
-  cut: values.cut === undefined ? undefined : wholeNumber(values.cut, "cut"),
+  cuts: wholeNumber(values, "cuts"),
+  seed: wholeNumber(values, "seed") ?? Math.floor(Math.random() * 1e9),
+  cut: wholeNumber(values, "cut"),
   recording: values.recording,
   flags: values["unsafe-no-fsync"] ? ["--unsafe-no-fsync"] : [],
   say: (line) => process.stdout.write(`${line}\n`),

@@ -22,9 +22,9 @@ const { runSimulations } = await importBundled("packages/server/src/raft/sim/mai
 
 process.exitCode = runSimulations(
   {
-    seeds: wholeNumber(values.seeds, "seeds"),
-    from: wholeNumber(values.from, "from"),
-    seed: values.seed === undefined ? undefined : wholeNumber(values.seed, "seed"),
+    seeds: wholeNumber(values, "seeds"),
+    from: wholeNumber(values, "from"),
+    seed: wholeNumber(values, "seed"),
     trace: values.trace,
   },
   { write: (text) => process.stdout.write(text), nowMs: () => performance.now() },

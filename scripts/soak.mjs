@@ -13,14 +13,12 @@
 //
 //   npm run soak -- --help                        prints this
 import path from "node:path";
-import { parseArgs } from "node:util";
-import { chosen, exitOnSignals, importBundled, printHead, wholeNumber } from "./bundled.mjs";
+import { chosen, exitOnSignals, importBundled, parseCommandLine, wholeNumber } from "./bundled.mjs";
 import { ensure, root } from "./ensure.mjs";
 
-const { values, positionals } = parseArgs({
+const { values, positionals } = parseCommandLine(import.meta.url, {
   allowPositionals: true,
   options: {
-    help: { type: "boolean", short: "h", default: false },
     rounds: { type: "string" },
     "election-ms": { type: "string", default: "1000" },
     seed: { type: "string" },
@@ -30,23 +28,18 @@ const { values, positionals } = parseArgs({
   },
 });
 
-if (values.help) {
-  printHead(import.meta.url);
-  process.exit(0);
-}
-
 ensure();
 process.env.ETCD_TEST_BIN ??= path.join(root, "bin");
 const { runSoaks, soaks } = await importBundled("test/e2e/harness/soak.ts");
 exitOnSignals();
 const isGood = await runSoaks({
   scenarios: chosen(positionals, soaks),
-  rounds: values.rounds === undefined ? undefined : wholeNumber(values.rounds, "rounds"),
-  electionMs: wholeNumber(values["election-ms"], "election-ms"),
+  rounds: wholeNumber(values, "rounds"),
+  electionMs: wholeNumber(values, "election-ms"),
   only: new RegExp(values.only),
-  seed: values.seed === undefined ? Math.floor(Math.random() * 1e9) : wholeNumber(values.seed, "seed"),
-  entries: wholeNumber(values.entries, "entries"),
-  valueBytes: wholeNumber(values["value-bytes"], "value-bytes"),
+  seed: wholeNumber(values, "seed") ?? Math.floor(Math.random() * 1e9),
+  entries: wholeNumber(values, "entries"),
+  valueBytes: wholeNumber(values, "value-bytes"),
   say: (line) => process.stdout.write(`${line}\n`),
 });
 process.exit(isGood ? 0 : 1);

@@ -16,13 +16,11 @@
 //
 //   npm run torment -- --help                     prints this
 import path from "node:path";
-import { parseArgs } from "node:util";
-import { chosen, exitOnSignals, importBundled, printHead, wholeNumber } from "./bundled.mjs";
+import { chosen, exitOnSignals, importBundled, parseCommandLine, wholeNumber } from "./bundled.mjs";
 import { ensure, root } from "./ensure.mjs";
 
-const { values } = parseArgs({
+const { values } = parseCommandLine(import.meta.url, {
   options: {
-    help: { type: "boolean", short: "h", default: false },
     list: { type: "boolean", default: false },
     minutes: { type: "string", default: "0" },
     only: { type: "string" },
@@ -32,10 +30,6 @@ const { values } = parseArgs({
     bin: { type: "string" },
   },
 });
-if (values.help) {
-  printHead(import.meta.url);
-  process.exit(0);
-}
 
 ensure();
 process.env.ETCD_TEST_BIN = values.bin
@@ -49,9 +43,9 @@ if (values.list) {
 
 exitOnSignals();
 const kinds = chosen(values.only?.split(",") ?? [], attacks);
-const endMs = performance.now() + wholeNumber(values.minutes, "minutes") * 60_000;
-const p99MsMax = wholeNumber(values["p99-ms"], "p99-ms") || undefined;
-const cases = values.cases === undefined ? undefined : wholeNumber(values.cases, "cases");
+const endMs = performance.now() + wholeNumber(values, "minutes") * 60_000;
+const p99MsMax = wholeNumber(values, "p99-ms") || undefined;
+const cases = wholeNumber(values, "cases");
 const SEEDS_PER_ROUND = 10_000;
 /** Much longer than any response takes, even on a busy machine. */
 const RESPONSE_TIMEOUT_MS = 30_000;
@@ -59,7 +53,7 @@ const RESPONSE_TIMEOUT_MS = 30_000;
 const ONE_ATTACK_FACTOR = 5;
 let findings = 0;
 const waitsMsByKind = new Map();
-let seed = wholeNumber(values.seed, "seed");
+let seed = wholeNumber(values, "seed");
 do {
   process.stdout.write(`seed ${seed}\n`);
   findings += await torment({

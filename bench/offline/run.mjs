@@ -72,40 +72,23 @@ const fresh = (name) => {
   return name;
 };
 
+const restore = (dir, ...flags) => ["snapshot", "restore", snapshot, "--data-dir", fresh(dir), ...flags];
+const defrag = (dir) => ["defrag", "--data-dir", dir];
+const migrate = (dir, backend) => ["migrate", "--data-dir", dir, "--to", backend];
+const status = ["snapshot", "status", snapshot];
+
 /**
- * Rows of the table: our command, and the comparable one of the original. A third command restores the initial state.
+ * Returns for each row the arguments of our etcdutl and of the original. A third command, if any, restores the initial
+ * state.
  */
 const rows = {
-  status: [
-    () => measure(ours, ["snapshot", "status", snapshot]),
-    () => measure(real, ["snapshot", "status", snapshot]),
-  ],
-  "restore (lmdb)": [
-    () => measure(ours, ["snapshot", "restore", snapshot, "--data-dir", fresh("ours")]),
-    () => measure(real, ["snapshot", "restore", snapshot, "--data-dir", fresh("real")]),
-  ],
-  "restore (bbolt)": [
-    () => measure(ours, ["snapshot", "restore", snapshot, "--data-dir", fresh("ours-bbolt"), "--backend", "bbolt"]),
-    () => measure(real, ["snapshot", "restore", snapshot, "--data-dir", fresh("real")]),
-  ],
-  "defrag (lmdb)": [
-    () => measure(ours, ["defrag", "--data-dir", "ours"]),
-    () => measure(real, ["defrag", "--data-dir", "real"]),
-  ],
-  "defrag (bbolt)": [
-    () => measure(ours, ["defrag", "--data-dir", "ours-bbolt"]),
-    () => measure(real, ["defrag", "--data-dir", "real"]),
-  ],
-  "migrate --to bbolt": [
-    () => measure(ours, ["migrate", "--data-dir", "ours", "--to", "bbolt"]),
-    () => measure(real, ["defrag", "--data-dir", "real"]),
-    () => measure(ours, ["migrate", "--data-dir", "ours", "--to", "lmdb"]),
-  ],
-  "migrate --to lmdb": [
-    () => measure(ours, ["migrate", "--data-dir", "ours-bbolt", "--to", "lmdb"]),
-    () => measure(real, ["defrag", "--data-dir", "real"]),
-    () => measure(ours, ["migrate", "--data-dir", "ours-bbolt", "--to", "bbolt"]),
-  ],
+  status: () => [status, status],
+  "restore (lmdb)": () => [restore("ours"), restore("real")],
+  "restore (bbolt)": () => [restore("ours-bbolt", "--backend", "bbolt"), restore("real")],
+  "defrag (lmdb)": () => [defrag("ours"), defrag("real")],
+  "defrag (bbolt)": () => [defrag("ours-bbolt"), defrag("real")],
+  "migrate --to bbolt": () => [migrate("ours", "bbolt"), defrag("real"), migrate("ours", "lmdb")],
+  "migrate --to lmdb": () => [migrate("ours-bbolt", "lmdb"), defrag("real"), migrate("ours-bbolt", "bbolt")],
 };
 
 const median = (numbers) => numbers.toSorted((a, b) => a - b)[numbers.length >> 1];
@@ -118,14 +101,15 @@ console.log(
 console.log(
   "| command | ours, s | real, s | ratio | ours, CPU s | real, CPU s | ours, MB resident | real, MB resident |\n|---|---|---|---|---|---|---|---|",
 );
-for (const [name, [a, b, back]] of Object.entries(rows)) {
+for (const [name, prepare] of Object.entries(rows)) {
   // The input of a row is created by the restores before it.
   if (!new RegExp(options.only).test(name)) continue;
   const [mine, theirs] = [[], []];
   for (let round = 0; round < Number(options.rounds); round++) {
-    mine.push(await a());
-    theirs.push(await b());
-    await back?.();
+    const [ourArgs, realArgs, undoArgs] = prepare();
+    mine.push(await measure(ours, ourArgs));
+    theirs.push(await measure(real, realArgs));
+    if (undoArgs) await measure(ours, undoArgs);
   }
   const seconds = [mine, theirs].map((runs) => median(runs.map((run) => run.seconds)));
   const cpu = [mine, theirs].map((runs) => median(runs.map((run) => run.cpuSeconds)));

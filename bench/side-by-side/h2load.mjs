@@ -4,7 +4,7 @@ import fs from "node:fs";
 import path from "node:path";
 import readline from "node:readline";
 import { framed } from "../generator/connection.mjs";
-import { cpuOf } from "../generator/measure.mjs";
+import { cpuOf, Latencies } from "../generator/measure.mjs";
 import { paths, range } from "../generator/messages.mjs";
 import { outputOf } from "./processes.mjs";
 
@@ -35,20 +35,18 @@ export async function h2loadRange(kind, { port, connections, streams, seconds, s
   const perSecond = Number(/finished in [\d.]+s, ([\d.]+) req\/s/.exec(stdout)?.[1]);
   const generatorCpuMs = childCpu() - cpuBefore;
   // Each line has start time, HTTP status and microseconds.
-  const times = [];
+  const latencies = new Latencies();
   for await (const line of readline.createInterface(fs.createReadStream(log, "latin1"))) {
     const tab = line.lastIndexOf("\t");
-    if (tab > 0) times.push(Number(line.slice(tab + 1)) / 1000);
+    if (tab > 0) latencies.add(Number(line.slice(tab + 1)) / 1000);
   }
   fs.rmSync(log);
-  const sorted = Float64Array.from(times).sort();
-  const at = (part) => sorted[Math.min(times.length - 1, Math.floor(times.length * part))] ?? null;
   // The CPU time includes the warm-up.
   const ratio = seconds / (seconds + 1);
   return {
     count,
     perSecond,
-    latencyMs: { p50: at(0.5), p90: at(0.9), p99: at(0.99), p999: at(0.999), max: at(1) },
+    latencyMs: latencies.summary(),
     errors: 0,
     errorTexts: [],
     tookMs: seconds * 1000,

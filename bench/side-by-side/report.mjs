@@ -65,6 +65,8 @@ export function summarize(row, runs) {
 }
 
 const times = (ratio) => (ratio === undefined || Number.isNaN(ratio) ? "-" : `${ratio.toFixed(2)}x`);
+const figureText = (row, kind) => (kind ? `${number(kind.figure)}${row.unit}` : "-");
+const metText = ({ isMet }) => (isMet === undefined ? "" : isMet ? "yes" : "no");
 
 function goalText({ goal, goalIs, better, unit }) {
   if (goal === undefined) return "";
@@ -80,14 +82,12 @@ export function markdown(summaries, context) {
   );
   for (const row of Object.values(summaries)) {
     const { ours, peer } = row;
-    const cell = (kind) => (kind ? `${number(kind.figure)}${row.unit}` : "-");
     const memory = (kind) => (kind ? `${megabytes(kind.anonymous)} / ${megabytes(kind.mapped)}` : "-");
-    const met = row.isMet === undefined ? "" : row.isMet ? "yes" : "no";
     const errors = (ours.errors ?? 0) + (peer?.errors ?? 0);
     lines.push(
-      `| ${row.title}${errors > 0 ? ` (${errors} errors)` : ""} | ${cell(ours)} | ${number(ours.p99)} | ${cell(peer)} | ${number(peer?.p99)} ` +
+      `| ${row.title}${errors > 0 ? ` (${errors} errors)` : ""} | ${figureText(row, ours)} | ${number(ours.p99)} | ${figureText(row, peer)} | ${number(peer?.p99)} ` +
         `| ${times(row.ratio)} | ${times(row.p99Ratio)} ` +
-        `| ${goalText(row)} | ${met} | ${memory(ours)} | ${memory(peer)} ` +
+        `| ${goalText(row)} | ${metText(row)} | ${memory(ours)} | ${memory(peer)} ` +
         `| ${number(ours.serverCpuUs)}, ${number(peer?.serverCpuUs)}, ${number(ours.generatorCpuUs)} | ${times(row.cpuRatio)} |`,
     );
   }
@@ -114,17 +114,16 @@ export function plain(summaries) {
   const table = [head];
   for (const row of Object.values(summaries)) {
     const { ours, peer } = row;
-    const cell = (kind) => (kind ? `${number(kind.figure)}${row.unit}` : "-");
     const memory = (kind) => (kind ? `${megabytes(kind.anonymous)}/${megabytes(kind.mapped)}` : "-");
     table.push([
       row.title + (ours.errors + (peer?.errors ?? 0) > 0 ? ` (${ours.errors}+${peer?.errors ?? 0} errors)` : ""),
-      cell(ours),
+      figureText(row, ours),
       number(ours.p99),
-      cell(peer),
+      figureText(row, peer),
       number(peer?.p99),
       times(row.ratio),
       goalText(row),
-      row.isMet === undefined ? "" : row.isMet ? "yes" : "no",
+      metText(row),
       memory(ours),
       memory(peer),
       `${number(ours.serverCpuUs)}/${number(peer?.serverCpuUs)}`,

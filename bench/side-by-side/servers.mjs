@@ -4,11 +4,10 @@ import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
 import path from "node:path";
-import { fileURLToPath } from "node:url";
 import { freePorts } from "../../scripts/free-ports.mjs";
 import { outputOf, start } from "./processes.mjs";
 
-const generatorFile = path.join(path.dirname(fileURLToPath(import.meta.url)), "../generator/main.mjs");
+const generatorFile = path.join(import.meta.dirname, "../generator/main.mjs");
 const START_LIMIT_MS = 180_000;
 
 /** Runs the load generator with a job against a kind of server, and returns its results. */

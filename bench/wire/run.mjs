@@ -69,36 +69,34 @@ const samples = {
   WatchResponse: { header, watchId: 3n, events: [{ kv: plainKv(7) }] },
 };
 
-async function ours() {
-  const wire = await load("packages/client/src/wire/index.ts", "ours");
-  return Object.fromEntries(
-    Object.entries(samples).map(([name, sample]) => {
-      const codec = wire[name];
-      const message = codec.create(sample);
-      return [name, { encode: () => codec.encode(message), decode: (input) => codec.decode(input) }];
-    }),
-  );
+/** Returns the `encode` and `decode` functions of one library for each sample, by message name. */
+const forEachSample = (functionsOf) =>
+  Object.fromEntries(Object.entries(samples).map(([name, sample]) => [name, functionsOf(name, sample)]));
+
+/** Converts all integers of a sample. */
+function mapIntegers(value, convert) {
+  if (typeof value !== "object") return convert(value);
+  if (value instanceof Uint8Array) return value;
+  if (Array.isArray(value)) return value.map((each) => mapIntegers(each, convert));
+  return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, mapIntegers(each, convert)]));
 }
 
-/** Converts messages for protobufjs, which uses camelCase names and Long for 64-bit values. */
-function forProtobufjs(types) {
-  return Object.fromEntries(
-    Object.entries(samples).map(([name, sample]) => {
-      const type = types(name);
-      const object = JSON.parse(
-        JSON.stringify(sample, (_key, value) =>
-          typeof value === "bigint"
-            ? String(value)
-            : value instanceof Uint8Array
-              ? Buffer.from(value).toString("base64")
-              : value,
-        ),
-        (key, value) => (key === "clusterId" || key === "memberId" || key === "lease" ? String(value) : value),
-      );
-      const message = type.fromObject(object);
-      return [name, { encode: () => type.encode(message).finish(), decode: (input) => type.decode(input) }];
-    }),
-  );
+async function ours() {
+  const wire = await load("packages/client/src/wire/index.ts", "ours");
+  return forEachSample((name, sample) => {
+    const codec = wire[name];
+    const message = codec.create(sample);
+    return { encode: () => codec.encode(message), decode: (input) => codec.decode(input) };
+  });
+}
+
+/** protobufjs uses Long for 64-bit values, which it parses from strings. */
+function forProtobufjs(typeOf) {
+  return forEachSample((name, sample) => {
+    const type = typeOf(name);
+    const message = type.fromObject(mapIntegers(sample, String));
+    return { encode: () => type.encode(message).finish(), decode: (input) => type.decode(input) };
+  });
 }
 
 function reflection(protoDir) {
@@ -122,21 +120,8 @@ async function peers(protoDir) {
   const bin = (name) => path.join(folder, "node_modules", ".bin", name);
   const require = createRequire(path.join(folder, "package.json"));
 
-  execFileSync(
-    bin("pbjs"),
-    [
-      "-t",
-      "static-module",
-      "-w",
-      "commonjs",
-      "-p",
-      protoDir,
-      "-o",
-      "static.cjs",
-      path.join(protoDir, "etcdserverpb/rpc.proto"),
-    ],
-    { cwd: folder },
-  );
+  const flags = ["-t", "static-module", "-w", "commonjs", "-p", protoDir, "-o", "static.cjs"];
+  execFileSync(bin("pbjs"), [...flags, path.join(protoDir, "etcdserverpb/rpc.proto")], { cwd: folder });
   const statics = require(path.join(folder, "static.cjs"));
 
   fs.writeFileSync(path.join(folder, "buf.yaml"), "version: v2\nmodules:\n  - path: proto\n");
@@ -144,7 +129,7 @@ async function peers(protoDir) {
   fs.writeFileSync(
     path.join(folder, "buf.gen.yaml"),
     `version: v2\nplugins:\n  - local: ${bin("protoc-gen-es")}\n    out: es\n    opt: [target=js, import_extension=js]\n` +
-      `  - local: ${bin("protoc-gen-ts_proto")}\n    out: tsproto\n    opt: [forceLong=bigint, outputServices=none, esModuleInterop=true, importSuffix=.ts, outputJsonMethods=false, outputPartialMethods=false]\n`,
+      `  - local: ${bin("protoc-gen-ts_proto")}\n    out: tsproto\n    opt: [forceLong=bigint, outputServices=none, esModuleInterop=true, importSuffix=.ts, outputJsonMethods=false]\n`,
   );
   execFileSync(bin("buf"), ["generate"], { cwd: folder });
 
@@ -153,45 +138,18 @@ async function peers(protoDir) {
     pathToFileURL(require.resolve("@bufbuild/protobuf").replace("/cjs/", "/esm/")).href
   );
   const tsProto = await load(path.join(folder, "tsproto/etcdserverpb/rpc.ts"), "ts-proto");
-  const big = (value) =>
-    typeof value === "number"
-      ? BigInt(value)
-      : value instanceof Uint8Array || typeof value !== "object"
-        ? value
-        : Array.isArray(value)
-          ? value.map(big)
-          : Object.fromEntries(Object.entries(value).map(([k, v]) => [k, big(v)]));
-  const complete = (name) => {
-    const sample = big(samples[name]);
-    const kv = (k) => ({ ...k });
-    if (name === "PutRequest") return { lease: 0n, prevKv: false, ignoreValue: false, ignoreLease: false, ...sample };
-    if (name === "RangeResponse") return { more: false, ...sample, kvs: sample.kvs.map(kv) };
-    return {
-      created: false,
-      canceled: false,
-      compactRevision: 0n,
-      cancelReason: "",
-      fragment: false,
-      ...sample,
-      events: sample.events.map((e) => ({ type: 0, prevKv: undefined, ...e })),
-    };
-  };
   return {
     "protobufjs, static": forProtobufjs((name) => statics.etcdserverpb[name]),
-    "@bufbuild/protobuf": Object.fromEntries(
-      Object.keys(samples).map((name) => {
-        const schema = es[`${name}Schema`];
-        const message = create(schema, big(samples[name]));
-        return [name, { encode: () => toBinary(schema, message), decode: (input) => fromBinary(schema, input) }];
-      }),
-    ),
-    "ts-proto": Object.fromEntries(
-      Object.keys(samples).map((name) => {
-        const codec = tsProto[name];
-        const message = complete(name);
-        return [name, { encode: () => codec.encode(message).finish(), decode: (input) => codec.decode(input) }];
-      }),
-    ),
+    "@bufbuild/protobuf": forEachSample((name, sample) => {
+      const schema = es[`${name}Schema`];
+      const message = create(schema, mapIntegers(sample, BigInt));
+      return { encode: () => toBinary(schema, message), decode: (input) => fromBinary(schema, input) };
+    }),
+    "ts-proto": forEachSample((name, sample) => {
+      const codec = tsProto[name];
+      const message = codec.fromPartial(mapIntegers(sample, BigInt));
+      return { encode: () => codec.encode(message).finish(), decode: (input) => codec.decode(input) };
+    }),
   };
 }
 

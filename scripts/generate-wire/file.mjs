@@ -86,21 +86,19 @@ export const ${name}Info: EnumInfo = {
 `;
 }
 
+function kindOf({ requestStream, responseStream }) {
+  if (requestStream) return responseStream ? "bidi" : "clientStream";
+  return responseStream ? "serverStream" : "unary";
+}
+
 function serviceCode(type) {
   const methods = type.methodsArray.map((method) => {
-    const kind = method.requestStream
-      ? method.responseStream
-        ? "bidi"
-        : "clientStream"
-      : method.responseStream
-        ? "serverStream"
-        : "unary";
     const http = method.parsedOptions?.find((option) => option["(google.api.http)"])?.["(google.api.http)"];
     const routes = http ? [http, ...[http.additional_bindings ?? []].flat()].map(({ post }) => `"${post}"`) : [];
     return `${docComment(method.comment, "    ")}    ${camel(method.name)}: {
       name: "${method.name}",
       path: "/${typeName(type)}/${method.name}",
-      kind: "${kind}",
+      kind: "${kindOf(method)}",
       request: ${tsName(method.resolvedRequestType)},
       response: ${tsName(method.resolvedResponseType)},
       routes: [${routes.join(", ")}],

@@ -136,7 +136,6 @@ function readFunction({ type, name, fields, properties, isRecursive, isLocal }) 
   const unknown = `r.unexpected(tag, ${knownTest(inOrder.map((f) => f.number))}, "${typeName(type)}");`;
   const cases = [...inOrder.flatMap((f) => readCases(f, isLocal)), "default:", `  ${unknown}`];
   const results = properties.map(({ key, field }) => (field ? result(field) : key));
-  const short = `return { ${results.join(", ")} };`;
   return text(
     block(`function read${name}(r: Reader, end: number): ${name}`, [
       ...properties.map(({ key, field }) => (field ? declaration(field) : `let ${key}: ${name}["${key}"];`)),
@@ -144,17 +143,16 @@ function readFunction({ type, name, fields, properties, isRecursive, isLocal }) 
       ...block("while (r.pos < end)", ["const tag = r.tag();", ...block("switch (tag)", cases)]),
       "r.done(end);",
       ...(isRecursive ? ["r.depth--;"] : []),
-      ...(results.length === 0
-        ? ["return {};"]
-        : short.length <= 116
-          ? [short]
-          : block(
-              "return",
-              results.map((each) => `${each},`),
-              "};",
-            )),
+      ...returnObject(results),
     ]),
   );
+}
+
+function returnObject(properties) {
+  if (properties.length === 0) return ["return {};"];
+  const short = `return { ${properties.join(", ")} };`;
+  const lines = properties.map((each) => `${each},`);
+  return short.length <= 116 ? [short] : block("return", lines, "};");
 }
 
 function declaration(f) {
