@@ -7,8 +7,8 @@ import { spawnSync } from "node:child_process";
 import path from "node:path";
 
 const root = path.dirname(import.meta.dirname);
-const option = (name, preset) =>
-  process.argv.find((word) => word.startsWith(`--${name}=`))?.slice(name.length + 3) ?? preset;
+const option = (name, defaultValue) =>
+  process.argv.find((word) => word.startsWith(`--${name}=`))?.slice(name.length + 3) ?? defaultValue;
 const endpoints = `--endpoints=${option("endpoints", "127.0.0.1:2379")}`;
 const runs = Number(option("runs", "20"));
 const real = process.env.ETCD_REAL_BIN;
@@ -39,7 +39,7 @@ for (let i = 0; i < runs; i++) {
 
 const median = (list) => list.toSorted((a, b) => a - b)[Math.floor(list.length / 2)];
 const goal = 1.3 * median(times["node -e 0"]) + 25;
-console.log(`node ${process.version}, ${runs} runs, median and least in ms; the goal is ${goal.toFixed(0)}`);
+console.log(`node ${process.version}, ${runs} runs, median and minimum in ms; the goal is ${goal.toFixed(0)}`);
 for (const [name, list] of Object.entries(times)) {
   const cells = [median(list), Math.min(...list)].map((ms) => ms.toFixed(0).padStart(6));
   console.log(name.padEnd(22), ...cells);

@@ -48,23 +48,25 @@ export function parseCommandLine(scriptUrl, config) {
 }
 
 /** Ends the process because of wrong arguments. */
-export function refuse(problem) {
+export function exitWithUsageError(problem) {
   process.stderr.write(`${problem}\n`);
   process.exit(2);
 }
 
 /** Parses an integer option; returns undefined if it is not set. */
-export function wholeNumber(values, name) {
+export function integerOption(values, name) {
   const text = values[name];
   if (text === undefined) return undefined;
-  return /^\d{1,9}$/.test(text) ? Number(text) : refuse(`--${name} takes a whole number, not ${text}`);
+  return /^\d{1,9}$/.test(text)
+    ? Number(text)
+    : exitWithUsageError(`--${name} must be a non-negative integer, not ${text}`);
 }
 
 /** Returns `names`, or all scenario names if it is empty. Exits if a name is unknown. */
-export function chosen(names, scenarios) {
+export function selectScenarios(names, scenarios) {
   const known = Object.keys(scenarios);
   const unknown = names.find((name) => !known.includes(name));
-  if (unknown !== undefined) refuse(`unknown scenario ${unknown}; choose from ${known.join(", ")}`);
+  if (unknown !== undefined) exitWithUsageError(`unknown scenario ${unknown}; choose from ${known.join(", ")}`);
   return names.length > 0 ? names : known;
 }
 

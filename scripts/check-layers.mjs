@@ -138,7 +138,8 @@ for (const name of fs.readdirSync(packages)) {
       const target = resolveImport(file, specifier);
       const where = `${path.relative(root, file)}: imports ${specifier}`;
       if (!target) {
-        if (module === "server/src/raft" && !isTest) problems.push(`${where}: raft is pure`);
+        if (module === "server/src/raft" && !isTest)
+          problems.push(`${where}: raft must not import Node modules or packages`);
         continue;
       }
       const targetModule = moduleOf(target);
@@ -148,7 +149,7 @@ for (const name of fs.readdirSync(packages)) {
         typeof allowed === "string"
           ? target.startsWith(path.join(packages, "server/src")) || targetModule.startsWith("client/src")
           : allowed.includes(targetModule);
-      if (!ok) problems.push(`${where}: ${module} must not know ${targetModule}`);
+      if (!ok) problems.push(`${where}: ${module} must not import ${targetModule}`);
       else if (!WITHOUT_INDEX.has(targetModule) && path.basename(target) !== "index.ts" && !isTest) {
         problems.push(`${where}: import ${targetModule} through its index.ts`);
       }

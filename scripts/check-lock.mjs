@@ -10,14 +10,14 @@ const problems = fetched.flatMap(([folder, { integrity, resolved }]) => [
   ...(/^sha512-/.test(integrity ?? "")
     ? []
     : [`${folder}: no integrity hash (npm view PACKAGE@VERSION dist.integrity)`]),
-  ...(resolved === undefined ? [] : [`${folder}: names ${resolved}`]),
+  ...(resolved === undefined ? [] : [`${folder}: must not have a registry URL (${resolved})`]),
 ]);
 const reasons = fs.readFileSync(path.join(root, "docs", "architecture.md"), "utf8");
 for (const [folder, { dependencies = {} }] of Object.entries(packages)) {
   if (!folder.startsWith("packages/")) continue;
   for (const name of Object.keys(dependencies)) {
     if (name.startsWith("@etcd-ts/") || reasons.includes(`\`${name}\``)) continue;
-    problems.push(`${folder}: docs/architecture.md has no reason for ${name}`);
+    problems.push(`${folder}: docs/architecture.md does not explain the dependency on ${name}`);
   }
 }
 for (const problem of problems) process.stdout.write(`${problem}\n`);

@@ -38,7 +38,7 @@ function readArguments() {
   } catch (error) {
     throw new UsageError(`${error.message}\nusage: npm run cluster -- [--members N] [--data DIR] [-- ETCD FLAGS]`);
   }
-  if (!/^[1-7]$/.test(values.members)) throw new UsageError(`--members takes 1 to 7, not ${values.members}`);
+  if (!/^[1-7]$/.test(values.members)) throw new UsageError(`--members must be 1 to 7, not ${values.members}`);
   const flags = split === -1 ? [] : words.slice(split + 1);
   return { members: Number(values.members), data: values.data, isHelp: values.help === true, flags };
 }
@@ -79,7 +79,7 @@ function isHealthy(port) {
 }
 
 /** Returns the reason why a member could not start, from the end of its log. */
-function lastWords(logFile) {
+function failureReason(logFile) {
   const lines = fs.readFileSync(logFile, "utf8").trim().split("\n");
   for (const line of lines.reverse()) {
     try {
@@ -91,7 +91,7 @@ function lastWords(logFile) {
       if (line !== "") return line;
     }
   }
-  return "it printed nothing";
+  return "its log is empty";
 }
 
 class Cluster {
@@ -159,9 +159,9 @@ class Cluster {
   }
 
   #failure({ name, logFile, child }) {
-    if (child.signalCode) return new Error(`${name} ended by ${child.signalCode}`);
-    const words = lastWords(logFile);
-    return new Error(`${name} ended: ${words}${this.#isTemporary ? "" : ` (${logFile})`}`);
+    if (child.signalCode) return new Error(`${name} was killed by ${child.signalCode}`);
+    const reason = failureReason(logFile);
+    return new Error(`${name} ended: ${reason}${this.#isTemporary ? "" : ` (${logFile})`}`);
   }
 
   /** Resolves when the members were stopped on purpose; rejects if all of them ended for another reason. */
@@ -172,7 +172,7 @@ class Cluster {
       });
     }
     await Promise.all(this.#members.map(({ ended }) => ended));
-    if (!this.#stopping) throw new Error("no member is left");
+    if (!this.#stopping) throw new Error("all members have exited");
     await this.#stopping;
   }
 
@@ -219,7 +219,7 @@ async function main() {
     const members = plan.map(
       ({ name, clientPort, peerPort }) => `  ${name}  http://${HOST}:${clientPort}  (peers: ${peerPort})`,
     );
-    process.stdout.write(`A cluster of ${plan.length} is ready:
+    process.stdout.write(`The ${plan.length}-member cluster is ready:
 
 ${members.join("\n")}
 

@@ -11,7 +11,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { parseScenario } from "./compare-etcdctl/scenario.mjs";
-import { World } from "./compare-etcdctl/world.mjs";
+import { Runner } from "./compare-etcdctl/runner.mjs";
 import { root } from "./ensure.mjs";
 
 const { values: options } = parseArgs({
@@ -43,23 +43,23 @@ const scenarios = fs
 
 let compared = 0;
 let different = 0;
-let worlds = [];
-const closeWorlds = () => Promise.all(worlds.map((world) => world[Symbol.asyncDispose]()));
+let runners = [];
+const closeRunners = () => Promise.all(runners.map((runner) => runner[Symbol.asyncDispose]()));
 for (const signal of ["SIGINT", "SIGTERM"]) {
-  process.once(signal, () => void closeWorlds().finally(() => process.exit(130)));
+  process.once(signal, () => void closeRunners().finally(() => process.exit(130)));
 }
 for (const { name, steps } of scenarios) {
   if (options.list) {
     console.log(`${name} (${steps.length})`);
     continue;
   }
-  worlds = await Promise.all([
-    World.open({ etcdctl: probe, etcd, probe }),
-    World.open({ etcdctl: path.resolve(options.ours, "etcdctl"), etcd, probe }),
+  runners = await Promise.all([
+    Runner.open({ etcdctl: probe, etcd, probe }),
+    Runner.open({ etcdctl: path.resolve(options.ours, "etcdctl"), etcd, probe }),
   ]);
   try {
     for (const step of steps) {
-      const [real, ours] = await Promise.all(worlds.map((world) => world.step(step)));
+      const [real, ours] = await Promise.all(runners.map((runner) => runner.step(step)));
       if (real === undefined && ours === undefined) continue;
       compared++;
       const differences = ["exit", "out", "err"].filter((what) => real?.[what] !== ours?.[what]);
@@ -76,7 +76,7 @@ for (const { name, steps } of scenarios) {
     different++;
     console.log(`\n--- ${name}: ${error.stack}`);
   } finally {
-    await closeWorlds();
+    await closeRunners();
   }
 }
 console.log(`${compared} compared, ${different} different`);

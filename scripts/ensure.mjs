@@ -99,7 +99,7 @@ function withLock(run) {
   }
 }
 
-function must(command, args, what) {
+function runOrThrow(command, args, what) {
   const result = spawnSync(command, args, {
     cwd: root,
     stdio: ["ignore", 2, 2],
@@ -114,7 +114,7 @@ function must(command, args, what) {
 function checkNode() {
   const [major, minor] = process.versions.node.split(".").map(Number);
   if (major < 20 || (major === 20 && minor < 19)) {
-    throw new Error(`Node 20.19 or newer is needed, this is ${process.versions.node}`);
+    throw new Error(`Node 20.19 or newer is required, but this is ${process.versions.node}`);
   }
 }
 
@@ -126,8 +126,8 @@ export function ensure({ installOnly = false } = {}) {
     withLock(() => {
       if (installed()) return;
       if (!treeMatchesLock()) {
-        process.stderr.write("etcd-ts: installing dependencies by the lock file\n");
-        must("npm", ["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"], "npm ci");
+        process.stderr.write("etcd-ts: installing dependencies from the lock file\n");
+        runOrThrow("npm", ["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"], "npm ci");
       }
       fs.writeFileSync(installStamp, lockHash());
     });
@@ -139,7 +139,7 @@ export function ensure({ installOnly = false } = {}) {
       if (built()) return;
       const before = sourceHash();
       process.stderr.write("etcd-ts: building\n");
-      must(process.execPath, [path.join(root, "scripts", "build.mjs")], "the build");
+      runOrThrow(process.execPath, [path.join(root, "scripts", "build.mjs")], "the build");
       fs.writeFileSync(buildStamp, before);
     });
   }

@@ -147,7 +147,7 @@ export function tableOf(types, groupOf) {
   }
   const nameOf = new Map();
   const taken = new Map();
-  for (const name of [...reached.keys()].sort(byAge)) {
+  for (const name of [...reached.keys()].sort(byNamingPriority)) {
     const number = classes.get(name);
     if (nameOf.has(number)) continue;
     const short = splitName(name)[1];
@@ -176,7 +176,7 @@ export function tableOf(types, groupOf) {
 const splitName = (name) => [name.slice(0, name.lastIndexOf(".")), name.slice(name.lastIndexOf(".") + 1)];
 
 /** Sorts stable versions first, and core first among them. The first of several equal messages names all of them. */
-function byAge(a, b) {
+function byNamingPriority(a, b) {
   const rank = (name) => `${/\/v\d+\./.test(name) ? 0 : 1}${name.startsWith("core/") ? 0 : 1}${name}`;
   return rank(a) < rank(b) ? -1 : 1;
 }

@@ -49,9 +49,9 @@ function load() {
 }
 
 /** Returns everything below a node, each enum of a message before the message. */
-const everything = (node) =>
+const descendants = (node) =>
   (node.nestedArray ?? []).flatMap((child) =>
-    child instanceof protobuf.Type ? [...everything(child), child] : [child, ...everything(child)],
+    child instanceof protobuf.Type ? [...descendants(child), child] : [child, ...descendants(child)],
   );
 
 /** Returns whether a message contains another, or itself, directly or indirectly. */
@@ -65,8 +65,8 @@ function contains(message, wanted, seen = new Set()) {
 
 /** Returns all generated files with their text. */
 export function generate() {
-  const all = everything(load());
-  const homeOf = ({ filename, parent }) => {
+  const all = descendants(load());
+  const outputOf = ({ filename, parent }) => {
     const source = path
       .relative(protoDir, filename ?? parent.filename)
       .split(path.sep)
@@ -77,8 +77,8 @@ export function generate() {
   const types = all.filter((type) => type instanceof protobuf.Enum || type instanceof protobuf.Type);
   const recursive = new Set(types.filter((type) => type instanceof protobuf.Type && contains(type, type)));
   return OUTPUTS.map((output) => {
-    const own = [...types, ...all.filter(isService)].filter((type) => homeOf(type) === output);
-    return { file: output.file, text: fileCode(output, own, { homeOf, recursive }) };
+    const own = [...types, ...all.filter(isService)].filter((type) => outputOf(type) === output);
+    return { file: output.file, text: fileCode(output, own, { outputOf, recursive }) };
   });
 }
 

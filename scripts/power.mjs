@@ -14,7 +14,14 @@
 // code is 1 otherwise.
 //
 //   npm run power -- --help                       prints this
-import { chosen, exitOnSignals, importBundled, parseCommandLine, refuse, wholeNumber } from "./bundled.mjs";
+import {
+  selectScenarios,
+  exitOnSignals,
+  importBundled,
+  parseCommandLine,
+  exitWithUsageError,
+  integerOption,
+} from "./bundled.mjs";
 import { ensure } from "./ensure.mjs";
 
 const { values, positionals } = parseCommandLine(import.meta.url, {
@@ -32,11 +39,11 @@ ensure();
 const { runPower, scenarios, whyNoMount } = await importBundled("test/e2e/power/run.ts");
 exitOnSignals();
 const problem = whyNoMount();
-if (problem) refuse(problem);
-const isGood = await runPower(chosen(positionals, scenarios), {
-  cuts: wholeNumber(values, "cuts"),
-  seed: wholeNumber(values, "seed") ?? Math.floor(Math.random() * 1e9),
-  cut: wholeNumber(values, "cut"),
+if (problem) exitWithUsageError(problem);
+const isGood = await runPower(selectScenarios(positionals, scenarios), {
+  cuts: integerOption(values, "cuts"),
+  seed: integerOption(values, "seed") ?? Math.floor(Math.random() * 1e9),
+  cut: integerOption(values, "cut"),
   recording: values.recording,
   flags: values["unsafe-no-fsync"] ? ["--unsafe-no-fsync"] : [],
   say: (line) => process.stdout.write(`${line}\n`),

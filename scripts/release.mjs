@@ -49,7 +49,7 @@ function setVersion(version) {
 /**
  * Adds the repository to a package in GitHub's CI: npm accepts a provenance only if the package names the repository.
  */
-function nameRepository(name) {
+function addRepositoryField(name) {
   const { GITHUB_SERVER_URL: server, GITHUB_REPOSITORY: repository } = process.env;
   if (!server || !repository) return;
   edit(`packages/${name}/package.json`, (entry) => {
@@ -58,7 +58,7 @@ function nameRepository(name) {
 }
 
 function release(folder) {
-  for (const name of ["client", "etcd-ts"]) nameRepository(name);
+  for (const name of ["client", "etcd-ts"]) addRepositoryField(name);
   run("npm", ["run", "pack", "--", "--pack-destination", folder]);
   const tests = ["--project", "unit", "packages/etcd-ts/src/package.test.ts"];
   run("npx", ["vitest", "run", ...tests], { ETCD_TS_TARBALLS: folder });

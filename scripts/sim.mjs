@@ -5,7 +5,7 @@
 //
 // Exit code 1 if an invariant was violated; the output contains the command that replays it.
 import { parseArgs } from "node:util";
-import { importBundled, wholeNumber } from "./bundled.mjs";
+import { importBundled, integerOption } from "./bundled.mjs";
 import { ensure } from "./ensure.mjs";
 
 const { values } = parseArgs({
@@ -22,9 +22,9 @@ const { runSimulations } = await importBundled("packages/server/src/raft/sim/mai
 
 process.exitCode = runSimulations(
   {
-    seeds: wholeNumber(values, "seeds"),
-    from: wholeNumber(values, "from"),
-    seed: wholeNumber(values, "seed"),
+    seeds: integerOption(values, "seeds"),
+    from: integerOption(values, "from"),
+    seed: integerOption(values, "seed"),
     trace: values.trace,
   },
   { write: (text) => process.stdout.write(text), nowMs: () => performance.now() },

@@ -13,7 +13,7 @@
 //
 //   npm run soak -- --help                        prints this
 import path from "node:path";
-import { chosen, exitOnSignals, importBundled, parseCommandLine, wholeNumber } from "./bundled.mjs";
+import { selectScenarios, exitOnSignals, importBundled, parseCommandLine, integerOption } from "./bundled.mjs";
 import { ensure, root } from "./ensure.mjs";
 
 const { values, positionals } = parseCommandLine(import.meta.url, {
@@ -33,13 +33,13 @@ process.env.ETCD_TEST_BIN ??= path.join(root, "bin");
 const { runSoaks, soaks } = await importBundled("test/e2e/harness/soak.ts");
 exitOnSignals();
 const isGood = await runSoaks({
-  scenarios: chosen(positionals, soaks),
-  rounds: wholeNumber(values, "rounds"),
-  electionMs: wholeNumber(values, "election-ms"),
+  scenarios: selectScenarios(positionals, soaks),
+  rounds: integerOption(values, "rounds"),
+  electionMs: integerOption(values, "election-ms"),
   only: new RegExp(values.only),
-  seed: wholeNumber(values, "seed") ?? Math.floor(Math.random() * 1e9),
-  entries: wholeNumber(values, "entries"),
-  valueBytes: wholeNumber(values, "value-bytes"),
+  seed: integerOption(values, "seed") ?? Math.floor(Math.random() * 1e9),
+  entries: integerOption(values, "entries"),
+  valueBytes: integerOption(values, "value-bytes"),
   say: (line) => process.stdout.write(`${line}\n`),
 });
 process.exit(isGood ? 0 : 1);

@@ -16,7 +16,7 @@
 //
 //   npm run torment -- --help                     prints this
 import path from "node:path";
-import { chosen, exitOnSignals, importBundled, parseCommandLine, wholeNumber } from "./bundled.mjs";
+import { selectScenarios, exitOnSignals, importBundled, parseCommandLine, integerOption } from "./bundled.mjs";
 import { ensure, root } from "./ensure.mjs";
 
 const { values } = parseCommandLine(import.meta.url, {
@@ -42,10 +42,10 @@ if (values.list) {
 }
 
 exitOnSignals();
-const kinds = chosen(values.only?.split(",") ?? [], attacks);
-const endMs = performance.now() + wholeNumber(values, "minutes") * 60_000;
-const p99MsMax = wholeNumber(values, "p99-ms") || undefined;
-const cases = wholeNumber(values, "cases");
+const kinds = selectScenarios(values.only?.split(",") ?? [], attacks);
+const endMs = performance.now() + integerOption(values, "minutes") * 60_000;
+const p99MsMax = integerOption(values, "p99-ms") || undefined;
+const cases = integerOption(values, "cases");
 const SEEDS_PER_ROUND = 10_000;
 /** Much longer than any response takes, even on a busy machine. */
 const RESPONSE_TIMEOUT_MS = 30_000;
@@ -53,7 +53,7 @@ const RESPONSE_TIMEOUT_MS = 30_000;
 const ONE_ATTACK_FACTOR = 5;
 let findings = 0;
 const waitsMsByKind = new Map();
-let seed = wholeNumber(values, "seed");
+let seed = integerOption(values, "seed");
 do {
   process.stdout.write(`seed ${seed}\n`);
   findings += await torment({
@@ -72,12 +72,12 @@ const pairsMs = allWaitsMs.flatMap((getMs, i) => (i % 2 === 1 ? [allWaitsMs[i - 
 process.stdout.write("honest puts and gets over all rounds:\n");
 for (const [kind, waitsMs] of [...waitsMsByKind, ["all", allWaitsMs], ["a put and its get together", pairsMs]]) {
   const [p50, p99, longest] = [0.5, 0.99, 1].map((share) => quantile(waitsMs, share).toFixed(1));
-  process.stdout.write(`  ${kind}: ${waitsMs.length}, p50 ${p50} ms, p99 ${p99} ms, longest ${longest} ms\n`);
+  process.stdout.write(`  ${kind}: ${waitsMs.length}, p50 ${p50} ms, p99 ${p99} ms, max ${longest} ms\n`);
 }
 const isWholeRun = values.only === undefined && cases === undefined;
 if (isWholeRun && quantile(allWaitsMs, 0.99) > p99MsMax) {
   findings++;
-  process.stdout.write(`   FOUND: honest clients waited longer than ${p99MsMax} ms\n`);
+  process.stdout.write(`   FOUND: the p99 latency of honest clients exceeds ${p99MsMax} ms\n`);
 }
 process.stdout.write(`${findings} findings\n`);
 process.exit(findings === 0 ? 0 : 1);

@@ -60,19 +60,19 @@ async function measure(program, args) {
   return { seconds: Number(process.hrtime.bigint() - started) / 1e9, cpuSeconds, peakBytes };
 }
 
-async function make() {
+async function ensureSnapshot() {
   if (fs.existsSync(snapshot)) return;
   const script = path.join(folder, "make-snapshot.mjs");
   await bundle("bench/offline/make-snapshot.ts", script);
   await measure(process.execPath, [script, snapshot, options.keys, options["value-bytes"]]);
 }
 
-const fresh = (name) => {
+const cleared = (name) => {
   fs.rmSync(path.join(folder, name), { recursive: true, force: true });
   return name;
 };
 
-const restore = (dir, ...flags) => ["snapshot", "restore", snapshot, "--data-dir", fresh(dir), ...flags];
+const restore = (dir, ...flags) => ["snapshot", "restore", snapshot, "--data-dir", cleared(dir), ...flags];
 const defrag = (dir) => ["defrag", "--data-dir", dir];
 const migrate = (dir, backend) => ["migrate", "--data-dir", dir, "--to", backend];
 const status = ["snapshot", "status", snapshot];
@@ -93,7 +93,7 @@ const rows = {
 
 const median = (numbers) => numbers.toSorted((a, b) => a - b)[numbers.length >> 1];
 
-await make();
+await ensureSnapshot();
 const { size } = fs.statSync(snapshot);
 console.log(
   `${options.keys} keys, ${(size / 1e9).toFixed(2)} GB, ${options.rounds} rounds, load ${os.loadavg()[0].toFixed(1)}`,

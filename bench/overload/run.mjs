@@ -176,12 +176,12 @@ await measure(
       stream.end(framed(range({ key: "r/", rangeEnd: "r0" })));
       return stream.pause();
     });
-    let taken = 0;
+    let bytesRead = 0;
     for (let i = 0; i < SECONDS; i++) {
       await sleep(1000);
-      for (const stream of streams) taken += stream.read(1000)?.length ?? 0;
+      for (const stream of streams) bytesRead += stream.read(1000)?.length ?? 0;
     }
-    return `5 clients that take 1 kB/s of 1 GB each (${taken} bytes taken)`;
+    return `5 clients that read 1 GB each at 1 kB/s (${bytesRead} bytes read)`;
   },
   async (endpoint, kind) => {
     const load = { connections: 2, streams: 5, prefix: "r/", keys: 17_000, valueBytes: 60_000 };
@@ -191,7 +191,7 @@ await measure(
 );
 
 console.log(
-  "| scenario | memory before, peak, after (MB) | put and get of another client: number, median, longest (ms) |",
+  "| scenario | memory before, peak, after (MB) | put and get of another client: count, median, maximum (ms) |",
 );
 console.log(`|---|---|---|\n${rows.join("\n")}`);
 process.exit(0);

@@ -152,11 +152,11 @@ export function svg(summaries, context) {
   const rows = Object.values(summaries)
     .filter((row) => row.ratio !== undefined && Number.isFinite(row.ratio) && row.ratio > 0)
     .map((row) => {
-      const turn = (ratio) => (row.better === "less" ? 1 / ratio : ratio);
+      const gainOf = (ratio) => (row.better === "less" ? 1 / ratio : ratio);
       return {
         title: row.title,
-        gain: turn(row.ratio),
-        goal: row.goalIs === "ratio" && row.goal ? turn(row.goal) : undefined,
+        gain: gainOf(row.ratio),
+        goal: row.goalIs === "ratio" && row.goal ? gainOf(row.goal) : undefined,
       };
     });
   const low = Math.min(0.5, ...rows.map((row) => row.gain));
@@ -166,7 +166,7 @@ export function svg(summaries, context) {
   const parts = [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${LABEL_WIDTH + PLOT_WIDTH + 80}" height="${height}" font-family="sans-serif" font-size="12">`,
     `<rect width="100%" height="100%" fill="white"/>`,
-    `<text x="10" y="18" font-weight="bold">${escaped(`times as good as the peer; ${context.what}`)}</text>`,
+    `<text x="10" y="18" font-weight="bold">${escaped(`performance relative to etcd, higher is better; ${context.what}`)}</text>`,
   ];
   for (let step = 10 ** Math.floor(Math.log10(low)); step <= high; step *= 10) {
     for (const gain of [step, step * 2, step * 5]) {

@@ -177,7 +177,7 @@ for (const name of Object.keys(samples)) {
   const input = Buffer.from(codecs.ours[name].encode());
   for (const [library, table] of Object.entries(codecs)) {
     if (Buffer.compare(Buffer.from(table[name].encode()), input) !== 0)
-      throw new Error(`${library}: other bytes for ${name}`);
+      throw new Error(`${library}: encodes ${name} differently`);
   }
   for (let round = 0; round < ROUNDS; round++) {
     for (const [library, table] of Object.entries(codecs)) {

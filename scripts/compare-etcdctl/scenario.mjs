@@ -3,8 +3,8 @@
 //   get k -w {json,fields}             runs etcdctl; as in a shell, braces stand for one run with each alternative
 //   ETCDCTL_HEX=true get k             with an environment variable
 //   put k <<< "a\n"*3 "b"              with standard input: strings, which can be repeated
-//   watch k @background=w @sort        with options, see World.run()
-//   :sleep 500                         one of the directives of World
+//   watch k @background=w @sort        with options, see Runner.run()
+//   :sleep 500                         one of the directives of Runner
 //
 // `{{ep}}` is the address of the server `ep`, `{{dead}}` one without a server, `{{tmp}}` the working folder.
 

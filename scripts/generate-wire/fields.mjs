@@ -71,17 +71,17 @@ export function elementType(f) {
 }
 
 /** A message that is always written is never undefined, unless an empty one counts as absent. */
-export const isMaybe = (f) => (f.message && !f.repeated && (!f.always || f.emptyIsAbsent)) || f.presence;
+export const isOptional = (f) => (f.message && !f.repeated && (!f.always || f.emptyIsAbsent)) || f.presence;
 
 export function fieldType(f) {
   if (f.repeated) return `${elementType(f)}[]`;
-  return isMaybe(f) ? `${elementType(f)} | undefined` : elementType(f);
+  return isOptional(f) ? `${elementType(f)} | undefined` : elementType(f);
 }
 
 /** Returns the value of a field that was not set. */
 export function zero(f) {
   if (f.repeated) return "[]";
-  if (isMaybe(f)) return "undefined";
+  if (isOptional(f)) return "undefined";
   if (f.message) return `${tsName(f.message)}.create()`;
   if (f.enumType) return "0";
   if (f.scalar === "bytes") return "EMPTY_BYTES";

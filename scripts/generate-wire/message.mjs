@@ -4,7 +4,7 @@ import {
   docComment,
   elementType,
   fieldType,
-  isMaybe,
+  isOptional,
   pascal,
   readMethod,
   tagOf,
@@ -157,7 +157,7 @@ function returnObject(properties) {
 
 function declaration(f) {
   if (f.repeated) return `const ${f.key}: ${elementType(f)}[] = [];`;
-  if (f.message || isMaybe(f)) return `let ${f.key}: ${elementType(f)} | undefined;`;
+  if (f.message || isOptional(f)) return `let ${f.key}: ${elementType(f)} | undefined;`;
   return `let ${f.key}${f.scalar === "bytes" ? ": Uint8Array" : ""} = ${zero(f)};`;
 }
 
@@ -209,7 +209,7 @@ function emptyTests(type) {
   const inner = [];
   const conditions = type.fieldsArray.map(describe).map((f) => {
     if (f.repeated) return `m.${f.key}.length === 0`;
-    if (!f.message || isMaybe(f)) return `m.${f.key} === ${zero(f)}`;
+    if (!f.message || isOptional(f)) return `m.${f.key} === ${zero(f)}`;
     inner.push(...emptyTests(f.message));
     return `isEmpty${tsName(f.message)}(m.${f.key})`;
   });
@@ -268,7 +268,7 @@ function createField(f) {
   const given = `init.${f.key}`;
   const create = f.message && `${tsName(f.message)}.create`;
   if (f.repeated) return create ? `${given}?.map((each) => ${create}(each)) ?? []` : `${given} ? [...${given}] : []`;
-  if (create) return isMaybe(f) ? `${given} === undefined ? undefined : ${create}(${given})` : `${create}(${given})`;
+  if (create) return isOptional(f) ? `${given} === undefined ? undefined : ${create}(${given})` : `${create}(${given})`;
   return f.presence ? given : `${given} ?? ${zero(f)}`;
 }
 

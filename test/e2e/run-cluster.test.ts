@@ -82,7 +82,7 @@ describe("npm run cluster", () => {
       "cluster: m1 ended: failed to verify flags: --heartbeat-interval must be >0 (set to 0ms)",
     );
     const wrong = await start("--members", "none").ended;
-    expect([wrong.code, wrong.err]).toEqual([2, "cluster: --members takes 1 to 7, not none\n"]);
+    expect([wrong.code, wrong.err]).toEqual([2, "cluster: --members must be 1 to 7, not none\n"]);
     expect((await start("--nope").ended).code).toBe(2);
     expect((await start("--help").ended).out).toContain("npm run cluster -- [--members N]");
   });

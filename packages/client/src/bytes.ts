@@ -10,7 +10,7 @@ const encoder = new TextEncoder();
 export function toBytes(value: BytesLike): Uint8Array {
   if (typeof value === "string") return encoder.encode(value);
   if (isUint8Array(value)) return value;
-  throw new TypeError(`a key or value is a string or a Uint8Array, not ${value === null ? "null" : typeof value}`);
+  throw new TypeError(`a key or value must be a string or a Uint8Array, not ${value === null ? "null" : typeof value}`);
 }
 
 /** Returns a string that identifies a key in a Map, even if the key is not UTF-8; {@link keyOfId} is the inverse. */

@@ -7,7 +7,7 @@ import { isIP } from "node:net";
 import type { ChannelCredentials, Client as GrpcClient, ChannelOptions as GrpcOptions } from "@grpc/grpc-js";
 import { ConnectionError, closedError, DEADLINE_TEXT, noEndpointsError, RpcError } from "./errors.ts";
 import { type ClientOptions, DEFAULT_DIAL_TIMEOUT_MS, parseEndpoint, RECEIVE_BYTES_MAX } from "./options.ts";
-import { expectListeners, orAborted } from "./retry.ts";
+import { removeListenerLimit, orAborted } from "./retry.ts";
 import { Code } from "./wire/index.ts";
 
 export type Grpc = typeof import("@grpc/grpc-js");
@@ -23,7 +23,7 @@ const PROBE_PATH = "/grpc.health.v1.Health/Check";
 /** Longest wait for a state change of one channel before all channels are checked again. */
 const STATE_WATCH_MS = 1_000;
 /** grpc fails the probe immediately if it has no connection; this bounds the call if a connection exists after all. */
-const PROBLEM_TIMEOUT_MS = 100;
+const PROBE_TIMEOUT_MS = 100;
 /** Extracts the reason from grpc's error for a channel without a connection. */
 const NO_CONNECTION =
   /^No connection established\. Last error: (?:\w*Error(?: \[\w+\])?: )?(.*?)\.? Resolution note: /s;
@@ -82,8 +82,8 @@ export class Channels {
   }
 
   #connection(endpoint: string): Connection {
-    const known = this.#connections.get(endpoint);
-    if (known) return known;
+    const cached = this.#connections.get(endpoint);
+    if (cached) return cached;
     const { tls } = this.#options;
     const { target, isTls, authority } = parseEndpoint(endpoint, tls);
     const { credentials } = this.#grpc;
@@ -106,7 +106,7 @@ export class Channels {
     }
     if (tls?.serverName !== undefined) options["grpc.ssl_target_name_override"] = tls.serverName;
     const channelCredentials = isTls
-      ? nameNoAddress(
+      ? withoutIpInSni(
           credentials.createSsl(pem(tls?.ca), pem(tls?.key), pem(tls?.cert), {
             rejectUnauthorized: tls?.skipVerify !== true,
             ...(tls?.skipVerify === true ? { checkServerIdentity: () => undefined } : {}),
@@ -124,8 +124,8 @@ export class Channels {
    */
   async pick(deadlineMs: number, signal?: AbortSignal, only?: string): Promise<Connection> {
     const { READY, TRANSIENT_FAILURE } = this.#grpc.connectivityState;
-    expectListeners(signal);
-    let problem: Promise<ConnectionError | undefined> | undefined;
+    removeListenerLimit(signal);
+    let connectionError: Promise<ConnectionError | undefined> | undefined;
     for (;;) {
       if (this.#isClosed) throw closedError();
       signal?.throwIfAborted();
@@ -141,22 +141,22 @@ export class Channels {
           this.#next = (this.#next + i + 1) % candidates.length;
           return connection;
         }
-        if (state === TRANSIENT_FAILURE) problem = this.#problem(connection);
+        if (state === TRANSIENT_FAILURE) connectionError = this.#probeError(connection);
         states.push({ channel, state });
       }
       if (Date.now() >= deadlineMs) {
-        const cause = await problem;
+        const cause = await connectionError;
         throw new RpcError(Code.DeadlineExceeded, DEADLINE_TEXT, cause && { cause });
       }
-      await orAborted(this.#change(states, Math.min(deadlineMs, Date.now() + STATE_WATCH_MS)), signal);
+      await orAborted(this.#waitForStateChange(states, Math.min(deadlineMs, Date.now() + STATE_WATCH_MS)), signal);
     }
   }
 
   /** Finds out why a channel has no connection; grpc reports the reason only to a call that does not wait for one. */
-  #problem({ endpoint, grpc }: Connection): Promise<ConnectionError | undefined> {
+  #probeError({ endpoint, grpc }: Connection): Promise<ConnectionError | undefined> {
     return new Promise((resolve) => {
       const empty = () => Buffer.alloc(0);
-      const options = { deadline: Date.now() + PROBLEM_TIMEOUT_MS };
+      const options = { deadline: Date.now() + PROBE_TIMEOUT_MS };
       grpc.makeUnaryRequest(PROBE_PATH, empty, empty, undefined, new this.#grpc.Metadata(), options, (error) => {
         const text = error?.code === Code.Unavailable ? error.details : "";
         const reason = text.startsWith("Name resolution failed") ? text : NO_CONNECTION.exec(text)?.[1];
@@ -166,7 +166,7 @@ export class Channels {
   }
 
   /** Resolves when a channel changes its state or the deadline passes. */
-  #change(states: { channel: Channel; state: number }[], deadlineMs: number): Promise<void> {
+  #waitForStateChange(states: { channel: Channel; state: number }[], deadlineMs: number): Promise<void> {
     return new Promise((resolve) => {
       for (const { channel, state } of states) {
         try {
@@ -191,14 +191,14 @@ export class Channels {
  * name. grpc-js has no option for this, so the code patches an internal method; if a grpc-js version lacks that method,
  * the only consequence is the warning.
  */
-function nameNoAddress(credentials: ChannelCredentials): ChannelCredentials {
+function withoutIpInSni(credentials: ChannelCredentials): ChannelCredentials {
   interface Connector {
     readonly connectionOptions?: { servername?: string };
   }
-  const maker = credentials as unknown as { _createSecureConnector?: (...args: unknown[]) => Connector };
-  const create = maker._createSecureConnector;
+  const internals = credentials as unknown as { _createSecureConnector?: (...args: unknown[]) => Connector };
+  const create = internals._createSecureConnector;
   if (!create) return credentials;
-  maker._createSecureConnector = (...args) => {
+  internals._createSecureConnector = (...args) => {
     const connector = create.apply(credentials, args);
     const options = connector.connectionOptions;
     const { servername } = options ?? {};

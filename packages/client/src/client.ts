@@ -141,7 +141,7 @@ export class Client extends Keyspace implements AsyncDisposable {
         const { cause } = error as Error;
         const connectionError = cause instanceof ConnectionError ? cause.message : undefined;
         this.#options.onAttemptFailed?.({ target, attempt, code, details, connectionError });
-        if (await this.#renewed(method.path, error, attempt, options)) continue;
+        if (await this.#renewLoginIfStale(method.path, error, attempt, options)) continue;
         if (Date.now() >= deadlineMs) {
           if (error instanceof RpcError && details === DEADLINE_TEXT) throw error;
           throw new RpcError(Code.DeadlineExceeded, DEADLINE_TEXT, { cause: error });
@@ -157,8 +157,8 @@ export class Client extends Keyspace implements AsyncDisposable {
    * fails after the dial timeout, instead of trying forever.
    */
   async #pick(deadlineMs: number, { signal, endpoint }: CallOptions): Promise<Connection> {
-    const isPatient = this.#options.keepsTrying === true;
-    while (deadlineMs === Number.POSITIVE_INFINITY && !isPatient && !this.#channels.hasConnected) {
+    const keepsTrying = this.#options.keepsTrying === true;
+    while (deadlineMs === Number.POSITIVE_INFINITY && !keepsTrying && !this.#channels.hasConnected) {
       try {
         return await this.#channels.pick(Date.now() + dialTimeoutMs(this.#options), signal, endpoint);
       } catch (error) {
@@ -178,7 +178,7 @@ export class Client extends Keyspace implements AsyncDisposable {
    * during the call, so it can be repeated as it is. This may happen again, so there are at most 100 attempts, as in
    * etcd.
    */
-  async #renewed(path: string, error: unknown, attempt: number, options: CallOptions): Promise<boolean> {
+  async #renewLoginIfStale(path: string, error: unknown, attempt: number, options: CallOptions): Promise<boolean> {
     if (attempt + 1 >= ATTEMPTS_MAX || path === Auth.methods.authenticate.path) return false;
     if (!this.isStaleLogin(error, options)) return false;
     if (attempt > 0) await sleep(pauseMs(), options.signal);
@@ -190,7 +190,7 @@ export class Client extends Keyspace implements AsyncDisposable {
    * Whether the client authenticates by password. As in etcd's client, a username without a password is ignored, and so
    * is a password without a username.
    */
-  get #logsIn(): boolean {
+  get #usesPassword(): boolean {
     const { username, password } = this.#options;
     return Boolean(username) && Boolean(password);
   }
@@ -214,8 +214,8 @@ export class Client extends Keyspace implements AsyncDisposable {
       const { signal } = options;
       const call = connection.grpc.makeUnaryRequest<Uint8Array, Uint8Array>(
         path,
-        passBytes,
-        keepBytes,
+        serialize,
+        deserialize,
         bytes,
         this.#metadata(options),
         { deadline: deadlineMs },
@@ -267,21 +267,21 @@ export class Client extends Keyspace implements AsyncDisposable {
       const connection = await this.#channels.pick(deadlineMs, options.signal, options.endpoint);
       const call = connection.grpc.makeServerStreamRequest<Uint8Array, Uint8Array>(
         method.path,
-        passBytes,
-        keepBytes,
+        serialize,
+        deserialize,
         bytes,
         this.#metadata(options),
         { deadline: deadlineMs },
       );
-      let hasAnswered = false;
+      let hasResponse = false;
       try {
         for await (const response of this.#read(call, method.response.decode, options.signal)) {
-          hasAnswered = true;
+          hasResponse = true;
           yield response;
         }
         return;
       } catch (error) {
-        if (hasAnswered || !(await this.#renewed(method.path, error, attempt, options))) throw error;
+        if (hasResponse || !(await this.#renewLoginIfStale(method.path, error, attempt, options))) throw error;
       }
     }
   }
@@ -295,8 +295,8 @@ export class Client extends Keyspace implements AsyncDisposable {
     const connection = await this.#channels.pick(deadlineMs, options.signal, options.endpoint);
     const call: ClientDuplexStream<Uint8Array, Uint8Array> = connection.grpc.makeBidiStreamRequest(
       method.path,
-      passBytes,
-      keepBytes,
+      serialize,
+      deserialize,
       this.#metadata(options),
       { deadline: deadlineMs },
     );
@@ -316,7 +316,7 @@ export class Client extends Keyspace implements AsyncDisposable {
   /** Fetches a token if the client needs one; concurrent callers share one request. @internal */
   login(): Promise<void> {
     const { token } = this.#options;
-    if (token === undefined && !this.#logsIn) return Promise.resolve();
+    if (token === undefined && !this.#usesPassword) return Promise.resolve();
     this.#login ??= (async () => {
       try {
         this.#token = typeof token === "function" ? await token() : (token ?? (await this.#authenticate()));
@@ -346,7 +346,7 @@ export class Client extends Keyspace implements AsyncDisposable {
   override isStaleLogin(error: unknown, options?: CallOptions): boolean {
     const { token } = this.#options;
     if (!(error instanceof EtcdError) || typeof token === "string" || options?.token !== undefined) return false;
-    return token || this.#logsIn ? TOKEN_ERRORS.has(error.kind) : error.kind === "AuthOldRevision";
+    return token || this.#usesPassword ? TOKEN_ERRORS.has(error.kind) : error.kind === "AuthOldRevision";
   }
 
   /** Replaces the current token with a new one. Does nothing for a client that needs none. @internal */
@@ -378,8 +378,8 @@ const TOKEN_ERRORS: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
   "AuthInnerInvalidToken",
 ]);
 
-const passBytes = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-const keepBytes = (bytes: Buffer): Uint8Array => bytes;
+const serialize = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+const deserialize = (bytes: Buffer): Uint8Array => bytes;
 
 function callError(error: unknown): Error {
   const { code, details } = error as { code?: unknown; details?: unknown };

@@ -13,7 +13,7 @@ import type { LeaseClient } from "./lease.ts";
 import { Listing } from "./listing.ts";
 import { Lock, type LockOptions } from "./lock.ts";
 import type { CallOptions } from "./options.ts";
-import { KeyPrefix, type Operation, type Outcome } from "./prefix.ts";
+import { KeyPrefix, type Operation, type OperationResult } from "./prefix.ts";
 import { runTransaction, type Transaction } from "./transaction.ts";
 import { throwIfCanceled, watchInit } from "./watch.ts";
 import {
@@ -246,7 +246,7 @@ export abstract class Keyspace {
 }
 
 /** Kinds of operation and result for each method of the KV service. */
-const KINDS: ReadonlyMap<string, readonly [Operation["kind"], Outcome["kind"]]> = new Map([
+const KINDS: ReadonlyMap<string, readonly [Operation["kind"], OperationResult["kind"]]> = new Map([
   [KV.methods.range.path, ["requestRange", "responseRange"]],
   [KV.methods.put.path, ["requestPut", "responsePut"]],
   [KV.methods.deleteRange.path, ["requestDeleteRange", "responseDeleteRange"]],
@@ -277,7 +277,7 @@ class Namespace extends Keyspace {
     if (!kinds) return this.#parent.call(method, request, options);
     const { value } = this.#prefix.addToOperation({ kind: kinds[0], value: request } as Operation);
     const response = await this.#parent.call(method, value as Request, options);
-    this.#prefix.removeFromOutcome({ kind: kinds[1], value: response } as Outcome);
+    this.#prefix.removeFromResult({ kind: kinds[1], value: response } as OperationResult);
     return response;
   }
 

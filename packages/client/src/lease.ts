@@ -13,7 +13,7 @@
 import type { Client, Duplex } from "./client.ts";
 import { isBrokenConnection } from "./errors.ts";
 import { ATTEMPTS_MAX, type CallOptions, withDeadline } from "./options.ts";
-import { expectListeners, sleep } from "./retry.ts";
+import { removeListenerLimit, sleep } from "./retry.ts";
 import {
   EtcdError,
   type Init,
@@ -33,14 +33,14 @@ const FIRST_TTL_MS = 5_000;
 /** The longest time that setTimeout() supports. */
 const TIMEOUT_MAX_MS = 2 ** 31 - 1;
 /** Maximum number of responses buffered for a slow consumer; the oldest are dropped. */
-const ANSWERS_KEPT = 16;
+const RESPONSES_MAX = 16;
 
 type KeepAliveStream = Duplex<Init<LeaseKeepAliveRequest>, LeaseKeepAliveResponse>;
 
 /** One consumer of {@link LeaseClient.keepAlive}. */
-class Keeper {
+class KeepAlive {
   readonly id: bigint;
-  readonly answers: LeaseKeepAliveResponse[] = [];
+  readonly responses: LeaseKeepAliveResponse[] = [];
   nextSendMs = 0;
   /** When the oldest request without a response was sent on the current stream. */
   sentMs: number | undefined;
@@ -53,7 +53,7 @@ class Keeper {
     this.#expiry = setTimeout(() => this.finish({}), Math.min(aliveMs, TIMEOUT_MAX_MS));
   }
 
-  take(response: LeaseKeepAliveResponse, nowMs: number): void {
+  onResponse(response: LeaseKeepAliveResponse, nowMs: number): void {
     if (response.ttl <= 0 || this.end) {
       this.finish({});
       return;
@@ -66,8 +66,8 @@ class Keeper {
       this.#expiry = setTimeout(() => this.finish({}), Math.min(this.sentMs + ttlMs - nowMs, TIMEOUT_MAX_MS));
       this.sentMs = undefined;
     }
-    this.answers.push(response);
-    if (this.answers.length > ANSWERS_KEPT) this.answers.shift();
+    this.responses.push(response);
+    if (this.responses.length > RESPONSES_MAX) this.responses.shift();
     this.#wake?.();
   }
 
@@ -87,7 +87,7 @@ class Keeper {
 /** Client for etcd's Lease service. */
 export class LeaseClient {
   readonly #client: Client;
-  readonly #keepers = new Set<Keeper>();
+  readonly #keepAlives = new Set<KeepAlive>();
   /** Stops the current run of the shared stream; undefined while none is running. */
   #stop: AbortController | undefined;
 
@@ -148,26 +148,26 @@ export class LeaseClient {
   ): AsyncGenerator<LeaseKeepAliveResponse, void, void> {
     const { signal, aliveMs = FIRST_TTL_MS } = options;
     signal?.throwIfAborted();
-    expectListeners(signal);
-    const keeper = new Keeper(id, aliveMs);
-    this.#keepers.add(keeper);
+    removeListenerLimit(signal);
+    const keepAlive = new KeepAlive(id, aliveMs);
+    this.#keepAlives.add(keepAlive);
     this.#start();
-    const onAbort = () => keeper.finish({ error: signal?.reason });
+    const onAbort = () => keepAlive.finish({ error: signal?.reason });
     signal?.addEventListener("abort", onAbort, { once: true });
     try {
       for (;;) {
-        const answer = keeper.answers.shift();
-        if (answer) yield answer;
-        else if (keeper.end) {
-          if (keeper.end.error !== undefined) throw keeper.end.error;
+        const response = keepAlive.responses.shift();
+        if (response) yield response;
+        else if (keepAlive.end) {
+          if (keepAlive.end.error !== undefined) throw keepAlive.end.error;
           return;
-        } else await keeper.wait();
+        } else await keepAlive.wait();
       }
     } finally {
       signal?.removeEventListener("abort", onAbort);
-      keeper.finish({});
-      this.#keepers.delete(keeper);
-      if (this.#keepers.size === 0) this.stop();
+      keepAlive.finish({});
+      this.#keepAlives.delete(keepAlive);
+      if (this.#keepAlives.size === 0) this.stop();
     }
   }
 
@@ -175,7 +175,7 @@ export class LeaseClient {
   stop(): void {
     this.#stop?.abort();
     this.#stop = undefined;
-    for (const keeper of this.#keepers) keeper.finish({});
+    for (const keepAlive of this.#keepAlives) keepAlive.finish({});
   }
 
   /**
@@ -189,19 +189,19 @@ export class LeaseClient {
       if (this.#stop !== stop) return;
       this.#stop = undefined;
       // A lease was added while this run was ending.
-      if ([...this.#keepers].some((keeper) => !keeper.end)) this.#start();
+      if ([...this.#keepAlives].some((keepAlive) => !keepAlive.end)) this.#start();
     });
   }
 
   async #run(signal: AbortSignal): Promise<void> {
-    while (this.#keepers.size > 0 && !signal.aborted) {
+    while (this.#keepAlives.size > 0 && !signal.aborted) {
       try {
         await this.#renewOn(await this.#client.duplex(Lease.methods.leaseKeepAlive, { signal }));
       } catch (error) {
         if (signal.aborted) return;
         if (this.#client.isStaleLogin(error)) await this.#client.renewLogin().catch(() => {});
         else if (!isBrokenConnection(error)) {
-          for (const keeper of this.#keepers) keeper.finish({ error });
+          for (const keepAlive of this.#keepAlives) keepAlive.finish({ error });
           return;
         }
       }
@@ -211,15 +211,16 @@ export class LeaseClient {
 
   /** Renews all leases on one stream until it ends. */
   async #renewOn(stream: KeepAliveStream): Promise<void> {
-    for (const keeper of this.#keepers) {
-      keeper.nextSendMs = 0;
-      keeper.sentMs = undefined;
+    for (const keepAlive of this.#keepAlives) {
+      keepAlive.nextSendMs = 0;
+      keepAlive.sentMs = undefined;
     }
     const timer = setInterval(() => this.#sendDue(stream), KEEP_ALIVE_TICK_MS);
     try {
       this.#sendDue(stream);
       for await (const response of stream) {
-        for (const keeper of this.#keepers) if (keeper.id === response.id) keeper.take(response, performance.now());
+        for (const keepAlive of this.#keepAlives)
+          if (keepAlive.id === response.id) keepAlive.onResponse(response, performance.now());
       }
     } finally {
       clearInterval(timer);
@@ -229,12 +230,12 @@ export class LeaseClient {
 
   #sendDue(stream: KeepAliveStream): void {
     const now = performance.now();
-    for (const keeper of this.#keepers) {
-      if (keeper.nextSendMs > now) continue;
+    for (const keepAlive of this.#keepAlives) {
+      if (keepAlive.nextSendMs > now) continue;
       // If no response arrives, the request is repeated two ticks later.
-      keeper.nextSendMs = now + 2 * KEEP_ALIVE_TICK_MS;
-      keeper.sentMs ??= now;
-      stream.write({ id: keeper.id });
+      keepAlive.nextSendMs = now + 2 * KEEP_ALIVE_TICK_MS;
+      keepAlive.sentMs ??= now;
+      stream.write({ id: keepAlive.id });
     }
   }
 }

@@ -84,15 +84,15 @@ export class MaintenanceClient {
    */
   async *snapshot(options: CallOptions = {}): AsyncGenerator<Uint8Array, void, void> {
     const hash = createHash("sha256");
-    let held: Uint8Array | undefined;
+    let lastChunk: Uint8Array | undefined;
     for await (const { blob } of this.#client.serverStream(Maintenance.methods.snapshot, {}, options)) {
       if (blob.length === 0) continue;
-      if (held) hash.update(held);
-      held = blob;
+      if (lastChunk) hash.update(lastChunk);
+      lastChunk = blob;
       yield blob;
     }
     const digest = hash.digest();
-    if (held?.length !== DIGEST_BYTES || !digest.equals(held)) {
+    if (lastChunk?.length !== DIGEST_BYTES || !digest.equals(lastChunk)) {
       throw new RpcError(Code.DataLoss, "the snapshot does not match its checksum");
     }
   }

@@ -6,7 +6,7 @@ import { prefixRangeEnd } from "./bytes.ts";
 import type { Init, KeyValue, RequestOp, ResponseOp } from "./wire/index.ts";
 
 export type Operation = NonNullable<Init<RequestOp>["request"]>;
-export type Outcome = NonNullable<ResponseOp["response"]>;
+export type OperationResult = NonNullable<ResponseOp["response"]>;
 interface Keys {
   readonly key?: Uint8Array | undefined;
   readonly rangeEnd?: Uint8Array | undefined;
@@ -53,7 +53,7 @@ export class KeyPrefix {
     if (kv) kv.key = kv.key.subarray(this.#prefix.length);
   }
 
-  removeFromOutcome({ kind, value }: Outcome): void {
+  removeFromResult({ kind, value }: OperationResult): void {
     switch (kind) {
       case "responseRange":
         for (const kv of value.kvs) this.remove(kv);
@@ -65,7 +65,7 @@ export class KeyPrefix {
         for (const kv of value.prevKvs) this.remove(kv);
         break;
       case "responseTxn":
-        for (const { response } of value.responses) if (response) this.removeFromOutcome(response);
+        for (const { response } of value.responses) if (response) this.removeFromResult(response);
         break;
     }
   }

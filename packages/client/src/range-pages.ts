@@ -30,18 +30,18 @@ export async function* rangePages(
   request: Init<RangeRequest>,
   options: CallOptions = {},
 ): AsyncGenerator<RangeResponse, void> {
-  if (!canPage(request)) throw new RangeError("only a range in the order of its keys can be read page by page");
-  const wanted = request.limit !== undefined && request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
-  const ask = (change: Init<RangeRequest>): Promise<RangeResponse> =>
+  if (!canPage(request)) throw new RangeError("only a range in ascending key order can be read in pages");
+  const keysMax = request.limit !== undefined && request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
+  const readPage = (change: Init<RangeRequest>): Promise<RangeResponse> =>
     client.call(KV.methods.range, { ...request, ...change }, options);
   let size = PAGE_KEYS_FIRST;
-  let page = await ask({ limit: Math.min(size, wanted) });
+  let page = await readPage({ limit: Math.min(size, keysMax) });
   const { header, count } = page;
   const revision = request.revision || header?.revision || 0;
-  for (let taken = 0; ; ) {
-    taken += page.kvs.length;
+  for (let keysRead = 0; ; ) {
+    keysRead += page.kvs.length;
     const last = page.kvs.at(-1);
-    if (!page.more || !last || taken >= wanted) {
+    if (!page.more || !last || keysRead >= keysMax) {
       yield { ...page, header, count };
       return;
     }
@@ -52,7 +52,7 @@ export async function* rangePages(
     key.set(last.key);
     // The next page may come from another member, which must have reached the first page's revision: never
     // serializable.
-    const next = ask({ key, revision, limit: Math.min(size, wanted - taken), serializable: false });
+    const next = readPage({ key, revision, limit: Math.min(size, keysMax - keysRead), serializable: false });
     next.catch(() => {}); // the await below throws the error, unless the consumer stops first
     yield { ...page, header, count };
     page = await next;

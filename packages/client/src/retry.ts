@@ -100,7 +100,7 @@ export function orAborted<T>(promise: Promise<T>, signal: AbortSignal | undefine
 }
 
 /** Prevents Node's warning about more than ten listeners: any number of calls may share one signal. */
-export function expectListeners(signal: AbortSignal | undefined): void {
+export function removeListenerLimit(signal: AbortSignal | undefined): void {
   try {
     if (signal) setMaxListeners(0, signal);
   } catch {

@@ -126,14 +126,14 @@ export class Watcher implements AsyncIterable<WatchResponse> {
           signal,
         });
         this.#stream = stream;
-        const waiting = this.#create(stream);
+        const waiting = this.#sendCreateRequests(stream);
         for await (const response of stream) {
           if (broken) {
             this.#options.onReconnect?.(broken.error);
             broken = undefined;
             pauseMs = RECONNECT_FIRST_MS;
           }
-          yield* this.#take(response, waiting);
+          yield* this.#handleResponse(response, waiting);
           if (this.#ranges.every((range) => range.isDone)) return;
         }
         broken ??= { error: new Error("the server ended the watch stream") };
@@ -158,7 +158,7 @@ export class Watcher implements AsyncIterable<WatchResponse> {
   }
 
   /** Sends the create requests; the server answers them in the same order. */
-  #create(stream: Duplex<Init<WatchRequest>, WatchResponse>): Range[] {
+  #sendCreateRequests(stream: Duplex<Init<WatchRequest>, WatchResponse>): Range[] {
     const waiting = this.#ranges.filter((range) => !range.isDone);
     for (const range of waiting) {
       range.streamId = undefined;
@@ -169,7 +169,7 @@ export class Watcher implements AsyncIterable<WatchResponse> {
     return waiting;
   }
 
-  *#take(response: WatchResponse, waiting: Range[]): Generator<WatchResponse, void, void> {
+  *#handleResponse(response: WatchResponse, waiting: Range[]): Generator<WatchResponse, void, void> {
     if (response.created) {
       const range = waiting.shift();
       if (!range) return;

@@ -17,7 +17,7 @@ const bundle = ["./etcd.mjs", "../../../dist/etcd.mjs"]
 
 /** Advice for common reasons why a server does not start. */
 const ADVICE: readonly (readonly [RegExp, string])[] = [
-  [/address already in use/, "choose another URL; port 0 takes a free one"],
+  [/address already in use/, "choose another URL; port 0 selects a free port"],
   [/in use by another process/, "stop that server, or choose another dataDir"],
   [/no space left|ENOSPC/, "free some space, or set TMPDIR to another folder"],
   [/permission denied|read-only|EACCES|EROFS|ENOTDIR/, "choose a writable dataDir, or set TMPDIR to a writable folder"],
@@ -36,9 +36,9 @@ function run(args: readonly string[], stderr: "pipe" | "inherit" | "ignore"): Ch
 }
 
 /** Starts a process that deletes the folder of a server when this process ends; it first kills `pausedPid`. */
-export function guard(folder: string, pausedPid?: number): ChildProcess {
+export function startWatchdog(folder: string, pausedPid?: number): ChildProcess {
   const child = run(["", folder, ...(pausedPid === undefined ? [] : [String(pausedPid)])], "ignore");
-  letExit(child);
+  unrefChild(child);
   return child;
 }
 
@@ -48,13 +48,13 @@ export class ServerProcess {
   readonly ready: Promise<void>;
   readonly exited: Promise<void>;
 
-  /** The server creates `temporaryFolder`, and deletes it when this process ends or calls {@link end}. */
+  /** The server creates `temporaryFolder`, and deletes it when this process ends or calls {@link disconnect}. */
   constructor(flags: Flags, temporaryFolder = "") {
     const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
     const logFile = String(flags["log-outputs"]);
     const isLogFile = !/^(default|stderr|stdout)\b/.test(logFile);
     if (bundle === undefined) throw new Error("etcd.mjs is missing: the programs have not been built");
-    const logged = sizeOf(logFile);
+    const logOffset = sizeOf(logFile);
     const child = run([bundle, temporaryFolder, ...args], isLogFile ? "pipe" : "inherit");
     let stderr = "";
     child.stderr?.on("data", (chunk) => {
@@ -70,7 +70,9 @@ export class ServerProcess {
       child.once("error", reject);
       child.once("close", (code, signal) => {
         const reason =
-          errorIn(stderr) ?? errorIn(textAfter(logFile, logged)) ?? `it ended with ${signal ?? `exit code ${code}`}`;
+          errorIn(stderr) ??
+          errorIn(textAfter(logFile, logOffset)) ??
+          `it exited with ${signal ?? `exit code ${code}`}`;
         const advice = ADVICE.find(([pattern]) => pattern.test(reason))?.[1];
         reject(new Error(`etcd did not start: ${reason}${advice ? `: ${advice}` : ""}`));
       });
@@ -79,14 +81,14 @@ export class ServerProcess {
 }
 
 /** Lets this process exit although the child runs. */
-export function letExit(child: ChildProcess): void {
+export function unrefChild(child: ChildProcess): void {
   child.unref();
   child.channel?.unref();
   (child.stderr as { unref?: () => void } | null)?.unref?.();
 }
 
 /** Closes the channel to a child, which then exits, and waits for the exit. */
-export async function end(child: ChildProcess): Promise<void> {
+export async function disconnect(child: ChildProcess): Promise<void> {
   if (child.pid === undefined || child.exitCode !== null || child.signalCode !== null) return;
   child.ref();
   const exited = once(child, "exit");

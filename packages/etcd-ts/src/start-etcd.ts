@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { reservePorts } from "./ports.ts";
-import { end, ServerProcess } from "./process.ts";
+import { disconnect, ServerProcess } from "./process.ts";
 
 export interface EtcdOptions {
   /** Name of the member. Default: `default`. */
@@ -60,7 +60,7 @@ export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
       ...flags,
     });
     await server.ready;
-    const close = () => end(server.child);
+    const close = () => disconnect(server.child);
     return { endpoint, pid: server.child.pid as number, exited: server.exited, close, [Symbol.asyncDispose]: close };
   } finally {
     ports.release();

@@ -5,7 +5,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { reservePorts } from "./ports.ts";
-import { end, type Flags, guard, letExit, ServerProcess } from "./process.ts";
+import { disconnect, type Flags, startWatchdog, unrefChild, ServerProcess } from "./process.ts";
 
 export interface TestEtcdOptions {
   /** Number of members, 1 to 7. Default: 1. */
@@ -63,7 +63,7 @@ class Member implements TestMember {
   readonly #folder: string;
   #server: ServerProcess | undefined;
   /** Deletes the data if this process ends while the server cannot do so. */
-  #guard: ChildProcess | undefined;
+  #watchdog: ChildProcess | undefined;
   #isPaused = false;
   #isClosed = false;
 
@@ -82,16 +82,16 @@ class Member implements TestMember {
   }
 
   async start(): Promise<void> {
-    if (this.#server) throw new Error(`${this.name} is running`);
+    if (this.#server) throw new Error(`${this.name} is already running`);
     const server = new ServerProcess(this.#flags, this.#folder);
     this.#server = server;
     void server.exited.then(() => {
       this.#server = undefined;
-      if (!this.#isClosed) this.#guard ??= guard(this.#folder);
+      if (!this.#isClosed) this.#watchdog ??= startWatchdog(this.#folder);
     });
-    this.#dismissGuard();
+    this.#stopWatchdog();
     await server.ready;
-    letExit(server.child);
+    unrefChild(server.child);
   }
 
   stop(): Promise<void> {
@@ -105,7 +105,7 @@ class Member implements TestMember {
   async #end(signal: "SIGTERM" | "SIGKILL"): Promise<void> {
     const { child, exited } = this.#running();
     this.resume();
-    this.#guard = guard(this.#folder);
+    this.#watchdog = startWatchdog(this.#folder);
     child.ref();
     child.kill(signal);
     await exited;
@@ -116,7 +116,7 @@ class Member implements TestMember {
     if (process.platform === "win32") throw new Error("Windows cannot pause a process");
     if (this.#isPaused) return;
     this.#isPaused = true;
-    this.#guard = guard(this.#folder, child.pid);
+    this.#watchdog = startWatchdog(this.#folder, child.pid);
     child.kill("SIGSTOP");
   }
 
@@ -125,14 +125,14 @@ class Member implements TestMember {
     if (!this.#isPaused) return;
     this.#isPaused = false;
     child.kill("SIGCONT");
-    this.#dismissGuard();
+    this.#stopWatchdog();
   }
 
   /** Ends the server and deletes its data. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    const children = [this.#guard, this.#server?.child].filter((child) => child !== undefined);
-    await Promise.all(children.map(end));
+    const children = [this.#watchdog, this.#server?.child].filter((child) => child !== undefined);
+    await Promise.all(children.map(disconnect));
   }
 
   #running(): ServerProcess {
@@ -140,9 +140,9 @@ class Member implements TestMember {
     return this.#server;
   }
 
-  #dismissGuard(): void {
-    this.#guard?.kill("SIGKILL");
-    this.#guard = undefined;
+  #stopWatchdog(): void {
+    this.#watchdog?.kill("SIGKILL");
+    this.#watchdog = undefined;
   }
 }
 
@@ -154,13 +154,13 @@ export async function startTestEtcd(options: TestEtcdOptions = {}): Promise<Test
   const count = options.members ?? 1;
   if (!Number.isInteger(count) || count < 1 || count > 7) throw new RangeError(`members must be 1 to 7, not ${count}`);
   const ports = await reservePorts(2 * count);
-  const places = Array.from({ length: count }, (_, i) => ({
+  const addresses = Array.from({ length: count }, (_, i) => ({
     name: `m${i + 1}`,
     client: `http://127.0.0.1:${ports.numbers[2 * i]}`,
     peer: `http://127.0.0.1:${ports.numbers[2 * i + 1]}`,
   }));
-  const cluster = places.map(({ name, peer }) => `${name}=${peer}`).join(",");
-  const members = places.map(
+  const cluster = addresses.map(({ name, peer }) => `${name}=${peer}`).join(",");
+  const members = addresses.map(
     ({ name, client, peer }) =>
       new Member(name, client, {
         "listen-client-urls": client,

@@ -36,8 +36,8 @@ import {
 import {
   CLEAN_UP_TIMEOUT_MS,
   contenderKey,
-  firstUnder,
-  foundBy,
+  oldestKeyRequest,
+  rangeResultAt,
   type Holder,
   prefixOf,
   type WaitOptions,
@@ -104,7 +104,7 @@ export class Election {
       },
       options,
     );
-    const present = response.succeeded ? undefined : foundBy(response, 0)[0];
+    const present = response.succeeded ? undefined : rangeResultAt(response, 0)[0];
     const createRevision = present ? present.createRevision : (response.header?.revision ?? 0);
     this.#candidacy = { key, createRevision };
     try {
@@ -150,14 +150,14 @@ export class Election {
 
   /** Returns the current leader. Throws ElectionNoLeader if there is none. */
   async leader(options: CallOptions = {}): Promise<Leadership> {
-    const { header, kvs } = await this.#first(options);
+    const { header, kvs } = await this.#readOldestKey(options);
     const kv = kvs[0];
     if (kv === undefined) throw new EtcdError("ElectionNoLeader");
     return { header, kv };
   }
 
-  #first(options: CallOptions): Promise<RangeResponse> {
-    return this.#holder.client.call(KV.methods.range, firstUnder(this.#prefix), options);
+  #readOldestKey(options: CallOptions): Promise<RangeResponse> {
+    return this.#holder.client.call(KV.methods.range, oldestKeyRequest(this.#prefix), options);
   }
 
   /**
@@ -166,9 +166,9 @@ export class Election {
    */
   async *observe(options: WaitOptions = {}): AsyncGenerator<Leadership, void, void> {
     for (;;) {
-      const { header, kvs } = await this.#first(options);
-      const now = kvs[0];
-      const leadership = now ? { header, kv: now } : await this.#firstPut(header?.revision ?? 0, options);
+      const { header, kvs } = await this.#readOldestKey(options);
+      const current = kvs[0];
+      const leadership = current ? { header, kv: current } : await this.#waitForLeader(header?.revision ?? 0, options);
       yield leadership;
       const { kv } = leadership;
       const seenRevision = leadership.header?.revision ?? kv.modRevision;
@@ -177,7 +177,7 @@ export class Election {
   }
 
   /** Waits for the first key under the prefix. */
-  async #firstPut(startRevision: number, options: WaitOptions): Promise<Leadership> {
+  async #waitForLeader(startRevision: number, options: WaitOptions): Promise<Leadership> {
     const request = watchInit(this.#prefix, { prefix: true, startRevision });
     for await (const response of this.#holder.client.kv.watch(request, options)) {
       const { events, header } = response;
@@ -203,6 +203,6 @@ export class Election {
       throwIfCanceled(response);
     }
     options.signal?.throwIfAborted();
-    throw new Error("lost watcher waiting for the leader's end");
+    throw new Error("lost watcher waiting for the leader's key to be deleted");
   }
 }

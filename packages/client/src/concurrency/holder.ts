@@ -64,7 +64,7 @@ export function contenderKey(prefix: Uint8Array, leaseId: bigint): Uint8Array {
 }
 
 /** Creates a request for the oldest key under the prefix. */
-export function firstUnder(prefix: Uint8Array): Init<RangeRequest> {
+export function oldestKeyRequest(prefix: Uint8Array): Init<RangeRequest> {
   return {
     key: prefix,
     rangeEnd: prefixRangeEnd(prefix),
@@ -79,7 +79,7 @@ export function rangeOp(value: Init<RangeRequest>): Init<RequestOp> {
 }
 
 /** Returns the pairs found by the range operation at `index` of a transaction. */
-export function foundBy(response: TxnResponse, index: number): readonly KeyValue[] {
+export function rangeResultAt(response: TxnResponse, index: number): readonly KeyValue[] {
   const choice = response.responses[index]?.response;
   return choice?.kind === "responseRange" ? choice.value.kvs : [];
 }
@@ -110,7 +110,7 @@ export async function waitDeletes(
   options: WaitOptions,
 ): Promise<ResponseHeader | undefined> {
   const request: Init<RangeRequest> = {
-    ...firstUnder(prefix),
+    ...oldestKeyRequest(prefix),
     sortOrder: SortOrder.Descend,
     maxCreateRevision: createRevisionMax,
   };

@@ -17,8 +17,8 @@ import { type Compare, EtcdError, type Init, KV, type ResponseHeader } from "../
 import {
   CLEAN_UP_TIMEOUT_MS,
   contenderKey,
-  firstUnder,
-  foundBy,
+  oldestKeyRequest,
+  rangeResultAt,
   type Holder,
   prefixOf,
   rangeOp,
@@ -72,7 +72,7 @@ export class Mutex {
       await waitDeletes(client, this.#prefix, this.#createRevision - 1, options);
       const { header, kvs } = await client.call(KV.methods.range, { key }, options);
       if (kvs.length === 0) {
-        this.#forget();
+        this.#clearKey();
         throw new EtcdError("SessionExpired");
       }
       this.#header = header;
@@ -95,10 +95,10 @@ export class Mutex {
     const key = this.#key;
     if (key === undefined) return;
     await this.#holder.client.call(KV.methods.deleteRange, { key }, options);
-    this.#forget();
+    this.#clearKey();
   }
 
-  #forget(): void {
+  #clearKey(): void {
     this.#key = undefined;
     this.#createRevision = 0;
   }
@@ -107,7 +107,7 @@ export class Mutex {
   async #tryAcquire(options: CallOptions): Promise<boolean> {
     const { client, leaseId } = this.#holder;
     const key = contenderKey(this.#prefix, leaseId);
-    const first = rangeOp(firstUnder(this.#prefix));
+    const first = rangeOp(oldestKeyRequest(this.#prefix));
     const response = await client.call(
       KV.methods.txn,
       {
@@ -120,8 +120,8 @@ export class Mutex {
     this.#key = key;
     this.#createRevision = response.succeeded
       ? (response.header?.revision ?? 0)
-      : (foundBy(response, 0)[0]?.createRevision ?? 0);
-    const owner = foundBy(response, 1)[0];
+      : (rangeResultAt(response, 0)[0]?.createRevision ?? 0);
+    const owner = rangeResultAt(response, 1)[0];
     if (owner !== undefined && owner.createRevision !== this.#createRevision) return false;
     this.#header = response.header;
     return true;

@@ -52,9 +52,9 @@ export class Session implements Holder, AsyncDisposable {
   static async open(client: SessionClient, options: SessionOptions = {}): Promise<Session> {
     const ttl = options.ttlSeconds ?? DEFAULT_SESSION_TTL_SECONDS;
     if (options.leaseId) return new Session(client, options.leaseId, ttl, undefined);
-    const askedMs = performance.now();
+    const sentMs = performance.now();
     const granted = await client.call(Lease.methods.leaseGrant, { ttl }, { signal: options.signal });
-    return new Session(client, granted.id, ttl, askedMs + granted.ttl * 1000 - performance.now());
+    return new Session(client, granted.id, ttl, sentMs + granted.ttl * 1000 - performance.now());
   }
 
   /** Whether {@link lost} has resolved. */
@@ -65,7 +65,7 @@ export class Session implements Holder, AsyncDisposable {
   async #keepAlive(aliveMs: number | undefined): Promise<void> {
     try {
       const options = { signal: this.#stop.signal, aliveMs };
-      for await (const _answer of this.client.lease.keepAlive(this.leaseId, options)) {
+      for await (const _response of this.client.lease.keepAlive(this.leaseId, options)) {
         if (this.#stop.signal.aborted) break;
       }
     } catch {

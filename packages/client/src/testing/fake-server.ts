@@ -37,12 +37,12 @@ export class Status extends Error {
   }
 }
 
-export interface Asked {
+export interface CallInfo {
   readonly metadata: ReadonlyMap<string, string>;
 }
 
 /** The server side of a stream. */
-export interface FakeStream<Request, Response> extends Asked {
+export interface FakeStream<Request, Response> extends CallInfo {
   send(response: Init<Response>): void;
   /** Ends the stream with OK or with a status. */
   end(error?: Error): void;
@@ -74,7 +74,7 @@ function metadataOf(metadata: Metadata): ReadonlyMap<string, string> {
 export class FakeServer implements AsyncDisposable {
   readonly port: number;
   readonly #server: Server;
-  readonly #unary = new Map<string, (request: unknown, asked: Asked) => unknown>();
+  readonly #unary = new Map<string, (request: unknown, info: CallInfo) => unknown>();
   readonly #streams = new Map<string, (stream: FakeStream<never, never>, request: unknown) => void>();
 
   private constructor(server: Server, port: number) {
@@ -121,9 +121,9 @@ export class FakeServer implements AsyncDisposable {
   /** Registers the handler of a unary method. An error that it throws becomes the call's status. */
   on<M extends Method>(
     method: M,
-    handler: (request: RequestOf<M>, asked: Asked) => Init<ResponseOf<M>> | Promise<Init<ResponseOf<M>>>,
+    handler: (request: RequestOf<M>, info: CallInfo) => Init<ResponseOf<M>> | Promise<Init<ResponseOf<M>>>,
   ): this {
-    this.#unary.set(method.path, handler as (request: unknown, asked: Asked) => unknown);
+    this.#unary.set(method.path, handler as (request: unknown, info: CallInfo) => unknown);
     return this;
   }
 
@@ -139,7 +139,7 @@ export class FakeServer implements AsyncDisposable {
   async #answer(method: Method, call: ServerUnaryCall<Buffer, Buffer>, done: sendUnaryData<Buffer>): Promise<void> {
     try {
       const handler = this.#unary.get(method.path);
-      if (!handler) throw new Status(12, `no script for ${method.path}`);
+      if (!handler) throw new Status(12, `no handler for ${method.path}`);
       const request = (method.request as Codec<unknown>).decode(call.request);
       const response = await handler(request, { metadata: metadataOf(call.metadata) });
       done(null, (method.response as Codec<unknown>).encode(response as Init<unknown>) as Buffer);
@@ -167,7 +167,7 @@ export class FakeServer implements AsyncDisposable {
         if ("read" in call) call.on("data", (data: Buffer) => listener(requestCodec.decode(data)));
       },
     };
-    if (!handler) stream.end(new Status(12, `no script for ${method.path}`));
+    if (!handler) stream.end(new Status(12, `no handler for ${method.path}`));
     else handler(stream as FakeStream<never, never>, "request" in call ? requestCodec.decode(call.request) : undefined);
   }
 

@@ -5,7 +5,7 @@
  * Ownership: decoded `bytes` fields are views of the input and keep all of it in memory; copy what you store.
  */
 import { isUtf8 } from "node:buffer";
-import { decodeBroken } from "./strings.ts";
+import { decodeInvalidUtf8 } from "./strings.ts";
 import { TooManyFieldsError, WireError } from "./wire-error.ts";
 
 /** Maximum nesting depth of messages. Each nested transaction adds two levels. */
@@ -132,7 +132,7 @@ export class Reader {
     const text = this.#text.toString("utf8", start, end);
     if (!text.includes("\ufffd")) return text;
     const bytes = buf.subarray(start, end);
-    return isUtf8(bytes) ? text : decodeBroken(bytes);
+    return isUtf8(bytes) ? text : decodeInvalidUtf8(bytes);
   }
 
   bool(): boolean {

@@ -7,21 +7,21 @@ import { isUtf8 } from "node:buffer";
 
 /** Returns the wire bytes of a string field. */
 export function stringBytes(text: string): Uint8Array {
-  return /\p{Surrogate}/u.test(text) ? encodeBroken(text) : Buffer.from(text, "utf8");
+  return /\p{Surrogate}/u.test(text) ? encodeInvalidUtf8(text) : Buffer.from(text, "utf8");
 }
 
 /** Returns the text of a string field's bytes; the inverse of {@link stringBytes}. */
 export function bytesString(bytes: Uint8Array): string {
   return isUtf8(bytes)
     ? Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("utf8")
-    : decodeBroken(bytes);
+    : decodeInvalidUtf8(bytes);
 }
 
 /**
  * Decodes valid UTF-8 sequences, and every other byte as a lone surrogate. Anyone can send megabytes of such text, so
  * this function and its inverse allocate nothing per character.
  */
-export function decodeBroken(bytes: Uint8Array): string {
+export function decodeInvalidUtf8(bytes: Uint8Array): string {
   const units = Buffer.allocUnsafe(2 * bytes.length);
   const view = new DataView(units.buffer, units.byteOffset, units.length);
   let end = 0;
@@ -62,7 +62,7 @@ function codePointAt(bytes: Uint8Array, at: number): number {
   return utf8Length(code) === size && code <= 0x10ffff && !isSurrogate(code) ? code : -1;
 }
 
-export function encodeBroken(text: string): Uint8Array {
+export function encodeInvalidUtf8(text: string): Uint8Array {
   const bytes = Buffer.allocUnsafe(3 * text.length);
   let end = 0;
   for (let at = 0; at < text.length; at++) {

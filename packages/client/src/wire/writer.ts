@@ -3,7 +3,7 @@
  * message's length prefix, the message is already written, so no size has to be computed in advance and no bytes are
  * moved.
  */
-import { encodeBroken } from "./strings.ts";
+import { encodeInvalidUtf8 } from "./strings.ts";
 import { WireError } from "./wire-error.ts";
 
 const TWO_32 = 2 ** 32;
@@ -124,7 +124,7 @@ export class Writer {
   }
 
   uint64(value: number): void {
-    if (value < 0) throw new WireError(`${value} is below zero`);
+    if (value < 0) throw new WireError(`${value} is negative`);
     this.int64(value);
   }
 
@@ -169,7 +169,7 @@ export class Writer {
       }
     }
     if (/\p{Surrogate}/u.test(value)) {
-      this.bytes(encodeBroken(value));
+      this.bytes(encodeInvalidUtf8(value));
       return;
     }
     const size = Buffer.byteLength(value, "utf8");

@@ -36,22 +36,22 @@ function start(file, words, { env = {}, stdin, cwd, timeoutMs = TIMEOUT_MS }) {
   child.stderr.setEncoding("latin1").on("data", (text) => (output.err += text));
   child.stdin.on("error", () => {});
   if (stdin !== undefined) child.stdin.end(stdin);
-  let isLate = false;
+  let isTimedOut = false;
   const timer = setTimeout(() => {
-    isLate = true;
+    isTimedOut = true;
     child.kill("SIGKILL");
   }, timeoutMs);
   const done = new Promise((resolve) => {
     child.on("error", (error) => resolve({ exit: `not started: ${error.message}`, ...output }));
     child.on("close", (code, signal) => {
       clearTimeout(timer);
-      resolve({ exit: isLate ? "timed out" : (signal ?? code), ...output });
+      resolve({ exit: isTimedOut ? "timed out" : (signal ?? code), ...output });
     });
   });
   return { child, done, output };
 }
 
-export class World {
+export class Runner {
   #dir = fs.mkdtempSync(path.join(os.tmpdir(), "compare-"));
   /** Values of `{{name}}` in steps. */
   #vars = {
@@ -71,10 +71,10 @@ export class World {
 
   /** @param programs paths of the `etcdctl` to test, the `etcd` to run, and an etcdctl that `probe`s it */
   static async open(programs) {
-    const world = new World();
-    world.programs = programs;
-    await world.#addPort("dead");
-    return world;
+    const runner = new Runner();
+    runner.programs = programs;
+    await runner.#addPort("dead");
+    return runner;
   }
 
   /** Runs a step. @returns `{ exit, out, err }` to compare; undefined for most directives */
