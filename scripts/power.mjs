@@ -36,16 +36,16 @@ const { values, positionals } = parseCommandLine(import.meta.url, {
 });
 
 ensure();
-const { runPower, scenarios, whyNoMount } = await importBundled("test/e2e/power/run.ts");
+const { runPower, scenarios, mountUnsupportedReason } = await importBundled("test/e2e/power/run.ts");
 exitOnSignals();
-const problem = whyNoMount();
+const problem = mountUnsupportedReason();
 if (problem) exitWithUsageError(problem);
-const isGood = await runPower(selectScenarios(positionals, scenarios), {
+const hasPassed = await runPower(selectScenarios(positionals, scenarios), {
   cuts: integerOption(values, "cuts"),
   seed: integerOption(values, "seed") ?? Math.floor(Math.random() * 1e9),
   cut: integerOption(values, "cut"),
   recording: values.recording,
   flags: values["unsafe-no-fsync"] ? ["--unsafe-no-fsync"] : [],
-  say: (line) => process.stdout.write(`${line}\n`),
+  print: (line) => process.stdout.write(`${line}\n`),
 });
-process.exit(isGood ? 0 : 1);
+process.exit(hasPassed ? 0 : 1);

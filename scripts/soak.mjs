@@ -32,7 +32,7 @@ ensure();
 process.env.ETCD_TEST_BIN ??= path.join(root, "bin");
 const { runSoaks, soaks } = await importBundled("test/e2e/harness/soak.ts");
 exitOnSignals();
-const isGood = await runSoaks({
+const hasPassed = await runSoaks({
   scenarios: selectScenarios(positionals, soaks),
   rounds: integerOption(values, "rounds"),
   electionMs: integerOption(values, "election-ms"),
@@ -40,6 +40,6 @@ const isGood = await runSoaks({
   seed: integerOption(values, "seed") ?? Math.floor(Math.random() * 1e9),
   entries: integerOption(values, "entries"),
   valueBytes: integerOption(values, "value-bytes"),
-  say: (line) => process.stdout.write(`${line}\n`),
+  print: (line) => process.stdout.write(`${line}\n`),
 });
-process.exit(isGood ? 0 : 1);
+process.exit(hasPassed ? 0 : 1);

@@ -52,7 +52,7 @@ const RESPONSE_TIMEOUT_MS = 30_000;
 /** An attack may last only a hundred requests; its 99th percentile is then the slowest request. */
 const ONE_ATTACK_FACTOR = 5;
 let findings = 0;
-const waitsMsByKind = new Map();
+const latenciesMsByKind = new Map();
 let seed = integerOption(values, "seed");
 do {
   process.stdout.write(`seed ${seed}\n`);
@@ -60,22 +60,27 @@ do {
     kinds,
     seed,
     casesOf: cases === undefined ? undefined : () => cases,
-    patienceMs: RESPONSE_TIMEOUT_MS,
+    responseTimeoutMs: RESPONSE_TIMEOUT_MS,
     p99MsMax: p99MsMax && p99MsMax * ONE_ATTACK_FACTOR,
-    measured: (kind, waitsMs) => waitsMsByKind.set(kind, (waitsMsByKind.get(kind) ?? []).concat(waitsMs)),
-    say: (line) => process.stdout.write(`${line}\n`),
+    onLatencies: (kind, latenciesMs) =>
+      latenciesMsByKind.set(kind, (latenciesMsByKind.get(kind) ?? []).concat(latenciesMs)),
+    print: (line) => process.stdout.write(`${line}\n`),
   });
   seed += SEEDS_PER_ROUND;
 } while (performance.now() < endMs);
-const allWaitsMs = [...waitsMsByKind.values()].flat();
-const pairsMs = allWaitsMs.flatMap((getMs, i) => (i % 2 === 1 ? [allWaitsMs[i - 1] + getMs] : []));
+const allLatenciesMs = [...latenciesMsByKind.values()].flat();
+const pairsMs = allLatenciesMs.flatMap((getMs, i) => (i % 2 === 1 ? [allLatenciesMs[i - 1] + getMs] : []));
 process.stdout.write("honest puts and gets over all rounds:\n");
-for (const [kind, waitsMs] of [...waitsMsByKind, ["all", allWaitsMs], ["a put and its get together", pairsMs]]) {
-  const [p50, p99, longest] = [0.5, 0.99, 1].map((share) => quantile(waitsMs, share).toFixed(1));
-  process.stdout.write(`  ${kind}: ${waitsMs.length}, p50 ${p50} ms, p99 ${p99} ms, max ${longest} ms\n`);
+for (const [kind, latenciesMs] of [
+  ...latenciesMsByKind,
+  ["all", allLatenciesMs],
+  ["a put and its get together", pairsMs],
+]) {
+  const [p50, p99, longest] = [0.5, 0.99, 1].map((share) => quantile(latenciesMs, share).toFixed(1));
+  process.stdout.write(`  ${kind}: ${latenciesMs.length}, p50 ${p50} ms, p99 ${p99} ms, max ${longest} ms\n`);
 }
 const isWholeRun = values.only === undefined && cases === undefined;
-if (isWholeRun && quantile(allWaitsMs, 0.99) > p99MsMax) {
+if (isWholeRun && quantile(allLatenciesMs, 0.99) > p99MsMax) {
   findings++;
   process.stdout.write(`   FOUND: the p99 latency of honest clients exceeds ${p99MsMax} ms\n`);
 }

@@ -6,7 +6,7 @@ import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { describe, expect, it } from "vitest";
-import { ctl, launchAt, type Place, placesFor, statusOf, tryCtl } from "./harness/cluster.ts";
+import { ctl, launchAt, type MemberConfig, allocateMembers, statusOf, tryCtl } from "./harness/cluster.ts";
 import {
   type Ended,
   freePort,
@@ -44,15 +44,18 @@ async function refused(
   return { code: ended.code, reason: last?.error ?? "", all };
 }
 
-const peerFlags = (place: Place, initial: string, ...more: string[]) => [
-  ...["--name", place.name, "--data-dir", place.dataDir],
-  ...["--listen-client-urls", `http://127.0.0.1:${place.clientPort}`],
-  ...["--advertise-client-urls", `http://127.0.0.1:${place.clientPort}`],
-  ...["--listen-peer-urls", place.peerUrl, "--initial-advertise-peer-urls", place.peerUrl],
+const peerFlags = (config: MemberConfig, initial: string, ...more: string[]) => [
+  ...["--name", config.name, "--data-dir", config.dataDir],
+  ...["--listen-client-urls", `http://127.0.0.1:${config.clientPort}`],
+  ...["--advertise-client-urls", `http://127.0.0.1:${config.clientPort}`],
+  ...["--listen-peer-urls", config.peerUrl, "--initial-advertise-peer-urls", config.peerUrl],
   ...["--initial-cluster", initial, ...more],
 ];
 
-async function pair(all: readonly [Place, Place], flags: readonly string[] = []): Promise<[Member, Member]> {
+async function pair(
+  all: readonly [MemberConfig, MemberConfig],
+  flags: readonly string[] = [],
+): Promise<[Member, Member]> {
   const first = await launchAt(all[0], all, flags);
   const second = await launchAt(all[1], all, flags);
   await Promise.all([first.ready(), second.ready()]);
@@ -67,8 +70,8 @@ const bins: readonly (readonly [string, string])[] = [
 describe.each(bins)("a member that cannot start (%s)", (_which, bin) => {
   it("reports an invalid --initial-cluster and exits with 1", async () => {
     using folder = temporaryFolder("bootstrap");
-    const [place] = (await placesFor(folder.path, [bin])) as [Place];
-    const url = place.peerUrl;
+    const [config] = (await allocateMembers(folder.path, [bin])) as [MemberConfig];
+    const url = config.peerUrl;
     const other = `http://127.0.0.1:${await freePort()}`;
     const refusals: (readonly [initial: string, reason: string])[] = [
       [`x=${url}`, `couldn't find local name "m0" in the initial cluster configuration`],
@@ -88,16 +91,20 @@ describe.each(bins)("a member that cannot start (%s)", (_which, bin) => {
       [`m0=${url},m1=${url}`, `initial cluster m0=${url},m1=${url} has duplicate url`],
     ];
     for (const [initial, reason] of refusals) {
-      const ended = await refused(bin, peerFlags(place, initial));
+      const ended = await refused(bin, peerFlags(config, initial));
       expect(ended).toMatchObject({ code: 1, reason });
       expect(ended.all.some(({ level, msg }) => level === "warn" && msg === "failed to start etcd")).toBe(true);
-      fs.rmSync(place.dataDir, { recursive: true, force: true });
+      fs.rmSync(config.dataDir, { recursive: true, force: true });
     }
   });
 
   it("reports why it cannot join and exits with 1", async () => {
     using folder = temporaryFolder("bootstrap");
-    const [first, second, third] = (await placesFor(folder.path, [bin, bin, bin])) as [Place, Place, Place];
+    const [first, second, third] = (await allocateMembers(folder.path, [bin, bin, bin])) as [
+      MemberConfig,
+      MemberConfig,
+      MemberConfig,
+    ];
     const join = (initial: string) => {
       fs.rmSync(second.dataDir, { recursive: true, force: true });
       return refused(bin, peerFlags(second, initial, "--initial-cluster-state", "existing"));
@@ -136,7 +143,7 @@ describe.each(bins)("a member that cannot start (%s)", (_which, bin) => {
 
   it("is not bootstrapped twice, and cannot rejoin after its removal", async () => {
     using folder = temporaryFolder("bootstrap");
-    const all = (await placesFor(folder.path, [bin, bin])) as [Place, Place];
+    const all = (await allocateMembers(folder.path, [bin, bin])) as [MemberConfig, MemberConfig];
     const [one, two] = await pair(all);
     await using first = one;
     await using second = two;
@@ -179,7 +186,7 @@ describe.each(bins)("a member that cannot start (%s)", (_which, bin) => {
 
   it("is ignored if it belongs to another cluster", async () => {
     using folder = temporaryFolder("bootstrap");
-    const all = (await placesFor(folder.path, [bin, bin])) as [Place, Place];
+    const all = (await allocateMembers(folder.path, [bin, bin])) as [MemberConfig, MemberConfig];
     await using first = await launchAt(all[0], all);
     await using second = await launchAt(all[1], all, ["--initial-cluster-token", "other"]);
     await until("both have noticed", () =>
@@ -194,19 +201,19 @@ describe.each(bins)("a member that cannot start (%s)", (_which, bin) => {
 
   it("continues alone with --force-new-cluster, without the other members and their learner", async () => {
     using folder = temporaryFolder("bootstrap");
-    const all = await placesFor(folder.path, [bin, bin, bin]);
-    const [one, two] = await pair(all.slice(0, 2) as [Place, Place]);
+    const all = await allocateMembers(folder.path, [bin, bin, bin]);
+    const [one, two] = await pair(all.slice(0, 2) as [MemberConfig, MemberConfig]);
     await using first = one;
     await ctl(first, "put", "k", "v");
     const { memberId, leader } = await statusOf(first);
-    const learner = all[2] as Place;
+    const learner = all[2] as MemberConfig;
     await until("the members have been connected for long enough", async () => {
       const added = await tryCtl(first, "member", "add", "--learner", learner.name, "--peer-urls", learner.peerUrl);
       return added.code === 0;
     });
     await first.kill();
     await two.kill();
-    await using alone = await launchAt(all[0] as Place, all, ["--force-new-cluster"]);
+    await using alone = await launchAt(all[0] as MemberConfig, all, ["--force-new-cluster"]);
     await alone.ready();
     expect((await statusOf(alone)).memberId).toBe(memberId);
     expect(leader).not.toBe("0");
@@ -221,7 +228,7 @@ describe.each(bins)("a member that cannot start (%s)", (_which, bin) => {
 
 it("--force-new-cluster makes a learner, or the backup of a member with a raft snapshot, the only voter", async () => {
   using folder = temporaryFolder("bootstrap");
-  const all = (await placesFor(folder.path, [ourBin, ourBin])) as [Place, Place];
+  const all = (await allocateMembers(folder.path, [ourBin, ourBin])) as [MemberConfig, MemberConfig];
   const [first, second] = all;
   await using voter = await launchAt(first, [first], ["--snapshot-count=1"]);
   await voter.ready();
@@ -232,8 +239,8 @@ it("--force-new-cluster makes a learner, or the backup of a member with a raft s
   await Promise.all([voter.stop(), learner.stop()]);
   const backup = { ...first, dataDir: `${first.dataDir}.backup` };
   await must("etcdutl", ["backup", "--with-v3", "--data-dir", first.dataDir, "--backup-dir", backup.dataDir]);
-  for (const place of [second, backup]) {
-    await using alone = await launchAt(place, all, ["--force-new-cluster"]);
+  for (const config of [second, backup]) {
+    await using alone = await launchAt(config, all, ["--force-new-cluster"]);
     await alone.ready();
     expect(await ctl(alone, "get", "k", "--print-value-only")).toBe("v\n");
     expect((await ctl(alone, "member", "list")).trim().split("\n")).toHaveLength(1);
@@ -249,8 +256,8 @@ it.skipIf(!hasContainers)("a member without a quorum in a container ends at SIGT
   using folder = temporaryFolder("bootstrap");
   const script = `#!/bin/sh\nexec ${container.join(" ")} ${ourBin}/etcd "$@"\n`;
   fs.writeFileSync(path.join(folder.path, "etcd"), script, { mode: 0o755 });
-  const all = await placesFor(folder.path, [folder.path, ourBin]);
-  await using member = await launchAt(all[0] as Place, all);
+  const all = await allocateMembers(folder.path, [folder.path, ourBin]);
+  await using member = await launchAt(all[0] as MemberConfig, all);
   const elections = () => member.log.split("is starting a new election").length - 1;
   await until("it has no quorum", () => elections() > 0);
   const { pid } = member.process;

@@ -10,7 +10,7 @@ describe("three members under load", () => {
   it("survive SIGKILL of the leader", async () => {
     const { acknowledged, gapsMs } = await leaderKills({ rounds: 3 });
     expect(acknowledged).toBeGreaterThan(0);
-    process.stdout.write(`writes stood still for ${gapsMs.map((ms) => Math.round(ms)).join(", ")} ms\n`);
+    process.stdout.write(`writes were unavailable for ${gapsMs.map((ms) => Math.round(ms)).join(", ")} ms\n`);
   }, 180_000);
 
   it("survive paused members", async () => {

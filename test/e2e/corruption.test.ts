@@ -2,11 +2,11 @@
 import fs from "node:fs";
 import path from "node:path";
 import { describe, expect, it } from "vitest";
-import { ctl, launchAt, makeLeader, type Place, placesFor, tryCtl } from "./harness/cluster.ts";
+import { ctl, launchAt, makeLeader, type MemberConfig, allocateMembers, tryCtl } from "./harness/cluster.ts";
 import { ourBin, realBin, temporaryFolder, until } from "./harness/processes.ts";
 
 /** Replaces `from` with `to` everywhere in the database file. */
-function corrupt({ dataDir, bin }: Place, from: string, to: string): void {
+function corrupt({ dataDir, bin }: MemberConfig, from: string, to: string): void {
   const file = path.join(dataDir, "member", "snap", bin === realBin ? "db" : "db.lmdb");
   const bytes = fs.readFileSync(file);
   for (let at = bytes.indexOf(from); at >= 0; at = bytes.indexOf(from, at + 1)) bytes.write(to, at, "latin1");
@@ -21,8 +21,8 @@ const checks = [
 describe.skipIf(!realBin)("a mixed cluster with corruption checks", () => {
   it("reports nothing while the data is equal, and detects corruption with either kind of leader", async () => {
     using folder = temporaryFolder("corruption");
-    const all = await placesFor(folder.path, [ourBin, realBin as string, ourBin]);
-    const [first, second, third] = all as [Place, Place, Place];
+    const all = await allocateMembers(folder.path, [ourBin, realBin as string, ourBin]);
+    const [first, second, third] = all as [MemberConfig, MemberConfig, MemberConfig];
     await using ours = await launchAt(first, all, checks);
     await using real = await launchAt(second, all, checks);
     let last = await launchAt(third, all, checks);

@@ -198,7 +198,7 @@ test.skipIf(!hasScript)("a watch resumes after its server was killed, and report
     const screen = new Terminal([etcdctl, `--endpoints=${server.endpoint}`, "watch", "w", "--rev=2"], {
       NO_COLOR: "1",
     });
-    await screen.sees("PUT\nw\n1\n");
+    await screen.waitFor("PUT\nw\n1\n");
     await server.kill();
     server = await Member.start({ dataDir, clientPort, peerPort });
     await ctl("put", "w", "2");

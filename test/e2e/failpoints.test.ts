@@ -9,7 +9,7 @@ it("a member killed at a failpoint restarts, and no acknowledged write is lost",
   const outcomes = await failpointKills({
     rounds: 1,
     names: ["raftAfterSave", "applyBeforeOpenSnapshot"],
-    say: (line) => process.stdout.write(`${line}\n`),
+    print: (line) => process.stdout.write(`${line}\n`),
   });
   expect(outcomes.map(({ acknowledged }) => acknowledged > 0)).toEqual([true]);
 }, 300_000);

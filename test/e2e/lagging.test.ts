@@ -12,7 +12,7 @@ describe("a follower that is far behind", () => {
       valueBytes: 100_000,
       fillInFlight: 4,
       idleMs: 1_000,
-      say: (line) => process.stdout.write(`${line}\n`),
+      print: (line) => process.stdout.write(`${line}\n`),
       // On a busy machine any process may be delayed by a second, which must not cause an election.
       cluster: {
         heartbeatMs: 500,

@@ -3,7 +3,7 @@
  * removed.
  */
 import { expect, it } from "vitest";
-import { ctl, launchAt, makeLeader, type Place, placesFor, statusOf, tryCtl } from "./harness/cluster.ts";
+import { ctl, launchAt, makeLeader, type MemberConfig, allocateMembers, statusOf, tryCtl } from "./harness/cluster.ts";
 import { hashKv, httpGet, type Member, ourBin, temporaryFolder, until } from "./harness/processes.ts";
 
 /** A folder with the programs of etcd 3.4. */
@@ -12,9 +12,9 @@ const oldBin = process.env["ETCD_REAL_34_BIN"];
 const clusterVersion = async (member: Member): Promise<string> =>
   (JSON.parse(await httpGet(`${member.clientUrl}/version`)) as { etcdcluster: string }).etcdcluster;
 
-async function add(to: Member, place: Place): Promise<void> {
+async function add(to: Member, config: MemberConfig): Promise<void> {
   await until("the member is added", async () => {
-    return (await tryCtl(to, "member", "add", place.name, "--peer-urls", place.peerUrl)).code === 0;
+    return (await tryCtl(to, "member", "add", config.name, "--peer-urls", config.peerUrl)).code === 0;
   });
 }
 
@@ -27,8 +27,8 @@ it.skipIf(!oldBin)(
   "our members join a 3.4 cluster and lead it; the version becomes 3.5 when only they are left",
   async () => {
     using folder = temporaryFolder("mixed-versions");
-    const all = await placesFor(folder.path, [oldBin as string, ourBin, ourBin]);
-    const [first, second, third] = all as [Place, Place, Place];
+    const all = await allocateMembers(folder.path, [oldBin as string, ourBin, ourBin]);
+    const [first, second, third] = all as [MemberConfig, MemberConfig, MemberConfig];
     // By default 3.4 writes plain-text log lines and enables its v2 store.
     await using old = await launchAt(first, [first], ["--logger", "zap"]);
     await old.ready();

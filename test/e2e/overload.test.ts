@@ -8,7 +8,7 @@ import { KV, RangeRequest, RangeResponse, RangeStreamResponse, WatchRequest } fr
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { isOnReferenceTransport, Member, temporaryFolder, until } from "./harness/processes.ts";
 import { call, connect, framed, unframed } from "./harness/raw-grpc.ts";
-import { metric, ownMegabytes } from "./harness/vitals.ts";
+import { metric, anonymousMegabytes } from "./harness/resource-usage.ts";
 
 const folder = temporaryFolder("overload");
 let member: Member;
@@ -101,12 +101,12 @@ describe("the server closes a connection that floods it with", () => {
 });
 
 it("hundreds of idle connections use little memory and do not block others", async () => {
-  const before = ownMegabytes(member);
+  const before = anonymousMegabytes(member);
   const sockets: net.Socket[] = [];
   for (let i = 0; i < 600; i++)
     sockets.push(await dial(i % 2 === 0 ? Buffer.concat([PREFACE, SETTINGS]) : Buffer.alloc(0)));
   expect(await isServing()).toBe(true);
-  expect(ownMegabytes(member) - before).toBeLessThan(100);
+  expect(anonymousMegabytes(member) - before).toBeLessThan(100);
   for (const socket of sockets) socket.destroy();
 });
 
@@ -142,7 +142,7 @@ it("watchers that never read become unsynced, and their events stay in the histo
     async () => (await metric(member, "etcd_debugging_mvcc_slow_watcher_total")) === watchers,
   );
   expect(await metric(member, "etcd_debugging_mvcc_pending_events_total")).toBeLessThanOrEqual(watchers * 128);
-  expect(ownMegabytes(member)).toBeLessThan(400);
+  expect(anonymousMegabytes(member)).toBeLessThan(400);
   client.close();
   session.destroy();
   await until("nothing is left of them", async () => (await metric(member, "etcd_debugging_mvcc_watcher_total")) === 0);
@@ -168,7 +168,7 @@ describe("a very large range response", () => {
   it.skipIf(isOnReferenceTransport)(
     "is not buffered for a client that does not read it, whether unary or streamed",
     async () => {
-      const before = ownMegabytes(member);
+      const before = anonymousMegabytes(member);
       const sessions = await Promise.all(Array.from({ length: 6 }, () => connect(member.clientUrl)));
       const streams = sessions.map((session, i) => {
         const stream = session.request({
@@ -185,7 +185,7 @@ describe("a very large range response", () => {
       await Promise.all(streams.map((stream) => once(stream, "response")));
       expect(await isServing()).toBe(true);
       // Six responses of 100 MB.
-      expect(ownMegabytes(member) - before).toBeLessThan(250);
+      expect(anonymousMegabytes(member) - before).toBeLessThan(250);
       for (const session of sessions) session.destroy();
     },
   );

@@ -23,7 +23,7 @@ it.skipIf(!hasScript)("a terminal shows what to try or why the start failed, and
   const ports = await portFlags();
   const url = ports[1] as string;
   const screen = new Terminal([...command, "--data-dir", one, ...ports], {});
-  await screen.sees("Ctrl-C stops the server.");
+  await screen.waitFor("Ctrl-C stops the server.");
   expect(screen.shown).toContain(`etcd is running on ${url}. In another terminal:`);
   expect(screen.shown).not.toContain('"level"');
   expect(await must("etcdctl", ["--endpoints", url, "put", "foo", "bar"])).toBe("OK\n");

@@ -1,7 +1,7 @@
 /** Tests `etcdctl top` on a pseudo-terminal created by util-linux's `script`. Skipped if that is not installed. */
 import path from "node:path";
 import { expect, test } from "vitest";
-import { ctl, launchAt, placesFor } from "./harness/cluster.ts";
+import { ctl, launchAt, allocateMembers } from "./harness/cluster.ts";
 import { ourBin, temporaryFolder, until } from "./harness/processes.ts";
 import { hasScript, Terminal } from "./harness/terminal.ts";
 
@@ -13,30 +13,30 @@ test.skipIf(!hasScript)(
   "top shows writes, and members that fail and return, and restores the terminal on q, SIGTSTP and SIGTERM",
   async () => {
     using folder = temporaryFolder("top");
-    const places = await placesFor(folder.path, [ourBin, ourBin]);
-    const [firstPlace, secondPlace] = places as [(typeof places)[0], (typeof places)[0]];
-    await using first = await launchAt(firstPlace, places);
-    await using second = await launchAt(secondPlace, places);
+    const configs = await allocateMembers(folder.path, [ourBin, ourBin]);
+    const [firstConfig, secondConfig] = configs as [(typeof configs)[0], (typeof configs)[0]];
+    await using first = await launchAt(firstConfig, configs);
+    await using second = await launchAt(secondConfig, configs);
     await Promise.all([first.ready(), second.ready()]);
     const top = `'${etcdctl}' --endpoints=${first.endpoint} top --interval=500ms`;
     const env = { NO_COLOR: "1" };
 
     const screen = new Terminal(["sh", "-c", `${top} && stty -a`], env);
-    await screen.sees("2 of 2 members answer, m");
+    await screen.waitFor("2 of 2 members answer, m");
     await until("the writes are on the screen", async () => {
       await ctl(first, "put", "/jobs/1", "x");
       return /\d +\d+ B +\/jobs\/\r?\n/.test(screen.shown);
     });
     await second.kill();
-    await screen.sees(/1 of 2 members answer.*m1 does not answer \(for \d+s\): connection refused/s);
-    await using _again = await launchAt(secondPlace, places);
-    await screen.sees(/m1 does not answer.*2 of 2 members answer, m/s);
+    await screen.waitFor(/1 of 2 members answer.*m1 does not answer \(for \d+s\): connection refused/s);
+    await using _again = await launchAt(secondConfig, configs);
+    await screen.waitFor(/m1 does not answer.*2 of 2 members answer, m/s);
     await screen.answer(HELP_LINE, "q");
     expect(await screen.end()).toBe(0);
     expect(screen.shown.split(RESTORED)[1]).toMatch(/ icanon /);
 
     const signalled = new Terminal(["sh", "-c", `echo "pid $$ "; exec ${top}`], env);
-    await signalled.sees(HELP_LINE);
+    await signalled.waitFor(HELP_LINE);
     const pid = Number(/pid (\d+) /.exec(signalled.shown)?.[1]);
     // No shell is there to continue the process, so the signal does not stop it.
     process.kill(pid, "SIGTSTP");

@@ -15,8 +15,8 @@ it("hostile clients of every kind affect neither a member nor its honest clients
     kinds: Object.keys(attacks).filter((kind) => !LEFT_OUT.has(kind)),
     seed: 1,
     casesOf: ({ cases }) => Math.min(cases, Math.max(CASES_MIN, Math.ceil(cases * SHARE))),
-    patienceMs: 60_000,
-    say: (line) => report.push(line),
+    responseTimeoutMs: 60_000,
+    print: (line) => report.push(line),
   });
   expect(findings, report.join("\n")).toBe(0);
 });

@@ -105,7 +105,7 @@ it("a member that was added during a downgrade can join when all others have bec
   await untilVersions([first], "3.6 3.6 3.6");
   await downgrade(first, "enable", "3.5");
   await untilVersions([first], "3.6 3.5 3.5");
-  const added = await cluster.announce(ourBin, { isLearner: true });
+  const added = await cluster.addMember(ourBin, { isLearner: true });
   await first.member?.stop();
   first.flags = first.flags.filter((flag) => flag !== AS_36);
   await cluster.restart(first);

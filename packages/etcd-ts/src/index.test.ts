@@ -53,7 +53,7 @@ describe("startTestEtcd()", () => {
     await put(a.endpoint, "without c");
     c.resume();
     expect(await get(c.endpoint)).toBe("without c");
-    await expect(c.start()).rejects.toThrow("m3 is running");
+    await expect(c.start()).rejects.toThrow("m3 is already running");
     await c.kill();
     expect(() => c.pause()).toThrow("m3 is not running");
     await b.stop();
@@ -87,7 +87,7 @@ describe("startEtcd()", () => {
     await new Promise((resolve) => server.once("listening", resolve));
     const clientUrl = `http://127.0.0.1:${(server.address() as net.AddressInfo).port}`;
     await expect(startEtcd({ dataDir: path.join(folder, "data"), clientUrl })).rejects.toThrow(
-      /^etcd did not start: listen tcp .*: bind: address already in use: choose another URL; port 0 takes a free one$/,
+      /^etcd did not start: listen tcp .*: bind: address already in use: choose another URL; port 0 selects a free port$/,
     );
   });
 });

@@ -9,9 +9,9 @@ export interface EtcdOptions {
   readonly name?: string | undefined;
   /** Folder of the data. Default: `NAME.etcd` in the working directory. */
   readonly dataDir?: string | undefined;
-  /** URL for clients; port 0 takes a free one. Default: `http://127.0.0.1:2379`, with `https` if there is `tls`. */
+  /** URL for clients; port 0 selects a free port. Default: `http://127.0.0.1:2379`, with `https` if there is `tls`. */
   readonly clientUrl?: string | undefined;
-  /** URL for other members; port 0 takes a free one. Default: a free port of 127.0.0.1. */
+  /** URL for other members; port 0 selects a free port. Default: a free port of 127.0.0.1. */
   readonly peerUrl?: string | undefined;
   /** PEM files for `https` clients. With a CA, each client needs a certificate signed by that CA. */
   readonly tls?:

@@ -2,7 +2,7 @@
 import path from "node:path";
 import { freePort, Member, must, run, until } from "./processes.ts";
 
-export interface Place {
+export interface MemberConfig {
   readonly name: string;
   readonly peerUrl: string;
   readonly peerPort: number;
@@ -12,24 +12,28 @@ export interface Place {
 }
 
 /** Allocates ports and folders for members without starting them. */
-export async function placesFor(folder: string, bins: readonly string[]): Promise<Place[]> {
-  const places: Place[] = [];
+export async function allocateMembers(folder: string, bins: readonly string[]): Promise<MemberConfig[]> {
+  const configs: MemberConfig[] = [];
   for (const [i, bin] of bins.entries()) {
     const name = `m${i}`;
     const peerPort = await freePort();
     const clientPort = await freePort();
     const dataDir = path.join(folder, `${name}.etcd`);
-    places.push({ name, peerPort, peerUrl: `http://127.0.0.1:${peerPort}`, clientPort, dataDir, bin });
+    configs.push({ name, peerPort, peerUrl: `http://127.0.0.1:${peerPort}`, clientPort, dataDir, bin });
   }
-  return places;
+  return configs;
 }
 
-/** Starts the member of a place in `cluster`. Does not wait until it serves. */
-export function launchAt(place: Place, cluster: readonly Place[], flags: readonly string[] = []): Promise<Member> {
+/** Starts one member of `cluster`. Does not wait until it serves. */
+export function launchAt(
+  config: MemberConfig,
+  cluster: readonly MemberConfig[],
+  flags: readonly string[] = [],
+): Promise<Member> {
   return Member.launch({
-    ...place,
+    ...config,
     flags: [
-      ...["--initial-advertise-peer-urls", place.peerUrl],
+      ...["--initial-advertise-peer-urls", config.peerUrl],
       ...["--initial-cluster", cluster.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(",")],
       ...flags,
     ],
@@ -70,7 +74,7 @@ export async function statusOf(member: Member): Promise<MemberStatus> {
 /** Transfers leadership to `member`, and waits until all members know. */
 export async function makeLeader(member: Member, members: readonly Member[]): Promise<void> {
   const endpoints = members.map(({ endpoint }) => endpoint).join(",");
-  await until("the member leads", async () => {
+  await until("the member is the leader", async () => {
     const { memberId, leader } = await statusOf(member);
     if (memberId !== leader) {
       await run("etcdctl", ["--endpoints", endpoints, "move-leader", memberId]);

@@ -38,7 +38,7 @@ export async function onFreePorts(script: string): Promise<string> {
 }
 
 /** Returns whether a server of the script failed to start because another process had taken its port. */
-function lostPort(folder: string): boolean {
+function hasPortConflict(folder: string): boolean {
   const logs = fs.readdirSync(folder).filter((name) => name.endsWith(".log"));
   return logs.some((name) => fs.readFileSync(path.join(folder, name), "utf8").includes("bind: address already in use"));
 }
@@ -72,13 +72,13 @@ async function runOnce({ folder, script, env }: Attempt): Promise<string | undef
     });
   }
   // The script waits for its servers without a limit, so end it if one cannot start.
-  let isLost = false;
-  const look = setInterval(() => {
-    if (isLost || !lostPort(folder)) return;
-    isLost = true;
+  let isAborted = false;
+  const timer = setInterval(() => {
+    if (isAborted || !hasPortConflict(folder)) return;
+    isAborted = true;
     shell.kill("SIGTERM");
   }, 200);
   const [code] = (await once(shell, "close")) as [number | null];
-  clearInterval(look);
-  return isLost ? undefined : `${output}\nexit code ${code}`;
+  clearInterval(timer);
+  return isAborted ? undefined : `${output}\nexit code ${code}`;
 }

@@ -14,12 +14,12 @@ import { type Outcome, type ScenarioOptions, underLoad } from "./scenarios.ts";
 import type { Slot, TestCluster } from "./test-cluster.ts";
 
 /**
- * State of the member when it is killed. A `receiver` receives a snapshot, a `starter` has just been started, and a
- * `loner` is a single-member cluster.
+ * State of the member when it is killed. A `receiver` receives a snapshot, `starting` has just been started, and
+ * `single` is a single-member cluster.
  */
-type Role = "leader" | "follower" | "receiver" | "starter" | "loner";
+type Role = "leader" | "follower" | "receiver" | "starting" | "single";
 
-interface Stage {
+interface TriggerContext {
   readonly client: Client;
   readonly cluster: TestCluster;
   readonly load: WriteLoad;
@@ -34,7 +34,7 @@ interface Stage {
 interface Case {
   readonly roles: readonly Role[];
   /** Makes the member reach the failpoint if writes alone do not. Repeated until the member has ended. */
-  readonly trigger?: (stage: Stage) => Promise<unknown>;
+  readonly trigger?: (context: TriggerContext) => Promise<unknown>;
 }
 
 const CALL_TIMEOUT_MS = 5_000;
@@ -83,8 +83,8 @@ const cases: Readonly<Record<Failpoint, Case>> = {
     trigger: ({ client, slot, leaseId }) => client.lease.timeToLive(leaseId, at(slot)),
   },
   beforeMoveVictims: { roles: both, trigger: stalledWatch },
-  beforeProgressIfSync: { roles: both, trigger: watchAgain },
-  beforePublishing: { roles: ["starter"] },
+  beforeProgressIfSync: { roles: both, trigger: watchFromStart },
+  beforePublishing: { roles: ["starting"] },
   beforeRangeStreamChunk: {
     roles: both,
     trigger: async ({ slot }) => {
@@ -94,10 +94,10 @@ const cases: Readonly<Record<Failpoint, Case>> = {
       session.destroy();
     },
   },
-  beforeSendWatchResponse: { roles: both, trigger: watchAgain },
+  beforeSendWatchResponse: { roles: both, trigger: watchFromStart },
   beforeServeHTTPLeaseRenew: byRenewal,
   beforeStartDBTxn: byWrites,
-  beforeSyncWatchers: { roles: both, trigger: watchAgain },
+  beforeSyncWatchers: { roles: both, trigger: watchFromStart },
   beforeWritebackBuf: byWrites,
   commitAfterPreCommitHook: byWrites,
   commitBeforePreCommitHook: byWrites,
@@ -122,7 +122,7 @@ const cases: Readonly<Record<Failpoint, Case>> = {
   raftBeforeLeaderSend: { roles: ["leader"] },
   raftBeforeSave: byWrites,
   raftBeforeSaveSnap: bySnapshot,
-  raftBeforeSaveWaitWalSync: { roles: ["loner"] },
+  raftBeforeSaveWaitWalSync: { roles: ["single"] },
   raftBeforeWALSaveSnaphot: { roles: ["leader", "follower", "receiver"] },
   walAfterSync: byWrites,
   walBeforeSync: byWrites,
@@ -131,7 +131,7 @@ const cases: Readonly<Record<Failpoint, Case>> = {
 export const failpointNames = Object.keys(cases) as Failpoint[];
 
 /** Watches from the first revision, through history to new events. */
-async function watchAgain({ client, slot }: Stage): Promise<void> {
+async function watchFromStart({ client, slot }: TriggerContext): Promise<void> {
   const signal = AbortSignal.timeout(CALL_TIMEOUT_MS);
   const init = watchInit("load/", { prefix: true, startRevision: FILLER_REVISIONS + 2 });
   const watcher = client.kv.watch(init, { endpoint: slot.endpoint, signal });
@@ -139,7 +139,7 @@ async function watchAgain({ client, slot }: Stage): Promise<void> {
 }
 
 /** A watcher that does not read until the server has stopped sending. */
-async function stalledWatch({ slot, load }: Stage): Promise<void> {
+async function stalledWatch({ slot, load }: TriggerContext): Promise<void> {
   const session = await connect(`http://${slot.endpoint}`);
   try {
     const headers = { ":method": "POST", ":path": "/etcdserverpb.Watch/Watch", "content-type": "application/grpc" };
@@ -159,8 +159,8 @@ const STALLED_WRITES = 1_500;
 /** Revisions written before the load, to be compacted a few at a time. */
 const FILLER_REVISIONS = 6_000;
 /** Few enough to be applied within the request timeout of the members on a busy machine. */
-const FILLED_AT_ONCE = 200;
-const COMPACTED_AT_ONCE = 4;
+const FILLER_BATCH_SIZE = 200;
+const REVISIONS_PER_COMPACTION = 4;
 const SNAPSHOT_COUNT = 50;
 const CATCH_UP_ENTRIES = 10;
 
@@ -183,8 +183,8 @@ export async function failpointKills(options: FailpointOptions): Promise<readonl
   const bin = buildWithFailpoints();
   const names = options.names ?? failpointNames;
   const steps = names.flatMap((name) => cases[name].roles.map((role) => ({ name, role })));
-  const alone = steps.filter(({ role }) => role === "loner");
-  const inCluster = steps.filter(({ role }) => role !== "loner");
+  const alone = steps.filter(({ role }) => role === "single");
+  const inCluster = steps.filter(({ role }) => role !== "single");
   const outcomes: Outcome[] = [];
   if (inCluster.length > 0) outcomes.push(await killAll({ ...options, bins: [bin, bin, bin] }, inCluster));
   // Only reached with few writers, when the member waits for its disk.
@@ -213,12 +213,12 @@ function killAll(options: ScenarioOptions, steps: readonly Step[]): Promise<Outc
   const cluster: ScenarioOptions["cluster"] = { ...options.cluster, env, flags };
   const load = { workers: 4, pauseMs: 10, ...options.load };
   return underLoad({ ...options, cluster, load, prepare: writeFiller }, async (running, writes) => {
-    const kills = new Kills(running, writes, { ports, atStart });
+    const killer = new FailpointKiller(running, writes, { ports, atStart });
     for (let round = 0; round < options.rounds; round++) {
       for (const { name, role } of steps) {
         const startMs = performance.now();
-        const slot = await kills.kill(name, role);
-        options.say?.(`${name}: ${slot.name} (${role}), ${((performance.now() - startMs) / 1000).toFixed(1)} s`);
+        const slot = await killer.kill(name, role);
+        options.print?.(`${name}: ${slot.name} (${role}), ${((performance.now() - startMs) / 1000).toFixed(1)} s`);
       }
     }
   });
@@ -227,8 +227,8 @@ function killAll(options: ScenarioOptions, steps: readonly Step[]): Promise<Outc
 /** Writes revisions to be compacted; returns the first revision after them. */
 async function writeFiller(cluster: TestCluster): Promise<number> {
   const client = await cluster.client;
-  for (let from = 0; from < FILLER_REVISIONS; from += FILLED_AT_ONCE) {
-    const numbers = Array.from({ length: FILLED_AT_ONCE }, (_, n) => `${from + n}`);
+  for (let from = 0; from < FILLER_REVISIONS; from += FILLER_BATCH_SIZE) {
+    const numbers = Array.from({ length: FILLER_BATCH_SIZE }, (_, n) => `${from + n}`);
     await Promise.all(numbers.map((value) => client.kv.put("filler", value, { timeoutMs: 60_000 })));
   }
   return FILLER_REVISIONS + 2;
@@ -240,7 +240,7 @@ interface Control {
   readonly atStart: Map<string, string>;
 }
 
-class Kills {
+class FailpointKiller {
   readonly #cluster: TestCluster;
   readonly #load: WriteLoad;
   readonly #control: Control;
@@ -255,14 +255,14 @@ class Kills {
 
   /** Kills a member at the failpoint; resolves when it serves again. */
   async kill(name: Failpoint, role: Role): Promise<Slot> {
-    const isAtStart = role === "receiver" || role === "starter";
+    const isAtStart = role === "receiver" || role === "starting";
     const slot = await (isAtStart ? this.#killAtStart(name, role) : this.#killRunning(name, role));
     if (!slot.member?.log.includes(`failpoint panic: ${name}\n`)) {
-      throw new Error(`${slot.name} ended, but not at ${name}`);
+      throw new Error(`${slot.name} exited, but not at failpoint ${name}`);
     }
-    if (role !== "loner") await this.#load.nextWrite();
+    if (role !== "single") await this.#load.nextWrite();
     await this.#cluster.restart(slot);
-    await this.#removeStrangers();
+    await this.#removeAddedMembers();
     return slot;
   }
 
@@ -282,7 +282,7 @@ class Kills {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const slot = await this.#pick(role);
       const { member } = slot;
-      const stage = await this.#stage(slot);
+      const context = await this.#triggerContext(slot);
       const port = this.#control.ports.get(slot.name) as number;
       // The member may end before it responds.
       await control(port, "PUT", name, "panic").catch((error: NodeJS.ErrnoException) => {
@@ -291,7 +291,7 @@ class Kills {
       const giveUpMs = performance.now() + ATTEMPT_MS;
       while (member?.isRunning && performance.now() < giveUpMs) {
         // The member may end during the request.
-        await cases[name].trigger?.(stage).catch(() => {});
+        await cases[name].trigger?.(context).catch(() => {});
         await pause(20);
       }
       if (!member?.isRunning) {
@@ -305,12 +305,12 @@ class Kills {
 
   async #pick(role: Role): Promise<Slot> {
     const leader = await this.#cluster.leader();
-    return role === "leader" || role === "loner"
+    return role === "leader" || role === "single"
       ? leader
       : (this.#cluster.slots.find((slot) => slot !== leader) as Slot);
   }
 
-  async #stage(slot: Slot): Promise<Stage> {
+  async #triggerContext(slot: Slot): Promise<TriggerContext> {
     const client = await this.#cluster.client;
     this.#leaseId ??= (await client.lease.grant(3_600, { timeoutMs: 20_000 })).id;
     return {
@@ -321,16 +321,18 @@ class Kills {
       other: this.#cluster.slots.find((other) => other !== slot) ?? slot,
       leaseId: this.#leaseId,
       nextCompaction: () => {
-        this.#compacted += COMPACTED_AT_ONCE;
+        this.#compacted += REVISIONS_PER_COMPACTION;
         return Math.min(this.#compacted, FILLER_REVISIONS);
       },
     };
   }
 
   /** Removes members that were added only to trigger a configuration change. */
-  async #removeStrangers(): Promise<void> {
+  async #removeAddedMembers(): Promise<void> {
     const client = await this.#cluster.client;
-    const { members } = await until("the members are known", () => client.cluster.memberList({ timeoutMs: 10_000 }));
+    const { members } = await until("the member list is available", () =>
+      client.cluster.memberList({ timeoutMs: 10_000 }),
+    );
     const ids = new Set(this.#cluster.slots.map(({ id }) => id));
     for (const { id } of members.filter((member) => !ids.has(member.id))) {
       await until("the added member is removed", () => client.cluster.memberRemove(id, { timeoutMs: 10_000 }));

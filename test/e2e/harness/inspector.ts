@@ -8,15 +8,15 @@ export const inspectable = { NODE_OPTIONS: `${process.env["NODE_OPTIONS"] ?? ""}
 
 export class Inspector implements Disposable {
   readonly #socket: WebSocket;
-  readonly #asked = new Map<number, (result: never) => void>();
-  #last = 0;
+  readonly #pending = new Map<number, (result: never) => void>();
+  #lastId = 0;
 
   private constructor(socket: WebSocket) {
     this.#socket = socket;
     socket.on("message", (text: Buffer) => {
       const { id, result } = JSON.parse(text.toString());
-      this.#asked.get(id)?.(result as never);
-      this.#asked.delete(id);
+      this.#pending.get(id)?.(result as never);
+      this.#pending.delete(id);
     });
   }
 
@@ -32,20 +32,20 @@ export class Inspector implements Disposable {
     return new Inspector(socket);
   }
 
-  #ask<T>(method: string, params: object = {}): Promise<T> {
-    const id = ++this.#last;
+  #request<T>(method: string, params: object = {}): Promise<T> {
+    const id = ++this.#lastId;
     const answer = deferred<T>();
-    this.#asked.set(id, answer.resolve);
+    this.#pending.set(id, answer.resolve);
     this.#socket.send(JSON.stringify({ id, method, params }));
     return answer.promise;
   }
 
   /** Collects the garbage and returns the memory that is still in use: objects and buffers, in megabytes. */
   async liveMegabytes(): Promise<number> {
-    await this.#ask("HeapProfiler.collectGarbage");
+    await this.#request("HeapProfiler.collectGarbage");
     const expression =
       "{ const { heapUsed, external, arrayBuffers } = process.memoryUsage(); heapUsed + Math.max(external, arrayBuffers) }";
-    const { result } = await this.#ask<{ result: { value: number } }>("Runtime.evaluate", { expression });
+    const { result } = await this.#request<{ result: { value: number } }>("Runtime.evaluate", { expression });
     return result.value / 2 ** 20;
   }
 

@@ -16,7 +16,7 @@ export interface LaggingOptions {
   /** Duration of the baseline measurement. */
   readonly idleMs: number;
   readonly cluster?: Partial<ClusterOptions> | undefined;
-  readonly say?: ((line: string) => void) | undefined;
+  readonly print?: ((line: string) => void) | undefined;
 }
 
 export interface LaggingOutcome {
@@ -37,7 +37,7 @@ const FILL_IN_FLIGHT = 64;
 const PUT_PAUSE_MS = 2;
 
 export async function laggingFollower(options: LaggingOptions): Promise<LaggingOutcome> {
-  const { entries, valueBytes, idleMs, say = () => {} } = options;
+  const { entries, valueBytes, idleMs, print = () => {} } = options;
   await using cluster = await TestCluster.start({ bins: options.bins ?? threeOfOurs, ...options.cluster });
   const leader = await cluster.leader();
   const follower = cluster.slots.find((slot) => slot !== leader) as Slot;
@@ -59,7 +59,7 @@ export async function laggingFollower(options: LaggingOptions): Promise<LaggingO
     }),
   );
   const seconds = (performance.now() - startMs) / 1000;
-  say(
+  print(
     `${entries} entries of ${valueBytes} bytes written in ${seconds.toFixed(0)} s (${(entries / seconds).toFixed(0)}/s)`,
   );
 
@@ -77,29 +77,29 @@ export async function laggingFollower(options: LaggingOptions): Promise<LaggingO
   const before = await cluster.state(leader);
   startMs = performance.now();
   const idle = await measure(() => performance.now() - startMs > idleMs);
-  say(`alone:       ${latencyText(idle)}`);
+  print(`baseline:    ${latencyText(idle)}`);
 
   startMs = performance.now();
   let catchUpMs: number | undefined;
   const caughtUp = (async () => {
     await cluster.launch(follower);
-    let isTold = false;
-    const isLevel = async () => {
-      if (!isTold && /applying snapshot/.test(follower.member?.log ?? "")) {
-        isTold = true;
-        say(`the snapshot was there after ${((performance.now() - startMs) / 1000).toFixed(1)} s`);
+    let isSnapshotReported = false;
+    const hasCaughtUp = async () => {
+      if (!isSnapshotReported && /applying snapshot/.test(follower.member?.log ?? "")) {
+        isSnapshotReported = true;
+        print(`the snapshot arrived after ${((performance.now() - startMs) / 1000).toFixed(1)} s`);
       }
-      const [there, here] = await Promise.all([cluster.state(follower), cluster.state(leader)]);
-      return there.appliedIndex >= here.appliedIndex - 100;
+      const [followerState, leaderState] = await Promise.all([cluster.state(follower), cluster.state(leader)]);
+      return followerState.appliedIndex >= leaderState.appliedIndex - 100;
     };
-    await until("the follower has caught up", isLevel, 600_000);
+    await until("the follower has caught up", hasCaughtUp, 600_000);
     catchUpMs = performance.now() - startMs;
   })();
   const busy = await Promise.all([
     measure(() => catchUpMs !== undefined || performance.now() - startMs > 600_000),
     caughtUp,
   ]);
-  say(`catching up: ${latencyText(busy[0])} over ${((catchUpMs ?? 0) / 1000).toFixed(1)} s`);
+  print(`catching up: ${latencyText(busy[0])} over ${((catchUpMs ?? 0) / 1000).toFixed(1)} s`);
 
   const { hash } = await cluster.settledHash();
   const after = await cluster.state(leader);
@@ -114,14 +114,14 @@ export async function laggingFollower(options: LaggingOptions): Promise<LaggingO
     hash,
     snapshotsApplied: follower.member?.log.match(/"msg":"applied snapshot"/g)?.length ?? 0,
   };
-  say(
-    `p99 ${(outcome.busyP99Ms / outcome.idleP99Ms).toFixed(2)} times its value alone; ` +
-      `term ${before.term} -> ${after.term}; snapshots applied: ${outcome.snapshotsApplied}; hashKV ${hash} on all`,
+  print(
+    `p99 ${(outcome.busyP99Ms / outcome.idleP99Ms).toFixed(2)} times the baseline; ` +
+      `term ${before.term} -> ${after.term}; snapshots applied: ${outcome.snapshotsApplied}; hashKV ${hash} on all members`,
   );
   return outcome;
 }
 
 function latencyText(values: readonly number[]): string {
   const [p50, p99, p999] = [0.5, 0.99, 0.999].map((share) => quantile(values, share).toFixed(2));
-  return `put p50 ${p50} ms, p99 ${p99} ms, p99.9 ${p999} ms, longest ${Math.max(...values).toFixed(1)} ms (${values.length})`;
+  return `put p50 ${p50} ms, p99 ${p99} ms, p99.9 ${p999} ms, max ${Math.max(...values).toFixed(1)} ms (${values.length})`;
 }

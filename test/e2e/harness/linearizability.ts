@@ -107,14 +107,14 @@ function isSameResult(a: StepResult, b: StepResult): boolean {
 }
 
 function agrees(operation: Operation, answer: Answer, isChange: boolean): boolean {
-  const told = operation.answer;
+  const recorded = operation.answer;
   // An unanswered operation without effect is the same as one that never happened; skip it to reduce branching.
-  if (!told) return isChange && (operation.knownRevision ?? answer.revision) === answer.revision;
+  if (!recorded) return isChange && (operation.knownRevision ?? answer.revision) === answer.revision;
   return (
-    told.revision === answer.revision &&
-    told.succeeded === answer.succeeded &&
-    told.results.length === answer.results.length &&
-    told.results.every((result, i) => isSameResult(result, answer.results[i] as StepResult))
+    recorded.revision === answer.revision &&
+    recorded.succeeded === answer.succeeded &&
+    recorded.results.length === answer.results.length &&
+    recorded.results.every((result, i) => isSameResult(result, answer.results[i] as StepResult))
   );
 }
 
@@ -230,7 +230,7 @@ export function checkLinearizable(operations: readonly Operation[], options: Che
 
 function explain(state: State, { input, answer, client }: Operation): string {
   const { answer: wanted } = perform(state, input);
-  return `client ${client}: ${JSON.stringify(input)} was answered ${JSON.stringify(answer)}, not ${JSON.stringify(wanted)}`;
+  return `client ${client}: ${JSON.stringify(input)} returned ${JSON.stringify(answer)}, expected ${JSON.stringify(wanted)}`;
 }
 
 /**

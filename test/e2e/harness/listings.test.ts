@@ -27,8 +27,8 @@ const rowsAt: Readonly<Record<number, readonly ListedRow[]>> = {
   6: [row("a", "4", 6, 6, 1), b],
 };
 /** The response of a correct member, with the given modifications. */
-const honest = (shown: number, bent: Partial<Listing> = {}): Listing => {
-  const rows = bent.rows ?? rowsAt[shown] ?? [];
+const response = (shown: number, changed: Partial<Listing> = {}): Listing => {
+  const rows = changed.rows ?? rowsAt[shown] ?? [];
   return {
     endpoint: "e",
     revision: 0,
@@ -37,34 +37,42 @@ const honest = (shown: number, bent: Partial<Listing> = {}): Listing => {
     answeredAt: shown,
     count: rows.length,
     rows,
-    ...bent,
+    ...changed,
   };
 };
 
 describe("checkListings()", () => {
   it("accepts reads of the past and the present in any order", () => {
-    const past = [4, 1, 3, 2, 5, 6].map((revision) => honest(revision, { revision, answeredAt: 6, knownBefore: 6 }));
-    const present = [6, 3, 5].map((revision) => honest(revision, { knownBefore: revision }));
+    const past = [4, 1, 3, 2, 5, 6].map((revision) => response(revision, { revision, answeredAt: 6, knownBefore: 6 }));
+    const present = [6, 3, 5].map((revision) => response(revision, { knownBefore: revision }));
     expect(checkListings([...past, ...present], changes)).toEqual([]);
   });
 
   it("accepts stale serializable reads", () => {
-    expect(checkListings([honest(3, { isSerializable: true, knownBefore: 6 })], changes)).toEqual([]);
+    expect(checkListings([response(3, { isSerializable: true, knownBefore: 6 })], changes)).toEqual([]);
   });
 
   it.each<[string, Listing, RegExp]>([
-    ["a stale linearizable read", honest(3, { knownBefore: 5 }), /5 was known already/],
+    ["a stale linearizable read", response(3, { knownBefore: 5 }), /already seen revision 5/],
     [
       "a header revision below the requested one",
-      honest(5, { revision: 5, answeredAt: 3 }),
-      /before the revision it shows/,
+      response(5, { revision: 5, answeredAt: 3 }),
+      /below the requested one/,
     ],
-    ["a missing key", honest(3, { rows: [b], count: 2 }), /b=3 .* is listed where a=2/],
-    ["a deleted key", honest(5, { rows: rowsAt[3] ?? [] }), /2 keys are counted where 1 live/],
-    ["a value of another revision", honest(3, { rows: [row("a", "1", 2, 3, 2), b] }), /a=1 .* where a=2/],
-    ["a version that counts over a deletion", honest(6, { rows: [row("a", "4", 6, 6, 3), b] }), /version 3.*version 1/],
-    ["a creation that was another's", honest(6, { rows: [row("a", "4", 2, 6, 1), b] }), /created 2.*created 6/],
-    ["a wrong count", honest(6, { count: 3 }), /3 keys are counted where 2 live/],
+    ["a missing key", response(3, { rows: [b], count: 2 }), /got b=3 .*, expected a=2/],
+    ["a deleted key", response(5, { rows: rowsAt[3] ?? [] }), /count is 2, expected 1/],
+    ["a value of another revision", response(3, { rows: [row("a", "1", 2, 3, 2), b] }), /a=1 .*, expected a=2/],
+    [
+      "a version that a deletion did not reset",
+      response(6, { rows: [row("a", "4", 6, 6, 3), b] }),
+      /version 3.*version 1/,
+    ],
+    [
+      "the create revision of a deleted key",
+      response(6, { rows: [row("a", "4", 2, 6, 1), b] }),
+      /created 2.*created 6/,
+    ],
+    ["a wrong count", response(6, { count: 3 }), /count is 3, expected 2/],
   ])("detects %s", (_what, listing, problem) => {
     expect(checkListings([listing], changes).join()).toMatch(problem);
   });

@@ -35,20 +35,20 @@ export function checkListings(listings: readonly Listing[], changes: readonly Ch
   for (const listing of listings.toSorted((a, b) => shownAt(a) - shownAt(b))) {
     const at = shownAt(listing);
     for (let change = changes[next]; change && change.revision <= at; change = changes[++next]) apply(state, change);
-    const complain = (text: string): void => {
-      const what = listing.revision === 0 ? "the present" : `revision ${listing.revision}`;
+    const report = (text: string): void => {
+      const what = listing.revision === 0 ? "the current revision" : `revision ${listing.revision}`;
       problems.push(`listing of ${what} at ${listing.endpoint}, answered at ${listing.answeredAt}: ${text}`);
     };
-    if (listing.answeredAt < listing.revision) complain("that is before the revision it shows");
+    if (listing.answeredAt < listing.revision) report("the header revision is below the requested one");
     if (listing.revision === 0 && !listing.isSerializable && listing.answeredAt < listing.knownBefore) {
-      complain(`${listing.knownBefore} was known already`);
+      report(`stale read: a client had already seen revision ${listing.knownBefore}`);
     }
-    const due = [...state.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
-    if (listing.count !== due.length) complain(`${listing.count} keys are counted where ${due.length} live`);
-    const wrong = Array.from({ length: Math.max(due.length, listing.rows.length) }, (_, i) => i).find(
-      (i) => text(listing.rows[i]) !== text(due[i]),
+    const expected = [...state.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
+    if (listing.count !== expected.length) report(`count is ${listing.count}, expected ${expected.length}`);
+    const wrong = Array.from({ length: Math.max(expected.length, listing.rows.length) }, (_, i) => i).find(
+      (i) => text(listing.rows[i]) !== text(expected[i]),
     );
-    if (wrong !== undefined) complain(`${text(listing.rows[wrong])} is listed where ${text(due[wrong])} was due`);
+    if (wrong !== undefined) report(`got ${text(listing.rows[wrong])}, expected ${text(expected[wrong])}`);
   }
   return problems;
 }
@@ -70,5 +70,5 @@ function apply(state: Map<string, ListedRow>, { revision, key, value }: Change):
 
 const text = (row: ListedRow | undefined): string =>
   row
-    ? `${row.key}=${row.value} (created ${row.createRevision}, changed ${row.modRevision}, version ${row.version})`
+    ? `${row.key}=${row.value} (created ${row.createRevision}, modified ${row.modRevision}, version ${row.version})`
     : "nothing";

@@ -173,7 +173,7 @@ export class WriteLoad implements AsyncDisposable {
     while (this.acknowledged.size < wanted) await pause(10);
   }
 
-  /** Pauses writing until {@link goOn}; resolves when all writes in flight have ended. */
+  /** Pauses writing until {@link release}; resolves when all writes in flight have ended. */
   async hold(): Promise<void> {
     let release = (): void => {};
     const promise = new Promise<void>((resolve) => {
@@ -184,20 +184,20 @@ export class WriteLoad implements AsyncDisposable {
     while (this.#holding < (this.#options.workers ?? 8)) await pause(10);
   }
 
-  goOn(): void {
+  release(): void {
     this.#held?.release();
     this.#held = undefined;
   }
 
   /** Stops writing; resolves when all writes in flight have ended. */
   async stop(): Promise<void> {
-    this.goOn();
+    this.release();
     this.#stop.abort();
     await Promise.all([this.#running, this.#probing]);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.goOn();
+    this.release();
     this.#stop.abort();
     this.#client.close();
     await Promise.all([this.#running, this.#probing]);
@@ -215,7 +215,7 @@ export class WriteLoad implements AsyncDisposable {
     const revisions = new Map<number, string>();
     for (const [label, at] of this.acknowledged) {
       const other = revisions.get(at);
-      if (other !== undefined) throw new Error(`revision ${at} was given to both ${other} and ${label}`);
+      if (other !== undefined) throw new Error(`revision ${at} was assigned to both ${other} and ${label}`);
       revisions.set(at, label);
     }
     const digests = new Map<string, string>();
@@ -230,7 +230,8 @@ export class WriteLoad implements AsyncDisposable {
         if (!event.key.startsWith(PREFIX) || event.value === undefined) continue;
         events++;
         const label = labelOf(event.value);
-        if (!this.#sent.has(label)) throw new Error(`${endpoint}: revision ${event.revision} was never sent: ${label}`);
+        if (!this.#sent.has(label))
+          throw new Error(`${endpoint}: revision ${event.revision} has a write that was never sent: ${label}`);
         const before = found.get(label);
         if (before && before.revision !== event.revision) {
           throw new Error(`${endpoint}: ${label} was written twice, at ${before.revision} and ${event.revision}`);
@@ -239,15 +240,16 @@ export class WriteLoad implements AsyncDisposable {
         else found.set(label, { revision: event.revision, count: 1 });
       }
       for (const [label, at] of this.acknowledged) {
-        const there = found.get(label);
-        if (!there) throw new Error(`${endpoint}: ${label}, acknowledged with revision ${at}, is lost`);
-        if (there.revision !== at) {
-          throw new Error(`${endpoint}: ${label}, acknowledged with revision ${at}, is at ${there.revision}`);
+        const write = found.get(label);
+        if (!write) throw new Error(`${endpoint}: ${label}, acknowledged with revision ${at}, is lost`);
+        if (write.revision !== at) {
+          throw new Error(`${endpoint}: ${label}, acknowledged with revision ${at}, is at ${write.revision}`);
         }
       }
       for (const [label, { count, revision: at }] of found) {
         const expected = Number(label.split(":")[1]) % 8 === 7 ? 2 : 1;
-        if (count !== expected) throw new Error(`${endpoint}: half of ${label} at ${at}: ${count} of ${expected}`);
+        if (count !== expected)
+          throw new Error(`${endpoint}: transaction ${label} at revision ${at} has ${count} of ${expected} puts`);
       }
       unacknowledged = found.size - this.acknowledged.size;
       digests.set(endpoint, digest.digest("hex"));
@@ -281,7 +283,7 @@ export async function* history(
     }
     for (const { kv, type } of events) {
       const at = kv?.modRevision ?? 0;
-      if (at < last) throw new Error(`${endpoint}: a watch told of revision ${at} after ${last}`);
+      if (at < last) throw new Error(`${endpoint}: a watch reported revision ${at} after ${last}`);
       last = at;
       yield {
         revision: at,

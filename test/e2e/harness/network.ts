@@ -122,8 +122,8 @@ export class Network {
 
   #accept(client: net.Socket, to: string, target: number): void {
     const server = net.connect(target, "127.0.0.1");
-    const there = new Flow(client, server, () => this.#link(connection.from, to));
-    const back = new Flow(server, client, () => this.#link(to, connection.from));
+    const toServer = new Flow(client, server, () => this.#link(connection.from, to));
+    const toClient = new Flow(server, client, () => this.#link(to, connection.from));
     let sender: string | undefined;
     const names = this.#names;
     const connection: Connection = {
@@ -132,7 +132,7 @@ export class Network {
         return sender === undefined ? undefined : names.get(sender);
       },
       to,
-      flows: [there, back],
+      flows: [toServer, toClient],
       destroy: () => {
         client.destroy();
         server.destroy();
@@ -142,7 +142,7 @@ export class Network {
     let head: Buffer | undefined = Buffer.alloc(0);
     client.on("data", (bytes: Buffer) => {
       if (head === undefined) {
-        there.push(bytes);
+        toServer.push(bytes);
         return;
       }
       head = Buffer.concat([head, bytes]);
@@ -151,9 +151,9 @@ export class Network {
       const first = head;
       head = undefined;
       if (this.#isReset(connection)) connection.destroy();
-      else there.push(first);
+      else toServer.push(first);
     });
-    server.on("data", (bytes: Buffer) => back.push(bytes));
+    server.on("data", (bytes: Buffer) => toClient.push(bytes));
     const end = () => {
       connection.destroy();
       for (const flow of connection.flows) flow.close();
@@ -164,7 +164,7 @@ export class Network {
       socket.on("error", end);
       // A delayed response arrives although its sender has closed the connection.
       socket.on("close", () => {
-        if (!there.isDelivering && !back.isDelivering) end();
+        if (!toServer.isDelivering && !toClient.isDelivering) end();
       });
     }
   }

@@ -91,7 +91,7 @@ export async function until<T>(
     } catch (error) {
       last = error;
     }
-    if (Date.now() > deadline) throw new Error(`gave up waiting: ${what}`, { cause: last });
+    if (Date.now() > deadline) throw new Error(`timed out waiting until ${what}`, { cause: last });
     await new Promise((resolve) => setTimeout(resolve, 10));
   }
 }
@@ -284,7 +284,7 @@ export function httpRequest(
       response.on("end", () => resolve({ status: response.statusCode ?? 0, text }));
       response.on("error", reject);
     });
-    request.on("timeout", () => request.destroy(new Error("no answer")));
+    request.on("timeout", () => request.destroy(new Error("the HTTP request timed out")));
     request.on("error", reject);
     request.end(body);
   });

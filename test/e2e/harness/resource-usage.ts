@@ -5,7 +5,7 @@ import { pause } from "./load.ts";
 import { httpGet, type Member, until } from "./processes.ts";
 
 /** Returns the server's anonymous memory in megabytes; -1 if /proc does not provide it. */
-export function ownMegabytes(member: Member): number {
+export function anonymousMegabytes(member: Member): number {
   try {
     const status = fs.readFileSync(`/proc/${member.process.pid}/status`, "utf8");
     return Number(/^RssAnon:\s+(\d+) kB/m.exec(status)?.[1]) / 1024;
@@ -24,7 +24,7 @@ export async function metric(member: Member, name: string): Promise<number> {
   return total(await httpGet(`${member.clientUrl}/metrics`), name);
 }
 
-export interface Vitals {
+export interface ResourceUsage {
   /** Objects and buffers in use. */
   readonly megabytes: number;
   readonly descriptors: number;
@@ -34,7 +34,7 @@ export interface Vitals {
   readonly watchers: number;
 }
 
-export async function vitalsOf(member: Member, inspector: Inspector): Promise<Vitals> {
+export async function resourceUsageOf(member: Member, inspector: Inspector): Promise<ResourceUsage> {
   const metrics = await httpGet(`${member.clientUrl}/metrics`);
   const loop = await httpGet(`${member.clientUrl}/debug/pprof/goroutine?debug=1`);
   return {
@@ -47,28 +47,28 @@ export async function vitalsOf(member: Member, inspector: Inspector): Promise<Vi
 }
 
 /** Tolerances: caches fill, and connections, timers and calls of peers and honest clients vary. */
-const SLACK: Vitals = { megabytes: 150, descriptors: 8, handles: 10, calls: 3, watchers: 0 };
+const SLACK: ResourceUsage = { megabytes: 150, descriptors: 8, handles: 10, calls: 3, watchers: 0 };
 
 /** Longest interval between two checks. */
 const CHECK_INTERVAL_MS = 1_000;
 
 /** Waits until the server holds no more than `before` plus {@link SLACK}; throws an error that lists the excess. */
-export async function returnedTo(
-  before: Vitals,
+export async function waitForRelease(
+  before: ResourceUsage,
   member: Member,
   inspector: Inspector,
   limitMs: number,
-): Promise<Vitals> {
+): Promise<ResourceUsage> {
   let now = before;
   let intervalMs = 10;
-  const names = Object.keys(SLACK) as (keyof Vitals)[];
-  const kept = () => names.filter((name) => now[name] > before[name] + SLACK[name]);
+  const names = Object.keys(SLACK) as (keyof ResourceUsage)[];
+  const exceeded = () => names.filter((name) => now[name] > before[name] + SLACK[name]);
   try {
     return await until(
-      "the server holds what it held before",
+      "the server has released its resources",
       async () => {
-        now = await vitalsOf(member, inspector);
-        if (kept().length === 0) return now;
+        now = await resourceUsageOf(member, inspector);
+        if (exceeded().length === 0) return now;
         intervalMs = Math.min(2 * intervalMs, CHECK_INTERVAL_MS);
         await pause(intervalMs);
         return undefined;
@@ -76,7 +76,9 @@ export async function returnedTo(
       limitMs,
     );
   } catch (error) {
-    const text = kept().map((name) => `${now[name]} ${name} (${before[name]} before)`);
-    throw new Error(`after ${limitMs / 1000} s without load it still holds ${text.join(", ")}`, { cause: error });
+    const text = exceeded().map((name) => `${now[name]} ${name} (${before[name]} before)`);
+    throw new Error(`after ${limitMs / 1000} s without load the server still holds ${text.join(", ")}`, {
+      cause: error,
+    });
   }
 }

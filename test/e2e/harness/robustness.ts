@@ -8,7 +8,7 @@ import { type Change, checkLinearizable, type Operation, settleUnanswered } from
 import { checkListings, type Listing } from "./listings.ts";
 import { history, pause } from "./load.ts";
 import { until } from "./processes.ts";
-import { Chance, Traffic, type TrafficOptions, TRAFFIC_PREFIX } from "./traffic.ts";
+import { Random, Traffic, type TrafficOptions, TRAFFIC_PREFIX } from "./traffic.ts";
 import { checkStream } from "./watching.ts";
 
 export interface RobustnessOptions {
@@ -18,7 +18,7 @@ export interface RobustnessOptions {
   readonly seed: number;
   readonly cluster?: Partial<ClusterOptions> | undefined;
   readonly traffic?: Partial<TrafficOptions> | undefined;
-  readonly say?: ((line: string) => void) | undefined;
+  readonly print?: ((line: string) => void) | undefined;
 }
 
 export interface RobustnessOutcome {
@@ -31,13 +31,13 @@ export interface RobustnessOutcome {
 }
 
 /** Number of answered operations to wait for before the first fault, and after each fault has ended. */
-const OPERATIONS_A_PHASE = 60;
+const OPERATIONS_PER_PHASE = 60;
 
 /** A log so short that a member needs a snapshot after a short absence. */
 const SHORT_LOG = ["--snapshot-count=20", "--experimental-snapshot-catchup-entries=5"];
 
 export async function robustness(options: RobustnessOptions): Promise<RobustnessOutcome> {
-  const { say = () => {}, rounds, seed } = options;
+  const { print = () => {}, rounds, seed } = options;
   await using cluster = await TestCluster.start({
     bins: options.bins ?? threeOfOurs,
     hasProxies: true,
@@ -47,25 +47,25 @@ export async function robustness(options: RobustnessOptions): Promise<Robustness
   const endpoints = cluster.slots.map(({ endpoint }) => endpoint);
   await using traffic = await Traffic.start({ endpoints, seed, ...options.traffic });
   try {
-    const chance = new Chance(seed);
+    const random = new Random(seed);
     const answered = () => traffic.operations.reduce((count, { answer }) => count + (answer ? 1 : 0), 0);
-    const more = async (count: number) => {
+    const waitForOperations = async (count: number) => {
       const wanted = answered() + count;
-      await until(`${count} more operations`, () => answered() >= wanted);
+      await until(`${count} more operations have completed`, () => answered() >= wanted);
     };
-    await more(OPERATIONS_A_PHASE);
+    await waitForOperations(OPERATIONS_PER_PHASE);
     for (let round = 0; round < rounds; round++) {
-      const { what, mend } = await someFault(cluster, chance);
-      say(`fault ${round + 1}: ${what}`);
-      await pause(chance.below(2 * cluster.electionMs));
-      await mend();
-      await more(OPERATIONS_A_PHASE);
+      const { what, heal } = await injectRandomFault(cluster, random);
+      print(`fault ${round + 1}: ${what}`);
+      await pause(random.below(2 * cluster.electionMs));
+      await heal();
+      await waitForOperations(OPERATIONS_PER_PHASE);
     }
     await traffic.stopClients();
     const { revision, hash } = await cluster.settledHash();
     const changes = await allChanges(cluster, revision);
     const last = changes.at(-1)?.revision ?? 0;
-    await until("all watchers have been told everything", () =>
+    await until("all watchers have received all events", () =>
       [...traffic.watchedTo.values()].every((at) => at >= last),
     );
     const problems = [
@@ -86,11 +86,11 @@ export async function robustness(options: RobustnessOptions): Promise<Robustness
       (sum, { responses }) => sum + responses.reduce((events, response) => events + response.events.length, 0),
       0,
     );
-    say(
+    print(
       `${answered()} of ${traffic.operations.length} operations answered, linearizable in ${verdict.steps} steps; ` +
-        `${changes.length} changes, ${watched} events told by ${traffic.streams.length} streams; ` +
-        `${traffic.listings.length} listings; ${snapshotsApplied(cluster)} snapshots in the running processes; ` +
-        `hashKV ${hash} on all`,
+        `${changes.length} changes, ${watched} events received on ${traffic.streams.length} streams; ` +
+        `${traffic.listings.length} listings; ${snapshotsApplied(cluster)} snapshots applied by the running processes; ` +
+        `hashKV ${hash} on all members`,
     );
     const { listings, streams } = traffic;
     return { operations: settled, answered: answered(), changes, listings, streams: streams.length, watched };
@@ -112,49 +112,49 @@ async function allChanges(cluster: TestCluster, revision: number): Promise<Chang
       if (change.key.startsWith(TRAFFIC_PREFIX)) changes.push(change);
     }
     first ??= changes;
-    if (JSON.stringify(changes) !== JSON.stringify(first)) throw new Error(`${endpoint} tells another history`);
+    if (JSON.stringify(changes) !== JSON.stringify(first)) throw new Error(`${endpoint} reports a different history`);
   }
   return first ?? [];
 }
 
-async function someFault(
+async function injectRandomFault(
   cluster: TestCluster,
-  chance: Chance,
-): Promise<{ readonly what: string; mend(): Promise<void> | void }> {
+  random: Random,
+): Promise<{ readonly what: string; heal(): Promise<void> | void }> {
   const { network, slots } = cluster;
   const names = slots.map(({ name }) => name);
   const leader = await cluster.leader();
-  const slot = chance.below(2) === 0 ? leader : chance.pick(slots);
+  const slot = random.below(2) === 0 ? leader : random.pick(slots);
   const others = slots.filter((one) => one !== slot);
-  const kind = chance.pick(["hold", "reset"] as const);
+  const kind = random.pick(["hold", "reset"] as const);
   const role = slot === leader ? "leader" : "follower";
-  switch (chance.below(7)) {
+  switch (random.below(7)) {
     case 0:
     case 1:
       await cluster.kill(slot);
-      return { what: `kill -9 of the ${role}`, mend: () => cluster.restart(slot) };
+      return { what: `kill -9 of the ${role}`, heal: () => cluster.restart(slot) };
     case 2:
       cluster.pause(slot);
-      return { what: `the ${role} stands still`, mend: () => cluster.resume(slot) };
+      return { what: `the ${role} is paused`, heal: () => cluster.resume(slot) };
     case 3:
       network.isolate(slot.name, names, kind);
-      return { what: `the ${role} is cut off (${kind})`, mend: () => network.heal() };
+      return { what: `the ${role} is isolated (${kind})`, heal: () => network.heal() };
     case 4: {
-      const other = chance.pick(others);
+      const other = random.pick(others);
       network.cut(slot.name, other.name, kind);
-      return { what: `from the ${role} to one other nothing arrives (${kind})`, mend: () => network.heal() };
+      return { what: `the link from the ${role} to one member is cut (${kind})`, heal: () => network.heal() };
     }
     case 5: {
       for (const other of others) network.cut(other.name, slot.name, kind);
-      return { what: `the ${role} hears nobody (${kind})`, mend: () => network.heal() };
+      return { what: `all links to the ${role} are cut (${kind})`, heal: () => network.heal() };
     }
     default: {
-      const all = chance.below(2) === 0 ? slots : [leader, chance.pick(slots.filter((one) => one !== leader))];
+      const all = random.below(2) === 0 ? slots : [leader, random.pick(slots.filter((one) => one !== leader))];
       await Promise.all(all.map((one) => cluster.kill(one)));
       const restart = async () => {
         await Promise.all(all.map((one: Slot) => cluster.restart(one)));
       };
-      return { what: `kill -9 of ${all.length} members at once`, mend: restart };
+      return { what: `kill -9 of ${all.length} members at once`, heal: restart };
     }
   }
 }

@@ -6,15 +6,15 @@
 import { type ClusterOptions, type Slot, TestCluster, threeOfOurs } from "./test-cluster.ts";
 import { errorSummary, type LoadOptions, pause, quantile, WriteLoad } from "./load.ts";
 import { until } from "./processes.ts";
-import { Chance } from "./traffic.ts";
+import { Random } from "./traffic.ts";
 
-export type Say = (line: string) => void;
+export type Print = (line: string) => void;
 
 export interface ScenarioOptions {
   readonly bins?: readonly string[] | undefined;
   /** Number of repetitions. */
   readonly rounds: number;
-  readonly say?: Say | undefined;
+  readonly print?: Print | undefined;
   readonly cluster?: Partial<ClusterOptions> | undefined;
   readonly load?: Partial<LoadOptions> | undefined;
 }
@@ -57,8 +57,7 @@ export async function underLoad(
       revision,
       firstRevision,
     );
-    if (load.unexpected.length > 0)
-      throw new Error(`errors that are not to be repeated: ${load.unexpected.join("; ")}`);
+    if (load.unexpected.length > 0) throw new Error(`non-retriable errors: ${load.unexpected.join("; ")}`);
     const outcome = {
       acknowledged: load.acknowledged.size,
       unacknowledged,
@@ -67,7 +66,7 @@ export async function underLoad(
       gapsMs,
       worstGap: Math.max(0, ...gapsMs) / cluster.electionMs,
     };
-    options.say?.(summary(outcome));
+    options.print?.(summary(outcome));
     return outcome;
   } catch (error) {
     throw new Error(`${(error as Error).message}\n${cluster.logs()}`, { cause: error });
@@ -78,17 +77,17 @@ function summary({ acknowledged, unacknowledged, events, gapsMs, worstGap, error
   const gaps =
     gapsMs.length === 0
       ? ""
-      : `; writes stood still for ${quantile(gapsMs, 0.5).toFixed(0)} ms in the median, ` +
-        `${Math.max(...gapsMs).toFixed(0)} ms at most (${worstGap.toFixed(2)} election time-outs)`;
+      : `; writes were unavailable for a median of ${quantile(gapsMs, 0.5).toFixed(0)} ms, ` +
+        `${Math.max(...gapsMs).toFixed(0)} ms at most (${worstGap.toFixed(2)} election timeouts)`;
   return (
-    `${acknowledged} writes acknowledged, ${unacknowledged} more applied, ${events} events the same on all members` +
+    `${acknowledged} writes acknowledged, ${unacknowledged} more applied, ${events} events identical on all members` +
     `${gaps}\n  errors: ${errors || "none"}`
   );
 }
 
 /** After a long gap in writes, prints the members' log lines about it, in order. */
-function explain(cluster: TestCluster, say: Say | undefined, sinceMs: number): void {
-  if (!say || performance.now() - sinceMs < SLOW_ELECTION_TIMEOUTS * cluster.electionMs) return;
+function printElectionLog(cluster: TestCluster, print: Print | undefined, sinceMs: number): void {
+  if (!print || performance.now() - sinceMs < SLOW_ELECTION_TIMEOUTS * cluster.electionMs) return;
   const from = Date.now() - (performance.now() - sinceMs) - 500;
   const lines: { readonly at: number; readonly text: string }[] = [];
   for (const { name, member } of cluster.slots) {
@@ -98,7 +97,7 @@ function explain(cluster: TestCluster, say: Say | undefined, sinceMs: number): v
       if (at >= from) lines.push({ at, text: `   ${name} +${at - from - 500} ms ${line.replace(/^.*?"msg":/, "")}` });
     }
   }
-  for (const { text } of lines.sort((a, b) => a.at - b.at)) say(text);
+  for (const { text } of lines.sort((a, b) => a.at - b.at)) print(text);
 }
 
 const SLOW_ELECTION_TIMEOUTS = 3;
@@ -113,8 +112,10 @@ export function leaderKills(options: ScenarioOptions): Promise<Outcome> {
       await cluster.kill(leader);
       const startMs = performance.now();
       gapsMs.push((await load.nextWrite()) - startMs);
-      explain(cluster, options.say, startMs);
-      options.say?.(`round ${round + 1}: ${leader.name} killed, writes after ${gapsMs.at(-1)?.toFixed(0)} ms`);
+      printElectionLog(cluster, options.print, startMs);
+      options.print?.(
+        `round ${round + 1}: ${leader.name} killed, writes resumed after ${gapsMs.at(-1)?.toFixed(0)} ms`,
+      );
       await load.writes(20);
       await cluster.restart(leader);
       await load.writes(50);
@@ -135,12 +136,14 @@ export function pauses(options: ScenarioOptions): Promise<Outcome> {
       const startMs = performance.now();
       cluster.pause(slot);
       const atMs = await load.nextWrite();
-      explain(cluster, options.say, startMs);
+      printElectionLog(cluster, options.print, startMs);
       if (slot === leader) gapsMs.push(atMs - startMs);
       await pause(Math.max(0, (round % 3) * cluster.electionMs));
       await load.writes(20);
       cluster.resume(slot);
-      options.say?.(`round ${round + 1}: ${slot.name} stood still, writes after ${(atMs - startMs).toFixed(0)} ms`);
+      options.print?.(
+        `round ${round + 1}: ${slot.name} paused, writes resumed after ${(atMs - startMs).toFixed(0)} ms`,
+      );
       await load.writes(50);
     }
   });
@@ -153,7 +156,7 @@ export function restartsOfAll(options: ScenarioOptions): Promise<Outcome> {
       await Promise.all(cluster.slots.map((slot) => cluster.kill(slot)));
       const startMs = performance.now();
       await Promise.all(cluster.slots.map((slot) => cluster.restart(slot)));
-      options.say?.(`round ${round + 1}: all down and up again in ${(performance.now() - startMs).toFixed(0)} ms`);
+      options.print?.(`round ${round + 1}: all members restarted in ${(performance.now() - startMs).toFixed(0)} ms`);
       await load.writes(50);
     }
   });
@@ -173,12 +176,12 @@ const SNAPSHOT_FLAGS = ["--snapshot-count", "50", "--experimental-snapshot-catch
  * Kills a follower while it receives and installs a snapshot; every other time together with the leader that sends it.
  */
 export function snapshotKills({ seed, ...options }: ScenarioOptions & { readonly seed: number }): Promise<Outcome> {
-  const chance = new Chance(seed);
+  const random = new Random(seed);
   const cluster = { ...options.cluster, flags: SNAPSHOT_FLAGS };
   return underLoad({ ...options, cluster }, async (cluster, load) => {
     for (const round of rounds(options.rounds)) {
       const leader = await cluster.leader();
-      const follower = chance.pick(cluster.slots.filter((slot) => slot !== leader));
+      const follower = random.pick(cluster.slots.filter((slot) => slot !== leader));
       const victims = round % 2 === 0 ? [follower] : [follower, leader];
       const step = SNAPSHOT_STEPS[round % SNAPSHOT_STEPS.length] as string;
       let isReached = false;
@@ -188,13 +191,13 @@ export function snapshotKills({ seed, ...options }: ScenarioOptions & { readonly
         const member = await cluster.launch(follower);
         const reached = () => member.log.includes(`"${step}"`);
         // While another member receives a snapshot, the leader keeps its log, so that this one may need no snapshot.
-        await until(`${follower.name} says "${step}"`, async () => reached() || (await member.isHealthy()));
+        await until(`${follower.name} logs "${step}"`, async () => reached() || (await member.isHealthy()));
         isReached = reached();
       }
-      await pause(chance.below(20));
+      await pause(random.below(20));
       await Promise.all(victims.map((slot) => cluster.kill(slot)));
       await Promise.all(victims.map((slot) => cluster.restart(slot)));
-      options.say?.(`round ${round + 1}: ${victims.map(({ name }) => name).join(" and ")} killed after "${step}"`);
+      options.print?.(`round ${round + 1}: ${victims.map(({ name }) => name).join(" and ")} killed after "${step}"`);
       await load.writes(50);
     }
   });
@@ -212,14 +215,14 @@ export function linkCuts(options: ScenarioOptions): Promise<Outcome> {
       const [one, two] = cluster.slots.filter((slot) => slot !== leader) as [Slot, Slot];
       const kind = round % 2 === 0 ? "hold" : "reset";
       const cuts: readonly (readonly [what: string, isLeaderGone: boolean, apply: () => void])[] = [
-        ["the leader is cut off", true, () => network.isolate(leader.name, names, kind)],
-        ["a follower is cut off", false, () => network.isolate(one.name, names, kind)],
+        ["the leader is isolated", true, () => network.isolate(leader.name, names, kind)],
+        ["a follower is isolated", false, () => network.isolate(one.name, names, kind)],
         ["leader to one follower, one way", false, () => network.cut(leader.name, one.name, kind)],
         ["one follower to the leader, one way", false, () => network.cut(one.name, leader.name, kind)],
         ["between the followers", false, () => both(one, two)],
         ["between the leader and one follower", false, () => both(leader, one)],
         [
-          "the leader hears nobody",
+          "all links to the leader",
           true,
           () => {
             network.cut(one.name, leader.name, kind);
@@ -227,7 +230,7 @@ export function linkCuts(options: ScenarioOptions): Promise<Outcome> {
           },
         ],
         [
-          "nobody hears the leader",
+          "all links from the leader",
           true,
           () => {
             network.cut(leader.name, one.name, kind);
@@ -235,7 +238,7 @@ export function linkCuts(options: ScenarioOptions): Promise<Outcome> {
           },
         ],
         [
-          "slow both ways",
+          "all links are slow",
           false,
           () => {
             for (const a of names) for (const b of names) network.delay(a, b, 50);
@@ -250,12 +253,12 @@ export function linkCuts(options: ScenarioOptions): Promise<Outcome> {
       const startMs = performance.now();
       apply();
       const atMs = await load.nextWrite();
-      explain(cluster, options.say, startMs);
+      printElectionLog(cluster, options.print, startMs);
       if (isLeaderGone) gapsMs.push(atMs - startMs);
       await pause(2 * cluster.electionMs);
       await load.writes(20);
       network.heal();
-      options.say?.(`round ${round + 1}: ${what} (${kind}), writes after ${(atMs - startMs).toFixed(0)} ms`);
+      options.print?.(`round ${round + 1}: ${what} (${kind}), writes resumed after ${(atMs - startMs).toFixed(0)} ms`);
       await load.writes(50);
       await until("all members know the leader again", async () => {
         const states = await cluster.states();
@@ -266,8 +269,14 @@ export function linkCuts(options: ScenarioOptions): Promise<Outcome> {
 }
 
 /** Adds a learner, promotes it when it has caught up, and removes `old`. */
-export async function replace(cluster: TestCluster, load: WriteLoad, old: Slot, bin: string, say?: Say): Promise<void> {
-  const added = await cluster.announce(bin, { isLearner: true });
+export async function replace(
+  cluster: TestCluster,
+  load: WriteLoad,
+  old: Slot,
+  bin: string,
+  print?: Print,
+): Promise<void> {
+  const added = await cluster.addMember(bin, { isLearner: true });
   await cluster.launch(added);
   await cluster.promote(added);
   await added.member?.ready();
@@ -280,15 +289,15 @@ export async function replace(cluster: TestCluster, load: WriteLoad, old: Slot, 
   await cluster.remove(old);
   await load.writes(50);
   await cluster.refreshIds();
-  say?.(`${old.name} replaced by ${added.name}`);
+  print?.(`${old.name} replaced by ${added.name}`);
 }
 
 /** Compares hashKV of all members while no writes are in flight. */
-async function stop(cluster: TestCluster, load: WriteLoad, what: string, say?: Say): Promise<void> {
+async function compareHashes(cluster: TestCluster, load: WriteLoad, what: string, print?: Print): Promise<void> {
   await load.hold();
   const { hash, revision } = await cluster.settledHash();
-  load.goOn();
-  say?.(`${what}: hashKV ${hash} at revision ${revision} on ${cluster.slots.length} members`);
+  load.release();
+  print?.(`${what}: hashKV ${hash} at revision ${revision} on ${cluster.slots.length} members`);
 }
 
 /**
@@ -296,21 +305,26 @@ async function stop(cluster: TestCluster, load: WriteLoad, what: string, say?: S
  * then back. A round is both directions.
  */
 export function migration(options: ScenarioOptions & { readonly from: string; readonly to: string }): Promise<Outcome> {
-  const { from, to, say } = options;
+  const { from, to, print } = options;
   return underLoad({ ...options, bins: [from, from, from] }, async (cluster, load) => {
-    await stop(cluster, load, "at the start", say);
+    await compareHashes(cluster, load, "at the start", print);
     for (let round = 0; round < options.rounds; round++) {
       for (const bin of [to, from]) {
-        const there = bin === to ? "there" : "back";
+        const direction = bin === to ? "forward" : "reverse";
         for (const old of [...cluster.slots]) {
-          await replace(cluster, load, old, bin, say);
-          await stop(cluster, load, `on the way ${there}`, say);
+          await replace(cluster, load, old, bin, print);
+          await compareHashes(cluster, load, `during the ${direction} migration`, print);
         }
         for (const slot of cluster.slots) {
           await cluster.moveLeader(slot);
           await load.writes(20);
         }
-        await stop(cluster, load, `${there}, each has led`, say);
+        await compareHashes(
+          cluster,
+          load,
+          `after the ${direction} migration and a term of each member as leader`,
+          print,
+        );
       }
     }
   });

@@ -24,7 +24,7 @@ export interface SoakOptions {
   readonly valueBytes: number;
   /** Failpoints to test. */
   readonly only: RegExp;
-  say(line: string): void;
+  print(line: string): void;
 }
 
 interface Soak {
@@ -41,14 +41,15 @@ const ELECTION_TIMEOUTS_MAX = 3;
 async function leaderKillsInTime(options: ScenarioOptions): Promise<void> {
   const { worstGap } = await leaderKills(options);
   if (worstGap <= ELECTION_TIMEOUTS_MAX) return;
-  throw new Error(`a new leader took writes only after ${worstGap.toFixed(2)} election time-outs`);
+  throw new Error(`the new leader accepted writes only after ${worstGap.toFixed(2)} election timeouts`);
 }
 
-async function lag({ entries, valueBytes, say, bins, rounds }: ScenarioOptions & SoakOptions): Promise<void> {
+async function lag({ entries, valueBytes, print, bins, rounds }: ScenarioOptions & SoakOptions): Promise<void> {
   for (let round = 0; round < (rounds ?? 1); round++) {
     const flags = ["--quota-backend-bytes", `${8 * 2 ** 30}`];
-    const outcome = await laggingFollower({ bins, entries, valueBytes, idleMs: 20_000, cluster: { flags }, say });
-    if (outcome.termsAfter !== outcome.termsBefore) throw new Error("an election happened");
+    const outcome = await laggingFollower({ bins, entries, valueBytes, idleMs: 20_000, cluster: { flags }, print });
+    if (outcome.termsAfter !== outcome.termsBefore)
+      throw new Error("a leader election took config while the follower caught up");
     if (outcome.snapshotsApplied === 0) throw new Error("the follower caught up without a snapshot");
   }
 }
@@ -58,19 +59,19 @@ async function failpoints(options: ScenarioOptions & SoakOptions): Promise<void>
 }
 
 /** Faults per cluster; a limit keeps the linearizability search short. */
-const FAULTS_A_RUN = 10;
+const FAULTS_PER_RUN = 10;
 
-async function randomFaults({ rounds, seed, say, cluster, bins }: ScenarioOptions & SoakOptions): Promise<void> {
-  for (let done = 0; done < rounds; done += FAULTS_A_RUN) {
-    say(`seed ${seed + done}`);
-    await robustness({ bins, rounds: Math.min(FAULTS_A_RUN, rounds - done), seed: seed + done, cluster, say });
+async function randomFaults({ rounds, seed, print, cluster, bins }: ScenarioOptions & SoakOptions): Promise<void> {
+  for (let done = 0; done < rounds; done += FAULTS_PER_RUN) {
+    print(`seed ${seed + done}`);
+    await robustness({ bins, rounds: Math.min(FAULTS_PER_RUN, rounds - done), seed: seed + done, cluster, print });
   }
 }
 
 /** Returns the programs of a mixed cluster; throws if the real ones are missing. */
 function mixed(ours: number): string[] {
   const real = realBin;
-  if (!real) throw new Error("ETCD_REAL_BIN names no folder with the real programs");
+  if (!real) throw new Error("ETCD_REAL_BIN must name the folder of the real etcd programs");
   return [0, 1, 2].map((n) => (n < ours ? ourBin : real));
 }
 
@@ -81,59 +82,67 @@ async function migrate(options: ScenarioOptions): Promise<void> {
 export const soaks: Readonly<Record<string, Soak>> = {
   kills: { about: "kill -9 of the leader", rounds: 50, run: leaderKillsInTime },
   pauses: { about: "SIGSTOP and SIGCONT of members", rounds: 20, run: pauses },
-  links: { about: "links cut each way and both ways, held, torn down, slow", rounds: 36, run: linkCuts },
-  restarts: { about: "everything down and up at once", rounds: 20, run: restartsOfAll },
+  links: {
+    about: "peer links that drop packets, reset connections or are slow, in one or both directions",
+    rounds: 36,
+    run: linkCuts,
+  },
+  restarts: { about: "kill -9 and restart of all members at once", rounds: 20, run: restartsOfAll },
   snapshots: { about: "kill -9 of members that receive and send a snapshot", rounds: 30, run: snapshotKills },
-  robustness: { about: "random faults, everything seen is checked", rounds: 40, run: randomFaults },
-  failpoints: { about: "a member ends at each failpoint, in each role", rounds: 1, run: failpoints },
+  robustness: {
+    about: "random faults, with checks of linearizability, ranges and watches",
+    rounds: 40,
+    run: randomFaults,
+  },
+  failpoints: { about: "a member crashes at each failpoint, in each role", rounds: 1, run: failpoints },
   "mixed-2-1": {
-    about: "kill -9 of the leader of two members of ours and a real one",
+    about: "kill -9 of the leader in a cluster of two etcd-ts members and one etcd member",
     rounds: 20,
     run: (options) => leaderKills({ ...options, bins: mixed(2) }),
     needsReal: true,
   },
   "mixed-1-2": {
-    about: "kill -9 of the leader of one member of ours and two real ones",
+    about: "kill -9 of the leader in a cluster of one etcd-ts member and two etcd members",
     rounds: 20,
     run: (options) => leaderKills({ ...options, bins: mixed(1) }),
     needsReal: true,
   },
   migration: {
-    about: "a live cluster goes from the real programs to ours, member by member, and back",
+    about: "migration of a running cluster from etcd to etcd-ts, member by member, and back",
     rounds: 1,
     run: migrate,
     needsReal: true,
   },
   "real-robustness": {
-    about: "random faults on real members, to test the checks themselves",
+    about: "random faults on etcd members, to test the checks themselves",
     rounds: 10,
     run: (options) => randomFaults({ ...options, bins: mixed(0) }),
     needsReal: true,
   },
-  lag: { about: "a follower that catches up by a snapshot", rounds: 1, run: lag },
+  lag: { about: "a follower that catches up from a snapshot", rounds: 1, run: lag },
 };
 
 /** Runs the scenarios and returns whether all guarantees held. */
 export async function runSoaks(options: SoakOptions): Promise<boolean> {
-  const { scenarios, rounds, electionMs, say } = options;
-  let isGood = true;
+  const { scenarios, rounds, electionMs, print } = options;
+  let hasPassed = true;
   for (const name of scenarios) {
     const soak = soaks[name] as Soak;
     const count = rounds ?? soak.rounds;
-    say(`== ${name}: ${soak.about}, ${count} rounds`);
+    print(`== ${name}: ${soak.about}, ${count} rounds`);
     if (soak.needsReal && !realBin) {
-      say("   left out: ETCD_REAL_BIN names no folder with the real programs");
+      print("   skipped: ETCD_REAL_BIN must name the folder of the real etcd programs");
       continue;
     }
     const startMs = performance.now();
     try {
       const cluster = { electionMs, heartbeatMs: Math.round(electionMs / 10) };
       await soak.run({ ...options, rounds: count, cluster });
-      say(`   passed in ${((performance.now() - startMs) / 1000).toFixed(0)} s`);
+      print(`   passed in ${((performance.now() - startMs) / 1000).toFixed(0)} s`);
     } catch (error) {
-      isGood = false;
-      say(`   FAILED: ${(error as Error).message}`);
+      hasPassed = false;
+      print(`   FAILED: ${(error as Error).message}`);
     }
   }
-  return isGood;
+  return hasPassed;
 }

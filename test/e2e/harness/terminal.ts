@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { until } from "./processes.ts";
 
 export const hasScript = spawnSync("script", ["--version"]).stdout?.includes("util-linux") ?? false;
-if (!hasScript) console.warn("tests on a terminal are skipped: there is no util-linux script to make a terminal with");
+if (!hasScript) console.warn("terminal tests are skipped: util-linux's `script` is not installed");
 
 const quoted = (word: string): string => `'${word.replaceAll("'", `'\\''`)}'`;
 
@@ -38,12 +38,12 @@ export class Terminal {
 
   /** Waits for a text, then types. */
   async answer(text: string | RegExp, keys: string): Promise<void> {
-    await this.sees(text);
+    await this.waitFor(text);
     this.#child.stdin?.write(keys);
   }
 
-  async sees(text: string | RegExp): Promise<void> {
-    await until(`${text} on the screen`, () =>
+  async waitFor(text: string | RegExp): Promise<void> {
+    await until(`the screen shows ${text}`, () =>
       typeof text === "string" ? this.shown.includes(text) : text.test(this.shown),
     );
   }

@@ -39,7 +39,7 @@ export interface Slot {
 }
 
 /** Sends a request to a member's JSON gateway, without a gRPC client. */
-async function ask(endpoint: string, route: string, body: unknown): Promise<unknown> {
+async function postJson(endpoint: string, route: string, body: unknown): Promise<unknown> {
   const options = { method: "POST", agent: false } as const;
   const { status, text } = await httpRequest(`http://${endpoint}${route}`, options, JSON.stringify(body));
   if (status !== 200) throw new Error(`${route} on ${endpoint}: ${status} ${text}`);
@@ -68,7 +68,7 @@ export class TestCluster implements AsyncDisposable {
   readonly electionMs: number;
   slots: Slot[] = [];
   readonly #options: ClusterOptions;
-  #made = 0;
+  #slotsCreated = 0;
   #client: Client | undefined;
 
   private constructor(options: ClusterOptions) {
@@ -97,7 +97,7 @@ export class TestCluster implements AsyncDisposable {
   }
 
   async #addSlot(bin: string): Promise<Slot> {
-    const name = `m${++this.#made}`;
+    const name = `m${++this.#slotsCreated}`;
     const [clientPort, peerPort] = [await freePort(), await freePort()];
     let advertised = peerPort;
     if (this.#options.hasProxies) {
@@ -180,7 +180,7 @@ export class TestCluster implements AsyncDisposable {
 
   /** Returns a member's own view of its state. */
   async state(slot: Slot): Promise<MemberState> {
-    const status = (await ask(slot.endpoint, "/v3/maintenance/status", {})) as StatusJson;
+    const status = (await postJson(slot.endpoint, "/v3/maintenance/status", {})) as StatusJson;
     return {
       slot,
       memberId: BigInt(status.header.member_id),
@@ -192,8 +192,8 @@ export class TestCluster implements AsyncDisposable {
   }
 
   async states(): Promise<MemberState[]> {
-    const asked = await Promise.allSettled(this.running.map((slot) => this.state(slot)));
-    return asked.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
+    const results = await Promise.allSettled(this.running.map((slot) => this.state(slot)));
+    return results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
   }
 
   /** Returns the member that considers itself leader in the highest term, once a majority of all members agrees. */
@@ -222,7 +222,7 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /** Adds a member with MemberAdd, without starting its process. */
-  async announce(bin: string, { isLearner = false } = {}): Promise<Slot> {
+  async addMember(bin: string, { isLearner = false } = {}): Promise<Slot> {
     const slot = await this.#addSlot(bin);
     const client = await this.client;
     const { member, members } = await until(`${slot.name} can be added`, () =>
@@ -232,8 +232,8 @@ export class TestCluster implements AsyncDisposable {
     if (slot.id !== undefined) this.network.name(slot.id, slot.name);
     const initial = members
       .map((one) => {
-        const of = this.slots.find(({ peerUrl }) => one.peerUrls.includes(peerUrl));
-        return `${of?.name ?? one.name}=${one.peerUrls[0]}`;
+        const known = this.slots.find(({ peerUrl }) => one.peerUrls.includes(peerUrl));
+        return `${known?.name ?? one.name}=${one.peerUrls[0]}`;
       })
       .join();
     slot.flags = this.#flags(initial, "existing");
@@ -270,7 +270,7 @@ export class TestCluster implements AsyncDisposable {
 
   async moveLeader(to: Slot): Promise<void> {
     const client = await this.client;
-    await until(`${to.name} leads`, async () => {
+    await until(`${to.name} is the leader`, async () => {
       const leader = await this.leader();
       if (leader === to) return true;
       await client.maintenance.moveLeader(to.id as bigint, { endpoint: leader.endpoint, timeoutMs: 10_000 });
@@ -284,7 +284,7 @@ export class TestCluster implements AsyncDisposable {
    */
   async settledHash(): Promise<{ readonly hash: number; readonly revision: number }> {
     const client = await this.client;
-    const revision = await until("all members have applied the same", async () => {
+    const revision = await until("all members have the same revision", async () => {
       const states = await this.states();
       if (states.length < this.slots.length) return undefined;
       const [first] = states;
@@ -293,9 +293,9 @@ export class TestCluster implements AsyncDisposable {
     const hashes = await Promise.all(
       this.slots.map(({ endpoint }) => client.maintenance.hashKv({ endpoint, revision, timeoutMs: 60_000 })),
     );
-    const told = this.slots.map(({ name }, i) => `${name}=${hashes[i]?.hash}`).join(" ");
+    const summary = this.slots.map(({ name }, i) => `${name}=${hashes[i]?.hash}`).join(" ");
     if (new Set(hashes.map(({ hash }) => hash)).size !== 1) {
-      throw new Error(`hashKV at revision ${revision} differs: ${told}`);
+      throw new Error(`hashKV at revision ${revision} differs: ${summary}`);
     }
     return { hash: hashes[0]?.hash ?? Number.NaN, revision };
   }

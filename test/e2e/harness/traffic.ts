@@ -15,7 +15,7 @@ export const TRAFFIC_PREFIX = "traffic/";
 const PAST_REVISIONS = 200;
 
 /** A sequence of pseudo-random numbers determined by a seed. */
-export class Chance {
+export class Random {
   #state: number;
 
   constructor(seed: number) {
@@ -51,7 +51,7 @@ export class Traffic implements AsyncDisposable {
   readonly unexpected: string[] = [];
   readonly #options: TrafficOptions;
   readonly #client: Client;
-  readonly #chance: Chance;
+  readonly #random: Random;
   readonly #keys: readonly string[];
   /** The last known mod revision of each key, for the conditions of transactions. */
   readonly #lastSeen = new Map<string, number>();
@@ -66,7 +66,7 @@ export class Traffic implements AsyncDisposable {
   private constructor(client: Client, options: TrafficOptions) {
     this.#client = client;
     this.#options = options;
-    this.#chance = new Chance(options.seed);
+    this.#random = new Random(options.seed);
     this.#keys = Array.from({ length: options.keys ?? 6 }, (_, n) => `${TRAFFIC_PREFIX}${n}`);
   }
 
@@ -84,12 +84,12 @@ export class Traffic implements AsyncDisposable {
     return traffic;
   }
 
-  #someInput(): Input {
-    const chance = this.#chance;
-    const key = chance.pick(this.#keys);
+  #randomInput(): Input {
+    const random = this.#random;
+    const key = random.pick(this.#keys);
     const value = () => `value ${++this.#values}`;
     const plain = (...steps: Step[]): Input => ({ conditions: [], steps, otherwise: [] });
-    switch (chance.below(10)) {
+    switch (random.below(10)) {
       case 0:
       case 1:
       case 2:
@@ -101,12 +101,12 @@ export class Traffic implements AsyncDisposable {
       case 6:
         return plain({ kind: "delete", key });
       case 7: {
-        const other = chance.pick(this.#keys.filter((one) => one !== key));
+        const other = random.pick(this.#keys.filter((one) => one !== key));
         return plain({ kind: "put", key, value: value() }, { kind: "put", key: other, value: value() });
       }
       default: {
         const steps: Step[] =
-          chance.below(4) === 0 ? [{ kind: "delete", key }] : [{ kind: "put", key, value: value() }];
+          random.below(4) === 0 ? [{ kind: "delete", key }] : [{ kind: "put", key, value: value() }];
         return {
           conditions: [{ key, modRevision: this.#lastSeen.get(key) ?? 0 }],
           steps,
@@ -120,10 +120,10 @@ export class Traffic implements AsyncDisposable {
     const { endpoints, pauseMs = 5 } = this.#options;
     let at = client;
     while (!this.#stopClients.signal.aborted) {
-      const input = this.#someInput();
+      const input = this.#randomInput();
       const callMs = performance.now();
       try {
-        const answer = await this.#ask(input, endpoints[at % endpoints.length] as string);
+        const answer = await this.#send(input, endpoints[at % endpoints.length] as string);
         this.operations.push({ client, callMs, returnMs: performance.now(), input, answer });
         this.#remember(input, answer);
         if (pauseMs > 0) await pause(pauseMs);
@@ -149,10 +149,10 @@ export class Traffic implements AsyncDisposable {
   async #runLister(endpoint: string): Promise<void> {
     const { timeoutMs = 2_000 } = this.#options;
     while (!this.#stopClients.signal.aborted) {
-      const way = this.#chance.pick(["present", "serializable", "past"] as const);
+      const mode = this.#random.pick(["present", "serializable", "past"] as const);
       const knownBefore = this.#highest;
-      const isSerializable = way === "serializable";
-      const revision = way === "past" ? Math.max(1, knownBefore - this.#chance.below(PAST_REVISIONS)) : 0;
+      const isSerializable = mode === "serializable";
+      const revision = mode === "past" ? Math.max(1, knownBefore - this.#random.below(PAST_REVISIONS)) : 0;
       try {
         const { header, kvs, count } = await this.#client.kv.get(TRAFFIC_PREFIX, {
           prefix: true,
@@ -179,7 +179,7 @@ export class Traffic implements AsyncDisposable {
   }
 
   /** Sends single reads, puts and deletions as plain requests, and everything else as a transaction. */
-  async #ask(input: Input, endpoint: string): Promise<Answer> {
+  async #send(input: Input, endpoint: string): Promise<Answer> {
     const options = { endpoint, timeoutMs: this.#options.timeoutMs ?? 2_000 };
     const [only] = input.steps;
     if (input.conditions.length === 0 && input.steps.length === 1 && only) {
@@ -233,7 +233,7 @@ export class Traffic implements AsyncDisposable {
             },
           },
         });
-        let told = 0;
+        let received = 0;
         for await (const { created, canceled, cancelReason, header, events, watchId } of stream) {
           if (canceled) throw new Error(`cancelled: ${cancelReason}`);
           if (created) continue;
@@ -249,7 +249,7 @@ export class Traffic implements AsyncDisposable {
           });
           const last = events.at(-1)?.kv?.modRevision;
           if (last !== undefined) from = last + 1;
-          if (++told % 20 === 0) stream.write({ requestUnion: { kind: "progressRequest", value: {} } });
+          if (++received % 20 === 0) stream.write({ requestUnion: { kind: "progressRequest", value: {} } });
         }
       } catch (error) {
         if (signal.aborted) return;
@@ -269,8 +269,8 @@ export class Traffic implements AsyncDisposable {
   get watchedTo(): ReadonlyMap<string, number> {
     const last = new Map<string, number>();
     for (const { name, from, responses } of this.streams) {
-      const told = responses.flatMap(({ events }) => events).at(-1)?.revision ?? from - 1;
-      last.set(name, Math.max(last.get(name) ?? 0, told));
+      const revision = responses.flatMap(({ events }) => events).at(-1)?.revision ?? from - 1;
+      last.set(name, Math.max(last.get(name) ?? 0, revision));
     }
     return last;
   }
@@ -307,6 +307,6 @@ function resultOf({ response }: TxnResponse["responses"][number]): StepResult {
     case "responseDeleteRange":
       return { kind: "deleted", count: response.value.deleted };
     default:
-      throw new Error(`an answer of the kind ${response?.kind} to a step`);
+      throw new Error(`unexpected response kind ${response?.kind} in a transaction`);
   }
 }

@@ -36,7 +36,7 @@ export interface RecordedStream {
 export function checkStream(stream: RecordedStream, changes: readonly Change[]): string[] {
   const problems: string[] = [];
   const where = `watch ${stream.name} from ${stream.from}`;
-  const complain = (text: string): void => {
+  const report = (text: string): void => {
     if (problems.length < 5) problems.push(`${where}: ${text}`);
   };
   const before = new Map<string, string | undefined>();
@@ -48,29 +48,29 @@ export function checkStream(stream: RecordedStream, changes: readonly Change[]):
   let lastOfResponse = 0;
   for (const { events, revision } of stream.responses) {
     if (events.length === 0) {
-      const due = changes[next];
-      if (due && due.revision <= revision) {
-        complain(`told that all up to ${revision} was told, but ${text(due)} was not`);
+      const pending = changes[next];
+      if (pending && pending.revision <= revision) {
+        report(`progress notification for revision ${revision} arrived before ${text(pending)}`);
       }
       continue;
     }
     for (const event of events) {
       if (event.revision <= lastOfResponse) {
-        complain(`revision ${event.revision} comes in a later response than revision ${lastOfResponse}`);
+        report(`revision ${event.revision} comes in a later response than revision ${lastOfResponse}`);
       }
       const expected = changes[next];
       if (!expected || !isSame(event, expected)) {
-        complain(`told of ${text(event)} where ${expected ? text(expected) : "nothing"} was due`);
+        report(`got ${text(event)}, expected ${expected ? text(expected) : "nothing"}`);
         return problems;
       }
       if (event.previous !== before.get(event.key)) {
-        complain(`${text(event)} came with ${event.previous} as the value before, not ${before.get(event.key)}`);
+        report(`${text(event)} has the previous value ${event.previous}, expected ${before.get(event.key)}`);
       }
       before.set(event.key, event.value);
       next++;
     }
     const last = events.at(-1)?.revision ?? 0;
-    if (changes[next]?.revision === last) complain(`revision ${last} was told in part`);
+    if (changes[next]?.revision === last) report(`revision ${last} is incomplete in its response`);
     lastOfResponse = last;
   }
   return problems;

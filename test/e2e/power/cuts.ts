@@ -4,9 +4,9 @@
 import fs from "node:fs";
 import path from "node:path";
 import { connect } from "@etcd-ts/client";
-import { launchAt, type Place } from "../harness/cluster.ts";
+import { launchAt, type MemberConfig } from "../harness/cluster.ts";
 import { type Member, must } from "../harness/processes.ts";
-import { Chance } from "../harness/traffic.ts";
+import { Random } from "../harness/traffic.ts";
 import { type ContentLoss, Disks, type NameLoss, readLog } from "./disk.ts";
 import type { Recording } from "./recordings.ts";
 import { problemsAfterCut } from "./writes.ts";
@@ -21,7 +21,7 @@ export interface Cut {
   /** Number of log records before the cut. */
   readonly record: number;
   readonly how: { readonly content: ContentLoss; readonly names: NameLoss };
-  readonly chance: Chance;
+  readonly random: Random;
 }
 
 export interface CutFailure {
@@ -46,11 +46,11 @@ function chooseCuts(recording: Recording, log: Buffer, seed: number, numbers: re
   const [first, last] = [moments[0] as number, moments.at(-1) as number];
   return numbers
     .map((number) => {
-      const chance = new Chance(seed * 1_000_003 + number);
-      const near = chance.pick(nameChanges) + chance.below(12) - 4;
-      const at = chance.below(2) === 0 ? chance.pick(moments) : Math.min(last, Math.max(first, near));
-      const how = { content: chance.pick(CONTENT_LOSSES), names: chance.pick(NAME_LOSSES) };
-      return { number, record: at, how, chance };
+      const random = new Random(seed * 1_000_003 + number);
+      const near = random.pick(nameChanges) + random.below(12) - 4;
+      const at = random.below(2) === 0 ? random.pick(moments) : Math.min(last, Math.max(first, near));
+      const how = { content: random.pick(CONTENT_LOSSES), names: random.pick(NAME_LOSSES) };
+      return { number, record: at, how, random };
     })
     .sort((a, b) => a.record - b.record);
 }
@@ -71,7 +71,7 @@ function readLarge(file: string): Buffer {
 /** Performs these cuts one after the other and returns those that revealed a problem. */
 export async function cutPower(
   recording: Recording,
-  options: { readonly seed: number; readonly numbers: readonly number[]; say?(line: string): void },
+  options: { readonly seed: number; readonly numbers: readonly number[]; print?(line: string): void },
 ): Promise<CutFailure[]> {
   const log = readLarge(path.join(recording.folder, "log"));
   const cuts = chooseCuts(recording, log, options.seed, options.numbers);
@@ -86,7 +86,7 @@ export async function cutPower(
       if (problems.length === 0) continue;
       failures.push({ cut, problems });
       const { number, how } = cut;
-      options.say?.(
+      options.print?.(
         `cut ${number} after record ${record} (content: ${how.content}, names: ${how.names}):\n  ${problems.slice(0, 5).join("\n  ")}`,
       );
     }
@@ -117,9 +117,9 @@ export function saveAfterCut(recording: Recording, seed: number, folder: string)
   return cutNs;
 }
 
-function saveDisks(places: readonly Place[], disks: Disks, { how, chance }: Cut, folder: string): void {
-  for (const { name } of places) {
-    if (disks.names.includes(name)) disks.save(name, path.join(folder, name), how, chance);
+function saveDisks(configs: readonly MemberConfig[], disks: Disks, { how, random }: Cut, folder: string): void {
+  for (const { name } of configs) {
+    if (disks.names.includes(name)) disks.save(name, path.join(folder, name), how, random);
     else fs.mkdirSync(path.join(folder, name), { recursive: true });
   }
 }
@@ -129,15 +129,15 @@ export async function cutPowerAtEnd(recording: Recording): Promise<string[]> {
   const disks = new Disks();
   for (const entry of readLog(fs.readFileSync(path.join(recording.folder, "log")))) disks.step(entry);
   const how = { content: "nothing", names: "posix" } as const;
-  return afterCut(recording, disks, { number: 0, record: 0, how, chance: new Chance(0) }, Number.POSITIVE_INFINITY);
+  return afterCut(recording, disks, { number: 0, record: 0, how, random: new Random(0) }, Number.POSITIVE_INFINITY);
 }
 
 async function afterCut(recording: Recording, disks: Disks, cut: Cut, cutNs: number): Promise<string[]> {
   const folder = path.join(recording.folder, `cut-${cut.number}`);
-  const places = recording.places.map((place) => ({ ...place, dataDir: path.join(folder, place.name, "data") }));
+  const configs = recording.places.map((config) => ({ ...config, dataDir: path.join(folder, config.name, "data") }));
   try {
-    saveDisks(places, disks, cut, folder);
-    return await check(recording, places, cutNs, cut.chance);
+    saveDisks(configs, disks, cut, folder);
+    return await check(recording, configs, cutNs, cut.random);
   } catch (error) {
     return [(error as Error).message];
   } finally {
@@ -148,24 +148,24 @@ async function afterCut(recording: Recording, disks: Disks, cut: Cut, cutNs: num
 /** Starts members on these disks. They must serve, have all acknowledged writes, accept new ones, and agree. */
 async function check(
   { made, writes, flags }: Recording,
-  places: readonly Place[],
+  configs: readonly MemberConfig[],
   cutNs: number,
-  chance: Chance,
+  random: Random,
 ): Promise<string[]> {
-  const [place] = places as [Place];
-  if (made && cutNs < made.doneNs && !fs.existsSync(path.join(place.dataDir, "member"))) {
-    await must("etcdutl", [...made.args, "--data-dir", place.dataDir]);
+  const [config] = configs as [MemberConfig];
+  if (made && cutNs < made.doneNs && !fs.existsSync(path.join(config.dataDir, "member"))) {
+    await must("etcdutl", [...made.args, "--data-dir", config.dataDir]);
   }
   const members: Member[] = [];
-  const start = async (these: readonly Place[]) => {
-    const started = await Promise.all(these.map((one) => launchAt(one, places, flags)));
+  const start = async (these: readonly MemberConfig[]) => {
+    const started = await Promise.all(these.map((one) => launchAt(one, configs, flags)));
     members.push(...started);
     await Promise.all(started.map((member) => member.ready(START_LIMIT_MS)));
   };
   try {
     // Acknowledged writes are on a majority of the disks, so any majority must have them.
-    const late = places.length > 1 ? [chance.pick(places)] : [];
-    const early = places.filter((one) => !late.includes(one));
+    const late = configs.length > 1 ? [random.pick(configs)] : [];
+    const early = configs.filter((one) => !late.includes(one));
     await start(early);
     await using client = await connect({ endpoints: members.map(({ endpoint }) => endpoint) });
     const { kvs, header } = await client.kv.get("", { prefix: true });

@@ -12,7 +12,7 @@
 import fs from "node:fs";
 import net from "node:net";
 import path from "node:path";
-import type { Chance } from "../harness/traffic.ts";
+import type { Random } from "../harness/traffic.ts";
 
 const PAGE_BYTES = 4096;
 const SECTOR_BYTES = 512;
@@ -145,17 +145,17 @@ class File {
     this.unsynced = this.unsynced.filter(({ record, data }) => record >= before || !data);
   }
 
-  afterCut(how: ContentLoss, chance: Chance): Content {
+  afterCut(how: ContentLoss, random: Random): Content {
     const changes = this.unsynced;
     if (changes.length === 0) return this.durable;
     const content = this.durable.copy();
     if (how !== "torn") {
-      const kept = { nothing: 0, everything: changes.length, prefix: chance.below(changes.length + 1) }[how];
+      const kept = { nothing: 0, everything: changes.length, prefix: random.below(changes.length + 1) }[how];
       for (const change of changes.slice(0, kept)) apply(content, change);
       return content;
     }
     // The size and each sector reflect a different number of the changes; often none or all.
-    const moment = () => [0, changes.length, chance.below(changes.length + 1)][chance.below(3)] as number;
+    const moment = () => [0, changes.length, random.below(changes.length + 1)][random.below(3)] as number;
     const resized = moment();
     const sectors = new Map<number, number>();
     for (const [i, { offset, data }] of changes.entries()) {
@@ -207,7 +207,8 @@ class Disk {
   find(names: readonly string[]): Directory {
     let at: File | Directory | undefined = this.root;
     for (const name of names) at = at instanceof Directory ? at.names.get(name) : undefined;
-    if (!(at instanceof Directory)) throw new Error(`the log changes ${names.join("/")}, which it has not made`);
+    if (!(at instanceof Directory))
+      throw new Error(`the log changes the directory ${names.join("/")}, which it has not created`);
     return at;
   }
 
@@ -226,14 +227,14 @@ class Disk {
     });
   }
 
-  save(folder: string, how: { readonly content: ContentLoss; readonly names: NameLoss }, chance: Chance): void {
+  save(folder: string, how: { readonly content: ContentLoss; readonly names: NameLoss }, random: Random): void {
     const changes = this.#unsynced;
     const journaled = changes.filter(({ isJournaled }) => isJournaled).length;
     const isKept = {
       nothing: () => false,
       everything: () => true,
-      prefix: () => chance.below(2) === 0,
-      torn: () => chance.below(2) === 0,
+      prefix: () => random.below(2) === 0,
+      torn: () => random.below(2) === 0,
     }[how.content];
     let kept: readonly NameChange[];
     if (how.names === "posix") {
@@ -256,7 +257,7 @@ class Disk {
         const file = path.join(at, name);
         if (node instanceof Directory) write(node, file);
         else if ((node.mode & S_IFMT) === S_IFSOCK) leaveSocket(file);
-        else node.afterCut(how.content, chance).save(file);
+        else node.afterCut(how.content, random).save(file);
       }
       const fd = fs.openSync(at, "r");
       fs.fsyncSync(fd);
@@ -356,7 +357,7 @@ export class Disks {
    * Writes one disk to a folder as a power cut at this moment would leave it, and syncs it, because the folder may be
    * recorded too.
    */
-  save(name: string, folder: string, how: { readonly content: ContentLoss; readonly names: NameLoss }, chance: Chance) {
-    (this.#disks.get(name) as Disk).save(folder, how, chance);
+  save(name: string, folder: string, how: { readonly content: ContentLoss; readonly names: NameLoss }, random: Random) {
+    (this.#disks.get(name) as Disk).save(folder, how, random);
   }
 }

@@ -56,8 +56,8 @@ export async function runWithFault(
 ): Promise<FaultOutcome> {
   const flags = ["--snapshot-count=20", ...(options.flags ?? [])];
   await using session = await Session.open(count, { ...options, flags });
-  const { mount, places } = session;
-  await session.start(...places.keys());
+  const { mount, configs } = session;
+  await session.start(...configs.keys());
   await mount.setFault({ ...kind.fault, first });
   const problems: string[] = [];
   let hasEnded = false;
@@ -65,7 +65,7 @@ export async function runWithFault(
   try {
     await session.write(40);
     if (member?.isRunning) {
-      await session.tidy(0).catch((error: unknown) => {
+      await session.compactAndDefragment(0).catch((error: unknown) => {
         // A disk error may be returned to the caller, but the request must not remain unanswered.
         if (codeOf(error) === Code.DeadlineExceeded && member.isRunning) throw error;
       });
@@ -76,10 +76,10 @@ export async function runWithFault(
     await mount.setFault(undefined);
     if (hasEnded) {
       // A failed write inside LMDB can end the process before it logs a fatal line; LMDB itself prints the error then.
-      const isLast = (line: string) => line.includes('"level":"fatal"') || line.startsWith("Write error: ");
-      const lastWords = member?.log.split("\n").findLast(isLast) ?? "";
-      if (!/input\/output error|no space left|EIO|ENOSPC/i.test(lastWords)) {
-        problems.push(`the member ended without a fatal line that names the error:\n${member?.log.slice(-1500)}`);
+      const isFatal = (line: string) => line.includes('"level":"fatal"') || line.startsWith("Write error: ");
+      const fatalLine = member?.log.split("\n").findLast(isFatal) ?? "";
+      if (!/input\/output error|no space left|EIO|ENOSPC/i.test(fatalLine)) {
+        problems.push(`the member exited without a fatal log line that names the error:\n${member?.log.slice(-1500)}`);
       }
       await session.start(0);
     }

@@ -34,7 +34,7 @@ function program(): string {
 }
 
 /** Returns why this machine does not support recorded mounts; undefined if it does. */
-export function whyNoMount(): string | undefined {
+export function mountUnsupportedReason(): string | undefined {
   try {
     program();
     return undefined;
@@ -94,11 +94,11 @@ export class RecordedMount implements AsyncDisposable {
   /** `folder` must exist and be empty; the log remains in it. */
   static async open(folder: string): Promise<RecordedMount> {
     const mount = new RecordedMount(folder);
-    await mount.#answer("mounted");
+    await mount.#waitForLine("mounted");
     return mount;
   }
 
-  async #answer(expected: string): Promise<void> {
+  async #waitForLine(expected: string): Promise<void> {
     for (;;) {
       const { value, done } = await this.#lines.next();
       if (done) throw new Error(`cannot mount ${this.path}`);
@@ -116,7 +116,7 @@ export class RecordedMount implements AsyncDisposable {
       pathPart: "/",
     };
     this.#process.stdin?.write(`fail ${operations} ${errno} ${first} ${count} ${pathPart}\n`);
-    await this.#answer("set");
+    await this.#waitForLine("set");
   }
 
   /** Unmounts and completes the log. All users of the mount must have ended. */

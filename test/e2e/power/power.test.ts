@@ -3,10 +3,10 @@ import fs from "node:fs";
 import { describe, expect, it } from "vitest";
 import { cutPower } from "./cuts.ts";
 import { faultKinds, runWithFault } from "./faults.ts";
-import { whyNoMount } from "./mount.ts";
+import { mountUnsupportedReason } from "./mount.ts";
 import { Session } from "./recordings.ts";
 
-const reason = whyNoMount();
+const reason = mountUnsupportedReason();
 if (reason) process.stdout.write(`skipped power cuts and disk faults: ${reason}\n`);
 
 const seed = 1;
@@ -16,13 +16,13 @@ async function survivedCuts(flags: readonly string[]): Promise<number> {
   await using session = await Session.open(1, { seed, flags: ["--snapshot-count=20", ...flags] });
   await session.start(0);
   await session.write(60);
-  await session.tidy(0);
+  await session.compactAndDefragment(0);
   await session.write(60);
   const recording = await session.finish();
   try {
     const numbers = [0, 1, 2, 3, 4, 5, 6, 7];
     const lines: string[] = [];
-    const failures = await cutPower(recording, { seed, numbers, say: (line) => lines.push(line) });
+    const failures = await cutPower(recording, { seed, numbers, print: (line) => lines.push(line) });
     if (flags.length === 0) expect(lines).toEqual([]);
     return numbers.length - failures.length;
   } finally {

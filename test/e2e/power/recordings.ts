@@ -2,9 +2,9 @@
 import fs from "node:fs";
 import path from "node:path";
 import { type Client, connect } from "@etcd-ts/client";
-import { launchAt, type Place } from "../harness/cluster.ts";
+import { launchAt, type MemberConfig } from "../harness/cluster.ts";
 import { freePort, type Member, must, ourBin, until } from "../harness/processes.ts";
-import { Chance } from "../harness/traffic.ts";
+import { Random } from "../harness/traffic.ts";
 import { saveAfterCut } from "./cuts.ts";
 import { fastFolder, RecordedMount } from "./mount.ts";
 import { nowNs, type Write, writeUntil } from "./writes.ts";
@@ -12,8 +12,8 @@ import { nowNs, type Write, writeUntil } from "./writes.ts";
 export interface Recording {
   /** Contains the log of the disks. */
   readonly folder: string;
-  /** Each place is a directory of the mount, and a separate disk. */
-  readonly places: readonly Place[];
+  /** Each member has a directory of the mount, which is a separate disk. */
+  readonly places: readonly MemberConfig[];
   readonly flags: readonly string[];
   readonly writes: readonly Write[];
   /** Power cuts are made between these moments. */
@@ -41,40 +41,46 @@ const STALL_LIMIT_MS = 60_000;
 export class Session implements AsyncDisposable {
   readonly folder: string;
   readonly mount: RecordedMount;
-  readonly places: readonly Place[];
+  readonly configs: readonly MemberConfig[];
   readonly members: (Member | undefined)[] = [];
   readonly writes: Write[] = [];
   readonly flags: readonly string[];
-  readonly #chance: Chance;
+  readonly #random: Random;
   readonly #fromNs = nowNs();
   #client: Client | undefined;
 
-  private constructor(folder: string, mount: RecordedMount, places: readonly Place[], options: RecordingOptions) {
+  private constructor(
+    folder: string,
+    mount: RecordedMount,
+    configs: readonly MemberConfig[],
+    options: RecordingOptions,
+  ) {
     this.folder = folder;
     this.mount = mount;
-    this.places = places;
-    this.#chance = new Chance(options.seed);
+    this.configs = configs;
+    this.#random = new Random(options.seed);
     this.flags = [...FLAGS, ...(options.flags ?? [])];
   }
 
   /** `known`: members that ran before; their data contains their ports. */
-  static async open(count: number, options: RecordingOptions, known: readonly Place[] = []): Promise<Session> {
+  static async open(count: number, options: RecordingOptions, known: readonly MemberConfig[] = []): Promise<Session> {
     const folder = fs.mkdtempSync(path.join(fastFolder, "etcd-ts-power-"));
     const mount = await RecordedMount.open(folder);
-    const places: Place[] = [];
+    const configs: MemberConfig[] = [];
     for (let i = 0; i < count; i++) {
       const { peerPort, clientPort } = known[i] ?? { peerPort: await freePort(), clientPort: await freePort() };
       const name = `m${i}`;
       fs.mkdirSync(path.join(mount.path, name));
       const dataDir = path.join(mount.path, name, "data");
-      places.push({ name, peerPort, clientPort, peerUrl: `http://127.0.0.1:${peerPort}`, dataDir, bin: ourBin });
+      configs.push({ name, peerPort, clientPort, peerUrl: `http://127.0.0.1:${peerPort}`, dataDir, bin: ourBin });
     }
-    return new Session(folder, mount, places, options);
+    return new Session(folder, mount, configs, options);
   }
 
   /** Starts these members and waits until they serve. */
   async start(...numbers: readonly number[]): Promise<void> {
-    for (const i of numbers) this.members[i] = await launchAt(this.places[i] as Place, this.places, this.flags);
+    for (const i of numbers)
+      this.members[i] = await launchAt(this.configs[i] as MemberConfig, this.configs, this.flags);
     await Promise.all(numbers.map((i) => this.members[i]?.ready()));
   }
 
@@ -83,12 +89,12 @@ export class Session implements AsyncDisposable {
   }
 
   async client(): Promise<Client> {
-    this.#client ??= await connect({ endpoints: this.places.map(({ clientPort }) => `127.0.0.1:${clientPort}`) });
+    this.#client ??= await connect({ endpoints: this.configs.map(({ clientPort }) => `127.0.0.1:${clientPort}`) });
     return this.#client;
   }
 
   endpoint(i: number): string {
-    return `127.0.0.1:${(this.places[i] as Place).clientPort}`;
+    return `127.0.0.1:${(this.configs[i] as MemberConfig).clientPort}`;
   }
 
   /** Writes until `count` more writes are acknowledged or no member is running. Throws if the writes stall. */
@@ -105,16 +111,16 @@ export class Session implements AsyncDisposable {
       return now >= wanted || running().length === 0 || isStalled();
     };
     const writer = (_: unknown, n: number) => {
-      const chance = new Chance(this.#chance.below(2 ** 31));
-      const endpoint = () => chance.pick(running()) ?? this.endpoint(0);
-      return writeUntil(this.writes, isDone, { client, name: `w${n}`, chance, valueBytes, endpoint });
+      const random = new Random(this.#random.below(2 ** 31));
+      const endpoint = () => random.pick(running()) ?? this.endpoint(0);
+      return writeUntil(this.writes, isDone, { client, name: `w${n}`, random, valueBytes, endpoint });
     };
     await Promise.all(Array.from({ length: WRITERS }, writer));
-    if (isStalled()) throw new Error(`members run, but have acknowledged no write for ${STALL_LIMIT_MS / 1000} s`);
+    if (isStalled()) throw new Error(`the running members have acknowledged no write for ${STALL_LIMIT_MS / 1000} s`);
   }
 
   /** Compacts at the newest acknowledged revision, and defragments these members. */
-  async tidy(...numbers: readonly number[]): Promise<void> {
+  async compactAndDefragment(...numbers: readonly number[]): Promise<void> {
     const client = await this.client();
     const revision = Math.max(...this.writes.map((write) => write.revision ?? 1));
     await client.kv.compact(revision, { endpoint: this.endpoint(numbers[0] as number), timeoutMs: 30_000 });
@@ -124,18 +130,18 @@ export class Session implements AsyncDisposable {
   }
 
   /** Kills the members and completes the log. */
-  async finish(about: Partial<Recording> = {}): Promise<Recording> {
+  async finish(overrides: Partial<Recording> = {}): Promise<Recording> {
     const untilNs = nowNs();
     await this.#end();
-    const { folder, places, flags, writes } = this;
-    const recording = { folder, places, flags, writes, fromNs: this.#fromNs, untilNs, ...about };
+    const { folder, configs, flags, writes } = this;
+    const recording = { folder, places: configs, flags, writes, fromNs: this.#fromNs, untilNs, ...overrides };
     fs.writeFileSync(path.join(folder, "recording.json"), JSON.stringify(recording));
     return recording;
   }
 
   async #end(): Promise<void> {
     this.#client?.close();
-    await this.kill(...this.places.keys());
+    await this.kill(...this.configs.keys());
     await this.mount[Symbol.asyncDispose]();
     fs.rmSync(path.join(this.folder, "backing"), { recursive: true, force: true });
   }
@@ -155,7 +161,7 @@ export function readRecording(folder: string): Recording {
 async function oneMember(options: RecordingOptions): Promise<Recording> {
   await using session = await Session.open(1, options);
   await session.start(0);
-  for (let round = 0; round < 3; round++) await Promise.all([session.write(500), session.tidy(0)]);
+  for (let round = 0; round < 3; round++) await Promise.all([session.write(500), session.compactAndDefragment(0)]);
   return await session.finish();
 }
 
@@ -164,12 +170,12 @@ async function cluster(options: RecordingOptions): Promise<Recording> {
   await using session = await Session.open(3, options);
   const all = [0, 1, 2];
   await session.start(...all);
-  for (const away of all) {
-    await session.kill(away);
+  for (const stopped of all) {
+    await session.kill(stopped);
     await session.write(250);
-    const others = all.filter((i) => i !== away);
-    await Promise.all([session.start(away), session.write(250), session.tidy(...others)]);
-    await until("the member was sent a snapshot", () => session.members[away]?.log.includes("applied snapshot"));
+    const others = all.filter((i) => i !== stopped);
+    await Promise.all([session.start(stopped), session.write(250), session.compactAndDefragment(...others)]);
+    await until("the member has applied a snapshot", () => session.members[stopped]?.log.includes("applied snapshot"));
   }
   return await session.finish();
 }
@@ -195,7 +201,7 @@ async function segments(options: RecordingOptions): Promise<Recording> {
   const hasPurged = () => /"purged".*\.wal/.test(session.members[0]?.log ?? "");
   while (!hasPurged()) {
     await session.write(40, [1_000_000]);
-    await session.tidy(0);
+    await session.compactAndDefragment(0);
     // Old segments are deleted every 30 s, so it is not necessary to write all the time.
     if (session.writes.length > 320) await until("old segments are deleted", hasPurged);
   }
@@ -209,12 +215,12 @@ function tool(...commands: readonly (readonly string[])[]) {
     await using session = await Session.open(1, options);
     await session.start(0);
     await session.write(300);
-    await session.tidy(0);
+    await session.compactAndDefragment(0);
     await session.write(30);
     await session.members[0]?.stop();
     const fromNs = nowNs();
     for (const command of commands) {
-      await must("etcdutl", [...command, "--data-dir", (session.places[0] as Place).dataDir]);
+      await must("etcdutl", [...command, "--data-dir", (session.configs[0] as MemberConfig).dataDir]);
     }
     return await session.finish({ fromNs });
   };
@@ -222,24 +228,32 @@ function tool(...commands: readonly (readonly string[])[]) {
 
 async function restore(options: RecordingOptions): Promise<Recording> {
   await using session = await Session.open(1, options);
-  const place = session.places[0] as Place;
+  const config = session.configs[0] as MemberConfig;
   await session.start(0);
   await session.write(300);
   const snapshot = path.join(session.folder, "snapshot.db");
   await must("etcdctl", ["--endpoints", session.endpoint(0), "snapshot", "save", snapshot]);
   await session.kill(0);
-  fs.rmSync(place.dataDir, { recursive: true });
+  fs.rmSync(config.dataDir, { recursive: true });
   const args = [
-    ...["snapshot", "restore", snapshot, "--name", place.name, "--initial-cluster", `${place.name}=${place.peerUrl}`],
-    ...["--initial-advertise-peer-urls", place.peerUrl],
+    ...[
+      "snapshot",
+      "restore",
+      snapshot,
+      "--name",
+      config.name,
+      "--initial-cluster",
+      `${config.name}=${config.peerUrl}`,
+    ],
+    ...["--initial-advertise-peer-urls", config.peerUrl],
   ];
   const fromNs = nowNs();
-  await must("etcdutl", [...args, "--data-dir", place.dataDir]);
+  await must("etcdutl", [...args, "--data-dir", config.dataDir]);
   return await session.finish({ fromNs, made: { args, doneNs: nowNs() } });
 }
 
 /** Restarts members after a power cut, and cuts the power again. */
-function twice(recordFirst: Recorded["record"]): Recorded["record"] {
+function twice(recordFirst: RecordingScenario["record"]): RecordingScenario["record"] {
   return async (options) => {
     const first = await recordFirst(options);
     try {
@@ -261,16 +275,16 @@ function twice(recordFirst: Recorded["record"]): Recorded["record"] {
   };
 }
 
-export interface Recorded {
+export interface RecordingScenario {
   readonly about: string;
   /** Number of power cuts before the next recording. */
   readonly cuts?: number;
   record(options: RecordingOptions): Promise<Recording>;
 }
 
-export const recordings: Readonly<Record<string, Recorded>> = {
+export const recordings: Readonly<Record<string, RecordingScenario>> = {
   member: { about: "one member under load, with snapshots, compactions and defragmentations", record: oneMember },
-  cluster: { about: "three members under load; each is sent a snapshot after it was away", record: cluster },
+  cluster: { about: "three members under load; each receives a snapshot after its downtime", record: cluster },
   "first-start": { about: "one member starts for the first time", record: firstStart },
   "first-start-of-three": { about: "three members start for the first time", record: firstStartOfCluster },
   "member-twice": {
@@ -283,7 +297,7 @@ export const recordings: Readonly<Record<string, Recorded>> = {
     record: twice(cluster),
     cuts: 10,
   },
-  segments: { about: "one member with large values: new segments of the log, old ones deleted", record: segments },
+  segments: { about: "one member with large values: WAL segments are created and purged", record: segments },
   defrag: { about: "etcdutl defrag", record: tool(["defrag"]) },
   migrate: {
     about: "etcdutl migrate to bbolt and back",

@@ -3,7 +3,7 @@ import fs from "node:fs";
 import os from "node:os";
 import { cutPower } from "./cuts.ts";
 import { faultKinds, runWithFault } from "./faults.ts";
-import { keepFolder, whyNoMount } from "./mount.ts";
+import { keepFolder, mountUnsupportedReason } from "./mount.ts";
 import { readRecording, recordings } from "./recordings.ts";
 
 export interface PowerOptions {
@@ -15,7 +15,7 @@ export interface PowerOptions {
   /** A recording to reuse; undefined creates new ones. */
   readonly recording?: string | undefined;
   readonly flags: readonly string[];
-  say(line: string): void;
+  print(line: string): void;
 }
 
 interface Scenario {
@@ -27,14 +27,14 @@ interface Scenario {
 /** Recordings differ, so a new one is made after this many cuts. */
 const CUTS_PER_RECORDING = 100;
 
-async function runCuts(name: string, { cuts, seed, cut, flags, say, recording: kept }: PowerOptions) {
+async function runCuts(name: string, { cuts, seed, cut, flags, print, recording: kept }: PowerOptions) {
   const { record, cuts: cutsEach = CUTS_PER_RECORDING } = recordings[name] as (typeof recordings)[string];
   let failed = 0;
   for (let first = 0; first < cuts; first += cutsEach) {
     const recording = kept ? readRecording(kept) : await record({ seed: seed + first, flags });
     const count = Math.min(cutsEach, cuts - first);
     const numbers = cut === undefined ? Array.from({ length: count }, (_, i) => first + i) : [cut];
-    const failures = await cutPower(recording, { seed, numbers, say: (line) => say(`${name}, ${line}`) });
+    const failures = await cutPower(recording, { seed, numbers, print: (line) => print(`${name}, ${line}`) });
     failed += failures.length;
     if (kept) return { done: numbers.length, failed };
     const number = failures[0]?.cut.number;
@@ -42,7 +42,7 @@ async function runCuts(name: string, { cuts, seed, cut, flags, say, recording: k
       fs.rmSync(recording.folder, { recursive: true, force: true });
     } else {
       keepFolder(recording.folder);
-      say(`  again: npm run power -- ${name} --seed ${seed} --cut ${number} --recording ${recording.folder}`);
+      print(`  replay: npm run power -- ${name} --seed ${seed} --cut ${number} --recording ${recording.folder}`);
     }
   }
   return { done: cuts, failed };
@@ -52,7 +52,7 @@ async function runCuts(name: string, { cuts, seed, cut, flags, say, recording: k
  * For each kind of fault, fails the nth matching operation in one run after another. n grows by a tenth (at least 1)
  * until the member no longer reaches that operation.
  */
-async function runFaults(members: number, { seed, flags, say }: PowerOptions) {
+async function runFaults(members: number, { seed, flags, print }: PowerOptions) {
   let done = 0;
   let failed = 0;
   for (const kind of faultKinds) {
@@ -65,9 +65,11 @@ async function runFaults(members: number, { seed, flags, say }: PowerOptions) {
       if (outcome.hasEnded) ended++;
       if (outcome.problems.length === 0) continue;
       failed++;
-      say(`${kind.about}, number ${first} (${outcome.failed[0]}):\n  ${outcome.problems.slice(0, 5).join("\n  ")}`);
+      print(`${kind.about}, number ${first} (${outcome.failed[0]}):\n  ${outcome.problems.slice(0, 5).join("\n  ")}`);
     }
-    say(`${kind.about}: ${done - before.done} faults ended ${ended} members; ${failed - before.failed} did harm`);
+    print(
+      `${kind.about}: ${done - before.done} faults injected, ${ended} stopped the member, ${failed - before.failed} failed a check`,
+    );
   }
   return { done, failed };
 }
@@ -75,32 +77,32 @@ async function runFaults(members: number, { seed, flags, say }: PowerOptions) {
 export const scenarios: Readonly<Record<string, Scenario>> = {
   ...Object.fromEntries(Object.entries(recordings).map(([name, { about }]) => [name, { about, run: runCuts }])),
   faults: {
-    about: "I/O errors and a full disk under one member",
+    about: "I/O errors and a full disk in a single-member cluster",
     run: (_, options) => runFaults(1, options),
   },
   "faults-of-three": {
-    about: "the same under one member of three",
+    about: "I/O errors and a full disk on one of three members",
     run: (_, options) => runFaults(3, options),
   },
 };
 
-export { whyNoMount };
+export { mountUnsupportedReason };
 
 /** Runs scenarios, one per CPU at a time. Returns whether no cut or fault revealed a problem. */
 export async function runPower(names: readonly string[], options: PowerOptions): Promise<boolean> {
-  const { say } = options;
+  const { print } = options;
   const waiting = [...names];
-  let isGood = true;
+  let hasPassed = true;
   const work = async () => {
     for (let name = waiting.shift(); name !== undefined; name = waiting.shift()) {
       const { about, run } = scenarios[name] as Scenario;
       const startMs = performance.now();
       const { done, failed } = await run(name, options);
-      if (failed > 0) isGood = false;
+      if (failed > 0) hasPassed = false;
       const seconds = ((performance.now() - startMs) / 1000).toFixed(0);
-      say(`${name}: ${about}: ${done - failed} of ${done} good, ${seconds} s`);
+      print(`${name}: ${about}: ${done - failed} of ${done} passed, ${seconds} s`);
     }
   };
   await Promise.all(Array.from({ length: os.availableParallelism() }, work));
-  return isGood;
+  return hasPassed;
 }

@@ -1,7 +1,7 @@
 /** Records when each write was sent and acknowledged, to check the data found after a power cut. */
 import { type Client, toText } from "@etcd-ts/client";
 import type { KeyValue } from "@etcd-ts/client/wire";
-import type { Chance } from "../harness/traffic.ts";
+import type { Random } from "../harness/traffic.ts";
 
 export interface Write {
   readonly key: string;
@@ -27,20 +27,20 @@ export interface WriterOptions {
   readonly client: Client;
   /** Prefix of this writer's keys, which no other writer uses. */
   readonly name: string;
-  readonly chance: Chance;
+  readonly random: Random;
   readonly valueBytes?: readonly number[] | undefined;
   endpoint(): string;
 }
 
 /** Writes one key after another until `isDone`, and records the writes. */
 export async function writeUntil(writes: Write[], isDone: () => boolean, options: WriterOptions): Promise<void> {
-  const { client, name, chance, valueBytes = VALUE_BYTES } = options;
+  const { client, name, random, valueBytes = VALUE_BYTES } = options;
   while (!isDone()) {
-    const isDeletion = chance.below(10) === 0;
+    const isDeletion = random.below(10) === 0;
     const write: Write = {
-      key: `${name}/${chance.below(KEYS_PER_WRITER)}`,
+      key: `${name}/${random.below(KEYS_PER_WRITER)}`,
       label: isDeletion ? undefined : `${name}:${writes.length}:`,
-      valueBytes: chance.pick(valueBytes),
+      valueBytes: random.pick(valueBytes),
       sentNs: nowNs(),
     };
     writes.push(write);
@@ -89,7 +89,7 @@ export function problemsAfterCut(
     if (sent.some((write) => !isAcknowledged(write) && isRight(write))) continue;
     problems.push(
       `${key}: found ${value?.slice(0, 20) ?? "nothing"} at revision ${pair?.modRevision}, ` +
-        `acknowledged was ${acknowledged?.label ?? "nothing"} at ${acknowledged?.revision}`,
+        `but the last acknowledged write was ${acknowledged?.label ?? "nothing"} at ${acknowledged?.revision}`,
     );
   }
   for (const key of pairs.keys()) problems.push(`${key}: found, but never written`);

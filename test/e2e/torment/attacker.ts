@@ -4,7 +4,7 @@ import http2 from "node:http2";
 import net from "node:net";
 import tls from "node:tls";
 import { pause } from "../harness/load.ts";
-import { Chance } from "../harness/traffic.ts";
+import { Random } from "../harness/traffic.ts";
 
 export interface Port {
   readonly role: "client" | "peer" | "metrics";
@@ -21,7 +21,7 @@ export interface Target {
   readonly guestToken: string;
   readonly rootToken: string;
   /** Time within which the member must respond, even on a busy machine. */
-  readonly patienceMs: number;
+  readonly responseTimeoutMs: number;
 }
 
 /** Prefix of the keys that attackers may write. */
@@ -65,18 +65,18 @@ interface Connection {
 
 export class Attacker implements Disposable {
   readonly seed: number;
-  readonly chance: Chance;
+  readonly random: Random;
   readonly target: Target;
   readonly #connections = new Set<Connection>();
 
   constructor(target: Target, seed: number) {
     this.target = target;
     this.seed = seed;
-    this.chance = new Chance(seed);
+    this.random = new Random(seed);
   }
 
   port(...roles: readonly Port["role"][]): Port {
-    return this.chance.pick(this.target.ports.filter(({ role }) => roles.length === 0 || roles.includes(role)));
+    return this.random.pick(this.target.ports.filter(({ role }) => roles.length === 0 || roles.includes(role)));
   }
 
   /** Opens a TCP connection; later errors only close it. */
@@ -123,7 +123,7 @@ export class Attacker implements Disposable {
 
   /** Waits for a random time of up to `boundMs`. */
   wait(boundMs: number): Promise<void> {
-    return pause(this.chance.below(boundMs));
+    return pause(this.random.below(boundMs));
   }
 
   [Symbol.dispose](): void {
@@ -132,10 +132,13 @@ export class Attacker implements Disposable {
 }
 
 /** Waits for the first bytes or the end of a connection; throws a {@link Finding} if neither happens in time. */
-export async function answered(socket: net.Socket, patienceMs: number, what: string): Promise<void> {
+export async function answered(socket: net.Socket, responseTimeoutMs: number, what: string): Promise<void> {
   if (socket.destroyed || socket.readableEnded) return;
   await new Promise<void>((resolve, reject) => {
-    const timer = setTimeout(() => reject(new Finding(`${what}: no answer in ${patienceMs / 1000} s`)), patienceMs);
+    const timer = setTimeout(
+      () => reject(new Finding(`${what}: no answer in ${responseTimeoutMs / 1000} s`)),
+      responseTimeoutMs,
+    );
     const done = () => {
       clearTimeout(timer);
       resolve();

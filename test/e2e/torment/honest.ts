@@ -43,19 +43,19 @@ export interface HonestOptions {
   readonly url: string;
   readonly password: string;
   /** Time limit of each response. */
-  readonly patienceMs: number;
+  readonly responseTimeoutMs: number;
 }
 
 export class HonestClients implements Disposable {
   /** Problems in the order in which they occurred. */
   readonly problems: string[] = [];
   /** Latencies since they were last read: of a put, of the get after it, and so on. */
-  waitsMs: number[] = [];
+  latenciesMs: number[] = [];
   readonly #options: HonestOptions;
   readonly #session: http2.ClientHttp2Session;
   #token = "";
   /** While true, the writers pause; the watch, logins and lease keep-alives continue. */
-  isResting = false;
+  isPaused = false;
   #isStopping = false;
   #isClosed = false;
   #writers: readonly Promise<void>[] = [];
@@ -75,20 +75,20 @@ export class HonestClients implements Disposable {
   }
 
   async #begin(): Promise<void> {
-    this.#session.on("goaway", (code, _last, data) => this.#failed("connection", `GOAWAY ${code} ${data ?? ""}`));
-    this.#session.on("close", () => this.#failed("connection", "closed by the member"));
+    this.#session.on("goaway", (code, _last, data) => this.#addProblem("connection", `GOAWAY ${code} ${data ?? ""}`));
+    this.#session.on("close", () => this.#addProblem("connection", "closed by the member"));
     await this.#login();
     await this.#watch();
     await this.#keepLease();
     this.#writers = Array.from({ length: WRITERS }, () =>
       this.#repeat("put and get", WRITE_PAUSE_MS, async () => {
-        if (!this.isResting) await this.writeAndRead();
+        if (!this.isPaused) await this.writeAndRead();
       }),
     );
     void this.#repeat("login", LOGIN_INTERVAL_MS, () => this.#login());
   }
 
-  #failed(what: string, why: unknown): void {
+  #addProblem(what: string, why: unknown): void {
     if (!this.#isClosed) this.problems.push(`${what}: ${why instanceof Error ? why.message : why}`);
   }
 
@@ -96,19 +96,19 @@ export class HonestClients implements Disposable {
     try {
       for (; !this.#isStopping; await pause(pauseMs)) await run();
     } catch (error) {
-      this.#failed(what, error);
+      this.#addProblem(what, error);
     }
   }
 
   /** Returns the response message. Throws after an error or a timeout. */
-  async #ask(path: string, request: Uint8Array): Promise<Buffer> {
-    const { patienceMs } = this.#options;
+  async #call(path: string, request: Uint8Array): Promise<Buffer> {
+    const { responseTimeoutMs } = this.#options;
     for (;;) {
       let timer: NodeJS.Timeout | undefined;
-      const late = new Promise<never>((_, reject) => {
-        timer = setTimeout(() => reject(new Error(`no answer in ${patienceMs / 1000} s`)), patienceMs);
+      const timeout = new Promise<never>((_, reject) => {
+        timer = setTimeout(() => reject(new Error(`no answer in ${responseTimeoutMs / 1000} s`)), responseTimeoutMs);
       });
-      const answer = await Promise.race([call(this.#session, path, request, { token: this.#token }), late]);
+      const answer = await Promise.race([call(this.#session, path, request, { token: this.#token }), timeout]);
       clearTimeout(timer);
       if (answer.message === OLD_AUTH_REVISION) continue;
       if (answer.status !== 0) throw new Error(`${path}: status ${answer.status} ${answer.message}`);
@@ -123,7 +123,7 @@ export class HonestClients implements Disposable {
     const value = `${n}`;
     // Subtract the time in which this process was busy: CPU time used by the attackers here is not the member's fault.
     const before = performance.eventLoopUtilization();
-    const put = await this.#ask(
+    const put = await this.#call(
       "/etcdserverpb.KV/Put",
       PutRequest.encode({ key: Buffer.from(key), value: Buffer.from(value) }),
     );
@@ -131,9 +131,9 @@ export class HonestClients implements Disposable {
     const revision = PutResponse.decode(put).header?.revision ?? 0;
     this.#writes.push({ revision, key, value });
     const got = RangeResponse.decode(
-      await this.#ask("/etcdserverpb.KV/Range", RangeRequest.encode({ key: Buffer.from(key) })),
+      await this.#call("/etcdserverpb.KV/Range", RangeRequest.encode({ key: Buffer.from(key) })),
     );
-    this.waitsMs.push(putMs, performance.eventLoopUtilization(before).idle - putMs);
+    this.latenciesMs.push(putMs, performance.eventLoopUtilization(before).idle - putMs);
     const found = got.kvs[0];
     if (!found || found.modRevision < revision) {
       throw new Error(`${key} has revision ${found?.modRevision} after a put with revision ${revision}`);
@@ -145,7 +145,7 @@ export class HonestClients implements Disposable {
 
   async #login(): Promise<void> {
     const request = AuthenticateRequest.encode({ name: "honest", password: this.#options.password });
-    this.#token = AuthenticateResponse.decode(await this.#ask("/etcdserverpb.Auth/Authenticate", request)).token;
+    this.#token = AuthenticateResponse.decode(await this.#call("/etcdserverpb.Auth/Authenticate", request)).token;
   }
 
   /** Opens a stream that must not end. */
@@ -160,8 +160,8 @@ export class HonestClients implements Disposable {
         onMessage(message);
       }
     });
-    stream.on("error", (error) => this.#failed(path, error));
-    stream.on("close", () => this.#failed(path, "the stream ended"));
+    stream.on("error", (error) => this.#addProblem(path, error));
+    stream.on("close", () => this.#addProblem(path, "the stream ended"));
     return stream;
   }
 
@@ -178,14 +178,17 @@ export class HonestClients implements Disposable {
     });
     const range = { key: Buffer.from(WRITTEN_PREFIX), rangeEnd: Buffer.from(`${WRITTEN_PREFIX}~`) };
     stream.write(framed(WatchRequest.encode({ requestUnion: { kind: "createRequest", value: range } })));
-    await until("the honest watch is created", () => isCreated, this.#options.patienceMs);
+    await until("the honest watch is created", () => isCreated, this.#options.responseTimeoutMs);
   }
 
   async #keepLease(): Promise<void> {
-    const granted = await this.#ask("/etcdserverpb.Lease/LeaseGrant", LeaseGrantRequest.encode({ ttl: LEASE_SECONDS }));
+    const granted = await this.#call(
+      "/etcdserverpb.Lease/LeaseGrant",
+      LeaseGrantRequest.encode({ ttl: LEASE_SECONDS }),
+    );
     const { id } = LeaseGrantResponse.decode(granted);
     const stream = this.#stream("/etcdserverpb.Lease/LeaseKeepAlive", (message) => {
-      if (LeaseKeepAliveResponse.decode(message).ttl <= 0) this.#failed("lease", "expired while it was kept alive");
+      if (LeaseKeepAliveResponse.decode(message).ttl <= 0) this.#addProblem("lease", "expired while it was kept alive");
     });
     void this.#repeat("lease", KEEP_ALIVE_INTERVAL_MS, async () => {
       stream.write(framed(LeaseKeepAliveRequest.encode({ id })));
@@ -198,14 +201,14 @@ export class HonestClients implements Disposable {
     this.#isStopping = true;
     await Promise.all(this.#writers);
     if (this.problems.length === 0) {
-      await until("the honest watcher has seen all writes", isComplete, this.#options.patienceMs).catch((error) =>
-        this.#failed("watch", error),
+      await until("the honest watcher has seen all writes", isComplete, this.#options.responseTimeoutMs).catch(
+        (error) => this.#addProblem("watch", error),
       );
       const expected = this.#writes.sort((a, b) => a.revision - b.revision);
       const wrong = expected.findIndex((write, i) => !isDeepStrictEqual(write, this.#watched[i]));
       if (wrong >= 0) {
-        const [due, seen] = [expected[wrong], this.#watched[wrong]].map((write) => JSON.stringify(write));
-        this.#failed("watch", `event ${wrong} is ${seen}, not ${due}`);
+        const [wanted, seen] = [expected[wrong], this.#watched[wrong]].map((write) => JSON.stringify(write));
+        this.#addProblem("watch", `event ${wrong} is ${seen}, expected ${wanted}`);
       }
     }
     this[Symbol.dispose]();

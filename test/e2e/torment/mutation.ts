@@ -1,5 +1,5 @@
 /** Mutates bytes: flips, truncation, repetition, and inserted extreme values. */
-import type { Chance } from "../harness/traffic.ts";
+import type { Random } from "../harness/traffic.ts";
 
 const EXTREMES = [
   Buffer.of(0),
@@ -12,15 +12,15 @@ const EXTREMES = [
 ];
 
 /** Returns a copy of `bytes` with up to `times` random changes. */
-export function mutate(chance: Chance, bytes: Uint8Array, times: number): Buffer {
+export function mutate(random: Random, bytes: Uint8Array, times: number): Buffer {
   let mutated = Buffer.from(bytes);
   for (let i = 0; i < times && mutated.length > 0; i++) {
-    const at = chance.below(mutated.length);
-    const end = at + chance.below(Math.min(mutated.length - at, 100) + 1);
+    const at = random.below(mutated.length);
+    const end = at + random.below(Math.min(mutated.length - at, 100) + 1);
     const [before, middle, after] = [mutated.subarray(0, at), mutated.subarray(at, end), mutated.subarray(end)];
-    switch (chance.below(5)) {
+    switch (random.below(5)) {
       case 0:
-        mutated[at] = chance.below(256);
+        mutated[at] = random.below(256);
         break;
       case 1:
         mutated = Buffer.concat([before, after]);
@@ -32,7 +32,7 @@ export function mutate(chance: Chance, bytes: Uint8Array, times: number): Buffer
         mutated = Buffer.from(before);
         break;
       default:
-        mutated = Buffer.concat([before, chance.pick(EXTREMES), middle, after]);
+        mutated = Buffer.concat([before, random.pick(EXTREMES), middle, after]);
     }
   }
   return mutated;

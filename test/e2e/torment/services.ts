@@ -19,7 +19,7 @@ export const allMethods = Object.values<unknown>(wire)
 const key = fc.nat(300).map((n) => Buffer.from(`${HOSTILE_PREFIX}${String(n).padStart(5, "0")}`));
 
 /** Draws keys and IDs from small sets, so that requests often hit existing ones. */
-function meaningful({ name, type }: FieldInfo): fc.Arbitrary<unknown> | undefined {
+function likelyValues({ name, type }: FieldInfo): fc.Arbitrary<unknown> | undefined {
   if (name === "range_end") return fc.oneof(fc.constant(Buffer.alloc(0)), key, fc.constant(HOSTILE_END));
   if (type === "bytes" && (name === "key" || name === "name")) return key;
   if (type === "string") return fc.constantFrom("nobody", "x".repeat(3_000), "\0", "", "http://[,//");
@@ -33,7 +33,7 @@ const arbitraries = new Map<Method, fc.Arbitrary<unknown>>();
 export function randomRequest(method: Method, seed: number): unknown {
   let arbitrary = arbitraries.get(method);
   if (!arbitrary) {
-    arbitrary = arbitraryMessage(method.request, 4, meaningful);
+    arbitrary = arbitraryMessage(method.request, 4, likelyValues);
     arbitraries.set(method, arbitrary);
   }
   return fc.sample(arbitrary, { seed, numRuns: 1 })[0];
@@ -43,6 +43,6 @@ export function randomRequest(method: Method, seed: number): unknown {
 const NOT_AS_ROOT =
   /KV\/|Watch|Lock|Election|Member(Add|Remove|Update|Promote)|Alarm|MoveLeader|Downgrade|Defragment|AuthDisable/;
 
-export function tokenFor({ path }: Method, { chance, target }: Attacker): string | undefined {
-  return chance.pick([undefined, target.guestToken, NOT_AS_ROOT.test(path) ? target.guestToken : target.rootToken]);
+export function tokenFor({ path }: Method, { random, target }: Attacker): string | undefined {
+  return random.pick([undefined, target.guestToken, NOT_AS_ROOT.test(path) ? target.guestToken : target.rootToken]);
 }

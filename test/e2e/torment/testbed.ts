@@ -6,7 +6,7 @@ import { Authority } from "../harness/certificates.ts";
 import { Inspector, inspectable } from "../harness/inspector.ts";
 import { freePort, type Member } from "../harness/processes.ts";
 import { type Slot, TestCluster, threeOfOurs } from "../harness/test-cluster.ts";
-import { returnedTo, type Vitals, vitalsOf } from "../harness/vitals.ts";
+import { waitForRelease, type ResourceUsage, resourceUsageOf } from "../harness/resource-usage.ts";
 import {
   BIG_KEY,
   Finding,
@@ -20,31 +20,37 @@ import {
 import { HONEST_PREFIX, HonestClients } from "./honest.ts";
 
 const PASSWORD = "correct";
-const OPERATIONS_A_TRANSACTION = 128;
+const OPERATIONS_PER_TRANSACTION = 128;
 const RELEASE_LIMIT_MS = 60_000;
 /** The sum of these two limits the log entries that the member keeps in memory. */
 const SNAPSHOT_COUNT = 100;
 const CATCH_UP_ENTRIES = 10;
 
-export class Site implements AsyncDisposable {
+export class Testbed implements AsyncDisposable {
   readonly target: Target;
   readonly honest: HonestClients;
   readonly #cluster: TestCluster;
   readonly #member: Member;
   readonly #inspector: Inspector;
   /** Resources held by the member before the first attack. */
-  readonly #calm: Vitals;
+  readonly #baseline: ResourceUsage;
 
-  private constructor(cluster: TestCluster, target: Target, honest: HonestClients, inspector: Inspector, calm: Vitals) {
+  private constructor(
+    cluster: TestCluster,
+    target: Target,
+    honest: HonestClients,
+    inspector: Inspector,
+    baseline: ResourceUsage,
+  ) {
     this.#cluster = cluster;
     this.#member = cluster.slots[0]?.member as Member;
     this.target = target;
     this.honest = honest;
     this.#inspector = inspector;
-    this.#calm = calm;
+    this.#baseline = baseline;
   }
 
-  static async start(patienceMs: number): Promise<Site> {
+  static async start(responseTimeoutMs: number): Promise<Testbed> {
     const ports: Port[] = [];
     const listen = async (role: Port["role"], plainPort: number): Promise<string[]> => {
       const tlsPort = await freePort();
@@ -78,10 +84,10 @@ export class Site implements AsyncDisposable {
       const member = slot.member as Member;
       await cluster.moveLeader(slot);
       const tokens = await prepare(slot.endpoint);
-      const honest = await HonestClients.start({ url: member.clientUrl, password: PASSWORD, patienceMs });
+      const honest = await HonestClients.start({ url: member.clientUrl, password: PASSWORD, responseTimeoutMs });
       const inspector = await Inspector.open(member);
-      const calm = await vitalsOf(member, inspector);
-      return new Site(cluster, { ports, ...tokens, patienceMs }, honest, inspector, calm);
+      const baseline = await resourceUsageOf(member, inspector);
+      return new Testbed(cluster, { ports, ...tokens, responseTimeoutMs }, honest, inspector, baseline);
     } catch (error) {
       await cluster[Symbol.asyncDispose]();
       throw error;
@@ -104,16 +110,16 @@ export class Site implements AsyncDisposable {
   }
 
   /** Throws a {@link Finding} unless all resources held by the attackers are released. */
-  async checkReleased(): Promise<Vitals> {
-    this.honest.isResting = true;
+  async checkReleased(): Promise<ResourceUsage> {
+    this.honest.isPaused = true;
     try {
       // Replaces the attackers' large entries in the log, which must not look like a leak.
       for (let i = 0; i < SNAPSHOT_COUNT + CATCH_UP_ENTRIES; i++) await this.honest.writeAndRead();
-      return await returnedTo(this.#calm, this.#member, this.#inspector, RELEASE_LIMIT_MS);
+      return await waitForRelease(this.#baseline, this.#member, this.#inspector, RELEASE_LIMIT_MS);
     } catch (error) {
       throw new Finding((error as Error).message);
     } finally {
-      this.honest.isResting = false;
+      this.honest.isPaused = false;
     }
   }
 
@@ -140,8 +146,8 @@ export class Site implements AsyncDisposable {
 async function prepare(endpoint: string): Promise<Pick<Target, "guestToken" | "rootToken">> {
   const client = await connect({ endpoints: [endpoint] });
   await client.call(Lease.methods.leaseGrant, { id: STORED_LEASE, ttl: 24 * 3600 });
-  for (let n = 0; n < STORED_KEYS; n += OPERATIONS_A_TRANSACTION) {
-    const puts = Array.from({ length: OPERATIONS_A_TRANSACTION }, (_, i) =>
+  for (let n = 0; n < STORED_KEYS; n += OPERATIONS_PER_TRANSACTION) {
+    const puts = Array.from({ length: OPERATIONS_PER_TRANSACTION }, (_, i) =>
       putOp(`${stored.key}${String(n + i).padStart(5, "0")}`, `${(n + i) * 7919}`.padEnd(100, "v"), {
         lease: STORED_LEASE,
       }),

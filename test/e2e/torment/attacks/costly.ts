@@ -12,13 +12,13 @@ async function calls(attacker: Attacker, method: string, count: number, message:
     stream.end(frame);
     return stream;
   });
-  if (attacker.chance.below(2) === 0) await attacker.wait(100);
+  if (attacker.random.below(2) === 0) await attacker.wait(100);
   else await Promise.all(streams.map((stream) => endOf(stream, 2_000)));
 }
 
-const WAYS: readonly ((attacker: Attacker) => Promise<void>)[] = [
+const VARIANTS: readonly ((attacker: Attacker) => Promise<void>)[] = [
   async function sortedListings(attacker) {
-    const sort = { sortOrder: 1 + attacker.chance.below(2), sortTarget: attacker.chance.below(5) };
+    const sort = { sortOrder: 1 + attacker.random.below(2), sortTarget: attacker.random.below(5) };
     await calls(attacker, "KV/Range", 200, RangeRequest.encode({ ...stored, ...sort }));
   },
 
@@ -42,19 +42,19 @@ const WAYS: readonly ((attacker: Attacker) => Promise<void>)[] = [
   },
 
   async function bigJson(attacker) {
-    const megabytes = 1 + attacker.chance.below(16);
+    const megabytes = 1 + attacker.random.below(16);
     const body = `{"key":"YQ==","value":"${"QUFB".repeat(megabytes * 250_000)}"}`;
     const socket = await attacker.open(attacker.port("client"));
     socket.write(`POST /v3/kv/put HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
-    await answered(socket, attacker.target.patienceMs, `a JSON body of ${megabytes} MB`);
+    await answered(socket, attacker.target.responseTimeoutMs, `a JSON body of ${megabytes} MB`);
   },
 ];
 
 export const costly: Attack = {
   about: "sorted listings, transactions of listings, thousands of watches, big bodies",
-  cases: 3 * WAYS.length,
+  cases: 3 * VARIANTS.length,
   parallel: 1,
-  run: (attacker) => (WAYS[attacker.seed % WAYS.length] as (typeof WAYS)[number])(attacker),
+  run: (attacker) => (VARIANTS[attacker.seed % VARIANTS.length] as (typeof VARIANTS)[number])(attacker),
 };
 
 export const bigValues: Attack = {

@@ -3,7 +3,7 @@ import type { Socket } from "node:net";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { type Attack, type Attacker, answered } from "../attacker.ts";
 
-const PATIENCE_MS = 1_000;
+const HOLD_MAX_MS = 1_000;
 const REQUEST = "GET /version HTTP/1.1\r\nHost: a\r\n\r\n";
 
 interface Crowd {
@@ -30,19 +30,19 @@ const CROWDS: readonly Crowd[] = [
 
 async function run(attacker: Attacker): Promise<void> {
   const { isTls, connections, writes } = CROWDS[attacker.seed % CROWDS.length] as Crowd;
-  const port = attacker.chance.pick(attacker.target.ports.filter((candidate) => candidate.isTls === isTls));
+  const port = attacker.random.pick(attacker.target.ports.filter((candidate) => candidate.isTls === isTls));
   const sockets: Socket[] = [];
   while (sockets.length < connections) {
     const socket = await attacker.open(port);
     socket.write(REQUEST);
-    await answered(socket, attacker.target.patienceMs, "the first request");
+    await answered(socket, attacker.target.responseTimeoutMs, "the first request");
     sockets.push(socket);
   }
   for (const text of writes) {
     for (const socket of sockets) socket.write(text);
     await nextTurn();
   }
-  await attacker.wait(PATIENCE_MS);
+  await attacker.wait(HOLD_MAX_MS);
 }
 
 export const crowds: Attack = {

@@ -57,8 +57,8 @@ async function run(attacker: Attacker): Promise<void> {
   slow.write(first);
   await pause(BETWEEN_PARTS_MS);
   slow.write(bytes.subarray(cut));
-  const place = `${port.role} port${port.isTls ? " with TLS" : ""}`;
-  await answered(slow, target.patienceMs, `${name} split after ${cut} bytes on the ${place}`);
+  const where = `${port.role} port${port.isTls ? " with TLS" : ""}`;
+  await answered(slow, target.responseTimeoutMs, `${name} split after ${cut} bytes on the ${where}`);
   if (!reset.closed) await once(reset, "close");
 }
 

@@ -10,7 +10,7 @@ import { framed } from "../../harness/raw-grpc.ts";
 import { type Attack, type Attacker, BIG_KEY, STORED_LEASE, stored } from "../attacker.ts";
 
 const EMPTY = new Uint8Array(0);
-const PATIENCE_MS = 1_000;
+const HOLD_MAX_MS = 1_000;
 
 interface Flood {
   readonly method: string;
@@ -59,7 +59,7 @@ async function run(attacker: Attacker): Promise<void> {
     for (let n = 0; n < calls; n++)
       attacker.call(session, `/etcdserverpb.${method}`, attacker.target.guestToken).end(body);
   }
-  await attacker.wait(PATIENCE_MS);
+  await attacker.wait(HOLD_MAX_MS);
 }
 
 export const floods: Attack = {

@@ -5,7 +5,7 @@
 import { FrameType, PREFACE } from "../../../../packages/server/src/rpc/http2/frames.ts";
 import { encodeStateless } from "../../../../packages/server/src/rpc/http2/hpack.ts";
 import { frame } from "../../../../packages/server/src/rpc/testing/fuzz.ts";
-import type { Chance } from "../../harness/traffic.ts";
+import type { Random } from "../../harness/traffic.ts";
 import { type Attack, type Attacker, endOf } from "../attacker.ts";
 import { mutate } from "../mutation.ts";
 
@@ -74,31 +74,31 @@ const BODIES = [
   "\0\0",
 ];
 
-const some = (chance: Chance, from: readonly string[], max: number): string[] =>
-  Array.from({ length: chance.below(max + 1) }, () => chance.pick(from));
+const some = (random: Random, from: readonly string[], max: number): string[] =>
+  Array.from({ length: random.below(max + 1) }, () => random.pick(from));
 
-const someTarget = (chance: Chance): string =>
-  `${chance.below(8) === 0 ? "" : "/"}${some(chance, TARGET_PARTS, 3).join("")}`;
+const someTarget = (random: Random): string =>
+  `${random.below(8) === 0 ? "" : "/"}${some(random, TARGET_PARTS, 3).join("")}`;
 
 async function overHttp1(attacker: Attacker): Promise<void> {
-  const { chance } = attacker;
+  const { random } = attacker;
   const socket = await attacker.open(attacker.port());
-  for (let request = 0; request <= chance.below(3) && !socket.destroyed; request++) {
-    const version = chance.below(10) === 0 ? chance.pick(["HTTP/1.0", "HTTP/9.9", "HTTP/", ""]) : "HTTP/1.1";
-    const first = `${chance.pick(METHODS)} ${someTarget(chance)} ${version}`;
-    const head = [first, "Host: 127.0.0.1", ...some(chance, HEADERS, 4)].join("\r\n");
-    const whole = Buffer.from(`${head}\r\n\r\n${chance.pick(BODIES)}`, "latin1");
-    const bytes = chance.below(3) === 0 ? mutate(chance, whole, 1 + chance.below(3)) : whole;
-    const cut = chance.below(bytes.length + 1);
+  for (let request = 0; request <= random.below(3) && !socket.destroyed; request++) {
+    const version = random.below(10) === 0 ? random.pick(["HTTP/1.0", "HTTP/9.9", "HTTP/", ""]) : "HTTP/1.1";
+    const first = `${random.pick(METHODS)} ${someTarget(random)} ${version}`;
+    const head = [first, "Host: 127.0.0.1", ...some(random, HEADERS, 4)].join("\r\n");
+    const whole = Buffer.from(`${head}\r\n\r\n${random.pick(BODIES)}`, "latin1");
+    const bytes = random.below(3) === 0 ? mutate(random, whole, 1 + random.below(3)) : whole;
+    const cut = random.below(bytes.length + 1);
     socket.write(bytes.subarray(0, cut));
     await attacker.wait(3);
     socket.write(bytes.subarray(cut));
   }
-  await endOf(socket, 5 + chance.below(20));
+  await endOf(socket, 5 + random.below(20));
 }
 
 export const http1: Attack = {
-  about: "HTTP/1 requests by grammar and mutation",
+  about: "generated and mutated HTTP/1 requests",
   cases: 1_500,
   parallel: 16,
   run: overHttp1,
@@ -106,27 +106,27 @@ export const http1: Attack = {
 
 /** Encodes the request by hand, because Node's client rejects much of this input and crashes on some of the rest. */
 async function overHttp2(attacker: Attacker): Promise<void> {
-  const { chance } = attacker;
+  const { random } = attacker;
   const socket = await attacker.open(attacker.port(), "h2");
   const frames = [PREFACE, frame(FrameType.Settings, 0, 0, Buffer.alloc(0))];
-  for (let id = 1; id <= 1 + 2 * chance.below(5); id += 2) {
-    const fields = some(chance, HEADERS, 3).flatMap((line) => {
+  for (let id = 1; id <= 1 + 2 * random.below(5); id += 2) {
+    const fields = some(random, HEADERS, 3).flatMap((line) => {
       const [name = "", value = ""] = line.split(": ");
-      return [chance.below(10) === 0 ? name : name.toLowerCase(), value];
+      return [random.below(10) === 0 ? name : name.toLowerCase(), value];
     });
-    const first = [":method", chance.pick(METHODS), ":scheme", "http", ":path", someTarget(chance)];
-    const flags = chance.pick([END_HEADERS, END_HEADERS, END_HEADERS | END_STREAM]);
+    const first = [":method", random.pick(METHODS), ":scheme", "http", ":path", someTarget(random)];
+    const flags = random.pick([END_HEADERS, END_HEADERS, END_HEADERS | END_STREAM]);
     frames.push(
       frame(FrameType.Headers, flags, id, encodeStateless([...first, ":authority", "127.0.0.1", ...fields])),
-      frame(FrameType.Data, chance.below(4) > 0 ? END_STREAM : 0, id, Buffer.from(chance.pick(BODIES))),
+      frame(FrameType.Data, random.below(4) > 0 ? END_STREAM : 0, id, Buffer.from(random.pick(BODIES))),
     );
   }
   socket.write(Buffer.concat(frames));
-  await endOf(socket, 5 + chance.below(30));
+  await endOf(socket, 5 + random.below(30));
 }
 
 export const requestsOverHttp2: Attack = {
-  about: "the same requests over HTTP/2",
+  about: "generated HTTP requests over HTTP/2",
   cases: 600,
   parallel: 8,
   run: overHttp2,

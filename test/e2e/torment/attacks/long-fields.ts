@@ -30,11 +30,11 @@ function asField(content: Buffer, number: number): Buffer {
 }
 
 async function run(attacker: Attacker): Promise<void> {
-  const { chance, seed, target } = attacker;
+  const { random, seed, target } = attacker;
   const { path, numbers } = targets[seed % targets.length] as (typeof targets)[number];
-  const content = Buffer.from(`${chance.pick(STARTS).padEnd(FIELD_BYTES, chance.pick(FILLINGS))}a`, "latin1");
+  const content = Buffer.from(`${random.pick(STARTS).padEnd(FIELD_BYTES, random.pick(FILLINGS))}a`, "latin1");
   const session = await attacker.session(attacker.port("client"));
-  const stream = attacker.call(session, path, chance.pick([undefined, target.guestToken]));
+  const stream = attacker.call(session, path, random.pick([undefined, target.guestToken]));
   stream.end(framed(numbers.reduceRight(asField, content)));
   await endOf(stream, REQUEST_LIMIT_MS);
 }

@@ -42,19 +42,19 @@ function stepsOf(token: string): readonly (string | Buffer)[] {
 }
 
 async function run(attacker: Attacker): Promise<void> {
-  const { chance } = attacker;
+  const { random } = attacker;
   const steps = stepsOf(attacker.target.guestToken);
-  const port = chance.below(4) === 0 ? attacker.port() : attacker.port("client");
+  const port = random.below(4) === 0 ? attacker.port() : attacker.port("client");
   const socket = await attacker.open(port);
-  if (chance.below(2) === 0) socket.resume();
-  for (let count = 1 + chance.below(4); count > 0; count--) {
-    socket.write(chance.pick(steps));
-    if (chance.below(2) === 0) await attacker.wait(20);
+  if (random.below(2) === 0) socket.resume();
+  for (let count = 1 + random.below(4); count > 0; count--) {
+    socket.write(random.pick(steps));
+    if (random.below(2) === 0) await attacker.wait(20);
   }
   await attacker.wait(20);
-  if (chance.below(3) === 0) socket.end();
+  if (random.below(3) === 0) socket.end();
   await attacker.wait(40);
-  if (!port.isTls && !socket.writableEnded && chance.below(3) === 0) socket.resetAndDestroy();
+  if (!port.isTls && !socket.writableEnded && random.below(3) === 0) socket.resetAndDestroy();
 }
 
 export const sequences: Attack = {

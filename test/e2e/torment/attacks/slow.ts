@@ -14,7 +14,7 @@ async function reader(attacker: Attacker): Promise<void> {
     requestUnion: { kind: "createRequest", value: { ...stored, startRevision: 1 } },
   });
   for (let i = 0; i < 20; i++) {
-    const isWatch = attacker.chance.below(3) === 0;
+    const isWatch = attacker.random.below(3) === 0;
     const path = isWatch ? "/etcdserverpb.Watch/Watch" : "/etcdserverpb.KV/Range";
     const stream = attacker.call(session, path, attacker.target.guestToken);
     stream.pause();
@@ -36,8 +36,8 @@ async function writer(attacker: Attacker): Promise<void> {
 }
 
 export const slow: Attack = {
-  about: "clients that do not read their answers, or send byte by byte",
+  about: "clients that do not read their responses, or send byte by byte",
   cases: 60,
   parallel: 30,
-  run: (attacker) => (attacker.chance.below(3) === 0 ? reader(attacker) : writer(attacker)),
+  run: (attacker) => (attacker.random.below(3) === 0 ? reader(attacker) : writer(attacker)),
 };

@@ -5,28 +5,28 @@ import { framed } from "../../harness/raw-grpc.ts";
 import type { Attack, Attacker } from "../attacker.ts";
 import { allMethods, type Method, randomRequest, tokenFor } from "../services.ts";
 
-const CALLS_A_CONNECTION = 10;
+const CALLS_PER_CONNECTION = 10;
 
 async function run(attacker: Attacker): Promise<void> {
-  const { chance, seed } = attacker;
+  const { random, seed } = attacker;
   const method = allMethods[seed % allMethods.length] as Method;
   const session = await attacker.session(attacker.port("client", "peer"));
   const token = tokenFor(method, attacker);
-  const streams = Array.from({ length: CALLS_A_CONNECTION }, (_, n) => {
+  const streams = Array.from({ length: CALLS_PER_CONNECTION }, (_, n) => {
     const frame = framed(method.request.encode(randomRequest(method, seed * 100 + n) as object));
     const stream = attacker.call(session, method.path, token);
-    const length = chance.below(3) === 0 ? chance.below(frame.length) : frame.length;
+    const length = random.below(3) === 0 ? random.below(frame.length) : frame.length;
     stream.write(frame.subarray(0, length));
-    if (length === frame.length && chance.below(2) === 0) stream.end();
+    if (length === frame.length && random.below(2) === 0) stream.end();
     stream.resume();
     return stream;
   });
-  await attacker.wait(chance.pick([1, 5, 30]));
-  if (chance.below(2) === 0) for (const stream of streams) stream.destroy();
+  await attacker.wait(random.pick([1, 5, 30]));
+  if (random.below(2) === 0) for (const stream of streams) stream.destroy();
 }
 
 export const vanish: Attack = {
-  about: "connections and calls that end at every moment of every method",
+  about: "connections and calls that are aborted at random moments, for every method",
   cases: 15 * allMethods.length,
   parallel: 8,
   run,

@@ -4,7 +4,7 @@ import { answered, type Attack, type Attacker, endOf } from "../attacker.ts";
 import { mutate } from "../mutation.ts";
 import { allMethods, type Method, randomRequest, tokenFor } from "../services.ts";
 
-const FRAMES_A_CONNECTION = 10;
+const FRAMES_PER_CONNECTION = 10;
 /** Continuation, text, binary, close, ping, pong, and an undefined opcode. */
 const OPCODES = [0, 1, 1, 1, 1, 2, 8, 9, 10, 3];
 const routed = allMethods.filter(({ routes }) => routes.length > 0);
@@ -23,13 +23,13 @@ function frame(opcode: number, isLast: boolean, payload: Uint8Array): Buffer {
 }
 
 async function run(attacker: Attacker): Promise<void> {
-  const { chance, seed, target } = attacker;
+  const { random, seed, target } = attacker;
   const method = routed[seed % routed.length] as Method;
   const socket = await attacker.open(attacker.port("client"));
   const token = tokenFor(method, attacker);
   socket.write(
     [
-      `GET ${chance.pick(method.routes)} HTTP/1.1`,
+      `GET ${random.pick(method.routes)} HTTP/1.1`,
       "Host: 127.0.0.1",
       "Connection: Upgrade",
       "Upgrade: websocket",
@@ -40,14 +40,14 @@ async function run(attacker: Attacker): Promise<void> {
     ].join("\r\n"),
   );
   // Some frames are sent before the handshake is answered.
-  if (chance.below(4) > 0) await answered(socket, target.patienceMs, "a WebSocket handshake");
-  for (let n = 0; n < FRAMES_A_CONNECTION && !socket.destroyed; n++) {
+  if (random.below(4) > 0) await answered(socket, target.responseTimeoutMs, "a WebSocket handshake");
+  for (let n = 0; n < FRAMES_PER_CONNECTION && !socket.destroyed; n++) {
     const text = toJson(method.request, randomRequest(method, seed * 100 + n) as object);
-    const bytes = frame(chance.pick(OPCODES), chance.below(5) > 0, mutate(chance, Buffer.from(text), chance.below(2)));
-    socket.write(chance.below(8) === 0 ? mutate(chance, bytes, 1) : bytes);
-    if (chance.below(3) === 0) await attacker.wait(5);
+    const bytes = frame(random.pick(OPCODES), random.below(5) > 0, mutate(random, Buffer.from(text), random.below(2)));
+    socket.write(random.below(8) === 0 ? mutate(random, bytes, 1) : bytes);
+    if (random.below(3) === 0) await attacker.wait(5);
   }
-  await endOf(socket, chance.below(50));
+  await endOf(socket, random.below(50));
 }
 
 export const webSockets: Attack = {
