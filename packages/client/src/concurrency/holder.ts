@@ -1,6 +1,6 @@
 /**
- * Code shared by locks and elections. A {@link Holder} owns the key of a lock or election through its lease. It is a
- * {@link Session} or, in the server, a request to the lock or election service.
+ * Code shared by locks and elections. A {@link Holder} owns the key of a lock or election through its lease. It is
+ * usually a {@link Session}.
  *
  * The key layout is that of etcd's clientv3/concurrency, so that all clients share one queue: under the prefix `NAME/`
  * each contender owns the key `NAME/LEASE` (lease ID in lower-case hex), and the smallest create revision comes first.
