@@ -5,7 +5,7 @@ import { type Connected, command, connectForBulk } from "../context.ts";
 import { lineOf } from "../json-lines.ts";
 import { countedKeys, keyRange } from "../keys.ts";
 import { currentRevision, listKeys, listableRange } from "../listing.ts";
-import { resting } from "../resting.ts";
+import { throttled } from "../throttle.ts";
 
 export const exportKeys = () =>
   command("export", "[options] [key]")
@@ -34,7 +34,7 @@ export const exportKeys = () =>
       if (surplus.length > 0) throw badArgs("export takes at most one key or, with --prefix, one prefix");
       const range = listableRange(keyRange(key, undefined, flags.bool("prefix") || key === "", false));
       await using connected = await connectForBulk(context);
-      const client = resting(connected.client, io.now);
+      const client = throttled(connected.client, io.now);
       const { timeoutMs } = connected;
       const revision = flags.number("rev") || (await currentRevision(connected));
       const ttls = new Ttls(connected);

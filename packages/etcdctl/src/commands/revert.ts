@@ -4,7 +4,7 @@ import { changeFlags, makeChanges, READ_KEYS, readKeys, type Wanted } from "../c
 import { type Connected, command, connectForBulk } from "../context.ts";
 import { isOpen, type KeyRange, keyRange } from "../keys.ts";
 import { listableRange, listKeys } from "../listing.ts";
-import { resting } from "../resting.ts";
+import { throttled } from "../throttle.ts";
 
 export const revert = () =>
   command("revert", "[options] <key>")
@@ -36,7 +36,7 @@ export const revert = () =>
       if (wantedRevision <= 0) throw badArgs("--rev must be a revision of the past");
       const range = listableRange(keyRange(key, undefined, flags.bool("prefix"), false));
       await using bulk = await connectForBulk(context);
-      const connected = { ...bulk, client: resting(bulk.client, io.now) };
+      const connected = { ...bulk, client: throttled(bulk.client, io.now) };
       await makeChanges(context, connected, (revision) => changedKeys(connected, range, wantedRevision, revision));
     });
 

@@ -18,7 +18,7 @@ import { type Client, rangePages } from "@etcd-ts/client";
 import { type CommandContext, command } from "../../context.ts";
 import { prefixRange } from "../../keys.ts";
 import { memberStatuses } from "../../members.ts";
-import { resting } from "../../resting.ts";
+import { throttled } from "../../throttle.ts";
 import { spaceRecover } from "./recover.ts";
 
 /** Long, so that a page delayed by a busy disk does not make the whole command fail. */
@@ -66,10 +66,10 @@ export const space = () =>
       }
       // Each page is read at the latest revision, not at that of the first page, which could be compacted meanwhile.
       await using reader = await context.connect({ endpoints: [endpoint] });
-      const rested = resting(reader.client, io.now);
+      const throttledClient = throttled(reader.client, io.now);
       const latest: Pick<Client, "call"> = {
         call: (method, request, options) =>
-          rested.call(method, { ...request, revision: 0, serializable: true }, options),
+          throttledClient.call(method, { ...request, revision: 0, serializable: true }, options),
       };
       const progress = await startProgress(io, "reading keys");
       try {
