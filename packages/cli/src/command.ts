@@ -71,6 +71,10 @@ export class Command<Context> extends CommanderCommand {
     this.action(() => this.path[0]?.program?.showHelp(this));
   }
 
+  descriptionLines(...lines: readonly string[]): this {
+    return this.description(lines.join("\n"));
+  }
+
   examples(...lines: readonly string[]): this {
     this.exampleLines = lines;
     return this;
@@ -111,17 +115,10 @@ export class Command<Context> extends CommanderCommand {
       if (!program) throw new Error(`${this.fullName} belongs to no program`);
       const flags = new Flags(this);
       if (flags.bool("help")) return program.showHelp(this);
-      const missing = this.options
-        .filter((each) => each.isRequired && !flags.changed(each.name()))
-        .map((each) => each.name());
+      const missing = this.options.filter((each) => each.isRequired && !flags.changed(each.name()));
       if (missing.length > 0) {
-        throw new FlagError(
-          `required flag(s) ${missing
-            .toSorted()
-            .map((name) => `"${name}"`)
-            .join(", ")} not set`,
-          this,
-        );
+        const names = missing.map((each) => `"${each.name()}"`).toSorted();
+        throw new FlagError(`required flag(s) ${names.join(", ")} not set`, this);
       }
       return run(program.contextOf(this, flags), this.args);
     });

@@ -3,7 +3,20 @@ import { Option } from "commander";
 import { toBytes } from "./go/bytes.ts";
 import { ParseError, parseBool, parseDuration, parseInt64, parseUint32, parseUint64 } from "./go/strconv.ts";
 
-export type FlagType = "bool" | "string" | "int" | "int64" | "uint" | "uint32" | "uint64" | "duration" | "strings";
+/** For each type: its name in pflag's help, its zero value as text, and its parser. */
+const types = {
+  bool: { label: "", zero: "false", parse: parseBool },
+  string: { label: " string", zero: "", parse: (text: string) => text },
+  strings: { label: " strings", zero: "", parse: parseCsv },
+  duration: { label: " duration", zero: "0s", parse: parseDuration },
+  int: { label: " int", zero: "0", parse: (text: string) => parseInt64(text, 0) },
+  int64: { label: " int", zero: "0", parse: (text: string) => parseInt64(text, 0) },
+  uint: { label: " uint", zero: "0", parse: (text: string) => parseUint64(text, 0) },
+  uint32: { label: " uint32", zero: "0", parse: parseUint32 },
+  uint64: { label: " uint", zero: "0", parse: (text: string) => parseUint64(text, 0) },
+};
+
+type FlagType = keyof typeof types;
 /** Integers and durations (in nanoseconds) are bigint. */
 export type FlagValue = boolean | string | bigint | readonly string[];
 
@@ -20,20 +33,10 @@ export interface FlagOptions {
   readonly isExtra?: boolean;
 }
 
-const zeroTexts: Readonly<Record<FlagType, string>> = {
-  bool: "false",
-  string: "",
-  strings: "",
-  duration: "0s",
-  int: "0",
-  int64: "0",
-  uint: "0",
-  uint32: "0",
-  uint64: "0",
-};
-
 export class Flag extends Option {
   readonly type: FlagType;
+  /** The type as it follows the name in the help. */
+  readonly typeLabel: string;
   readonly defaultText: string;
   readonly isRequired: boolean;
   readonly values: readonly string[];
@@ -43,14 +46,15 @@ export class Flag extends Option {
   constructor(type: FlagType, name: string, usage: string, options: FlagOptions = {}) {
     super(`${options.short ? `-${options.short}, ` : ""}--${name}${type === "bool" ? "" : " <value>"}`, usage);
     this.type = type;
+    this.typeLabel = types[type].label;
     // commander treats --no-x as the negation of --x; in pflag it is an ordinary flag.
     this.negate = false;
-    this.defaultText = options.default ?? zeroTexts[type];
+    this.defaultText = options.default ?? types[type].zero;
     this.isRequired = options.isRequired ?? false;
     this.values = options.values ?? [];
     this.isPath = options.isPath ?? false;
     this.isExtra = options.isExtra ?? false;
-    this.default(parseValue(type, this.defaultText));
+    this.default(types[type].parse(this.defaultText));
   }
 
   /** The key under which commander stores the value: the flag's own name. */
@@ -60,7 +64,7 @@ export class Flag extends Option {
 
   /** @throws ParseError with Go's text */
   parse(text: string, previous: FlagValue | undefined): FlagValue {
-    const value = parseValue(this.type, text);
+    const value = types[this.type].parse(text);
     return Array.isArray(value) && Array.isArray(previous) ? [...previous, ...value] : value;
   }
 }
@@ -82,27 +86,6 @@ export const flag = {
   uint64: flagOf("uint64"),
   duration: flagOf("duration"),
 } as const;
-
-function parseValue(type: FlagType, text: string): FlagValue {
-  switch (type) {
-    case "bool":
-      return parseBool(text);
-    case "string":
-      return text;
-    case "int":
-    case "int64":
-      return parseInt64(text, 0);
-    case "uint32":
-      return parseUint32(text);
-    case "uint":
-    case "uint64":
-      return parseUint64(text, 0);
-    case "duration":
-      return parseDuration(text);
-    case "strings":
-      return parseCsv(text);
-  }
-}
 
 /** Parses one CSV record like Go's encoding/csv. */
 function parseCsv(text: string): readonly string[] {

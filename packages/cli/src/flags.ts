@@ -10,10 +10,6 @@ export class Flags {
     this.#command = command;
   }
 
-  has(name: string): boolean {
-    return this.#command.findFlag(`--${name}`) !== undefined;
-  }
-
   /** Returns whether the flag was set on the command line or in the environment. */
   changed(name: string): boolean {
     const { owner } = this.#find(name);

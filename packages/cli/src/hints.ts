@@ -16,11 +16,8 @@ export function mistakeText(error: FlagError | UnknownCommandError, program: Any
   const { command, message } = error;
   const [, typed] = /^unknown flag: --(.+)$/.exec(message) ?? [];
   const names = [...command.options, ...command.inheritedFlags].map((flag) => flag.name());
-  const near = typed === undefined ? [] : nearest(names, typed);
-  return `${plainText(message)}\n${advice(
-    near.map((name) => `--${name}`),
-    command,
-  )}\n`;
+  const near = typed === undefined ? [] : nearest(names, typed).map((name) => `--${name}`);
+  return `${plainText(message)}\n${advice(near, command)}\n`;
 }
 
 /** Explains that a program or a group has no such command. */

@@ -8,13 +8,12 @@ export {
   isCompletionRequest,
   writeCandidates,
 } from "./completion.ts";
-export { editDistance } from "./edit-distance.ts";
 export { EndingHash } from "./ending-hash.ts";
 export { BAD_ARGS, BAD_FEATURE, badArgs, ERROR, ExitError, exitSilently, SUCCESS } from "./exit.ts";
-export { type Flag, type FlagOptions, type FlagType, flag } from "./flag.ts";
+export { type Flag, type FlagOptions, flag } from "./flag.ts";
 export { Flags, saturate } from "./flags.ts";
-export { fromBytes, runes, toBytes } from "./go/bytes.ts";
-export { quote, quoteList, quoteRune, unquoteInside } from "./go/quote.ts";
+export { fromBytes, toBytes } from "./go/bytes.ts";
+export { quote, quoteList, unquoteInside } from "./go/quote.ts";
 export {
   blankHex16,
   formatDuration,
@@ -22,18 +21,16 @@ export {
   hexId,
   humanBytes,
   ParseError,
-  parseBool,
   parseInt64,
   parseUint64,
 } from "./go/strconv.ts";
 export { splitWords } from "./go/words.ts";
-export { explainUnknownCommand, helpTopic, mistakeText, nearest, plainText, unknownCommandText } from "./hints.ts";
+export { explainUnknownCommand, helpTopic, mistakeText, nearest, plainText } from "./hints.ts";
 export { type Child, type ChildEnd, type Input, type Io, isPerson, type Output, writeLog } from "./io.ts";
 export {
   alignColumns,
   keyText,
   type PrefixSum,
-  PrefixSums,
   percent,
   prefixCell,
   prefixFlags,
@@ -51,4 +48,4 @@ export {
   terminalOptions,
   wrap,
 } from "./terminal-help.ts";
-export { flagLines, sortedByName, usageText } from "./usage.ts";
+export { sortedByName, usageText } from "./usage.ts";

@@ -1,6 +1,6 @@
 // Usage texts in cobra's default layout.
 import type { AnyCommand } from "./command.ts";
-import type { Flag, FlagType } from "./flag.ts";
+import type { Flag } from "./flag.ts";
 
 /** Returns the usage of a command, as cobra prints it for `--help` and after an error in the flags. */
 export function usageText(command: AnyCommand): string {
@@ -31,27 +31,14 @@ function commandLines(commands: readonly AnyCommand[]): readonly string[] {
     .map((command) => `  ${command.name().padEnd(width)} ${command.summary()}\n`);
 }
 
-/** pflag's names of the value types. */
-const typeNames: Readonly<Record<FlagType, string>> = {
-  bool: "",
-  string: " string",
-  strings: " strings",
-  duration: " duration",
-  int: " int",
-  int64: " int",
-  uint: " uint",
-  uint32: " uint32",
-  uint64: " uint",
-};
-
 /** Returns the name and type of each flag, and its description with the default. */
 export const flagRows = (flags: readonly Flag[]): readonly (readonly [label: string, text: string])[] =>
   sortedByName(flags).map((each) => [
-    `  ${each.short ? `${each.short}, ` : "    "}${each.long}${typeNames[each.type]}`,
+    `  ${each.short ? `${each.short}, ` : "    "}${each.long}${each.typeLabel}`,
     `${each.description}${defaultText(each)}`,
   ]);
 
-export function flagLines(flags: readonly Flag[]): readonly string[] {
+function flagLines(flags: readonly Flag[]): readonly string[] {
   const rows = flagRows(flags);
   const width = Math.max(...rows.map(([label]) => label.length));
   return rows.map(([label, text]) => `${label.padEnd(width)}   ${text}\n`);

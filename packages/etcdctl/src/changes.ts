@@ -15,7 +15,7 @@ import {
 import { compare, deleteOp, putOp } from "@etcd-ts/client";
 import { Event, EventType, type KeyValue, KV, Lease } from "@etcd-ts/client/wire";
 import { canAsk, isConfirmed } from "./confirm.ts";
-import type { CallClient, CommandContext, Connected } from "./context.ts";
+import type { CommandContext, Connected } from "./context.ts";
 import { countedKeys, FIRST_KEY } from "./keys.ts";
 import { currentRevision } from "./listing.ts";
 
@@ -133,11 +133,12 @@ interface Comparison {
  * state.
  */
 async function* differences(
-  { client, timeoutMs }: Connected,
+  connected: Connected,
   { listing, revision, leases, keepsExisting }: Comparison,
 ): AsyncGenerator<Event> {
   for await (const group of listing(revision)) {
-    const current = await readKeys(client, { keys: group.map(({ key }) => key), revision, timeoutMs });
+    const keys = group.map(({ key }) => key);
+    const current = await readKeys(connected, keys, revision);
     for (const [i, { key, state }] of group.entries()) {
       const prevKv = current[i];
       if (prevKv && keepsExisting) continue;
@@ -153,16 +154,11 @@ async function* differences(
   }
 }
 
-interface ReadOptions {
-  readonly keys: readonly Uint8Array[];
-  readonly revision: number;
-  readonly timeoutMs: number;
-}
-
 /** Reads the states of some keys at a revision; undefined for a missing key. */
 export async function readKeys(
-  client: CallClient,
-  { keys, revision, timeoutMs }: ReadOptions,
+  { client, timeoutMs }: Connected,
+  keys: readonly Uint8Array[],
+  revision: number,
 ): Promise<readonly (KeyValue | undefined)[]> {
   const success = keys.map((key) => ({ request: { kind: "requestRange" as const, value: { key, revision } } }));
   const { responses } = await client.call(KV.methods.txn, { success }, { timeoutMs });

@@ -19,7 +19,7 @@ export interface Finding {
 }
 
 const STEP_TIMEOUT_MS = 1_000;
-const PLAIN_ADVICE = "use http:// and no TLS files";
+const PORT_ADVICE = "is it etcd's client port? see the server's log";
 
 /** Address of an endpoint, and whether it uses TLS. */
 export interface Address {
@@ -73,25 +73,19 @@ export async function diagnoseAll(
   const explainQuorum = async (endpoint: string): Promise<Explanation> => {
     const { members } = await ask(endpoint, Cluster.methods.memberList, { linearizable: false });
     const voters = members.filter(({ isLearner }) => !isLearner);
-    const answers = await Promise.all(
-      voters.map(({ clientUrls }) =>
-        Promise.any(clientUrls.map((url) => ask(url, Maintenance.methods.status, {}))).then(
-          () => true,
-          () => false,
-        ),
-      ),
-    );
-    return quorumText(
-      voters.map(({ name, clientUrls }, i) => ({
-        name: name || clientUrls[0] || "a member that never started",
-        answers: answers[i] === true,
-      })),
-    );
+    const probes = voters.map(async ({ name, clientUrls }) => {
+      const status = Promise.any(clientUrls.map((url) => ask(url, Maintenance.methods.status, {})));
+      return { name: name || clientUrls[0] || "a member that never started", answers: await succeeds(status) };
+    });
+    return quorumText(await Promise.all(probes));
   };
   return Promise.all(
     endpoints.map((endpoint) => diagnose(endpoint.trim(), { tls: options, hasLeader, explainQuorum })),
   );
 }
+
+const succeeds = async (promise: Promise<unknown>): Promise<boolean> =>
+  (await Promise.allSettled([promise]))[0].status === "fulfilled";
 
 /** Explains why a cluster has no leader: counts the voters that answer. */
 export function quorumText(voters: readonly { readonly name: string; readonly answers: boolean }[]): Explanation {
@@ -127,21 +121,14 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
       try {
         await opened(secure, "secureConnect");
       } catch (error) {
-        const isPlain = (await protocolOf(net.connect(where))) === "plain";
-        return found(
-          "tls",
-          isPlain ? "the server does not use TLS" : reason(error),
-          isPlain ? PLAIN_ADVICE : tlsAdvice(error),
-        );
+        return (await protocolOf(net.connect(where))) === "plain"
+          ? found("tls", "the server does not use TLS", "use http:// and no TLS files")
+          : found("tls", reason(error), tlsAdvice(error));
       }
     } else if ((await protocolOf(socket)) === "tls") {
-      const requiresTls = await serverCertificate(endpoint, undefined).then(
-        () => true,
-        () => false,
-      );
-      return requiresTls
+      return (await succeeds(serverCertificate(endpoint, undefined)))
         ? found("tls", "the server requires TLS", `use https://${endpoint.replace(/^[a-z]+:\/\//, "")} and --cacert`)
-        : found("tls", "the server closed the connection at once", "is it etcd's client port? see the server's log");
+        : found("tls", "the server closed the connection at once", PORT_ADVICE);
     }
   } finally {
     socket.destroy();
@@ -151,11 +138,7 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
     const { problem, advice } = await options.explainQuorum(endpoint);
     return found("no leader", problem, advice);
   } catch {
-    return found(
-      "time-out",
-      "the port is open but etcd does not answer",
-      "is it etcd's client port? see the server's log",
-    );
+    return found("time-out", "the port is open but etcd does not answer", PORT_ADVICE);
   }
 }
 
@@ -221,25 +204,19 @@ function protocolOf(socket: net.Socket): Promise<"plain" | "tls" | "unknown"> {
   });
 }
 
+const reasons: Readonly<Record<string, string>> = {
+  ENOTFOUND: "no such host",
+  EAI_AGAIN: "the name server does not answer",
+  ECONNREFUSED: "connection refused",
+  ECONNRESET: "connection reset",
+  EHOSTUNREACH: "no route",
+  ENETUNREACH: "no route",
+  ENOENT: "no such socket",
+};
+
 function reason(error: unknown): string {
-  const { code, message } = error as NodeJS.ErrnoException;
-  switch (code) {
-    case "ENOTFOUND":
-      return "no such host";
-    case "EAI_AGAIN":
-      return "the name server does not answer";
-    case "ECONNREFUSED":
-      return "connection refused";
-    case "ECONNRESET":
-      return "connection reset";
-    case "EHOSTUNREACH":
-    case "ENETUNREACH":
-      return "no route";
-    case "ENOENT":
-      return "no such socket";
-    default:
-      return message;
-  }
+  const { code = "", message } = error as NodeJS.ErrnoException;
+  return reasons[code] ?? message;
 }
 
 function tcpAdvice(error: unknown): string {

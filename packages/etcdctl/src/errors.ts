@@ -2,39 +2,19 @@
 // Errors are recognised by name, so that this module does not load the client.
 import { ExitError } from "@etcd-ts/cli";
 import type { RpcError } from "@etcd-ts/client";
+import { Code, codeName } from "@etcd-ts/client/wire";
 
-const DEADLINE_TEXT = "context deadline exceeded";
-const DEADLINE_EXCEEDED = 4;
-
-const codeNames = [
-  "OK",
-  "Canceled",
-  "Unknown",
-  "InvalidArgument",
-  "DeadlineExceeded",
-  "NotFound",
-  "AlreadyExists",
-  "PermissionDenied",
-  "ResourceExhausted",
-  "FailedPrecondition",
-  "Aborted",
-  "OutOfRange",
-  "Unimplemented",
-  "Internal",
-  "Unavailable",
-  "DataLoss",
-  "Unauthenticated",
-] as const;
+export const DEADLINE_TEXT = "context deadline exceeded";
 
 /** Returns whether the call exceeded its deadline locally; false if the server reported the timeout. */
 export const isTimeout = ({ code, details }: { readonly code: number; readonly details: string }): boolean =>
-  code === DEADLINE_EXCEEDED && details === DEADLINE_TEXT;
+  code === Code.DeadlineExceeded && details === DEADLINE_TEXT;
 
 export const isRpcError = (error: unknown): error is RpcError => error instanceof Error && error.name === "RpcError";
 
 /** For example `rpc error: code = Unavailable desc = ...`. */
 export const statusText = (code: number, details: string): string =>
-  `rpc error: code = ${codeNames[code] ?? `Code(${code})`} desc = ${details}`;
+  `rpc error: code = ${codeName(code)} desc = ${details}`;
 
 /** Returns the text that follows `Error: `. */
 export function errorText(error: unknown): string {
@@ -65,10 +45,4 @@ export function rpcCodeOf(error: unknown): number | undefined {
     if (at.name === "RpcError" || at.name === "EtcdError") return (at as RpcError).code;
   }
   return undefined;
-}
-
-/** Returns the name of that code. */
-export function codeNameOf(error: unknown): string | undefined {
-  const code = rpcCodeOf(error);
-  return code === undefined ? undefined : codeNames[code];
 }

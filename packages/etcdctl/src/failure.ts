@@ -16,13 +16,11 @@ import {
   UnknownCommandError,
   wantsColors,
 } from "@etcd-ts/cli";
+import { Code, codeName } from "@etcd-ts/client/wire";
 import type { Finding } from "./diagnose.ts";
-import { codeNameOf, errorText, rpcCodeOf } from "./errors.ts";
+import { errorText, rpcCodeOf } from "./errors.ts";
 import { helpText } from "./help.ts";
 import type { Trace } from "./make-context.ts";
-
-const DEADLINE_EXCEEDED = 4;
-const UNAVAILABLE = 14;
 
 /** Advice to print if an error message contains the given text. */
 const ADVICE: readonly (readonly [text: string, advice: string])[] = [
@@ -58,7 +56,8 @@ export async function reportFailure(io: Io, error: unknown, { command, trace, fl
   const { exitCode, isReported } = error instanceof ExitError ? error : { exitCode: ERROR, isReported: false };
   if (errorsFormat(io, flags) === "json") {
     const finding = isConnectionError(error) ? (await findings(trace)).find((found) => found !== undefined) : undefined;
-    const code = codeNameOf(error) ?? exitNames[exitCode] ?? "Error";
+    const rpcCode = rpcCodeOf(error);
+    const code = rpcCode === undefined ? (exitNames[exitCode] ?? "Error") : codeName(rpcCode);
     const endpoint = finding?.endpoint ?? trace.endpoint;
     const object = { code, message: errorText(error), step: finding?.step ?? trace.step, endpoint, exitCode };
     io.err.write(`${JSON.stringify(object)}\n`);
@@ -127,8 +126,7 @@ function writeFindings(io: Io, colors: Colors, findings: readonly (Finding | und
 
 /** Returns --errors or ETCDCTL_ERRORS; searches the raw arguments if the command line could not be parsed. */
 function errorsFormat(io: Io, flags: Flags | undefined): string {
-  const given = flags?.changed("errors") ? flags.string("errors") : undefined;
-  if (given !== undefined) return given;
+  if (flags?.changed("errors")) return flags.string("errors");
   const at = io.argv.findIndex((word) => word === "--errors" || word.startsWith("--errors="));
   const word = at < 0 ? undefined : io.argv[at];
   if (word === "--errors") return io.argv[at + 1] ?? "text";
@@ -137,7 +135,7 @@ function errorsFormat(io: Io, flags: Flags | undefined): string {
 
 function isConnectionError(error: unknown): boolean {
   const code = rpcCodeOf(error);
-  return code === DEADLINE_EXCEEDED || code === UNAVAILABLE;
+  return code === Code.DeadlineExceeded || code === Code.Unavailable;
 }
 
 async function findings({ target }: Trace) {

@@ -60,7 +60,7 @@ export function helpText(command: EtcdctlCommand): string {
   const sections = [
     `NAME:\n\t${nameBelowRoot(command)} - ${command.summary()}\n`,
     `EXAMPLES:\n${lines(command.exampleLines.map((line) => `$ ${line}`))}`,
-    `USAGE:\n\t${usageLine(command)}\n`,
+    `USAGE:\n\t${command.fullName} ${command.synopsis}\n`,
   ];
   if (isRoot) sections.push(`VERSION:\n\t${version.etcd}\n`);
   if (command.commands.length > 0) {
@@ -87,8 +87,6 @@ export const nameBelowRoot = (command: EtcdctlCommand): string =>
     .map((each) => each.name())
     .join(" ");
 
-export const usageLine = (command: EtcdctlCommand): string => `${command.fullName} ${command.synopsis}`;
-
 function commandRows(group: EtcdctlCommand, commands: readonly EtcdctlCommand[]): string {
   const prefix = group.parent ? `${nameBelowRoot(group)} ` : "";
   const rows = commands.map((command): [string, string] => [
@@ -103,15 +101,13 @@ function flagRows(flags: readonly Flag[]): string {
 }
 
 /** For example `  -w, --write-out="simple"` or `      --hex[=false]`. */
-export function flagLabel({ short, long, type, defaultText }: Flag): string {
-  const value =
-    type === "bool"
-      ? `[=${defaultText}]`
-      : type === "string"
-        ? `="${defaultText}"`
-        : type === "strings"
-          ? `=[${defaultText}]`
-          : `=${defaultText}`;
+function flagLabel({ short, long, type, defaultText }: Flag): string {
+  const values: Partial<Record<Flag["type"], string>> = {
+    bool: `[=${defaultText}]`,
+    string: `="${defaultText}"`,
+    strings: `=[${defaultText}]`,
+  };
+  const value = values[type] ?? `=${defaultText}`;
   return `${short ? `  ${short}, ` : "      "}${long}${value}`;
 }
 

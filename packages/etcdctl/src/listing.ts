@@ -1,18 +1,12 @@
 // Lists ranges of any size at one revision. For each request etcd counts all keys up to the end of the range, even if
 // it returns only a few. So keys are listed in large pages without values; to read the values, request parts of a page.
 import { KV, type KeyValue } from "@etcd-ts/client/wire";
-import type { CallClient, Connected } from "./context.ts";
+import type { Connected } from "./context.ts";
 import { FIRST_KEY, type KeyRange } from "./keys.ts";
 
 /** The first page is small, so that the first output follows soon. */
 const FIRST_PAGE_KEYS = 1_000;
 const PAGE_KEYS = 20_000;
-
-export interface ListOptions {
-  readonly revision: number;
-  /** For each request. */
-  readonly timeoutMs: number;
-}
 
 export interface KeyPage {
   /** Without their values. */
@@ -38,9 +32,9 @@ export async function currentRevision({ client, timeoutMs }: Connected): Promise
 
 /** Yields the keys of a range in order; at least one page. */
 export async function* listKeys(
-  client: CallClient,
+  { client, timeoutMs }: Connected,
   { key, rangeEnd }: KeyRange,
-  { revision, timeoutMs }: ListOptions,
+  revision: number,
 ): AsyncGenerator<KeyPage> {
   let start = key;
   for (let limit = FIRST_PAGE_KEYS; ; limit = PAGE_KEYS) {

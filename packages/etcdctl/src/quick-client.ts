@@ -3,19 +3,14 @@
 // then: no endpoint responds, authentication fails, or a call that is safe to retry has lost its connection.
 import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders } from "node:http2";
 import type { CallOptions, Client, ClientOptions, FailedAttempt, MethodOf, TlsOptions } from "@etcd-ts/client";
-import { Auth, etcdErrorFromStatus } from "@etcd-ts/client/wire";
+import { Auth, Code, etcdErrorFromStatus } from "@etcd-ts/client/wire";
 import type { CallClient } from "./context.ts";
+import { DEADLINE_TEXT } from "./errors.ts";
 
 /** Timeout for TCP, TLS and HTTP/2 settings; after it the next endpoint is tried. */
 const CONNECT_TIMEOUT_MS = 500;
 /** Larger requests go to the full client, which enforces etcd's size limit. */
 const QUICK_REQUEST_BYTES_MAX = 1 << 20;
-const DEADLINE_EXCEEDED = 4;
-const RESOURCE_EXHAUSTED = 8;
-const INTERNAL = 13;
-const UNAVAILABLE = 14;
-const UNAUTHENTICATED = 16;
-const DEADLINE_TEXT = "context deadline exceeded";
 const NO_LEADER_TEXT = "etcdserver: no leader";
 /** Users or roles changed during the call, so the server did not execute it. The full client repeats it. */
 const AUTH_CHANGED_TEXT = "etcdserver: revision of auth store is old";
@@ -161,12 +156,12 @@ export class QuickClient implements CallClient {
     const mayRepeat = READS.has(path.slice(path.lastIndexOf("/") + 1));
     const failure = (code: number, details: string): Error => {
       if (requireLeader && details === NO_LEADER_TEXT) return new TryNext();
-      if (code === UNAVAILABLE && mayRepeat) return new Handover();
-      if (details === AUTH_CHANGED_TEXT || (this.#token !== undefined && code === UNAUTHENTICATED))
+      if (code === Code.Unavailable && mayRepeat) return new Handover();
+      if (details === AUTH_CHANGED_TEXT || (this.#token !== undefined && code === Code.Unauthenticated))
         return new Handover();
       const attempt: FailedAttempt = { target, attempt: 0, code, details };
       if (isReported) this.#options.onAttemptFailed?.(attempt);
-      if (code === DEADLINE_EXCEEDED) return rpcError(code, details);
+      if (code === Code.DeadlineExceeded) return rpcError(code, details);
       return etcdErrorFromStatus(code, details) ?? rpcError(code, details);
     };
     return new Promise((resolve, reject) => {
@@ -185,7 +180,7 @@ export class QuickClient implements CallClient {
         timeoutMs === undefined
           ? undefined
           : setTimeout(() => {
-              end = { code: DEADLINE_EXCEEDED, details: DEADLINE_TEXT };
+              end = { code: Code.DeadlineExceeded, details: DEADLINE_TEXT };
               stream.close(constants.NGHTTP2_CANCEL);
             }, timeoutMs);
       const onHeaders = (headers: IncomingHttpHeaders): void => {
@@ -197,16 +192,16 @@ export class QuickClient implements CallClient {
       stream.on("trailers", onHeaders);
       stream.on("data", (chunk: Buffer) => chunks.push(chunk));
       stream.on("error", (error) => {
-        end ??= { code: UNAVAILABLE, details: error.message };
+        end ??= { code: Code.Unavailable, details: error.message };
       });
       stream.on("close", () => {
         clearTimeout(timer);
-        const { code, details } = end ?? { code: UNAVAILABLE, details: "the connection was closed" };
-        if (code === DEADLINE_EXCEEDED) return reject(failure(code, DEADLINE_TEXT));
+        const { code, details } = end ?? { code: Code.Unavailable, details: "the connection was closed" };
+        if (code === Code.DeadlineExceeded) return reject(failure(code, DEADLINE_TEXT));
         if (code !== 0) return reject(failure(code, details));
         const all = Buffer.concat(chunks);
-        if (all.length < LENGTH_PREFIX_BYTES) return reject(failure(INTERNAL, "no message in the response"));
-        if (all[0] !== 0) return reject(failure(RESOURCE_EXHAUSTED, "a compressed response was not asked for"));
+        if (all.length < LENGTH_PREFIX_BYTES) return reject(failure(Code.Internal, "no message in the response"));
+        if (all[0] !== 0) return reject(failure(Code.ResourceExhausted, "a compressed response was not asked for"));
         resolve(all.subarray(LENGTH_PREFIX_BYTES));
       });
       const message = Buffer.alloc(LENGTH_PREFIX_BYTES + body.length);

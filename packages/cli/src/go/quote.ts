@@ -1,5 +1,5 @@
 // Quotes and unquotes strings like Go's %q.
-import { runes, toBytes } from "./bytes.ts";
+import { fromBytes, runes, toBytes } from "./bytes.ts";
 
 const NAMED: Readonly<Record<string, string>> = {
   "\x07": "\\a",
@@ -45,17 +45,8 @@ function escapeRune(character: string, delimiter: string): string {
 /** Returns `["a" "b"]`: Go's %q of a list. */
 export const quoteList = (values: readonly string[]): string => `[${values.map((value) => quote(value)).join(" ")}]`;
 
-const SIMPLE_ESCAPES: Readonly<Record<string, number>> = {
-  a: 7,
-  b: 8,
-  f: 12,
-  n: 10,
-  r: 13,
-  t: 9,
-  v: 11,
-  "\\": 92,
-  '"': 34,
-};
+/** The characters of the escapes that consist of a backslash and one more character. */
+const UNESCAPED = new Map(Object.entries({ ...NAMED, '"': '\\"' }).map(([character, text]) => [text, character]));
 
 /**
  * Unescapes the content of a double-quoted Go string (see go/bytes.ts for bytes that are not UTF-8). Returns undefined
@@ -72,9 +63,9 @@ export function unquoteInside(inside: string): string | undefined {
     }
     const kind = inside[++i];
     if (kind === undefined) return undefined;
-    const simple = SIMPLE_ESCAPES[kind];
+    const simple = UNESCAPED.get(c + kind);
     if (simple !== undefined) {
-      out += String.fromCharCode(simple);
+      out += simple;
       continue;
     }
     const digits = kind === "x" ? 2 : kind === "u" ? 4 : kind === "U" ? 8 : /[0-7]/.test(kind) ? 3 : 0;
@@ -92,15 +83,6 @@ export function unquoteInside(inside: string): string | undefined {
       out += String.fromCodePoint(value);
     }
   }
-  return joinBytes(out);
-}
-
-/** Combines single bytes ("\xc3\xa9") that form a valid UTF-8 sequence into their character. */
-function joinBytes(text: string): string {
-  if (!/[\udc80-\udcff]/.test(text)) return text;
-  let out = "";
-  for (const { text: character, byte } of runes(toBytes(text))) {
-    out += byte === undefined ? character : String.fromCharCode(0xdc00 + byte);
-  }
-  return out;
+  // Combine single bytes ("\xc3\xa9") that form a valid UTF-8 sequence into their character.
+  return fromBytes(toBytes(out));
 }

@@ -112,6 +112,8 @@ test("role grant-permission and revoke-permission parse ranges the same way", as
   expect(await granted("z", "--from-key")).toEqual([2, "z", "\0"]);
   expect(await granted("")).toEqual([2, "\0", ""]);
   expect(await granted("", "--prefix")).toEqual([2, "\0", "\0"]);
+  expect((await permission("grant-permission", "r", "read", "k")).out).toBe("Role r updated\n");
+  expect((await permission("revoke-permission", "r", "k")).out).toBe("Permission of key k is revoked from role r\n");
   const { out } = await permission("revoke-permission", "r", "p/", "--prefix");
   expect(out).toBe("Permission of range [p/, p0) is revoked from role r\n");
   expect((await permission("revoke-permission", "r", "", "--prefix")).out).toBe(

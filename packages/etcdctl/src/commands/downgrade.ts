@@ -15,13 +15,11 @@ export const downgrade = () =>
         .run((context, args) => request(context, DowngradeAction.Validate, targetVersion(args))),
       command("enable", "<TARGET_VERSION>")
         .summary("Start a downgrade of the cluster")
-        .description(
-          [
-            "Wait until `endpoint status -w table` shows the target as the storage version",
-            "of all members; then replace them one by one by members of that version.",
-            "Members of 3.5 have no storage version, and do not restart before",
-            "`downgrade cancel`.",
-          ].join("\n"),
+        .descriptionLines(
+          "Wait until `endpoint status -w table` shows the target as the storage version",
+          "of all members; then replace them one by one by members of that version.",
+          "Members of 3.5 have no storage version, and do not restart before",
+          "`downgrade cancel`.",
         )
         .examples("etcdctl downgrade enable 3.5")
         .run((context, args) => request(context, DowngradeAction.Enable, targetVersion(args))),

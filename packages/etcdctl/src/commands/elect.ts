@@ -1,7 +1,9 @@
 import { badArgs, ERROR, ExitError, flag, toBytes } from "@etcd-ts/cli";
+import type { Election } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
 import { aborted } from "../aborted.ts";
-import { type Connected, type CtlClient, command } from "../context.ts";
+import { command } from "../context.ts";
+import type { Printer } from "../print/printer.ts";
 
 export const elect = () =>
   command("elect", "<election-name> [proposal]")
@@ -18,14 +20,22 @@ export const elect = () =>
       if (proposal !== undefined && isListening) throw badArgs("proposal given but -l is set");
       await using connected = await context.connectFully();
       const signal = context.io.catchSignals();
-      if (proposal === undefined) await observe(connected, name, signal);
-      else await campaign(connected, name, proposal, signal);
+      const { client, printer } = connected;
+      const { Election, Session } = await import("@etcd-ts/client");
+      const session = await Session.open(client);
+      const election = new Election(session, toBytes(name));
+      if (proposal === undefined) return await observe(election, printer, signal);
+      await election.campaign(toBytes(proposal), { signal }).catch((error: unknown) => {
+        throw signal.aborted ? new ExitError(ERROR, "context canceled") : error;
+      });
+      // Elected: print the key.
+      printer.print("get", await client.call(KV.methods.range, { key: election.key ?? new Uint8Array(0) }, { signal }));
+      await Promise.race([session.lost, aborted(signal)]);
+      if (!signal.aborted) throw new ExitError(ERROR, "elect: session expired");
+      await election.resign();
     });
 
-async function observe({ client, printer }: Connected<CtlClient>, name: string, signal: AbortSignal): Promise<void> {
-  const { Election, Session } = await import("@etcd-ts/client");
-  const session = await Session.open(client);
-  const election = new Election(session, toBytes(name));
+async function observe(election: Election, printer: Printer, signal: AbortSignal): Promise<void> {
   try {
     for await (const { header, kv } of election.observe({ signal })) {
       printer.print("get", { header, kvs: [kv], more: false, count: 0 });
@@ -34,23 +44,4 @@ async function observe({ client, printer }: Connected<CtlClient>, name: string, 
     if (!signal.aborted) throw error;
   }
   if (!signal.aborted) throw new ExitError(ERROR, "elect: observer lost");
-}
-
-async function campaign(
-  { client, printer }: Connected<CtlClient>,
-  name: string,
-  proposal: string,
-  signal: AbortSignal,
-): Promise<void> {
-  const { Election, Session } = await import("@etcd-ts/client");
-  const session = await Session.open(client);
-  const election = new Election(session, toBytes(name));
-  await election.campaign(toBytes(proposal), { signal }).catch((error: unknown) => {
-    throw signal.aborted ? new ExitError(ERROR, "context canceled") : error;
-  });
-  // Elected: print the key.
-  printer.print("get", await client.call(KV.methods.range, { key: election.key ?? new Uint8Array(0) }, { signal }));
-  await Promise.race([session.lost, aborted(signal)]);
-  if (!signal.aborted) throw new ExitError(ERROR, "elect: session expired");
-  await election.resign();
 }

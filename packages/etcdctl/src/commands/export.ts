@@ -10,12 +10,10 @@ import { throttled } from "../throttle.ts";
 export const exportKeys = () =>
   command("export", "[options] [key]")
     .summary("Write keys as JSON lines, for import")
-    .description(
-      [
-        "Writes one JSON object per line to standard output, all from one revision.",
-        'Keys and values are strings, or {"base64": "..."} if they are not UTF-8.',
-        "Without a key, writes all keys.",
-      ].join("\n"),
+    .descriptionLines(
+      "Writes one JSON object per line to standard output, all from one revision.",
+      'Keys and values are strings, or {"base64": "..."} if they are not UTF-8.',
+      "Without a key, writes all keys.",
     )
     .examples(
       "etcdctl export > all.jsonl",
@@ -37,14 +35,14 @@ export const exportKeys = () =>
       const client = throttled(connected.client, io.now);
       const { timeoutMs } = connected;
       const revision = flags.number("rev") || (await currentRevision(connected));
-      const ttls = new Ttls(connected);
+      const ttls = new Map<bigint, number>();
       const progress = await startProgress(io, "Exporting");
       let count = 0;
       try {
-        for await (const { part } of listKeys(client, range, { revision, timeoutMs })) {
+        for await (const { part } of listKeys({ ...connected, client }, range, revision)) {
           for await (const { kvs } of rangePages(client, { ...part, revision }, { timeoutMs })) {
-            await ttls.fetch(kvs);
-            io.out.write(kvs.map((kv) => lineOf(kv, ttls.of(kv))).join(""));
+            await fetchTtls(connected, kvs, ttls);
+            io.out.write(kvs.map((kv) => lineOf(kv, ttls.get(kv.lease) || undefined)).join(""));
             count += kvs.length;
             progress.update(`Exported ${countedKeys(count)}`);
           }
@@ -55,26 +53,16 @@ export const exportKeys = () =>
       io.err.write(`Exported ${countedKeys(count)} of revision ${revision}.\n`);
     });
 
-/** Granted times to live by lease; 0 for leases that have ended. */
-class Ttls {
-  readonly #connected: Connected;
-  readonly #byLease = new Map<bigint, number>();
-
-  constructor(connected: Connected) {
-    this.#connected = connected;
-  }
-
-  of({ lease }: KeyValue): number | undefined {
-    return this.#byLease.get(lease) || undefined;
-  }
-
-  async fetch(kvs: readonly KeyValue[]): Promise<void> {
-    const { client, timeoutMs } = this.#connected;
-    const ids = new Set(kvs.map(({ lease }) => lease).filter((id) => id !== 0n && !this.#byLease.has(id)));
-    const fetchOne = async (id: bigint): Promise<void> => {
-      const { grantedTtl } = await client.call(Lease.methods.leaseTimeToLive, { id }, { timeoutMs });
-      this.#byLease.set(id, grantedTtl);
-    };
-    await Promise.all([...ids].map(fetchOne));
-  }
+/** Adds the granted times to live of the keys' leases to `ttls`; 0 for a lease that has ended. */
+async function fetchTtls(
+  { client, timeoutMs }: Connected,
+  kvs: readonly KeyValue[],
+  ttls: Map<bigint, number>,
+): Promise<void> {
+  const ids = new Set(kvs.map(({ lease }) => lease).filter((id) => id !== 0n && !ttls.has(id)));
+  const fetchOne = async (id: bigint): Promise<void> => {
+    const { grantedTtl } = await client.call(Lease.methods.leaseTimeToLive, { id }, { timeoutMs });
+    ttls.set(id, grantedTtl);
+  };
+  await Promise.all([...ids].map(fetchOne));
 }

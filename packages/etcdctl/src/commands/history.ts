@@ -14,12 +14,10 @@ const PROGRESS_INTERVAL_MS = 50;
 export const history = () =>
   command("history", "[options] <key>")
     .summary("Show the changes of a key, newest first")
-    .description(
-      [
-        "Shows revisions, sizes, leases, and what changed in text, JSON values and",
-        "Kubernetes objects, as far back as the last compaction. etcd does not",
-        "record times.",
-      ].join("\n"),
+    .descriptionLines(
+      "Shows revisions, sizes, leases, and what changed in text, JSON values and",
+      "Kubernetes objects, as far back as the last compaction. etcd does not",
+      "record times.",
     )
     .examples(
       "etcdctl history /config/app",

@@ -7,12 +7,10 @@ import { parseLines } from "../json-lines.ts";
 export const importKeys = () =>
   command("import", "[options] <file>")
     .summary("Put the keys of an export")
-    .description(
-      [
-        "Reads the output of export from a file, or from standard input if FILE is -.",
-        "Deletes nothing, and does not overwrite keys that others change meanwhile.",
-        "After an interruption, run the same command again.",
-      ].join("\n"),
+    .descriptionLines(
+      "Reads the output of export from a file, or from standard input if FILE is -.",
+      "Deletes nothing, and does not overwrite keys that others change meanwhile.",
+      "After an interruption, run the same command again.",
     )
     .examples(
       "etcdctl import all.jsonl --dry-run",

@@ -6,12 +6,11 @@
 // destination since the mirror started are deleted: older ones are not copies. With --rev above 1, such a compaction is
 // an error instead.
 import { badArgs, ERROR, ExitError, flag, onlyArgument, toBytes } from "@etcd-ts/cli";
-import { EtcdError, type Event, EventType, type Init, KV, type RequestOp } from "@etcd-ts/client/wire";
+import { deleteOp, putOp, rangePages } from "@etcd-ts/client";
+import { EtcdError, type Event, EventType, KV } from "@etcd-ts/client/wire";
 import { type CtlClient, command } from "../context.ts";
-import { type KeyRange, prefixRange } from "../keys.ts";
+import { prefixRange } from "../keys.ts";
 
-/** Keys read per request. */
-const PAGE_KEYS = 1000;
 /** How often the number of copied keys is printed. */
 const REPORT_INTERVAL_MS = 30_000;
 
@@ -74,7 +73,6 @@ export interface MirrorOptions {
   /** Copy only changes from this revision on; up to 1, copy the existing keys first. */
   readonly startRevision: number;
   readonly txnOperationsMax: number;
-  readonly signal?: AbortSignal;
 }
 
 export class Mirror {
@@ -110,8 +108,9 @@ export class Mirror {
   async #copyAll(): Promise<number> {
     const { source, destination, prefix } = this.#options;
     let revision = 0;
-    for await (const page of pages(source, prefixRange(prefix), (at) => (revision = at))) {
-      for (const kv of page) {
+    for await (const page of rangePages(source, prefixRange(prefix))) {
+      revision = page.header?.revision ?? 0;
+      for (const kv of page.kvs) {
         const request = { key: this.#renamed(kv.key), value: kv.value };
         const { header } = await destination.call(KV.methods.put, request);
         this.#destinationStart ??= header?.revision ?? 0;
@@ -123,8 +122,8 @@ export class Mirror {
 
   /** Follows the source after a revision. Returns true if the next revisions were compacted before they were read. */
   async #follow(revision: number): Promise<boolean> {
-    const { source, prefix, signal } = this.#options;
-    const watcher = source.kv.watch({ ...prefixRange(prefix), startRevision: revision + 1 }, signal ? { signal } : {});
+    const { source, prefix } = this.#options;
+    const watcher = source.kv.watch({ ...prefixRange(prefix), startRevision: revision + 1 });
     for await (const { events, canceled, compactRevision, cancelReason } of watcher) {
       if (compactRevision > 0) return true;
       if (canceled) throw new ExitError(ERROR, cancelReason === "" ? "watch is canceled by the server" : cancelReason);
@@ -136,11 +135,9 @@ export class Mirror {
   async #write(events: readonly Event[]): Promise<void> {
     const { txnOperationsMax } = this.#options;
     for (let i = 0; i < events.length; i += txnOperationsMax) {
-      const success = events.slice(i, i + txnOperationsMax).map((event): Init<RequestOp> => {
-        const key = this.#renamed(event.kv?.key ?? new Uint8Array(0));
-        return event.type === EventType.Delete
-          ? { request: { kind: "requestDeleteRange", value: { key } } }
-          : { request: { kind: "requestPut", value: { key, value: event.kv?.value ?? new Uint8Array(0) } } };
+      const success = events.slice(i, i + txnOperationsMax).map(({ type, kv }) => {
+        const key = this.#renamed(kv?.key ?? new Uint8Array(0));
+        return type === EventType.Delete ? deleteOp(key) : putOp(key, kv?.value ?? "");
       });
       const { header } = await this.#options.destination.call(KV.methods.txn, { success });
       this.#destinationStart ??= header?.revision ?? 0;
@@ -153,8 +150,8 @@ export class Mirror {
     const { source, destination, prefix, destPrefix } = this.#options;
     const since = this.#destinationStart;
     if (since === undefined) return;
-    for await (const page of pages(destination, prefixRange(destPrefix), () => {})) {
-      for (const { key, modRevision } of page) {
+    for await (const page of rangePages(destination, prefixRange(destPrefix))) {
+      for (const { key, modRevision } of page.kvs) {
         if (modRevision < since) continue;
         const original = Buffer.concat([prefix, key.subarray(destPrefix.length)]);
         const { count } = await source.call(KV.methods.range, { key: original, revision, countOnly: true });
@@ -168,28 +165,6 @@ export class Mirror {
   #renamed(key: Uint8Array): Uint8Array {
     const { prefix, destPrefix } = this.#options;
     return Buffer.concat([destPrefix, key.subarray(prefix.length)]);
-  }
-}
-
-/** Yields a range page by page, all at the revision of the first page. */
-async function* pages(
-  client: Pick<CtlClient, "call">,
-  range: KeyRange,
-  onRevision: (revision: number) => void,
-): AsyncGenerator<readonly { key: Uint8Array; value: Uint8Array; modRevision: number }[]> {
-  let revision = 0;
-  let { key } = range;
-  for (;;) {
-    const request = { key, rangeEnd: range.rangeEnd, limit: PAGE_KEYS, revision };
-    const { header, kvs, more } = await client.call(KV.methods.range, request);
-    if (revision === 0) {
-      revision = header?.revision ?? 0;
-      onRevision(revision);
-    }
-    yield kvs;
-    const last = kvs.at(-1);
-    if (!more || !last) return;
-    key = Buffer.concat([last.key, Uint8Array.of(0)]);
   }
 }
 

@@ -9,13 +9,11 @@ import { throttled } from "../throttle.ts";
 export const revert = () =>
   command("revert", "[options] <key>")
     .summary("Restore keys to an earlier revision")
-    .description(
-      [
-        "Restores the values of that revision, also of deleted keys, and deletes",
-        "keys that were created since. Does not overwrite keys that others change",
-        "meanwhile. After an interruption, run the same command again. Revisions",
-        "are available until they are compacted.",
-      ].join("\n"),
+    .descriptionLines(
+      "Restores the values of that revision, also of deleted keys, and deletes",
+      "keys that were created since. Does not overwrite keys that others change",
+      "meanwhile. After an interruption, run the same command again. Revisions",
+      "are available until they are compacted.",
     )
     .examples(
       "etcdctl history /config/app",
@@ -42,14 +40,14 @@ export const revert = () =>
 
 /** Yields the earlier states of the keys that have changed between two revisions, in groups. */
 async function* changedKeys(
-  { client, timeoutMs }: Connected,
+  connected: Connected,
   range: KeyRange,
   earlier: number,
   later: number,
 ): AsyncGenerator<readonly Wanted[]> {
-  for await (const { kvs, part } of listKeys(client, range, { revision: later, timeoutMs })) {
+  for await (const { kvs, part } of listKeys(connected, range, later)) {
     let current = kvs;
-    for await (const page of listKeys(client, part, { revision: earlier, timeoutMs })) {
+    for await (const page of listKeys(connected, part, earlier)) {
       const { rangeEnd } = page.part;
       const isBeyond = ({ key }: KeyValue): boolean => !isOpen(rangeEnd) && Buffer.compare(key, rangeEnd) >= 0;
       const end = current.findIndex(isBeyond);
@@ -58,7 +56,7 @@ async function* changedKeys(
       const changed = differingKeys(page.kvs, covered);
       for (let i = 0; i < changed.length; i += READ_KEYS) {
         const keys = changed.slice(i, i + READ_KEYS);
-        const states = await readKeys(client, { keys, revision: earlier, timeoutMs });
+        const states = await readKeys(connected, keys, earlier);
         yield keys.map((key, at) => ({ key, state: states[at] }));
       }
     }

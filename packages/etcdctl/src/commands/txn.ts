@@ -139,7 +139,7 @@ const requestCommands = { put, get, del };
  * @param complain receives warnings, and the usage if the flags are wrong
  * @throws ExitError
  */
-export async function parseRequest(line: string, complain: (text: string) => void): Promise<Init<RequestOp>> {
+async function parseRequest(line: string, complain: (text: string) => void): Promise<Init<RequestOp>> {
   const words = splitWords(line);
   if (words === undefined) throw invalid("invalid syntax");
   if (words.length < 2) throw invalid(`invalid txn compare request: ${line}`);

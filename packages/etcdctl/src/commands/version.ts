@@ -1,3 +1,4 @@
+import { isPerson } from "@etcd-ts/cli";
 import { command } from "../context.ts";
 import { version as versions } from "../version.ts";
 
@@ -7,6 +8,5 @@ export const version = () =>
     .examples("etcdctl version")
     .run(({ io }) => {
       io.out.write(`etcdctl version: ${versions.etcd}\nAPI version: ${versions.api}\n`);
-      if (!io.err.isTerminal || !io.out.isTerminal) return;
-      io.err.write(`(etcd-ts ${versions.own}, Node ${process.versions.node})\n`);
+      if (isPerson(io)) io.err.write(`(etcd-ts ${versions.own}, Node ${process.versions.node})\n`);
     });

@@ -1,5 +1,4 @@
 import {
-  BAD_ARGS,
   badArgs,
   type Command,
   ERROR,
@@ -14,6 +13,7 @@ import {
   splitWords,
   writeLog,
 } from "@etcd-ts/cli";
+import type { Watcher } from "@etcd-ts/client";
 import type { Init, WatchCreateRequest, WatchResponse } from "@etcd-ts/client/wire";
 import { childProblem } from "../child-problem.ts";
 import { type CommandContext, type Connected, type CtlClient, command } from "../context.ts";
@@ -113,20 +113,13 @@ function createRequest(flags: Flags, keys: readonly string[]): Init<WatchCreateR
   };
 }
 
-interface Follower {
-  /** Called when the server has created the watch. */
-  onCreated?(): void;
-  /** Receives the function that requests a progress notification. */
-  onOpen?(requestProgress: () => void): void;
-}
-
-/** Prints responses until the watch ends. */
+/** Prints responses until the watch ends. @param onCreated called when the server has created the watch */
 async function follow(
   context: CommandContext,
-  { client, printer }: Pick<Connected<CtlClient>, "client" | "printer">,
+  { client, printer }: Connected<CtlClient>,
   request: Init<WatchCreateRequest>,
   command: readonly string[],
-  follower: Follower = {},
+  onCreated?: (watcher: Watcher) => void,
 ): Promise<void> {
   const { io } = context;
   /** The next revision to receive; 0 until the server reports the current one. */
@@ -136,11 +129,10 @@ async function follow(
     createdNotify: true,
     onReconnect: () => reportResumed(io, next),
   });
-  follower.onOpen?.(() => watcher.requestProgress());
   for await (const response of watcher) {
     if (response.created && !response.canceled) {
       if (next === 0) next = (response.header?.revision ?? 0) + 1;
-      follower.onCreated?.();
+      onCreated?.(watcher);
       continue;
     }
     show(context, printer, response, next);
@@ -215,22 +207,16 @@ async function runInteractive(context: CommandContext, environment: readonly str
   });
   failed.catch(() => {});
   const open = (request: Init<WatchCreateRequest>, command: readonly string[]): void => {
-    let isCreated = false;
-    let isWanted = false;
-    let ask = (): void => {};
-    const following = follow(context, connected, request, command, {
-      onCreated() {
-        isCreated = true;
-        if (isWanted) ask();
-        isWanted = false;
-      },
-      onOpen(requestProgress) {
-        ask = requestProgress;
-      },
+    let created: Watcher | undefined;
+    let isProgressPending = false;
+    const following = follow(context, connected, request, command, (watcher) => {
+      created = watcher;
+      if (isProgressPending) watcher.requestProgress();
+      isProgressPending = false;
     });
     progress.push(() => {
-      if (isCreated) ask();
-      else isWanted = true;
+      if (created) created.requestProgress();
+      else isProgressPending = true;
     });
     following.catch((error: unknown) => {
       // A failed exec command ends the program; a broken watch ends only itself.
@@ -279,8 +265,7 @@ function interactiveWords(
   try {
     args = request.readFlags(words);
   } catch (error) {
-    if (!(error instanceof FlagError)) throw error;
-    throw new ExitError(BAD_ARGS, error.message);
+    throw error instanceof FlagError ? badArgs(error.message) : error;
   }
   const command = separator < 0 ? [] : words.slice(separator + 1);
   const keys = args.slice(0, args.length - command.length);

@@ -23,9 +23,9 @@ export function encodeJson(value: Json): string {
   }
 }
 
-export const isList = (value: Json): value is readonly Json[] => Array.isArray(value);
+const isList = (value: Json): value is readonly Json[] => Array.isArray(value);
 
-export const base64 = (bytes: Uint8Array): string =>
+const base64 = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("base64");
 
 function encodeObject(object: JsonObject): string {
@@ -50,4 +50,12 @@ export function omitEmpty<T extends Json>(value: T): T | undefined {
   if (value instanceof Uint8Array || typeof value === "string") return value.length === 0 ? undefined : value;
   if (isList(value)) return value.length === 0 ? undefined : value;
   return value ? value : undefined;
+}
+
+/** Returns a copy in which each value that is neither a list nor an object is converted. Omits undefined fields. */
+export function mapLeaves(value: Json, convert: (leaf: Json) => unknown): unknown {
+  if (value === null || typeof value !== "object" || value instanceof Uint8Array) return convert(value);
+  if (isList(value)) return value.map((each) => mapLeaves(each, convert));
+  const fields = Object.entries(value).filter(([, field]) => field !== undefined);
+  return Object.fromEntries(fields.map(([name, field]) => [name, mapLeaves(field as Json, convert)]));
 }

@@ -1,43 +1,16 @@
 // The types of all responses that etcdctl prints, and the interface of an output format.
 import type { Colors } from "@etcd-ts/cli";
-import type {
-  AlarmResponse,
-  AuthRoleGetResponse,
-  AuthRoleListResponse,
-  AuthStatusResponse,
-  AuthUserGetResponse,
-  AuthUserListResponse,
-  DeleteRangeResponse,
-  DowngradeResponse,
-  Event,
-  HashKVResponse,
-  KeyValue,
-  LeaseGrantResponse,
-  LeaseKeepAliveResponse,
-  LeaseLeasesResponse,
-  LeaseTimeToLiveResponse,
-  MemberAddResponse,
-  MemberListResponse,
-  MemberPromoteResponse,
-  MemberRemoveResponse,
-  MemberUpdateResponse,
-  PutResponse,
-  RangeResponse,
-  ResponseHeader,
-  ResponseOp,
-  StatusResponse,
-  TxnResponse,
-} from "@etcd-ts/client/wire";
+import type * as wire from "@etcd-ts/client/wire";
 import type { Json } from "../go/json.ts";
 import type { ReadObject } from "./diff.ts";
 
 export interface HeaderOnly {
-  readonly header: ResponseHeader | undefined;
+  readonly header: wire.ResponseHeader | undefined;
 }
 
 export interface WatchAnswer extends HeaderOnly {
   /** Undefined if the server rejected the watch. */
-  readonly events: readonly Event[] | undefined;
+  readonly events: readonly wire.Event[] | undefined;
   readonly compactRevision: number;
   readonly canceled: boolean;
   readonly created: boolean;
@@ -61,64 +34,66 @@ export interface EndpointHealth {
 
 export interface EndpointStatus {
   readonly endpoint: string;
-  readonly status: StatusResponse;
+  readonly status: wire.StatusResponse;
 }
 
 export interface EndpointHash {
   readonly endpoint: string;
-  readonly hash: HashKVResponse;
+  readonly hash: wire.HashKVResponse;
 }
 
 export interface Answers {
-  get: RangeResponse;
-  put: PutResponse;
-  del: DeleteRangeResponse;
-  txn: TxnResponse;
+  get: wire.RangeResponse;
+  put: wire.PutResponse;
+  del: wire.DeleteRangeResponse;
+  txn: wire.TxnResponse;
   watch: WatchAnswer;
   /** A past change of a key. */
-  history: Event;
+  history: wire.Event;
   /** A change that a command would make. */
-  preview: Event;
+  preview: wire.Event;
   changed: ChangedKeys;
-  leaseGrant: LeaseGrantResponse;
+  leaseGrant: wire.LeaseGrantResponse;
   leaseRevoke: HeaderOnly & { readonly id: bigint };
-  leaseKeepAlive: LeaseKeepAliveResponse;
-  leaseTimeToLive: LeaseTimeToLiveResponse & { readonly withKeys: boolean };
-  leaseList: LeaseLeasesResponse;
-  memberAdd: MemberAddResponse & { readonly name: string; readonly peerUrls: string };
-  memberUpdate: MemberUpdateResponse & { readonly id: bigint };
-  memberRemove: MemberRemoveResponse & { readonly id: bigint };
-  memberPromote: MemberPromoteResponse & { readonly id: bigint };
-  memberList: MemberListResponse;
+  leaseKeepAlive: wire.LeaseKeepAliveResponse;
+  leaseTimeToLive: wire.LeaseTimeToLiveResponse & { readonly withKeys: boolean };
+  leaseList: wire.LeaseLeasesResponse;
+  memberAdd: wire.MemberAddResponse;
+  memberUpdate: wire.MemberUpdateResponse & { readonly id: bigint };
+  memberRemove: wire.MemberRemoveResponse & { readonly id: bigint };
+  memberPromote: wire.MemberPromoteResponse & { readonly id: bigint };
+  memberList: wire.MemberListResponse;
   endpointHealth: readonly EndpointHealth[];
   endpointStatus: readonly EndpointStatus[];
   endpointHash: readonly EndpointHash[];
-  alarm: AlarmResponse;
+  alarm: wire.AlarmResponse;
   moveLeader: HeaderOnly & { readonly from: bigint; readonly to: bigint };
   /** `action` is the name of the subcommand. */
-  downgrade: DowngradeResponse & { readonly action: string };
-  authStatus: AuthStatusResponse;
-  userAdd: HeaderOnly & { readonly user: string };
-  userDelete: HeaderOnly & { readonly user: string };
-  userPasswd: HeaderOnly;
-  userGrantRole: HeaderOnly & { readonly user: string; readonly role: string };
-  userRevokeRole: HeaderOnly & { readonly user: string; readonly role: string };
-  userGet: AuthUserGetResponse & { readonly user: string };
-  userList: AuthUserListResponse;
-  roleAdd: HeaderOnly & { readonly role: string };
-  roleDelete: HeaderOnly & { readonly role: string };
-  roleGet: AuthRoleGetResponse & { readonly role: string };
-  roleList: AuthRoleListResponse;
-  roleGrantPermission: HeaderOnly & { readonly role: string };
-  roleRevokePermission: HeaderOnly & { readonly role: string; readonly key: string; readonly rangeEnd: string };
+  downgrade: wire.DowngradeResponse & { readonly action: string };
+  authStatus: wire.AuthStatusResponse;
+  /** A change of a user or a role; `message` is the output of the simple format. */
+  authChange: HeaderOnly & { readonly message: string };
+  userGet: wire.AuthUserGetResponse & { readonly user: string };
+  userList: wire.AuthUserListResponse;
+  roleGet: wire.AuthRoleGetResponse & { readonly role: string };
+  roleList: wire.AuthRoleListResponse;
   /** Result of a command that etcdctl 3.5 does not have. */
   report: { readonly text: string; readonly json: Json };
 }
 
 export type AnswerKind = keyof Answers;
 
+export interface PrintOptions {
+  /** Print only the values (simple and yaml formats). */
+  readonly valueOnly?: boolean;
+  /** Print `metadata.managedFields` of Kubernetes objects (yaml format). */
+  readonly managedFields?: boolean;
+  /** Decodes values to objects, so that their changes can be printed field by field. */
+  readonly readObject?: ReadObject;
+}
+
 /** Output of a format. */
-export interface PrintTarget {
+export interface PrintTarget extends PrintOptions {
   /** Whether an earlier response was printed. */
   readonly hasPrinted: boolean;
   /** Appends text or bytes to standard output. */
@@ -127,12 +102,6 @@ export interface PrintTarget {
   complain(line: string): void;
   /** Print bytes as \x61\x62; some formats also print IDs in hexadecimal. */
   readonly hex: boolean;
-  /** Print only the values (simple and yaml formats). */
-  readonly valueOnly: boolean;
-  /** Print `metadata.managedFields` of Kubernetes objects (yaml format). */
-  readonly managedFields: boolean;
-  /** Decodes values to objects, so that their changes can be printed field by field. */
-  readonly readObject: ReadObject | undefined;
   readonly colors: Colors;
   /** Colours of standard error. */
   readonly errColors: Colors;
@@ -142,8 +111,8 @@ export interface PrintTarget {
 
 /** Prints a range page by page; the output is the same as for the whole range at once. */
 export interface PagedRange {
-  first?(target: PrintTarget, page: RangeResponse): void;
-  keys(target: PrintTarget, kvs: readonly KeyValue[], isFirst: boolean): void;
+  first?(target: PrintTarget, page: wire.RangeResponse): void;
+  keys(target: PrintTarget, kvs: readonly wire.KeyValue[], isFirst: boolean): void;
   last?(target: PrintTarget, total: { readonly more: boolean; readonly count: number }, hasKeys: boolean): void;
 }
 
@@ -153,14 +122,14 @@ export type Format = { readonly [K in AnswerKind]?: (target: PrintTarget, answer
 };
 
 /** Prints a whole range as one page. */
-export function printRange({ first, keys, last }: PagedRange, target: PrintTarget, range: RangeResponse): void {
+export function printRange({ first, keys, last }: PagedRange, target: PrintTarget, range: wire.RangeResponse): void {
   first?.(target, range);
   keys(target, range.kvs, true);
   last?.(target, range, range.kvs.length > 0);
 }
 
 /** Prints the response to one operation of a transaction as the corresponding command would. */
-export function printOperation(format: Format, target: PrintTarget, { response }: ResponseOp): void {
+export function printOperation(format: Format, target: PrintTarget, { response }: wire.ResponseOp): void {
   if (response?.kind === "responseRange") format.get?.(target, response.value);
   else if (response?.kind === "responsePut") format.put?.(target, response.value);
   else if (response?.kind === "responseDeleteRange") format.del?.(target, response.value);

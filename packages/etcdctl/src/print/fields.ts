@@ -141,13 +141,7 @@ export const fields: Format = {
       target.out("\n");
     }
   },
-  userAdd: headerOnly,
-  userDelete: headerOnly,
-  userPasswd: headerOnly,
-  userGrantRole: headerOnly,
-  userRevokeRole: headerOnly,
-  roleAdd: headerOnly,
-  roleDelete: headerOnly,
+  authChange: headerOnly,
   roleGet(target, { header, perm }) {
     headerBlock(target, header);
     for (const { permType, key, rangeEnd } of perm) {
@@ -160,6 +154,4 @@ export const fields: Format = {
     headerBlock(target, header);
     target.out(`"Roles" :${roles.map((role) => ` ${quote(role)}`).join("")}\n`);
   },
-  roleGrantPermission: headerOnly,
-  roleRevokePermission: headerOnly,
 };

@@ -106,7 +106,7 @@ const samples = {
     withKeys: true,
   },
   leaseList: { header: header(1), leases: [{ id: 31n }, { id: -1n }] },
-  memberAdd: { header: header(0), member: members[1], members, name: "n", peerUrls: "http://c:2380" },
+  memberAdd: { header: header(0), member: members[1], members },
   memberUpdate: { header: header(0), members, id: 5n },
   memberRemove: { header: header(0), members, id: 5n },
   memberPromote: { header: header(0), members, id: 5n },
@@ -127,15 +127,9 @@ const samples = {
   moveLeader: { header: undefined, from: MEMBER, to: 5n },
   downgrade: { header: header(1), version: "3.6.0", action: "validate" },
   authStatus: { header: header(1), enabled: true, authRevision: 4 },
-  userAdd: named,
-  userDelete: named,
-  userPasswd: named,
-  userGrantRole: named,
-  userRevokeRole: named,
+  authChange: { header: header(3), message: "User u created" },
   userGet: { ...named, roles: ["r", "s"] },
   userList: { header: header(1), users: ["u", "<v>"] },
-  roleAdd: named,
-  roleDelete: named,
   roleGet: {
     ...named,
     perm: [
@@ -145,8 +139,6 @@ const samples = {
     ],
   },
   roleList: { header: header(1), roles: [] },
-  roleGrantPermission: named,
-  roleRevokePermission: { ...named, key: "a", rangeEnd: "b" },
 } as unknown as Answers;
 
 const formats = ["simple", "json", "fields", "table", "protobuf"] as const;

@@ -1,8 +1,7 @@
 // Selects an output format by name and prints responses with it.
 import { BAD_FEATURE, type Colors, ExitError, noColors, type Output, toBytes } from "@etcd-ts/cli";
 import type { RangeResponse } from "@etcd-ts/client/wire";
-import type { AnswerKind, Answers, Format, PrintTarget } from "./answers.ts";
-import type { ReadObject } from "./diff.ts";
+import type { AnswerKind, Answers, Format, PagedRange, PrintOptions, PrintTarget } from "./answers.ts";
 import { simple } from "./simple.ts";
 
 const formats: Readonly<Record<string, () => Format | Promise<Format>>> = {
@@ -36,15 +35,6 @@ export interface Printer {
   readonly pagedRange: ((options?: PrintOptions) => RangePages) | undefined;
 }
 
-export interface PrintOptions {
-  /** Print only the values (simple and yaml formats). */
-  readonly valueOnly?: boolean;
-  /** Print `metadata.managedFields` of Kubernetes objects (yaml format). */
-  readonly managedFields?: boolean;
-  /** Decodes values to objects, so that their changes can be printed field by field. */
-  readonly readObject?: ReadObject;
-}
-
 export interface RangePages {
   page(page: RangeResponse): void;
   end(total: { readonly more: boolean; readonly count: number }): void;
@@ -59,33 +49,21 @@ export async function openPrinter(
   if (!open) throw new ExitError(BAD_FEATURE, "unsupported output format");
   const format = await open();
   let hasPrinted = false;
-  const collect = (write: (target: PrintTarget) => void, options: PrintOptions = {}): void => {
+  const collect = (write: (target: PrintTarget) => void, options?: PrintOptions): void => {
+    // Small pieces are joined, so that a response with many keys needs few writes.
     const pieces: (string | Uint8Array)[] = [];
-    let text = "";
     const flush = (): void => {
-      if (text !== "") pieces.push(text);
-      text = "";
       if (pieces.length > 0) out.write(joinPieces(pieces.splice(0)));
     };
     const target: PrintTarget = {
-      // Small pieces are joined, so that a response with many keys needs few writes.
-      out(piece) {
-        if (typeof piece === "string") text += piece;
-        else {
-          if (text !== "") pieces.push(text);
-          text = "";
-          pieces.push(piece);
-        }
-      },
+      ...options,
+      out: (piece) => void pieces.push(piece),
       complain(line) {
         flush();
         err.write(`${line}\n`);
       },
       hasPrinted,
       hex,
-      valueOnly: options.valueOnly ?? false,
-      managedFields: options.managedFields ?? false,
-      readObject: options.readObject,
       colors,
       errColors,
       columns: out.columns,
@@ -97,6 +75,21 @@ export async function openPrinter(
       flush();
     }
   };
+  const openPages = ({ first, keys, last }: PagedRange, options?: PrintOptions): RangePages => {
+    let isFirstPage = true;
+    let hasKeys = false;
+    return {
+      page(page) {
+        collect((target) => {
+          if (isFirstPage) first?.(target, page);
+          keys(target, page.kvs, !hasKeys);
+        }, options);
+        isFirstPage = false;
+        hasKeys ||= page.kvs.length > 0;
+      },
+      end: (total) => collect((target) => last?.(target, total, hasKeys), options),
+    };
+  };
   const { pagedRange } = format;
   const printerOf = <K extends AnswerKind>(kind: K): ((target: PrintTarget, answer: Answers[K]) => void) => {
     const print = format[kind] as ((target: PrintTarget, answer: Answers[K]) => void) | undefined;
@@ -106,29 +99,11 @@ export async function openPrinter(
   return {
     format: name,
     require: (kind) => void printerOf(kind),
-    print<K extends AnswerKind>(kind: K, answer: Answers[K], options?: PrintOptions) {
+    print(kind, answer, options) {
       const print = printerOf(kind);
       collect((target) => print(target, answer), options);
     },
-    pagedRange:
-      pagedRange &&
-      ((options) => {
-        let isFirstPage = true;
-        let hasKeys = false;
-        return {
-          page(page) {
-            collect((target) => {
-              if (isFirstPage) pagedRange.first?.(target, page);
-              pagedRange.keys(target, page.kvs, !hasKeys);
-            }, options);
-            isFirstPage = false;
-            hasKeys ||= page.kvs.length > 0;
-          },
-          end(total) {
-            collect((target) => pagedRange.last?.(target, total, hasKeys), options);
-          },
-        };
-      }),
+    pagedRange: pagedRange && ((options) => openPages(pagedRange, options)),
   };
 }
 

@@ -2,8 +2,16 @@
 
 import { blankHex16, fromBytes, hex16, hexId, noColors } from "@etcd-ts/cli";
 import type { Rows } from "@etcd-ts/cli/table";
-import { type Event, EventType, type KeyValue, type Permission } from "@etcd-ts/client/wire";
-import { countedKeys, prefixEnd } from "../keys.ts";
+import { prefixRangeEnd } from "@etcd-ts/client";
+import {
+  type Event,
+  EventType,
+  type KeyValue,
+  type Permission,
+  PermissionType,
+  type ResponseHeader,
+} from "@etcd-ts/client/wire";
+import { countedKeys } from "../keys.ts";
 import {
   type Answers,
   enumName,
@@ -47,7 +55,7 @@ export const simple: Format = {
   watch(target, { events }) {
     for (const event of events ?? []) {
       const name = enumName(eventNames, event.type);
-      target.out(`${event.type === 1 ? target.colors.bad(name) : target.colors.good(name)}\n`);
+      target.out(`${event.type === EventType.Delete ? target.colors.bad(name) : target.colors.good(name)}\n`);
       if (event.prevKv) keyValue(target, event.prevKv);
       if (event.kv) keyValue(target, event.kv);
     }
@@ -81,14 +89,10 @@ export const simple: Format = {
     for (const { id } of leases) target.out(`${hex16(id)}\n`);
   },
 
-  memberAdd: (target, { header, member }) =>
-    target.out(`Member ${blankHex16(member?.id ?? 0n)} added to cluster ${blankHex16(header?.clusterId ?? 0n)}\n`),
-  memberUpdate: (target, { header, id }) =>
-    target.out(`Member ${blankHex16(id)} updated in cluster ${blankHex16(header?.clusterId ?? 0n)}\n`),
-  memberRemove: (target, { header, id }) =>
-    target.out(`Member ${blankHex16(id)} removed from cluster ${blankHex16(header?.clusterId ?? 0n)}\n`),
-  memberPromote: (target, { header, id }) =>
-    target.out(`Member ${blankHex16(id)} promoted in cluster ${blankHex16(header?.clusterId ?? 0n)}\n`),
+  memberAdd: (target, { header, member }) => memberLine(target, member?.id ?? 0n, "added to", header),
+  memberUpdate: (target, { header, id }) => memberLine(target, id, "updated in", header),
+  memberRemove: (target, { header, id }) => memberLine(target, id, "removed from", header),
+  memberPromote: (target, { header, id }) => memberLine(target, id, "promoted in", header),
   memberList: (target, answer) => joined(target, memberRows(answer)),
 
   endpointHealth(target, list) {
@@ -112,31 +116,22 @@ export const simple: Format = {
   authStatus(target, { enabled, authRevision }) {
     target.out(`Authentication Status: ${enabled}\nAuthRevision: ${authRevision}\n`);
   },
-  userAdd: (target, { user }) => target.out(`User ${user} created\n`),
-  userDelete: (target, { user }) => target.out(`User ${user} deleted\n`),
-  userPasswd: (target) => target.out("Password updated\n"),
-  userGrantRole: (target, { user, role }) => target.out(`Role ${role} is granted to user ${user}\n`),
-  userRevokeRole: (target, { user, role }) => target.out(`Role ${role} is revoked from user ${user}\n`),
+  authChange: (target, { message }) => target.out(`${message}\n`),
   userGet(target, { user, roles }) {
     target.out(`User: ${user}\nRoles:${roles.map((role) => ` ${role}`).join("")}\n`);
   },
   userList(target, { users }) {
     for (const user of users) target.out(`${user}\n`);
   },
-  roleAdd: (target, { role }) => target.out(`Role ${role} created\n`),
-  roleDelete: (target, { role }) => target.out(`Role ${role} deleted\n`),
   roleGet,
   roleList(target, { roles }) {
     for (const role of roles) target.out(`${role}\n`);
   },
-  roleGrantPermission: (target, { role }) => target.out(`Role ${role} updated\n`),
-  roleRevokePermission(target, { role, key, rangeEnd }) {
-    if (rangeEnd === "") target.out(`Permission of key ${key} is revoked from role ${role}\n`);
-    else if (rangeEnd === "\0") target.out(`Permission of range [${key}, <open ended> is revoked from role ${role}\n`);
-    else target.out(`Permission of range [${key}, ${rangeEnd}) is revoked from role ${role}\n`);
-  },
   report: (target, { text }) => target.out(text),
 };
+
+const memberLine = (target: PrintTarget, id: bigint, change: string, header: ResponseHeader | undefined): void =>
+  target.out(`Member ${blankHex16(id)} ${change} cluster ${blankHex16(header?.clusterId ?? 0n)}\n`);
 
 /** Prints one line about a change, and the differences between the two values; `isFirst` compares with an empty one. */
 function changeOf(target: PrintTarget, title: string, { type, kv, prevKv }: Event, isFirst: boolean): void {
@@ -178,14 +173,12 @@ function joined(target: PrintTarget, { rows }: Rows): void {
   for (const row of rows) target.out(`${row.join(", ")}\n`);
 }
 
-const READ = 0;
-const WRITE = 1;
-
 function roleGet(target: PrintTarget, { role, perm }: Answers["roleGet"]): void {
-  target.out(`Role ${role}\nKV Read:\n`);
-  for (const permission of perm) if (permission.permType !== WRITE) target.out(`\t${rangeText(permission)}\n`);
-  target.out("KV Write:\n");
-  for (const permission of perm) if (permission.permType !== READ) target.out(`\t${rangeText(permission)}\n`);
+  const rangesExcept = (type: PermissionType): string =>
+    perm.map((each) => (each.permType === type ? "" : `\t${rangeText(each)}\n`)).join("");
+  target.out(`Role ${role}\n`);
+  target.out(`KV Read:\n${rangesExcept(PermissionType.Write)}`);
+  target.out(`KV Write:\n${rangesExcept(PermissionType.Read)}`);
 }
 
 function rangeText({ key, rangeEnd }: Permission): string {
@@ -193,5 +186,5 @@ function rangeText({ key, rangeEnd }: Permission): string {
   const to = fromBytes(rangeEnd);
   if (to === "") return from;
   const range = to === "\0" ? `[${from}, <open ended>` : `[${from}, ${to})`;
-  return fromBytes(prefixEnd(key)) === to ? `${range} (prefix ${from})` : range;
+  return fromBytes(prefixRangeEnd(key)) === to ? `${range} (prefix ${from})` : range;
 }

@@ -8,14 +8,10 @@ const drawn = (rows: Rows, target: PrintTarget): void => target.out(renderTable(
 export const table: Format = {
   memberList: (target, answer) => drawn(memberRows(answer), target),
   endpointHealth: (target, answer) => drawn(healthRows(answer), target),
-  // Members since 3.6 report a storage version.
-  endpointStatus: (target, answer) =>
-    drawn(
-      statusRows(
-        answer,
-        answer.some(({ status }) => status.storageVersion !== ""),
-      ),
-      target,
-    ),
+  endpointStatus(target, answer) {
+    // Members since 3.6 report a storage version.
+    const hasNewMember = answer.some(({ status }) => status.storageVersion !== "");
+    drawn(statusRows(answer, hasNewMember), target);
+  },
   endpointHash: (target, answer) => drawn(hashRows(answer), target),
 };

@@ -1,24 +1,14 @@
 // YAML with the fields of the json format. Printable keys and values are text, others !!binary; Kubernetes objects look
 // as in kubectl. Each response is a separate document. etcdctl 3.5 does not have this format.
-import type { ReadOptions } from "@etcd-ts/cli/kubernetes";
 import { readableBytes, valuesText, yamlText } from "@etcd-ts/cli/yaml";
-import { isList, type Json, omitEmpty } from "../go/json.ts";
+import { type Json, mapLeaves, omitEmpty } from "../go/json.ts";
 import { type Format, type PagedRange, type PrintTarget, printRange } from "./answers.ts";
 import { formatOf, headerJson, kvJson } from "./json.ts";
 
-/** Converts a value for the yaml library. */
-function readable(value: Json, options: ReadOptions): unknown {
-  if (value instanceof Uint8Array) return readableBytes(value, options);
-  if (value === null || typeof value !== "object") return value;
-  if (isList(value)) return value.map((each) => readable(each, options));
-  return Object.fromEntries(
-    Object.entries(value)
-      .filter(([, field]) => field !== undefined)
-      .map(([name, field]) => [name, readable(field as Json, options)]),
-  );
+function textOf(value: Json, target: PrintTarget): string {
+  const readable = mapLeaves(value, (leaf) => (leaf instanceof Uint8Array ? readableBytes(leaf, target) : leaf));
+  return yamlText(readable, { indentsLists: true });
 }
-
-const textOf = (value: Json, target: PrintTarget): string => yamlText(readable(value, target), { indentsLists: true });
 
 const LIST = "kvs:\n";
 

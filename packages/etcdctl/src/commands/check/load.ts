@@ -1,11 +1,13 @@
 import { BAD_FEATURE, ExitError, type Flag, flag, quote, toBytes } from "@etcd-ts/cli";
-import { type Init, KV, Maintenance, type PutRequest } from "@etcd-ts/client/wire";
-import type { CommandContext, Connected, CtlClient } from "../../context.ts";
+import { KV, Maintenance } from "@etcd-ts/client/wire";
+import type { CommandContext, Connected } from "../../context.ts";
 import { errorText } from "../../errors.ts";
 import { INVALID_INPUT } from "../../exit.ts";
 import { prefixRange } from "../../keys.ts";
 
-const loads: Readonly<Record<string, "s" | "m" | "l" | "xl">> = {
+type Size = "s" | "m" | "l" | "xl";
+
+const sizes: Readonly<Record<string, Size>> = {
   s: "s",
   small: "s",
   m: "m",
@@ -25,7 +27,7 @@ export interface Load {
   readonly clients: number;
 }
 
-export type Loads = Readonly<Record<"s" | "m" | "l" | "xl", Load>>;
+export type Loads = Readonly<Record<Size, Load>>;
 
 /** Maximum number of workers that share a connection. */
 const CLIENTS_PER_CONNECTION = 50;
@@ -45,7 +47,7 @@ export const loadFlags = (prefix: string): Flag[] => [
 export class Report {
   readonly #start: number;
   readonly #seconds: number[] = [];
-  readonly #errors = new Map<string, number>();
+  readonly errors = new Map<string, number>();
 
   constructor(startMs: number) {
     this.#start = startMs;
@@ -56,11 +58,7 @@ export class Report {
   }
 
   failure(text: string): void {
-    this.#errors.set(text, (this.#errors.get(text) ?? 0) + 1);
-  }
-
-  get errors(): ReadonlyMap<string, number> {
-    return this.#errors;
+    this.errors.set(text, (this.errors.get(text) ?? 0) + 1);
   }
 
   summary(nowMs: number): { perSecond: number; slowest: number; deviation: number } {
@@ -83,85 +81,103 @@ export class Report {
   }
 }
 
-export function load(context: CommandContext, table: Loads): Load {
-  const given = context.flags.string("load");
-  const model = Object.hasOwn(loads, given) ? loads[given] : undefined;
-  if (!model) throw new ExitError(BAD_FEATURE, `unknown load option ${given}`);
-  return table[model];
+/** The clients of a check, and the steps that `perf` and `datascale` share. */
+export class LoadTest implements AsyncDisposable {
+  readonly load: Load;
+  readonly #context: CommandContext;
+  readonly #prefix: Uint8Array;
+  readonly #connections: Connected[] = [];
+
+  /** @throws ExitError 4 for an unknown --load */
+  constructor(context: CommandContext, loads: Loads) {
+    const given = context.flags.string("load");
+    const size = Object.hasOwn(sizes, given) ? sizes[given] : undefined;
+    if (!size) throw new ExitError(BAD_FEATURE, `unknown load option ${given}`);
+    this.load = loads[size];
+    this.#context = context;
+    this.#prefix = toBytes(context.flags.string("prefix"));
+  }
+
+  /** The first connection; available after `connect`. */
+  get connected(): Connected {
+    return this.#connections[0] as Connected;
+  }
+
+  /** Opens enough connections for the workers. */
+  async connect(): Promise<void> {
+    while (this.#connections.length * CLIENTS_PER_CONNECTION < this.load.clients) {
+      this.#connections.push(await this.#context.connectFully());
+    }
+  }
+
+  /** @param mark quotes the command in the error text. @throws ExitError 3 if the prefix has keys */
+  async requireNoKeys(mark: string): Promise<void> {
+    const { kvs } = await this.connected.client.call(KV.methods.range, { ...prefixRange(this.#prefix), limit: 1 });
+    if (kvs.length === 0) return;
+    const prefix = this.#context.flags.string("prefix");
+    const text = `prefix ${quote(prefix)} has keys. Delete with ${mark}etcdctl del --prefix ${prefix}${mark} first`;
+    throw new ExitError(INVALID_INPUT, text);
+  }
+
+  /** Runs workers that put random keys until `mayPut` returns false. */
+  async run(
+    { keyBytes, valueBytes }: Record<"keyBytes" | "valueBytes", number>,
+    mayPut: () => boolean | Promise<boolean>,
+  ): Promise<Report> {
+    const { io } = this.#context;
+    const report = new Report(io.now());
+    const value = new Uint8Array(valueBytes);
+    const work = async (worker: number): Promise<void> => {
+      const { client } = this.#connections[worker % this.#connections.length] as Connected;
+      while (await mayPut()) {
+        const key = randomKey(this.#prefix, keyBytes);
+        const start = io.now();
+        try {
+          await client.call(KV.methods.put, { key, value });
+          report.success((io.now() - start) / 1000);
+        } catch (error) {
+          report.failure(errorText(error));
+        }
+      }
+    };
+    await Promise.all(Array.from({ length: this.load.clients }, (_, worker) => work(worker)));
+    return report;
+  }
+
+  /** Deletes the keys, then compacts and defragments if the flags say so. */
+  async cleanUp(): Promise<void> {
+    const { flags, io } = this.#context;
+    const { client } = this.connected;
+    const timeoutMs = CLEAN_UP_TIMEOUT_MS;
+    const { header } = await client.call(KV.methods.deleteRange, prefixRange(this.#prefix), { timeoutMs });
+    if (flags.bool("auto-compact")) {
+      const revision = header?.revision ?? 0;
+      io.out.write(`Compacting with revision ${revision}\n`);
+      await client.call(KV.methods.compact, { revision, physical: true }, { timeoutMs });
+      io.out.write(`Compacted with revision ${revision}\n`);
+    }
+    if (flags.bool("auto-defrag")) {
+      for (const endpoint of client.endpoints) {
+        io.out.write(`Defragmenting ${quote(endpoint)}\n`);
+        await client.call(Maintenance.methods.defragment, {}, { timeoutMs, endpoint });
+        io.out.write(`Defragmented ${quote(endpoint)}\n`);
+      }
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const connected of this.#connections) await connected[Symbol.asyncDispose]();
+  }
 }
 
-/** Opens enough connections for the workers. */
-export async function openClients(context: CommandContext, clients: number) {
-  const items = [await context.connectFully()];
-  while (items.length * CLIENTS_PER_CONNECTION < clients) items.push(await context.connectFully());
-  return {
-    items,
-    async [Symbol.asyncDispose]() {
-      for (const item of items) await item[Symbol.asyncDispose]();
-    },
-  };
-}
-
-export const randomKey = (prefix: Uint8Array, bytes: number): Uint8Array => {
+function randomKey(prefix: Uint8Array, bytes: number): Uint8Array {
   const key = Buffer.alloc(prefix.length + bytes);
   key.set(prefix);
   for (let i = 0; i < 10; i++) key[prefix.length + i] = Math.floor(Math.random() * 256);
   return key;
-};
-
-/** Runs workers that put the requests of `take` until it returns undefined. */
-export async function work(
-  context: CommandContext,
-  connected: readonly Connected<CtlClient>[],
-  workers: number,
-  report: Report,
-  take: () => Promise<Init<PutRequest> | undefined>,
-): Promise<void> {
-  const one = async (client: CtlClient): Promise<void> => {
-    for (let request = await take(); request !== undefined; request = await take()) {
-      const start = context.io.now();
-      try {
-        await client.call(KV.methods.put, request);
-        report.success((context.io.now() - start) / 1000);
-      } catch (error) {
-        report.failure(errorText(error));
-      }
-    }
-  };
-  await Promise.all(
-    Array.from({ length: workers }, (_, i) => one((connected[i % connected.length] as Connected<CtlClient>).client)),
-  );
 }
 
-export async function refuseKeys(client: CtlClient, prefix: string, mark: string): Promise<void> {
-  const { kvs } = await client.call(KV.methods.range, { ...prefixRange(toBytes(prefix)), limit: 1 });
-  if (kvs.length === 0) return;
-  const text = `prefix ${quote(prefix)} has keys. Delete with ${mark}etcdctl del --prefix ${prefix}${mark} first`;
-  throw new ExitError(INVALID_INPUT, text);
-}
-
-export async function cleanUp(context: CommandContext, client: CtlClient, prefix: string): Promise<void> {
-  const { flags, io } = context;
-  const timeoutMs = CLEAN_UP_TIMEOUT_MS;
-  const { header } = await client.call(KV.methods.deleteRange, prefixRange(toBytes(prefix)), { timeoutMs });
-  if (flags.bool("auto-compact")) {
-    const revision = header?.revision ?? 0;
-    io.out.write(`Compacting with revision ${revision}\n`);
-    await client.call(KV.methods.compact, { revision, physical: true }, { timeoutMs });
-    io.out.write(`Compacted with revision ${revision}\n`);
-  }
-  if (flags.bool("auto-defrag")) {
-    for (const endpoint of client.endpoints) {
-      io.out.write(`Defragmenting ${quote(endpoint)}\n`);
-      await client.call(Maintenance.methods.defragment, {}, { timeoutMs, endpoint });
-      io.out.write(`Defragmented ${quote(endpoint)}\n`);
-    }
-  }
-}
-
-export function printErrors({ io }: CommandContext, report: Report): boolean {
-  if (report.errors.size === 0) return true;
-  io.out.write("FAIL: too many errors\n");
-  for (const [text, count] of report.errors) io.out.write(`FAIL: ERROR(${text}) -> ${count}\n`);
-  return false;
+export function printErrors({ io }: CommandContext, { errors }: Report): void {
+  if (errors.size > 0) io.out.write("FAIL: too many errors\n");
+  for (const [text, count] of errors) io.out.write(`FAIL: ERROR(${text}) -> ${count}\n`);
 }

@@ -1,17 +1,6 @@
-import { bar, ERROR, exitSilently, startProgress, toBytes } from "@etcd-ts/cli";
-import { type CommandContext, type Connected, type CtlClient, command } from "../../context.ts";
-import {
-  cleanUp,
-  type Loads,
-  load,
-  loadFlags,
-  openClients,
-  printErrors,
-  Report,
-  randomKey,
-  refuseKeys,
-  work,
-} from "./load.ts";
+import { bar, ERROR, exitSilently, startProgress } from "@etcd-ts/cli";
+import { type CommandContext, command } from "../../context.ts";
+import { type Loads, LoadTest, loadFlags, printErrors } from "./load.ts";
 
 const perfLoads: Loads = {
   s: { limit: 150, clients: 50 },
@@ -20,9 +9,7 @@ const perfLoads: Loads = {
   xl: { limit: 15000, clients: 1000 },
 };
 const PERF_SECONDS = 60;
-const PERF_KEY_BYTES = 256;
-const PERF_VALUE_BYTES = 1024;
-
+const PUT_SIZES = { keyBytes: 256, valueBytes: 1024 };
 const PACE_MS = 5;
 
 export const checkPerf = () =>
@@ -31,30 +18,20 @@ export const checkPerf = () =>
     .examples("etcdctl check perf", "etcdctl check perf --load=l --auto-compact --auto-defrag")
     .flags(...loadFlags("/etcdctl-check-perf/"))
     .run(async (context) => {
-      const { flags, io } = context;
-      const { limit, clients } = load(context, perfLoads);
-      const prefix = flags.string("prefix");
-      await using pool = await openClients(context, clients);
-      const [{ client }] = pool.items as [Connected<CtlClient>];
-      await refuseKeys(client, prefix, "'");
-      const report = new Report(io.now());
+      const { io } = context;
+      await using test = new LoadTest(context, perfLoads);
+      const { limit, clients } = test.load;
+      await test.connect();
+      await test.requireNoKeys("'");
       const progress = await startProgress(io, bar(0, PERF_SECONDS));
-      try {
-        const pace = startPace(context, limit, clients, (left) =>
-          progress.update(`${bar(PERF_SECONDS - left, PERF_SECONDS)} ${left} s to go`),
-        );
-        const value = new Uint8Array(PERF_VALUE_BYTES);
-        const prefixBytes = toBytes(prefix);
-        await work(context, pool.items, clients, report, async () =>
-          (await pace.take()) ? { key: randomKey(prefixBytes, PERF_KEY_BYTES), value } : undefined,
-        );
-      } finally {
-        progress.stop();
-      }
+      const takePermit = startPace(context, limit, clients, (left) =>
+        progress.update(`${bar(PERF_SECONDS - left, PERF_SECONDS)} ${left} s to go`),
+      );
+      const report = await test.run(PUT_SIZES, takePermit).finally(() => progress.stop());
       const summary = report.summary(io.now());
-      await cleanUp(context, client, prefix);
-      const isFree = printErrors(context, report);
-      const isGood = judgePerf(summary, limit, (line) => io.out.write(`${line}\n`)) && isFree;
+      await test.cleanUp();
+      printErrors(context, report);
+      const isGood = judgePerf(summary, limit, (line) => io.out.write(`${line}\n`)) && report.errors.size === 0;
       io.out.write(isGood ? "PASS\n" : "FAIL\n");
       if (!isGood) throw exitSilently(ERROR, "the cluster did not pass");
     });
@@ -83,7 +60,7 @@ function startPace(
   perSecond: number,
   queueMax: number,
   onSecond: (left: number) => void,
-): { take(): Promise<boolean> } {
+): () => Promise<boolean> {
   const start = io.now();
   let given = 0;
   let ready = 0;
@@ -103,13 +80,11 @@ function startPace(
     clearInterval(timer);
     for (const next of waiting.splice(0)) next(false);
   }, PACE_MS);
-  return {
-    take() {
-      if (ready > 0) {
-        ready--;
-        return Promise.resolve(true);
-      }
-      return isOver ? Promise.resolve(false) : new Promise((resolve) => waiting.push(resolve));
-    },
+  return () => {
+    if (ready > 0) {
+      ready--;
+      return Promise.resolve(true);
+    }
+    return isOver ? Promise.resolve(false) : new Promise((resolve) => waiting.push(resolve));
   };
 }

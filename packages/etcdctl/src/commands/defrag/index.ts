@@ -3,7 +3,7 @@ import { Maintenance } from "@etcd-ts/client/wire";
 import { command } from "../../context.ts";
 import { errorText } from "../../errors.ts";
 import { runEtcdutl } from "../../etcdutl.ts";
-import { chosenEndpoints } from "../endpoint/chosen.ts";
+import { chosenEndpoints } from "../endpoint.ts";
 import { defragmentByPlan } from "./plan.ts";
 
 const PLAN_FLAGS = ["when", "pause", "move-leader", "dry-run"] as const;
@@ -11,13 +11,13 @@ const PLAN_FLAGS = ["when", "pause", "move-leader", "dry-run"] as const;
 export const defrag = () =>
   command("defrag")
     .summary("Defragment members and release disk space")
-    .description(
-      "A member of etcd 3.5 does not answer while it is defragmented. With\n" +
-        "--when, --pause, --move-leader or --dry-run, --cluster checks first that\n" +
-        "all members answer, takes the leader last, and continues only when a\n" +
-        "member has caught up with the others.\n" +
-        "A rule compares free, used or size with bytes (200MiB, 1GB) or with a\n" +
-        "percentage: of the size or, for size, of the quota.",
+    .descriptionLines(
+      "A member of etcd 3.5 does not answer while it is defragmented. With",
+      "--when, --pause, --move-leader or --dry-run, --cluster checks first that",
+      "all members answer, takes the leader last, and continues only when a",
+      "member has caught up with the others.",
+      "A rule compares free, used or size with bytes (200MiB, 1GB) or with a",
+      "percentage: of the size or, for size, of the quota.",
     )
     .examples(
       "etcdctl defrag",
@@ -31,9 +31,7 @@ export const defrag = () =>
       flag.string("when", "defragment only members that match this rule", { isExtra: true }),
       flag.duration("pause", "wait between two members", { isExtra: true }),
       flag.bool("move-leader", "transfer leadership before the leader is defragmented", { isExtra: true }),
-      flag.bool("dry-run", "only print the plan and the space that it frees", {
-        isExtra: true,
-      }),
+      flag.bool("dry-run", "only print the plan and the space that it frees", { isExtra: true }),
     )
     .run(async (context) => {
       const { flags, io } = context;

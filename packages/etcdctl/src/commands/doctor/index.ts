@@ -8,11 +8,11 @@ import { pageJson, pageText } from "./page.ts";
 export const doctor = () =>
   command("doctor")
     .summary("Find out why the cluster is slow or fails")
-    .description(
-      "Measures all members and names the member and the step that cause a problem:\n" +
-        "disk, network, apply, big requests, clocks, certificates, quota, alarms,\n" +
-        "elections. Changes nothing. Exits with 1 if it finds a problem. The JSON\n" +
-        "output contains no passwords, so it can be attached to a ticket.",
+    .descriptionLines(
+      "Measures all members and names the member and the step that cause a problem:",
+      "disk, network, apply, big requests, clocks, certificates, quota, alarms,",
+      "elections. Changes nothing. Exits with 1 if it finds a problem. The JSON",
+      "output contains no passwords, so it can be attached to a ticket.",
     )
     .examples("etcdctl doctor", "etcdctl doctor --interval 30s", "etcdctl doctor -w json >ticket.json")
     .extra()

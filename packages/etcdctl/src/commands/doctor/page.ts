@@ -1,7 +1,6 @@
 // Prints the result on one page of 80 columns, or as JSON for a ticket.
 import { alignColumns, type Colors, hexId, percent, wrap } from "@etcd-ts/cli";
-import type { Json } from "../../go/json.ts";
-import { isList } from "../../go/json.ts";
+import { type Json, mapLeaves } from "../../go/json.ts";
 import { measuredSteps } from "./checks/durations.ts";
 import { ROUND_TRIP } from "./checks/network.ts";
 import { medianReadMs } from "./checks/reads.ts";
@@ -49,7 +48,7 @@ function paragraph(alike: readonly Finding[], colors: Colors): string {
   return `\n${title}\n${texts.join("")}${wrapped(`(${source})`, "  ")}  ${colors.name(`$ ${next}`)}${where}\n`;
 }
 
-export function verdictOf({ members, unchecked }: Examination, problems: readonly Finding[]): string {
+function verdictOf({ members, unchecked }: Examination, problems: readonly Finding[]): string {
   if (problems.length > 0) {
     const places = problems.map(({ step, member }) => (member === undefined ? step : `${step} (${member})`));
     return `${problems.length} ${problems.length === 1 ? "problem" : "problems"}: ${[...new Set(places)].join(", ")}`;
@@ -88,7 +87,7 @@ const wrapped = (text: string, indent = ""): string =>
 export function pageJson(examination: Examination, findings: readonly Finding[]): Json {
   const { members, intervalMs, nowMs, certificates, unchecked } = examination;
   const problems = findings.filter(({ severity }) => severity === "problem");
-  return cleaned({
+  const page = {
     isHealthy: problems.length === 0,
     verdict: verdictOf(examination, problems),
     time: new Date(nowMs).toISOString(),
@@ -99,7 +98,8 @@ export function pageJson(examination: Examination, findings: readonly Finding[])
       return { title, member, validTo: new Date(validToMs).toISOString() };
     }),
     notChecked: unchecked,
-  });
+  };
+  return mapLeaves(page, (leaf) => (typeof leaf === "string" ? withoutSecrets(leaf) : leaf)) as Json;
 }
 
 function memberJson(member: MemberFigures): Json {
@@ -135,13 +135,3 @@ export const withoutSecrets = (text: string): string =>
     .replace(/(?<=:\/\/)[^\s/]*@/g, "")
     .replace(/[^\s/:@]+:[^\s/]*@/g, "")
     .replace(/(:\/\/[^\s?]*)\?[^\s]*/g, "$1");
-
-function cleaned(value: Json | undefined): Json {
-  if (typeof value === "string") return withoutSecrets(value);
-  if (value === null || value === undefined || typeof value !== "object" || value instanceof Uint8Array) {
-    return value ?? null;
-  }
-  if (isList(value)) return value.map(cleaned);
-  const present = Object.entries(value).filter(([, each]) => each !== undefined);
-  return Object.fromEntries(present.map(([name, each]) => [name, cleaned(each)]));
-}

@@ -37,7 +37,7 @@ export async function addMember(
 ): Promise<void> {
   const request = { peerUrls: checkedUrls(urls), isLearner };
   const response = await client.call(Cluster.methods.memberAdd, request, { timeoutMs });
-  printer.print("memberAdd", { ...response, name, peerUrls: urls });
+  printer.print("memberAdd", response);
   if (printer.format !== "simple") return;
   const cluster = response.members.flatMap((member) =>
     member.peerUrls.map((url) => `${member.id === response.member?.id ? name : member.name}=${url}`),

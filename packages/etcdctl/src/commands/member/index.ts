@@ -1,13 +1,69 @@
+import { badArgs, flag } from "@etcd-ts/cli";
+import { Cluster } from "@etcd-ts/client/wire";
+import { consistencyFlag, isSerializable } from "../../consistency.ts";
 import { command } from "../../context.ts";
 import { memberAdd } from "./add.ts";
-import { memberList } from "./list.ts";
-import { memberPromote } from "./promote.ts";
-import { memberRemove } from "./remove.ts";
+import { checkedUrls, memberId } from "./arguments.ts";
 import { memberReplace } from "./replace.ts";
-import { memberUpdate } from "./update.ts";
 
 export const member = () =>
   command("member", "<subcommand>")
     .summary("Manage cluster members")
     .examples("etcdctl member list -w table", "etcdctl member add four --peer-urls=http://10.0.0.4:2380")
     .subcommands(memberAdd(), memberRemove(), memberUpdate(), memberList(), memberPromote(), memberReplace());
+
+const memberRemove = () =>
+  command("remove", "<memberID>")
+    .summary("Remove a member")
+    .examples("etcdctl member remove c89feb932daef420")
+    .completes("member")
+    .run(async (context, args) => {
+      const id = memberId(args);
+      await using connected = await context.connect();
+      const { client, printer, timeoutMs } = connected;
+      const response = await client.call(Cluster.methods.memberRemove, { id }, { timeoutMs });
+      printer.print("memberRemove", { ...response, id });
+    });
+
+const memberUpdate = () =>
+  command("update", "<memberID> [options]")
+    .summary("Update a member's peer URLs")
+    .examples("etcdctl member update c89feb932daef420 --peer-urls=http://10.0.0.4:2380")
+    .completes("member")
+    .flags(flag.string("peer-urls", "new peer URLs, comma separated"))
+    .run(async (context, args) => {
+      const id = memberId(args);
+      const urls = context.flags.string("peer-urls");
+      if (urls === "") throw badArgs("member peer urls not provided");
+      await using connected = await context.connect();
+      const { client, printer, timeoutMs } = connected;
+      const request = { id, peerUrls: checkedUrls(urls) };
+      const response = await client.call(Cluster.methods.memberUpdate, request, { timeoutMs });
+      printer.print("memberUpdate", { ...response, id });
+    });
+
+const memberList = () =>
+  command("list")
+    .summary("List all members")
+    .description("Columns of the simple format: ID, status, name, peer URLs, client URLs, is learner.")
+    .examples("etcdctl member list", "etcdctl member list -w table")
+    .flags(consistencyFlag({ isExtra: true }))
+    .run(async (context) => {
+      const linearizable = !isSerializable(context.flags);
+      await using connected = await context.connect();
+      const { client, printer, timeoutMs } = connected;
+      printer.print("memberList", await client.call(Cluster.methods.memberList, { linearizable }, { timeoutMs }));
+    });
+
+const memberPromote = () =>
+  command("promote", "<memberID>")
+    .summary("Promote a learner to a voting member")
+    .examples("etcdctl member promote c89feb932daef420")
+    .completes("member")
+    .run(async (context, args) => {
+      const id = memberId(args);
+      await using connected = await context.connect();
+      const { client, printer, timeoutMs } = connected;
+      const response = await client.call(Cluster.methods.memberPromote, { id }, { timeoutMs });
+      printer.print("memberPromote", { ...response, id });
+    });

@@ -14,12 +14,10 @@ const PROBE_TIMEOUT_MS = 2_000;
 export const memberReplace = () =>
   command("replace", "<memberID> [options]")
     .summary("Replace a member that is lost")
-    .description(
-      [
-        "Removes the member and adds a new one, by default with the same name and",
-        "peer URLs. Refuses if the other members would have no quorum. Start",
-        "the new member with the printed settings and an empty data directory.",
-      ].join("\n"),
+    .descriptionLines(
+      "Removes the member and adds a new one, by default with the same name and",
+      "peer URLs. Refuses if the other members would have no quorum. Start",
+      "the new member with the printed settings and an empty data directory.",
     )
     .examples(
       "etcdctl member list",
@@ -59,14 +57,7 @@ export const memberReplace = () =>
       const left = old.isLearner ? voters : voters - 1;
       if (others.length < quorumOf(left) || left === 0) {
         const silent = found.filter(({ member, endpoint }) => member !== old && endpoint === undefined);
-        throw new ExitError(
-          ERROR,
-          refusal(
-            left,
-            others.length,
-            silent.map(({ member }) => member),
-          ),
-        );
+        throw new ExitError(ERROR, refusal(left, others.length, silent));
       }
       // A new voter raises the quorum before it has started. If the others cannot reach that quorum, add a learner.
       const isLearner = old.isLearner || others.length < quorumOf(left + 1);
@@ -109,9 +100,9 @@ const titleOf = (member: Member | undefined): string => `${member?.name || "the 
 const votersText = (voters: number, answering: number): string =>
   `${answering} of ${voters} voters answer, ${quorumOf(voters)} are needed`;
 
-function refusal(left: number, answering: number, silent: readonly Member[]): string {
+function refusal(left: number, answering: number, silent: readonly Answer[]): string {
   if (left === 0) return "it is the only voter: add another member first";
-  const where = silent.map((member) => `${titleOf(member)} at ${member.clientUrls.join(",") || "no client URL"}`);
+  const where = silent.map(({ member }) => `${titleOf(member)} at ${member.clientUrls.join(",") || "no client URL"}`);
   return `this would stop the cluster: without it, ${votersText(left, answering)}; no answer from ${where.join(", ")}`;
 }
 

@@ -27,11 +27,11 @@ const PAGE_TIMEOUT_MS = 60_000;
 export const space = () =>
   asLeaf(command("space", "[options] [prefix]"))
     .summary("Show which prefixes take up the database")
-    .description(
-      "BYTES counts keys and their present values. The rest of the space in use\n" +
-        "is history, which `etcdctl compaction` frees, and unused parts of pages.\n" +
-        "Reads all keys, page by page, from a follower if --endpoints names one.\n" +
-        "With --since, `new` marks prefixes that the earlier output does not list.",
+    .descriptionLines(
+      "BYTES counts keys and their present values. The rest of the space in use",
+      "is history, which `etcdctl compaction` frees, and unused parts of pages.",
+      "Reads all keys, page by page, from a follower if --endpoints names one.",
+      "With --since, `new` marks prefixes that the earlier output does not list.",
     )
     .examples(
       "etcdctl space",

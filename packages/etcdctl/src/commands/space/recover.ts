@@ -11,17 +11,15 @@ const COMPACTED = "etcdserver: mvcc: required revision has been compacted";
 export const spaceRecover = () =>
   command("recover")
     .summary("Free space and disarm the NOSPACE alarm")
-    .description(
-      "Compacts the history up to the latest revision, defragments all members,\n" +
-        "the leader last, and disarms the alarm if enough space is free. Present\n" +
-        "keys and values are not changed. All members must answer.",
+    .descriptionLines(
+      "Compacts the history up to the latest revision, defragments all members,",
+      "the leader last, and disarms the alarm if enough space is free. Present",
+      "keys and values are not changed. All members must answer.",
     )
     .examples("etcdctl space recover --dry-run", "etcdctl space recover")
     .flags(
       flag.bool("dry-run", "only print what would be done"),
-      flag.uint("below", "disarm below this percentage of the quota", {
-        default: "80",
-      }),
+      flag.uint("below", "disarm below this percentage of the quota", { default: "80" }),
       flag.bool("yes", "do not ask on a terminal"),
     )
     .run(async (context, args) => {
@@ -44,22 +42,14 @@ export const spaceRecover = () =>
       const share = flags.number("below");
       // Without the metric, the size that has raised the alarm is the best estimate.
       const largest = Math.max(...members.map(({ status }) => status.dbSize));
-      const quotas = new Map<string, number>();
+      const plan: { endpoint: string; isLeader: boolean; dbSize: number; dbSizeInUse: number; quota: number }[] = [];
       for (const { endpoint, status, isLeader } of members) {
+        const { dbSize, dbSizeInUse } = status;
         const quota = (await quotaBytes(connected, endpoint)) ?? largest;
-        quotas.set(endpoint, quota);
-        const sizes = `${humanBytes(status.dbSize)} of ${humanBytes(quota)}, ${humanBytes(status.dbSizeInUse)} in use`;
+        plan.push({ endpoint, isLeader, dbSize, dbSizeInUse, quota });
+        const sizes = `${humanBytes(dbSize)} of ${humanBytes(quota)}, ${humanBytes(dbSizeInUse)} in use`;
         say(`${endpoint}: ${sizes}${isLeader ? ", leader" : ""}`);
       }
-      const plan = members.map(({ endpoint, status, isLeader }) => {
-        return {
-          endpoint,
-          isLeader,
-          dbSize: status.dbSize,
-          dbSizeInUse: status.dbSizeInUse,
-          quota: quotas.get(endpoint),
-        };
-      });
       say(`1. Compact up to revision ${revision}: earlier values can no longer be read or brought back.`);
       say("2. Defragment the members in this order.");
       say(`3. Disarm the alarm if each database then takes less than ${share}% of its quota.`);
@@ -73,13 +63,12 @@ export const spaceRecover = () =>
       await compact(connected, revision);
       say(`compacted up to revision ${revision}`);
       const defragmented = await defragmentInTurn(context, connected, { chosen: members, members, say });
-      const full = defragmented.find(
-        ({ endpoint, afterBytes }) => afterBytes * 100 >= share * (quotas.get(endpoint) ?? 0),
-      );
-      if (full) {
+      for (const { endpoint, afterBytes } of defragmented) {
+        const quota = plan.find((member) => member.endpoint === endpoint)?.quota ?? 0;
+        if (afterBytes * 100 < share * quota) continue;
         throw new ExitError(
           ERROR,
-          `${full.endpoint} still takes ${humanBytes(full.afterBytes)} of ${humanBytes(quotas.get(full.endpoint) ?? 0)}: the alarm ` +
+          `${endpoint} still takes ${humanBytes(afterBytes)} of ${humanBytes(quota)}: the alarm ` +
             "remains. Delete keys (`etcdctl space` shows where they are) or raise --quota-backend-bytes, and run this again",
         );
       }

@@ -8,7 +8,7 @@ import { reportLines, type View } from "./layout.ts";
 import { showLive } from "./live.ts";
 import { Poller } from "./poller.ts";
 import type { Order } from "./prefixes.ts";
-import { Refresher, type State, viewOf } from "./refresher.ts";
+import { refresher, type State, viewOf } from "./refresher.ts";
 import { WriteSampler } from "./writes.ts";
 
 const INTERVAL_MS_MIN = 500;
@@ -17,17 +17,15 @@ const STATUS_TIMEOUT_MS = 1_000;
 export const top = () =>
   command("top", "[options] [prefix]")
     .summary("Show what a cluster is doing, live")
-    .description(
-      [
-        "Shows requests by method, writes by prefix, and for each member the lag",
-        "behind the log, the time of a read, database size, watchers, and 99th",
-        "percentiles of the last minute: fsync of the WAL, commit of the database,",
-        "round trip to other members. ~ marks values since the member's start.",
-        "Keys: q quits; w, b and n sort by writes, bytes and name.",
-        "Writes are counted by a watch of all keys or of a prefix, which also",
-        "sends the values: about 1 MB for each refresh at most. --writes=false",
-        "avoids that. Without a terminal, prints one report.",
-      ].join("\n"),
+    .descriptionLines(
+      "Shows requests by method, writes by prefix, and for each member the lag",
+      "behind the log, the time of a read, database size, watchers, and 99th",
+      "percentiles of the last minute: fsync of the WAL, commit of the database,",
+      "round trip to other members. ~ marks values since the member's start.",
+      "Keys: q quits; w, b and n sort by writes, bytes and name.",
+      "Writes are counted by a watch of all keys or of a prefix, which also",
+      "sends the values: about 1 MB for each refresh at most. --writes=false",
+      "avoids that. Without a terminal, prints one report.",
     )
     .examples("etcdctl top", "etcdctl top /registry/ --depth=2", "etcdctl top --once --interval=10s -w json")
     .completes("key")
@@ -52,14 +50,14 @@ export const top = () =>
       connected.client.setEndpoints(targets.flatMap(({ endpoint }) => endpoint ?? []));
       const root = toBytes(prefix);
       using sampler = flags.bool("writes") ? new WriteSampler(connected.client, prefixRange(root)) : undefined;
-      const refresher = new Refresher(io, new Poller(io, connected, targets), sampler);
+      const refresh = refresher(io, new Poller(io, connected, targets), sampler);
       const viewBy = (state: State, order: Order): View => viewOf(state, { flags, root, order });
       if (printer.format === "simple" && io.out.isTerminal && io.env["TERM"] !== "dumb" && !flags.bool("once")) {
-        return await showLive(context, refresher, { intervalMs, viewOf: viewBy });
+        return await showLive(context, { intervalMs, refresh, viewOf: viewBy });
       }
-      await refresher.next();
+      await refresh();
       await delay(intervalMs);
-      const last = viewBy(await refresher.next(), "writes");
+      const last = viewBy(await refresh(), "writes");
       const text = reportLines(last).map((line) => `${line.text}\n`);
       printer.print("report", { text: text.join(""), json: reportJson(last) });
     });

@@ -5,7 +5,7 @@ import { aborted } from "../../aborted.ts";
 import type { CommandContext } from "../../context.ts";
 import { type Line, screenLines, type View } from "./layout.ts";
 import type { Order } from "./prefixes.ts";
-import type { Refresher, State } from "./refresher.ts";
+import type { State } from "./refresher.ts";
 
 const orders: Readonly<Record<string, Order>> = { w: "writes", b: "bytes", n: "name" };
 const CTRL_C = "\x03";
@@ -13,14 +13,14 @@ const QUIT_KEYS: readonly string[] = ["q", CTRL_C];
 
 export interface LiveOptions {
   readonly intervalMs: number;
+  readonly refresh: () => Promise<State>;
   readonly viewOf: (state: State, order: Order) => View;
 }
 
 /** Redraws the screen after each refresh, each key and each change of its size. */
 export async function showLive(
   { flags, io }: CommandContext,
-  refresher: Refresher,
-  { intervalMs, viewOf }: LiveOptions,
+  { intervalMs, refresh, viewOf }: LiveOptions,
 ): Promise<void> {
   const colors = await openColors(wantsColors(flags.string("color"), true, io.env));
   const stop = new AbortController();
@@ -38,15 +38,15 @@ export async function showLive(
     draw();
   });
   draw();
-  const refresh = async (): Promise<void> => {
+  const keepRefreshing = async (): Promise<void> => {
     for (;;) {
       const nextMs = io.now() + intervalMs;
-      state = await refresher.next();
+      state = await refresh();
       draw();
       await delay(Math.max(0, nextMs - io.now()));
     }
   };
-  await Promise.race([refresh(), aborted(stop.signal)]);
+  await Promise.race([keepRefreshing(), aborted(stop.signal)]);
 }
 
 function colored({ text, tone }: Line, colors: Colors): string {

@@ -16,25 +16,16 @@ export interface State {
   readonly seconds: number | undefined;
 }
 
-export class Refresher {
-  readonly #io: Io;
-  readonly #poller: Poller;
-  readonly #sampler: WriteSampler | undefined;
-  #lastMs: number | undefined;
-
-  constructor(io: Io, poller: Poller, sampler: WriteSampler | undefined) {
-    this.#io = io;
-    this.#poller = poller;
-    this.#sampler = sampler;
-  }
-
-  async next(): Promise<State> {
-    const report = reportOf(await this.#poller.poll());
-    const nowMs = this.#io.now();
-    const seconds = this.#lastMs === undefined ? undefined : (nowMs - this.#lastMs) / 1000;
-    this.#lastMs = nowMs;
-    return { report, leases: this.#poller.leases, sample: this.#sampler?.take(report.revision), seconds };
-  }
+/** Returns a function that polls the members and takes a sample of the writes. */
+export function refresher(io: Io, poller: Poller, sampler: WriteSampler | undefined): () => Promise<State> {
+  let lastMs: number | undefined;
+  return async () => {
+    const report = reportOf(await poller.poll());
+    const nowMs = io.now();
+    const seconds = lastMs === undefined ? undefined : (nowMs - lastMs) / 1000;
+    lastMs = nowMs;
+    return { report, leases: poller.leases, sample: sampler?.take(report.revision), seconds };
+  };
 }
 
 export function viewOf({ report, leases, sample, seconds }: State, options: Omit<PrefixRatesOptions, "seconds">): View {

@@ -25,7 +25,7 @@ export const checkReads = ({ members }: Examination): readonly Finding[] =>
   });
 
 /** Returns 0 if there are no values. */
-export const medianOf = (values: readonly number[]): number =>
+const medianOf = (values: readonly number[]): number =>
   values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)] ?? 0;
 
 export const medianReadMs = (calls: readonly CallTimes[]): number => medianOf(calls.map(({ readMs }) => readMs));

@@ -1,10 +1,16 @@
 import { badArgs } from "@etcd-ts/cli";
 import type { AlarmMember } from "@etcd-ts/client/wire";
-import { disarm, listAlarms } from "../../alarms.ts";
-import { command } from "../../context.ts";
+import { disarm, listAlarms } from "../alarms.ts";
+import { command } from "../context.ts";
+
+export const alarm = () =>
+  command("alarm", "<subcommand>")
+    .summary("Manage alarms")
+    .examples("etcdctl alarm list", "etcdctl alarm disarm")
+    .subcommands(alarmDisarm(), alarmList());
 
 /** Disarms the active alarms one by one and prints them. */
-export const alarmDisarm = () =>
+const alarmDisarm = () =>
   command("disarm")
     .summary("Disarm all alarms")
     .examples("etcdctl alarm disarm")
@@ -15,4 +21,14 @@ export const alarmDisarm = () =>
       const alarms: AlarmMember[] = [];
       for (const alarm of raised) alarms.push(...(await disarm(connected, alarm)).alarms);
       connected.printer.print("alarm", { header: undefined, alarms });
+    });
+
+const alarmList = () =>
+  command("list")
+    .summary("List all alarms")
+    .examples("etcdctl alarm list")
+    .run(async (context, args) => {
+      if (args.length > 0) throw badArgs("alarm list command accepts no arguments");
+      await using connected = await context.connect();
+      connected.printer.print("alarm", await listAlarms(connected));
     });

@@ -1,0 +1,127 @@
+import { ERROR, ExitError, flag, formatDuration } from "@etcd-ts/cli";
+import { Cluster, Maintenance } from "@etcd-ts/client/wire";
+import { listAlarms } from "../alarms.ts";
+import { type CommandContext, command } from "../context.ts";
+import { errorText, exitWith } from "../errors.ts";
+import { confirmRead } from "../members.ts";
+import type { EndpointHash, EndpointHealth, EndpointStatus } from "../print/answers.ts";
+
+export const endpoint = () =>
+  command("endpoint", "<subcommand>")
+    .summary("Query endpoints")
+    .examples("etcdctl endpoint health --cluster", "etcdctl endpoint status -w table")
+    .flags(flag.bool("cluster", "use the client URLs of all members"))
+    .subcommands(endpointHealth(), endpointStatus(), endpointHashKv());
+
+const alarmTexts: readonly string[] = ["UNKNOWN", "NOSPACE ", "CORRUPT "];
+
+/** Checks all endpoints concurrently and lists them in the order of their responses. */
+const endpointHealth = () =>
+  command("health")
+    .summary("Check endpoint health and latency")
+    .examples("etcdctl endpoint health", "etcdctl endpoint health --cluster -w table")
+    .run(async (context) => {
+      context.prepare();
+      const printer = await context.printer();
+      const endpoints = await chosenEndpoints(context);
+      const list: Health[] = [];
+      await Promise.all(endpoints.map(async (endpoint) => list.push(await healthOf(context, endpoint))));
+      printer.print("endpointHealth", list);
+      const failed = list.find(({ error }) => error !== "");
+      if (failed) throw new ExitError(ERROR, "unhealthy cluster", { cause: failed.cause });
+    });
+
+interface Health extends EndpointHealth {
+  readonly cause?: unknown;
+}
+
+async function healthOf(context: CommandContext, endpoint: string): Promise<Health> {
+  let took = "";
+  const sick = (error: string, cause?: unknown): Health => ({ endpoint, health: false, took, error, cause });
+  try {
+    await using connected = await context.connect({ endpoints: [endpoint], logger: "client" });
+    const { client, timeoutMs } = connected;
+    const start = context.io.now();
+    try {
+      await confirmRead(client, { timeoutMs });
+    } finally {
+      took = formatDuration(BigInt(Math.round((context.io.now() - start) * 1e6)));
+    }
+    try {
+      const { alarms } = await listAlarms({ client, timeoutMs: timeoutMs - (context.io.now() - start) });
+      if (alarms.length === 0) return { endpoint, health: true, took, error: "" };
+      return sick(`Active Alarm(s): ${alarms.map(({ alarm }) => alarmTexts[alarm] ?? "UNKNOWN").join("")}`);
+    } catch {
+      return sick("Unable to fetch the alarm list");
+    }
+  } catch (error) {
+    if (error instanceof ExitError && error.exitCode !== 2) throw error;
+    return sick(errorText(error), error);
+  }
+}
+
+const endpointStatus = () =>
+  command("status")
+    .summary("Print version, size, leader and indexes of endpoints")
+    .description(
+      "Columns of the simple format: endpoint, member ID, version, database size, is leader, is learner, raft term,\nraft index, raft applied index, errors.\nThe table has more columns for members since 3.6.",
+    )
+    .examples("etcdctl endpoint status --cluster -w table")
+    .run(async (context) => {
+      const endpoints = await chosenEndpoints(context);
+      await using connected = await context.connect({ endpoints });
+      const { client, printer, timeoutMs } = connected;
+      const list: EndpointStatus[] = [];
+      let cause: unknown;
+      for (const endpoint of endpoints) {
+        try {
+          const status = await client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint: endpoint.trim() });
+          list.push({ endpoint, status });
+        } catch (error) {
+          cause = error;
+          context.io.err.write(`Failed to get the status of endpoint ${endpoint} (${errorText(error)})\n`);
+        }
+      }
+      printer.print("endpointStatus", list);
+      if (list.length < endpoints.length) {
+        throw new ExitError(ERROR, "an endpoint did not return its status", { cause, isReported: true });
+      }
+    });
+
+const endpointHashKv = () =>
+  command("hashkv")
+    .summary("Print the hash of the key history of endpoints")
+    .examples("etcdctl endpoint hashkv --cluster")
+    .flags(flag.int64("rev", "hash up to this revision (default: latest)"))
+    .run(async (context) => {
+      const endpoints = await chosenEndpoints(context);
+      await using connected = await context.connect({ endpoints });
+      const { client, printer, timeoutMs } = connected;
+      const request = { revision: context.flags.number("rev") };
+      const list: EndpointHash[] = [];
+      let failure: { error: unknown } | undefined;
+      for (const endpoint of endpoints) {
+        try {
+          const options = { timeoutMs, endpoint: endpoint.trim() };
+          list.push({ endpoint, hash: await client.call(Maintenance.methods.hashKv, request, options) });
+        } catch (error) {
+          failure = { error };
+          context.io.err.write(`Failed to get the hash of endpoint ${endpoint} (${errorText(error)})\n`);
+        }
+      }
+      printer.print("endpointHash", list);
+      if (failure) throw exitWith(ERROR, failure.error);
+    });
+
+/** The endpoints given by flags or, with --cluster, the client URLs of all members, ordered by member ID. */
+export async function chosenEndpoints(context: CommandContext): Promise<readonly string[]> {
+  if (!context.flags.bool("cluster")) return context.endpoints();
+  await using connected = await context.connect();
+  const { client, timeoutMs } = connected;
+  try {
+    const { members } = await client.call(Cluster.methods.memberList, { linearizable: true }, { timeoutMs });
+    return members.flatMap(({ clientUrls }) => clientUrls);
+  } catch (error) {
+    throw exitWith(ERROR, error, (reason) => `failed to fetch endpoints from etcd cluster member list: ${reason}`);
+  }
+}

@@ -1,0 +1,124 @@
+import { badArgs, type Flag, type Flags, flag, fromBytes, onlyArgument, toBytes } from "@etcd-ts/cli";
+import { prefixRangeEnd } from "@etcd-ts/client";
+import { Auth } from "@etcd-ts/client/wire";
+import { command } from "../context.ts";
+import { changeAuth } from "./auth.ts";
+
+export const role = () =>
+  command("role", "<subcommand>")
+    .summary("Manage roles")
+    .examples("etcdctl role add reader", "etcdctl role grant-permission reader read --prefix /config/")
+    .subcommands(roleAdd(), roleGet(), roleList(), roleDelete(), roleGrantPermission(), roleRevokePermission());
+
+const roleAdd = () =>
+  command("add", "<role name>")
+    .summary("Add a role")
+    .examples("etcdctl role add reader")
+    .run(async (context, args) => {
+      const role = onlyArgument(args, "role add command requires role name as its argument");
+      await changeAuth(context, Auth.methods.roleAdd, { name: role }, `Role ${role} created`);
+    });
+
+const roleGet = () =>
+  command("get", "<role name>")
+    .summary("Print the permissions of a role")
+    .examples("etcdctl role get reader")
+    .completes("role")
+    .run(async (context, args) => {
+      const role = onlyArgument(args, "role get command requires role name as its argument");
+      await using connected = await context.connect();
+      const { client, printer } = connected;
+      printer.print("roleGet", { ...(await client.call(Auth.methods.roleGet, { role })), role });
+    });
+
+const roleList = () =>
+  command("list")
+    .summary("List all roles")
+    .examples("etcdctl role list")
+    .run(async (context, args) => {
+      if (args.length > 0) throw badArgs("role list command requires no arguments");
+      await using connected = await context.connect();
+      const { client, printer } = connected;
+      printer.print("roleList", await client.call(Auth.methods.roleList, {}));
+    });
+
+const roleDelete = () =>
+  command("delete", "<role name>")
+    .summary("Delete a role")
+    .examples("etcdctl role delete reader")
+    .completes("role")
+    .run(async (context, args) => {
+      const role = onlyArgument(args, "role delete command requires role name as its argument");
+      await changeAuth(context, Auth.methods.roleDelete, { role }, `Role ${role} deleted`);
+    });
+
+const permissionTypes: Readonly<Record<string, number>> = { READ: 0, WRITE: 1, READWRITE: 2 };
+
+const roleGrantPermission = () =>
+  command("grant-permission", "[options] <role name> <permission type> <key> [endkey]")
+    .summary("Grant a permission on keys to a role")
+    .examples(
+      "etcdctl role grant-permission reader read --prefix /config/",
+      "etcdctl role grant-permission owner readwrite a c",
+    )
+    .completes("role", "permission", "key", "key")
+    .flags(...rangeFlags())
+    .run(async (context, args) => {
+      const [role, type, ...range] = args;
+      if (role === undefined || type === undefined || range.length === 0) {
+        throw badArgs("role grant command requires role name, permission type, and key [endkey] as its argument");
+      }
+      const permType = permissionTypes[type.toUpperCase()];
+      if (permType === undefined) throw badArgs(`invalid permission type: ${type}`);
+      const { key, rangeEnd } = permissionRange(context.flags, range);
+      const perm = { permType, key: toBytes(key), rangeEnd: toBytes(rangeEnd) };
+      await changeAuth(context, Auth.methods.roleGrantPermission, { name: role, perm }, `Role ${role} updated`);
+    });
+
+const roleRevokePermission = () =>
+  command("revoke-permission", "<role name> <key> [endkey]")
+    .summary("Revoke a permission on keys from a role")
+    .examples("etcdctl role revoke-permission reader --prefix /config/")
+    .completes("role", "key", "key")
+    .flags(...rangeFlags())
+    .run(async (context, args) => {
+      const [role, ...range] = args;
+      const [given] = range;
+      if (role === undefined || given === undefined) {
+        throw badArgs("role revoke-permission command requires role name and key [endkey] as its argument");
+      }
+      const { key, rangeEnd } = permissionRange(context.flags, range);
+      const request = { role, key: toBytes(key), rangeEnd: toBytes(rangeEnd) };
+      const end = rangeEnd === "\0" ? "<open ended>" : `${rangeEnd})`;
+      const subject = rangeEnd === "" ? `key ${given}` : `range [${given}, ${end}`;
+      const message = `Permission of ${subject} is revoked from role ${role}`;
+      await changeAuth(context, Auth.methods.roleRevokePermission, request, message);
+    });
+
+/** Flags that extend a permission from one key to a range. */
+const rangeFlags = (): Flag[] => [
+  flag.bool("prefix", "select all keys that start with KEY"),
+  flag.bool("from-key", "select KEY and all keys after it, in byte order"),
+];
+
+/**
+ * Returns the range of a permission. An empty key means the smallest key or, with a range flag, all keys.
+ * @throws ExitError 128
+ */
+function permissionRange(flags: Flags, args: readonly string[]): { key: string; rangeEnd: string } {
+  const [key = "", end] = args;
+  const prefix = flags.bool("prefix");
+  const fromKey = flags.bool("from-key");
+  if (key === "") {
+    if (prefix && fromKey) throw badArgs("--from-key and --prefix flags are mutually exclusive");
+    return { key: "\0", rangeEnd: prefix || fromKey ? "\0" : "" };
+  }
+  if (end !== undefined) {
+    if (prefix) throw badArgs("unexpected endkey argument with --prefix flag");
+    if (fromKey) throw badArgs("unexpected endkey argument with --from-key flag");
+    return { key, rangeEnd: end };
+  }
+  if (prefix && fromKey) throw badArgs("--from-key and --prefix flags are mutually exclusive");
+  if (prefix) return { key, rangeEnd: fromBytes(prefixRangeEnd(toBytes(key))) };
+  return { key, rangeEnd: fromKey ? "\0" : "" };
+}

@@ -1,0 +1,135 @@
+import { badArgs, type Flag, flag, type Io, onlyArgument } from "@etcd-ts/cli";
+import { Auth } from "@etcd-ts/client/wire";
+import { type CommandContext, command } from "../context.ts";
+import { askPassword } from "../settings.ts";
+import { changeAuth } from "./auth.ts";
+
+export const user = () =>
+  command("user", "<subcommand>")
+    .summary("Manage users")
+    .examples("etcdctl user add alice", "etcdctl user grant-role alice reader")
+    .subcommands(userAdd(), userGet(), userList(), userDelete(), userPasswd(), userGrantRole(), userRevokeRole());
+
+const userAdd = () =>
+  command("add", "<user name or user:password> [options]")
+    .summary("Add a user")
+    .examples("etcdctl user add alice", "etcdctl user add alice --no-password")
+    .flags(
+      interactiveFlag(),
+      flag.string("new-user-password", "password of the new user; visible in the process list"),
+      flag.bool("no-password", "the user has no password and authenticates by client certificate"),
+    )
+    .run(async (context, args) => {
+      const given = onlyArgument(args, "user add command requires user name as its argument");
+      const { name, password, noPassword } = await newUser(context, given);
+      const request = { name, password, options: { noPassword } };
+      await changeAuth(context, Auth.methods.userAdd, request, `User ${name} created`);
+    });
+
+async function newUser(
+  { flags, io }: CommandContext,
+  given: string,
+): Promise<{ name: string; password: string; noPassword: boolean }> {
+  if (flags.bool("no-password")) return { name: given, password: "", noPassword: true };
+  const fromFlag = flags.string("new-user-password");
+  if (fromFlag !== "") return { name: given, password: fromFlag, noPassword: false };
+  const colon = given.indexOf(":");
+  if (colon === 0) throw badArgs("empty user name is not allowed");
+  if (colon > 0) return { name: given.slice(0, colon), password: given.slice(colon + 1), noPassword: false };
+  return { name: given, password: await newPassword(io, flags.bool("interactive"), given), noPassword: false };
+}
+
+const userGet = () =>
+  command("get", "<user name> [options]")
+    .summary("Print the roles of a user")
+    .examples("etcdctl user get alice --detail")
+    .completes("user")
+    .flags(flag.bool("detail", "also print the permissions of the roles"))
+    .run(async (context, args) => {
+      const name = onlyArgument(args, "user get command requires user name as its argument");
+      await using connected = await context.connect();
+      const { client, printer } = connected;
+      const response = await client.call(Auth.methods.userGet, { name });
+      if (!context.flags.bool("detail")) {
+        printer.print("userGet", { ...response, user: name });
+        return;
+      }
+      context.io.out.write(`User: ${name}\n`);
+      for (const role of response.roles) {
+        context.io.out.write("\n");
+        printer.print("roleGet", { ...(await client.call(Auth.methods.roleGet, { role })), role });
+      }
+    });
+
+const userList = () =>
+  command("list")
+    .summary("List all users")
+    .examples("etcdctl user list")
+    .run(async (context, args) => {
+      if (args.length > 0) throw badArgs("user list command requires no arguments");
+      await using connected = await context.connect();
+      const { client, printer } = connected;
+      printer.print("userList", await client.call(Auth.methods.userList, {}));
+    });
+
+const userDelete = () =>
+  command("delete", "<user name>")
+    .summary("Delete a user")
+    .examples("etcdctl user delete alice")
+    .completes("user")
+    .run(async (context, args) => {
+      const name = onlyArgument(args, "user delete command requires user name as its argument");
+      await changeAuth(context, Auth.methods.userDelete, { name }, `User ${name} deleted`);
+    });
+
+const userPasswd = () =>
+  command("passwd", "<user name> [options]")
+    .summary("Change a user's password")
+    .examples("etcdctl user passwd alice")
+    .completes("user")
+    .flags(interactiveFlag())
+    .run(async (context, args) => {
+      const name = onlyArgument(args, "user passwd command requires user name as its argument");
+      const password = await newPassword(context.io, context.flags.bool("interactive"), name);
+      await changeAuth(context, Auth.methods.userChangePassword, { name, password }, "Password updated");
+    });
+
+const userGrantRole = () =>
+  command("grant-role", "<user name> <role name>")
+    .summary("Grant a role to a user")
+    .examples("etcdctl user grant-role alice reader")
+    .completes("user", "role")
+    .run(async (context, args) => {
+      const [user, role] = args;
+      if (user === undefined || role === undefined || args.length > 2) {
+        throw badArgs("user grant command requires user name and role name as its argument");
+      }
+      await changeAuth(context, Auth.methods.userGrantRole, { user, role }, `Role ${role} is granted to user ${user}`);
+    });
+
+const userRevokeRole = () =>
+  command("revoke-role", "<user name> <role name>")
+    .summary("Revoke a role from a user")
+    .examples("etcdctl user revoke-role alice reader")
+    .completes("user", "role")
+    .run(async (context, args) => {
+      const [user, role] = args;
+      if (user === undefined || role === undefined || args.length > 2) {
+        throw badArgs("user revoke-role requires user name and role name as its argument");
+      }
+      const message = `Role ${role} is revoked from user ${user}`;
+      await changeAuth(context, Auth.methods.userRevokeRole, { name: user, role }, message);
+    });
+
+const interactiveFlag = (): Flag =>
+  flag.bool("interactive", "prompt for the password instead of reading it from standard input", { default: "true" });
+
+/** Prompts for a new password twice, or reads the first word of standard input, which may be empty. */
+async function newPassword(io: Io, isInteractive: boolean, user: string): Promise<string> {
+  if (!isInteractive) return /^[ \t]*([^ \t]*)/.exec(await io.input.readLine(false))?.[1] ?? "";
+  const password = await askPassword(io, `Password of ${user}: `);
+  if (password === "") throw badArgs("empty password");
+  const again = await askPassword(io, `Type password of ${user} again for confirmation: `);
+  if (again !== password) throw badArgs("given passwords are different");
+  return password;
+}
