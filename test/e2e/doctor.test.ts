@@ -57,7 +57,7 @@ it.concurrent("doctor names the member with a slow disk, both ends of a slow lin
     const findings = await doctor(m2.endpoint);
     return findings.some(
       ({ step, severity, member, text }) =>
-        step === "network" && severity === "problem" && member === "m1" && text.startsWith("to m3 and back"),
+        step === "network" && severity === "problem" && member === "m1" && text.startsWith("round trip to m3"),
     );
   });
   cluster.network.heal();

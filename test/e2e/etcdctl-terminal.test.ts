@@ -118,7 +118,7 @@ test.skipIf(!hasScript)("watch says why it waits if no endpoint is usable", asyn
   const screen = new Terminal([etcdctl, `--endpoints=127.0.0.1:${port}`, "watch", "k"], { TERM: "dumb" });
   await screen.answer(`  127.0.0.1:${port}: tcp: connection refused\n`, "\x03");
   expect(await screen.end()).not.toBe(0);
-  expect(screen.shown).toMatch(/^Waiting, as no endpoint is usable:\n/);
+  expect(screen.shown).toMatch(/^Waiting for a usable endpoint:\n/);
 });
 
 test.skipIf(!hasScript)("http:// for a server that requires TLS is reported as such", async () => {

@@ -20,7 +20,7 @@ const outputs: Readonly<Record<string, readonly string[]>> = {
     "on 1 of 1 members",
   ],
   "live-view.md": [
-    "1 of 1 members answer, a leads, revision ",
+    "1 of 1 members answer, leader a, revision ",
     "  (all keys)\n",
     "  /jobs/\n",
     '"writes":[{"prefix":"","writesPerSecond":',

@@ -17,7 +17,7 @@ interface PrefixNode {
   readonly prefix: Uint8Array;
   readonly sums: number[];
   /** Largest weight of a longer prefix that starts with this one. */
-  heaviest: number;
+  childWeightMax: number;
 }
 
 export interface PrefixOptions {
@@ -86,9 +86,9 @@ export class PrefixSums {
     const closed = this.#path.pop() as PrefixNode;
     const parent = this.#path.at(-1) as PrefixNode;
     addTo(parent.sums, closed.sums);
-    parent.heaviest = Math.max(parent.heaviest, weight(closed));
+    parent.childWeightMax = Math.max(parent.childWeightMax, weight(closed));
     // Omit this prefix if a longer one has the same keys.
-    if (closed.heaviest < weight(closed)) this.#kept.push(closed);
+    if (closed.childWeightMax < weight(closed)) this.#kept.push(closed);
     if (this.#kept.length > 2 * this.#options.top + 100) this.#prune();
     return parent;
   }
@@ -101,7 +101,7 @@ export class PrefixSums {
 const newNode = (prefix: Uint8Array, columns: number): PrefixNode => ({
   prefix,
   sums: Array.from({ length: columns }, () => 0),
-  heaviest: 0,
+  childWeightMax: 0,
 });
 
 const weight = ({ sums }: PrefixNode): number => sums[0] as number;
@@ -117,9 +117,9 @@ function startsWith(key: Uint8Array, prefix: Uint8Array): boolean {
 
 /** The flags that {@link prefixSums} reads. */
 export const prefixFlags = (): readonly Flag[] => [
-  flag.uint("depth", "maximum number of separators in a prefix; 0: no limit"),
+  flag.uint("depth", "maximum number of separators in a prefix; 0 means no limit"),
   flag.uint("top", "maximum number of prefixes; the largest are listed", { default: "20" }),
-  flag.string("separator", "text at which a prefix of a key ends", { default: "/" }),
+  flag.string("separator", "separator that ends a key prefix", { default: "/" }),
 ];
 
 /** @throws ExitError 128 */

@@ -12,10 +12,10 @@ export function usageText(command: AnyCommand): string {
     if (rows.length > 0) sections.push(`${title}:\n${rows.join("")}`);
   };
   const isExtra = (each: { readonly isExtra: boolean }): boolean => each.isExtra;
-  const isKnown = (each: { readonly isExtra: boolean }): boolean => !each.isExtra;
-  add("Available Commands", commandLines(listed.filter(isKnown)));
+  const isOriginal = (each: { readonly isExtra: boolean }): boolean => !each.isExtra;
+  add("Available Commands", commandLines(listed.filter(isOriginal)));
   add("Further Commands", commandLines(listed.filter(isExtra)));
-  add("Flags", flagLines(command.options.filter(isKnown)));
+  add("Flags", flagLines(command.options.filter(isOriginal)));
   add("Further Flags", flagLines(command.options.filter(isExtra)));
   if (parent) add("Global Flags", flagLines(command.inheritedFlags));
   if (isGroup) sections.push(`Use "${fullName} [command] --help" for more information about a command.\n`);

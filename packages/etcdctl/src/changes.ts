@@ -16,7 +16,7 @@ import { compare, deleteOp, putOp } from "@etcd-ts/client";
 import { Event, EventType, type KeyValue, KV, Lease } from "@etcd-ts/client/wire";
 import { canAsk, isConfirmed } from "./confirm.ts";
 import type { CommandContext, Connected } from "./context.ts";
-import { countedKeys, FIRST_KEY } from "./keys.ts";
+import { keyCountText, FIRST_KEY } from "./keys.ts";
 import { currentRevision } from "./listing.ts";
 
 /** Keys read in one transaction. Each value may have more than a megabyte. */
@@ -25,10 +25,10 @@ export const READ_KEYS = 64;
 const WRITE_KEYS_MAX = 128;
 const WRITE_BYTES_MAX = 1 << 20;
 /** Maximum number of ended (expired or revoked) leases that a message lists. */
-const LEASES_NAMED_MAX = 5;
+const LEASES_LISTED_MAX = 5;
 
 /** A key as it should be. */
-export interface Wanted {
+export interface DesiredKey {
   readonly key: Uint8Array;
   /** Undefined if the key should not exist. */
   readonly state:
@@ -37,17 +37,17 @@ export interface Wanted {
 }
 
 /** Lists the wanted states of keys in groups of at most READ_KEYS; they are compared with those at `revision`. */
-export type Listing = (revision: number) => AsyncIterable<readonly Wanted[]>;
+export type Listing = (revision: number) => AsyncIterable<readonly DesiredKey[]>;
 
 /** @param leaseChoices what can be done with keys whose lease has ended, in addition to skipping them */
 export const changeFlags = (...leaseChoices: readonly string[]): readonly Flag[] => [
   flag.bool("dry-run", "print the changes without making them"),
-  flag.bool("keep-existing", "only bring back missing keys"),
-  flag.string("ended-leases", `if the lease of a key does not exist: skip, ${leaseChoices.join(", ")}`, {
+  flag.bool("keep-existing", "only restore missing keys; leave existing keys unchanged"),
+  flag.string("ended-leases", `what to do with a key whose lease no longer exists: skip, ${leaseChoices.join(", ")}`, {
     default: "skip",
     values: ["skip", ...leaseChoices],
   }),
-  flag.bool("yes", "on a terminal, do not ask"),
+  flag.bool("yes", "do not ask for confirmation on a terminal"),
 ];
 
 /**
@@ -88,8 +88,8 @@ export async function makeChanges(
     } finally {
       progress?.stop();
     }
-    const summary = `put ${countedKeys(planned.put)} and delete ${countedKeys(planned.deleted)}`;
-    io.err.write(leases.remark);
+    const summary = `put ${keyCountText(planned.put)} and delete ${keyCountText(planned.deleted)}`;
+    io.err.write(leases.warning);
     if (isDryRun) {
       io.err.write(`This would ${summary}.\n`);
       return;
@@ -102,23 +102,23 @@ export async function makeChanges(
 
   const leases = new Leases(connected, choice, false);
   const writer = new Writer(connected, ({ kv }) => {
-    io.err.write(`${fromBytes(kv?.key ?? FIRST_KEY)}: not changed, as others have written it meanwhile\n`);
+    io.err.write(`${fromBytes(kv?.key ?? FIRST_KEY)}: skipped, because another client has changed it\n`);
   });
   const progress = await startProgress(io, "Comparing keys");
   try {
     for await (const event of plan(leases)) {
       await writer.add(event);
       const { put, deleted } = writer.counts;
-      progress.update(`Changed ${countedKeys(put + deleted)}`);
+      progress.update(`Changed ${keyCountText(put + deleted)}`);
     }
     await writer.flush();
   } finally {
     progress.stop();
   }
-  io.err.write(leases.remark);
+  io.err.write(leases.warning);
   printer.print("changed", writer.counts);
   const { conflicts } = writer.counts;
-  if (conflicts > 0) throw new ExitError(ERROR, `others have written ${countedKeys(conflicts)} meanwhile`);
+  if (conflicts > 0) throw new ExitError(ERROR, `skipped ${keyCountText(conflicts)} that other clients have changed`);
 }
 
 interface Comparison {
@@ -181,7 +181,7 @@ class Leases {
   }
 
   /** Returns the lease to attach a key to, 0 for none; undefined if the key is to be skipped. */
-  async leaseFor({ lease, grantedTtl }: NonNullable<Wanted["state"]>): Promise<bigint | undefined> {
+  async leaseFor({ lease, grantedTtl }: NonNullable<DesiredKey["state"]>): Promise<bigint | undefined> {
     if (lease === 0n) return lease;
     const { client, timeoutMs } = this.#connected;
     const { leaseLeases, leaseGrant } = Lease.methods;
@@ -197,14 +197,14 @@ class Leases {
   }
 
   /** A line about the ended leases, or nothing. */
-  get remark(): string {
+  get warning(): string {
     if (this.#ended.size === 0) return "";
     const count = [...this.#ended.values()].reduce((sum, keys) => sum + keys, 0);
     const ids = [...this.#ended.keys()];
-    const names = ids.slice(0, LEASES_NAMED_MAX).map(hex16).join(", ");
-    const more = ids.length > LEASES_NAMED_MAX ? ` and ${ids.length - LEASES_NAMED_MAX} more` : "";
+    const names = ids.slice(0, LEASES_LISTED_MAX).map(hex16).join(", ");
+    const more = ids.length > LEASES_LISTED_MAX ? ` and ${ids.length - LEASES_LISTED_MAX} more` : "";
     const consequence = this.#choice === "detach" ? "written without a lease" : "skipped (see --ended-leases)";
-    return `Lease ended: ${names}${more}; ${countedKeys(count)} ${consequence}.\n`;
+    return `Expired or revoked leases: ${names}${more}; ${keyCountText(count)} ${consequence}.\n`;
   }
 }
 

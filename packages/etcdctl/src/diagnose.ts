@@ -95,7 +95,7 @@ export function quorumText(voters: readonly { readonly name: string; readonly an
   const needed = quorumOf(voters.length);
   return answering < needed
     ? { problem: count, advice: `start ${silent.join(" or ")}: ${needed} members are needed` }
-    : { problem: `although ${count}`, advice: "they may not reach one another: see their logs" };
+    : { problem: `although ${count}`, advice: "check their logs; they may be unable to reach each other" };
 }
 
 /** The first step that fails for an endpoint; undefined if all succeed now. */
@@ -106,7 +106,7 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
     try {
       await dns.lookup(host);
     } catch (error) {
-      return found("dns", `${host}: ${reason(error)}`, "check the name in --endpoints, or give the address");
+      return found("dns", `${host}: ${reason(error)}`, "check the name in --endpoints, or use an IP address");
     }
   }
   let socket: net.Socket;
@@ -128,7 +128,7 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
     } else if ((await protocolOf(socket)) === "tls") {
       return (await succeeds(serverCertificate(endpoint, undefined)))
         ? found("tls", "the server requires TLS", `use https://${endpoint.replace(/^[a-z]+:\/\//, "")} and --cacert`)
-        : found("tls", "the server closed the connection at once", PORT_ADVICE);
+        : found("tls", "the server closed the connection immediately", PORT_ADVICE);
     }
   } finally {
     socket.destroy();
@@ -222,14 +222,14 @@ function reason(error: unknown): string {
 function tcpAdvice(error: unknown): string {
   const { code } = error as NodeJS.ErrnoException;
   return code === "ECONNREFUSED" || code === "ENOENT"
-    ? "is etcd running there? does --listen-client-urls name this address?"
-    : "check the address, and firewalls on the way";
+    ? "is etcd running there? does --listen-client-urls include this address?"
+    : "check the address and any firewalls";
 }
 
 function tlsAdvice(error: unknown): string {
   const { code = "", message } = error as NodeJS.ErrnoException;
   if (/CERT_HAS_EXPIRED|expired/i.test(code + message)) return "the certificate has expired";
-  if (/ALTNAME/i.test(code)) return "the certificate is for another name: use that one in --endpoints";
-  if (/SELF_SIGNED|UNABLE_TO|VERIFY/i.test(code)) return "name the CA that signed the certificate: --cacert";
+  if (/ALTNAME/i.test(code)) return "the certificate is for a different host name: use that name in --endpoints";
+  if (/SELF_SIGNED|UNABLE_TO|VERIFY/i.test(code)) return "pass the CA that signed the certificate with --cacert";
   return "the server may require a client certificate: --cert and --key";
 }

@@ -21,7 +21,7 @@ export async function runEtcdutl(
       if (end.code !== 0) throw exitSilently(end.code);
       return;
     case "killed":
-      throw new ExitError(ERROR, `etcdutl was ended by ${end.signal}`);
+      throw new ExitError(ERROR, `etcdutl was killed by ${end.signal}`);
     case "notStarted":
       throw new ExitError(ERROR, end.reason);
   }

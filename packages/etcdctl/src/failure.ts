@@ -27,7 +27,7 @@ const ADVICE: readonly (readonly [text: string, advice: string])[] = [
   ["etcdserver: mvcc: database space exceeded", "etcdctl space recover --dry-run"],
   ["etcdserver: root user does not exist", "etcdctl user add root"],
   ["etcdserver: root user does not have root role", "etcdctl user grant-role root root"],
-  ["etcdserver: user name is empty", "--user NAME, as the cluster requires a login"],
+  ["etcdserver: user name is empty", "--user NAME, because the cluster requires authentication"],
   ["etcdserver: permission denied", "another --user, or let root grant a role: etcdctl help role grant-permission"],
   ["etcdserver: member not found", "etcdctl member list"],
   ["unsupported output format", "-w simple, json, fields, table, protobuf, jsonl or yaml"],
@@ -43,7 +43,7 @@ const exitNames: Readonly<Record<number, string>> = {
   128: "BadArgs",
 };
 
-interface Circumstances {
+interface FailureContext {
   /** The program itself if the command line could not be read. */
   readonly command: AnyCommand;
   readonly trace: Trace;
@@ -52,7 +52,11 @@ interface Circumstances {
 }
 
 /** @returns the exit code */
-export async function reportFailure(io: Io, error: unknown, { command, trace, flags }: Circumstances): Promise<number> {
+export async function reportFailure(
+  io: Io,
+  error: unknown,
+  { command, trace, flags }: FailureContext,
+): Promise<number> {
   const { exitCode, isReported } = error instanceof ExitError ? error : { exitCode: ERROR, isReported: false };
   if (errorsFormat(io, flags) === "json") {
     const finding = isConnectionError(error) ? (await findings(trace)).find((found) => found !== undefined) : undefined;
@@ -65,8 +69,8 @@ export async function reportFailure(io: Io, error: unknown, { command, trace, fl
   }
   const colors = await openColors(wantsColors(flags?.string("color") ?? "auto", io.err.isTerminal, io.env));
   const label = colors.bad("Error:");
-  const isMistake = error instanceof UnknownCommandError || error instanceof FlagError;
-  if (isMistake && isPerson(io)) {
+  const isUsageError = error instanceof UnknownCommandError || error instanceof FlagError;
+  if (isUsageError && isPerson(io)) {
     io.err.write(`${label} ${mistakeText(error, command)}`);
     return exitCode;
   }
@@ -105,7 +109,7 @@ export async function explainOutage(io: Io, color: string, trace: Trace): Promis
   if (found.length === 0 || found.includes(undefined)) return;
   trace.isExplained = true;
   const colors = await openColors(wantsColors(color, io.err.isTerminal, io.env));
-  io.err.write("Waiting, as no endpoint is usable:\n");
+  io.err.write("Waiting for a usable endpoint:\n");
   writeFindings(io, colors, found);
 }
 

@@ -3,7 +3,7 @@
 import { isUtf8 } from "node:buffer";
 import { ExitError, hex16, parseInt64 } from "@etcd-ts/cli";
 import type { KeyValue } from "@etcd-ts/client/wire";
-import type { Wanted } from "./changes.ts";
+import type { DesiredKey } from "./changes.ts";
 import { INVALID_INPUT } from "./exit.ts";
 
 type Text = string | { readonly base64: string };
@@ -38,7 +38,7 @@ function decode(text: unknown): Uint8Array {
 }
 
 /** Parses the lines of a stream; blank lines are ignored. @throws ExitError 3 */
-export async function* parseLines(stream: AsyncIterable<Uint8Array>): AsyncGenerator<Wanted> {
+export async function* parseLines(stream: AsyncIterable<Uint8Array>): AsyncGenerator<DesiredKey> {
   let number = 0;
   for await (const text of linesOf(stream)) {
     number++;

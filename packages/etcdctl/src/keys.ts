@@ -8,7 +8,7 @@ export const isOpen = (rangeEnd: Uint8Array): boolean => rangeEnd.length === 1 &
 export const FIRST_KEY = Uint8Array.of(0);
 
 /** `1 key` or `2 keys`. */
-export const countedKeys = (count: number): string => `${count} ${count === 1 ? "key" : "keys"}`;
+export const keyCountText = (count: number): string => `${count} ${count === 1 ? "key" : "keys"}`;
 
 export interface KeyRange {
   readonly key: Uint8Array;
@@ -32,12 +32,12 @@ export const keyRange = (key: string, end: string | undefined, prefix: boolean, 
   keyAndEnd(toBytes(key), { prefix, fromKey, rangeEnd: end === undefined ? undefined : toBytes(end) });
 
 /** @throws ExitError 128 if two mutually exclusive flags are set */
-export function refuseBoth(one: boolean, other: boolean, names: string): void {
+export function requireNotBoth(one: boolean, other: boolean, names: string): void {
   if (one && other) throw badArgs(`${names} cannot be set at the same time, choose one`);
 }
 
 /** @throws ExitError 128 */
-export function refuseRangeEnd(hasRangeFlag: boolean): void {
+export function requireNoRangeFlag(hasRangeFlag: boolean): void {
   if (hasRangeFlag) {
     throw badArgs("too many arguments, only accept one argument when `--prefix` or `--from-key` is set");
   }

@@ -66,7 +66,7 @@ export function makeContext(
   };
 
   /** Why the quick client failed to connect. */
-  let dialProblem: string | undefined;
+  let dialError: string | undefined;
   const configured = (options: ClientOptions, { logger, isProbe }: ConnectOptions = {}): ClientOptions => ({
     ...options,
     ...messageLimits(flags),
@@ -81,7 +81,7 @@ export function makeContext(
       // On a terminal the command's own error explains the failure.
       if (io.err.isTerminal && !flags.bool("debug")) return;
       // The call may time out before the full client has met the same connection error.
-      const connectionError = failed.connectionError ?? (isTimeout(failed) ? dialProblem : undefined);
+      const connectionError = failed.connectionError ?? (isTimeout(failed) ? dialError : undefined);
       logAttempt(io, options.endpoints, { ...failed, connectionError }, logger);
     },
   });
@@ -103,7 +103,7 @@ export function makeContext(
     if (!isQuick(given)) return openFully(options, connectOptions);
     trace.step = "call";
     const onDialFailed = (message: string): void => {
-      dialProblem = message;
+      dialError = message;
     };
     return new QuickClient({ ...given, onDialFailed }, () => openFully(options, connectOptions));
   };

@@ -46,7 +46,7 @@ export async function memberStatuses(
       found.push(await statusOf(connected, endpoint));
     } catch (error) {
       problem = error;
-      if (endpoints.length > 1) io.err.write(`No status of ${endpoint}: ${errorText(error)}\n`);
+      if (endpoints.length > 1) io.err.write(`Could not get the status of ${endpoint}: ${errorText(error)}\n`);
     }
   }
   if (found.length === 0) throw exitWith(ERROR, problem);
@@ -99,7 +99,7 @@ export interface DefragmentOptions {
   /** All members of the cluster. */
   readonly members: readonly MemberStatus[];
   /** Called with a line about each member. */
-  readonly say: (line: string) => void;
+  readonly log: (line: string) => void;
   /** Pause between two members. */
   readonly pauseMs?: number;
   /** Called before a member's turn. */
@@ -110,10 +110,10 @@ export interface DefragmentOptions {
  * Defragments members one after the other, each after the previous one has caught up with the cluster.
  * @throws ExitError if a member fails or does not catch up; the remaining ones are not defragmented
  */
-export async function defragmentInTurn(
+export async function defragmentSequentially(
   { io }: CommandContext,
   connected: Connected,
-  { chosen, members, say, pauseMs = 0, prepare }: DefragmentOptions,
+  { chosen, members, log, pauseMs = 0, prepare }: DefragmentOptions,
 ): Promise<readonly Defragmented[]> {
   const done: Defragmented[] = [];
   for (const member of chosen) {
@@ -124,12 +124,16 @@ export async function defragmentInTurn(
       await prepare?.(member);
       await connected.client.call(Maintenance.methods.defragment, {}, { timeoutMs: REWRITE_TIMEOUT_MS, endpoint });
       progress.update(`waiting until ${endpoint} has caught up`);
-      const { dbSize } = await caughtUp(connected, endpoint, members);
+      const { dbSize } = await waitUntilCaughtUp(connected, endpoint, members);
       done.push({ endpoint, beforeBytes: status.dbSize, afterBytes: dbSize });
-      say(`${endpoint}: defragmented from ${humanBytes(status.dbSize)} to ${humanBytes(dbSize)}`);
+      log(`${endpoint}: defragmented from ${humanBytes(status.dbSize)} to ${humanBytes(dbSize)}`);
     } catch (error) {
       const left = chosen.length - done.length - 1;
-      throw exitWith(ERROR, error, (reason) => `${endpoint}: ${reason}; stopped, with ${left} more members to do`);
+      throw exitWith(
+        ERROR,
+        error,
+        (reason) => `${endpoint}: ${reason}; stopped, with ${left} members not yet defragmented`,
+      );
     } finally {
       progress.stop();
     }
@@ -138,7 +142,7 @@ export async function defragmentInTurn(
 }
 
 /** Waits until a member has applied what the cluster has committed by now. */
-async function caughtUp(
+async function waitUntilCaughtUp(
   connected: Connected,
   endpoint: string,
   members: readonly MemberStatus[],

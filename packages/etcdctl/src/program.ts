@@ -11,7 +11,7 @@ export const etcdctl = (): Command<CommandContext> =>
       flag.strings("endpoints", "addresses of the cluster: host:port or URLs, comma separated", {
         default: "127.0.0.1:2379",
       }),
-      flag.bool("debug", "log what the client does, settings first, to standard error"),
+      flag.bool("debug", "log the settings and the client's activity to standard error"),
       flag.string(
         "write-out",
         "output format: simple, json, fields, table, protobuf; also jsonl, yaml (decodes Kubernetes)",
@@ -22,10 +22,12 @@ export const etcdctl = (): Command<CommandContext> =>
         },
       ),
       flag.bool("hex", "print bytes as \\x61\\x62"),
-      flag.duration("dial-timeout", "time-out for creating the client, including authentication", { default: "2s" }),
-      flag.duration("command-timeout", "time-out for a command, excluding dialling", { default: "5s" }),
-      flag.duration("keepalive-time", "probe a silent connection after this time; at least 10s", { default: "2s" }),
-      flag.duration("keepalive-timeout", "close the connection if a probe is not answered in this time", {
+      flag.duration("dial-timeout", "timeout for creating the client, including authentication", { default: "2s" }),
+      flag.duration("command-timeout", "timeout for a command, excluding the time to connect", { default: "5s" }),
+      flag.duration("keepalive-time", "ping an idle connection after this time; values below 10s count as 10s", {
+        default: "2s",
+      }),
+      flag.duration("keepalive-timeout", "close the connection if a ping is not answered in this time", {
         default: "6s",
       }),
       flag.bool("insecure-transport", "connect without TLS unless a certificate, CA or https:// requires it", {
@@ -37,11 +39,11 @@ export const etcdctl = (): Command<CommandContext> =>
       flag.string("key", "client key file", { isPath: true }),
       flag.string("cacert", "CA bundle to verify the server's certificate with", { isPath: true }),
       flag.string("user", "NAME[:PASSWORD]; prompts for a missing password"),
-      flag.string("password", "password; --user is then only the name"),
+      flag.string("password", "password of the user; if set, --user must not include one"),
       flag.string("discovery-srv", "discover endpoints by the SRV records of this domain", { short: "d" }),
       flag.string("discovery-srv-name", "service name in the SRV records"),
-      flag.int("max-request-bytes", "largest request to send; 0 is 2 MiB", { isExtra: true }),
-      flag.int("max-recv-bytes", "largest response to accept; 0 is 2 GiB", { isExtra: true }),
+      flag.int("max-request-bytes", "maximum size of a request; 0 means 2 MiB", { isExtra: true }),
+      flag.int("max-recv-bytes", "maximum size of a response; 0 means 2 GiB", { isExtra: true }),
       flag.string("password-file", "read the password from the first line of this file", {
         isExtra: true,
         isPath: true,
@@ -51,7 +53,7 @@ export const etcdctl = (): Command<CommandContext> =>
         values: ["text", "json"],
         isExtra: true,
       }),
-      flag.string("color", "auto, always or never; auto follows the terminal, NO_COLOR and TERM", {
+      flag.string("color", "when to use colour: auto, always or never; auto follows the terminal, NO_COLOR and TERM", {
         default: "auto",
         values: ["auto", "always", "never"],
         isExtra: true,

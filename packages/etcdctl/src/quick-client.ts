@@ -201,7 +201,7 @@ export class QuickClient implements CallClient {
         if (code !== 0) return reject(failure(code, details));
         const all = Buffer.concat(chunks);
         if (all.length < LENGTH_PREFIX_BYTES) return reject(failure(Code.Internal, "no message in the response"));
-        if (all[0] !== 0) return reject(failure(Code.ResourceExhausted, "a compressed response was not asked for"));
+        if (all[0] !== 0) return reject(failure(Code.ResourceExhausted, "unexpected compressed response"));
         resolve(all.subarray(LENGTH_PREFIX_BYTES));
       });
       const message = Buffer.alloc(LENGTH_PREFIX_BYTES + body.length);

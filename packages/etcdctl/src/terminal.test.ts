@@ -165,11 +165,11 @@ test("healthy is green and unhealthy is red", async () => {
   };
   const check = (options: object, ...words: string[]) => etcdctl(["endpoint", "health", ...words], options);
   expect((await check({ answers, isTerminal: true })).out).toContain(" is \x1b[32mhealthy\x1b[39m: ");
-  const sick = { answers: fail(new Error("out of order")), isTerminal: true };
-  expect((await check(sick)).err).toContain(" is \x1b[31munhealthy\x1b[39m: ");
-  expect((await check({ ...sick, isTerminal: false })).err).toContain(" is unhealthy: ");
-  expect((await check(sick, "-w", "table")).out).toContain("\x1b[31mfalse\x1b[39m");
-  expect((await check({ ...sick, env: { TERM: "dumb" } })).err).toContain(" is unhealthy: ");
+  const unhealthy = { answers: fail(new Error("out of order")), isTerminal: true };
+  expect((await check(unhealthy)).err).toContain(" is \x1b[31munhealthy\x1b[39m: ");
+  expect((await check({ ...unhealthy, isTerminal: false })).err).toContain(" is unhealthy: ");
+  expect((await check(unhealthy, "-w", "table")).out).toContain("\x1b[31mfalse\x1b[39m");
+  expect((await check({ ...unhealthy, env: { TERM: "dumb" } })).err).toContain(" is unhealthy: ");
 });
 
 test("get reports on a terminal that there are no keys", async () => {
@@ -192,7 +192,7 @@ test("put and txn prompt for their input only on a terminal", async () => {
 
 test.each([
   [["auth", "enable"], "root user does not exist", "etcdctl user add root"],
-  [["get", "k"], "user name is empty", "--user NAME, as the cluster requires a login"],
+  [["get", "k"], "user name is empty", "--user NAME, because the cluster requires authentication"],
 ])("%j: %s is followed by the next step on a terminal", async (words, problem, advice) => {
   const answer = () => {
     throw etcdError(`etcdserver: ${problem}`);

@@ -19,8 +19,8 @@ export function readTlsFiles({ cert, key, cacert }: TlsFiles): Pick<TlsOptions, 
 function readPair(certPath: string, keyPath: string): { cert: Uint8Array; key: Uint8Array } {
   const cert = read(certPath);
   const key = read(keyPath);
-  refuseWithout("CERTIFICATE", pemTypes(cert));
-  refuseWithout("PRIVATE KEY", pemTypes(key));
+  requirePemBlock("CERTIFICATE", pemTypes(cert));
+  requirePemBlock("PRIVATE KEY", pemTypes(key));
   const certificate = certificateOf(cert);
   let matches: boolean;
   try {
@@ -41,7 +41,7 @@ const pemTypes = (pem: Uint8Array): string[] =>
   ].map(([, type = ""]) => type);
 
 /** Throws Go's error if a file contains no PEM block of the wanted type. */
-function refuseWithout(wanted: "CERTIFICATE" | "PRIVATE KEY", types: readonly string[]): void {
+function requirePemBlock(wanted: "CERTIFICATE" | "PRIVATE KEY", types: readonly string[]): void {
   if (types.some((type) => (wanted === "CERTIFICATE" ? type === wanted : type.endsWith(wanted)))) return;
   const [only] = types;
   const input = wanted === "CERTIFICATE" ? "certificate input" : "key input";

@@ -2,7 +2,7 @@ import { bar } from "@etcd-ts/cli";
 import { expect, test } from "vitest";
 import { etcdctl, header, kv } from "../testing/harness.ts";
 import { Report } from "./check/load.ts";
-import { judgePerf } from "./check/perf.ts";
+import { evaluatePerf } from "./check/perf.ts";
 
 test("bar() shows the completed share", () => {
   expect(bar(0, 60)).toBe(`[${" ".repeat(30)}]   0%`);
@@ -12,11 +12,11 @@ test("bar() shows the completed share", () => {
 
 const judge = (perSecond: number, slowest: number, deviation: number) => {
   const lines: string[] = [];
-  const isGood = judgePerf({ perSecond, slowest, deviation }, 150, (line) => lines.push(line));
+  const isGood = evaluatePerf({ perSecond, slowest, deviation }, 150, (line) => lines.push(line));
   return { isGood, lines };
 };
 
-test("judgePerf() has etcdctl's texts and limits", () => {
+test("evaluatePerf() has etcdctl's texts and limits", () => {
   expect(judge(149.6, 0.5, 0.1)).toEqual({
     isGood: true,
     lines: ["PASS: Throughput is 150 writes/s", "PASS: Slowest request took 0.500000s", "PASS: Stddev is 0.100000s"],

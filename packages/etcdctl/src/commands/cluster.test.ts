@@ -167,8 +167,8 @@ test("endpoint health distinguishes healthy and unhealthy endpoints", async () =
     Range: () => ({ header: header(1) }),
     Alarm: () => ({ header: header(1), alarms: [{ memberId: 1n, alarm: 1 }] }),
   };
-  const sick = await etcdctl(["endpoint", "health", "--endpoints=a"], { answers });
-  expect(sick).toMatchObject({
+  const unhealthy = await etcdctl(["endpoint", "health", "--endpoints=a"], { answers });
+  expect(unhealthy).toMatchObject({
     exit: 1,
     out: "",
     err: "a is unhealthy: failed to commit proposal: Active Alarm(s): NOSPACE \nError: unhealthy cluster\n",

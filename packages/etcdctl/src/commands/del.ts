@@ -2,7 +2,7 @@ import { badArgs, ERROR, exitSilently, type Flags, flag } from "@etcd-ts/cli";
 import { type DeleteRangeRequest, type Init, KV } from "@etcd-ts/client/wire";
 import { canAsk, isConfirmed } from "../confirm.ts";
 import { type CommandContext, type Connected, command } from "../context.ts";
-import { countedKeys, type KeyRange, keyRange, rangeText, refuseBoth, refuseRangeEnd } from "../keys.ts";
+import { keyCountText, type KeyRange, keyRange, rangeText, requireNotBoth, requireNoRangeFlag } from "../keys.ts";
 
 export const del = () =>
   command("del", "[options] <key> [range_end]")
@@ -22,7 +22,7 @@ export const del = () =>
       await using connected = await context.connect();
       const { client, printer, timeoutMs } = connected;
       const isRange = request.rangeEnd.length > 0;
-      if (isRange && canAsk(io) && !flags.bool("yes") && !(await isWanted(context, connected, request))) {
+      if (isRange && canAsk(io) && !flags.bool("yes") && !(await confirmDeletion(context, connected, request))) {
         throw exitSilently(ERROR, "nothing was deleted");
       }
       printer.print("del", await client.call(KV.methods.deleteRange, request, { timeoutMs }));
@@ -30,13 +30,13 @@ export const del = () =>
 
 /**
  * Returns the request for the arguments and flags of `del`.
- * @param remark called with a warning if a range is deleted without --range
+ * @param warn called with a warning if a range is deleted without --range
  * @throws ExitError
  */
 export function deleteRequest(
   flags: Flags,
   args: readonly string[],
-  remark: (line: string) => void,
+  warn: (line: string) => void,
 ): KeyRange & Init<DeleteRangeRequest> {
   const [key, end] = args;
   if (key === undefined || args.length > 2) {
@@ -44,26 +44,24 @@ export function deleteRequest(
   }
   const prefix = flags.bool("prefix");
   const fromKey = flags.bool("from-key");
-  refuseBoth(prefix, fromKey, "`--prefix` and `--from-key`");
+  requireNotBoth(prefix, fromKey, "`--prefix` and `--from-key`");
   if (end !== undefined) {
-    refuseRangeEnd(prefix || fromKey);
+    requireNoRangeFlag(prefix || fromKey);
     if (!flags.bool("range")) {
-      remark(
-        "In etcd v3.6, the operation will be suspended for a few seconds to provide the user time to verify range.",
-      );
+      warn("In etcd v3.6, the operation will be suspended for a few seconds to provide the user time to verify range.");
     }
   }
   return { ...keyRange(key, end, prefix, fromKey), prevKv: flags.bool("prev-kv") };
 }
 
-async function isWanted(
+async function confirmDeletion(
   { io }: CommandContext,
   { client, timeoutMs }: Connected,
   { key, rangeEnd }: KeyRange,
 ): Promise<boolean> {
   const { count } = await client.call(KV.methods.range, { key, rangeEnd, countOnly: true }, { timeoutMs });
   if (count === 0) return true;
-  if (await isConfirmed(io, `Delete ${countedKeys(count)} ${rangeText({ key, rangeEnd })}?`)) return true;
+  if (await isConfirmed(io, `Delete ${keyCountText(count)} ${rangeText({ key, rangeEnd })}?`)) return true;
   io.err.write("Nothing was deleted.\n");
   return false;
 }

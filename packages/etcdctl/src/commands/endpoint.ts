@@ -37,7 +37,7 @@ interface Health extends EndpointHealth {
 
 async function healthOf(context: CommandContext, endpoint: string): Promise<Health> {
   let took = "";
-  const sick = (error: string, cause?: unknown): Health => ({ endpoint, health: false, took, error, cause });
+  const unhealthy = (error: string, cause?: unknown): Health => ({ endpoint, health: false, took, error, cause });
   try {
     await using connected = await context.connect({ endpoints: [endpoint], logger: "client" });
     const { client, timeoutMs } = connected;
@@ -50,13 +50,13 @@ async function healthOf(context: CommandContext, endpoint: string): Promise<Heal
     try {
       const { alarms } = await listAlarms({ client, timeoutMs: timeoutMs - (context.io.now() - start) });
       if (alarms.length === 0) return { endpoint, health: true, took, error: "" };
-      return sick(`Active Alarm(s): ${alarms.map(({ alarm }) => alarmTexts[alarm] ?? "UNKNOWN").join("")}`);
+      return unhealthy(`Active Alarm(s): ${alarms.map(({ alarm }) => alarmTexts[alarm] ?? "UNKNOWN").join("")}`);
     } catch {
-      return sick("Unable to fetch the alarm list");
+      return unhealthy("Unable to fetch the alarm list");
     }
   } catch (error) {
     if (error instanceof ExitError && error.exitCode !== 2) throw error;
-    return sick(errorText(error), error);
+    return unhealthy(errorText(error), error);
   }
 }
 

@@ -3,7 +3,7 @@ import { rangePages } from "@etcd-ts/client";
 import { type KeyValue, Lease } from "@etcd-ts/client/wire";
 import { type Connected, command, connectForBulk } from "../context.ts";
 import { lineOf } from "../json-lines.ts";
-import { countedKeys, keyRange } from "../keys.ts";
+import { keyCountText, keyRange } from "../keys.ts";
 import { currentRevision, listKeys, listableRange } from "../listing.ts";
 import { throttled } from "../throttle.ts";
 
@@ -44,13 +44,13 @@ export const exportKeys = () =>
             await fetchTtls(connected, kvs, ttls);
             io.out.write(kvs.map((kv) => lineOf(kv, ttls.get(kv.lease) || undefined)).join(""));
             count += kvs.length;
-            progress.update(`Exported ${countedKeys(count)}`);
+            progress.update(`Exported ${keyCountText(count)}`);
           }
         }
       } finally {
         progress.stop();
       }
-      io.err.write(`Exported ${countedKeys(count)} of revision ${revision}.\n`);
+      io.err.write(`Exported ${keyCountText(count)} of revision ${revision}.\n`);
     });
 
 /** Adds the granted times to live of the keys' leases to `ttls`; 0 for a lease that has ended. */

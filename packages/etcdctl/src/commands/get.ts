@@ -3,7 +3,7 @@ import { canPage, rangePages } from "@etcd-ts/client";
 import { type Init, type KeyValue, KV, type RangeRequest } from "@etcd-ts/client/wire";
 import { consistencyFlag, isSerializable } from "../consistency.ts";
 import { type CommandContext, command } from "../context.ts";
-import { keyRange, refuseBoth, refuseRangeEnd } from "../keys.ts";
+import { keyRange, requireNotBoth, requireNoRangeFlag } from "../keys.ts";
 import type { RangePages } from "../print/printer.ts";
 
 /** Large ranges are read and printed page by page, at the revision of the first page. */
@@ -24,7 +24,7 @@ export const get = () =>
       flag.string("sort-by", "field to sort by: CREATE, KEY, MODIFY, VALUE or VERSION", {
         values: ["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"],
       }),
-      flag.int64("limit", "print at most this many keys; 0 is no limit"),
+      flag.int64("limit", "print at most this many keys; 0 means no limit"),
       flag.bool("prefix", "select all keys that start with KEY"),
       flag.bool("from-key", "select KEY and all keys after it, in byte order"),
       flag.int64("rev", "read at this revision"),
@@ -63,7 +63,7 @@ export const get = () =>
         const response = await client.call(KV.methods.range, request, { timeoutMs });
         check();
         printer.print("get", response, options);
-        hintAtResult(context, response.kvs[0]);
+        printResultHint(context, response.kvs[0]);
         return;
       }
       let pages: RangePages | undefined;
@@ -77,11 +77,11 @@ export const get = () =>
         end = page;
       }
       pages?.end(end);
-      hintAtResult(context, first);
+      printResultHint(context, first);
     });
 
 /** On a terminal, reports that no keys were found, or suggests `-w yaml` for binary Kubernetes objects. */
-function hintAtResult({ flags, io }: CommandContext, first: KeyValue | undefined): void {
+function printResultHint({ flags, io }: CommandContext, first: KeyValue | undefined): void {
   if (!isPerson(io) || flags.string("write-out") !== "simple") return;
   if (!first) io.err.write("No keys found.\n");
   else if (fromBytes(first.value.subarray(0, 4)) === "k8s\0")
@@ -97,10 +97,10 @@ export function rangeRequest(flags: Flags, args: readonly string[]): Init<RangeR
   if (key === undefined) throw badArgs("get command needs one argument as key and an optional argument as range_end");
   const prefix = flags.bool("prefix");
   const fromKey = flags.bool("from-key");
-  refuseBoth(prefix, fromKey, "`--prefix` and `--from-key`");
-  refuseBoth(flags.bool("keys-only"), flags.bool("count-only"), "`--keys-only` and `--count-only`");
+  requireNotBoth(prefix, fromKey, "`--prefix` and `--from-key`");
+  requireNotBoth(flags.bool("keys-only"), flags.bool("count-only"), "`--keys-only` and `--count-only`");
   const serializable = isSerializable(flags);
-  if (end !== undefined) refuseRangeEnd(prefix || fromKey);
+  if (end !== undefined) requireNoRangeFlag(prefix || fromKey);
   const order = ORDERS[flags.string("order").toUpperCase()];
   if (order === undefined) throw new ExitError(BAD_FEATURE, `bad sort order ${flags.string("order")}`);
   const target = TARGETS[flags.string("sort-by").toUpperCase()];

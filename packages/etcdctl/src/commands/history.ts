@@ -25,8 +25,8 @@ export const history = () =>
       "etcdctl revert /config/app --rev=1234",
     )
     .flags(
-      flag.int64("limit", "print at most this many changes; 0 is no limit", { default: "10" }),
-      flag.bool("all", "also changes before the key was last created; reads the whole history"),
+      flag.int64("limit", "print at most this many changes; 0 means no limit", { default: "10" }),
+      flag.bool("all", "include changes from before the key was last created; reads the whole history"),
     )
     .completes("key")
     .extra()

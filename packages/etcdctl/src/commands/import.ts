@@ -1,12 +1,12 @@
 import fs from "node:fs";
 import { onlyArgument } from "@etcd-ts/cli";
-import { changeFlags, makeChanges, READ_KEYS, type Wanted } from "../changes.ts";
+import { changeFlags, makeChanges, READ_KEYS, type DesiredKey } from "../changes.ts";
 import { command, connectForBulk } from "../context.ts";
 import { parseLines } from "../json-lines.ts";
 
 export const importKeys = () =>
   command("import", "[options] <file>")
-    .summary("Put the keys of an export")
+    .summary("Import keys from the output of export")
     .descriptionLines(
       "Reads the output of export from a file, or from standard input if FILE is -.",
       "Deletes nothing, and does not overwrite keys that others change meanwhile.",
@@ -29,8 +29,8 @@ export const importKeys = () =>
       await makeChanges(context, connected, () => groupsOf(parseLines(open())), { isRepeatable });
     });
 
-async function* groupsOf(keys: AsyncIterable<Wanted>): AsyncGenerator<readonly Wanted[]> {
-  let group: Wanted[] = [];
+async function* groupsOf(keys: AsyncIterable<DesiredKey>): AsyncGenerator<readonly DesiredKey[]> {
+  let group: DesiredKey[] = [];
   for await (const key of keys) {
     group.push(key);
     if (group.length < READ_KEYS) continue;

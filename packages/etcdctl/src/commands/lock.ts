@@ -1,7 +1,7 @@
 import { badArgs, ERROR, ExitError, flag, fromBytes, toBytes } from "@etcd-ts/cli";
 import { KV } from "@etcd-ts/client/wire";
 import { aborted } from "../aborted.ts";
-import { childProblem } from "../child-problem.ts";
+import { childErrorText } from "../child-error.ts";
 import { command } from "../context.ts";
 
 /** Exit code if the command was killed by a signal. */
@@ -35,7 +35,7 @@ export const lock = () =>
         // As in etcd's tool, a signal is not passed on to the command; on a terminal Ctrl-C reaches both.
         const end = await io.run({ words: command, env });
         await mutex.unlock();
-        const problem = childProblem(end);
+        const problem = childErrorText(end);
         if (problem === undefined) return;
         throw new ExitError(end.kind === "exited" ? end.code : end.kind === "killed" ? KILLED : ERROR, problem);
       }

@@ -24,7 +24,10 @@ export const makeMirror = () =>
     .flags(
       flag.string("prefix", "mirror only keys that start with this"),
       flag.int64("rev", "copy only changes from this revision on, not the existing keys", { isExtra: true }),
-      flag.uint("max-txn-ops", "most operations in one transaction; 0 is no limit", { default: "128", isExtra: true }),
+      flag.uint("max-txn-ops", "maximum number of operations in one transaction; 0 means no limit", {
+        default: "128",
+        isExtra: true,
+      }),
       flag.string("dest-prefix", "prefix that replaces --prefix at the destination"),
       flag.bool("no-dest-prefix", "remove the prefix at the destination"),
       flag.string("dest-cert", "client certificate file for the destination", { isPath: true }),
@@ -36,7 +39,7 @@ export const makeMirror = () =>
         { default: "true" },
       ),
       flag.string("dest-user", "NAME[:PASSWORD] at the destination; prompts for a missing password"),
-      flag.string("dest-password", "password at the destination; --dest-user is then only the name"),
+      flag.string("dest-password", "password at the destination; if set, --dest-user must not include one"),
     )
     .run(async (context, args) => {
       const endpoint = onlyArgument(args, "make-mirror takes one destination argument");
@@ -100,7 +103,7 @@ export class Mirror {
     let revision = await this.#copyAll();
     while (await this.#follow(revision)) {
       revision = await this.#copyAll();
-      await this.#deleteGone(revision);
+      await this.#deleteStaleCopies(revision);
     }
   }
 
@@ -146,7 +149,7 @@ export class Mirror {
   }
 
   /** Deletes copies of keys that no longer exist at the source. */
-  async #deleteGone(revision: number): Promise<void> {
+  async #deleteStaleCopies(revision: number): Promise<void> {
     const { source, destination, prefix, destPrefix } = this.#options;
     const since = this.#destinationStart;
     if (since === undefined) return;

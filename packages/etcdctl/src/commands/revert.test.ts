@@ -47,7 +47,9 @@ test("revert does not overwrite keys that other clients change meanwhile", async
   };
   const { exit, out, err } = await revert(store);
   expect({ exit, out }).toEqual({ exit: 1, out: "1 key put, 1 key deleted\n" });
-  expect(err).toBe("c: not changed, as others have written it meanwhile\nError: others have written 1 key meanwhile\n");
+  expect(err).toBe(
+    "c: skipped, because another client has changed it\nError: skipped 1 key that other clients have changed\n",
+  );
   expect(store.values).toEqual({ a: "1", b: "1", c: "new" });
 });
 
@@ -111,7 +113,7 @@ test("revert attaches keys to their lease, and names leases that have ended", as
   const store = make();
   const words = ["revert", "--prefix", "", "--rev=3"];
   const { err } = await etcdctl(words, { answers: store.answers });
-  expect(err).toBe("Lease ended: 0000000000000008; 1 key skipped (see --ended-leases).\n");
+  expect(err).toBe("Expired or revoked leases: 0000000000000008; 1 key skipped (see --ended-leases).\n");
   expect([store.leaseOf("live"), store.leaseOf("gone")]).toEqual([7n, undefined]);
   await etcdctl([...words, "--ended-leases=detach"], { answers: store.answers });
   expect([store.leaseOf("live"), store.leaseOf("gone")]).toEqual([7n, 0n]);

@@ -1,6 +1,6 @@
 import { badArgs, flag, onlyArgument } from "@etcd-ts/cli";
 import type { KeyValue } from "@etcd-ts/client/wire";
-import { changeFlags, makeChanges, READ_KEYS, readKeys, type Wanted } from "../changes.ts";
+import { changeFlags, makeChanges, READ_KEYS, readKeys, type DesiredKey } from "../changes.ts";
 import { type Connected, command, connectForBulk } from "../context.ts";
 import { isOpen, type KeyRange, keyRange } from "../keys.ts";
 import { listableRange, listKeys } from "../listing.ts";
@@ -31,7 +31,7 @@ export const revert = () =>
       const { flags, io } = context;
       const key = onlyArgument(args, "revert takes one key or, with --prefix, one prefix");
       const wantedRevision = flags.number("rev");
-      if (wantedRevision <= 0) throw badArgs("--rev must be a revision of the past");
+      if (wantedRevision <= 0) throw badArgs("--rev must be a positive revision number");
       const range = listableRange(keyRange(key, undefined, flags.bool("prefix"), false));
       await using bulk = await connectForBulk(context);
       const connected = { ...bulk, client: throttled(bulk.client, io.now) };
@@ -44,7 +44,7 @@ async function* changedKeys(
   range: KeyRange,
   earlier: number,
   later: number,
-): AsyncGenerator<readonly Wanted[]> {
+): AsyncGenerator<readonly DesiredKey[]> {
   for await (const { kvs, part } of listKeys(connected, range, later)) {
     let current = kvs;
     for await (const page of listKeys(connected, part, earlier)) {

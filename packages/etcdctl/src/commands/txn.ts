@@ -51,13 +51,13 @@ export const txn = () =>
           items.push(await parse(line));
         }
       };
-      const complain = (text: string): void => io.err.write(text);
+      const writeError = (text: string): void => io.err.write(text);
       prompt("compares:");
       const compare = await readPart(parseCompare);
       prompt("success requests (get, put, del):");
-      const success = await readPart((line) => parseRequest(line, complain));
+      const success = await readPart((line) => parseRequest(line, writeError));
       prompt("failure requests (get, put, del):");
-      const failure = await readPart((line) => parseRequest(line, complain));
+      const failure = await readPart((line) => parseRequest(line, writeError));
       printer.print("txn", await client.call(KV.methods.txn, { compare, success, failure }));
     });
 
@@ -136,10 +136,10 @@ const requestCommands = { put, get, del };
 
 /**
  * Parses a get, put or del with its flags.
- * @param complain receives warnings, and the usage if the flags are wrong
+ * @param writeError receives warnings, and the usage if the flags are wrong
  * @throws ExitError
  */
-async function parseRequest(line: string, complain: (text: string) => void): Promise<Init<RequestOp>> {
+async function parseRequest(line: string, writeError: (text: string) => void): Promise<Init<RequestOp>> {
   const words = splitWords(line);
   if (words === undefined) throw invalid("invalid syntax");
   if (words.length < 2) throw invalid(`invalid txn compare request: ${line}`);
@@ -155,7 +155,7 @@ async function parseRequest(line: string, complain: (text: string) => void): Pro
     args = request.readFlags(rest);
   } catch (error) {
     if (!(error instanceof FlagError)) throw error;
-    complain(`${usageText(request)}\n`);
+    writeError(`${usageText(request)}\n`);
     throw invalid(`invalid txn request: ${line}`);
   }
   switch (name) {
@@ -166,7 +166,7 @@ async function parseRequest(line: string, complain: (text: string) => void): Pro
       return { request: { kind: "requestPut", value } };
     }
     case "del": {
-      const value = deleteRequest(flags, args, (remark) => complain(`${remark}\n`));
+      const value = deleteRequest(flags, args, (warning) => writeError(`${warning}\n`));
       return { request: { kind: "requestDeleteRange", value } };
     }
   }

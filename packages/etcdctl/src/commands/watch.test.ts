@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { childProblem } from "../child-problem.ts";
+import { childErrorText } from "../child-error.ts";
 import { bytes, etcdctl, kv, watchResponse } from "../testing/harness.ts";
 import { watchWords } from "./watch.ts";
 
@@ -72,10 +72,10 @@ test("watch exits with 1 if the command fails", async () => {
   expect({ exit, err }).toEqual({ exit: 1, err: 'command ["sh" "-c" "exit 7"] error (exit status 7)\n' });
 });
 
-test("childProblem() formats exit states as Go does", () => {
-  expect(childProblem({ kind: "exited", code: 0 })).toBeUndefined();
-  expect(childProblem({ kind: "killed", signal: "SIGKILL" })).toBe("signal: killed");
-  expect(childProblem({ kind: "notStarted", reason: "exec: no" })).toBe("exec: no");
+test("childErrorText() formats exit states as Go does", () => {
+  expect(childErrorText({ kind: "exited", code: 0 })).toBeUndefined();
+  expect(childErrorText({ kind: "killed", signal: "SIGKILL" })).toBe("signal: killed");
+  expect(childErrorText({ kind: "notStarted", reason: "exec: no" })).toBe("exec: no");
 });
 
 test("watchWords() separates keys and command", () => {

@@ -15,7 +15,7 @@ import {
 } from "@etcd-ts/cli";
 import type { Watcher } from "@etcd-ts/client";
 import type { Init, WatchCreateRequest, WatchResponse } from "@etcd-ts/client/wire";
-import { childProblem } from "../child-problem.ts";
+import { childErrorText } from "../child-error.ts";
 import { type CommandContext, type Connected, type CtlClient, command } from "../context.ts";
 import { errorText } from "../errors.ts";
 import { INTERRUPTED, INVALID_INPUT } from "../exit.ts";
@@ -148,7 +148,7 @@ async function follow(
         ETCD_WATCH_KEY: quote(event.kv?.key ?? ""),
         ETCD_WATCH_VALUE: quote(event.kv?.value ?? ""),
       };
-      const problem = childProblem(await io.run({ words: command, env }));
+      const problem = childErrorText(await io.run({ words: command, env }));
       if (problem === undefined) continue;
       io.err.write(`command ${quoteList(command)} error (${problem})\n`);
       throw exitSilently(ERROR, `command ${quoteList(command)} error (${problem})`);

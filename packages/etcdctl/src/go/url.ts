@@ -16,12 +16,12 @@ export interface GoUrl {
 /** @throws UrlError `parse "TEXT": REASON` */
 export function parseUrl(text: string): GoUrl {
   const [body, fragment] = cut(text, "#");
-  const url = worded(body, () => parseBody(body));
-  worded(text, () => checkEscapes(fragment, false));
+  const url = withParseError(body, () => parseBody(body));
+  withParseError(text, () => checkEscapes(fragment, false));
   return url;
 }
 
-function worded<T>(text: string, parse: () => T): T {
+function withParseError<T>(text: string, parse: () => T): T {
   try {
     return parse();
   } catch (error) {

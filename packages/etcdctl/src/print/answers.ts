@@ -99,7 +99,7 @@ export interface PrintTarget extends PrintOptions {
   /** Appends text or bytes to standard output. */
   out(piece: string | Uint8Array): void;
   /** Writes one line to standard error. */
-  complain(line: string): void;
+  errLine(line: string): void;
   /** Print bytes as \x61\x62; some formats also print IDs in hexadecimal. */
   readonly hex: boolean;
   readonly colors: Colors;

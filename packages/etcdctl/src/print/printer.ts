@@ -58,7 +58,7 @@ export async function openPrinter(
     const target: PrintTarget = {
       ...options,
       out: (piece) => void pieces.push(piece),
-      complain(line) {
+      errLine(line) {
         flush();
         err.write(`${line}\n`);
       },

@@ -11,7 +11,7 @@ import {
   PermissionType,
   type ResponseHeader,
 } from "@etcd-ts/client/wire";
-import { countedKeys } from "../keys.ts";
+import { keyCountText } from "../keys.ts";
 import {
   type Answers,
   enumName,
@@ -61,13 +61,13 @@ export const simple: Format = {
     }
   },
   history(target, event) {
-    changeOf(target, `revision ${event.kv?.modRevision}`, event, event.kv?.version === 1);
+    printChange(target, `revision ${event.kv?.modRevision}`, event, event.kv?.version === 1);
   },
   preview(target, event) {
     const key = event.kv?.key ?? new Uint8Array(0);
-    changeOf(target, target.hex ? escaped(key) : fromBytes(key), event, false);
+    printChange(target, target.hex ? escaped(key) : fromBytes(key), event, false);
   },
-  changed: (target, { put, deleted }) => target.out(`${countedKeys(put)} put, ${countedKeys(deleted)} deleted\n`),
+  changed: (target, { put, deleted }) => target.out(`${keyCountText(put)} put, ${keyCountText(deleted)} deleted\n`),
 
   leaseGrant: (target, { id, ttl }) => target.out(`lease ${hex16(id)} granted with TTL(${ttl}s)\n`),
   leaseRevoke: (target, { id }) => target.out(`lease ${hex16(id)} revoked\n`),
@@ -93,7 +93,7 @@ export const simple: Format = {
   memberUpdate: (target, { header, id }) => memberLine(target, id, "updated in", header),
   memberRemove: (target, { header, id }) => memberLine(target, id, "removed from", header),
   memberPromote: (target, { header, id }) => memberLine(target, id, "promoted in", header),
-  memberList: (target, answer) => joined(target, memberRows(answer)),
+  memberList: (target, answer) => printRows(target, memberRows(answer)),
 
   endpointHealth(target, list) {
     for (const { endpoint, took, error } of list) {
@@ -101,12 +101,12 @@ export const simple: Format = {
       if (error === "") {
         target.out(`${endpoint} is ${colors.good("healthy")}: successfully committed proposal: took = ${took}\n`);
       } else {
-        target.complain(`${endpoint} is ${errColors.bad("unhealthy")}: failed to commit proposal: ${error}`);
+        target.errLine(`${endpoint} is ${errColors.bad("unhealthy")}: failed to commit proposal: ${error}`);
       }
     }
   },
-  endpointStatus: (target, list) => joined(target, statusRows(list, false)),
-  endpointHash: (target, list) => joined(target, hashRows(list)),
+  endpointStatus: (target, list) => printRows(target, statusRows(list, false)),
+  endpointHash: (target, list) => printRows(target, hashRows(list)),
   alarm(target, { alarms }) {
     for (const alarm of alarms) target.out(`${alarmText(alarm)}\n`);
   },
@@ -134,7 +134,7 @@ const memberLine = (target: PrintTarget, id: bigint, change: string, header: Res
   target.out(`Member ${blankHex16(id)} ${change} cluster ${blankHex16(header?.clusterId ?? 0n)}\n`);
 
 /** Prints one line about a change, and the differences between the two values; `isFirst` compares with an empty one. */
-function changeOf(target: PrintTarget, title: string, { type, kv, prevKv }: Event, isFirst: boolean): void {
+function printChange(target: PrintTarget, title: string, { type, kv, prevKv }: Event, isFirst: boolean): void {
   const { name, good, bad } = target.colors;
   if (type === EventType.Delete || !kv) {
     target.out(`${name(title)}: ${bad("DELETE")}\n`);
@@ -169,7 +169,7 @@ function line(target: PrintTarget, bytes: Uint8Array): void {
 const escaped = (bytes: Uint8Array): string =>
   Array.from(bytes, (byte) => `\\x${byte.toString(16).padStart(2, "0")}`).join("");
 
-function joined(target: PrintTarget, { rows }: Rows): void {
+function printRows(target: PrintTarget, { rows }: Rows): void {
   for (const row of rows) target.out(`${row.join(", ")}\n`);
 }
 

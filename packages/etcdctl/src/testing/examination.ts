@@ -1,11 +1,11 @@
 // A healthy cluster for tests of the checks of `etcdctl doctor`. Each test changes some values.
 import { StatusResponse } from "@etcd-ts/client/wire";
-import type { Examination, MemberFigures } from "../commands/doctor/figures.ts";
+import type { Examination, MemberMeasurements } from "../commands/doctor/measurements.ts";
 import { Metrics } from "../metrics.ts";
 
 type Status = Partial<StatusResponse>;
 
-export interface MemberChanges extends Partial<Omit<MemberFigures, "status" | "metrics">> {
+export interface MemberChanges extends Partial<Omit<MemberMeasurements, "status" | "metrics">> {
   /** `status` applies to both samples, `lastStatus` only to the last one. */
   readonly status?: Status | undefined;
   readonly lastStatus?: Status;
@@ -19,7 +19,7 @@ export function examined(
   rest: Partial<Omit<Examination, "members">> = {},
 ): Examination {
   const names = [...new Set(["a", "b", "c", ...Object.keys(changes)])];
-  const members = names.map((name, i): MemberFigures => {
+  const members = names.map((name, i): MemberMeasurements => {
     const { status = {}, lastStatus = {}, metrics = [[], []], ...others } = changes[name] ?? {};
     const first = StatusResponse.create({
       ...{ version: "3.5.16", leader: 1n, raftIndex: 9, raftAppliedIndex: 9, raftTerm: 2 },

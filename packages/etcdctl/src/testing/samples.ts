@@ -1,6 +1,6 @@
 // Samples of members for tests of `top`.
 import { StatusResponse } from "@etcd-ts/client/wire";
-import type { Figures, Sample } from "../commands/top/sample.ts";
+import type { MemberMetrics, Sample } from "../commands/top/sample.ts";
 import type { Durations } from "../metrics.ts";
 import { header } from "./harness.ts";
 
@@ -16,7 +16,7 @@ export const durations = (small: number, medium: number, large: number): Duratio
   return { count, seconds: 0, buckets };
 };
 
-export const figures = (given: Partial<Figures> = {}): Figures => ({
+export const metrics = (given: Partial<MemberMetrics> = {}): MemberMetrics => ({
   startedAt: 1,
   received: new Map(),
   failed: new Map(),
@@ -30,12 +30,12 @@ export const figures = (given: Partial<Figures> = {}): Figures => ({
 
 export const sample = (
   atMs: number,
-  given: Partial<Figures> = {},
+  given: Partial<MemberMetrics> = {},
   status: Partial<StatusResponse> = {},
   readMs = 1.23,
 ): Sample => ({
   atMs,
   readMs,
-  figures: figures(given),
+  metrics: metrics(given),
   status: StatusResponse.create({ header: header(7), leader: 1n, raftTerm: 2, ...status }),
 });

@@ -14,7 +14,7 @@ const PACE_MS = 5;
 
 export const checkPerf = () =>
   command("perf", "[options]")
-    .summary("Write for a minute and judge latency and throughput")
+    .summary("Check latency and throughput by writing for a minute")
     .examples("etcdctl check perf", "etcdctl check perf --load=l --auto-compact --auto-defrag")
     .flags(...loadFlags("/etcdctl-check-perf/"))
     .run(async (context) => {
@@ -31,27 +31,27 @@ export const checkPerf = () =>
       const summary = report.summary(io.now());
       await test.cleanUp();
       printErrors(context, report);
-      const isGood = judgePerf(summary, limit, (line) => io.out.write(`${line}\n`)) && report.errors.size === 0;
+      const isGood = evaluatePerf(summary, limit, (line) => io.out.write(`${line}\n`)) && report.errors.size === 0;
       io.out.write(isGood ? "PASS\n" : "FAIL\n");
       if (!isGood) throw exitSilently(ERROR, "the cluster did not pass");
     });
 
 /** Prints the verdict on each measurement. @returns whether all are within their limits */
-export function judgePerf(
+export function evaluatePerf(
   { perSecond, slowest, deviation }: { perSecond: number; slowest: number; deviation: number },
   limit: number,
-  say: (line: string) => void,
+  printLine: (line: string) => void,
 ): boolean {
-  const isQuick = perSecond / limit > 0.9;
+  const isThroughputOk = perSecond / limit > 0.9;
   const writes = Math.trunc(perSecond) + 1;
-  say(isQuick ? `PASS: Throughput is ${writes} writes/s` : `FAIL: Throughput too low: ${writes} writes/s`);
-  const isPrompt = slowest <= 0.5;
+  printLine(isThroughputOk ? `PASS: Throughput is ${writes} writes/s` : `FAIL: Throughput too low: ${writes} writes/s`);
+  const isSlowestOk = slowest <= 0.5;
   const slow = `${slowest.toFixed(6)}s`;
-  say(isPrompt ? `PASS: Slowest request took ${slow}` : `Slowest request took too long: ${slow}`);
-  const isEven = deviation <= 0.1;
+  printLine(isSlowestOk ? `PASS: Slowest request took ${slow}` : `Slowest request took too long: ${slow}`);
+  const isDeviationOk = deviation <= 0.1;
   const spread = `${deviation.toFixed(6)}s`;
-  say(isEven ? `PASS: Stddev is ${spread}` : `Stddev too high: ${spread}`);
-  return isQuick && isPrompt && isEven;
+  printLine(isDeviationOk ? `PASS: Stddev is ${spread}` : `Stddev too high: ${spread}`);
+  return isThroughputOk && isSlowestOk && isDeviationOk;
 }
 
 /** Issues permits at an even rate for a minute; unused ones above `queueMax` are lost. */

@@ -14,7 +14,7 @@ export const defrag = () =>
     .descriptionLines(
       "A member of etcd 3.5 does not answer while it is defragmented. With",
       "--when, --pause, --move-leader or --dry-run, --cluster checks first that",
-      "all members answer, takes the leader last, and continues only when a",
+      "all members answer, defragments the leader last, and continues only when a",
       "member has caught up with the others.",
       "A rule compares free, used or size with bytes (200MiB, 1GB) or with a",
       "percentage: of the size or, for size, of the quota.",
@@ -29,7 +29,7 @@ export const defrag = () =>
       flag.bool("cluster", "use the client URLs of all members"),
       flag.string("data-dir", "defragment the data directory of a stopped member instead", { isPath: true }),
       flag.string("when", "defragment only members that match this rule", { isExtra: true }),
-      flag.duration("pause", "wait between two members", { isExtra: true }),
+      flag.duration("pause", "time to wait between two members", { isExtra: true }),
       flag.bool("move-leader", "transfer leadership before the leader is defragmented", { isExtra: true }),
       flag.bool("dry-run", "only print the plan and the space that it frees", { isExtra: true }),
     )

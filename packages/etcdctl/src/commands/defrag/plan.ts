@@ -1,7 +1,7 @@
 import { alignColumns, ERROR, ExitError, humanBytes, percent } from "@etcd-ts/cli";
 import { Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext } from "../../context.ts";
-import { allMembers, defragmentInTurn, type MemberStatus, quotaBytes } from "../../members.ts";
+import { allMembers, defragmentSequentially, type MemberStatus, quotaBytes } from "../../members.ts";
 import { parseRule } from "./rule.ts";
 
 /** A comparison in a rule that needs the quota. */
@@ -35,10 +35,10 @@ export async function defragmentByPlan(context: CommandContext): Promise<void> {
     ...[humanBytes(size), humanBytes(free), percent(free, size), isChosen ? "yes" : "no"],
     `${member.endpoint}${member.isLeader ? " (leader)" : ""}`,
   ]);
-  const say = (text: string): void => {
+  const log = (text: string): void => {
     if (printer.format === "simple") io.out.write(text);
   };
-  say(alignColumns([["SIZE", "FREE", "SHARE", "DEFRAGMENT", "MEMBER"], ...rows]));
+  log(alignColumns([["SIZE", "FREE", "SHARE", "DEFRAGMENT", "MEMBER"], ...rows]));
   const json = {
     members: plan.map(({ member: { endpoint, isLeader, status }, isChosen }) => {
       return { endpoint, isLeader, dbSize: status.dbSize, dbSizeInUse: status.dbSizeInUse, isChosen };
@@ -55,12 +55,12 @@ export async function defragmentByPlan(context: CommandContext): Promise<void> {
     if (!isLeader || !successor || !flags.bool("move-leader")) return;
     const targetId = successor.status.header?.memberId ?? 0n;
     await client.call(Maintenance.methods.moveLeader, { targetId }, { timeoutMs, endpoint });
-    say(`${successor.endpoint}: leads now\n`);
+    log(`${successor.endpoint}: is now the leader\n`);
   };
-  const defragmented = await defragmentInTurn(context, connected, {
+  const defragmented = await defragmentSequentially(context, connected, {
     chosen: chosen.map(({ member }) => member),
     members,
-    say: (line) => say(`${line}\n`),
+    log: (line) => log(`${line}\n`),
     pauseMs: flags.milliseconds("pause"),
     prepare: moveLeader,
   });

@@ -24,7 +24,9 @@ export function parseRule(text: string): Rule {
 function parseComparison(text: string): Rule {
   const [, name, operator, digits, unit = "B", prefix = " ", binary] = COMPARISON.exec(text) ?? [];
   if (name === undefined) {
-    throw badArgs(`--when: "${text}" is not like "free > 200MiB", "free > 30%", "used < 1GB" or "size >= 80%"`);
+    throw badArgs(
+      `--when: "${text}" is not a comparison such as "free > 200MiB", "free > 30%", "used < 1GB" or "size >= 80%"`,
+    );
   }
   const number = Number(digits) * (binary ? 1024 : 1000) ** POWERS.indexOf(prefix.toUpperCase());
   return (sizes) => {

@@ -10,7 +10,7 @@ import { confirmRead } from "../../members.ts";
 import { fetchPage, Metrics, metricsUrl } from "../../metrics.ts";
 import { findTargets, type Target } from "../../targets.ts";
 import { clockRange, commonRange } from "./checks/clock.ts";
-import type { CallTimes, Certificate, Examination, MemberFigures, Range, Outage } from "./figures.ts";
+import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Outage } from "./measurements.ts";
 
 /** Number of timed reads between the two samples. */
 const READS = 5;
@@ -61,7 +61,7 @@ export async function examine(context: CommandContext, options: ExamineOptions):
   const silent = targets.flatMap(({ endpoint }, i) => (endpoint === undefined || last[i]?.status ? [] : endpoint));
   const causes = new Map((await diagnoseAll(silent, tls)).map((cause, i) => [silent[i], cause]));
   const unchecked: string[] = [];
-  const members = targets.map(({ name, member, endpoint }, i): MemberFigures => {
+  const members = targets.map(({ name, member, endpoint }, i): MemberMeasurements => {
     const [before, after] = [first[i] as Sample, last[i] as Sample];
     if (endpoint !== undefined && !after.metrics) {
       unchecked.push(`metrics of ${name}: ${after.status ? after.metricsProblem : "it does not answer"}`);
@@ -138,7 +138,7 @@ async function readPage(url: string, { tls, timeoutMs }: Pick<Connected, "tls" |
     const clock = date === undefined ? undefined : clockRange({ sentMs, receivedMs: Date.now(), date });
     const metrics = new Metrics(text);
     if (status !== 200) return { ...failed(`HTTP status ${status}`), clock };
-    if (metrics.labelsOf(SERVER_ID, "server_id").length === 0) return { ...failed("not the page of an etcd"), clock };
+    if (metrics.labelsOf(SERVER_ID, "server_id").length === 0) return { ...failed("not an etcd metrics page"), clock };
     return { metrics, metricsProblem: "", clock };
   } catch (error) {
     return failed((error as Error).message);

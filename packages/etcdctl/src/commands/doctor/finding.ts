@@ -43,7 +43,7 @@ export const bySeverity = (findings: readonly Finding[]): readonly Finding[] =>
   );
 
 /** `0.4 ms`, `62 ms`, `1.5 s` */
-export function shownMs(ms: number): string {
+export function formatMs(ms: number): string {
   if (ms >= 1000) return `${Number((ms / 1000).toFixed(1))} s`;
   return `${ms < 10 ? Number(ms.toFixed(1)) : Math.round(ms)} ms`;
 }

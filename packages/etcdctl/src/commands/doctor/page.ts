@@ -4,8 +4,8 @@ import { type Json, mapLeaves } from "../../go/json.ts";
 import { measuredSteps } from "./checks/durations.ts";
 import { ROUND_TRIP } from "./checks/network.ts";
 import { medianReadMs } from "./checks/reads.ts";
-import { type Examination, isLeader, type MemberFigures, quotaOf, type Timing, timing } from "./figures.ts";
-import { type Finding, shownMs } from "./finding.ts";
+import { type Examination, isLeader, type MemberMeasurements, quotaOf, type Timing, timing } from "./measurements.ts";
+import { type Finding, formatMs } from "./finding.ts";
 
 const COLUMNS = 80;
 
@@ -16,34 +16,34 @@ export function pageText(examination: Examination, findings: readonly Finding[],
   return withoutSecrets(
     [
       `${problems.length > 0 ? colors.bad(verdict) : colors.good(verdict)}\n`,
-      ...alikeFindings(findings).map((alike) => paragraph(alike, colors)),
-      `\n${figuresTable(examination)}`,
+      ...groupSimilar(findings).map((similar) => paragraph(similar, colors)),
+      `\n${measurementsTable(examination)}`,
       ...(unchecked.length > 0 ? ["\nNot checked:\n", ...unchecked] : []),
     ].join(""),
   );
 }
 
 /** Groups consecutive findings with the same step, severity, source and next command. */
-function alikeFindings(findings: readonly Finding[]): readonly (readonly Finding[])[] {
+function groupSimilar(findings: readonly Finding[]): readonly (readonly Finding[])[] {
   const groups: Finding[][] = [];
   for (const finding of findings) {
     const [other] = groups.at(-1) ?? [];
-    const isAlike =
+    const isSimilar =
       other?.step === finding.step &&
       other.severity === finding.severity &&
       other.source === finding.source &&
       other.next === finding.next;
-    if (isAlike) groups.at(-1)?.push(finding);
+    if (isSimilar) groups.at(-1)?.push(finding);
     else groups.push([finding]);
   }
   return groups;
 }
 
-function paragraph(alike: readonly Finding[], colors: Colors): string {
-  const [{ step, severity, source, next }] = alike as [Finding];
+function paragraph(similar: readonly Finding[], colors: Colors): string {
+  const [{ step, severity, source, next }] = similar as [Finding];
   const title = severity === "problem" ? colors.bad(`Problem: ${step}`) : `Notice: ${step}`;
-  const texts = alike.map(({ member, text }) => wrapped(member === undefined ? text : `${member}: ${text}`, "  "));
-  const machines = [...new Set(alike.flatMap(({ nextOn }) => nextOn ?? []))];
+  const texts = similar.map(({ member, text }) => wrapped(member === undefined ? text : `${member}: ${text}`, "  "));
+  const machines = [...new Set(similar.flatMap(({ nextOn }) => nextOn ?? []))];
   const where = machines.length > 0 ? `  # on ${machines.join(", ")}` : "";
   return `\n${title}\n${texts.join("")}${wrapped(`(${source})`, "  ")}  ${colors.name(`$ ${next}`)}${where}\n`;
 }
@@ -57,27 +57,27 @@ function verdictOf({ members, unchecked }: Examination, problems: readonly Findi
   return `no problem found on ${members.length} ${members.length === 1 ? "member" : "members"}${scope}`;
 }
 
-const shownMean = (time: Timing | undefined): string =>
-  !time ? "-" : time.isRecent ? shownMs(time.meanMs) : `(${shownMs(time.meanMs)})`;
+const formatMean = (time: Timing | undefined): string =>
+  !time ? "-" : time.isRecent ? formatMs(time.meanMs) : `(${formatMs(time.meanMs)})`;
 
-function figuresTable({ members, intervalMs }: Examination): string {
+function measurementsTable({ members, intervalMs }: Examination): string {
   const rows = members.map((member) => {
     const { name, status, calls, isLearner } = member;
     const quota = quotaOf(member);
     const role = isLeader(member) ? " (leader)" : isLearner ? " (learner)" : "";
     return [
       ...["disk sync", "backend commit", "apply"].map((step) => {
-        return shownMean(timing(member, measuredSteps.find((each) => each.step === step)?.metric ?? ""));
+        return formatMean(timing(member, measuredSteps.find((each) => each.step === step)?.metric ?? ""));
       }),
-      shownMean(timing(member, ROUND_TRIP)),
-      calls.length > 0 ? shownMs(medianReadMs(calls)) : "-",
+      formatMean(timing(member, ROUND_TRIP)),
+      calls.length > 0 ? formatMs(medianReadMs(calls)) : "-",
       status && quota ? percent(status.last.dbSize, quota) : "-",
       `${name}${role}`,
     ];
   });
   const header = ["SYNC", "COMMIT", "APPLY", "PEERS", "READ", "QUOTA", "MEMBER"];
   const isOld = rows.some((row) => row.some((cell) => cell.startsWith("(")));
-  const legend = `Averages over ${shownMs(intervalMs)}${isOld ? "; in brackets since the start, as nothing was measured" : ""}.`;
+  const legend = `Averages over ${formatMs(intervalMs)}${isOld ? "; values in brackets are averages since the member started" : ""}.`;
   return `${alignColumns([header, ...rows])}${wrapped(legend)}`;
 }
 
@@ -102,7 +102,7 @@ export function pageJson(examination: Examination, findings: readonly Finding[])
   return mapLeaves(page, (leaf) => (typeof leaf === "string" ? withoutSecrets(leaf) : leaf)) as Json;
 }
 
-function memberJson(member: MemberFigures): Json {
+function memberJson(member: MemberMeasurements): Json {
   const { name, id, endpoint, isLearner, status, calls, clock } = member;
   const times = measuredSteps.map(({ metric }): [string, Json | undefined] => [
     metric,

@@ -13,7 +13,7 @@ const PROBE_TIMEOUT_MS = 2_000;
 
 export const memberReplace = () =>
   command("replace", "<memberID> [options]")
-    .summary("Replace a member that is lost")
+    .summary("Replace a failed member")
     .descriptionLines(
       "Removes the member and adds a new one, by default with the same name and",
       "peer URLs. Refuses if the other members would have no quorum. Start",
@@ -29,8 +29,8 @@ export const memberReplace = () =>
     .flags(
       flag.string("name", "name of the new member"),
       flag.string("peer-urls", "peer URLs of the new member, comma separated"),
-      flag.bool("dry-run", "print the steps without taking them"),
-      flag.bool("yes", "on a terminal, do not ask"),
+      flag.bool("dry-run", "print the steps without executing them"),
+      flag.bool("yes", "do not ask for confirmation on a terminal"),
     )
     .run(async (context, args) => {
       const { flags, io } = context;
@@ -46,7 +46,7 @@ export const memberReplace = () =>
       }
       const name = flags.string("name") || old.name;
       const urls = flags.string("peer-urls") || old.peerUrls.join(",");
-      if (name === "") throw badArgs("the old member has no name, as it never started: set --name");
+      if (name === "") throw badArgs("the old member has no name, because it never started: set --name");
       checkedUrls(urls);
 
       const found = await Promise.all(members.map((member) => answerOf(context, member)));

@@ -61,7 +61,7 @@ test.skipIf(process.platform === "win32")("snapshot save replaces only regular f
     expect({ exit, out, err, calls }).toEqual({
       exit: 128,
       out: "",
-      err: `Error: ${file} is not a regular file: name a new file, or - for standard output\n`,
+      err: `Error: ${file} is not a regular file: specify a new file, or - for standard output\n`,
       calls: [],
     });
   }

@@ -85,7 +85,7 @@ function refuseSpecialFile(file: string): void {
     // It does not exist; or it cannot be created, which open() reports.
     return;
   }
-  throw badArgs(`${file} is not a regular file: name a new file, or - for standard output`);
+  throw badArgs(`${file} is not a regular file: specify a new file, or - for standard output`);
 }
 
 /** Downloads the snapshot, compresses it if requested, and passes it to `write`. @returns its uncompressed size */

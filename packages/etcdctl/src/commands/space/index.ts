@@ -28,9 +28,9 @@ export const space = () =>
   asLeaf(command("space", "[options] [prefix]"))
     .summary("Show which prefixes take up the database")
     .descriptionLines(
-      "BYTES counts keys and their present values. The rest of the space in use",
+      "BYTES counts keys and their current values. The rest of the space in use",
       "is history, which `etcdctl compaction` frees, and unused parts of pages.",
-      "Reads all keys, page by page, from a follower if --endpoints names one.",
+      "Reads all keys, page by page, from a follower if --endpoints lists one.",
       "With --since, `new` marks prefixes that the earlier output does not list.",
     )
     .examples(

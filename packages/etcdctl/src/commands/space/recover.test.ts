@@ -55,7 +55,7 @@ test("space recover stops at the first member that cannot be defragmented", asyn
   });
   const { exit, err, calls } = await etcdctl(["space", "recover"], { answers });
   expect(exit).toBe(1);
-  expect(err).toBe("Error: http://127.0.0.1:2: disk full; stopped, with 2 more members to do\n");
+  expect(err).toBe("Error: http://127.0.0.1:2: disk full; stopped, with 2 members not yet defragmented\n");
   expect(changes(calls)).toEqual(["Compact", "Defragment 1"]);
 });
 

@@ -4,7 +4,7 @@ import { disarm, listAlarms } from "../../alarms.ts";
 import { canAsk, isConfirmed } from "../../confirm.ts";
 import { type Connected, command } from "../../context.ts";
 import { errorText } from "../../errors.ts";
-import { allMembers, defragmentInTurn, quotaBytes, REWRITE_TIMEOUT_MS } from "../../members.ts";
+import { allMembers, defragmentSequentially, quotaBytes, REWRITE_TIMEOUT_MS } from "../../members.ts";
 
 const COMPACTED = "etcdserver: mvcc: required revision has been compacted";
 
@@ -13,14 +13,16 @@ export const spaceRecover = () =>
     .summary("Free space and disarm the NOSPACE alarm")
     .descriptionLines(
       "Compacts the history up to the latest revision, defragments all members,",
-      "the leader last, and disarms the alarm if enough space is free. Present",
+      "the leader last, and disarms the alarm if enough space is free. Current",
       "keys and values are not changed. All members must answer.",
     )
     .examples("etcdctl space recover --dry-run", "etcdctl space recover")
     .flags(
       flag.bool("dry-run", "only print what would be done"),
-      flag.uint("below", "disarm below this percentage of the quota", { default: "80" }),
-      flag.bool("yes", "do not ask on a terminal"),
+      flag.uint("below", "disarm the alarm only if each database is below this percentage of its quota", {
+        default: "80",
+      }),
+      flag.bool("yes", "do not ask for confirmation on a terminal"),
     )
     .run(async (context, args) => {
       if (args.length > 0) throw badArgs("space recover accepts no arguments");
@@ -28,7 +30,7 @@ export const spaceRecover = () =>
       await using connected = await context.connect();
       const { printer } = connected;
       printer.require("report");
-      const say = (line: string): void => {
+      const log = (line: string): void => {
         if (printer.format === "simple") io.out.write(`${line}\n`);
       };
       const { alarms } = await listAlarms(connected);
@@ -48,11 +50,11 @@ export const spaceRecover = () =>
         const quota = (await quotaBytes(connected, endpoint)) ?? largest;
         plan.push({ endpoint, isLeader, dbSize, dbSizeInUse, quota });
         const sizes = `${humanBytes(dbSize)} of ${humanBytes(quota)}, ${humanBytes(dbSizeInUse)} in use`;
-        say(`${endpoint}: ${sizes}${isLeader ? ", leader" : ""}`);
+        log(`${endpoint}: ${sizes}${isLeader ? ", leader" : ""}`);
       }
-      say(`1. Compact up to revision ${revision}: earlier values can no longer be read or brought back.`);
-      say("2. Defragment the members in this order.");
-      say(`3. Disarm the alarm if each database then takes less than ${share}% of its quota.`);
+      log(`1. Compact up to revision ${revision}: earlier values can no longer be read or restored.`);
+      log("2. Defragment the members in this order.");
+      log(`3. Disarm the alarm if each database then takes less than ${share}% of its quota.`);
       if (flags.bool("dry-run")) {
         printer.print("report", { text: "", json: { dryRun: true, revision, members: plan } });
         return;
@@ -61,8 +63,8 @@ export const spaceRecover = () =>
         throw exitSilently(ERROR, "nothing was changed");
       }
       await compact(connected, revision);
-      say(`compacted up to revision ${revision}`);
-      const defragmented = await defragmentInTurn(context, connected, { chosen: members, members, say });
+      log(`compacted up to revision ${revision}`);
+      const defragmented = await defragmentSequentially(context, connected, { chosen: members, members, log });
       for (const { endpoint, afterBytes } of defragmented) {
         const quota = plan.find((member) => member.endpoint === endpoint)?.quota ?? 0;
         if (afterBytes * 100 < share * quota) continue;

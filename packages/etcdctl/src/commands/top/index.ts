@@ -33,7 +33,7 @@ export const top = () =>
     .flags(
       flag.duration("interval", "time between two refreshes; at least 500ms", { default: "2s" }),
       flag.bool("once", "print one report after one interval"),
-      flag.bool("writes", "watch the writes", { default: "true" }),
+      flag.bool("writes", "count writes by prefix, using a watch", { default: "true" }),
       ...prefixFlags(),
     )
     .run(async (context, [prefix = "", ...surplus]) => {

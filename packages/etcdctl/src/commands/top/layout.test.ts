@@ -43,7 +43,7 @@ const shown = (given: View, size: Size): string =>
 
 test("screenLines() fills a screen of 80 by 24", () => {
   expect(shown(view, { columns: 80, rows: 24 })).toMatchInlineSnapshot(`
-    "2 of 3 members answer, b leads, revision 123456, 1 lease
+    "2 of 3 members answer, leader b, revision 123456, 1 lease
     alarm: NOSPACE of a
 
     REQ/S  LAG  FSYNC  COMMIT     RTT   READ    SIZE  USED  QUOTA  MEMBER
@@ -73,7 +73,7 @@ test("screenLines() fills a screen of 80 by 24", () => {
 
 test("screenLines() cuts lines and tables for a smaller screen", () => {
   expect(shown(view, { columns: 40, rows: 12 })).toMatchInlineSnapshot(`
-    "2 of 3 members answer, b leads, revision
+    "2 of 3 members answer, leader b, revisio
     alarm: NOSPACE of a
 
     REQ/S  LAG  FSYNC    SIZE  MEMBER
@@ -93,7 +93,7 @@ test("screenLines() cuts lines and tables for a smaller screen", () => {
 test("screenLines() marks what is wrong", () => {
   const bad = screenLines(view, { columns: 80, rows: 24 }).filter(({ tone }) => tone === "bad");
   expect(bad.map(({ text }) => text)).toEqual([
-    "2 of 3 members answer, b leads, revision 123456, 1 lease",
+    "2 of 3 members answer, leader b, revision 123456, 1 lease",
     "alarm: NOSPACE of a",
     "c does not answer (for 1m5s): connection refused",
   ]);
@@ -102,6 +102,6 @@ test("screenLines() marks what is wrong", () => {
 test("reportLines() explains why writes are unknown", () => {
   const lines = reportLines({ ...view, prefixes: [], problem: "etcdserver: permission denied" });
   expect(lines.map(({ text }) => text)).toContain(
-    "REQ/S  ERR/S  METHOD            no watch of writes: etcdserver: permission denied",
+    "REQ/S  ERR/S  METHOD            cannot watch writes: etcdserver: permission denied",
   );
 });

@@ -55,14 +55,14 @@ function clusterLines(view: View, columns: number): readonly Line[] {
   const present = members.filter(({ outage }) => !outage);
   const summary = [
     `${present.length} of ${members.length} members answer`,
-    leader === undefined ? "no leader" : `${leader} leads`,
+    leader === undefined ? "no leader" : `leader ${leader}`,
     `revision ${revision}`,
     ...(view.leases === undefined ? [] : [`${view.leases} ${view.leases === 1 ? "lease" : "leases"}`]),
   ].join(", ");
-  const isWell = present.length === members.length && leader !== undefined;
-  const [first = "", ...rest] = narrowed([memberTitles, ...present.map(memberCells)], columns);
+  const isHealthy = present.length === members.length && leader !== undefined;
+  const [first = "", ...rest] = fitColumns([memberTitles, ...present.map(memberCells)], columns);
   return [
-    isWell ? plain(summary) : bad(summary),
+    isHealthy ? plain(summary) : bad(summary),
     ...(alarms.length === 0 ? [] : [bad(`alarm: ${alarms.join(", ")}`)]),
     plain(""),
     heading(first),
@@ -78,11 +78,11 @@ const tableLines = (rows: readonly (readonly string[])[]): readonly string[] =>
   alignColumns(rows).trimEnd().split("\n");
 
 /** Columns that are omitted, in this order, until the table fits the terminal. */
-const EXPENDABLE = ["WATCH", "RTT", "USED", "COMMIT", "QUOTA", "READ", "FSYNC", "SIZE"];
+const OPTIONAL_COLUMNS = ["WATCH", "RTT", "USED", "COMMIT", "QUOTA", "READ", "FSYNC", "SIZE"];
 
-function narrowed(rows: readonly (readonly string[])[], columns: number): readonly string[] {
+function fitColumns(rows: readonly (readonly string[])[], columns: number): readonly string[] {
   let left = rows;
-  for (const title of EXPENDABLE) {
+  for (const title of OPTIONAL_COLUMNS) {
     const lines = tableLines(left);
     if (lines.every(({ length }) => length <= columns)) return lines;
     const at = left[0]?.indexOf(title) ?? 0;
@@ -130,7 +130,7 @@ function rateLines({ report, prefixes, problem }: View): readonly Line[] {
   const left = tableLines([["REQ/S", "ERR/S", "METHOD"], ...(report.methods ?? []).map(methodCells)]);
   const right =
     problem !== undefined
-      ? [`no watch of writes: ${problem}`]
+      ? [`cannot watch writes: ${problem}`]
       : prefixes
         ? tableLines([["WRITES/S", "BYTES/S", "PREFIX"], ...prefixes.map(prefixCells)])
         : [];

@@ -28,7 +28,7 @@ export async function showLive(
   let state: State | undefined;
   const draw = (): void => {
     if (state) screen.draw(screenLines(viewOf(state, order), screen).map((line) => colored(line, colors)));
-    else screen.draw(["asking the members ..."]);
+    else screen.draw(["querying the members ..."]);
   };
   using screen = io.openScreen((event) => {
     if (event.kind === "key") {

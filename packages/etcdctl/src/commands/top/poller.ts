@@ -6,7 +6,7 @@ import { diagnoseAll } from "../../diagnose.ts";
 import { confirmRead } from "../../members.ts";
 import { fetchPage, Metrics, metricsUrl } from "../../metrics.ts";
 import type { Target } from "../../targets.ts";
-import { type Figures, figuresOf, type Sample } from "./sample.ts";
+import { type MemberMetrics, selectMetrics, type Sample } from "./sample.ts";
 import type { MemberSamples } from "./report.ts";
 
 /** Timeout of each request, so that one slow member does not delay the others. */
@@ -20,7 +20,7 @@ const HISTORY_MS = 60_000;
 const LEASES_PAUSE_MS = 10_000;
 const LEASES_PAUSE_FACTOR = 100;
 
-interface Watched {
+interface PolledMember {
   readonly member: Member;
   samples: readonly Sample[];
   outage: { readonly problem: string; readonly sinceMs: number } | undefined;
@@ -31,7 +31,7 @@ export class Poller {
   readonly #io: Io;
   /** Endpoints by member ID. A member that is added later is reached at its client URL. */
   readonly #endpoints: ReadonlyMap<bigint | undefined, string | undefined>;
-  #watched: readonly Watched[];
+  #members: readonly PolledMember[];
   /** Undefined if it is not known. */
   leases: number | undefined;
   #leasesAtMs = 0;
@@ -40,35 +40,35 @@ export class Poller {
     this.#io = io;
     this.#connected = connected;
     this.#endpoints = new Map(targets.map(({ member, endpoint }) => [member?.id, endpoint]));
-    this.#watched = targets.flatMap(({ member }) => (member ? { member, samples: [], outage: undefined } : []));
+    this.#members = targets.flatMap(({ member }) => (member ? { member, samples: [], outage: undefined } : []));
   }
 
   /** Takes one sample of each member. */
   async poll(): Promise<readonly MemberSamples[]> {
     await this.#updateMembers();
     // Each step runs on all members concurrently, so that their log indexes are read at about the same time.
-    const figures = await Promise.all(this.#watched.map((each) => this.#figures(each)));
+    const metrics = await Promise.all(this.#members.map((each) => this.#metrics(each)));
     const atMs = this.#io.now();
     const statuses = await Promise.all(
-      this.#watched.map((each, i) => (figures[i] === "unreachable" ? undefined : this.#status(each))),
+      this.#members.map((each, i) => (metrics[i] === "unreachable" ? undefined : this.#status(each))),
     );
-    const reads = await Promise.all(this.#watched.map((each, i) => statuses[i] && this.#timeRead(each)));
+    const reads = await Promise.all(this.#members.map((each, i) => statuses[i] && this.#timeRead(each)));
     const problems = await Promise.all(
-      this.#watched.map((each, i) => (statuses[i] || each.outage ? undefined : this.#problem(each))),
+      this.#members.map((each, i) => (statuses[i] || each.outage ? undefined : this.#problem(each))),
     );
-    for (const [i, each] of this.#watched.entries()) {
-      const [status, page] = [statuses[i], figures[i]];
+    for (const [i, each] of this.#members.entries()) {
+      const [status, page] = [statuses[i], metrics[i]];
       if (!status) {
         each.outage ??= { problem: problems[i] ?? "", sinceMs: atMs };
         continue;
       }
       each.outage = undefined;
-      const sample = { atMs, status, readMs: reads[i], figures: page === "unreachable" ? undefined : page };
-      const hasRestarted = each.samples.at(-1)?.figures?.startedAt !== sample.figures?.startedAt;
+      const sample = { atMs, status, readMs: reads[i], metrics: page === "unreachable" ? undefined : page };
+      const hasRestarted = each.samples.at(-1)?.metrics?.startedAt !== sample.metrics?.startedAt;
       each.samples = [...(hasRestarted ? [] : each.samples.filter((old) => old.atMs > atMs - HISTORY_MS)), sample];
     }
     await this.#countLeases();
-    return this.#watched.map(({ member, samples, outage }) => ({
+    return this.#members.map(({ member, samples, outage }) => ({
       id: member.id,
       name: member.name || "(not started)",
       isLearner: member.isLearner,
@@ -82,45 +82,45 @@ export class Poller {
     const options = { timeoutMs: ANSWER_TIMEOUT_MS };
     const list = await client.call(Cluster.methods.memberList, { linearizable: false }, options).catch(() => undefined);
     if (!list) return;
-    this.#watched = list.members
+    this.#members = list.members
       .toSorted((a, b) => (a.name < b.name ? -1 : 1))
       .map((member) => {
-        const known = this.#watched.find((each) => each.member.id === member.id);
+        const known = this.#members.find((each) => each.member.id === member.id);
         return { samples: [], outage: undefined, ...known, member };
       });
   }
 
-  #endpoint({ member }: Watched): string | undefined {
+  #endpoint({ member }: PolledMember): string | undefined {
     return this.#endpoints.get(member.id) ?? member.clientUrls[0];
   }
 
   /** Returns undefined if the member can be reached but serves no metrics there. */
-  async #figures(each: Watched): Promise<Figures | "unreachable" | undefined> {
+  async #metrics(each: PolledMember): Promise<MemberMetrics | "unreachable" | undefined> {
     const endpoint = this.#endpoint(each);
     if (endpoint === undefined) return "unreachable";
     const { tls } = this.#connected;
     try {
       const { status, text } = await fetchPage(metricsUrl(endpoint, tls), tls, ANSWER_TIMEOUT_MS);
-      return status === 200 ? figuresOf(new Metrics(text)) : undefined;
+      return status === 200 ? selectMetrics(new Metrics(text)) : undefined;
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException;
       return code === "ECONNREFUSED" || message === "timeout" ? "unreachable" : undefined;
     }
   }
 
-  #status(each: Watched) {
+  #status(each: PolledMember) {
     const options = { timeoutMs: ANSWER_TIMEOUT_MS, endpoint: this.#endpoint(each) };
     return this.#connected.client.call(Maintenance.methods.status, {}, options).catch(() => undefined);
   }
 
-  async #problem(each: Watched): Promise<string> {
+  async #problem(each: PolledMember): Promise<string> {
     const endpoint = this.#endpoint(each);
     if (endpoint === undefined) return "it has no client URL";
     const [finding] = await diagnoseAll([endpoint], this.#connected.tls);
     return finding?.problem ?? "no answer in time";
   }
 
-  #timeRead(each: Watched): Promise<number | undefined> {
+  #timeRead(each: PolledMember): Promise<number | undefined> {
     const options = { timeoutMs: ANSWER_TIMEOUT_MS, endpoint: this.#endpoint(each) };
     const startMs = this.#io.now();
     return confirmRead(this.#connected.client, options).then(

@@ -2,7 +2,7 @@
 import { hexId } from "@etcd-ts/cli";
 import { alarmsIn } from "../../alarms.ts";
 import { type Durations, durationsSince } from "../../metrics.ts";
-import type { Figures, Sample } from "./sample.ts";
+import type { MemberMetrics, Sample } from "./sample.ts";
 
 /** A member with its recent samples. */
 export interface MemberSamples {
@@ -85,7 +85,7 @@ function memberReport(
   const last = samples.at(-1);
   const known = { id: hexId(id), name, isLearner, isLeader: id === cluster.leader, outage };
   if (outage || !last) return known;
-  const { status, readMs, figures } = last;
+  const { status, readMs, metrics } = last;
   const step = lastStep(member);
   return {
     ...known,
@@ -97,24 +97,24 @@ function memberReport(
     readSeconds: readMs === undefined ? undefined : readMs / 1000,
     dbSize: status.dbSize,
     dbSizeInUse: status.dbSizeInUse,
-    quotaBytes: figures?.quotaBytes,
-    watchers: figures?.watchers,
+    quotaBytes: metrics?.quotaBytes,
+    watchers: metrics?.watchers,
   };
 }
 
 const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
 
 interface Step {
-  readonly before: Figures;
-  readonly after: Figures;
+  readonly before: MemberMetrics;
+  readonly after: MemberMetrics;
   readonly seconds: number;
 }
 
-/** Returns the figures of the last two samples. */
+/** Returns the metrics of the last two samples. */
 function lastStep({ samples }: MemberSamples): Step | undefined {
   const [first, last] = samples.slice(-2);
-  if (!first?.figures || !last?.figures) return undefined;
-  return { before: first.figures, after: last.figures, seconds: (last.atMs - first.atMs) / 1000 };
+  if (!first?.metrics || !last?.metrics) return undefined;
+  return { before: first.metrics, after: last.metrics, seconds: (last.atMs - first.atMs) / 1000 };
 }
 
 /** Returns the rate of each method, summed over the members, the highest first. */
@@ -133,8 +133,11 @@ function methodRates(steps: readonly Step[]): readonly MethodRate[] {
     .sort((a, b) => b.perSecond - a.perSecond || (a.method < b.method ? -1 : 1));
 }
 
-function latency(samples: readonly Sample[], pick: (figures: Figures) => Durations | undefined): Latency | undefined {
-  const [first, last] = [samples[0], samples.at(-1)].map((sample) => sample?.figures && pick(sample.figures));
+function latency(
+  samples: readonly Sample[],
+  pick: (metrics: MemberMetrics) => Durations | undefined,
+): Latency | undefined {
+  const [first, last] = [samples[0], samples.at(-1)].map((sample) => sample?.metrics && pick(sample.metrics));
   if (!last || last.count === 0) return undefined;
   const isRecent = first !== undefined && first.count < last.count;
   return { seconds: percentile(isRecent ? durationsSince(first, last) : last, PERCENTILE), isRecent };

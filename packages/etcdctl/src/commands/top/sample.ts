@@ -8,10 +8,10 @@ export interface Sample {
   /** Time of a linearizable read; undefined if it failed. */
   readonly readMs: number | undefined;
   /** Undefined if the member serves no metrics at its client URL. */
-  readonly figures: Figures | undefined;
+  readonly metrics: MemberMetrics | undefined;
 }
 
-export interface Figures {
+export interface MemberMetrics {
   /** Start of the process. If it changes, all counters have started again. */
   readonly startedAt: number | undefined;
   /** Messages received, by gRPC method: unary requests and messages on streams. */
@@ -25,7 +25,7 @@ export interface Figures {
   readonly watchers: number | undefined;
 }
 
-export function figuresOf(metrics: Metrics): Figures {
+export function selectMetrics(metrics: Metrics): MemberMetrics {
   const handled = metrics.valuesBy("grpc_method", "grpc_server_handled_total");
   const successful = metrics.valuesBy("grpc_method", "grpc_server_handled_total", { grpc_code: "OK" });
   return {

@@ -71,12 +71,12 @@ test("top prints one report without a terminal, also of members that do not answ
   const { out, err, exit } = await etcdctl(words(server), { answers: answers(server), watch });
   expect({ err, exit }).toEqual({ err: "", exit: 0 });
   const [summary, , titles, a, b, , ...rates] = out.split("\n");
-  expect(summary).toBe("1 of 2 members answer, a leads, revision 9, 1 lease");
+  expect(summary).toBe("1 of 2 members answer, leader a, revision 9, 1 lease");
   expect(titles).toMatch(/^ *REQ\/S +LAG .* MEMBER$/);
   expect(a).toMatch(/^ *\d+ +1 +2ms +- +- +[\d.]+ms +1.0 kB +50% +0% +3 +a$/);
   expect(b).toBe("b does not answer (for 0s): it has no client URL");
   expect(rates.join("\n")).toMatch(
-    /^REQ\/S .*METHOD +no watch of writes: etcdserver: permission denied\n *\d+ +\d+ +Put\n$/,
+    /^REQ\/S .*METHOD +cannot watch writes: etcdserver: permission denied\n *\d+ +\d+ +Put\n$/,
   );
 });
 

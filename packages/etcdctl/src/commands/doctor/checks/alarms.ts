@@ -1,5 +1,5 @@
 import { alarmsIn } from "../../../alarms.ts";
-import type { Examination } from "../figures.ts";
+import type { Examination } from "../measurements.ts";
 import type { Finding } from "../finding.ts";
 
 export function checkAlarms({ members }: Examination): readonly Finding[] {

@@ -1,11 +1,11 @@
-import type { Examination } from "../figures.ts";
+import type { Examination } from "../measurements.ts";
 import type { Finding } from "../finding.ts";
 
 const DAY_MS = 86_400_000;
 const PROBLEM_DAYS = 7;
 const NOTICE_DAYS = 30;
 /** Short-lived certificates are renewed often, so they are reported only in the last part of their lifetime. */
-const REST_SHARE = 0.25;
+const REMAINING_SHARE = 0.25;
 
 /** Finds certificates that have expired or will soon. */
 export const checkCertificates = ({ certificates, nowMs }: Examination): readonly Finding[] =>
@@ -23,7 +23,7 @@ export const checkCertificates = ({ certificates, nowMs }: Examination): readonl
       return [{ ...finding, text: `the ${title} is not valid before ${new Date(validFromMs).toISOString()}` }];
     }
     const days = (validToMs - nowMs) / DAY_MS;
-    if (days >= NOTICE_DAYS || validToMs - nowMs >= (validToMs - validFromMs) * REST_SHARE) return [];
+    if (days >= NOTICE_DAYS || validToMs - nowMs >= (validToMs - validFromMs) * REMAINING_SHARE) return [];
     const severity = days < PROBLEM_DAYS ? "problem" : "notice";
     return [{ ...finding, severity, text: `the ${title} expires in ${Math.floor(days)} days, on ${date}` }];
   });

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { examined, histogram, type MemberChanges } from "../../../testing/examination.ts";
-import type { Certificate, Examination } from "../figures.ts";
+import type { Certificate, Examination } from "../measurements.ts";
 import { checks } from "./index.ts";
 
 /** Runs all checks, so that each test also shows that the other checks find nothing. */
@@ -20,19 +20,19 @@ test.each([
     "a slow disk of the leader",
     "a",
     { metrics: [histogram(WAL, [0.001, 4]), histogram(WAL, [0.001, 4, 0.03, 0.05])] },
-    "problem: disk sync (a): 40 ms on average (2 times in 5 s); it leads, so each write waits for it",
+    "problem: disk sync (a): 40 ms on average (2 times in 5 s); it is the leader, so each write waits for it",
   ],
   [
     "one long sync among many short ones",
     "b",
     { metrics: [[], histogram(WAL, [...Array.from({ length: 999 }, () => 0.001), 0.6])] },
-    "problem: disk sync (b): 1.6 ms on average, once over 512 ms (1000 times in 5 s)",
+    "problem: disk sync (b): 1.6 ms on average, slowest over 512 ms (1000 times in 5 s)",
   ],
   [
     "a slow disk in the past",
     "b",
     { metrics: [histogram(WAL, [0.03]), histogram(WAL, [0.03])] },
-    "notice: disk sync (b): 30 ms on average (1 time since its start, not now)",
+    "notice: disk sync (b): 30 ms on average (1 time since the member started, none recently)",
   ],
 ] as const)("checkDurations() finds %s", (_, name, changes, finding) => {
   expect(found(examined({ [name]: changes }))).toEqual([finding]);
@@ -72,17 +72,17 @@ const rows: readonly (readonly [string, Readonly<Record<string, MemberChanges>>,
         ],
       },
     },
-    "problem: network (a): to c and back 250 ms on average (2 times in 5 s)",
+    "problem: network (a): round trip to c takes 250 ms on average (2 times in 5 s)",
   ],
   [
     "a member that answers slowly",
     { b: { calls: [150, 1, 160].map((statusMs) => ({ statusMs, readMs: statusMs + 1 })) } },
-    "problem: reads (b): answers after 150 ms, even without asking other members: it is busy, or far from here",
+    "problem: reads (b): answers after 150 ms, even without contacting other members: it is busy, or the network to it is slow",
   ],
   [
     "reads that wait for the leader",
     { b: { calls: [{ statusMs: 2, readMs: 302 }] } },
-    "problem: reads (b): a linearizable read takes 302 ms, of which 300 ms to ask the leader and a majority",
+    "problem: reads (b): a linearizable read takes 302 ms, of which 300 ms are spent waiting for the leader and a quorum",
   ],
   [
     "reads that fail",
@@ -114,12 +114,12 @@ const rows: readonly (readonly [string, Readonly<Record<string, MemberChanges>>,
         ],
       },
     },
-    "notice: big requests (b): clients read 2.0 MB per response on average (2 responses): read in pages",
+    "notice: big requests (b): clients read 2.0 MB per response on average (2 responses): they should read in pages",
   ],
   [
     "an election between the samples",
     Object.fromEntries(["a", "b", "c"].map((name) => [name, { lastStatus: { raftTerm: 4 } }])),
-    "problem: leader changes: 2 elections in 5 s: writes wait meanwhile",
+    "problem: leader changes: 2 elections in 5 s: writes are blocked during an election",
   ],
   [
     "frequent elections since the start",
@@ -144,7 +144,7 @@ const rows: readonly (readonly [string, Readonly<Record<string, MemberChanges>>,
   [
     "a follower that is catching up",
     { b: { status: { raftAppliedIndex: 1 }, lastStatus: { raftAppliedIndex: 7 } } },
-    "notice: lag (b): it lacks 2 entries that were committed 5 s ago, and has applied 6 meanwhile",
+    "notice: lag (b): it lacks 2 entries that were committed 5 s ago, and has applied 6 since then",
   ],
   [
     "a learner that could vote",
@@ -189,17 +189,17 @@ const rows: readonly (readonly [string, Readonly<Record<string, MemberChanges>>,
   [
     "versions that do not work together",
     { b: { status: { version: "3.3.1" } } },
-    "problem: version: the members have different versions: 3.5.16 on a, c; 3.3.1 on b; they do not work together",
+    "problem: version: the members have different versions: 3.5.16 on a, c; 3.3.1 on b; they are incompatible",
   ],
   [
     "a member that is cut off",
     { c: { status: { leader: 0n } } },
-    "problem: quorum (c): no leader, unlike a, b: it is cut off",
+    "problem: quorum (c): no leader, unlike a, b: it is isolated from the cluster",
   ],
   [
     "a cluster that cannot agree on a leader",
     Object.fromEntries(["a", "b", "c"].map((name) => [name, { status: { leader: 0n } }])),
-    "problem: quorum: no leader, although 3 of 3 voters answer: they do not reach one another, or disagree",
+    "problem: quorum: no leader, although 3 of 3 voters answer: they cannot reach each other, or cannot agree on a leader",
   ],
   [
     "a member that never started",
@@ -219,7 +219,7 @@ test("checkConnections() distinguishes an unreachable member that the others sti
     'etcd_network_active_peers{Local="1",Remote="3"} 0',
   ];
   expect(found(examined({ a: { metrics: [[], peers] }, b: { outage }, c: { outage } }))).toEqual([
-    "notice: connection (b): no answer here, but a is connected to it: tcp: no route",
+    "notice: connection (b): unreachable from this machine, but a is connected to it: tcp: no route",
     "problem: connection (c): no answer: tcp: no route; check the address",
   ]);
 });

@@ -1,5 +1,5 @@
-import type { Examination, Range } from "../figures.ts";
-import { type Finding, shownMs } from "../finding.ts";
+import type { Examination, Range } from "../measurements.ts";
+import { type Finding, formatMs } from "../finding.ts";
 
 /** Above this difference, etcd logs "prober found high clock drift". */
 const DIFFERENCE_MS = 1_000;
@@ -32,7 +32,7 @@ export function checkClocks({ members }: Examination): readonly Finding[] {
     const differenceMs = Math.max(aheadMs, behindMs);
     if (differenceMs < DIFFERENCE_MS) return [];
     // Of two clocks it is unknown which one is wrong.
-    const text = `its clock is at least ${shownMs(differenceMs)} ${aheadMs > 0 ? "ahead of" : "behind"} that of ${median.name}`;
+    const text = `its clock is at least ${formatMs(differenceMs)} ${aheadMs > 0 ? "ahead of" : "behind"} that of ${median.name}`;
     const next = { next: "timedatectl", nextOn: name };
     return [
       { step: "clock", severity: "problem", member: name, text, source: "Date header of the metrics pages", ...next },

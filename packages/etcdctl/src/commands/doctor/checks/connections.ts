@@ -1,5 +1,5 @@
 import { hexId } from "@etcd-ts/cli";
-import type { Examination, Outage } from "../figures.ts";
+import type { Examination, Outage } from "../measurements.ts";
 import type { Finding } from "../finding.ts";
 
 const ACTIVE_PEERS = "etcd_network_active_peers";
@@ -14,15 +14,15 @@ export const checkConnections = ({ members }: Examination): readonly Finding[] =
     }
     if (!outage) return [];
     // Behind a proxy or a firewall only some members may be reached from here.
-    const isUnreached = outage.step === "dns" || outage.step === "tcp";
+    const isUnreachable = outage.step === "dns" || outage.step === "tcp";
     const peer = members.find(({ metrics }) => id && metrics?.last.value(ACTIVE_PEERS, { Remote: hexId(id) }));
-    if (isUnreached && peer) {
-      const text = `no answer here, but ${peer.name} is connected to it: ${outage.step}: ${outage.problem}`;
+    if (isUnreachable && peer) {
+      const text = `unreachable from this machine, but ${peer.name} is connected to it: ${outage.step}: ${outage.problem}`;
       const next = `etcdctl member list  # does this machine reach ${endpoint}?`;
       return [{ ...finding, severity: "notice", text, source: `metrics page: ${ACTIVE_PEERS}`, next }];
     }
     const text = `no answer: ${outage.step}: ${outage.problem}; ${outage.advice}`;
-    return [{ ...finding, text, source: `a call of ${endpoint}`, ...nextOf(outage.step, name, endpoint) }];
+    return [{ ...finding, text, source: `a request to ${endpoint}`, ...nextOf(outage.step, name, endpoint) }];
   });
 
 function nextOf(step: Outage["step"], name: string, endpoint: string): Pick<Finding, "next" | "nextOn"> {

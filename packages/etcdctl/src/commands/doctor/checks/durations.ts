@@ -1,6 +1,6 @@
 // Steps of a request whose durations a member measures itself.
-import { type Examination, isLeader, type Timing, timing } from "../figures.ts";
-import { type Finding, shownMs } from "../finding.ts";
+import { type Examination, isLeader, type Timing, timing } from "../measurements.ts";
+import { type Finding, formatMs } from "../finding.ts";
 
 interface Limits {
   /** Thresholds for the average duration: for a notice, and for a problem. */
@@ -52,8 +52,8 @@ export const checkDurations = ({ members, intervalMs }: Examination): readonly F
       const time = timing(member, metric);
       const severity = time && judge(time, limits);
       if (!time || !severity) return [];
-      const effect = step === "disk sync" && isLeader(member) ? "; it leads, so each write waits for it" : "";
-      const text = `${shownTiming(time, intervalMs)}${effect}`;
+      const effect = step === "disk sync" && isLeader(member) ? "; it is the leader, so each write waits for it" : "";
+      const text = `${formatTiming(time, intervalMs)}${effect}`;
       const next = { next: command, nextOn: member.name };
       return [{ step, severity, member: member.name, text, source: `metrics page: ${metric}`, ...next }];
     }),
@@ -67,9 +67,9 @@ export function judge({ meanMs, slowestMs, isRecent }: Timing, limits: Limits): 
   return isSlow ? "notice" : undefined;
 }
 
-/** `62 ms on average, once over 128 ms (24 times in 5 s)` */
-export function shownTiming({ count, meanMs, slowestMs, isRecent }: Timing, intervalMs: number): string {
-  const slowest = slowestMs > meanMs ? `, once over ${shownMs(slowestMs)}` : "";
-  const when = isRecent ? `in ${shownMs(intervalMs)}` : "since its start, not now";
-  return `${shownMs(meanMs)} on average${slowest} (${count} ${count === 1 ? "time" : "times"} ${when})`;
+/** `62 ms on average, slowest over 128 ms (24 times in 5 s)` */
+export function formatTiming({ count, meanMs, slowestMs, isRecent }: Timing, intervalMs: number): string {
+  const slowest = slowestMs > meanMs ? `, slowest over ${formatMs(slowestMs)}` : "";
+  const when = isRecent ? `in ${formatMs(intervalMs)}` : "since the member started, none recently";
+  return `${formatMs(meanMs)} on average${slowest} (${count} ${count === 1 ? "time" : "times"} ${when})`;
 }

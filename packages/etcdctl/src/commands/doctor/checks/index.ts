@@ -1,5 +1,5 @@
-// Each check returns the problems that it finds in the figures of a cluster.
-import type { Examination } from "../figures.ts";
+// Each check returns the problems that it finds in the measurements of a cluster.
+import type { Examination } from "../measurements.ts";
 import type { Finding } from "../finding.ts";
 import { checkAlarms } from "./alarms.ts";
 import { checkCertificates } from "./certificates.ts";

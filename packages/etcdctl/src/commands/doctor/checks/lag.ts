@@ -1,6 +1,6 @@
 import { hexId } from "@etcd-ts/cli";
-import type { Examination } from "../figures.ts";
-import { type Finding, shownMs } from "../finding.ts";
+import type { Examination } from "../measurements.ts";
+import { type Finding, formatMs } from "../finding.ts";
 
 /** Finds members that have not applied what was committed at the first sample, and learners that can be promoted. */
 export function checkLag({ members, intervalMs }: Examination): readonly Finding[] {
@@ -12,8 +12,8 @@ export function checkLag({ members, intervalMs }: Examination): readonly Finding
     if (missing > 0) {
       const applied = status.last.raftAppliedIndex - status.first.raftAppliedIndex;
       const subject = isLearner ? "the learner" : "it";
-      const progress = applied > 0 ? `applied ${applied} meanwhile` : "applied none of them";
-      const text = `${subject} lacks ${missing} entries that were committed ${shownMs(intervalMs)} ago, and has ${progress}`;
+      const progress = applied > 0 ? `applied ${applied} since then` : "applied none of them";
+      const text = `${subject} lacks ${missing} entries that were committed ${formatMs(intervalMs)} ago, and has ${progress}`;
       const next = { next: "journalctl -u etcd -n 50", nextOn: name };
       return [{ ...finding, severity: applied > missing ? "notice" : "problem", text, ...next }];
     }

@@ -1,5 +1,5 @@
-import { type Examination, increase } from "../figures.ts";
-import { type Finding, shownMs } from "../finding.ts";
+import { type Examination, increase } from "../measurements.ts";
+import { type Finding, formatMs } from "../finding.ts";
 
 const CHANGES = "etcd_server_leader_changes_seen_total";
 const HOUR_SECONDS = 3_600;
@@ -13,7 +13,7 @@ export function checkLeaderChanges({ members, intervalMs, nowMs }: Examination):
   for (const { name, status } of members) {
     const terms = status ? status.last.raftTerm - status.first.raftTerm : 0;
     if (terms <= 0) continue;
-    const text = `${terms === 1 ? "an election" : `${terms} elections`} in ${shownMs(intervalMs)}: writes wait meanwhile`;
+    const text = `${terms === 1 ? "an election" : `${terms} elections`} in ${formatMs(intervalMs)}: writes are blocked during an election`;
     return [{ ...finding, severity: "problem", text, source: `Status of ${name}: raft term`, next, nextOn: name }];
   }
   for (const member of members) {

@@ -1,8 +1,8 @@
 import { hexId } from "@etcd-ts/cli";
 import { addressOf } from "../../../diagnose.ts";
-import { type Examination, timing } from "../figures.ts";
+import { type Examination, timing } from "../measurements.ts";
 import type { Finding } from "../finding.ts";
-import { judge, shownTiming } from "./durations.ts";
+import { judge, formatTiming } from "./durations.ts";
 
 export const ROUND_TRIP = "etcd_network_peer_round_trip_time_seconds";
 /**
@@ -18,7 +18,7 @@ export const checkNetwork = ({ members, intervalMs }: Examination): readonly Fin
       const time = to.id === undefined ? undefined : timing(from, ROUND_TRIP, { To: hexId(to.id) });
       const severity = time && judge(time, LIMITS);
       if (!time || !severity) return [];
-      const text = `to ${to.name} and back ${shownTiming(time, intervalMs)}`;
+      const text = `round trip to ${to.name} takes ${formatTiming(time, intervalMs)}`;
       // etcd 3.5 measures round trips every 30 s, so a short interval may contain no measurement.
       const next = time.isRecent
         ? { next: `ping -c 10 ${addressOf(to.peerUrls[0] ?? to.name, undefined).host}`, nextOn: from.name }

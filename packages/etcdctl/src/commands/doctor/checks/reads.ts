@@ -1,5 +1,5 @@
-import type { CallTimes, Examination } from "../figures.ts";
-import { type Finding, shownMs } from "../finding.ts";
+import type { CallTimes, Examination } from "../measurements.ts";
+import { type Finding, formatMs } from "../finding.ts";
 
 /** etcd logs reads that take longer. */
 const SLOW_MS = 100;
@@ -14,13 +14,13 @@ export const checkReads = ({ members }: Examination): readonly Finding[] =>
     }
     const statusMs = medianOf(calls.map((each) => each.statusMs));
     const readMs = medianOf(calls.map((each) => each.readMs));
-    const source = `median of ${calls.length} calls from here`;
+    const source = `median of ${calls.length} calls from this machine`;
     if (statusMs >= SLOW_MS) {
-      const text = `answers after ${shownMs(statusMs)}, even without asking other members: it is busy, or far from here`;
+      const text = `answers after ${formatMs(statusMs)}, even without contacting other members: it is busy, or the network to it is slow`;
       return [{ ...finding, text, source, next: "top -b -n 1 | head -15", nextOn: name }];
     }
     if (readMs - statusMs < SLOW_MS) return [];
-    const text = `a linearizable read takes ${shownMs(readMs)}, of which ${shownMs(readMs - statusMs)} to ask the leader and a majority`;
+    const text = `a linearizable read takes ${formatMs(readMs)}, of which ${formatMs(readMs - statusMs)} are spent waiting for the leader and a quorum`;
     return [{ ...finding, text, source, next: "etcdctl endpoint status --cluster -w table" }];
   });
 

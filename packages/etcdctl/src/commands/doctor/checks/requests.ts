@@ -1,5 +1,5 @@
 import { humanBytes } from "@etcd-ts/cli";
-import { type Examination, increase, isLeader } from "../figures.ts";
+import { type Examination, increase, isLeader } from "../measurements.ts";
 import type { Finding } from "../finding.ts";
 
 const PUT_BYTES = "etcd_debugging_mvcc_total_put_size_in_bytes";
@@ -29,7 +29,7 @@ export function checkRequests({ members }: Examination): readonly Finding[] {
     const sentBytes = sent > 0 ? (increase(member, SENT_BYTES) ?? 0) / sent : 0;
     const grade = severityOf(sentBytes, RESPONSE);
     if (!grade) continue;
-    const text = `clients read ${humanBytes(Math.round(sentBytes))} per response on average (${sent} responses): read in pages`;
+    const text = `clients read ${humanBytes(Math.round(sentBytes))} per response on average (${sent} responses): they should read in pages`;
     const source = `metrics page: ${SENT_BYTES}`;
     findings.push({ step: "big requests", severity: grade, member: member.name, text, source, next: "etcdctl space" });
   }

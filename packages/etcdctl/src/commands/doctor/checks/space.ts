@@ -1,6 +1,6 @@
 import { humanBytes, percent } from "@etcd-ts/cli";
 import { parseRule } from "../../defrag/rule.ts";
-import { type Examination, quotaOf } from "../figures.ts";
+import { type Examination, quotaOf } from "../measurements.ts";
 import type { Finding } from "../finding.ts";
 
 const FULL = "size > 95%";

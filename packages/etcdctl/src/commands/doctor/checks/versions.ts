@@ -1,4 +1,4 @@
-import type { Examination } from "../figures.ts";
+import type { Examination } from "../measurements.ts";
 import type { Finding } from "../finding.ts";
 
 /** Finds members with different versions. Only neighbouring minor versions work together. */
@@ -9,14 +9,14 @@ export function checkVersions({ members }: Examination): readonly Finding[] {
   }
   if (byVersion.size < 2) return [];
   const minors = [...byVersion.keys()].map((version) => Number(version.split(".")[1]));
-  const isFar = Math.max(...minors) - Math.min(...minors) > 1;
+  const areIncompatible = Math.max(...minors) - Math.min(...minors) > 1;
   const list = [...byVersion].map(([version, names]) => `${version} on ${names.join(", ")}`).join("; ");
-  const text = `the members have different versions: ${list}${isFar ? "; they do not work together" : ""}`;
+  const text = `the members have different versions: ${list}${areIncompatible ? "; they are incompatible" : ""}`;
   const next = "etcdctl endpoint status --cluster -w table";
   return [
     {
       step: "version",
-      severity: isFar ? "problem" : "notice",
+      severity: areIncompatible ? "problem" : "notice",
       member: undefined,
       text,
       source: "Status: version",

@@ -1,7 +1,7 @@
 import type { ChildEnd } from "@etcd-ts/cli";
 
 /** Formats the failure of a child process as Go does; undefined if it succeeded. */
-export function childProblem(end: ChildEnd): string | undefined {
+export function childErrorText(end: ChildEnd): string | undefined {
   switch (end.kind) {
     case "exited":
       return end.code === 0 ? undefined : `exit status ${end.code}`;

@@ -4,7 +4,7 @@ import type { Finding as Diagnosis } from "../../diagnose.ts";
 import { durationsSince, type Metrics } from "../../metrics.ts";
 
 export interface Examination {
-  readonly members: readonly MemberFigures[];
+  readonly members: readonly MemberMeasurements[];
   /** Time between the two samples of each member. */
   readonly intervalMs: number;
   /** Wall-clock time of the examination. */
@@ -14,7 +14,7 @@ export interface Examination {
   readonly unchecked: readonly string[];
 }
 
-export interface MemberFigures {
+export interface MemberMeasurements {
   /** The member's name, or its ID or endpoint if it has none. */
   readonly name: string;
   /** Undefined for an endpoint that did not answer and belongs to no known member. */
@@ -67,10 +67,10 @@ export interface Certificate {
   readonly command: string;
 }
 
-export const isLeader = ({ id, status }: MemberFigures): boolean => id !== undefined && status?.last.leader === id;
+export const isLeader = ({ id, status }: MemberMeasurements): boolean => id !== undefined && status?.last.leader === id;
 
 /** Returns how much a counter has grown between the two samples. */
-export function increase({ metrics }: MemberFigures, name: string): number | undefined {
+export function increase({ metrics }: MemberMeasurements, name: string): number | undefined {
   const [first, last] = [metrics?.first.value(name), metrics?.last.value(name)];
   return first === undefined || last === undefined ? undefined : last - first;
 }
@@ -86,7 +86,7 @@ export interface Timing {
 
 /** Returns the durations measured between the two samples or, if there were none, since the start of the member. */
 export function timing(
-  { metrics }: MemberFigures,
+  { metrics }: MemberMeasurements,
   name: string,
   labels: Readonly<Record<string, string>> = {},
 ): Timing | undefined {
@@ -101,5 +101,5 @@ export function timing(
 }
 
 /** Returns the quota of a member's database in bytes; undefined if the member does not report it. */
-export const quotaOf = ({ status, metrics }: MemberFigures): number | undefined =>
+export const quotaOf = ({ status, metrics }: MemberMeasurements): number | undefined =>
   status?.last.dbSizeQuota || metrics?.last.value("etcd_server_quota_backend_bytes") || undefined;
