@@ -1,5 +1,7 @@
+import http from "node:http";
+import type { AddressInfo } from "node:net";
 import { bar } from "@etcd-ts/cli";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { etcdctl, header, kv } from "../testing/harness.ts";
 import { Report } from "./check/load.ts";
 import { evaluatePerf } from "./check/perf.ts";
@@ -57,4 +59,38 @@ test("check rejects an unknown load", async () => {
     exit: 4,
     err: "Error: unknown load option huge\n",
   });
+});
+
+const emptyCluster = {
+  Range: () => ({ header: header(1) }),
+  Put: () => ({ header: header(2) }),
+  DeleteRange: () => ({ header: header(3) }),
+  Compact: () => ({ header: header(3) }),
+};
+
+test("check datascale writes its load, deletes it, and prints how much the memory has grown", async () => {
+  let megabytes = 0;
+  const server = http.createServer((_, response) => {
+    megabytes += 5;
+    response.end(`process_resident_memory_bytes ${megabytes << 20}\n`);
+  });
+  await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+  onTestFinished(() => void server.close());
+  const endpoints = `--endpoints=127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const { exit, out, calls } = await etcdctl(["check", "datascale", "--auto-compact", endpoints], {
+    answers: emptyCluster,
+  });
+  expect(exit).toBe(0);
+  expect(out).toMatch(/Compacted with revision 3\nPASS: Approximate system memory used : 5.00 MB.\n$/);
+  expect(calls.filter(({ method }) => method === "Put")).toHaveLength(10_000);
+  expect(calls.at(-2)?.method).toBe("DeleteRange");
+});
+
+test("check perf counts failed puts and fails", async () => {
+  const answers = { ...emptyCluster, Put: () => Promise.reject(new Error("disk full")) };
+  const { exit, out, calls } = await etcdctl(["check", "perf", "--load=xl"], { answers });
+  const puts = calls.filter(({ method }) => method === "Put").length;
+  expect(exit).toBe(1);
+  expect(out).toContain(`FAIL: too many errors\nFAIL: ERROR(disk full) -> ${puts}\n`);
+  expect(calls.at(-1)?.method).toBe("DeleteRange");
 });
