@@ -10,6 +10,8 @@
  * cache never holds permissions older than {@link AuthStore.revision}.
  */
 import {
+  type AuthUserAddRequest,
+  type AuthUserChangePasswordRequest,
   EtcdError,
   type Permission,
   PermissionType,
@@ -27,19 +29,13 @@ import { hashOldPassword } from "./passwords.ts";
 import {
   checkNewName,
   compareNames,
-  deleteRole,
-  deleteUser,
   nameOf,
   readIsEnabled,
   readRevision,
-  readRole,
-  readRoles,
-  readUser,
-  readUsers,
+  roleRows,
+  userRows,
   writeIsEnabled,
   writeRevision,
-  writeRole,
-  writeUser,
 } from "./rows.ts";
 import type { TokenStore } from "./tokens.ts";
 import type { Caller, LeaseKeys } from "./types.ts";
@@ -63,11 +59,6 @@ interface UserPermissions {
 
 type Access = "read" | "write";
 
-/** Writes the auth revision 1 to a new store, as etcd does on its first start. */
-function writeFirstRevision(backend: Backend): void {
-  if (readRevision(backend) === 0) backend.write((tx) => writeRevision(tx, 1));
-}
-
 export class AuthStore {
   readonly #leases: LeaseKeys;
   readonly #tokens: TokenStore;
@@ -84,7 +75,8 @@ export class AuthStore {
     this.#bcryptCost = bcryptCost;
     this.#logger = logger;
     this.#reader = backend;
-    writeFirstRevision(backend);
+    // A new store begins at auth revision 1, as in etcd.
+    if (readRevision(backend) === 0) backend.write((tx) => writeRevision(tx, 1));
     this.reload(backend);
   }
 
@@ -109,7 +101,7 @@ export class AuthStore {
   }
 
   user(name: string): User | undefined {
-    return readUser(this.#reader, name);
+    return userRows.get(this.#reader, name);
   }
 
   // Authorization. All of these checks pass while auth is disabled.
@@ -200,16 +192,11 @@ export class AuthStore {
 
   /** Throws unless the caller has the root role. */
   checkAdmin(caller: Caller | undefined): void {
-    const refusal = this.#adminRefusal(caller);
-    if (refusal) throw refusal;
-  }
-
-  #adminRefusal(caller: Caller | undefined): EtcdError | undefined {
-    if (!this.#isEnabled) return undefined;
-    if (!caller || caller.username === "") return new EtcdError("UserEmpty");
+    if (!this.#isEnabled) return;
+    if (!caller || caller.username === "") throw new EtcdError("UserEmpty");
     const permissions = this.#permissionsOf(caller.username);
-    if (!permissions) return new EtcdError("UserNotFound");
-    return permissions.isRoot ? undefined : new EtcdError("PermissionDenied");
+    if (!permissions) throw new EtcdError("UserNotFound");
+    if (!permissions.isRoot) throw new EtcdError("PermissionDenied");
   }
 
   #checkKeys(caller: Caller, key: Uint8Array, rangeEnd: Uint8Array, access: Access): void {
@@ -236,9 +223,9 @@ export class AuthStore {
   #permissionsOf(username: string): UserPermissions | undefined {
     const cached = this.#permissions.get(username);
     if (cached) return cached;
-    const user = readUser(this.#reader, username);
+    const user = userRows.get(this.#reader, username);
     if (!user) return undefined;
-    const granted = user.roles.flatMap((role) => readRole(this.#reader, role)?.keyPermission ?? []);
+    const granted = user.roles.flatMap((role) => roleRows.get(this.#reader, role)?.keyPermission ?? []);
     const rangesOf = (type: number) =>
       new KeyRanges(granted.filter(({ permType }) => permType === type || permType === PermissionType.ReadWrite));
     const permissions = {
@@ -260,16 +247,14 @@ export class AuthStore {
     else if (request.txn) this.checkTxn(caller, request.txn);
     else if (request.leaseRevoke) this.checkLeaseWrite(caller, request.leaseRevoke.id);
     else if (request.authUserGet) {
-      const refusal = this.#adminRefusal(caller);
-      if (refusal && request.authUserGet.name !== caller.username) throw refusal;
+      if (request.authUserGet.name !== caller.username) this.checkAdmin(caller);
     } else if (request.authRoleGet) {
-      const refusal = this.#adminRefusal(caller);
-      if (refusal && !this.#hasRole(caller.username, request.authRoleGet.role)) throw refusal;
+      if (!this.#hasRole(caller.username, request.authRoleGet.role)) this.checkAdmin(caller);
     } else if (isForAdmins(request)) this.checkAdmin(caller);
   }
 
   #hasRole(username: string, role: string): boolean {
-    const user = readUser(this.#reader, username);
+    const user = userRows.get(this.#reader, username);
     if (user) return user.roles.includes(role);
     this.#logger.warn("'has-role' requested for non-existing user", { "user-name": username, "role-name": role });
     return false;
@@ -280,23 +265,25 @@ export class AuthStore {
   /** Applies an auth request. Returns the response without its header, or undefined if it is not an auth request. */
   apply(tx: BackendTxn, request: InternalRaftRequest, index: number): object | undefined {
     if (request.authenticate) return this.#authenticate(tx, request.authenticate, index);
-    if (request.authEnable) return this.#enable(tx);
-    if (request.authDisable) return this.#disable(tx);
     if (request.authStatus) return { enabled: this.#isEnabled, authRevision: this.#revision };
-    if (request.authUserAdd) return this.#userAdd(tx, request.authUserAdd, index);
-    if (request.authUserDelete) return this.#userDelete(tx, request.authUserDelete.name);
-    if (request.authUserChangePassword) return this.#userChangePassword(tx, request.authUserChangePassword, index);
-    if (request.authUserGrantRole) return this.#userGrantRole(tx, request.authUserGrantRole);
     if (request.authUserGet) return { roles: existingUser(tx, request.authUserGet.name).roles };
-    if (request.authUserRevokeRole) return this.#userRevokeRole(tx, request.authUserRevokeRole);
-    if (request.authRoleAdd) return this.#roleAdd(tx, request.authRoleAdd.name);
-    if (request.authRoleGrantPermission) return this.#roleGrantPermission(tx, request.authRoleGrantPermission);
     if (request.authRoleGet) return { perm: existingRole(tx, request.authRoleGet.role).keyPermission };
-    if (request.authRoleRevokePermission) return this.#roleRevokePermission(tx, request.authRoleRevokePermission);
-    if (request.authRoleDelete) return this.#roleDelete(tx, request.authRoleDelete.role);
-    if (request.authUserList) return { users: readUsers(tx).map(nameOf) };
-    if (request.authRoleList) return { roles: readRoles(tx).map(nameOf) };
-    return undefined;
+    if (request.authUserList) return { users: userRows.all(tx).map(nameOf) };
+    if (request.authRoleList) return { roles: roleRows.all(tx).map(nameOf) };
+
+    if (request.authEnable) this.#enable(tx);
+    else if (request.authDisable) this.#disable(tx);
+    else if (request.authUserAdd) this.#userAdd(tx, request.authUserAdd, index);
+    else if (request.authUserDelete) this.#userDelete(tx, request.authUserDelete.name);
+    else if (request.authUserChangePassword) this.#userChangePassword(tx, request.authUserChangePassword, index);
+    else if (request.authUserGrantRole) this.#userGrantRole(tx, request.authUserGrantRole);
+    else if (request.authUserRevokeRole) this.#userRevokeRole(tx, request.authUserRevokeRole);
+    else if (request.authRoleAdd) this.#roleAdd(tx, request.authRoleAdd.name);
+    else if (request.authRoleGrantPermission) this.#roleGrantPermission(tx, request.authRoleGrantPermission);
+    else if (request.authRoleRevokePermission) this.#roleRevokePermission(tx, request.authRoleRevokePermission);
+    else if (request.authRoleDelete) this.#roleDelete(tx, request.authRoleDelete.role);
+    else return undefined;
+    return {};
   }
 
   #changed(tx: BackendTxn): void {
@@ -305,12 +292,12 @@ export class AuthStore {
     this.#permissions.clear();
   }
 
-  #enable(tx: BackendTxn): object {
+  #enable(tx: BackendTxn): void {
     if (this.#isEnabled) {
       this.#logger.info("authentication is already enabled; ignored auth enable request");
-      return {};
+      return;
     }
-    const root = readUser(tx, ROOT);
+    const root = userRows.get(tx, ROOT);
     if (!root) throw new EtcdError("RootUserNotExist");
     if (!root.roles.includes(ROOT)) throw new EtcdError("RootRoleNotExist");
     writeIsEnabled(tx, true);
@@ -318,64 +305,55 @@ export class AuthStore {
     this.#tokens.enable();
     this.#permissions.clear();
     this.#logger.info("enabled authentication");
-    return {};
   }
 
-  #disable(tx: BackendTxn): object {
-    if (!this.#isEnabled) return {};
+  #disable(tx: BackendTxn): void {
+    if (!this.#isEnabled) return;
     writeIsEnabled(tx, false);
     this.#changed(tx);
     this.#isEnabled = false;
     this.#tokens.disable();
     this.#logger.info("disabled authentication");
-    return {};
   }
 
   /** The password was checked before the request was proposed. */
   #authenticate(tx: BackendTxn, request: { name: string; simpleToken: string }, index: number): object {
     if (!this.#isEnabled) throw new EtcdError("AuthNotEnabled");
-    const user = readUser(tx, request.name);
+    const user = userRows.get(tx, request.name);
     if (!user || user.options?.noPassword) throw new EtcdError("AuthFailed");
     return { token: this.#tokens.assign({ username: request.name, prefix: request.simpleToken, index }) };
   }
 
-  #userAdd(tx: BackendTxn, request: NonNullable<InternalRaftRequest["authUserAdd"]>, index: number): object {
+  #userAdd(tx: BackendTxn, request: AuthUserAddRequest, index: number): void {
     const { name, options = { noPassword: false } } = request;
     if (name === "") throw new EtcdError("UserEmpty");
-    if (readUser(tx, name)) throw new EtcdError("UserAlreadyExist");
+    if (userRows.get(tx, name)) throw new EtcdError("UserAlreadyExist");
     checkNewName(name);
     const password = options.noPassword ? EMPTY_BYTES : this.#selectPassword(request, index);
-    writeUser(tx, { ...User.create(), name: stringBytes(name), password, options });
+    userRows.put(tx, { ...User.create(), name: stringBytes(name), password, options });
     this.#changed(tx);
     this.#logger.info("added a user", { "user-name": name });
-    return {};
   }
 
-  #userDelete(tx: BackendTxn, name: string): object {
+  #userDelete(tx: BackendTxn, name: string): void {
     if (this.#isEnabled && name === ROOT) {
       this.#logger.error("cannot delete 'root' user", { "user-name": name });
       throw new EtcdError("InvalidAuthManagement");
     }
     const user = existingUser(tx, name);
-    deleteUser(tx, name);
+    userRows.delete(tx, name);
     this.#changed(tx);
     this.#tokens.forget(name);
     this.#logger.info("deleted a user", { "user-name": name, "user-roles": user.roles });
-    return {};
   }
 
-  #userChangePassword(
-    tx: BackendTxn,
-    request: NonNullable<InternalRaftRequest["authUserChangePassword"]>,
-    index: number,
-  ): object {
+  #userChangePassword(tx: BackendTxn, request: AuthUserChangePasswordRequest, index: number): void {
     const user = existingUser(tx, request.name);
     const password = user.options?.noPassword ? EMPTY_BYTES : this.#selectPassword(request, index);
-    writeUser(tx, { ...user, password });
+    userRows.put(tx, { ...user, password });
     this.#changed(tx);
     this.#tokens.forget(request.name);
     this.#logger.info("changed a password of a user", { "user-name": request.name, "user-roles": user.roles });
-    return {};
   }
 
   /** Returns the bcrypt hash to store. */
@@ -391,7 +369,7 @@ export class AuthStore {
     return Buffer.from(hashedPassword, "base64");
   }
 
-  #userGrantRole(tx: BackendTxn, { user: name, role }: { user: string; role: string }): object {
+  #userGrantRole(tx: BackendTxn, { user: name, role }: { user: string; role: string }): void {
     const user = existingUser(tx, name);
     // The root role needs no row.
     if (role !== ROOT) existingRole(tx, role);
@@ -401,16 +379,15 @@ export class AuthStore {
         "user-roles": user.roles,
         "duplicate-role-name": role,
       });
-      return {};
+      return;
     }
     const roles = [...user.roles, role].sort(compareNames);
-    writeUser(tx, { ...user, roles });
+    userRows.put(tx, { ...user, roles });
     this.#changed(tx);
     this.#logger.info("granted a role to a user", { "user-name": name, "user-roles": roles, "added-role-name": role });
-    return {};
   }
 
-  #userRevokeRole(tx: BackendTxn, { name, role }: { name: string; role: string }): object {
+  #userRevokeRole(tx: BackendTxn, { name, role }: { name: string; role: string }): void {
     if (this.#isEnabled && name === ROOT && role === ROOT) {
       this.#logger.error("'root' user cannot revoke 'root' role", { "user-name": name, "role-name": role });
       throw new EtcdError("InvalidAuthManagement");
@@ -418,7 +395,7 @@ export class AuthStore {
     const user = existingUser(tx, name);
     const roles = user.roles.filter((each) => each !== role);
     if (roles.length === user.roles.length) throw new EtcdError("RoleNotGranted");
-    writeUser(tx, { ...user, roles });
+    userRows.put(tx, { ...user, roles });
     this.#changed(tx);
     this.#logger.info("revoked a role from a user", {
       "user-name": name,
@@ -426,20 +403,18 @@ export class AuthStore {
       "new-user-roles": roles,
       "revoked-role-name": role,
     });
-    return {};
   }
 
-  #roleAdd(tx: BackendTxn, name: string): object {
+  #roleAdd(tx: BackendTxn, name: string): void {
     if (name === "") throw new EtcdError("RoleEmpty");
-    if (readRole(tx, name)) throw new EtcdError("RoleAlreadyExist");
+    if (roleRows.get(tx, name)) throw new EtcdError("RoleAlreadyExist");
     checkNewName(name);
-    writeRole(tx, Role.create({ name: stringBytes(name) }));
+    roleRows.put(tx, Role.create({ name: stringBytes(name) }));
     this.#changed(tx);
     this.#logger.info("created a role", { "role-name": name });
-    return {};
   }
 
-  #roleGrantPermission(tx: BackendTxn, request: { name: string; perm: Permission | undefined }): object {
+  #roleGrantPermission(tx: BackendTxn, request: { name: string; perm: Permission | undefined }): void {
     const { name, perm } = request;
     if (!perm) throw new EtcdError("PermissionNotGiven");
     if (!isPermissionRange(perm.key, perm.rangeEnd)) throw new EtcdError("InvalidAuthManagement");
@@ -451,58 +426,55 @@ export class AuthStore {
       first && equalBytes(first.key, perm.key) && equalBytes(first.rangeEnd, perm.rangeEnd)
         ? role.keyPermission.with(at, { ...first, permType: perm.permType })
         : [...role.keyPermission, perm].sort((a, b) => compareBytes(a.key, b.key));
-    writeRole(tx, { ...role, keyPermission });
+    roleRows.put(tx, { ...role, keyPermission });
     this.#changed(tx);
     this.#logger.info("granted/updated a permission to a user", {
       "user-name": name,
       "permission-name": permissionNames[perm.permType] ?? "",
     });
-    return {};
   }
 
-  #roleRevokePermission(tx: BackendTxn, request: { role: string; key: Uint8Array; rangeEnd: Uint8Array }): object {
+  #roleRevokePermission(tx: BackendTxn, request: { role: string; key: Uint8Array; rangeEnd: Uint8Array }): void {
     const { role: name, key, rangeEnd } = request;
     const role = existingRole(tx, name);
     const keyPermission = role.keyPermission.filter(
       (perm) => !equalBytes(perm.key, key) || !equalBytes(perm.rangeEnd, rangeEnd),
     );
     if (keyPermission.length === role.keyPermission.length) throw new EtcdError("PermissionNotGranted");
-    writeRole(tx, { ...role, keyPermission });
+    roleRows.put(tx, { ...role, keyPermission });
     this.#changed(tx);
     this.#logger.info("revoked a permission on range", {
       "role-name": name,
       key: utf8Text(key),
       "range-end": utf8Text(rangeEnd),
     });
-    return {};
   }
 
-  #roleDelete(tx: BackendTxn, name: string): object {
+  #roleDelete(tx: BackendTxn, name: string): void {
     if (this.#isEnabled && name === ROOT) {
       this.#logger.error("cannot delete 'root' role", { "role-name": name });
       throw new EtcdError("InvalidAuthManagement");
     }
     existingRole(tx, name);
-    deleteRole(tx, name);
-    for (const user of readUsers(tx)) {
-      if (user.roles.includes(name)) writeUser(tx, { ...user, roles: user.roles.filter((role) => role !== name) });
+    roleRows.delete(tx, name);
+    for (const user of userRows.all(tx)) {
+      if (user.roles.includes(name)) userRows.put(tx, { ...user, roles: user.roles.filter((role) => role !== name) });
     }
     this.#changed(tx);
     this.#logger.info("deleted a role", { "role-name": name });
-    return {};
   }
 }
 
 const permissionNames: readonly string[] = ["READ", "WRITE", "READWRITE"];
 
 function existingUser(reader: BackendReader, name: string): User {
-  const user = readUser(reader, name);
+  const user = userRows.get(reader, name);
   if (!user) throw new EtcdError("UserNotFound");
   return user;
 }
 
 function existingRole(reader: BackendReader, name: string): Role {
-  const role = readRole(reader, name);
+  const role = roleRows.get(reader, name);
   if (!role) throw new EtcdError("RoleNotFound");
   return role;
 }

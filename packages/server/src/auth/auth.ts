@@ -10,33 +10,22 @@ import {
   EtcdError,
 } from "@etcd-ts/client/wire";
 import { utf8Text } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/log.ts";
-import type { Random } from "../lib/random.ts";
 import type { Backend } from "../storage/index.ts";
 import { AuthStore, innerText } from "./auth-store.ts";
 import { BCRYPT_COST_DEFAULT, BCRYPT_COST_MAX, BCRYPT_COST_MIN } from "./limits.ts";
 import { openPasswords, type Passwords } from "./passwords.ts";
 import { checkNewName } from "./rows.ts";
-import type { WaitForIndex } from "./simple-tokens.ts";
-import { fingerprint, openTokenProvider, type TokenProvider } from "./tokens.ts";
+import { fingerprint, openTokenProvider, type TokenOptions, type TokenProvider } from "./tokens.ts";
 import type { Caller, Credentials, LeaseKeys } from "./types.ts";
 
-export interface AuthOptions {
+export interface AuthOptions extends TokenOptions {
   readonly backend: Backend;
   readonly leases: LeaseKeys;
-  /** `--auth-token`. */
-  readonly tokenSpec: string;
-  /** `--auth-token-ttl`, for simple tokens. */
-  readonly tokenTtlSeconds: number;
   /** `--bcrypt-cost`. */
   readonly bcryptCost: number;
   /** `--client-cert-auth`: identify callers without a token by their client certificate. */
   readonly usesCertificates: boolean;
-  readonly waitForIndex: WaitForIndex;
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
   /** Default: `"worker"`. */
   readonly passwordThreads?: "worker" | "inline" | undefined;
 }
@@ -65,21 +54,11 @@ export class Auth {
 
   /** Opens auth; the caller must stop it. Rejects with etcd's error text when the token options are invalid. */
   static async open(options: AuthOptions): Promise<Auth> {
-    const { backend, leases, clock, random, logger } = options;
-    let tokens: TokenProvider;
-    try {
-      tokens = await openTokenProvider({
-        spec: options.tokenSpec,
-        simpleTtlSeconds: options.tokenTtlSeconds,
-        waitForIndex: options.waitForIndex,
-        clock,
-        random,
-        logger,
-      });
-    } catch (error) {
+    const { backend, leases, random, logger } = options;
+    const tokens = await openTokenProvider(options).catch((error: unknown) => {
       logger.warn("failed to create token provider", { error });
       throw error;
-    }
+    });
     const bcryptCost = checkedCost(options.bcryptCost, logger);
     const store = new AuthStore({ backend, leases, tokens, bcryptCost, logger });
     const passwords = openPasswords({ cost: bcryptCost, random, threads: options.passwordThreads ?? "worker" });

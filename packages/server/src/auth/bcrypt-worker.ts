@@ -7,7 +7,7 @@ import type { PasswordJob, PasswordResult } from "./passwords.ts";
 // Anyone can keep this thread busy with wrong passwords.
 lowerPriority();
 
-parentPort?.on("message", ({ id, job }: { id: number; job: PasswordJob }) => {
+parentPort?.on("message", (job: PasswordJob) => {
   let result: PasswordResult;
   try {
     result = job.kind === "hash" ? bcrypt.hashSync(job.password, job.salt) : bcrypt.compareSync(job.password, job.hash);
@@ -15,5 +15,5 @@ parentPort?.on("message", ({ id, job }: { id: number; job: PasswordJob }) => {
     // A malformed stored hash matches no password.
     result = false;
   }
-  parentPort?.postMessage({ id, result });
+  parentPort?.postMessage(result);
 });

@@ -6,8 +6,7 @@
  * Guarantees: permissions are a function of the log; no password is stored or logged in plaintext; a change of users or
  * roles invalidates earlier authorization decisions at once.
  */
-export { Auth, type AuthOptions, type Login } from "./auth.ts";
+export { Auth } from "./auth.ts";
 export type { AuthStore } from "./auth-store.ts";
 export { checkNewName } from "./rows.ts";
-export type { WaitForIndex } from "./simple-tokens.ts";
-export type { Caller, Credentials, LeaseKeys } from "./types.ts";
+export type { Caller } from "./types.ts";

@@ -47,8 +47,8 @@ class Lines {
 
 async function open(spec: string, clock = new VirtualClock(), lines = new Lines()): Promise<TokenProvider> {
   return openTokenProvider({
-    spec: spec.replaceAll("@", `${folder}/`),
-    simpleTtlSeconds: 300,
+    tokenSpec: spec.replaceAll("@", `${folder}/`),
+    tokenTtlSeconds: 300,
     waitForIndex: () => undefined,
     clock,
     random: new SeededRandom(1),

@@ -8,6 +8,7 @@ import { readFileSync } from "node:fs";
 import { EtcdError } from "@etcd-ts/client/wire";
 import type { JWTPayload } from "jose";
 import { type Clock, dateAt } from "../lib/clock.ts";
+import { fileErrorText } from "../lib/go-errors.ts";
 import { parseGoDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 import { JWT_CHARS_MAX, JWT_TTL_DEFAULT_MS, VERIFIED_TOKENS_MAX } from "./limits.ts";
@@ -71,8 +72,7 @@ function readKeyFile(path: string | undefined): Buffer | undefined {
   try {
     return readFileSync(path);
   } catch (error) {
-    const isMissing = (error as NodeJS.ErrnoException).code === "ENOENT";
-    throw isMissing ? new Error(`open ${path}: no such file or directory`) : error;
+    throw new Error(fileErrorText("open", path, error));
   }
 }
 
@@ -128,30 +128,22 @@ interface Verified {
   readonly validUntilMs: number;
 }
 
+interface JwtOptions {
+  readonly jose: Jose;
+  readonly method: string;
+  readonly keys: Keys;
+  readonly ttlMs: number;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
 class JwtTokens implements TokenProvider {
-  readonly #jose: Jose;
-  readonly #method: string;
-  readonly #keys: Keys;
-  readonly #ttlMs: number;
-  readonly #clock: Clock;
-  readonly #logger: Logger;
+  readonly #options: JwtOptions;
   /** In order of last use, least recent first. */
   readonly #verified = new Map<string, Verified>();
 
-  constructor(options: {
-    readonly jose: Jose;
-    readonly method: string;
-    readonly keys: Keys;
-    readonly ttlMs: number;
-    readonly clock: Clock;
-    readonly logger: Logger;
-  }) {
-    this.#jose = options.jose;
-    this.#method = options.method;
-    this.#keys = options.keys;
-    this.#ttlMs = options.ttlMs;
-    this.#clock = options.clock;
-    this.#logger = options.logger;
+  constructor(options: JwtOptions) {
+    this.#options = options;
   }
 
   callerOf(token: string): Caller | undefined | Promise<Caller | undefined> {
@@ -159,37 +151,36 @@ class JwtTokens implements TokenProvider {
     const verified = this.#verified.get(token);
     if (!verified) return this.#verify(token);
     this.#verified.delete(token);
-    if (this.#clock.nowMs() >= verified.validUntilMs) return this.#verify(token);
+    if (this.#options.clock.nowMs() >= verified.validUntilMs) return this.#verify(token);
     this.#verified.set(token, verified);
     return verified.caller;
   }
 
   async #verify(token: string): Promise<Caller | undefined> {
+    const { jose, method, keys, clock, logger } = this.#options;
     let payload: JWTPayload;
-    const nowMs = this.#clock.nowMs();
+    const nowMs = clock.nowMs();
     try {
       const currentDate = dateAt(nowMs);
-      ({ payload } = await this.#jose.jwtVerify(token, this.#keys.verify, { algorithms: [this.#method], currentDate }));
+      ({ payload } = await jose.jwtVerify(token, keys.verify, { algorithms: [method], currentDate }));
       if (payload.iat !== undefined && payload.iat * 1000 > nowMs) throw new Error("Token used before issued");
     } catch (error) {
-      this.#logger.warn("failed to parse a JWT token", { "token-fingerprint": fingerprint(token), error });
+      logger.warn("failed to parse a JWT token", { "token-fingerprint": fingerprint(token), error });
       return undefined;
     }
     const { username, revision, exp } = payload;
     if (typeof username !== "string") {
-      this.#logger.warn("failed to obtain user claims from jwt token");
+      logger.warn("failed to obtain user claims from jwt token");
       return undefined;
     }
     if (typeof revision !== "number" || revision < 0) {
-      this.#logger.warn("failed to obtain revision claims from jwt token");
+      logger.warn("failed to obtain revision claims from jwt token");
       return undefined;
     }
     const caller = { username, authRevision: Math.min(Math.trunc(revision), Number.MAX_SAFE_INTEGER) };
     if (this.#verified.size >= VERIFIED_TOKENS_MAX) {
-      for (const oldest of this.#verified.keys()) {
-        this.#verified.delete(oldest);
-        break;
-      }
+      const [oldest = ""] = this.#verified.keys();
+      this.#verified.delete(oldest);
     }
     this.#verified.set(token, { caller, validUntilMs: exp === undefined ? Number.POSITIVE_INFINITY : exp * 1000 });
     return caller;
@@ -204,11 +195,12 @@ class JwtTokens implements TokenProvider {
   }
 
   async issue({ username, authRevision }: Caller): Promise<string> {
-    if (!this.#keys.sign) throw new EtcdError("VerifyOnlyKey");
-    const exp = Math.floor((this.#clock.nowMs() + this.#ttlMs) / 1000);
-    return new this.#jose.SignJWT({ exp, revision: authRevision, username })
-      .setProtectedHeader({ alg: this.#method, typ: "JWT" })
-      .sign(this.#keys.sign);
+    const { jose, method, keys, ttlMs, clock } = this.#options;
+    if (!keys.sign) throw new EtcdError("VerifyOnlyKey");
+    const exp = Math.floor((clock.nowMs() + ttlMs) / 1000);
+    return new jose.SignJWT({ exp, revision: authRevision, username })
+      .setProtectedHeader({ alg: method, typ: "JWT" })
+      .sign(keys.sign);
   }
 
   enable(): void {}

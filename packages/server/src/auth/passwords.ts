@@ -119,7 +119,6 @@ class WorkerPasswords implements Passwords {
   readonly #idle: Worker[] = [];
   readonly #running = new Map<Worker, Waiting>();
   readonly #queue = new FairQueue<Waiting>();
-  #nextId = 1;
   #isStopped = false;
 
   constructor(options: PasswordsOptions) {
@@ -169,14 +168,14 @@ class WorkerPasswords implements Passwords {
     const waiting = thread && this.#queue.shift();
     if (!waiting) return;
     this.#running.set(thread, waiting);
-    thread.postMessage({ id: this.#nextId++, job: waiting.job });
+    thread.postMessage(waiting.job);
   }
 
   #start(): Worker {
     const thread = new Worker(workerFile("bcrypt-worker"), { name: "bcrypt" });
     thread.unref();
     this.#threads.add(thread);
-    thread.on("message", ({ result }: { result: PasswordResult }) => {
+    thread.on("message", (result: PasswordResult) => {
       const waiting = this.#running.get(thread);
       this.#running.delete(thread);
       this.#idle.push(thread);

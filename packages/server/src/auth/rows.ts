@@ -32,11 +32,6 @@ export function writeRevision(tx: BackendTxn, revision: number): void {
   tx.put("auth", REVISION, encodeCounter(revision));
 }
 
-function rowKey(name: string): Uint8Array | undefined {
-  const key = stringBytes(name);
-  return key.length === 0 || key.length > NAME_BYTES_MAX ? undefined : key;
-}
-
 /**
  * Checks the name of a new user or role. Also called before proposing, because members running Go's etcd accept longer
  * names, or panic when they apply them.
@@ -45,49 +40,32 @@ export function checkNewName(name: string): void {
   if (stringBytes(name).length > NAME_BYTES_MAX) throw new EtcdError("InvalidAuthManagement");
 }
 
-export function readUser(reader: BackendReader, name: string): User | undefined {
-  const key = rowKey(name);
-  const value = key && reader.get("authUsers", key);
-  return value && User.decode(value);
+/** Returns the accessors of a table whose rows are keyed by their name. */
+function namedRows<Row extends { readonly name: Uint8Array }>(
+  table: "authUsers" | "authRoles",
+  codec: { encode(row: Row): Uint8Array; decode(bytes: Uint8Array): Row },
+) {
+  return {
+    get(reader: BackendReader, name: string): Row | undefined {
+      const key = stringBytes(name);
+      if (key.length === 0 || key.length > NAME_BYTES_MAX) return undefined;
+      const value = reader.get(table, key);
+      return value && codec.decode(value);
+    },
+    all(reader: BackendReader): Row[] {
+      const rows: Row[] = [];
+      reader.scan(table, {}, (_key, value) => {
+        rows.push(codec.decode(value));
+      });
+      return rows;
+    },
+    put: (tx: BackendTxn, row: Row): void => tx.put(table, row.name, codec.encode(row)),
+    delete: (tx: BackendTxn, name: string): void => tx.delete(table, stringBytes(name)),
+  };
 }
 
-export function readUsers(reader: BackendReader): User[] {
-  const users: User[] = [];
-  reader.scan("authUsers", {}, (_key, value) => {
-    users.push(User.decode(value));
-  });
-  return users;
-}
-
-export function writeUser(tx: BackendTxn, user: User): void {
-  tx.put("authUsers", user.name, User.encode(user));
-}
-
-export function deleteUser(tx: BackendTxn, name: string): void {
-  tx.delete("authUsers", stringBytes(name));
-}
-
-export function readRole(reader: BackendReader, name: string): Role | undefined {
-  const key = rowKey(name);
-  const value = key && reader.get("authRoles", key);
-  return value && Role.decode(value);
-}
-
-export function readRoles(reader: BackendReader): Role[] {
-  const roles: Role[] = [];
-  reader.scan("authRoles", {}, (_key, value) => {
-    roles.push(Role.decode(value));
-  });
-  return roles;
-}
-
-export function writeRole(tx: BackendTxn, role: Role): void {
-  tx.put("authRoles", role.name, Role.encode(role));
-}
-
-export function deleteRole(tx: BackendTxn, name: string): void {
-  tx.delete("authRoles", stringBytes(name));
-}
+export const userRows = namedRows<User>("authUsers", User);
+export const roleRows = namedRows<Role>("authRoles", Role);
 
 export const nameOf = (row: { readonly name: Uint8Array }): string => bytesString(row.name);
 

@@ -9,7 +9,7 @@ function open(options: { ttlSeconds?: number; waitForIndex?: WaitForIndex } = {}
   const tokens = new SimpleTokens({
     clock,
     random: new SeededRandom(1),
-    simpleTtlSeconds: options.ttlSeconds ?? 300,
+    tokenTtlSeconds: options.ttlSeconds ?? 300,
     waitForIndex: options.waitForIndex ?? (() => undefined),
   });
   tokens.enable();

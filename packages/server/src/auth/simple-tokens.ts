@@ -7,7 +7,7 @@
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";
 import { TOKEN_PREFIX_LETTERS, TOKEN_SWEEP_MS, TOKEN_TTL_DEFAULT_SECONDS, TOKENS_PER_USER_MAX } from "./limits.ts";
-import type { TokenProvider } from "./tokens.ts";
+import type { TokenOptions, TokenProvider } from "./tokens.ts";
 import type { Caller } from "./types.ts";
 
 const LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
@@ -35,17 +35,11 @@ export class SimpleTokens implements TokenProvider {
   /** Runs while there are tokens. */
   #sweep: Timer | undefined;
 
-  constructor(options: {
-    readonly clock: Clock;
-    readonly random: Random;
-    readonly simpleTtlSeconds: number;
-    readonly waitForIndex: WaitForIndex;
-  }) {
-    this.#clock = options.clock;
-    this.#random = options.random;
-    const { simpleTtlSeconds } = options;
-    this.#ttlMs = (simpleTtlSeconds > 0 ? simpleTtlSeconds : TOKEN_TTL_DEFAULT_SECONDS) * 1000;
-    this.#waitForIndex = options.waitForIndex;
+  constructor({ clock, random, tokenTtlSeconds, waitForIndex }: Omit<TokenOptions, "tokenSpec" | "logger">) {
+    this.#clock = clock;
+    this.#random = random;
+    this.#ttlMs = (tokenTtlSeconds > 0 ? tokenTtlSeconds : TOKEN_TTL_DEFAULT_SECONDS) * 1000;
+    this.#waitForIndex = waitForIndex;
   }
 
   get size(): number {
@@ -96,10 +90,11 @@ export class SimpleTokens implements TokenProvider {
 
   #forgetToken(token: string): void {
     const username = this.#known.get(token)?.username;
+    if (username === undefined) return;
     this.#known.delete(token);
-    const own = username === undefined ? undefined : this.#byUser.get(username);
+    const own = this.#byUser.get(username);
     own?.delete(token);
-    if (username !== undefined && own?.size === 0) this.#byUser.delete(username);
+    if (own?.size === 0) this.#byUser.delete(username);
   }
 
   #use(token: string): Known | undefined {
@@ -115,16 +110,13 @@ export class SimpleTokens implements TokenProvider {
   }
 
   #startSweep(): void {
-    this.#sweep = this.#clock.after(
-      TOKEN_SWEEP_MS,
-      () => {
-        this.#sweep = undefined;
-        const now = this.#clock.monotonicMs();
-        for (const [token, { validUntilMs }] of this.#known) if (now > validUntilMs) this.#forgetToken(token);
-        if (this.#known.size > 0) this.#startSweep();
-      },
-      { unref: true },
-    );
+    const sweep = () => {
+      this.#sweep = undefined;
+      const now = this.#clock.monotonicMs();
+      for (const [token, { validUntilMs }] of this.#known) if (now > validUntilMs) this.#forgetToken(token);
+      if (this.#known.size > 0) this.#startSweep();
+    };
+    this.#sweep = this.#clock.after(TOKEN_SWEEP_MS, sweep, { unref: true });
   }
 
   enable(): void {

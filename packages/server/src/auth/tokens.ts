@@ -44,8 +44,9 @@ export interface TokenProvider extends TokenStore {
 
 export interface TokenOptions {
   /** `--auth-token`. */
-  readonly spec: string;
-  readonly simpleTtlSeconds: number;
+  readonly tokenSpec: string;
+  /** `--auth-token-ttl`, for simple tokens. */
+  readonly tokenTtlSeconds: number;
   readonly waitForIndex: WaitForIndex;
   readonly clock: Clock;
   readonly random: Random;
@@ -61,7 +62,7 @@ export function fingerprint(token: string): string {
 
 /** Rejects with etcd's error text when the options are invalid. */
 export async function openTokenProvider(options: TokenOptions): Promise<TokenProvider> {
-  const { spec, logger } = options;
+  const { tokenSpec: spec, logger } = options;
   const [type = "", ...pairs] = spec.split(",");
   const settings = new Map<string, string>();
   for (const pair of pairs) {

@@ -6,11 +6,5 @@
  * The lessor is synchronous and never proposes: the server asks it for expired leases and proposes their revocation.
  * Which keys are attached to a lease is stored in mvcc, which deletes them in one revision.
  */
-export {
-  type ExpiredLease,
-  type LeaseInfo,
-  Lessor,
-  type LessorOptions,
-  type RenewOutcome,
-} from "./lessor.ts";
-export { EXPIRED_LEASE_SCAN_MS, LEASE_TTL_MAX_SECONDS } from "./limits.ts";
+export { Lessor } from "./lessor.ts";
+export { EXPIRED_LEASE_SCAN_MS } from "./limits.ts";

@@ -18,7 +18,7 @@ import type { Slices } from "../lib/slices.ts";
 import { sortInSlices } from "../lib/sort.ts";
 import { type Deferred, deferred } from "../lib/wait.ts";
 import { Lease as LeaseRecord } from "../pb/leasepb.ts";
-import type { BackendReader, BackendTxn } from "../storage/index.ts";
+import { type BackendReader, type BackendTxn, compareIds } from "../storage/index.ts";
 import { type Deadline, DeadlineQueue } from "./deadline-queue.ts";
 import {
   CHECKPOINT_BATCH_MAX,
@@ -110,17 +110,8 @@ export class Lessor {
     this.#expiries.clear();
     this.#checkpoints.clear();
     reader.scan("lease", {}, (_key, value) => {
-      const record = LeaseRecord.decode(value);
-      this.#leases.set(record.id, {
-        id: record.id,
-        ttlSeconds: Math.max(record.ttl, this.#options.minTtlSeconds),
-        remainingTtlSeconds: record.remainingTtl,
-        expiresAtMs: Number.POSITIVE_INFINITY,
-        queuedAtMs: Number.POSITIVE_INFINITY,
-        expiry: undefined,
-        checkpoint: undefined,
-        gone: undefined,
-      });
+      const { id, ttl, remainingTtl } = LeaseRecord.decode(value);
+      this.#add(id, ttl, remainingTtl);
     });
     if (this.#isPrimary) this.promote(0);
   }
@@ -145,17 +136,7 @@ export class Lessor {
     if (request.id === 0n) throw new EtcdError("LeaseNotFound");
     if (request.ttlSeconds > LEASE_TTL_MAX_SECONDS) throw new EtcdError("LeaseTTLTooLarge");
     if (this.#leases.has(request.id)) throw new EtcdError("LeaseExist");
-    const lease: Lease = {
-      id: request.id,
-      ttlSeconds: Math.max(request.ttlSeconds, this.#options.minTtlSeconds),
-      remainingTtlSeconds: 0,
-      expiresAtMs: Number.POSITIVE_INFINITY,
-      queuedAtMs: Number.POSITIVE_INFINITY,
-      expiry: undefined,
-      checkpoint: undefined,
-      gone: undefined,
-    };
-    this.#leases.set(lease.id, lease);
+    const lease = this.#add(request.id, request.ttlSeconds);
     this.#store(tx, lease);
     if (this.#isPrimary) this.#refresh(lease, 0);
     return lease.ttlSeconds;
@@ -183,7 +164,8 @@ export class Lessor {
 
   lookup(id: bigint): LeaseInfo | undefined {
     const lease = this.#leases.get(id);
-    return lease && this.#info(lease);
+    if (!lease) return undefined;
+    return { id, grantedTtlSeconds: lease.ttlSeconds, remainingMs: lease.expiresAtMs - this.#clock.monotonicMs() };
   }
 
   /** Lists the current leases by deadline; those without a deadline are ordered by ID. */
@@ -282,12 +264,20 @@ export class Lessor {
     return due;
   }
 
-  #info(lease: Lease): LeaseInfo {
-    return {
-      id: lease.id,
-      grantedTtlSeconds: lease.ttlSeconds,
-      remainingMs: lease.expiresAtMs - this.#clock.monotonicMs(),
+  /** Adds a lease without a deadline. */
+  #add(id: bigint, ttlSeconds: number, remainingTtlSeconds = 0): Lease {
+    const lease: Lease = {
+      id,
+      ttlSeconds: Math.max(ttlSeconds, this.#options.minTtlSeconds),
+      remainingTtlSeconds,
+      expiresAtMs: Number.POSITIVE_INFINITY,
+      queuedAtMs: Number.POSITIVE_INFINITY,
+      expiry: undefined,
+      checkpoint: undefined,
+      gone: undefined,
     };
+    this.#leases.set(id, lease);
+    return lease;
   }
 
   #refresh(lease: Lease, extendMs: number): void {
@@ -345,12 +335,8 @@ export class Lessor {
     }
   }
 
-  #store(tx: BackendTxn, lease: Lease): void {
-    tx.put(
-      "lease",
-      leaseKey(lease.id),
-      LeaseRecord.encode({ id: lease.id, ttl: lease.ttlSeconds, remainingTtl: lease.remainingTtlSeconds }),
-    );
+  #store(tx: BackendTxn, { id, ttlSeconds, remainingTtlSeconds }: Lease): void {
+    tx.put("lease", leaseKey(id), LeaseRecord.encode({ id, ttl: ttlSeconds, remainingTtl: remainingTtlSeconds }));
   }
 }
 
@@ -359,8 +345,4 @@ function leaseKey(id: bigint): Uint8Array {
   const bytes = Buffer.allocUnsafe(8);
   bytes.writeBigUInt64BE(BigInt.asUintN(64, id));
   return bytes;
-}
-
-function compareIds(a: bigint, b: bigint): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }

@@ -25,7 +25,6 @@ import {
   decodeV2Store,
   emptyV2Content,
   encodeV2Store,
-  hasV2UserData,
   isStarted,
   type Member,
   memberFromJson,
@@ -72,7 +71,7 @@ export interface ClusterOptions {
   readonly logger: Logger;
   readonly emulatedVersion: EmulatedVersion;
   /** Called with each new cluster version. */
-  readonly onVersion?: ((version: string, previous: string | undefined) => void) | undefined;
+  readonly onVersion?: ((version: string) => void) | undefined;
 }
 
 /** The server must stop: its version is incompatible with the cluster version or with a downgrade in progress. */
@@ -93,7 +92,7 @@ const memberKey = (id: bigint): Uint8Array => utf8Bytes(hexId(id));
 export class Cluster {
   readonly #logger: Logger;
   readonly #emulatedVersion: EmulatedVersion;
-  readonly #onVersion: ((version: string, previous: string | undefined) => void) | undefined;
+  readonly #onVersion: ClusterOptions["onVersion"];
   #id = 0n;
   #localId = 0n;
   /** No ID is in both `#members` and `#removed`. A removed ID can never be used again. */
@@ -154,10 +153,6 @@ export class Cluster {
     return this.members().filter((member) => !member.isLearner);
   }
 
-  memberIds(): bigint[] {
-    return [...this.#members.keys()].sort(compareIds);
-  }
-
   member(id: bigint): Member | undefined {
     return this.#members.get(id);
   }
@@ -180,19 +175,6 @@ export class Cluster {
 
   removedIds(): bigint[] {
     return [...this.#removed];
-  }
-
-  /** Returns the peer URLs of all members in byte order. */
-  peerUrls(): string[] {
-    return this.members()
-      .flatMap((member) => member.peerUrls)
-      .sort();
-  }
-
-  clientUrls(): string[] {
-    return this.members()
-      .flatMap((member) => member.clientUrls)
-      .sort();
   }
 
   /** The cluster version, such as `3.5.0`; undefined until the members have agreed on one. */
@@ -236,19 +218,16 @@ export class Cluster {
     return this.#downgrade;
   }
 
-  hasV2UserData(): boolean {
-    return hasV2UserData(this.#content());
-  }
-
   // Snapshots.
-
-  #content(): V2Content {
-    return { members: this.#members, removed: this.#removed, version: this.version(), foreign: this.#foreign };
-  }
 
   /** Returns the `data` field of a raft snapshot taken now. */
   v2StoreBytes(): Uint8Array {
-    return encodeV2Store(this.#content());
+    return encodeV2Store({
+      members: this.#members,
+      removed: this.#removed,
+      version: this.version(),
+      foreign: this.#foreign,
+    });
   }
 
   /**
@@ -262,7 +241,6 @@ export class Cluster {
     this.#removed = new Set(content.removed);
     for (const id of this.#removed) this.#members.delete(id);
     this.#foreign = content.foreign;
-    const previous = this.version();
     this.#version = content.version === undefined ? undefined : readVersion(content.version);
     this.#downgrade = (backend && downgradeFromJson(readDowngradeJson(backend))) ?? NO_DOWNGRADE;
     this.#isStorage36 = backend !== undefined && isStorage36(backend);
@@ -277,7 +255,7 @@ export class Cluster {
     }
     if (this.#version) {
       this.#logger.info("set cluster version from store", { "cluster-version": shortVersion(this.#version) });
-      this.#onVersion?.(formatVersion(this.#version), previous);
+      this.#onVersion?.(formatVersion(this.#version));
     }
   }
 
@@ -434,11 +412,11 @@ export class Cluster {
       writeClusterVersion(tx, formatVersion(next));
       this.#updateStorageVersion(tx);
     }
-    this.#onVersion?.(formatVersion(next), previous && formatVersion(previous));
+    this.#onVersion?.(formatVersion(next));
   }
 
   setDowngradeInfo(tx: BackendTxn | undefined, info: DowngradeInfo): void {
-    if (tx) writeDowngradeJson(tx, downgradeToJson(info));
+    if (tx) writeDowngradeJson(tx, stringifyJson({ "target-version": info.targetVersion, enabled: info.enabled }));
     this.#downgrade = info;
     if (info.enabled) {
       this.#logger.info("The server is ready to downgrade", {
@@ -530,7 +508,6 @@ export function storedMembers(reader: BackendReader): Member[] {
   const members: Member[] = [];
   reader.scan("members", {}, (_key, value) => {
     members.push(memberFromJson(utf8Text(value)));
-    return true;
   });
   return members.sort((a, b) => compareIds(a.id, b.id));
 }
@@ -545,7 +522,6 @@ export function storedV2Store(reader: BackendReader): Uint8Array {
   const removed = new Set<bigint>();
   reader.scan("members_removed", { keysOnly: true }, (key) => {
     removed.add(BigInt(`0x${utf8Text(key)}`));
-    return true;
   });
   const members = new Map(storedMembers(reader).map((member) => [member.id, member]));
   return encodeV2Store({ members, removed, version: readClusterVersion(reader), foreign: {} });
@@ -553,10 +529,6 @@ export function storedV2Store(reader: BackendReader): Uint8Array {
 
 function putMember(tx: BackendTxn, member: Member): void {
   tx.put("members", memberKey(member.id), utf8Bytes(memberToJson(member)));
-}
-
-export function downgradeToJson(info: DowngradeInfo): string {
-  return stringifyJson({ "target-version": info.targetVersion, enabled: info.enabled });
 }
 
 function downgradeFromJson(text: string | undefined): DowngradeInfo | undefined {

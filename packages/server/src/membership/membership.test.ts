@@ -16,6 +16,7 @@ import {
   type BackendTxn,
   decodeSnapFile,
   encodeSnapFile,
+  hasV2UserData,
   type ScanOptions,
   type ScanVisitor,
   snapFileName,
@@ -111,7 +112,7 @@ describe("IDs", () => {
       { token: "etcd-cluster", urls: new Map([["m1", ["http://127.0.0.1:23801"]]]) },
       OPTIONS,
     );
-    expect(cluster.memberIds()).toEqual([metadata.nodeId]);
+    expect(cluster.members().map(({ id }) => id)).toEqual([metadata.nodeId]);
     expect(cluster.id).toBe(metadata.clusterId);
     expect(GOLDEN_SNAP.metadata.confState.voters).toEqual([metadata.nodeId]);
   });
@@ -144,7 +145,7 @@ describe("the v2 store", () => {
 
   it("preserves data of the v2 API, learners and removed members", () => {
     const cluster = three();
-    const [first, second] = cluster.memberIds() as [bigint, bigint];
+    const [first, second] = cluster.members().map(({ id }) => id) as [bigint, bigint];
     cluster.removeMember(undefined, first);
     cluster.addMember(undefined, member(99n, { isLearner: true, name: "<&>", clientUrls: ["http://c:1"] }));
     cluster.setVersion(undefined, "3.5.0");
@@ -156,8 +157,8 @@ describe("the v2 store", () => {
     );
     const again = new Cluster(OPTIONS);
     again.recover(bytes, undefined);
-    expect(again.hasV2UserData()).toBe(true);
-    expect(cluster.hasV2UserData()).toBe(false);
+    expect(hasV2UserData(decodeV2Store(again.v2StoreBytes()))).toBe(true);
+    expect(hasV2UserData(decodeV2Store(cluster.v2StoreBytes()))).toBe(false);
     expect(again.members()).toEqual(cluster.members());
     expect(again.member(second)?.name).toBe(cluster.member(second)?.name);
     expect(again.isRemoved(first)).toBe(true);
@@ -201,7 +202,7 @@ describe("JSON records", () => {
 describe("validateConfChange()", () => {
   it("accepts and rejects the same changes as etcd, with the same errors", () => {
     const cluster = three();
-    const [one, two, gone] = cluster.memberIds() as [bigint, bigint, bigint];
+    const [one, two, gone] = cluster.members().map(({ id }) => id) as [bigint, bigint, bigint];
     cluster.removeMember(undefined, gone);
     const { ConfChangeAddNode: add, ConfChangeAddLearnerNode: addLearner } = ConfChangeType;
     const { ConfChangeRemoveNode: remove, ConfChangeUpdateNode: update } = ConfChangeType;
@@ -251,7 +252,7 @@ describe("Cluster", () => {
 
   it("ignores attributes of removed and unknown members", () => {
     const cluster = three();
-    const [one] = cluster.memberIds() as [bigint];
+    const [one] = cluster.members().map(({ id }) => id) as [bigint];
     cluster.removeMember(undefined, one);
     cluster.updateAttributes(undefined, one, { name: "late", clientUrls: [] });
     expect(cluster.member(one)).toBeUndefined();
