@@ -14,7 +14,6 @@ import { type Config, electionTimeoutMs, minLeaseTtlSeconds, requestTimeoutMs } 
 import { type Discovered, discover, type Names, systemNames } from "./discovery/index.ts";
 import {
   ReceivedDatabases,
-  type Bootstrapped,
   bootstrap,
   checkInitially,
   type EtcdServer,
@@ -28,7 +27,7 @@ import {
 } from "./etcdserver/index.ts";
 import type { Clock } from "./lib/clock.ts";
 import { goDuration, humanBytes } from "./lib/go-format.ts";
-import type { Logger } from "./lib/log.ts";
+import type { LogFields, Logger } from "./lib/log.ts";
 import { LoopWatch } from "./lib/loop-watch.ts";
 import { Pace } from "./lib/pace.ts";
 import type { Random } from "./lib/random.ts";
@@ -152,7 +151,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
       timeoutMs: dialTimeoutMs,
     });
 
-    const booted: Bootstrapped = await bootstrap({
+    const booted = await bootstrap({
       config,
       logger,
       backend,
@@ -349,11 +348,7 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
     try {
       logger.info("now serving peer/client/metrics", {
         "local-member-id": hexId(server.member.id),
-        "initial-advertise-peer-urls": config.advertisePeerUrls,
-        "listen-peer-urls": config.listenPeerUrls,
-        "advertise-client-urls": config.advertiseClientUrls,
-        "listen-client-urls": config.listenClientUrls,
-        "listen-metrics-urls": config.listenMetricsUrls,
+        ...urlFields(config),
       });
       await ports.servePeers(server, member.peerHandler);
       await server.ready;
@@ -430,9 +425,20 @@ async function defragmentIfWorthwhile(backend: Backend, thresholdMegabytes: numb
   await backend.defragment();
 }
 
+function urlFields(config: Config): LogFields {
+  return {
+    "initial-advertise-peer-urls": config.advertisePeerUrls,
+    "listen-peer-urls": config.listenPeerUrls,
+    "advertise-client-urls": config.advertiseClientUrls,
+    "listen-client-urls": config.listenClientUrls,
+    "listen-metrics-urls": config.listenMetricsUrls,
+  };
+}
+
 /** Returns the effective configuration, with the field names of etcd's log. */
-async function describe(config: Config): Promise<Record<string, unknown>> {
+async function describe(config: Config): Promise<LogFields> {
   const { memberDir, walDir } = dataDirPaths(config.dataDir, config.walDir);
+  const interval = config.autoCompactionMode === "periodic" ? goDuration(config.autoCompactionRetention) : "";
   return {
     "etcd-version": ETCD_VERSION,
     "git-sha": `etcd-ts-${OWN_VERSION}`,
@@ -455,11 +461,7 @@ async function describe(config: Config): Promise<Record<string, unknown>> {
     "max-wals": config.maxWalFiles,
     "max-snapshots": config.maxSnapshotFiles,
     "snapshot-catchup-entries": config.snapshotCatchupEntries,
-    "initial-advertise-peer-urls": config.advertisePeerUrls,
-    "listen-peer-urls": config.listenPeerUrls,
-    "advertise-client-urls": config.advertiseClientUrls,
-    "listen-client-urls": config.listenClientUrls,
-    "listen-metrics-urls": config.listenMetricsUrls,
+    ...urlFields(config),
     cors: config.cors,
     "host-whitelist": config.hostWhitelist,
     "initial-cluster": config.initialClusterText,
@@ -474,12 +476,8 @@ async function describe(config: Config): Promise<Record<string, unknown>> {
     "compact-check-time-enabled": config.compactHashCheck,
     "compact-check-time-interval": goDuration(config.compactHashCheckIntervalMs),
     "auto-compaction-mode": config.autoCompactionMode,
-    "auto-compaction-retention":
-      config.autoCompactionMode === "periodic"
-        ? goDuration(config.autoCompactionRetention)
-        : String(config.autoCompactionRetention),
-    "auto-compaction-interval":
-      config.autoCompactionMode === "periodic" ? goDuration(config.autoCompactionRetention) : "",
+    "auto-compaction-retention": interval || String(config.autoCompactionRetention),
+    "auto-compaction-interval": interval,
     "discovery-url": config.discoveryUrl,
     "discovery-proxy": "",
     "downgrade-check-interval": goDuration(config.downgradeCheckIntervalMs),

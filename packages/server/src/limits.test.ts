@@ -27,7 +27,7 @@ const STANDS_FOR: Readonly<Record<string, number>> = { "quota-backend-bytes": et
 function valueSetBy(setBy: string): unknown {
   if (!setBy.startsWith("`--")) return constants[setBy];
   const name = setBy.slice(3, -1);
-  const text = flagSpecs.find((spec) => spec.name === name)?.fallback;
+  const text = flagSpecs.find((spec) => spec.name === name)?.default;
   return STANDS_FOR[name] ?? (text !== undefined && /^\d+$/.test(text) ? Number(text) : text?.replace(/s$/, " s"));
 }
 

@@ -5,23 +5,17 @@
  * Lines are sampled as in etcd: of those with the same level and message, the first hundred per second are written,
  * then every hundredth. Each line is written synchronously and completely, so that none is lost when the process ends.
  */
-import { closeSync, existsSync, fstatSync, openSync, readdirSync, renameSync, rmSync, writeSync } from "node:fs";
+import fs from "node:fs";
 import path from "node:path";
+import { asBuffer } from "./lib/bytes.ts";
 import { type Clock, isoTime, zoneOffsetMinutes } from "./lib/clock.ts";
+import { fileErrorText } from "./lib/go-errors.ts";
 import { formatLogTime } from "./lib/go-format.ts";
 import type { LogFields, Logger } from "./lib/log.ts";
 
-export type LogLevel = "debug" | "info" | "warn" | "error" | "dpanic" | "panic" | "fatal";
+const severity = { debug: 0, info: 1, warn: 2, error: 3, dpanic: 4, panic: 5, fatal: 6 } as const;
 
-const severity: Readonly<Record<LogLevel, number>> = {
-  debug: 0,
-  info: 1,
-  warn: 2,
-  error: 3,
-  dpanic: 4,
-  panic: 5,
-  fatal: 6,
-};
+export type LogLevel = keyof typeof severity;
 
 /** Returns undefined for a level that zap does not know; etcd panics then. */
 export function parseLogLevel(text: string): LogLevel | undefined {
@@ -39,30 +33,22 @@ function jsonString(text: string): string {
 }
 
 function jsonValue(value: unknown, depth = 0): string {
-  switch (typeof value) {
-    case "string":
-      return jsonString(value);
-    case "number":
-      return Number.isFinite(value) ? String(value) : jsonString(String(value).replace("Infinity", "Inf"));
-    case "bigint":
-    case "boolean":
-      return String(value);
-    case "undefined":
-    case "function":
-    case "symbol":
-      return "null";
-    default:
-      if (value === null) return "null";
-      if (value instanceof Error) return jsonString(value.message);
-      if (value instanceof Uint8Array)
-        return `"${Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString("base64")}"`;
-      if (depth > 8) return jsonString("...");
-      if (Array.isArray(value)) return `[${value.map((item) => jsonValue(item, depth + 1)).join(",")}]`;
-      return `{${Object.entries(value as object)
-        .filter(([, item]) => item !== undefined)
-        .map(([key, item]) => `${jsonString(key)}:${jsonValue(item, depth + 1)}`)
-        .join(",")}}`;
-  }
+  if (typeof value === "string") return jsonString(value);
+  if (typeof value === "number" && !Number.isFinite(value)) return jsonString(String(value).replace("Infinity", "Inf"));
+  if (typeof value === "number" || typeof value === "bigint" || typeof value === "boolean") return String(value);
+  if (typeof value !== "object" || value === null) return "null";
+  if (value instanceof Error) return jsonString(value.message);
+  if (value instanceof Uint8Array) return `"${asBuffer(value).toString("base64")}"`;
+  if (depth > 8) return jsonString("...");
+  if (Array.isArray(value)) return `[${value.map((item) => jsonValue(item, depth + 1)).join(",")}]`;
+  return `{${jsonMembers(value, ":", depth + 1).join(",")}}`;
+}
+
+/** Returns `"key":value` for each member that is not undefined. */
+function jsonMembers(object: object | undefined, colon: ":" | ": ", depth = 0): string[] {
+  return Object.entries(object ?? {})
+    .filter(([, value]) => value !== undefined)
+    .map(([key, value]) => jsonString(key) + colon + jsonValue(value, depth));
 }
 
 export interface LogEntry {
@@ -81,9 +67,7 @@ export function encodeJson(entry: LogEntry): string {
   let line = `{"level":"${entry.level}","ts":"${formatLogTime(entry.timeMs)}"`;
   if (entry.name) line += `,"logger":${jsonString(entry.name)}`;
   line += `,"caller":${jsonString(entry.caller)},"msg":${jsonString(entry.message)}`;
-  for (const [key, value] of Object.entries(entry.fields ?? {})) {
-    if (value !== undefined) line += `,${jsonString(key)}:${jsonValue(value)}`;
-  }
+  for (const field of jsonMembers(entry.fields, ":")) line += `,${field}`;
   return `${line}}\n`;
 }
 
@@ -92,9 +76,7 @@ export function encodeConsole(entry: LogEntry): string {
   const columns = [formatLogTime(entry.timeMs), entry.level];
   if (entry.name) columns.push(entry.name);
   columns.push(entry.caller, entry.message);
-  const fields = Object.entries(entry.fields ?? {})
-    .filter(([, value]) => value !== undefined)
-    .map(([key, value]) => `${jsonString(key)}: ${jsonValue(value)}`);
+  const fields = jsonMembers(entry.fields, ": ");
   if (fields.length > 0) columns.push(`{${fields.join(", ")}}`);
   return `${columns.join("\t")}\n`;
 }
@@ -110,7 +92,7 @@ function writeWhole(fd: number, line: string): void {
   let done = 0;
   while (done < bytes.length) {
     try {
-      done += writeSync(fd, bytes, done);
+      done += fs.writeSync(fd, bytes, done);
     } catch (error) {
       const code = (error as NodeJS.ErrnoException).code;
       // The pipe is full: its reader is slow but still there.
@@ -126,8 +108,8 @@ function fdSink(fd: number): LogSink {
 }
 
 function fileSink(file: string): LogSink {
-  const fd = openSync(file, "a", 0o666);
-  return { write: (line) => writeWhole(fd, line), close: () => closeSync(fd) };
+  const fd = fs.openSync(file, "a", 0o666);
+  return { write: (line) => writeWhole(fd, line), close: () => fs.closeSync(fd) };
 }
 
 export interface RotationConfig {
@@ -174,6 +156,9 @@ export function parseRotationConfig(json: string): RotationConfig {
 
 const BACKUP = /^-(\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3})$/;
 
+/** Formats a time for the name of a rotated file: `2026-11-23T07-52-22.325`. */
+const backupStamp = (ms: number): string => isoTime(ms).substring(0, 23).replaceAll(":", "-");
+
 /** Log file that is renamed to `name-<time>.ext` before it would exceed its size limit. Old files are deleted. */
 export class RotatingFileSink implements LogSink {
   readonly #file: string;
@@ -186,8 +171,8 @@ export class RotatingFileSink implements LogSink {
     this.#file = file;
     this.#config = config;
     this.#clock = clock;
-    this.#fd = openSync(file, "a", 0o600);
-    this.#size = fstatSync(this.#fd).size;
+    this.#fd = fs.openSync(file, "a", 0o600);
+    this.#size = fs.fstatSync(this.#fd).size;
   }
 
   write(line: string): void {
@@ -198,20 +183,17 @@ export class RotatingFileSink implements LogSink {
   }
 
   close(): void {
-    closeSync(this.#fd);
+    fs.closeSync(this.#fd);
   }
 
   #rotate(): void {
     const { dir, name, ext } = path.parse(this.#file);
     const nowMs = this.#clock.nowMs();
     const offsetMs = this.#config.isLocalTime ? zoneOffsetMinutes(nowMs) * 60_000 : 0;
-    const stamp = isoTime(nowMs + offsetMs)
-      .substring(0, 23)
-      .replaceAll(":", "-");
-    const aside = path.join(dir, `${name}-${stamp}${ext}`);
-    closeSync(this.#fd);
-    if (existsSync(this.#file)) renameSync(this.#file, aside);
-    this.#fd = openSync(this.#file, "a", 0o600);
+    const aside = path.join(dir, `${name}-${backupStamp(nowMs + offsetMs)}${ext}`);
+    fs.closeSync(this.#fd);
+    if (fs.existsSync(this.#file)) fs.renameSync(this.#file, aside);
+    this.#fd = fs.openSync(this.#file, "a", 0o600);
     this.#size = 0;
     if (this.#config.compress) void compressFile(aside).catch(() => {});
     this.#thinOut(dir, name, ext, nowMs + offsetMs);
@@ -221,32 +203,27 @@ export class RotatingFileSink implements LogSink {
     const { maxAgeDays, maxBackups } = this.#config;
     if (maxAgeDays === 0 && maxBackups === 0) return;
     const backups: { readonly file: string; readonly stamp: string }[] = [];
-    for (const entry of readdirSync(dir === "" ? "." : dir)) {
+    for (const entry of fs.readdirSync(dir === "" ? "." : dir)) {
       const base = entry.endsWith(".gz") ? entry.substring(0, entry.length - 3) : entry;
       if (!base.startsWith(name) || !base.endsWith(ext)) continue;
       const stamp = BACKUP.exec(base.substring(name.length, base.length - ext.length))?.[1];
       if (stamp) backups.push({ file: path.join(dir, entry), stamp });
     }
     backups.sort((a, b) => (a.stamp < b.stamp ? 1 : -1));
-    const oldest = isoTime(nowMs - maxAgeDays * 86_400_000)
-      .substring(0, 23)
-      .replaceAll(":", "-");
+    const oldest = backupStamp(nowMs - maxAgeDays * 86_400_000);
     backups.forEach(({ file, stamp }, i) => {
       const isTooMany = maxBackups > 0 && i >= maxBackups;
       const isTooOld = maxAgeDays > 0 && stamp < oldest;
-      if (isTooMany || isTooOld) rmSync(file, { force: true });
+      if (isTooMany || isTooOld) fs.rmSync(file, { force: true });
     });
   }
 }
 
 async function compressFile(file: string): Promise<void> {
-  const [{ createReadStream, createWriteStream }, { createGzip }, { pipeline }] = await Promise.all([
-    import("node:fs"),
-    import("node:zlib"),
-    import("node:stream/promises"),
-  ]);
-  await pipeline(createReadStream(file), createGzip(), createWriteStream(`${file}.gz`));
-  rmSync(file, { force: true });
+  const { createGzip } = await import("node:zlib");
+  const { pipeline } = await import("node:stream/promises");
+  await pipeline(fs.createReadStream(file), createGzip(), fs.createWriteStream(`${file}.gz`));
+  fs.rmSync(file, { force: true });
 }
 
 const SAMPLE_FIRST = 100;
@@ -363,24 +340,12 @@ export class ZapLogger implements Logger {
     this.#write("fatal", message, fields, this.fatal);
   }
 
-  #write(
-    level: LogLevel,
-    message: string,
-    fields: LogFields | undefined,
-    skip: (message: string, fields?: LogFields) => void,
-  ): void {
+  #write(level: LogLevel, message: string, fields: LogFields | undefined, skip: Logger["info"]): void {
     if (severity[level] < this.#threshold) return;
     const { sinks, encoder = encodeJson } = this.#options;
     const timeMs = this.#time.now();
     if (level !== "fatal" && !this.#sampler.admits(level, message, timeMs)) return;
-    const line = encoder({
-      level,
-      timeMs,
-      name: this.#name,
-      caller: callerOf(skip),
-      message,
-      fields,
-    });
+    const line = encoder({ level, timeMs, name: this.#name, caller: callerOf(skip), message, fields });
     for (const sink of sinks) sink.write(line);
   }
 
@@ -419,11 +384,10 @@ export function openLogger(settings: LogSettings, clock: Clock): ZapLogger {
     throw new Error(`unknown log format: ${format}, supported values json, console`);
   }
   const standard = new Set(["default", "stderr", "stdout"]);
-  const files = outputs.filter((output) => !standard.has(output) && output !== "systemd/journal");
+  const files = outputs.filter((output) => !standard.has(output));
   let rotation: RotationConfig | undefined;
   if (settings.enableLogRotation) {
-    const targets = outputs.filter((output) => !standard.has(output));
-    if ((outputs.length === 1 && targets.length === 0) || targets.length > 1) throw new Error(ROTATION_NEEDS_ONE_FILE);
+    if ((outputs.length === 1 && files.length === 0) || files.length > 1) throw new Error(ROTATION_NEEDS_ONE_FILE);
     rotation = parseRotationConfig(settings.logRotationConfigJson);
   }
   if (outputs.includes("systemd/journal")) {
@@ -440,10 +404,7 @@ export function openLogger(settings: LogSettings, clock: Clock): ZapLogger {
         sinks.push(rotation ? new RotatingFileSink(file, rotation, clock) : fileSink(file));
       } catch (error) {
         for (const sink of sinks) sink.close();
-        const code = (error as NodeJS.ErrnoException).code;
-        const reason =
-          code === "ENOENT" ? "no such file or directory" : code === "EACCES" ? "permission denied" : String(code);
-        throw new Error(`open sink "${file}": open ${file}: ${reason}`);
+        throw new Error(`open sink "${file}": ${fileErrorText("open", file, error)}`);
       }
     }
   }

@@ -10,10 +10,11 @@ import { execFile } from "node:child_process";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { isatty } from "node:tty";
+import type { RunningEtcd } from "./boot.ts";
 import {
   adoptDefaultHost,
   buildConfig,
-  type Config,
+  dataDirOf,
   readConfigFile,
   type Settings,
   settle,
@@ -21,7 +22,7 @@ import {
   validate,
   envName,
   flagsText,
-  usageText,
+  USAGE,
   applyEnvironment,
   ConfigError,
   type FlagSet,
@@ -32,6 +33,7 @@ import {
 } from "./config/index.ts";
 import { systemClock } from "./lib/clock.ts";
 import { serveFailpoints } from "./lib/failpoint-control.ts";
+import { fileErrorText } from "./lib/go-errors.ts";
 import type { Logger } from "./lib/log.ts";
 import { systemRandom } from "./lib/random.ts";
 import { ETCD_VERSION, OWN_VERSION } from "./lib/version.ts";
@@ -72,12 +74,12 @@ function defaultLogger(logLevel = "info"): ZapLogger {
 
 /**
  * Collects flags by etcd's precedence. Messages about the environment are logged at once, as the configured logger does
- * not exist yet.
+ * not exist yet. `file` is the path of the config file, or empty.
  */
-function gather(args: readonly string[], early: ZapLogger): { flags: FlagSet; isFromFile: boolean; file: string } {
+function gather(args: readonly string[], early: ZapLogger): { flags: FlagSet; file: string } {
   const parsed = parseArguments(args);
   if (parsed.isHelp) {
-    process.stderr.write(usageText());
+    process.stderr.write(USAGE);
     process.stdout.write(flagsText());
     throw new Exit(0);
   }
@@ -89,7 +91,7 @@ function gather(args: readonly string[], early: ZapLogger): { flags: FlagSet; is
     throw new Exit(0);
   }
   const file = flags.text("config-file") || process.env[envName("config-file")] || "";
-  if (file !== "") return { flags: readConfigFile(file), isFromFile: true, file };
+  if (file !== "") return { flags: readConfigFile(file), file };
   const { notes, error } = applyEnvironment(flags, process.env);
   for (const { level, message, fields } of notes) {
     early[level](message, fields);
@@ -99,7 +101,7 @@ function gather(args: readonly string[], early: ZapLogger): { flags: FlagSet; is
   for (const side of ["read", "write"]) {
     if (flags.number(`raft-${side}-timeout`) < 5000) early.info(`raft-${side}-timeout increased to minimum value: 5s`);
   }
-  return { flags, isFromFile: false, file };
+  return { flags, file };
 }
 
 /** Returns the kind of data directory, judged by its top-level entries. */
@@ -110,31 +112,19 @@ function identifyDataDir(dataDir: string, logger: ZapLogger): "member" | "proxy"
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return "empty";
     const operation = statSync(dataDir, { throwIfNoEntry: false })?.isFile() ? "readdirent" : "open";
-    logger.fatal("failed to list data directory", { dir: dataDir, error: goFileError(operation, dataDir, error) });
+    logger.fatal("failed to list data directory", { dir: dataDir, error: fileErrorText(operation, dataDir, error) });
     throw new Exit(1);
   }
-  const found = new Set(names);
   for (const name of names) {
     if (name !== "member" && name !== "proxy") {
       logger.warn("found invalid file under data directory", { filename: name, "data-dir": dataDir });
     }
   }
-  if (found.has("member") && found.has("proxy")) {
+  if (names.includes("member") && names.includes("proxy")) {
     logger.fatal("invalid datadir; both member and proxy directories exist");
     throw new Exit(1);
   }
-  return found.has("member") ? "member" : found.has("proxy") ? "proxy" : "empty";
-}
-
-function goFileError(operation: string, path: string, error: unknown): string {
-  const texts: Readonly<Record<string, string>> = {
-    EACCES: "permission denied",
-    ENOTDIR: "not a directory",
-    ENOENT: "no such file or directory",
-    EROFS: "read-only file system",
-  };
-  const code = (error as NodeJS.ErrnoException).code ?? "";
-  return `${operation} ${path}: ${texts[code] ?? (error as Error).message}`;
+  return names.includes("member") ? "member" : names.includes("proxy") ? "proxy" : "empty";
 }
 
 /** Returns an address of this machine that others can reach. */
@@ -147,11 +137,10 @@ function ownAddress(): string | undefined {
 
 /** Returns the validated settings and the configured logger. */
 function configure(argv: readonly string[]): { settings: Settings; logger: ZapLogger } {
-  const early = defaultLogger();
-  let logger: ZapLogger | undefined;
+  let logger = defaultLogger();
   try {
-    const { flags, isFromFile, file } = gather(argv.slice(1), early);
-    const settings = settle(flags, isFromFile);
+    const { flags, file } = gather(argv.slice(1), logger);
+    const settings = settle(flags, file !== "");
     logger = openLogger(
       {
         logger: flags.text("logger"),
@@ -163,20 +152,19 @@ function configure(argv: readonly string[]): { settings: Settings; logger: ZapLo
       },
       systemClock,
     );
-    const log = logger;
-    validate(settings, (message) => log.warn(message));
-    if (isFromFile) {
-      log.info(
+    validate(settings, (message) => logger.warn(message));
+    if (file !== "") {
+      logger.info(
         "loaded server configuration, other configuration command line flags and environment variables will be ignored if provided",
         { path: file },
       );
     }
-    log.info("Running: ", { args: hideSecretArguments(argv) });
-    return { settings, logger: log };
+    logger.info("Running: ", { args: hideSecretArguments(argv) });
+    return { settings, logger };
   } catch (error) {
     if (error instanceof Exit) throw error;
     if (error instanceof UsageError) {
-      process.stderr.write(`${error.message}\n${usageText()}`);
+      process.stderr.write(`${error.message}\n${USAGE}`);
       throw new Exit(2);
     }
     if (error instanceof SetupError) {
@@ -187,10 +175,9 @@ function configure(argv: readonly string[]): { settings: Settings; logger: ZapLo
       process.stderr.write(`panic: ${error.message}\n`);
       throw new Exit(2);
     }
-    const log = logger ?? early;
-    log.info("Running: ", { args: hideSecretArguments(argv) });
-    log.warn("failed to verify flags", { error });
-    if ((error as Error).message === UNSET_ADVERTISE) log.warn("advertise client URLs are not set", { error });
+    logger.info("Running: ", { args: hideSecretArguments(argv) });
+    logger.warn("failed to verify flags", { error });
+    if ((error as Error).message === UNSET_ADVERTISE) logger.warn("advertise client URLs are not set", { error });
     throw new Exit(1);
   }
 }
@@ -229,7 +216,8 @@ async function runProxyCommand(argv: readonly string[]): Promise<void> {
     names: systemGatewayNames,
     print: (text: string) => process.stdout.write(text),
     printError: (text: string) => process.stderr.write(text),
-    ready: (logger: Logger) => notifyInitDaemon(logger),
+    logger: defaultLogger,
+    ready: notifyInitDaemon,
     onFatal: (error: unknown) => {
       process.stderr.write(`etcd: ${(error as Error).stack}\n`);
       process.exit(1);
@@ -238,8 +226,8 @@ async function runProxyCommand(argv: readonly string[]): Promise<void> {
   const args = argv.slice(2);
   const outcome =
     argv[1] === "gateway"
-      ? await runGateway(args, { ...deps, logger: () => defaultLogger() })
-      : await (await import("./proxy/grpc/index.ts")).runGrpcProxy(args, { ...deps, logger: defaultLogger });
+      ? await runGateway(args, deps)
+      : await (await import("./proxy/grpc/index.ts")).runGrpcProxy(args, deps);
   if ("code" in outcome) throw new Exit(outcome.code);
 }
 
@@ -249,9 +237,9 @@ async function run(argv: readonly string[]): Promise<void> {
   const { settings, logger } = configure(argv);
   const host = adoptDefaultHost(settings, ownAddress);
   if (host !== undefined) logger.info("detected default host for advertise", { host });
-  if (settings.flags.text("data-dir") === "") {
-    logger.warn("'data-dir' was empty; using default", { "data-dir": `${settings.flags.text("name")}.etcd` });
-  }
+  const dataDir = dataDirOf(settings.flags);
+  if (settings.flags.text("data-dir") === "")
+    logger.warn("'data-dir' was empty; using default", { "data-dir": dataDir });
   const onFatal = (error: unknown): never => {
     logger.fatal("broken invariant; the process ends before it can do harm", {
       error,
@@ -262,7 +250,6 @@ async function run(argv: readonly string[]): Promise<void> {
   process.on("uncaughtException", onFatal);
   process.on("unhandledRejection", onFatal);
 
-  const dataDir = settings.flags.text("data-dir") || `${settings.flags.text("name")}.etcd`;
   const held = identifyDataDir(dataDir, logger);
   if (held !== "empty") {
     logger.info("server has been already initialized", { "data-dir": dataDir, "dir-type": held });
@@ -272,9 +259,9 @@ async function run(argv: readonly string[]): Promise<void> {
   const quit = () => process.exit(2);
   // Signals without a handler do not end the first process of a container.
   if (process.pid === 1) for (const signal of signals) process.on(signal, quit);
-  let running: Awaited<ReturnType<typeof import("./boot.ts")["startEtcd"]>>;
+  let running: RunningEtcd;
   try {
-    const config: Config = buildConfig(settings, held === "member");
+    const config = buildConfig(settings, held === "member");
     for (const { flag, reason } of config.withoutEffect)
       logger.info("flag is accepted without effect", { flag, reason });
     const { startEtcd } = await import("./boot.ts").catch(explainMissingLmdb);

@@ -6,7 +6,7 @@
  * caller's span becomes the parent and its sampling decision is followed. Calls without a parent are sampled at the
  * configured rate, which is 0 by default.
  */
-import { type Context, DiagLogLevel, diag, ROOT_CONTEXT, SpanKind, SpanStatusCode } from "@opentelemetry/api";
+import { DiagLogLevel, diag, ROOT_CONTEXT, SpanKind, SpanStatusCode } from "@opentelemetry/api";
 import { W3CTraceContextPropagator } from "@opentelemetry/core";
 import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-grpc";
 import { resourceFromAttributes } from "@opentelemetry/resources";
@@ -18,6 +18,7 @@ import {
   TraceIdRatioBasedSampler,
 } from "@opentelemetry/sdk-trace-base";
 import { Code } from "@etcd-ts/client/wire";
+import type { Config } from "./config/index.ts";
 import type { Clock } from "./lib/clock.ts";
 import { splitHostPort } from "./lib/listen-url.ts";
 import type { Logger } from "./lib/log.ts";
@@ -32,16 +33,6 @@ import {
   statusOf,
   type UnaryHandler,
 } from "./rpc/index.ts";
-
-export interface TracingSettings {
-  /** host:port of the collector, dialled without TLS. */
-  readonly address: string;
-  readonly serviceName: string;
-  /** Omitted if empty. */
-  readonly instanceId: string;
-  /** Sampled calls per million calls without a parent. */
-  readonly samplesPerMillion: number;
-}
 
 export interface Tracing {
   /** Wraps a service so that each call creates a span. */
@@ -90,7 +81,7 @@ function attributesOf(call: CallContext): Record<string, string | number> {
   return attributes;
 }
 
-export function startTracing(settings: TracingSettings, deps: { clock: Clock; logger: Logger }): Tracing {
+export function startTracing(settings: Config["tracing"], deps: { clock: Clock; logger: Logger }): Tracing {
   const { clock, logger } = deps;
   const tell = (message: string) => logger.warn("distributed tracing reports an error", { error: message });
   diag.setLogger(
@@ -120,12 +111,10 @@ export function startTracing(settings: TracingSettings, deps: { clock: Clock; lo
   });
   const tracer = provider.getTracer("etcd-ts", OWN_VERSION);
 
-  const begin = (call: CallContext, parent: Context) => {
-    const span = tracer.startSpan(
-      call.path.substring(1),
-      { kind: SpanKind.SERVER, attributes: attributesOf(call) },
-      parent,
-    );
+  const begin = (call: CallContext) => {
+    const parent = propagator.extract(ROOT_CONTEXT, call.metadata, metadataGetter);
+    const options = { kind: SpanKind.SERVER, attributes: attributesOf(call) };
+    const span = tracer.startSpan(call.path.substring(1), options, parent);
     return (error?: unknown) => {
       let code: number = Code.Ok;
       if (error !== undefined) {
@@ -143,12 +132,11 @@ export function startTracing(settings: TracingSettings, deps: { clock: Clock; lo
       span.end();
     };
   };
-  const parentOf = (call: CallContext) => propagator.extract(ROOT_CONTEXT, call.metadata, metadataGetter);
 
   const unary =
     (run: UnaryHandler<MethodDescriptor>): UnaryHandler<MethodDescriptor> =>
     (request, call) => {
-      const end = begin(call, parentOf(call));
+      const end = begin(call);
       let answer: ReturnType<typeof run>;
       try {
         answer = run(request, call);
@@ -176,7 +164,7 @@ export function startTracing(settings: TracingSettings, deps: { clock: Clock; lo
   const stream =
     (run: StreamHandler<MethodDescriptor>): StreamHandler<MethodDescriptor> =>
     async (requests, out, call) => {
-      const end = begin(call, parentOf(call));
+      const end = begin(call);
       try {
         await run(requests, out, call);
         end();

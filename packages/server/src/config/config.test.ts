@@ -153,7 +153,7 @@ describe("config file", () => {
         "  cert-file: c.pem",
         "  client-cert-auth: true",
         "socket-options: {reuse-port: true}",
-        "log-outputs: [stderr, out.log]",
+        "cipher-suites: [A, B]",
         "listen-client-urls: http://127.0.0.1:1, http://127.0.0.1:0",
       ].join("\n"),
     );
@@ -162,7 +162,7 @@ describe("config file", () => {
       grpcKeepAliveMinTimeMs: 7000,
       clientTls: { certFile: "c.pem", clientCertAuth: true },
       socketReusePort: true,
-      logOutputs: ["stderr", "out.log"],
+      cipherSuites: ["A", "B"],
       listenClientUrls: ["http://127.0.0.1:0", "http://127.0.0.1:1"],
       advertiseClientUrls: ["http://localhost:2379"],
       autoCompactionRetention: 0,

@@ -13,6 +13,7 @@ import { flagsAndAliases } from "./flags.ts";
 import { ConfigError, type FlagSet, flagsFromFile, parseArguments } from "./parse.ts";
 import type { EmulatedVersion } from "../lib/version.ts";
 import { checkBindUrls, checkHostUrls, parseEtcdUrl, parseInitialCluster, splitHostPort } from "../lib/listen-url.ts";
+import { fileErrorText } from "../lib/go-errors.ts";
 import { goDuration, parseGoDuration } from "../lib/go-format.ts";
 import { checkTlsVersion, checkTlsVersions } from "../lib/tls-versions.ts";
 
@@ -23,6 +24,7 @@ const STREAMS_UNBOUNDED = 2 ** 32 - 1;
 
 const DEFAULT_NAME = "default";
 const DEFAULT_PEER_URL = "http://localhost:2380";
+const DEFAULT_CLUSTER = `${DEFAULT_NAME}=${DEFAULT_PEER_URL}`;
 const DEFAULT_CLIENT_URL = "http://localhost:2379";
 const ELECTION_MS_MAX = 50_000;
 export const UNSET_ADVERTISE = "--advertise-client-urls is required when --listen-client-urls is set explicitly";
@@ -33,16 +35,8 @@ export function readConfigFile(path: string): FlagSet {
   try {
     text = readFileSync(path, "utf8");
   } catch (error) {
-    const code = (error as NodeJS.ErrnoException).code;
-    const reason =
-      code === "ENOENT"
-        ? "no such file or directory"
-        : code === "EACCES"
-          ? "permission denied"
-          : code === "EISDIR"
-            ? "is a directory"
-            : String(code).toLowerCase();
-    throw new ConfigError(`${code === "EISDIR" ? "read" : "open"} ${path}: ${reason}`);
+    const operation = (error as NodeJS.ErrnoException).code === "EISDIR" ? "read" : "open";
+    throw new ConfigError(fileErrorText(operation, path, error));
   }
   let content: unknown;
   try {
@@ -86,8 +80,7 @@ export function settle(flags: FlagSet, isFromFile: boolean): Settings {
   };
   const hasDiscovery = ["discovery", "discovery-srv", "discovery-token"].some((name) => flags.text(name) !== "");
   if (isFromFile) {
-    const fallback = `${DEFAULT_NAME}=${DEFAULT_PEER_URL}`;
-    if (hasDiscovery && settings.initialCluster === fallback) settings.initialCluster = "";
+    if (hasDiscovery && settings.initialCluster === DEFAULT_CLUSTER) settings.initialCluster = "";
     return settings;
   }
   const mayBeProxy =
@@ -181,7 +174,7 @@ export function validate(settings: Settings, warn: (message: string) => void): v
 /**
  * Parses a retention. `periodic`: hours or a duration. `revision`: a number, or a duration that counts in nanoseconds.
  */
-export function parseRetention(mode: string, text: string): number {
+function parseRetention(mode: string, text: string): number {
   if (text === "") return 0;
   if (/^[+]?\d+$/.test(text)) {
     const number = Number(text);
@@ -234,11 +227,10 @@ export function buildConfig(settings: Settings, isInitialized = false) {
     };
   };
   const name = flags.text("name");
-  const dataDir = flags.text("data-dir");
   const advertisePeerUrls = flags.list("initial-advertise-peer-urls");
   let clusterText = settings.initialCluster;
   // Only the name was set: the cluster consists of this member.
-  if (name !== DEFAULT_NAME && clusterText === `${DEFAULT_NAME}=${DEFAULT_PEER_URL}`) {
+  if (name !== DEFAULT_NAME && clusterText === DEFAULT_CLUSTER) {
     clusterText = advertisePeerUrls.map((url) => `${name === "" ? DEFAULT_NAME : name}=${url}`).join(",");
   }
   const mode = flags.text("auto-compaction-mode");
@@ -261,9 +253,9 @@ export function buildConfig(settings: Settings, isInitialized = false) {
   const tickMs = flags.number("heartbeat-interval");
   return Object.freeze({
     name,
-    dataDir: dataDir === "" ? `${name}.etcd` : dataDir,
+    dataDir: dataDirOf(flags),
     /** Directory of the WAL segments, if not inside the data directory. */
-    walDir: flags.text("wal-dir") === "" ? undefined : flags.text("wal-dir"),
+    walDir: flags.text("wal-dir") || undefined,
     /** Member name -> advertised peer URLs. A name may have several URLs. */
     initialCluster: initialClusterOf(clusterText, isInitialized),
     /** `--initial-cluster` as given, with the defaults that depend on other flags. */
@@ -379,16 +371,13 @@ export function buildConfig(settings: Settings, isInitialized = false) {
     enableGrpcGateway: flags.bool("enable-grpc-gateway"),
     enablePprof: flags.bool("enable-pprof"),
     metrics: flags.text("metrics"),
-    logger: flags.text("logger"),
-    logOutputs: flags.list("log-outputs"),
-    logLevel: flags.text("log-level"),
-    enableLogRotation: flags.bool("enable-log-rotation"),
-    logRotationConfigJson: flags.text("log-rotation-config-json"),
     tracing: {
       isEnabled: flags.bool("experimental-enable-distributed-tracing"),
+      /** host:port of the collector, dialled without TLS. */
       address: flags.text("experimental-distributed-tracing-address"),
       serviceName: flags.text("experimental-distributed-tracing-service-name"),
       instanceId: flags.text("experimental-distributed-tracing-instance-id"),
+      /** Sampled calls per million calls without a parent. */
       samplesPerMillion: flags.number("experimental-distributed-tracing-sampling-rate"),
     },
     /** Report NOT_SERVING during a defragmentation. */
@@ -408,6 +397,10 @@ export type Config = ReturnType<typeof buildConfig>;
 /** TLS settings of the client or the peer ports. */
 export type TlsSettings = Config["peerTls"];
 
+export function dataDirOf(flags: FlagSet): string {
+  return flags.text("data-dir") || `${flags.text("name")}.etcd`;
+}
+
 /** Returns the first host that is an IP address other than a loopback or unspecified one. */
 function firstRoutableAddress(urls: readonly string[]): string | undefined {
   return urls
@@ -415,7 +408,8 @@ function firstRoutableAddress(urls: readonly string[]): string | undefined {
     .find((host) => isIP(host) !== 0 && !/^(127\.|0\.0\.0\.0$|[0:]+1?$)/.test(host));
 }
 
-function initialClusterOf(text: string, isInitialized: boolean): ReadonlyMap<string, readonly string[]> {
+/** Parses `name=url,...`. A member that has data does not use the result, so malformed text is no error then. */
+export function initialClusterOf(text: string, isInitialized = false): ReadonlyMap<string, readonly string[]> {
   try {
     return parseInitialCluster(text);
   } catch (error) {

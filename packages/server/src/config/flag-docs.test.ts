@@ -35,7 +35,7 @@ describe("the table of flags", () => {
 });
 
 /** A value other than the default: its text on the command line, its form in a config file, and the parsed value. */
-function sampleOf({ kind, fallback, choices }: FlagSpec): { text: string; inFile: unknown; value: FlagValue } {
+function sampleOf({ kind, default: fallback, choices }: FlagSpec): { text: string; inFile: unknown; value: FlagValue } {
   const url = "http://127.0.0.1:12345";
   switch (kind) {
     case "bool":

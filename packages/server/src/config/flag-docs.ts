@@ -38,30 +38,19 @@ const REFUSED: Readonly<Record<string, string>> = {
   proxy: "`on` and `readonly` are refused for a member without data: there is no v2 proxy",
 };
 
-const typeNames: Readonly<Record<FlagSpec["kind"], string>> = {
+/** Names of the kinds that are not listed under their own name. */
+const typeNames: Partial<Record<FlagSpec["kind"], string>> = {
   string: "text",
-  bool: "bool",
-  int: "int",
   int64: "int",
-  uint: "uint",
-  uint32: "uint32",
-  uint64: "uint64",
-  duration: "duration",
   urls: "URLs",
   cors: "URLs",
   strings: "list",
   uniqueStrings: "list",
-  enum: "choice",
   gates: "text",
-  ignored: "bool",
 };
 
 function cell(text: string): string {
   return text.replaceAll("|", "\\|").replaceAll("<", "&lt;");
-}
-
-function fallbackOf({ fallback }: FlagSpec): string {
-  return fallback === "" ? "" : `\`${fallback}\``;
 }
 
 function fileKeyOf({ name, fileKey }: FlagSpec): string {
@@ -69,7 +58,7 @@ function fileKeyOf({ name, fileKey }: FlagSpec): string {
   return fileKey === undefined || fileKey === name ? "same" : `\`${fileKey}\``;
 }
 
-export function stateOf(spec: FlagSpec): string {
+function stateOf(spec: FlagSpec): string {
   const refused = REFUSED[spec.name];
   if (refused !== undefined) return refused;
   return spec.withoutEffect === undefined ? "works" : `without effect: ${spec.withoutEffect}`;
@@ -85,8 +74,8 @@ export function flagDocsText(): string {
       if (spec.section !== section) continue;
       const cells = [
         `\`--${spec.name}\``,
-        spec.choices ? spec.choices.map((choice) => `\`${choice}\``).join(", ") : typeNames[spec.kind],
-        fallbackOf(spec),
+        spec.choices ? spec.choices.map((choice) => `\`${choice}\``).join(", ") : (typeNames[spec.kind] ?? spec.kind),
+        spec.default === "" ? "" : `\`${spec.default}\``,
         `\`${envName(spec.name)}\``,
         fileKeyOf(spec),
         stateOf(spec),

@@ -1,19 +1,14 @@
 /** The usage and `--help` texts. */
 import { flagSpecs } from "./flags.ts";
 
-const usageLines = [
-  "Usage:",
-  "",
-  "  etcd [flags]            start a server",
-  "  etcd --version          print the version",
-  "  etcd -h | --help        print all flags",
-  "  etcd --config-file F    start a server with a YAML or JSON file; other flags and variables are then ignored",
-  "",
-];
+export const USAGE = `Usage:
 
-export function usageText(): string {
-  return `${usageLines.join("\n")}\n`;
-}
+  etcd [flags]            start a server
+  etcd --version          print the version
+  etcd -h | --help        print all flags
+  etcd --config-file F    start a server with a YAML or JSON file; other flags and variables are then ignored
+
+`;
 
 /** Returns the text that `--help` prints to standard output. */
 export function flagsText(): string {
@@ -22,7 +17,7 @@ export function flagsText(): string {
     lines.push(`${section}:`);
     for (const spec of flagSpecs) {
       if (spec.section !== section || spec.hidden) continue;
-      lines.push(`  --${spec.name} '${spec.fallback}'`);
+      lines.push(`  --${spec.name} '${spec.default}'`);
       lines.push(`    ${spec.help}${spec.withoutEffect ? ` Without effect: ${spec.withoutEffect}.` : ""}`);
       if (spec.alias) lines.push(`    Also --${spec.alias}.`);
     }

@@ -4,7 +4,9 @@ export {
   buildConfig,
   type Config,
   configFromArguments,
+  dataDirOf,
   electionTimeoutMs,
+  initialClusterOf,
   minLeaseTtlSeconds,
   readConfigFile,
   requestTimeoutMs,
@@ -15,6 +17,6 @@ export {
   validate,
 } from "./config.ts";
 export { envName, flagSpecs } from "./flags.ts";
-export { flagsText, usageText } from "./help.ts";
+export { flagsText, USAGE } from "./help.ts";
 export { applyEnvironment, ConfigError, type FlagSet, parseArguments, SetupError, UsageError } from "./parse.ts";
 export { hideSecretArguments } from "./secrets.ts";

@@ -62,13 +62,12 @@ function parseGate(pair: string): string {
 export function parseFlagValue(spec: FlagSpec, text: string): FlagValue {
   switch (spec.kind) {
     case "string":
+    case "ignored":
       return text;
     case "bool":
       if (TRUE.has(text)) return true;
       if (FALSE.has(text)) return false;
       throw new Error(PARSE_ERROR);
-    case "ignored":
-      return text;
     case "int":
     case "int64":
       return boundedInteger(text, -(1n << 63n), (1n << 63n) - 1n);
@@ -76,9 +75,6 @@ export function parseFlagValue(spec: FlagSpec, text: string): FlagValue {
     case "uint64":
       return boundedInteger(text, 0n, (1n << 64n) - 1n);
     case "uint32":
-      if (!/^\d+$/.test(text) && parseGoInteger(text) === undefined) {
-        throw new Error(`strconv.ParseUint: parsing ${JSON.stringify(text)}: invalid syntax`);
-      }
       try {
         return boundedInteger(text, 0n, (1n << 32n) - 1n);
       } catch (error) {
@@ -113,7 +109,7 @@ export class FlagSet {
   readonly #set = new Set<string>();
 
   constructor() {
-    for (const spec of flagsAndAliases) this.#values.set(spec.name, parseFlagValue(spec, spec.fallback));
+    for (const spec of flagsAndAliases) this.#values.set(spec.name, parseFlagValue(spec, spec.default));
   }
 
   set(name: string, value: FlagValue): void {
@@ -274,47 +270,31 @@ export function applyEnvironment(
   return { notes, error: failure };
 }
 
-const goTypes: Readonly<Record<FlagSpec["kind"], string>> = {
-  string: "string",
-  bool: "bool",
-  int: "int",
-  int64: "int64",
-  uint: "uint",
-  uint32: "uint32",
-  uint64: "uint64",
-  duration: "time.Duration",
-  urls: "string",
-  cors: "string",
-  strings: "[]string",
-  uniqueStrings: "[]string",
-  enum: "string",
-  gates: "string",
-  ignored: "string",
-};
+/** Returns whether a config file has this list as a single comma-separated string. */
+function isStringList({ kind, name }: FlagSpec): boolean {
+  return kind === "urls" || kind === "cors" || name === "host-whitelist";
+}
+
+/** Returns the type of the Go field that etcd decodes the value in a config file into. */
+function goTypeOf(spec: FlagSpec): string {
+  const { kind } = spec;
+  if (isStringList(spec) || kind === "enum" || kind === "gates") return "string";
+  if (kind === "strings" || kind === "uniqueStrings") return "[]string";
+  return kind === "duration" ? "time.Duration" : kind;
+}
 
 function jsonTypeName(value: unknown): string {
   if (Array.isArray(value)) return "array";
   return value === null ? "null" : typeof value === "boolean" ? "bool" : typeof value;
 }
 
-function typeError(value: unknown, spec: FlagSpec, key: string, goType: string): ConfigError {
+function typeError(value: unknown, spec: FlagSpec): ConfigError {
+  const goType = goTypeOf(spec);
   const shown = typeof value === "number" && goType !== "string" ? `number ${value}` : jsonTypeName(value);
-  const owner =
-    spec.kind === "urls" || spec.kind === "cors" || spec.name === "host-whitelist" ? "configJSON" : "Config";
+  const field = `${isStringList(spec) ? "configJSON" : "Config"}.${spec.fileKey ?? spec.name}`;
   return new ConfigError(
-    `error unmarshaling JSON: while decoding JSON: json: cannot unmarshal ${shown} into Go struct field configYAML.${owner}.${key} of type ${goType}`,
+    `error unmarshaling JSON: while decoding JSON: json: cannot unmarshal ${shown} into Go struct field configYAML.${field} of type ${goType}`,
   );
-}
-
-/** Lists that are a single comma-separated string in a config file. */
-const STRING_LISTS = new Set(["host-whitelist"]);
-
-/**
- * Returns the name that etcd's error messages use for a URL list of a config file. One is wrong, but scripts may match
- * it.
- */
-function urlSettingName(flag: string): string {
-  return flag === "advertise-client-urls" ? "advertise-peer-urls" : flag;
 }
 
 /** An error reported as one line on standard error with exit code 1, without a log line. */
@@ -322,61 +302,48 @@ export class SetupError extends Error {
   override readonly name = "SetupError";
 }
 
-function fileValue(spec: FlagSpec, key: string, value: unknown): FlagValue {
-  const isStringList = STRING_LISTS.has(spec.name);
-  const goType = isStringList ? "string" : goTypes[spec.kind];
-  switch (spec.kind) {
+function fileValue(spec: FlagSpec, value: unknown): FlagValue {
+  switch (goTypeOf(spec)) {
     case "bool":
-      if (typeof value !== "boolean") throw typeError(value, spec, key, goType);
+      if (typeof value !== "boolean") throw typeError(value, spec);
       return value;
-    case "int":
-    case "int64":
-    case "uint":
-    case "uint32":
-    case "uint64":
-    case "duration": {
-      const isUnsigned = spec.kind.startsWith("uint");
-      if (typeof value !== "number" || !Number.isInteger(value) || (isUnsigned && value < 0)) {
-        throw typeError(value, spec, key, goType);
+    case "[]string":
+      if (!Array.isArray(value)) throw typeError(value, spec);
+      return value.map(String);
+    case "string":
+      if (typeof value === "object") throw typeError(value, spec);
+      return parseFileText(spec, String(value));
+    default:
+      if (typeof value !== "number" || !Number.isInteger(value) || (spec.kind.startsWith("uint") && value < 0)) {
+        throw typeError(value, spec);
       }
       return spec.kind === "duration" ? value / 1e6 : value;
-    }
-    default: {
-      if (goType === "[]string") {
-        if (!Array.isArray(value)) throw typeError(value, spec, key, goType);
-        return value.map(String);
-      }
-      if (typeof value === "object") throw typeError(value, spec, key, goType);
-      const text = String(value);
-      if (spec.kind === "enum" && spec.name === "initial-cluster-state") {
-        if (text !== "" && !spec.choices?.includes(text)) {
-          throw new ConfigError(`unexpected clusterState ${JSON.stringify(text)}`);
-        }
-        return text === "" ? "new" : text;
-      }
-      if (spec.kind === "enum" && !spec.choices?.includes(text)) {
-        const setting = spec.name === "proxy" ? "proxyFlag" : `${spec.name} flag`;
-        if (spec.name === "v2-deprecation") return spec.fallback;
-        throw new SetupError(`unexpected error setting up ${setting}: invalid value`);
-      }
-      if (spec.kind === "enum") return text;
-      if (spec.kind === "string") return text;
-      try {
-        return parseFlagValue(spec, text);
-      } catch (error) {
-        if (spec.kind === "gates") throw new ConfigError((error as Error).message);
-        throw new SetupError(`unexpected error setting up ${urlSettingName(spec.name)}: ${(error as Error).message}`);
-      }
-    }
   }
 }
 
-/** Defaults that differ if the values come from a config file. */
-const fileDefaults: Readonly<Record<string, string>> = {
-  "auto-compaction-mode": "",
-  "auto-compaction-retention": "",
-  "tls-min-version": "",
+/** Parses a string of a config file. etcd treats an invalid value differently from one setting to the next. */
+function parseFileText(spec: FlagSpec, text: string): FlagValue {
+  const { name, kind } = spec;
+  try {
+    return parseFlagValue(spec, text);
+  } catch (error) {
+    const reason = (error as Error).message;
+    if (name === "v2-deprecation" || (name === "initial-cluster-state" && text === "")) return spec.default;
+    if (name === "initial-cluster-state") throw new ConfigError(`unexpected clusterState ${JSON.stringify(text)}`);
+    if (kind === "gates") throw new ConfigError(reason);
+    const setting = settingNames[name] ?? (kind === "enum" ? `${name} flag` : name);
+    throw new SetupError(`unexpected error setting up ${setting}: ${reason}`);
+  }
+}
+
+/** Names that etcd's error messages use for these settings. The second is wrong, but scripts may match it. */
+const settingNames: Readonly<Record<string, string>> = {
+  proxy: "proxyFlag",
+  "advertise-client-urls": "advertise-peer-urls",
 };
+
+/** Flags whose default is empty if the values come from a config file. */
+const EMPTY_IN_FILE = ["auto-compaction-mode", "auto-compaction-retention", "tls-min-version"];
 
 /**
  * Converts the parsed content of a config file; other flags keep their defaults. Throws ConfigError for values that
@@ -384,29 +351,24 @@ const fileDefaults: Readonly<Record<string, string>> = {
  */
 export function flagsFromFile(content: unknown): FlagSet {
   const flags = new FlagSet();
-  for (const [name, text] of Object.entries(fileDefaults)) flags.setQuietly(name, text);
+  for (const name of EMPTY_IN_FILE) flags.setQuietly(name, "");
   if (content === null || content === undefined) return flags;
   if (typeof content !== "object" || Array.isArray(content)) {
     throw new ConfigError(
       `error unmarshaling JSON: while decoding JSON: json: cannot unmarshal ${jsonTypeName(content)} into Go value of type embed.configYAML`,
     );
   }
-  const root = content as Readonly<Record<string, unknown>>;
   for (const spec of flagsAndAliases) {
     if (spec.fileKey === null) continue;
-    const path = (spec.fileKey ?? spec.name).split(".");
-    let value: unknown = root;
-    for (const step of path) {
+    let value: unknown = content;
+    for (const step of (spec.fileKey ?? spec.name).split(".")) {
       value =
         typeof value === "object" && value !== null ? (value as Readonly<Record<string, unknown>>)[step] : undefined;
     }
     if (value === undefined || value === null) continue;
-    const parsed = fileValue(spec, path.join("."), value);
-    // An empty string leaves URL lists unchanged.
-    if (parsed === "" || (Array.isArray(parsed) && parsed.length === 0 && spec.kind !== "strings")) {
-      if (spec.kind === "urls" || spec.kind === "cors" || spec.name === "host-whitelist") continue;
-    }
-    flags.set(spec.name, parsed);
+    // An empty string leaves a list of URLs unchanged.
+    if (value === "" && spec.kind === "urls") continue;
+    flags.set(spec.name, fileValue(spec, value));
   }
   return flags;
 }

@@ -3,30 +3,19 @@
  * https and `_etcd-server._tcp` for http. A member recognizes its own record because the target resolves to one of its
  * advertised addresses. The names given to the others do not matter, since member IDs are derived from URLs.
  */
-import { Resolver } from "node:dns/promises";
-import type { Config } from "../config/index.ts";
+import { type Config, initialClusterOf } from "../config/index.ts";
 import { type ResolveHost, resolveHost } from "../etcdserver/index.ts";
 import { dialErrorText } from "../lib/go-errors.ts";
-import { parseEtcdUrl, parseInitialCluster, splitHostPort } from "../lib/listen-url.ts";
+import { parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
 import type { Logger } from "../lib/log.ts";
-
-export interface SrvRecord {
-  readonly name: string;
-  readonly port: number;
-  readonly priority: number;
-  readonly weight: number;
-}
+import { type SrvNames, type SrvRecord, srvErrorText, systemSrvNames } from "../lib/srv.ts";
 
 /** DNS resolver. */
-export interface Names {
-  resolveSrv(name: string): Promise<readonly SrvRecord[]>;
+export interface Names extends SrvNames {
   readonly resolveHost: ResolveHost;
 }
 
-export const systemNames: Names = {
-  resolveSrv: (name) => new Resolver().resolveSrv(name),
-  resolveHost,
-};
+export const systemNames: Names = { ...systemSrvNames, resolveHost };
 
 /** Configuration after discovery. */
 export interface Discovered {
@@ -71,12 +60,7 @@ export async function discoverCluster(config: Config, names: Names, logger: Logg
   if (found.length === 0) throw new Error(`error setting up initial cluster: ${failed || "no SRV records"}`);
   for (const node of found) logger.info("got bootstrap from DNS for etcd-server", { node });
   const text = found.join(",");
-  let initialCluster: ReadonlyMap<string, readonly string[]>;
-  try {
-    initialCluster = parseInitialCluster(text);
-  } catch (error) {
-    throw new Error(`error setting up initial cluster: ${(error as Error).message}`);
-  }
+  const initialCluster = initialClusterOf(text);
   if (!initialCluster.has(config.name)) {
     throw new Error(
       `error setting up initial cluster: cannot find local etcd member ${JSON.stringify(config.name)} in SRV records`,
@@ -107,7 +91,7 @@ async function membersOf(service: Service, config: Config, names: Names): Promis
   try {
     records = await names.resolveSrv(record);
   } catch (error) {
-    throw fail(lookupText(record, error));
+    throw fail(srvErrorText(record, error));
   }
   const members: string[] = [];
   let last: Error | undefined;
@@ -134,10 +118,4 @@ async function membersOf(service: Service, config: Config, names: Names): Promis
   }
   if (members.length === 0 && last) throw last;
   return members;
-}
-
-function lookupText(name: string, error: unknown): string {
-  const { code } = error as NodeJS.ErrnoException;
-  const isAbsent = code === "ENOTFOUND" || code === "ENODATA";
-  return `lookup ${name}: ${isAbsent ? "no such host" : dialErrorText(error)}`;
 }

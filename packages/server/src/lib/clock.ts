@@ -21,40 +21,44 @@ export interface Clock {
   every(intervalMs: number, signal: AbortSignal): AsyncIterable<void>;
 }
 
-function sleepWith(clock: Pick<Clock, "after">, delayMs: number, signal?: AbortSignal): Promise<void> {
-  return new Promise((resolve, reject) => {
-    if (signal?.aborted) {
-      reject(signal.reason);
-      return;
-    }
-    const onAbort = () => {
-      timer.cancel();
-      reject(signal?.reason);
-    };
-    const timer = clock.after(delayMs, () => {
-      signal?.removeEventListener("abort", onAbort);
-      resolve();
-    });
-    signal?.addEventListener("abort", onAbort, { once: true });
-  });
-}
+/** Implements `sleep` and `every` with the other methods of a clock. */
+abstract class BaseClock implements Clock {
+  abstract nowMs(): number;
+  abstract monotonicMs(): number;
+  abstract after(delayMs: number, fn: () => void): Timer;
 
-async function* everyWith(clock: Clock, intervalMs: number, signal: AbortSignal): AsyncGenerator<void> {
-  let next = clock.monotonicMs() + intervalMs;
-  while (!signal.aborted) {
-    try {
-      await clock.sleep(Math.max(0, next - clock.monotonicMs()), signal);
-    } catch {
-      return;
+  sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
+    return new Promise((resolve, reject) => {
+      signal?.throwIfAborted();
+      const onAbort = () => {
+        timer.cancel();
+        reject(signal?.reason);
+      };
+      const timer = this.after(delayMs, () => {
+        signal?.removeEventListener("abort", onAbort);
+        resolve();
+      });
+      signal?.addEventListener("abort", onAbort, { once: true });
+    });
+  }
+
+  async *every(intervalMs: number, signal: AbortSignal): AsyncIterable<void> {
+    let next = this.monotonicMs() + intervalMs;
+    while (!signal.aborted) {
+      try {
+        await this.sleep(Math.max(0, next - this.monotonicMs()), signal);
+      } catch {
+        return;
+      }
+      yield;
+      const now = this.monotonicMs();
+      next += intervalMs;
+      if (next < now) next = now + intervalMs;
     }
-    yield;
-    const now = clock.monotonicMs();
-    next += intervalMs;
-    if (next < now) next = now + intervalMs;
   }
 }
 
-class SystemClock implements Clock {
+class SystemClock extends BaseClock {
   nowMs(): number {
     return Date.now();
   }
@@ -68,32 +72,24 @@ class SystemClock implements Clock {
     if (options?.unref) handle.unref();
     return { cancel: () => clearTimeout(handle) };
   }
-
-  sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
-    return sleepWith(this, delayMs, signal);
-  }
-
-  every(intervalMs: number, signal: AbortSignal): AsyncIterable<void> {
-    return everyWith(this, intervalMs, signal);
-  }
 }
 
 export const systemClock: Clock = new SystemClock();
 
 interface VirtualTimer {
   readonly at: number;
-  readonly sequence: number;
   readonly fn: () => void;
 }
 
 /** A clock that moves only in {@link advance}; for tests and simulations. */
-export class VirtualClock implements Clock {
+export class VirtualClock extends BaseClock {
   #nowMs: number;
   readonly #startMs: number;
-  #sequence = 0;
-  #timers: VirtualTimer[] = [];
+  /** In the order of creation. */
+  readonly #timers = new Set<VirtualTimer>();
 
   constructor(startMs = 1_700_000_000_000) {
+    super();
     this.#startMs = startMs;
     this.#nowMs = startMs;
   }
@@ -107,21 +103,9 @@ export class VirtualClock implements Clock {
   }
 
   after(delayMs: number, fn: () => void): Timer {
-    const timer: VirtualTimer = { at: this.#nowMs + Math.max(0, delayMs), sequence: this.#sequence++, fn };
-    this.#timers.push(timer);
-    return {
-      cancel: () => {
-        this.#timers = this.#timers.filter((other) => other !== timer);
-      },
-    };
-  }
-
-  sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
-    return sleepWith(this, delayMs, signal);
-  }
-
-  every(intervalMs: number, signal: AbortSignal): AsyncIterable<void> {
-    return everyWith(this, intervalMs, signal);
+    const timer: VirtualTimer = { at: this.#nowMs + Math.max(0, delayMs), fn };
+    this.#timers.add(timer);
+    return { cancel: () => this.#timers.delete(timer) };
   }
 
   /** Advances the time and fires due timers, ordered by due time and then by creation. */
@@ -130,14 +114,12 @@ export class VirtualClock implements Clock {
     for (;;) {
       let due: VirtualTimer | undefined;
       for (const timer of this.#timers) {
-        if (timer.at > end) continue;
-        if (!due || timer.at < due.at || (timer.at === due.at && timer.sequence < due.sequence)) due = timer;
+        if (timer.at <= end && (!due || timer.at < due.at)) due = timer;
       }
       if (!due) break;
-      const fired = due;
-      this.#timers = this.#timers.filter((other) => other !== fired);
-      this.#nowMs = Math.max(this.#nowMs, fired.at);
-      fired.fn();
+      this.#timers.delete(due);
+      this.#nowMs = Math.max(this.#nowMs, due.at);
+      due.fn();
     }
     this.#nowMs = end;
   }

@@ -79,7 +79,11 @@ let settings: FailpointSettings | undefined;
 
 /** Executes the failpoint's terms; does nothing by default. Throws an error with the text of `return("text")`. */
 export function failpoint(name: Failpoint): void {
-  settings ??= new FailpointSettings(getEnvironmentData(MEMORY_KEY) as SharedArrayBuffer | undefined);
+  if (!settings) {
+    const memory = getEnvironmentData(MEMORY_KEY) as SharedArrayBuffer | undefined;
+    if (!memory) return;
+    settings = new FailpointSettings(memory);
+  }
   settings.reach(name);
 }
 
@@ -95,33 +99,31 @@ export function shareFailpoints(): FailpointSettings {
 type Setting = readonly [terms: string, id: number];
 
 export class FailpointSettings {
-  readonly #numbers: Int32Array | undefined;
+  readonly #numbers: Int32Array;
   readonly #text: Uint8Array;
   #version = 0;
   #settings: Readonly<Partial<Record<Failpoint, Setting>>> = {};
   #terms = new Map<string, { readonly id: number; readonly chain: readonly Term[] }>();
 
-  constructor(memory: SharedArrayBuffer | undefined) {
-    this.#numbers = memory && new Int32Array(memory, 0, NUMBERS);
-    this.#text = memory ? new Uint8Array(memory, 4 * NUMBERS) : new Uint8Array(0);
+  constructor(memory: SharedArrayBuffer) {
+    this.#numbers = new Int32Array(memory, 0, NUMBERS);
+    this.#text = new Uint8Array(memory, 4 * NUMBERS);
   }
 
   reach(name: Failpoint): void {
-    const numbers = this.#numbers;
-    if (!numbers) return;
-    if (Atomics.load(numbers, VERSION) !== this.#version) this.#read(numbers);
+    if (Atomics.load(this.#numbers, VERSION) !== this.#version) this.#read();
     const term = this.#terms.get(name)?.chain.find((each) => each.isDue());
     if (!term) return;
-    Atomics.add(numbers, COUNTS + FAILPOINTS.indexOf(name), 1);
+    Atomics.add(this.#numbers, COUNTS + FAILPOINTS.indexOf(name), 1);
     term.act(name);
   }
 
   /** Reads the settings; retries while the version is odd, because they are then being written. */
-  #read(numbers: Int32Array): void {
+  #read(): void {
     for (;;) {
-      const version = Atomics.load(numbers, VERSION);
-      const text = utf8Text(copyBytes(this.#text.subarray(0, Atomics.load(numbers, LENGTH))));
-      if (version % 2 === 1 || Atomics.load(numbers, VERSION) !== version) continue;
+      const version = Atomics.load(this.#numbers, VERSION);
+      const text = utf8Text(copyBytes(this.#text.subarray(0, Atomics.load(this.#numbers, LENGTH))));
+      if (version % 2 === 1 || Atomics.load(this.#numbers, VERSION) !== version) continue;
       this.#version = version;
       this.#settings = text === "" ? {} : JSON.parse(text);
       break;
@@ -138,18 +140,16 @@ export class FailpointSettings {
 
   /** Sets the terms of a failpoint; undefined disables it. Main thread only. */
   set(name: Failpoint, terms: string | undefined): void {
-    const numbers = this.#numbers;
-    assert(numbers, "failpoints without memory");
     const { [name]: _old, ...others } = this.#settings;
-    const next = terms === undefined ? others : { ...others, [name]: [terms, Atomics.load(numbers, VERSION)] };
+    const next = terms === undefined ? others : { ...others, [name]: [terms, Atomics.load(this.#numbers, VERSION)] };
     const bytes = utf8Bytes(JSON.stringify(next));
     assert(bytes.length <= SETTINGS_BYTES_MAX, "the settings of failpoints are too long");
-    Atomics.add(numbers, VERSION, 1);
+    Atomics.add(this.#numbers, VERSION, 1);
     this.#text.set(bytes);
-    Atomics.store(numbers, LENGTH, bytes.length);
-    Atomics.store(numbers, COUNTS + FAILPOINTS.indexOf(name), 0);
-    Atomics.add(numbers, VERSION, 1);
-    this.#read(numbers);
+    Atomics.store(this.#numbers, LENGTH, bytes.length);
+    Atomics.store(this.#numbers, COUNTS + FAILPOINTS.indexOf(name), 0);
+    Atomics.add(this.#numbers, VERSION, 1);
+    this.#read();
   }
 
   get(name: Failpoint): string | undefined {
@@ -158,7 +158,7 @@ export class FailpointSettings {
 
   /** Returns how often the failpoint has acted since it was set. */
   count(name: Failpoint): number {
-    return this.#numbers ? Atomics.load(this.#numbers, COUNTS + FAILPOINTS.indexOf(name)) : 0;
+    return Atomics.load(this.#numbers, COUNTS + FAILPOINTS.indexOf(name));
   }
 }
 

@@ -1,7 +1,4 @@
-/**
- * Formats connection and TLS errors like Go's net and crypto/tls packages, because operators search the log for these
- * texts.
- */
+/** Formats file, connection and TLS errors like Go, because operators search the log for these texts. */
 
 interface SystemError extends Error {
   readonly code?: string;
@@ -11,6 +8,20 @@ interface SystemError extends Error {
   readonly syscall?: string;
   /** The reason given by OpenSSL. */
   readonly reason?: string;
+}
+
+const fileTexts: Readonly<Record<string, string>> = {
+  EACCES: "permission denied",
+  EISDIR: "is a directory",
+  ENOENT: "no such file or directory",
+  ENOTDIR: "not a directory",
+  EROFS: "read-only file system",
+};
+
+/** Returns a text such as `open /x/y: no such file or directory`. */
+export function fileErrorText(operation: "open" | "read" | "readdirent", path: string, error: unknown): string {
+  const { code = "", message } = error as SystemError;
+  return `${operation} ${path}: ${fileTexts[code] ?? message}`;
 }
 
 const UNVERIFIED = "tls: failed to verify certificate: x509:";

@@ -62,10 +62,12 @@ export function parseJson(text: string, valuesMax = Number.POSITIVE_INFINITY): J
     at = end + 1;
     return value;
   };
-  const expectWord = <T>(word: string, value: T): T => {
-    if (!text.startsWith(word, at)) return fail();
-    at += word.length;
-    return value;
+  /** Skips blanks, and then `token` if it follows. Returns whether it did. */
+  const accept = (token: string): boolean => {
+    skipBlank();
+    if (!text.startsWith(token, at)) return false;
+    at += token.length;
+    return true;
   };
   const readValue = (depth: number): JsonValue => {
     if (depth > DEPTH_MAX) throw new JsonError("exceeded max depth");
@@ -75,52 +77,34 @@ export function parseJson(text: string, valuesMax = Number.POSITIVE_INFINITY): J
       case "{": {
         at++;
         const object: Record<string, JsonValue> = Object.create(null);
-        skipBlank();
-        if (text[at] === "}") {
-          at++;
-          return object;
-        }
-        for (;;) {
+        if (accept("}")) return object;
+        do {
           skipBlank();
           const name = readString();
           if (name in object)
             throw new JsonError(`duplicate field ${JSON.stringify(name.substring(0, SHOWN_NAME_CHARS_MAX))}`);
-          skipBlank();
-          if (text[at] !== ":") fail();
-          at++;
+          if (!accept(":")) fail();
           object[name] = readValue(depth + 1);
-          skipBlank();
-          const next = text[at];
-          if (next !== "," && next !== "}") fail();
-          at++;
-          if (next === "}") return object;
-        }
+        } while (accept(","));
+        return accept("}") ? object : fail();
       }
       case "[": {
         at++;
         const array: JsonValue[] = [];
-        skipBlank();
-        if (text[at] === "]") {
-          at++;
-          return array;
-        }
-        for (;;) {
+        if (accept("]")) return array;
+        do {
           array.push(readValue(depth + 1));
-          skipBlank();
-          const next = text[at];
-          if (next !== "," && next !== "]") fail();
-          at++;
-          if (next === "]") return array;
-        }
+        } while (accept(","));
+        return accept("]") ? array : fail();
       }
       case '"':
         return readString();
       case "t":
-        return expectWord("true", true);
+        return accept("true") ? true : fail();
       case "f":
-        return expectWord("false", false);
+        return accept("false") ? false : fail();
       case "n":
-        return expectWord("null", null);
+        return accept("null") ? null : fail();
       default: {
         NUMBER.lastIndex = at;
         const match = NUMBER.exec(text);

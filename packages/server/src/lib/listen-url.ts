@@ -50,7 +50,7 @@ export function isEtcdUrl(text: string): boolean {
 /** Parses a comma-separated list; returns it sorted and without duplicates. */
 export function parseEtcdUrls(list: string): string[] {
   const texts = list.split(",").map((text) => parseEtcdUrl(text).text);
-  return [...new Set(texts)].sort((a, b) => (a < b ? -1 : a > b ? 1 : 0));
+  return [...new Set(texts)].sort();
 }
 
 export function isUnixScheme(scheme: string): boolean {
@@ -61,27 +61,23 @@ export function isTlsScheme(scheme: string): boolean {
   return scheme === "https" || scheme === "unixs";
 }
 
-function missingPort(host: string): Error {
-  return new Error(`address ${host}: missing port in address`);
-}
-
 /** Checks listen URLs: sockets are bound to IP addresses, so host names other than localhost are rejected. */
 export function checkBindUrls(urls: readonly string[]): void {
   for (const text of urls) {
     const url = parseEtcdUrl(text);
     if (isUnixScheme(url.scheme)) continue;
-    const parts = splitHostPort(url.host);
-    if (!parts) throw missingPort(url.host);
-    if (parts.host === "localhost") continue;
-    if (isIP(parts.host.replace(/%.*$/, "")) === 0) throw new Error(`expected IP in URL for binding (${text})`);
+    const host = splitHostPort(url.host)?.host ?? "";
+    if (host === "localhost") continue;
+    if (isIP(host.replace(/%.*$/, "")) === 0) throw new Error(`expected IP in URL for binding (${text})`);
   }
 }
 
 /** Checks advertised URLs, which must have a host. */
 export function checkHostUrls(urls: readonly string[]): void {
   for (const text of urls) {
-    const parts = splitHostPort(parseEtcdUrl(text).host);
-    if (!parts) throw missingPort(parseEtcdUrl(text).host);
+    const { host } = parseEtcdUrl(text);
+    const parts = splitHostPort(host);
+    if (!parts) throw new Error(`address ${host}: missing port in address`);
     if (parts.host === "") throw new Error(`unexpected empty host (${text})`);
   }
 }
@@ -95,13 +91,8 @@ export function parseInitialCluster(text: string): Map<string, string[]> {
   for (const part of text.split(",")) {
     const trimmed = part.trim();
     if (trimmed === "") continue;
-    const equals = trimmed.indexOf("=");
-    const name = equals === -1 ? trimmed : trimmed.substring(0, equals);
-    const url = equals === -1 ? "" : trimmed.substring(equals + 1);
-    const list = urls.get(name) ?? [];
-    list.push(parseEtcdUrl(url).text);
-    urls.set(name, list);
+    const [name = "", url = ""] = trimmed.split(/=(.*)/s);
+    urls.set(name, [...(urls.get(name) ?? []), parseEtcdUrl(url).text].sort());
   }
-  for (const [name, list] of urls) urls.set(name, [...list].sort());
   return urls;
 }

@@ -7,22 +7,14 @@ import { getHeapStatistics } from "node:v8";
 /** Memory of a Buffer or a string besides its content. A client can send a request in pieces of one byte. */
 export const PIECE_COST_BYTES = 128;
 
-export interface MemoryAccount {
-  readonly usesHalfOfBudget: boolean;
-  /** A negative value releases memory. May evict any account, including this one. */
-  charge(bytes: number): void;
-  /** Releases everything, and ignores later charges. */
-  close(): void;
-}
-
 /** State that the accounts of a budget share. */
 interface Pool {
   readonly bytesMax: number;
   bytesLeft: number;
-  readonly accounts: Set<Account>;
+  readonly accounts: Set<MemoryAccount>;
 }
 
-class Account implements MemoryAccount {
+export class MemoryAccount {
   readonly #pool: Pool;
   readonly #onEvicted: () => void;
   #bytes = 0;
@@ -38,17 +30,19 @@ class Account implements MemoryAccount {
     return this.#bytes > this.#pool.bytesMax / 2;
   }
 
+  /** A negative value releases memory. May evict any account, including this one. */
   charge(bytes: number): void {
     if (!this.#isOpen) return;
     this.#bytes += bytes;
     this.#pool.bytesLeft -= bytes;
     if (this.#pool.bytesLeft >= 0) return;
-    let largest: Account = this;
+    let largest: MemoryAccount = this;
     for (const other of this.#pool.accounts) if (other.#bytes > largest.#bytes) largest = other;
     largest.close();
     largest.#onEvicted();
   }
 
+  /** Releases everything, and ignores later charges. */
   close(): void {
     if (this.#pool.accounts.delete(this)) this.#pool.bytesLeft += this.#bytes;
     this.#isOpen = false;
@@ -63,7 +57,7 @@ export class MemoryBudget {
   }
 
   open(onEvicted: () => void): MemoryAccount {
-    return new Account(this.#pool, onEvicted);
+    return new MemoryAccount(this.#pool, onEvicted);
   }
 }
 

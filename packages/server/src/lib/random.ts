@@ -10,38 +10,44 @@ export interface Random {
   bits64(): bigint;
 }
 
-class SystemRandom implements Random {
+/** Derives all kinds of numbers from a source of 32 random bits. */
+abstract class BaseRandom implements Random {
+  protected abstract next(): number;
+
+  below(bound: number): number {
+    return Math.floor(this.fraction() * bound);
+  }
+
+  fraction(): number {
+    return this.next() / 2 ** 32;
+  }
+
+  bits64(): bigint {
+    return (BigInt(this.next()) << 32n) | BigInt(this.next());
+  }
+}
+
+class SystemRandom extends BaseRandom {
   readonly #pool = new Uint32Array(256);
   #used = this.#pool.length;
 
-  #next(): number {
+  protected next(): number {
     if (this.#used === this.#pool.length) {
       randomFillSync(this.#pool);
       this.#used = 0;
     }
     return this.#pool[this.#used++] as number;
   }
-
-  below(bound: number): number {
-    return Math.floor((this.#next() / 2 ** 32) * bound);
-  }
-
-  fraction(): number {
-    return this.#next() / 2 ** 32;
-  }
-
-  bits64(): bigint {
-    return (BigInt(this.#next()) << 32n) | BigInt(this.#next());
-  }
 }
 
 export const systemRandom: Random = new SystemRandom();
 
 /** xoshiro128** (Blackman, Vigna 2018), seeded through splitmix32. A seed always produces the same sequence. */
-export class SeededRandom implements Random {
+export class SeededRandom extends BaseRandom {
   readonly #state = new Uint32Array(4);
 
   constructor(seed: number) {
+    super();
     let z = seed >>> 0;
     for (let i = 0; i < 4; i++) {
       z = (z + 0x9e3779b9) >>> 0;
@@ -53,7 +59,7 @@ export class SeededRandom implements Random {
     }
   }
 
-  #next(): number {
+  protected next(): number {
     const s = this.#state as unknown as [number, number, number, number];
     const rotl = (x: number, k: number) => (x << k) | (x >>> (32 - k));
     const result = Math.imul(rotl(Math.imul(s[1], 5), 7), 9) >>> 0;
@@ -65,17 +71,5 @@ export class SeededRandom implements Random {
     s[2] ^= t;
     s[3] = rotl(s[3], 11);
     return result;
-  }
-
-  below(bound: number): number {
-    return Math.floor((this.#next() / 2 ** 32) * bound);
-  }
-
-  fraction(): number {
-    return this.#next() / 2 ** 32;
-  }
-
-  bits64(): bigint {
-    return (BigInt(this.#next()) << 32n) | BigInt(this.#next());
   }
 }

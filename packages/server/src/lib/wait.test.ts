@@ -18,12 +18,11 @@ describe("CallbackResult", () => {
     const later = new CallbackResult<string>();
     later.observe((value) => told.push(["seen", value]));
     later.listen(listenerOf(told));
-    expect(later.isSettled).toBe(false);
+    expect(told).toEqual([]);
     later.resolve("a");
     later.resolve("b");
     later.reject("c");
     expect(told).toEqual([["seen", "a"], "a"]);
-    expect(later.isSettled).toBe(true);
   });
 
   it("notifies a listener that is added after it has settled", () => {

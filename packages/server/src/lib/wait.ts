@@ -45,10 +45,6 @@ export class CallbackResult<T> implements Outcome<T> {
   #listener: ResultListener<T> | undefined;
   #observer: ((value: T | undefined) => void) | undefined;
 
-  get isSettled(): boolean {
-    return this.#state !== "waiting";
-  }
-
   /** Settles with a value; a promise is awaited first. */
   resolve(value: T | Promise<T>): void {
     if (this.#state !== "waiting") return;

@@ -6,13 +6,11 @@ import dns from "node:dns/promises";
 import { once } from "node:events";
 import net from "node:net";
 import { type Flags, flag } from "@etcd-ts/cli";
-import type { Clock } from "../lib/clock.ts";
 import { splitHostPort } from "../lib/listen-url.ts";
-import type { Logger } from "../lib/log.ts";
-import type { Random } from "../lib/random.ts";
+import { type SrvNames, systemSrvNames } from "../lib/srv.ts";
 import { listenErrorText } from "../rpc/index.ts";
-import { discoverMembers, type SrvNames, systemSrvNames } from "./srv-discovery.ts";
-import { Refusal, runStartCommand } from "./subcommand.ts";
+import { discoverMembers } from "./srv-discovery.ts";
+import { type ProxyDeps, Refusal, runStartCommand } from "./subcommand.ts";
 import { type Target, TcpProxy } from "./tcp-proxy.ts";
 
 const PORT_MAX = 65_535;
@@ -28,18 +26,8 @@ export const systemGatewayNames: GatewayNames = {
   lookup: async (host) => (await dns.lookup(host, { all: true })).map(({ address }) => address),
 };
 
-export interface GatewayDeps {
-  /** The whole command line, for the log. */
-  readonly argv: readonly string[];
-  readonly clock: Clock;
-  readonly random: Random;
+export interface GatewayDeps extends ProxyDeps {
   readonly names: GatewayNames;
-  /** Creates the logger. Called only when a gateway is about to start, not for help. */
-  logger(): Logger;
-  print(text: string): void;
-  printError(text: string): void;
-  /** Notifies the service manager that the gateway is ready. */
-  ready(logger: Logger): void;
 }
 
 /** A running gateway, or the exit code of a command that has ended. */
@@ -73,7 +61,7 @@ export function runGateway(args: readonly string[], deps: GatewayDeps): Promise<
 }
 
 async function startGateway(flags: Flags, deps: GatewayDeps): Promise<GatewayOutcome> {
-  const logger = deps.logger();
+  const logger = deps.logger("info");
   logger.info("Running: ", { args: deps.argv });
   let targets: readonly Target[] = await discoverMembers(flags, "trusted-ca-file", deps.names, logger);
   if (targets.length === 0) targets = flags.list("endpoints").map(targetOf);

@@ -1,25 +1,14 @@
 /** Finds the members of a cluster through the SRV records of a domain, for `etcd gateway` and `etcd grpc-proxy`. */
-import dns from "node:dns/promises";
 import tls from "node:tls";
 import type { Flags } from "@etcd-ts/cli";
 import { dialErrorText, verifyErrorText } from "../lib/go-errors.ts";
 import type { Logger } from "../lib/log.ts";
-import { createTlsDialler } from "../rpc/index.ts";
+import { type SrvNames, srvErrorText } from "../lib/srv.ts";
+import { createTlsDialler, type TlsDialler } from "../rpc/index.ts";
 import { Refusal } from "./subcommand.ts";
 import type { Target } from "./tcp-proxy.ts";
 
 const DIAL_TIMEOUT_MS = 5000;
-
-/** Resolution of SRV records. */
-export interface SrvNames {
-  resolveSrv(
-    name: string,
-  ): Promise<
-    readonly { readonly name: string; readonly port: number; readonly priority: number; readonly weight: number }[]
-  >;
-}
-
-export const systemSrvNames: SrvNames = { resolveSrv: (name) => new dns.Resolver().resolveSrv(name) };
 
 /** Member found in the records. */
 export interface Found extends Target {
@@ -55,9 +44,7 @@ export async function discoverMembers(
         found.push({ url: `${scheme}://${host}:${port}`, host, port, priority, weight });
       }
     } catch (error) {
-      const { code } = error as NodeJS.ErrnoException;
-      const isAbsent = code === "ENOTFOUND" || code === "ENODATA";
-      failures.push(`lookup ${record}: ${isAbsent ? "no such host" : dialErrorText(error)}`);
+      failures.push(srvErrorText(record, error));
     }
   }
   if (failures.length === 2) throw new Refusal(`dns lookup errors: ${failures.join(" and ")}\n`, true);
@@ -84,7 +71,7 @@ async function validate(
 ): Promise<{ readonly valid: readonly Found[]; readonly error: string | undefined }> {
   const valid: Found[] = [];
   const errors: string[] = [];
-  let dial: ReturnType<typeof createTlsDialler>;
+  let dial: TlsDialler;
   try {
     dial = createTlsDialler(
       {

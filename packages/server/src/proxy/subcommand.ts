@@ -1,9 +1,20 @@
 /** Command line of `etcd gateway` and `etcd grpc-proxy`: argument parsing, help, errors and exit codes. */
 import { Command, FlagError, type Flag, type Flags, usageText } from "@etcd-ts/cli";
+import type { Clock } from "../lib/clock.ts";
+import type { Logger } from "../lib/log.ts";
+import type { Random } from "../lib/random.ts";
 
-export interface Printers {
+export interface ProxyDeps {
+  /** The whole command line. */
+  readonly argv: readonly string[];
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Creates the logger. Called only when a proxy is about to start, not for help. */
+  logger(level: "debug" | "info"): Logger;
   print(text: string): void;
   printError(text: string): void;
+  /** Notifies the service manager that the proxy is ready. */
+  ready(logger: Logger): void;
 }
 
 /** Ends the command with exit code 1 and prints the text to standard output or standard error. */
@@ -34,7 +45,7 @@ export interface StartCommand<T> {
 export async function runStartCommand<T>(
   { name, summary, startSummary, flags, start }: StartCommand<T>,
   args: readonly string[],
-  { print, printError }: Printers,
+  { print, printError }: ProxyDeps,
 ): Promise<T | { readonly code: number }> {
   let outcome: T | { readonly code: number } = { code: 0 };
   const startCommand = new Command<Flags>("start")

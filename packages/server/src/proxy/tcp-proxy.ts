@@ -9,7 +9,7 @@ import net from "node:net";
 import type { Clock } from "../lib/clock.ts";
 import { dialErrorText } from "../lib/go-errors.ts";
 import { goDuration } from "../lib/go-format.ts";
-import type { Logger } from "../lib/log.ts";
+import type { LogFields, Logger } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 
 /** Address of a member, with the preferences of its SRV record. */
@@ -31,8 +31,7 @@ const PRIORITY_MAX = 65_535;
  */
 const OWN_SHORTAGES: ReadonlySet<string> = new Set(["EMFILE", "ENFILE", "EADDRNOTAVAIL", "ENOBUFS", "ENOMEM"]);
 
-interface Remote {
-  readonly target: Target;
+interface Remote extends Target {
   /** `host:port` */
   readonly address: string;
   isActive: boolean;
@@ -60,7 +59,7 @@ export class TcpProxy {
     this.#options = options;
     this.#intervalMs = options.monitorIntervalMs > 0 ? options.monitorIntervalMs : MONITOR_INTERVAL_DEFAULT_MS;
     this.#remotes = options.targets.map((target) => ({
-      target,
+      ...target,
       address: `${target.host}:${target.port}`,
       isActive: true,
     }));
@@ -84,23 +83,19 @@ export class TcpProxy {
   }
 
   /** Returns the member for the next connection, or undefined if none is active. */
-  pick(): Target | undefined {
-    return this.#pick()?.target;
-  }
-
-  #pick(): Remote | undefined {
+  pick(): Remote | undefined {
     const active = this.#remotes.filter(({ isActive }) => isActive);
-    const best = active.reduce((least, { target }) => Math.min(least, target.priority), PRIORITY_MAX);
-    const preferred = active.filter(({ target }) => target.priority === best);
-    const weighted = preferred.filter(({ target }) => target.weight > 0);
-    const others = preferred.filter(({ target }) => target.weight === 0);
+    const best = active.reduce((least, { priority }) => Math.min(least, priority), PRIORITY_MAX);
+    const preferred = active.filter(({ priority }) => priority === best);
+    const weighted = preferred.filter(({ weight }) => weight > 0);
+    const others = preferred.filter(({ weight }) => weight === 0);
     if (weighted.length > 0) {
       const { random } = this.#options;
       // Members without a weight get a very small share beside those that have one.
       if (others.length > 0 && random.below(100) === 1) return others[this.#picks++ % others.length];
-      let choice = random.below(weighted.reduce((sum, { target }) => sum + target.weight, 0));
+      let choice = random.below(weighted.reduce((sum, { weight }) => sum + weight, 0));
       for (const remote of weighted) {
-        choice -= remote.target.weight;
+        choice -= remote.weight;
         if (choice < 0) return remote;
       }
     }
@@ -115,14 +110,14 @@ export class TcpProxy {
     this.#keep(incoming);
     let outgoing: net.Socket | undefined;
     while (!outgoing && !incoming.destroyed && !this.#stop.signal.aborted) {
-      const remote = this.#pick();
+      const remote = this.pick();
       if (!remote) break;
       try {
         outgoing = await this.#dial(remote);
       } catch (error) {
         if (OWN_SHORTAGES.has((error as NodeJS.ErrnoException).code ?? "")) break;
         remote.isActive = false;
-        this.#options.logger.warn("deactivated endpoint", { ...this.#fieldsOf(remote), error: dialErrorText(error) });
+        this.#options.logger.warn("deactivated endpoint", this.#failureFields(remote, error));
       }
     }
     if (!outgoing || incoming.destroyed) {
@@ -141,9 +136,9 @@ export class TcpProxy {
     socket.once("close", () => this.#sockets.delete(socket));
   }
 
-  #dial({ target }: Remote): Promise<net.Socket> {
+  #dial({ host, port }: Remote): Promise<net.Socket> {
     return new Promise((resolve, reject) => {
-      const socket = net.connect({ host: target.host, port: target.port, allowHalfOpen: true });
+      const socket = net.connect({ host, port, allowHalfOpen: true });
       this.#keep(socket);
       socket.once("error", reject);
       // stop() closed the socket before it was connected.
@@ -167,15 +162,15 @@ export class TcpProxy {
       logger.info("activated", { address: remote.address });
     } catch (error) {
       if (this.#stop.signal.aborted) return;
-      logger.warn("failed to activate endpoint (stay inactive for another interval)", {
-        ...this.#fieldsOf(remote),
-        error: dialErrorText(error),
-      });
+      logger.warn(
+        "failed to activate endpoint (stay inactive for another interval)",
+        this.#failureFields(remote, error),
+      );
     }
   }
 
-  #fieldsOf({ address }: Remote): { readonly address: string; readonly interval: string } {
-    return { address, interval: goDuration(this.#intervalMs) };
+  #failureFields({ address }: Remote, error: unknown): LogFields {
+    return { address, interval: goDuration(this.#intervalMs), error: dialErrorText(error) };
   }
 }
 

@@ -1,2 +1,2 @@
 /** `etcd grpc-proxy`: a caching gRPC proxy. A client of the cluster; uses no module that holds a member's state. */
-export { type GrpcProxyDeps, type GrpcProxyOutcome, runGrpcProxy } from "./start.ts";
+export { runGrpcProxy } from "./start.ts";

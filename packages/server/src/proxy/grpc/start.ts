@@ -12,9 +12,9 @@ import { utf8Bytes } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
 import { counter, type Family, gauge } from "../../lib/metrics.ts";
-import type { Random } from "../../lib/random.ts";
+import type { SrvNames } from "../../lib/srv.ts";
 import { createRpcServer, OnePortListener, type ServiceRegistration } from "../../rpc/index.ts";
-import { discoverMembers, type Printers, Refusal, runStartCommand, type SrvNames } from "../index.ts";
+import { discoverMembers, type ProxyDeps, Refusal, runStartCommand } from "../index.ts";
 import { clusterService, Registrations } from "./cluster.ts";
 import { checkFlags, startFlags } from "./flags.ts";
 import { proxyHandler } from "./http.ts";
@@ -31,14 +31,8 @@ import { watchService } from "./watch.ts";
 const UNLIMITED_STREAMS = 2 ** 32 - 1;
 const ORDERING_RETRY_MS = 1000;
 
-export interface GrpcProxyDeps extends Printers {
-  readonly argv: readonly string[];
-  readonly clock: Clock;
-  readonly random: Random;
+export interface GrpcProxyDeps extends ProxyDeps {
   readonly names: SrvNames;
-  logger(level: "debug" | "info"): Logger;
-  /** Notifies the service manager that the proxy is ready. */
-  ready(logger: Logger): void;
   /** Called for a broken invariant; should end the process. */
   onFatal(error: unknown): void;
 }

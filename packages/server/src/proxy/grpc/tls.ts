@@ -9,12 +9,6 @@ import type { Random } from "../../lib/random.ts";
 import { checkTlsVersions } from "../../lib/tls-versions.ts";
 import { cipherList, createTlsAcceptor, readClientTls, selfSignedFiles, type TlsAcceptor } from "../../rpc/index.ts";
 
-export interface TlsDeps {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
-}
-
 export interface ListenTls {
   readonly acceptor: TlsAcceptor;
   /** Settings for the connection of the proxy to itself. */
@@ -22,7 +16,10 @@ export interface ListenTls {
 }
 
 /** Returns the TLS settings for clients of the proxy; undefined if none are configured. */
-export async function listenTls(flags: Flags, deps: TlsDeps): Promise<ListenTls | undefined> {
+export async function listenTls(
+  flags: Flags,
+  deps: { clock: Clock; random: Random; logger: Logger },
+): Promise<ListenTls | undefined> {
   const { logger } = deps;
   const trustedCaFile = flags.string("trusted-ca-file");
   const crlFile = flags.string("client-crl-file");
