@@ -112,22 +112,22 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
   let fail = (error: unknown): void => logger.error("failed to start", { error });
   /** Closes everything even if some of it fails, and logs the first error at the end. */
   const closeAll = async () => {
-    let refusal: unknown;
+    let firstError: unknown;
     for (const close of closers.splice(0).reverse()) {
       try {
         await close();
       } catch (error) {
-        refusal ??= error;
+        firstError ??= error;
       }
     }
-    if (refusal !== undefined) logger.warn("failed to close the member cleanly", { error: refusal });
+    if (firstError !== undefined) logger.warn("failed to close the member cleanly", { error: firstError });
   };
   try {
     const paths = dataDirPaths(config.dataDir, config.walDir);
     await prepareDataDir(paths, logger, config.unsafeNoFsync);
     const lock = await lockDataDir(paths);
     closers.push(() => lock.release());
-    await adoptBoltFile(paths, logger);
+    await importBoltFileOnce(paths, logger);
     const openedAtMs = clock.monotonicMs();
     const backend = await openBackend({
       path: paths.backendFile,
@@ -160,7 +160,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
       walOptions: { clock, logger, unsafeNoFsync: config.unsafeNoFsync, observer: walMetrics(metrics) },
       snapObserver: snapMetrics(metrics),
       adoptDatabase: async (snaps, snapshotIndex) => {
-        await refuseIfOvertaken(paths, snaps, snapshotIndex);
+        await checkBackendIsCurrent(paths, snaps, snapshotIndex);
         await backend.replaceWith(await new ReceivedDatabases(snaps, isInline).take(snapshotIndex));
       },
       discover: async () => (await discover(config, deps)).config,
@@ -196,7 +196,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
         compactionPauseMs: config.compactionSleepIntervalMs,
       },
       nextTurn: () => pace.nextTurn(),
-      rest: () => pace.rest(),
+      rest: () => pace.pauseIfBusy(),
     });
     closers.push(() => store.close());
     if (config.initialCorruptCheck && !booted.isNew) {
@@ -288,7 +288,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
         consistentIndex: booted.consistentIndex,
         exportImage: (options) => exportBolt(backend, { ...options, isInline }),
         received,
-        observer: { ...serverMetrics(metrics, cluster, config), proposed: () => pace.touch() },
+        observer: { ...serverMetrics(metrics, cluster, config), proposed: () => pace.recordRequest() },
       },
       transport,
     );
@@ -340,8 +340,8 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
   }
   if (tracing) logger.info("distributed tracing setup enabled");
   try {
-    const { config, peerServerName } = await discovered(given, deps);
-    logger.info("starting an etcd server", await describe(config));
+    const { config, peerServerName } = await discoverIfNew(given, deps);
+    logger.info("starting an etcd server", await configFields(config));
     const member = await startMember(config, { ...deps, peerTls: ports.peerDialler(peerServerName) });
     const { server } = member;
     ports.addFamilies(() => member.metrics.families());
@@ -368,7 +368,7 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
 }
 
 /** Returns the configuration with the initial cluster from discovery, if that is configured. */
-async function discovered(config: Config, deps: BootDeps): Promise<Discovered> {
+async function discoverIfNew(config: Config, deps: BootDeps): Promise<Discovered> {
   const { walDir } = dataDirPaths(config.dataDir, config.walDir);
   // A member with a log takes its cluster from there.
   if (await walExists(walDir)) return { config, peerServerName: "" };
@@ -436,7 +436,7 @@ function urlFields(config: Config): LogFields {
 }
 
 /** Returns the effective configuration, with the field names of etcd's log. */
-async function describe(config: Config): Promise<LogFields> {
+async function configFields(config: Config): Promise<LogFields> {
   const { memberDir, walDir } = dataDirPaths(config.dataDir, config.walDir);
   const interval = config.autoCompactionMode === "periodic" ? goDuration(config.autoCompactionRetention) : "";
   return {
@@ -489,19 +489,19 @@ async function describe(config: Config): Promise<LogFields> {
  * The writes that it acknowledged before that snapshot are then only in its bbolt file, not in our backend. The
  * operator must decide which of the two to keep.
  */
-async function refuseIfOvertaken(paths: DataDirPaths, snaps: SnapStore, snapshotIndex: number): Promise<void> {
+async function checkBackendIsCurrent(paths: DataDirPaths, snaps: SnapStore, snapshotIndex: number): Promise<void> {
   const { boltFile, backendFile } = paths;
   if ((await systemFiles.exists(snaps.databasePath(snapshotIndex))) || !(await systemFiles.exists(boltFile))) return;
   const index = indexOfDatabase(boltFile, "bbolt");
   if (index === undefined || index < snapshotIndex) return;
   throw new Error(
-    `${boltFile} is at index ${index} and ${backendFile} before ${snapshotIndex}: ` +
+    `${boltFile} is at index ${index}, but ${backendFile} is behind the snapshot at index ${snapshotIndex}: ` +
       "another etcd has used this data dir since; move the stale file away",
   );
 }
 
 /** Imports the database of a stopped etcd into a new backend, once. The original file is not changed. */
-async function adoptBoltFile(paths: DataDirPaths, logger: Logger): Promise<void> {
+async function importBoltFileOnce(paths: DataDirPaths, logger: Logger): Promise<void> {
   const { boltFile, backendFile } = paths;
   if ((await systemFiles.exists(backendFile)) || !(await systemFiles.exists(boltFile))) return;
   const { rows, revision } = await importBolt({ boltPath: boltFile, backendPath: backendFile });

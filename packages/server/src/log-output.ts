@@ -87,7 +87,7 @@ export interface LogSink {
   close(): void;
 }
 
-function writeWhole(fd: number, line: string): void {
+function writeAll(fd: number, line: string): void {
   const bytes = Buffer.from(line, "utf8");
   let done = 0;
   while (done < bytes.length) {
@@ -104,12 +104,12 @@ function writeWhole(fd: number, line: string): void {
 }
 
 function fdSink(fd: number): LogSink {
-  return { write: (line) => writeWhole(fd, line), close: () => {} };
+  return { write: (line) => writeAll(fd, line), close: () => {} };
 }
 
 function fileSink(file: string): LogSink {
   const fd = fs.openSync(file, "a", 0o666);
-  return { write: (line) => writeWhole(fd, line), close: () => fs.closeSync(fd) };
+  return { write: (line) => writeAll(fd, line), close: () => fs.closeSync(fd) };
 }
 
 export interface RotationConfig {
@@ -178,7 +178,7 @@ export class RotatingFileSink implements LogSink {
   write(line: string): void {
     const length = Buffer.byteLength(line);
     if (this.#size > 0 && this.#size + length > this.#config.maxSizeMegabytes * 1024 * 1024) this.#rotate();
-    writeWhole(this.#fd, line);
+    writeAll(this.#fd, line);
     this.#size += length;
   }
 
@@ -190,16 +190,16 @@ export class RotatingFileSink implements LogSink {
     const { dir, name, ext } = path.parse(this.#file);
     const nowMs = this.#clock.nowMs();
     const offsetMs = this.#config.isLocalTime ? zoneOffsetMinutes(nowMs) * 60_000 : 0;
-    const aside = path.join(dir, `${name}-${backupStamp(nowMs + offsetMs)}${ext}`);
+    const backup = path.join(dir, `${name}-${backupStamp(nowMs + offsetMs)}${ext}`);
     fs.closeSync(this.#fd);
-    if (fs.existsSync(this.#file)) fs.renameSync(this.#file, aside);
+    if (fs.existsSync(this.#file)) fs.renameSync(this.#file, backup);
     this.#fd = fs.openSync(this.#file, "a", 0o600);
     this.#size = 0;
-    if (this.#config.compress) void compressFile(aside).catch(() => {});
-    this.#thinOut(dir, name, ext, nowMs + offsetMs);
+    if (this.#config.compress) void compressFile(backup).catch(() => {});
+    this.#deleteOldBackups(dir, name, ext, nowMs + offsetMs);
   }
 
-  #thinOut(dir: string, name: string, ext: string, nowMs: number): void {
+  #deleteOldBackups(dir: string, name: string, ext: string, nowMs: number): void {
     const { maxAgeDays, maxBackups } = this.#config;
     if (maxAgeDays === 0 && maxBackups === 0) return;
     const backups: { readonly file: string; readonly stamp: string }[] = [];
@@ -248,11 +248,11 @@ class Sampler {
   }
 }
 
-/** Drift between the monotonic and the wall clock above which {@link FineTime} resynchronizes with the wall clock. */
+/** Drift between the monotonic and the wall clock above which {@link PreciseTime} resynchronizes. */
 const CLOCK_DRIFT_MS = 5;
 
 /** Wall-clock time with sub-millisecond resolution, which is monotonic unless the wall clock is changed. */
-class FineTime {
+class PreciseTime {
   readonly #clock: Clock;
   #offsetMs: number;
 
@@ -263,9 +263,9 @@ class FineTime {
 
   now(): number {
     const wallMs = this.#clock.nowMs();
-    const fineMs = this.#clock.monotonicMs() + this.#offsetMs;
-    if (Math.abs(fineMs - wallMs) <= CLOCK_DRIFT_MS) return fineMs;
-    this.#offsetMs += wallMs - fineMs;
+    const preciseMs = this.#clock.monotonicMs() + this.#offsetMs;
+    if (Math.abs(preciseMs - wallMs) <= CLOCK_DRIFT_MS) return preciseMs;
+    this.#offsetMs += wallMs - preciseMs;
     return wallMs;
   }
 }
@@ -296,14 +296,14 @@ export class ZapLogger implements Logger {
   readonly #threshold: number;
   readonly #name: string | undefined;
   readonly #sampler: Sampler;
-  readonly #time: FineTime;
+  readonly #time: PreciseTime;
 
   constructor(options: ZapLoggerOptions, name?: string, parent?: ZapLogger) {
     this.#options = options;
     this.#threshold = severity[options.level];
     this.#name = name;
     this.#sampler = parent ? parent.#sampler : new Sampler();
-    this.#time = parent ? parent.#time : new FineTime(options.clock);
+    this.#time = parent ? parent.#time : new PreciseTime(options.clock);
   }
 
   get isInfoEnabled(): boolean {

@@ -17,7 +17,7 @@ import {
   dataDirOf,
   readConfigFile,
   type Settings,
-  settle,
+  resolveSettings,
   UNSET_ADVERTISE,
   validate,
   envName,
@@ -76,7 +76,7 @@ function defaultLogger(logLevel = "info"): ZapLogger {
  * Collects flags by etcd's precedence. Messages about the environment are logged at once, as the configured logger does
  * not exist yet. `file` is the path of the config file, or empty.
  */
-function gather(args: readonly string[], early: ZapLogger): { flags: FlagSet; file: string } {
+function collectFlags(args: readonly string[], logger: ZapLogger): { flags: FlagSet; file: string } {
   const parsed = parseArguments(args);
   if (parsed.isHelp) {
     process.stderr.write(USAGE);
@@ -94,12 +94,12 @@ function gather(args: readonly string[], early: ZapLogger): { flags: FlagSet; fi
   if (file !== "") return { flags: readConfigFile(file), file };
   const { notes, error } = applyEnvironment(flags, process.env);
   for (const { level, message, fields } of notes) {
-    early[level](message, fields);
+    logger[level](message, fields);
     if (level === "fatal") throw new Exit(1);
   }
   if (error) throw error;
   for (const side of ["read", "write"]) {
-    if (flags.number(`raft-${side}-timeout`) < 5000) early.info(`raft-${side}-timeout increased to minimum value: 5s`);
+    if (flags.number(`raft-${side}-timeout`) < 5000) logger.info(`raft-${side}-timeout increased to minimum value: 5s`);
   }
   return { flags, file };
 }
@@ -139,8 +139,8 @@ function ownAddress(): string | undefined {
 function configure(argv: readonly string[]): { settings: Settings; logger: ZapLogger } {
   let logger = defaultLogger();
   try {
-    const { flags, file } = gather(argv.slice(1), logger);
-    const settings = settle(flags, file !== "");
+    const { flags, file } = collectFlags(argv.slice(1), logger);
+    const settings = resolveSettings(flags, file !== "");
     logger = openLogger(
       {
         logger: flags.text("logger"),
@@ -241,7 +241,7 @@ async function run(argv: readonly string[]): Promise<void> {
   if (settings.flags.text("data-dir") === "")
     logger.warn("'data-dir' was empty; using default", { "data-dir": dataDir });
   const onFatal = (error: unknown): never => {
-    logger.fatal("broken invariant; the process ends before it can do harm", {
+    logger.fatal("unrecoverable internal error; exiting to protect the data", {
       error,
       stack: (error as Error).stack ?? "",
     });
@@ -250,9 +250,9 @@ async function run(argv: readonly string[]): Promise<void> {
   process.on("uncaughtException", onFatal);
   process.on("unhandledRejection", onFatal);
 
-  const held = identifyDataDir(dataDir, logger);
-  if (held !== "empty") {
-    logger.info("server has been already initialized", { "data-dir": dataDir, "dir-type": held });
+  const dirType = identifyDataDir(dataDir, logger);
+  if (dirType !== "empty") {
+    logger.info("server has been already initialized", { "data-dir": dataDir, "dir-type": dirType });
   }
   checkFileLimit(logger);
   const signals = ["SIGTERM", "SIGINT"] as const;
@@ -261,16 +261,16 @@ async function run(argv: readonly string[]): Promise<void> {
   if (process.pid === 1) for (const signal of signals) process.on(signal, quit);
   let running: RunningEtcd;
   try {
-    const config = buildConfig(settings, held === "member");
+    const config = buildConfig(settings, dirType === "member");
     for (const { flag, reason } of config.withoutEffect)
-      logger.info("flag is accepted without effect", { flag, reason });
+      logger.info("flag is accepted but has no effect", { flag, reason });
     const { startEtcd } = await import("./boot.ts").catch(explainMissingLmdb);
     running = await startEtcd(config, { logger, clock: systemClock, random: systemRandom, onFatal });
   } catch (error) {
     // The member was removed from the cluster while it was down. This has been logged, and there is nothing left to do.
     if (isRemoval(error)) throw new Exit(0);
-    if (held === "empty") logger.warn("failed to start etcd", { error });
-    throw failure(logger, "discovery failed", error);
+    if (dirType === "empty") logger.warn("failed to start etcd", { error });
+    throw logFailure(logger, "discovery failed", error);
   }
 
   let isStopping = false;
@@ -292,18 +292,18 @@ async function run(argv: readonly string[]): Promise<void> {
   notifyInitDaemon(logger);
   // A parent Node process may wait for this message: pm2 with wait_ready, or startEtcd() of the package etcd-ts.
   process.send?.("ready", () => {});
-  const ended = await running.server.stopped;
+  const stopError = await running.server.stopped;
   if (isStopping) return;
   // The member stopped by itself, which is expected after its removal from the cluster.
   await running.stop();
-  if (ended && !isRemoval(ended)) {
-    throw failure(logger, "listener failed", ended);
+  if (stopError && !isRemoval(stopError)) {
+    throw logFailure(logger, "listener failed", stopError);
   }
   throw new Exit(0);
 }
 
 /** Logs why the member ends. An unsupported downgrade has its own message. */
-function failure(logger: ZapLogger, message: string, error: unknown): Exit {
+function logFailure(logger: ZapLogger, message: string, error: unknown): Exit {
   if (error instanceof Error && error.name === "InvalidDowngradeError" && "fields" in error) {
     logger.fatal(error.message, error.fields as Record<string, unknown>);
   } else {

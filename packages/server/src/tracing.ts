@@ -83,9 +83,9 @@ function attributesOf(call: CallContext): Record<string, string | number> {
 
 export function startTracing(settings: Config["tracing"], deps: { clock: Clock; logger: Logger }): Tracing {
   const { clock, logger } = deps;
-  const tell = (message: string) => logger.warn("distributed tracing reports an error", { error: message });
+  const logError = (message: string) => logger.warn("distributed tracing failed", { error: message });
   diag.setLogger(
-    { error: tell, warn: tell, info: () => {}, debug: () => {}, verbose: () => {} },
+    { error: logError, warn: logError, info: () => {}, debug: () => {}, verbose: () => {} },
     { logLevel: DiagLogLevel.WARN, suppressOverrideMessage: true },
   );
   const rate = settings.samplesPerMillion / 1_000_000;
@@ -121,9 +121,9 @@ export function startTracing(settings: Config["tracing"], deps: { clock: Clock; 
         let message: string;
         try {
           ({ code, message } = statusOf(error));
-        } catch (broken) {
+        } catch (invariantError) {
           // A broken invariant; the transport ends the process.
-          ({ message } = broken as Error);
+          ({ message } = invariantError as Error);
           code = Code.Internal;
         }
         if (SERVER_FAULTS.has(code)) span.setStatus({ code: SpanStatusCode.ERROR, message });
@@ -137,14 +137,14 @@ export function startTracing(settings: Config["tracing"], deps: { clock: Clock; 
     (run: UnaryHandler<MethodDescriptor>): UnaryHandler<MethodDescriptor> =>
     (request, call) => {
       const end = begin(call);
-      let answer: ReturnType<typeof run>;
+      let result: ReturnType<typeof run>;
       try {
-        answer = run(request, call);
+        result = run(request, call);
       } catch (error) {
         end(error);
         throw error;
       }
-      const pending = answer instanceof CallbackResult ? answer.then() : answer;
+      const pending = result instanceof CallbackResult ? result.then() : result;
       if (!(pending instanceof Promise)) {
         end();
         return pending;
@@ -188,7 +188,7 @@ export function startTracing(settings: Config["tracing"], deps: { clock: Clock; 
     },
     stop: async () => {
       const done = new AbortController();
-      const flushed = provider.shutdown().catch((error: unknown) => tell((error as Error).message));
+      const flushed = provider.shutdown().catch((error: unknown) => logError((error as Error).message));
       await Promise.race([flushed, clock.sleep(STOP_TIMEOUT_MS, done.signal)]);
       done.abort();
       diag.disable();

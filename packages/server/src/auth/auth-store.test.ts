@@ -188,7 +188,7 @@ describe("changes", () => {
       ...noTokenStore,
       enable: () => told.push("enable"),
       disable: () => told.push("disable"),
-      forget: (name: string) => told.push(`forget ${name}`),
+      invalidateUser: (name: string) => told.push(`forget ${name}`),
     };
     await using harness = await StoreHarness.open({ tokens });
     addRoot(harness);

@@ -41,7 +41,7 @@ import type { TokenStore } from "./tokens.ts";
 import type { Caller, LeaseKeys } from "./types.ts";
 
 const ROOT = "root";
-const NOBODY: Caller = { username: "", authRevision: 0 };
+const ANONYMOUS: Caller = { username: "", authRevision: 0 };
 
 export interface AuthStoreOptions {
   readonly backend: Backend;
@@ -108,26 +108,26 @@ export class AuthStore {
 
   /** Throws unless the caller may read every key of the range. */
   checkRange(caller: Caller | undefined, key: Uint8Array, rangeEnd: Uint8Array): void {
-    this.#checkKeys(caller ?? NOBODY, key, rangeEnd, "read");
+    this.#checkKeys(caller ?? ANONYMOUS, key, rangeEnd, "read");
   }
 
   checkPut(caller: Caller | undefined, request: PutRequest, checkedLeases?: Set<bigint>): void {
     if (!this.#isEnabled) return;
-    const who = caller ?? NOBODY;
-    this.#checkKeys(who, request.key, EMPTY_BYTES, "write");
+    const user = caller ?? ANONYMOUS;
+    this.#checkKeys(user, request.key, EMPTY_BYTES, "write");
     // Attaching a key to a lease requires permission to revoke the lease.
-    if (request.lease !== 0n && !checkedLeases?.has(request.lease)) this.checkLeaseWrite(who, request.lease);
+    if (request.lease !== 0n && !checkedLeases?.has(request.lease)) this.checkLeaseWrite(user, request.lease);
     checkedLeases?.add(request.lease);
-    if (request.prevKv) this.#checkKeys(who, request.key, EMPTY_BYTES, "read");
+    if (request.prevKv) this.#checkKeys(user, request.key, EMPTY_BYTES, "read");
   }
 
   checkDeleteRange(
     caller: Caller | undefined,
     request: { readonly key: Uint8Array; readonly rangeEnd: Uint8Array; readonly prevKv: boolean },
   ): void {
-    const who = caller ?? NOBODY;
-    this.#checkKeys(who, request.key, request.rangeEnd, "write");
-    if (request.prevKv) this.#checkKeys(who, request.key, request.rangeEnd, "read");
+    const user = caller ?? ANONYMOUS;
+    this.#checkKeys(user, request.key, request.rangeEnd, "write");
+    if (request.prevKv) this.#checkKeys(user, request.key, request.rangeEnd, "read");
   }
 
   /** Checks every operation of both branches, at every level of nesting. */
@@ -167,16 +167,16 @@ export class AuthStore {
   /** Throws unless the caller may read these keys, which are attached to a lease. */
   checkLeaseKeys(caller: Caller | undefined, keys: readonly Uint8Array[]): void {
     if (!this.#isEnabled || this.#isRoot(caller)) return;
-    for (const key of keys) this.#checkKeys(caller ?? NOBODY, key, EMPTY_BYTES, "read");
+    for (const key of keys) this.#checkKeys(caller ?? ANONYMOUS, key, EMPTY_BYTES, "read");
   }
 
   #checkLease(caller: Caller | undefined, id: bigint, access: Access): void {
     if (!this.#isEnabled || this.#isRoot(caller)) return;
-    const who = caller ?? NOBODY;
+    const user = caller ?? ANONYMOUS;
     // A lease can have millions of keys, so check only the first one in each permitted interval.
     for (let key = this.#leases.firstKeyOfLease(id, EMPTY_BYTES); key; ) {
-      this.#checkKeys(who, key, EMPTY_BYTES, access);
-      const gap = this.#permissionsOf(who.username)?.[access].gapAfter(key);
+      this.#checkKeys(user, key, EMPTY_BYTES, access);
+      const gap = this.#permissionsOf(user.username)?.[access].gapAfter(key);
       key = gap && this.#leases.firstKeyOfLease(id, gap);
     }
   }
@@ -208,7 +208,7 @@ export class AuthStore {
         "current node auth revision": this.#revision,
         "request auth revision": caller.authRevision,
         "request key": utf8Text(key),
-        error: innerText(error),
+        error: logTextOf(error),
       });
       throw error;
     }
@@ -240,7 +240,7 @@ export class AuthStore {
   /** Authorizes a committed request at apply, for the user named in its header. */
   checkApply(request: InternalRaftRequest, header: RequestHeader | undefined): void {
     if (!this.#isEnabled) return;
-    const caller = header ?? NOBODY;
+    const caller = header ?? ANONYMOUS;
     if (request.put) this.checkPut(caller, request.put);
     else if (request.range) this.checkRange(caller, request.range.key, request.range.rangeEnd);
     else if (request.deleteRange) this.checkDeleteRange(caller, request.deleteRange);
@@ -250,7 +250,7 @@ export class AuthStore {
       if (request.authUserGet.name !== caller.username) this.checkAdmin(caller);
     } else if (request.authRoleGet) {
       if (!this.#hasRole(caller.username, request.authRoleGet.role)) this.checkAdmin(caller);
-    } else if (isForAdmins(request)) this.checkAdmin(caller);
+    } else if (requiresAdmin(request)) this.checkAdmin(caller);
   }
 
   #hasRole(username: string, role: string): boolean {
@@ -343,7 +343,7 @@ export class AuthStore {
     const user = existingUser(tx, name);
     userRows.delete(tx, name);
     this.#changed(tx);
-    this.#tokens.forget(name);
+    this.#tokens.invalidateUser(name);
     this.#logger.info("deleted a user", { "user-name": name, "user-roles": user.roles });
   }
 
@@ -352,7 +352,7 @@ export class AuthStore {
     const password = user.options?.noPassword ? EMPTY_BYTES : this.#selectPassword(request, index);
     userRows.put(tx, { ...user, password });
     this.#changed(tx);
-    this.#tokens.forget(request.name);
+    this.#tokens.invalidateUser(request.name);
     this.#logger.info("changed a password of a user", { "user-name": request.name, "user-roles": user.roles });
   }
 
@@ -493,7 +493,7 @@ function isPermissionRange(key: Uint8Array, rangeEnd: Uint8Array): boolean {
  * Returns whether the request requires the root role: all auth requests except Authenticate and queries that users may
  * make about themselves.
  */
-function isForAdmins(request: InternalRaftRequest): boolean {
+function requiresAdmin(request: InternalRaftRequest): boolean {
   return (
     request.authEnable !== undefined ||
     request.authDisable !== undefined ||
@@ -513,7 +513,7 @@ function isForAdmins(request: InternalRaftRequest): boolean {
 }
 
 /** Returns the error text for the server's log, which has auth's own prefix instead of the API's. */
-export function innerText(error: EtcdError): string {
+export function logTextOf(error: EtcdError): string {
   if (error.kind === "AuthOldRevision") return "auth: revision in header is old";
   return error.message.replace(/^etcdserver: /, "auth: ");
 }

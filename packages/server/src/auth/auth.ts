@@ -12,7 +12,7 @@ import {
 import { utf8Text } from "../lib/bytes.ts";
 import type { Logger } from "../lib/log.ts";
 import type { Backend } from "../storage/index.ts";
-import { AuthStore, innerText } from "./auth-store.ts";
+import { AuthStore, logTextOf } from "./auth-store.ts";
 import { BCRYPT_COST_DEFAULT, BCRYPT_COST_MAX, BCRYPT_COST_MIN } from "./limits.ts";
 import { openPasswords, type Passwords } from "./passwords.ts";
 import { checkNewName } from "./rows.ts";
@@ -84,8 +84,8 @@ export class Auth {
       const token = credentials.token.replace(/^Bearer /, "");
       const found = this.#tokens.callerOf(token, store.revision, credentials.signal);
       return found instanceof Promise
-        ? found.then((caller) => this.#validOf(caller, token))
-        : this.#validOf(found, token);
+        ? found.then((caller) => this.#requireValid(caller, token))
+        : this.#requireValid(found, token);
     }
     const { certCommonName } = this.#usesCertificates ? credentials : {};
     if (certCommonName === undefined) return undefined;
@@ -100,7 +100,7 @@ export class Auth {
     return { username: certCommonName, authRevision: store.revision };
   }
 
-  #validOf(caller: Caller | undefined, token: string): Caller {
+  #requireValid(caller: Caller | undefined, token: string): Caller {
     if (caller) return caller;
     this.#logger.warn("invalid auth token", { "token-fingerprint": fingerprint(token) });
     throw new EtcdError("InvalidAuthToken");
@@ -127,7 +127,7 @@ export class Auth {
       }
     } catch (error) {
       if (error instanceof EtcdError) {
-        this.#logger.warn("invalid authentication was requested", { user: name, error: innerText(error) });
+        this.#logger.warn("invalid authentication was requested", { user: name, error: logTextOf(error) });
       }
       throw error;
     }

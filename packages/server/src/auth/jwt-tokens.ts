@@ -207,7 +207,7 @@ class JwtTokens implements TokenProvider {
 
   disable(): void {}
 
-  forget(): void {}
+  invalidateUser(): void {}
 
   stop(): void {
     this.#verified.clear();

@@ -45,7 +45,7 @@ export class KeyRanges {
    */
   covers(key: Uint8Array, rangeEnd: Uint8Array): boolean {
     const start = keyString(key);
-    const found = this.#lastStartingBy(start);
+    const found = this.#floorInterval(start);
     if (!found) return false;
     if (found.end === undefined) return true;
     if (start >= found.end) return false;
@@ -55,11 +55,11 @@ export class KeyRanges {
 
   /** For a key of the set, returns the next key outside of the set; undefined if there is none. */
   gapAfter(key: Uint8Array): Uint8Array | undefined {
-    const end = this.#lastStartingBy(keyString(key))?.end;
+    const end = this.#floorInterval(keyString(key))?.end;
     return end === undefined ? undefined : keyBytes(end);
   }
 
-  #lastStartingBy(start: KeyString): Interval | undefined {
+  #floorInterval(start: KeyString): Interval | undefined {
     const intervals = this.#intervals;
     let low = 0;
     let high = intervals.length;

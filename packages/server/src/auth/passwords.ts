@@ -106,7 +106,7 @@ function inlinePasswords(options: PasswordsOptions): Passwords {
   };
 }
 
-interface Waiting {
+interface PendingJob {
   readonly job: PasswordJob;
   resolve(result: PasswordResult): void;
   reject(error: Error): void;
@@ -117,8 +117,8 @@ class WorkerPasswords implements Passwords {
   readonly #threadsMax = Math.max(1, Math.min(PASSWORD_THREADS_MAX, availableParallelism() - 1));
   readonly #threads = new Set<Worker>();
   readonly #idle: Worker[] = [];
-  readonly #running = new Map<Worker, Waiting>();
-  readonly #queue = new FairQueue<Waiting>();
+  readonly #running = new Map<Worker, PendingJob>();
+  readonly #queue = new FairQueue<PendingJob>();
   #isStopped = false;
 
   constructor(options: PasswordsOptions) {
@@ -128,7 +128,7 @@ class WorkerPasswords implements Passwords {
   async hash(password: string, caller: PasswordCaller): Promise<string> {
     checkLength(password);
     const hash = await this.#run({ kind: "hash", password, salt: newSalt(this.#options) }, caller);
-    assert(typeof hash === "string", "the password thread could not hash");
+    assert(typeof hash === "string", "the password thread failed to hash a password");
     return hash;
   }
 

@@ -53,11 +53,11 @@ describe("simple tokens", () => {
     expect(who(token)).toBeDefined();
   });
 
-  it("forget() invalidates the tokens of one user, and disable() those of all users", () => {
+  it("invalidateUser() invalidates the tokens of one user, and disable() those of all users", () => {
     const { login, who, tokens } = open();
     const ann = login("ann", 1);
     const bob = login("bob", 2);
-    tokens.forget("ann");
+    tokens.invalidateUser("ann");
     expect(who(ann)).toBeUndefined();
     expect(who(bob)).toBeDefined();
     tokens.disable();

@@ -11,12 +11,12 @@ import type { TokenOptions, TokenProvider } from "./tokens.ts";
 import type { Caller } from "./types.ts";
 
 const LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
-const FORM = /^[a-zA-Z]+\.([0-9]{1,15})$/;
+const TOKEN_PATTERN = /^[a-zA-Z]+\.([0-9]{1,15})$/;
 
 /** Returns undefined if the index is already applied; otherwise resolves with whether it was reached. */
 export type WaitForIndex = (index: number, signal: AbortSignal | undefined) => Promise<boolean> | undefined;
 
-interface Known {
+interface TokenEntry {
   readonly username: string;
   /** On the monotonic clock. */
   validUntilMs: number;
@@ -28,7 +28,7 @@ export class SimpleTokens implements TokenProvider {
   readonly #ttlMs: number;
   readonly #waitForIndex: WaitForIndex;
   /** Invariant: empty while auth is disabled. */
-  readonly #known = new Map<string, Known>();
+  readonly #entries = new Map<string, TokenEntry>();
   /** The same tokens by user, oldest first. */
   readonly #byUser = new Map<string, Set<string>>();
   #isEnabled = false;
@@ -43,7 +43,7 @@ export class SimpleTokens implements TokenProvider {
   }
 
   get size(): number {
-    return this.#known.size;
+    return this.#entries.size;
   }
 
   newPrefix(): string {
@@ -59,10 +59,10 @@ export class SimpleTokens implements TokenProvider {
     this.#byUser.set(username, own);
     if (own.size >= TOKENS_PER_USER_MAX) {
       const [oldest] = own;
-      if (oldest !== undefined) this.#forgetToken(oldest);
+      if (oldest !== undefined) this.#delete(oldest);
     }
     own.add(token);
-    this.#known.set(token, { username, validUntilMs: this.#clock.monotonicMs() + this.#ttlMs });
+    this.#entries.set(token, { username, validUntilMs: this.#clock.monotonicMs() + this.#ttlMs });
     if (!this.#sweep) this.#startSweep();
     return token;
   }
@@ -76,9 +76,9 @@ export class SimpleTokens implements TokenProvider {
     authRevision: number,
     signal: AbortSignal | undefined,
   ): Caller | undefined | Promise<Caller | undefined> {
-    const known = this.#use(token);
-    if (known) return { username: known.username, authRevision };
-    const index = Number(FORM.exec(token)?.[1] ?? Number.NaN);
+    const entry = this.#use(token);
+    if (entry) return { username: entry.username, authRevision };
+    const index = Number(TOKEN_PATTERN.exec(token)?.[1] ?? Number.NaN);
     if (Number.isNaN(index)) return undefined;
     const waiting = this.#waitForIndex(index + 1, signal);
     if (!waiting) return undefined;
@@ -88,33 +88,33 @@ export class SimpleTokens implements TokenProvider {
     });
   }
 
-  #forgetToken(token: string): void {
-    const username = this.#known.get(token)?.username;
+  #delete(token: string): void {
+    const username = this.#entries.get(token)?.username;
     if (username === undefined) return;
-    this.#known.delete(token);
+    this.#entries.delete(token);
     const own = this.#byUser.get(username);
     own?.delete(token);
     if (own?.size === 0) this.#byUser.delete(username);
   }
 
-  #use(token: string): Known | undefined {
-    const known = this.#known.get(token);
-    if (!known) return undefined;
+  #use(token: string): TokenEntry | undefined {
+    const entry = this.#entries.get(token);
+    if (!entry) return undefined;
     const now = this.#clock.monotonicMs();
-    if (now > known.validUntilMs) {
-      this.#forgetToken(token);
+    if (now > entry.validUntilMs) {
+      this.#delete(token);
       return undefined;
     }
-    known.validUntilMs = now + this.#ttlMs;
-    return known;
+    entry.validUntilMs = now + this.#ttlMs;
+    return entry;
   }
 
   #startSweep(): void {
     const sweep = () => {
       this.#sweep = undefined;
       const now = this.#clock.monotonicMs();
-      for (const [token, { validUntilMs }] of this.#known) if (now > validUntilMs) this.#forgetToken(token);
-      if (this.#known.size > 0) this.#startSweep();
+      for (const [token, { validUntilMs }] of this.#entries) if (now > validUntilMs) this.#delete(token);
+      if (this.#entries.size > 0) this.#startSweep();
     };
     this.#sweep = this.#clock.after(TOKEN_SWEEP_MS, sweep, { unref: true });
   }
@@ -125,12 +125,12 @@ export class SimpleTokens implements TokenProvider {
 
   disable(): void {
     this.#isEnabled = false;
-    this.#known.clear();
+    this.#entries.clear();
     this.#byUser.clear();
   }
 
-  forget(username: string): void {
-    for (const token of this.#byUser.get(username) ?? []) this.#known.delete(token);
+  invalidateUser(username: string): void {
+    for (const token of this.#byUser.get(username) ?? []) this.#entries.delete(token);
     this.#byUser.delete(username);
   }
 

@@ -22,7 +22,7 @@ export interface TokenStore {
   /** Invalidates all simple tokens. Called when auth is disabled, or when a snapshot changes the auth revision. */
   disable(): void;
   /** Invalidates a user's simple tokens after the user was deleted or its password changed. */
-  forget(username: string): void;
+  invalidateUser(username: string): void;
 }
 
 export interface TokenProvider extends TokenStore {
@@ -101,6 +101,6 @@ const noTokens: TokenProvider = {
   },
   enable() {},
   disable() {},
-  forget() {},
+  invalidateUser() {},
   stop() {},
 };

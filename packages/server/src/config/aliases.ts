@@ -10,7 +10,7 @@ export function resolveAliases(flags: FlagSet): void {
     const value = gateValue(pairs, gate);
     if (gate.flag === undefined || value === undefined) continue;
     if (!flags.isSet(gate.flag)) {
-      flags.setQuietly(gate.flag, value);
+      flags.setImplicitly(gate.flag, value);
     } else if (explicitGateValue(pairs, gate.name) !== undefined) {
       const given = `--feature-gates=${gate.name}=${value}`;
       throw new ConfigError(
@@ -27,7 +27,7 @@ export function resolveAliases(flags: FlagSet): void {
           : `cannot set --${name} and --${alias} at the same time, please use --${alias} only`,
       );
     }
-    flags.setQuietly(name, flags.get(alias));
+    flags.setImplicitly(name, flags.get(alias));
   }
 }
 

@@ -8,7 +8,7 @@ import {
   type Config,
   configFromArguments,
   readConfigFile,
-  settle,
+  resolveSettings,
   validate,
 } from "./config.ts";
 import { envName, flagSpecs } from "./flags.ts";
@@ -138,7 +138,7 @@ describe("config file", () => {
   const load = (text: string): Config => {
     const file = path.join(folder, "etcd.yml");
     writeFileSync(file, text);
-    const settings = settle(readConfigFile(file), true);
+    const settings = resolveSettings(readConfigFile(file), true);
     validate(settings, () => {});
     return buildConfig(settings);
   };
@@ -308,7 +308,7 @@ describe("buildConfig()", () => {
   });
 
   it("advertises the machine's address instead of the default URLs when listening on 0.0.0.0", () => {
-    const settings = settle(
+    const settings = resolveSettings(
       parseArguments([
         "--listen-client-urls=http://0.0.0.0:2379",
         "--advertise-client-urls=http://localhost:2379",

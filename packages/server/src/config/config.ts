@@ -49,7 +49,7 @@ export function readConfigFile(path: string): FlagSet {
   return flagsFromFile(content);
 }
 
-function refuse(condition: boolean, message: string): void {
+function failIf(condition: boolean, message: string): void {
   if (condition) throw new ConfigError(message);
 }
 
@@ -70,7 +70,7 @@ export interface Settings {
 }
 
 /** Applies etcd's rules for aliases and for defaults that depend on other settings. Throws ConfigError. */
-export function settle(flags: FlagSet, isFromFile: boolean): Settings {
+export function resolveSettings(flags: FlagSet, isFromFile: boolean): Settings {
   resolveAliases(flags);
   const settings: Settings = {
     flags,
@@ -103,42 +103,42 @@ export function validate(settings: Settings, warn: (message: string) => void): v
     warn("Running http and grpc server on single port. This is not recommended for production.");
   }
   asConfigError(() => checkBindUrls(flags.list("listen-metrics-urls")));
-  const mustBeHosts = (name: string, urls: readonly string[]) =>
+  const checkAdvertised = (name: string, urls: readonly string[]) =>
     asConfigError(
       () => checkHostUrls(urls),
       (reason) => `--${name} ${JSON.stringify(urls.join(","))} must be "host:port" (${reason})`,
     );
-  mustBeHosts("initial-advertise-peer-urls", flags.list("initial-advertise-peer-urls"));
-  mustBeHosts("advertise-client-urls", settings.advertiseClientUrls ?? []);
+  checkAdvertised("initial-advertise-peer-urls", flags.list("initial-advertise-peer-urls"));
+  checkAdvertised("advertise-client-urls", settings.advertiseClientUrls ?? []);
 
   const bootstraps = [flags.text("discovery"), settings.initialCluster, flags.text("discovery-srv")];
-  refuse(
+  failIf(
     bootstraps.filter((text) => text !== "").length > 1,
     'multiple discovery or bootstrap flags are set. Choose one of "initial-cluster", "discovery" or "discovery-srv"',
   );
-  refuse(
+  failIf(
     (flags.text("discovery-token") === "") !== (flags.list("discovery-endpoints").length === 0),
     "both --discovery-token and --discovery-endpoints must be set",
   );
-  refuse(
+  failIf(
     flags.text("discovery-token") !== "" && bootstraps.some((text) => text !== ""),
     'multiple discovery or bootstrap flags are set. Choose one of "initial-cluster", "discovery", "discovery-endpoints" or "discovery-srv"',
   );
   const tickMs = flags.number("heartbeat-interval");
   const electionMs = flags.number("election-timeout");
-  refuse(tickMs === 0, "--heartbeat-interval must be >0 (set to 0ms)");
-  refuse(electionMs === 0, "--election-timeout must be >0 (set to 0ms)");
-  refuse(
+  failIf(tickMs === 0, "--heartbeat-interval must be >0 (set to 0ms)");
+  failIf(electionMs === 0, "--election-timeout must be >0 (set to 0ms)");
+  failIf(
     5 * tickMs > electionMs,
     `--election-timeout[${electionMs}ms] should be at least as 5 times as --heartbeat-interval[${tickMs}ms]`,
   );
-  refuse(
+  failIf(
     electionMs > ELECTION_MS_MAX,
     `--election-timeout[${electionMs}ms] is too long, and should be set less than ${ELECTION_MS_MAX}ms`,
   );
-  refuse(settings.advertiseClientUrls === undefined, UNSET_ADVERTISE);
+  failIf(settings.advertiseClientUrls === undefined, UNSET_ADVERTISE);
   const mode = flags.text("auto-compaction-mode");
-  refuse(!["", "periodic", "revision"].includes(mode), `unknown auto-compaction-mode ${JSON.stringify(mode)}`);
+  failIf(!["", "periodic", "revision"].includes(mode), `unknown auto-compaction-mode ${JSON.stringify(mode)}`);
   const checkpoint = flags.bool("experimental-enable-lease-checkpoint");
   const persist = flags.bool("experimental-enable-lease-checkpoint-persist");
   const isGated =
@@ -148,7 +148,7 @@ export function validate(settings: Settings, warn: (message: string) => void): v
     const missing = isGated ? "feature gate LeaseCheckpointPersist" : "experimental-enable-lease-checkpoint-persist";
     warn(`Detected that checkpointing is enabled without persistence. Consider enabling ${missing}`);
   }
-  refuse(
+  failIf(
     persist && !checkpoint,
     isGated
       ? "enabling feature gate LeaseCheckpointPersist requires enabling feature gate LeaseCheckpoint"
@@ -156,7 +156,7 @@ export function validate(settings: Settings, warn: (message: string) => void): v
   );
   const hashCheckMs = flags.number("experimental-compact-hash-check-time");
   const prefix = flags.isSet("compact-hash-check-time") ? "" : "experimental-";
-  refuse(hashCheckMs <= 0, `--${prefix}compact-hash-check-time must be >0 (set to ${goDuration(hashCheckMs)})`);
+  failIf(hashCheckMs <= 0, `--${prefix}compact-hash-check-time must be >0 (set to ${goDuration(hashCheckMs)})`);
   const [min, max] = [flags.text("tls-min-version"), flags.text("tls-max-version")];
   asConfigError(() => {
     checkTlsVersion(min);
@@ -166,8 +166,8 @@ export function validate(settings: Settings, warn: (message: string) => void): v
   if (flags.bool("experimental-enable-distributed-tracing")) {
     const rate = flags.number("experimental-distributed-tracing-sampling-rate");
     const wrap = (reason: string) => `distributed tracing configurition is not valid: (${reason})`;
-    refuse(rate < 0, wrap("tracing sampling rate must be positive"));
-    refuse(rate > 1_000_000, wrap("tracing sampling rate must be less than 1000000"));
+    failIf(rate < 0, wrap("tracing sampling rate must be positive"));
+    failIf(rate > 1_000_000, wrap("tracing sampling rate must be less than 1000000"));
   }
 }
 
@@ -196,7 +196,7 @@ export function configFromArguments(
   args: readonly string[],
   options: { readonly warn?: ((message: string) => void) | undefined } = {},
 ): Config {
-  const settings = settle(parseArguments(args).flags, false);
+  const settings = resolveSettings(parseArguments(args).flags, false);
   validate(settings, options.warn ?? (() => {}));
   return buildConfig(settings);
 }
@@ -424,17 +424,17 @@ export function initialClusterOf(text: string, isInitialized = false): ReadonlyM
  */
 export function adoptDefaultHost(settings: Settings, findHost: () => string | undefined): string | undefined {
   const { flags } = settings;
-  const anyPort = (name: string) => /^https?:\/\/0\.0\.0\.0:(\d+)$/.exec(flags.list(name)[0] ?? "")?.[1];
+  const wildcardPort = (name: string) => /^https?:\/\/0\.0\.0\.0:(\d+)$/.exec(flags.list(name)[0] ?? "")?.[1];
   const peerPort = isDeepStrictEqual(flags.list("initial-advertise-peer-urls"), [DEFAULT_PEER_URL])
-    ? anyPort("listen-peer-urls")
+    ? wildcardPort("listen-peer-urls")
     : undefined;
   const clientPort = isDeepStrictEqual(settings.advertiseClientUrls, [DEFAULT_CLIENT_URL])
-    ? anyPort("listen-client-urls")
+    ? wildcardPort("listen-client-urls")
     : undefined;
   if (peerPort === undefined && clientPort === undefined) return undefined;
   const host = findHost();
   if (host === undefined) return undefined;
-  if (peerPort !== undefined) flags.setQuietly("initial-advertise-peer-urls", [`http://${host}:${peerPort}`]);
+  if (peerPort !== undefined) flags.setImplicitly("initial-advertise-peer-urls", [`http://${host}:${peerPort}`]);
   if (clientPort !== undefined) settings.advertiseClientUrls = [`http://${host}:${clientPort}`];
   return host;
 }

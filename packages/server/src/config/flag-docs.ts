@@ -9,10 +9,10 @@ checks and messages. This page is generated from the server's table of flags:
 \`UPDATE_GOLDEN=1 npx vitest run --project unit packages/server/src/config/flag-docs.test.ts\`.
 
 - With \`--config-file\` (YAML or JSON), all other flags and variables are ignored. It is an error to set both a flag and its variable.
-- Defaults are those of 3.5. It is an error to set a flag both with and without \`experimental-\`.
-- In a file, a duration is a number of nanoseconds, a list of URLs is one string with commas, and any other list is a YAML list.
-- "without effect": the server checks the value, but the flag changes nothing. The server logs a line if the flag is set.
-- "refused": the server does not start with this flag, because it would not do what the flag asks for.
+- Defaults are the same as in etcd 3.5. It is an error to set a flag both with and without \`experimental-\`.
+- In a config file, a duration is a number of nanoseconds, a list of URLs is one comma-separated string, and any other list is a YAML list.
+- "no effect": the server checks the value, but the flag changes nothing. The server logs a line if the flag is set.
+- "refused": the server does not start with this flag, because the feature is not implemented.
 `;
 
 const GATES = `## Feature gates
@@ -20,7 +20,7 @@ const GATES = `## Feature gates
 \`--feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=true\` sets gates. Alpha gates are off by default, beta gates on.
 \`AllAlpha\` and \`AllBeta\` apply to the gates that are not set otherwise. It is an error to set both a gate and its flag.
 
-| gate | stage | |
+| gate | stage | description |
 |---|---|---|
 ${featureGates.map(({ name, stage, flag, help }) => `| \`${name}\` | ${stage} | ${help ?? `Same as --${flag}.`} |`).join("\n")}
 `;
@@ -28,8 +28,8 @@ ${featureGates.map(({ name, stage, flag, help }) => `| \`${name}\` | ${stage} | 
 const PROXIES = `## Proxies
 
 \`etcd gateway start --help\` and \`etcd grpc-proxy start --help\` list the flags of the proxies. They have the names and defaults of etcd
-3.5. The gRPC proxy refuses to start with \`--experimental-leasing-prefix\`. Not tested yet are its \`--discovery-srv\` with
-real records, \`--endpoints-auto-sync-interval\` with changing members, and revoked certificates.
+3.5. The gRPC proxy refuses to start with \`--experimental-leasing-prefix\`. These features of it are not tested yet:
+\`--discovery-srv\` with real DNS records, \`--endpoints-auto-sync-interval\` with changing members, and revoked certificates.
 `;
 
 /** Flags that are accepted, but with which a new member refuses to start. */
@@ -61,7 +61,7 @@ function fileKeyOf({ name, fileKey }: FlagSpec): string {
 function stateOf(spec: FlagSpec): string {
   const refused = REFUSED[spec.name];
   if (refused !== undefined) return refused;
-  return spec.withoutEffect === undefined ? "works" : `without effect: ${spec.withoutEffect}`;
+  return spec.withoutEffect === undefined ? "works" : `no effect: ${spec.withoutEffect}`;
 }
 
 export function flagDocsText(): string {
@@ -69,7 +69,10 @@ export function flagDocsText(): string {
   const lines = [INTRODUCTION];
   for (const section of new Set(shown.map((spec) => spec.section))) {
     lines.push(`## ${section}`, "");
-    lines.push("| flag | type | default | variable | key in a file | status | |", "|---|---|---|---|---|---|---|");
+    lines.push(
+      "| flag | type | default | environment variable | config file key | status | description |",
+      "|---|---|---|---|---|---|---|",
+    );
     for (const spec of shown) {
       if (spec.section !== section) continue;
       const cells = [
@@ -87,7 +90,7 @@ export function flagDocsText(): string {
   }
   lines.push(GATES);
   const ignored = flagsAndAliases.filter(({ kind }) => kind === "ignored").map(({ name }) => `\`${name}\``);
-  lines.push("## Obsolete", "", `Accepted and ignored, as in etcd: ${ignored.join(", ")}.`, "");
+  lines.push("## Obsolete flags", "", `These flags are accepted and ignored, as in etcd: ${ignored.join(", ")}.`, "");
   lines.push(PROXIES);
   return lines.join("\n");
 }

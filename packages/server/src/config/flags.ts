@@ -68,14 +68,14 @@ const NO_V2_API = "the v2 API is not served";
 const NO_V2_PROXY = "the v2 proxy is not served";
 
 const member = section("Member", [
-  flag("string", "name", "The name of this member.", { default: "default" }),
-  flag("string", "data-dir", "Data directory. Default: <name>.etcd."),
-  flag("string", "wal-dir", "Directory of the write-ahead log. Default: inside the data directory."),
+  flag("string", "name", "Name of this member.", { default: "default" }),
+  flag("string", "data-dir", "Path to the data directory; empty means <name>.etcd."),
+  flag("string", "wal-dir", "Path to the directory of the write-ahead log; empty puts it inside the data directory."),
   flag("uint64", "snapshot-count", "Number of applied entries between two raft snapshots.", { default: "100000" }),
   flag(
     "uint64",
     "experimental-snapshot-catchup-entries",
-    "Number of log entries kept before a snapshot for slow followers.",
+    "Number of log entries that are kept after a snapshot, so that slow followers can catch up.",
     { default: "5000", fileKey: "experimental-snapshot-catch-up-entries", hidden: true },
   ),
   flag("uint", "heartbeat-interval", "Time between heartbeats, in milliseconds.", { default: "100" }),
@@ -85,21 +85,21 @@ const member = section("Member", [
   flag("bool", "initial-election-tick-advance", "Shorten the wait for the first election after startup.", {
     default: "true",
   }),
-  flag("urls", "listen-peer-urls", "URLs to listen on for peers.", { default: "http://localhost:2380" }),
-  flag("urls", "listen-client-urls", "URLs to listen on for clients, with gRPC and HTTP.", {
+  flag("urls", "listen-peer-urls", "URLs to listen on for peer traffic.", { default: "http://localhost:2380" }),
+  flag("urls", "listen-client-urls", "URLs to listen on for client traffic, both gRPC and HTTP.", {
     default: "http://localhost:2379",
   }),
   flag(
     "urls",
     "listen-client-http-urls",
-    "URLs to listen on for HTTP only; --listen-client-urls then accepts only gRPC.",
+    "URLs to listen on for HTTP client traffic. If set, --listen-client-urls serves only gRPC.",
   ),
   flag("uint", "max-snapshots", "Number of snapshot files to keep; 0 keeps all.", { default: "5" }),
   flag("uint", "max-wals", "Number of WAL files to keep; 0 keeps all.", { default: "5" }),
   flag(
     "int64",
     "quota-backend-bytes",
-    "Database size in bytes above which writes are refused; 0 means 2 GiB, a negative value no limit.",
+    "Database size in bytes above which writes are refused; 0 means 2 GiB, and a negative value disables the quota.",
   ),
   flag("string", "backend-bbolt-freelist-type", "Type of bbolt's free list: array or map.", {
     withoutEffect: "the backend is LMDB, not bbolt",
@@ -107,22 +107,27 @@ const member = section("Member", [
   flag(
     "duration",
     "backend-batch-interval",
-    "The backend commits once in 30 of these intervals; 0 means 100ms, so one commit every 3s.",
+    "The backend commits after 30 times this interval; 0 means 100ms, which is one commit every 3s.",
   ),
   flag(
     "int",
     "backend-batch-limit",
-    "Number of operations that trigger an early commit, but at least 90,000 within 30 intervals after the last one; 0 means 10000.",
+    "Number of pending operations that triggers an early commit; 0 means 10000. For 30 batch intervals after a commit, the limit is at least 90,000.",
   ),
   flag("uint", "max-txn-ops", "Maximum number of operations in a transaction.", { default: "128" }),
   flag("uint", "max-request-bytes", "Maximum size of a request in bytes.", { default: "1572864" }),
   flag("uint32", "max-concurrent-streams", "Maximum number of concurrent streams per client connection.", {
     default: "4294967295",
   }),
-  flag("bool", "enable-grpc-gateway", "Serve JSON under /v3.", { default: "true" }),
-  flag("duration", "grpc-keepalive-min-time", "Minimum time between pings of a client; 0 disables the check.", {
-    default: "5s",
-  }),
+  flag("bool", "enable-grpc-gateway", "Serve the v3 API as JSON under /v3.", { default: "true" }),
+  flag(
+    "duration",
+    "grpc-keepalive-min-time",
+    "Minimum time that a client must wait between pings; 0 disables the check.",
+    {
+      default: "5s",
+    },
+  ),
   flag("duration", "grpc-keepalive-interval", "Idle time after which the server pings a client; 0 disables pings.", {
     default: "2h0m0s",
   }),
@@ -132,10 +137,10 @@ const member = section("Member", [
     "Time to wait for the response to a ping before the connection is closed; 0 means no limit.",
     { default: "20s" },
   ),
-  flag("bool", "socket-reuse-port", "Set SO_REUSEPORT on listeners; needs Node 22.12.", {
+  flag("bool", "socket-reuse-port", "Set SO_REUSEPORT on listeners. Requires Node 22.12 or later.", {
     fileKey: "socket-options.reuse-port",
   }),
-  flag("bool", "socket-reuse-address", "Set SO_REUSEADDR on listeners; Node always does.", {
+  flag("bool", "socket-reuse-address", "Set SO_REUSEADDR on listeners. Node sets it even without this flag.", {
     fileKey: "socket-options.reuse-address",
   }),
   flag("duration", "raft-read-timeout", "Read timeout of peer connections.", { default: "5s", fileKey: null }),
@@ -143,26 +148,31 @@ const member = section("Member", [
 ]);
 
 const clustering = section("Clustering", [
-  flag("urls", "initial-advertise-peer-urls", "Peer URLs of this member that the other members use.", {
+  flag("urls", "initial-advertise-peer-urls", "Peer URLs that this member advertises to the rest of the cluster.", {
     default: "http://localhost:2380",
   }),
-  flag("urls", "advertise-client-urls", "Client URLs of this member that clients use.", {
+  flag("urls", "advertise-client-urls", "Client URLs that this member advertises to clients.", {
     default: "http://localhost:2379",
   }),
-  flag("string", "initial-cluster", "The members at bootstrap: name=url,...", {
+  flag("string", "initial-cluster", "Members of the cluster at bootstrap, as comma-separated name=url pairs.", {
     default: "default=http://localhost:2380",
   }),
   flag(
     "enum",
     "initial-cluster-state",
-    "new to bootstrap a cluster, existing to join one; ignored once the member has data.",
+    "Bootstrap a cluster (new) or join one (existing). Ignored once the member has data.",
     { choices: ["new", "existing"] },
   ),
-  flag("string", "initial-cluster-token", "Token that makes the IDs of clusters with equal members differ.", {
-    default: "etcd-cluster",
-  }),
+  flag(
+    "string",
+    "initial-cluster-token",
+    "Token that is hashed into the cluster and member IDs, to tell clusters apart.",
+    {
+      default: "etcd-cluster",
+    },
+  ),
   flag("string", "discovery", "URL of a v2 discovery service."),
-  flag("enum", "discovery-fallback", "Behaviour if the discovered cluster is complete: exit or proxy.", {
+  flag("enum", "discovery-fallback", "Action if the discovered cluster is already full: exit or proxy.", {
     choices: ["proxy", "exit"],
     withoutEffect: NO_V2_PROXY,
   }),
@@ -170,7 +180,7 @@ const clustering = section("Clustering", [
     withoutEffect: "the v2 discovery service is not supported",
   }),
   flag("string", "discovery-srv", "DNS domain whose SRV records list the members."),
-  flag("string", "discovery-srv-name", "Suffix of the SRV service names."),
+  flag("string", "discovery-srv-name", "Suffix to append to the service names in SRV queries."),
   flag("int", "max-learners", "Maximum number of learners; must be equal on all members.", {
     default: "1",
     since: "3.6",
@@ -182,7 +192,7 @@ const clustering = section("Clustering", [
     "Run a pre-vote before an election, so that a member that cannot win does not disturb the cluster.",
     { default: "true" },
   ),
-  flag("string", "auto-compaction-retention", "History to keep during automatic compaction; 0 disables it.", {
+  flag("string", "auto-compaction-retention", "Amount of history that automatic compaction keeps; 0 disables it.", {
     default: "0",
   }),
   flag(
@@ -191,104 +201,146 @@ const clustering = section("Clustering", [
     "Unit of the retention: periodic (a duration) or revision (a number of revisions).",
     { default: "periodic" },
   ),
-  flag("enum", "emulated-version", "Version of etcd to act as; auto is 3.5, or 3.6 in a cluster of that version.", {
-    choices: EMULATED_VERSIONS,
-    since: "etcd-ts",
-  }),
+  flag(
+    "enum",
+    "emulated-version",
+    "Version of etcd to act as. With auto, the member acts as 3.6 in a 3.6 cluster, and otherwise as 3.5.",
+    {
+      choices: EMULATED_VERSIONS,
+      since: "etcd-ts",
+    },
+  ),
   flag("bool", "enable-v2", "Serve the v2 API.", { withoutEffect: NO_V2_API }),
-  flag("string", "experimental-enable-v2v3", "Prefix under which v3 emulates v2.", { withoutEffect: NO_V2_API }),
-  flag("enum", "v2-deprecation", "Phase of the removal of the v2 API.", {
+  flag("string", "experimental-enable-v2v3", "Key prefix under which the v3 store emulates the v2 API.", {
+    withoutEffect: NO_V2_API,
+  }),
+  flag("enum", "v2-deprecation", "Deprecation stage of the v2 API.", {
     choices: ["not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"],
     withoutEffect: NO_V2_API,
   }),
 ]);
 
 const discovery = section("v3 discovery", [
-  flag("string", "discovery-token", "Token of the cluster.", discoveryKey("token")),
-  flag("strings", "discovery-endpoints", "Endpoints of the service.", discoveryKey("client.endpoints")),
-  flag("duration", "discovery-dial-timeout", "Dial timeout.", {
+  flag(
+    "string",
+    "discovery-token",
+    "Token that identifies the new cluster in the discovery service.",
+    discoveryKey("token"),
+  ),
+  flag("strings", "discovery-endpoints", "gRPC endpoints of the discovery service.", discoveryKey("client.endpoints")),
+  flag("duration", "discovery-dial-timeout", "Timeout for connecting to the discovery service.", {
     default: "2s",
     ...discoveryKey("client.dial-timeout"),
   }),
-  flag("duration", "discovery-request-timeout", "Request timeout.", {
+  flag("duration", "discovery-request-timeout", "Timeout for each request to the discovery service.", {
     default: "5s",
     ...discoveryKey("client.request-timeout"),
   }),
-  flag("duration", "discovery-keepalive-time", "Time between pings.", {
+  flag("duration", "discovery-keepalive-time", "Time between keepalive pings to the discovery service.", {
     default: "2s",
     ...discoveryKey("client.keepalive-time"),
   }),
-  flag("duration", "discovery-keepalive-timeout", "Ping timeout.", {
+  flag("duration", "discovery-keepalive-timeout", "Time to wait for the discovery service to answer a ping.", {
     default: "6s",
     ...discoveryKey("client.keepalive-timeout"),
   }),
-  flag("bool", "discovery-insecure-transport", "Do not use TLS.", {
-    default: "true",
-    ...discoveryKey("client.secure.insecure-transport"),
-  }),
+  flag(
+    "bool",
+    "discovery-insecure-transport",
+    "Connect to the discovery service without TLS, unless another TLS flag for it is set.",
+    {
+      default: "true",
+      ...discoveryKey("client.secure.insecure-transport"),
+    },
+  ),
   flag(
     "bool",
     "discovery-insecure-skip-tls-verify",
-    "Accept any certificate.",
+    "Do not verify the certificate of the discovery service.",
     discoveryKey("client.secure.insecure-skip-tls-verify"),
   ),
-  flag("string", "discovery-cert", "Client certificate.", discoveryKey("client.secure.cert")),
-  flag("string", "discovery-key", "Its key.", discoveryKey("client.secure.key")),
-  flag("string", "discovery-cacert", "CA certificates.", discoveryKey("client.secure.cacert")),
-  flag("string", "discovery-user", "User name.", discoveryKey("client.auth.username")),
-  flag("string", "discovery-password", "Password.", discoveryKey("client.auth.password")),
+  flag(
+    "string",
+    "discovery-cert",
+    "Path to the client certificate for the discovery service.",
+    discoveryKey("client.secure.cert"),
+  ),
+  flag("string", "discovery-key", "Path to the private key for --discovery-cert.", discoveryKey("client.secure.key")),
+  flag(
+    "string",
+    "discovery-cacert",
+    "Path to the CA bundle for verifying the discovery service.",
+    discoveryKey("client.secure.cacert"),
+  ),
+  flag("string", "discovery-user", "User name for the discovery service.", discoveryKey("client.auth.username")),
+  flag("string", "discovery-password", "Password for the discovery service.", discoveryKey("client.auth.password")),
 ]);
 
 const security = section("Security", [
-  flag("string", "cert-file", "Certificate of the client listeners.", clientTlsKey("cert-file")),
-  flag("string", "key-file", "Its key.", clientTlsKey("key-file")),
+  flag("string", "cert-file", "Path to the TLS certificate of the client listeners.", clientTlsKey("cert-file")),
+  flag("string", "key-file", "Path to the private key for --cert-file.", clientTlsKey("key-file")),
   flag(
     "string",
     "client-cert-file",
-    "Certificate for the server's connections to itself.",
+    "Path to the client certificate with which the JSON gateway connects to the gRPC server.",
     clientTlsKey("client-cert-file"),
   ),
-  flag("string", "client-key-file", "Its key.", clientTlsKey("client-key-file")),
+  flag("string", "client-key-file", "Path to the private key for --client-cert-file.", clientTlsKey("client-key-file")),
   flag(
     "bool",
     "client-cert-auth",
-    "Require client certificates, and use their common name as the user.",
+    "Require client certificates, and use their common name as the user name.",
     clientTlsKey("client-cert-auth"),
   ),
-  flag("string", "client-crl-file", "Revoked client certificates.", { fileKey: null }),
+  flag("string", "client-crl-file", "Path to the revocation list for client certificates.", { fileKey: null }),
   flag(
     "strings",
     "client-cert-allowed-hostname",
-    "Hostnames, one of which a client certificate must contain.",
+    "Accept only client certificates that are valid for one of these host names.",
     clientTlsKey("allowed-hostname"),
   ),
   flag(
     "string",
     "trusted-ca-file",
-    "CA certificates that client certificates are verified with.",
+    "Path to the CA bundle for verifying client certificates.",
     clientTlsKey("trusted-ca-file"),
   ),
   flag("bool", "auto-tls", "Generate a self-signed certificate for the client listeners.", clientTlsKey("auto-tls")),
-  flag("string", "peer-cert-file", "Certificate of the peer listeners.", peerTlsKey("cert-file")),
-  flag("string", "peer-key-file", "Its key.", peerTlsKey("key-file")),
-  flag("string", "peer-client-cert-file", "Certificate for connections to peers.", peerTlsKey("client-cert-file")),
-  flag("string", "peer-client-key-file", "Its key.", peerTlsKey("client-key-file")),
-  flag("bool", "peer-client-cert-auth", "Require certificates from peers.", peerTlsKey("client-cert-auth")),
+  flag("string", "peer-cert-file", "Path to the TLS certificate of the peer listeners.", peerTlsKey("cert-file")),
+  flag("string", "peer-key-file", "Path to the private key for --peer-cert-file.", peerTlsKey("key-file")),
+  flag(
+    "string",
+    "peer-client-cert-file",
+    "Path to the certificate for connecting to peers; empty means --peer-cert-file.",
+    peerTlsKey("client-cert-file"),
+  ),
+  flag(
+    "string",
+    "peer-client-key-file",
+    "Path to the private key for --peer-client-cert-file.",
+    peerTlsKey("client-key-file"),
+  ),
+  flag("bool", "peer-client-cert-auth", "Require client certificates from peers.", peerTlsKey("client-cert-auth")),
   flag(
     "string",
     "peer-trusted-ca-file",
-    "CA certificates that peer certificates are verified with.",
+    "Path to the CA bundle for verifying peer certificates.",
     peerTlsKey("trusted-ca-file"),
   ),
   flag("bool", "peer-auto-tls", "Generate a self-signed certificate for the peer listeners.", peerTlsKey("auto-tls")),
-  flag("strings", "peer-cert-allowed-cn", "Common names that peer certificates may have.", peerTlsKey("allowed-cn")),
+  flag(
+    "strings",
+    "peer-cert-allowed-cn",
+    "Accept only peer certificates with one of these common names.",
+    peerTlsKey("allowed-cn"),
+  ),
   flag(
     "strings",
     "peer-cert-allowed-hostname",
-    "Hostnames, one of which a peer certificate must contain.",
+    "Accept only peer certificates that are valid for one of these host names.",
     peerTlsKey("allowed-hostname"),
   ),
-  flag("string", "peer-crl-file", "Revoked peer certificates.", { fileKey: null }),
+  flag("string", "peer-crl-file", "Path to the revocation list for peer certificates.", { fileKey: null }),
   flag(
     "bool",
     "experimental-peer-skip-client-san-verification",
@@ -296,73 +348,113 @@ const security = section("Security", [
     { fileKey: null, aliasFileKey: "peer-transport-security.skip-client-san-verification" },
   ),
   flag("uint", "self-signed-cert-validity", "Lifetime of generated certificates, in years.", { default: "1" }),
-  flag("strings", "cipher-suites", "Allowed TLS 1.2 cipher suites, with their names in Go."),
+  flag("strings", "cipher-suites", "Allowed TLS 1.2 cipher suites, named as in Go's crypto/tls."),
   flag("cors", "cors", "Origins from which browsers may send requests.", { default: "*" }),
-  flag("uniqueStrings", "host-whitelist", "Host names accepted in plain HTTP requests.", { default: "*" }),
+  flag("uniqueStrings", "host-whitelist", "Host names to accept in HTTP requests that do not use TLS.", {
+    default: "*",
+  }),
   flag("string", "tls-min-version", "Minimum TLS version: TLS1.2 or TLS1.3.", { default: "TLS1.2" }),
   flag("string", "tls-max-version", "Maximum TLS version: TLS1.2 or TLS1.3; empty means no limit."),
 ]);
 
 const auth = section("Auth", [
-  flag("string", "auth-token", "simple, or jwt with its options.", { default: "simple" }),
-  flag("uint", "bcrypt-cost", "Cost of the password hash, from 4 to 31.", { default: "10" }),
+  flag("string", "auth-token", "Type of auth tokens: simple, or jwt followed by its options.", { default: "simple" }),
+  flag("uint", "bcrypt-cost", "bcrypt cost for hashing passwords, from 4 to 31.", { default: "10" }),
   flag("uint", "auth-token-ttl", "Lifetime of simple tokens, in seconds.", { default: "300" }),
 ]);
 
 const monitoring = section("Profiling and monitoring", [
   flag("bool", "enable-pprof", "Serve profiles under /debug/pprof."),
-  flag("string", "metrics", "basic, or extensive for times of each gRPC call.", { default: "basic" }),
+  flag("string", "metrics", "Level of detail of the metrics: basic, or extensive to add gRPC latency histograms.", {
+    default: "basic",
+  }),
   flag("urls", "listen-metrics-urls", "Additional URLs to listen on for metrics and health checks."),
 ]);
 
 const logging = section("Logging", [
-  flag("string", "logger", "Format of the log; only zap is supported.", { default: "zap" }),
-  flag("uniqueStrings", "log-outputs", "default, stderr, stdout, systemd/journal, or file names.", {
-    default: "default",
-  }),
-  flag("string", "log-level", "debug, info, warn, error, panic or fatal.", { default: "info" }),
-  flag("string", "log-format", "json or console.", { default: "json", since: "3.6" }),
+  flag("string", "logger", "Logger to use; only zap is supported.", { default: "zap" }),
+  flag(
+    "uniqueStrings",
+    "log-outputs",
+    "Log destinations: default, stderr, stdout or file paths. systemd/journal is not supported.",
+    {
+      default: "default",
+    },
+  ),
+  flag("string", "log-level", "Minimum level to log: debug, info, warn, error, panic or fatal.", { default: "info" }),
+  flag("string", "log-format", "Format of log lines: json or console.", { default: "json", since: "3.6" }),
   flag("bool", "enable-log-rotation", "Rotate the log file."),
-  flag("string", "log-rotation-config-json", "Conditions for rotation, and the number of files to keep, as JSON.", {
-    default: '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
-  }),
+  flag(
+    "string",
+    "log-rotation-config-json",
+    "Log rotation settings as JSON: when to rotate, and which old files to keep.",
+    {
+      default: '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
+    },
+  ),
 ]);
 
 const tracing = section("Experimental distributed tracing", [
   flag("bool", "experimental-enable-distributed-tracing", "Export OpenTelemetry spans."),
-  flag("string", "experimental-distributed-tracing-address", "Address of the collector, as host:port.", {
+  flag("string", "experimental-distributed-tracing-address", "Address of the OpenTelemetry collector, as host:port.", {
     default: "localhost:4317",
   }),
-  flag("string", "experimental-distributed-tracing-service-name", "Service name of the spans.", { default: "etcd" }),
-  flag("string", "experimental-distributed-tracing-instance-id", "Instance ID of the spans."),
-  flag("int", "experimental-distributed-tracing-sampling-rate", "Number of sampled root spans per million."),
+  flag("string", "experimental-distributed-tracing-service-name", "Service name to report in spans.", {
+    default: "etcd",
+  }),
+  flag("string", "experimental-distributed-tracing-instance-id", "Service instance ID to report in spans."),
+  flag("int", "experimental-distributed-tracing-sampling-rate", "Number of root spans to sample per million."),
 ]);
 
 const v2Proxy = section("v2 proxy", [
-  flag("enum", "proxy", "off, readonly or on.", { choices: ["off", "readonly", "on"], withoutEffect: NO_V2_PROXY }),
-  flag("uint", "proxy-failure-wait", "Milliseconds.", { default: "5000", withoutEffect: NO_V2_PROXY }),
-  flag("uint", "proxy-refresh-interval", "Milliseconds.", { default: "30000", withoutEffect: NO_V2_PROXY }),
-  flag("uint", "proxy-dial-timeout", "Milliseconds.", { default: "1000", withoutEffect: NO_V2_PROXY }),
-  flag("uint", "proxy-write-timeout", "Milliseconds.", { default: "5000", withoutEffect: NO_V2_PROXY }),
-  flag("uint", "proxy-read-timeout", "Milliseconds.", { withoutEffect: NO_V2_PROXY }),
+  flag("enum", "proxy", "Mode of the v2 proxy: off, readonly or on.", {
+    choices: ["off", "readonly", "on"],
+    withoutEffect: NO_V2_PROXY,
+  }),
+  flag("uint", "proxy-failure-wait", "Time for which a failed endpoint is not used, in milliseconds.", {
+    default: "5000",
+    withoutEffect: NO_V2_PROXY,
+  }),
+  flag("uint", "proxy-refresh-interval", "Time between refreshes of the endpoints, in milliseconds.", {
+    default: "30000",
+    withoutEffect: NO_V2_PROXY,
+  }),
+  flag("uint", "proxy-dial-timeout", "Timeout for connecting to an endpoint, in milliseconds.", {
+    default: "1000",
+    withoutEffect: NO_V2_PROXY,
+  }),
+  flag("uint", "proxy-write-timeout", "Timeout for a write to an endpoint, in milliseconds.", {
+    default: "5000",
+    withoutEffect: NO_V2_PROXY,
+  }),
+  flag("uint", "proxy-read-timeout", "Timeout for a read from an endpoint, in milliseconds.", {
+    withoutEffect: NO_V2_PROXY,
+  }),
 ]);
 
 const experimental = section("Experimental", [
-  flag("gates", "feature-gates", `Name=true or Name=false, separated by commas. Names: ${gateNames.join(", ")}.`, {
-    since: "3.6",
-  }),
-  flag("bool", "experimental-initial-corrupt-check", "Compare the data with that of the peers at startup."),
   flag(
-    "duration",
-    "experimental-corrupt-check-time",
-    "Time between comparisons of the data with that of the peers; 0 disables them.",
+    "gates",
+    "feature-gates",
+    `Feature gates to set, as comma-separated Name=true or Name=false pairs. Names: ${gateNames.join(", ")}.`,
+    {
+      since: "3.6",
+    },
   ),
   flag(
     "bool",
-    "experimental-compact-hash-check-enabled",
-    "Compare the hashes computed by compactions with those of the peers.",
+    "experimental-initial-corrupt-check",
+    "Check for data corruption at startup, by comparing hashes with the peers.",
   ),
-  flag("duration", "experimental-compact-hash-check-time", "Time between those comparisons.", { default: "1m0s" }),
+  flag("duration", "experimental-corrupt-check-time", "Time between checks for data corruption; 0 disables them."),
+  flag(
+    "bool",
+    "experimental-compact-hash-check-enabled",
+    "Check for data corruption by comparing compaction hashes with the peers.",
+  ),
+  flag("duration", "experimental-compact-hash-check-time", "Time between comparisons of compaction hashes.", {
+    default: "1m0s",
+  }),
   flag("bool", "experimental-enable-lease-checkpoint", "Keep the remaining TTL of leases after a leader change."),
   flag("bool", "experimental-enable-lease-checkpoint-persist", "Keep the remaining TTL of leases on disk."),
   flag(
@@ -379,18 +471,23 @@ const experimental = section("Experimental", [
   flag(
     "duration",
     "experimental-downgrade-check-time",
-    "Time between checks of a running downgrade; 0 disables them.",
+    "Time between checks whether a downgrade has finished; 0 disables them.",
     {
       default: "5s",
     },
   ),
-  flag("duration", "experimental-warning-apply-duration", "Requests slower than this are logged.", {
-    default: "100ms",
-  }),
+  flag(
+    "duration",
+    "experimental-warning-apply-duration",
+    "Log a warning for requests that take longer than this to apply.",
+    {
+      default: "100ms",
+    },
+  ),
   flag(
     "duration",
     "experimental-warning-unary-request-duration",
-    "Unary gRPC calls slower than this are logged; 0 means 300ms.",
+    "Log a warning for unary gRPC calls that take longer than this; 0 means 300ms.",
     { since: "3.6" },
   ),
   flag("bool", "experimental-memory-mlock", "Lock the database in memory.", {
@@ -398,29 +495,33 @@ const experimental = section("Experimental", [
   }),
   flag("bool", "experimental-txn-mode-write-with-shared-buffer", "Share the read buffer with write transactions.", {
     default: "true",
-    withoutEffect: "reads always see the write buffer in place",
+    withoutEffect: "reads use the write buffer directly and never copy it",
   }),
   flag(
     "uint",
     "experimental-bootstrap-defrag-threshold-megabytes",
-    "Defragment at startup if this frees at least this number of megabytes; 0 disables it.",
+    "Defragment at startup if that frees at least this many megabytes; 0 disables it.",
   ),
-  flag("bool", "experimental-stop-grpc-service-on-defrag", "Report NOT_SERVING during a defragmentation."),
+  flag(
+    "bool",
+    "experimental-stop-grpc-service-on-defrag",
+    "Report NOT_SERVING to gRPC health checks during a defragmentation.",
+  ),
 ]);
 
 const unsafe = section("Unsafe", [
-  flag("bool", "force-new-cluster", "Start a new cluster that consists only of this member, with its data."),
-  flag("bool", "unsafe-no-fsync", "Do not sync files. Data is lost if the machine stops."),
+  flag("bool", "force-new-cluster", "Keep this member's data, and start a new cluster with it as the only member."),
+  flag("bool", "unsafe-no-fsync", "Disable fsync. Data can be lost if the machine crashes or loses power."),
 ]);
 
 const other = section("Other", [
   flag(
     "string",
     "config-file",
-    "Configuration file in YAML or JSON. Other flags and environment variables are then ignored.",
+    "Path to a YAML or JSON configuration file. If set, other flags and environment variables are ignored.",
     { fileKey: null },
   ),
-  flag("bool", "version", "Print the version.", { fileKey: null }),
+  flag("bool", "version", "Print the version and exit.", { fileKey: null }),
 ]);
 
 /** Obsolete flags that scripts may still pass. */

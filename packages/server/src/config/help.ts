@@ -18,8 +18,8 @@ export function flagsText(): string {
     for (const spec of flagSpecs) {
       if (spec.section !== section || spec.hidden) continue;
       lines.push(`  --${spec.name} '${spec.default}'`);
-      lines.push(`    ${spec.help}${spec.withoutEffect ? ` Without effect: ${spec.withoutEffect}.` : ""}`);
-      if (spec.alias) lines.push(`    Also --${spec.alias}.`);
+      lines.push(`    ${spec.help}${spec.withoutEffect ? ` Has no effect: ${spec.withoutEffect}.` : ""}`);
+      if (spec.alias) lines.push(`    Alias: --${spec.alias}.`);
     }
     lines.push("");
   }

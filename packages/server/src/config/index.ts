@@ -10,7 +10,7 @@ export {
   minLeaseTtlSeconds,
   readConfigFile,
   requestTimeoutMs,
-  settle,
+  resolveSettings,
   type Settings,
   type TlsSettings,
   UNSET_ADVERTISE,

@@ -118,7 +118,7 @@ export class FlagSet {
   }
 
   /** Like {@link set}, but the flag does not count as set. */
-  setQuietly(name: string, value: FlagValue): void {
+  setImplicitly(name: string, value: FlagValue): void {
     this.#values.set(name, value);
   }
 
@@ -126,7 +126,7 @@ export class FlagSet {
     return this.#set.has(name);
   }
 
-  given(): readonly string[] {
+  explicitNames(): readonly string[] {
     return [...this.#set];
   }
 
@@ -225,7 +225,7 @@ export function applyEnvironment(
   environment: Readonly<Record<string, string | undefined>>,
 ): { readonly notes: readonly EnvironmentNote[]; readonly error: ConfigError | undefined } {
   const notes: EnvironmentNote[] = [];
-  const given = new Set(flags.given().map(envName));
+  const given = new Set(flags.explicitNames().map(envName));
   const used = new Set<string>();
   let failure: ConfigError | undefined;
   const version = environment["ETCD_VERSION"];
@@ -351,7 +351,7 @@ const EMPTY_IN_FILE = ["auto-compaction-mode", "auto-compaction-retention", "tls
  */
 export function flagsFromFile(content: unknown): FlagSet {
   const flags = new FlagSet();
-  for (const name of EMPTY_IN_FILE) flags.setQuietly(name, "");
+  for (const name of EMPTY_IN_FILE) flags.setImplicitly(name, "");
   if (content === null || content === undefined) return flags;
   if (typeof content !== "object" || Array.isArray(content)) {
     throw new ConfigError(

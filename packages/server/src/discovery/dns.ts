@@ -66,10 +66,10 @@ export async function discoverCluster(config: Config, names: Names, logger: Logg
       `error setting up initial cluster: cannot find local etcd member ${JSON.stringify(config.name)} in SRV records`,
     );
   }
-  const isJudgedByName = text.includes("https://") && config.peerTls.trustedCaFile === "";
+  const verifiesDomain = text.includes("https://") && config.peerTls.trustedCaFile === "";
   return {
     config: { ...config, initialCluster, initialClusterText: text },
-    peerServerName: isJudgedByName ? config.discoverySrv : "",
+    peerServerName: verifiesDomain ? config.discoverySrv : "",
   };
 }
 
@@ -94,28 +94,28 @@ async function membersOf(service: Service, config: Config, names: Names): Promis
     throw fail(srvErrorText(record, error));
   }
   const members: string[] = [];
-  let last: Error | undefined;
+  let lastError: Error | undefined;
   let others = 0;
   const sorted = records.toSorted((a, b) => a.priority - b.priority || (a.name < b.name ? -1 : 1) || a.port - b.port);
   for (const { name, port } of sorted) {
     const host = name.replace(/\.$/, "");
-    let place: string;
+    let address: string;
     try {
-      place = `${await names.resolveHost(host)}:${port}`;
+      address = `${await names.resolveHost(host)}:${port}`;
     } catch (error) {
-      last = fail(dialErrorText(error));
+      lastError = fail(dialErrorText(error));
       continue;
     }
-    const scheme = own.get(place);
+    const scheme = own.get(address);
     const url = `${service.scheme}://${host}:${port}`;
     if (scheme !== undefined && scheme !== service.scheme) {
-      last = fail(
-        `bootstrap at ${url} from DNS for ${service.name} has scheme mismatch with expected peer ${scheme}://${place}`,
+      lastError = fail(
+        `bootstrap at ${url} from DNS for ${service.name} has scheme mismatch with expected peer ${scheme}://${address}`,
       );
       continue;
     }
     members.push(`${scheme === undefined ? others++ : config.name}=${url}`);
   }
-  if (members.length === 0 && last) throw last;
+  if (members.length === 0 && lastError) throw lastError;
   return members;
 }

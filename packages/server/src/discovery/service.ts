@@ -23,21 +23,21 @@ interface Registry {
   readonly members: Map<string, string>;
 }
 
-const refusal = (reason: string) => new Error(`failed to join discovery cluster (discovery: ${reason})`);
+const joinError = (reason: string) => new Error(`failed to join discovery cluster (discovery: ${reason})`);
 
 /** Registers this member and waits for the others. Repeats failed requests, but not a failed login. */
 export async function joinThroughService(config: Config, clock: Clock, logger: Logger): Promise<Config> {
   const { token, requestTimeoutMs: timeoutMs } = config.discoveryService;
-  if (!config.isNewCluster) throw refusal("--initial-cluster-state must be new");
+  if (!config.isNewCluster) throw joinError("--initial-cluster-state must be new");
   const prefix = path.posix.join("/_etcd/registry", token, "/");
   const key = `${prefix}members/${hexId(computeMemberId(config.advertisePeerUrls, { token }))}`;
   const value = config.advertisePeerUrls.map((url) => `${config.name}=${url}`).join(",");
   await using client = await connect(connectOptions(config)).catch((error: Error) => {
-    throw refusal(error.message);
+    throw joinError(error.message);
   });
   const read = async () => {
     const registry = await retrying(() => readRegistry(client, prefix, timeoutMs), clock, logger);
-    if (isFull(registry) && !registry.members.has(key)) throw refusal("cluster is full");
+    if (isFull(registry) && !registry.members.has(key)) throw joinError("cluster is full");
     return registry;
   };
   // Check first, so that a member does not register in a full cluster.
@@ -85,10 +85,10 @@ function connectOptions({ discoveryService: service }: Config): ConnectOptions {
 
 async function readRegistry(client: Client, prefix: string, timeoutMs: number): Promise<Registry> {
   const stored = await client.get(`${prefix}_config/size`, { timeoutMs });
-  if (!stored) throw refusal("size key not found");
+  if (!stored) throw joinError("size key not found");
   const text = utf8Text(stored.value);
   const size = /^\+?\d+$/.test(text) ? Number(text) : 0;
-  if (size === 0) throw refusal("size key is bad");
+  if (size === 0) throw joinError("size key is bad");
   const { header, kvs } = await client.kv.get(`${prefix}members`, { prefix: true, timeoutMs });
   const registry: Registry = { size, revision: header?.revision ?? 0, members: new Map() };
   for (const entry of kvs.toSorted((a, b) => a.createRevision - b.createRevision)) addMember(registry, entry);
@@ -101,6 +101,6 @@ function withCluster(config: Config, text: string, logger: Logger): Config {
     logger.info("discovery joined cluster successfully", { cluster: text });
     return { ...config, initialCluster, initialClusterText: text, initialClusterToken: config.discoveryService.token };
   } catch {
-    throw refusal("invalid peer URL");
+    throw joinError("invalid peer URL");
   }
 }

@@ -71,17 +71,17 @@ interface Lease {
   /** Deadline on the monotonic clock; Infinity unless this member is primary. */
   expiresAtMs: number;
   /**
-   * When the queue returns the lease: no later than its deadline, and earlier by at most {@link QUEUE_LAG_PART} of the
-   * TTL. After the lease was returned as expired, this is the time of the retry.
+   * When the queue returns the lease: no later than its deadline, and earlier by at most {@link QUEUE_LAG_FRACTION} of
+   * the TTL. After the lease was returned as expired, this is the time of the retry.
    */
   queuedAtMs: number;
   expiry: Deadline | undefined;
   checkpoint: Deadline | undefined;
-  gone: Deferred | undefined;
+  revocation: Deferred | undefined;
 }
 
-/** Part of the TTL within which a repeated renewal does not move the lease in the queue. */
-const QUEUE_LAG_PART = 1 / 16;
+/** Fraction of the TTL within which a repeated renewal does not move the lease in the queue. */
+const QUEUE_LAG_FRACTION = 1 / 16;
 
 export class Lessor {
   readonly #options: LessorOptions;
@@ -105,7 +105,7 @@ export class Lessor {
 
   /** Discards all state and loads it again: at startup, and after a received snapshot has replaced the backend. */
   reload(reader: BackendReader): void {
-    for (const lease of this.#leases.values()) lease.gone?.resolve();
+    for (const lease of this.#leases.values()) lease.revocation?.resolve();
     this.#leases.clear();
     this.#expiries.clear();
     this.#checkpoints.clear();
@@ -150,7 +150,7 @@ export class Lessor {
     this.#expiries.delete(lease.expiry);
     this.#checkpoints.delete(lease.checkpoint);
     tx.delete("lease", leaseKey(id));
-    lease.gone?.resolve();
+    lease.revocation?.resolve();
   }
 
   /** Sets the remaining TTL in seconds; 0 clears it. Throws LeaseNotFound. */
@@ -182,8 +182,8 @@ export class Lessor {
     const lease = this.#leases.get(id);
     if (!lease) return { kind: "unknown" };
     if (lease.expiresAtMs <= this.#clock.monotonicMs()) {
-      lease.gone ??= deferred();
-      return { kind: "expired", settled: lease.gone.promise };
+      lease.revocation ??= deferred();
+      return { kind: "expired", settled: lease.revocation.promise };
     }
     failpoint("beforeCheckpointInLeaseRenew");
     if (this.#options.checkpoints && lease.remainingTtlSeconds > 0) return { kind: "checkpointed" };
@@ -274,7 +274,7 @@ export class Lessor {
       queuedAtMs: Number.POSITIVE_INFINITY,
       expiry: undefined,
       checkpoint: undefined,
-      gone: undefined,
+      revocation: undefined,
     };
     this.#leases.set(id, lease);
     return lease;
@@ -284,7 +284,7 @@ export class Lessor {
     const seconds = lease.remainingTtlSeconds > 0 ? lease.remainingTtlSeconds : lease.ttlSeconds;
     lease.expiresAtMs = this.#clock.monotonicMs() + seconds * 1000 + extendMs;
     const lagMs = lease.expiresAtMs - lease.queuedAtMs;
-    if (!(lagMs >= 0 && lagMs < seconds * 1000 * QUEUE_LAG_PART)) this.#enqueue(lease, lease.expiresAtMs);
+    if (!(lagMs >= 0 && lagMs < seconds * 1000 * QUEUE_LAG_FRACTION)) this.#enqueue(lease, lease.expiresAtMs);
     this.#wakeWaiters(lease);
     this.#scheduleCheckpoint(lease);
   }
@@ -295,8 +295,8 @@ export class Lessor {
   }
 
   #wakeWaiters(lease: Lease): void {
-    lease.gone?.resolve();
-    lease.gone = undefined;
+    lease.revocation?.resolve();
+    lease.revocation = undefined;
   }
 
   #scheduleCheckpoint(lease: Lease): void {

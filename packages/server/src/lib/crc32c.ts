@@ -165,7 +165,7 @@ function program(): Uint8Array<ArrayBuffer> {
   const [below, isZero] = [[0x49], [0x45]];
   const [block, loop, end, branch, branchIf] = [[0x02, 0x40], [0x03, 0x40], [0x0b], [0x0c], [0x0d]];
   /** Emits a lookup in a table for byte `n` of the local variable `word`. */
-  const look = (table: number, n: number): number[] => [
+  const lookup = (table: number, n: number): number[] => [
     ...get(word),
     ...(n === 0 ? [...constant(2), ...shiftLeft] : [...constant(8 * n - 2), ...shiftRight]),
     ...constant(1020),
@@ -179,7 +179,7 @@ function program(): Uint8Array<ArrayBuffer> {
     ...(w === 0 ? [...get(crc), ...xor] : []),
     ...set(word),
     ...[0, 1, 2, 3].flatMap((n) => [
-      ...look(15 - 4 * w - n, n),
+      ...lookup(15 - 4 * w - n, n),
       ...(w < 3 || n > 0 ? [...get(sum), ...xor] : []),
       ...set(sum),
     ]),

@@ -143,7 +143,7 @@ export class FailpointSettings {
     const { [name]: _old, ...others } = this.#settings;
     const next = terms === undefined ? others : { ...others, [name]: [terms, Atomics.load(this.#numbers, VERSION)] };
     const bytes = utf8Bytes(JSON.stringify(next));
-    assert(bytes.length <= SETTINGS_BYTES_MAX, "the settings of failpoints are too long");
+    assert(bytes.length <= SETTINGS_BYTES_MAX, "the failpoint settings are too long");
     Atomics.add(this.#numbers, VERSION, 1);
     this.#text.set(bytes);
     Atomics.store(this.#numbers, LENGTH, bytes.length);
@@ -199,7 +199,7 @@ function actionOf(action: string, value: unknown): Term["act"] | undefined {
       return () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
     }
     case "panic":
-      return end;
+      return crash;
     case "print":
       return (name) => void fs.writeSync(2, `failpoint print: ${name}\n`);
     case "return":
@@ -212,7 +212,7 @@ function actionOf(action: string, value: unknown): Term["act"] | undefined {
 }
 
 /** Ends the process like a crash: without flushing anything or notifying anyone. */
-function end(name: string): void {
+function crash(name: string): void {
   fs.writeSync(2, `failpoint panic: ${name}\n`);
   process.kill(process.pid, "SIGKILL");
   // PID 1 of a container ignores signals that it sends to itself.

@@ -26,7 +26,7 @@ export function fileErrorText(operation: "open" | "read" | "readdirent", path: s
 
 const UNVERIFIED = "tls: failed to verify certificate: x509:";
 const UNKNOWN_AUTHORITY = `${UNVERIFIED} certificate signed by unknown authority`;
-const OUT_OF_TIME = `${UNVERIFIED} certificate has expired or is not yet valid`;
+const EXPIRED = `${UNVERIFIED} certificate has expired or is not yet valid`;
 
 const verifyTexts: Readonly<Record<string, string>> = {
   UNABLE_TO_GET_ISSUER_CERT: UNKNOWN_AUTHORITY,
@@ -35,8 +35,8 @@ const verifyTexts: Readonly<Record<string, string>> = {
   SELF_SIGNED_CERT_IN_CHAIN: UNKNOWN_AUTHORITY,
   DEPTH_ZERO_SELF_SIGNED_CERT: UNKNOWN_AUTHORITY,
   CERT_SIGNATURE_FAILURE: UNKNOWN_AUTHORITY,
-  CERT_HAS_EXPIRED: OUT_OF_TIME,
-  CERT_NOT_YET_VALID: OUT_OF_TIME,
+  CERT_HAS_EXPIRED: EXPIRED,
+  CERT_NOT_YET_VALID: EXPIRED,
 };
 
 /** Returns why certificate verification failed, from Node's error code. */
@@ -54,16 +54,16 @@ export function alertText(error: Error): string | undefined {
 export function dialErrorText(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const { code, address, port, hostname, syscall, message } = error as SystemError;
-  const place = address === undefined ? "" : ` ${address.includes(":") ? `[${address}]` : address}:${port}`;
+  const target = address === undefined ? "" : ` ${address.includes(":") ? `[${address}]` : address}:${port}`;
   switch (code) {
     case "ECONNREFUSED":
-      return `dial tcp${place}: connect: connection refused`;
+      return `dial tcp${target}: connect: connection refused`;
     case "ENETUNREACH":
-      return `dial tcp${place}: connect: network is unreachable`;
+      return `dial tcp${target}: connect: network is unreachable`;
     case "EHOSTUNREACH":
-      return `dial tcp${place}: connect: no route to host`;
+      return `dial tcp${target}: connect: no route to host`;
     case "ETIMEDOUT":
-      return syscall === "connect" ? `dial tcp${place}: connect: connection timed out` : "i/o timeout";
+      return syscall === "connect" ? `dial tcp${target}: connect: connection timed out` : "i/o timeout";
     case "ENOTFOUND":
       return `dial tcp: lookup ${hostname}: no such host`;
     case "EAI_AGAIN":

@@ -16,23 +16,23 @@ export interface GoUrl {
 }
 
 /** Characters that need no percent-encoding in one part of a URL. */
-type Plain = RegExp;
+type Unescaped = RegExp;
 
-const HOST: Plain = /[\w.~!$&'()*+,;=:[\]<>"-]/;
-const PATH: Plain = /[\w.~$&+,/:;=@-]/;
-const USER: Plain = /[\w.~$&+,;=-]/;
-const FRAGMENT: Plain = /[\w.~$&+,/:;=?@!()*-]/;
+const HOST: Unescaped = /[\w.~!$&'()*+,;=:[\]<>"-]/;
+const PATH: Unescaped = /[\w.~$&+,/:;=@-]/;
+const USER: Unescaped = /[\w.~$&+,;=-]/;
+const FRAGMENT: Unescaped = /[\w.~$&+,/:;=?@!()*-]/;
 
 /** Parses a URL. Throws an Error with Go's text, `parse "URL": REASON`. */
 export function parseGoUrl(text: string): GoUrl {
   const hash = text.indexOf("#");
   const body = hash < 0 ? text : text.slice(0, hash);
-  const url = explained(body, () => parseBody(body));
-  const fragment = hash < 0 ? "" : explained(text, () => reprint(text.slice(hash + 1), FRAGMENT));
+  const url = withUrlInError(body, () => parseBody(body));
+  const fragment = hash < 0 ? "" : withUrlInError(text, () => reprint(text.slice(hash + 1), FRAGMENT));
   return fragment === "" ? url : { ...url, text: `${url.text}#${fragment}` };
 }
 
-function explained<T>(text: string, parse: () => T): T {
+function withUrlInError<T>(text: string, parse: () => T): T {
   try {
     return parse();
   } catch (error) {
@@ -67,9 +67,9 @@ function parseBody(text: string): GoUrl {
   const at = authority.lastIndexOf("@");
   const host = parseHost(authority.slice(at + 1), scheme === "http" || scheme === "https");
   const user = at < 0 ? "" : `${reprintUser(authority.slice(0, at))}@`;
-  const place = user + encode(host, HOST);
-  const slashes = place === "" && path === "" ? "" : "//";
-  return { scheme, host, path: decode(path), text: start + slashes + place + reprint(path, PATH) + query };
+  const userAndHost = user + encode(host, HOST);
+  const slashes = userAndHost === "" && path === "" ? "" : "//";
+  return { scheme, host, path: decode(path), text: start + slashes + userAndHost + reprint(path, PATH) + query };
 }
 
 function reprintUser(text: string): string {
@@ -146,10 +146,10 @@ function decode(text: string): string {
   }
 }
 
-function encode(text: string, plain: Plain): string {
+function encode(text: string, unescaped: Unescaped): string {
   let encoded = "";
   for (const character of text) {
-    if (plain.test(character)) encoded += character;
+    if (unescaped.test(character)) encoded += character;
     else for (const byte of Buffer.from(character)) encoded += `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
   }
   return encoded;
@@ -158,10 +158,10 @@ function encode(text: string, plain: Plain): string {
 /**
  * Returns a path or fragment unchanged if all its characters are allowed there, as Go does; otherwise encodes it again.
  */
-function reprint(text: string, plain: Plain): string {
+function reprint(text: string, unescaped: Unescaped): string {
   const decoded = decode(text);
   for (const character of text) {
-    if (!plain.test(character) && !/[!'()*[\]%]/.test(character)) return encode(decoded, plain);
+    if (!unescaped.test(character) && !/[!'()*[\]%]/.test(character)) return encode(decoded, unescaped);
   }
   return text;
 }

@@ -41,7 +41,7 @@ export class LoopWatch {
   family(): Family {
     return this.delays.family(
       "etcd_ts_event_loop_delay_seconds",
-      "How long requests waited for the thread that serves them.",
+      "Event loop delay in seconds: how long new requests wait for the main thread.",
     );
   }
 
@@ -52,17 +52,17 @@ export class LoopWatch {
       const cpu = process.cpuUsage();
       longest = undefined;
       await this.#clock.sleep(PROBE_MS, signal).catch(() => {});
-      if (!signal.aborted) this.#look(this.#clock.monotonicMs() - dueMs, cpu);
+      if (!signal.aborted) this.#record(this.#clock.monotonicMs() - dueMs, cpu);
     }
   }
 
-  #look(delayMs: number, cpuBefore: NodeJS.CpuUsage): void {
+  #record(delayMs: number, cpuBefore: NodeJS.CpuUsage): void {
     this.delays.observe(Math.max(0, delayMs) / 1000);
     const nowMs = this.#clock.monotonicMs();
     if (delayMs < LOGGED_MS || nowMs - this.#loggedMs < LOG_INTERVAL_MS) return;
     this.#loggedMs = nowMs;
     const { user, system } = process.cpuUsage(cpuBefore);
-    this.#logger.warn("the event loop was held up", {
+    this.#logger.warn("the event loop was blocked", {
       delay: goDuration(delayMs),
       // If this is much lower than the delay, other processes used the CPU.
       "process-cpu-time": goDuration((user + system) / 1000),

@@ -7,8 +7,8 @@ describe("Pace", () => {
     const clock = new VirtualClock();
     const pace = new Pace(clock);
     await pace.nextTurn();
-    expect(pace.rest()).toBeUndefined();
-    pace.touch();
+    expect(pace.pauseIfBusy()).toBeUndefined();
+    pace.recordRequest();
     let isDone = false;
     const rest = pace.nextTurn().then(() => {
       isDone = true;
@@ -18,9 +18,9 @@ describe("Pace", () => {
     clock.advance(1);
     await rest;
     clock.advance(5);
-    await expect(pace.rest()).resolves.toBeUndefined();
+    await expect(pace.pauseIfBusy()).resolves.toBeUndefined();
     clock.advance(100);
-    expect(pace.rest()).toBeUndefined();
+    expect(pace.pauseIfBusy()).toBeUndefined();
     await pace.nextTurn();
   });
 });

@@ -15,30 +15,30 @@ const BUSY_MS = 5;
 const RECENT_MS = 100;
 
 /** Length of a pause in milliseconds. With slices of a quarter of that, other work gets four fifths of the time. */
-const REST_MS = 1;
+const PAUSE_MS = 1;
 
 export class Pace {
   readonly #clock: Clock;
-  #touchedMs = Number.NEGATIVE_INFINITY;
+  #lastRequestMs = Number.NEGATIVE_INFINITY;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
   /** Records a latency-sensitive request. */
-  touch(): void {
-    this.#touchedMs = this.#clock.monotonicMs();
+  recordRequest(): void {
+    this.#lastRequestMs = this.#clock.monotonicMs();
   }
 
   /** Pauses if there were latency-sensitive requests recently; otherwise returns undefined. */
-  rest(): Promise<void> | undefined {
-    const quietMs = this.#clock.monotonicMs() - this.#touchedMs;
-    if (quietMs < BUSY_MS) return this.#clock.sleep(REST_MS);
-    return quietMs < RECENT_MS ? yieldToEventLoop() : undefined;
+  pauseIfBusy(): Promise<void> | undefined {
+    const idleMs = this.#clock.monotonicMs() - this.#lastRequestMs;
+    if (idleMs < BUSY_MS) return this.#clock.sleep(PAUSE_MS);
+    return idleMs < RECENT_MS ? yieldToEventLoop() : undefined;
   }
 
   /** Pauses between two slices. */
   nextTurn(): Promise<void> {
-    return this.rest() ?? yieldToEventLoop();
+    return this.pauseIfBusy() ?? yieldToEventLoop();
   }
 }

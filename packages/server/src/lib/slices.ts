@@ -45,15 +45,16 @@ export function* laterSlices<T>(work: Slices<T>): Slices<T> {
 }
 
 /** Time budget for short work in one event-loop turn, in milliseconds; further work is queued. */
-const AT_ONCE_MS = 5;
+const TURN_BUDGET_MS = 5;
 
 /**
  * Until this many short tasks have run, a turn may take twice its budget: on a busy machine, the elapsed time includes
  * that of other processes.
  */
-const AT_ONCE_MIN = 8;
+const TURN_TASKS_MIN = 8;
 
-const isTurnFull = (tasks: number, ms: number): boolean => ms >= (tasks < AT_ONCE_MIN ? 2 * AT_ONCE_MS : AT_ONCE_MS);
+const isTurnFull = (tasks: number, ms: number): boolean =>
+  ms >= (tasks < TURN_TASKS_MIN ? 2 * TURN_BUDGET_MS : TURN_BUDGET_MS);
 
 /** Maximum number of started tasks per client. Further ones wait unstarted, so that they hold no memory. */
 const PER_CLIENT_MAX = 4;
@@ -91,11 +92,11 @@ export class Scheduler {
   readonly #clients = new Map<string, Job[]>();
   #waiting = 0;
   /** Number of queued tasks that have not started. */
-  #new = 0;
+  #unstarted = 0;
   #isRunning = false;
   /** Budget used in this event-loop turn. */
-  #atOnceMs = 0;
-  #atOnce = 0;
+  #turnMs = 0;
+  #turnTasks = 0;
   #isResetDue = false;
 
   constructor(options: SchedulerOptions) {
@@ -107,7 +108,7 @@ export class Scheduler {
    * work. Throws the error of that first slice. `name` describes the work in the log.
    */
   run<T>(work: Slices<T>, client: Client, name: () => string): T | Promise<T> {
-    const isNew = this.#new > 0 || isTurnFull(this.#atOnce, this.#atOnceMs) || !!this.#options.blocked?.();
+    const isNew = this.#unstarted > 0 || isTurnFull(this.#turnTasks, this.#turnMs) || !!this.#options.blocked?.();
     if (!isNew) {
       const step = this.#next(work, name);
       if (step.done) return step.value;
@@ -128,14 +129,14 @@ export class Scheduler {
   }
 
   #spend(ms: number): void {
-    this.#atOnceMs += ms;
-    this.#atOnce++;
+    this.#turnMs += ms;
+    this.#turnTasks++;
     if (this.#isResetDue) return;
     this.#isResetDue = true;
     setImmediate(() => {
       this.#isResetDue = false;
-      this.#atOnceMs = 0;
-      this.#atOnce = 0;
+      this.#turnMs = 0;
+      this.#turnTasks = 0;
     });
   }
 
@@ -164,7 +165,7 @@ export class Scheduler {
       jobs.push({ ...job, work, signal, resolve: resolve as (value: unknown) => void, reject });
       this.#clients.set(client, jobs);
       this.#waiting++;
-      if (job.isNew) this.#new++;
+      if (job.isNew) this.#unstarted++;
       if (!this.#isRunning) void this.#run();
     });
   }
@@ -176,7 +177,7 @@ export class Scheduler {
       await pause();
       while (blocked?.()) await blocked();
       const startMs = clock.monotonicMs();
-      for (let i = 1; this.#turn() && !isTurnFull(i, clock.monotonicMs() - startMs); i++);
+      for (let i = 1; this.#runNextSlice() && !isTurnFull(i, clock.monotonicMs() - startMs); i++);
     }
     this.#isRunning = false;
   }
@@ -185,11 +186,11 @@ export class Scheduler {
    * Runs one slice for the next client, skipping work that is no longer needed. Returns true if the task finished with
    * its first slice, so that more short work may run in this turn.
    */
-  #turn(): boolean {
+  #runNextSlice(): boolean {
     for (const [client, jobs] of this.#clients) {
       const job = jobs.shift() as Job;
       const { isNew } = job;
-      if (isNew) this.#new--;
+      if (isNew) this.#unstarted--;
       job.isNew = false;
       const isWanted = !job.signal?.aborted;
       const isDone = !isWanted || this.#advance(job);

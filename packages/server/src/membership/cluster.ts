@@ -279,7 +279,7 @@ export class Cluster {
           return;
         }
         if (existing) throw new EtcdError("MemberExist");
-        this.#refuseKnownUrls(member.peerUrls, undefined);
+        this.#checkUrlsUnused(member.peerUrls, undefined);
         if (member.isLearner) {
           const learners = this.members().filter((other) => other.isLearner).length;
           if (learners + 1 > learnersMax) throw new EtcdError("TooManyLearners");
@@ -292,7 +292,7 @@ export class Cluster {
       case ConfChangeType.ConfChangeUpdateNode: {
         if (!this.#members.has(id)) throw new EtcdError("MemberNotFound");
         const { member } = decodeConfChangeContext(change.context ?? new Uint8Array(0));
-        this.#refuseKnownUrls(member.peerUrls, id);
+        this.#checkUrlsUnused(member.peerUrls, id);
         return;
       }
       default:
@@ -300,7 +300,7 @@ export class Cluster {
     }
   }
 
-  #refuseKnownUrls(urls: readonly string[], except: bigint | undefined): void {
+  #checkUrlsUnused(urls: readonly string[], except: bigint | undefined): void {
     for (const member of this.#members.values()) {
       if (member.id === except) continue;
       if (member.peerUrls.some((url) => urls.includes(url))) throw new EtcdError("PeerURLExist");

@@ -10,7 +10,7 @@ import { splitHostPort } from "../lib/listen-url.ts";
 import { type SrvNames, systemSrvNames } from "../lib/srv.ts";
 import { listenErrorText } from "../rpc/index.ts";
 import { discoverMembers } from "./srv-discovery.ts";
-import { type ProxyDeps, Refusal, runStartCommand } from "./subcommand.ts";
+import { type ProxyDeps, StartError, runStartCommand } from "./subcommand.ts";
 import { type Target, TcpProxy } from "./tcp-proxy.ts";
 
 const PORT_MAX = 65_535;
@@ -68,19 +68,19 @@ async function startGateway(flags: Flags, deps: GatewayDeps): Promise<GatewayOut
 
   const listenAddress = flags.string("listen-addr");
   const listen = splitHostPort(listenAddress);
-  if (!listen) throw new Refusal(`failed to validate listen address: ${listenAddress}\n`);
+  if (!listen) throw new StartError(`failed to validate listen address: ${listenAddress}\n`);
   const own = await lookup(deps.names, listen.host, "failed to resolve listen host:");
   for (const { host, port } of targets) {
     const addresses = await lookup(deps.names, host, "failed to resolve endpoint host:");
     if (String(port) !== listen.port) continue;
     const itself = addresses.find((address) => own.includes(address));
     if (itself !== undefined) {
-      throw new Refusal(
+      throw new StartError(
         `SRV or endpoint (${host}:${port}->${itself}:${port}) should not resolve to the gateway listen addr (${listenAddress})\n`,
       );
     }
   }
-  if (targets.length === 0) throw new Refusal("no endpoints found\n");
+  if (targets.length === 0) throw new StartError("no endpoints found\n");
 
   const listenPort = listenPortOf(listen.port);
   // Allow half-open connections, so that remaining data still reaches the other side before both are closed.
@@ -89,7 +89,7 @@ async function startGateway(flags: Flags, deps: GatewayDeps): Promise<GatewayOut
     server.listen({ host: listen.host, port: listenPort });
     await once(server, "listening");
   } catch (error) {
-    throw new Refusal(`${listenErrorText("tcp", listenAddress, error)}\n`, true);
+    throw new StartError(`${listenErrorText("tcp", listenAddress, error)}\n`, true);
   }
   const proxy = new TcpProxy({ ...deps, logger, targets, monitorIntervalMs: flags.milliseconds("retry-delay") });
   deps.ready(logger);
@@ -107,9 +107,9 @@ async function startGateway(flags: Flags, deps: GatewayDeps): Promise<GatewayOut
 
 /** Parses an endpoint. Of a URL, only the host and port count. */
 function targetOf(endpoint: string): Target {
-  const place = /^[A-Za-z][A-Za-z0-9+.-]*:\/\/([^/?#]+)/.exec(endpoint)?.[1] ?? endpoint;
-  const parts = splitHostPort(place);
-  if (!parts) throw new Refusal(`error parsing endpoint ${JSON.stringify(place)}`);
+  const address = /^[A-Za-z][A-Za-z0-9+.-]*:\/\/([^/?#]+)/.exec(endpoint)?.[1] ?? endpoint;
+  const parts = splitHostPort(address);
+  if (!parts) throw new StartError(`error parsing endpoint ${JSON.stringify(address)}`);
   // Use the leading digits as the port, or 0 if that is not a valid port number.
   const port = Number.parseInt(parts.port, 10);
   return { host: parts.host, port: port > 0 && port <= PORT_MAX ? port : 0, priority: 0, weight: 0 };
@@ -117,16 +117,16 @@ function targetOf(endpoint: string): Target {
 
 /** Parses the listen port. Service names are not supported. */
 function listenPortOf(text: string): number {
-  if (!/^[+-]?\d*$/.test(text)) throw new Refusal(`listen tcp: lookup tcp/${text}: unknown port\n`, true);
+  if (!/^[+-]?\d*$/.test(text)) throw new StartError(`listen tcp: lookup tcp/${text}: unknown port\n`, true);
   const port = Number(text);
-  if (!(port >= 0 && port <= PORT_MAX)) throw new Refusal(`listen tcp: address ${text}: invalid port\n`, true);
+  if (!(port >= 0 && port <= PORT_MAX)) throw new StartError(`listen tcp: address ${text}: invalid port\n`, true);
   return port;
 }
 
-async function lookup(names: GatewayNames, host: string, complaint: string): Promise<readonly string[]> {
+async function lookup(names: GatewayNames, host: string, errorPrefix: string): Promise<readonly string[]> {
   try {
     return await names.lookup(host);
   } catch {
-    throw new Refusal(`${complaint} ${host}\n`);
+    throw new StartError(`${errorPrefix} ${host}\n`);
   }
 }

@@ -4,4 +4,4 @@
  */
 export { runGateway, systemGatewayNames } from "./gateway.ts";
 export { discoverMembers } from "./srv-discovery.ts";
-export { type ProxyDeps, Refusal, runStartCommand } from "./subcommand.ts";
+export { type ProxyDeps, StartError, runStartCommand } from "./subcommand.ts";

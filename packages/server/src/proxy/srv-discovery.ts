@@ -5,13 +5,13 @@ import { dialErrorText, verifyErrorText } from "../lib/go-errors.ts";
 import type { Logger } from "../lib/log.ts";
 import { type SrvNames, srvErrorText } from "../lib/srv.ts";
 import { createTlsDialler, type TlsDialler } from "../rpc/index.ts";
-import { Refusal } from "./subcommand.ts";
+import { StartError } from "./subcommand.ts";
 import type { Target } from "./tcp-proxy.ts";
 
 const DIAL_TIMEOUT_MS = 5000;
 
 /** Member found in the records. */
-export interface Found extends Target {
+export interface SrvTarget extends Target {
   readonly url: string;
 }
 
@@ -26,11 +26,11 @@ export async function discoverMembers(
   caFlag: string,
   names: SrvNames,
   logger: Logger,
-): Promise<readonly Found[]> {
+): Promise<readonly SrvTarget[]> {
   const domain = flags.string("discovery-srv");
   if (domain === "") return [];
   const suffix = flags.string("discovery-srv-name") === "" ? "" : `-${flags.string("discovery-srv-name")}`;
-  const found: Found[] = [];
+  const found: SrvTarget[] = [];
   const failures: string[] = [];
   for (const [scheme, service] of [
     ["https", "etcd-client-ssl"],
@@ -47,7 +47,7 @@ export async function discoverMembers(
       failures.push(srvErrorText(record, error));
     }
   }
-  if (failures.length === 2) throw new Refusal(`dns lookup errors: ${failures.join(" and ")}\n`, true);
+  if (failures.length === 2) throw new StartError(`dns lookup errors: ${failures.join(" and ")}\n`, true);
   const server = { "srv-server": domain };
   const endpoints = found.map(({ url }) => url);
   logger.info("discovered cluster from SRV", { ...server, endpoints });
@@ -64,12 +64,12 @@ export async function discoverMembers(
 }
 
 async function validate(
-  found: readonly Found[],
+  found: readonly SrvTarget[],
   serverName: string,
   trustedCaFile: string,
   logger: Logger,
-): Promise<{ readonly valid: readonly Found[]; readonly error: string | undefined }> {
-  const valid: Found[] = [];
+): Promise<{ readonly valid: readonly SrvTarget[]; readonly error: string | undefined }> {
+  const valid: SrvTarget[] = [];
   const errors: string[] = [];
   let dial: TlsDialler;
   try {
@@ -90,7 +90,7 @@ async function validate(
       continue;
     }
     try {
-      await shakeHands(tls.connect({ ...dial(), host: target.host, port: target.port }));
+      await awaitHandshake(tls.connect({ ...dial(), host: target.host, port: target.port }));
       valid.push(target);
     } catch (error) {
       errors.push(`${JSON.stringify(target.url)} failed to dial (${failureText(error)})`);
@@ -104,7 +104,7 @@ function failureText(error: unknown): string {
   return syscall === undefined ? verifyErrorText({ code, message }) : dialErrorText(error);
 }
 
-async function shakeHands(socket: tls.TLSSocket): Promise<void> {
+async function awaitHandshake(socket: tls.TLSSocket): Promise<void> {
   try {
     await new Promise<void>((resolve, reject) => {
       socket.setTimeout(DIAL_TIMEOUT_MS, () => reject(new Error("i/o timeout")));

@@ -18,7 +18,7 @@ export interface ProxyDeps {
 }
 
 /** Ends the command with exit code 1 and prints the text to standard output or standard error. */
-export class Refusal extends Error {
+export class StartError extends Error {
   readonly isOnStderr: boolean;
 
   constructor(text: string, isOnStderr = false) {
@@ -66,7 +66,7 @@ export async function runStartCommand<T>(
   } catch (error) {
     if (error instanceof FlagError) {
       printError(`Error: ${error.message}\n${usageText(error.command)}\n${error.message}`);
-    } else if (error instanceof Refusal) {
+    } else if (error instanceof StartError) {
       (error.isOnStderr ? printError : print)(error.message);
     } else {
       throw error;

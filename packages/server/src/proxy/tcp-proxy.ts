@@ -29,7 +29,7 @@ const PRIORITY_MAX = 65_535;
  * Dial errors caused by a local shortage. They must not mark a member as failed: after a burst of clients it would stay
  * unused for minutes.
  */
-const OWN_SHORTAGES: ReadonlySet<string> = new Set(["EMFILE", "ENFILE", "EADDRNOTAVAIL", "ENOBUFS", "ENOMEM"]);
+const LOCAL_RESOURCE_ERRORS: ReadonlySet<string> = new Set(["EMFILE", "ENFILE", "EADDRNOTAVAIL", "ENOBUFS", "ENOMEM"]);
 
 interface Remote extends Target {
   /** `host:port` */
@@ -107,7 +107,7 @@ export class TcpProxy {
   }
 
   async #forward(incoming: net.Socket): Promise<void> {
-    this.#keep(incoming);
+    this.#track(incoming);
     let outgoing: net.Socket | undefined;
     while (!outgoing && !incoming.destroyed && !this.#stop.signal.aborted) {
       const remote = this.pick();
@@ -115,7 +115,7 @@ export class TcpProxy {
       try {
         outgoing = await this.#dial(remote);
       } catch (error) {
-        if (OWN_SHORTAGES.has((error as NodeJS.ErrnoException).code ?? "")) break;
+        if (LOCAL_RESOURCE_ERRORS.has((error as NodeJS.ErrnoException).code ?? "")) break;
         remote.isActive = false;
         this.#options.logger.warn("deactivated endpoint", this.#failureFields(remote, error));
       }
@@ -129,7 +129,7 @@ export class TcpProxy {
     join(outgoing, incoming);
   }
 
-  #keep(socket: net.Socket): void {
+  #track(socket: net.Socket): void {
     this.#sockets.add(socket);
     socket.setNoDelay(true);
     socket.on("error", () => {});
@@ -139,7 +139,7 @@ export class TcpProxy {
   #dial({ host, port }: Remote): Promise<net.Socket> {
     return new Promise((resolve, reject) => {
       const socket = net.connect({ host, port, allowHalfOpen: true });
-      this.#keep(socket);
+      this.#track(socket);
       socket.once("error", reject);
       // stop() closed the socket before it was connected.
       socket.once("close", () => reject(new Error("closed")));
@@ -150,11 +150,11 @@ export class TcpProxy {
   async #monitor(): Promise<void> {
     const { clock } = this.#options;
     for await (const _tick of clock.every(this.#intervalMs, this.#stop.signal)) {
-      await Promise.all(this.#remotes.filter(({ isActive }) => !isActive).map((remote) => this.#revive(remote)));
+      await Promise.all(this.#remotes.filter(({ isActive }) => !isActive).map((remote) => this.#tryReactivate(remote)));
     }
   }
 
-  async #revive(remote: Remote): Promise<void> {
+  async #tryReactivate(remote: Remote): Promise<void> {
     const { logger } = this.#options;
     try {
       (await this.#dial(remote)).destroy();

@@ -20,7 +20,7 @@ export const noTokenStore: TokenStore = {
   assign: ({ prefix, index }) => `${prefix}.${index}`,
   enable() {},
   disable() {},
-  forget() {},
+  invalidateUser() {},
 };
 
 /** Returns `"ok"` or the kind of the error. */

@@ -47,9 +47,9 @@ export class Registrations {
     });
   }
 
-  async #repeat({ clock, logger, signal }: RegistrationDeps, complaint: string, run: () => Promise<void>) {
+  async #repeat({ clock, logger, signal }: RegistrationDeps, failureMessage: string, run: () => Promise<void>) {
     while (!signal.aborted) {
-      await run().catch((error: unknown) => logger.warn(complaint, { error }));
+      await run().catch((error: unknown) => logger.warn(failureMessage, { error }));
       await clock.sleep(RETRY_PAUSE_MS, signal).catch(() => {});
     }
   }

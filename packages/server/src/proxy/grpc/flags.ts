@@ -1,7 +1,7 @@
 /** Flags of `etcd grpc-proxy start`, with etcd's names, defaults, help texts and checks. */
 import { type Flags, flag } from "@etcd-ts/cli";
 import { checkTlsVersion } from "../../lib/tls-versions.ts";
-import { Refusal } from "../index.ts";
+import { StartError } from "../index.ts";
 
 export const startFlags = () => [
   flag.string("listen-addr", "listen address", { default: "127.0.0.1:23790" }),
@@ -83,10 +83,10 @@ export const startFlags = () => [
   }),
 ];
 
-/** Throws a {@link Refusal} for flags that contradict each other or are not supported. */
+/** Throws a {@link StartError} for flags that contradict each other or are not supported. */
 export function checkFlags(flags: Flags): void {
   const refuse = (text: string): never => {
-    throw new Refusal(`${text}\n`, true);
+    throw new StartError(`${text}\n`, true);
   };
   const prefix = flags.string("resolver-prefix");
   const ttl = flags.number("resolver-ttl");

@@ -82,14 +82,14 @@ function forwardMetrics(endpoint: string, tls: TlsOptions | undefined, response:
       else httpError(response, 500, "Internal server error");
       resolve();
     };
-    const asked = (isTls ? https : http).get(url, options, (incoming) => {
+    const request = (isTls ? https : http).get(url, options, (incoming) => {
       response.writeHead(200, { "Content-Type": "text/plain; version=0.0.4" });
       incoming.on("error", fail);
       incoming.pipe(response).on("close", resolve);
     });
-    asked.on("timeout", () => asked.destroy(new Error("i/o timeout")));
-    asked.on("error", fail);
-    response.on("close", () => asked.destroy());
+    request.on("timeout", () => request.destroy(new Error("i/o timeout")));
+    request.on("error", fail);
+    response.on("close", () => request.destroy());
   });
 }
 

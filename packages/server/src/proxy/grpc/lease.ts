@@ -30,15 +30,15 @@ class SharedRenewals {
   }
 
   renew(id: bigint): Promise<LeaseKeepAliveResponse> {
-    let answer = this.#waiting.get(id);
-    if (!answer) {
-      answer = deferred();
-      answer.promise.catch(() => {}); // all clients that wait for it may have gone
-      this.#waiting.set(id, answer);
+    let renewal = this.#waiting.get(id);
+    if (!renewal) {
+      renewal = deferred();
+      renewal.promise.catch(() => {}); // all clients that wait for it may have gone
+      this.#waiting.set(id, renewal);
       this.#stream?.write({ id });
       if (!this.#isRunning) void this.#run();
     }
-    return answer.promise;
+    return renewal.promise;
   }
 
   close(): void {
@@ -69,7 +69,7 @@ class SharedRenewals {
   }
 
   #fail(error: unknown): void {
-    for (const answer of this.#waiting.values()) answer.reject(error);
+    for (const renewal of this.#waiting.values()) renewal.reject(error);
     this.#waiting.clear();
   }
 }

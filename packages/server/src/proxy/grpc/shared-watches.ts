@@ -98,7 +98,7 @@ interface SharedWatch {
   isWaiting: boolean;
 }
 
-const canTake = (watch: SharedWatch, nextRevision: number): boolean =>
+const canJoin = (watch: SharedWatch, nextRevision: number): boolean =>
   watch.receivers.size > 0 &&
   !watch.isWaiting &&
   (watch.nextRevision === nextRevision || (!watch.isBehind && watch.nextRevision < nextRevision));
@@ -143,7 +143,7 @@ export class SharedWatches {
     const id = `${key.length} ${keyString(key)}${keyString(rangeEnd)}`;
     const group = this.#groups.get(id) ?? new Set();
     this.#groups.set(id, group);
-    let watch = [...group].find((candidate) => canTake(candidate, nextRevision));
+    let watch = [...group].find((candidate) => canJoin(candidate, nextRevision));
     if (!watch) {
       const request = { key, rangeEnd, startRevision: nextRevision, prevKv: true, progressNotify: true };
       watch = {
@@ -192,7 +192,7 @@ export class SharedWatches {
           break;
         }
         await this.#deliver(watch, new Batch(response));
-        const other = [...group].find((each) => each !== watch && canTake(each, watch.nextRevision));
+        const other = [...group].find((each) => each !== watch && canJoin(each, watch.nextRevision));
         if (!other) continue;
         for (const receiver of watch.receivers) this.#move(receiver, other);
         watch.receivers.clear();

@@ -14,7 +14,7 @@ import type { Logger } from "../../lib/log.ts";
 import { counter, type Family, gauge } from "../../lib/metrics.ts";
 import type { SrvNames } from "../../lib/srv.ts";
 import { createRpcServer, OnePortListener, type ServiceRegistration } from "../../rpc/index.ts";
-import { discoverMembers, type ProxyDeps, Refusal, runStartCommand } from "../index.ts";
+import { discoverMembers, type ProxyDeps, StartError, runStartCommand } from "../index.ts";
 import { clusterService, Registrations } from "./cluster.ts";
 import { checkFlags, startFlags } from "./flags.ts";
 import { proxyHandler } from "./http.ts";
@@ -55,7 +55,7 @@ export function runGrpcProxy(args: readonly string[], deps: GrpcProxyDeps): Prom
         return { port: await startProxy(flags, deps, stop.signal), stop: () => stop.abort() };
       } catch (error) {
         stop.abort();
-        throw error instanceof Refusal ? error : new Refusal(`${(error as Error).message}\n`, true);
+        throw error instanceof StartError ? error : new StartError(`${(error as Error).message}\n`, true);
       }
     },
   };
@@ -66,7 +66,7 @@ export function runGrpcProxy(args: readonly string[], deps: GrpcProxyDeps): Prom
 async function startProxy(flags: Flags, deps: GrpcProxyDeps, signal: AbortSignal): Promise<number> {
   const { clock } = deps;
   const logger = deps.logger(flags.bool("debug") ? "debug" : "info");
-  const closing = (close: () => void) => signal.addEventListener("abort", close, { once: true });
+  const onStop = (close: () => void) => signal.addEventListener("abort", close, { once: true });
 
   const secure = await listenTls(flags, { ...deps, logger });
   const address = flags.string("listen-addr");
@@ -77,7 +77,7 @@ async function startProxy(flags: Flags, deps: GrpcProxyDeps, signal: AbortSignal
     }
     const tls = isTls ? secure?.acceptor : undefined;
     const listener = await OnePortListener.bind({ url, tls, clock, logger });
-    closing(() => listener.destroy());
+    onStop(() => listener.destroy());
     return listener;
   };
   const listener = await listen(`${secure ? "https" : "http"}://${address}`);
@@ -85,7 +85,7 @@ async function startProxy(flags: Flags, deps: GrpcProxyDeps, signal: AbortSignal
 
   const tls = memberTls(flags, logger);
   const client = await connectToMembers(flags, tls, deps, logger);
-  closing(() => client.close());
+  onStop(() => client.close());
   const namespace = flags.string("namespace");
   const upstream: Upstream = {
     client,
@@ -136,12 +136,12 @@ async function startProxy(flags: Flags, deps: GrpcProxyDeps, signal: AbortSignal
       hooks: metrics.hooks,
       onFatal: deps.onFatal,
     });
-    closing(() => server.destroy());
+    onStop(() => server.destroy());
     return server;
   };
 
   const self = advertised === "" ? undefined : await connect({ endpoints: advertised, tls: secure?.self });
-  closing(() => self?.close());
+  onStop(() => self?.close());
   const isProfiled = flags.bool("enable-pprof");
   if (isProfiled) logger.info("gRPC proxy enabled pprof", { path: "/debug/pprof" });
   const http = proxyHandler({
