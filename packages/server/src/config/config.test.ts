@@ -307,6 +307,12 @@ describe("buildConfig()", () => {
     ]);
   });
 
+  it("lists the gateway's client certificate as having no effect, but not that for peers", () => {
+    const flags = ["client-cert-file", "client-key-file", "peer-client-cert-file", "peer-client-key-file"];
+    const { withoutEffect } = fromArguments(...flags.map((flag) => `--${flag}=file.pem`));
+    expect(withoutEffect.map(({ flag }) => flag)).toEqual(["client-cert-file", "client-key-file"]);
+  });
+
   it("advertises the machine's address instead of the default URLs when listening on 0.0.0.0", () => {
     const settings = resolveSettings(
       parseArguments([

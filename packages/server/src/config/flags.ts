@@ -64,6 +64,7 @@ const clientTlsKey = (key: string) => ({ fileKey: `client-transport-security.${k
 const peerTlsKey = (key: string) => ({ fileKey: `peer-transport-security.${key}` });
 const discoveryKey = (key: string) => ({ fileKey: `discovery-config.${key}`, since: "3.6" as const });
 
+const GATEWAY_IN_PROCESS = "the JSON gateway calls the services directly, without a connection";
 const NO_V2_API = "the v2 API is not served";
 const NO_V2_PROXY = "the v2 proxy is not served";
 
@@ -283,9 +284,15 @@ const security = section("Security", [
     "string",
     "client-cert-file",
     "Path to the client certificate with which the JSON gateway connects to the gRPC server.",
-    clientTlsKey("client-cert-file"),
+    {
+      ...clientTlsKey("client-cert-file"),
+      withoutEffect: GATEWAY_IN_PROCESS,
+    },
   ),
-  flag("string", "client-key-file", "Path to the private key for --client-cert-file.", clientTlsKey("client-key-file")),
+  flag("string", "client-key-file", "Path to the private key for --client-cert-file.", {
+    ...clientTlsKey("client-key-file"),
+    withoutEffect: GATEWAY_IN_PROCESS,
+  }),
   flag(
     "bool",
     "client-cert-auth",
