@@ -31,6 +31,8 @@ describe("parseArguments()", () => {
     [["-nope=1"], "flag provided but not defined: -nope"],
     [["--heartbeat-interval", "abc"], 'invalid value "abc" for flag -heartbeat-interval: parse error'],
     [["--heartbeat-interval", "-1"], 'invalid value "-1" for flag -heartbeat-interval: parse error'],
+    [["--max-wals", "0x_"], 'invalid value "0x_" for flag -max-wals: parse error'],
+    [["--max-wals", "0x1__0"], 'invalid value "0x1__0" for flag -max-wals: parse error'],
     [["--pre-vote=maybe"], 'invalid boolean value "maybe" for -pre-vote: parse error'],
     [["--data-dir"], "flag needs an argument: -data-dir"],
     [["---x"], "bad flag syntax: ---x"],

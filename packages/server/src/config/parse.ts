@@ -29,7 +29,7 @@ const RANGE_ERROR = "value out of range";
 
 /** Parses integers in Go's syntax: base prefixes, and underscores between digits. */
 function parseGoInteger(text: string): bigint | undefined {
-  const match = /^([+-]?)(0[xX][0-9a-fA-F_]+|0[bB][01_]+|0[oO][0-7_]+|0[0-7_]*|[1-9](?:_?[0-9])*)$/.exec(text);
+  const match = /^([+-]?)(0x(?:_?[\da-f])+|0b(?:_?[01])+|0o(?:_?[0-7])+|0(?:_?[0-7])*|[1-9](?:_?\d)*)$/i.exec(text);
   if (!match) return undefined;
   const digits = (match[2] as string).replaceAll("_", "");
   const value = /^0[0-7]+$/.test(digits) ? BigInt(`0o${digits.substring(1)}`) : BigInt(digits);
