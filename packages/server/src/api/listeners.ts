@@ -25,12 +25,12 @@ import { createGateway, type Gateway } from "./gateway/gateway.ts";
 import { fileDescriptors, ServerMetrics } from "./http/metrics.ts";
 import { pprofRoutes } from "./http/pprof.ts";
 import { clientHandler, type HttpDeps, metricsHandler, notFound } from "./http/routes.ts";
-import { acceptorOf, checkSchemes, diallerOf, tlsOf } from "./tls-ports.ts";
+import { acceptorOf, checkSchemes, diallerOf, resolveTlsSettings } from "./tls-ports.ts";
 import { admitCall } from "./v3/guard.ts";
 import { type ApiServices, apiServices, WAITING_METHODS } from "./v3/services.ts";
 
 /** File descriptors reserved for the member's own files and outgoing connections (etcd's number). */
-const OWN_FILES = 150;
+const RESERVED_FILES = 150;
 /** Share of the remaining descriptors for all peer ports together; client and metrics ports get the rest. */
 const PEER_SHARE = 1 / 4;
 /**
@@ -102,15 +102,17 @@ export class BoundListeners {
       });
     }
     if (config.socketReusePort && !canReusePort()) {
-      logger.warn("this version of Node cannot set SO_REUSEPORT; 22.12 and later can", { node: process.version });
+      logger.warn("this version of Node cannot set SO_REUSEPORT; it needs Node 22.12 or later", {
+        node: process.version,
+      });
     }
     logger.info("configuring peer listeners", { "listen-peer-urls": config.listenPeerUrls });
-    const peerTls = await tlsOf("peer", config.listenPeerUrls, config, this.#deps);
+    const peerTls = await resolveTlsSettings("peer", config.listenPeerUrls, config, this.#deps);
     checkSchemes("peer", config.listenPeerUrls, peerTls, config.peerTls, logger);
     this.#peerTls = peerTls;
     // Report certificates that cannot be used for dialling before anything runs.
     this.peerDialler("");
-    const descriptors = (fileDescriptors()?.limit ?? Number.POSITIVE_INFINITY) - OWN_FILES;
+    const descriptors = (fileDescriptors()?.limit ?? Number.POSITIVE_INFINITY) - RESERVED_FILES;
     const acceptPeer = peerTls && acceptorOf("peer", peerTls, config, logger, true);
     for (const url of config.listenPeerUrls) {
       try {
@@ -124,7 +126,7 @@ export class BoundListeners {
     }
     logger.info("configuring client listeners", { "listen-client-urls": config.listenClientUrls });
     const clientUrls = [...config.listenClientUrls, ...config.listenClientHttpUrls];
-    const clientTls = await tlsOf("client", clientUrls, config, this.#deps);
+    const clientTls = await resolveTlsSettings("client", clientUrls, config, this.#deps);
     checkSchemes("client", clientUrls, clientTls, config.clientTls, logger);
     const acceptClient = clientTls && acceptorOf("client", clientTls, config, logger, false);
     const isSplit = config.listenClientHttpUrls.length > 0;

@@ -26,7 +26,7 @@ export interface TlsPortsDeps {
   readonly logger: Logger;
 }
 
-function list(values: readonly string[]): string {
+function goList(values: readonly string[]): string {
   return `[${values.join(" ")}]`;
 }
 
@@ -34,7 +34,7 @@ function list(values: readonly string[]): string {
  * Returns the effective TLS settings, or undefined if this side has no certificates. Throws etcd's error text for
  * invalid settings.
  */
-export async function tlsOf(
+export async function resolveTlsSettings(
   side: "client" | "peer",
   urls: readonly string[],
   config: Config,
@@ -47,7 +47,7 @@ export async function tlsOf(
   if (tls.autoTls && !isEmpty) {
     logger.warn(`ignoring ${side} auto TLS since certs given`);
   } else if (tls.autoTls) {
-    const made = await selfSignedFiles({
+    const generated = await selfSignedFiles({
       folder: path.join(config.dataDir, "fixtures", side),
       hosts: urls.map((url) => parseEtcdUrl(url).host),
       validityYears: config.selfSignedCertValidityYears,
@@ -55,11 +55,11 @@ export async function tlsOf(
     });
     tls =
       side === "client"
-        ? { ...tls, ...made }
+        ? { ...tls, ...generated }
         : // Members with self-signed certificates cannot verify each other, so drop the client certificate settings.
           {
             ...tls,
-            ...made,
+            ...generated,
             clientCertFile: "",
             clientKeyFile: "",
             trustedCaFile: "",
@@ -79,7 +79,7 @@ export async function tlsOf(
   }
   if (tls.allowedCns.length > 0 && tls.allowedHostnames.length > 0) {
     throw new Error(
-      `AllowedCNs and AllowedHostnames are mutually exclusive (cns=${list(tls.allowedCns)}, hostnames=${list(tls.allowedHostnames)})`,
+      `AllowedCNs and AllowedHostnames are mutually exclusive (cns=${goList(tls.allowedCns)}, hostnames=${goList(tls.allowedHostnames)})`,
     );
   }
   logger.info(`starting with ${side} TLS`, {
@@ -114,13 +114,13 @@ export function acceptorOf(
     side,
     // As in etcd, whose peer ports serve only gRPC over HTTP/2.
     prefersHttp2: side === "client",
-    ...(checksAddress && !tls.skipClientSanVerification ? { refuse: refuseForeignAddress } : {}),
+    ...(checksAddress && !tls.skipClientSanVerification ? { refuse: verifyPeerAddress } : {}),
   });
 }
 
 /**
  * Returns the TLS settings for dialling other members. A member without certificates needs them too, as the URLs of the
- * others may still be `https`. `tls` is the result of {@link tlsOf} for the peer side.
+ * others may still be `https`. `tls` is the result of {@link resolveTlsSettings} for the peer side.
  */
 export function diallerOf(
   tls: TlsSettings | undefined,
@@ -129,19 +129,19 @@ export function diallerOf(
   logger: Logger,
 ): TlsDialler {
   const { peerTls } = config;
-  const isSelfMade = tls !== undefined && peerTls.autoTls && peerTls.certFile === "" && peerTls.keyFile === "";
-  const shown = tls ?? peerTls;
+  const isSelfSigned = tls !== undefined && peerTls.autoTls && peerTls.certFile === "" && peerTls.keyFile === "";
+  const settings = tls ?? peerTls;
   return createTlsDialler(
     {
-      certFile: shown.certFile,
-      keyFile: shown.keyFile,
-      clientCertFile: shown.clientCertFile,
-      clientKeyFile: shown.clientKeyFile,
-      trustedCaFile: shown.trustedCaFile,
+      certFile: settings.certFile,
+      keyFile: settings.keyFile,
+      clientCertFile: settings.clientCertFile,
+      clientKeyFile: settings.clientKeyFile,
+      trustedCaFile: settings.trustedCaFile,
       allowedCns: tls ? tls.allowedCns : [],
       allowedHostnames: tls ? tls.allowedHostnames : [],
       serverName,
-      skipsVerification: isSelfMade,
+      skipsVerification: isSelfSigned,
       cipherSuites: config.cipherSuites,
       minVersion: config.tlsMinVersion,
       maxVersion: config.tlsMaxVersion,
@@ -191,7 +191,7 @@ function matchesSuffix(pattern: string, name: string): boolean {
  * Verifies the address of a peer whose certificate contains host names or addresses: the certificate must contain the
  * remote address, or a name that belongs to it. Returns the reason for refusing the connection, if any.
  */
-async function refuseForeignAddress(certificate: PeerCertificate, socket: Socket): Promise<string | undefined> {
+async function verifyPeerAddress(certificate: PeerCertificate, socket: Socket): Promise<string | undefined> {
   const { dns, ip } = alternativeNames(certificate);
   if (dns.length === 0 && ip.length === 0) return undefined;
   const remote = (socket.remoteAddress ?? "").replace(/^::ffff:/, "");

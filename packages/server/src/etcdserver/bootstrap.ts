@@ -145,8 +145,9 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
     if (applied.index > lastIndex) {
       throw new BootstrapError(
         `the backend has applied index ${applied.index}, but the write-ahead log ends at ${lastIndex}: ` +
-          "they do not belong together, or a part of the log is missing. If other members serve, remove this one from the " +
-          "cluster and add it again with an empty data directory; if it is the last one, start it once with --force-new-cluster",
+          "they come from different data directories, or part of the log is missing. " +
+          "If other members are running, remove this member from the cluster and add it again with an empty data " +
+          "directory. If it is the last member, start it once with --force-new-cluster",
       );
     }
     // A hard state that only advances the commit index may not have been synced. Whatever the backend has applied was
@@ -243,7 +244,7 @@ async function writeFirstEntries(
   const { cluster, localId: expectedId } = initialCluster(deps.config, clusterOptions);
   if (localId !== expectedId) {
     throw new BootstrapError(
-      `the write-ahead log belongs to member ${hexId(localId)}, the configuration names ${hexId(expectedId)}`,
+      `the write-ahead log belongs to member ${hexId(localId)}, but the configuration is for member ${hexId(expectedId)}`,
     );
   }
   const entries = cluster.members().map((member, i) => {

@@ -54,7 +54,7 @@ export type InitialCheckDeps = Pick<
   "clock" | "logger" | "memberId" | "requestTimeoutMs" | "hashKv" | "members" | "peerHashKv"
 >;
 
-interface Answer {
+interface PeerResult {
   readonly id: bigint;
   readonly urls: readonly string[];
   readonly found: PeerHash | undefined;
@@ -73,7 +73,7 @@ export async function checkInitially(deps: InitialCheckDeps): Promise<void> {
     throw new Error(`${hexId(memberId)} failed to fetch hash (${(error as Error).message})`, { cause: error });
   }
   let mismatches = 0;
-  for (const { id, urls, found, error } of await askPeers(deps, own.revision)) {
+  for (const { id, urls, found, error } of await requestHashes(deps, own.revision)) {
     const fields = {
       ...local,
       "local-member-revision": own.revision,
@@ -113,11 +113,11 @@ export class CorruptionChecker {
   async checkHistory(signal: AbortSignal): Promise<void> {
     const { logger } = this.#deps;
     const before = await this.#deps.hashKv(0, signal);
-    const answers = await askPeers(this.#deps, before.revision, signal);
+    const answers = await requestHashes(this.#deps, before.revision, signal);
     await this.#deps.linearizableRead(signal);
     const after = await this.#deps.hashKv(0, signal);
     let isCorrupt = false;
-    const contradiction = (line: string, fields: Readonly<Record<string, unknown>>) => {
+    const reportMismatch = (line: string, fields: Readonly<Record<string, unknown>>) => {
       logger.warn(line, fields);
       isCorrupt = true;
     };
@@ -126,7 +126,7 @@ export class CorruptionChecker {
       after.compactRevision === before.compactRevision &&
       after.hash !== before.hash
     ) {
-      contradiction("found hash mismatch", {
+      reportMismatch("found hash mismatch", {
         "revision-1": before.revision,
         "compact-revision-1": before.compactRevision,
         "hash-1": before.hash,
@@ -142,21 +142,21 @@ export class CorruptionChecker {
       const peer = { "follower-peer-id": hexId(id) };
       // Everything the peer had when it was asked was committed, so after the read the leader has it too.
       if (found.currentRevision > after.revision) {
-        contradiction("revision from follower must be less than or equal to leader's", {
+        reportMismatch("revision from follower must be less than or equal to leader's", {
           "leader-revision": after.revision,
           "follower-revision": found.currentRevision,
           ...peer,
         });
       }
       if (found.compactRevision > after.compactRevision) {
-        contradiction("compact revision from follower must be less than or equal to leader's", {
+        reportMismatch("compact revision from follower must be less than or equal to leader's", {
           "leader-compact-revision": after.compactRevision,
           "follower-compact-revision": found.compactRevision,
           ...peer,
         });
       }
       if (found.compactRevision === before.compactRevision && found.hash !== before.hash) {
-        contradiction("same compact revision then hashes must match", {
+        reportMismatch("same compact revision then hashes must match", {
           "leader-compact-revision": after.compactRevision,
           "leader-hash": before.hash,
           "follower-compact-revision": found.compactRevision,
@@ -182,7 +182,7 @@ export class CorruptionChecker {
       .sort((a, b) => b.revision - a.revision);
     // Start with the newest: if it is equal on all members, so are the older ones.
     for (const [i, own] of unchecked.entries()) {
-      const answers = await askPeers(this.#deps, own.revision, signal);
+      const answers = await requestHashes(this.#deps, own.revision, signal);
       if (answers.length === 0) continue;
       let checked = 0;
       for (const { id, found } of answers) {
@@ -219,17 +219,17 @@ export class CorruptionChecker {
 }
 
 /** Asks all other members in parallel, each at its URLs in turn. */
-function askPeers(deps: InitialCheckDeps, revision: number, signal?: AbortSignal): Promise<Answer[]> {
+function requestHashes(deps: InitialCheckDeps, revision: number, signal?: AbortSignal): Promise<PeerResult[]> {
   const { logger, memberId } = deps;
   const others = deps.members().filter(({ id, peerUrls }) => id !== memberId && peerUrls.length > 0);
   return Promise.all(
-    others.map(async ({ id, peerUrls: urls }): Promise<Answer> => {
-      let refusal: unknown;
+    others.map(async ({ id, peerUrls: urls }): Promise<PeerResult> => {
+      let lastError: unknown;
       for (const url of urls) {
         try {
-          return { id, urls, found: await ask(deps, url, revision, signal), error: undefined };
+          return { id, urls, found: await requestHash(deps, url, revision, signal), error: undefined };
         } catch (error) {
-          refusal = error;
+          lastError = error;
           logger.warn("failed hash kv request", {
             "local-member-id": hexId(memberId),
             "requested-revision": revision,
@@ -238,23 +238,23 @@ function askPeers(deps: InitialCheckDeps, revision: number, signal?: AbortSignal
           });
         }
       }
-      return { id, urls, found: undefined, error: refusal };
+      return { id, urls, found: undefined, error: lastError };
     }),
   );
 }
 
-async function ask(
+async function requestHash(
   deps: InitialCheckDeps,
   url: string,
   revision: number,
   signal: AbortSignal | undefined,
 ): Promise<PeerHash> {
-  const overdue = new AbortController();
-  const timer = deps.clock.after(deps.requestTimeoutMs, () => overdue.abort(new Error("context deadline exceeded")), {
+  const deadline = new AbortController();
+  const timer = deps.clock.after(deps.requestTimeoutMs, () => deadline.abort(new Error("context deadline exceeded")), {
     unref: true,
   });
   try {
-    return await withEitherSignal(signal, overdue.signal, (end) => deps.peerHashKv(url, revision, end));
+    return await withEitherSignal(signal, deadline.signal, (end) => deps.peerHashKv(url, revision, end));
   } finally {
     timer.cancel();
   }

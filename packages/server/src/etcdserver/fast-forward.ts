@@ -9,8 +9,8 @@ import { goDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 
 /** Time to wait for connections; without them, an election cannot succeed. Same value as in etcd. */
-const CONNECTING_MS = 5000;
-const LOOK_INTERVAL_MS = 50;
+const CONNECT_TIMEOUT_MS = 5000;
+const POLL_INTERVAL_MS = 50;
 
 export interface FastForwardDeps {
   readonly clock: Clock;
@@ -52,8 +52,8 @@ export async function fastForwardElection(deps: FastForwardDeps, signal: AbortSi
       return;
     }
     logger.info("starting initial election tick advance", { "election-ticks": electionTicks });
-    for (let waitedMs = 0; waitedMs < CONNECTING_MS; waitedMs += LOOK_INTERVAL_MS) {
-      await clock.sleep(LOOK_INTERVAL_MS, signal);
+    for (let waitedMs = 0; waitedMs < CONNECT_TIMEOUT_MS; waitedMs += POLL_INTERVAL_MS) {
+      await clock.sleep(POLL_INTERVAL_MS, signal);
       const active = deps.activePeers();
       // One connection is not enough: a cluster of two needs both members anyway, and in a larger one more will follow.
       if (active <= 1) continue;

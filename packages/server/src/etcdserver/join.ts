@@ -13,7 +13,7 @@ import {
   type Version,
 } from "../membership/index.ts";
 import { BootstrapError } from "./bootstrap-error.ts";
-import { type PeerUrlDeps, whyDifferent } from "./peer-urls.ts";
+import { type PeerUrlDeps, describeDifference } from "./peer-urls.ts";
 import type { Config } from "../config/index.ts";
 
 /** Requests to running members, sent before this one belongs to the cluster. Undefined if none answers. */
@@ -58,7 +58,7 @@ async function verifyAdvertised(
   listed: readonly string[],
   deps: PeerUrlDeps,
 ): Promise<void> {
-  const reason = await whyDifferent(advertised, listed, deps);
+  const reason = await describeDifference(advertised, listed, deps);
   if (reason === undefined) return;
   const sorted = advertised.toSorted().join(",");
   const missing = listed.filter((url) => !advertised.includes(url)).sort();
@@ -116,7 +116,7 @@ export async function joinRunningCluster(
     let reason: string | undefined;
     let found: (typeof expected)[number] | undefined;
     for (const candidate of expected) {
-      reason = await whyDifferent(member.peerUrls, candidate.urls, deps);
+      reason = await describeDifference(member.peerUrls, candidate.urls, deps);
       if (reason !== undefined) continue;
       found = candidate;
       break;
@@ -130,7 +130,7 @@ export async function joinRunningCluster(
     if (found.name === config.name) localId = member.id;
     else others.push(member);
   }
-  if (localId === undefined) throw refuse("the local member is not among them");
+  if (localId === undefined) throw refuse("no existing member has the peer URLs of the local member");
   if (!(await isCompatible(highestClusterVersion(config.emulatedVersion), others, remote, deps.logger))) {
     throw new BootstrapError("incompatible with current running cluster");
   }
@@ -175,7 +175,7 @@ async function isCompatible(
   }
   const highest = isDowngrading ? { ...own, minor: own.minor + 1 } : own;
   const lowest = parseVersion(MIN_CLUSTER_VERSION);
-  let isAnyFine = false;
+  let hasCompatibleMember = false;
   for (const { id, cluster } of versions) {
     if (cluster === undefined) continue;
     const fields = { "remote-member-id": hexId(id), "remote-member-cluster-version": cluster };
@@ -192,7 +192,7 @@ async function isCompatible(
       });
       return false;
     }
-    isAnyFine = true;
+    hasCompatibleMember = true;
   }
-  return isAnyFine;
+  return hasCompatibleMember;
 }

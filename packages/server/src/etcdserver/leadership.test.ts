@@ -4,7 +4,7 @@ import { silentLogger } from "../lib/log.ts";
 import { type LeaderRequest, Leadership } from "./leadership.ts";
 import type { RaftLoop } from "./raft-loop.ts";
 import { configFromArguments } from "../config/index.ts";
-import { APPLIED_INDEX_WAIT_MS, FORWARD_AGAIN_MS, FORWARDED_REQUESTS_MAX } from "./limits.ts";
+import { APPLIED_INDEX_WAIT_MS, FORWARD_RETRY_MS, FORWARDED_REQUESTS_MAX } from "./limits.ts";
 import { IndexWaiters } from "./waiters.ts";
 
 /** Creates member 1 of three; `active` says since when it has been connected to the others. */
@@ -103,7 +103,7 @@ it("asks a dead leader at a bounded rate, however many requests wait", async () 
   let attempts = 0;
   const request = renewal(async () => void attempts++);
   const answers = Array.from({ length: 2000 }, () => leadership.ask(request, {}));
-  await run(2 * FORWARD_AGAIN_MS);
+  await run(2 * FORWARD_RETRY_MS);
   expect(attempts).toBeLessThanOrEqual(3 * FORWARDED_REQUESTS_MAX);
   lead(1n);
   expect(new Set(await Promise.all(answers))).toEqual(new Set(["here"]));

@@ -10,7 +10,7 @@ import { quorumOf } from "../lib/quorum.ts";
 import { Slots, withEitherSignal } from "../lib/wait.ts";
 import type { Cluster } from "../membership/index.ts";
 import type { RequestContext } from "./api-types.ts";
-import { APPLIED_INDEX_WAIT_MS, ASK_AGAIN_MS, FORWARD_AGAIN_MS, FORWARDED_REQUESTS_MAX } from "./limits.ts";
+import { APPLIED_INDEX_WAIT_MS, LEADER_RETRY_MS, FORWARD_RETRY_MS, FORWARDED_REQUESTS_MAX } from "./limits.ts";
 import type { RaftLoop } from "./raft-loop.ts";
 import type { ReadIndex } from "./read-index.ts";
 import { electionTimeoutMs, requestTimeoutMs, type Config } from "../config/index.ts";
@@ -165,7 +165,7 @@ export class Leadership {
       const answer = await (isLocal ? request.serve() : this.#forward(request, deadlineMs, ctx));
       if (answer !== undefined) return answer;
       if (clock.monotonicMs() >= deadlineMs) throw new EtcdError("Timeout");
-      if (isLocal) await clock.sleep(ASK_AGAIN_MS, ctx.signal);
+      if (isLocal) await clock.sleep(LEADER_RETRY_MS, ctx.signal);
       else ctx.signal?.throwIfAborted();
     }
   }
@@ -178,7 +178,7 @@ export class Leadership {
     const attempt = async (signal: AbortSignal): Promise<T | undefined> => {
       if (this.leaderId === 0n || this.isLocal || clock.monotonicMs() >= deadlineMs) return undefined;
       const answer = await request.forward(this.leaderId, signal);
-      if (answer === undefined) await clock.sleep(FORWARD_AGAIN_MS, signal).catch(() => {});
+      if (answer === undefined) await clock.sleep(FORWARD_RETRY_MS, signal).catch(() => {});
       return answer;
     };
     return slots.run(ctx.signal, () => withEitherSignal(ctx.signal, this.#leaderChange.signal, attempt));

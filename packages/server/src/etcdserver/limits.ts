@@ -1,29 +1,30 @@
-/** Limits and intervals of etcdserver. Source: etcd 3.5 `server/etcdserver`, unless marked as our own. */
+/** Limits and intervals of etcdserver. Source: etcd 3.5 `server/etcdserver`, unless noted otherwise. */
 
 /** Committed but unapplied entries above which new proposals are refused. */
 export const APPLY_LAG_MAX = 5000;
 
-/** Time that the renewal of a known lease waits for earlier entries to be applied. Our own. */
+/** Time that the renewal of a known lease waits for earlier entries to be applied. Not from etcd. */
 export const RENEWAL_WAIT_MS = 200;
 
-/** Entries applied before other work gets a turn: about 5 ms at 10 µs per entry. Our own. */
+/** Entries applied before other work gets a turn: about 5 ms at 10 µs per entry. Not from etcd. */
 export const APPLY_CHUNK_ENTRIES = 512;
 
-/** Time after which other work gets a turn even if fewer entries were applied. Our own. */
+/** Time after which other work gets a turn even if fewer entries were applied. Not from etcd. */
 export const APPLY_CHUNK_MS = 10;
 
-/** Entries that share one backend write, and thus one consistent index. Our own. */
+/** Entries that share one backend write, and thus one consistent index. Not from etcd. */
 export const APPLY_GROUP_ENTRIES = 64;
 
-/** Proposals that may wait for a leader; further ones are refused with "too many requests". Our own. */
+/** Proposals that may wait for a leader; further ones are refused with "too many requests". Not from etcd. */
 export const WAITING_PROPOSALS_MAX = 20_000;
 
-/** Total size of these proposals: at up to 1.5 MB each, they must not fill the heap without a leader. Our own. */
+/** Total size of these proposals: at up to 1.5 MB each, they must not fill the heap without a leader. Not from etcd. */
 export const WAITING_PROPOSAL_BYTES_MAX = 256 * 1024 * 1024;
 
 /**
  * In a single-member cluster, the main thread syncs a small save itself, instead of using another thread, if no more
- * callers than this are waiting and there was no recent read, because a read would be blocked by the sync. Our own.
+ * callers than this are waiting and there was no recent read, because a read would be blocked by the sync. Not from
+ * etcd.
  */
 export const BLOCKING_SAVE_CALLERS_MAX = 16;
 export const BLOCKING_SAVE_QUIET_MS = 100;
@@ -32,25 +33,28 @@ export const BLOCKING_SAVE_BYTES_MAX = 32 * 1024;
 /** Peer messages queued for the raft loop; further ones are dropped, which raft tolerates. */
 export const WAITING_MESSAGES_MAX = 4096;
 
-/** Size of a peer message's context. etcd sends at most 16 bytes. Our own. */
+/** Size of a peer message's context. etcd sends at most 16 bytes. Not from etcd. */
 export const MESSAGE_CONTEXT_BYTES_MAX = 64;
 
 /**
  * Maximum difference between the term of a peer message and ours: 20 elections per second for six years. A single
- * forged message must not exhaust the range of safe integers. Our own.
+ * forged message must not exhaust the range of safe integers. Not from etcd.
  */
 export const TERMS_AHEAD_MAX = 2 ** 32;
 
-/** Highest index of a received snapshot, so that later indexes stay below 2^53. Our own. */
+/** Highest index of a received snapshot, so that later indexes stay below 2^53. Not from etcd. */
 export const LOG_INDEX_MAX = 2 ** 52;
 
 /**
  * Operations in a forwarded transaction. Its sender may have a higher `--max-txn-ops` than this member, but validation
- * takes quadratic time, so there must be a bound. Our own.
+ * takes quadratic time, so there must be a bound. Not from etcd.
  */
 export const FORWARDED_OPERATIONS_MAX = 10_000;
 
-/** Minimum interval of log lines about refused messages, because a leader repeats them with each heartbeat. Our own. */
+/**
+ * Minimum interval of log lines about refused messages, because a leader repeats them with each heartbeat. Not from
+ * etcd.
+ */
 export const REFUSED_MESSAGE_LOG_MS = 10_000;
 
 export const READ_INDEX_RETRY_MS = 500;
@@ -89,27 +93,30 @@ export const SNAPSHOT_WARNING_MS = 30_000;
 /** Total length of the peer URLs in a request, which are parsed before the caller is checked. Not from etcd. */
 export const PEER_URLS_CHARS_MAX = 4096;
 
-/** Bytes of memory per lease in a listing. Ours. */
+/** Bytes of memory per lease in a listing. Not from etcd. */
 export const LISTED_LEASE_BYTES = 48;
 
-/** Leases whose permissions a listing checks per slice. Ours. */
+/** Leases whose permissions a listing checks per slice. Not from etcd. */
 export const LISTED_LEASES_PER_SLICE = 500;
 
-/** Linearizable reads released at once after their ReadIndex round; they run in about 2 ms. Ours. */
+/** Linearizable reads released at once after their ReadIndex round; they run in about 2 ms. Not from etcd. */
 export const READS_RELEASED_AT_ONCE = 128;
 
-/** Keys of a lease whose permission is checked in one slice. Ours. */
+/** Keys of a lease whose permission is checked in one slice. Not from etcd. */
 export const CHECKED_KEYS_PER_SLICE = 2000;
 
-/** Trace lines per second. Each takes 0.1 ms, so without a limit they would make an overloaded member slower. Ours. */
+/**
+ * Trace lines per second. Each takes 0.1 ms, so without a limit they would make an overloaded member slower. Not from
+ * etcd.
+ */
 export const TRACES_PER_SECOND_MAX = 100;
 
-/** Linearizable reads that wait for the next round, including those whose callers have gone. Ours. */
+/** Linearizable reads that wait for the next round, including those whose callers have gone. Not from etcd. */
 export const READS_PER_ROUND_MAX = 50_000;
 
-/** Requests of one kind that a follower forwards to the leader at a time, each on its own connection. Ours. */
+/** Requests of one kind that a follower forwards to the leader at a time, each on its own connection. Not from etcd. */
 export const FORWARDED_REQUESTS_MAX = 128;
 
 /** Pause before the leader is asked again. A forwarded request continues earlier if the leader changes. */
-export const ASK_AGAIN_MS = 50;
-export const FORWARD_AGAIN_MS = 250;
+export const LEADER_RETRY_MS = 50;
+export const FORWARD_RETRY_MS = 250;

@@ -128,24 +128,24 @@ export class Maintenance {
     const image = await exportImage(options);
     const { applied, sizeBytes } = image;
     const startMs = clock.monotonicMs();
-    const patienceMs = Math.max(SNAPSHOT_WARNING_MS, (sizeBytes / SNAPSHOT_BYTES_PER_SECOND) * 1000);
+    const warningIntervalMs = Math.max(SNAPSHOT_WARNING_MS, (sizeBytes / SNAPSHOT_BYTES_PER_SECOND) * 1000);
     let timer: Timer;
     // A slow reader prevents pages of the backend from being reused.
-    const watch = () => {
+    const scheduleWarning = () => {
       timer = clock.after(
-        patienceMs,
+        warningIntervalMs,
         () => {
           logger.warn("snapshotting taking too long to transfer", {
             taking: goDuration(clock.monotonicMs() - startMs),
             bytes: sizeBytes,
             size: humanBytes(sizeBytes),
           });
-          watch();
+          scheduleWarning();
         },
         { unref: true },
       );
     };
-    watch();
+    scheduleWarning();
     return {
       applied,
       totalBytes: sizeBytes,

@@ -9,12 +9,12 @@ import type { SnapshotDisk } from "./snapshotter.ts";
 export class MemberDisk implements RaftDisk, SnapshotDisk {
   readonly #wal: Wal;
   readonly #snaps: SnapStore;
-  readonly #keep: { readonly maxSnapshotFiles: number; readonly maxWalFiles: number };
+  readonly #retention: { readonly maxSnapshotFiles: number; readonly maxWalFiles: number };
 
   constructor(wal: Wal, snaps: SnapStore, config: Pick<Config, "maxSnapshotFiles" | "maxWalFiles">) {
     this.#wal = wal;
     this.#snaps = snaps;
-    this.#keep = config;
+    this.#retention = config;
   }
 
   save(hardState: HardState | undefined, entries: readonly Entry[], mayBlock: boolean): Promise<void> {
@@ -50,8 +50,8 @@ export class MemberDisk implements RaftDisk, SnapshotDisk {
     return this.#snaps.releaseDatabases(index, { isOrphaned: true });
   }
 
-  purged() {
-    const { maxSnapshotFiles, maxWalFiles } = this.#keep;
+  purgeTargets() {
+    const { maxSnapshotFiles, maxWalFiles } = this.#retention;
     const snaps = maxSnapshotFiles > 0 ? ["snap.db", "snap"] : [];
     return [
       ...snaps.map((suffix) => ({ dir: this.#snaps.dir, suffix, max: maxSnapshotFiles })),
@@ -60,7 +60,7 @@ export class MemberDisk implements RaftDisk, SnapshotDisk {
   }
 
   async purge(): Promise<void> {
-    await this.#snaps.purge(this.#keep.maxSnapshotFiles);
-    if (this.#keep.maxWalFiles > 0) await this.#wal.purge(this.#keep.maxWalFiles);
+    await this.#snaps.purge(this.#retention.maxSnapshotFiles);
+    if (this.#retention.maxWalFiles > 0) await this.#wal.purge(this.#retention.maxWalFiles);
   }
 }

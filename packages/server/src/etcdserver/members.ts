@@ -143,7 +143,7 @@ export class Members {
     const { access, leadership, transport } = this.#deps;
     await access.requireAdmin(ctx);
     if (leadership.isLocal) return this.#response(await this.#promoteAsLeader(id, ctx));
-    const askAgain = (error: unknown): undefined => {
+    const retryUnlessFinal = (error: unknown): undefined => {
       if (ctx.signal?.aborted || (error instanceof EtcdError && finalRefusals.has(error.kind))) throw error;
       // The member may no longer be the leader.
       return undefined;
@@ -151,9 +151,9 @@ export class Members {
     const members = await leadership.ask(
       {
         kind: "promotion",
-        serve: () => this.#promoteAsLeader(id, ctx).catch(askAgain),
+        serve: () => this.#promoteAsLeader(id, ctx).catch(retryUnlessFinal),
         forward: (leaderId, signal) =>
-          transport.promoteMember(leaderId, id, { signal, token: ctx.token }).catch(askAgain),
+          transport.promoteMember(leaderId, id, { signal, token: ctx.token }).catch(retryUnlessFinal),
       },
       ctx,
     );

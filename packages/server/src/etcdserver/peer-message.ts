@@ -62,12 +62,12 @@ export function checkPeerMessage(message: Message, memberId: NodeId, channel: Pe
   const name = messageTypeName(type);
   if (!isSentByMembers(type)) throw new PeerMessageError(`members do not send ${name}`);
   if ((type === MessageType.MsgSnap) !== (channel === "snapshot")) {
-    throw new PeerMessageError(`${name} over the wrong channel`);
+    throw new PeerMessageError(`${name} arrived on the wrong channel`);
   }
   if (!isMemberId(from) || (from === memberId && !FORWARDED.has(type))) {
-    throw new PeerMessageError(`${name} from ${hexId(from)}`);
+    throw new PeerMessageError(`${name} has the invalid sender ${hexId(from)}`);
   }
-  if ((term === 0) !== WITHOUT_TERM.has(type)) throw new PeerMessageError(`${name} of term ${term}`);
+  if ((term === 0) !== WITHOUT_TERM.has(type)) throw new PeerMessageError(`${name} has the invalid term ${term}`);
   checkContext(name, message.context);
   switch (type) {
     case MessageType.MsgApp:
@@ -76,12 +76,12 @@ export function checkPeerMessage(message: Message, memberId: NodeId, channel: Pe
         for (const { type: kind, data } of entries) if (kind === EntryType.EntryNormal && data) checkDecodes(data);
       break;
     case MessageType.MsgProp:
-      if (entries.length === 0) throw new PeerMessageError("MsgProp without entries");
+      if (entries.length === 0) throw new PeerMessageError("MsgProp has no entries");
       for (const entry of entries) checkProposal(entry);
       break;
     case MessageType.MsgReadIndex:
     case MessageType.MsgReadIndexResp:
-      if (entries.length !== 1 || !entries[0]?.data?.length) throw new PeerMessageError(`${name} without its id`);
+      if (entries.length !== 1 || !entries[0]?.data?.length) throw new PeerMessageError(`${name} has no request ID`);
       checkContext(name, entries[0].data);
       break;
     case MessageType.MsgSnap:
@@ -92,7 +92,7 @@ export function checkPeerMessage(message: Message, memberId: NodeId, channel: Pe
 
 function checkContext(name: string, context: Uint8Array | undefined): void {
   if (context && context.length > MESSAGE_CONTEXT_BYTES_MAX) {
-    throw new PeerMessageError(`${name} with a context of ${context.length} bytes`);
+    throw new PeerMessageError(`${name} has an oversized context of ${context.length} bytes`);
   }
 }
 
@@ -102,7 +102,8 @@ function checkContext(name: string, context: Uint8Array | undefined): void {
  */
 export function checkAgainstLog(message: Message, node: Pick<RawNode, "term" | "lastIndex">): void {
   const { type, term, commit, index } = message;
-  if (term > node.term + TERMS_AHEAD_MAX) throw new PeerMessageError(`term ${term} is far beyond ${node.term}`);
+  if (term > node.term + TERMS_AHEAD_MAX)
+    throw new PeerMessageError(`term ${term} is far beyond the local term ${node.term}`);
   if (type === MessageType.MsgHeartbeat && commit > node.lastIndex) {
     throw new PeerMessageError(
       `tocommit(${commit}) is out of range [lastIndex(${node.lastIndex})]. Was the raft log corrupted, truncated, or lost?`,
@@ -119,9 +120,9 @@ function checkAppend({ term, logTerm, index: previous, entries }: Message): void
   let termMin = Math.max(1, logTerm);
   for (const entry of entries) {
     index++;
-    if (entry.index !== index) throw new PeerMessageError(`MsgApp with entry ${entry.index} in the place of ${index}`);
+    if (entry.index !== index) throw new PeerMessageError(`MsgApp has entry ${entry.index}, expected ${index}`);
     if (entry.term < termMin || entry.term > term) {
-      throw new PeerMessageError(`MsgApp of term ${term} with an entry of term ${entry.term} behind ${termMin}`);
+      throw new PeerMessageError(`MsgApp has an entry of term ${entry.term}, expected ${termMin} to ${term}`);
     }
     termMin = entry.term;
     if (entry.type !== EntryType.EntryNormal) checkConfChange(entry);
@@ -129,35 +130,36 @@ function checkAppend({ term, logTerm, index: previous, entries }: Message): void
 }
 
 function checkSnapshot({ term: leaderTerm, snapshot }: Message): void {
-  if (!snapshot) throw new PeerMessageError("MsgSnap without a snapshot");
+  if (!snapshot) throw new PeerMessageError("MsgSnap has no snapshot");
   const { data, metadata } = snapshot;
   const { index, term, confState } = metadata;
   if (index === 0 || index > LOG_INDEX_MAX || term === 0 || term > leaderTerm) {
-    throw new PeerMessageError(`snapshot at index ${index} of term ${term}`);
+    throw new PeerMessageError(`snapshot has an invalid index (${index}) or term (${term})`);
   }
   const { voters, learners, votersOutgoing, learnersNext, autoLeave } = confState;
   const ids = [...voters, ...learners];
   // etcd never creates joint configurations.
   const isJoint = votersOutgoing.length > 0 || learnersNext.length > 0 || autoLeave;
   if (isJoint || voters.length === 0 || new Set(ids).size < ids.length || !ids.every(isMemberId)) {
-    throw new PeerMessageError("snapshot with an impossible configuration");
+    throw new PeerMessageError("snapshot has an invalid configuration");
   }
-  const version = data && decoded("snapshot", () => decodeV2Store(data)).version;
+  const version = data && decodeOrRefuse("snapshot", () => decodeV2Store(data)).version;
   if (version !== undefined) checkVersionText(version);
 }
 
 function checkConfChange(entry: Entry): void {
   // etcd never proposes ConfChangeV2.
-  if (entry.type !== EntryType.EntryConfChange) throw new PeerMessageError(`entry of type ${entry.type}`);
-  const { type, nodeId, context } = decoded("conf change", () => ConfChange.decode(entry.data ?? EMPTY_BYTES));
-  if (!(type in ConfChangeTypeInfo.nameOf)) throw new PeerMessageError(`conf change of type ${type}`);
+  if (entry.type !== EntryType.EntryConfChange) throw new PeerMessageError(`unsupported entry type ${entry.type}`);
+  const { type, nodeId, context } = decodeOrRefuse("conf change", () => ConfChange.decode(entry.data ?? EMPTY_BYTES));
+  if (!(type in ConfChangeTypeInfo.nameOf)) throw new PeerMessageError(`unknown conf change type ${type}`);
   // Clients can name any ID in a removal or an update; apply refuses those that are not members.
   if (type === ConfChangeType.ConfChangeRemoveNode) return;
   if (type !== ConfChangeType.ConfChangeUpdateNode && !isMemberId(nodeId)) {
-    throw new PeerMessageError(`conf change of type ${type} for ${hexId(nodeId)}`);
+    throw new PeerMessageError(`conf change of type ${type} has the invalid member ID ${hexId(nodeId)}`);
   }
-  const { member } = decoded("conf change", () => decodeConfChangeContext(context ?? EMPTY_BYTES));
-  if (member.id !== nodeId) throw new PeerMessageError(`conf change for ${hexId(nodeId)} names ${hexId(member.id)}`);
+  const { member } = decodeOrRefuse("conf change", () => decodeConfChangeContext(context ?? EMPTY_BYTES));
+  if (member.id !== nodeId)
+    throw new PeerMessageError(`conf change for ${hexId(nodeId)} contains member ${hexId(member.id)}`);
 }
 
 /**
@@ -171,16 +173,16 @@ function checkProposal(entry: Entry): void {
   }
   const { data } = entry;
   if (!data?.length) throw new PeerMessageError("empty proposal");
-  decoded("proposal", () => {
-    const bare = asV2Request(data);
-    if (bare) checkV2Request(bare);
+  decodeOrRefuse("proposal", () => {
+    const v2 = asV2Request(data);
+    if (v2) checkV2Request(v2);
     else checkRequest(InternalRaftRequest.decode(data));
   });
 }
 
 /** Checks an entry from a leader. It may come from an old release with fewer checks, so refuses only the impossible. */
 function checkDecodes(data: Uint8Array): void {
-  if (data.length > 0) decoded("entry", () => asV2Request(data) ?? InternalRaftRequest.decode(data));
+  if (data.length > 0) decodeOrRefuse("entry", () => asV2Request(data) ?? InternalRaftRequest.decode(data));
 }
 
 function checkV2Request(request: Request): void {
@@ -197,7 +199,7 @@ function checkRequest(request: InternalRaftRequest): void {
   if (txn) checkTxnRequest(txn, FORWARDED_OPERATIONS_MAX);
   if (clusterVersionSet) checkClusterVersion(clusterVersionSet.ver);
   if (downgradeInfoSet?.enabled) checkVersionText(downgradeInfoSet.ver);
-  if (requestKind(request) === "unknown" && !request.authStatus) throw new PeerMessageError("no known operation");
+  if (requestKind(request) === "unknown" && !request.authStatus) throw new PeerMessageError("unknown operation");
 }
 
 function checkVersionText(text: string): Version {
@@ -212,12 +214,12 @@ function checkVersionText(text: string): Version {
  */
 function checkClusterVersion(text: string): void {
   if (compareVersions(checkVersionText(text), toClusterVersion(checkVersionText(ETCD_VERSION))) > 0) {
-    throw new PeerMessageError(`cluster version ${text} is above that of this member`);
+    throw new PeerMessageError(`cluster version ${text} is higher than this member supports`);
   }
 }
 
 /** Converts any exception of a decoder to a refusal. */
-function decoded<T>(what: string, decode: () => T): T {
+function decodeOrRefuse<T>(what: string, decode: () => T): T {
   try {
     return decode();
   } catch (error) {

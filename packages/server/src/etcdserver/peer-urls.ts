@@ -33,7 +33,7 @@ function goList(urls: readonly string[]): string {
 }
 
 /** Returns undefined if the lists are equivalent; otherwise the difference, in etcd's format. */
-export async function whyDifferent(
+export async function describeDifference(
   a: readonly string[],
   b: readonly string[],
   deps: PeerUrlDeps,
@@ -64,9 +64,9 @@ async function resolveUrl(url: string, deadlineMs: number, deps: PeerUrlDeps): P
   for (;;) {
     try {
       const address = await deps.resolveHost(parts.host);
-      const place = `${address.includes(":") ? `[${address}]` : address}:${parts.port}`;
-      deps.logger.info("resolved URL Host", { url, host, "resolved-addr": place });
-      return `${scheme}://${place}`;
+      const hostPort = `${address.includes(":") ? `[${address}]` : address}:${parts.port}`;
+      deps.logger.info("resolved URL Host", { url, host, "resolved-addr": hostPort });
+      return `${scheme}://${hostPort}`;
     } catch (error) {
       const fields = { url, host, "retry-interval": "1s", error: dialErrorText(error) };
       if (deps.clock.monotonicMs() + RETRY_INTERVAL_MS > deadlineMs) {

@@ -132,7 +132,7 @@ export class RaftLoop {
   #isPumping = false;
   #state: "new" | "running" | "ended" = "new";
   /** Saves after a received snapshot wait for its file; undefined if none is being saved. */
-  #behindSnapshot: Promise<void> | undefined;
+  #snapshotSave: Promise<void> | undefined;
   /**
    * Saves whose responses have not been sent, oldest first. A save may finish before an older one (one that only
    * advances the commit index needs no sync), but its responses acknowledge all earlier entries, so they are sent in
@@ -343,7 +343,7 @@ export class RaftLoop {
       checkAgainstLog(message, this.#node);
     } catch (error) {
       if (!(error instanceof PeerMessageError)) throw error;
-      this.#refused(message, error);
+      this.#logRefusal(message, error);
       return;
     }
     if (proposesChange(message)) this.#holdChange(() => this.#node.step(message));
@@ -366,7 +366,7 @@ export class RaftLoop {
     propose();
   }
 
-  #refused(message: Message, error: PeerMessageError): void {
+  #logRefusal(message: Message, error: PeerMessageError): void {
     const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs < this.#refusalLoggedAtMs + REFUSED_MESSAGE_LOG_MS) return;
     this.#refusalLoggedAtMs = nowMs;
@@ -384,7 +384,7 @@ export class RaftLoop {
       if (batch.length === 0) return;
       const taken = batch;
       batch = [];
-      this.#dropIf(this.#node.proposeBatch(taken.map((proposal) => proposal.data)), taken);
+      this.#rejectIfDropped(this.#node.proposeBatch(taken.map((proposal) => proposal.data)), taken);
     };
     for (const proposal of proposals) {
       if (!this.#deps.proposals.handOver(proposal.requestNumber)) continue;
@@ -392,13 +392,13 @@ export class RaftLoop {
         batch.push(proposal);
       } else {
         flush();
-        this.#holdChange(() => this.#dropIf(this.#node.proposeConfChange(proposal.change), [proposal]));
+        this.#holdChange(() => this.#rejectIfDropped(this.#node.proposeConfChange(proposal.change), [proposal]));
       }
     }
     flush();
   }
 
-  #dropIf(error: RaftError | undefined, proposals: readonly { readonly requestNumber: number }[]): void {
+  #rejectIfDropped(error: RaftError | undefined, proposals: readonly { readonly requestNumber: number }[]): void {
     if (!error) return;
     for (const { requestNumber } of proposals) this.#deps.proposals.reject(requestNumber, error);
   }
@@ -431,11 +431,11 @@ export class RaftLoop {
     const { hardState, entries } = ready;
     const snapshot = ready.snapshot && ready.snapshot.metadata.index > 0 ? ready.snapshot : undefined;
     let saving: Promise<void>;
-    if (snapshot || this.#behindSnapshot) {
-      saving = (this.#behindSnapshot ?? Promise.resolve()).then(() =>
+    if (snapshot || this.#snapshotSave) {
+      saving = (this.#snapshotSave ?? Promise.resolve()).then(() =>
         snapshot ? disk.saveSnapshot(snapshot, hardState, entries) : disk.save(hardState, entries, false),
       );
-      this.#behindSnapshot = saving;
+      this.#snapshotSave = saving;
     } else {
       saving = disk.save(hardState, entries, isSmall(entries) && this.#deps.isIdle());
     }
@@ -444,7 +444,7 @@ export class RaftLoop {
       this.#saved?.resolve();
       this.#finish(error);
     };
-    if (entries.length === 0 && message.responses.length === 0 && !this.#behindSnapshot) {
+    if (entries.length === 0 && message.responses.length === 0 && !this.#snapshotSave) {
       // Only the commit index: there are no responses to send.
       saving.catch(failed);
       return;
@@ -452,7 +452,7 @@ export class RaftLoop {
     const append: Append = { entries, snapshot, responses: message.responses, isSaved: false };
     this.#appends.push(append);
     saving.then(() => {
-      if (this.#behindSnapshot === saving) this.#behindSnapshot = undefined;
+      if (this.#snapshotSave === saving) this.#snapshotSave = undefined;
       append.isSaved = true;
       this.#finishAppends();
     }, failed);

@@ -70,7 +70,7 @@ export class ReadIndex {
   /** Callers of the next round that do not wait for apply. */
   #nextConfirmation: Deferred | undefined;
   /** Begins the next round although the readers of the last one still wait for apply. */
-  #continue: (() => void) | undefined;
+  #startNextRound: (() => void) | undefined;
   #round: Round | undefined;
   #isRunning = false;
   #isStopped = false;
@@ -93,7 +93,7 @@ export class ReadIndex {
     if (this.#isStopped) return Promise.reject(new EtcdError("Stopped"));
     this.#nextConfirmation ??= deferred();
     const { promise } = this.#nextConfirmation;
-    this.#continue?.();
+    this.#startNextRound?.();
     if (!this.#isRunning) void this.#run();
     return promise;
   }
@@ -149,7 +149,7 @@ export class ReadIndex {
         const released = this.#releaseWhenApplied(readers, index, startMs);
         if (this.#nextConfirmation) continue;
         await new Promise<void>((resolve) => {
-          this.#continue = resolve;
+          this.#startNextRound = resolve;
           void released.then(resolve);
         });
       } catch (error) {

@@ -36,9 +36,9 @@ export interface ReadsDeps {
 }
 
 /** Times on the monotonic clock: when a read was requested, and when it could be served. */
-interface Begun {
+interface ReadTimes {
   readonly startMs: number;
-  readonly agreedMs: number;
+  readonly readyMs: number;
 }
 
 const sizeOf = (pieces: readonly AnswerPiece[]): number => pieces.reduce((sum, piece) => sum + piece.byteLength, 0);
@@ -112,26 +112,26 @@ export class Reads {
     startMs: number,
   ): EncodedAnswer | Promise<EncodedAnswer> {
     this.#check(caller, request);
-    const begun = { startMs, agreedMs: this.#deps.clock.monotonicMs() };
+    const times = { startMs, readyMs: this.#deps.clock.monotonicMs() };
     let found: RangeAnswer | Promise<RangeAnswer>;
     try {
       found = this.#deps.store.reads.range(request, ctx);
     } catch (error) {
-      this.#fail(error, begun);
+      this.#fail(error, times);
     }
-    if (!(found instanceof Promise)) return this.#answer(request, found, begun);
+    if (!(found instanceof Promise)) return this.#answer(request, found, times);
     return found.then(
       (later) => {
         // Other requests ran in the meantime, so the permission may have been revoked.
         this.#check(caller, request);
-        return this.#answer(request, later, begun);
+        return this.#answer(request, later, times);
       },
-      (error: unknown) => this.#fail(error, begun),
+      (error: unknown) => this.#fail(error, times),
     );
   }
 
-  #fail(error: unknown, { agreedMs }: Begun): never {
-    this.#deps.observer?.rangeRead?.(false, this.#deps.clock.monotonicMs() - agreedMs);
+  #fail(error: unknown, { readyMs }: ReadTimes): never {
+    this.#deps.observer?.rangeRead?.(false, this.#deps.clock.monotonicMs() - readyMs);
     throw error;
   }
 
@@ -141,14 +141,14 @@ export class Reads {
     if (store.isEnabled) store.checkRange(caller, key, rangeEnd);
   }
 
-  #answer(request: RangeRequest, found: RangeAnswer, { startMs, agreedMs }: Begun): EncodedAnswer {
+  #answer(request: RangeRequest, found: RangeAnswer, { startMs, readyMs }: ReadTimes): EncodedAnswer {
     const { clock, store } = this.#deps;
     const pieces = [this.#encodedHeader(found.revision), ...found.pieces];
     const endMs = clock.monotonicMs();
-    this.#deps.observer?.rangeRead?.(true, endMs - agreedMs);
-    if (endMs - agreedMs > this.#deps.config.warningApplyDurationMs) {
+    this.#deps.observer?.rangeRead?.(true, endMs - readyMs);
+    if (endMs - readyMs > this.#deps.config.warningApplyDurationMs) {
       const response = `range_response_count:${found.pairs} size:${sizeOf(pieces)}`;
-      this.#warnSlow(endMs - agreedMs, "read-only range ", rangeText(request), response);
+      this.#warnSlow(endMs - readyMs, "read-only range ", rangeText(request), response);
     }
     if (endMs - startMs > TRACE_THRESHOLD_MS) {
       const detail = {
@@ -157,14 +157,14 @@ export class Reads {
         response_count: found.pairs,
         response_revision: store.currentRevision,
       };
-      const steps = this.#steps(request.serializable, agreedMs, endMs);
+      const steps = this.#steps(request.serializable, readyMs, endMs);
       traceIfLong(this.#deps, { operation: "range", startMs, detail, steps });
     }
     return { pieces, count: found.count };
   }
 
-  #steps(isSerializable: boolean, agreedMs: number, endMs: number): TraceStep[] {
-    const agreement = { text: "agreement among raft nodes before linearized reading", endMs: agreedMs };
+  #steps(isSerializable: boolean, readyMs: number, endMs: number): TraceStep[] {
+    const agreement = { text: "agreement among raft nodes before linearized reading", endMs: readyMs };
     return [...(isSerializable ? [] : [agreement]), { text: "read keys", endMs }];
   }
 
@@ -197,20 +197,20 @@ export class Reads {
       if (auth.store.isEnabled) auth.store.checkTxn(caller, request);
     };
     check();
-    const agreedMs = clock.monotonicMs();
+    const readyMs = clock.monotonicMs();
     const { response, answer } = await this.#readTxn(request, ctx, READ_ATTEMPTS_MAX);
     check();
     const endMs = clock.monotonicMs();
-    if (endMs - agreedMs > this.#deps.config.warningApplyDurationMs) {
+    if (endMs - readyMs > this.#deps.config.warningApplyDurationMs) {
       const bytes = answer ? sizeOf(answer.pieces) : TxnResponse.encode(response).length;
-      this.#warnSlow(endMs - agreedMs, "read-only txn ", txnText(request), txnResponseText(response, bytes));
+      this.#warnSlow(endMs - readyMs, "read-only txn ", txnText(request), txnResponseText(response, bytes));
     }
     const detail = {
       read_only: true,
       number_of_response: response.responses.length,
       response_revision: response.header?.revision ?? 0,
     };
-    const steps = this.#steps(isSerializable, agreedMs, endMs);
+    const steps = this.#steps(isSerializable, readyMs, endMs);
     traceIfLong(this.#deps, { operation: "transaction", startMs, detail, steps });
     return answer ? encoded(answer) : response;
   }

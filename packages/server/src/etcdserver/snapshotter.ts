@@ -31,7 +31,7 @@ export interface SnapshotDisk {
   /** Deletes released files in excess of the configured numbers. */
   purge(): Promise<void>;
   /** Returns what {@link purge} covers: files with `suffix` in `dir`, of which `max` are kept. */
-  purged(): readonly { readonly dir: string; readonly suffix: string; readonly max: number }[];
+  purgeTargets(): readonly { readonly dir: string; readonly suffix: string; readonly max: number }[];
 }
 
 export interface SnapshotterDeps {
@@ -107,7 +107,7 @@ export class Snapshotter {
    * Returns the lowest index that a connected, recent receiver of a snapshot has reached. If the log were compacted
    * beyond it, the follower would need another snapshot, and under constant load never catch up.
    */
-  #reachedByReceivers(): number {
+  #lowestReceiverIndex(): number {
     const { clock, node, transport } = this.#deps;
     const { progress } = node.status();
     let lowest = Number.POSITIVE_INFINITY;
@@ -136,7 +136,7 @@ export class Snapshotter {
       return;
     }
     const catchupEntries = config.snapshotCatchupEntries;
-    const compactIndex = Math.min(index > catchupEntries ? index - catchupEntries : 1, this.#reachedByReceivers());
+    const compactIndex = Math.min(index > catchupEntries ? index - catchupEntries : 1, this.#lowestReceiverIndex());
     if (compactIndex < storage.firstIndex()) return;
     storage.compact(compactIndex);
     logger.info("compacted Raft logs", { "compact-index": compactIndex });
@@ -144,8 +144,8 @@ export class Snapshotter {
 
   /** Deletes old files every 30 s until {@link stop}. */
   async runPurge(): Promise<void> {
-    for (const kind of this.#deps.disk.purged()) {
-      this.#deps.logger.info("started to purge file", { ...kind, interval: goDuration(FILE_PURGE_INTERVAL_MS) });
+    for (const target of this.#deps.disk.purgeTargets()) {
+      this.#deps.logger.info("started to purge file", { ...target, interval: goDuration(FILE_PURGE_INTERVAL_MS) });
     }
     for await (const _tick of this.#deps.clock.every(FILE_PURGE_INTERVAL_MS, this.#stop.signal)) {
       await this.#deps.disk.purge();

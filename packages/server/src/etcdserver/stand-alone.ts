@@ -71,9 +71,9 @@ export async function standAlone(
       "number-of-discarded-entries": dropped,
     });
   }
-  const { voters = [], learners: first = [] } = snapshot?.metadata.confState ?? {};
-  const ids = new Set<bigint>([...voters, ...first]);
-  const learners = new Set<bigint>(first);
+  const { voters = [], learners: snapshotLearners = [] } = snapshot?.metadata.confState ?? {};
+  const ids = new Set<bigint>([...voters, ...snapshotLearners]);
+  const learners = new Set<bigint>(snapshotLearners);
   for (const entry of entries) {
     if (entry.type !== EntryType.EntryConfChange || !entry.data) continue;
     const change = ConfChange.decode(entry.data);
@@ -107,13 +107,13 @@ export async function standAlone(
   for (const id of [...ids].sort((a, b) => (a < b ? -1 : 1))) {
     if (id !== nodeId) append({ id: 0n, type: ConfChangeType.ConfChangeRemoveNode, nodeId: id });
   }
-  const standing = { ...hardState, commit: index };
-  await wal.save(standing, appended);
+  const newHardState = { ...hardState, commit: index };
+  await wal.save(newHardState, appended);
   logger.info("forcing restart member", {
     "cluster-id": hexId(from.clusterId),
     "local-member-id": hexId(nodeId),
     "wal-commit-index": hardState.commit,
     "commit-index": index,
   });
-  return { hardState: standing, entries: [...entries, ...appended] };
+  return { hardState: newHardState, entries: [...entries, ...appended] };
 }

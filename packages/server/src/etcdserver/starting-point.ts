@@ -18,7 +18,7 @@ export interface StartingPoint {
   readonly opened: OpenedWal;
 }
 
-interface LogPlace {
+interface WalLocation {
   readonly walDir: string;
   readonly walOptions: WalOptions;
 }
@@ -28,7 +28,11 @@ interface LogPlace {
  * lose the commit index after the record. In that case, the snapshot is valid if the backend has applied it, or if the
  * database received with it exists.
  */
-export async function openStartingPoint(log: LogPlace, snaps: SnapStore, appliedIndex: number): Promise<StartingPoint> {
+export async function openStartingPoint(
+  log: WalLocation,
+  snaps: SnapStore,
+  appliedIndex: number,
+): Promise<StartingPoint> {
   const isUsable = async (index: number, commit: number): Promise<boolean> =>
     index <= Math.max(commit, appliedIndex) || (await snaps.hasDatabase(index));
   return (await openAtNewest(log, snaps, isUsable)) ?? (await openAtRecorded(log, snaps, isUsable));
@@ -36,7 +40,7 @@ export async function openStartingPoint(log: LogPlace, snaps: SnapStore, applied
 
 /** Handles the common case, reading only what follows the newest `.snap` file. Undefined if that file is unusable. */
 async function openAtNewest(
-  { walDir, walOptions }: LogPlace,
+  { walDir, walOptions }: WalLocation,
   snaps: SnapStore,
   isUsable: (index: number, commit: number) => Promise<boolean>,
 ): Promise<StartingPoint | undefined> {
@@ -55,16 +59,16 @@ async function openAtNewest(
 
 /** Reads the whole log to find the usable snapshots. */
 async function openAtRecorded(
-  { walDir, walOptions }: LogPlace,
+  { walDir, walOptions }: WalLocation,
   snaps: SnapStore,
   isUsable: (index: number, commit: number) => Promise<boolean>,
 ): Promise<StartingPoint> {
-  const { commit, snapshots } = await readWalError(recordedSnapshots(walDir, walOptions));
+  const { commit, snapshots } = await orBootstrapError(recordedSnapshots(walDir, walOptions));
   const usable: WalSnapshot[] = [];
   for (const snapshot of snapshots) if (await isUsable(snapshot.index, commit)) usable.push(snapshot);
   const snapshot = await snaps.loadNewestAvailable(usable);
   const { index, term } = snapshot?.metadata ?? { index: 0, term: 0 };
-  const opened = await readWalError(openWal(walDir, { index, term }, walOptions));
+  const opened = await orBootstrapError(openWal(walDir, { index, term }, walOptions));
   for (const later of usable) {
     if (later.index <= index || opened.entries[later.index - index - 1]?.term === later.term) continue;
     // The log does not contain the last entry of this snapshot, so the leader has sent the snapshot in place of
@@ -85,7 +89,7 @@ export function stateAt(snapshot: Snapshot | undefined, hardState: HardState): H
 }
 
 /** Converts errors about a damaged log to etcd's text. */
-async function readWalError<T>(reading: Promise<T>): Promise<T> {
+async function orBootstrapError<T>(reading: Promise<T>): Promise<T> {
   try {
     return await reading;
   } catch (error) {

@@ -41,13 +41,13 @@ function braces(fields: TraceFields): string {
 }
 
 /** Trace lines in the current second. The logger rate-limits only identical messages, and traces all differ. */
-const written = new WeakMap<Logger, { readonly second: number; lines: number }>();
+const linesThisSecond = new WeakMap<Logger, { readonly second: number; lines: number }>();
 
 function mayWrite(logger: Logger, nowMs: number): boolean {
   const second = Math.floor(nowMs / 1000);
-  const last = written.get(logger);
+  const last = linesThisSecond.get(logger);
   if (last?.second === second) return ++last.lines <= TRACES_PER_SECOND_MAX;
-  written.set(logger, { second, lines: 1 });
+  linesThisSecond.set(logger, { second, lines: 1 });
   return true;
 }
 
@@ -58,12 +58,13 @@ export function traceIfLong({ clock, logger }: TraceDeps, traced: TracedOperatio
   const { operation, startMs, steps } = traced;
   if (endMs - startMs <= TRACE_THRESHOLD_MS || !mayWrite(logger, endMs)) return;
   const name = `trace[${systemRandom.below(2 ** 31)}]`;
-  const leastMs = traced.hasAllSteps ? 0 : TRACE_THRESHOLD_MS / (steps.length + 1);
-  const told: string[] = [];
+  const stepThresholdMs = traced.hasAllSteps ? 0 : TRACE_THRESHOLD_MS / (steps.length + 1);
+  const stepTexts: string[] = [];
   let lastMs = startMs;
   for (const { text, endMs: stepEndMs, fields = {} } of steps) {
     const tookMs = stepEndMs - lastMs;
-    if (tookMs > leastMs) told.push(`${name} '${text}' ${braces(fields)} (duration: ${goDuration(tookMs)})`);
+    if (tookMs > stepThresholdMs)
+      stepTexts.push(`${name} '${text}' ${braces(fields)} (duration: ${goDuration(tookMs)})`);
     lastMs = stepEndMs;
   }
   const wallMs = (monotonicMs: number): number => clock.nowMs() - (endMs - monotonicMs);
@@ -72,7 +73,7 @@ export function traceIfLong({ clock, logger }: TraceDeps, traced: TracedOperatio
     duration: goDuration(endMs - startMs),
     start: formatLogTime(wallMs(startMs)),
     end: formatLogTime(wallMs(endMs)),
-    steps: told,
-    step_count: told.length,
+    steps: stepTexts,
+    step_count: stepTexts.length,
   });
 }

@@ -34,10 +34,10 @@ class Waiter<R, T> extends CallbackResult<T> {
   }
 }
 
-const FIRST_SLOTS = 64;
+const INITIAL_SLOTS = 64;
 
 /** Empty entries allowed at the head of the queue before it is compacted. */
-const HANDED_OVER_DONE_MAX = 1024;
+const EMPTY_HEAD_ENTRIES_MAX = 1024;
 
 /**
  * Proposals of this member that wait for their results, all with the same timeout.
@@ -52,7 +52,7 @@ export class PendingRequests<R> {
   readonly #timeoutMs: number;
   readonly #timedOut: (startMs: number, isHandedOver: boolean) => Error;
   /** Ring buffer, whose length is a power of two; the waiter with number n is at n modulo the length. */
-  #slots: (Waiter<R, unknown> | undefined)[] = new Array(FIRST_SLOTS).fill(undefined);
+  #slots: (Waiter<R, unknown> | undefined)[] = new Array(INITIAL_SLOTS).fill(undefined);
   /** Invariant: all waiting numbers are among the #span numbers from #first on, and #span <= #slots.length. */
   #first = 0;
   #span = 0;
@@ -99,7 +99,7 @@ export class PendingRequests<R> {
     }
     const offset =
       requestNumber >= this.#first ? requestNumber - this.#first : requestNumber - this.#first + NUMBER_END;
-    assert(offset >= this.#span, "request numbers ascend");
+    assert(offset >= this.#span, "request numbers must ascend");
     while (offset >= this.#slots.length) this.#grow();
     this.#slots[requestNumber & (this.#slots.length - 1)] = waiter as Waiter<R, unknown>;
     this.#span = offset + 1;
@@ -142,7 +142,7 @@ export class PendingRequests<R> {
   #dropOldestHandedOver(): void {
     const queue = this.#handedOver;
     queue[this.#nextOwn++] = undefined;
-    if (this.#nextOwn < queue.length && this.#nextOwn < HANDED_OVER_DONE_MAX) return;
+    if (this.#nextOwn < queue.length && this.#nextOwn < EMPTY_HEAD_ENTRIES_MAX) return;
     queue.splice(0, this.#nextOwn);
     this.#nextOwn = 0;
   }
@@ -280,10 +280,10 @@ export class IndexWaiters {
 
   /** Like {@link wait}, but also rejects after `limitMs`. */
   async waitAtMost(index: number, limitMs: number, clock: Clock, signal?: AbortSignal): Promise<void> {
-    const overdue = new AbortController();
-    const timer = clock.after(limitMs, () => overdue.abort(new EtcdError("TimeoutWaitAppliedIndex")), { unref: true });
+    const deadline = new AbortController();
+    const timer = clock.after(limitMs, () => deadline.abort(new EtcdError("TimeoutWaitAppliedIndex")), { unref: true });
     try {
-      await withEitherSignal(signal, overdue.signal, (end) => this.wait(index, end));
+      await withEitherSignal(signal, deadline.signal, (end) => this.wait(index, end));
     } finally {
       timer.cancel();
     }

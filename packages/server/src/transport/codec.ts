@@ -76,7 +76,7 @@ export class MsgAppEncoder implements StreamEncoder {
   #index = 0;
 
   encode(message: Message, pieces: Uint8Array[]): number {
-    assert(message.type === MessageType.MsgApp, "only MsgApp goes over a msgapp stream");
+    assert(message.type === MessageType.MsgApp, "a msgapp stream carries only MsgApp");
     const { entries, term, logTerm, index, commit } = message;
     if (this.#index === index && this.#term === logTerm && logTerm === term) {
       let size = 1 + 2 * LENGTH_BYTES;

@@ -10,7 +10,7 @@ import {
 } from "../membership/index.ts";
 
 /** Assumed for peers that send no version header. */
-const ANCIENT_VERSION = "2.0.0";
+const DEFAULT_VERSION = "2.0.0";
 
 export const TEXT_INCOMPATIBLE_VERSION = "incompatible version";
 export const TEXT_CLUSTER_ID_MISMATCH = "cluster ID mismatch";
@@ -45,23 +45,24 @@ export function parseHexId(text: string): bigint | undefined {
 }
 
 export type Incompatibility =
-  | { readonly text: typeof TEXT_INCOMPATIBLE_VERSION; readonly why: string }
+  | { readonly text: typeof TEXT_INCOMPATIBLE_VERSION; readonly reason: string }
   | { readonly text: typeof TEXT_CLUSTER_ID_MISMATCH; readonly remoteClusterId: string };
 
 /** Checks the sender's version and cluster ID. Returns undefined if it is compatible. */
 export function checkCompatibility(headers: IncomingHttpHeaders, identity: Identity): Incompatibility | undefined {
   const name = headerText(headers, "x-server-from");
-  const serverText = headerText(headers, "x-server-version") || ANCIENT_VERSION;
-  const minText = headerText(headers, "x-min-cluster-version") || ANCIENT_VERSION;
+  const serverText = headerText(headers, "x-server-version") || DEFAULT_VERSION;
+  const minText = headerText(headers, "x-min-cluster-version") || DEFAULT_VERSION;
   const server = parseVersion(serverText);
   const minCluster = parseVersion(minText);
   const remote = `remote[${name}]=${serverText}, local=${identity.serverVersion}`;
-  if (!server || !minCluster) return { text: TEXT_INCOMPATIBLE_VERSION, why: `malformed version: ${remote}` };
+  if (!server || !minCluster) return { text: TEXT_INCOMPATIBLE_VERSION, reason: `malformed version: ${remote}` };
   const own = parseVersion(identity.serverVersion) as Version;
   if (isOlder(server, parseVersion(MIN_CLUSTER_VERSION) as Version)) {
-    return { text: TEXT_INCOMPATIBLE_VERSION, why: `remote version is too low: ${remote}` };
+    return { text: TEXT_INCOMPATIBLE_VERSION, reason: `remote version is too low: ${remote}` };
   }
-  if (isOlder(own, minCluster)) return { text: TEXT_INCOMPATIBLE_VERSION, why: `local version is too low: ${remote}` };
+  if (isOlder(own, minCluster))
+    return { text: TEXT_INCOMPATIBLE_VERSION, reason: `local version is too low: ${remote}` };
   const clusterId = headerText(headers, "x-etcd-cluster-id");
   if (clusterId !== hexId(identity.clusterId)) {
     return { text: TEXT_CLUSTER_ID_MISMATCH, remoteClusterId: clusterId };

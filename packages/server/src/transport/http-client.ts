@@ -61,12 +61,12 @@ export class PeerRequestError extends Error {
 export function startRequest(request: PeerRequest, tls: PeerTls | undefined): http.ClientRequest {
   const { scheme, host, path } = parseEtcdUrl(request.url);
   const isTls = isTlsScheme(scheme);
-  const place = splitHostPort(host);
+  const address = splitHostPort(host);
   const target: http.RequestOptions = isUnixScheme(scheme)
     ? { socketPath: host + path, headers: { Host: host, ...request.headers } }
     : {
-        hostname: place?.host,
-        port: place?.port || (isTls ? 443 : 80),
+        hostname: address?.host,
+        port: address?.port || (isTls ? 443 : 80),
         localAddress: request.localAddress,
         headers: { ...request.headers },
       };
@@ -108,7 +108,7 @@ export function responseOf(request: http.ClientRequest): Promise<http.IncomingMe
   return new Promise((resolve, reject) => {
     request.once("response", resolve);
     request.on("error", reject);
-    request.once("close", () => reject(new PeerRequestError("connection closed before the answer")));
+    request.once("close", () => reject(new PeerRequestError("connection closed before the response arrived")));
   });
 }
 
@@ -118,7 +118,7 @@ export async function readBody(stream: AsyncIterable<Buffer>, bytesMax: number, 
   let size = 0;
   for await (const piece of stream) {
     size += piece.length;
-    if (size > bytesMax) throw new PeerRequestError(`body of more than ${bytesMax} bytes`);
+    if (size > bytesMax) throw new PeerRequestError(`body exceeds ${bytesMax} bytes`);
     held?.charge(piece.length + PIECE_COST_BYTES);
     pieces.push(piece);
   }

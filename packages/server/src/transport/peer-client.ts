@@ -26,7 +26,7 @@ export interface PeerClientOptions {
   readonly timeoutMs: number;
 }
 
-interface Asked {
+interface RequestSpec {
   readonly path: string;
   readonly method: "GET" | "POST";
   readonly headers?: Readonly<Record<string, string>>;
@@ -49,18 +49,18 @@ export class PeerClient {
     this.#options = options;
   }
 
-  #askOne(url: string, asked: Asked): Promise<PeerResponse> {
+  #requestUrl(url: string, spec: RequestSpec): Promise<PeerResponse> {
     return request(
       {
         url,
-        path: asked.path,
-        method: asked.method,
-        headers: asked.headers ?? {},
-        body: asked.body,
+        path: spec.path,
+        method: spec.method,
+        headers: spec.headers ?? {},
+        body: spec.body,
         localAddress: this.#options.localAddress,
         dialTimeoutMs: this.#options.timeoutMs,
-        idleTimeoutMs: asked.idleTimeoutMs ?? this.#options.timeoutMs,
-        signal: asked.signal,
+        idleTimeoutMs: spec.idleTimeoutMs ?? this.#options.timeoutMs,
+        signal: spec.signal,
         bytesMax: BODY_BYTES_MAX,
       },
       this.#options.tls,
@@ -68,52 +68,52 @@ export class PeerClient {
   }
 
   /** Returns the first response, or undefined if no URL responds. */
-  async #ask(
+  async #requestAny(
     urls: readonly string[],
-    asked: Asked,
-    failed: (address: string, error: string) => void = () => {},
+    spec: RequestSpec,
+    onFailure: (address: string, error: string) => void = () => {},
   ): Promise<PeerResponse | undefined> {
     for (const url of urls) {
       try {
-        return await this.#askOne(url, asked);
+        return await this.#requestUrl(url, spec);
       } catch (error) {
-        if (asked.signal?.aborted) return undefined;
-        const address = `${url}${asked.path}`;
-        failed(address, `Get ${JSON.stringify(address)}: ${dialErrorText(error)}`);
+        if (spec.signal?.aborted) return undefined;
+        const address = `${url}${spec.path}`;
+        onFailure(address, `Get ${JSON.stringify(address)}: ${dialErrorText(error)}`);
       }
     }
     return undefined;
   }
 
   /**
-   * Returns the cluster ID and members from the first URL that returns a non-empty list. Calls `refused`, with etcd's
-   * log message, for each URL that fails or sends a malformed response.
+   * Returns the cluster ID and members from the first URL that returns a non-empty list. Calls `onFailure`, with
+   * etcd's log message, for each URL that fails or sends a malformed response.
    */
   async members(
     urls: readonly string[],
-    refused: (line: string, fields: Readonly<Record<string, unknown>>) => void = () => {},
+    onFailure: (line: string, fields: Readonly<Record<string, unknown>>) => void = () => {},
   ): Promise<{ readonly clusterId: bigint; readonly members: readonly Member[] } | undefined> {
     for (const url of urls) {
       const address = `${url}/members`;
       let answer: PeerResponse;
       try {
-        answer = await this.#askOne(url, { path: "/members", method: "GET" });
+        answer = await this.#requestUrl(url, { path: "/members", method: "GET" });
       } catch (error) {
         const reason = `Get ${JSON.stringify(address)}: ${dialErrorText(error)}`;
-        refused("failed to get cluster response", { address, error: reason });
+        onFailure("failed to get cluster response", { address, error: reason });
         continue;
       }
       let members: readonly Member[];
       try {
         members = membersFromJson(answer.body.toString("utf8"));
       } catch (error) {
-        refused("failed to unmarshal cluster response", { address, error });
+        onFailure("failed to unmarshal cluster response", { address, error });
         continue;
       }
       const header = String(answer.headers["x-etcd-cluster-id"] ?? "");
       const clusterId = parseHexId(header);
       if (clusterId === undefined) {
-        refused("failed to parse cluster ID", { address, header, error: "not a number in hex" });
+        onFailure("failed to parse cluster ID", { address, header, error: "not a hexadecimal number" });
         continue;
       }
       // A member that is starting may not know any members yet.
@@ -122,13 +122,13 @@ export class PeerClient {
     return undefined;
   }
 
-  /** Calls `failed` for each URL that does not respond. */
+  /** Calls `onFailure` for each URL that does not respond. */
   async versions(
     urls: readonly string[],
     signal?: AbortSignal,
-    failed?: (address: string, error: string) => void,
+    onFailure?: (address: string, error: string) => void,
   ): Promise<PeerVersions | undefined> {
-    const answer = await this.#ask(urls, { path: "/version", method: "GET", signal }, failed);
+    const answer = await this.#requestAny(urls, { path: "/version", method: "GET", signal }, onFailure);
     if (answer?.status !== 200) return undefined;
     try {
       const value = parseJson(answer.body.toString("utf8"));
@@ -144,7 +144,7 @@ export class PeerClient {
 
   /** Returns undefined if the peer does not respond. Versions before 3.5 respond with 404, which means false. */
   async isDowngradeEnabled(urls: readonly string[], signal?: AbortSignal): Promise<boolean | undefined> {
-    const answer = await this.#ask(urls, { path: "/downgrade/enabled", method: "GET", signal });
+    const answer = await this.#requestAny(urls, { path: "/downgrade/enabled", method: "GET", signal });
     if (answer?.status === 404) return false;
     if (answer?.status !== 200) return undefined;
     return answer.body.toString("utf8").trim() === "true";
@@ -157,7 +157,7 @@ export class PeerClient {
   async hashKv(url: string, revision: number, clusterId: string, signal: AbortSignal): Promise<PeerHash> {
     let answer: PeerResponse;
     try {
-      answer = await this.#askOne(url, {
+      answer = await this.#requestUrl(url, {
         path: "/members/hashkv",
         method: "GET",
         headers: { "Content-Type": "application/json", "X-Etcd-Cluster-ID": clusterId },
@@ -180,7 +180,8 @@ export class PeerClient {
     if (answer.status !== 200) throw new Error(`unknown error: ${text}`);
     const value = parseJson(text);
     const header = isJsonObject(value) ? value["header"] : undefined;
-    if (!isJsonObject(value) || !isJsonObject(header)) throw new Error(`not a hash: ${text.substring(0, 200)}`);
+    if (!isJsonObject(value) || !isJsonObject(header))
+      throw new Error(`malformed hash response: ${text.substring(0, 200)}`);
     const number = (n: unknown) => (typeof n === "number" ? n : 0);
     return {
       currentRevision: number(header["revision"]),
@@ -191,7 +192,7 @@ export class PeerClient {
 
   /** Returns the TTL, 0 for an unknown lease, or undefined if the leader did not respond or failed. */
   async renewLease(urls: readonly string[], id: bigint, signal?: AbortSignal): Promise<number | undefined> {
-    const answer = await this.#ask(urls, {
+    const answer = await this.#requestAny(urls, {
       path: "/leases",
       method: "POST",
       headers: { "Content-Type": "application/protobuf" },
@@ -211,14 +212,14 @@ export class PeerClient {
   /** Rejects with LeaseNotFound. Returns undefined if the leader did not respond or failed. */
   async leaseTimeToLive(
     urls: readonly string[],
-    asked: LeaseTimeToLiveRequest,
+    leaseTimeToLiveRequest: LeaseTimeToLiveRequest,
     signal?: AbortSignal,
   ): Promise<LeaseTimeToLiveResponse | undefined> {
-    const answer = await this.#ask(urls, {
+    const answer = await this.#requestAny(urls, {
       path: "/leases/internal",
       method: "POST",
       headers: { "Content-Type": "application/protobuf" },
-      body: LeaseInternalRequest.encode({ leaseTimeToLiveRequest: asked }),
+      body: LeaseInternalRequest.encode({ leaseTimeToLiveRequest }),
       signal,
     });
     if (answer?.status === 404) throw new EtcdError("LeaseNotFound");
@@ -237,7 +238,7 @@ export class PeerClient {
     { signal, token }: { readonly signal?: AbortSignal | undefined; readonly token?: string | undefined } = {},
   ): Promise<readonly Member[]> {
     const headers = token === undefined ? {} : { Authorization: token };
-    const answer = await this.#ask(urls, { path: `/members/promote/${id}`, method: "POST", headers, signal });
+    const answer = await this.#requestAny(urls, { path: `/members/promote/${id}`, method: "POST", headers, signal });
     if (!answer) throw new EtcdError("NoLeader");
     const text = answer.body.toString("utf8");
     switch (answer.status) {

@@ -149,14 +149,14 @@ class PeerHandler {
       "remote-peer-server-version": headerText(request.headers, "x-server-version"),
       "remote-peer-server-minimum-cluster-version": headerText(request.headers, "x-min-cluster-version"),
     };
-    if ("why" in refusal) logger.warn("failed to check version compatibility", { ...fields, error: refusal.why });
+    if ("reason" in refusal) logger.warn("failed to check version compatibility", { ...fields, error: refusal.reason });
     else logger.warn("request cluster ID mismatch", { ...fields, "remote-peer-cluster-id": refusal.remoteClusterId });
     sendText(response, 412, refusal.text);
     return false;
   }
 
   async #readBody(request: IncomingMessage, bytesMax: number): Promise<Buffer> {
-    const held = this.#hold(request);
+    const held = this.#openAccount(request);
     try {
       return await readBody(request, bytesMax, held);
     } finally {
@@ -164,8 +164,8 @@ class PeerHandler {
     }
   }
 
-  #hold(request: IncomingMessage): MemoryAccount {
-    const reason = `all bodies together exceed ${HELD_BODIES_BYTES_MAX} bytes, and this is the largest`;
+  #openAccount(request: IncomingMessage): MemoryAccount {
+    const reason = `request bodies exceed ${HELD_BODIES_BYTES_MAX} bytes in total; dropped the largest`;
     return this.#bodies.open(() => request.destroy(new Error(reason)));
   }
 
@@ -303,7 +303,7 @@ class PeerHandler {
       request.resume();
     };
     const body = new BodyReader(request);
-    const held = this.#hold(request);
+    const held = this.#openAccount(request);
     let message: Message;
     let messageBytes = 0;
     try {

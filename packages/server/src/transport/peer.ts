@@ -90,8 +90,7 @@ export class PeerStatus {
     this.#deps.observer?.peerActive?.(this.#id, false);
   }
 
-  /** Called when the peer was removed. */
-  forget(): void {
+  markRemoved(): void {
     if (this.#sinceMs === undefined) return;
     this.#sinceMs = undefined;
     this.#deps.observer?.peerActive?.(this.#id, false);
@@ -566,7 +565,7 @@ export class Peer {
     this.#writers.message.close();
     this.#writers.msgapp.close();
     for (const agent of this.#agents) agent.destroy();
-    this.status.forget();
+    this.status.markRemoved();
     await Promise.all([...this.#loops, this.#snapshot]);
     if (!this.#hasStreams) return;
     logger.info("stopped HTTP pipelining with remote peer", this.#ids());

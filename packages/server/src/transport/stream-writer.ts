@@ -14,8 +14,8 @@ interface Connection {
   readonly response: ServerResponse;
   readonly encoder: StreamEncoder;
   /** Number of bytes accepted by the socket when it last made progress, and the time of that. */
-  movedBytes: number;
-  movedAtMs: number;
+  acceptedBytes: number;
+  progressAtMs: number;
 }
 
 /** Up to this size, copying the pieces of a message into one buffer is faster than writing them separately. */
@@ -55,16 +55,16 @@ export class StreamWriter {
       "local-member-id": hexId(identity.memberId),
       "remote-peer-id": hexId(this.#peer.id),
     };
-    const before = this.#connection;
-    const connection: Connection = { response, encoder, movedBytes: 0, movedAtMs: clock.monotonicMs() };
+    const previous = this.#connection;
+    const connection: Connection = { response, encoder, acceptedBytes: 0, progressAtMs: clock.monotonicMs() };
     this.#connection = connection;
-    if (before) {
-      before.response.destroy();
+    if (previous) {
+      previous.response.destroy();
       logger.warn("closed TCP streaming connection with remote peer", fields);
     }
     response.once("close", () => {
       if (this.#connection !== connection) return;
-      this.#lost(connection, "connection closed");
+      this.#onLost(connection, "connection closed");
     });
     response.on("error", () => {});
     this.#peer.status.activate();
@@ -73,7 +73,7 @@ export class StreamWriter {
     logger.info("established TCP streaming connection with remote peer", fields);
   }
 
-  #lost(connection: Connection, reason: string): void {
+  #onLost(connection: Connection, reason: string): void {
     const { logger, identity, sink } = this.#deps;
     this.#connection = undefined;
     connection.response.destroy();
@@ -109,12 +109,12 @@ export class StreamWriter {
     if (!connection) return;
     const { clock, writeTimeoutMs } = this.#deps;
     const { response } = connection;
-    const takenBytes = (response.socket?.bytesWritten ?? 0) - response.writableLength;
-    if (takenBytes !== connection.movedBytes || response.writableLength === 0) {
-      connection.movedBytes = takenBytes;
-      connection.movedAtMs = clock.monotonicMs();
-    } else if (clock.monotonicMs() - connection.movedAtMs > writeTimeoutMs) {
-      this.#lost(connection, "i/o timeout");
+    const acceptedBytes = (response.socket?.bytesWritten ?? 0) - response.writableLength;
+    if (acceptedBytes !== connection.acceptedBytes || response.writableLength === 0) {
+      connection.acceptedBytes = acceptedBytes;
+      connection.progressAtMs = clock.monotonicMs();
+    } else if (clock.monotonicMs() - connection.progressAtMs > writeTimeoutMs) {
+      this.#onLost(connection, "i/o timeout");
       return;
     }
     response.write(connection.encoder.heartbeat);

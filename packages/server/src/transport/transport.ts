@@ -24,7 +24,7 @@ export class HttpTransport implements Transport {
   readonly #stopping = new AbortController();
   readonly #heartbeats: Promise<void>;
   /** Removed peers that are still closing. */
-  readonly #ending = new Set<Promise<void>>();
+  readonly #closing = new Set<Promise<void>>();
   readonly #client: PeerClient;
   #services: PeerServices | undefined;
   #snapshots = 0;
@@ -107,7 +107,7 @@ export class HttpTransport implements Transport {
     const remote = this.#remotes.get(id);
     if (remote) {
       this.#remotes.delete(id);
-      this.#end(remote);
+      this.#close(remote);
     }
     this.#peers.set(id, new Peer(this.#deps, id, peerUrls, true, this.#onSnapshotChange));
     this.#deps.logger.info("added remote peer", {
@@ -129,7 +129,7 @@ export class HttpTransport implements Transport {
       const [oldest] = this.#remotes.values();
       if (oldest) {
         this.#remotes.delete(oldest.id);
-        this.#end(oldest);
+        this.#close(oldest);
       }
     }
     this.#remotes.set(id, new Peer(this.#deps, id, peerUrls, false, this.#onSnapshotChange));
@@ -156,7 +156,7 @@ export class HttpTransport implements Transport {
     if (!peer) return;
     this.#peers.delete(id);
     this.#remotes.delete(id);
-    this.#end(peer);
+    this.#close(peer);
     this.#deps.logger.info("removed remote peer", { ...this.#localId(), "removed-remote-peer-id": hexId(id) });
   }
 
@@ -164,9 +164,9 @@ export class HttpTransport implements Transport {
     for (const id of [...this.#peers.keys()]) this.removePeer(id);
   }
 
-  #end(peer: Peer): void {
-    const ending: Promise<void> = peer.stop().finally(() => this.#ending.delete(ending));
-    this.#ending.add(ending);
+  #close(peer: Peer): void {
+    const closing: Promise<void> = peer.stop().finally(() => this.#closing.delete(closing));
+    this.#closing.add(closing);
   }
 
   #localId(): { readonly "local-member-id": string } {
@@ -220,9 +220,9 @@ export class HttpTransport implements Transport {
 
   async stop(): Promise<void> {
     this.#stopping.abort();
-    for (const peer of [...this.#peers.values(), ...this.#remotes.values()]) this.#end(peer);
+    for (const peer of [...this.#peers.values(), ...this.#remotes.values()]) this.#close(peer);
     this.#peers.clear();
     this.#remotes.clear();
-    await Promise.all([...this.#ending, this.#heartbeats]);
+    await Promise.all([...this.#closing, this.#heartbeats]);
   }
 }

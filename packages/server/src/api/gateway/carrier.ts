@@ -48,18 +48,18 @@ function httpStatus({ code }: StatusError): number {
   return HTTP_STATUS[code] ?? 500;
 }
 
-export function refusalText({ code, message }: StatusError): string {
+export function unaryErrorJson({ code, message }: StatusError): string {
   const text = JSON.stringify(message);
   return `{"error":${text},"code":${code},"message":${text}}`;
 }
 
-export function streamErrorText(status: StatusError): string {
+export function streamErrorJson(status: StatusError): string {
   const code = httpStatus(status);
   const error = { grpc_code: status.code, http_code: code, message: status.message, http_status: STATUS_CODES[code] };
   return `{"error":${JSON.stringify(error)}}`;
 }
 
-export async function joined(parts: AsyncIterable<string>): Promise<string> {
+export async function joinParts(parts: AsyncIterable<string>): Promise<string> {
   let text = "";
   for await (const part of parts) text += part;
   return text;
@@ -92,7 +92,7 @@ export class HttpCarrier implements Carrier {
   }
 
   async reply(parts: AsyncIterable<string>, isSmall: boolean): Promise<void> {
-    if (isSmall) answer(this.#response, 200, JSON_HEADERS, await joined(parts));
+    if (isSmall) answer(this.#response, 200, JSON_HEADERS, await joinParts(parts));
     else {
       this.#response.writeHead(200, JSON_HEADERS);
       await this.#write("", parts, "");
@@ -104,7 +104,7 @@ export class HttpCarrier implements Carrier {
   async refuse(status: StatusError): Promise<void> {
     const headers: Record<string, string> = { "Content-Type": "application/json" };
     if (status.code === Code.Unauthenticated) headers["WWW-Authenticate"] = status.message;
-    answer(this.#response, httpStatus(status), headers, refusalText(status));
+    answer(this.#response, httpStatus(status), headers, unaryErrorJson(status));
     await this.#finished();
   }
 
@@ -121,7 +121,7 @@ export class HttpCarrier implements Carrier {
 
   async end(error: StatusError | undefined): Promise<void> {
     if (!this.#response.headersSent) this.#response.writeHead(error ? httpStatus(error) : 200, JSON_HEADERS);
-    this.#response.end(error && `${streamErrorText(error)}\n`);
+    this.#response.end(error && `${streamErrorJson(error)}\n`);
     await this.#finished();
   }
 

@@ -220,13 +220,13 @@ export function createGateway(options: GatewayOptions): Gateway {
   }
 
   /** Returns the only request of a call, and stops reading, so that further input is discarded. */
-  async function onlyMessage(method: Route["method"], carrier: Carrier, call: GatewayCall): Promise<unknown> {
+  async function readSingleMessage(method: Route["method"], carrier: Carrier, call: GatewayCall): Promise<unknown> {
     for await (const message of messages(method, carrier, call)) return message;
     return undefined;
   }
 
   async function* requestsOf(method: Route["method"], carrier: Carrier, call: GatewayCall): AsyncGenerator<unknown> {
-    if (method.kind === "serverStream") yield await onlyMessage(method, carrier, call);
+    if (method.kind === "serverStream") yield await readSingleMessage(method, carrier, call);
     else yield* messages(method, carrier, call);
   }
 
@@ -234,15 +234,15 @@ export function createGateway(options: GatewayOptions): Gateway {
     let hasStarted = false;
     let answer: EncodedMessage | StreamedMessage;
     try {
-      const request = await onlyMessage(method, carrier, call);
+      const request = await readSingleMessage(method, carrier, call);
       hooks.started?.(call);
       hasStarted = true;
       hooks.admit?.(call);
-      const given: unknown = await (handler as UnaryHandler<MethodDescriptor>)(request as never, call);
+      const result: unknown = await (handler as UnaryHandler<MethodDescriptor>)(request as never, call);
       answer =
-        given instanceof EncodedMessage || given instanceof StreamedMessage
-          ? given
-          : new EncodedMessage([method.response.encode(given as never)]);
+        result instanceof EncodedMessage || result instanceof StreamedMessage
+          ? result
+          : new EncodedMessage([method.response.encode(result as never)]);
       hooks.sent?.(call, answer.byteLength);
       hooks.ended?.(call, undefined);
     } catch (error) {

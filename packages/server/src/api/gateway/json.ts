@@ -33,7 +33,7 @@ const SAFE = BigInt(Number.MAX_SAFE_INTEGER);
 /** Characters of a refused value that the error text includes. */
 const SHOWN_CHARS_MAX = 100;
 
-function invalid(value: JsonValue, field: FieldInfo): GatewayInputError {
+function invalidValue(value: JsonValue, field: FieldInfo): GatewayInputError {
   const short = typeof value === "string" ? value.substring(0, SHOWN_CHARS_MAX) : value;
   const text = Array.isArray(value) ? "[" : typeof value === "object" && value !== null ? "{" : stringifyJson(short);
   const shown = text.length > SHOWN_CHARS_MAX ? `${text.substring(0, SHOWN_CHARS_MAX)}...` : text;
@@ -50,13 +50,13 @@ function parseInteger(text: string): bigint | undefined {
   return Number.isInteger(number) ? BigInt(number) : undefined;
 }
 
-function integer(value: JsonValue, field: FieldInfo): bigint | number {
+function decodeInteger(value: JsonValue, field: FieldInfo): bigint | number {
   let parsed: bigint | undefined;
   if (typeof value === "bigint") parsed = value;
   else if (typeof value === "number" && Number.isInteger(value)) parsed = BigInt(value);
   else if (typeof value === "string") parsed = parseInteger(value);
   const { low, high } = bounds[field.type] as Bounds;
-  if (parsed === undefined || parsed < low || parsed > high) throw invalid(value, field);
+  if (parsed === undefined || parsed < low || parsed > high) throw invalidValue(value, field);
   if (field.isBigint) return parsed;
   return Number(parsed > SAFE ? SAFE : parsed < -SAFE ? -SAFE : parsed);
 }
@@ -85,29 +85,29 @@ function fromBase64(text: string): Buffer | undefined {
   return bytes.length === Math.floor(((plain.length - padding) * 3) / 4) ? bytes : undefined;
 }
 
-function single(value: JsonValue, field: FieldInfo): unknown {
+function decodeValue(value: JsonValue, field: FieldInfo): unknown {
   switch (field.type) {
     case "message":
       return fromJson((field.message as () => Codec<unknown>)(), value);
     case "bytes": {
       const bytes = typeof value === "string" ? fromBase64(value) : undefined;
-      if (!bytes) throw invalid(value, field);
+      if (!bytes) throw invalidValue(value, field);
       return bytes;
     }
     case "string":
-      if (typeof value !== "string") throw invalid(value, field);
+      if (typeof value !== "string") throw invalidValue(value, field);
       return value;
     case "bool":
-      if (typeof value !== "boolean") throw invalid(value, field);
+      if (typeof value !== "boolean") throw invalidValue(value, field);
       return value;
     case "enum": {
       // Skip an unknown name, as an unknown field.
       const number = typeof value === "string" ? (field.enum?.numberOf[value] ?? 0) : value;
-      if (typeof number !== "number" || (number | 0) !== number) throw invalid(value, field);
+      if (typeof number !== "number" || (number | 0) !== number) throw invalidValue(value, field);
       return number;
     }
     default:
-      return integer(value, field);
+      return decodeInteger(value, field);
   }
 }
 
@@ -116,17 +116,17 @@ export function fromJson<T>(codec: Codec<T>, value: JsonValue): Init<T> {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
     throw new GatewayInputError(`json: cannot unmarshal into ${codec.typeName}`);
   }
-  const given = value as Readonly<Record<string, JsonValue | undefined>>;
+  const object = value as Readonly<Record<string, JsonValue | undefined>>;
   const message: Record<string, unknown> = {};
   for (const field of codec.fields) {
-    const raw = given[field.name] ?? given[field.jsonName];
+    const raw = object[field.name] ?? object[field.jsonName];
     if (raw === undefined || raw === null) continue;
     let parsed: unknown;
     if (field.isRepeated) {
-      if (!Array.isArray(raw)) throw invalid(raw, field);
-      parsed = (raw as readonly JsonValue[]).map((item) => single(item, field));
+      if (!Array.isArray(raw)) throw invalidValue(raw, field);
+      parsed = (raw as readonly JsonValue[]).map((item) => decodeValue(item, field));
     } else {
-      parsed = single(raw, field);
+      parsed = decodeValue(raw, field);
     }
     if (field.oneof === undefined) message[field.key] = parsed;
     else message[field.oneof] = { kind: field.key, value: parsed };
@@ -134,7 +134,7 @@ export function fromJson<T>(codec: Codec<T>, value: JsonValue): Init<T> {
   return message as Init<T>;
 }
 
-function written(value: unknown, field: FieldInfo): string {
+function encodeValue(value: unknown, field: FieldInfo): string {
   switch (field.type) {
     case "message":
       return toJson((field.message as () => Codec<unknown>)(), value as Init<unknown>);
@@ -176,8 +176,8 @@ export function toJson<T>(codec: Codec<T>, message: Init<T>): string {
       value = union.value;
     }
     const text = field.isRepeated
-      ? `[${(value as readonly unknown[]).map((item) => written(item, field)).join(",")}]`
-      : written(value, field);
+      ? `[${(value as readonly unknown[]).map((item) => encodeValue(item, field)).join(",")}]`
+      : encodeValue(value, field);
     members.push(`"${field.name}":${text}`);
   }
   return `{${members.join(",")}}`;

@@ -7,7 +7,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { type RawData, WebSocket, WebSocketServer } from "ws";
 import { deferred } from "../../lib/wait.ts";
 import { canceledError, type HttpRequest, type HttpResponse, type StatusError } from "../../rpc/index.ts";
-import { type Carrier, joined, refusalText, streamErrorText } from "./carrier.ts";
+import { type Carrier, joinParts, unaryErrorJson, streamErrorJson } from "./carrier.ts";
 
 /** Received characters that the call has not read yet; above it, reading from the socket is paused. */
 const UNREAD_CHARS = 64 * 1024;
@@ -58,8 +58,8 @@ export class WebSocketCarrier implements Carrier {
   #arrived = deferred();
   #isInputNeeded = true;
 
-  /** `onGone` is called when the connection has ended. */
-  constructor(socket: WebSocket, onGone: (reason: StatusError) => void) {
+  /** `onClose` is called when the connection has ended. */
+  constructor(socket: WebSocket, onClose: (reason: StatusError) => void) {
     this.#socket = socket;
     this.pieces = this.#read();
     socket.on("message", (data) => this.#receive(data));
@@ -70,7 +70,7 @@ export class WebSocketCarrier implements Carrier {
     // Oversized messages and invalid frames; the socket closes itself.
     socket.on("error", () => {});
     socket.on("close", () => {
-      onGone(canceledError());
+      onClose(canceledError());
       this.#arrived.resolve();
     });
   }
@@ -104,23 +104,23 @@ export class WebSocketCarrier implements Carrier {
   }
 
   async reply(parts: AsyncIterable<string>): Promise<void> {
-    await this.#write(await joined(parts));
+    await this.#write(await joinParts(parts));
     this.#socket.close(CLOSE_NORMAL);
   }
 
   async refuse(status: StatusError): Promise<void> {
-    await this.#write(refusalText(status));
+    await this.#write(unaryErrorJson(status));
     this.#socket.close(CLOSE_NORMAL);
   }
 
   async send(parts: AsyncIterable<string>): Promise<void> {
-    await this.#write(`{"result":${await joined(parts)}}`);
+    await this.#write(`{"result":${await joinParts(parts)}}`);
   }
 
   open(): void {}
 
   async end(error: StatusError | undefined): Promise<void> {
-    if (error) await this.#write(streamErrorText(error));
+    if (error) await this.#write(streamErrorJson(error));
     this.#socket.close(CLOSE_NORMAL);
   }
 

@@ -58,7 +58,7 @@ export class ServerMetrics {
   /** By the API version that clients report. */
   readonly #clientRequests = new Map<string, { unary: number; stream: number }>();
   readonly #checks = new Map<string, CheckCounts>();
-  readonly #others: (() => readonly Family[])[] = [];
+  readonly #collectors: (() => readonly Family[])[] = [];
   #receivedBytes = 0;
   #sentBytes = 0;
   healthSuccess = 0;
@@ -73,7 +73,7 @@ export class ServerMetrics {
 
   /** Adds metric families of other modules, which are collected at every scrape. */
   addFamilies(families: () => readonly Family[]): void {
-    this.#others.push(families);
+    this.#collectors.push(families);
   }
 
   addServices(services: readonly ServiceRegistration[]): void {
@@ -155,7 +155,7 @@ export class ServerMetrics {
         type: "counter" as const,
         samples: [{ labels: { code: "200" }, value: this.#scrapes }],
       },
-      ...this.#others.flatMap((others) => others()),
+      ...this.#collectors.flatMap((collect) => collect()),
     ];
     return formatFamilies(families);
   }
@@ -246,21 +246,21 @@ export class ServerMetrics {
   }
 }
 
-function labelled(name: string, help: string, label: string, text: string): Family {
+function infoGauge(name: string, help: string, label: string, text: string): Family {
   return { name, help, type: "gauge", samples: [{ labels: { [label]: text }, value: 1 }] };
 }
 
 function serverFamilies(server: EtcdServer): Family[] {
   const view = server.raftView();
-  const yes = (isSo: boolean) => (isSo ? 1 : 0);
+  const toNumber = (flag: boolean) => (flag ? 1 : 0);
   const families = [
-    labelled(
+    infoGauge(
       "etcd_server_version",
       "Which version is running. 1 for 'server_version' label with current version.",
       "server_version",
       server.versions.report().etcdserver,
     ),
-    labelled(
+    infoGauge(
       "etcd_server_id",
       "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
       "server_id",
@@ -269,13 +269,17 @@ function serverFamilies(server: EtcdServer): Family[] {
     gauge(
       "etcd_server_has_leader",
       "Whether or not a leader exists. 1 is existence, 0 is not.",
-      yes(view.leaderId !== 0n),
+      toNumber(view.leaderId !== 0n),
     ),
-    gauge("etcd_server_is_leader", "Whether or not this member is a leader. 1 if is, 0 otherwise.", yes(view.isLeader)),
+    gauge(
+      "etcd_server_is_leader",
+      "Whether or not this member is a leader. 1 if is, 0 otherwise.",
+      toNumber(view.isLeader),
+    ),
     gauge(
       "etcd_server_is_learner",
       "Whether or not this member is a learner. 1 if is, 0 otherwise.",
-      yes(view.isLearner),
+      toNumber(view.isLearner),
     ),
     gauge(
       "etcd_server_proposals_committed_total",
@@ -288,7 +292,7 @@ function serverFamilies(server: EtcdServer): Family[] {
   const clusterVersion = server.clusterVersion();
   if (clusterVersion) {
     families.push(
-      labelled(
+      infoGauge(
         "etcd_cluster_version",
         "Which version is running. 1 for 'cluster_version' label with current cluster version",
         "cluster_version",

@@ -98,7 +98,7 @@ function activeResources(): { readonly kind: string; readonly count: number }[] 
  * Waits until the time is over or the client has disconnected, as nobody reads the result then. The caller can also end
  * it early through `end`.
  */
-async function pause(
+async function waitUntilDone(
   clock: Clock,
   seconds: number,
   response: HttpResponse,
@@ -125,7 +125,7 @@ function secondsOf(query: URLSearchParams, fallback: number): number {
   return Number.isFinite(seconds) && seconds > 0 ? Math.min(seconds, SECONDS_MAX) : fallback;
 }
 
-function attachment(response: HttpResponse, name: string, type: string, body: Buffer): void {
+function sendAttachment(response: HttpResponse, name: string, type: string, body: Buffer): void {
   response.writeHead(200, {
     "Content-Type": type,
     "Content-Disposition": `attachment; filename="${name}"`,
@@ -135,7 +135,7 @@ function attachment(response: HttpResponse, name: string, type: string, body: Bu
   response.end(body);
 }
 
-function plain(response: HttpResponse, text: string): void {
+function sendText(response: HttpResponse, text: string): void {
   answer(response, 200, { "Content-Type": TEXT, "X-Content-Type-Options": "nosniff" }, text);
 }
 
@@ -184,20 +184,20 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
       await post(session, "Profiler.setSamplingInterval", { interval: CPU_SAMPLE_MICROSECONDS });
       const startedMs = clock.nowMs();
       await post(session, "Profiler.start");
-      await pause(clock, secondsOf(query, PROFILE_SECONDS), response);
-      const taken = await post<Profiler.StopReturnType>(session, "Profiler.stop");
+      await waitUntilDone(clock, secondsOf(query, PROFILE_SECONDS), response);
+      const result = await post<Profiler.StopReturnType>(session, "Profiler.stop");
       await post(session, "Profiler.disable");
       const body = encodeProfile({
         types: [
           { type: "samples", unit: "count" },
           { type: "cpu", unit: "nanoseconds" },
         ],
-        samples: cpuSamples(taken.profile),
+        samples: cpuSamples(result.profile),
         period: CPU_SAMPLE_MICROSECONDS * 1000,
         startedMs,
-        durationMs: (taken.profile.endTime - taken.profile.startTime) / 1000,
+        durationMs: (result.profile.endTime - result.profile.startTime) / 1000,
       });
-      attachment(response, "profile", "application/octet-stream", body);
+      sendAttachment(response, "profile", "application/octet-stream", body);
     } finally {
       isProfiling = false;
     }
@@ -205,8 +205,8 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
 
   const heap: Route = async (_request, response, { query }) => {
     const session = await open();
-    const taken = await post<HeapProfiler.GetSamplingProfileReturnType>(session, "HeapProfiler.getSamplingProfile");
-    const samples = heapSamples(taken.profile);
+    const result = await post<HeapProfiler.GetSamplingProfileReturnType>(session, "HeapProfiler.getSamplingProfile");
+    const samples = heapSamples(result.profile);
     if (Number(query.get("debug")) > 0) {
       const total = samples.reduce((sum, { values }) => sum + (values[0] as number), 0);
       const lines = samples
@@ -215,7 +215,7 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
           const frames = stack.map(({ name, file, line }) => `#\t${name}\t${file}:${line}`);
           return [`${values[0]} @`, ...frames, ""].join("\n");
         });
-      return plain(response, `heap profile: ${total} bytes @ heap/${HEAP_SAMPLE_BYTES}\n${lines.join("\n")}`);
+      return sendText(response, `heap profile: ${total} bytes @ heap/${HEAP_SAMPLE_BYTES}\n${lines.join("\n")}`);
     }
     const body = encodeProfile({
       types: [{ type: "inuse_space", unit: "bytes" }],
@@ -223,7 +223,7 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
       period: HEAP_SAMPLE_BYTES,
       startedMs: clock.nowMs(),
     });
-    attachment(response, "heap", "application/octet-stream", body);
+    sendAttachment(response, "heap", "application/octet-stream", body);
   };
 
   const goroutine: Route = (_request, response, { query }) => {
@@ -231,7 +231,7 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
     if (Number(query.get("debug")) > 0) {
       const total = resources.reduce((sum, { count }) => sum + count, 0);
       const lines = resources.map(({ kind, count }) => `${count} @ ${kind}\n`);
-      return plain(response, `goroutine profile: total ${total}\n${lines.join("")}`);
+      return sendText(response, `goroutine profile: total ${total}\n${lines.join("")}`);
     }
     const body = encodeProfile({
       types: [{ type: "goroutine", unit: "count" }],
@@ -239,7 +239,7 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
       period: 1,
       startedMs: clock.nowMs(),
     });
-    attachment(response, "goroutine", "application/octet-stream", body);
+    sendAttachment(response, "goroutine", "application/octet-stream", body);
   };
 
   const trace: Route = async (_request, response, { query }) => {
@@ -269,10 +269,10 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
       session.on("NodeTracing.dataCollected", onData as never);
       const traceConfig = { includedCategories: ["node", "node.async_hooks", "v8"] };
       await post(session, "NodeTracing.start", { traceConfig });
-      await pause(clock, secondsOf(query, TRACE_SECONDS), response, full);
+      await waitUntilDone(clock, secondsOf(query, TRACE_SECONDS), response, full);
       await post(session, "NodeTracing.stop");
       await complete;
-      attachment(response, "trace", "application/json", Buffer.from(`{"traceEvents":[${events.join(",")}]}`));
+      sendAttachment(response, "trace", "application/json", Buffer.from(`{"traceEvents":[${events.join(",")}]}`));
     } finally {
       session?.off("NodeTracing.tracingComplete", ended);
       session?.off("NodeTracing.dataCollected", onData as never);
@@ -280,17 +280,17 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
     }
   };
 
-  const about: Readonly<Record<string, string>> = {
+  const descriptions: Readonly<Record<string, string>> = {
     cmdline: "The command line of this process.",
-    goroutine: "What the event loop waits for, by kind.",
+    goroutine: "Resources that keep the event loop alive, counted by kind.",
     heap: "Live objects of the JavaScript heap, by allocation site.",
-    profile: "CPU time of the main thread; ?seconds=N says for how long.",
-    symbol: "Needs no lookup: profiles already contain function names.",
-    trace: "Trace events of Node and V8, as JSON; ?seconds=N says for how long.",
+    profile: "CPU time of the main thread. Set the duration with ?seconds=N.",
+    symbol: "Symbol lookup for pprof. It is not needed, because the profiles contain function names.",
+    trace: "Trace events of Node and V8, as JSON. Set the duration with ?seconds=N.",
   };
   const index: Route = (_request, response) => {
     const count = process.getActiveResourcesInfo().length;
-    const rows = Object.entries(about).map(
+    const rows = Object.entries(descriptions).map(
       ([name, text]) =>
         `<tr><td>${name === "goroutine" ? count : ""}</td><td><a href='${name}${name === "goroutine" || name === "heap" ? "?debug=1" : ""}'>${name}</a></td><td>${escaped(text)}</td></tr>`,
     );
@@ -300,7 +300,7 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
       "<title>/debug/pprof/</title>",
       "</head>",
       "<body>",
-      "<p>Profiles of this server, in the format of pprof. With debug=1, heap and goroutine are text.</p>",
+      "<p>Profiles of this server in pprof format. Add ?debug=1 to get heap and goroutine as text.</p>",
       "<table>",
       "<thead><td>Count</td><td>Profile</td><td></td></thead>",
       ...rows,
@@ -314,8 +314,8 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
 
   return new Map<string, Route>([
     [PREFIX, index],
-    [`${PREFIX}cmdline`, (_request, response) => plain(response, argv.join("\0"))],
-    [`${PREFIX}symbol`, (_request, response) => plain(response, "num_symbols: 1\n")],
+    [`${PREFIX}cmdline`, (_request, response) => sendText(response, argv.join("\0"))],
+    [`${PREFIX}symbol`, (_request, response) => sendText(response, "num_symbols: 1\n")],
     [`${PREFIX}profile`, profile],
     [`${PREFIX}heap`, heap],
     [`${PREFIX}goroutine`, goroutine],

@@ -57,8 +57,8 @@ export function httpError(response: HttpResponse, status: number, text: string):
   answer(response, status, { "Content-Type": TEXT, "X-Content-Type-Options": "nosniff" }, `${text}\n`);
 }
 
-export function notFound(response: HttpResponse, why?: string): void {
-  httpError(response, 404, why === undefined ? "404 page not found" : `404 page not found: ${why}`);
+export function notFound(response: HttpResponse, reason?: string): void {
+  httpError(response, 404, reason === undefined ? "404 page not found" : `404 page not found: ${reason}`);
 }
 
 const NO_V2 = "the v2 API is not served; use gRPC, or JSON under /v3";
@@ -117,8 +117,8 @@ function healthRoute({ server, metrics, logger }: HttpDeps): Route {
   };
 }
 
-function checksRoute({ server, metrics, logger }: HttpDeps, type: CheckType, only: string | undefined): Route {
-  const path = only === undefined ? `/${type}` : `/${type}/${only}`;
+function checksRoute({ server, metrics, logger }: HttpDeps, type: CheckType, checkName: string | undefined): Route {
+  const path = checkName === undefined ? `/${type}` : `/${type}/${checkName}`;
   return async (request, response, { query }) => {
     if (request.method !== "GET") {
       logger.warn("Health request error", { path, "status-code": 405 });
@@ -126,14 +126,14 @@ function checksRoute({ server, metrics, logger }: HttpDeps, type: CheckType, onl
       return;
     }
     const all = Object.keys(healthChecks[type]);
-    const excluded = new Set(only === undefined ? query.getAll("exclude").filter((name) => name !== "") : []);
+    const excluded = new Set(checkName === undefined ? query.getAll("exclude").filter((name) => name !== "") : []);
     const missing = [...excluded].filter((name) => !all.includes(name));
     if (missing.length > 0) {
       logger.warn("some health checks cannot be excluded", {
         "missing-health-checks": missing.map((name) => JSON.stringify(name)).join(","),
       });
     }
-    const names = only === undefined ? all.filter((name) => !excluded.has(name)) : [only];
+    const names = checkName === undefined ? all.filter((name) => !excluded.has(name)) : [checkName];
     const outcomes = await runChecks(server, type, names);
     for (const { name, error } of outcomes) metrics.healthCheck(type, name, error === undefined);
     const reason = outcomes
@@ -155,7 +155,7 @@ function checksRoute({ server, metrics, logger }: HttpDeps, type: CheckType, onl
 
 interface Scrape {
   readonly body: Uint8Array;
-  packed?: Promise<Uint8Array>;
+  gzipped?: Promise<Uint8Array>;
 }
 
 function metricsRoute({ server, metrics }: HttpDeps): Route {
@@ -166,20 +166,20 @@ function metricsRoute({ server, metrics }: HttpDeps): Route {
     return { body: Buffer.from(metrics.render(server)) };
   };
   return async (request, response) => {
-    const gone = new AbortController();
-    response.once("close", () => gone.abort());
+    const closed = new AbortController();
+    response.once("close", () => closed.abort());
     // All requests of one event loop turn share a scrape, which costs about 7 ms and 150 kB.
     next ??= render();
     const scrape = await next;
-    const isPacked = /(?:^|,)\s*gzip\s*(?:[,;]|$)/.test(String(request.headers["accept-encoding"]));
-    if (isPacked) scrape.packed ??= promisify(gzip)(scrape.body);
-    const body = (isPacked && (await scrape.packed)) || scrape.body;
-    await backlog.next(request.socket, gone.signal);
-    if (gone.signal.aborted) return;
+    const acceptsGzip = /(?:^|,)\s*gzip\s*(?:[,;]|$)/.test(String(request.headers["accept-encoding"]));
+    if (acceptsGzip) scrape.gzipped ??= promisify(gzip)(scrape.body);
+    const body = (acceptsGzip && (await scrape.gzipped)) || scrape.body;
+    await backlog.next(request.socket, closed.signal);
+    if (closed.signal.aborted) return;
     response.writeHead(200, {
       "Content-Type": METRICS_CONTENT_TYPE,
       "Content-Length": String(body.length),
-      ...(isPacked ? { "Content-Encoding": "gzip" } : {}),
+      ...(acceptsGzip ? { "Content-Encoding": "gzip" } : {}),
     });
     response.end(body);
   };
@@ -261,7 +261,7 @@ function rebindingText(host: string): string {
     "",
     "etcd received your request, but the Host header was unrecognized.",
     "",
-    "Either turn on TLS, which admits every HTTPS request, or allow the name:",
+    "To fix this, either enable TLS (HTTPS requests are not checked) or allow the host name:",
     `  etcd --host-whitelist ${JSON.stringify(host)}`,
     "",
     'This guards against "DNS rebinding" (CVE-2018-5702).',

@@ -42,7 +42,7 @@ export function ifStillLeader(
   });
 }
 
-function given(leader: LeaderKey | undefined): LeaderKey {
+function requireLeaderKey(leader: LeaderKey | undefined): LeaderKey {
   if (!leader) throw new EtcdError("LeaderFieldMissing");
   return leader;
 }
@@ -66,16 +66,16 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
         const prefix = prefixOf(request.name);
         const key = keyUnder(prefix, lease);
         const { value } = request;
-        const entered = await client.txn(createOrGet({ key, value, lease, prefix: undefined }));
-        const [mine] = rangeOf(entered, 0);
-        const rev = entered.succeeded ? (entered.header?.revision ?? 0) : (mine?.createRevision ?? 0);
+        const created = await client.txn(createOrGet({ key, value, lease, prefix: undefined }));
+        const [existing] = rangeOf(created, 0);
+        const rev = created.succeeded ? (created.header?.revision ?? 0) : (existing?.createRevision ?? 0);
         const resign = () =>
           client
             .detached()
             .txn(ifStillLeader({ key, rev }, undefined, lease))
             .catch(() => {});
         try {
-          if (!entered.succeeded && mine && !equalBytes(mine.value, value)) {
+          if (!created.succeeded && existing && !equalBytes(existing.value, value)) {
             const changed = await client.txn(ifStillLeader({ key, rev }, value, lease));
             if (!changed.succeeded) throw new EtcdError("ElectionNotLeader");
           }
@@ -87,11 +87,11 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
           await resign();
           throw error;
         }
-        return { header: entered.header, leader: { name: request.name, key, rev, lease } };
+        return { header: created.header, leader: { name: request.name, key, rev, lease } };
       }),
     proclaim: (request, call) =>
       asUnknown(async () => {
-        const leader = given(request.leader);
+        const leader = requireLeaderKey(request.leader);
         const client = new LocalClient(server, callerOf(call));
         const lease = await client.session(leader.lease);
         const changed = await client.txn(ifStillLeader(leader, request.value, lease));
@@ -144,7 +144,7 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
       }),
     resign: (request, call) =>
       asUnknown(async () => {
-        const leader = given(request.leader);
+        const leader = requireLeaderKey(request.leader);
         const client = new LocalClient(server, callerOf(call));
         const lease = await client.session(leader.lease);
         const { header } = await client.txn(ifStillLeader(leader, undefined, lease));

@@ -23,22 +23,22 @@ import type { ApiDeps } from "./context.ts";
 
 const LEADER_LOST_TIMEOUTS = 3;
 
-const FOR_LEARNERS: ReadonlySet<string> = new Set([
+const LEARNER_METHODS: ReadonlySet<string> = new Set([
   wire.Maintenance.methods.status.path,
   wire.Maintenance.methods.snapshot.path,
   // Learners serve serializable ranges; the handler checks the request.
   wire.KV.methods.range.path,
 ]);
 
-export function asksForLeader(call: CallContext): boolean {
+export function requiresLeader(call: CallContext): boolean {
   return call.metadata.get("hasleader") === "true";
 }
 
 /** Throws if the call must be refused before its handler runs. */
 export function admitCall(server: EtcdServer, call: CallContext): void {
   const view = server.raftView();
-  if (view.isLearner && !FOR_LEARNERS.has(call.path)) throw new EtcdError("NotSupportedForLearner");
-  if (view.leaderId === 0n && asksForLeader(call)) throw new EtcdError("NoLeader");
+  if (view.isLearner && !LEARNER_METHODS.has(call.path)) throw new EtcdError("NotSupportedForLearner");
+  if (view.leaderId === 0n && requiresLeader(call)) throw new EtcdError("NoLeader");
 }
 
 /**
@@ -57,11 +57,11 @@ export class LeaderMonitor {
   /** Calls `cut` once when the leader has been lost for too long. Returns a function that cancels this. */
   watch(cut: (reason: EtcdError) => void): () => void {
     this.#streams.add(cut);
-    if (!this.#isRunning) this.#look(0);
+    if (!this.#isRunning) this.#scheduleCheck(0);
     return () => this.#streams.delete(cut);
   }
 
-  #look(without: number): void {
+  #scheduleCheck(timeoutsWithoutLeader: number): void {
     this.#isRunning = true;
     const { clock, config, server } = this.#deps;
     clock.after(
@@ -71,13 +71,13 @@ export class LeaderMonitor {
           this.#isRunning = false;
           return;
         }
-        const count = server.raftView().leaderId === 0n ? without + 1 : 0;
+        const count = server.raftView().leaderId === 0n ? timeoutsWithoutLeader + 1 : 0;
         if (count >= LEADER_LOST_TIMEOUTS) {
           const reason = new EtcdError("NoLeader");
           for (const cut of [...this.#streams]) cut(reason);
           this.#streams.clear();
         }
-        this.#look(count);
+        this.#scheduleCheck(count);
       },
       { unref: true },
     );
@@ -91,16 +91,16 @@ export function withLeaderWatch(registration: ServiceRegistration, monitor: Lead
     if (method.kind === "unary") continue;
     const run = handlers[name] as StreamHandler<MethodDescriptor>;
     const guarded: StreamHandler<MethodDescriptor> = async (requests, out, call) => {
-      if (!asksForLeader(call)) return run(requests, out, call);
+      if (!requiresLeader(call)) return run(requests, out, call);
       const cut = deferred<never>();
-      const forget = monitor.watch((reason) => cut.reject(reason));
+      const unwatch = monitor.watch((reason) => cut.reject(reason));
       const running = run(requests, out, call);
       // After a cut, the transport ends the call and its handler; the handler's outcome is ignored then.
       running.catch(() => {});
       try {
         await Promise.race([running, cut.promise]);
       } finally {
-        forget();
+        unwatch();
       }
     };
     handlers[name] = guarded;
@@ -168,10 +168,10 @@ function statsOf(method: MethodDescriptor, request: unknown, response: unknown):
       if (response === undefined) {
         return { requestCount: 0, requestBytes: 0, responseCount: 0, responseBytes: 0, content: "" };
       }
-      const ran = (response as Init<wire.TxnResponse>).succeeded ? txn.success : txn.failure;
+      const operations = (response as Init<wire.TxnResponse>).succeeded ? txn.success : txn.failure;
       return {
-        requestCount: ran.length,
-        requestBytes: ran.reduce((sum, op) => sum + wire.RequestOp.encode(op).length, 0),
+        requestCount: operations.length,
+        requestBytes: operations.reduce((sum, op) => sum + wire.RequestOp.encode(op).length, 0),
         responseCount: 0,
         responseBytes,
         content: txnText(txn),
@@ -191,7 +191,7 @@ export function withRequestStats(
   for (const [name, method] of Object.entries(registration.service.methods)) {
     if (method.kind !== "unary") continue;
     const run = handlers[name] as UnaryHandler<MethodDescriptor>;
-    const tell = (startMs: number, request: unknown, response: unknown, call: CallContext) => {
+    const logStats = (startMs: number, request: unknown, response: unknown, call: CallContext) => {
       const tookMs = clock.monotonicMs() - startMs;
       if (tookMs <= config.warningUnaryRequestDurationMs && !logger.isDebugEnabled) return;
       const stats = statsOf(method, request, response);
@@ -215,7 +215,7 @@ export function withRequestStats(
       if (answer instanceof CallbackResult) {
         answer.observe((response) => {
           try {
-            tell(startMs, request, response, call);
+            logStats(startMs, request, response, call);
           } catch (error) {
             // An exception here would reach the apply loop.
             logger.error("failed to log request stats", { method: method.path, error });
@@ -224,16 +224,16 @@ export function withRequestStats(
         return answer;
       }
       if (!(answer instanceof Promise)) {
-        tell(startMs, request, answer, call);
+        logStats(startMs, request, answer, call);
         return answer;
       }
       return answer.then(
         (response) => {
-          tell(startMs, request, response, call);
+          logStats(startMs, request, response, call);
           return response;
         },
         (error: unknown) => {
-          tell(startMs, request, undefined, call);
+          logStats(startMs, request, undefined, call);
           throw error;
         },
       );

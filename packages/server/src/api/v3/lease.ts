@@ -18,7 +18,7 @@ export function leaseService({ server }: ApiDeps): ServiceRegistration {
         head: LeaseTimeToLiveResponse.encode(head),
         items: keys,
         bytesOf: (key) => key.length,
-        encode: (some) => LeaseTimeToLiveResponse.encode({ keys: some }),
+        encode: (items) => LeaseTimeToLiveResponse.encode({ keys: items }),
       });
     },
     async leaseLeases(_request, call) {
@@ -28,7 +28,7 @@ export function leaseService({ server }: ApiDeps): ServiceRegistration {
         head: LeaseLeasesResponse.encode(head),
         items: leases,
         bytesOf: () => 0,
-        encode: (some) => LeaseLeasesResponse.encode({ leases: some }),
+        encode: (items) => LeaseLeasesResponse.encode({ leases: items }),
       });
     },
     async leaseKeepAlive(requests, out, call) {

@@ -15,16 +15,16 @@ export function lockService({ server }: ApiDeps): ServiceRegistration {
         const prefix = prefixOf(request.name);
         const key = keyUnder(prefix, lease);
         const acquired = await client.txn(createOrGet({ key, value: EMPTY_BYTES, lease, prefix }));
-        const own = acquired.succeeded
+        const ownRevision = acquired.succeeded
           ? (acquired.header?.revision ?? 0)
           : (rangeOf(acquired, 0)[0]?.createRevision ?? 0);
         const [owner] = rangeOf(acquired, 1);
-        if (!owner || owner.createRevision === own) return { header: acquired.header, key };
+        if (!owner || owner.createRevision === ownRevision) return { header: acquired.header, key };
         try {
-          await client.waitDeletes(prefix, own - 1);
-          const mine = await client.get(key);
-          if (mine.kvs.length === 0) throw new EtcdError("SessionExpired");
-          return { header: mine.header, key };
+          await client.waitDeletes(prefix, ownRevision - 1);
+          const current = await client.get(key);
+          if (current.kvs.length === 0) throw new EtcdError("SessionExpired");
+          return { header: current.header, key };
         } catch (error) {
           // A cancelled waiter must not block those behind it.
           if (!(error instanceof EtcdError && error.kind === "SessionExpired")) {

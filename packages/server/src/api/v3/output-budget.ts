@@ -8,7 +8,7 @@ import { type Deferred, deferred, yieldToEventLoop } from "../../lib/wait.ts";
 export class OutputBudget {
   readonly #unitsMax: number;
   #left: number;
-  #isTurning = false;
+  #isRefilling = false;
   readonly #waiting = new Set<Deferred>();
 
   constructor(unitsMax: number) {
@@ -24,31 +24,31 @@ export class OutputBudget {
   /** Charges work that was done. */
   pay(units: number): void {
     this.#left -= units;
-    if (!this.#isTurning) void this.#turn();
+    if (!this.#isRefilling) void this.#refill();
   }
 
   /** Resolves in a turn with budget left. The caller must do its work, and pay for it, without waiting in between. */
   next(): Promise<void> {
-    const place = deferred();
-    this.#waiting.add(place);
-    if (!this.#isTurning) void this.#turn();
-    return place.promise;
+    const waiter = deferred();
+    this.#waiting.add(waiter);
+    if (!this.#isRefilling) void this.#refill();
+    return waiter.promise;
   }
 
   /** Renews the budget once per turn while there is anybody waiting. */
-  async #turn(): Promise<void> {
-    this.#isTurning = true;
+  async #refill(): Promise<void> {
+    this.#isRefilling = true;
     do {
       await yieldToEventLoop();
       this.#left = this.#unitsMax;
-      for (const place of this.#waiting) {
-        this.#waiting.delete(place);
-        place.resolve();
+      for (const waiter of this.#waiting) {
+        this.#waiting.delete(waiter);
+        waiter.resolve();
         // The resumed caller runs, and pays, before this function continues.
         await undefined;
         if (this.#left <= 0) break;
       }
     } while (this.#waiting.size > 0);
-    this.#isTurning = false;
+    this.#isRefilling = false;
   }
 }

@@ -24,10 +24,10 @@ export async function streamRange(
   ctx: RequestContext,
 ): Promise<void> {
   checkRangeRequest(request);
-  const isPlain =
+  const isKeyOrder =
     request.sortOrder === SortOrder.None ||
     (request.sortOrder === SortOrder.Ascend && request.sortTarget === SortTarget.Key);
-  if (!isPlain) throw new StatusError(Code.Unimplemented, "RangeStream does not support custom sort orders");
+  if (!isKeyOrder) throw new StatusError(Code.Unimplemented, "RangeStream does not support custom sort orders");
   if (
     request.minModRevision !== 0 ||
     request.maxModRevision !== 0 ||

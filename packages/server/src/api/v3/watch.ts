@@ -39,7 +39,7 @@ const PROGRESS_INTERVAL_MIN_MS = 100;
  * Units of output that all watch streams together may send per turn of the event loop. A response costs one unit, plus
  * one for every `EVENTS_PER_UNIT` events.
  */
-const ANSWERS_PER_TURN = 256;
+const UNITS_PER_TURN = 256;
 const EVENTS_PER_UNIT = 8;
 /** Units that one stream may send in a row. They share a system call, which costs more than ten small responses. */
 const UNITS_PER_SHARE = 16;
@@ -47,7 +47,7 @@ const UNITS_PER_SHARE = 16;
 type Sink = ResponseSink<Partial<WatchResponse>>;
 
 /** Errors reported as they are when a create is refused; all others are reported as PermissionDenied. */
-const watchRefusals: ReadonlySet<string> = new Set(["InvalidAuthToken", "AuthOldRevision", "UserEmpty"]);
+const REPORTED_AUTH_ERRORS: ReadonlySet<string> = new Set(["InvalidAuthToken", "AuthOldRevision", "UserEmpty"]);
 
 interface WatcherFlags {
   /** Encoded field `watch_id` of its responses. */
@@ -130,7 +130,7 @@ class WatchSession {
     this.#read(requests).catch((error: unknown) => this.#failed.reject(error));
     this.#failed.promise.catch(() => {});
     try {
-      await Promise.race([this.#pump(), this.#failed.promise]);
+      await Promise.race([this.#sendLoop(), this.#failed.promise]);
     } finally {
       this.#signal.removeEventListener("abort", onAbort);
       this.#ticker?.cancel();
@@ -170,8 +170,8 @@ class WatchSession {
     const forbidden = (error: unknown) => {
       if (!(error instanceof EtcdError)) throw error;
       // Report all other auth errors as PermissionDenied.
-      const { code, message } = watchRefusals.has(error.kind) ? error : new EtcdError("PermissionDenied");
-      return this.#refused(cancelReasonOf(code, message));
+      const { code, message } = REPORTED_AUTH_ERRORS.has(error.kind) ? error : new EtcdError("PermissionDenied");
+      return this.#refusal(cancelReasonOf(code, message));
     };
     try {
       const checked = server.reads.checkWatch(key, request.rangeEnd, this.#caller);
@@ -182,7 +182,7 @@ class WatchSession {
     return this.#open(request, key);
   }
 
-  #refused(cancelReason: string): Partial<WatchResponse> {
+  #refusal(cancelReason: string): Partial<WatchResponse> {
     return refusedWatch(this.#header(), cancelReason);
   }
 
@@ -200,7 +200,7 @@ class WatchSession {
         prevKv: request.prevKv,
       });
     } catch (error) {
-      return this.#refused((error as Error).message);
+      return this.#refusal((error as Error).message);
     }
     this.#flags.set(watchId, {
       idBytes: WatchResponse.encode({ watchId }),
@@ -211,7 +211,7 @@ class WatchSession {
     return { header, watchId, created: true };
   }
 
-  async #pump(): Promise<void> {
+  async #sendLoop(): Promise<void> {
     for (;;) {
       if (this.#budget.isSpent) await this.#budget.next();
       if (this.#isAborted) throw this.#signal.reason;
@@ -289,7 +289,7 @@ class WatchSession {
     return revision === undefined ? header : { ...header, revision };
   }
 
-  #askForProgress(): void {
+  #requestProgress(): void {
     for (const [watchId, flags] of this.#flags) {
       if (!flags.wantsProgress) continue;
       if (flags.isQuiet) this.#stream.requestProgress(watchId);
@@ -307,7 +307,7 @@ class WatchSession {
     const intervalMs = base + (random.fraction() * base) / 10;
     const tick = () => {
       try {
-        this.#askForProgress();
+        this.#requestProgress();
         this.#ticker = clock.after(intervalMs, tick, { unref: true });
       } catch (error) {
         this.#failed.reject(error);
@@ -323,7 +323,7 @@ export function watchService(deps: ApiDeps): ServiceRegistration {
       "min-watch-progress-notify-interval": "100ms",
     });
   }
-  const shared = { budget: new OutputBudget(ANSWERS_PER_TURN), headers: new Headers(deps.server) };
+  const shared = { budget: new OutputBudget(UNITS_PER_TURN), headers: new Headers(deps.server) };
   return serve(Watch, {
     watch: (requests, out, call) => new WatchSession(deps, shared, out, call).run(requests),
   });

@@ -231,7 +231,7 @@ export class ApplyLoop implements ApplySink {
         const entry = entries[i] as Entry; // from <= i < to <= length
         assert(
           entry.index === this.#appliedIndex + 1,
-          () => `entry ${entry.index} cannot be applied behind ${this.#appliedIndex}`,
+          () => `entry ${entry.index} does not follow the applied index ${this.#appliedIndex}`,
         );
         const isReplayed = entry.index <= this.#consistentIndex;
         if (!isReplayed && !this.#areMembersStored) {
@@ -433,7 +433,7 @@ export class ApplyLoop implements ApplySink {
       case ConfChangeType.ConfChangeAddNode:
       case ConfChangeType.ConfChangeAddLearnerNode: {
         const { member, isPromote } = decodeConfChangeContext(change.context ?? new Uint8Array(0));
-        assert(member.id === change.nodeId, () => `conf change of ${hexId(change.nodeId)} names ${hexId(member.id)}`);
+        assert(member.id === change.nodeId, () => `conf change ID ${hexId(change.nodeId)} != ${hexId(member.id)}`);
         if (isPromote) {
           cluster.promoteMember(tx, member.id);
         } else {

@@ -3,7 +3,7 @@
  */
 import { type ErrorKind, EtcdError } from "@etcd-ts/client/wire";
 
-const innerTexts: Partial<Record<ErrorKind, string>> = {
+const internalTexts: Partial<Record<ErrorKind, string>> = {
   Compacted: "mvcc: required revision has been compacted",
   FutureRevision: "mvcc: required revision is a future revision",
   NoSpace: "etcdserver: no space",
@@ -30,5 +30,5 @@ const innerTexts: Partial<Record<ErrorKind, string>> = {
 };
 
 export function applyErrorText(error: Error): string {
-  return (error instanceof EtcdError ? innerTexts[error.kind] : undefined) ?? error.message;
+  return (error instanceof EtcdError ? internalTexts[error.kind] : undefined) ?? error.message;
 }
