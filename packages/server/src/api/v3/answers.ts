@@ -15,11 +15,14 @@ const ITEM_BYTES = 64;
 /** grpc-go's limit. */
 const MESSAGE_BYTES_MAX = 2 ** 31 - 1;
 
+const READ_ONLY = { hasWritten: false };
+
+/** `hasWritten`: the call has changed data, so its client must not repeat it if the response is cut off. */
 export function messageOf(
   server: EtcdServer,
   { pieces, count }: EncodedAnswer,
   ctx: RequestContext,
-  hasWritten = false,
+  { hasWritten }: { readonly hasWritten: boolean } = READ_ONLY,
 ): EncodedMessage | StreamedMessage {
   let byteLength = 0;
   let isHeld = true;

@@ -1,5 +1,5 @@
 /** An exception in any handler ends its call, and affects no other client. */
-import { createServer, request as httpRequest } from "node:http";
+import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import * as grpc from "@grpc/grpc-js";
 import { type Codec, Health, HealthCheckResponse } from "@etcd-ts/client/wire";
@@ -13,6 +13,7 @@ import { deferred, CallbackResult } from "../../lib/wait.ts";
 import { createRpcServer, OnePortListener, type RpcServer, type ServiceRegistration } from "../../rpc/index.ts";
 import { createRpcServer as createGrpcJsServer } from "../../rpc/testing/grpc-js-server.ts";
 import { createGateway } from "../gateway/gateway.ts";
+import { toJson } from "../gateway/json.ts";
 import { apiServices } from "./services.ts";
 
 /** Ways in which every method of the fake server fails. */
@@ -142,6 +143,14 @@ describe.each([
   });
 });
 
+/** Calls whose handlers take the fake server's result for a valid one, so that no exception is thrown. */
+const OTHER_STATUSES: Readonly<Record<string, Readonly<Record<string, number>>>> = {
+  // The pending callback is sent as an empty response.
+  "in a callback, later": { "/v3/lease/keepalive": 200 },
+  // The member seems to be a learner.
+  "while an answer is read": { "/v3/kv/range": 503 },
+};
+
 describe.each(Object.keys(FAILURES))("over the gateway, a server that fails %s", (failure) => {
   const services = servicesWith(FAILURES[failure] as () => unknown);
   const gateway = createGateway({
@@ -161,21 +170,19 @@ describe.each(Object.keys(FAILURES))("over the gateway, a server that fails %s",
     server.close();
   });
 
-  it("answers each call", async () => {
+  it("answers each call with status 500, without revealing the exception", async () => {
     const { port } = server.address() as AddressInfo;
     for (const { service } of services) {
       for (const method of Object.values(service.methods)) {
+        const codec = method.request as Codec<unknown>;
+        const body = toJson(codec, sampleOf(codec) as never);
         for (const path of (method as { readonly routes?: readonly string[] }).routes ?? []) {
-          const status = await new Promise((resolve, reject) => {
-            const call = httpRequest({ host: "127.0.0.1", port, path, method: "POST" }, (response) => {
-              response.resume();
-              response.on("error", () => {});
-              resolve(response.statusCode);
-            });
-            call.on("error", reject);
-            call.end("{}");
-          });
-          expect(status, path).toBeGreaterThanOrEqual(200);
+          const response = await fetch(`http://127.0.0.1:${port}${path}`, { method: "POST", body });
+          const text = await response.text();
+          const status = OTHER_STATUSES[failure]?.[path] ?? 500;
+          expect(response.status, path).toBe(status);
+          if (status === 500) expect(text, path).toContain('"message":"internal error"');
+          expect(text, path).not.toContain("a mistake");
         }
       }
     }

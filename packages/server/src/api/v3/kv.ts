@@ -29,12 +29,14 @@ export function kvService({ server, config }: ApiDeps): ServiceRegistration {
     deleteRange(request, call) {
       checkDeleteRangeRequest(request);
       const ctx = callerOf(call);
-      return server.keys.deleteRange(request, ctx, (answer) => messageOf(server, answer, ctx, true));
+      return server.keys.deleteRange(request, ctx, (answer) => messageOf(server, answer, ctx, { hasWritten: true }));
     },
     txn(request, call) {
       checkTxnRequest(request, config.maxTxnOps);
       const ctx = callerOf(call);
-      return server.keys.txn(request, ctx, (answer) => messageOf(server, answer, ctx, !isTxnReadOnly(request)));
+      return server.keys.txn(request, ctx, (answer) =>
+        messageOf(server, answer, ctx, { hasWritten: !isTxnReadOnly(request) }),
+      );
     },
     compact(request, call) {
       return server.keys.compact(request, callerOf(call));
