@@ -344,7 +344,7 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
     logger.info("starting an etcd server", await configFields(config));
     const member = await startMember(config, { ...deps, peerTls: ports.peerDialler(peerServerName) });
     const { server } = member;
-    ports.addFamilies(() => member.metrics.families());
+    ports.metrics.addFamilies(() => member.metrics.families());
     try {
       logger.info("now serving peer/client/metrics", {
         "local-member-id": hexId(server.member.id),

@@ -3,5 +3,4 @@
  * and version, `listeners.ts` the ports. All requests go to an EtcdServer; nothing here writes to a store or depends on
  * raft.
  */
-export { allowMethod, httpError, notFound } from "./http/routes.ts";
-export { bindListeners, BoundListeners, type ListenersDeps } from "./listeners.ts";
+export { type BoundListeners, bindListeners } from "./listeners.ts";

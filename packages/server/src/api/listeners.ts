@@ -7,7 +7,6 @@ import type { EtcdServer } from "../etcdserver/index.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
 import { isTlsScheme, parseEtcdUrl } from "../lib/listen-url.ts";
 import type { Logger } from "../lib/log.ts";
-import type { Family } from "../lib/metrics.ts";
 import type { Random } from "../lib/random.ts";
 import {
   type CallHooks,
@@ -24,7 +23,7 @@ import {
 import { createGateway, type Gateway } from "./gateway/gateway.ts";
 import { fileDescriptors, ServerMetrics } from "./http/metrics.ts";
 import { pprofRoutes } from "./http/pprof.ts";
-import { clientHandler, type HttpDeps, metricsHandler, notFound } from "./http/routes.ts";
+import { clientHandler, type HttpDeps, metricsHandler } from "./http/routes.ts";
 import { acceptorOf, checkSchemes, diallerOf, resolveTlsSettings } from "./tls-ports.ts";
 import { admitCall } from "./v3/guard.ts";
 import { type ApiServices, apiServices, WAITING_METHODS } from "./v3/services.ts";
@@ -234,26 +233,16 @@ export class BoundListeners {
   }
 
   #servicesOf(server: EtcdServer): ApiServices {
-    const { clock, random, logger } = this.#deps;
-    this.#services ??= apiServices(
-      {
-        server,
-        clock,
-        random,
-        logger,
-        config: this.#config,
-      },
-      this.#deps.around,
-    );
+    const { clock, random, logger, around } = this.#deps;
+    this.#services ??= apiServices({ server, clock, random, logger, config: this.#config }, around);
     return this.#services;
   }
 
-  /** Starts serving the peer ports: peers through `handler`, and clients that use gRPC on a peer port. */
-  async servePeers(server: EtcdServer, handler: PortServices["http"]): Promise<void> {
+  /** Starts serving the peer ports: peers through `http`, and clients that use gRPC on a peer port. */
+  async servePeers(server: EtcdServer, http: NonNullable<PortServices["http"]>): Promise<void> {
     const { logger } = this.#deps;
     const { onAllPorts } = this.#servicesOf(server);
     const grpc = this.#rpcServer(onAllPorts, server);
-    const http: PortServices["http"] = handler ?? ((_request, response) => notFound(response));
     for (const listener of this.#peers) {
       await listener.serve({ grpc, http });
       const { address } = listener;
@@ -274,17 +263,16 @@ export class BoundListeners {
     this.#watchFiles();
     const isProfiled = config.enablePprof || logger.isDebugEnabled;
     if (isProfiled) logger.info("pprof is enabled", { path: "/debug/pprof" });
+    const argv = hideSecretArguments(process.argv.slice(1));
     const http: HttpDeps = {
       server,
       metrics: this.metrics,
       logger,
       cors: config.cors,
       hostWhitelist: config.hostWhitelist,
-      argv: hideSecretArguments(process.argv.slice(1)),
+      argv,
       gateway: config.enableGrpcGateway ? this.#openGateway(services, server) : undefined,
-      profiles: isProfiled
-        ? pprofRoutes({ clock: this.#deps.clock, argv: hideSecretArguments(process.argv.slice(1)) })
-        : undefined,
+      profiles: isProfiled ? pprofRoutes({ clock: this.#deps.clock, argv }) : undefined,
     };
     const serveMetrics = metricsHandler(http);
     // Serves HTTP/2 on ports without gRPC.
@@ -314,11 +302,6 @@ export class BoundListeners {
     const { used, limit } = files;
     if (used >= (limit / 5) * 4) logger.warn("80% of file descriptors are used", { used, limit });
     this.#filesTimer = clock.after(FILES_CHECK_INTERVAL_MS, () => this.#watchFiles(), { unref: true });
-  }
-
-  /** Adds metric families of other modules to `/metrics`. */
-  addFamilies(families: () => readonly Family[]): void {
-    this.metrics.addFamilies(families);
   }
 
   /** Refuses new calls, ends streams at once, and cuts calls that are still unanswered after `graceMs`. */

@@ -53,19 +53,11 @@ export async function resolveTlsSettings(
       validityYears: config.selfSignedCertValidityYears,
       ...deps,
     });
-    tls =
-      side === "client"
-        ? { ...tls, ...generated }
-        : // Members with self-signed certificates cannot verify each other, so drop the client certificate settings.
-          {
-            ...tls,
-            ...generated,
-            clientCertFile: "",
-            clientKeyFile: "",
-            trustedCaFile: "",
-            crlFile: "",
-            clientCertAuth: false,
-          };
+    tls = { ...tls, ...generated };
+    if (side === "peer") {
+      // Members with self-signed certificates cannot verify each other, so drop the client certificate settings.
+      tls = { ...tls, clientCertFile: "", clientKeyFile: "", trustedCaFile: "", crlFile: "", clientCertAuth: false };
+    }
   } else if (isEmpty) {
     return undefined;
   }
@@ -89,6 +81,10 @@ export async function resolveTlsSettings(
   return tls;
 }
 
+function protocolSettings({ cipherSuites, tlsMinVersion, tlsMaxVersion }: Config) {
+  return { cipherSuites, minVersion: tlsMinVersion, maxVersion: tlsMaxVersion };
+}
+
 /** Returns the acceptor that terminates TLS for the connections of one side. */
 export function acceptorOf(
   side: "client" | "peer",
@@ -98,18 +94,7 @@ export function acceptorOf(
   checksAddress: boolean,
 ): TlsAcceptor {
   return createTlsAcceptor({
-    settings: {
-      certFile: tls.certFile,
-      keyFile: tls.keyFile,
-      trustedCaFile: tls.trustedCaFile,
-      clientCertAuth: tls.clientCertAuth,
-      crlFile: tls.crlFile,
-      allowedCns: tls.allowedCns,
-      allowedHostnames: tls.allowedHostnames,
-      cipherSuites: config.cipherSuites,
-      minVersion: config.tlsMinVersion,
-      maxVersion: config.tlsMaxVersion,
-    },
+    settings: { ...tls, ...protocolSettings(config) },
     logger,
     side,
     // As in etcd, whose peer ports serve only gRPC over HTTP/2.
@@ -130,22 +115,9 @@ export function diallerOf(
 ): TlsDialler {
   const { peerTls } = config;
   const isSelfSigned = tls !== undefined && peerTls.autoTls && peerTls.certFile === "" && peerTls.keyFile === "";
-  const settings = tls ?? peerTls;
+  const settings = tls ?? { ...peerTls, allowedCns: [], allowedHostnames: [] };
   return createTlsDialler(
-    {
-      certFile: settings.certFile,
-      keyFile: settings.keyFile,
-      clientCertFile: settings.clientCertFile,
-      clientKeyFile: settings.clientKeyFile,
-      trustedCaFile: settings.trustedCaFile,
-      allowedCns: tls ? tls.allowedCns : [],
-      allowedHostnames: tls ? tls.allowedHostnames : [],
-      serverName,
-      skipsVerification: isSelfSigned,
-      cipherSuites: config.cipherSuites,
-      minVersion: config.tlsMinVersion,
-      maxVersion: config.tlsMaxVersion,
-    },
+    { ...settings, ...protocolSettings(config), serverName, skipsVerification: isSelfSigned },
     logger,
   );
 }
@@ -159,24 +131,21 @@ export function checkSchemes(
   logger: Logger,
 ): void {
   for (const url of urls) {
-    const { scheme } = parseEtcdUrl(url);
+    const { scheme, host } = parseEtcdUrl(url);
     if (isTlsScheme(scheme)) {
       if (tls) continue;
       throw new Error(
         side === "client"
           ? `TLS key/cert (--cert-file, --key-file) must be provided for client url ${url} with HTTPS scheme`
-          : "cannot listen on TLS for " + `${parseEtcdUrl(url).host}: KeyFile and CertFile are not presented`,
+          : `cannot listen on TLS for ${host}: KeyFile and CertFile are not presented`,
       );
     }
     const what = side === "client" ? "scheme is http or unix" : "scheme is HTTP";
-    if (tls) {
-      logger.warn(`${what} while key and cert files are present; ignoring key and cert files`, {
-        [`${side}-url`]: url,
-      });
-    }
+    const fields = { [`${side}-url`]: url };
+    if (tls) logger.warn(`${what} while key and cert files are present; ignoring key and cert files`, fields);
     if (configured.clientCertAuth) {
       const flag = side === "client" ? "--client-cert-auth" : "--peer-client-cert-auth";
-      logger.warn(`${what} while ${flag} is enabled; ignoring client cert auth for this URL`, { [`${side}-url`]: url });
+      logger.warn(`${what} while ${flag} is enabled; ignoring client cert auth for this URL`, fields);
     }
   }
 }

@@ -15,56 +15,20 @@ import {
 } from "../../rpc/index.ts";
 
 const METADATA_HEADER = "grpc-metadata-";
-/**
- * Prefix of HTTP's own headers in the call metadata. `grpcgateway-accept` identifies a call as coming from the gateway.
- */
-const GATEWAY_PREFIX = "grpcgateway-";
-const FORWARDED: ReadonlySet<string> = new Set([
-  "accept",
-  "accept-charset",
-  "accept-language",
-  "accept-ranges",
-  "authorization",
-  "cache-control",
-  "content-type",
-  "cookie",
-  "date",
-  "expect",
-  "from",
-  "host",
-  "if-match",
-  "if-modified-since",
-  "if-none-match",
-  "if-schedule-tag-match",
-  "if-unmodified-since",
-  "max-forwards",
-  "origin",
-  "pragma",
-  "referer",
-  "user-agent",
-  "via",
-  "warning",
-]);
 
-class HeaderMetadata implements CallMetadata {
-  readonly #values = new Map<string, string>();
-
-  constructor({ headers }: HttpRequest, token: string | undefined) {
-    for (const [name, value] of Object.entries(headers)) {
-      const text = Array.isArray(value) ? value.join(", ") : (value ?? "");
-      if (name.startsWith(METADATA_HEADER)) this.#values.set(name.substring(METADATA_HEADER.length), text);
-      else if (FORWARDED.has(name)) this.#values.set(GATEWAY_PREFIX + name, text);
-    }
-    const authorization = token ?? headers.authorization;
-    // etcd accepts the `Bearer` scheme from 3.7 on.
-    if (authorization !== undefined) this.#values.set("authorization", authorization.replace(/^Bearer +/, ""));
-    // Always set this key: the API must not take the certificate of a gateway connection for the caller's identity.
-    if (!this.#values.has("grpcgateway-accept")) this.#values.set("grpcgateway-accept", "*/*");
+/** Returns the metadata that a gRPC client would send: the `Grpc-Metadata-*` headers and the token. */
+function metadataOf({ headers }: HttpRequest, token: string | undefined): CallMetadata {
+  const metadata = new Map<string, string>();
+  for (const [name, value = ""] of Object.entries(headers)) {
+    if (!name.startsWith(METADATA_HEADER)) continue;
+    metadata.set(name.substring(METADATA_HEADER.length), Array.isArray(value) ? value.join(", ") : value);
   }
-
-  get(name: string): string | undefined {
-    return this.#values.get(name);
-  }
+  const authorization = token ?? headers.authorization;
+  // etcd accepts the `Bearer` scheme from 3.7 on.
+  if (authorization !== undefined) metadata.set("authorization", authorization.replace(/^Bearer +/, ""));
+  // Marks the call as the gateway's: the API must not take the certificate of its connection for the caller's identity.
+  metadata.set("grpcgateway-accept", headers.accept ?? "*/*");
+  return metadata;
 }
 
 export class GatewayCall implements CallContext {
@@ -83,7 +47,7 @@ export class GatewayCall implements CallContext {
   constructor(method: MethodDescriptor, request: HttpRequest, token: string | undefined) {
     this.path = method.path;
     this.kind = method.kind;
-    this.metadata = new HeaderMetadata(request, token);
+    this.metadata = metadataOf(request, token);
     this.peer = {
       address: remoteAddressOf(request.socket),
       isTls: (request.socket as Partial<TLSSocket>).encrypted === true,

@@ -346,7 +346,7 @@ export function createGateway(options: GatewayOptions): Gateway {
 }
 
 /** Estimates the number of fields in a JSON text from its colons and commas. */
-function countFields(text: string, fieldsMax = Number.POSITIVE_INFINITY): number {
+function countFields(text: string, fieldsMax: number): number {
   const separators = /[:,]/g;
   let count = 0;
   while (count < fieldsMax && separators.test(text)) count++;

@@ -4,6 +4,7 @@
  * names, numbers or strings, and enums by number, and skips unknown fields.
  */
 import type { Codec, FieldInfo, Init } from "@etcd-ts/client/wire";
+import { asBuffer } from "../../lib/bytes.ts";
 import { type JsonValue, stringifyJson } from "../../lib/json.ts";
 
 /** Invalid input for the message type. The text is sent to the client. */
@@ -121,13 +122,10 @@ export function fromJson<T>(codec: Codec<T>, value: JsonValue): Init<T> {
   for (const field of codec.fields) {
     const raw = object[field.name] ?? object[field.jsonName];
     if (raw === undefined || raw === null) continue;
-    let parsed: unknown;
-    if (field.isRepeated) {
-      if (!Array.isArray(raw)) throw invalidValue(raw, field);
-      parsed = (raw as readonly JsonValue[]).map((item) => decodeValue(item, field));
-    } else {
-      parsed = decodeValue(raw, field);
-    }
+    if (field.isRepeated && !Array.isArray(raw)) throw invalidValue(raw, field);
+    const parsed = field.isRepeated
+      ? (raw as readonly JsonValue[]).map((item) => decodeValue(item, field))
+      : decodeValue(raw, field);
     if (field.oneof === undefined) message[field.key] = parsed;
     else message[field.oneof] = { kind: field.key, value: parsed };
   }
@@ -138,10 +136,8 @@ function encodeValue(value: unknown, field: FieldInfo): string {
   switch (field.type) {
     case "message":
       return toJson((field.message as () => Codec<unknown>)(), value as Init<unknown>);
-    case "bytes": {
-      const bytes = value as Uint8Array;
-      return `"${Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("base64")}"`;
-    }
+    case "bytes":
+      return `"${asBuffer(value as Uint8Array).toString("base64")}"`;
     case "string":
       return stringifyJson(String(value));
     case "enum": {

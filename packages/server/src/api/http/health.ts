@@ -3,11 +3,6 @@ import { AlarmType } from "@etcd-ts/client/wire";
 import type { EtcdServer } from "../../etcdserver/index.ts";
 import type { Logger } from "../../lib/log.ts";
 
-export interface HealthDeps {
-  readonly server: EtcdServer;
-  readonly logger: Logger;
-}
-
 export interface HealthResult {
   readonly health: "true" | "false";
   readonly reason: string;
@@ -22,7 +17,7 @@ async function read(server: EtcdServer, isSerializable: boolean): Promise<void> 
 }
 
 export async function checkHealth(
-  { server, logger }: HealthDeps,
+  { server, logger }: { readonly server: EtcdServer; readonly logger: Logger },
   excluded: ReadonlySet<string>,
   isSerializable: boolean,
 ): Promise<HealthResult> {
@@ -64,26 +59,3 @@ export const healthChecks: Readonly<Record<CheckType, Readonly<Record<string, Ch
     },
   },
 };
-
-export interface CheckOutcome {
-  readonly name: string;
-  readonly error: Error | undefined;
-}
-
-export async function runChecks(
-  server: EtcdServer,
-  type: CheckType,
-  names: readonly string[],
-): Promise<readonly CheckOutcome[]> {
-  const outcomes: CheckOutcome[] = [];
-  for (const name of names) {
-    let error: Error | undefined;
-    try {
-      await healthChecks[type][name]?.(server);
-    } catch (thrown) {
-      error = thrown as Error;
-    }
-    outcomes.push({ name, error });
-  }
-  return outcomes;
-}

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { codeName } from "@etcd-ts/client/wire";
 import type { EtcdServer } from "../../etcdserver/index.ts";
 import { hexId } from "../../lib/bytes.ts";
-import { counter, type Family, formatFamilies, gauge, LabelledHistograms } from "../../lib/metrics.ts";
+import { counter, type Family, formatFamilies, gauge, LabelledHistograms, LabelledValues } from "../../lib/metrics.ts";
 import type { CallContext, CallHooks, MethodDescriptor, ServiceRegistration } from "../../rpc/index.ts";
 
 const GRPC_CODES = 17;
@@ -42,13 +42,6 @@ function countsOf(method: Pick<MethodDescriptor, "path" | "kind">): MethodCounts
 /** Services whose series appear with their first call; those of all others exist from the start. */
 const LAZY_SERVICES: ReadonlySet<string> = new Set(["v3lockpb.Lock", "v3electionpb.Election"]);
 
-interface CheckCounts {
-  readonly labels: { readonly type: string; readonly name: string };
-  isOk: boolean;
-  success: number;
-  error: number;
-}
-
 export class ServerMetrics {
   readonly #methods = new Map<string, MethodCounts>();
   readonly #starts = new WeakMap<CallContext, number>();
@@ -57,7 +50,8 @@ export class ServerMetrics {
   readonly #nowMs: () => number;
   /** By the API version that clients report. */
   readonly #clientRequests = new Map<string, { unary: number; stream: number }>();
-  readonly #checks = new Map<string, CheckCounts>();
+  readonly #checkResults = new LabelledValues();
+  readonly #checkCounts = new LabelledValues();
   readonly #collectors: (() => readonly Family[])[] = [];
   #receivedBytes = 0;
   #sentBytes = 0;
@@ -128,15 +122,8 @@ export class ServerMetrics {
   };
 
   healthCheck(type: string, name: string, isOk: boolean): void {
-    const key = `${type} ${name}`;
-    let check = this.#checks.get(key);
-    if (!check) {
-      check = { labels: { type, name }, isOk, success: 0, error: 0 };
-      this.#checks.set(key, check);
-    }
-    check.isOk = isOk;
-    if (isOk) check.success++;
-    else check.error++;
+    this.#checkResults.set({ type, name }, Number(isOk));
+    this.#checkCounts.add({ type, name, status: isOk ? "success" : "error" });
   }
 
   /** Returns the text of a scrape. */
@@ -221,27 +208,15 @@ export class ServerMetrics {
   }
 
   #health(): Family[] {
-    const checks = [...this.#checks.values()];
     return [
       counter("etcd_server_health_success", "The total number of successful health checks", this.healthSuccess),
       counter("etcd_server_health_failures", "The total number of failed health checks", this.healthFailures),
-      {
-        name: "etcd_server_healthcheck",
-        help: "The result of each kind of healthcheck.",
-        type: "gauge",
-        samples: checks.map(({ labels, isOk }) => ({ labels, value: isOk ? 1 : 0 })),
-      },
-      {
-        name: "etcd_server_healthchecks_total",
-        help: "The total number of each kind of healthcheck.",
-        type: "counter",
-        samples: checks.flatMap(({ labels, success, error }) =>
-          [
-            { labels: { ...labels, status: "success" }, value: success },
-            { labels: { ...labels, status: "error" }, value: error },
-          ].filter(({ value }) => value > 0),
-        ),
-      },
+      this.#checkResults.family("gauge", "etcd_server_healthcheck", "The result of each kind of healthcheck."),
+      this.#checkCounts.family(
+        "counter",
+        "etcd_server_healthchecks_total",
+        "The total number of each kind of healthcheck.",
+      ),
     ];
   }
 }
@@ -252,7 +227,6 @@ function infoGauge(name: string, help: string, label: string, text: string): Fam
 
 function serverFamilies(server: EtcdServer): Family[] {
   const view = server.raftView();
-  const toNumber = (flag: boolean) => (flag ? 1 : 0);
   const families = [
     infoGauge(
       "etcd_server_version",
@@ -269,17 +243,17 @@ function serverFamilies(server: EtcdServer): Family[] {
     gauge(
       "etcd_server_has_leader",
       "Whether or not a leader exists. 1 is existence, 0 is not.",
-      toNumber(view.leaderId !== 0n),
+      Number(view.leaderId !== 0n),
     ),
     gauge(
       "etcd_server_is_leader",
       "Whether or not this member is a leader. 1 if is, 0 otherwise.",
-      toNumber(view.isLeader),
+      Number(view.isLeader),
     ),
     gauge(
       "etcd_server_is_learner",
       "Whether or not this member is a learner. 1 if is, 0 otherwise.",
-      toNumber(view.isLearner),
+      Number(view.isLearner),
     ),
     gauge(
       "etcd_server_proposals_committed_total",

@@ -15,9 +15,10 @@
 import { ServerResponse } from "node:http";
 import type { HeapProfiler, Profiler, Session } from "node:inspector";
 import type { Clock } from "../../lib/clock.ts";
+import { deferred } from "../../lib/wait.ts";
 import { type HttpRequest, type HttpResponse, reserveConnection, whenInputEnds } from "../../rpc/index.ts";
 import { encodeProfile, type ProfileFunction, type ProfileSample } from "./profile-format.ts";
-import { answer, httpError, type Route, redirect, TEXT } from "./routes.ts";
+import { answer, httpError, type Route, redirect, sendText } from "./routes.ts";
 
 const PREFIX = "/debug/pprof/";
 /** Average number of allocated bytes between two samples, as in Go. */
@@ -135,17 +136,11 @@ function sendAttachment(response: HttpResponse, name: string, type: string, body
   response.end(body);
 }
 
-function sendText(response: HttpResponse, text: string): void {
-  answer(response, 200, { "Content-Type": TEXT, "X-Content-Type-Options": "nosniff" }, text);
-}
-
 /** Sends an error as Go does: the header tells pprof tools that the body is the error text. */
 function refuse(response: HttpResponse, status: number, text: string): void {
   response.setHeader("X-Go-Pprof", "1");
   httpError(response, status, text);
 }
-
-const escaped = (text: string) => text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll("'", "&#39;");
 
 export interface PprofDeps {
   readonly clock: Clock;
@@ -215,7 +210,7 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
           const frames = stack.map(({ name, file, line }) => `#\t${name}\t${file}:${line}`);
           return [`${values[0]} @`, ...frames, ""].join("\n");
         });
-      return sendText(response, `heap profile: ${total} bytes @ heap/${HEAP_SAMPLE_BYTES}\n${lines.join("\n")}`);
+      return sendText(response, 200, `heap profile: ${total} bytes @ heap/${HEAP_SAMPLE_BYTES}\n${lines.join("\n")}`);
     }
     const body = encodeProfile({
       types: [{ type: "inuse_space", unit: "bytes" }],
@@ -231,7 +226,7 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
     if (Number(query.get("debug")) > 0) {
       const total = resources.reduce((sum, { count }) => sum + count, 0);
       const lines = resources.map(({ kind, count }) => `${count} @ ${kind}\n`);
-      return sendText(response, `goroutine profile: total ${total}\n${lines.join("")}`);
+      return sendText(response, 200, `goroutine profile: total ${total}\n${lines.join("")}`);
     }
     const body = encodeProfile({
       types: [{ type: "goroutine", unit: "count" }],
@@ -245,7 +240,7 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
   const trace: Route = async (_request, response, { query }) => {
     if (isTracing) return refuse(response, 500, "Could not enable tracing: tracing is already enabled");
     isTracing = true;
-    let ended = (): void => {};
+    const complete = deferred();
     const events: string[] = [];
     let bytes = 0;
     const full = new AbortController();
@@ -262,19 +257,16 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
     let session: Session | undefined;
     try {
       session = await open();
-      const complete = new Promise<void>((resolve) => {
-        ended = resolve;
-      });
-      session.on("NodeTracing.tracingComplete", ended);
+      session.on("NodeTracing.tracingComplete", complete.resolve);
       session.on("NodeTracing.dataCollected", onData as never);
       const traceConfig = { includedCategories: ["node", "node.async_hooks", "v8"] };
       await post(session, "NodeTracing.start", { traceConfig });
       await waitUntilDone(clock, secondsOf(query, TRACE_SECONDS), response, full);
       await post(session, "NodeTracing.stop");
-      await complete;
+      await complete.promise;
       sendAttachment(response, "trace", "application/json", Buffer.from(`{"traceEvents":[${events.join(",")}]}`));
     } finally {
-      session?.off("NodeTracing.tracingComplete", ended);
+      session?.off("NodeTracing.tracingComplete", complete.resolve);
       session?.off("NodeTracing.dataCollected", onData as never);
       isTracing = false;
     }
@@ -290,32 +282,30 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
   };
   const index: Route = (_request, response) => {
     const count = process.getActiveResourcesInfo().length;
-    const rows = Object.entries(descriptions).map(
-      ([name, text]) =>
-        `<tr><td>${name === "goroutine" ? count : ""}</td><td><a href='${name}${name === "goroutine" || name === "heap" ? "?debug=1" : ""}'>${name}</a></td><td>${escaped(text)}</td></tr>`,
-    );
-    const page = [
-      "<html>",
-      "<head>",
-      "<title>/debug/pprof/</title>",
-      "</head>",
-      "<body>",
-      "<p>Profiles of this server in pprof format. Add ?debug=1 to get heap and goroutine as text.</p>",
-      "<table>",
-      "<thead><td>Count</td><td>Profile</td><td></td></thead>",
-      ...rows,
-      "</table>",
-      "</body>",
-      "</html>",
-      "",
-    ].join("\n");
+    const rows = Object.entries(descriptions).map(([name, text]) => {
+      const link = `<a href='${name}${name === "goroutine" || name === "heap" ? "?debug=1" : ""}'>${name}</a>`;
+      return `<tr><td>${name === "goroutine" ? count : ""}</td><td>${link}</td><td>${text}</td></tr>`;
+    });
+    const page = `<html>
+<head>
+<title>/debug/pprof/</title>
+</head>
+<body>
+<p>Profiles of this server in pprof format. Add ?debug=1 to get heap and goroutine as text.</p>
+<table>
+<thead><td>Count</td><td>Profile</td><td></td></thead>
+${rows.join("\n")}
+</table>
+</body>
+</html>
+`;
     answer(response, 200, { "Content-Type": "text/html; charset=utf-8", "X-Content-Type-Options": "nosniff" }, page);
   };
 
   return new Map<string, Route>([
     [PREFIX, index],
-    [`${PREFIX}cmdline`, (_request, response) => sendText(response, argv.join("\0"))],
-    [`${PREFIX}symbol`, (_request, response) => sendText(response, "num_symbols: 1\n")],
+    [`${PREFIX}cmdline`, (_request, response) => sendText(response, 200, argv.join("\0"))],
+    [`${PREFIX}symbol`, (_request, response) => sendText(response, 200, "num_symbols: 1\n")],
     [`${PREFIX}profile`, profile],
     [`${PREFIX}heap`, heap],
     [`${PREFIX}goroutine`, goroutine],

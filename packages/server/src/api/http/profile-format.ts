@@ -21,108 +21,63 @@ export interface ProfileSample {
 export interface ProfileContent {
   readonly types: readonly { readonly type: string; readonly unit: string }[];
   readonly samples: Iterable<ProfileSample>;
-  /** Sampling period in the unit of the last type; 0 if none. */
-  readonly period?: number;
+  /** Sampling period in the unit of the last type. */
+  readonly period: number;
   readonly startedMs: number;
   readonly durationMs?: number;
 }
 
-/** Buffer for an encoded protobuf message. */
-class Message {
-  #bytes: number[] = [];
-
-  varint(field: number, value: number): this {
-    if (value === 0) return this;
-    this.#raw(field * 8);
-    return this.#raw(value);
-  }
-
-  /** Appends a varint; negative values as 64-bit two's complement. */
-  #raw(value: number): this {
-    if (value < 0 || value > Number.MAX_SAFE_INTEGER) {
-      let rest = BigInt.asUintN(64, BigInt(Math.round(value)));
-      for (; rest >= 0x80n; rest >>= 7n) this.#bytes.push(Number(rest & 0x7fn) | 0x80);
-      this.#bytes.push(Number(rest));
-      return this;
-    }
-    let rest = Math.round(value);
-    for (; rest >= 0x80; rest = Math.floor(rest / 128)) this.#bytes.push((rest & 0x7f) | 0x80);
-    this.#bytes.push(rest);
-    return this;
-  }
-
-  bytes(field: number, bytes: Iterable<number> & { readonly length: number }): this {
-    this.#raw(field * 8 + 2).#raw(bytes.length);
-    for (const byte of bytes) this.#bytes.push(byte);
-    return this;
-  }
-
-  packed(field: number, values: readonly number[]): this {
-    const inner = new Message();
-    for (const value of values) inner.#raw(value);
-    return this.bytes(field, inner.#bytes);
-  }
-
-  message(field: number, inner: Message): this {
-    return this.bytes(field, inner.#bytes);
-  }
-
-  finish(): Buffer {
-    return Buffer.from(this.#bytes);
-  }
+/** Encodes a varint; negative values as 64-bit two's complement. */
+function varint(value: number): number[] {
+  const bytes: number[] = [];
+  let rest = BigInt.asUintN(64, BigInt(Math.round(value)));
+  for (; rest >= 0x80n; rest >>= 7n) bytes.push(Number(rest & 0x7fn) | 0x80);
+  bytes.push(Number(rest));
+  return bytes;
 }
 
-/** Assigns consecutive numbers to keys in the order of first use. */
-class Numbering {
-  readonly #numbers = new Map<string, number>();
-
-  /** Returns the number of `key` and whether it is new. */
-  of(key: string, first: number): { readonly id: number; readonly isNew: boolean } {
-    const known = this.#numbers.get(key);
-    if (known !== undefined) return { id: known, isNew: false };
-    const id = this.#numbers.size + first;
-    this.#numbers.set(key, id);
-    return { id, isNew: true };
-  }
-
-  keys(): IterableIterator<string> {
-    return this.#numbers.keys();
-  }
+/** Encodes an integer field, which is omitted if it is 0. */
+function integer(field: number, value: number): number[] {
+  return value === 0 ? [] : [field * 8, ...varint(value)];
 }
 
-export function encodeProfile({ types, samples, period = 0, startedMs, durationMs = 0 }: ProfileContent): Buffer {
-  const texts = new Numbering();
-  const text = (value: string) => texts.of(value, 0).id;
-  text("");
-  const valueType = ({ type, unit }: { type: string; unit: string }) =>
-    new Message().varint(1, text(type)).varint(2, text(unit));
+/** Encodes a length-delimited field: a string, a packed list or a message. */
+function delimited(field: number, ...parts: readonly number[][]): number[] {
+  const length = parts.reduce((sum, part) => sum + part.length, 0);
+  return [field * 8 + 2].concat(varint(length), ...parts);
+}
 
-  const profile = new Message();
-  for (const type of types) profile.message(1, valueType(type));
-  const functions = new Numbering();
-  const parts: { readonly location: Message; readonly fn: Message }[] = [];
-  const locationOf = ({ name, file, line }: ProfileFunction): number => {
-    const { id, isNew } = functions.of(`${name}\0${file}\0${line}`, 1);
-    if (isNew) {
-      const shown = text(name);
-      parts.push({
-        location: new Message().varint(1, id).varint(2, 1).message(4, new Message().varint(1, id).varint(2, line)),
-        fn: new Message().varint(1, id).varint(2, shown).varint(3, shown).varint(4, text(file)).varint(5, line),
-      });
-    }
-    return id;
+export function encodeProfile({ types, samples, period, startedMs, durationMs = 0 }: ProfileContent): Buffer {
+  const strings = new Map([["", 0]]);
+  /** Encodes a field that refers to the string table. */
+  const text = (field: number, value: string): number[] => {
+    const index = strings.get(value) ?? strings.size;
+    strings.set(value, index);
+    return integer(field, index);
+  };
+  const fields = types.map(({ type, unit }) => delimited(1, text(1, type), text(2, unit)));
+
+  // Each function has one location, with the same ID.
+  const ids = new Map<string, number[]>();
+  const encodedLocationId = ({ name, file, line }: ProfileFunction): number[] => {
+    const key = `${name}\0${file}\0${line}`;
+    const known = ids.get(key);
+    if (known) return known;
+    const id = ids.size + 1;
+    ids.set(key, varint(id));
+    fields.push(delimited(4, integer(1, id), integer(2, 1), delimited(4, integer(1, id), integer(2, line))));
+    fields.push(delimited(5, integer(1, id), text(2, name), text(3, name), text(4, file), integer(5, line)));
+    return varint(id);
   };
   for (const { stack, values } of samples) {
-    profile.message(2, new Message().packed(1, stack.map(locationOf)).packed(2, values));
+    const locations = stack.map(encodedLocationId);
+    fields.push(delimited(2, delimited(1, ...locations), delimited(2, ...values.map(varint))));
   }
   // A single mapping, marked as having function names: tools then do not look for symbols elsewhere.
-  profile.message(3, new Message().varint(1, 1).varint(5, text("etcd")).varint(7, 1).varint(8, 1).varint(9, 1));
-  for (const { location } of parts) profile.message(4, location);
-  for (const { fn } of parts) profile.message(5, fn);
+  fields.push(delimited(3, integer(1, 1), text(5, "etcd"), integer(7, 1), integer(8, 1), integer(9, 1)));
+  fields.push(integer(9, startedMs * 1e6), integer(10, durationMs * 1e6));
   const last = types.at(-1);
-  const periodType = last && valueType(last);
-  for (const key of texts.keys()) profile.bytes(6, Buffer.from(key, "utf8"));
-  profile.varint(9, startedMs * 1e6).varint(10, durationMs * 1e6);
-  if (periodType && period > 0) profile.message(11, periodType).varint(12, period);
-  return gzipSync(profile.finish());
+  if (last) fields.push(delimited(11, text(1, last.type), text(2, last.unit)), integer(12, period));
+  for (const value of strings.keys()) fields.push(delimited(6, [...Buffer.from(value)]));
+  return gzipSync(Buffer.concat(fields.map((bytes) => Buffer.from(bytes))));
 }

@@ -20,7 +20,7 @@ import {
   type RequestTarget,
   requestTarget,
 } from "../../rpc/index.ts";
-import { type CheckType, checkHealth, healthChecks, runChecks } from "./health.ts";
+import { type CheckType, checkHealth, healthChecks } from "./health.ts";
 import { fileDescriptors, type ServerMetrics } from "./metrics.ts";
 import { unknownProfile } from "./pprof.ts";
 
@@ -52,9 +52,13 @@ export function answer(
   response.end(body);
 }
 
+export function sendText(response: HttpResponse, status: number, text: string): void {
+  answer(response, status, { "Content-Type": TEXT, "X-Content-Type-Options": "nosniff" }, text);
+}
+
 /** Sends an error as Go's http.Error does: plain text that ends with a newline. */
 export function httpError(response: HttpResponse, status: number, text: string): void {
-  answer(response, status, { "Content-Type": TEXT, "X-Content-Type-Options": "nosniff" }, `${text}\n`);
+  sendText(response, status, `${text}\n`);
 }
 
 export function notFound(response: HttpResponse, reason?: string): void {
@@ -98,11 +102,7 @@ function versionRoute(server: EtcdServer): Route {
 
 function healthRoute({ server, metrics, logger }: HttpDeps): Route {
   return async (request, response, { query }) => {
-    if (request.method !== "GET") {
-      logger.warn("/health error", { "status-code": 405 });
-      allowMethod(request, response, "GET");
-      return;
-    }
+    if (!allowMethod(request, response, "GET")) return logger.warn("/health error", { "status-code": 405 });
     const excluded = new Set(query.getAll("exclude").filter((name) => name !== ""));
     const result = await checkHealth({ server, logger }, excluded, query.get("serializable") === "true");
     const text = JSON.stringify(result);
@@ -120,10 +120,8 @@ function healthRoute({ server, metrics, logger }: HttpDeps): Route {
 function checksRoute({ server, metrics, logger }: HttpDeps, type: CheckType, checkName: string | undefined): Route {
   const path = checkName === undefined ? `/${type}` : `/${type}/${checkName}`;
   return async (request, response, { query }) => {
-    if (request.method !== "GET") {
-      logger.warn("Health request error", { path, "status-code": 405 });
-      allowMethod(request, response, "GET");
-      return;
+    if (!allowMethod(request, response, "GET")) {
+      return logger.warn("Health request error", { path, "status-code": 405 });
     }
     const all = Object.keys(healthChecks[type]);
     const excluded = new Set(checkName === undefined ? query.getAll("exclude").filter((name) => name !== "") : []);
@@ -134,22 +132,22 @@ function checksRoute({ server, metrics, logger }: HttpDeps, type: CheckType, che
       });
     }
     const names = checkName === undefined ? all.filter((name) => !excluded.has(name)) : [checkName];
-    const outcomes = await runChecks(server, type, names);
-    for (const { name, error } of outcomes) metrics.healthCheck(type, name, error === undefined);
-    const reason = outcomes
-      .map(({ name, error }) => (error ? `[-]${name} failed: ${error.message}\n` : `[+]${name} ok\n`))
-      .join("");
-    if (outcomes.some(({ error }) => error)) {
-      logger.error("Health check error", { path, reason, "status-code": 503 });
-      httpError(response, 503, reason);
-      return;
+    let reason = "";
+    let isHealthy = true;
+    for (const name of names) {
+      try {
+        await healthChecks[type][name]?.(server);
+        metrics.healthCheck(type, name, true);
+        reason += `[+]${name} ok\n`;
+      } catch (error) {
+        metrics.healthCheck(type, name, false);
+        reason += `[-]${name} failed: ${(error as Error).message}\n`;
+        isHealthy = false;
+      }
     }
-    answer(
-      response,
-      200,
-      { "Content-Type": TEXT, "X-Content-Type-Options": "nosniff" },
-      `${query.has("verbose") ? reason : ""}ok\n`,
-    );
+    if (isHealthy) return sendText(response, 200, `${query.has("verbose") ? reason : ""}ok\n`);
+    logger.error("Health check error", { path, reason, "status-code": 503 });
+    httpError(response, 503, reason);
   };
 }
 
@@ -197,7 +195,6 @@ const progressStateNames = { probe: "StateProbe", replicate: "StateReplicate", s
 function varsRoute({ server, argv }: HttpDeps): Route {
   return (request, response) => {
     if (!allowMethod(request, response, "GET")) return;
-    const view = server.raftView();
     const status = server.raftStatus();
     const memory = process.memoryUsage();
     const variables: Readonly<Record<string, unknown>> = {
@@ -218,7 +215,7 @@ function varsRoute({ server, argv }: HttpDeps): Route {
         commit: status.commit,
         lead: hexId(status.lead),
         raftState: raftStateNames[status.state],
-        applied: view.appliedIndex,
+        applied: server.raftView().appliedIndex,
         progress: Object.fromEntries(
           [...status.progress].map(([id, { match, next, state }]) => [
             hexId(id),
@@ -257,16 +254,14 @@ export function metricsHandler(deps: HttpDeps): HttpHandler {
 }
 
 function rebindingText(host: string): string {
-  return [
-    "",
-    "etcd received your request, but the Host header was unrecognized.",
-    "",
-    "To fix this, either enable TLS (HTTPS requests are not checked) or allow the host name:",
-    `  etcd --host-whitelist ${JSON.stringify(host)}`,
-    "",
-    'This guards against "DNS rebinding" (CVE-2018-5702).',
-    "",
-  ].join("\n");
+  return `
+etcd received your request, but the Host header was unrecognized.
+
+To fix this, either enable TLS (HTTPS requests are not checked) or allow the host name:
+  etcd --host-whitelist ${JSON.stringify(host)}
+
+This guards against "DNS rebinding" (CVE-2018-5702).
+`;
 }
 
 function hostOf(request: HttpRequest): string {
@@ -302,11 +297,7 @@ export function clientHandler(deps: HttpDeps): HttpHandler {
     const origin = request.headers.origin ?? "";
     if (isAnyOrigin) addCors(response, "*");
     else if (origins.has(origin)) addCors(response, origin);
-    if (request.method === "OPTIONS") {
-      response.writeHead(200, { "Content-Length": "0" });
-      response.end();
-      return;
-    }
+    if (request.method === "OPTIONS") return answer(response, 200, {}, "");
     const target = requestTarget(request);
     const { path } = target;
     if (redirectToCleanPath(request, response, target)) return;

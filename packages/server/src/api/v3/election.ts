@@ -11,7 +11,7 @@ import {
   type ResponseHeader,
   TxnRequest,
 } from "@etcd-ts/client/wire";
-import { equalBytes, prefixEnd } from "../../lib/bytes.ts";
+import { EMPTY_BYTES, equalBytes, prefixEnd } from "../../lib/bytes.ts";
 import { SharedMessage, type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
 import {
@@ -132,7 +132,7 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
             const ownBytes = 2 * (kv.key.length + kv.value.length);
             call.chargeMemory?.(ownBytes);
             await send(leaderMessage(header, kv));
-            watching: for await (const batch of client.watch(kv.key, undefined, (header?.revision ?? 0) + 1)) {
+            watching: for await (const batch of client.watch(kv.key, EMPTY_BYTES, (header?.revision ?? 0) + 1)) {
               for (const event of batch.events) {
                 if (event.type === EventType.Delete) break watching;
                 if (event.kv) await send(leaderMessage(batch.header, event.kv));

@@ -3,7 +3,7 @@
  * leader (metadata `hasleader`) is refused while there is none, and its open streams are cut when there has been none
  * for three election timeouts.
  */
-import { EtcdError, type Init, RangeRequest, type RangeResponse, type TxnRequest } from "@etcd-ts/client/wire";
+import { EtcdError } from "@etcd-ts/client/wire";
 import * as wire from "@etcd-ts/client/wire";
 import type { EtcdServer } from "../../etcdserver/index.ts";
 import { formatLogTime, goDuration } from "../../lib/go-format.ts";
@@ -138,15 +138,17 @@ function statsOf(method: MethodDescriptor, request: unknown, response: unknown):
   const responseBytes = sizeOf(method, response);
   switch (method.path) {
     case wire.KV.methods.range.path: {
-      const range = request as RangeRequest;
-      const count = isEncoded(response) ? (response.items ?? 0) : ((response as RangeResponse | undefined)?.count ?? 0);
-      const requestBytes = RangeRequest.encode(range).length;
+      const range = request as wire.RangeRequest;
+      const count = isEncoded(response)
+        ? (response.items ?? 0)
+        : ((response as wire.RangeResponse | undefined)?.count ?? 0);
+      const requestBytes = wire.RangeRequest.encode(range).length;
       return {
         requestCount: 0,
         requestBytes,
         responseCount: count,
         responseBytes,
-        content: textOf(RangeRequest, range),
+        content: textOf(wire.RangeRequest, range),
       };
     }
     case wire.KV.methods.put.path: {
@@ -158,17 +160,17 @@ function statsOf(method: MethodDescriptor, request: unknown, response: unknown):
       return {
         requestCount: 0,
         requestBytes: wire.DeleteRangeRequest.encode(del).length,
-        responseCount: (response as Init<wire.DeleteRangeResponse> | undefined)?.deleted ?? 0,
+        responseCount: (response as wire.Init<wire.DeleteRangeResponse> | undefined)?.deleted ?? 0,
         responseBytes,
         content: textOf(wire.DeleteRangeRequest, del),
       };
     }
     case wire.KV.methods.txn.path: {
-      const txn = request as TxnRequest;
+      const txn = request as wire.TxnRequest;
       if (response === undefined) {
         return { requestCount: 0, requestBytes: 0, responseCount: 0, responseBytes: 0, content: "" };
       }
-      const operations = (response as Init<wire.TxnResponse>).succeeded ? txn.success : txn.failure;
+      const operations = (response as wire.Init<wire.TxnResponse>).succeeded ? txn.success : txn.failure;
       return {
         requestCount: operations.length,
         requestBytes: operations.reduce((sum, op) => sum + wire.RequestOp.encode(op).length, 0),

@@ -4,9 +4,11 @@
  * right before their own is deleted.
  */
 import {
+  Code,
   CompareResult,
   CompareTarget,
   DeleteRangeRequest,
+  EtcdError,
   type Event,
   EventType,
   type KeyValue,
@@ -20,10 +22,11 @@ import {
   type TxnResponse,
 } from "@etcd-ts/client/wire";
 import { decodeAnswer, type EtcdServer, type RequestContext } from "../../etcdserver/index.ts";
-import { concatBytes, prefixEnd, utf8Bytes } from "../../lib/bytes.ts";
+import { concatBytes, EMPTY_BYTES, prefixEnd, utf8Bytes } from "../../lib/bytes.ts";
+import { deferred } from "../../lib/wait.ts";
 import { checkTxnRequest } from "../../mvcc/index.ts";
 import { type CallContext, StatusError, statusOf } from "../../rpc/index.ts";
-import { watchLocally } from "./watch.ts";
+import { storeRangeEnd } from "./watch.ts";
 
 /** TTL of a lease that is granted for a caller without one. */
 const SESSION_TTL_SECONDS = 60;
@@ -41,7 +44,7 @@ export async function asUnknown<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {
-    throw new StatusError(2, statusOf(error).message, { cause: error });
+    throw new StatusError(Code.Unknown, statusOf(error).message, { cause: error });
   }
 }
 
@@ -93,23 +96,41 @@ export class LocalClient {
     return this.#server.keys.txn(request, this.#caller);
   }
 
-  watch(key: Uint8Array, rangeEnd: Uint8Array | undefined, startRevision: number): AsyncGenerator<LocalEvents> {
-    return watchLocally(this.#server, { key, rangeEnd, startRevision }, this.#caller);
+  /** Yields the events of a key or range. Throws when the call ends. */
+  async *watch(key: Uint8Array, rangeEnd: Uint8Array, startRevision: number): AsyncGenerator<LocalEvents> {
+    const server = this.#server;
+    await server.reads.checkWatch(key, rangeEnd, this.#caller);
+    const { signal } = this.#caller;
+    const stream = server.watch.newStream();
+    let wake = deferred();
+    const onWake = () => wake.resolve();
+    stream.onReadable = onWake;
+    signal?.addEventListener("abort", onWake, { once: true });
+    try {
+      const options = { noPut: false, noDelete: false, prevKv: false };
+      stream.create({ watchId: 0n, key, rangeEnd: storeRangeEnd(rangeEnd), startRevision, ...options });
+      for (;;) {
+        signal?.throwIfAborted();
+        const delivery = stream.take();
+        if (!delivery) {
+          await wake.promise;
+          wake = deferred();
+          continue;
+        }
+        const { compactRevision, events, revision } = delivery;
+        if (compactRevision !== 0) throw new EtcdError("Compacted");
+        if (events.length > 0) yield { header: { ...server.header(), revision }, events };
+      }
+    } finally {
+      signal?.removeEventListener("abort", onWake);
+      stream.close();
+    }
   }
 
   /** Resolves when no key under the prefix has a create revision of `maxCreateRevision` or lower. */
   async waitDeletes(prefix: Uint8Array, maxCreateRevision: number): Promise<void> {
     for (;;) {
-      const newest = await this.#range(
-        RangeRequest.create({
-          key: prefix,
-          rangeEnd: prefixEnd(prefix),
-          limit: 1,
-          sortTarget: SortTarget.Create,
-          sortOrder: SortOrder.Descend,
-          maxCreateRevision,
-        }),
-      );
+      const newest = await this.#range({ ...oldestOf(prefix), sortOrder: SortOrder.Descend, maxCreateRevision });
       const [before] = newest.kvs;
       if (!before) return;
       await this.#waitDelete(before.key, newest.header?.revision ?? 0);
@@ -117,13 +138,13 @@ export class LocalClient {
   }
 
   async #waitDelete(key: Uint8Array, revision: number): Promise<void> {
-    for await (const { events } of this.watch(key, undefined, revision + 1)) {
+    for await (const { events } of this.watch(key, EMPTY_BYTES, revision + 1)) {
       if (events.some((event) => event.type === EventType.Delete)) return;
     }
   }
 }
 
-export interface LocalEvents {
+interface LocalEvents {
   readonly header: ResponseHeader;
   readonly events: readonly Event[];
 }

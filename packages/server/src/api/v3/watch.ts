@@ -31,7 +31,6 @@ import {
   serve,
 } from "../../rpc/index.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
-import type { LocalEvents } from "./local-client.ts";
 import { OutputBudget } from "./output-budget.ts";
 
 const PROGRESS_INTERVAL_MIN_MS = 100;
@@ -86,7 +85,7 @@ class Headers {
  * Converts a range end to the store's form: undefined for a single key, empty for all keys from the start on ("\0" on
  * the wire).
  */
-function storeRangeEnd(rangeEnd: Uint8Array): Uint8Array | undefined {
+export function storeRangeEnd(rangeEnd: Uint8Array): Uint8Array | undefined {
   if (rangeEnd.length === 0) return undefined;
   return rangeEnd.length === 1 && rangeEnd[0] === 0 ? new Uint8Array(0) : rangeEnd;
 }
@@ -171,7 +170,7 @@ class WatchSession {
       if (!(error instanceof EtcdError)) throw error;
       // Report all other auth errors as PermissionDenied.
       const { code, message } = REPORTED_AUTH_ERRORS.has(error.kind) ? error : new EtcdError("PermissionDenied");
-      return this.#refusal(cancelReasonOf(code, message));
+      return refusedWatch(this.#header(), cancelReasonOf(code, message));
     };
     try {
       const checked = server.reads.checkWatch(key, request.rangeEnd, this.#caller);
@@ -180,10 +179,6 @@ class WatchSession {
       return forbidden(error);
     }
     return this.#open(request, key);
-  }
-
-  #refusal(cancelReason: string): Partial<WatchResponse> {
-    return refusedWatch(this.#header(), cancelReason);
   }
 
   #open(request: WatchCreateRequest, key: Uint8Array): Partial<WatchResponse> {
@@ -200,7 +195,7 @@ class WatchSession {
         prevKv: request.prevKv,
       });
     } catch (error) {
-      return this.#refusal((error as Error).message);
+      return refusedWatch(this.#header(), (error as Error).message);
     }
     this.#flags.set(watchId, {
       idBytes: WatchResponse.encode({ watchId }),
@@ -327,46 +322,4 @@ export function watchService(deps: ApiDeps): ServiceRegistration {
   return serve(Watch, {
     watch: (requests, out, call) => new WatchSession(deps, shared, out, call).run(requests),
   });
-}
-
-/** Yields the events of a key or range, for services inside this member. Throws when the call ends. */
-export async function* watchLocally(
-  server: EtcdServer,
-  range: { readonly key: Uint8Array; readonly rangeEnd: Uint8Array | undefined; readonly startRevision: number },
-  caller: RequestContext,
-): AsyncGenerator<LocalEvents> {
-  await server.reads.checkWatch(range.key, range.rangeEnd ?? new Uint8Array(0), caller);
-  const { signal } = caller;
-  const stream = server.watch.newStream();
-  let wake = deferred();
-  const onWake = () => wake.resolve();
-  stream.onReadable = onWake;
-  signal?.addEventListener("abort", onWake, { once: true });
-  try {
-    stream.create({
-      watchId: 0n,
-      key: range.key,
-      rangeEnd: range.rangeEnd === undefined ? undefined : storeRangeEnd(range.rangeEnd),
-      startRevision: range.startRevision,
-      noPut: false,
-      noDelete: false,
-      prevKv: false,
-    });
-    for (;;) {
-      if (signal?.aborted) throw signal.reason;
-      const delivery = stream.take();
-      if (!delivery) {
-        await wake.promise;
-        wake = deferred();
-        continue;
-      }
-      if (delivery.compactRevision !== 0) throw new EtcdError("Compacted");
-      if (delivery.events.length > 0) {
-        yield { header: { ...server.header(), revision: delivery.revision }, events: delivery.events };
-      }
-    }
-  } finally {
-    signal?.removeEventListener("abort", onWake);
-    stream.close();
-  }
 }
