@@ -3,6 +3,7 @@ import http from "node:http";
 import https from "node:https";
 import { type MemoryAccount, PIECE_COST_BYTES } from "../lib/memory-budget.ts";
 import { isTlsScheme, isUnixScheme, parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
+import { BODY_BYTES_MAX } from "./limits.ts";
 
 /**
  * Returns the TLS settings for a new connection to a peer, as certificates may have changed. Throws if they cannot be
@@ -36,11 +37,7 @@ export interface PeerRequest {
   readonly signal?: AbortSignal | undefined;
   /** Pool of reusable connections; without it, each request opens its own. */
   readonly agent?: http.Agent | undefined;
-}
-
-/** Picks the settings for new connections from a larger object. */
-export function dialOptions({ dialTimeoutMs, localAddress }: Pick<PeerRequest, "dialTimeoutMs" | "localAddress">) {
-  return { dialTimeoutMs, localAddress };
+  readonly tls: PeerTls | undefined;
 }
 
 export interface PeerResponse {
@@ -58,7 +55,7 @@ export class PeerRequestError extends Error {
  * Starts a request; the caller writes the body, if any, and ends it. Errors are emitted as events of the request.
  * Throws if the TLS settings cannot be read.
  */
-export function startRequest(request: PeerRequest, tls: PeerTls | undefined): http.ClientRequest {
+export function startRequest(request: PeerRequest): http.ClientRequest {
   const { scheme, host, path } = parseEtcdUrl(request.url);
   const isTls = isTlsScheme(scheme);
   const address = splitHostPort(host);
@@ -72,7 +69,7 @@ export function startRequest(request: PeerRequest, tls: PeerTls | undefined): ht
       };
   const options: https.RequestOptions = {
     ...target,
-    ...(isTls ? tls?.() : {}),
+    ...(isTls ? request.tls?.() : {}),
     path: request.path,
     method: request.method,
     timeout: request.dialTimeoutMs,
@@ -127,20 +124,19 @@ export async function readBody(stream: AsyncIterable<Buffer>, bytesMax: number, 
 
 /** Performs a request. Rejects if there is no complete response; any status counts as a response. */
 export async function request(
-  options: PeerRequest & { readonly body?: Uint8Array | undefined; readonly bytesMax: number },
-  tls: PeerTls | undefined,
+  options: PeerRequest & { readonly body?: Uint8Array | undefined },
 ): Promise<PeerResponse> {
   const { body } = options;
   const headers = body ? { ...options.headers, "Content-Length": String(body.length) } : options.headers;
   for (let attempt = 0; ; attempt++) {
-    const started = startRequest({ ...options, headers }, tls);
+    const started = startRequest({ ...options, headers });
     started.end(body);
     try {
       const response = await responseOf(started);
       return {
         status: response.statusCode ?? 0,
         headers: response.headers,
-        body: await readBody(response, options.bytesMax),
+        body: await readBody(response, BODY_BYTES_MAX),
       };
     } catch (error) {
       // The peer closes idle connections, possibly just when one is reused.

@@ -4,10 +4,7 @@
  * interprets the messages, etcdserver and storage handle the database of a snapshot, and rpc the ports and TLS
  * termination.
  */
-export type { Identity } from "./headers.ts";
 export type { PeerTls } from "./http-client.ts";
-export { PeerClient, type PeerClientOptions, type PeerVersions } from "./peer-client.ts";
-export type { PeerServices } from "./peer-handler.ts";
+export { PeerClient } from "./peer-client.ts";
 export { HttpTransport } from "./transport.ts";
-export type { OutgoingSnapshot, TransportDeps, TransportObserver } from "./types.ts";
 export { transportMetrics } from "./metrics.ts";

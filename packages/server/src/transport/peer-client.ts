@@ -16,7 +16,6 @@ import { type Member, membersFromJson } from "../membership/index.ts";
 import { LeaseInternalRequest, LeaseInternalResponse } from "../pb/leasepb.ts";
 import { parseHexId, TEXT_CLUSTER_ID_MISMATCH } from "./headers.ts";
 import { type PeerResponse, type PeerTls, request } from "./http-client.ts";
-import { BODY_BYTES_MAX } from "./limits.ts";
 
 export interface PeerClientOptions {
   readonly tls?: PeerTls | undefined;
@@ -42,6 +41,15 @@ export interface PeerVersions {
   readonly cluster: string;
 }
 
+/** Returns the decoded body of a successful response; undefined for all others, and if `decode` throws. */
+function decodeIfOk<T>(response: PeerResponse | undefined, decode: (body: Buffer) => T): T | undefined {
+  try {
+    return response?.status === 200 ? decode(response.body) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
 export class PeerClient {
   readonly #options: PeerClientOptions;
 
@@ -50,21 +58,9 @@ export class PeerClient {
   }
 
   #requestUrl(url: string, spec: RequestSpec): Promise<PeerResponse> {
-    return request(
-      {
-        url,
-        path: spec.path,
-        method: spec.method,
-        headers: spec.headers ?? {},
-        body: spec.body,
-        localAddress: this.#options.localAddress,
-        dialTimeoutMs: this.#options.timeoutMs,
-        idleTimeoutMs: spec.idleTimeoutMs ?? this.#options.timeoutMs,
-        signal: spec.signal,
-        bytesMax: BODY_BYTES_MAX,
-      },
-      this.#options.tls,
-    );
+    const { localAddress, timeoutMs, tls } = this.#options;
+    const defaults = { headers: {}, localAddress, dialTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs, tls };
+    return request({ url, ...defaults, ...spec });
   }
 
   /** Returns the first response, or undefined if no URL responds. */
@@ -129,25 +125,17 @@ export class PeerClient {
     onFailure?: (address: string, error: string) => void,
   ): Promise<PeerVersions | undefined> {
     const answer = await this.#requestAny(urls, { path: "/version", method: "GET", signal }, onFailure);
-    if (answer?.status !== 200) return undefined;
-    try {
-      const value = parseJson(answer.body.toString("utf8"));
-      if (!isJsonObject(value)) return undefined;
-      const { etcdserver, etcdcluster } = value;
-      return typeof etcdserver === "string" && typeof etcdcluster === "string"
-        ? { server: etcdserver, cluster: etcdcluster }
-        : undefined;
-    } catch {
-      return undefined;
-    }
+    const value = decodeIfOk(answer, (body) => parseJson(body.toString("utf8")));
+    if (!isJsonObject(value)) return undefined;
+    const { etcdserver: server, etcdcluster: cluster } = value;
+    return typeof server === "string" && typeof cluster === "string" ? { server, cluster } : undefined;
   }
 
   /** Returns undefined if the peer does not respond. Versions before 3.5 respond with 404, which means false. */
   async isDowngradeEnabled(urls: readonly string[], signal?: AbortSignal): Promise<boolean | undefined> {
     const answer = await this.#requestAny(urls, { path: "/downgrade/enabled", method: "GET", signal });
     if (answer?.status === 404) return false;
-    if (answer?.status !== 200) return undefined;
-    return answer.body.toString("utf8").trim() === "true";
+    return decodeIfOk(answer, (body) => body.toString("utf8").trim() === "true");
   }
 
   /**
@@ -200,13 +188,8 @@ export class PeerClient {
       signal,
     });
     if (answer?.status === 404) return 0;
-    if (answer?.status !== 200) return undefined;
-    try {
-      const response = LeaseKeepAliveResponse.decode(answer.body);
-      return response.id === id ? response.ttl : undefined;
-    } catch {
-      return undefined;
-    }
+    const response = decodeIfOk(answer, (body) => LeaseKeepAliveResponse.decode(body));
+    return response?.id === id ? response.ttl : undefined;
   }
 
   /** Rejects with LeaseNotFound. Returns undefined if the leader did not respond or failed. */
@@ -223,12 +206,7 @@ export class PeerClient {
       signal,
     });
     if (answer?.status === 404) throw new EtcdError("LeaseNotFound");
-    if (answer?.status !== 200) return undefined;
-    try {
-      return LeaseInternalResponse.decode(answer.body).leaseTimeToLiveResponse;
-    } catch {
-      return undefined;
-    }
+    return decodeIfOk(answer, (body) => LeaseInternalResponse.decode(body).leaseTimeToLiveResponse);
   }
 
   /** Rejects with the leader's error. `token` identifies the client that requested the promotion. */

@@ -6,18 +6,20 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import {
   decodeWith,
+  type ErrorKind,
   EtcdError,
   LeaseKeepAliveRequest,
   LeaseKeepAliveResponse,
   type LeaseTimeToLiveRequest,
   type LeaseTimeToLiveResponse,
 } from "@etcd-ts/client/wire";
-import { checkPeerMessage, type PeerChannel, type PeerHash } from "../etcdserver/index.ts";
+import { checkPeerMessage, type PeerHash } from "../etcdserver/index.ts";
 import { hexId } from "../lib/bytes.ts";
 import { isoTime } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
 import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
+import type { LogFields } from "../lib/log.ts";
 import { type MemoryAccount, MemoryBudget, PIECE_COST_BYTES } from "../lib/memory-budget.ts";
 import { limitReadTime } from "../lib/wait.ts";
 import { type Member, membersToJson, MIN_CLUSTER_VERSION, type VersionReport } from "../membership/index.ts";
@@ -59,8 +61,15 @@ export interface HandlerHost {
   hasPeer(id: bigint): boolean;
   addRemote(id: bigint, urls: readonly string[]): void;
   attach(id: bigint, type: StreamType, response: ServerResponse): void;
-  /** See TransportSink.process. */
-  deliver(message: Message, channel: PeerChannel): void;
+}
+
+/** Request for one of the {@link PeerServices}. */
+interface ServiceCall {
+  readonly services: PeerServices;
+  readonly request: IncomingMessage;
+  readonly response: ServerResponse;
+  /** Aborted when the response is closed. */
+  readonly signal: AbortSignal;
 }
 
 /** Sends an error as Go's http.Error does, with a newline at the end. */
@@ -72,9 +81,12 @@ function sendText(response: ServerResponse, status: number, text: string): void 
   response.end(`${text}\n`);
 }
 
-function sendJson(response: ServerResponse, json: string, contentType = "application/json"): void {
-  response.writeHead(200, { "Content-Type": contentType });
-  response.end(json);
+function sendJson(response: ServerResponse, json: string, status = 200): void {
+  response.writeHead(status, { "Content-Type": "application/json" }).end(json);
+}
+
+function errorText(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
 }
 
 function requireMethod(request: IncomingMessage, response: ServerResponse, method: "GET" | "POST"): boolean {
@@ -84,15 +96,8 @@ function requireMethod(request: IncomingMessage, response: ServerResponse, metho
   return false;
 }
 
-/** Creates the handler for all requests on the peer port except gRPC. The caller must handle a rejected promise. */
-export function createPeerHandler(
-  host: HandlerHost,
-): (request: IncomingMessage, response: ServerResponse) => Promise<void> {
-  const handler = new PeerHandler(host);
-  return (request, response) => handler.serve(request, response);
-}
-
-class PeerHandler {
+/** Handler for all requests on the peer port except gRPC. */
+export class PeerHandler {
   readonly #host: HandlerHost;
   readonly #deps: TransportDeps;
   readonly #bodies = new MemoryBudget(HELD_BODIES_BYTES_MAX);
@@ -102,6 +107,7 @@ class PeerHandler {
     this.#deps = host.deps;
   }
 
+  /** The caller must handle a rejected promise. */
   async serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const path = (request.url ?? "/").replace(/\?.*$/, "");
     if (path === "/raft/probing") return this.#probing(response);
@@ -113,16 +119,13 @@ class PeerHandler {
     if (services) {
       const closed = new AbortController();
       response.once("close", () => closed.abort());
-      if (path === "/members") return this.#members(services, request, response);
-      if (path.startsWith("/members/promote/")) {
-        return this.#promote(services, request, response, path.substring(17), closed.signal);
-      }
-      if (path === "/members/hashkv") return this.#hashKv(services, request, response, closed.signal);
-      if (path === "/leases" || path === "/leases/internal") {
-        return this.#lease(services, request, response, path, closed.signal);
-      }
-      if (path === "/downgrade/enabled") return this.#downgrade(services, request, response, closed.signal);
-      if (path === "/version") return this.#version(services, request, response);
+      const call = { services, request, response, signal: closed.signal };
+      if (path === "/members") return this.#members(call);
+      if (path.startsWith("/members/promote/")) return this.#promote(call, path.substring("/members/promote/".length));
+      if (path === "/members/hashkv") return this.#hashKv(call);
+      if (path === "/leases" || path === "/leases/internal") return this.#lease(call, path);
+      if (path === "/downgrade/enabled") return this.#downgrade(call);
+      if (path === "/version") return this.#version(call);
     }
     sendText(response, 404, "404 page not found");
   }
@@ -194,49 +197,38 @@ class PeerHandler {
       body = await this.#readBody(request, POSTED_MESSAGE_BYTES_MAX);
     } catch (error) {
       logger.warn("failed to read Raft message", { ...this.#ids(), error });
-      sendText(response, 400, "error reading raft message");
-      return;
+      return sendText(response, 400, "error reading raft message");
     }
     let message: Message;
     try {
       message = decodeWith(Message, body, MESSAGE_FIELDS_MAX);
     } catch (error) {
       logger.warn("failed to unmarshal Raft message", { ...this.#ids(), error });
-      sendText(response, 400, "error unmarshalling raft message");
-      return;
+      return sendText(response, 400, "error unmarshalling raft message");
     }
     observer?.receivedBytes?.(message.from, body.length);
+    const logFailure = (fields: LogFields) =>
+      logger.warn("failed to process Raft message", { ...this.#ids(), ...fields });
     if (sink.isRemoved(message.from)) {
       logger.warn("rejected Raft message from removed member", {
-        "local-member-id": hexId(identity.memberId),
+        ...this.#ids(),
         "removed-member-id": hexId(message.from),
       });
-      logger.warn("failed to process Raft message", {
-        ...this.#ids(),
-        error: "cannot process message from removed member",
-      });
-      response.writeHead(403, { "Content-Type": "application/json" });
-      response.end('{"message":"cannot process message from removed member"}');
-      return;
+      logFailure({ error: "cannot process message from removed member" });
+      return sendJson(response, '{"message":"cannot process message from removed member"}', 403);
     }
     if (message.to !== identity.memberId) {
-      logger.warn("failed to process Raft message", {
-        ...this.#ids(),
-        error: "cannot process message to mismatch member",
-      });
-      sendText(response, 500, "error processing raft message");
-      return;
+      logFailure({ error: "cannot process message to mismatch member" });
+      return sendText(response, 500, "error processing raft message");
     }
     try {
-      this.#host.deliver(message, "post");
+      sink.process(message, "post");
     } catch (error) {
-      logger.warn("failed to process Raft message", { ...this.#ids(), from: hexId(message.from), error });
+      logFailure({ from: hexId(message.from), error });
       response.setHeader("Connection", "close");
-      sendText(response, 500, "error processing raft message");
-      return;
+      return sendText(response, 500, "error processing raft message");
     }
-    response.writeHead(204);
-    response.end();
+    response.writeHead(204).end();
   }
 
   #stream(request: IncomingMessage, response: ServerResponse, path: string): void {
@@ -312,8 +304,7 @@ class PeerHandler {
       message = decodeWith(Message, await body.read(messageBytes, held), MESSAGE_FIELDS_MAX);
     } catch (error) {
       logger.warn("failed to decode Raft message", { ...this.#ids(), "remote-snapshot-sender-id": "0", error });
-      refuse(400, `failed to decode raft message (${error instanceof Error ? error.message : error})`);
-      return;
+      return refuse(400, `failed to decode raft message (${errorText(error)})`);
     } finally {
       held.close();
     }
@@ -325,22 +316,19 @@ class PeerHandler {
         ...fields,
         "message-type": MessageTypeInfo.nameOf[message.type] ?? message.type,
       });
-      refuse(400, "wrong raft message type");
-      return;
+      return refuse(400, "wrong raft message type");
     }
     if (sink.isRemoved(message.from) || message.to !== identity.memberId) {
       const isRemoved = sink.isRemoved(message.from);
       const text = `cannot process message ${isRemoved ? "from removed" : "to mismatch"} member`;
       logger.warn("failed to process Raft message", { ...fields, error: text });
-      refuse(isRemoved ? 403 : 500, `failed to process raft message (${text})`);
-      return;
+      return refuse(isRemoved ? 403 : 500, `failed to process raft message (${text})`);
     }
     try {
       checkPeerMessage(message, identity.memberId, "snapshot");
     } catch (error) {
       logger.warn("failed to process Raft message", { ...fields, error });
-      refuse(500, `failed to process raft message (${error instanceof Error ? error.message : error})`);
-      return;
+      return refuse(500, `failed to process raft message (${errorText(error)})`);
     }
     logger.info("receiving database snapshot", {
       ...fields,
@@ -360,118 +348,82 @@ class PeerHandler {
         "incoming-snapshot-size": humanBytes(size),
         "download-took": goDuration(clock.monotonicMs() - startMs),
       });
-      this.#host.deliver(message, "snapshot");
+      sink.process(message, "snapshot");
       ok = true;
     } catch (error) {
       logger.warn("failed to save incoming database snapshot", { ...fields, "incoming-snapshot-index": index, error });
-      refuse(500, `failed to save KV snapshot (${error instanceof Error ? error.message : error})`);
-      return;
+      return refuse(500, `failed to save KV snapshot (${errorText(error)})`);
     } finally {
       observer?.snapshotEnded?.("receive", message.from, ok, clock.monotonicMs() - startMs);
     }
-    response.writeHead(204);
-    response.end();
+    response.writeHead(204).end();
   }
 
   // Services of the member
 
-  #members(services: PeerServices, request: IncomingMessage, response: ServerResponse): void {
+  #members({ services, request, response }: ServiceCall): void {
     if (!requireMethod(request, response, "GET")) return;
     this.#setClusterId(response);
     sendJson(response, `${membersToJson(services.members())}\n`);
   }
 
-  #version(services: PeerServices, request: IncomingMessage, response: ServerResponse): void {
+  #version({ services, request, response }: ServiceCall): void {
     if (!requireMethod(request, response, "GET")) return;
     sendJson(response, JSON.stringify(services.versionReport()));
   }
 
-  async #promote(
-    services: PeerServices,
-    request: IncomingMessage,
-    response: ServerResponse,
-    idText: string,
-    signal: AbortSignal,
-  ): Promise<void> {
+  async #promote({ services, request, response, signal }: ServiceCall, idText: string): Promise<void> {
     if (!requireMethod(request, response, "POST")) return;
     this.#setClusterId(response);
     const id = /^\d{1,20}$/.test(idText) ? BigInt(idText) : 1n << 64n;
-    if (id >= 1n << 64n) {
-      sendText(response, 404, `member ${idText} not found in cluster`);
-      return;
-    }
+    if (id >= 1n << 64n) return sendText(response, 404, `member ${idText} not found in cluster`);
     try {
       const token = request.headers.authorization;
       sendJson(response, `${membersToJson(await services.promoteMember(id, signal, token))}\n`);
     } catch (error) {
       this.#deps.logger.warn("failed to promote a member", { "member-id": hexId(id), error });
-      const kind = error instanceof EtcdError ? error.kind : undefined;
-      if (kind === "MemberNotFound") sendText(response, 404, "membership: ID not found");
-      else if (kind === "MemberNotLearner") {
-        sendText(response, 412, "membership: can only promote a learner member");
-      } else if (kind === "LearnerNotReady") {
-        sendText(response, 412, "etcdserver: can only promote a learner member which is in sync with leader");
-      } else sendServerError(response, error);
+      const refusal = error instanceof EtcdError && PROMOTION_REFUSALS[error.kind];
+      if (refusal) sendText(response, ...refusal);
+      else sendServerError(response, errorText(error));
     }
   }
 
-  async #hashKv(
-    services: PeerServices,
-    request: IncomingMessage,
-    response: ServerResponse,
-    signal: AbortSignal,
-  ): Promise<void> {
+  async #hashKv({ services, request, response, signal }: ServiceCall): Promise<void> {
+    const { identity, logger } = this.#deps;
     this.#setClusterId(response);
     if (!requireMethod(request, response, "GET")) return;
     const clusterId = headerText(request.headers, "x-etcd-cluster-id");
-    if (clusterId !== "" && clusterId !== hexId(this.#deps.identity.clusterId)) {
-      sendText(response, 412, "cluster ID mismatch");
-      return;
+    if (clusterId !== "" && clusterId !== hexId(identity.clusterId)) {
+      return sendText(response, 412, "cluster ID mismatch");
     }
     let revision: number;
     try {
       const parsed = parseJson((await this.#readBody(request, SMALL_BODY_BYTES_MAX)).toString("utf8"));
-      const asked = isJsonObject(parsed) ? (parsed["revision"] ?? 0) : 0;
-      if (typeof asked !== "number" || !Number.isSafeInteger(asked)) throw new Error("revision is not a number");
-      revision = asked;
+      const value = isJsonObject(parsed) ? (parsed["revision"] ?? 0) : 0;
+      if (typeof value !== "number" || !Number.isSafeInteger(value)) throw new Error("revision is not a number");
+      revision = value;
     } catch (error) {
-      this.#deps.logger.warn("failed to unmarshal request", { error });
-      sendText(response, 400, "error unmarshalling request");
-      return;
+      logger.warn("failed to unmarshal request", { error });
+      return sendText(response, 400, "error unmarshalling request");
     }
     try {
-      const answer = await services.hashKv(revision, signal);
-      sendJson(
-        response,
-        stringifyJson({
-          header: { revision: answer.currentRevision },
-          hash: answer.hash,
-          compact_revision: answer.compactRevision,
-        }),
-      );
+      const { currentRevision, hash, compactRevision } = await services.hashKv(revision, signal);
+      const header = { revision: currentRevision };
+      sendJson(response, stringifyJson({ header, hash, compact_revision: compactRevision }));
     } catch (error) {
-      this.#deps.logger.warn("failed to get hashKV", { "requested-revision": revision, error });
-      sendText(response, 400, storeErrorText(error));
+      logger.warn("failed to get hashKV", { "requested-revision": revision, error });
+      // Members expect store errors without the prefix that clients get.
+      sendText(response, 400, errorText(error).replace(/^etcdserver: (?=mvcc: )/, ""));
     }
   }
 
-  async #lease(
-    services: PeerServices,
-    request: IncomingMessage,
-    response: ServerResponse,
-    path: string,
-    signal: AbortSignal,
-  ): Promise<void> {
-    if (request.method !== "POST") {
-      sendText(response, 405, "Method Not Allowed");
-      return;
-    }
+  async #lease({ services, request, response, signal }: ServiceCall, path: string): Promise<void> {
+    if (request.method !== "POST") return sendText(response, 405, "Method Not Allowed");
     let body: Buffer;
     try {
       body = await this.#readBody(request, SMALL_BODY_BYTES_MAX);
     } catch {
-      sendText(response, 400, "error reading body");
-      return;
+      return sendText(response, 400, "error reading body");
     }
     let answer: () => Promise<Uint8Array>;
     try {
@@ -489,57 +441,56 @@ class PeerHandler {
         };
       }
     } catch {
-      sendText(response, 400, "error unmarshalling request");
-      return;
+      return sendText(response, 400, "error unmarshalling request");
     }
     try {
       const bytes = await answer();
-      response.writeHead(200, { "Content-Type": "application/protobuf" });
-      response.end(bytes);
+      response.writeHead(200, { "Content-Type": "application/protobuf" }).end(bytes);
     } catch (error) {
-      const kind = error instanceof EtcdError ? error.kind : undefined;
-      if (kind === "LeaseNotFound") sendText(response, 404, "lease not found");
-      else if (kind === "TimeoutWaitAppliedIndex") {
-        sendText(response, 408, "waiting for node to catch up its applied index has timed out");
-      } else if (
-        kind === "NotPrimaryLessor" ||
-        kind === "NotLeader" ||
-        kind === "NoLeader" ||
-        kind === "LeaderChanged"
-      ) {
-        sendText(response, path === "/leases" ? 400 : 500, "not a primary lessor");
-      } else sendText(response, 400, error instanceof Error ? error.message : String(error));
+      sendText(response, ...leaseRefusal(error, path));
     }
   }
 
-  async #downgrade(
-    services: PeerServices,
-    request: IncomingMessage,
-    response: ServerResponse,
-    signal: AbortSignal,
-  ): Promise<void> {
+  async #downgrade({ services, request, response, signal }: ServiceCall): Promise<void> {
     if (!requireMethod(request, response, "GET")) return;
     this.#setClusterId(response);
     try {
       const isEnabled = await services.isDowngradeEnabled(signal);
-      response.writeHead(200, { "Content-Type": "text/plain" });
-      response.end(isEnabled ? "true" : "false");
+      response.writeHead(200, { "Content-Type": "text/plain" }).end(String(isEnabled));
     } catch (error) {
-      sendText(response, 500, `failed linearized read: ${error instanceof Error ? error.message : error}`);
+      sendText(response, 500, `failed linearized read: ${errorText(error)}`);
     }
   }
 }
 
-/** Returns the error text for other members, which omits the `etcdserver: ` prefix of store errors. */
-function storeErrorText(error: unknown): string {
-  return (error instanceof Error ? error.message : String(error)).replace(/^etcdserver: (?=mvcc: )/, "");
+type Refusal = readonly [status: number, text: string];
+
+const PROMOTION_REFUSALS: Partial<Record<ErrorKind, Refusal>> = {
+  MemberNotFound: [404, "membership: ID not found"],
+  MemberNotLearner: [412, "membership: can only promote a learner member"],
+  LearnerNotReady: [412, "etcdserver: can only promote a learner member which is in sync with leader"],
+};
+
+function leaseRefusal(error: unknown, path: string): Refusal {
+  switch (error instanceof EtcdError ? error.kind : undefined) {
+    case "LeaseNotFound":
+      return [404, "lease not found"];
+    case "TimeoutWaitAppliedIndex":
+      return [408, "waiting for node to catch up its applied index has timed out"];
+    case "NotPrimaryLessor":
+    case "NotLeader":
+    case "NoLeader":
+    case "LeaderChanged":
+      return [path === "/leases" ? 400 : 500, "not a primary lessor"];
+    default:
+      return [400, errorText(error)];
+  }
 }
 
 /** Sends an error as Go's WriteError does: 408 for timeouts, 500 for all others, as JSON. */
-function sendServerError(response: ServerResponse, error: unknown): void {
-  const text = error instanceof Error ? error.message : String(error);
-  response.writeHead(text.includes("request timed out") ? 408 : 500, { "Content-Type": "application/json" });
-  response.end(stringifyJson({ message: text.includes("request timed out") ? text : "Internal Server Error" }));
+function sendServerError(response: ServerResponse, message: string): void {
+  if (message.includes("request timed out")) sendJson(response, stringifyJson({ message }), 408);
+  else sendJson(response, stringifyJson({ message: "Internal Server Error" }), 500);
 }
 
 /** Reader for a request body: fixed-size parts first, then the rest as a stream. */

@@ -17,6 +17,7 @@ import { hexId } from "../lib/bytes.ts";
 import { parseTimeMs } from "../lib/clock.ts";
 import { dialErrorText } from "../lib/go-errors.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
+import type { LogFields } from "../lib/log.ts";
 import { Message, MessageType, MessageTypeInfo } from "../pb/raftpb.ts";
 import {
   encodeMessageFrame,
@@ -30,7 +31,7 @@ import {
 } from "./codec.ts";
 import { headerText, requestHeaders, TEXT_CLUSTER_ID_MISMATCH, TEXT_INCOMPATIBLE_VERSION } from "./headers.ts";
 import {
-  dialOptions,
+  type PeerRequest,
   PeerRequestError,
   readBody,
   request,
@@ -53,7 +54,7 @@ import type { TransportDeps } from "./types.ts";
 import { UrlPicker } from "./url-picker.ts";
 
 /** Tracks whether the last attempt to reach the peer was successful. */
-export class PeerStatus {
+class PeerStatus {
   readonly #deps: TransportDeps;
   readonly #id: bigint;
   #sinceMs: number | undefined;
@@ -158,6 +159,22 @@ export class Peer {
     return { "local-member-id": hexId(this.#deps.identity.memberId), "remote-peer-id": hexId(this.id) };
   }
 
+  /** Returns the settings of a request to this peer, with `headers` added to the usual ones. */
+  #request(method: "GET" | "POST", url: string, path: string, headers: Record<string, string> = {}): PeerRequest {
+    const { identity, dialTimeoutMs, readTimeoutMs, localAddress, tls } = this.#deps;
+    return {
+      method,
+      url,
+      path,
+      headers: { ...requestHeaders(identity), ...headers },
+      localAddress,
+      dialTimeoutMs,
+      idleTimeoutMs: readTimeoutMs,
+      signal: this.#stopping.signal,
+      tls,
+    };
+  }
+
   // Sending
 
   /** Queues a message for {@link flush}, or sends it immediately if it does not use a stream. */
@@ -232,31 +249,20 @@ export class Peer {
   }
 
   async #postOne(message: Message): Promise<void> {
-    const { identity, tls, observer } = this.#deps;
     const body = Message.encode(message);
     const url = this.picker.pick();
     try {
-      const response = await request(
-        {
-          url,
-          path: "/raft",
-          method: "POST",
-          headers: { ...requestHeaders(identity), "Content-Type": "application/protobuf" },
-          ...dialOptions(this.#deps),
-          idleTimeoutMs: this.#deps.readTimeoutMs,
-          signal: this.#stopping.signal,
-          agent: this.#agents[/^\s*(https|unixs):/i.test(url) ? 1 : 0],
-          body,
-          bytesMax: BODY_BYTES_MAX,
-        },
-        tls,
-      );
+      const response = await request({
+        ...this.#request("POST", url, "/raft", { "Content-Type": "application/protobuf" }),
+        agent: this.#agents[/^\s*(https|unixs):/i.test(url) ? 1 : 0],
+        body,
+      });
       this.#checkPostResponse(response.status, response.headers, response.body);
     } catch (error) {
       this.picker.unreachable(url);
       throw error;
     }
-    observer?.sentBytes?.(this.id, body.length);
+    this.#deps.observer?.sentBytes?.(this.id, body.length);
   }
 
   #checkPostResponse(status: number, headers: http.IncomingHttpHeaders, body: Buffer): void {
@@ -294,26 +300,22 @@ export class Peer {
   async #runSnapshot(raftMessage: Message): Promise<void> {
     const { sink, logger, observer, clock, identity } = this.#deps;
     const startMs = clock.monotonicMs();
-    let merged: Record<string, unknown> = {};
     observer?.snapshotStarted?.("send", this.id);
     const url = this.picker.pick();
-    let fields: Record<string, unknown> = {
+    let fields: LogFields = {
       "snapshot-index": raftMessage.snapshot?.metadata.index ?? 0,
       "remote-peer-id": hexId(this.id),
     };
     let ok = false;
     try {
       const snapshot = await this.#deps.openSnapshot(raftMessage);
+      let merged: LogFields;
       try {
         const pieces: Uint8Array[] = [];
         const size = encodeMessageFrame(snapshot.message, pieces) + snapshot.totalBytes;
-        fields = {
-          ...fields,
-          "snapshot-index": snapshot.message.snapshot?.metadata.index ?? 0,
-          bytes: size,
-          size: humanBytes(size),
-        };
-        merged = { from: hexId(identity.memberId), to: hexId(this.id), bytes: size, size: humanBytes(size) };
+        const sizes = { bytes: size, size: humanBytes(size) };
+        fields = { ...fields, "snapshot-index": snapshot.message.snapshot?.metadata.index ?? 0, ...sizes };
+        merged = { from: hexId(identity.memberId), to: hexId(this.id), ...sizes };
         logger.info("sending merged snapshot", merged);
         logger.info("sending database snapshot", fields);
         await this.#postSnapshot(url, pieces, snapshot.chunks());
@@ -341,19 +343,10 @@ export class Peer {
   }
 
   async #postSnapshot(url: string, head: readonly Uint8Array[], database: AsyncIterable<Uint8Array>): Promise<void> {
-    const { identity, tls } = this.#deps;
-    const post = startRequest(
-      {
-        url,
-        path: "/raft/snapshot",
-        method: "POST",
-        headers: { ...requestHeaders(identity), "Content-Type": "application/octet-stream" },
-        ...dialOptions(this.#deps),
-        idleTimeoutMs: SNAPSHOT_WRITE_TIMEOUT_MS,
-        signal: this.#stopping.signal,
-      },
-      tls,
-    );
+    const post = startRequest({
+      ...this.#request("POST", url, "/raft/snapshot", { "Content-Type": "application/octet-stream" }),
+      idleTimeoutMs: SNAPSHOT_WRITE_TIMEOUT_MS,
+    });
     const answer = responseOf(post);
     // A receiver may refuse before it has read everything: then its response is the reason, not the broken connection.
     answer.catch(() => {});
@@ -380,13 +373,9 @@ export class Peer {
   // Receiving
 
   async #runReader(type: StreamType): Promise<void> {
-    const { clock, logger, identity } = this.#deps;
+    const { clock, logger } = this.#deps;
     const { signal } = this.#stopping;
-    const fields = {
-      "stream-reader-type": STREAM_LABELS[type],
-      "local-member-id": hexId(identity.memberId),
-      "remote-peer-id": hexId(this.id),
-    };
+    const fields = { "stream-reader-type": STREAM_LABELS[type], ...this.#ids() };
     logger.info("started stream reader with remote peer", fields);
     while (!signal.aborted) {
       const dialledAtMs = clock.monotonicMs();
@@ -412,21 +401,11 @@ export class Peer {
 
   /** Opens a stream on which the peer sends messages. */
   async #dial(type: StreamType): Promise<http.IncomingMessage> {
-    const { identity, tls, logger, onRemoved } = this.#deps;
+    const { identity, logger, onRemoved } = this.#deps;
     const url = this.picker.pick();
     try {
-      const dialled = startRequest(
-        {
-          url,
-          path: `/raft/stream/${type}/${hexId(identity.memberId)}`,
-          method: "GET",
-          headers: { ...requestHeaders(identity), "X-Raft-To": hexId(this.id) },
-          ...dialOptions(this.#deps),
-          idleTimeoutMs: this.#deps.readTimeoutMs,
-          signal: this.#stopping.signal,
-        },
-        tls,
-      );
+      const path = `/raft/stream/${type}/${hexId(identity.memberId)}`;
+      const dialled = startRequest(this.#request("GET", url, path, { "X-Raft-To": hexId(this.id) }));
       dialled.end();
       const response = await responseOf(dialled);
       if (response.statusCode === 200) return response;
@@ -440,8 +419,7 @@ export class Peer {
         case 412:
           if (text === TEXT_INCOMPATIBLE_VERSION) {
             logger.warn("request sent was ignored by remote peer due to server version incompatibility", {
-              "local-member-id": hexId(identity.memberId),
-              "remote-peer-id": hexId(this.id),
+              ...this.#ids(),
               error: text,
             });
           } else if (text === TEXT_CLUSTER_ID_MISMATCH) {
@@ -470,7 +448,7 @@ export class Peer {
       type === "msgapp" ? new MsgAppDecoder(identity.memberId, this.id) : new MessageDecoder();
     const emit = (message: Message, bytes: number) => {
       observer?.receivedBytes?.(message.from, bytes);
-      this.deliver(message);
+      this.#deliver(message);
     };
     try {
       await new Promise<never>((_never, reject) => {
@@ -494,7 +472,7 @@ export class Peer {
    * Passes a message to raft unless its sender was removed or it is for another member. Throws PeerMessageError as
    * {@link TransportSink.process} does.
    */
-  deliver(message: Message): void {
+  #deliver(message: Message): void {
     const { sink, identity, logger, observer } = this.#deps;
     if (message.to === identity.memberId && !sink.isRemoved(message.from)) {
       sink.process(message, "stream");
@@ -513,7 +491,7 @@ export class Peer {
   // Probing
 
   async #runProbe(): Promise<void> {
-    const { clock, logger, observer, identity, tls } = this.#deps;
+    const { clock, logger, observer } = this.#deps;
     const { signal } = this.#stopping;
     const fields = { "round-tripper-name": "ROUND_TRIPPER_RAFT_MESSAGE", "remote-peer-id": hexId(this.id) };
     let isWarned = false;
@@ -521,19 +499,7 @@ export class Peer {
       const startMs = clock.monotonicMs();
       const sentAtMs = clock.nowMs();
       try {
-        const response = await request(
-          {
-            url: this.picker.pick(),
-            path: "/raft/probing",
-            method: "GET",
-            headers: requestHeaders(identity),
-            ...dialOptions(this.#deps),
-            idleTimeoutMs: this.#deps.readTimeoutMs,
-            signal,
-            bytesMax: BODY_BYTES_MAX,
-          },
-          tls,
-        );
+        const response = await request(this.#request("GET", this.picker.pick(), "/raft/probing"));
         if (response.status !== 200) throw new RefusedError(`unexpected http status ${response.status}`);
         const rttMs = clock.monotonicMs() - startMs;
         observer?.roundTrip?.(this.id, rttMs);

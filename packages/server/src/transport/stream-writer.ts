@@ -4,6 +4,7 @@
  */
 import type { ServerResponse } from "node:http";
 import { hexId } from "../lib/bytes.ts";
+import type { LogFields } from "../lib/log.ts";
 import type { Message } from "../pb/raftpb.ts";
 import { STREAM_LABELS, type StreamEncoder, type StreamType } from "./codec.ts";
 import { STREAM_WAITING_BYTES_MAX } from "./limits.ts";
@@ -50,11 +51,7 @@ export class StreamWriter {
   /** Attaches a new connection, replacing the previous one. */
   attach(response: ServerResponse, encoder: StreamEncoder): void {
     const { logger, identity, clock } = this.#deps;
-    const fields = {
-      "stream-writer-type": STREAM_LABELS[this.#type],
-      "local-member-id": hexId(identity.memberId),
-      "remote-peer-id": hexId(this.#peer.id),
-    };
+    const fields = this.#logFields();
     const previous = this.#connection;
     const connection: Connection = { response, encoder, acceptedBytes: 0, progressAtMs: clock.monotonicMs() };
     this.#connection = connection;
@@ -74,17 +71,21 @@ export class StreamWriter {
   }
 
   #onLost(connection: Connection, reason: string): void {
-    const { logger, identity, sink } = this.#deps;
+    const { logger, sink } = this.#deps;
     this.#connection = undefined;
     connection.response.destroy();
     this.#peer.status.deactivate("write", STREAM_LABELS[this.#type], reason);
     // Messages in flight may be lost.
     sink.reportUnreachable(this.#peer.id);
-    logger.warn("lost TCP streaming connection with remote peer", {
+    logger.warn("lost TCP streaming connection with remote peer", this.#logFields());
+  }
+
+  #logFields(): LogFields {
+    return {
       "stream-writer-type": STREAM_LABELS[this.#type],
-      "local-member-id": hexId(identity.memberId),
+      "local-member-id": hexId(this.#deps.identity.memberId),
       "remote-peer-id": hexId(this.#peer.id),
-    });
+    };
   }
 
   /** Calls `dropped` for each message that exceeds the buffer limit. */

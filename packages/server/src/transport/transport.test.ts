@@ -16,8 +16,10 @@ import { attributesToJson, emptyV2Content, encodeV2Store, type Member, membersFr
 import { InternalRaftRequest, Request } from "../pb/etcdserverpb.ts";
 import { ConfChange, type Entry, EntryType, Message, MessageType } from "../pb/raftpb.ts";
 import { MemoryStorage, RawNode } from "../raft/index.ts";
-import { HttpTransport, type OutgoingSnapshot, PeerClient, type PeerServices, type TransportDeps } from "./index.ts";
+import { HttpTransport, PeerClient } from "./index.ts";
 import { BODY_BYTES_MAX } from "./limits.ts";
+import type { PeerServices } from "./peer-handler.ts";
+import type { OutgoingSnapshot, TransportDeps } from "./types.ts";
 
 const CLUSTER_ID = 0xcdf818194e3a8c32n;
 
@@ -471,7 +473,7 @@ describe("the peer port", () => {
           body: Buffer.concat([Buffer.of(0, 0, 0, 0, 0, 0, 0, 5), Buffer.of(8, 7, 0x10, 0xaa, 1)]),
         }),
         500,
-        "failed to process raft message (MsgSnap from 0)\n",
+        "failed to process raft message (MsgSnap has the invalid sender 0)\n",
       ],
       [
         "snapshot of another type",

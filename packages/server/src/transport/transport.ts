@@ -1,8 +1,7 @@
 /** Transport between members: peers by ID, heartbeats on their streams, and the handler of the peer port. */
 import { setMaxListeners } from "node:events";
 import type { IncomingMessage, ServerResponse } from "node:http";
-import type { LeaseTimeToLiveRequest, LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
-import { EtcdError } from "@etcd-ts/client/wire";
+import { EtcdError, type LeaseTimeToLiveRequest, type LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
 import type { PeerHash, Transport } from "../etcdserver/index.ts";
 import { hexId } from "../lib/bytes.ts";
 import { isEtcdUrl } from "../lib/listen-url.ts";
@@ -13,7 +12,7 @@ import type { StreamType } from "./codec.ts";
 import { LINK_HEARTBEATS, REMOTES_MAX, SNAPSHOTS_IN_FLIGHT_MAX } from "./limits.ts";
 import { Peer } from "./peer.ts";
 import { PeerClient, type PeerVersions } from "./peer-client.ts";
-import { createPeerHandler, type PeerServices } from "./peer-handler.ts";
+import { PeerHandler, type PeerServices } from "./peer-handler.ts";
 import type { TransportDeps } from "./types.ts";
 
 export class HttpTransport implements Transport {
@@ -37,14 +36,14 @@ export class HttpTransport implements Transport {
     // Each running request to a peer adds a listener to this signal.
     setMaxListeners(0, this.#stopping.signal);
     this.#client = new PeerClient({ tls: deps.tls, localAddress: deps.localAddress, timeoutMs: deps.readTimeoutMs });
-    this.handler = createPeerHandler({
+    const handler = new PeerHandler({
       deps,
       services: () => this.#services,
       hasPeer: (id) => this.#peers.has(id),
       addRemote: (id, urls) => this.addRemote(id, urls),
       attach: (id, type, response) => this.#attach(id, type, response),
-      deliver: (message, channel) => deps.sink.process(message, channel),
     });
+    this.handler = (request, response) => handler.serve(request, response);
     this.#heartbeats = this.#runHeartbeats();
   }
 
@@ -105,10 +104,7 @@ export class HttpTransport implements Transport {
   addPeer(id: bigint, peerUrls: readonly string[]): void {
     if (this.#stopping.signal.aborted || this.#peers.has(id) || id === this.#deps.identity.memberId) return;
     const remote = this.#remotes.get(id);
-    if (remote) {
-      this.#remotes.delete(id);
-      this.#close(remote);
-    }
+    if (remote) this.#close(remote);
     this.#peers.set(id, new Peer(this.#deps, id, peerUrls, true, this.#onSnapshotChange));
     this.#deps.logger.info("added remote peer", {
       ...this.#localId(),
@@ -125,13 +121,8 @@ export class HttpTransport implements Transport {
     if (this.#stopping.signal.aborted || id === 0n || id === this.#deps.identity.memberId) return;
     if (this.#peers.has(id) || this.#remotes.has(id) || this.#deps.sink.isRemoved(id)) return;
     if (!peerUrls.every(isEtcdUrl)) return;
-    if (this.#remotes.size >= REMOTES_MAX) {
-      const [oldest] = this.#remotes.values();
-      if (oldest) {
-        this.#remotes.delete(oldest.id);
-        this.#close(oldest);
-      }
-    }
+    const [oldest] = this.#remotes.values();
+    if (oldest && this.#remotes.size >= REMOTES_MAX) this.#close(oldest);
     this.#remotes.set(id, new Peer(this.#deps, id, peerUrls, false, this.#onSnapshotChange));
     this.#deps.logger.info("added new remote peer", {
       ...this.#localId(),
@@ -154,8 +145,6 @@ export class HttpTransport implements Transport {
   removePeer(id: bigint): void {
     const peer = this.#peers.get(id) ?? this.#remotes.get(id);
     if (!peer) return;
-    this.#peers.delete(id);
-    this.#remotes.delete(id);
     this.#close(peer);
     this.#deps.logger.info("removed remote peer", { ...this.#localId(), "removed-remote-peer-id": hexId(id) });
   }
@@ -165,6 +154,8 @@ export class HttpTransport implements Transport {
   }
 
   #close(peer: Peer): void {
+    this.#peers.delete(peer.id);
+    this.#remotes.delete(peer.id);
     const closing: Promise<void> = peer.stop().finally(() => this.#closing.delete(closing));
     this.#closing.add(closing);
   }
@@ -221,8 +212,6 @@ export class HttpTransport implements Transport {
   async stop(): Promise<void> {
     this.#stopping.abort();
     for (const peer of [...this.#peers.values(), ...this.#remotes.values()]) this.#close(peer);
-    this.#peers.clear();
-    this.#remotes.clear();
     await Promise.all([...this.#closing, this.#heartbeats]);
   }
 }
