@@ -1,7 +1,6 @@
 // Types of the requests that api, gateway and transport make to a running member.
 import type { Outcome } from "../lib/wait.ts";
 import type { AnswerPiece } from "../mvcc/index.ts";
-import type { Status as RaftStatus } from "../raft/index.ts";
 
 /**
  * Identity and lifetime of a request. The rpc layer answers cancelled and timed-out calls; the signal only ends the
@@ -60,12 +59,4 @@ export interface RaftView {
   readonly appliedIndex: number;
   readonly isLearner: boolean;
   readonly isLeader: boolean;
-}
-
-export type { RaftStatus };
-
-export interface AlarmView {
-  readonly memberId: bigint;
-  /** Value of AlarmType. */
-  readonly alarm: number;
 }

@@ -45,23 +45,7 @@ async function runPeriodic(deps: AutoCompactionDeps, signal: AbortSignal): Promi
     const now = deps.clock.monotonicMs();
     if (now < dueMs || !deps.isLeader()) continue;
     const revision = samples[0] as number; // never empty
-    const fields = { revision, "compact-period": goDuration(periodMs) };
-    deps.logger.info("starting auto periodic compaction", fields);
-    try {
-      await orCompacted(deps.compact(revision));
-      deps.logger.info("completed auto periodic compaction", {
-        ...fields,
-        took: goDuration(deps.clock.monotonicMs() - now),
-      });
-      dueMs = now + intervalMs;
-    } catch (error) {
-      if (signal.aborted) return;
-      deps.logger.warn("failed auto periodic compaction", {
-        ...fields,
-        "retry-interval": goDuration(sampleMs),
-        error,
-      });
-    }
+    if (await compact(deps, revision, sampleMs, signal)) dueMs = now + intervalMs;
   }
 }
 
@@ -70,32 +54,34 @@ async function runRevision(deps: AutoCompactionDeps, signal: AbortSignal): Promi
   for await (const _tick of deps.clock.every(REVISION_INTERVAL_MS, signal)) {
     const revision = deps.currentRevision() - deps.retention;
     if (!deps.isLeader() || revision <= 0 || revision === previous) continue;
-    const now = deps.clock.monotonicMs();
-    const fields = { revision, "revision-compaction-retention": deps.retention };
-    deps.logger.info("starting auto revision compaction", fields);
-    try {
-      await orCompacted(deps.compact(revision));
-      previous = revision;
-      deps.logger.info("completed auto revision compaction", {
-        ...fields,
-        took: goDuration(deps.clock.monotonicMs() - now),
-      });
-    } catch (error) {
-      if (signal.aborted) return;
-      deps.logger.warn("failed auto revision compaction", {
-        ...fields,
-        "retry-interval": goDuration(REVISION_INTERVAL_MS),
-        error,
-      });
-    }
+    if (await compact(deps, revision, REVISION_INTERVAL_MS, signal)) previous = revision;
   }
 }
 
-/** Awaits a compaction. Ignores the error Compacted: another compaction has already reached that revision. */
-async function orCompacted(compaction: Promise<unknown>): Promise<void> {
+/** Compacts, logs the outcome, and returns whether it succeeded. `retryMs` is only for the log. */
+async function compact(
+  deps: AutoCompactionDeps,
+  revision: number,
+  retryMs: number,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const { clock, logger, mode, retention } = deps;
+  const startMs = clock.monotonicMs();
+  const fields =
+    mode === "periodic"
+      ? { revision, "compact-period": goDuration(retention) }
+      : { revision, "revision-compaction-retention": retention };
+  logger.info(`starting auto ${mode} compaction`, fields);
   try {
-    await compaction;
+    await deps.compact(revision);
   } catch (error) {
-    if (!(error instanceof EtcdError && error.kind === "Compacted")) throw error;
+    // Compacted counts as success: another compaction has already reached that revision.
+    if (!(error instanceof EtcdError && error.kind === "Compacted")) {
+      if (signal.aborted) return false;
+      logger.warn(`failed auto ${mode} compaction`, { ...fields, "retry-interval": goDuration(retryMs), error });
+      return false;
+    }
   }
+  logger.info(`completed auto ${mode} compaction`, { ...fields, took: goDuration(clock.monotonicMs() - startMs) });
+  return true;
 }

@@ -70,15 +70,15 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
   const snaps = new SnapStore({ dir: deps.snapDir, clock: deps.walOptions.clock, logger, observer: deps.snapObserver });
   await snaps.removeTemporaries();
   const isNew = !(await walExists(walDir));
-  const remotes: Member[] = [];
+  let remotes: readonly Member[] = [];
   if (!isNew && (config.discoveryUrl !== "" || config.discoveryService.token !== "")) {
     logger.warn("discovery token is ignored since cluster already initialized; valid logs are found", {
       "wal-dir": walDir,
     });
   }
   if (isNew) {
-    const wal = config.isNewCluster ? await createFirstWal(deps, clusterOptions) : await joinCluster(deps, remotes);
-    await wal.close();
+    if (config.isNewCluster) await createFirstWal(deps, clusterOptions);
+    else remotes = await joinCluster(deps);
   }
 
   let applied = readConsistentIndex(backend);
@@ -185,7 +185,7 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
   }
 }
 
-async function createFirstWal(deps: BootstrapDeps, clusterOptions: ClusterOptions): Promise<Wal> {
+async function createFirstWal(deps: BootstrapDeps, clusterOptions: ClusterOptions): Promise<void> {
   const { config } = deps;
   await verifyInitialCluster(config, urlDeps(deps));
   const { cluster, localId } = initialCluster(config, clusterOptions);
@@ -201,11 +201,9 @@ async function createFirstWal(deps: BootstrapDeps, clusterOptions: ClusterOption
   const wal = await createWal(deps.walDir, metadata, deps.walOptions);
   try {
     await writeFirstEntries(deps, clusterOptions, wal, localId);
-  } catch (error) {
+  } finally {
     await wal.close();
-    throw error;
   }
-  return wal;
 }
 
 function urlDeps({ walOptions, logger, resolveHost }: BootstrapDeps): PeerUrlDeps {
@@ -226,12 +224,13 @@ function initialCluster(config: Config, clusterOptions: ClusterOptions): { clust
 
 /**
  * Joins a running cluster (`--initial-cluster-state=existing`), which provides the IDs and identifies this member by
- * its peer URLs. The log starts empty; the leader sends the entries.
+ * its peer URLs. The log starts empty; the leader sends the entries. Returns the other members.
  */
-async function joinCluster(deps: BootstrapDeps, remotes: Member[]): Promise<Wal> {
+async function joinCluster(deps: BootstrapDeps): Promise<readonly Member[]> {
   const { localId, clusterId, others } = await joinRunningCluster(deps.config, deps.remote, urlDeps(deps));
-  remotes.push(...others);
-  return createWal(deps.walDir, Metadata.encode({ nodeId: localId, clusterId }), deps.walOptions);
+  const wal = await createWal(deps.walDir, Metadata.encode({ nodeId: localId, clusterId }), deps.walOptions);
+  await wal.close();
+  return others;
 }
 
 /** Writes one entry per member, ordered by ID, exactly as all other members of the new cluster do. */

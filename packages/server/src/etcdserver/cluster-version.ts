@@ -14,23 +14,25 @@ import {
   isValidVersionChange,
   MIN_CLUSTER_VERSION,
   parseVersion,
-  shortVersion,
   toClusterVersion,
   type Version,
 } from "../membership/index.ts";
 import type { Transport } from "./transport.ts";
 
-/** Returns the lowest version among the members; undefined if one does not answer. */
-export async function decideClusterVersion(options: {
-  readonly cluster: Cluster;
+interface VersionQuery {
+  readonly cluster: Pick<Cluster, "members" | "serverVersion" | "version">;
   readonly memberId: bigint;
   readonly transport: Pick<Transport, "memberVersion">;
   readonly logger: Logger;
-}): Promise<Version | undefined> {
-  const { cluster, memberId, transport, logger } = options;
+}
+
+/** Returns the lowest version among the members; undefined if one does not answer. */
+export async function decideClusterVersion(query: VersionQuery): Promise<Version | undefined> {
+  const { cluster, memberId, transport, logger } = query;
+  const own = parseVersion(cluster.serverVersion());
   const versions = await Promise.all(
     cluster.members().map(async (member) => {
-      if (member.id === memberId) return parseVersion(cluster.serverVersion());
+      if (member.id === memberId) return own;
       const id = { "remote-member-id": hexId(member.id) };
       let reason = "the member has no peer URL";
       const answer = await transport.memberVersion(member.id, (address, error) => {
@@ -42,19 +44,12 @@ export async function decideClusterVersion(options: {
         return undefined;
       }
       const version = parseVersion(answer.server);
-      if (!version) {
-        logger.warn("failed to parse server version of remote member", {
-          ...id,
-          "remote-member-version": answer.server,
-        });
-        return undefined;
-      }
-      const own = parseVersion(cluster.serverVersion());
-      if (own && compareVersions(own, version) < 0) {
+      const fields = { ...id, "remote-member-version": answer.server };
+      if (!version) logger.warn("failed to parse server version of remote member", fields);
+      else if (own && compareVersions(own, version) < 0) {
         logger.warn("leader found higher-versioned member", {
           "local-member-version": cluster.serverVersion(),
-          ...id,
-          "remote-member-version": answer.server,
+          ...fields,
         });
       }
       return version;
@@ -69,15 +64,8 @@ export async function decideClusterVersion(options: {
 }
 
 /** Returns whether every member reports the downgrade target as server and cluster version. Logs the first mismatch. */
-export async function isDowngraded(options: {
-  readonly cluster: Pick<Cluster, "members" | "serverVersion" | "version">;
-  readonly memberId: bigint;
-  /** `x.y.0` */
-  readonly targetVersion: string;
-  readonly transport: Pick<Transport, "memberVersion">;
-  readonly logger: Logger;
-}): Promise<boolean> {
-  const { cluster, memberId, targetVersion, transport, logger } = options;
+export async function isDowngraded(query: VersionQuery & { readonly targetVersion: string }): Promise<boolean> {
+  const { cluster, memberId, targetVersion, transport, logger } = query;
   const target = parseVersion(targetVersion);
   if (!target) return false;
   const own = { server: cluster.serverVersion(), cluster: cluster.version() };
@@ -121,14 +109,4 @@ export function nextClusterVersion(
     return compareVersions(from, target) < 0 ? downgrade.targetVersion : undefined;
   }
   return isValidVersionChange(from, found) ? formatVersion(found) : undefined;
-}
-
-export function logClusterVersionProposal(logger: Logger, cluster: Cluster, next: string): void {
-  const api = cluster.isActingAs36 ? "v3" : "v2";
-  const [from, to] = [cluster.version(), next].map((text) => {
-    const version = text === undefined ? undefined : parseVersion(text);
-    return version && shortVersion(version);
-  });
-  if (from === undefined) logger.info(`setting up initial cluster version using ${api} API`, { "cluster-version": to });
-  else logger.info(`updating cluster version using ${api} API`, { from, to });
 }

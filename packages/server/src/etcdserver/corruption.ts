@@ -10,7 +10,7 @@
  * If the leader finds a difference, it raises the CORRUPT alarm, which blocks key writes, compactions, and lease grants
  * and revocations. The alarm names no member, because it is unknown which one has the wrong data.
  */
-import { EtcdError } from "@etcd-ts/client/wire";
+import { type ErrorKind, EtcdError } from "@etcd-ts/client/wire";
 import { hexId } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { goDuration } from "../lib/go-format.ts";
@@ -61,6 +61,13 @@ interface PeerResult {
   readonly error: unknown;
 }
 
+/** Log messages for a peer that refused the request of the initial check. */
+const REFUSAL_MESSAGES: Partial<Record<ErrorKind, string>> = {
+  FutureRevision: "cannot fetch hash from slow remote peer",
+  Compacted: "cannot fetch hash from remote peer; local member is behind",
+  ClusterIDMismatch: "cluster ID mismatch",
+};
+
 /** Rejects if another member has different data. Must run before this member joins. */
 export async function checkInitially(deps: InitialCheckDeps): Promise<void> {
   const { logger, memberId, requestTimeoutMs } = deps;
@@ -83,8 +90,8 @@ export async function checkInitially(deps: InitialCheckDeps): Promise<void> {
       "remote-peer-endpoints": urls,
     };
     if (!found) {
-      const line = refusalLine(error);
-      if (line) logger.warn(line, { ...fields, error });
+      const message = error instanceof EtcdError && REFUSAL_MESSAGES[error.kind];
+      if (message) logger.warn(message, { ...fields, error });
     } else if (found.hash !== own.hash) {
       const isSameHistory = found.compactRevision === own.compactRevision;
       if (isSameHistory) mismatches++;
@@ -260,20 +267,6 @@ async function requestHash(
   }
 }
 
-/** Returns the log line for a peer that refused the request; undefined if it was not reached. */
-function refusalLine(error: unknown): string | undefined {
-  switch (error instanceof EtcdError ? error.kind : undefined) {
-    case "FutureRevision":
-      return "cannot fetch hash from slow remote peer";
-    case "Compacted":
-      return "cannot fetch hash from remote peer; local member is behind";
-    case "ClusterIDMismatch":
-      return "cluster ID mismatch";
-    default:
-      return undefined;
-  }
-}
-
 export interface CorruptionSchedule {
   /** 0: disabled. */
   readonly corruptCheckIntervalMs: number;
@@ -292,11 +285,8 @@ export async function runCorruptionChecks(
   const run = async (intervalMs: number, check: (signal: AbortSignal) => Promise<void>): Promise<void> => {
     // Wait a full interval after each check, so that slow checks do not run back to back.
     for (;;) {
-      try {
-        await clock.sleep(intervalMs, signal);
-      } catch {
-        return;
-      }
+      await clock.sleep(intervalMs, signal).catch(() => {});
+      if (signal.aborted) return;
       if (!deps.isLeader()) continue;
       try {
         await check(signal);

@@ -7,20 +7,9 @@
  * Storage (mvcc, lease, storage), consensus (raft) and communication (transport, api) are separate modules.
  */
 
-export type {
-  AlarmView,
-  Answer,
-  EncodedAnswer,
-  LocalMember,
-  RaftStatus,
-  RaftView,
-  RequestContext,
-  SnapshotStream,
-} from "./api-types.ts";
-export { type BootstrapDeps, type Bootstrapped, bootstrap } from "./bootstrap.ts";
-export { BootstrapError } from "./bootstrap-error.ts";
-export { checkInitially, type HistoryHash, type InitialCheckDeps, type PeerHash } from "./corruption.ts";
-export type { RemoteMembers } from "./join.ts";
+export type { EncodedAnswer, RequestContext } from "./api-types.ts";
+export { type Bootstrapped, bootstrap } from "./bootstrap.ts";
+export { checkInitially, type PeerHash } from "./corruption.ts";
 export { PEER_URLS_CHARS_MAX, RAFT_INFLIGHT_MAX, RAFT_MESSAGE_BYTES_MAX } from "./limits.ts";
 export { MemberDisk } from "./member-disk.ts";
 export { checkPeerMessage, PeerMessageError } from "./peer-message.ts";
@@ -28,6 +17,6 @@ export { type ResolveHost, resolveHost } from "./peer-urls.ts";
 export { decodeAnswer } from "./reads.ts";
 export { ReceivedDatabases } from "./received-databases.ts";
 export { Server, type Server as EtcdServer } from "./server.ts";
-export { MemberRemovedError, type ServerDeps, type ServerObserver } from "./server-deps.ts";
+export { MemberRemovedError } from "./server-deps.ts";
 export type { PeerChannel, Transport, TransportSink } from "./transport.ts";
 export { serverGauges, serverMetrics } from "./metrics.ts";

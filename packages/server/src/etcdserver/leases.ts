@@ -22,7 +22,7 @@ import { EXPIRED_LEASE_SCAN_MS, type Lessor } from "../lease/index.ts";
 import type { Memory, MvccStore } from "../mvcc/index.ts";
 import type { Access } from "./access.ts";
 import type { Answer, RequestContext } from "./api-types.ts";
-import { costOfLeaseGrant, type Quota } from "./apply/quota.ts";
+import { LEASE_OVERHEAD_BYTES, type Quota } from "./apply/quota.ts";
 import { leaseHex } from "./apply/request-text.ts";
 import type { Headers } from "./headers.ts";
 import type { Leadership } from "./leadership.ts";
@@ -63,7 +63,7 @@ export class Leases {
 
   grant(request: LeaseGrantRequest, ctx: RequestContext): Answer<LeaseGrantResponse> {
     const { ids, proposals, quota } = this.#deps;
-    if (!quota.allows(costOfLeaseGrant(request))) return proposals.refuseForSpace();
+    if (!quota.allows(LEASE_OVERHEAD_BYTES)) return proposals.refuseForSpace();
     const leaseGrant = request.id === 0n ? { ttl: request.ttl, id: ids.leaseId() } : request;
     return proposals.askAsUser({ leaseGrant }, ctx);
   }

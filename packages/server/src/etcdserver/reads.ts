@@ -2,7 +2,7 @@
  * Key reads for clients: checks when they may be served and who may read, and logs slow ones. The mvcc module performs
  * them and schedules clients.
  */
-import { EtcdError, type RangeRequest, RangeResponse, type TxnRequest, TxnResponse } from "@etcd-ts/client/wire";
+import { EtcdError, RangeRequest, RangeResponse, type TxnRequest, TxnResponse } from "@etcd-ts/client/wire";
 import type { Auth, Caller } from "../auth/index.ts";
 import type { Config } from "../config/index.ts";
 import { utf8Text } from "../lib/bytes.ts";
@@ -17,7 +17,8 @@ import {
   type RangeAnswer,
   READ_ATTEMPTS_MAX,
 } from "../mvcc/index.ts";
-import { rangeText, txnResponseText, txnText } from "./apply/request-text.ts";
+import { textOf, txnText } from "../pb/text.ts";
+import { txnResponseText } from "./apply/request-text.ts";
 import type { EncodedAnswer, RequestContext } from "./api-types.ts";
 import type { Headers } from "./headers.ts";
 import type { ReadIndex } from "./read-index.ts";
@@ -148,7 +149,7 @@ export class Reads {
     this.#deps.observer?.rangeRead?.(true, endMs - readyMs);
     if (endMs - readyMs > this.#deps.config.warningApplyDurationMs) {
       const response = `range_response_count:${found.pairs} size:${sizeOf(pieces)}`;
-      this.#warnSlow(endMs - readyMs, "read-only range ", rangeText(request), response);
+      this.#warnSlow(endMs - readyMs, "read-only range ", textOf(RangeRequest, request), response);
     }
     if (endMs - startMs > TRACE_THRESHOLD_MS) {
       const detail = {

@@ -2,13 +2,14 @@
  * Running member: creates and connects the components that serve requests, starts and stops the loops, and reacts to
  * leader changes. Its dependencies are opened by bootstrap.ts and boot.ts.
  */
-import { AlarmType, EtcdError, type ResponseHeader } from "@etcd-ts/client/wire";
+import { type AlarmMember, AlarmType, EtcdError, type ResponseHeader } from "@etcd-ts/client/wire";
 import { hexId } from "../lib/bytes.ts";
 import { deferred, withEitherSignal } from "../lib/wait.ts";
 import type { WatchHub } from "../mvcc/index.ts";
 import type { ConfState, Message } from "../pb/raftpb.ts";
+import type { Status as RaftStatus } from "../raft/index.ts";
 import { Access } from "./access.ts";
-import type { AlarmView, LocalMember, RaftStatus, RaftView, SnapshotStream } from "./api-types.ts";
+import type { LocalMember, RaftView, SnapshotStream } from "./api-types.ts";
 import { AlarmStore } from "./apply/alarms.ts";
 import { ApplyLoop } from "./apply/apply-loop.ts";
 import { createQuota, type Quota } from "./apply/quota.ts";
@@ -94,7 +95,7 @@ export class Server {
       currentRevision: () => store.currentRevision,
       raftTerm: () => this.#loop.term,
     });
-    const alarms = AlarmStore.open(backend);
+    const alarms = new AlarmStore(backend);
     const quota = createQuota({
       configuredBytes: config.quotaBackendBytes,
       sizeBytes: () => backend.sizeBytes(),
@@ -181,7 +182,7 @@ export class Server {
       "local-member-id": hexId(this.member.id),
       "local-server-version": cluster.serverVersion(),
       ...(cluster.version() === undefined ? {} : { "cluster-id": hexId(this.member.clusterId) }),
-      "cluster-version": shortClusterVersion(cluster) ?? "to_be_decided",
+      "cluster-version": shortClusterVersion(cluster.version()) ?? "to_be_decided",
     });
     addPeers(cluster, this.#transport);
     this.#loop.run().then(
@@ -323,12 +324,8 @@ export class Server {
   /** Opens a snapshot for a follower that is too far behind: raft's message, and the database at the same index. */
   openRaftSnapshot(message: Message): Promise<{ readonly message: Message } & SnapshotStream> {
     const { cluster } = this.#deps;
-    return openRaftSnapshot(message, {
-      applied: this.#applied,
-      apply: this.#apply,
-      cluster,
-      maintenance: this.maintenance,
-    });
+    const { maintenance } = this;
+    return openRaftSnapshot(message, { applied: this.#applied, apply: this.#apply, cluster, maintenance });
   }
 
   /**
@@ -390,7 +387,7 @@ export class Server {
     return this.#deps.auth.store.revision;
   }
 
-  alarms(): readonly AlarmView[] {
+  alarms(): readonly AlarmMember[] {
     return this.#alarms.get(AlarmType.None);
   }
 }

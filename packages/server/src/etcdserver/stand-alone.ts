@@ -95,13 +95,11 @@ export async function standAlone(
     );
   };
   // This member must become a voter first, because raft refuses to remove the last one.
-  if (!ids.has(nodeId)) {
-    const member = { id: nodeId, name: "", peerUrls: deps.config.advertisePeerUrls, clientUrls: [], isLearner: false };
-    const context = encodeConfChangeContext({ member, isPromote: false });
-    append({ id: 0n, type: ConfChangeType.ConfChangeAddNode, nodeId, context });
-  } else if (learners.has(nodeId)) {
-    const member = { id: nodeId, name: "", peerUrls: [], clientUrls: [], isLearner: false };
-    const context = encodeConfChangeContext({ member, isPromote: true });
+  if (!ids.has(nodeId) || learners.has(nodeId)) {
+    const isPromote = ids.has(nodeId);
+    const peerUrls = isPromote ? [] : deps.config.advertisePeerUrls;
+    const member = { id: nodeId, name: "", peerUrls, clientUrls: [], isLearner: false };
+    const context = encodeConfChangeContext({ member, isPromote });
     append({ id: 0n, type: ConfChangeType.ConfChangeAddNode, nodeId, context });
   }
   for (const id of [...ids].sort((a, b) => (a < b ? -1 : 1))) {

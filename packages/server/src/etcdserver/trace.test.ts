@@ -20,7 +20,7 @@ describe("traceIfLong()", () => {
       detail: { range_begin: "k", range_end: "l" },
       steps: [
         { text: "agreement among raft nodes before linearized reading", endMs: startMs + 20 },
-        { text: "read keys", endMs: startMs + 100, fields: { req_type: "range" } },
+        { text: "read keys", endMs: startMs + 100 },
       ],
     };
     clock.advance(100);
@@ -36,7 +36,7 @@ describe("traceIfLong()", () => {
     expect(fields).toMatchObject({
       detail: "{range_begin:k; range_end:l; }",
       duration: "101ms",
-      steps: [`${name} 'read keys' {req_type:range; } (duration: 80ms)`],
+      steps: [`${name} 'read keys'  (duration: 80ms)`],
       step_count: 1,
     });
     expect(Date.parse(String(fields["end"])) - Date.parse(String(fields["start"]))).toBe(101);

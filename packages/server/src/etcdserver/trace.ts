@@ -17,7 +17,6 @@ export interface TraceStep {
   readonly text: string;
   /** End on the monotonic clock; the step began when the previous one ended. */
   readonly endMs: number;
-  readonly fields?: TraceFields;
 }
 
 export interface TracedOperation {
@@ -61,10 +60,10 @@ export function traceIfLong({ clock, logger }: TraceDeps, traced: TracedOperatio
   const stepThresholdMs = traced.hasAllSteps ? 0 : TRACE_THRESHOLD_MS / (steps.length + 1);
   const stepTexts: string[] = [];
   let lastMs = startMs;
-  for (const { text, endMs: stepEndMs, fields = {} } of steps) {
+  for (const { text, endMs: stepEndMs } of steps) {
     const tookMs = stepEndMs - lastMs;
-    if (tookMs > stepThresholdMs)
-      stepTexts.push(`${name} '${text}' ${braces(fields)} (duration: ${goDuration(tookMs)})`);
+    // etcd prints the fields of a step between the two spaces; these steps have none.
+    if (tookMs > stepThresholdMs) stepTexts.push(`${name} '${text}'  (duration: ${goDuration(tookMs)})`);
     lastMs = stepEndMs;
   }
   const wallMs = (monotonicMs: number): number => clock.nowMs() - (endMs - monotonicMs);

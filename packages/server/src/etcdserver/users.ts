@@ -1,41 +1,5 @@
 // Requests of the Auth service. All of them go through raft; requests about users and roles are checked during apply.
-import type {
-  AuthDisableRequest,
-  AuthDisableResponse,
-  AuthEnableRequest,
-  AuthEnableResponse,
-  AuthenticateRequest,
-  AuthenticateResponse,
-  AuthRoleAddRequest,
-  AuthRoleAddResponse,
-  AuthRoleDeleteRequest,
-  AuthRoleDeleteResponse,
-  AuthRoleGetRequest,
-  AuthRoleGetResponse,
-  AuthRoleGrantPermissionRequest,
-  AuthRoleGrantPermissionResponse,
-  AuthRoleListRequest,
-  AuthRoleListResponse,
-  AuthRoleRevokePermissionRequest,
-  AuthRoleRevokePermissionResponse,
-  AuthStatusRequest,
-  AuthStatusResponse,
-  AuthUserAddRequest,
-  AuthUserAddResponse,
-  AuthUserChangePasswordRequest,
-  AuthUserChangePasswordResponse,
-  AuthUserDeleteRequest,
-  AuthUserDeleteResponse,
-  AuthUserGetRequest,
-  AuthUserGetResponse,
-  AuthUserGrantRoleRequest,
-  AuthUserGrantRoleResponse,
-  AuthUserListRequest,
-  AuthUserListResponse,
-  AuthUserRevokeRoleRequest,
-  AuthUserRevokeRoleResponse,
-  ResponseHeader,
-} from "@etcd-ts/client/wire";
+import type { Auth, AuthenticateResponse, RequestOf, ResponseHeader, ResponseOf } from "@etcd-ts/client/wire";
 import { checkNewName } from "../auth/index.ts";
 import type { Access } from "./access.ts";
 import type { RequestContext } from "./api-types.ts";
@@ -48,6 +12,14 @@ export interface UsersDeps {
   readonly reads: Pick<Reads, "linearizable">;
 }
 
+type Methods = typeof Auth.methods;
+
+/** Implementation of one method of the service. */
+type Method<Name extends keyof Methods> = (
+  request: RequestOf<Methods[Name]>,
+  ctx: RequestContext,
+) => Promise<ResponseOf<Methods[Name]>>;
+
 export class Users {
   readonly #deps: UsersDeps;
 
@@ -59,7 +31,7 @@ export class Users {
     return this.#deps.proposals.ask<T>(body, ctx);
   }
 
-  async authenticate(request: AuthenticateRequest, ctx: RequestContext): Promise<AuthenticateResponse> {
+  readonly authenticate: Method<"authenticate"> = async (request, ctx) => {
     const { access, proposals, reads } = this.#deps;
     await reads.linearizable(ctx);
     for (;;) {
@@ -68,84 +40,39 @@ export class Users {
       const token = await access.auth.finishLogin(login, (applied.response as AuthenticateResponse).token);
       if (token !== undefined) return { header: proposals.headerOf(applied), token };
     }
-  }
+  };
 
   /** Checks the caller before the password is hashed, which is expensive. */
-  async userAdd(request: AuthUserAddRequest, ctx: RequestContext): Promise<AuthUserAddResponse> {
+  readonly userAdd: Method<"userAdd"> = async (request, ctx) => {
     const { access } = this.#deps;
     await access.requireAdmin(ctx);
     return this.#ask({ authUserAdd: await access.auth.hashNewUser(request, ctx) }, ctx);
-  }
+  };
 
-  async userChangePassword(
-    request: AuthUserChangePasswordRequest,
-    ctx: RequestContext,
-  ): Promise<AuthUserChangePasswordResponse> {
+  readonly userChangePassword: Method<"userChangePassword"> = async (request, ctx) => {
     const { access } = this.#deps;
     await access.requireAdmin(ctx);
     return this.#ask({ authUserChangePassword: await access.auth.hashNewPassword(request, ctx) }, ctx);
-  }
+  };
 
-  async roleAdd(request: AuthRoleAddRequest, ctx: RequestContext): Promise<AuthRoleAddResponse> {
+  readonly roleAdd: Method<"roleAdd"> = async (request, ctx) => {
     checkNewName(request.name);
     return this.#ask({ authRoleAdd: request }, ctx);
-  }
+  };
 
-  authEnable(request: AuthEnableRequest, ctx: RequestContext): Promise<AuthEnableResponse> {
-    return this.#ask({ authEnable: request }, ctx);
-  }
-
-  authDisable(request: AuthDisableRequest, ctx: RequestContext): Promise<AuthDisableResponse> {
-    return this.#ask({ authDisable: request }, ctx);
-  }
-
-  authStatus(request: AuthStatusRequest, ctx: RequestContext): Promise<AuthStatusResponse> {
-    return this.#ask({ authStatus: request }, ctx);
-  }
-
-  userGet(request: AuthUserGetRequest, ctx: RequestContext): Promise<AuthUserGetResponse> {
-    return this.#ask({ authUserGet: request }, ctx);
-  }
-
-  userList(request: AuthUserListRequest, ctx: RequestContext): Promise<AuthUserListResponse> {
-    return this.#ask({ authUserList: request }, ctx);
-  }
-
-  userDelete(request: AuthUserDeleteRequest, ctx: RequestContext): Promise<AuthUserDeleteResponse> {
-    return this.#ask({ authUserDelete: request }, ctx);
-  }
-
-  userGrantRole(request: AuthUserGrantRoleRequest, ctx: RequestContext): Promise<AuthUserGrantRoleResponse> {
-    return this.#ask({ authUserGrantRole: request }, ctx);
-  }
-
-  userRevokeRole(request: AuthUserRevokeRoleRequest, ctx: RequestContext): Promise<AuthUserRevokeRoleResponse> {
-    return this.#ask({ authUserRevokeRole: request }, ctx);
-  }
-
-  roleGet(request: AuthRoleGetRequest, ctx: RequestContext): Promise<AuthRoleGetResponse> {
-    return this.#ask({ authRoleGet: request }, ctx);
-  }
-
-  roleList(request: AuthRoleListRequest, ctx: RequestContext): Promise<AuthRoleListResponse> {
-    return this.#ask({ authRoleList: request }, ctx);
-  }
-
-  roleDelete(request: AuthRoleDeleteRequest, ctx: RequestContext): Promise<AuthRoleDeleteResponse> {
-    return this.#ask({ authRoleDelete: request }, ctx);
-  }
-
-  roleGrantPermission(
-    request: AuthRoleGrantPermissionRequest,
-    ctx: RequestContext,
-  ): Promise<AuthRoleGrantPermissionResponse> {
-    return this.#ask({ authRoleGrantPermission: request }, ctx);
-  }
-
-  roleRevokePermission(
-    request: AuthRoleRevokePermissionRequest,
-    ctx: RequestContext,
-  ): Promise<AuthRoleRevokePermissionResponse> {
-    return this.#ask({ authRoleRevokePermission: request }, ctx);
-  }
+  readonly authEnable: Method<"authEnable"> = (request, ctx) => this.#ask({ authEnable: request }, ctx);
+  readonly authDisable: Method<"authDisable"> = (request, ctx) => this.#ask({ authDisable: request }, ctx);
+  readonly authStatus: Method<"authStatus"> = (request, ctx) => this.#ask({ authStatus: request }, ctx);
+  readonly userGet: Method<"userGet"> = (request, ctx) => this.#ask({ authUserGet: request }, ctx);
+  readonly userList: Method<"userList"> = (request, ctx) => this.#ask({ authUserList: request }, ctx);
+  readonly userDelete: Method<"userDelete"> = (request, ctx) => this.#ask({ authUserDelete: request }, ctx);
+  readonly userGrantRole: Method<"userGrantRole"> = (request, ctx) => this.#ask({ authUserGrantRole: request }, ctx);
+  readonly userRevokeRole: Method<"userRevokeRole"> = (request, ctx) => this.#ask({ authUserRevokeRole: request }, ctx);
+  readonly roleGet: Method<"roleGet"> = (request, ctx) => this.#ask({ authRoleGet: request }, ctx);
+  readonly roleList: Method<"roleList"> = (request, ctx) => this.#ask({ authRoleList: request }, ctx);
+  readonly roleDelete: Method<"roleDelete"> = (request, ctx) => this.#ask({ authRoleDelete: request }, ctx);
+  readonly roleGrantPermission: Method<"roleGrantPermission"> = (request, ctx) =>
+    this.#ask({ authRoleGrantPermission: request }, ctx);
+  readonly roleRevokePermission: Method<"roleRevokePermission"> = (request, ctx) =>
+    this.#ask({ authRoleRevokePermission: request }, ctx);
 }

@@ -13,13 +13,8 @@ import {
 } from "../membership/index.ts";
 import type { Access } from "./access.ts";
 import type { RequestContext } from "./api-types.ts";
-import { versionPath } from "./apply/v2-request.ts";
-import {
-  decideClusterVersion,
-  isDowngraded,
-  logClusterVersionProposal,
-  nextClusterVersion,
-} from "./cluster-version.ts";
+import { VERSION_PATH } from "./apply/v2-request.ts";
+import { decideClusterVersion, isDowngraded, nextClusterVersion } from "./cluster-version.ts";
 import type { Headers } from "./headers.ts";
 import type { Leadership } from "./leadership.ts";
 import { CLUSTER_VERSION_CHECK_MS } from "./limits.ts";
@@ -77,7 +72,7 @@ export class VersionMonitor {
       default:
         throw new EtcdError("UnknownMethod");
     }
-    const version = cluster.isActingAs36 ? shortClusterVersion(cluster) : cluster.version();
+    const version = cluster.isActingAs36 ? shortClusterVersion(cluster.version()) : cluster.version();
     return { header: headers.now(), version: version ?? "" };
   }
 
@@ -131,8 +126,8 @@ export class VersionMonitor {
         if (next !== decide() || !leadership.isLocal) continue;
         logClusterVersionProposal(logger, cluster, next);
         if (cluster.isActingAs36) await proposals.putRecord({ clusterVersionSet: { ver: next } });
-        else await proposals.putV2(versionPath, next);
-        logger.info("cluster version is updated", { "cluster-version": shortClusterVersion(cluster) });
+        else await proposals.putV2(VERSION_PATH, next);
+        logger.info("cluster version is updated", { "cluster-version": shortClusterVersion(cluster.version()) });
       } catch (error) {
         if (stop.aborted) return;
         logger.warn("failed to update cluster version", { error });
@@ -141,8 +136,15 @@ export class VersionMonitor {
   }
 }
 
-/** `3.5`, or undefined while there is no cluster version. */
-export function shortClusterVersion(cluster: Cluster): string | undefined {
-  const version = parseVersion(cluster.version() ?? "");
+function logClusterVersionProposal(logger: Logger, cluster: Cluster, next: string): void {
+  const api = cluster.isActingAs36 ? "v3" : "v2";
+  const [from, to] = [cluster.version(), next].map(shortClusterVersion);
+  if (from === undefined) logger.info(`setting up initial cluster version using ${api} API`, { "cluster-version": to });
+  else logger.info(`updating cluster version using ${api} API`, { from, to });
+}
+
+/** Returns `3.5` for `3.5.0`, or undefined while there is no cluster version. */
+export function shortClusterVersion(text: string | undefined): string | undefined {
+  const version = parseVersion(text ?? "");
   return version && shortVersion(version);
 }

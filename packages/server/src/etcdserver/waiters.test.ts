@@ -33,9 +33,10 @@ describe("PendingRequests", () => {
     expect(pending.takeOwn(Uint8Array.of(1))).toBeUndefined();
     expect(pending.takeOwn(data)).toMatchObject({ requestNumber: 1, request });
     expect(pending.takeOwn(data)).toBeUndefined();
-    expect(pending.resolve(2, "b")).toBe(true);
-    expect(pending.resolve(1, "a")).toBe(true);
-    expect(pending.resolve(1, "again")).toBe(false);
+    pending.resolve(2, "b");
+    pending.resolve(1, "a");
+    pending.resolve(1, "again");
+    expect(pending.size).toBe(0);
     expect(await Promise.all([one, two])).toEqual(["a", "b"]);
   });
 
@@ -50,7 +51,8 @@ describe("PendingRequests", () => {
     for (let i = 0; i < 2000; i++) pending.reject(i, new Error("lost"));
     for (let i = 2000; i < 5000; i++) {
       expect(pending.takeOwn(data[i] as Uint8Array)).toMatchObject({ requestNumber: i });
-      expect(pending.resolve(i, "done")).toBe(true);
+      expect(pending.has(i)).toBe(true);
+      pending.resolve(i, "done");
     }
     expect(pending.size).toBe(0);
   });
@@ -93,7 +95,7 @@ describe("PendingRequests", () => {
             if (taken !== undefined) {
               const value = model.get(taken) as string;
               model.delete(taken);
-              expect(pending.resolve(taken, value.split(" ")[1] as string)).toBe(true);
+              pending.resolve(taken, value.split(" ")[1] as string);
               expect(told.get(taken)).toBe(value);
               expect(pending.has(taken)).toBe(false);
             }

@@ -5,7 +5,7 @@
 import { EtcdError } from "@etcd-ts/client/wire";
 import { assert } from "../lib/assert.ts";
 import type { Clock, Timer } from "../lib/clock.ts";
-import { CallbackResult, withEitherSignal } from "../lib/wait.ts";
+import { CallbackResult, type Deferred, deferred, orAborted, withEitherSignal } from "../lib/wait.ts";
 import type { InternalRaftRequest } from "../pb/etcdserverpb.ts";
 import { NUMBER_END } from "./request-ids.ts";
 
@@ -154,11 +154,9 @@ export class PendingRequests<R> {
     return this.#at(requestNumber);
   }
 
-  /** Returns false if no caller waits for it any more. */
-  resolve(requestNumber: number, result: R): boolean {
+  resolve(requestNumber: number, result: R): void {
     const waiter = this.#take(requestNumber);
     waiter?.resolve(waiter.finish(result));
-    return waiter !== undefined;
   }
 
   reject(requestNumber: number, error: Error): void {
@@ -227,7 +225,7 @@ export class PendingRequests<R> {
 /** Waits for an applied index. There are few waiters at a time, so a plain set is enough. */
 export class IndexWaiters {
   #reached = 0;
-  readonly #waiting = new Set<IndexWaiter>();
+  readonly #waiting = new Set<{ readonly index: number; readonly done: Deferred }>();
   /** Lower bound of all waiters' indexes. */
   #nearestIndex = Number.POSITIVE_INFINITY;
 
@@ -247,35 +245,18 @@ export class IndexWaiters {
         continue;
       }
       this.#waiting.delete(waiter);
-      waiter.resolve();
+      waiter.done.resolve();
     }
   }
 
   /** Rejects with the signal's reason if it is aborted first. */
   wait(index: number, signal?: AbortSignal): Promise<void> {
     if (index <= this.#reached) return Promise.resolve();
-    if (signal?.aborted) return Promise.reject(signal.reason);
-    return new Promise((resolve, reject) => {
-      const onAbort = () => {
-        this.#waiting.delete(waiter);
-        reject(signal?.reason);
-      };
-      const settled = () => signal?.removeEventListener("abort", onAbort);
-      const waiter: IndexWaiter = {
-        index,
-        resolve() {
-          settled();
-          resolve();
-        },
-        reject(error) {
-          settled();
-          reject(error);
-        },
-      };
-      this.#waiting.add(waiter);
-      this.#nearestIndex = Math.min(this.#nearestIndex, index);
-      signal?.addEventListener("abort", onAbort, { once: true });
-    });
+    const waiter = { index, done: deferred() };
+    this.#waiting.add(waiter);
+    this.#nearestIndex = Math.min(this.#nearestIndex, index);
+    if (!signal) return waiter.done.promise;
+    return orAborted(waiter.done.promise, signal).finally(() => this.#waiting.delete(waiter));
   }
 
   /** Like {@link wait}, but also rejects after `limitMs`. */
@@ -292,12 +273,6 @@ export class IndexWaiters {
   rejectAll(makeError: () => Error): void {
     const waiting = [...this.#waiting];
     this.#waiting.clear();
-    for (const waiter of waiting) waiter.reject(makeError());
+    for (const waiter of waiting) waiter.done.reject(makeError());
   }
-}
-
-interface IndexWaiter {
-  readonly index: number;
-  resolve(): void;
-  reject(error: Error): void;
 }

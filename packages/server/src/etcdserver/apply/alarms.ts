@@ -6,13 +6,9 @@ import type { BackendReader, BackendTxn } from "../../storage/index.ts";
 export class AlarmStore {
   #alarms: AlarmMember[] = [];
 
-  static open(reader: BackendReader): AlarmStore {
-    const store = new AlarmStore();
-    store.reload(reader);
-    return store;
+  constructor(reader: BackendReader) {
+    this.reload(reader);
   }
-
-  private constructor() {}
 
   reload(reader: BackendReader): void {
     this.#alarms = [];

@@ -24,7 +24,7 @@ import type { MvccStore } from "../../mvcc/index.ts";
 import type { InternalRaftRequest, LeaseCheckpointRequest } from "../../pb/etcdserverpb.ts";
 import type { BackendTxn } from "../../storage/index.ts";
 import { type AlarmStore, alarmName } from "./alarms.ts";
-import { costOfLeaseGrant, costOfPut, costOfTxn, type Quota } from "./quota.ts";
+import { costOfPut, costOfTxn, LEASE_OVERHEAD_BYTES, type Quota } from "./quota.ts";
 
 export interface ApplyDeps {
   readonly store: MvccStore;
@@ -139,7 +139,7 @@ function applyOperation(
   }
   if (request.compaction) return applyCompaction(store, tx, request.compaction);
   if (request.leaseGrant) {
-    const fitsQuota = quota.allows(costOfLeaseGrant(request.leaseGrant));
+    const fitsQuota = quota.allows(LEASE_OVERHEAD_BYTES);
     return orNoSpace(fitsQuota, applyLeaseGrant(lessor, tx, request.leaseGrant));
   }
   if (request.leaseRevoke) {

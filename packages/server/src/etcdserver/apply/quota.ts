@@ -2,14 +2,14 @@
  * Size quota of the backend. A request's cost is an estimate of how much it adds to the file. Requests without cost
  * (reads, deletes, compaction) are always allowed, because they are needed to get below the quota again.
  */
-import type { LeaseGrantRequest, PutRequest, RequestOp, TxnRequest } from "@etcd-ts/client/wire";
+import type { PutRequest, RequestOp, TxnRequest } from "@etcd-ts/client/wire";
 import { humanBytes } from "../../lib/go-format.ts";
 import type { Logger } from "../../lib/log.ts";
 import { DEFAULT_QUOTA_BYTES, RECOMMENDED_QUOTA_BYTES_MAX } from "../limits.ts";
 
 /** Overhead of a key and of a lease in bytes. */
 const KEY_OVERHEAD_BYTES = 256;
-const LEASE_OVERHEAD_BYTES = 64;
+export const LEASE_OVERHEAD_BYTES = 64;
 
 /**
  * An empty LMDB database is this much larger than one of bbolt: because of its meta pages, the additional tables, and
@@ -62,10 +62,6 @@ export function createQuota(options: {
 
 export function costOfPut(request: PutRequest): number {
   return KEY_OVERHEAD_BYTES + request.key.length + request.value.length;
-}
-
-export function costOfLeaseGrant(_request: LeaseGrantRequest): number {
-  return LEASE_OVERHEAD_BYTES;
 }
 
 /** Returns the cost of the more expensive branch, including nested transactions. */

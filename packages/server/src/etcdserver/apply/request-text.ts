@@ -2,21 +2,9 @@
  * Formats requests and responses as in etcd's log lines: protobuf's compact text, with sizes instead of values, and
  * without passwords. Only called for lines that are written.
  */
-import {
-  AlarmRequest,
-  CompactionRequest,
-  DeleteRangeRequest,
-  RangeRequest,
-  type TxnResponse,
-} from "@etcd-ts/client/wire";
+import { AlarmRequest, CompactionRequest, DeleteRangeRequest, type TxnResponse } from "@etcd-ts/client/wire";
 import { InternalRaftRequest, RequestHeader } from "../../pb/etcdserverpb.ts";
 import { putText, textOf, txnText } from "../../pb/text.ts";
-
-export { txnText };
-
-export function rangeText(request: RangeRequest): string {
-  return textOf(RangeRequest, request);
-}
 
 /** Formats a request that went through raft. */
 export function raftRequestText(request: InternalRaftRequest): string {

@@ -9,13 +9,11 @@ import type { BackendTxn } from "../../storage/index.ts";
 
 const METHODS: ReadonlySet<string> = new Set(["PUT", "POST", "DELETE", "QGET", "SYNC"]);
 const ATTRIBUTES_PATH = /^\/0\/members\/([0-9a-f]{1,16})\/attributes$/;
-const VERSION_PATH = "/0/version";
+export const VERSION_PATH = "/0/version";
 
 export function attributesPath(memberIdHex: string): string {
   return `/0/members/${memberIdHex}/attributes`;
 }
-
-export const versionPath: string = VERSION_PATH;
 
 /**
  * Returns the v2 request, or undefined for an InternalRaftRequest. A v2 request always starts with field 1 as a varint
