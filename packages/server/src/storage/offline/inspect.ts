@@ -3,6 +3,7 @@
  * each completely, like `verify`, and modifies nothing.
  */
 import { utf8Text } from "../../lib/bytes.ts";
+import { quorumOf } from "../../lib/quorum.ts";
 import { type Member, memberFromJson } from "../schema/index.ts";
 import type { JobOptions } from "./job.ts";
 import { openStore } from "./store.ts";
@@ -103,7 +104,7 @@ function compareCopies(found: readonly Found[]): Inspected {
     ({ verified: { memberId } }, i) =>
       voters.some(({ id }) => id === memberId) && usable.findIndex((copy) => copy.verified.memberId === memberId) === i,
   );
-  const hasQuorum = voters.length > 0 && startable.length > voters.length / 2;
+  const hasQuorum = startable.length >= quorumOf(voters.length);
   return { copies: listed, clusterId, voters, quorum: hasQuorum ? startable : undefined };
 }
 
