@@ -1,5 +1,5 @@
 /** Text representation of raft's state and messages, in the notation of the golden files. For tests and debugging. */
-import { asBuffer, EMPTY_BYTES, hexId } from "../lib/bytes.ts";
+import { EMPTY_BYTES, hex, hexId } from "../lib/bytes.ts";
 import {
   type ConfState,
   type Entry,
@@ -11,18 +11,7 @@ import {
 import { asV2, confChangesText, decodeConfChange } from "./confchange/conf-change.ts";
 import { messageTypeName } from "./messages.ts";
 import { snapshotIndex, snapshotTerm } from "./storage.ts";
-import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, NONE, type NodeId, type RaftState, type Ready } from "./types.ts";
-
-const STATE_NAMES: Readonly<Record<RaftState, string>> = {
-  follower: "StateFollower",
-  preCandidate: "StatePreCandidate",
-  candidate: "StateCandidate",
-  leader: "StateLeader",
-};
-
-export function raftStateName(state: RaftState): string {
-  return STATE_NAMES[state];
-}
+import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, NONE, type NodeId, type Ready, STATE_NAMES } from "./types.ts";
 
 const ESCAPES: ReadonlyMap<number, string> = new Map([
   [0x07, "\\a"],
@@ -41,9 +30,7 @@ export function quoted(bytes: Uint8Array): string {
   let text = "";
   for (const byte of bytes) {
     const isPlain = byte >= 0x20 && byte < 0x7f;
-    text +=
-      ESCAPES.get(byte) ??
-      (isPlain ? String.fromCharCode(byte) : `\\x${asBuffer(Uint8Array.of(byte)).toString("hex")}`);
+    text += ESCAPES.get(byte) ?? (isPlain ? String.fromCharCode(byte) : `\\x${hex(Uint8Array.of(byte))}`);
   }
   return `"${text}"`;
 }
@@ -107,7 +94,7 @@ function describeHardState({ term, vote, commit }: HardState): string {
 
 export function describeReady(ready: Ready): string {
   let text = "";
-  if (ready.softState) text += `Lead:${ready.softState.lead} State:${raftStateName(ready.softState.state)}\n`;
+  if (ready.softState) text += `Lead:${ready.softState.lead} State:${STATE_NAMES[ready.softState.state]}\n`;
   if (ready.hardState) text += `HardState ${describeHardState(ready.hardState)}\n`;
   if (ready.readStates.length > 0) {
     const reads = ready.readStates.map(({ index, context }) => `{${index} [${[...context].join(" ")}]}`);

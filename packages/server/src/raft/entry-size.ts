@@ -1,21 +1,6 @@
 /** Sizes of entries, as counted by raft's limits. */
+import { entrySize } from "../pb/entry-writer.ts";
 import type { Entry } from "../pb/raftpb.ts";
-
-function varintSize(value: number): number {
-  let size = 1;
-  let rest = value;
-  while (rest >= 128) {
-    rest = Math.floor(rest / 128);
-    size++;
-  }
-  return size;
-}
-
-/** Returns the protobuf-encoded size of an entry (raftpb.Entry always has type, term and index). */
-export function entrySize(entry: Entry): number {
-  const fixed = 3 + varintSize(entry.type) + varintSize(entry.term) + varintSize(entry.index);
-  return entry.data === undefined ? fixed : fixed + 1 + varintSize(entry.data.length) + entry.data.length;
-}
 
 export function entriesSize(entries: readonly Entry[]): number {
   let size = 0;

@@ -17,7 +17,7 @@ import {
 import { parseConfChanges } from "./confchange/conf-change.ts";
 import { Inflights } from "./inflights.ts";
 import { progressText } from "./progress.ts";
-import { jointChart, jointCommittedIndex, jointIds, jointVoteResult } from "./quorum/joint.ts";
+import { jointCommittedIndex, jointIds, jointVoteResult } from "./quorum/joint.ts";
 import { majorityChart, majorityCommittedIndex, majorityVoteResult, sortedIds } from "./quorum/majority.ts";
 import { Interaction } from "./testing/interaction.ts";
 import { argument, type Directive, runScript } from "./testing/script.ts";
@@ -36,7 +36,7 @@ function confChangeRunner(): Runner {
   return (directive) => {
     const context: ChangeContext = {
       lastIndex: lastIndex++,
-      newInflights: () => new Inflights(10, Number.POSITIVE_INFINITY),
+      newInflights: () => new Inflights(10),
     };
     try {
       const changes = parseConfChanges(directive.input);
@@ -95,7 +95,7 @@ function quorumRunner(): Runner {
     const committed = joint
       ? jointCommittedIndex(voters, ackedIndex)
       : majorityCommittedIndex(voters.incoming, ackedIndex);
-    const chart = joint ? jointChart(voters, ackedIndex) : majorityChart(voters.incoming, ackedIndex);
+    const chart = majorityChart(joint ? jointIds(voters) : voters.incoming, ackedIndex);
     expect(jointCommittedIndex({ incoming: voters.outgoing, outgoing: voters.incoming }, ackedIndex)).toBe(
       jointCommittedIndex(voters, ackedIndex),
     );

@@ -11,7 +11,7 @@ import { assert, InvariantError } from "../lib/assert.ts";
 import type { Logger } from "../lib/log.ts";
 import type { Entry, Snapshot } from "../pb/raftpb.ts";
 import { entriesSize } from "./entry-size.ts";
-import { type RaftStorage, RaftStorageError, snapshotIndex, snapshotTerm } from "./storage.ts";
+import { type MemoryStorage, RaftStorageError, snapshotIndex, snapshotTerm } from "./storage.ts";
 import { UNKNOWN_TERM, UnstableLog } from "./unstable.ts";
 
 export interface EntryId {
@@ -20,7 +20,7 @@ export interface EntryId {
 }
 
 export class RaftLog {
-  readonly storage: RaftStorage;
+  readonly storage: MemoryStorage;
   readonly unstable: UnstableLog;
   /** Highest index known to be durable on a quorum. */
   committed: number;
@@ -35,7 +35,7 @@ export class RaftLog {
   #isApplyingPaused = false;
   readonly #logger: Logger;
 
-  constructor(storage: RaftStorage, logger: Logger, applyingBytesMax: number) {
+  constructor(storage: MemoryStorage, logger: Logger, applyingBytesMax: number) {
     this.storage = storage;
     this.#logger = logger;
     this.applyingBytesMax = applyingBytesMax;
@@ -244,7 +244,7 @@ export class RaftLog {
     return this.unstable.entries.length > 0;
   }
 
-  /** Returns the newest snapshot. Throws `snapshotTemporarilyUnavailable` like the storage. */
+  /** Returns the newest snapshot. */
   snapshot(): Snapshot {
     return this.unstable.snapshot ?? this.storage.snapshot();
   }

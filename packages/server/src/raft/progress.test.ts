@@ -8,11 +8,11 @@ import type { ProgressState } from "./types.ts";
  * snapshot at 9.
  */
 function progressIn(state: ProgressState): Progress {
-  const inflights = new Inflights(2, Number.POSITIVE_INFINITY);
+  const inflights = new Inflights(2);
   const progress = new Progress({ match: 4, next: 8, inflights, isLearner: false, isRecentlyActive: true });
   if (state === "replicate") {
     progress.becomeReplicate();
-    progress.sentEntries(3, 30);
+    progress.sentEntries(3);
   }
   if (state === "snapshot") progress.becomeSnapshot(9);
   return progress;
@@ -23,8 +23,8 @@ const EVENTS = {
   "becomeProbe()": (progress) => progress.becomeProbe(),
   "becomeReplicate()": (progress) => progress.becomeReplicate(),
   "becomeSnapshot(20)": (progress) => progress.becomeSnapshot(20),
-  "sent two entries": (progress) => progress.sentEntries(2, 20),
-  "sent an empty append": (progress) => progress.sentEntries(0, 0),
+  "sent two entries": (progress) => progress.sentEntries(2),
+  "sent an empty append": (progress) => progress.sentEntries(0),
   "acknowledged 4: old news": (progress) => progress.maybeUpdate(4),
   "acknowledged 6": (progress) => progress.maybeUpdate(6),
   "acknowledged 12": (progress) => progress.maybeUpdate(12),
@@ -106,30 +106,30 @@ describe("Progress", () => {
 });
 
 describe("Inflights", () => {
-  test("frees messages up to an index, also across the end of the ring", () => {
-    const window = new Inflights(4, Number.POSITIVE_INFINITY);
-    for (const index of [1, 2, 3, 4]) window.add(index, 10);
+  test("frees messages up to an index", () => {
+    const window = new Inflights(4);
+    for (const index of [1, 2, 3, 4]) window.add(index);
     expect(window.isFull).toBe(true);
     window.freeUpTo(2);
-    expect([window.count, window.bytes]).toEqual([2, 20]);
-    window.add(5, 1);
-    window.add(6, 1);
+    expect(window.count).toBe(2);
+    window.add(5);
+    window.add(6);
     expect(window.isFull).toBe(true);
     window.freeUpTo(0);
     expect(window.count).toBe(4);
     window.freeUpTo(5);
-    expect([window.count, window.bytes]).toEqual([1, 1]);
+    expect(window.count).toBe(1);
     window.freeUpTo(100);
-    expect([window.count, window.bytes]).toEqual([0, 0]);
+    expect(window.count).toBe(0);
   });
 
-  test("is full once its byte limit is reached, and then refuses messages", () => {
-    const window = new Inflights(100, 10);
-    window.add(1, 9);
+  test("is full once its limit is reached, and then refuses messages", () => {
+    const window = new Inflights(2);
+    window.add(1);
     expect(window.isFull).toBe(false);
-    window.add(2, 9);
+    window.add(2);
     expect(window.isFull).toBe(true);
-    expect(() => window.add(3, 1)).toThrow("cannot add into a Full inflights");
+    expect(() => window.add(3)).toThrow("cannot add into a Full inflights");
     window.freeUpTo(1);
     expect(window.isFull).toBe(false);
   });

@@ -94,13 +94,13 @@ export class Progress {
     this.sentCommit = index;
   }
 
-  /** Records an append with this number of entries and payload bytes. */
-  sentEntries(count: number, bytes: number): void {
+  /** Records an append with this number of entries. */
+  sentEntries(count: number): void {
     switch (this.state) {
       case "replicate":
         if (count > 0) {
           this.next += count;
-          this.inflights.add(this.next - 1, bytes);
+          this.inflights.add(this.next - 1);
         }
         // The message that fills the window also serves as a probe.
         this.isAppendPaused = this.inflights.isFull;

@@ -2,10 +2,11 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { silentLogger } from "../lib/log.ts";
+import { entrySize } from "../pb/entry-writer.ts";
 import { type ConfChangeSingle, ConfChangeType, Entry } from "../pb/raftpb.ts";
 import { enterJoint, leaveJoint, type Membership, simpleChange } from "./confchange/changer.ts";
 import { restore } from "./confchange/restore.ts";
-import { entrySize, limitSize } from "./entry-size.ts";
+import { limitSize } from "./entry-size.ts";
 import { Inflights } from "./inflights.ts";
 import { RaftLog } from "./log.ts";
 import { jointVoteResult } from "./quorum/joint.ts";
@@ -60,7 +61,7 @@ const change = fc.record({
 }) satisfies fc.Arbitrary<ConfChangeSingle>;
 
 describe("configuration changes", () => {
-  const context = { lastIndex: 7, newInflights: () => new Inflights(1, Number.POSITIVE_INFINITY) };
+  const context = { lastIndex: 7, newInflights: () => new Inflights(1) };
 
   test("configurations can be stored and restored, and their quorums overlap with the previous ones", () => {
     const step = fc.record({

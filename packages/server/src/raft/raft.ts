@@ -46,7 +46,7 @@ import { Progress } from "./progress.ts";
 import { isJointVoter, jointVoteResult } from "./quorum/joint.ts";
 import type { VoteResult } from "./quorum/majority.ts";
 import { ReadOnlyQueue, readContext } from "./read-only.ts";
-import { emptyConfState, RaftStorageError, snapshotIndex, snapshotTerm } from "./storage.ts";
+import { emptyConfState, snapshotIndex, snapshotTerm } from "./storage.ts";
 import { confStateOf, configurationText, ProgressTracker } from "./tracker.ts";
 import {
   isLocalThread,
@@ -57,7 +57,7 @@ import {
   type RaftState,
   type ReadOnlyOption,
   type ReadState,
-  type SoftState,
+  STATE_NAMES,
 } from "./types.ts";
 import { UNKNOWN_TERM } from "./unstable.ts";
 
@@ -82,10 +82,6 @@ function checkConfig(config: RaftConfig): void {
   check(config.heartbeatTicks > 0, "heartbeat tick must be greater than 0");
   check(config.electionTicks > config.heartbeatTicks, "election tick must be greater than heartbeat tick");
   check(config.inflightMessagesMax > 0, "max inflight messages must be greater than 0");
-  check(
-    !config.inflightBytesMax || config.inflightBytesMax >= config.messageBytesMax,
-    "max inflight bytes must be >= max message size",
-  );
   check(
     config.readOnlyOption !== "leaseBased" || config.checkQuorum === true,
     "CheckQuorum must be enabled when ReadOnlyOption is ReadOnlyLeaseBased",
@@ -153,7 +149,6 @@ export class Raft {
   readonly messageBytesMax: number;
   readonly uncommittedBytesMax: number;
   readonly #checkQuorumEachTick: boolean;
-  readonly #disableProposalForwarding: boolean;
   readonly #disableConfChangeValidation: boolean;
   readonly #stepDownOnRemoval: boolean;
   /** Without asynchronous writes, a single message to itself acknowledges all appends of a Ready. */
@@ -176,13 +171,12 @@ export class Raft {
     this.readOnlyOption = config.readOnlyOption ?? "safe";
     this.messageBytesMax = config.messageBytesMax;
     this.uncommittedBytesMax = config.uncommittedBytesMax || Number.POSITIVE_INFINITY;
-    this.#disableProposalForwarding = config.disableProposalForwarding ?? false;
     this.#disableConfChangeValidation = config.disableConfChangeValidation ?? false;
     this.#stepDownOnRemoval = config.stepDownOnRemoval ?? false;
     this.#joinsOwnAcks = !config.asyncStorageWrites;
     const applyingBytesMax = config.committedBytesPerReadyMax || config.messageBytesMax;
     this.log = new RaftLog(config.storage, config.logger, Math.max(1, applyingBytesMax));
-    this.tracker = new ProgressTracker(config.inflightMessagesMax, config.inflightBytesMax || Number.POSITIVE_INFINITY);
+    this.tracker = new ProgressTracker(config.inflightMessagesMax);
 
     const { hardState, confState } = config.storage.initialState();
     const last = this.log.lastEntryId();
@@ -196,6 +190,11 @@ export class Raft {
     );
   }
 
+  /** Undefined unless debugging, so that `?.` also skips building the message. */
+  get #debugLogger(): Logger | undefined {
+    return this.#logger.isDebugEnabled ? this.#logger : undefined;
+  }
+
   #loadHardState(state: HardState): void {
     const { committed } = this.log;
     const last = this.log.lastIndex();
@@ -206,10 +205,6 @@ export class Raft {
     this.log.committed = state.commit;
     this.term = state.term;
     this.vote = state.vote;
-  }
-
-  softState(): SoftState {
-    return { lead: this.lead, state: this.state };
   }
 
   hardState(): HardState {
@@ -280,41 +275,25 @@ export class Raft {
     m.entries = entries;
     m.commit = this.log.committed;
     this.send(m);
-    progress.sentEntries(entries.length, payloadsSize(entries));
+    progress.sentEntries(entries.length);
     progress.sentCommit = this.log.committed;
     return true;
   }
 
   #maybeSendSnapshot(to: NodeId, progress: Progress): boolean {
-    const debug = this.#logger.isDebugEnabled;
     if (!progress.isRecentlyActive) {
-      if (debug) this.#logger.debug(`ignore sending snapshot to ${hexId(to)} since it is not recently active`);
+      this.#debugLogger?.debug(`ignore sending snapshot to ${hexId(to)} since it is not recently active`);
       return false;
     }
-    let snapshot: Snapshot;
-    try {
-      snapshot = this.log.snapshot();
-    } catch (error) {
-      if (!(error instanceof RaftStorageError) || error.kind !== "snapshotTemporarilyUnavailable") throw error;
-      if (debug) {
-        this.#logger.debug(
-          `${this.#hex} failed to send snapshot to ${hexId(to)} because snapshot is temporarily unavailable`,
-        );
-      }
-      return false;
-    }
+    const snapshot = this.log.snapshot();
     const index = snapshotIndex(snapshot);
     assert(index !== 0, "need non-empty snapshot");
-    if (debug) {
-      this.#logger.debug(
-        `${this.#hex} [firstindex: ${this.log.firstIndex()}, commit: ${this.log.committed}] sent snapshot[index: ` +
-          `${index}, term: ${snapshotTerm(snapshot)}] to ${hexId(to)} [${progress}]`,
-      );
-    }
+    this.#debugLogger?.debug(
+      `${this.#hex} [firstindex: ${this.log.firstIndex()}, commit: ${this.log.committed}] sent snapshot[index: ` +
+        `${index}, term: ${snapshotTerm(snapshot)}] to ${hexId(to)} [${progress}]`,
+    );
     progress.becomeSnapshot(index);
-    if (debug) {
-      this.#logger.debug(`${this.#hex} paused sending replication messages to ${hexId(to)} [${progress}]`);
-    }
+    this.#debugLogger?.debug(`${this.#hex} paused sending replication messages to ${hexId(to)} [${progress}]`);
     const m = newMessage(MessageType.MsgSnap, to);
     m.snapshot = snapshot;
     this.send(m);
@@ -416,13 +395,8 @@ export class Raft {
     // Retried after every apply, because a leadership transfer may block it.
     const refusal = this.step(this.newConfChangeProposal(undefined));
     const text = `transition out of joint configuration ${configurationText(this.tracker.config)}`;
-    if (refusal) {
-      if (this.#logger.isDebugEnabled) {
-        this.#logger.debug(`not initiating automatic ${text}: ${refusal.message}`);
-      }
-    } else {
-      this.#logger.info(`initiating automatic ${text}`);
-    }
+    if (refusal) this.#debugLogger?.debug(`not initiating automatic ${text}: ${refusal.message}`);
+    else this.#logger.info(`initiating automatic ${text}`);
   }
 
   newConfChangeProposal(change: AnyConfChange | undefined): Message {
@@ -571,7 +545,7 @@ export class Raft {
 
   #hup(kind: CampaignKind): void {
     if (this.state === "leader") {
-      if (this.#logger.isDebugEnabled) this.#logger.debug(`${this.#hex} ignoring MsgHup because already leader`);
+      this.#debugLogger?.debug(`${this.#hex} ignoring MsgHup because already leader`);
       return;
     }
     if (!this.isPromotable()) {
@@ -599,17 +573,11 @@ export class Raft {
   }
 
   #campaign(kind: CampaignKind): void {
-    let type: MessageType;
-    let term: number;
-    if (kind === "preElection") {
-      this.#becomePreCandidate();
-      type = MessageType.MsgPreVote;
-      term = this.term + 1;
-    } else {
-      this.#becomeCandidate();
-      type = MessageType.MsgVote;
-      term = this.term;
-    }
+    const isPreVote = kind === "preElection";
+    if (isPreVote) this.#becomePreCandidate();
+    else this.#becomeCandidate();
+    const type = isPreVote ? MessageType.MsgPreVote : MessageType.MsgVote;
+    const term = isPreVote ? this.term + 1 : this.term;
     const last = this.log.lastEntryId();
     for (const id of this.tracker.voterIds()) {
       if (id === this.id) {
@@ -684,23 +652,28 @@ export class Raft {
    * be needed to commit that promotion.
    */
   #handleVote(m: Message): void {
-    const response = newMessage(voteResponseType(m.type), m.from);
-    if (this.canVote(m) && this.isCandidateUpToDate(m)) {
-      this.#logVote("cast", "for", m);
-      // Respond with the candidate's term, which is later than ours for a pre-vote. The candidate ignores responses
-      // with a lower term.
-      response.term = m.term;
-      this.send(response);
-      if (m.type === MessageType.MsgVote) {
-        this.electionElapsed = 0;
-        this.vote = m.from;
-      }
-    } else {
-      this.#logVote("rejected", "from", m);
-      response.term = this.term;
-      response.reject = true;
-      this.send(response);
+    if (!this.canVote(m) || !this.isCandidateUpToDate(m)) {
+      this.#rejectVote(m);
+      return;
     }
+    this.#logVote("cast", "for", m);
+    const response = newMessage(voteResponseType(m.type), m.from);
+    // Respond with the candidate's term, which is later than ours for a pre-vote. The candidate ignores responses
+    // with a lower term.
+    response.term = m.term;
+    this.send(response);
+    if (m.type === MessageType.MsgVote) {
+      this.electionElapsed = 0;
+      this.vote = m.from;
+    }
+  }
+
+  #rejectVote(m: Message): void {
+    this.#logVote("rejected", "from", m);
+    const response = newMessage(voteResponseType(m.type), m.from);
+    response.term = this.term;
+    response.reject = true;
+    this.send(response);
   }
 
   // ------------------------------------------------------------------------------------------------------------------
@@ -775,11 +748,7 @@ export class Raft {
       this.send(newMessage(MessageType.MsgAppResp, m.from));
     } else if (m.type === MessageType.MsgPreVote) {
       // Without a response, a candidate with an old term and a newer log would wait forever.
-      this.#logVote("rejected", "from", m);
-      const response = newMessage(MessageType.MsgPreVoteResp, m.from);
-      response.term = this.term;
-      response.reject = true;
-      this.send(response);
+      this.#rejectVote(m);
     } else if (m.type === MessageType.MsgStorageAppendResp) {
       if (m.index !== 0) {
         // A write of a later term may be about to overwrite these entries, so keep them unstable.
@@ -821,9 +790,7 @@ export class Raft {
 
     const progress = this.tracker.progress.get(m.from);
     if (!progress) {
-      if (this.#logger.isDebugEnabled) {
-        this.#logger.debug(`${this.#hex} no progress available for ${hexId(m.from)}`);
-      }
+      this.#debugLogger?.debug(`${this.#hex} no progress available for ${hexId(m.from)}`);
       return undefined;
     }
     switch (m.type) {
@@ -841,11 +808,9 @@ export class Raft {
       case MessageType.MsgUnreachable:
         // The entries sent ahead are probably lost.
         if (progress.state === "replicate") progress.becomeProbe();
-        if (this.#logger.isDebugEnabled) {
-          this.#logger.debug(
-            `${this.#hex} failed to send message to ${hexId(m.from)} because it is unreachable [${progress}]`,
-          );
-        }
+        this.#debugLogger?.debug(
+          `${this.#hex} failed to send message to ${hexId(m.from)} because it is unreachable [${progress}]`,
+        );
         return undefined;
       case MessageType.MsgTransferLeader:
         this.#handleTransfer(m, progress);
@@ -860,12 +825,10 @@ export class Raft {
     // This leader was removed from the configuration.
     if (!this.tracker.progress.has(this.id)) return PROPOSAL_DROPPED;
     if (this.leadTransferee !== NONE) {
-      if (this.#logger.isDebugEnabled) {
-        this.#logger.debug(
-          `${this.#hex} [term ${this.term}] transfer leadership to ${hexId(this.leadTransferee)} is in progress; ` +
-            "dropping proposal",
-        );
-      }
+      this.#debugLogger?.debug(
+        `${this.#hex} [term ${this.term}] transfer leadership to ${hexId(this.leadTransferee)} is in progress; ` +
+          "dropping proposal",
+      );
       return PROPOSAL_DROPPED;
     }
     let proposals: readonly Entry[] = m.entries;
@@ -921,18 +884,15 @@ export class Raft {
   }
 
   #handleAppendRejection(m: Message, progress: Progress): void {
-    const debug = this.#logger.isDebugEnabled;
-    if (debug) {
-      this.#logger.debug(
-        `${this.#hex} received MsgAppResp(rejected, hint: (index ${m.rejectHint}, term ${m.logTerm})) from ` +
-          `${hexId(m.from)} for index ${m.index}`,
-      );
-    }
+    this.#debugLogger?.debug(
+      `${this.#hex} received MsgAppResp(rejected, hint: (index ${m.rejectHint}, term ${m.logTerm})) from ` +
+        `${hexId(m.from)} for index ${m.index}`,
+    );
     // The follower's log contains no later term than m.logTerm up to the hint. Skip all our entries of later terms, so
     // that one probe per term is enough instead of one per entry.
     const hint = m.logTerm > 0 ? this.log.findConflictByTerm(m.rejectHint, m.logTerm).index : m.rejectHint;
     if (!progress.maybeDecreaseTo(m.index, hint)) return;
-    if (debug) this.#logger.debug(`${this.#hex} decreased progress of ${hexId(m.from)} to [${progress}]`);
+    this.#debugLogger?.debug(`${this.#hex} decreased progress of ${hexId(m.from)} to [${progress}]`);
     if (progress.state === "replicate") progress.becomeProbe();
     this.#sendAppend(m.from, progress);
   }
@@ -948,12 +908,10 @@ export class Raft {
       case "snapshot":
         // The follower may have received any snapshot; it only matters that our log continues from there.
         if (progress.match + 1 >= this.log.firstIndex()) {
-          if (this.#logger.isDebugEnabled) {
-            this.#logger.debug(
-              `${this.#hex} recovered from needing snapshot, resumed sending replication messages to ` +
-                `${hexId(m.from)} [${progress}]`,
-            );
-          }
+          this.#debugLogger?.debug(
+            `${this.#hex} recovered from needing snapshot, resumed sending replication messages to ` +
+              `${hexId(m.from)} [${progress}]`,
+          );
           progress.becomeProbe();
           progress.becomeReplicate();
         }
@@ -1004,22 +962,19 @@ export class Raft {
     // After a failure, do not start probing at the snapshot's index.
     if (m.reject) progress.pendingSnapshot = 0;
     progress.becomeProbe();
-    if (this.#logger.isDebugEnabled) {
-      this.#logger.debug(
-        `${this.#hex} snapshot ${m.reject ? "failed" : "succeeded"}, resumed sending replication messages to ` +
-          `${hexId(m.from)} [${progress}]`,
-      );
-    }
+    this.#debugLogger?.debug(
+      `${this.#hex} snapshot ${m.reject ? "failed" : "succeeded"}, resumed sending replication messages to ` +
+        `${hexId(m.from)} [${progress}]`,
+    );
     // Wait for the follower's acknowledgement or the next heartbeat response.
     progress.isAppendPaused = true;
   }
 
   #handleTransfer(m: Message, progress: Progress): void {
-    const debug = this.#logger.isDebugEnabled;
     const to = m.from;
     const toHex = hexId(to);
     if (progress.isLearner) {
-      if (debug) this.#logger.debug(`${this.#hex} is learner. Ignored transferring leadership`);
+      this.#debugLogger?.debug(`${this.#hex} is learner. Ignored transferring leadership`);
       return;
     }
     const before = this.leadTransferee;
@@ -1035,7 +990,7 @@ export class Raft {
       this.#logger.info(`${this.#hex} [term ${this.term}] abort previous transferring leadership to ${hexId(before)}`);
     }
     if (to === this.id) {
-      if (debug) this.#logger.debug(`${this.#hex} is already leader. Ignored transferring leadership to self`);
+      this.#debugLogger?.debug(`${this.#hex} is already leader. Ignored transferring leadership to self`);
       return;
     }
     this.#logger.info(`${this.#hex} [term ${this.term}] starts to transfer leadership to ${toHex}`);
@@ -1123,28 +1078,18 @@ export class Raft {
         this.#logger.info(`${this.#hex} no leader at term ${this.term}; dropping proposal`);
         return PROPOSAL_DROPPED;
       case MessageType.MsgApp:
-        this.becomeFollower(m.term, m.from);
-        this.handleAppend(m);
-        return undefined;
       case MessageType.MsgHeartbeat:
-        this.becomeFollower(m.term, m.from);
-        this.#handleHeartbeat(m);
-        return undefined;
       case MessageType.MsgSnap:
         this.becomeFollower(m.term, m.from);
-        this.#handleSnapshot(m);
-        return undefined;
+        return this.#stepFollower(m);
       case MessageType.MsgVoteResp:
       case MessageType.MsgPreVoteResp:
         if (this.isVoteOfThisCampaign(m)) this.#countVote(m);
         return undefined;
       case MessageType.MsgTimeoutNow:
-        if (this.#logger.isDebugEnabled) {
-          const state = this.state === "preCandidate" ? "StatePreCandidate" : "StateCandidate";
-          this.#logger.debug(
-            `${this.#hex} [term ${this.term} state ${state}] ignored MsgTimeoutNow from ${hexId(m.from)}`,
-          );
-        }
+        this.#debugLogger?.debug(
+          `${this.#hex} [term ${this.term} state ${STATE_NAMES[this.state]}] ignored MsgTimeoutNow from ${hexId(m.from)}`,
+        );
         return undefined;
       default:
         return undefined;
@@ -1181,18 +1126,7 @@ export class Raft {
   #stepFollower(m: Message): RaftError | undefined {
     switch (m.type) {
       case MessageType.MsgProp:
-        if (this.lead === NONE) {
-          this.#logger.info(`${this.#hex} no leader at term ${this.term}; dropping proposal`);
-          return PROPOSAL_DROPPED;
-        }
-        if (this.#disableProposalForwarding) {
-          this.#logger.info(
-            `${this.#hex} not forwarding to leader ${hexId(this.lead)} at term ${this.term}; dropping proposal`,
-          );
-          return PROPOSAL_DROPPED;
-        }
-        this.#forward(m);
-        return undefined;
+        return this.#forward(m, "proposal") ? undefined : PROPOSAL_DROPPED;
       case MessageType.MsgApp:
         this.#heardFrom(m);
         this.handleAppend(m);
@@ -1206,11 +1140,7 @@ export class Raft {
         this.#handleSnapshot(m);
         return undefined;
       case MessageType.MsgTransferLeader:
-        if (this.lead === NONE) {
-          this.#logger.info(`${this.#hex} no leader at term ${this.term}; dropping leader transfer msg`);
-        } else {
-          this.#forward(m);
-        }
+        this.#forward(m, "leader transfer msg");
         return undefined;
       case MessageType.MsgForgetLeader:
         this.#forgetLeader();
@@ -1224,11 +1154,7 @@ export class Raft {
         this.#hup("transfer");
         return undefined;
       case MessageType.MsgReadIndex:
-        if (this.lead === NONE) {
-          this.#logger.info(`${this.#hex} no leader at term ${this.term}; dropping index reading msg`);
-        } else {
-          this.#forward(m);
-        }
+        this.#forward(m, "index reading msg");
         return undefined;
       case MessageType.MsgReadIndexResp:
         if (m.entries.length !== 1) {
@@ -1246,10 +1172,15 @@ export class Raft {
 
   /**
    * Forwards a copy, because the message may be shared or delivered twice. It keeps `from`, so that the response
-   * reaches the sender.
+   * reaches the sender. Without a leader, logs that `what` is dropped and returns false.
    */
-  #forward(m: Message): void {
+  #forward(m: Message, what: string): boolean {
+    if (this.lead === NONE) {
+      this.#logger.info(`${this.#hex} no leader at term ${this.term}; dropping ${what}`);
+      return false;
+    }
     this.send({ ...m, term: 0, to: this.lead });
+    return true;
   }
 
   #heardFrom(m: Message): void {
@@ -1282,12 +1213,10 @@ export class Raft {
       this.send(response);
       return;
     }
-    if (this.#logger.isDebugEnabled) {
-      this.#logger.debug(
-        `${this.#hex} [logterm: ${Math.max(0, this.log.term(m.index))}, index: ${m.index}] rejected MsgApp [logterm: ` +
-          `${m.logTerm}, index: ${m.index}] from ${hexId(m.from)}`,
-      );
-    }
+    this.#debugLogger?.debug(
+      `${this.#hex} [logterm: ${Math.max(0, this.log.term(m.index))}, index: ${m.index}] rejected MsgApp [logterm: ` +
+        `${m.logTerm}, index: ${m.index}] from ${hexId(m.from)}`,
+    );
     // The leader's terms up to this index are at most m.logTerm, so skip our entries with later terms.
     const hint: EntryId = this.log.findConflictByTerm(Math.min(m.index, this.log.lastIndex()), m.logTerm);
     response.index = m.index;
@@ -1365,10 +1294,7 @@ export class Raft {
   // Configuration
 
   #restoreMembership(confState: ConfState, lastIndex: number): void {
-    const membership = restoreMembership(confState, {
-      lastIndex,
-      newInflights: () => this.tracker.newInflights(),
-    });
+    const membership = restoreMembership(confState, { lastIndex, newInflights: () => this.tracker.newInflights() });
     const restored = this.#switchTo(membership);
     if (!hasSameMembers(confState, restored)) {
       throw new InvariantError(

@@ -71,7 +71,7 @@ export class RawNode {
   constructor(config: RaftConfig) {
     this.#raft = config.newCore?.(config) ?? new Raft(config);
     this.#isAsync = config.asyncStorageWrites ?? false;
-    this.#previousSoftState = this.#raft.softState();
+    this.#previousSoftState = { lead: this.#raft.lead, state: this.#raft.state };
     this.#previousHardState = this.#raft.hardState();
   }
 

@@ -1,21 +1,21 @@
 /**
- * The durable log as raft reads it, and an in-memory implementation.
+ * The durable log as raft reads it, kept in memory.
  *
  * The application writes to its storage what Ready contains; raft only reads from it, synchronously. Besides its
  * entries, a storage keeps the term of the entry just before the first one, for log matching.
  */
 import { assert } from "../lib/assert.ts";
-import { entrySize, limitSize } from "./entry-size.ts";
+import { entrySize } from "../pb/entry-writer.ts";
+import { limitSize } from "./entry-size.ts";
 import { PackedEntries } from "./packed-entries.ts";
 import type { ConfState, Entry, HardState, Snapshot } from "../pb/raftpb.ts";
 
-export type RaftStorageErrorKind = "compacted" | "unavailable" | "snapshotOutOfDate" | "snapshotTemporarilyUnavailable";
+export type RaftStorageErrorKind = "compacted" | "unavailable" | "snapshotOutOfDate";
 
 const TEXTS: Readonly<Record<RaftStorageErrorKind, string>> = {
   compacted: "requested index is unavailable due to compaction",
   unavailable: "requested entry at index is unavailable",
   snapshotOutOfDate: "requested index is older than the existing snapshot",
-  snapshotTemporarilyUnavailable: "snapshot is temporarily unavailable",
 };
 
 export class RaftStorageError extends Error {
@@ -28,35 +28,10 @@ export class RaftStorageError extends Error {
   }
 }
 
-/** Errors other than a documented {@link RaftStorageError} make raft unusable; the application must then recover. */
-export interface RaftStorage {
-  /** Returns the last saved state, or zeros and an empty configuration for an empty storage. */
-  initialState(): { readonly hardState: HardState; readonly confState: ConfState };
-  /**
-   * Returns entries [lo, hi), limited to an encoded size of `bytesMax`, but at least one. The caller owns the array;
-   * the entries are shared and immutable. Throws `compacted` if `lo` was compacted.
-   */
-  entries(lo: number, hi: number, bytesMax: number): Entry[];
-  /** Returns the term for firstIndex() - 1 <= index <= lastIndex(). Throws `compacted` or `unavailable` outside. */
-  term(index: number): number;
-  lastIndex(): number;
-  /** Returns the first index available from `entries`, or lastIndex() + 1 if there is none. */
-  firstIndex(): number;
-  /**
-   * Returns the newest snapshot. Throws `snapshotTemporarilyUnavailable` if it must be created first; raft retries
-   * later.
-   */
-  snapshot(): Snapshot;
-}
-
 export const emptyHardState: HardState = Object.freeze({ term: 0, vote: 0n, commit: 0 });
 
 export function emptyConfState(): ConfState {
   return { voters: [], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false };
-}
-
-export function emptySnapshot(): Snapshot {
-  return { data: undefined, metadata: { confState: emptyConfState(), index: 0, term: 0 } };
 }
 
 /** Returns the index of a snapshot; 0 means that there is none. */
@@ -82,9 +57,9 @@ const RUN_ENTRIES = 1024;
  *
  * Invariant: the runs and `#entries` are consecutive, and extend from `#offset + 1` or earlier to the end of the log.
  */
-export class MemoryStorage implements RaftStorage {
+export class MemoryStorage {
   #hardState: HardState = emptyHardState;
-  #snapshot: Snapshot = emptySnapshot();
+  #snapshot: Snapshot = { data: undefined, metadata: { confState: emptyConfState(), index: 0, term: 0 } };
   /** Index and term of the entry before the first one. */
   #offset = 0;
   #offsetTerm = 0;
@@ -97,6 +72,7 @@ export class MemoryStorage implements RaftStorage {
     this.#runEntries = runEntries;
   }
 
+  /** Returns the last saved state, or zeros and an empty configuration for an empty storage. */
   initialState(): { hardState: HardState; confState: ConfState } {
     return { hardState: this.#hardState, confState: this.#snapshot.metadata?.confState ?? emptyConfState() };
   }
@@ -105,6 +81,10 @@ export class MemoryStorage implements RaftStorage {
     this.#hardState = hardState;
   }
 
+  /**
+   * Returns entries [lo, hi), limited to an encoded size of `bytesMax`, but at least one. The caller owns the array;
+   * the entries are shared and immutable. Throws `compacted` if `lo` was compacted.
+   */
   entries(lo: number, hi: number, bytesMax: number): Entry[] {
     if (lo <= this.#offset) throw new RaftStorageError("compacted");
     assert(hi <= this.lastIndex() + 1, () => `entries' hi(${hi}) is out of bound lastindex(${this.lastIndex()})`);
@@ -136,6 +116,7 @@ export class MemoryStorage implements RaftStorage {
     return first ? Math.floor((index - first.firstIndex) / this.#runEntries) : 0;
   }
 
+  /** Returns the term for firstIndex() - 1 <= index <= lastIndex(). Throws `compacted` or `unavailable` outside. */
   term(index: number): number {
     if (index < this.#offset) throw new RaftStorageError("compacted");
     if (index === this.#offset) return this.#offsetTerm;
@@ -149,6 +130,7 @@ export class MemoryStorage implements RaftStorage {
     return this.#entriesFirst + this.#entries.length - 1;
   }
 
+  /** Returns the first index available from `entries`, or lastIndex() + 1 if there is none. */
   firstIndex(): number {
     return this.#offset + 1;
   }
@@ -210,10 +192,7 @@ export class MemoryStorage implements RaftStorage {
     const skip = Math.max(0, this.firstIndex() - first.index);
     if (skip >= entries.length) return;
     const at = first.index + skip;
-    assert(
-      at <= this.lastIndex() + 1,
-      () => `missing log entry [last: ${this.lastIndex()}, append at: ${first.index + skip}]`,
-    );
+    assert(at <= this.lastIndex() + 1, () => `missing log entry [last: ${this.lastIndex()}, append at: ${at}]`);
     if (at < this.#entriesFirst) this.#unpack(at);
     this.#entries.length = at - this.#entriesFirst;
     for (let i = skip; i < entries.length; i++) this.#entries.push(entries[i] as Entry);

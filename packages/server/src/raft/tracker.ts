@@ -54,19 +54,17 @@ export type ProgressMap = ReadonlyMap<NodeId, Progress>;
 
 export class ProgressTracker {
   readonly inflightMessagesMax: number;
-  readonly inflightBytesMax: number;
   config: Configuration = emptyConfiguration();
   progress: ProgressMap = new Map();
   votes = new Map<NodeId, boolean>();
   readonly #matchOf = (id: NodeId): number | undefined => this.progress.get(id)?.match;
 
-  constructor(inflightMessagesMax: number, inflightBytesMax: number) {
+  constructor(inflightMessagesMax: number) {
     this.inflightMessagesMax = inflightMessagesMax;
-    this.inflightBytesMax = inflightBytesMax;
   }
 
   newInflights(): Inflights {
-    return new Inflights(this.inflightMessagesMax, this.inflightBytesMax);
+    return new Inflights(this.inflightMessagesMax);
   }
 
   /** Returns whether this member alone is a quorum: it is the only voter, and no change is in progress. */

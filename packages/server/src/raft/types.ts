@@ -3,7 +3,7 @@ import type { Logger } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { ConfState, Entry, HardState, Message, Snapshot } from "../pb/raftpb.ts";
 import type { Raft } from "./raft.ts";
-import type { RaftStorage } from "./storage.ts";
+import type { MemoryStorage } from "./storage.ts";
 
 /** ID of a node. */
 export type NodeId = bigint;
@@ -23,6 +23,14 @@ export function isLocalThread(id: NodeId): boolean {
 
 export type RaftState = "follower" | "preCandidate" | "candidate" | "leader";
 
+/** Names of the states in the Go library's logs. */
+export const STATE_NAMES: Readonly<Record<RaftState, string>> = {
+  follower: "StateFollower",
+  preCandidate: "StatePreCandidate",
+  candidate: "StateCandidate",
+  leader: "StateLeader",
+};
+
 /**
  * How a linearizable read is confirmed: `safe` by a round of heartbeats to a quorum; `leaseBased` by the leader's
  * lease, which clock drift can break (requires checkQuorum).
@@ -38,7 +46,7 @@ export interface RaftConfig {
   readonly electionTicks: number;
   /** Ticks between a leader's heartbeats; less than `electionTicks`. */
   readonly heartbeatTicks: number;
-  readonly storage: RaftStorage;
+  readonly storage: MemoryStorage;
   /** Index up to which the application has applied entries; those are not handed out again. Default 0. */
   readonly applied?: number | undefined;
   /**
@@ -54,8 +62,6 @@ export interface RaftConfig {
   readonly uncommittedBytesMax?: number | undefined;
   /** Maximum number of MsgApp in flight to one follower. */
   readonly inflightMessagesMax: number;
-  /** Maximum payload bytes in flight to one follower. Default: no limit. */
-  readonly inflightBytesMax?: number | undefined;
   /** Makes a leader without contact to a quorum step down after an election timeout. */
   readonly checkQuorum?: boolean | undefined;
   /**
@@ -68,8 +74,6 @@ export interface RaftConfig {
   readonly preVote?: boolean | undefined;
   /** Default `safe`. */
   readonly readOnlyOption?: ReadOnlyOption | undefined;
-  /** Make followers drop proposals instead of forwarding them. */
-  readonly disableProposalForwarding?: boolean | undefined;
   /** Leave the validation of proposed configuration changes to the application. */
   readonly disableConfChangeValidation?: boolean | undefined;
   /** Make a leader step down when its own removal or demotion is applied. */

@@ -2,13 +2,7 @@
  * Joint quorums (thesis 4.3): during a configuration change, majorities of both the incoming and the outgoing voters
  * must agree. Without a change in progress, the outgoing half is empty.
  */
-import {
-  majorityChart,
-  majorityCommittedIndex,
-  majorityText,
-  majorityVoteResult,
-  type VoteResult,
-} from "./majority.ts";
+import { majorityCommittedIndex, majorityText, majorityVoteResult, type VoteResult } from "./majority.ts";
 
 export interface JointVoters {
   readonly incoming: ReadonlySet<bigint>;
@@ -42,8 +36,4 @@ export function isJointVoter(voters: JointVoters, id: bigint): boolean {
 export function jointText(voters: JointVoters): string {
   const incoming = majorityText(voters.incoming);
   return voters.outgoing.size > 0 ? `${incoming}&&${majorityText(voters.outgoing)}` : incoming;
-}
-
-export function jointChart(voters: JointVoters, ackedIndex: (id: bigint) => number | undefined): string {
-  return majorityChart(jointIds(voters), ackedIndex);
 }

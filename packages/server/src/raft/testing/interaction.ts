@@ -18,13 +18,13 @@ import {
   type Snapshot,
 } from "../../pb/raftpb.ts";
 import { decodeConfChange, parseConfChanges } from "../confchange/conf-change.ts";
-import { describeEntries, describeMessage, describeReady, raftStateName } from "../describe.ts";
+import { describeEntries, describeMessage, describeReady } from "../describe.ts";
 import { newMessage } from "../messages.ts";
 import { progressMapText } from "../progress.ts";
 import { Raft } from "../raft.ts";
 import { RawNode } from "../raw-node.ts";
 import { emptyConfState, MemoryStorage, snapshotIndex } from "../storage.ts";
-import { isLocalThread, NONE, type RaftConfig } from "../types.ts";
+import { isLocalThread, NONE, type RaftConfig, STATE_NAMES } from "../types.ts";
 import { argument, type Directive } from "./script.ts";
 
 const LEVELS = ["DEBUG", "INFO", "WARN", "ERROR", "FATAL", "NONE"] as const;
@@ -237,12 +237,6 @@ export class Interaction {
           break;
         case "max-uncommitted-size":
           options.uncommittedBytesMax = Number(value);
-          break;
-        case "max-inflight-bytes":
-          options.inflightBytesMax = Number(value);
-          break;
-        case "disable-proposal-forwarding":
-          options.disableProposalForwarding = value === "true";
           break;
         case "disable-conf-change-validation":
           options.disableConfChangeValidation = value === "true";
@@ -498,7 +492,7 @@ export class Interaction {
       const { id, state, term, lead, confState } = raw.status();
       const isVoter = confState.voters.includes(id) || confState.votersOutgoing.includes(id);
       const kind = isVoter ? "(Voter)" : "(Non-Voter)";
-      this.#output.write(`${id}: ${raftStateName(state)} ${kind} Term:${term} Lead:${lead}\n`);
+      this.#output.write(`${id}: ${STATE_NAMES[state]} ${kind} Term:${term} Lead:${lead}\n`);
     }
   }
 
