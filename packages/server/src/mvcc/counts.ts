@@ -72,9 +72,14 @@ const FIRST = "" as KeyString;
 
 const countLive = (reader: BackendReader, range: KeyRange): number => reader.count("live", range);
 
-function newGroup(fences: KeyString[], counts: number[], changedAt: number[] = counts.map(() => 0)): Group {
+function newGroup(
+  fences: KeyString[],
+  counts: number[],
+  changedAt = counts.map(() => 0),
+  pairs: Group["pairs"] = counts.map(() => undefined),
+): Group {
   const sum = counts.reduce((all, count) => all + count, 0);
-  return { fences, counts, pairs: counts.map(() => undefined), changedAt, sum };
+  return { fences, counts, pairs, changedAt, sum };
 }
 
 /** Returns the last index whose entry is at most `key`; this always holds for the first entry. */
@@ -101,10 +106,7 @@ export class Counts {
   /** Changes after this revision are recorded; `undefined`: none are. */
   #trackedFrom: number | undefined;
 
-  constructor(
-    size: { readonly blockKeys?: number; readonly groupBlocks?: number } = {},
-    cache: PairCache | undefined = undefined,
-  ) {
+  constructor(size: { readonly blockKeys?: number; readonly groupBlocks?: number } = {}, cache?: PairCache) {
     this.#blockKeys = size.blockKeys ?? COUNT_BLOCK_KEYS;
     this.#groupBlocks = size.groupBlocks ?? COUNT_GROUP_BLOCKS;
     this.#cache = cache;
@@ -256,16 +258,15 @@ export class Counts {
     let { key: end, count } = reader.ahead("live", start, this.#blockKeys);
     if (count > 2 * this.#blockKeys) {
       // Many rows are not in the file yet: search for a key to split at.
-      let seen = 0;
+      count = 0;
       reader.scan("live", { start, end, keysOnly: true }, (rowKey) => {
-        if (seen >= this.#blockKeys) {
+        if (count >= this.#blockKeys) {
           end = rowKey;
           return false;
         }
-        seen++;
+        count++;
         return true;
       });
-      count = seen;
     }
     let group = this.#groups.at(-1) as Group;
     if (from === FIRST) {
@@ -346,25 +347,18 @@ export class Counts {
     const counts: number[] = [];
     let left = group.counts[block] as number;
     let inBlock = 0;
-    reader.scan(
-      "live",
-      {
-        start: keyBytes(group.fences[block] as KeyString),
-        end: end === undefined ? undefined : keyBytes(end),
-        keysOnly: true,
-      },
-      (rowKey) => {
-        if (inBlock >= this.#blockKeys) {
-          fences.push(keyString(rowKey));
-          counts.push(inBlock);
-          left -= inBlock;
-          inBlock = 0;
-          if (left <= this.#blockKeys) return false;
-        }
-        inBlock++;
-        return true;
-      },
-    );
+    const start = keyBytes(group.fences[block] as KeyString);
+    reader.scan("live", { start, end: end === undefined ? undefined : keyBytes(end), keysOnly: true }, (rowKey) => {
+      if (inBlock >= this.#blockKeys) {
+        fences.push(keyString(rowKey));
+        counts.push(inBlock);
+        left -= inBlock;
+        inBlock = 0;
+        if (left <= this.#blockKeys) return false;
+      }
+      inBlock++;
+      return true;
+    });
     this.#putFences({ group: index, block }, fences, [...counts, left]);
   }
 
@@ -379,15 +373,12 @@ export class Counts {
     group.pairs.splice(block + 1, 0, ...fences.map(() => undefined));
     group.changedAt.splice(block + 1, 0, ...fences.map(() => changedAt));
     if (group.fences.length < 2 * this.#groupBlocks) return;
-    const pairs = group.pairs.splice(this.#groupBlocks);
     const second = newGroup(
       group.fences.splice(this.#groupBlocks),
       group.counts.splice(this.#groupBlocks),
       group.changedAt.splice(this.#groupBlocks),
+      group.pairs.splice(this.#groupBlocks),
     );
-    pairs.forEach((one, i) => {
-      second.pairs[i] = one;
-    });
     group.sum -= second.sum;
     this.#groups.splice(index + 1, 0, second);
   }

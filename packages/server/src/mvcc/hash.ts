@@ -8,7 +8,7 @@
  *
  * If no key exists at the requested revision, etcd includes all remaining rows instead, and so does this module.
  */
-import { copyBytes, utf8Bytes } from "../lib/bytes.ts";
+import { utf8Bytes } from "../lib/bytes.ts";
 import { crc32c } from "../lib/crc32c.ts";
 import type { Slices } from "../lib/slices.ts";
 import {
@@ -27,36 +27,31 @@ import {
 } from "../storage/index.ts";
 import type { IndexReader } from "./index-reader.ts";
 import { readAt } from "./key-index.ts";
-import { keyAfter } from "./key-range.ts";
 import { READ_SLICE_KEYS, SCAN_SLICE_BYTES, SCAN_SLICE_ROWS } from "./limits.ts";
 
-/** Visits all rows of a table. If the reader changes between slices, the visitor sees rows of different states. */
-export function* scanInSlices(
+/** Visits the rows before `end`. If the reader changes between slices, the visitor sees rows of different states. */
+function* scanInSlices(
   reader: BackendReader,
   table: Table,
-  options: { readonly start?: Uint8Array; readonly end?: Uint8Array },
+  end: Uint8Array | undefined,
   visit: (key: Uint8Array, value: Uint8Array) => void,
 ): Slices<void> {
-  let start: Uint8Array | undefined = options.start;
-  for (;;) {
-    let last: Uint8Array | undefined;
+  for (let start: Uint8Array | undefined; ; yield) {
+    let next: Uint8Array | undefined;
     let rows = 0;
     let bytes = 0;
-    let isMore = false;
-    reader.scan(table, { start, end: options.end }, (key, value) => {
+    reader.scan(table, { start, end }, (key, value) => {
       if (rows >= SCAN_SLICE_ROWS || bytes >= SCAN_SLICE_BYTES) {
-        isMore = true;
+        next = key;
         return false;
       }
       rows++;
       bytes += value.length;
-      last = key;
       visit(key, value);
       return true;
     });
-    if (!isMore || !last) return;
-    start = keyAfter(copyBytes(last));
-    yield;
+    if (!next) return;
+    start = next;
   }
 }
 
@@ -65,7 +60,7 @@ export function* hashAll(reader: BackendReader): Slices<number> {
   let hash = 0;
   for (const bucket of BUCKETS) {
     hash = crc32c(utf8Bytes(bucket), hash);
-    yield* scanInSlices(reader, bucket, {}, (key, value) => {
+    yield* scanInSlices(reader, bucket, undefined, (key, value) => {
       if (bucket === "meta" && isLeftOutOfHash(key)) return;
       hash = crc32c(value, crc32c(key, hash));
     });
@@ -85,7 +80,7 @@ export function* hashKeyTable(reader: IndexReader, request: KeyTableHashRequest)
   const { revision, compactRevision } = request;
   const aliveAt = compactRevision >= 0 && (yield* isAnythingKept(reader, request)) ? revision : compactRevision;
   let hash = crc32c(utf8Bytes("key"));
-  yield* scanInSlices(reader.backend, "key", { end: revisionKey(Math.max(revision + 1, 0), 0) }, (key, value) => {
+  yield* scanInSlices(reader.backend, "key", revisionKey(Math.max(revision + 1, 0), 0), (key, value) => {
     if (mainOfRevisionKey(key) <= compactRevision && !isAliveAt(reader, key, value, aliveAt)) return;
     hash = crc32c(value, crc32c(key, hash));
   });

@@ -13,19 +13,10 @@ export {
 } from "./check-request.ts";
 export { type KeyRange, keyRange } from "./key-range.ts";
 export { MvccStore } from "./store.ts";
-export type {
-  AnswerPiece,
-  KeyValueHash,
-  RangeAnswer,
-  LeaseAttacher,
-  MvccLimits,
-  MvccOptions,
-  MvccStats,
-  MvccTimes,
-} from "./types.ts";
-export { piecesOf, type WatchEvent } from "./watch/event.ts";
-export type { WatchHub, WatchStats } from "./watch/hub.ts";
-export type { WatchCreate, WatchDelivery, WatchStream } from "./watch/stream.ts";
+export type { AnswerPiece, KeyValueHash, RangeAnswer } from "./types.ts";
+export { piecesOf } from "./watch/event.ts";
+export type { WatchHub } from "./watch/hub.ts";
+export type { WatchDelivery, WatchStream } from "./watch/stream.ts";
 export { storeFamilies } from "./metrics.ts";
 export { READ_ATTEMPTS_MAX } from "./limits.ts";
 export { countsKeys } from "./txn.ts";

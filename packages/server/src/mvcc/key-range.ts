@@ -23,12 +23,6 @@ export function isEmptyRange(range: KeyRange): boolean {
   return !range.isSingle && range.end !== undefined && compareBytes(range.start, range.end) >= 0;
 }
 
-export function isInRange(range: KeyRange, key: Uint8Array): boolean {
-  const order = compareBytes(key, range.start);
-  if (range.isSingle) return order === 0;
-  return order >= 0 && (range.end === undefined || compareBytes(key, range.end) < 0);
-}
-
 /** Returns the next possible key after `key`: with a zero byte appended. */
 export function keyAfter(key: Uint8Array): Uint8Array {
   const after = new Uint8Array(key.length + 1);

@@ -62,16 +62,7 @@ import { RangeReader } from "./range/reader.ts";
 import { isIndexUsable, rebuildIndex } from "./rebuild.ts";
 import { NEVER_COMPACTED, StoreState } from "./state.ts";
 import { checkCompares, checkPath, choosePath, runPath } from "./txn.ts";
-import type {
-  HashAt,
-  KeyValueHash,
-  LeaseAttacher,
-  MvccLimits,
-  MvccOptions,
-  MvccStats,
-  MvccTimes,
-  Written,
-} from "./types.ts";
+import type { HashAt, KeyValueHash, LeaseAttacher, MvccLimits, MvccOptions, Written } from "./types.ts";
 import { WatchHub } from "./watch/hub.ts";
 import { WriteTxn } from "./write-txn.ts";
 
@@ -133,22 +124,8 @@ export class MvccStore {
     };
     const state = new StoreState(options.backend, options.clock, this.#limits);
     this.#state = state;
-    this.reads = new RangeReader(state, {
-      clock: options.clock,
-      nextTurn: options.nextTurn ?? yieldToEventLoop,
-      rest: options.rest ?? (() => undefined),
-    });
-    this.watch = new WatchHub({
-      source: {
-        reader: () => state.reader,
-        currentRevision: () => state.currentRevision,
-        compactRevision: () => state.compactRevision,
-        longWrite: () => state.longWrite,
-      },
-      clock: options.clock,
-      outboxResponsesMax: this.#limits.outboxResponsesMax,
-      onFatal: this.#onFatal,
-    });
+    this.reads = new RangeReader(state, options);
+    this.watch = new WatchHub(state, options.clock, this.#onFatal);
   }
 
   async #load(isStart: boolean): Promise<void> {
@@ -242,15 +219,16 @@ export class MvccStore {
     return this.#state.backend;
   }
 
-  /** Histograms with etcd's buckets. */
-  readonly times: MvccTimes = {
+  /** Durations, with etcd's buckets: of compactions and their batches in ms, of hashes in seconds. */
+  readonly times = {
     compactionPause: new Histogram(exponentialBounds(1, 2, 13)),
     compactionTotal: new Histogram(exponentialBounds(100, 2, 14)),
     hash: new Histogram(exponentialBounds(0.01, 2, 15)),
     hashAtRevision: new Histogram(exponentialBounds(0.01, 2, 15)),
   };
 
-  get stats(): MvccStats {
+  /** Counters since the store was opened. `keys` is undefined after a start, while they are being counted. */
+  get stats() {
     const { counts, reader } = this.#state;
     const keys = counts.total === undefined ? undefined : counts.total + reader.longKeys.live.count({});
     return { ...this.#stats, ranges: this.reads.ranges, keys };
@@ -540,11 +518,7 @@ export class MvccStore {
 }
 
 /** Returns the newest revision in a database, and its compact revisions. */
-function historyHead(reader: BackendReader): {
-  readonly revision: number;
-  readonly scheduled: number | undefined;
-  readonly finished: number | undefined;
-} {
+function historyHead(reader: BackendReader) {
   const newest = reader.first("key", { reverse: true, keysOnly: true });
   const { scheduled, finished } = readCompactRevisions(reader);
   const revision = Math.max(1, newest ? mainOfRevisionKey(newest.key) : 0, scheduled ?? 0, finished ?? 0);

@@ -1,5 +1,4 @@
 /** Interfaces of mvcc: its dependencies and its results. */
-import type { Histogram } from "../lib/metrics.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/log.ts";
 import type { Backend } from "../storage/index.ts";
@@ -77,30 +76,6 @@ export interface KeyValueHash {
 /** Requested hash, with the store's revision at that time. */
 export interface HashAt extends KeyValueHash {
   readonly currentRevision: number;
-}
-
-/** Durations of background work. */
-export interface MvccTimes {
-  /** Milliseconds per batch of a compaction, and per compaction. */
-  readonly compactionPause: Histogram;
-  readonly compactionTotal: Histogram;
-  /** Seconds per hash of everything, and per hash up to a revision. */
-  readonly hash: Histogram;
-  readonly hashAtRevision: Histogram;
-}
-
-/** Counters since the store was opened, for metrics. */
-export interface MvccStats {
-  /** Number of living keys; `undefined` for a moment after a start, while they are being counted. */
-  readonly keys: number | undefined;
-  readonly ranges: number;
-  readonly puts: number;
-  readonly deletes: number;
-  readonly txns: number;
-  readonly putBytes: number;
-  readonly compactedRows: number;
-  /** Unix time of the last finished compaction in ms; 0 if there was none. */
-  readonly lastCompactionMs: number;
 }
 
 /** Result of one slice of a write: its response, or a function that runs the next slice in another backend write. */

@@ -133,13 +133,8 @@ const rangeOf = (block: Block): KeyRange => ({
 
 const hasLongKeys = ({ reader }: BlockSource, block: Block): boolean => reader.longKeys.live.count(rangeOf(block)) > 0;
 
-interface ReadBlock {
-  readonly isCut: boolean;
-  readonly pairs: BlockPairs;
-}
-
 /** Reads the current pairs of a block and caches them. If the block is too large, splits off the unread rest. */
-function readBlock({ reader, counts, nowMs }: BlockSource, block: Block): ReadBlock {
+function readBlock({ reader, counts, nowMs }: BlockSource, block: Block): { isCut: boolean; pairs: BlockPairs } {
   writer.reset();
   const bounds = { keysMax: Number.POSITIVE_INFINITY, bytesMax: PAIR_CACHE_BLOCK_BYTES_MAX };
   const { next } = listLive(reader, rangeOf(block), bounds, writer);

@@ -4,7 +4,7 @@
  */
 import { EtcdError } from "@etcd-ts/client/wire";
 import { type Deferred, deferred, orAborted } from "../../lib/wait.ts";
-import { ANSWER_UNCOUNTED_BYTES, HELD_ANSWERS_BYTES_MAX, READS_BYTES_MAX } from "../limits.ts";
+import { ANSWER_UNCOUNTED_BYTES, READS_BYTES_MAX } from "../limits.ts";
 import type { Memory } from "./read.ts";
 
 export class OpenReads {
@@ -15,7 +15,7 @@ export class OpenReads {
   /** Bytes held by all reads. */
   bytes = 0;
 
-  constructor(answerBytesMax = HELD_ANSWERS_BYTES_MAX) {
+  constructor(answerBytesMax: number) {
     this.#answerBytesMax = answerBytesMax;
   }
 

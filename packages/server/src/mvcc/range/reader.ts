@@ -4,15 +4,15 @@
  * caller has gone.
  */
 import { EtcdError, RangeRequest, TxnRequest, type TxnResponse } from "@etcd-ts/client/wire";
-import type { Clock } from "../../lib/clock.ts";
 import { type Client, oneSlice, Scheduler, type Slices } from "../../lib/slices.ts";
+import { yieldToEventLoop } from "../../lib/wait.ts";
 import { isLongKey } from "../../storage/index.ts";
 import { readLive } from "../key-index.ts";
 import { READ_ATTEMPTS_MAX, READ_SLICE_BYTES, WAITING_READS_MAX, WAITING_READS_PER_CLIENT_MAX } from "../limits.ts";
 import { hasManyPreviousPairs } from "../previous-pairs.ts";
 import type { StoreState } from "../state.ts";
 import { runReadOnly } from "../txn.ts";
-import type { AnswerPiece, RangeAnswer } from "../types.ts";
+import type { AnswerPiece, MvccOptions, RangeAnswer } from "../types.ts";
 import { encodeOnePair } from "./body.ts";
 import { Moment } from "./moment.ts";
 import { OpenReads } from "./open-reads.ts";
@@ -33,15 +33,7 @@ export class RangeReader {
   /** Number of range requests. */
   ranges = 0;
 
-  constructor(
-    state: StoreState,
-    options: {
-      readonly clock: Clock;
-      readonly nextTurn: () => Promise<void>;
-      readonly rest: () => Promise<void> | undefined;
-    },
-  ) {
-    const { clock, nextTurn, rest } = options;
+  constructor(state: StoreState, { clock, nextTurn = yieldToEventLoop, rest = () => undefined }: MvccOptions) {
     this.rest = rest;
     const { limits } = state;
     this.#state = state;
@@ -136,13 +128,9 @@ export class RangeReader {
   finishTxn(response: TxnResponse, client: Client): Promise<{ readonly pieces: readonly AnswerPiece[] }> | undefined {
     const revision = lowestUnreadRevision(response);
     if (revision === undefined && !hasManyPreviousPairs(response)) return undefined;
-    return this.#readRest(response, revision ?? this.#state.currentRevision, client);
-  }
-
-  #readRest(response: TxnResponse, revision: number, client: Client) {
     const rest = (memory: Memory) => readRest(response, memory, this.#bounds);
     // Delay compactions from now on, because the first slice may have to wait.
-    const queued = this.#open.open(revision);
+    const queued = this.#open.open(revision ?? this.#state.currentRevision);
     return this.run(this.#hold(queued.revision, client, rest), client, "ranges of a Txn").finally(() => queued.close());
   }
 

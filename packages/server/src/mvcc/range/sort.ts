@@ -12,7 +12,7 @@ import { READ_SLICE_BYTES } from "../limits.ts";
 import type { PairBody } from "./body.ts";
 import type { Moment } from "./moment.ts";
 import { type Bounds, countKeys, isFiltered, loadKeyValue, loadLive, passesFilter, visitPairs } from "./pairs.ts";
-import type { Memory, PartBounds, RangeResult, Selection } from "./read.ts";
+import type { Memory, PartBounds, Selection } from "./read.ts";
 
 /** Memory of a candidate, without its value. */
 const CANDIDATE_BYTES = 80;
@@ -80,7 +80,11 @@ export function* sortPairs(
   const count = next ? (moment.count(range) ?? seen + (yield* countKeys(moment, { ...range, start: next }))) : seen;
   kept = yield* sortInSlices(kept, compare, weightOf);
   if (kept.length > limit) kept.length = limit;
-  return new Sorted(moment, kept, request.keysOnly, { more: passed > limit, count });
+  const result = { more: passed > limit, count };
+  return {
+    addTo: (body, partBounds) => addSorted(moment, kept, request.keysOnly, body, partBounds),
+    result: () => oneSlice(() => result),
+  };
 }
 
 function rankOf(target: number, row: LiveRow, place: number): number {
@@ -100,37 +104,25 @@ function rankOf(target: number, row: LiveRow, place: number): number {
   }
 }
 
-class Sorted implements Selection {
-  readonly #moment: Moment;
-  readonly #pairs: readonly Candidate[];
-  readonly #keysOnly: boolean;
-  readonly #result: RangeResult;
-
-  constructor(moment: Moment, pairs: readonly Candidate[], keysOnly: boolean, result: RangeResult) {
-    this.#moment = moment;
-    this.#pairs = pairs;
-    this.#keysOnly = keysOnly;
-    this.#result = result;
-  }
-
-  *addTo(body: PairBody, { keysMax, bytesMax }: Bounds): Slices<void> {
-    let keys = 0;
-    let bytes = 0;
-    for (const { main, sub } of this.#pairs) {
-      if (keys >= keysMax || bytes >= bytesMax) {
-        yield;
-        this.#moment.check();
-        keys = 0;
-        bytes = 0;
-      }
-      const stored = loadKeyValue(this.#moment.reader, main, sub);
-      keys++;
-      bytes += stored.length;
-      body.add(this.#keysOnly ? encodeKeyValue({ ...readKeyValue(stored), value: EMPTY_BYTES }) : stored);
+function* addSorted(
+  moment: Moment,
+  pairs: readonly Candidate[],
+  keysOnly: boolean,
+  body: PairBody,
+  { keysMax, bytesMax }: Bounds,
+): Slices<void> {
+  let keys = 0;
+  let bytes = 0;
+  for (const { main, sub } of pairs) {
+    if (keys >= keysMax || bytes >= bytesMax) {
+      yield;
+      moment.check();
+      keys = 0;
+      bytes = 0;
     }
-  }
-
-  result(): Slices<RangeResult> {
-    return oneSlice(() => this.#result);
+    const stored = loadKeyValue(moment.reader, main, sub);
+    keys++;
+    bytes += stored.length;
+    body.add(keysOnly ? encodeKeyValue({ ...readKeyValue(stored), value: EMPTY_BYTES }) : stored);
   }
 }

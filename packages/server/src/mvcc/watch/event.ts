@@ -123,23 +123,18 @@ export class WatchEvent implements Event, EncodedEvent {
   #decode(): Pairs {
     if (!this.#decoded) {
       const previous = this.#field(TAG_PREV_KV);
-      this.#decoded = {
-        kv: readKeyValue(this.row) as KeyValue,
-        prevKv: previous && (readKeyValue(previous) as KeyValue),
-      };
+      this.#decoded = { kv: readKeyValue(this.row), prevKv: previous && readKeyValue(previous) };
     }
     return this.#decoded;
   }
 
   #field(tag: number): Uint8Array | undefined {
-    const { bytes } = this;
-    const cursor = new VarintCursor(bytes);
+    const cursor = new VarintCursor(this.bytes);
     while (!cursor.isAtEnd) {
       const found = cursor.next();
-      const value = cursor.next();
-      if (found === TAG_TYPE) continue;
-      cursor.skip(value);
-      if (found === tag) return bytes.subarray(cursor.at - value, cursor.at);
+      if (found === tag) return cursor.nextBytes();
+      if (found === TAG_TYPE) cursor.next();
+      else cursor.skip(cursor.next());
     }
     return undefined;
   }

@@ -19,7 +19,6 @@ import type { Clock, Timer } from "../../lib/clock.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import type { Slices } from "../../lib/slices.ts";
 import { isTombstoneKey, keyOfKeyValue, mainOfRevisionKey, readKeyValue, revisionKey } from "../../storage/index.ts";
-import type { IndexReader } from "../index-reader.ts";
 import {
   CATCH_UP_EVENTS,
   CATCH_UP_EVENTS_MIN,
@@ -32,25 +31,15 @@ import {
   UNREAD_CHECK_MS,
 } from "../limits.ts";
 import { loadAt } from "../range/pairs.ts";
+import type { StoreState } from "../state.ts";
 import { encodeEvent, type EventLog, sizeOfEvents, type WatchEvent } from "./event.ts";
 import { WatchStream } from "./stream.ts";
 import { type Watcher, WatcherGroup } from "./watcher.ts";
 
-/** Parts of the store that watching needs. */
-export interface WatchSource {
-  reader(): IndexReader;
-  currentRevision(): number;
-  compactRevision(): number;
-  /** Returns a promise while history must not be read. */
-  longWrite(): Promise<void> | undefined;
-}
-
-export interface WatchHubOptions {
-  readonly source: WatchSource;
-  readonly clock: Clock;
-  readonly outboxResponsesMax: number;
-  readonly onFatal: (error: unknown) => void;
-}
+/** Parts of the store's state that watching reads. History must not be read while `longWrite` is set. */
+type WatchSource = Readonly<
+  Pick<StoreState, "reader" | "currentRevision" | "compactRevision" | "longWrite" | "limits">
+>;
 
 export interface WatchStats {
   readonly streams: number;
@@ -104,9 +93,9 @@ function previousOf(
   stored: Uint8Array,
 ): Uint8Array | undefined {
   const before = revision - 1;
-  if (before < source.compactRevision()) return undefined;
+  if (before < source.compactRevision) return undefined;
   if (!isDelete && readKeyValue(stored).createRevision === revision) return undefined;
-  const found = loadAt(source.reader(), keyOfKeyValue(stored), { revision: before, subEnd: Number.POSITIVE_INFINITY });
+  const found = loadAt(source.reader, keyOfKeyValue(stored), { revision: before, subEnd: Number.POSITIVE_INFINITY });
   return found && copyBytes(found);
 }
 
@@ -127,20 +116,16 @@ class OtherForms {
     if (made) return made;
     const { isDelete, modRevision: revision, row: stored } = this.#events[index] as WatchEvent;
     const prevStored = previousOf(this.#source, { isDelete, revision }, stored);
-    const event = encodeEvent({ isDelete, revision, stored, prevStored });
-    this.#withPrev[index] = event;
-    return event;
+    this.#withPrev[index] = encodeEvent({ isDelete, revision, stored, prevStored });
+    return this.#withPrev[index];
   }
 
   detached(index: number): WatchEvent {
-    const made = this.#detached[index];
-    if (made) return made;
     const shared = this.#events[index] as WatchEvent;
     // Deletions share only small blocks of memory.
     if (shared.isDelete) return shared;
-    const event = shared.detached();
-    this.#detached[index] = event;
-    return event;
+    this.#detached[index] ??= shared.detached();
+    return this.#detached[index];
   }
 }
 
@@ -172,7 +157,6 @@ function keepSmallest(collected: Map<Watcher, WatchEvent[]>, revision: number): 
 export class WatchHub {
   readonly #source: WatchSource;
   readonly #clock: Clock;
-  readonly #outboxResponsesMax: number;
   readonly #onFatal: (error: unknown) => void;
   readonly #streams = new Set<WatchStream>();
   /** Each watcher that is not gone is in exactly one of these three. */
@@ -195,15 +179,14 @@ export class WatchHub {
   #isClosed = false;
   #events = 0;
 
-  constructor(options: WatchHubOptions) {
-    this.#source = options.source;
-    this.#clock = options.clock;
-    this.#outboxResponsesMax = options.outboxResponsesMax;
-    this.#onFatal = options.onFatal;
+  constructor(source: WatchSource, clock: Clock, onFatal: (error: unknown) => void) {
+    this.#source = source;
+    this.#clock = clock;
+    this.#onFatal = onFatal;
   }
 
   newStream(): WatchStream {
-    const stream = new WatchStream(this, this.#outboxResponsesMax);
+    const stream = new WatchStream(this, this.#source.limits.outboxResponsesMax);
     this.#streams.add(stream);
     this.#checkUnreadLater();
     return stream;
@@ -232,7 +215,7 @@ export class WatchHub {
   }
 
   get currentRevision(): number {
-    return this.#source.currentRevision();
+    return this.#source.currentRevision;
   }
 
   /** Returns whether a watcher has received everything so far. False for one that starts at a future revision. */
@@ -410,7 +393,7 @@ export class WatchHub {
   #schedule(): void {
     if (this.#turn || this.#isClosed) return;
     this.#turn = this.#clock.after(0, async () => {
-      while (this.#source.longWrite()) await this.#source.longWrite();
+      while (this.#source.longWrite) await this.#source.longWrite;
       this.#turn = undefined;
       try {
         this.#catchUp();
@@ -482,7 +465,7 @@ export class WatchHub {
 
   /** Ends the watchers whose next revision has been compacted. */
   #endCompacted(): void {
-    const compactRevision = this.#source.compactRevision();
+    const compactRevision = this.#source.compactRevision;
     for (const watcher of [...this.#unsynced]) {
       if (watcher.position >= compactRevision) continue;
       this.#move(watcher, "gone");
@@ -509,7 +492,7 @@ export class WatchHub {
    */
   *#readHistory(from: number, visit: (change: PastChange) => void): Slices<number | undefined> {
     const { currentRevision } = this;
-    const compactRevision = this.#source.compactRevision();
+    const compactRevision = this.#source.compactRevision;
     // In the worst case every watcher wants every event, so the slice gets shorter with the number of watchers.
     const changesMax = CATCH_UP_EVENTS / this.#unsynced.size;
     const changesMin = Math.min(CATCH_UP_EVENTS_MIN, changesMax);
@@ -520,7 +503,7 @@ export class WatchHub {
     for (let start: Uint8Array | undefined = revisionKey(from, 0); start; ) {
       let next: Uint8Array | undefined;
       const [changesBefore, bytesBefore] = [changes, bytes];
-      this.#source.reader().scan("key", { start, end }, (rowKey, stored) => {
+      this.#source.reader.scan("key", { start, end }, (rowKey, stored) => {
         const revision = mainOfRevisionKey(rowKey);
         const hasReadMinimum = changes - changesBefore >= changesMin || bytes - bytesBefore >= CATCH_UP_SLICE_BYTES;
         const isLate = hasReadMinimum && this.#clock.monotonicMs() >= this.#untilMs;
@@ -544,7 +527,7 @@ export class WatchHub {
       start = next;
       if (!start) break;
       yield;
-      if (this.#source.compactRevision() !== compactRevision) return undefined;
+      if (this.#source.compactRevision !== compactRevision) return undefined;
     }
     return upTo;
   }

@@ -75,7 +75,6 @@ export class WatcherGroup implements Iterable<Watcher> {
   readonly #all = new Set<Watcher>();
   readonly #byKey = new Map<string, Set<Watcher>>();
   readonly #byRange = new IntervalTree<Watcher>();
-  #ranges = 0;
 
   get size(): number {
     return this.#all.size;
@@ -89,7 +88,6 @@ export class WatcherGroup implements Iterable<Watcher> {
     assert(!this.#all.has(watcher), "a watcher is twice in a group");
     this.#all.add(watcher);
     if (!watcher.isSingle) {
-      this.#ranges++;
       this.#byRange.add(watcher.start, watcher.end, watcher);
       return;
     }
@@ -102,7 +100,6 @@ export class WatcherGroup implements Iterable<Watcher> {
   delete(watcher: Watcher): void {
     if (!this.#all.delete(watcher)) return;
     if (!watcher.isSingle) {
-      this.#ranges--;
       this.#byRange.delete(watcher.start, watcher.end, watcher);
       return;
     }
@@ -114,8 +111,7 @@ export class WatcherGroup implements Iterable<Watcher> {
 
   /** Calls `visit` for each watcher whose range contains the key. The group must not be modified meanwhile. */
   match(key: KeyString, visit: (watcher: Watcher) => void): void {
-    const watchers = this.#byKey.get(mapKey(key));
-    if (watchers) watchers.forEach(visit);
-    if (this.#ranges > 0) this.#byRange.stab(key, visit);
+    this.#byKey.get(mapKey(key))?.forEach(visit);
+    this.#byRange.stab(key, visit);
   }
 }
