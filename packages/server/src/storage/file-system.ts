@@ -5,6 +5,7 @@
 import fs from "node:fs";
 import fsPromises from "node:fs/promises";
 import path from "node:path";
+import { promisify } from "node:util";
 
 export interface OpenFile {
   readonly path: string;
@@ -41,7 +42,15 @@ export interface FileSystem {
   syncDirectory(path: string): Promise<void>;
 }
 
-/** Uses fs callbacks on a plain descriptor: on the write path, that costs a third as much as using a FileHandle. */
+const open = promisify(fs.open);
+const write = promisify(fs.write);
+const read = promisify(fs.read);
+const fstat = promisify(fs.fstat);
+const ftruncate = promisify(fs.ftruncate);
+const fsync = promisify(fs.fsync);
+const close = promisify(fs.close);
+
+/** Uses a plain descriptor: on the write path, that costs a third as much as using a FileHandle. */
 class SystemFile implements OpenFile {
   readonly path: string;
   readonly #fd: number;
@@ -51,34 +60,24 @@ class SystemFile implements OpenFile {
     this.#fd = fd;
   }
 
-  write(buffer: Uint8Array, offset: number, length: number, position: number): Promise<number> {
-    return new Promise((resolve, reject) => {
-      fs.write(this.#fd, buffer, offset, length, position, (error, written) =>
-        error ? reject(error) : resolve(written),
-      );
-    });
+  async write(buffer: Uint8Array, offset: number, length: number, position: number): Promise<number> {
+    return (await write(this.#fd, buffer, offset, length, position)).bytesWritten;
   }
 
   writeNow(buffer: Uint8Array, offset: number, length: number, position: number): number {
     return fs.writeSync(this.#fd, buffer, offset, length, position);
   }
 
-  read(buffer: Uint8Array, offset: number, length: number, position: number): Promise<number> {
-    return new Promise((resolve, reject) => {
-      fs.read(this.#fd, buffer, offset, length, position, (error, count) => (error ? reject(error) : resolve(count)));
-    });
+  async read(buffer: Uint8Array, offset: number, length: number, position: number): Promise<number> {
+    return (await read(this.#fd, buffer, offset, length, position)).bytesRead;
   }
 
-  size(): Promise<number> {
-    return new Promise((resolve, reject) => {
-      fs.fstat(this.#fd, (error, stats) => (error ? reject(error) : resolve(stats.size)));
-    });
+  async size(): Promise<number> {
+    return (await fstat(this.#fd)).size;
   }
 
   truncate(length: number): Promise<void> {
-    return new Promise((resolve, reject) => {
-      fs.ftruncate(this.#fd, length, (error) => (error ? reject(error) : resolve()));
-    });
+    return ftruncate(this.#fd, length);
   }
 
   datasync(): Promise<void> {
@@ -92,15 +91,11 @@ class SystemFile implements OpenFile {
   }
 
   sync(): Promise<void> {
-    return new Promise((resolve, reject) => {
-      fs.fsync(this.#fd, (error) => (error ? reject(error) : resolve()));
-    });
+    return fsync(this.#fd);
   }
 
   close(): Promise<void> {
-    return new Promise((resolve, reject) => {
-      fs.close(this.#fd, (error) => (error ? reject(error) : resolve()));
-    });
+    return close(this.#fd);
   }
 }
 
@@ -149,13 +144,8 @@ async function exists(file: string): Promise<boolean> {
 const OPEN_FLAGS = { read: "r", write: "r+", create: "w+" } as const;
 
 export const systemFiles: FileSystem = {
-  open(file, mode, permissions = 0o600) {
-    return new Promise((resolve, reject) => {
-      fs.open(file, OPEN_FLAGS[mode], permissions, (error, fd) =>
-        error ? reject(error) : resolve(new SystemFile(file, fd)),
-      );
-    });
-  },
+  open: async (file, mode, permissions = 0o600) =>
+    new SystemFile(file, await open(file, OPEN_FLAGS[mode], permissions)),
   readFile: (path) => fsPromises.readFile(path),
   list: async (dir) => (await fsPromises.readdir(dir)).sort(),
   exists,

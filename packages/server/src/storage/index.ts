@@ -5,17 +5,9 @@
 export * from "./backend/index.ts";
 export * from "./bolt/index.ts";
 export * from "./schema/index.ts";
-export {
-  DataDirError,
-  type DataDirPaths,
-  dataDirPaths,
-  inspectDataDir,
-  prepareDataDir,
-  systemErrorText,
-  touchDirectory,
-} from "./data-dir.ts";
+export { type DataDirPaths, dataDirPaths, prepareDataDir, systemErrorText } from "./data-dir.ts";
 export { type FileSystem, hasCode, type OpenFile, systemFiles, writeFully } from "./file-system.ts";
-export { type DataDirLock, DataDirLockedError, type LockTarget, lockDataDir } from "./lock.ts";
+export { lockDataDir } from "./lock.ts";
 export { writeMigrationNote } from "./migration-note.ts";
 export * from "./offline/index.ts";
 export * from "./snap/index.ts";

@@ -2,7 +2,7 @@
  * Row cursors over database files. A cursor exposes the offsets of key and value, so that no object is allocated per
  * row. The bytes are valid until the next step.
  */
-import { EMPTY_BYTES } from "../lib/bytes.ts";
+import { asBuffer, EMPTY_BYTES } from "../lib/bytes.ts";
 
 const NOTHING: Buffer = Buffer.from(EMPTY_BYTES);
 
@@ -49,7 +49,7 @@ export class ListCursor extends RowCursor {
   next(): boolean {
     const row = this.#rows[this.#at++];
     if (!row) return false;
-    this.pointAt(view(row[0]), view(row[1]));
+    this.pointAt(asBuffer(row[0]), asBuffer(row[1]));
     return true;
   }
 }
@@ -78,10 +78,6 @@ export class ChainCursor extends RowCursor {
     }
     return false;
   }
-}
-
-function view(bytes: Uint8Array): Buffer {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
 /** Source of rows: etcd's buckets by name, independent of the file format. */

@@ -8,11 +8,10 @@ import { TABLES } from "./types.ts";
 const BATCH_ROWS_MAX = 50_000;
 const BATCH_BYTES_MAX = 32 * 1024 * 1024;
 
-/** Copies a consistent state of `source` to the empty `target`. Synchronous; returns the number of rows. */
-export function copyRows(source: Environment, target: Environment): number {
+/** Copies a consistent state of `source` to the empty `target`. Synchronous. */
+export function copyRows(source: Environment, target: Environment): void {
   target.requireSpace(source.sizes().inUseBytes);
   const transaction = source.root.useReadTransaction();
-  let copied = 0;
   try {
     failpoint("defragdbFail");
     for (let table = 0; table < TABLES.length; table++) {
@@ -30,7 +29,6 @@ export function copyRows(source: Environment, target: Environment): number {
             const { key, value } = next.value;
             to.putSync(key, addsSums ? withSum(key, value) : value, APPEND);
             bytes += key.length + value.length;
-            copied++;
           }
           return true;
         }, 2);
@@ -39,7 +37,6 @@ export function copyRows(source: Environment, target: Environment): number {
   } finally {
     transaction.done();
   }
-  return copied;
 }
 
 /** The table is empty and rows arrive in order, so LMDB fills pages completely and never splits them. */

@@ -4,7 +4,7 @@ import type { Environment, Store } from "./environment.ts";
 import { type Layer, lowerBound, type SortedKeys } from "./layer.ts";
 import { type BackendReader, type ScanOptions, type ScanVisitor, TABLES, type Table } from "./types.ts";
 
-export const tableIndex: ReadonlyMap<Table, number> = new Map(TABLES.map((table, index) => [table, index]));
+const tableIndex: ReadonlyMap<Table, number> = new Map(TABLES.map((table, index) => [table, index]));
 
 export function indexOf(table: Table): number {
   return tableIndex.get(table) as number;
@@ -87,21 +87,14 @@ export function scanStore(
   }
 }
 
-interface CountingStore {
-  getKeysCount(options: object): number;
-}
-
 function countStore(
   store: Store,
   { start, end }: Pick<ScanOptions, "start" | "end">,
   transaction: ReadTransaction | undefined,
 ): number {
   const low = start && start.length > 0 ? { start } : undefined;
-  return (store as unknown as CountingStore).getKeysCount({
-    ...low,
-    ...(end && { end }),
-    ...(transaction && { transaction }),
-  });
+  const request = { ...low, ...(end && { end }), ...(transaction && { transaction }) };
+  return store.getKeysCount(request as Parameters<Store["getKeysCount"]>[0]);
 }
 
 function keyAheadInStore(

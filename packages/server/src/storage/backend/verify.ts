@@ -7,25 +7,27 @@
  * The file must not be written meanwhile, because a commit reuses pages.
  */
 import fs from "node:fs";
+import { hasCode } from "../file-system.ts";
+import {
+  MAGIC,
+  META_BYTES,
+  NO_PAGE,
+  NODE_HEADER_BYTES,
+  NODE_LONG,
+  NODE_TREE,
+  PAGE_BRANCH,
+  PAGE_BYTES_MAX,
+  PAGE_BYTES_MIN,
+  PAGE_HEADER_BYTES,
+  PAGE_LEAF,
+  PAGE_META,
+  TREE_BYTES,
+  VERSION,
+} from "../lmdb/format.ts";
+import { readFully } from "../page-file.ts";
 
-const MAGIC = 0xbeefc0de;
-const VERSION = 2;
-const PAGE_HEADER_BYTES = 24;
-const META_BYTES = PAGE_HEADER_BYTES + 144;
-const PAGE_BYTES_MIN = 512;
-const PAGE_BYTES_MAX = 65_536;
-const NO_PAGE = 0xffff_ffff_ffff_ffffn;
-
-const PAGE_BRANCH = 0x01;
-const PAGE_LEAF = 0x02;
-const PAGE_META = 0x08;
-
-const NODE_HEADER_BYTES = 8;
-const NODE_OVERFLOW = 0x01;
-const NODE_TREE = 0x02;
 /** Offset within the root record of a tree. */
 const TREE_ROOT_OFFSET = 40;
-const TREE_BYTES = 48;
 
 interface Meta {
   readonly pageBytes: number;
@@ -36,19 +38,13 @@ interface Meta {
 
 function readAt(fd: number, bytes: number, position: number): Buffer {
   const buffer = Buffer.alloc(bytes);
-  let length = 0;
-  while (length < bytes) {
-    const count = fs.readSync(fd, buffer, length, bytes - length, position + length);
-    if (count === 0) break;
-    length += count;
-  }
-  return buffer.subarray(0, length);
+  return buffer.subarray(0, readFully(fd, buffer, 0, bytes, position));
 }
 
 function readMeta(fd: number, position: number): Meta | undefined {
-  const page = readAt(fd, META_BYTES, position);
-  if (page.length < META_BYTES || (page.readUInt16LE(18) & PAGE_META) === 0) return undefined;
+  const page = readAt(fd, PAGE_HEADER_BYTES + META_BYTES, position);
   const meta = page.subarray(PAGE_HEADER_BYTES);
+  if (meta.length < META_BYTES || (page.readUInt16LE(18) & PAGE_META) === 0) return undefined;
   if (meta.readUInt32LE(0) !== MAGIC || meta.readUInt32LE(4) !== VERSION) return undefined;
   const pageBytes = meta.readUInt32LE(24);
   if (pageBytes < PAGE_BYTES_MIN || pageBytes > PAGE_BYTES_MAX) return undefined;
@@ -78,7 +74,7 @@ function childrenOf(page: Buffer, number: bigint): bigint[] | undefined {
       continue;
     }
     const data = node + NODE_HEADER_BYTES + page.readUInt16LE(node + 6);
-    const root = flags & NODE_OVERFLOW ? data : flags & NODE_TREE ? data + TREE_ROOT_OFFSET : undefined;
+    const root = flags & NODE_LONG ? data : flags & NODE_TREE ? data + TREE_ROOT_OFFSET : undefined;
     if (root === undefined) continue;
     if (root + 8 > page.length) return undefined;
     children.push(page.readBigUInt64LE(root));
@@ -119,7 +115,7 @@ function verifyLockFile(file: string): void {
     if (!fs.statSync(file).isFile()) throw new Error("not a regular file");
     fs.accessSync(file, fs.constants.R_OK | fs.constants.W_OK);
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return;
+    if (hasCode(error, "ENOENT")) return;
     throw new Error(`cannot use the backend's lock file ${file}: ${(error as Error).message}`, { cause: error });
   }
 }
@@ -131,7 +127,7 @@ export function verifyBackendFile(file: string): void {
   try {
     fd = fs.openSync(file, "r");
   } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return;
+    if (hasCode(error, "ENOENT")) return;
     throw error;
   }
   try {

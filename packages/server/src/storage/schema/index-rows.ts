@@ -23,6 +23,7 @@
  *   past    0x00 0x00, row key in `key`              -> empty
  */
 import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
+import type { BackendTxn } from "../backend/index.ts";
 import { keyOfKeyValue, readKeyValue } from "./key-value.ts";
 import {
   isTombstoneKey,
@@ -244,29 +245,15 @@ export function userKeyOfLeasedKey(rowKey: Uint8Array): Uint8Array {
 
 // --------------------------------------------------------------------------------------------- writing in place
 
-/** Reserves the bytes of a row, which the caller then writes in place; implemented by BackendTxn. */
-export interface RowPlaces {
-  reserve(
-    table: "key" | "live" | "past",
-    keyBytes: number,
-    valueBytes: number,
-  ): { readonly bytes: Uint8Array; readonly keyAt: number; readonly valueAt: number };
-}
-
 /** Writes the row of `live` for a put. */
-export function putLiveRow(tx: RowPlaces, userKey: Uint8Array, row: LiveRow): void {
+export function putLiveRow(tx: BackendTxn, userKey: Uint8Array, row: LiveRow): void {
   const { bytes, keyAt, valueAt } = tx.reserve("live", userKey.length, liveRowLength(row));
   copyInto(bytes, keyAt, userKey);
   writeLiveRow(bytes, valueAt, row);
 }
 
 /** Writes the row of `past` for a superseded put. */
-export function putPastRow(
-  tx: RowPlaces & Pick<IndexRows, "put">,
-  userKey: Uint8Array,
-  at: { readonly main: number; readonly sub: number },
-  supersededBy: number,
-): void {
+export function putPastRow(tx: BackendTxn, userKey: Uint8Array, at: Revision, supersededBy: number): void {
   const { length } = userKey;
   if (userKey.includes(0)) {
     tx.put("past", pastKey(userKey, at.main, at.sub), encodePastRow(supersededBy));

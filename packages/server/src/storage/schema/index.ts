@@ -20,7 +20,6 @@ export {
   decodeLiveRow,
   readLiveRevision,
   decodePastRow,
-  encodeLiveRow,
   encodePastRow,
   hasIndexMarker,
   INDEX_MARKER_KEY,
@@ -43,7 +42,6 @@ export {
   putLiveRow,
   putPastRow,
   revisionOfLongKeyRow,
-  type RowPlaces,
   STORED_ROW_KEY_BYTES_MAX,
   subOfPastKey,
   userKeyOfLeasedKey,
@@ -53,7 +51,6 @@ export {
 export {
   encodeKeyValue,
   encodeTombstone,
-  type KeyValueFields,
   keyOfKeyValue,
   keyValueLength,
   readKeyValue,
@@ -70,7 +67,6 @@ export {
   subOfRevisionKey,
   TOMBSTONE_REVISION_BYTES,
   tombstoneKey,
-  writeCounter,
   writeRevisionKey,
 } from "./revision.ts";
 export { VarintCursor, varintLength, writeVarint } from "./varint.ts";

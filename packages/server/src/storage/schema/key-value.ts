@@ -2,17 +2,9 @@
  * Values of the `key` table: mvccpb.KeyValue. Encoded directly, and read without decoding, because range requests copy
  * the bytes into responses and rarely need the fields.
  */
+import type { KeyValue } from "@etcd-ts/client/wire";
 import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { VarintCursor, varintLength, writeVarint } from "./varint.ts";
-
-export interface KeyValueFields {
-  readonly key: Uint8Array;
-  readonly createRevision: number;
-  readonly modRevision: number;
-  readonly version: number;
-  readonly value: Uint8Array;
-  readonly lease: bigint;
-}
 
 const TAG_KEY = 0x0a;
 const TAG_CREATE_REVISION = 0x10;
@@ -40,14 +32,14 @@ function writeInt64(into: Uint8Array, offset: number, value: bigint): number {
 }
 
 /** Encodes a KeyValue; omits zero and empty fields, as etcd does. The caller owns the result. */
-export function encodeKeyValue(fields: KeyValueFields): Buffer {
+export function encodeKeyValue(fields: KeyValue): Buffer {
   const into = Buffer.allocUnsafe(keyValueLength(fields));
   writeKeyValue(into, 0, fields);
   return into;
 }
 
 /** Returns the number of bytes that {@link writeKeyValue} writes. */
-export function keyValueLength(fields: KeyValueFields): number {
+export function keyValueLength(fields: KeyValue): number {
   const { key, createRevision, modRevision, version, value, lease } = fields;
   let length = 0;
   if (key.length > 0) length += 1 + varintLength(key.length) + key.length;
@@ -60,7 +52,7 @@ export function keyValueLength(fields: KeyValueFields): number {
 }
 
 /** Returns the offset after the KeyValue. */
-export function writeKeyValue(into: Uint8Array, offset: number, fields: KeyValueFields): number {
+export function writeKeyValue(into: Uint8Array, offset: number, fields: KeyValue): number {
   const { key, createRevision, modRevision, version, value, lease } = fields;
   let at = offset;
   if (key.length > 0) {
@@ -103,7 +95,7 @@ export function encodeTombstone(key: Uint8Array): Buffer {
  * Decodes a stored row. `key` and `value` are views of `stored`. Throws RangeError if the bytes are not a KeyValue.
  * Skips unknown fields; an empty row (written by `restore --bump-revision`) has an empty key.
  */
-export function readKeyValue(stored: Uint8Array): KeyValueFields {
+export function readKeyValue(stored: Uint8Array): KeyValue {
   let key = EMPTY_BYTES;
   let createRevision = 0;
   let modRevision = 0;
@@ -114,12 +106,9 @@ export function readKeyValue(stored: Uint8Array): KeyValueFields {
   while (!cursor.isAtEnd) {
     const tag = cursor.next();
     switch (tag) {
-      case TAG_KEY: {
-        const length = cursor.next();
-        cursor.skip(length);
-        key = stored.subarray(cursor.at - length, cursor.at);
+      case TAG_KEY:
+        key = cursor.nextBytes();
         break;
-      }
       case TAG_CREATE_REVISION:
         createRevision = cursor.next();
         break;
@@ -129,12 +118,9 @@ export function readKeyValue(stored: Uint8Array): KeyValueFields {
       case TAG_VERSION:
         version = cursor.next();
         break;
-      case TAG_VALUE: {
-        const length = cursor.next();
-        cursor.skip(length);
-        value = stored.subarray(cursor.at - length, cursor.at);
+      case TAG_VALUE:
+        value = cursor.nextBytes();
         break;
-      }
       case TAG_LEASE:
         lease = cursor.nextInt64();
         break;
@@ -148,10 +134,7 @@ export function readKeyValue(stored: Uint8Array): KeyValueFields {
 /** Returns only the user key, as a view of `stored`. It is the first field, unless another program wrote the row. */
 export function keyOfKeyValue(stored: Uint8Array): Uint8Array {
   if (stored[0] !== TAG_KEY) return readKeyValue(stored).key;
-  const cursor = new VarintCursor(stored, 1);
-  const length = cursor.next();
-  cursor.skip(length);
-  return stored.subarray(cursor.at - length, cursor.at);
+  return new VarintCursor(stored, 1).nextBytes();
 }
 
 function skipField(cursor: VarintCursor, tag: number): void {

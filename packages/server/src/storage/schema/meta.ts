@@ -1,6 +1,7 @@
 /** Typed access to rows of the `meta` and `cluster` tables, in etcd's encodings. */
 import { equalBytes, utf8Bytes, utf8Text } from "../../lib/bytes.ts";
 import type { BackendReader, BackendTxn } from "../backend/index.ts";
+import { revisionKey } from "./revision.ts";
 
 const CONSISTENT_INDEX = utf8Bytes("consistent_index");
 const TERM = utf8Bytes("term");
@@ -38,19 +39,9 @@ export function writeConsistentIndex(tx: BackendTxn, at: { readonly index: numbe
   if (at.term > 0) tx.put("meta", TERM, encodeCounter(at.term));
 }
 
-/** Encodes the 17 bytes of a revision: main, `_`, sub. */
-function revisionRow(main: number): Uint8Array {
-  const bytes = Buffer.alloc(17);
-  bytes.writeBigUInt64BE(BigInt(main));
-  bytes[8] = 0x5f;
-  return bytes;
-}
-
 function readRevision(reader: BackendReader, key: Uint8Array): number | undefined {
   const bytes = reader.peek("meta", key);
-  return bytes && bytes.length >= 8
-    ? Number(new DataView(bytes.buffer, bytes.byteOffset, 8).getBigUint64(0))
-    : undefined;
+  return bytes && bytes.length >= 8 ? decodeCounter(bytes.subarray(0, 8)) : undefined;
 }
 
 /** Returns the revisions of the last requested and the last completed compaction; undefined if there was none. */
@@ -65,11 +56,11 @@ export function readCompactRevisions(reader: BackendReader): {
 }
 
 export function writeScheduledCompactRevision(tx: BackendTxn, revision: number): void {
-  tx.put("meta", SCHEDULED_COMPACT_REVISION, revisionRow(revision));
+  tx.put("meta", SCHEDULED_COMPACT_REVISION, revisionKey(revision, 0));
 }
 
 export function writeFinishedCompactRevision(tx: BackendTxn, revision: number): void {
-  tx.put("meta", FINISHED_COMPACT_REVISION, revisionRow(revision));
+  tx.put("meta", FINISHED_COMPACT_REVISION, revisionKey(revision, 0));
 }
 
 /** Stores the conf state as JSON, with IDs as plain numbers: `{"voters":[7101852577860610209],"auto_leave":false}`. */

@@ -29,21 +29,16 @@ export function writeCounter(into: Uint8Array, offset: number, value: number): v
   }
 }
 
+function readUint32(bytes: Uint8Array, at: number): number {
+  const high = ((bytes[at] as number) << 8) | (bytes[at + 1] as number);
+  const low = ((bytes[at + 2] as number) << 8) | (bytes[at + 3] as number);
+  return ((high << 16) | low) >>> 0;
+}
+
 /** Reads 8 bytes, big endian. Throws RangeError above 2^53 - 1. */
 export function readCounter(bytes: Uint8Array, offset: number): number {
-  const b = bytes as { readonly [i: number]: number };
-  const high =
-    (((b[offset] as number) << 24) |
-      ((b[offset + 1] as number) << 16) |
-      ((b[offset + 2] as number) << 8) |
-      (b[offset + 3] as number)) >>>
-    0;
-  const low =
-    (((b[offset + 4] as number) << 24) |
-      ((b[offset + 5] as number) << 16) |
-      ((b[offset + 6] as number) << 8) |
-      (b[offset + 7] as number)) >>>
-    0;
+  const high = readUint32(bytes, offset);
+  const low = readUint32(bytes, offset + 4);
   if (high > 0x1f_ffff) throw new RangeError("counter is no safe integer");
   return high * 0x1_0000_0000 + low;
 }

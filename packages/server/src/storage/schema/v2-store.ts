@@ -83,9 +83,7 @@ export function decodeV2Store(data: Uint8Array): V2Content {
     const attributes = nodeValue(parts["attributes"], "attributes");
     members.set(id, { id, ...raftAttributesFromJson(raftAttributes), ...attributesFromJson(attributes ?? "{}") });
   }
-  const removed = new Set(
-    Object.keys(children(cluster["removed_members"], "/0/removed_members")).map((name) => idFromName(name)),
-  );
+  const removed = new Set(Object.keys(children(cluster["removed_members"], "/0/removed_members")).map(idFromName));
   const foreign = Object.fromEntries(Object.entries(root).filter(([name]) => name !== "0"));
   return { members, removed, version: nodeValue(cluster["version"], "/0/version"), foreign };
 }
@@ -98,7 +96,7 @@ function toNode(path: string, tree: Tree | string): JsonObject {
   return {
     Path: path,
     Children: Object.fromEntries(
-      Object.entries(tree).map(([name, child]) => [`${name}`, toNode(`${prefix}/${name}`, child)]),
+      Object.entries(tree).map(([name, child]) => [name, toNode(`${prefix}/${name}`, child)]),
     ),
   };
 }

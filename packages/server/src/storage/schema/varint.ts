@@ -65,6 +65,13 @@ export class VarintCursor {
     }
   }
 
+  /** Reads a length and that many bytes; returns a view of them. */
+  nextBytes(): Uint8Array {
+    const length = this.next();
+    this.skip(length);
+    return this.#bytes.subarray(this.at - length, this.at);
+  }
+
   skip(byteLength: number): void {
     this.at += byteLength;
     if (this.at > this.#bytes.length) throw new RangeError("field beyond the end");

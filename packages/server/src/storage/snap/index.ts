@@ -6,10 +6,8 @@
 export {
   decodeSnapFile,
   encodeSnapFile,
-  SnapFileError,
   type SnapObserver,
   SnapStore,
-  type SnapStoreOptions,
   snapDatabaseName,
   snapFileName,
 } from "./snap-store.ts";

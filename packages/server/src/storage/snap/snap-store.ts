@@ -148,10 +148,8 @@ export class SnapStore {
 
   /** Returns the snapshot with the newest name; undefined if there is none or it is damaged. Renames nothing. */
   async newest(): Promise<RaftSnapshot | undefined> {
-    const [name] = (await this.#files.list(this.dir))
-      .filter((file) => file.endsWith(".snap") && !file.startsWith(TEMPORARY_PREFIX))
-      .sort()
-      .reverse();
+    const names = await this.#files.list(this.dir);
+    const name = names.findLast((file) => file.endsWith(".snap") && !file.startsWith(TEMPORARY_PREFIX));
     if (name === undefined) return undefined;
     try {
       return decodeSnapFile(await this.#files.readFile(path.join(this.dir, name)));

@@ -10,20 +10,8 @@ export {
   openWal,
   readWal,
   recordedSnapshots,
-  repairWal,
   validSnapshots,
-  type WalReadOptions,
   type WalStart,
   walExists,
 } from "./open.ts";
-export {
-  SEGMENT_BYTES,
-  type Wal,
-  type WalContent,
-  WalError,
-  type WalErrorKind,
-  type WalObserver,
-  type WalOptions,
-  type WalSnapshot,
-  WalWriteError,
-} from "./types.ts";
+export { type Wal, type WalContent, WalError, type WalObserver, type WalOptions, type WalSnapshot } from "./types.ts";

@@ -62,19 +62,8 @@ export async function createWal(dir: string, metadata: Uint8Array, options: WalO
   await files.rename(temporary, dir);
   if (!options.unsafeNoFsync) await files.syncDirectory(path.dirname(path.resolve(dir)));
   const file = await files.open(path.join(dir, first.name), "write");
-  return new WalWriter(
-    {
-      dir,
-      metadata,
-      hardState: HardState.create(),
-      segments: [first],
-      file,
-      offset: header.length,
-      crc,
-      lastIndex: 0,
-    },
-    options,
-  );
+  const empty = { hardState: HardState.create(), lastIndex: 0 };
+  return new WalWriter({ ...empty, dir, metadata, segments: [first], file, offset: header.length, crc }, options);
 }
 
 interface Scan extends WalContent {
@@ -82,6 +71,8 @@ interface Scan extends WalContent {
   readonly offset: number;
   readonly lastIndex: number;
 }
+
+const isTornWrite = (error: unknown): error is WalError => error instanceof WalError && error.kind === "unexpectedEof";
 
 function decodeOr<T>(codec: { readonly typeName: string; decode(bytes: Uint8Array): T }, record: Record): T {
   try {
@@ -111,11 +102,7 @@ function plainEntryIndex(data: Uint8Array): number | undefined {
 }
 
 /** Reads all records from `start` on. `tolerateTornEnd`: treat a torn write as the end, for read-only access. */
-async function scan(
-  segments: readonly SegmentFile[],
-  start: WalStart,
-  tolerateTornEnd: boolean,
-): Promise<Scan & { readonly hasStart: boolean }> {
+async function scan(segments: readonly SegmentFile[], start: WalStart, tolerateTornEnd: boolean): Promise<Scan> {
   const reader = new RecordReader(segments);
   const entries: Entry[] = [];
   let metadata: Uint8Array | undefined;
@@ -130,7 +117,7 @@ async function scan(
       const next = reader.next();
       record = next instanceof Promise ? await next : next;
     } catch (error) {
-      if (tolerateTornEnd && error instanceof WalError && error.kind === "unexpectedEof") break;
+      if (tolerateTornEnd && isTornWrite(error)) break;
       throw error;
     }
     if (record === undefined) break;
@@ -193,15 +180,9 @@ async function scan(
         throw new WalError("badRecord", `wal: unexpected block type ${record.type}`);
     }
   }
-  return {
-    metadata: metadata ?? new Uint8Array(0),
-    hardState,
-    entries,
-    crc: reader.crc,
-    offset: reader.offset,
-    lastIndex,
-    hasStart,
-  };
+  if (!hasStart) throw new WalError("snapshotNotFound", "wal: snapshot not found");
+  const { crc, offset } = reader;
+  return { metadata: metadata ?? new Uint8Array(0), hardState, entries, crc, offset, lastIndex };
 }
 
 async function withSegments<T>(
@@ -223,11 +204,6 @@ async function withSegments<T>(
   }
 }
 
-function requireStart(found: Scan & { readonly hasStart: boolean }): Scan {
-  if (!found.hasStart) throw new WalError("snapshotNotFound", "wal: snapshot not found");
-  return found;
-}
-
 /**
  * Opens a log for writing and reads what follows `start`, the snapshot from which the state machine starts. A torn
  * write at the end is repaired once: the damaged file is kept as `<name>.broken`, the torn record is removed, and a log
@@ -240,10 +216,10 @@ export async function openWal(dir: string, start: WalStart, options: WalOptions)
   for (;;) {
     const segments = selectSegments(await listSegments(files, dir, logger), start.index);
     try {
-      const found = requireStart(await withSegments(files, dir, segments, (opened) => scan(opened, start, false)));
+      const found = await withSegments(files, dir, segments, (opened) => scan(opened, start, false));
       return await startWriting(dir, segments, found, options);
     } catch (error) {
-      if (repaired || !(error instanceof WalError) || error.kind !== "unexpectedEof") throw error;
+      if (repaired || !isTornWrite(error)) throw error;
       if (!(await repairWal(dir, options))) throw error;
       logger.info("repaired WAL", { error: error.message });
       repaired = true;
@@ -283,7 +259,7 @@ async function startWriting(
 export async function readWal(dir: string, start: WalStart, options: WalReadOptions = {}): Promise<WalContent> {
   const files = options.fileSystem ?? systemFiles;
   const segments = selectSegments(await listSegments(files, dir, options.logger ?? silentLogger), start.index);
-  const found = requireStart(await withSegments(files, dir, segments, (opened) => scan(opened, start, true)));
+  const found = await withSegments(files, dir, segments, (opened) => scan(opened, start, true));
   return { metadata: found.metadata, hardState: found.hardState, entries: found.entries };
 }
 
@@ -313,7 +289,7 @@ export async function recordedSnapshots(
         else if (record.type === RecordType.state) commit = decodeOr(HardState, record).commit;
       }
     } catch (error) {
-      if (!(error instanceof WalError) || error.kind !== "unexpectedEof") throw error;
+      if (!isTornWrite(error)) throw error;
     }
     return { commit, snapshots };
   });
@@ -339,7 +315,7 @@ export async function repairWal(dir: string, options: WalOptions): Promise<boole
         // Only the position of the end is needed.
       }
     } catch (error) {
-      if (!(error instanceof WalError) || error.kind !== "unexpectedEof") {
+      if (!isTornWrite(error)) {
         logger.warn("failed to repair", { path: name, error: error instanceof Error ? error.message : String(error) });
         return false;
       }
