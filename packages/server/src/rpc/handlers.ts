@@ -66,7 +66,7 @@ export class StreamedMessage {
   readonly byteLength: number;
   /** See {@link EncodedMessage.items}. */
   readonly items: number | undefined;
-  readonly #pieces: () => Iterable<readonly Uint8Array[]>;
+  readonly pieces: () => Iterable<readonly Uint8Array[]>;
   /** The parts exist already, and are not encoded on demand. */
   readonly isHeld: boolean;
   /** The call has changed data, so its client must not repeat it if the response is aborted. */
@@ -86,20 +86,16 @@ export class StreamedMessage {
     } = {},
   ) {
     this.byteLength = byteLength;
-    this.#pieces = pieces;
+    this.pieces = pieces;
     this.items = options.items;
     this.isHeld = options.isHeld ?? false;
     this.hasWritten = options.hasWritten ?? false;
     this.nextTurn = options.nextTurn;
   }
 
-  pieces(): Iterable<readonly Uint8Array[]> {
-    return this.#pieces();
-  }
-
   /** Returns the whole response at once, for transports that cannot send it in parts. */
   whole(): EncodedMessage {
-    return new EncodedMessage([...this.#pieces()].flat());
+    return new EncodedMessage([...this.pieces()].flat());
   }
 }
 

@@ -11,7 +11,6 @@ export {
   type CallMetadata,
   EncodedMessage,
   SharedMessage,
-  type HandlerFor,
   type MethodDescriptor,
   type MethodKind,
   type PeerInfo,
@@ -39,24 +38,10 @@ export { reserveConnection, whenInputEnds } from "./pipelining.ts";
 export { type HttpHandler, type HttpRequest, type HttpResponse, type RequestTarget, requestTarget } from "./http.ts";
 export { HTTP_BODY_TIMEOUT_MS } from "./limits.ts";
 export { createRpcServer } from "./grpc/server.ts";
-export type { RpcLimits, RpcServer, RpcServerOptions } from "./server.ts";
-export {
-  canceledError,
-  deadlineError,
-  endingStatus,
-  StatusError,
-  statusOf,
-  stoppedError,
-  tooLargeMessage,
-} from "./status.ts";
+export type { RpcServer, RpcServerOptions } from "./server.ts";
+export { canceledError, endingStatus, StatusError, statusOf, stoppedError, tooLargeMessage } from "./status.ts";
 export { serveWebSocketRequests, UpgradableRequest } from "./upgrade.ts";
-export { type SelfSignedOptions, selfSignedFiles } from "./self-signed.ts";
-export {
-  alternativeNames,
-  cipherList,
-  createTlsAcceptor,
-  type TlsAcceptorOptions,
-  type TlsListenSettings,
-} from "./tls.ts";
-export { createTlsDialler, type TlsDialler, type TlsDialOptions, type TlsDialSettings } from "./tls-dial.ts";
+export { selfSignedFiles } from "./self-signed.ts";
+export { alternativeNames, cipherList, createTlsAcceptor } from "./tls.ts";
+export { createTlsDialler, type TlsDialler } from "./tls-dial.ts";
 export { readClientTls } from "./client-tls.ts";

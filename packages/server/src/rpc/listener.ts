@@ -5,6 +5,7 @@
  * A port is bound early and served later: connections accepted in between stay open without a response, as in etcd
  * while a member has not joined its cluster yet.
  */
+import { once } from "node:events";
 import { rmSync, statSync } from "node:fs";
 import type { Server as HttpServer } from "node:http";
 import { createServer, type Server, type Socket } from "node:net";
@@ -118,18 +119,11 @@ export function listenErrorText(network: "tcp" | "unix", address: string, error:
   return `listen ${network} ${address}: bind: ${reasons[code ?? ""] ?? message}`;
 }
 
-function bindError(url: EtcdUrl, error: NodeJS.ErrnoException): Error {
+function bindErrorText(url: EtcdUrl, error: unknown): string {
   const socketFile = unixSocketPath(url);
-  const text =
-    socketFile === undefined
-      ? listenErrorText("tcp", goListenHost(url), error)
-      : listenErrorText("unix", socketFile, error);
-  return new Error(text, { cause: error });
-}
-
-/** Go resolves localhost before binding, and prints the resolved address. */
-function goListenHost(url: EtcdUrl): string {
-  return url.host.replace(/^localhost:/, "127.0.0.1:");
+  if (socketFile !== undefined) return listenErrorText("unix", socketFile, error);
+  // Go resolves localhost before binding, and prints the resolved address.
+  return listenErrorText("tcp", url.host.replace(/^localhost:/, "127.0.0.1:"), error);
 }
 
 export class OnePortListener {
@@ -165,8 +159,8 @@ export class OnePortListener {
   /** Binds the port. Throws an Error with Go's text if the address cannot be bound. */
   static async bind(options: ListenOptions): Promise<OnePortListener> {
     const url = parseEtcdUrl(options.url);
-    const port = splitHostPort(url.host)?.port;
-    if (Number(port) > 65_535) throw new Error(`listen tcp: address ${port}: invalid port`);
+    const address = splitHostPort(url.host);
+    if (Number(address?.port) > 65_535) throw new Error(`listen tcp: address ${address?.port}: invalid port`);
     const server = createServer({
       noDelay: true,
       keepAlive: true,
@@ -176,28 +170,19 @@ export class OnePortListener {
     });
     const listener = new OnePortListener(options, server);
     const socketFile = listener.#socketFile;
-    if (socketFile !== undefined) removeStaleSocket(socketFile);
-    await new Promise<void>((resolve, reject) => {
-      const onError = (error: NodeJS.ErrnoException) => reject(bindError(url, error));
-      server.once("error", onError);
-      const onListening = () => {
-        server.off("error", onError);
-        resolve();
-      };
-      if (socketFile !== undefined) {
-        server.listen({ path: socketFile }, onListening);
-      } else {
-        const parts = splitHostPort(url.host);
-        server.listen(
-          {
-            host: parts?.host === "localhost" ? "127.0.0.1" : parts?.host,
-            port: Number(parts?.port),
-            backlog: 4096,
-            ...(options.reusePort && canReusePort() ? { reusePort: true } : {}),
-          },
-          onListening,
-        );
-      }
+    if (socketFile !== undefined) {
+      removeStaleSocket(socketFile);
+      server.listen({ path: socketFile });
+    } else {
+      server.listen({
+        host: address?.host === "localhost" ? "127.0.0.1" : address?.host,
+        port: Number(address?.port),
+        backlog: 4096,
+        ...(options.reusePort && canReusePort() ? { reusePort: true } : {}),
+      });
+    }
+    await once(server, "listening").catch((error: unknown) => {
+      throw new Error(bindErrorText(url, error), { cause: error });
     });
     server.on("error", (error) => options.logger.warn("listener reported an error", { address: options.url, error }));
     return listener;
