@@ -31,7 +31,7 @@ export class PackedEntries {
     let end = 0;
     for (let i = 0; i < to - from; i++) {
       const { term, index, type, data } = entries[from + i] as Entry;
-      assert(index === this.firstIndex + i && type < HAS_DATA, "entries of a run that do not follow each other");
+      assert(index === this.firstIndex + i && type < HAS_DATA, "the entries of a run must be consecutive");
       this.#terms[i] = term;
       this.#kinds[i] = data === undefined ? type : type | HAS_DATA;
       if (data !== undefined && data.length > COPIED_BYTES_MAX) this.#large.set(i, data);
@@ -62,7 +62,7 @@ export class PackedEntries {
   entry(index: number): Entry {
     const i = index - this.firstIndex;
     const kind = this.#kinds[i];
-    assert(kind !== undefined, () => `entry ${index} is not of this run`);
+    assert(kind !== undefined, () => `entry ${index} is not in this run`);
     return {
       term: this.#terms[i] as number,
       index,

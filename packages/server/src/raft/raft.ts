@@ -152,7 +152,7 @@ export class Raft {
   readonly #disableConfChangeValidation: boolean;
   readonly #stepDownOnRemoval: boolean;
   /** Without asynchronous writes, a single message to itself acknowledges all appends of a Ready. */
-  readonly #joinsOwnAcks: boolean;
+  readonly #mergesOwnAcks: boolean;
   readonly #logger: Logger;
   readonly #random: Random;
   readonly #hex: string;
@@ -173,7 +173,7 @@ export class Raft {
     this.uncommittedBytesMax = config.uncommittedBytesMax || Number.POSITIVE_INFINITY;
     this.#disableConfChangeValidation = config.disableConfChangeValidation ?? false;
     this.#stepDownOnRemoval = config.stepDownOnRemoval ?? false;
-    this.#joinsOwnAcks = !config.asyncStorageWrites;
+    this.#mergesOwnAcks = !config.asyncStorageWrites;
     const applyingBytesMax = config.committedBytesPerReadyMax || config.messageBytesMax;
     this.log = new RaftLog(config.storage, config.logger, Math.max(1, applyingBytesMax));
     this.tracker = new ProgressTracker(config.inflightMessagesMax);
@@ -347,7 +347,7 @@ export class Raft {
 
   /** Acknowledges the leader's own entries by a message to itself, so that they count only once they are durable. */
   #acknowledgeOwn(index: number): void {
-    if (this.#joinsOwnAcks) {
+    if (this.#mergesOwnAcks) {
       const newest = this.messagesAfterAppend.at(-1);
       if (newest?.type === MessageType.MsgAppResp && newest.to === this.id && newest.term === this.term) {
         newest.index = index;
@@ -471,7 +471,7 @@ export class Raft {
     this.lead = this.id;
     this.state = "leader";
     const own = this.tracker.progress.get(this.id);
-    assert(own, "a leader is a member");
+    assert(own, "the leader is not in its own configuration");
     own.becomeReplicate();
     own.isRecentlyActive = true;
     // The log may end with an unapplied configuration change. Searching for it could take long, so assume that there is
@@ -507,7 +507,7 @@ export class Raft {
       // Abort a leadership transfer that takes longer than an election timeout.
       if (this.state === "leader") this.leadTransferee = NONE;
     }
-    if (this.state === "leader" && this.#checkQuorumEachTick) this.#stepDownUnlessHeard();
+    if (this.state === "leader" && this.#checkQuorumEachTick) this.#checkQuorumOnTick();
     if (this.state === "leader" && this.heartbeatElapsed >= this.heartbeatTicks) {
       this.heartbeatElapsed = 0;
       this.#broadcastHeartbeat(this.readOnly.lastContext);
@@ -516,20 +516,20 @@ export class Raft {
 
   /** Steps down if there was no contact to a quorum (thesis 6.2). */
   #checkQuorum(): void {
-    if (!this.tracker.isQuorumActive()) this.#stepDownUnheard();
+    if (!this.tracker.isQuorumActive()) this.#stepDownWithoutQuorum();
     for (const [id, progress] of this.tracker.progress) if (id !== this.id) progress.isRecentlyActive = false;
   }
 
-  #stepDownUnlessHeard(): void {
-    if (!this.tracker.isQuorumHeard(this.id, this.#ticks, this.electionTicks)) this.#stepDownUnheard();
+  #checkQuorumOnTick(): void {
+    if (!this.tracker.isQuorumHeard(this.id, this.#ticks, this.electionTicks)) this.#stepDownWithoutQuorum();
   }
 
-  #stepDownUnheard(): void {
+  #stepDownWithoutQuorum(): void {
     this.#logger.warn(`${this.#hex} stepped down to follower since quorum is not active`);
     this.becomeFollower(this.term, NONE);
   }
 
-  #heardOf(progress: Progress): void {
+  #markActive(progress: Progress): void {
     progress.isRecentlyActive = true;
     progress.heardAtTick = this.#ticks;
   }
@@ -795,7 +795,7 @@ export class Raft {
     }
     switch (m.type) {
       case MessageType.MsgAppResp:
-        this.#heardOf(progress);
+        this.#markActive(progress);
         if (m.reject) this.#handleAppendRejection(m, progress);
         else this.#handleAppendAck(m, progress);
         return undefined;
@@ -899,8 +899,8 @@ export class Raft {
 
   #handleAppendAck(m: Message, progress: Progress): void {
     // An index that was acknowledged before still ends probing: the logs agree at least up to match.
-    const isNews = progress.maybeUpdate(m.index);
-    if (!isNews && !(progress.match === m.index && progress.state === "probe")) return;
+    const isUpdated = progress.maybeUpdate(m.index);
+    if (!isUpdated && !(progress.match === m.index && progress.state === "probe")) return;
     switch (progress.state) {
       case "probe":
         progress.becomeReplicate();
@@ -941,7 +941,7 @@ export class Raft {
   }
 
   #handleHeartbeatResponse(m: Message, progress: Progress): void {
-    this.#heardOf(progress);
+    this.#markActive(progress);
     progress.isAppendPaused = false;
     // Also send an empty append if the window is full, or to a probed follower that has all entries, so that it can
     // acknowledge.
@@ -1128,15 +1128,15 @@ export class Raft {
       case MessageType.MsgProp:
         return this.#forward(m, "proposal") ? undefined : PROPOSAL_DROPPED;
       case MessageType.MsgApp:
-        this.#heardFrom(m);
+        this.#recordLeaderContact(m);
         this.handleAppend(m);
         return undefined;
       case MessageType.MsgHeartbeat:
-        this.#heardFrom(m);
+        this.#recordLeaderContact(m);
         this.#handleHeartbeat(m);
         return undefined;
       case MessageType.MsgSnap:
-        this.#heardFrom(m);
+        this.#recordLeaderContact(m);
         this.#handleSnapshot(m);
         return undefined;
       case MessageType.MsgTransferLeader:
@@ -1183,7 +1183,7 @@ export class Raft {
     return true;
   }
 
-  #heardFrom(m: Message): void {
+  #recordLeaderContact(m: Message): void {
     this.electionElapsed = 0;
     this.lead = m.from;
   }
@@ -1273,20 +1273,20 @@ export class Raft {
       );
       return false;
     }
-    const texts = (): string => {
+    const logPrefix = (): string => {
       const last = this.log.lastEntryId();
       return `${this.#hex} [commit: ${this.log.committed}, lastindex: ${last.index}, lastterm: ${last.term}]`;
     };
     if (this.log.matchesTerm(index, term)) {
       // The log already contains the snapshot's entry, so only advance the commit index.
-      this.#logger.info(`${texts()} fast-forwarded commit to snapshot [index: ${index}, term: ${term}]`);
+      this.#logger.info(`${logPrefix()} fast-forwarded commit to snapshot [index: ${index}, term: ${term}]`);
       this.log.commitTo(index);
       return false;
     }
     this.log.restore(snapshot);
     this.tracker.resetVotes();
     this.#restoreMembership(confState, this.log.lastIndex());
-    this.#logger.info(`${texts()} restored snapshot [index: ${index}, term: ${term}]`);
+    this.#logger.info(`${logPrefix()} restored snapshot [index: ${index}, term: ${term}]`);
     return true;
   }
 

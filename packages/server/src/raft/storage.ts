@@ -107,7 +107,7 @@ export class MemoryStorage {
   /** Returns the run that contains an entry before {@link #entriesFirst}. */
   #run(index: number): PackedEntries {
     const run = this.#runs[this.#runNumber(index)];
-    assert(run, () => `entry ${index} is in no run`);
+    assert(run, () => `entry ${index} is not in any run`);
     return run;
   }
 
@@ -178,8 +178,8 @@ export class MemoryStorage {
     assert(index <= this.lastIndex(), () => `compact ${index} is out of bound lastindex(${this.lastIndex()})`);
     this.#offsetTerm = this.term(index);
     this.#offset = index;
-    const gone = this.#runs.findIndex(({ endIndex }) => endIndex > index + 1);
-    this.#runs.splice(0, gone < 0 ? this.#runs.length : gone);
+    const firstKept = this.#runs.findIndex(({ endIndex }) => endIndex > index + 1);
+    this.#runs.splice(0, firstKept < 0 ? this.#runs.length : firstKept);
     if (index < this.#entriesFirst) return;
     this.#entries = this.#entries.slice(index + 1 - this.#entriesFirst);
     this.#entriesFirst = index + 1;

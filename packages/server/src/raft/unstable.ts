@@ -124,7 +124,7 @@ export class UnstableLog {
       this.entries.length = at - this.offset;
       this.offsetInProgress = Math.min(this.offsetInProgress, at);
     } else {
-      assert(at === this.offset + this.entries.length, () => `unstable log misses the entries before ${at}`);
+      assert(at === this.offset + this.entries.length, () => `unstable log lacks the entries before ${at}`);
     }
     for (let i = from; i < entries.length; i++) this.entries.push(entries[i] as Entry);
   }

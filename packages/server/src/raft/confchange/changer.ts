@@ -100,7 +100,7 @@ export function simpleChange(
   const draft = draftOf(from);
   if (draft.outgoing.size > 0) throw new ConfChangeError("can't apply simple config change in joint config");
   applyChanges(draft, changes, context);
-  if (differences(from.config.incoming, draft.incoming) > 1) {
+  if (countDifferences(from.config.incoming, draft.incoming) > 1) {
     throw new ConfChangeError("more than one voter changed without entering joint config");
   }
   return finish(draft);
@@ -184,7 +184,7 @@ function newProgress(isLearner: boolean, context: ChangeContext): Progress {
   });
 }
 
-function differences(a: ReadonlySet<NodeId>, b: ReadonlySet<NodeId>): number {
+function countDifferences(a: ReadonlySet<NodeId>, b: ReadonlySet<NodeId>): number {
   let count = 0;
   for (const id of a) if (!b.has(id)) count++;
   for (const id of b) if (!a.has(id)) count++;

@@ -12,10 +12,10 @@ import type { Plan } from "./plan.ts";
 import { runSeed, type SimulationResult } from "./simulation.ts";
 
 /** Short runs with many faults; the default plan. */
-const STORM: Partial<Plan> = { faultyMs: 8000, faultEveryMs: 250, proposeEveryMs: 100, snapshotEvery: 50 };
+const MANY_FAULTS: Partial<Plan> = { faultyMs: 8000, faultEveryMs: 250, proposeEveryMs: 100, snapshotEvery: 50 };
 
 /** One entry per message and one message at a time, so that entries appended together arrive separately. */
-const PIECEMEAL: Plan["raft"] = {
+const ONE_ENTRY_PER_MESSAGE: Plan["raft"] = {
   messageBytesMax: 0,
   inflightMessagesMax: 1,
   committedBytesPerReadyMax: undefined,
@@ -24,7 +24,7 @@ const PIECEMEAL: Plan["raft"] = {
 
 export interface BrokenRule {
   readonly name: string;
-  /** Overrides parts of {@link STORM}, to create the conditions in which this rule matters most. */
+  /** Overrides parts of {@link MANY_FAULTS}, to create the conditions in which this rule matters most. */
   readonly plan?: Partial<Plan>;
   readonly sabotage: Sabotage;
   /** One of the seeds from 1 to this number must detect the violation. */
@@ -33,22 +33,22 @@ export interface BrokenRule {
 
 export const brokenRules: readonly BrokenRule[] = [
   {
-    name: "a node votes for whoever asks, as often as asked",
+    name: "a node grants every vote request",
     seeds: 30,
     sabotage: (core) => {
       core.canVote = () => true;
     },
   },
   {
-    plan: { nodes: 3, faults: ["rivalry"], diskMs: 1, delayMs: 10, confChangeEveryMs: 0 },
-    name: "a vote is forgotten by a crash: it is not in the hard state",
+    plan: { nodes: 3, faults: ["competingElections"], diskMs: 1, delayMs: 10, confChangeEveryMs: 0 },
+    name: "the vote is not saved in the hard state",
     seeds: 50,
     sabotage: (core) => {
       core.hardState = () => ({ term: core.term, vote: NONE, commit: core.log.committed });
     },
   },
   {
-    plan: { nodes: 3, faults: ["rivalry"], diskMs: 80, delayMs: 10, confChangeEveryMs: 0 },
+    plan: { nodes: 3, faults: ["competingElections"], diskMs: 80, delayMs: 10, confChangeEveryMs: 0 },
     name: "a vote is sent before it is durable",
     seeds: 50,
     sabotage: (core) => {
@@ -88,7 +88,7 @@ export const brokenRules: readonly BrokenRule[] = [
     },
   },
   {
-    name: "a candidate wins whatever its log lacks",
+    name: "a node votes for a candidate with an outdated log",
     seeds: 30,
     sabotage: (core) => {
       core.isCandidateUpToDate = () => true;
@@ -121,7 +121,7 @@ export const brokenRules: readonly BrokenRule[] = [
     },
   },
   {
-    plan: { nodes: 5, raft: PIECEMEAL, delayMs: 60, proposeEveryMs: 300, confChangeEveryMs: 0 },
+    plan: { nodes: 5, raft: ONE_ENTRY_PER_MESSAGE, delayMs: 60, proposeEveryMs: 300, confChangeEveryMs: 0 },
     name: "a leader commits entries of earlier terms by counting",
     seeds: 30,
     sabotage: (core) => {
@@ -132,7 +132,7 @@ export const brokenRules: readonly BrokenRule[] = [
     },
   },
   {
-    name: "a follower appends without looking at the entry before",
+    name: "a follower appends without checking the previous entry",
     seeds: 200,
     sabotage: ({ log }) => {
       const maybeAppend = log.maybeAppend.bind(log);
@@ -150,8 +150,8 @@ export const brokenRules: readonly BrokenRule[] = [
     },
   },
   {
-    plan: { nodes: 3, raft: PIECEMEAL, delayMs: 10, proposeEveryMs: 30, confChangeEveryMs: 0 },
-    name: "a follower commits all that its leader has, whether it matches or not",
+    plan: { nodes: 3, raft: ONE_ENTRY_PER_MESSAGE, delayMs: 10, proposeEveryMs: 30, confChangeEveryMs: 0 },
+    name: "a follower takes the leader's commit index although its log may not match",
     seeds: 50,
     sabotage: (core) => {
       const handleAppend = core.handleAppend.bind(core);
@@ -171,13 +171,13 @@ export const brokenRules: readonly BrokenRule[] = [
   {
     plan: {
       nodes: 3,
-      raft: PIECEMEAL,
-      faults: ["rivalry", "split"],
+      raft: ONE_ENTRY_PER_MESSAGE,
+      faults: ["competingElections", "split"],
       faultEveryMs: 500,
       delayMs: 300,
       confChangeEveryMs: 0,
     },
-    name: "messages of earlier terms are taken for current",
+    name: "messages of earlier terms are handled as current ones",
     seeds: 1000,
     sabotage: (core) => {
       const step = core.step.bind(core);
@@ -189,7 +189,7 @@ export const brokenRules: readonly BrokenRule[] = [
   },
   {
     plan: { confChangeEveryMs: 100 },
-    name: "two configuration changes may be under way at once",
+    name: "two configuration changes may be in progress at once",
     seeds: 20,
     sabotage: (core) => {
       core.hasPendingConfChange = () => false;
@@ -213,7 +213,7 @@ export const brokenRules: readonly BrokenRule[] = [
   },
   {
     plan: { confChangeEveryMs: 100 },
-    name: "a candidate does not mind configuration changes it has not applied",
+    name: "a node campaigns with unapplied configuration changes",
     seeds: 150,
     sabotage: (core) => {
       core.hasUnappliedConfChanges = () => false;
@@ -221,7 +221,7 @@ export const brokenRules: readonly BrokenRule[] = [
   },
   {
     plan: { nodes: 3, faults: ["split", "isolate"], faultEveryMs: 1500, confChangeEveryMs: 0 },
-    name: "a read is answered without asking anybody",
+    name: "a read is answered without confirming the leadership",
     seeds: 100,
     sabotage: (core) => {
       core.tracker.isQuorum = () => true;
@@ -235,7 +235,7 @@ export const brokenRules: readonly BrokenRule[] = [
     },
   },
   {
-    name: "a snapshot that is older than the log is taken in",
+    name: "a snapshot that is older than the log is restored",
     seeds: 100,
     sabotage: (core) => {
       const restore = core.restore.bind(core);
@@ -247,7 +247,12 @@ export const brokenRules: readonly BrokenRule[] = [
     },
   },
   {
-    plan: { nodes: 3, raft: { ...PIECEMEAL, preVote: true }, faults: ["rivalry"], confChangeEveryMs: 0 },
+    plan: {
+      nodes: 3,
+      raft: { ...ONE_ENTRY_PER_MESSAGE, preVote: true },
+      faults: ["competingElections"],
+      confChangeEveryMs: 0,
+    },
     name: "pre-votes count as votes",
     seeds: 50,
     sabotage: (core) => {
@@ -257,5 +262,5 @@ export const brokenRules: readonly BrokenRule[] = [
 ];
 
 export function runBroken(rule: BrokenRule, seed: number): SimulationResult {
-  return runSeed({ seed, sabotage: rule.sabotage, plan: { ...STORM, ...rule.plan }, isShort: true });
+  return runSeed({ seed, sabotage: rule.sabotage, plan: { ...MANY_FAULTS, ...rule.plan }, isShort: true });
 }

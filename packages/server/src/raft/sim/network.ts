@@ -27,7 +27,7 @@ export class Network {
     let hasArrived = false;
     if (m.type === MessageType.MsgSnap && sender?.isAlive) {
       m.snapshot = sender.freshSnapshot();
-      sender.later(50 + this.#world.about(500), () => sender.raw.reportSnapshot(m.to, hasArrived));
+      sender.later(50 + this.#world.randomDelay(500), () => sender.raw.reportSnapshot(m.to, hasArrived));
     }
     if (isLost || !this.#nodes.has(m.to)) {
       if (sender && this.#world.chance(0.2)) sender.later(50, () => sender.raw.reportUnreachable(m.to));
@@ -48,7 +48,7 @@ export class Network {
     if (this.#world.isQuiet) return 1 + this.#world.random.fraction();
     // Snapshots are large. Any message may occasionally take very long.
     const mean = this.#world.plan.delayMs * (m.type === MessageType.MsgSnap ? 10 : 1);
-    return this.#world.chance(0.01) ? this.#world.about(3000) : 0.5 + this.#world.about(mean);
+    return this.#world.chance(0.01) ? this.#world.randomDelay(3000) : 0.5 + this.#world.randomDelay(mean);
   }
 
   #deliver(m: Message, arrived: () => void): void {
@@ -87,7 +87,7 @@ export class Network {
   isolate(node: SimNode, meanMs: number): void {
     const links = [...this.#nodes.keys()].flatMap((id) => [`${id}>${node.id}`, `${node.id}>${id}`]);
     for (const link of links) this.#cut.add(link);
-    this.#world.queue.after(this.#world.about(meanMs), () => {
+    this.#world.queue.after(this.#world.randomDelay(meanMs), () => {
       for (const link of links) this.#cut.delete(link);
     });
   }

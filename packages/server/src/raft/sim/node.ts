@@ -32,7 +32,7 @@ const ELECTION_TICKS = 10;
 export type Sabotage = (core: Raft) => void;
 
 /** Adds an entry to a hash over all applied entries (FNV-1a). */
-function mix(digest: number, entry: Entry): number {
+function addToDigest(digest: number, entry: Entry): number {
   let hash = Math.imul(digest ^ entry.index, 16777619) ^ entry.type;
   for (const byte of entry.data ?? []) hash = Math.imul(hash ^ byte, 16777619);
   return hash >>> 0;
@@ -67,7 +67,7 @@ export class SimNode {
   readonly #tickMs: number;
   #storage!: MemoryStorage;
   /** Number of starts and crashes: callbacks scheduled before a crash must not run after it. */
-  #life = 0;
+  #incarnation = 0;
   /** Without asynchronous writes: a Ready is being handled. */
   #isBusy = false;
   /** With asynchronous writes: work of the local threads, in order. */
@@ -86,7 +86,7 @@ export class SimNode {
 
   start(): void {
     const { plan, random, trace, oracle } = this.#world;
-    this.#life++;
+    this.#incarnation++;
     this.isAlive = true;
     this.isPaused = false;
     this.#isBusy = false;
@@ -119,7 +119,7 @@ export class SimNode {
     if (!this.isAlive) return;
     this.#world.trace?.(`${this.id} crashes`);
     this.isAlive = false;
-    this.#life++;
+    this.#incarnation++;
     this.disk.crash(this.#world.random);
     this.#world.oracle.hardStateIsDurable(this.id, this.disk.hardState);
   }
@@ -127,9 +127,9 @@ export class SimNode {
   /** Schedules a callback, which is dropped if the node crashes first, and delayed while the node is paused. */
   later(delayMs: number, run: () => void): void {
     const { queue } = this.#world;
-    const life = this.#life;
+    const incarnation = this.#incarnation;
     const attempt = (): void => {
-      if (this.#life !== life || !this.isAlive) return;
+      if (this.#incarnation !== incarnation || !this.isAlive) return;
       if (this.isPaused) {
         queue.after(20, attempt);
         return;
@@ -259,7 +259,7 @@ export class SimNode {
     const m = this.#isApplying ? undefined : this.#applyWork.shift();
     if (!m) return;
     this.#isApplying = true;
-    this.later(this.#world.about(2), () => {
+    this.later(this.#world.randomDelay(2), () => {
       this.#isApplying = false;
       this.#apply(m.entries);
       if (!this.isAlive) return;
@@ -280,7 +280,7 @@ export class SimNode {
   // Storage and state machine
 
   #diskDelay(): number {
-    return this.#world.about(this.#world.isQuiet ? 2 : this.#world.plan.diskMs);
+    return this.#world.randomDelay(this.#world.isQuiet ? 2 : this.#world.plan.diskMs);
   }
 
   #flush(written: number): void {
@@ -313,7 +313,7 @@ export class SimNode {
         throw new Violation(`${this.id} applies ${entry.index} after ${this.appliedIndex}`);
       }
       this.appliedIndex = entry.index;
-      this.digest = mix(this.digest, entry);
+      this.digest = addToDigest(this.digest, entry);
       this.#world.oracle.applied(this.id, entry, this.digest);
       const change = decodeConfChange(entry);
       if (change) this.#applyConfChange(change, entry.index);

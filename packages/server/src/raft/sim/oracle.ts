@@ -28,7 +28,7 @@ export class Violation extends Error {
 }
 
 /** Access to the simulated disks, to judge durability. */
-export interface Witness {
+export interface Disks {
   /** Returns whether the node's disk is certain to have the entry after a crash. */
   isDurable(id: NodeId, index: number, term: number): boolean;
 }
@@ -54,7 +54,7 @@ function quorumOf(voters: ReadonlySet<NodeId>, has: (id: NodeId) => boolean): bo
 }
 
 export class Oracle {
-  readonly #witness: Witness;
+  readonly #disks: Disks;
   readonly #leaders = new Map<number, NodeId>();
   readonly #votes = new Map<string, NodeId>();
   /** By `term/index`. */
@@ -68,8 +68,8 @@ export class Oracle {
   readonly #reads = new Map<string, number>();
 
   /** All nodes start with a snapshot at this index and term. */
-  constructor(witness: Witness, index: number, term: number, digest: number) {
-    this.#witness = witness;
+  constructor(disks: Disks, index: number, term: number, digest: number) {
+    this.#disks = disks;
     for (let i = 0; i <= index; i++) this.#committed.push({ term, inTerm: term });
     this.#digests[index] = digest;
   }
@@ -118,22 +118,21 @@ export class Oracle {
         this.#require(
           sameEntry(known.entry, entry) && (known.previousTerm === previous || previous === UNKNOWN_TERM),
           () =>
-            `log matching: ${hexId(id)} has ${describeEntry(entry)} behind term ${previous}, another ` +
-            `${describeEntry(known.entry)} behind term ${known.previousTerm}`,
+            `log matching: ${hexId(id)} has ${describeEntry(entry)} after term ${previous}, but another node has ` +
+            `${describeEntry(known.entry)} after term ${known.previousTerm}`,
         );
       } else {
         this.#entries.set(key, { entry, previousTerm: previous });
       }
       this.#require(
         entry.term >= previous,
-        () => `terms fall in the log of ${hexId(id)}: ${describeEntry(entry)} behind term ${previous}`,
+        () => `terms decrease in the log of ${hexId(id)}: ${describeEntry(entry)} after term ${previous}`,
       );
       previous = entry.term;
       if (entry.type !== EntryType.EntryNormal && state === "leader" && entry.term === term) {
         this.#require(
           !hasConfChange(log, log.applied + 1, entry.index),
-          () =>
-            `${hexId(id)} adds ${describeEntry(entry)}, having applied ${log.applied} and not all changes before it`,
+          () => `${hexId(id)} appends ${describeEntry(entry)} with an unapplied conf change (applied: ${log.applied})`,
         );
       }
     }
@@ -144,7 +143,7 @@ export class Oracle {
     const known = this.#applied[entry.index];
     this.#require(
       !known || sameEntry(known, entry),
-      () => `${hexId(id)} applies ${describeEntry(entry)}, another ${known && describeEntry(known)}`,
+      () => `${hexId(id)} applies ${describeEntry(entry)}, but another node applied ${known && describeEntry(known)}`,
     );
     this.#applied[entry.index] = entry;
     const committed = this.#committed[entry.index];
@@ -157,18 +156,18 @@ export class Oracle {
 
   restored(id: NodeId, index: number, digest: number): void {
     const known = this.#digests[index] ?? digest;
-    this.#require(known === digest, () => `${hexId(id)} has another state at ${index} than others had`);
+    this.#require(known === digest, () => `${hexId(id)} has a different state at index ${index} than other nodes`);
     this.#digests[index] = digest;
   }
 
   configured(id: NodeId, index: number, confState: ConfState): void {
     const text = describeConfState(confState);
     const known = this.#confStates.get(index) ?? text;
-    this.#require(known === text, () => `${hexId(id)} has ${text} at ${index}, another ${known}`);
+    this.#require(known === text, () => `${hexId(id)} has ${text} at index ${index}, but another node has ${known}`);
     this.#confStates.set(index, text);
   }
 
-  readAsked(key: string): void {
+  readRequested(key: string): void {
     this.#reads.set(key, this.committedMax);
   }
 
@@ -187,17 +186,17 @@ export class Oracle {
       log.applied <= log.applying && log.applying <= log.committed && log.committed <= last,
       () => `${hexId(id)}: [${log}] last=${last}`,
     );
-    this.#require(term >= seen.term, () => `the term of ${hexId(id)} falls from ${seen.term} to ${term}`);
+    this.#require(term >= seen.term, () => `the term of ${hexId(id)} decreases from ${seen.term} to ${term}`);
     this.#require(
       log.committed >= seen.committed,
-      () => `${hexId(id)} takes back its commit index from ${seen.committed} to ${log.committed}`,
+      () => `${hexId(id)} lowers its commit index from ${seen.committed} to ${log.committed}`,
     );
     seen.term = term;
     if (core.state === "leader") this.#checkLeader(id, core);
     if (core.state === "candidate" || core.state === "preCandidate") {
       this.#require(
         !hasConfChange(log, log.applied + 1, log.committed + 1),
-        () => `${hexId(id)} campaigns, having applied ${log.applied} and not all changes up to ${log.committed}`,
+        () => `${hexId(id)} campaigns with an unapplied conf change between ${log.applied} and ${log.committed}`,
       );
     }
     if (log.committed > seen.committed) {
@@ -205,7 +204,7 @@ export class Oracle {
       if (core.state === "leader") {
         this.#require(
           log.term(log.committed) === term,
-          () => `${hexId(id)} commits ${log.term(log.committed)}/${log.committed} by counting, leading in term ${term}`,
+          () => `${hexId(id)} commits ${log.term(log.committed)}/${log.committed} as the leader of term ${term}`,
         );
         this.#checkDurable(id, core);
       }
@@ -240,14 +239,14 @@ export class Oracle {
     }
     this.#require(
       ours === UNKNOWN_TERM || ours === known.term,
-      () => `${hexId(id)} commits ${ours}/${index}, another ${known.term}/${index}`,
+      () => `${hexId(id)} commits ${ours}/${index}, but another node committed ${known.term}/${index}`,
     );
   }
 
   #checkDurable(id: NodeId, { log, tracker }: Raft): void {
     const index = log.committed;
     const term = log.term(index);
-    const has = (one: NodeId): boolean => this.#witness.isDurable(one, index, term);
+    const has = (one: NodeId): boolean => this.#disks.isDurable(one, index, term);
     this.#require(
       quorumOf(tracker.config.incoming, has) && quorumOf(tracker.config.outgoing, has),
       () => `${hexId(id)} commits ${term}/${index}, which is not durable on a quorum`,

@@ -13,7 +13,7 @@ const FAULTS = [
   "isolate",
   "heal",
   "transfer",
-  "rivalry",
+  "competingElections",
   "campaign",
   "forgetLeader",
 ] as const;

@@ -21,7 +21,7 @@ const NODES_MAX = 9;
 /** Length of the quiet period, in which the members must converge. */
 const QUIET_MS = 20_000;
 /** Additional time after QUIET_MS, without new requests, so that all members can catch up. */
-const LAST_MS = 5_000;
+const CATCH_UP_MS = 5_000;
 
 export interface SimulationOptions extends WorldOptions {
   readonly sabotage?: Sabotage | undefined;
@@ -38,7 +38,7 @@ export interface SimulationResult {
    * The cluster cannot make progress, and Raft provides no way out. Either no leader can be elected: a removed node's
    * vote is needed, because some member does not know of the removal yet. This happens when a leader stops right after
    * it has removed itself or demoted a quorum. Or, without CheckQuorum and PreVote, a member that campaigned with an
-   * old configuration has a later term than the leader, which never learns of it; see #isOutOfReach.
+   * old configuration has a later term than the leader, which never learns of it; see #missesLaterTerm.
    */
   readonly isStuck: boolean;
   readonly violation: Error | undefined;
@@ -49,7 +49,7 @@ class Simulation {
   readonly #world: World;
   readonly #nodes = new Map<NodeId, SimNode>();
   readonly #network: Network;
-  #isLastStretch = false;
+  #areClientsStopped = false;
   #isStuck = false;
   #counter = 0;
   #events = 0;
@@ -74,7 +74,7 @@ class Simulation {
     try {
       this.#startClients();
       this.#runUntil(this.#world.plan.faultyMs);
-      if (!this.#options.isShort) this.#comeToAgree();
+      if (!this.#options.isShort) this.#converge();
     } catch (error) {
       violation = error as Error;
       this.#world.trace?.(`${violation}`);
@@ -88,12 +88,12 @@ class Simulation {
     };
   }
 
-  #comeToAgree(): void {
+  #converge(): void {
     const { faultyMs } = this.#world.plan;
     this.#heal();
     this.#runUntil(faultyMs + QUIET_MS);
-    this.#isLastStretch = true;
-    this.#runUntil(faultyMs + QUIET_MS + LAST_MS);
+    this.#areClientsStopped = true;
+    this.#runUntil(faultyMs + QUIET_MS + CATCH_UP_MS);
     this.#checkConvergence();
   }
 
@@ -121,10 +121,10 @@ class Simulation {
   #every(meanMs: number, run: () => void): void {
     if (meanMs === 0) return;
     const next = (): void => {
-      if (!this.#isLastStretch) run();
-      this.#world.queue.after(this.#world.about(meanMs), next);
+      if (!this.#areClientsStopped) run();
+      this.#world.queue.after(this.#world.randomDelay(meanMs), next);
     };
-    this.#world.queue.after(this.#world.about(meanMs), next);
+    this.#world.queue.after(this.#world.randomDelay(meanMs), next);
   }
 
   #withRandom(nodes: readonly SimNode[], run: (node: SimNode) => void): void {
@@ -158,7 +158,7 @@ class Simulation {
 
   #read(node: SimNode): void {
     const context = this.#payload().subarray(0, 4);
-    this.#world.oracle.readAsked(asBuffer(context).toString("latin1"));
+    this.#world.oracle.readRequested(asBuffer(context).toString("latin1"));
     node.raw.readIndex(context);
   }
 
@@ -218,7 +218,7 @@ class Simulation {
       case "stall":
         // The process keeps running but makes no progress.
         node.isPaused = true;
-        this.#world.queue.after(this.#world.about(1500), () => {
+        this.#world.queue.after(this.#world.randomDelay(1500), () => {
           node.isPaused = false;
         });
         return;
@@ -240,8 +240,8 @@ class Simulation {
           leader.raw.transferLeadership(this.#world.pick([...this.#nodes.keys()]));
         });
         return;
-      case "rivalry":
-        this.#rivalry(node);
+      case "competingElections":
+        this.#competingElections(node);
         return;
       case "campaign":
         this.#withRandom(this.#alive(), (one) => one.raw.campaign());
@@ -255,19 +255,19 @@ class Simulation {
   }
 
   #startLater(node: SimNode): void {
-    this.#world.queue.after(this.#world.about(this.#world.pick([30, 1500])), () => {
+    this.#world.queue.after(this.#world.randomDelay(this.#world.pick([30, 1500])), () => {
       if (!node.isAlive) node.start();
     });
   }
 
   /** Makes about half of the running nodes campaign at once, and crashes `node` shortly afterwards. */
-  #rivalry(node: SimNode): void {
+  #competingElections(node: SimNode): void {
     for (const one of this.#alive()) {
       if (!this.#world.chance(0.5)) continue;
       one.raw.campaign();
       one.settle();
     }
-    this.#world.queue.after(this.#world.about(50), () => {
+    this.#world.queue.after(this.#world.randomDelay(50), () => {
       node.crash();
       this.#startLater(node);
     });
@@ -306,11 +306,11 @@ class Simulation {
   #stopRemoved(): void {
     const { newest, members } = this.#members();
     for (const node of members) if (!node.isAlive) node.start();
-    if (!this.#allKnow(newest, members)) return;
+    if (!this.#haveSameConfState(newest, members)) return;
     for (const node of this.#nodes.values()) if (!members.includes(node)) node.crash();
   }
 
-  #allKnow(newest: SimNode, members: readonly SimNode[]): boolean {
+  #haveSameConfState(newest: SimNode, members: readonly SimNode[]): boolean {
     const text = describeConfState(newest.confState);
     return members.every(({ confState }) => describeConfState(confState) === text);
   }
@@ -320,7 +320,7 @@ class Simulation {
    * CheckQuorum or PreVote do nodes respond to messages of an earlier term, so that an outdated leader learns of the
    * later one. etcd always runs with CheckQuorum.
    */
-  #isOutOfReach(leader: SimNode, members: readonly SimNode[]): boolean {
+  #missesLaterTerm(leader: SimNode, members: readonly SimNode[]): boolean {
     const { checkQuorum, preVote } = this.#world.plan.raft;
     const later = members.filter(({ core }) => core.term > leader.core.term);
     if (checkQuorum || preVote || later.length === 0) return false;
@@ -338,22 +338,22 @@ class Simulation {
         })
         .join("\n");
     const leaders = members.filter(({ core }) => core.state === "leader");
-    if (leaders.length === 0 && !this.#allKnow(newest, members)) {
+    if (leaders.length === 0 && !this.#haveSameConfState(newest, members)) {
       this.#isStuck = true;
       return;
     }
-    if (leaders.length === 0) throw new Violation(`no leader after ${QUIET_MS} quiet ms\n${state()}`);
+    if (leaders.length === 0) throw new Violation(`no leader after ${QUIET_MS} ms without faults\n${state()}`);
     const [leader] = leaders;
-    if (leader && this.#isOutOfReach(leader, members)) {
+    if (leader && this.#missesLaterTerm(leader, members)) {
       this.#isStuck = true;
       return;
     }
     if (leader?.core.log.committed !== leader?.core.log.lastIndex() || !leader?.core.hasCommittedInTerm()) {
-      throw new Violation(`the leader cannot commit after ${QUIET_MS} quiet ms\n${state()}`);
+      throw new Violation(`the leader cannot commit after ${QUIET_MS} ms without faults\n${state()}`);
     }
     for (const node of members) {
       if (node.appliedIndex !== newest.appliedIndex || node.digest !== newest.digest) {
-        throw new Violation(`${node.id} does not catch up in ${QUIET_MS} quiet ms\n${state()}`);
+        throw new Violation(`${node.id} does not catch up in ${QUIET_MS} ms without faults\n${state()}`);
       }
     }
   }

@@ -38,7 +38,7 @@ export class World {
   }
 
   /** Returns an exponentially distributed random delay. */
-  about(meanMs: number): number {
+  randomDelay(meanMs: number): number {
     return -Math.log(1 - this.random.fraction()) * meanMs;
   }
 }
