@@ -83,7 +83,7 @@ class ExchangeResponse extends Writable implements HttpResponse {
   }
 
   writeHead(statusCode: number, headers: OutgoingHttpHeaders = {}): this {
-    if (this.headersSent) throw new Error("the headers have been sent");
+    if (this.headersSent) throw new Error("the headers have already been sent");
     this.headersSent = true;
     this.statusCode = statusCode;
     for (const [name, value] of Object.entries(headers)) if (value !== undefined) this.setHeader(name, value);

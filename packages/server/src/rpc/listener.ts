@@ -153,7 +153,7 @@ export class OnePortListener {
     this.#logger = options.logger;
     this.#server = server;
     this.#socketFile = unixSocketPath(parseEtcdUrl(options.url));
-    server.on("connection", (socket: Socket) => this.#arrived(socket));
+    server.on("connection", (socket: Socket) => this.#onConnection(socket));
   }
 
   /** Binds the port. Throws an Error with Go's text if the address cannot be bound. */
@@ -246,7 +246,7 @@ export class OnePortListener {
     for (const socket of this.#open) socket.destroy();
   }
 
-  #arrived(socket: Socket): void {
+  #onConnection(socket: Socket): void {
     this.#open.add(socket);
     this.#undecided.add(socket);
     socket.on("error", () => {});
@@ -259,7 +259,7 @@ export class OnePortListener {
       this.#open.delete(oldest);
       this.#undecided.delete(oldest);
       oldest.destroy();
-      if (oldest === socket) this.#refused();
+      if (oldest === socket) this.#onRefused();
     }
     if (this.#services && !socket.destroyed) this.#classify(socket);
   }
@@ -268,7 +268,7 @@ export class OnePortListener {
    * Handles a connection refused at the limit: closes idle keep-alive connections, so that the next new one is
    * accepted, and logs at most once per interval.
    */
-  #refused(): void {
+  #onRefused(): void {
     this.#http?.closeIdleConnections();
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < this.#nextWarningMs) return;
@@ -298,7 +298,7 @@ export class OnePortListener {
       socket.off("end", onEnd);
       socket.unshift(seen);
       if (this.#tls && protocol === "tls") {
-        this.#shakeHands(socket, decided);
+        this.#startHandshake(socket, decided);
         return;
       }
       decided();
@@ -307,7 +307,7 @@ export class OnePortListener {
         return;
       }
       const peer: PeerInfo = { address: remoteAddressOf(socket), isTls: false, commonName: undefined };
-      this.#hand(socket, protocol === "http2", peer);
+      this.#dispatch(socket, protocol === "http2", peer);
     };
     const onEnd = () => socket.destroy();
     socket.once("close", onClose);
@@ -316,23 +316,23 @@ export class OnePortListener {
   }
 
   /** Starts a TLS handshake from the backlog, because it takes 1-2 ms of CPU time. */
-  #shakeHands(socket: Socket, decided: () => void): void {
+  #startHandshake(socket: Socket, decided: () => void): void {
     void backlog.next(this).then(() => {
       if (socket.destroyed) return;
       this.#tls?.accept(socket, (secure, commonName) => {
         decided();
-        this.#secured(secure, socket, commonName);
+        this.#onSecure(secure, socket, commonName);
       });
     });
   }
 
-  #secured(secure: TLSSocket, raw: Socket, commonName: string | undefined): void {
+  #onSecure(secure: TLSSocket, raw: Socket, commonName: string | undefined): void {
     secure.on("error", () => {});
     const peer: PeerInfo = { address: remoteAddressOf(raw), isTls: true, commonName };
-    this.#hand(secure, secure.alpnProtocol === "h2", peer);
+    this.#dispatch(secure, secure.alpnProtocol === "h2", peer);
   }
 
-  #hand(socket: Socket, isHttp2: boolean, peer: PeerInfo): void {
+  #dispatch(socket: Socket, isHttp2: boolean, peer: PeerInfo): void {
     if (isHttp2 && this.#services?.grpc) {
       this.#services.grpc.accept(socket, peer, this.#httpOnHttp2);
     } else if (!isHttp2 && this.#http) {

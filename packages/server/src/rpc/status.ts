@@ -60,8 +60,8 @@ export function endingStatus(error: unknown, path: string, { logger, onFatal }: 
   let status: StatusError;
   try {
     status = statusOf(error);
-  } catch (broken) {
-    onFatal(broken);
+  } catch (invariantError) {
+    onFatal(invariantError);
     return new StatusError(Code.Internal, "internal error");
   }
   if (isFault(status.cause)) {

@@ -321,7 +321,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       return;
     }
     if (message instanceof StreamedMessage) {
-      this.#replyInParts(message).catch((error: unknown) => this.#cutOff(error, message.hasWritten));
+      this.#replyInParts(message).catch((error: unknown) => this.#abortResponse(error, message.hasWritten));
       return;
     }
     let encoded: EncodedMessage;
@@ -379,7 +379,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
    * that a retry is safe. Most libraries then retry automatically, and receive the error if it persists. A call that has
    * written must not be repeated, so it gets InternalError, like a call that failed because of a bug.
    */
-  #cutOff(error: unknown, hasWritten: boolean): void {
+  #abortResponse(error: unknown, hasWritten: boolean): void {
     if (this.over) {
       this.#hooksEnded(this.over);
       return;
@@ -466,19 +466,19 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
 
   #sink(): ResponseSink<unknown> {
     const stream = this.#stream;
-    let mayGoOn = true;
+    let canWrite = true;
     return {
       write: (message) => {
         if (this.over) throw this.over;
         sendHeaders(stream);
         const { pieces, byteLength } = this.#encoded(message);
-        mayGoOn = writeMessage(stream, pieces, byteLength);
+        canWrite = writeMessage(stream, pieces, byteLength);
         if (!(message instanceof SharedMessage)) stream.chargeQueue();
-        return mayGoOn;
+        return canWrite;
       },
       drained: () => {
         if (this.over) return Promise.reject(this.over);
-        if (mayGoOn || !stream.needsDrain) return Promise.resolve();
+        if (canWrite || !stream.needsDrain) return Promise.resolve();
         this.#drain ??= deferred();
         return this.#drain.promise;
       },
@@ -502,8 +502,8 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
 
   /** Ends the call when the server stops, unless it is a unary call that will be answered soon. */
   stop(): void {
-    const isDue = this.kind === "unary" && this.#hasMessage && !this.#options.waitingMethods?.has(this.path);
-    if (isDue || this.over) return;
+    const willBeAnswered = this.kind === "unary" && this.#hasMessage && !this.#options.waitingMethods?.has(this.path);
+    if (willBeAnswered || this.over) return;
     if (this.#stream.queuedBytes === 0) {
       this.#fail(stoppedError());
       return;

@@ -149,14 +149,14 @@ class GrpcServer implements RpcServer {
     }
     const route = this.#routes.get(path);
     if (!route) {
-      finishWithError(stream, Code.Unimplemented, this.#unknown(path));
+      finishWithError(stream, Code.Unimplemented, this.#unknownMethodText(path));
       return undefined;
     }
     // No spread: it is slow, and this runs for every call with a deadline, whose headers are never the same.
     return { method: route.method, handler: route.handler, metadata: new HeaderMetadata(headers), encoding, timeoutMs };
   }
 
-  #unknown(path: string): string {
+  #unknownMethodText(path: string): string {
     const cut = path.lastIndexOf("/");
     if (!path.startsWith("/") || cut <= 0) return `malformed method name: ${JSON.stringify(path)}`;
     const service = path.substring(1, cut);

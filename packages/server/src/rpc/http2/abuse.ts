@@ -13,7 +13,7 @@ import {
 } from "./limits.ts";
 
 /** Token bucket. `take` returns false when it is empty. */
-class Budget {
+class TokenBucket {
   readonly #burst: number;
   readonly #perMs: number;
   readonly #clock: Clock;
@@ -48,8 +48,8 @@ class Budget {
 export class AbuseGuard {
   readonly #clock: Clock;
   readonly #pingMinTimeMs: number;
-  readonly #resets: Budget;
-  readonly #idleFrames: Budget;
+  readonly #resets: TokenBucket;
+  readonly #idleFrames: TokenBucket;
   #answers = 0;
   #pingStrikes = 0;
   #lastPingMs = Number.NEGATIVE_INFINITY;
@@ -58,8 +58,8 @@ export class AbuseGuard {
   constructor(clock: Clock, pingMinTimeMs: number) {
     this.#clock = clock;
     this.#pingMinTimeMs = pingMinTimeMs;
-    this.#resets = new Budget(RESETS_BURST, RESETS_PER_SECOND, clock);
-    this.#idleFrames = new Budget(IDLE_FRAMES_BURST, IDLE_FRAMES_PER_SECOND, clock);
+    this.#resets = new TokenBucket(RESETS_BURST, RESETS_PER_SECOND, clock);
+    this.#idleFrames = new TokenBucket(IDLE_FRAMES_BURST, IDLE_FRAMES_PER_SECOND, clock);
   }
 
   /** Counts a frame without progress. */

@@ -86,7 +86,7 @@ export class ServerConnection {
   #isClosed = false;
   #isInBacklog = false;
   /** GOAWAY was sent: no new streams. */
-  #isLeaving = false;
+  #isGoingAway = false;
   #receiveWindow = CONNECTION_WINDOW_BYTES;
   #unreturned = 0;
   /** Header block that is not complete yet. */
@@ -101,7 +101,7 @@ export class ServerConnection {
     this.#writer = new FrameWriter(socket);
     this.#guard = new AbuseGuard(clock, keepAlive.minTimeMs);
     this.#memory = memory.open(() =>
-      this.#leave(ErrorCode.EnhanceYourCalm, "too many open streams or unread requests"),
+      this.#closeWithGoAway(ErrorCode.EnhanceYourCalm, "too many open streams or unread requests"),
     );
     this.#multiplexer = new Multiplexer(this.#writer, this.#guard, this.#memory);
     this.#lastReadMs = clock.monotonicMs();
@@ -161,7 +161,7 @@ export class ServerConnection {
           return;
         }
         if (bytes.compare(PREFACE, 0, PREFACE.length, 0, PREFACE.length) !== 0) {
-          throw new ConnectionError(ErrorCode.ProtocolError, "no preface");
+          throw new ConnectionError(ErrorCode.ProtocolError, "invalid connection preface");
         }
         this.#hasPreface = true;
         at = PREFACE.length;
@@ -194,10 +194,10 @@ export class ServerConnection {
   }
 
   #fail(error: unknown): void {
-    if (error instanceof ConnectionError) this.#leave(error.code, error.message);
+    if (error instanceof ConnectionError) this.#closeWithGoAway(error.code, error.message);
     else {
       this.#options.onFault(error);
-      this.#leave(ErrorCode.InternalError, "internal error");
+      this.#closeWithGoAway(ErrorCode.InternalError, "internal error");
     }
   }
 
@@ -262,7 +262,8 @@ export class ServerConnection {
     if (streamId > this.#lastStreamId) throw new ConnectionError(ErrorCode.ProtocolError, "DATA on an idle stream");
     const { length } = payload;
     const isEnd = (flags & Flag.EndStream) !== 0;
-    if (length > this.#receiveWindow) throw new ConnectionError(ErrorCode.FlowControlError, "window overrun");
+    if (length > this.#receiveWindow)
+      throw new ConnectionError(ErrorCode.FlowControlError, "flow control window exceeded");
     if (length === 0 && !isEnd) this.#guard.idleFrame();
     this.#receiveWindow -= length;
     this.#unreturned += length;
@@ -291,7 +292,7 @@ export class ServerConnection {
 
   #headers(flags: number, streamId: number, payload: Buffer): void {
     if (streamId === 0 || streamId % 2 === 0) {
-      throw new ConnectionError(ErrorCode.ProtocolError, "HEADERS on a stream that is not the client's");
+      throw new ConnectionError(ErrorCode.ProtocolError, "HEADERS with an invalid stream ID");
     }
     let fragment = unpad(flags, payload);
     if ((flags & Flag.Priority) !== 0) {
@@ -337,7 +338,7 @@ export class ServerConnection {
     }
     this.#lastStreamId = streamId;
     // The client may not have seen our SETTINGS or GOAWAY yet.
-    const isRefused = this.#isLeaving || streams.size >= this.#options.concurrentStreamsMax;
+    const isRefused = this.#isGoingAway || streams.size >= this.#options.concurrentStreamsMax;
     if (isRefused || !headers) {
       this.#writer.reset(streamId, isRefused ? ErrorCode.RefusedStream : ErrorCode.EnhanceYourCalm);
       this.#guard.idleFrame();
@@ -361,8 +362,9 @@ export class ServerConnection {
 
   #reset(streamId: number, payload: Buffer): void {
     if (streamId === 0) throw new ConnectionError(ErrorCode.ProtocolError, "RST_STREAM on the connection");
-    if (payload.length !== 4) throw new ConnectionError(ErrorCode.FrameSizeError, "RST_STREAM of a wrong size");
-    if (streamId > this.#lastStreamId) throw new ConnectionError(ErrorCode.ProtocolError, "RST_STREAM when idle");
+    if (payload.length !== 4) throw new ConnectionError(ErrorCode.FrameSizeError, "RST_STREAM with an invalid length");
+    if (streamId > this.#lastStreamId)
+      throw new ConnectionError(ErrorCode.ProtocolError, "RST_STREAM on an idle stream");
     const stream = this.#multiplexer.streams.get(streamId);
     if (!stream) {
       this.#guard.idleFrame(); // sent before the client received our response
@@ -379,7 +381,8 @@ export class ServerConnection {
       this.#guard.idleFrame();
       return;
     }
-    if (payload.length % 6 !== 0) throw new ConnectionError(ErrorCode.FrameSizeError, "SETTINGS of a wrong size");
+    if (payload.length % 6 !== 0)
+      throw new ConnectionError(ErrorCode.FrameSizeError, "SETTINGS with an invalid length");
     this.#guard.idleFrame();
     this.#hasSettings = true;
     const multiplexer = this.#multiplexer;
@@ -390,7 +393,7 @@ export class ServerConnection {
           multiplexer.encoder.setPeerTableBytes(value);
           break;
         case Setting.EnablePush:
-          if (value > 1) throw new ConnectionError(ErrorCode.ProtocolError, "ENABLE_PUSH is 0 or 1");
+          if (value > 1) throw new ConnectionError(ErrorCode.ProtocolError, "ENABLE_PUSH must be 0 or 1");
           break;
         case Setting.InitialWindowSize:
           if (value > WINDOW_BYTES_MAX) throw new ConnectionError(ErrorCode.FlowControlError, "window too large");
@@ -414,7 +417,7 @@ export class ServerConnection {
 
   #ping(flags: number, streamId: number, payload: Buffer): void {
     if (streamId !== 0) throw new ConnectionError(ErrorCode.ProtocolError, "PING on a stream");
-    if (payload.length !== 8) throw new ConnectionError(ErrorCode.FrameSizeError, "PING of a wrong size");
+    if (payload.length !== 8) throw new ConnectionError(ErrorCode.FrameSizeError, "PING with an invalid length");
     if ((flags & Flag.Ack) !== 0) {
       this.#guard.idleFrame();
       return;
@@ -425,7 +428,8 @@ export class ServerConnection {
   }
 
   #windowUpdate(streamId: number, payload: Buffer): void {
-    if (payload.length !== 4) throw new ConnectionError(ErrorCode.FrameSizeError, "WINDOW_UPDATE of a wrong size");
+    if (payload.length !== 4)
+      throw new ConnectionError(ErrorCode.FrameSizeError, "WINDOW_UPDATE with an invalid length");
     const increment = payload.readUInt32BE(0) & 0x7fffffff;
     const multiplexer = this.#multiplexer;
     if (increment > 0 && increment <= multiplexer.returnable) multiplexer.returnable -= increment;
@@ -461,36 +465,36 @@ export class ServerConnection {
     this.#timer?.cancel();
     this.#timer = undefined;
     if (intervalMs <= 0 || timeoutMs <= 0 || this.#isClosed) return;
-    const look = () => {
+    const checkIdle = () => {
       const silentMs = clock.monotonicMs() - this.#lastReadMs;
       if (silentMs < intervalMs) {
-        this.#timer = clock.after(intervalMs - silentMs, look, { unref: true });
+        this.#timer = clock.after(intervalMs - silentMs, checkIdle, { unref: true });
         return;
       }
       this.#writer.ping(Buffer.alloc(8), false);
-      const askedMs = clock.monotonicMs();
+      const pingedMs = clock.monotonicMs();
       this.#timer = clock.after(
         timeoutMs,
         () => {
-          if (this.#lastReadMs < askedMs) this.destroy();
-          else look();
+          if (this.#lastReadMs < pingedMs) this.destroy();
+          else checkIdle();
         },
         { unref: true },
       );
     };
-    this.#timer = clock.after(intervalMs, look, { unref: true });
+    this.#timer = clock.after(intervalMs, checkIdle, { unref: true });
   }
 
   /** Accepts no new requests, and closes the connection when the open ones are answered. */
   goAway(): void {
-    if (this.#isClosed || this.#isLeaving) return;
-    this.#isLeaving = true;
+    if (this.#isClosed || this.#isGoingAway) return;
+    this.#isGoingAway = true;
     this.#writer.goAway(2 ** 31 - 1, ErrorCode.NoError, "");
-    this.#multiplexer.whenEmpty(() => this.#leave(ErrorCode.NoError, ""));
+    this.#multiplexer.whenEmpty(() => this.#closeWithGoAway(ErrorCode.NoError, ""));
   }
 
   /** Sends all frames and GOAWAY, and closes the connection. */
-  #leave(errorCode: number, reason: string): void {
+  #closeWithGoAway(errorCode: number, reason: string): void {
     if (this.#isClosed) return;
     this.#writer.goAway(this.#lastStreamId, errorCode, reason);
     this.#writer.flush();
@@ -530,7 +534,7 @@ function unpad(flags: number, payload: Buffer): Buffer {
   if ((flags & Flag.Padded) === 0) return payload;
   const padding = payload[0];
   if (padding === undefined || padding >= payload.length) {
-    throw new ConnectionError(ErrorCode.ProtocolError, "more padding than frame");
+    throw new ConnectionError(ErrorCode.ProtocolError, "padding exceeds the frame length");
   }
   return payload.subarray(1, payload.length - padding);
 }

@@ -103,13 +103,13 @@ interface DecodedBlock extends HeaderBlock {
 }
 
 /** Longer blocks are not cached, ... */
-const REMEMBERED_BYTES_MAX = 64;
+const CACHED_BLOCK_BYTES_MAX = 64;
 /** ... nor are more blocks than this; well-behaved clients use a few. */
-const REMEMBERED_MAX = 64;
+const CACHED_BLOCKS_MAX = 64;
 
 export class HpackDecoder {
   /** A list, because a client uses so few blocks that comparing them is faster than hashing. */
-  readonly #remembered: DecodedBlock[] = [];
+  readonly #cachedBlocks: DecodedBlock[] = [];
   readonly #tableBytesMax: number;
   readonly #listBytesMax: number;
   /** Dynamic table, newest entry last. Entries before #first are evicted and removed later in bulk. */
@@ -130,14 +130,14 @@ export class HpackDecoder {
 
   /** Like {@link decode}, but caches blocks. */
   read(block: Buffer): HeaderBlock | undefined {
-    if (block.length > REMEMBERED_BYTES_MAX || !areReferences(block)) return this.#new(block, "");
-    for (const known of this.#remembered) if (isEncodedAs(known.encoded, block)) return known;
-    const decoded = this.#new(block, block.toString("latin1"));
-    if (decoded && this.#remembered.length < REMEMBERED_MAX) this.#remembered.push(decoded);
+    if (block.length > CACHED_BLOCK_BYTES_MAX || !areReferences(block)) return this.#decodeBlock(block, "");
+    for (const known of this.#cachedBlocks) if (isEncodedAs(known.encoded, block)) return known;
+    const decoded = this.#decodeBlock(block, block.toString("latin1"));
+    if (decoded && this.#cachedBlocks.length < CACHED_BLOCKS_MAX) this.#cachedBlocks.push(decoded);
     return decoded;
   }
 
-  #new(block: Buffer, encoded: string): DecodedBlock | undefined {
+  #decodeBlock(block: Buffer, encoded: string): DecodedBlock | undefined {
     const fields = this.decode(block);
     if (!fields) return undefined;
     const sizeBytes = fields.reduce((sum, text) => sum + text.length + ENTRY_OVERHEAD_BYTES / 2, 0);
@@ -162,7 +162,7 @@ export class HpackDecoder {
         const index = this.#integer(7);
         if (index <= STATIC_COUNT) {
           const entry = STATIC[index - 1];
-          if (!entry) throw new HpackError("index 0");
+          if (!entry) throw new HpackError("invalid table index 0");
           [name, value] = entry;
         } else {
           const slot = this.#slot(index);
@@ -174,11 +174,11 @@ export class HpackDecoder {
         value = this.#string();
         this.#add(name, value);
       } else if (byte >= 0x20) {
-        if (!mayResize) throw new HpackError("a table size update after a field");
+        if (!mayResize) throw new HpackError("table size update after a header field");
         const size = this.#integer(5);
-        if (size > this.#tableBytesMax) throw new HpackError("a table larger than allowed");
+        if (size > this.#tableBytesMax) throw new HpackError("table size exceeds the limit");
         this.#tableLimit = size;
-        this.#remembered.length = 0;
+        this.#cachedBlocks.length = 0;
         this.#evict(0);
         continue;
       } else {
@@ -199,20 +199,20 @@ export class HpackDecoder {
     if (value < max) return value;
     for (let shift = 0; shift <= 21; shift += 7) {
       const byte = bytes[this.#at++];
-      if (byte === undefined) throw new HpackError("the block ends inside a number");
+      if (byte === undefined) throw new HpackError("truncated integer");
       value += (byte & 0x7f) * 2 ** shift;
       if (byte < 0x80) return value;
     }
-    throw new HpackError("a number too large");
+    throw new HpackError("integer too large");
   }
 
   #string(): string {
     const first = this.#bytes[this.#at];
-    if (first === undefined) throw new HpackError("the block ends before a text");
+    if (first === undefined) throw new HpackError("missing string");
     const length = this.#integer(7);
     const start = this.#at;
     const end = start + length;
-    if (end > this.#bytes.length) throw new HpackError("the block ends inside a text");
+    if (end > this.#bytes.length) throw new HpackError("truncated string");
     this.#at = end;
     if (first < 0x80) return this.#bytes.toString("latin1", start, end);
     const text = huffmanDecode(this.#bytes, start, end, this.#listBytesMax);
@@ -229,12 +229,12 @@ export class HpackDecoder {
   /** Returns the position of a dynamic table index. */
   #slot(index: number): number {
     const slot = this.#names.length - (index - STATIC_COUNT);
-    if (slot < this.#first) throw new HpackError("an index beyond the table");
+    if (slot < this.#first) throw new HpackError("table index out of range");
     return slot;
   }
 
   #add(name: string, value: string): void {
-    this.#remembered.length = 0;
+    this.#cachedBlocks.length = 0;
     const bytes = name.length + value.length + ENTRY_OVERHEAD_BYTES;
     this.#evict(bytes);
     if (bytes > this.#tableLimit) return;
@@ -291,10 +291,10 @@ function appendString(out: number[], text: string): void {
   for (let i = 0; i < text.length; i++) out.push(text.charCodeAt(i) & 0xff);
 }
 
-/** Appends a literal field: `how` 0 without indexing, 0x40 with incremental indexing. */
-function appendLiteral(out: number[], name: string, value: string, how: 0 | 0x40): void {
+/** Appends a literal field: `indexing` 0 without indexing, 0x40 with incremental indexing. */
+function appendLiteral(out: number[], name: string, value: string, indexing: 0 | 0x40): void {
   const index = STATIC.findIndex(([known]) => known === name) + 1;
-  appendInteger(out, how, how === 0 ? 4 : 6, index);
+  appendInteger(out, indexing, indexing === 0 ? 4 : 6, index);
   if (index === 0) appendString(out, name);
   appendString(out, value);
 }
@@ -341,21 +341,21 @@ export class HeaderEncoder {
   /** Blocks that only refer to the tables. */
   readonly #references = new Map<RepeatedFields, Buffer>();
   #usesTable = true;
-  #owesUpdate = false;
+  #needsSizeUpdate = false;
 
   /** Handles the table size that the client announced. */
   setPeerTableBytes(bytes: number): void {
     if (bytes >= DEFAULT_TABLE_BYTES || !this.#usesTable) return;
     this.#usesTable = false;
-    this.#owesUpdate = true;
+    this.#needsSizeUpdate = true;
   }
 
   encode(fields: HeaderList | RepeatedFields): Buffer {
     const isRepeated = fields instanceof RepeatedFields;
     if (isRepeated && this.#usesTable) return this.#references.get(fields) ?? this.#encodeWithTable(fields);
     const block = isRepeated ? fields.stateless : encodeStateless(fields);
-    if (!this.#owesUpdate) return block;
-    this.#owesUpdate = false;
+    if (!this.#needsSizeUpdate) return block;
+    this.#needsSizeUpdate = false;
     return Buffer.concat([Buffer.of(TABLE_SIZE_ZERO), block]);
   }
 

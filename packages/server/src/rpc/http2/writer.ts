@@ -61,11 +61,11 @@ export class FrameWriter {
     if ((chunks.length === 0 && listeners.length === 0) || socket.destroyed || socket.writableEnded) return;
     this.#ready = [];
     this.#readyBytes = 0;
-    let mayGoOn = true;
-    if (chunks.length === 1) mayGoOn = socket.write(chunks[0]);
+    let canWrite = true;
+    if (chunks.length === 1) canWrite = socket.write(chunks[0]);
     else {
       socket.cork();
-      for (const chunk of chunks) mayGoOn = socket.write(chunk);
+      for (const chunk of chunks) canWrite = socket.write(chunk);
       socket.uncork();
     }
     if (listeners.length > 0) {
@@ -77,7 +77,7 @@ export class FrameWriter {
       if (socket.writableLength === 0) call();
       else socket.write(EMPTY_BYTES, call);
     }
-    if (mayGoOn) return;
+    if (canWrite) return;
     const unsentBytes = socket.writableLength;
     if (unsentBytes > SOCKET_QUEUE_BYTES) this.isFull = true;
     if (unsentBytes > UNSENT_BYTES_MAX) {
