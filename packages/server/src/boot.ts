@@ -196,7 +196,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
         compactionPauseMs: config.compactionSleepIntervalMs,
       },
       nextTurn: () => pace.nextTurn(),
-      rest: () => pace.pauseIfBusy(),
+      pauseIfBusy: () => pace.pauseIfBusy(),
     });
     closers.push(() => store.close());
     if (config.initialCorruptCheck && !booted.isNew) {

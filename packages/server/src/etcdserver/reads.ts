@@ -79,7 +79,7 @@ export class Reads {
 
   /** Pauses between two parts of an in-memory response if there were latency-sensitive requests recently. */
   rest(): Promise<void> | undefined {
-    return this.#deps.store.reads.rest();
+    return this.#deps.store.reads.pauseIfBusy();
   }
 
   /** Throws or rejects unless the caller may watch the range. */

@@ -89,8 +89,8 @@ export function isTxnSerializable(request: TxnRequest): boolean {
 
 /** Returns whether a range on any level requests a specific revision, which may be refused during apply. */
 export function readsPastRevision(request: TxnRequest): boolean {
-  const names = ({ request: operation }: RequestOp): boolean =>
+  const hasRevision = ({ request: operation }: RequestOp): boolean =>
     (operation?.kind === "requestRange" && operation.value.revision !== 0) ||
     (operation?.kind === "requestTxn" && readsPastRevision(operation.value));
-  return request.success.some(names) || request.failure.some(names);
+  return request.success.some(hasRevision) || request.failure.some(hasRevision);
 }

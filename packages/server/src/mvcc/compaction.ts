@@ -41,14 +41,14 @@ export async function removeCompacted(
   {
     batchRows,
     pause,
-    took,
+    onBatch,
     clock,
     signal,
   }: {
     readonly batchRows: number;
     readonly pause: () => Promise<void>;
     /** Called after each batch. */
-    readonly took: (durationMs: number) => void;
+    readonly onBatch: (durationMs: number) => void;
     readonly clock: Clock;
     readonly signal: AbortSignal;
   },
@@ -63,7 +63,7 @@ export async function removeCompacted(
       failpoint("compactAfterAcquiredBatchTxLock");
       return removeBatch(tx, reader, from, compactRevision, batchRows);
     });
-    took(clock.monotonicMs() - startMs);
+    onBatch(clock.monotonicMs() - startMs);
     removed += batch.removed;
     start = batch.next;
     if (!start) break;
@@ -106,9 +106,9 @@ function removeBatch(
   });
   for (const { pastRow, historyRow } of garbage) {
     tx.delete("key", historyRow);
-    const isOfLongKey = pastRow.length > STORED_ROW_KEY_BYTES_MAX;
-    if (isOfLongKey) reader.longKeys.delete("past", pastRow);
-    tx.delete("past", isOfLongKey ? longKeyRow(historyRow) : pastRow);
+    const isLongKeyRow = pastRow.length > STORED_ROW_KEY_BYTES_MAX;
+    if (isLongKeyRow) reader.longKeys.delete("past", pastRow);
+    tx.delete("past", isLongKeyRow ? longKeyRow(historyRow) : pastRow);
   }
   return { removed: garbage.length, next };
 }

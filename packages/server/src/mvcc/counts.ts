@@ -32,7 +32,7 @@ export const COUNT_BLOCK_KEYS = 256;
  * A block is split at this multiple of its normal size. A lower limit would cause more splits, and each one scans
  * the block, which sorts its buffered rows.
  */
-export const CUT_AT_BLOCKS = 4;
+export const SPLIT_AT_BLOCKS = 4;
 
 /** Blocks per group; a group is split at twice as many. */
 export const COUNT_GROUP_BLOCKS = 512;
@@ -166,31 +166,34 @@ export class Counts {
   }
 
   /** Splits the block at `start` before the key `fence`; `keys` is the number of rows before it. */
-  cutAt(start: KeyString, fence: Uint8Array, keys: number): void {
+  splitAt(start: KeyString, fence: Uint8Array, keys: number): void {
     const at = this.#find(start);
     const left = (this.#groups[at.group] as Group).counts[at.block] as number;
-    this.#putFences(at, [keyString(fence)], [keys, left - keys]);
+    this.#insertFences(at, [keyString(fence)], [keys, left - keys]);
   }
 
   /** Splits the block of a key if it has grown, to limit what a listing reads and caches at a time. */
-  refine(reader: BackendReader, key: KeyString): boolean {
+  splitIfLarge(reader: BackendReader, key: KeyString): boolean {
     const at = this.#find(key);
     const count = (this.#groups[at.group] as Group).counts[at.block] as number;
     if (count < 2 * this.#blockKeys) return false;
-    this.#cut(reader, at);
+    this.#split(reader, at);
     return true;
   }
 
   /** Caches the current pairs of the block at `start`, replacing older ones, if the cache has space. */
-  keep(start: KeyString, pairs: BlockPairs, nowMs: number): void {
+  cachePairs(start: KeyString, pairs: BlockPairs, nowMs: number): void {
     const { group: index, block } = this.#find(start);
     const group = this.#groups[index] as Group;
-    assert(group.fences[block] === start && group.counts[block] === pairs.keys, "pairs that are not those of a block");
-    this.#forget(group, block);
+    assert(
+      group.fences[block] === start && group.counts[block] === pairs.keys,
+      "the pairs to cache do not match their block",
+    );
+    this.#dropPairs(group, block);
     if (this.#cache?.offer(pairs, nowMs)) group.pairs[block] = pairs;
   }
 
-  #forget(group: Group, block: number): void {
+  #dropPairs(group: Group, block: number): void {
     const pairs = group.pairs[block];
     if (!pairs) return;
     group.pairs[block] = undefined;
@@ -198,13 +201,13 @@ export class Counts {
   }
 
   /** Records that a key of a block was changed at a revision; without a key, its cached pairs are dropped. */
-  #note(group: Group, block: number, revision: number, key?: KeyString): void {
+  #recordChange(group: Group, block: number, revision: number, key?: KeyString): void {
     if (this.#trackedFrom === undefined) return;
     group.changedAt[block] = revision;
     const pairs = group.pairs[block];
     if (!pairs) return;
-    const isNoted = key !== undefined && pairs.noteChange(key, revision);
-    if (!isNoted || pairs.isDropped) this.#forget(group, block);
+    const isRecorded = key !== undefined && pairs.recordChange(key, revision);
+    if (!isRecorded || pairs.isDropped) this.#dropPairs(group, block);
   }
 
   /** Records a change to the row of an existing key. */
@@ -212,14 +215,14 @@ export class Counts {
     if (this.#trackedFrom === undefined) return;
     const key = keyString(rowKey);
     const { group, block } = this.#find(key);
-    this.#note(this.#groups[group] as Group, block, revision, key);
+    this.#recordChange(this.#groups[group] as Group, block, revision, key);
   }
 
   /** Records the put or deletion of a long key. A block that has such keys is never cached. */
   changedLongKey(key: Uint8Array, revision: number): void {
     if (this.#trackedFrom === undefined) return;
     const { group, block } = this.#find(keyString(key));
-    this.#note(this.#groups[group] as Group, block, revision);
+    this.#recordChange(this.#groups[group] as Group, block, revision);
   }
 
   /** Starts counting the existing keys in the background. Writes may continue; ranges not counted yet are scanned. */
@@ -302,8 +305,8 @@ export class Counts {
     const count = (group.counts[at.block] as number) + 1;
     group.counts[at.block] = count;
     group.sum++;
-    this.#note(group, at.block, revision, key);
-    if (count >= CUT_AT_BLOCKS * this.#blockKeys && count % this.#blockKeys === 0) this.#cut(reader, at);
+    this.#recordChange(group, at.block, revision, key);
+    if (count >= SPLIT_AT_BLOCKS * this.#blockKeys && count % this.#blockKeys === 0) this.#split(reader, at);
   }
 
   /** Records a row removed from `live` at a revision. */
@@ -313,25 +316,25 @@ export class Counts {
     const { group: index, block } = this.#find(key);
     const group = this.#groups[index] as Group;
     const count = (group.counts[block] as number) - 1;
-    assert(count >= 0, "a block of keys has lost more than it had");
+    assert(count >= 0, "the key count of a block is negative");
     group.counts[block] = count;
     group.sum--;
-    this.#note(group, block, revision, key);
+    this.#recordChange(group, block, revision, key);
     // Merge a small block with the previous one if both fit.
     if (count >= this.#blockKeys / 4) return;
     if (block > 0) {
       const before = group.counts[block - 1] as number;
       if (before + count > this.#blockKeys) return;
       group.counts[block - 1] = before + count;
-      this.#note(group, block - 1, revision);
+      this.#recordChange(group, block - 1, revision);
     } else if (count > 0 || index === 0) {
       return;
     } else {
       // The block is empty; its key range moves to the last block of the previous group.
       const previous = this.#groups[index - 1] as Group;
-      this.#note(previous, previous.counts.length - 1, revision);
+      this.#recordChange(previous, previous.counts.length - 1, revision);
     }
-    this.#forget(group, block);
+    this.#dropPairs(group, block);
     group.fences.splice(block, 1);
     group.counts.splice(block, 1);
     group.pairs.splice(block, 1);
@@ -340,7 +343,7 @@ export class Counts {
   }
 
   /** Splits a block into blocks of normal size. */
-  #cut(reader: BackendReader, { group: index, block }: Position): void {
+  #split(reader: BackendReader, { group: index, block }: Position): void {
     const group = this.#groups[index] as Group;
     const end = this.#fenceAfter({ group: index, block });
     const fences: KeyString[] = [];
@@ -359,14 +362,14 @@ export class Counts {
       inBlock++;
       return true;
     });
-    this.#putFences({ group: index, block }, fences, [...counts, left]);
+    this.#insertFences({ group: index, block }, fences, [...counts, left]);
   }
 
   /** Inserts fences into a block; `counts` are the key counts of the resulting blocks. */
-  #putFences({ group: index, block }: Position, fences: readonly KeyString[], counts: readonly number[]): void {
+  #insertFences({ group: index, block }: Position, fences: readonly KeyString[], counts: readonly number[]): void {
     assert((counts.at(-1) as number) > 0, "a block of keys has more rows than were counted");
     const group = this.#groups[index] as Group;
-    this.#forget(group, block);
+    this.#dropPairs(group, block);
     const changedAt = group.changedAt[block] as number;
     group.fences.splice(block + 1, 0, ...fences);
     group.counts.splice(block, 1, ...counts);
@@ -394,7 +397,8 @@ export class Counts {
     const range = storedBounds(interval);
     if (isEmptyRange(range)) return 0;
     const count = this.#count(reader, range);
-    if (verifyAll) assert(count === countLive(reader, range), "the counted blocks do not fit the rows");
+    if (verifyAll)
+      assert(count === countLive(reader, range), "the key counts of the blocks do not match the stored rows");
     return count;
   }
 

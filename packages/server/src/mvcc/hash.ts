@@ -16,7 +16,7 @@ import {
   BUCKETS,
   decodeLiveRow,
   decodePastRow,
-  isLeftOutOfHash,
+  isExcludedFromHash,
   isTombstoneKey,
   keyOfKeyValue,
   mainOfRevisionKey,
@@ -61,7 +61,7 @@ export function* hashAll(reader: BackendReader): Slices<number> {
   for (const bucket of BUCKETS) {
     hash = crc32c(utf8Bytes(bucket), hash);
     yield* scanInSlices(reader, bucket, undefined, (key, value) => {
-      if (bucket === "meta" && isLeftOutOfHash(key)) return;
+      if (bucket === "meta" && isExcludedFromHash(key)) return;
       hash = crc32c(value, crc32c(key, hash));
     });
   }
@@ -73,12 +73,12 @@ export interface KeyTableHashRequest {
   /** -1 for a store that was never compacted; at most `revision`. */
   readonly compactRevision: number;
   /** Set for the hash of a compaction at `revision`: a tombstone at this revision then counts as an existing key. */
-  readonly isOfCompaction?: boolean;
+  readonly isCompactionHash?: boolean;
 }
 
 export function* hashKeyTable(reader: IndexReader, request: KeyTableHashRequest): Slices<number> {
   const { revision, compactRevision } = request;
-  const aliveAt = compactRevision >= 0 && (yield* isAnythingKept(reader, request)) ? revision : compactRevision;
+  const aliveAt = compactRevision >= 0 && (yield* hasKeysAtRevision(reader, request)) ? revision : compactRevision;
   let hash = crc32c(utf8Bytes("key"));
   yield* scanInSlices(reader.backend, "key", revisionKey(Math.max(revision + 1, 0), 0), (key, value) => {
     if (mainOfRevisionKey(key) <= compactRevision && !isAliveAt(reader, key, value, aliveAt)) return;
@@ -87,7 +87,7 @@ export function* hashKeyTable(reader: IndexReader, request: KeyTableHashRequest)
   return hash;
 }
 
-function* isAnythingKept(reader: IndexReader, { revision, isOfCompaction }: KeyTableHashRequest): Slices<boolean> {
+function* hasKeysAtRevision(reader: IndexReader, { revision, isCompactionHash }: KeyTableHashRequest): Slices<boolean> {
   const at = { revision, subEnd: Number.POSITIVE_INFINITY };
   for (let start: Uint8Array | undefined = Uint8Array.of(0); start; ) {
     const { found, next } = readAt(reader, { start, end: undefined, isSingle: false }, at, READ_SLICE_KEYS);
@@ -95,13 +95,13 @@ function* isAnythingKept(reader: IndexReader, { revision, isOfCompaction }: KeyT
     start = next;
     yield;
   }
-  let isKept = false;
-  if (!isOfCompaction) return isKept;
+  let hasTombstone = false;
+  if (!isCompactionHash) return hasTombstone;
   reader.scan("key", { start: revisionKey(revision, 0), end: revisionKey(revision + 1, 0), keysOnly: true }, (key) => {
-    isKept = isTombstoneKey(key);
-    return !isKept;
+    hasTombstone = isTombstoneKey(key);
+    return !hasTombstone;
   });
-  return isKept;
+  return hasTombstone;
 }
 
 /** Returns whether a row of the `key` table was current at `revision`, which must not be before the row. */

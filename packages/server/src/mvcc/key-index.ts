@@ -118,7 +118,7 @@ function walkPast(
     let prefix: Uint8Array | undefined;
     let rows = 0;
     let isFound = false;
-    let seekBehind: Uint8Array | undefined;
+    let seekAfter: Uint8Array | undefined;
     reader.scan("past", { start, end }, (rowKey, value) => {
       const rowPrefix = prefixOfPastKey(rowKey);
       if (!prefix || compareBytes(prefix, rowPrefix) !== 0) {
@@ -136,17 +136,17 @@ function walkPast(
         isFound = true;
         found(rowPrefix, { main: mainOfPastKey(rowKey), sub: subOfPastKey(rowKey) });
       } else if (++rows >= PAST_ROWS_BEFORE_SEEK) {
-        seekBehind = rowPrefix;
+        seekAfter = rowPrefix;
         return false;
       }
       return !isStopped;
     });
     start = undefined;
-    if (seekBehind && !isStopped) {
+    if (seekAfter && !isStopped) {
       // This key has a long history. At most one of its rows is visible, so seek to that one.
-      const revision = isFound ? undefined : findPast(reader, seekBehind, at);
-      if (revision) found(seekBehind, revision);
-      start = pastPrefixEnd(seekBehind);
+      const revision = isFound ? undefined : findPast(reader, seekAfter, at);
+      if (revision) found(seekAfter, revision);
+      start = pastPrefixEnd(seekAfter);
     }
   }
   return { rows: PAST_ROWS_PER_SLICE - rowsLeft, stoppedAt };

@@ -56,7 +56,7 @@ export class LongKeys implements IndexRows {
       backend.scan("past", options, (rowKey) => {
         const revision = revisionOfLongKeyRow(rowKey);
         const stored = backend.peek("key", revision);
-        assert(stored, "the index lists a revision of a long key that is not there");
+        assert(stored, "the index lists a revision of a long key that is missing from the key table");
         bytes += stored.length;
         indexStoredChange(this, revision, stored);
         if (bytes >= SCAN_SLICE_BYTES) start = keyAfter(rowKey);

@@ -62,14 +62,14 @@ export class StoreState {
   }
 
   /** Called before the rows are replaced: running reads must restart. */
-  leave(): void {
+  detach(): void {
     this.generation++;
     // Blocks that are no longer updated would give wrong counts; without them, ranges are scanned.
     this.counts = new Counts();
     this.#pairs.clear();
   }
 
-  enter(backend: Backend): void {
+  attach(backend: Backend): void {
     this.generation++;
     this.backend = backend;
     this.reader = new IndexReader(backend, new LongKeys());

@@ -564,11 +564,11 @@ class Run {
   }
 
   /** Computes hashKv by its definition, from all changes ever written. */
-  hashOf(revision: number, isOfCompaction = false): number {
+  hashOf(revision: number, isCompactionHash = false): number {
     const { rows: all, compactRevision } = this.model;
     const kept = this.model.at(revision);
     const isNothingKept =
-      kept.length === 0 && !(isOfCompaction && all.some((row) => row.isDelete && row.main === revision));
+      kept.length === 0 && !(isCompactionHash && all.some((row) => row.isDelete && row.main === revision));
     const alive = new Set(isNothingKept ? this.model.at(compactRevision) : kept);
     let hash = crc32c(Buffer.from("key"));
     for (const row of all) {

@@ -171,7 +171,7 @@ export class MvccStore {
   async pause(): Promise<void> {
     this.watch.deliver();
     await this.#stopJobs();
-    this.#state.leave();
+    this.#state.detach();
   }
 
   /**
@@ -182,7 +182,7 @@ export class MvccStore {
     const notifiedRevision = this.#state.currentRevision;
     if (!this.#jobs.signal.aborted) await this.pause();
     this.#jobs = new AbortController();
-    this.#state.enter(backend);
+    this.#state.attach(backend);
     this.#compactionHashes = [];
     const loaded = deferred();
     this.#state.longWrite = loaded.promise;
@@ -413,14 +413,14 @@ export class MvccStore {
     await backend.flush();
     failpoint("compactAfterCommitScheduledCompact");
     // Only the removal below changes rows up to the compact revision, so the hash needs no snapshot.
-    const hashed = { revision, compactRevision: previousRevision, isOfCompaction: true };
+    const hashed = { revision, compactRevision: previousRevision, isCompactionHash: true };
     const hash = await runSlices(hashKeyTable(this.#state.reader, hashed), yieldToEventLoop, signal);
     await this.#waitForReaders(revision, signal);
     if (this.longWrite) await orAborted(this.longWrite, signal);
     this.#state.removedRevision = revision;
     this.#stats.compactedRows += await removeCompacted(this.#state, revision, {
       batchRows: this.#limits.compactionBatchRows,
-      took: (durationMs) => this.times.compactionPause.observe(durationMs),
+      onBatch: (durationMs) => this.times.compactionPause.observe(durationMs),
       clock: this.#clock,
       pause: () => this.#pauseCompaction(signal),
       signal,

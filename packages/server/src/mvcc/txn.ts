@@ -26,7 +26,7 @@ import {
   COMPARED_PREFIX_BYTES,
   COMPARED_LONG_VALUE_COST,
 } from "./limits.ts";
-import { checkRevision, Moment } from "./range/moment.ts";
+import { checkRevision, ReadView } from "./range/read-view.ts";
 import { loadLive } from "./range/pairs.ts";
 import { TxnRanges } from "./range/txn-ranges.ts";
 import { emptyHeader, revisionHeader } from "./response-header.ts";
@@ -249,8 +249,8 @@ export function* runPath(txn: WriteTxn, path: TxnPath, isAwaited: boolean): Slic
   while (responses.length < path.operations.length) {
     if (txn.spend(1)) yield;
     const { request } = path.operations[responses.length] as RequestOp;
-    assert(request, "an empty operation in a checked path");
-    txn.following = path.operations.length - 1 - responses.length;
+    assert(request, "a checked path contains an empty operation");
+    txn.operationsLeft = path.operations.length - 1 - responses.length;
     if (request.kind === "requestRange") {
       responses.push({ response: isAwaited ? { kind: "responseRange", value: txn.range(request.value) } : undefined });
     } else if (request.kind === "requestPut") {
@@ -278,8 +278,8 @@ export function runReadOnly(state: StoreState, request: TxnRequest): TxnResponse
   const header = revisionHeader(currentRevision);
   const responses = path.operations.map(({ request: operation }): ResponseOp => {
     if (operation?.kind !== "requestRange") throw new EtcdError("KeyNotFound");
-    const moment = Moment.at(state, operation.value.revision);
-    return { response: { kind: "responseRange", value: ranges.read(moment, operation.value, header) } };
+    const view = ReadView.at(state, operation.value.revision);
+    return { response: { kind: "responseRange", value: ranges.read(view, operation.value, header) } };
   });
   return { header: revisionHeader(currentRevision), succeeded: path.succeeded, responses };
 }

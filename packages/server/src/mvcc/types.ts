@@ -19,7 +19,7 @@ export interface MvccOptions {
   /** Called between two slices of reads to let other work run. Default: waits for the next turn of the event loop. */
   readonly nextTurn?: (() => Promise<void>) | undefined;
   /** Called between two parts of a response in memory. Returns undefined if no pause is needed, which is the default. */
-  readonly rest?: (() => Promise<void> | undefined) | undefined;
+  readonly pauseIfBusy?: (() => Promise<void> | undefined) | undefined;
 }
 
 export interface MvccLimits {

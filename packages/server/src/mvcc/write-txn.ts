@@ -40,7 +40,7 @@ import { type LiveVisitor, readLive, walkLive } from "./key-index.ts";
 import { type KeyRange, keyRange } from "./key-range.ts";
 import { readLeaseKeys } from "./lease-keys.ts";
 import { TXN_AT_ONCE_BYTES, WRITE_BYTES_PER_KEY, weightOfRow } from "./limits.ts";
-import { Moment } from "./range/moment.ts";
+import { ReadView } from "./range/read-view.ts";
 import { isFiltered, loadLive } from "./range/pairs.ts";
 import { TxnRanges } from "./range/txn-ranges.ts";
 import { revisionHeader } from "./response-header.ts";
@@ -57,7 +57,7 @@ export interface WriteTxnContext {
 }
 
 /** Compares keys in a loop, because they are short and a function call would take longer. */
-function isSame(a: Uint8Array, b: Uint8Array): boolean {
+function isSameKey(a: Uint8Array, b: Uint8Array): boolean {
   const { length } = a;
   if (length !== b.length) return false;
   for (let i = 0; i < length; i++) if (a[i] !== b[i]) return false;
@@ -65,7 +65,7 @@ function isSame(a: Uint8Array, b: Uint8Array): boolean {
 }
 
 /** Returns whether a request asks for the current, complete pair of a single key. */
-function isOfOnePair(request: RangeRequest): boolean {
+function isSinglePairRequest(request: RangeRequest): boolean {
   return (
     request.rangeEnd.length === 0 &&
     request.revision === 0 &&
@@ -82,7 +82,7 @@ export class WriteTxn {
   /** Events for watchers; undefined without watchers or before the first change. */
   #log: EventLog | undefined;
   /** Number of operations that follow in the same transaction, if known. */
-  following = 0;
+  operationsLeft = 0;
   /** Number of changes so far, which is the sub revision of the next one. */
   #count = 0;
   /** Work in this slice, in keys. */
@@ -117,7 +117,7 @@ export class WriteTxn {
     return this.#log;
   }
 
-  #logged(): EventLog {
+  #ensureLog(): EventLog {
     this.#log ??= new EventLog(this.revision);
     return this.#log;
   }
@@ -147,13 +147,13 @@ export class WriteTxn {
 
   /** Returns the row of `live`. */
   live(key: Uint8Array): LiveRow | undefined {
-    if (this.#lastKey && isSame(this.#lastKey, key)) return this.#lastRow;
+    if (this.#lastKey && isSameKey(this.#lastKey, key)) return this.#lastRow;
     const row = readLive(this.reader, key);
-    this.#last(key, row);
+    this.#cacheLastKey(key, row);
     return row;
   }
 
-  #last(key: Uint8Array | undefined, row: LiveRow | undefined): void {
+  #cacheLastKey(key: Uint8Array | undefined, row: LiveRow | undefined): void {
     this.#lastKey = key;
     this.#lastRow = row;
     this.#lastPair = undefined;
@@ -162,22 +162,22 @@ export class WriteTxn {
   range(request: RangeRequest): RangeResponse {
     const header = revisionHeader(this.currentRevision);
     const pair = this.#lastPair;
-    if (pair && this.#lastKey && isSame(this.#lastKey, request.key) && isOfOnePair(request)) {
+    if (pair && this.#lastKey && isSameKey(this.#lastKey, request.key) && isSinglePairRequest(request)) {
       // A transaction can ask for a large pair thousands of times, and its response is encoded in one step.
       this.#cachedBytesLeft -= pair.key.length + pair.value.length;
       if (this.#cachedBytesLeft >= 0) return { header, kvs: [pair], more: false, count: 1 };
     }
     const { limits } = this.#state;
     this.#ranges ??= new TxnRanges(limits.txnRangeKeys);
-    return this.#ranges.read(this.#momentOf(request), request, header);
+    return this.#ranges.read(this.#viewOf(request), request, header);
   }
 
   /** Returns the state that a range sees: everything written before it, unless it asks for an older revision. */
-  #momentOf({ revision }: RangeRequest): Moment {
+  #viewOf({ revision }: RangeRequest): ReadView {
     const state = this.#state;
     if (revision > 0)
-      return new Moment(state, revision, { isNewest: !this.hasChanges && revision === state.currentRevision });
-    return new Moment(state, this.currentRevision, this.hasChanges ? { subEnd: this.#count } : {});
+      return new ReadView(state, revision, { isNewest: !this.hasChanges && revision === state.currentRevision });
+    return new ReadView(state, this.currentRevision, this.hasChanges ? { subEnd: this.#count } : {});
   }
 
   /**
@@ -219,12 +219,12 @@ export class WriteTxn {
     const version = before ? before.version + 1 : 1;
     const fields = { key, createRevision, modRevision: main, version, value, lease };
     const bytes = keyValueLength(fields);
-    const place = tx.reserve("key", REVISION_BYTES, bytes);
-    writeRevisionKey(place.bytes, main, sub, place.keyAt);
-    writeKeyValue(place.bytes, place.valueAt, fields);
-    if (this.#context.isWatched) this.#logged().addPut(fields, bytes, this.following);
+    const space = tx.reserve("key", REVISION_BYTES, bytes);
+    writeRevisionKey(space.bytes, main, sub, space.keyAt);
+    writeKeyValue(space.bytes, space.valueAt, fields);
+    if (this.#context.isWatched) this.#ensureLog().addPut(fields, bytes, this.operationsLeft);
     const row = { main, sub, createRevision, version, lease };
-    this.#last(key, row);
+    this.#cacheLastKey(key, row);
     this.#lastPair = fields;
     this.putBytes += key.length + value.length;
     if (isLongKey(key)) {
@@ -256,7 +256,7 @@ export class WriteTxn {
     const countBefore = this.#count;
     const prevKvs: KeyValue[] = [];
     for (let range = keyRange(request.key, request.rangeEnd); ; ) {
-      const { found, next } = this.#findSome(range);
+      const { found, next } = this.#findBatch(range);
       for (const { key, row } of found) {
         if (request.prevKv && isAwaited) prevKvs.push(this.#pairOf(row));
         this.#remove(key, row);
@@ -269,7 +269,7 @@ export class WriteTxn {
   }
 
   /** Returns the first living keys of a range, and the start of the rest. */
-  #findSome(range: KeyRange) {
+  #findBatch(range: KeyRange) {
     const found: { key: Uint8Array; row: LiveRow }[] = [];
     let next: Uint8Array | undefined;
     let left = this.#state.limits.writeSliceKeys;
@@ -305,7 +305,7 @@ export class WriteTxn {
     // The key is written four times.
     this.#spent += Math.floor((4 * key.length) / WRITE_BYTES_PER_KEY);
     const rowKey = tombstoneKey(main, sub);
-    this.#last(undefined, undefined);
+    this.#cacheLastKey(undefined, undefined);
     tx.put("key", rowKey, stored);
     if (isLongKey(key)) this.#indexLongKey(key, rowKey, sub);
     else {
@@ -315,6 +315,6 @@ export class WriteTxn {
       if (row.lease !== 0n) tx.delete("leased", leasedKey(row.lease, key));
       this.#state.counts.removed(key, main);
     }
-    if (this.#context.isWatched) this.#logged().addDelete(key, stored);
+    if (this.#context.isWatched) this.#ensureLog().addDelete(key, stored);
   }
 }

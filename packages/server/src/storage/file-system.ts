@@ -169,7 +169,7 @@ export async function writeFully(file: OpenFile, bytes: Uint8Array, length: numb
       if (error instanceof Error) (error as NodeJS.ErrnoException).path ??= file.path;
       throw error;
     }
-    if (written <= 0) throw new Error(`write ${file.path}: wrote nothing`);
+    if (written <= 0) throw new Error(`write ${file.path}: no bytes were written`);
     done += written;
   }
 }

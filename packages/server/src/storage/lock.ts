@@ -47,7 +47,7 @@ export class DataDirLockedError extends Error {
 export interface DataDirLock extends AsyncDisposable {
   release(): Promise<void>;
   /** Must be called after the directory was renamed. */
-  follow(memberDir: string): void;
+  setDirectory(memberDir: string): void;
 }
 
 export interface LockTarget {
@@ -62,15 +62,15 @@ export const isLockFile = (name: string): boolean => /^lock\.[0-9a-f]+\.(?:sock|
 
 /** Locks the directory. Rejects with {@link DataDirLockedError} if another member or a real etcd uses it. */
 export async function lockDataDir(target: LockTarget): Promise<DataDirLock> {
-  const owner = new Owner(await fs.realpath(target.memberDir));
+  const lock = new LockSocket(await fs.realpath(target.memberDir));
   try {
-    await (process.platform === "win32" ? owner.lockPipe() : owner.lockDirectory());
+    await (process.platform === "win32" ? lock.lockPipe() : lock.lockDirectory());
     await refuseIfFilesAreLocked(target);
   } catch (error) {
-    await owner.release();
+    await lock.release();
     throw error;
   }
-  return owner;
+  return lock;
 }
 
 /**
@@ -84,7 +84,7 @@ export async function lockForReading(target: LockTarget): Promise<DataDirLock> {
     if (!hasCode(error, "EROFS") && !hasCode(error, "EACCES") && !hasCode(error, "EPERM")) throw error;
     await refuseIfInUse(target);
     const release = async (): Promise<void> => {};
-    return { release, follow: () => {}, [Symbol.asyncDispose]: release };
+    return { release, setDirectory: () => {}, [Symbol.asyncDispose]: release };
   }
   return lockDataDir(target);
 }
@@ -95,8 +95,8 @@ export async function refuseIfInUse(target: LockTarget): Promise<void> {
   const sockets =
     process.platform === "win32" ? [pipeName(dir)] : (await lockSockets(dir)).map((name) => ({ dir, name }));
   for (const socket of sockets) {
-    const answer = await ask(socket);
-    if (answer.state !== "dead") throw inUse(dir, answer.pid);
+    const answer = await probe(socket);
+    if (answer.state !== "dead") throw inUseError(dir, answer.pid);
   }
   await refuseIfFilesAreLocked(target);
 }
@@ -107,7 +107,7 @@ async function refuseIfFilesAreLocked(target: LockTarget): Promise<void> {
 }
 
 /** Socket of this process, first as a candidate for the lock, then as its holder. */
-class Owner implements DataDirLock {
+class LockSocket implements DataDirLock {
   #dir: string;
   readonly #id = randomBytes(ID_BYTES).toString("hex");
   #isHolder = false;
@@ -123,16 +123,18 @@ class Owner implements DataDirLock {
 
   async lockDirectory(): Promise<void> {
     const temporary = { dir: this.#dir, name: temporaryName(this.#id) };
-    const refusal = await withSocketPath(temporary, (address) => this.#listen(address));
-    if (refusal) throw new DataDirLockedError(`cannot lock data directory ${this.#dir}: ${refusal} for a socket in it`);
+    const errorCode = await withSocketPath(temporary, (address) => this.#listen(address));
+    if (errorCode)
+      throw new DataDirLockedError(`cannot lock data directory ${this.#dir}: creating a socket failed: ${errorCode}`);
     try {
       await fs.rename(path.join(this.#dir, temporary.name), path.join(this.#dir, socketName(this.#id)));
     } catch (error) {
       // Only a process that has just got the lock removes the temporary names of others.
-      if (hasCode(error, "ENOENT")) throw inUse(this.#dir);
+      if (hasCode(error, "ENOENT")) throw inUseError(this.#dir);
       throw error;
     }
-    for (let polls = 0; await this.#hasRivals(polls >= CANDIDATE_POLLS_MAX); polls++) await delay(POLL_INTERVAL_MS);
+    for (let polls = 0; await this.#hasOtherCandidates(polls >= CANDIDATE_POLLS_MAX); polls++)
+      await delay(POLL_INTERVAL_MS);
     this.#isHolder = true;
     for (const name of await fs.readdir(this.#dir)) {
       if (isLockFile(name) && name.endsWith(".new")) await fs.rm(path.join(this.#dir, name), { force: true });
@@ -140,23 +142,23 @@ class Owner implements DataDirLock {
   }
 
   /** Returns whether there are other candidates that will give up. Rejects if this candidate has to give up. */
-  async #hasRivals(isTooLate: boolean): Promise<boolean> {
-    let hasRivals = false;
+  async #hasOtherCandidates(isLastPoll: boolean): Promise<boolean> {
+    let hasOthers = false;
     const own = socketName(this.#id);
     for (const name of await lockSockets(this.#dir)) {
       if (name === own) continue;
-      const answer = await ask({ dir: this.#dir, name });
+      const answer = await probe({ dir: this.#dir, name });
       if (answer.state === "dead") await fs.rm(path.join(this.#dir, name), { force: true });
-      else if (answer.state === "holder" || name < own || isTooLate) throw inUse(this.#dir, answer.pid);
-      else hasRivals = true;
+      else if (answer.state === "holder" || name < own || isLastPoll) throw inUseError(this.#dir, answer.pid);
+      else hasOthers = true;
     }
-    return hasRivals;
+    return hasOthers;
   }
 
   async lockPipe(): Promise<void> {
     const name = pipeName(this.#dir);
-    const refusal = await this.#listen(name);
-    if (refusal) throw inUse(this.#dir, (await ask(name)).pid);
+    const errorCode = await this.#listen(name);
+    if (errorCode) throw inUseError(this.#dir, (await probe(name)).pid);
     this.#isHolder = true;
   }
 
@@ -169,7 +171,7 @@ class Owner implements DataDirLock {
     });
   }
 
-  follow(memberDir: string): void {
+  setDirectory(memberDir: string): void {
     this.#dir = memberDir;
   }
 
@@ -196,7 +198,7 @@ function pipeName(dir: string): string {
   return `\\\\.\\pipe\\etcd-ts-${digest}`;
 }
 
-function inUse(dir: string, pid = ""): DataDirLockedError {
+function inUseError(dir: string, pid = ""): DataDirLockedError {
   return new DataDirLockedError(`data directory ${dir} is in use by another process${pid ? ` (pid ${pid})` : ""}`);
 }
 
@@ -207,8 +209,8 @@ async function withSocketPath<T>({ dir, name }: SocketFile, use: (address: strin
   const link = path.join(os.tmpdir(), `etcd-ts-${randomBytes(ID_BYTES).toString("hex")}`);
   await fs.symlink(dir, link).catch((error: NodeJS.ErrnoException) => {
     throw new DataDirLockedError(
-      `cannot lock data directory ${dir}: its path is too long for a socket, and a link in ${os.tmpdir()} fails with ` +
-        `${error.code}; use a shorter path or set TMPDIR to a writable folder`,
+      `cannot lock data directory ${dir}: its path is too long for a socket, and creating a link in ` +
+        `${os.tmpdir()} failed with ${error.code}; use a shorter path or set TMPDIR to a writable folder`,
     );
   });
   try {
@@ -218,16 +220,16 @@ async function withSocketPath<T>({ dir, name }: SocketFile, use: (address: strin
   }
 }
 
-interface Answer {
+interface ProbeResult {
   readonly state: "dead" | "candidate" | "holder";
   readonly pid: string;
 }
 
 /** Returns the state of the process behind a socket; "dead" only if the kernel reports that nothing listens. */
-async function ask(socket: SocketFile | string): Promise<Answer> {
-  if (typeof socket !== "string") return withSocketPath(socket, ask);
+async function probe(socket: SocketFile | string): Promise<ProbeResult> {
+  if (typeof socket !== "string") return withSocketPath(socket, probe);
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-    const answer = await askOnce(socket);
+    const answer = await probeOnce(socket);
     if (answer) return answer;
     await delay(POLL_INTERVAL_MS);
   }
@@ -235,11 +237,11 @@ async function ask(socket: SocketFile | string): Promise<Answer> {
 }
 
 /** Returns undefined if the connection was closed without an answer. */
-function askOnce(address: string): Promise<Answer | undefined> {
+function probeOnce(address: string): Promise<ProbeResult | undefined> {
   return new Promise((resolve) => {
     let text = "";
     const connection = net.connect(address);
-    const finish = (answer: Answer | undefined) => {
+    const finish = (answer: ProbeResult | undefined) => {
       connection.destroy();
       resolve(answer);
     };
@@ -247,7 +249,7 @@ function askOnce(address: string): Promise<Answer | undefined> {
     connection.on("data", (piece) => {
       text += piece.toString("latin1");
       const [, state, pid] = /^(candidate|holder) (\d+)\n$/.exec(text) ?? [];
-      if (state && pid) finish({ state: state as Answer["state"], pid });
+      if (state && pid) finish({ state: state as ProbeResult["state"], pid });
     });
     connection.on("error", (error) => {
       if (hasCode(error, "ECONNREFUSED") || hasCode(error, "ENOENT")) finish({ state: "dead", pid: "" });

@@ -120,7 +120,7 @@ export class PageFile {
     return this.#page;
   }
 
-  givePageBack(): void {
+  releasePage(): void {
     this.#isPageTaken = false;
   }
 

@@ -35,14 +35,14 @@ export class PageOutput {
   /** Reserves the next `length` bytes of the file: at `at` in `buffer`, not cleared. */
   page(length: number): void {
     if (this.#used + length > this.buffer.length) {
-      this.#turn(Math.max(length, BUFFER_BYTES));
+      this.#nextBuffer(Math.max(length, BUFFER_BYTES));
     }
     this.at = this.#used;
     this.#used += length;
     this.position += length;
   }
 
-  #turn(bytes: number): void {
+  #nextBuffer(bytes: number): void {
     if (this.#used > 0) {
       this.#full.push({ bytes: this.buffer, length: this.#used, position: this.#bufferFrom });
     }
@@ -87,7 +87,7 @@ export class PageOutput {
 
   /** Writes everything; does not sync. */
   async finish(): Promise<void> {
-    this.#turn(BUFFER_BYTES);
+    this.#nextBuffer(BUFFER_BYTES);
     await this.drain();
     await this.settle();
     if (this.#failure) throw this.#failure;

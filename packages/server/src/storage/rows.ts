@@ -4,13 +4,13 @@
  */
 import { asBuffer, EMPTY_BYTES } from "../lib/bytes.ts";
 
-const NOTHING: Buffer = Buffer.from(EMPTY_BYTES);
+const EMPTY_BUFFER: Buffer = Buffer.from(EMPTY_BYTES);
 
 export abstract class RowCursor {
-  keyIn: Buffer = NOTHING;
+  keyIn: Buffer = EMPTY_BUFFER;
   keyAt = 0;
   keyEnd = 0;
-  valueIn: Buffer = NOTHING;
+  valueIn: Buffer = EMPTY_BUFFER;
   valueAt = 0;
   valueEnd = 0;
 

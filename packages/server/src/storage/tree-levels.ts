@@ -24,7 +24,7 @@ interface Node<Key extends { readonly length: number }> {
 
 interface Level<Key extends { readonly length: number }> {
   open: Node<Key>;
-  held: Node<Key> | undefined;
+  previous: Node<Key> | undefined;
 }
 
 export class TreeLevels<Key extends { readonly length: number } = Uint8Array> {
@@ -45,7 +45,7 @@ export class TreeLevels<Key extends { readonly length: number } = Uint8Array> {
   #add(height: number, child: Child<Key>): void {
     let level = this.#levels[height];
     if (!level) {
-      level = { open: { children: [], bytes: 0 }, held: undefined };
+      level = { open: { children: [], bytes: 0 }, previous: undefined };
       this.#levels[height] = level;
     }
     const { open } = level;
@@ -55,15 +55,15 @@ export class TreeLevels<Key extends { readonly length: number } = Uint8Array> {
       open.children.length >= 2 &&
       (open.bytes + bytes > this.#format.bytesMax || open.children.length === this.#format.childrenMax)
     ) {
-      if (level.held) this.#writeUp(height, level.held);
-      level.held = open;
+      if (level.previous) this.#writeBranch(height, level.previous);
+      level.previous = open;
       level.open = { children: [], bytes: 0 };
     }
     level.open.bytes += this.#format.childBytes(child, level.open.children.length === 0);
     level.open.children.push(child);
   }
 
-  #writeUp(height: number, node: Node<Key>): void {
+  #writeBranch(height: number, node: Node<Key>): void {
     const page = this.#format.write(node.children);
     this.#add(height + 1, { key: (node.children[0] as Child<Key>).key, page });
   }
@@ -72,21 +72,21 @@ export class TreeLevels<Key extends { readonly length: number } = Uint8Array> {
   close(): number {
     for (let height = 0; ; height++) {
       const level = this.#levels[height] as Level<Key>;
-      const { open, held } = level;
-      if (!held) {
+      const { open, previous } = level;
+      if (!previous) {
         this.height = height;
         // The only node of its level: it is the root, or, with a single child, unnecessary.
         if (open.children.length === 1 && !this.#levels[height + 1]) return (open.children[0] as Child<Key>).page;
         this.height = height + 1;
         if (!this.#levels[height + 1]) return this.#format.write(open.children);
       } else {
-        if (open.children.length < 2 && held.children.length > 2) {
-          open.children.unshift(held.children.pop() as Child<Key>);
+        if (open.children.length < 2 && previous.children.length > 2) {
+          open.children.unshift(previous.children.pop() as Child<Key>);
         }
-        this.#writeUp(height, held);
-        level.held = undefined;
+        this.#writeBranch(height, previous);
+        level.previous = undefined;
       }
-      this.#writeUp(height, open);
+      this.#writeBranch(height, open);
     }
   }
 }

@@ -14,7 +14,7 @@ import type { IndexReader } from "../index-reader.ts";
 import { type KeyRange, keyAfter } from "../key-range.ts";
 import { PAIR_CACHE_BLOCK_BYTES_MAX } from "../limits.ts";
 import type { PairBody } from "./body.ts";
-import { type BlockPairs, cutPairs, PairWriter, patched } from "./pair-cache.ts";
+import { type BlockPairs, cutPairs, PairWriter, patchPairs } from "./pair-cache.ts";
 import { type Bounds, type ListProgress, listLive, listOld, loadAt, peekStored } from "./pairs.ts";
 
 /** Number of pairs whose copying from a cached block costs as much as one read. */
@@ -55,29 +55,30 @@ export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBo
     if (keys >= bounds.keysMax || body.byteLength >= addedEnd) return { keys, next: start };
     const key = keyString(start);
     let block = source.counts.blockOf(key);
-    if (block && !block.pairs && source.counts.refine(source.reader.backend, key)) block = source.counts.blockOf(key);
-    assert(block, "a listing by blocks without tracking");
-    const kept = block.pairs && block.pairs.since <= source.revision ? block.pairs : undefined;
-    const isAsKept = kept !== undefined && source.revision < kept.changedAt;
-    if (!isAsKept && (readKeys >= bounds.read.keysMax || readBytes >= bounds.read.bytesMax))
+    if (block && !block.pairs && source.counts.splitIfLarge(source.reader.backend, key))
+      block = source.counts.blockOf(key);
+    assert(block, "listing by blocks requires change tracking");
+    const cached = block.pairs && block.pairs.since <= source.revision ? block.pairs : undefined;
+    const isCacheValid = cached !== undefined && source.revision < cached.changedAt;
+    if (!isCacheValid && (readKeys >= bounds.read.keysMax || readBytes >= bounds.read.bytesMax))
       return { keys, next: start };
 
     const end = block.end === undefined ? undefined : keyBytes(block.end);
     const isLast = end === undefined || (range.end !== undefined && compareBytes(range.end, end) <= 0);
     const part: KeyRange = { start, end: isLast ? range.end : end, isSingle: false };
     const keysMax = bounds.keysMax - keys;
-    const isWorthIt = isAsKept || isWorthKeeping(block, range, part, isLast, keysMax);
-    let pairs = isAsKept ? kept : undefined;
-    if (kept && !isAsKept && isWorthIt) {
-      pairs = patchBlock(source, block, kept);
-      readKeys += kept.changes + Math.ceil(pairs.keys / PATCHED_KEYS_FREE);
+    const shouldCache = isCacheValid || isWorthCaching(block, range, part, isLast, keysMax);
+    let pairs = isCacheValid ? cached : undefined;
+    if (cached && !isCacheValid && shouldCache) {
+      pairs = patchBlock(source, block, cached);
+      readKeys += cached.changes + Math.ceil(pairs.keys / PATCHED_KEYS_FREE);
       readBytes += pairs.bytes.length / PATCHED_KEYS_FREE;
-    } else if (isWorthIt && !isAsKept && block.changedAt <= source.revision && !hasLongKeys(source, block)) {
+    } else if (shouldCache && !isCacheValid && block.changedAt <= source.revision && !hasLongKeys(source, block)) {
       const found = readBlock(source, block);
       readKeys += found.pairs.keys;
       readBytes += found.pairs.bytes.length;
       // The block was too large and has been split: look it up again.
-      if (found.isCut) continue;
+      if (found.isSplit) continue;
       pairs = found.pairs;
     }
 
@@ -102,10 +103,10 @@ export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBo
 }
 
 /** Returns whether to cache a block: not if `keysMax` is below half of it, or the range starts and ends inside it. */
-function isWorthKeeping(block: Block, range: KeyRange, part: KeyRange, isLast: boolean, keysMax: number): boolean {
+function isWorthCaching(block: Block, range: KeyRange, part: KeyRange, isLast: boolean, keysMax: number): boolean {
   if (keysMax * 2 < block.keys) return false;
-  const beginsHere = compareBytes(part.start, range.start) === 0;
-  if (!beginsHere) return true;
+  const isFirst = compareBytes(part.start, range.start) === 0;
+  if (!isFirst) return true;
   return !isLast || keyString(range.start) === block.start;
 }
 
@@ -134,31 +135,31 @@ const rangeOf = (block: Block): KeyRange => ({
 const hasLongKeys = ({ reader }: BlockSource, block: Block): boolean => reader.longKeys.live.count(rangeOf(block)) > 0;
 
 /** Reads the current pairs of a block and caches them. If the block is too large, splits off the unread rest. */
-function readBlock({ reader, counts, nowMs }: BlockSource, block: Block): { isCut: boolean; pairs: BlockPairs } {
+function readBlock({ reader, counts, nowMs }: BlockSource, block: Block): { isSplit: boolean; pairs: BlockPairs } {
   writer.reset();
   const bounds = { keysMax: Number.POSITIVE_INFINITY, bytesMax: PAIR_CACHE_BLOCK_BYTES_MAX };
   const { next } = listLive(reader, rangeOf(block), bounds, writer);
   const pairs = writer.finish(block.changedAt);
-  if (next) counts.cutAt(block.start, next, pairs.keys);
-  else assert(pairs.keys === block.keys, "the counted blocks do not fit the rows");
-  counts.keep(block.start, pairs, nowMs);
-  return { isCut: next !== undefined, pairs };
+  if (next) counts.splitAt(block.start, next, pairs.keys);
+  else assert(pairs.keys === block.keys, "the key counts of the blocks do not match the stored rows");
+  counts.cachePairs(block.start, pairs, nowMs);
+  return { isSplit: next !== undefined, pairs };
 }
 
 /** Derives the pairs of a block at the revision from cached ones and the changed keys. Caches them if current. */
-function patchBlock({ reader, counts, revision, nowMs }: BlockSource, block: Block, kept: BlockPairs): BlockPairs {
+function patchBlock({ reader, counts, revision, nowMs }: BlockSource, block: Block, cached: BlockPairs): BlockPairs {
   if (block.changedAt > revision) {
     const point = { revision, subEnd: Number.POSITIVE_INFINITY };
-    return patched(kept, writer, revision, (key) => loadAt(reader, key, point));
+    return patchPairs(cached, writer, revision, (key) => loadAt(reader, key, point));
   }
-  const pairs = patched(kept, writer, block.changedAt, (key) => peekStored(reader, key));
+  const pairs = patchPairs(cached, writer, block.changedAt, (key) => peekStored(reader, key));
   if (verifyAll) {
     writer.reset();
     listLive(reader, rangeOf(block), { keysMax: Number.POSITIVE_INFINITY, bytesMax: Number.POSITIVE_INFINITY }, writer);
     const read = writer.finish(block.changedAt);
-    assert(equalBytes(read.bytes, pairs.bytes), "a block made of an older one differs from what is stored");
+    assert(equalBytes(read.bytes, pairs.bytes), "a patched block differs from the stored rows");
   }
-  assert(pairs.keys === block.keys, "the counted blocks do not fit the rows");
-  counts.keep(block.start, pairs, nowMs);
+  assert(pairs.keys === block.keys, "the key counts of the blocks do not match the stored rows");
+  counts.cachePairs(block.start, pairs, nowMs);
   return pairs;
 }

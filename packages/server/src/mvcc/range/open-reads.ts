@@ -80,7 +80,7 @@ export class OpenRead implements Memory {
   }
 
   /** The response is complete, so only its memory is still needed. */
-  hasRead(): void {
+  finishReading(): void {
     this.revision = Number.POSITIVE_INFINITY;
     this.#reads.ended(this, false);
   }

@@ -20,7 +20,7 @@ const WRITER_BYTES_KEPT_MAX = 2 * PAIR_CACHE_BLOCK_BYTES_MAX;
 /**
  * Living pairs of a block, encoded as the `kvs` of a RangeResponse. The bytes are immutable. They are the block's pairs
  * at all revisions from `since` up to, but not including, `changedAt`. Keys changed from then on are recorded, so that
- * the next version can be derived from this one (see {@link patched}).
+ * the next version can be derived from this one (see {@link patchPairs}).
  */
 export class BlockPairs {
   readonly bytes: Uint8Array;
@@ -59,7 +59,7 @@ export class BlockPairs {
   }
 
   /** Records a change of a short key. Returns false if too many keys have changed for these pairs to be useful. */
-  noteChange(key: KeyString, revision: number): boolean {
+  recordChange(key: KeyString, revision: number): boolean {
     if (this.#changedAt > revision) this.#changedAt = revision;
     this.#changed.add(key);
     return this.#changed.size * CHANGED_PART_MAX <= this.keys;
@@ -110,7 +110,7 @@ export class PairWriter {
 
   add(stored: Uint8Array): void {
     this.#reserve(PAIR_FRAME_BYTES_MAX + stored.length);
-    this.#beginsAt(this.#at);
+    this.#addOffset(this.#at);
     const bytes = this.#bytes;
     const at = writePairFrame(bytes, this.#at, stored.length);
     bytes.set(stored, at);
@@ -123,14 +123,14 @@ export class PairWriter {
     const end = pairs.offset(to);
     this.#reserve(end - start);
     const shift = this.#at - start;
-    for (let i = from; i < to; i++) this.#beginsAt(pairs.offset(i) + shift);
+    for (let i = from; i < to; i++) this.#addOffset(pairs.offset(i) + shift);
     this.#bytes.set(pairs.bytes.subarray(start, end), this.#at);
     this.#at += end - start;
   }
 
   /** Returns the pairs added since the last call, as the block's state from revision `since` on. */
   finish(since: number): BlockPairs {
-    this.#beginsAt(this.#at);
+    this.#addOffset(this.#at);
     const pairs = new BlockPairs(
       copyBytes(this.#bytes.subarray(0, this.#at)),
       new Uint32Array(this.#offsets.subarray(0, this.#pairs)),
@@ -148,7 +148,7 @@ export class PairWriter {
     if (this.#bytes.length > WRITER_BYTES_KEPT_MAX) this.#bytes = Buffer.allocUnsafeSlow(WRITER_BYTES_FIRST);
   }
 
-  #beginsAt(at: number): void {
+  #addOffset(at: number): void {
     if (this.#pairs === this.#offsets.length) {
       const grown = new Uint32Array(this.#pairs * 2);
       grown.set(this.#offsets);
@@ -166,7 +166,7 @@ export class PairWriter {
 }
 
 /** Returns the pairs of a block with the changed ones replaced by `stored`; it returns `undefined` for deleted keys. */
-export function patched(
+export function patchPairs(
   pairs: BlockPairs,
   writer: PairWriter,
   since: number,

@@ -17,7 +17,7 @@ import { findAt, type PointInTime, readAt, walkLive } from "../key-index.ts";
 import type { KeyRange } from "../key-range.ts";
 import { READ_SLICE_BYTES } from "../limits.ts";
 import type { Slices } from "../../lib/slices.ts";
-import type { Moment } from "./moment.ts";
+import type { ReadView } from "./read-view.ts";
 
 /** Limits of one slice. The pair that exceeds a limit is still read. */
 export interface Bounds {
@@ -114,14 +114,14 @@ export function listOld(
  * Visits the metadata of up to `keysMax` pairs in key order. If `visit` returns false, the rest starts with that pair.
  */
 export function visitPairs(
-  moment: Moment,
+  view: ReadView,
   range: KeyRange,
   keysMax: number,
   visit: (userKey: Uint8Array, row: LiveRow) => boolean,
 ): ListProgress {
-  const { reader } = moment;
+  const { reader } = view;
   let keys = 0;
-  if (moment.isNewest) {
+  if (view.isNewest) {
     let next: Uint8Array | undefined;
     walkLive(reader, range, (userKey, row) => {
       if (keys < keysMax && visit(userKey, decodeLiveRow(row))) {
@@ -134,7 +134,7 @@ export function visitPairs(
     return { keys, next };
   }
   let readBytes = 0;
-  const { found, next } = readAt(reader, range, moment, keysMax);
+  const { found, next } = readAt(reader, range, view, keysMax);
   for (const { userKey, revision } of found) {
     if (readBytes >= READ_SLICE_BYTES) return { keys, next: userKey };
     const { main, sub } = revision;
@@ -174,14 +174,14 @@ export function passesFilter(request: RangeRequest, { main, createRevision }: Li
 }
 
 /** Counts the keys of a range by scanning it. */
-export function* countKeys(moment: Moment, range: KeyRange): Slices<number> {
+export function* countKeys(view: ReadView, range: KeyRange): Slices<number> {
   let count = 0;
   for (let start = range.start; ; ) {
     // Ask in every slice: after a start, the blocks become available much sooner than a scan would end.
-    const unchanged = moment.countUnchanged({ ...range, start });
+    const unchanged = view.countUnchanged({ ...range, start });
     count += unchanged.keys;
     if (!unchanged.next) return count;
-    const { found, next } = readAt(moment.reader, { ...range, start: unchanged.next }, moment, COUNT_BLOCK_KEYS);
+    const { found, next } = readAt(view.reader, { ...range, start: unchanged.next }, view, COUNT_BLOCK_KEYS);
     count += found.length;
     if (!next) return count;
     start = next;

@@ -11,7 +11,7 @@ import { SENT_PART_BYTES } from "../limits.ts";
 import type { RangeAnswer } from "../types.ts";
 import { listBlocks } from "./blocks.ts";
 import { PairBody, rangeTail } from "./body.ts";
-import type { Moment } from "./moment.ts";
+import type { ReadView } from "./read-view.ts";
 import {
   type Bounds,
   countKeys,
@@ -57,22 +57,22 @@ export interface Selection {
   result(): Slices<RangeResult>;
 }
 
-/** `moment` must be used for this range only. */
+/** `view` must be used for this range only. */
 export function* readRange(
-  moment: Moment,
+  view: ReadView,
   request: RangeRequest,
   memory: Memory,
   bounds: PartBounds,
 ): Slices<Omit<RangeAnswer, "revision">> {
   const range = keyRange(request.key, request.rangeEnd);
   if (request.countOnly) {
-    const count = moment.count(range) ?? (yield* countKeys(moment, range));
+    const count = view.count(range) ?? (yield* countKeys(view, range));
     return { pieces: [rangeTail({ more: false, count })], pairs: 0, more: false, count };
   }
   const isInKeyOrder = request.sortTarget === SortTarget.Key && request.sortOrder !== SortOrder.Descend;
   const selection = isInKeyOrder
-    ? new InKeyOrder(moment, range, request)
-    : yield* sortPairs(moment, range, request, memory, bounds);
+    ? new InKeyOrder(view, range, request)
+    : yield* sortPairs(view, range, request, memory, bounds);
   const body = new PairBody(memory.holdAnswer);
   yield* selection.addTo(body, bounds);
   const result = yield* selection.result();
@@ -90,7 +90,7 @@ function* readParts(selection: Selection, keysMax: number): Generator<readonly U
 }
 
 class InKeyOrder implements Selection {
-  readonly #moment: Moment;
+  readonly #view: ReadView;
   readonly #range: KeyRange;
   readonly #request: RangeRequest;
   readonly #limit: number;
@@ -103,8 +103,8 @@ class InKeyOrder implements Selection {
   /** A pair beyond the limit passes the filter. */
   #isCut = false;
 
-  constructor(moment: Moment, range: KeyRange, request: RangeRequest) {
-    this.#moment = moment;
+  constructor(view: ReadView, range: KeyRange, request: RangeRequest) {
+    this.#view = view;
     this.#range = range;
     this.#request = request;
     this.#limit = request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
@@ -126,7 +126,7 @@ class InKeyOrder implements Selection {
       this.#seen += keys;
       this.#next = next;
       if (!next || this.#isCut) return;
-      const count = this.#moment.count(this.#range) ?? Number.POSITIVE_INFINITY;
+      const count = this.#view.count(this.#range) ?? Number.POSITIVE_INFINITY;
       const canFinish = isFirst && keys >= keysMax && count <= bounds.firstKeysMax;
       if (!canFinish) yield;
       keysMax = canFinish ? bounds.firstKeysMax : bounds.keysMax;
@@ -137,15 +137,15 @@ class InKeyOrder implements Selection {
   /** Adds complete pairs, restricted only by the limit. */
   #list(range: KeyRange, { keysMax, bytesMax, addedBytesMax }: PartBounds, body: PairBody): ListProgress {
     const left = this.#limit - this.#added;
-    const moment = this.#moment;
-    const blocks = range.isSingle ? undefined : moment.blocks(left);
+    const view = this.#view;
+    const blocks = range.isSingle ? undefined : view.blocks(left);
     const bounds = { keysMax: Math.min(left, keysMax), bytesMax };
     let step: ListProgress;
     if (blocks) {
       const blockBounds = { keysMax: left, read: { keysMax, bytesMax }, addedBytesMax };
       step = listBlocks(blocks, range, blockBounds, body);
-    } else if (moment.isNewest) step = listLive(moment.reader, range, bounds, body);
-    else step = listOld(moment.reader, range, moment, bounds, body);
+    } else if (view.isNewest) step = listLive(view.reader, range, bounds, body);
+    else step = listOld(view.reader, range, view, bounds, body);
     this.#added += step.keys;
     this.#isCut = step.next !== undefined && this.#added === this.#limit;
     return step;
@@ -154,12 +154,12 @@ class InKeyOrder implements Selection {
   /** Adds pairs that pass the filter, or only their keys. */
   #select(range: KeyRange, { keysMax, bytesMax }: Bounds, body: PairBody): ListProgress {
     const endBytes = body.byteLength + bytesMax;
-    return visitPairs(this.#moment, range, keysMax, (userKey, row) => {
+    return visitPairs(this.#view, range, keysMax, (userKey, row) => {
       if (!passesFilter(this.#request, row)) return true;
       this.#isCut = this.#added === this.#limit;
       if (this.#isCut || body.byteLength >= endBytes) return false;
       this.#added++;
-      body.add(this.#request.keysOnly ? withoutValue(userKey, row) : loadLive(this.#moment.reader, row));
+      body.add(this.#request.keysOnly ? withoutValue(userKey, row) : loadLive(this.#view.reader, row));
       return true;
     });
   }
@@ -167,8 +167,8 @@ class InKeyOrder implements Selection {
   *result(): Slices<RangeResult> {
     let count = this.#seen;
     if (this.#next) {
-      const counted = this.#moment.count(this.#range);
-      count = counted ?? count + (yield* countKeys(this.#moment, { ...this.#range, start: this.#next }));
+      const counted = this.#view.count(this.#range);
+      count = counted ?? count + (yield* countKeys(this.#view, { ...this.#range, start: this.#next }));
     }
     return { more: this.#isFiltered ? this.#isCut : count > this.#added, count };
   }

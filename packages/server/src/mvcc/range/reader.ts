@@ -14,7 +14,7 @@ import type { StoreState } from "../state.ts";
 import { runReadOnly } from "../txn.ts";
 import type { AnswerPiece, MvccOptions, RangeAnswer } from "../types.ts";
 import { encodeOnePair } from "./body.ts";
-import { Moment } from "./moment.ts";
+import { ReadView } from "./read-view.ts";
 import { OpenReads } from "./open-reads.ts";
 import { isFiltered, peekStored } from "./pairs.ts";
 import { type Memory, type PartBounds, readRange } from "./read.ts";
@@ -29,12 +29,12 @@ export class RangeReader {
   readonly #open: OpenReads;
   readonly #bounds: PartBounds;
   /** Pause to await between sending two parts of a response that is held in memory. */
-  readonly rest: () => Promise<void> | undefined;
+  readonly pauseIfBusy: () => Promise<void> | undefined;
   /** Number of range requests. */
   ranges = 0;
 
-  constructor(state: StoreState, { clock, nextTurn = yieldToEventLoop, rest = () => undefined }: MvccOptions) {
-    this.rest = rest;
+  constructor(state: StoreState, { clock, nextTurn = yieldToEventLoop, pauseIfBusy = () => undefined }: MvccOptions) {
+    this.pauseIfBusy = pauseIfBusy;
     const { limits } = state;
     this.#state = state;
     this.#open = new OpenReads(limits.heldAnswersBytesMax);
@@ -83,10 +83,10 @@ export class RangeReader {
   *#range(request: RangeRequest, client: Client): Slices<RangeAnswer> {
     for (let attempt = 1; ; attempt++) {
       const revision = this.#state.currentRevision;
-      const moment = Moment.at(this.#state, request.revision);
+      const view = ReadView.at(this.#state, request.revision);
       try {
-        const range = (memory: Memory) => readRange(moment, request, memory, this.#bounds);
-        return { ...(yield* this.#hold(moment.revision, client, range)), revision };
+        const range = (memory: Memory) => readRange(view, request, memory, this.#bounds);
+        return { ...(yield* this.#hold(view.revision, client, range)), revision };
       } catch (error) {
         const isCompacted = error instanceof EtcdError && error.kind === "Compacted";
         if (!isCompacted || attempt === READ_ATTEMPTS_MAX) throw error;
@@ -106,7 +106,7 @@ export class RangeReader {
       const answer = yield* read(open);
       const isHeld = answer.pieces.every((piece) => piece instanceof Uint8Array);
       if (isHeld && !open.isHolding) return answer;
-      if (isHeld) open.hasRead();
+      if (isHeld) open.finishReading();
       isKept = client.whenOver !== undefined;
       client.whenOver?.(() => open.close());
       return answer;

@@ -10,7 +10,7 @@ import { encodeKeyValue, type LiveRow, readKeyValue } from "../../storage/index.
 import type { KeyRange } from "../key-range.ts";
 import { READ_SLICE_BYTES } from "../limits.ts";
 import type { PairBody } from "./body.ts";
-import type { Moment } from "./moment.ts";
+import type { ReadView } from "./read-view.ts";
 import { type Bounds, countKeys, isFiltered, loadKeyValue, loadLive, passesFilter, visitPairs } from "./pairs.ts";
 import type { Memory, PartBounds, Selection } from "./read.ts";
 
@@ -28,7 +28,7 @@ interface Candidate {
 const weightOf = ({ value }: Candidate): number => weightOfBytes(value);
 
 export function* sortPairs(
-  moment: Moment,
+  view: ReadView,
   range: KeyRange,
   request: RangeRequest,
   memory: Memory,
@@ -52,10 +52,10 @@ export function* sortPairs(
   while (next && seen < seenMax) {
     let sliceBytes = 0;
     const keysMax = Math.min(seen === 0 ? bounds.firstKeysMax : bounds.keysMax, seenMax - seen);
-    const slice = visitPairs(moment, { ...range, start: next }, keysMax, (_userKey, row) => {
+    const slice = visitPairs(view, { ...range, start: next }, keysMax, (_userKey, row) => {
       if (sliceBytes >= READ_SLICE_BYTES) return false;
       if (!passesFilter(request, row)) return true;
-      const value = isByValue ? copyBytes(readKeyValue(loadLive(moment.reader, row)).value) : EMPTY_BYTES;
+      const value = isByValue ? copyBytes(readKeyValue(loadLive(view.reader, row)).value) : EMPTY_BYTES;
       const candidate = { main: row.main, sub: row.sub, rank: rankOf(request.sortTarget, row, passed++), value };
       kept.push(candidate);
       weight += weightOf(candidate);
@@ -74,23 +74,23 @@ export function* sortPairs(
       weight = kept.reduce((sum, one) => sum + weightOf(one), 0);
       sortedWeight = weight;
     }
-    moment.count(range);
+    view.count(range);
     if (next) yield;
   }
-  const count = next ? (moment.count(range) ?? seen + (yield* countKeys(moment, { ...range, start: next }))) : seen;
+  const count = next ? (view.count(range) ?? seen + (yield* countKeys(view, { ...range, start: next }))) : seen;
   kept = yield* sortInSlices(kept, compare, weightOf);
   if (kept.length > limit) kept.length = limit;
   const result = { more: passed > limit, count };
   return {
-    addTo: (body, partBounds) => addSorted(moment, kept, request.keysOnly, body, partBounds),
+    addTo: (body, partBounds) => addSorted(view, kept, request.keysOnly, body, partBounds),
     result: () => oneSlice(() => result),
   };
 }
 
-function rankOf(target: number, row: LiveRow, place: number): number {
+function rankOf(target: number, row: LiveRow, position: number): number {
   switch (target) {
     case SortTarget.Key:
-      return place;
+      return position;
     case SortTarget.Version:
       return row.version;
     case SortTarget.Create:
@@ -105,7 +105,7 @@ function rankOf(target: number, row: LiveRow, place: number): number {
 }
 
 function* addSorted(
-  moment: Moment,
+  view: ReadView,
   pairs: readonly Candidate[],
   keysOnly: boolean,
   body: PairBody,
@@ -116,11 +116,11 @@ function* addSorted(
   for (const { main, sub } of pairs) {
     if (keys >= keysMax || bytes >= bytesMax) {
       yield;
-      moment.check();
+      view.check();
       keys = 0;
       bytes = 0;
     }
-    const stored = loadKeyValue(moment.reader, main, sub);
+    const stored = loadKeyValue(view.reader, main, sub);
     keys++;
     bytes += stored.length;
     body.add(keysOnly ? encodeKeyValue({ ...readKeyValue(stored), value: EMPTY_BYTES }) : stored);

@@ -16,7 +16,7 @@ import { keyRange } from "../key-range.ts";
 import { TXN_AT_ONCE_BYTES } from "../limits.ts";
 import { encodeDeletion } from "../previous-pairs.ts";
 import type { AnswerPiece } from "../types.ts";
-import type { Moment } from "./moment.ts";
+import type { ReadView } from "./read-view.ts";
 import { type Memory, type PartBounds, readRange } from "./read.ts";
 
 /** Placeholder in a response for a range that has not been read yet. */
@@ -25,12 +25,12 @@ class UnreadRange implements RangeResponse {
   readonly more = false;
   readonly count = 0;
   readonly header: ResponseHeader;
-  readonly moment: Moment;
+  readonly view: ReadView;
   readonly request: RangeRequest;
 
-  constructor(header: ResponseHeader, moment: Moment, request: RangeRequest) {
+  constructor(header: ResponseHeader, view: ReadView, request: RangeRequest) {
     this.header = header;
-    this.moment = moment;
+    this.view = view;
     this.request = request;
   }
 }
@@ -51,10 +51,10 @@ export class TxnRanges {
     this.#keysLeft = keysMax;
   }
 
-  /** `moment` must be used for this range only. */
-  read(moment: Moment, request: RangeRequest, header: ResponseHeader): RangeResponse {
-    const answer = this.#mayRead(moment, request) ? this.#readNow(moment, request) : undefined;
-    if (!answer) return new UnreadRange(header, moment, request);
+  /** `view` must be used for this range only. */
+  read(view: ReadView, request: RangeRequest, header: ResponseHeader): RangeResponse {
+    const answer = this.#mayRead(view, request) ? this.#readNow(view, request) : undefined;
+    if (!answer) return new UnreadRange(header, view, request);
     const bytes = Buffer.concat(answer.pieces as readonly Uint8Array[]);
     if (!request.countOnly) this.#keysLeft -= Math.max(1, answer.count);
     this.#bytesLeft -= bytes.length;
@@ -63,16 +63,16 @@ export class TxnRanges {
     return response;
   }
 
-  #mayRead(moment: Moment, request: RangeRequest): boolean {
+  #mayRead(view: ReadView, request: RangeRequest): boolean {
     if (this.#keysLeft <= 0 || this.#bytesLeft <= 0) return false;
     if (request.rangeEnd.length === 0) return true;
     this.#keysLeft -= INTERVAL_KEYS;
     if (request.countOnly) return true;
     // The count is known except for older revisions, for which the first slice decides.
-    return (moment.count(keyRange(request.key, request.rangeEnd)) ?? 0) <= this.#keysLeft;
+    return (view.count(keyRange(request.key, request.rangeEnd)) ?? 0) <= this.#keysLeft;
   }
 
-  #readNow(moment: Moment, request: RangeRequest) {
+  #readNow(view: ReadView, request: RangeRequest) {
     const keysMax = Math.max(1, this.#keysLeft);
     const bounds = {
       firstKeysMax: keysMax,
@@ -80,7 +80,7 @@ export class TxnRanges {
       bytesMax: this.#bytesLeft,
       addedBytesMax: this.#bytesLeft,
     };
-    const slice = readRange(moment, request, UNCOUNTED, bounds).next();
+    const slice = readRange(view, request, UNCOUNTED, bounds).next();
     if (slice.done) return slice.value;
     this.#keysLeft = 0;
     return undefined;
@@ -94,7 +94,7 @@ export function lowestUnreadRevision({ responses }: TxnResponse): number | undef
     let revision: number | undefined;
     if (response?.kind === "responseTxn") revision = lowestUnreadRevision(response.value);
     else if (response?.kind === "responseRange" && response.value instanceof UnreadRange) {
-      revision = response.value.moment.revision;
+      revision = response.value.view.revision;
     }
     if (revision !== undefined) lowest = Math.min(revision, lowest ?? revision);
   }
@@ -112,8 +112,8 @@ export function* readRest(
     const { response } = operation;
     let encoded: AnswerPiece[];
     if (response?.kind === "responseRange" && response.value instanceof UnreadRange) {
-      const { header, moment, request } = response.value;
-      const answer = yield* readRange(moment, request, memory, bounds);
+      const { header, view, request } = response.value;
+      const answer = yield* readRange(view, request, memory, bounds);
       encoded = asField(1, [RangeResponse.encode({ header }), ...answer.pieces]);
     } else if (response?.kind === "responseTxn") {
       encoded = asField(4, (yield* readRest(response.value, memory, bounds)).pieces);

@@ -100,7 +100,7 @@ function previousOf(
 }
 
 /** Less common forms of a transaction's events, created on demand and shared. */
-class OtherForms {
+class EventVariants {
   readonly #source: WatchSource;
   readonly #events: readonly WatchEvent[];
   readonly #withPrev: WatchEvent[] = [];
@@ -112,8 +112,8 @@ class OtherForms {
   }
 
   withPrev(index: number): WatchEvent {
-    const made = this.#withPrev[index];
-    if (made) return made;
+    const cached = this.#withPrev[index];
+    if (cached) return cached;
     const { isDelete, modRevision: revision, row: stored } = this.#events[index] as WatchEvent;
     const prevStored = previousOf(this.#source, { isDelete, revision }, stored);
     this.#withPrev[index] = encodeEvent({ isDelete, revision, stored, prevStored });
@@ -133,7 +133,7 @@ class OtherForms {
 interface Delivery {
   readonly revision: number;
   readonly log: EventLog;
-  readonly forms: OtherForms;
+  readonly variants: EventVariants;
   /** Indexes of the events for each watcher. */
   readonly recipients: Map<Watcher, number[]>;
   /** The first event whose recipients are not known yet. */
@@ -266,22 +266,22 @@ export class WatchHub {
     for (const watcher of added) {
       if (watcher.state === "synced" && watcher.position <= this.currentRevision) this.#move(watcher, "unsynced");
     }
-    if (delivery) this.#giveAll(delivery);
+    if (delivery) this.#sendAll(delivery);
   }
 
   #newDelivery(revision: number, log: EventLog): Delivery {
-    const forms = new OtherForms(this.#source, log.events);
-    return { revision, log, forms, recipients: new Map(), index: 0, matches: 0 };
+    const variants = new EventVariants(this.#source, log.events);
+    return { revision, log, variants, recipients: new Map(), index: 0, matches: 0 };
   }
 
   #notify(revision: number, log: EventLog): void {
     const delivery = this.#newDelivery(revision, log);
     this.#findRecipients(delivery);
-    this.#giveAll(delivery);
+    this.#sendAll(delivery);
   }
 
   #findRecipients(delivery: Delivery): void {
-    const { revision, log, forms, recipients } = delivery;
+    const { revision, log, variants, recipients } = delivery;
     const addRecipient = (watcher: Watcher): void => {
       if (revision < watcher.position) return;
       delivery.matches++;
@@ -291,7 +291,7 @@ export class WatchHub {
       if (!list) recipients.set(watcher, isWanted ? [index] : []);
       else if (isWanted) list.push(index);
       // Read previous pairs now, so that a long write spreads this work over its slices.
-      if (isWanted && watcher.prevKv) forms.withPrev(index);
+      if (isWanted && watcher.prevKv) variants.withPrev(index);
     };
     const matchesMax = Math.max(COLLECTED_EVENTS_MAX, CHEAP_WATCHERS_MAX * log.events.length);
     for (; delivery.index < log.keys.length; delivery.index++) {
@@ -308,14 +308,14 @@ export class WatchHub {
     }
   }
 
-  #giveAll({ revision, log: { events }, forms, recipients }: Delivery): void {
+  #sendAll({ revision, log: { events }, variants, recipients }: Delivery): void {
     for (const [watcher, list] of recipients) {
       if (list.length === 0 || watcher.state !== "synced") continue;
-      let given: readonly WatchEvent[] = events;
+      let selected: readonly WatchEvent[] = events;
       if (watcher.prevKv || list.length < events.length) {
-        given = list.map((at) => (watcher.prevKv ? forms.withPrev(at) : forms.detached(at)));
+        selected = list.map((at) => (watcher.prevKv ? variants.withPrev(at) : variants.detached(at)));
       }
-      if (this.#give(watcher, revision, given)) watcher.position = revision + 1;
+      if (this.#send(watcher, revision, selected)) watcher.position = revision + 1;
       else this.#block(watcher, revision);
     }
   }
@@ -327,8 +327,8 @@ export class WatchHub {
     let blocked: Watcher[] | undefined;
     this.#synced.match(keyString(keys[0] as Uint8Array), (watcher) => {
       if (revision < watcher.position || !watcher.wants(event.isDelete)) return;
-      if (watcher.prevKv) withPrev ??= [new OtherForms(this.#source, events).withPrev(0)];
-      if (this.#give(watcher, revision, watcher.prevKv && withPrev ? withPrev : events)) {
+      if (watcher.prevKv) withPrev ??= [new EventVariants(this.#source, events).withPrev(0)];
+      if (this.#send(watcher, revision, watcher.prevKv && withPrev ? withPrev : events)) {
         watcher.position = revision + 1;
       } else {
         // The groups must not be modified while iterating.
@@ -344,7 +344,7 @@ export class WatchHub {
     this.#move(watcher, "victim");
   }
 
-  #give(watcher: Watcher, revision: number, events: readonly WatchEvent[], chargedBytes = 0): boolean {
+  #send(watcher: Watcher, revision: number, events: readonly WatchEvent[], chargedBytes = 0): boolean {
     if (!watcher.stream.offer({ watchId: watcher.id, revision, compactRevision: 0, events, chargedBytes }))
       return false;
     this.#events += events.length;
@@ -363,7 +363,7 @@ export class WatchHub {
     this.#move(watcher, "gone");
   }
 
-  forget(stream: WatchStream): void {
+  removeStream(stream: WatchStream): void {
     this.#streams.delete(stream);
   }
 
@@ -418,12 +418,12 @@ export class WatchHub {
    */
   catchUpSlice(untilMs = Number.POSITIVE_INFINITY): void {
     this.#untilMs = untilMs;
-    this.#sweep ??= this.#serveSome();
+    this.#sweep ??= this.#serveSlice();
     if (this.#sweep.next().done) this.#sweep = undefined;
   }
 
   /** Reads some revisions and serves the unsynced watchers whose positions are among them. */
-  *#serveSome(): Slices<void> {
+  *#serveSlice(): Slices<void> {
     failpoint("beforeSyncWatchers");
     this.#endCompacted();
     const from = this.#nextPosition();
@@ -453,7 +453,7 @@ export class WatchHub {
     for (const [watcher, events] of collected) {
       if (watcher.state !== "unsynced" || watcher.position > upTo) continue;
       const historyBytes = Math.ceil((encodedBytes * sizeOfEvents(events)) / collectedBytes);
-      if (events.length > 0 && !this.#give(watcher, currentRevision, events, historyBytes)) {
+      if (events.length > 0 && !this.#send(watcher, currentRevision, events, historyBytes)) {
         this.#move(watcher, "victim");
         continue;
       }

@@ -56,13 +56,13 @@ function rotateLeft<T>(node: Node<T>): Node<T> {
 
 function balance<T>(node: Node<T>): Node<T> {
   update(node);
-  const lean = heightOf(node.left) - heightOf(node.right);
-  if (lean > 1) {
+  const balanceFactor = heightOf(node.left) - heightOf(node.right);
+  if (balanceFactor > 1) {
     const left = node.left as Node<T>;
     if (heightOf(left.left) < heightOf(left.right)) node.left = rotateLeft(left);
     return rotateRight(node);
   }
-  if (lean < -1) {
+  if (balanceFactor < -1) {
     const right = node.right as Node<T>;
     if (heightOf(right.right) < heightOf(right.left)) node.right = rotateRight(right);
     return rotateLeft(node);
@@ -104,26 +104,26 @@ export class IntervalTree<T> {
     else {
       node.members.delete(member);
       if (node.members.size > 0) return node;
-      return this.#without(node);
+      return this.#removeNode(node);
     }
     return balance(node);
   }
 
   /** Returns the replacement for a removed node: its successor, taken from the right subtree. */
-  #without(node: Node<T>): Node<T> | undefined {
+  #removeNode(node: Node<T>): Node<T> | undefined {
     if (!node.left) return node.right;
     if (!node.right) return node.left;
     let next = node.right;
     while (next.left) next = next.left;
-    const right = this.#withoutFirst(node.right);
+    const right = this.#removeFirst(node.right);
     next.left = node.left;
     next.right = right;
     return balance(next);
   }
 
-  #withoutFirst(node: Node<T>): Node<T> | undefined {
+  #removeFirst(node: Node<T>): Node<T> | undefined {
     if (!node.left) return node.right;
-    node.left = this.#withoutFirst(node.left);
+    node.left = this.#removeFirst(node.left);
     return balance(node);
   }
 

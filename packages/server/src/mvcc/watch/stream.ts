@@ -260,7 +260,7 @@ export class WatchStream {
     for (const watcher of this.#watchers.values()) this.#hub.remove(watcher);
     this.#watchers.clear();
     this.#victims.clear();
-    this.#hub.forget(this);
+    this.#hub.removeStream(this);
   }
 
   // ---- called by the hub

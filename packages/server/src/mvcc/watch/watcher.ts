@@ -85,7 +85,7 @@ export class WatcherGroup implements Iterable<Watcher> {
   }
 
   add(watcher: Watcher): void {
-    assert(!this.#all.has(watcher), "a watcher is twice in a group");
+    assert(!this.#all.has(watcher), "the watcher is already in this group");
     this.#all.add(watcher);
     if (!watcher.isSingle) {
       this.#byRange.add(watcher.start, watcher.end, watcher);

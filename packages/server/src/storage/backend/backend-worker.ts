@@ -12,8 +12,8 @@ import { Environment } from "./environment.ts";
 import { TABLE_LIST } from "./types.ts";
 
 const port = ownPort("backend-worker");
-const { agreement, ...settings } = workerData as WorkerSettings & { readonly agreement: string };
-assert(agreement === TABLE_LIST, "the bundle of the backend's writer thread is out of date: build again");
+const { tableList, ...settings } = workerData as WorkerSettings & { readonly tableList: string };
+assert(tableList === TABLE_LIST, "the bundle of the backend's writer thread is out of date: build again");
 const environment = new Environment(settings);
 
 const send = (response: WorkerResponse): void => port.postMessage(response);

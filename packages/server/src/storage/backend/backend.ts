@@ -26,7 +26,7 @@ import { failpoint } from "../../lib/failpoint.ts";
 import { deferred } from "../../lib/wait.ts";
 import { systemFiles } from "../file-system.ts";
 import { InlineCommitter, WorkerCommitter } from "./committer.ts";
-import { DatabaseFile, openDatabaseFile, reasonOf, settingsOf } from "./database-file.ts";
+import { DatabaseFile, openDatabaseFile, writeFailureReason, settingsOf } from "./database-file.ts";
 import { defragment, type Replay } from "./defragment.ts";
 import { Environment, type FileSizes, type Store } from "./environment.ts";
 import { ChunkPool, Layer, type ReservedSpace } from "./layer.ts";
@@ -93,7 +93,7 @@ export class LmdbBackend implements Backend {
   #timer: Timer | undefined;
   #isDue = false;
   /** Pause of the worker between commits: see PAUSE_INTERVALS. */
-  #rest: Timer | undefined;
+  #commitDelay: Timer | undefined;
   #isPaused = false;
   #isHeld = false;
   #isWriting = false;
@@ -199,14 +199,14 @@ export class LmdbBackend implements Backend {
     } finally {
       this.#isWriting = false;
     }
-    if (this.#open.operations >= this.#batchOperationsMax) this.#commitUnlessResting();
+    if (this.#open.operations >= this.#batchOperationsMax) this.#commitUnlessDelayed();
     else if (this.#open.operations > 0) this.#armTimer();
     failpoint("afterWritebackBuf");
     return result;
   }
 
   holdBatch(): () => void {
-    assert(this.#isWriting && !this.#isHeld, "a batch is held once, from within a write");
+    assert(this.#isWriting && !this.#isHeld, "holdBatch() must be called within a write, and only once");
     this.#isHeld = true;
     return () => {
       this.#isHeld = false;
@@ -219,9 +219,9 @@ export class LmdbBackend implements Backend {
   }
 
   #put(table: Table, key: Uint8Array, value: Uint8Array | undefined): void {
-    assert(this.#isWriting, "a backend transaction used outside of its write");
+    assert(this.#isWriting, "a backend transaction was used outside of its write");
     const index = indexOf(table);
-    assert(this.#scanning !== index, "a write to the table that is being scanned");
+    assert(this.#scanning !== index, "cannot write to a table that is being scanned");
     const space = this.#space;
     this.#open.reserve(index, key.length, value?.length, space);
     copyInto(space.bytes, space.keyAt, key);
@@ -229,9 +229,9 @@ export class LmdbBackend implements Backend {
   }
 
   #reserve(table: Table, keyBytes: number, valueBytes: number): RowSpace {
-    assert(this.#isWriting, "a backend transaction used outside of its write");
+    assert(this.#isWriting, "a backend transaction was used outside of its write");
     const index = indexOf(table);
-    assert(this.#scanning !== index, "a write to the table that is being scanned");
+    assert(this.#scanning !== index, "cannot write to a table that is being scanned");
     this.#open.reserve(index, keyBytes, valueBytes, this.#space);
     return this.#space;
   }
@@ -241,20 +241,20 @@ export class LmdbBackend implements Backend {
     this.#timer = this.#options.clock.after(this.#batchIntervalMs, () => {
       this.#timer = undefined;
       this.#isDue = true;
-      this.#commitUnlessResting();
+      this.#commitUnlessDelayed();
     });
   }
 
-  #commitUnlessResting(): void {
+  #commitUnlessDelayed(): void {
     const { operations, bytes } = this.#open;
-    if (!this.#rest || operations >= UNPAUSED_OPERATIONS_MIN || bytes >= UNPAUSED_BYTES_MIN) this.#startCommit();
+    if (!this.#commitDelay || operations >= UNPAUSED_OPERATIONS_MIN || bytes >= UNPAUSED_BYTES_MIN) this.#startCommit();
   }
 
-  #restFor(durationMs: number): void {
-    this.#rest = this.#options.clock.after(
+  #delayNextCommit(durationMs: number): void {
+    this.#commitDelay = this.#options.clock.after(
       durationMs,
       () => {
-        this.#rest = undefined;
+        this.#commitDelay = undefined;
         if (this.#isDue || this.#open.operations >= this.#batchOperationsMax) this.#startCommit();
       },
       { unref: true },
@@ -266,8 +266,8 @@ export class LmdbBackend implements Backend {
     if (this.#committing || this.#isPaused || this.#isHeld || this.#failure || this.#open.operations === 0) return;
     this.#timer?.cancel();
     this.#timer = undefined;
-    this.#rest?.cancel();
-    this.#rest = undefined;
+    this.#commitDelay?.cancel();
+    this.#commitDelay = undefined;
     this.#isDue = false;
     const layer = this.#open;
     const number = ++this.#frozen;
@@ -287,13 +287,15 @@ export class LmdbBackend implements Backend {
         this.#durable = number;
         this.#committing = undefined;
         this.#layers = [this.#open];
-        this.#restFor(Math.max(durationMs, PAUSE_INTERVALS * this.#batchIntervalMs));
+        this.#delayNextCommit(Math.max(durationMs, PAUSE_INTERVALS * this.#batchIntervalMs));
         if (replayed) void replayed.finally(() => layer.release());
         else layer.release();
         this.#continueCommits();
       },
       (error: Error) =>
-        this.#fail(new Error(`failed to commit to ${this.path}: ${reasonOf(error, this.path)}`, { cause: error })),
+        this.#fail(
+          new Error(`failed to commit to ${this.path}: ${writeFailureReason(error, this.path)}`, { cause: error }),
+        ),
     );
   }
 
@@ -302,8 +304,8 @@ export class LmdbBackend implements Backend {
     this.#waiters = waiters.filter((waiter) => waiter.layer > this.#durable);
     for (const waiter of waiters) if (waiter.layer <= this.#durable) waiter.resolve();
     if (this.#waiters.length > 0) this.#startCommit();
-    else if (this.#isDue || this.#open.operations >= this.#batchOperationsMax) this.#commitUnlessResting();
-    this.relieve();
+    else if (this.#isDue || this.#open.operations >= this.#batchOperationsMax) this.#commitUnlessDelayed();
+    this.releaseBackpressure();
   }
 
   refuseCommits(cause: unknown): void {
@@ -311,10 +313,10 @@ export class LmdbBackend implements Backend {
     const error = cause instanceof Error ? cause : new Error(String(cause));
     this.#failure = error;
     this.#timer?.cancel();
-    this.#rest?.cancel();
+    this.#commitDelay?.cancel();
     for (const waiter of this.#waiters) waiter.reject(error);
     this.#waiters = [];
-    this.relieve();
+    this.releaseBackpressure();
   }
 
   #fail(error: Error): void {
@@ -343,7 +345,7 @@ export class LmdbBackend implements Backend {
 
   // ---- backpressure
 
-  #isPressed(): boolean {
+  #isOverBufferLimit(): boolean {
     if (this.#failure) return false;
     const open = this.#open;
     if (open.operations >= Math.max(BUFFERED_OPERATIONS_MAX, 2 * this.#batchOperationsMax)) return true;
@@ -352,9 +354,9 @@ export class LmdbBackend implements Backend {
   }
 
   pressure(): Promise<void> | undefined {
-    if (!this.#isPressed()) return undefined;
+    if (!this.#isOverBufferLimit()) return undefined;
     this.#startCommit();
-    if (!this.#isPressed()) return undefined;
+    if (!this.#isOverBufferLimit()) return undefined;
     if (!this.#pressure) {
       let resolve: () => void = () => {};
       const promise = new Promise<void>((settle) => {
@@ -366,8 +368,8 @@ export class LmdbBackend implements Backend {
   }
 
   /** Wakes the writers that wait in {@link pressure}, if the buffered data is below the limits again. */
-  relieve(): void {
-    if (!this.#pressure || this.#isPressed()) return;
+  releaseBackpressure(): void {
+    if (!this.#pressure || this.#isOverBufferLimit()) return;
     const { resolve } = this.#pressure;
     this.#pressure = undefined;
     resolve();
@@ -435,7 +437,7 @@ export class LmdbBackend implements Backend {
     if (this.#waiters.length > 0 || this.#isDue || this.#open.operations >= this.#batchOperationsMax) {
       this.#startCommit();
     }
-    this.relieve();
+    this.releaseBackpressure();
   }
 
   /**
@@ -443,7 +445,7 @@ export class LmdbBackend implements Backend {
    * same turn in which this resolves.
    */
   async rename(name: string): Promise<void> {
-    assert(!this.#committing, "a file swapped under a running commit");
+    assert(!this.#committing, "cannot replace the file during a commit");
     fs.renameSync(name, this.path);
     try {
       // The lock file must be renamed together with its environment, because LMDB finds it by name.
@@ -523,7 +525,7 @@ export class LmdbBackend implements Backend {
     }
     this.#isClosed = true;
     this.#timer?.cancel();
-    this.#rest?.cancel();
+    this.#commitDelay?.cancel();
     await this.#file.close();
     await this.#closingOldFiles;
     if (failure) throw failure;

@@ -15,7 +15,7 @@ import { SUM_BYTES } from "./sums.ts";
 
 const PREFIX_BYTES = 5;
 /** Limit for row positions, from the remaining bits of the integer. */
-const PLACES_MAX = 2 ** 24;
+const POSITIONS_MAX = 2 ** 24;
 /** Up to this many rows are sorted by comparison. */
 const FEW_ROWS = 12;
 const FIRST_ROWS = 1024;
@@ -35,7 +35,7 @@ function grown(array: Int32Array<ArrayBuffer>): Int32Array<ArrayBuffer> {
 const PART_BYTES = 128 * 1024 * 1024;
 
 /** Splits a layer into parts that must be written in order. All but very large layers are a single part. */
-export function* inParts(chunks: readonly Uint8Array[], used: readonly number[]): Generator<BatchRows> {
+export function* splitIntoParts(chunks: readonly Uint8Array[], used: readonly number[]): Generator<BatchRows> {
   for (let start = 0, end = 0; start < used.length; start = end) {
     for (let bytes = 0; end < used.length && bytes < PART_BYTES; end++) bytes += used[end] as number;
     yield new BatchRows(chunks.slice(start, end), used.slice(start, end));
@@ -145,7 +145,7 @@ export class BatchRows {
       return;
     }
     const from = this.#commonBytes(rows, depth);
-    if (from === undefined || count > PLACES_MAX) {
+    if (from === undefined || count > POSITIONS_MAX) {
       rows.sort((a, b) => this.#compare(a, b) || a - b);
       return;
     }
@@ -175,7 +175,7 @@ export class BatchRows {
     const before = rows.slice();
     let runStart = 0;
     for (let i = 0; i < count; i++) {
-      rows[i] = before[(halves[2 * i + LOW] as number) & (PLACES_MAX - 1)] as number;
+      rows[i] = before[(halves[2 * i + LOW] as number) & (POSITIONS_MAX - 1)] as number;
       const isEnd =
         i + 1 === count ||
         halves[2 * i + HIGH] !== halves[2 * i + 2 + HIGH] ||

@@ -45,14 +45,14 @@ export interface WorkerSettings {
   readonly mapSizeBytes: number | undefined;
 }
 
-interface Waiting {
+interface PendingRequest {
   resolve(result: Committed): void;
   reject(error: Error): void;
 }
 
 export class WorkerCommitter implements Committer {
   readonly #worker: Worker;
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #waiting = new Map<number, PendingRequest>();
   readonly #ready: Promise<void>;
   readonly #ended: Promise<void>;
   #nextId = 1;
@@ -61,7 +61,7 @@ export class WorkerCommitter implements Committer {
 
   private constructor(settings: WorkerSettings) {
     this.#worker = new Worker(workerFile("backend-worker"), {
-      workerData: { ...settings, agreement: TABLE_LIST },
+      workerData: { ...settings, tableList: TABLE_LIST },
       name: "backend",
     });
     this.#ready = new Promise((resolve, reject) => {
@@ -88,22 +88,22 @@ export class WorkerCommitter implements Committer {
 
   commit(layer: Layer): Promise<Committed> {
     const chunks = layer.chunks.map((chunk) => chunk.buffer as unknown as SharedArrayBuffer);
-    return this.#ask({ kind: "commit", id: this.#nextId++, chunks, used: layer.used });
+    return this.#request({ kind: "commit", id: this.#nextId++, chunks, used: layer.used });
   }
 
   copyFrom(file: string): Promise<unknown> {
-    return this.#ask({ kind: "copyFrom", id: this.#nextId++, path: file });
+    return this.#request({ kind: "copyFrom", id: this.#nextId++, path: file });
   }
 
   close(): Promise<void> {
     this.#closing ??= (async () => {
-      if (!this.#failure) await this.#ask({ kind: "close", id: this.#nextId++ }).catch(() => undefined);
+      if (!this.#failure) await this.#request({ kind: "close", id: this.#nextId++ }).catch(() => undefined);
       await this.#ended;
     })();
     return this.#closing;
   }
 
-  #ask(request: WorkerRequest): Promise<Committed> {
+  #request(request: WorkerRequest): Promise<Committed> {
     if (this.#failure) return Promise.reject(this.#failure);
     return new Promise((resolve, reject) => {
       this.#waiting.set(request.id, { resolve, reject });

@@ -95,7 +95,7 @@ export async function openDatabaseFile(file: string, options: BackendOptions): P
 }
 
 /** Returns the reason of a failed write. LMDB reports most disk errors as "Input/output error", even a full disk. */
-export function reasonOf(error: Error, file: string): string {
+export function writeFailureReason(error: Error, file: string): string {
   try {
     const { bavail, bsize } = fs.statfsSync(path.dirname(file));
     if (bavail * bsize < FULL_DISK_BYTES) return "no space left on device";

@@ -8,7 +8,7 @@ import { failpoint } from "../../lib/failpoint.ts";
 import { logDefragmentation } from "../defrag-log.ts";
 import type { LmdbBackend } from "./backend.ts";
 import type { Committer } from "./committer.ts";
-import { type DatabaseFile, openDatabaseFile, reasonOf } from "./database-file.ts";
+import { type DatabaseFile, openDatabaseFile, writeFailureReason } from "./database-file.ts";
 import type { Layer } from "./layer.ts";
 import { prepareEnvironmentFiles } from "./prepare.ts";
 import type { BackendOptions } from "./types.ts";
@@ -76,7 +76,7 @@ export async function defragment(backend: LmdbBackend, options: BackendOptions, 
   } catch (error) {
     // The old file is still in use.
     backend.resume();
-    const reason = reasonOf(error as Error, backend.path);
+    const reason = writeFailureReason(error as Error, backend.path);
     await fresh?.close();
     removeEnvironmentFiles(temporary);
     throw new Error(`write ${temporary}: ${reason}`, { cause: error });
@@ -92,7 +92,7 @@ export async function defragment(backend: LmdbBackend, options: BackendOptions, 
 
 /** Fills the new file while commits continue. Afterwards, commits are paused and both files have the same content. */
 async function copyWhileServing(backend: LmdbBackend, fresh: DatabaseFile): Promise<void> {
-  const replay = new Replay(fresh.committer, () => backend.relieve());
+  const replay = new Replay(fresh.committer, () => backend.releaseBackpressure());
   // Everything frozen before this point is in the snapshot that is copied; everything after it is replayed.
   await backend.pause();
   const copied = backend.copyTo(fresh);

@@ -8,7 +8,7 @@ import { type Database, open, type RootDatabase } from "lmdb";
 import { assert } from "../../lib/assert.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { failpoint } from "../../lib/failpoint.ts";
-import { type BatchRows, inParts, NO_VALUE } from "./batch-rows.ts";
+import { type BatchRows, splitIntoParts, NO_VALUE } from "./batch-rows.ts";
 import { SUM_BYTES, SUMS_MARK, sumBytesOf } from "./sums.ts";
 import { TABLES, type Table } from "./types.ts";
 
@@ -20,7 +20,7 @@ export type Store = Database<Uint8Array, Uint8Array> & {
 };
 
 /** Methods of lmdb that are missing from its published types. */
-interface Unpublished {
+interface UntypedRootMethods {
   resetReadTxn(): void;
 }
 
@@ -114,7 +114,7 @@ export class Environment {
    * event-loop turn.
    */
   renew(): void {
-    (this.root as unknown as Unpublished).resetReadTxn();
+    (this.root as unknown as UntypedRootMethods).resetReadTxn();
   }
 
   sizes(): FileSizes {
@@ -142,7 +142,7 @@ export class Environment {
     const rows = this.root.transactionSync(() => {
       failpoint("afterStartDBTxn");
       let count = 0;
-      for (const batch of inParts(chunks, used)) {
+      for (const batch of splitIntoParts(chunks, used)) {
         for (let table = 0; table < this.stores.length; table++)
           count += writeTable(this.stores[table] as Store, batch, table);
       }
@@ -198,7 +198,7 @@ function writeTable(store: Store, batch: BatchRows, table: number): number {
   const { keyAt, keyBytes, valueBytes } = batch;
   const bytes: PartOfBuffer = batch.bytes;
   // lmdb interprets `start` and `end` relative to the underlying memory.
-  assert(bytes.byteOffset === 0, "a batch in the middle of other memory");
+  assert(bytes.byteOffset === 0, "a batch must start at the beginning of its buffer");
   const keyed = store as unknown as { writeKey: WriteKey; putSync: PutSync };
   const { writeKey } = keyed;
   keyed.writeKey = (key, target, at) => {
@@ -228,7 +228,7 @@ function writeTable(store: Store, batch: BatchRows, table: number): number {
       bytes.start = start;
       bytes.end = end;
       isAtEnd = isAtEnd && keyed.putSync(row, bytes, APPEND);
-      if (!isAtEnd && !keyed.putSync(row, bytes)) throw new Error("LMDB did not take a row");
+      if (!isAtEnd && !keyed.putSync(row, bytes)) throw new Error("LMDB refused to store a row");
     }
   } finally {
     keyed.writeKey = writeKey;

@@ -56,7 +56,7 @@ export class ChunkPool {
     return Buffer.from(new SharedArrayBuffer(Math.max(bytes, CHUNK_BYTES)));
   }
 
-  give(chunks: readonly Buffer[]): void {
+  recycle(chunks: readonly Buffer[]): void {
     for (const chunk of chunks) {
       if (chunk.length === CHUNK_BYTES && this.#free.length < this.#keepMax) this.#free.push(chunk);
     }
@@ -108,8 +108,8 @@ class LayerTable implements SortedKeys {
   #hashes = new Float64Array(FIRST_RECORDS);
   #entries = 0;
   /** By entry: key as a string, for the entries sorted so far. */
-  readonly #names: KeyString[] = [];
-  /** Entries that have a string in #names, in key order. */
+  readonly #keyStrings: KeyString[] = [];
+  /** Entries that have a string in #keyStrings, in key order. */
   #sorted: number[] = [];
 
   constructor(chunks: readonly Buffer[]) {
@@ -198,24 +198,25 @@ class LayerTable implements SortedKeys {
   sort(mayMark: boolean): this {
     this.#index(mayMark);
     const fresh: number[] = [];
-    for (let entry = this.#names.length; entry < this.#entries; entry++) {
+    for (let entry = this.#keyStrings.length; entry < this.#entries; entry++) {
       const position = this.#newest[entry] as number;
       const chunk = this.#chunks[chunkOf(position)] as Buffer;
       const start = offsetOf(position) + HEADER_BYTES;
       const end = start + ((chunk[start - 6] as number) | ((chunk[start - 5] as number) << 8));
-      this.#names.push(chunk.toString("latin1", start, end) as KeyString);
+      this.#keyStrings.push(chunk.toString("latin1", start, end) as KeyString);
       fresh.push(entry);
     }
     if (fresh.length === 0) return this;
-    const names = this.#names;
+    const keyStrings = this.#keyStrings;
     // Different entries never have equal keys.
-    const order = (a: number, b: number): number => ((names[a] as KeyString) < (names[b] as KeyString) ? -1 : 1);
+    const order = (a: number, b: number): number =>
+      (keyStrings[a] as KeyString) < (keyStrings[b] as KeyString) ? -1 : 1;
     const sorted = this.#sorted;
     const last = sorted.at(-1);
     if (isAscending(fresh, order) && (last === undefined || order(last, fresh[0] as number) < 0)) {
       for (const entry of fresh) sorted.push(entry);
     } else if (fresh.length < 16) {
-      for (const entry of fresh) sorted.splice(lowerBound(this, names[entry] as KeyString), 0, entry);
+      for (const entry of fresh) sorted.splice(lowerBound(this, keyStrings[entry] as KeyString), 0, entry);
     } else {
       this.#merge(fresh.sort(order));
     }
@@ -230,7 +231,7 @@ class LayerTable implements SortedKeys {
     for (const entry of fresh) sorted.push(entry);
     for (let i = fresh.length - 1; i >= 0; i--) {
       const entry = fresh[i] as number;
-      const key = this.#names[entry] as KeyString;
+      const key = this.#keyStrings[entry] as KeyString;
       let end = unmoved;
       while (end > stride && this.key(end - stride) > key) end -= stride;
       const at = lowerBound(this, key, Math.max(0, end - stride), end);
@@ -244,7 +245,7 @@ class LayerTable implements SortedKeys {
   }
 
   key(index: number): KeyString {
-    return this.#names[this.#sorted[index] as number] as KeyString;
+    return this.#keyStrings[this.#sorted[index] as number] as KeyString;
   }
 
   entry(index: number): number {
@@ -310,8 +311,8 @@ export class Layer {
 
   /** Reserves a record (a deletion if `valueLength` is undefined), and sets `space` to where key and value go. */
   reserve(table: number, keyLength: number, valueLength: number | undefined, space: ReservedSpace): void {
-    assert(keyLength > 0 && keyLength <= KEY_BYTES_MAX, () => `a backend key of ${keyLength} bytes`);
-    assert(!this.#isFrozen, "a write to a frozen layer");
+    assert(keyLength > 0 && keyLength <= KEY_BYTES_MAX, () => `invalid backend key length: ${keyLength} bytes`);
+    assert(!this.#isFrozen, "cannot write to a frozen layer");
     const valueBytes = valueLength ?? 0;
     const bytes = HEADER_BYTES + keyLength + valueBytes;
     if (bytes > this.#free) this.#nextChunk(bytes);
@@ -366,7 +367,7 @@ export class Layer {
 
   /** Returns the memory to the pool; the layer must not be read afterwards. */
   release(): void {
-    this.#pool.give(this.chunks);
+    this.#pool.recycle(this.chunks);
     this.chunks.length = 0;
     this.#tables.length = 0;
   }
@@ -382,11 +383,11 @@ export class Layer {
 
   #nextChunk(bytes: number): void {
     // A large record gets its own chunk, which counts as full, so that positions remain unambiguous.
-    const own = bytes > CHUNK_BYTES / 2;
-    const chunk = this.#pool.take(own ? Math.max(bytes, CHUNK_BYTES + 1) : CHUNK_BYTES);
+    const isLarge = bytes > CHUNK_BYTES / 2;
+    const chunk = this.#pool.take(isLarge ? Math.max(bytes, CHUNK_BYTES + 1) : CHUNK_BYTES);
     this.chunks.push(chunk);
     this.used.push(0);
     this.#current = chunk;
-    this.#free = own ? bytes : CHUNK_BYTES;
+    this.#free = isLarge ? bytes : CHUNK_BYTES;
   }
 }

@@ -287,7 +287,7 @@ export class TableWriter {
 
   finish(): void {
     if (this.#entries > 0) this.#closeLeaf();
-    this.#source?.givePageBack();
+    this.#source?.releasePage();
     if (this.#entries === 0) {
       this.#done(EMPTY_TREE);
       return;

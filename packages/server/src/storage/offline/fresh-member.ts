@@ -138,7 +138,7 @@ export class FreshMember {
     await this.#files.syncDirectory(this.#unfinished);
     await this.#files.rename(this.#unfinished, this.#final);
     this.#isNamed = true;
-    this.#lock?.follow(this.#final);
+    this.#lock?.setDirectory(this.#final);
     await this.#files.syncDirectory(dataDir);
     if (walDir !== "") await this.#files.remove(path.join(this.#final, NOTE));
   }

@@ -1,7 +1,7 @@
 /** Formats of the rows in the backend's tables, with stateless functions that read and write them. */
 export {
   encodeCounter,
-  isLeftOutOfHash,
+  isExcludedFromHash,
   readClusterVersion,
   readCompactRevisions,
   readConsistentIndex,

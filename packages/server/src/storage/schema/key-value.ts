@@ -152,6 +152,6 @@ function skipField(cursor: VarintCursor, tag: number): void {
       cursor.skip(4);
       return;
     default:
-      throw new RangeError(`wire type ${tag & 7} in a stored KeyValue`);
+      throw new RangeError(`unknown wire type ${tag & 7} in a stored KeyValue`);
   }
 }

@@ -53,7 +53,8 @@ export function compareIds(a: bigint, b: bigint): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }
 
-const orAbsent = (urls: readonly string[]): readonly string[] | undefined => (urls.length > 0 ? urls : undefined);
+const undefinedIfEmpty = (urls: readonly string[]): readonly string[] | undefined =>
+  urls.length > 0 ? urls : undefined;
 
 /** Encodes a member record, as used in the `members` table, `GET /members` and conf change contexts. */
 export function memberToJson(member: Member): string {
@@ -67,10 +68,10 @@ export function membersToJson(members: readonly Member[]): string {
 function memberObject(member: Member): JsonObject {
   return {
     id: member.id,
-    peerURLs: orAbsent(member.peerUrls) ?? null,
+    peerURLs: undefinedIfEmpty(member.peerUrls) ?? null,
     isLearner: member.isLearner || undefined,
     name: member.name || undefined,
-    clientURLs: orAbsent(member.clientUrls),
+    clientURLs: undefinedIfEmpty(member.clientUrls),
   };
 }
 
@@ -96,10 +97,10 @@ export class MemberRecordError extends Error {
   override readonly name = "MemberRecordError";
 }
 
-function textList(value: JsonValue | undefined, what: string): readonly string[] {
+function stringList(value: JsonValue | undefined, what: string): readonly string[] {
   if (value === undefined || value === null) return [];
   if (!Array.isArray(value) || !value.every((item) => typeof item === "string")) {
-    throw new MemberRecordError(`member record: ${what} is not a list of texts`);
+    throw new MemberRecordError(`member record: ${what} is not a list of strings`);
   }
   return value as readonly string[];
 }
@@ -121,7 +122,7 @@ export function membersFromJson(text: string): Member[] {
 
 export function raftAttributesToJson(attributes: RaftAttributes): string {
   return stringifyJson({
-    peerURLs: orAbsent(attributes.peerUrls) ?? null,
+    peerURLs: undefinedIfEmpty(attributes.peerUrls) ?? null,
     isLearner: attributes.isLearner || undefined,
   });
 }
@@ -129,18 +130,18 @@ export function raftAttributesToJson(attributes: RaftAttributes): string {
 export function raftAttributesFromJson(value: JsonValue | string): RaftAttributes {
   const record = typeof value === "string" ? parseJson(value) : value;
   if (!isJsonObject(record)) throw new MemberRecordError("raftAttributes: not an object");
-  return { peerUrls: textList(record["peerURLs"], "peerURLs"), isLearner: record["isLearner"] === true };
+  return { peerUrls: stringList(record["peerURLs"], "peerURLs"), isLearner: record["isLearner"] === true };
 }
 
 /** Encodes the attributes that a member publishes: `{"name":"..","clientURLs":[..]}`. */
 export function attributesToJson(attributes: Attributes): string {
-  return stringifyJson({ name: attributes.name || undefined, clientURLs: orAbsent(attributes.clientUrls) });
+  return stringifyJson({ name: attributes.name || undefined, clientURLs: undefinedIfEmpty(attributes.clientUrls) });
 }
 
 export function attributesFromJson(value: JsonValue | string): Attributes {
   const record = typeof value === "string" ? parseJson(value) : value;
   if (!isJsonObject(record)) throw new MemberRecordError("attributes: not an object");
   const name = record["name"] ?? "";
-  if (typeof name !== "string") throw new MemberRecordError("attributes: name is not a text");
-  return { name, clientUrls: textList(record["clientURLs"], "clientURLs") };
+  if (typeof name !== "string") throw new MemberRecordError("attributes: name is not a string");
+  return { name, clientUrls: stringList(record["clientURLs"], "clientURLs") };
 }

@@ -101,6 +101,6 @@ export function writeDowngradeJson(tx: BackendTxn, json: string): void {
 }
 
 /** Returns whether Maintenance.Hash skips this row of `meta`. */
-export function isLeftOutOfHash(metaKey: Uint8Array): boolean {
+export function isExcludedFromHash(metaKey: Uint8Array): boolean {
   return [CONSISTENT_INDEX, TERM, STORAGE_VERSION].some((key) => equalBytes(metaKey, key));
 }

@@ -39,18 +39,18 @@ export class VarintCursor {
   next(): number {
     const bytes = this.#bytes;
     let byte = bytes[this.at++];
-    if (byte === undefined) throw new RangeError("varint beyond the end");
+    if (byte === undefined) throw new RangeError("truncated varint");
     if (byte < 128) return byte;
     let value = byte & 0x7f;
     let scale = 128;
     for (;;) {
       byte = bytes[this.at++];
-      if (byte === undefined) throw new RangeError("varint beyond the end");
+      if (byte === undefined) throw new RangeError("truncated varint");
       value += (byte & 0x7f) * scale;
       if (byte < 128) break;
       scale *= 128;
     }
-    if (!Number.isSafeInteger(value)) throw new RangeError("varint is no safe integer");
+    if (!Number.isSafeInteger(value)) throw new RangeError("varint is not a safe integer");
     return value;
   }
 
@@ -59,7 +59,7 @@ export class VarintCursor {
     let value = 0n;
     for (let shift = 0n; ; shift += 7n) {
       const byte = this.#bytes[this.at++];
-      if (byte === undefined || shift > 63n) throw new RangeError("varint beyond the end");
+      if (byte === undefined || shift > 63n) throw new RangeError("truncated varint");
       value |= BigInt(byte & 0x7f) << shift;
       if (byte < 128) return BigInt.asIntN(64, value);
     }
@@ -74,6 +74,6 @@ export class VarintCursor {
 
   skip(byteLength: number): void {
     this.at += byteLength;
-    if (this.at > this.#bytes.length) throw new RangeError("field beyond the end");
+    if (this.at > this.#bytes.length) throw new RangeError("truncated field");
   }
 }

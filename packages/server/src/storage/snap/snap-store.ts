@@ -138,7 +138,7 @@ export class SnapStore {
         snapshot = decodeSnapFile(await this.#files.readFile(file));
       } catch (error) {
         if (!(error instanceof SnapFileError)) throw error;
-        await this.#setAside(file, error);
+        await this.#renameBroken(file, error);
         continue;
       }
       if (known.has(snapFileName(snapshot.metadata))) return snapshot;
@@ -159,7 +159,7 @@ export class SnapStore {
     }
   }
 
-  async #setAside(file: string, error: SnapFileError): Promise<void> {
+  async #renameBroken(file: string, error: SnapFileError): Promise<void> {
     const { logger } = this.#options;
     const broken = `${file}.broken`;
     logger.warn("failed to read a snap file", { path: file, error });
@@ -177,7 +177,7 @@ export class SnapStore {
     for (const name of await this.#files.list(this.dir)) {
       if (name.startsWith("db.tmp")) {
         logger.info("found orphaned defragmentation file; deleting", { path: name });
-        await this.#removeIfThere(name);
+        await this.#removeIfExists(name);
       } else if (name.endsWith(".snap")) {
         if (!name.startsWith(TEMPORARY_PREFIX)) names.push(name);
       } else if (!KNOWN_FILES.has(name) && !name.endsWith(".snap.db")) {
@@ -187,7 +187,7 @@ export class SnapStore {
     return names.sort().reverse();
   }
 
-  async #removeIfThere(name: string): Promise<void> {
+  async #removeIfExists(name: string): Promise<void> {
     try {
       await this.#files.remove(path.join(this.dir, name));
     } catch (error) {
@@ -199,7 +199,7 @@ export class SnapStore {
   async removeTemporaries(): Promise<void> {
     for (const name of await this.#files.list(this.dir)) {
       if (!name.startsWith(TEMPORARY_PREFIX)) continue;
-      await this.#removeIfThere(name);
+      await this.#removeIfExists(name);
       this.#options.logger.info("removed temporary file in snapshot directory", { path: name });
     }
   }
@@ -212,7 +212,7 @@ export class SnapStore {
     for (const suffix of [".snap.db", ".snap"]) {
       const names = all.filter((name) => name.endsWith(suffix) && !name.startsWith(TEMPORARY_PREFIX)).sort();
       for (const name of names.slice(0, Math.max(0, names.length - keepFiles))) {
-        await this.#removeIfThere(name);
+        await this.#removeIfExists(name);
         this.#options.logger.info("purged", { path: path.join(this.dir, name) });
         purged.push(name);
       }
@@ -295,7 +295,7 @@ export class SnapStore {
       const match = /^([0-9a-f]{16})\.snap\.db$/.exec(name);
       if (!match || Number.parseInt(match[1] as string, 16) >= index) continue;
       if (isOrphaned) this.#options.logger.info("found orphaned .snap.db file; deleting", { path: name });
-      await this.#removeIfThere(name);
+      await this.#removeIfExists(name);
     }
   }
 }

@@ -55,7 +55,10 @@ export function selectSegments(segments: readonly SegmentName[], index: number):
     const before = selected[i - 1] as SegmentName;
     const after = selected[i] as SegmentName;
     if (after.sequence !== before.sequence + 1) {
-      throw new WalError("sequenceGap", `wal: file not found: nothing between ${before.name} and ${after.name}`);
+      throw new WalError(
+        "sequenceGap",
+        `wal: file not found: segments are missing between ${before.name} and ${after.name}`,
+      );
     }
   }
   return selected;

@@ -39,7 +39,7 @@ export async function walExists(dir: string, files: FileSystem = systemFiles): P
  */
 export async function createWal(dir: string, metadata: Uint8Array, options: WalOptions): Promise<Wal> {
   const files = options.fileSystem ?? systemFiles;
-  if (await walExists(dir, files)) throw new WalError("exists", `wal: ${dir} holds a log already`);
+  if (await walExists(dir, files)) throw new WalError("exists", `wal: ${dir} already contains a log`);
   const temporary = `${path.resolve(dir)}.tmp`;
   await files.removeTree(temporary);
   await files.makeDirectory(temporary, 0o700, options.unsafeNoFsync);
@@ -74,7 +74,7 @@ interface Scan extends WalContent {
 
 const isTornWrite = (error: unknown): error is WalError => error instanceof WalError && error.kind === "unexpectedEof";
 
-function decodeOr<T>(codec: { readonly typeName: string; decode(bytes: Uint8Array): T }, record: Record): T {
+function decodeRecord<T>(codec: { readonly typeName: string; decode(bytes: Uint8Array): T }, record: Record): T {
   try {
     return codec.decode(record.data ?? new Uint8Array(0));
   } catch (error) {
@@ -131,7 +131,7 @@ async function scan(segments: readonly SegmentFile[], start: WalStart, tolerateT
           entries.length = 0;
           break;
         }
-        const entry = decodeOr(Entry, record);
+        const entry = decodeRecord(Entry, record);
         lastIndex = entry.index;
         if (entry.index <= start.index) {
           termAtStart = entry.index === start.index ? entry.term : undefined;
@@ -153,7 +153,7 @@ async function scan(segments: readonly SegmentFile[], start: WalStart, tolerateT
         break;
       }
       case RecordType.state:
-        hardState = decodeOr(HardState, record);
+        hardState = decodeRecord(HardState, record);
         break;
       case RecordType.metadata: {
         const data = record.data ?? new Uint8Array(0);
@@ -166,7 +166,7 @@ async function scan(segments: readonly SegmentFile[], start: WalStart, tolerateT
       case RecordType.crc:
         break;
       case RecordType.snapshot: {
-        const snapshot = decodeOr(Snapshot, record);
+        const snapshot = decodeRecord(Snapshot, record);
         lastIndex = Math.max(lastIndex, snapshot.index);
         if (snapshot.index !== start.index) break;
         if (snapshot.term !== start.term) throw new WalError("snapshotMismatch", "wal: snapshot mismatch");
@@ -285,8 +285,8 @@ export async function recordedSnapshots(
         const next = reader.next();
         const record = next instanceof Promise ? await next : next;
         if (record === undefined) break;
-        if (record.type === RecordType.snapshot) snapshots.push(decodeOr(Snapshot, record));
-        else if (record.type === RecordType.state) commit = decodeOr(HardState, record).commit;
+        if (record.type === RecordType.snapshot) snapshots.push(decodeRecord(Snapshot, record));
+        else if (record.type === RecordType.state) commit = decodeRecord(HardState, record).commit;
       }
     } catch (error) {
       if (!isTornWrite(error)) throw error;

@@ -67,7 +67,7 @@ export class RecordReader {
       if (!segment) return undefined;
       const rest = segment.size - this.#validOffset;
       const available = await this.#fill(segment, FRAME_HEADER_BYTES);
-      if (rest > 0 && available < FRAME_HEADER_BYTES) throw this.#torn("the file ends inside a frame header");
+      if (rest > 0 && available < FRAME_HEADER_BYTES) throw this.#tornWriteError("the file ends inside a frame header");
       const low = rest > 0 ? this.#chunk.readUInt32LE(this.#at) : 0;
       const high = rest > 0 ? this.#chunk.readUInt32LE(this.#at + 4) : 0;
       if (low === 0 && high === 0) {
@@ -82,13 +82,13 @@ export class RecordReader {
       const recordBytes = low + (high & 0x00ff_ffff) * 2 ** 32;
       const pad = padOf(high);
       if (recordBytes > rest - pad - FRAME_HEADER_BYTES) {
-        throw this.#torn(
+        throw this.#tornWriteError(
           `max entry size limit exceeded, recBytes: ${recordBytes}, fileSize(${segment.size}) - ` +
             `offset(${this.#validOffset}) - padBytes(${pad})`,
         );
       }
       const length = FRAME_HEADER_BYTES + recordBytes + pad;
-      if ((await this.#fill(segment, length)) < length) throw this.#torn("the file ends inside a record");
+      if ((await this.#fill(segment, length)) < length) throw this.#tornWriteError("the file ends inside a record");
       return this.#take(length);
     }
   }
@@ -118,7 +118,7 @@ export class RecordReader {
     try {
       record = plainRecord(frame, recordBytes) ?? Record.decode(frame.subarray(0, recordBytes));
     } catch (error) {
-      if (this.#hasZeroSector(frame)) throw this.#torn("a record is written in part");
+      if (this.#hasZeroSector(frame)) throw this.#tornWriteError("a record is only partly written");
       throw new WalError("badRecord", `wal: cannot decode a record ${this.#where()}`, { cause: error });
     }
     if (record.type === RecordType.crc) {
@@ -127,7 +127,7 @@ export class RecordReader {
     } else {
       const crc = record.data === undefined ? this.#crc : crc32c(record.data, this.#crc);
       if (record.crc !== crc) {
-        if (this.#hasZeroSector(frame)) throw this.#torn("a record is written in part");
+        if (this.#hasZeroSector(frame)) throw this.#tornWriteError("a record is only partly written");
         throw this.#crcMismatch();
       }
       this.#crc = crc;
@@ -154,7 +154,7 @@ export class RecordReader {
     return `in file '${this.#segments[this.#current]?.file.path}' at position: ${this.#validOffset}`;
   }
 
-  #torn(what: string): WalError {
+  #tornWriteError(what: string): WalError {
     return new WalError("unexpectedEof", `unexpected EOF: ${what}, ${this.#where()}`);
   }
 

@@ -55,7 +55,7 @@ let zeros: Uint8Array | undefined;
 interface Batch {
   readonly buffer: RecordBuffer;
   /** Set for the first batch of a new segment: its file is a `.tmp` and gets this name once the batch is durable. */
-  readonly begins: SegmentName | undefined;
+  readonly newSegment: SegmentName | undefined;
   /** Set when the batch exceeded the limit: it is the last one of its file. */
   isLast: boolean;
   /** A caller waits for the batch. */
@@ -67,7 +67,7 @@ interface Batch {
   readonly reject: (error: Error) => void;
 }
 
-function newBatch(buffer: RecordBuffer, begins: SegmentName | undefined): Batch {
+function newBatch(buffer: RecordBuffer, newSegment: SegmentName | undefined): Batch {
   let resolve!: () => void;
   let reject!: (error: Error) => void;
   const done = new Promise<void>((onDone, onError) => {
@@ -76,7 +76,7 @@ function newBatch(buffer: RecordBuffer, begins: SegmentName | undefined): Batch 
   });
   // A batch without waiting callers may fail too; the next save reports the error.
   done.catch(() => {});
-  return { buffer, begins, isLast: false, mustSync: false, mayBlock: true, done, resolve, reject };
+  return { buffer, newSegment, isLast: false, mustSync: false, mayBlock: true, done, resolve, reject };
 }
 
 /** Position at the end of an opened log, from which the writer continues. */
@@ -144,7 +144,7 @@ export class WalWriter implements Wal {
     this.#lastIndex = at.lastIndex;
     this.#segments = [...at.segments];
     const last = at.segments.at(-1);
-    assert(last, "a log has a segment");
+    assert(last, "the WAL has no segment");
     this.#sequence = last.sequence;
     this.#takenBytes = at.offset;
     this.#open = newBatch(new RecordBuffer(), undefined);
@@ -174,7 +174,7 @@ export class WalWriter implements Wal {
       this.#crc = buffer.hardState(hardState, this.#crc);
       this.#state = { term: hardState.term, vote: hardState.vote, commit: hardState.commit };
     }
-    return this.#encoded(mustSync);
+    return this.#afterEncoding(mustSync);
   }
 
   saveSnapshot(snapshot: WalSnapshot): Promise<void> {
@@ -184,7 +184,7 @@ export class WalWriter implements Wal {
     assert(snapshot.index === 0 || snapshot.confState !== undefined, "a snapshot record needs its conf state");
     this.#crc = this.#open.buffer.data(RecordType.snapshot, Snapshot.encode(snapshot), this.#crc);
     this.#lastIndex = Math.max(this.#lastIndex, snapshot.index);
-    return this.#encoded(true);
+    return this.#afterEncoding(true);
   }
 
   sync(): Promise<void> {
@@ -197,7 +197,7 @@ export class WalWriter implements Wal {
   }
 
   /** Seals the open batch if its segment is full, and starts the loop if needed. */
-  #encoded(mustSync: boolean): Promise<void> {
+  #afterEncoding(mustSync: boolean): Promise<void> {
     const batch = this.#open;
     if (mustSync) batch.mustSync = true;
     const { length } = batch.buffer;
@@ -228,7 +228,7 @@ export class WalWriter implements Wal {
     return buffer;
   }
 
-  #giveBack(buffer: RecordBuffer): void {
+  #recycleBuffer(buffer: RecordBuffer): void {
     buffer.clear();
     this.#spare = buffer;
   }
@@ -254,7 +254,7 @@ export class WalWriter implements Wal {
         mayBlock = false;
         this.#current = undefined;
         const { length } = batch.buffer;
-        this.#giveBack(batch.buffer);
+        this.#recycleBuffer(batch.buffer);
         batch.resolve();
         this.#writeZerosAhead(batch.isLast, length);
       }
@@ -267,11 +267,11 @@ export class WalWriter implements Wal {
     if (!this.#failure && !this.#closing) this.#prepareNext();
   }
 
-  #mayBlockFor({ mayBlock, mustSync, begins, isLast, buffer }: Batch): boolean {
+  #mayBlockFor({ mayBlock, mustSync, newSegment, isLast, buffer }: Batch): boolean {
     return (
       mayBlock &&
       mustSync &&
-      !begins &&
+      !newSegment &&
       !isLast &&
       buffer.length <= WRITE_NOW_BYTES_MAX &&
       this.#options.clock.monotonicMs() >= this.#mayBlockFromMs
@@ -291,8 +291,8 @@ export class WalWriter implements Wal {
   }
 
   async #write(batch: Batch): Promise<void> {
-    const { begins, buffer } = batch;
-    if (begins) {
+    const { newSegment, buffer } = batch;
+    if (newSegment) {
       this.#file = await (this.#next ?? this.#createTemporary());
       this.#next = undefined;
       this.#path = this.#file.path;
@@ -301,7 +301,7 @@ export class WalWriter implements Wal {
       this.#zeroedTo = 0;
     }
     const file = this.#file;
-    assert(file, "a segment is open");
+    assert(file, "no WAL segment is open");
     if (buffer.length > WRITE_NOW_BYTES_MAX) {
       await buffer.writeTo(file, this.#offset);
       this.#written(buffer.length);
@@ -310,12 +310,12 @@ export class WalWriter implements Wal {
     }
     if (batch.isLast) {
       await file.truncate(this.#offset);
-      await this.#timed(() => file.sync());
+      await this.#timedSync(() => file.sync());
     } else if (batch.mustSync) {
-      await this.#timed(() => file.datasync());
+      await this.#timedSync(() => file.datasync());
     }
     if (batch.isLast || batch.mustSync) this.#syncedTo = this.#offset;
-    if (begins) await this.#install(file, begins);
+    if (newSegment) await this.#install(file, newSegment);
     if (batch.isLast) {
       this.#file = undefined;
       await file.close();
@@ -327,7 +327,7 @@ export class WalWriter implements Wal {
     for (const piece of buffer.pieces()) {
       for (let done = 0; done < piece.length; ) {
         const written = file.writeNow(piece, done, piece.length - done, offset + done);
-        if (written <= 0) throw new Error("wrote nothing");
+        if (written <= 0) throw new Error("no bytes were written");
         done += written;
       }
       offset += piece.length;
@@ -343,7 +343,7 @@ export class WalWriter implements Wal {
   /** Writes a batch in the middle of a segment on this thread. */
   #writeBlocking({ buffer }: Batch): void {
     const file = this.#file;
-    assert(file, "a segment is open");
+    assert(file, "no WAL segment is open");
     this.#writeNow(file, buffer);
     const { clock, unsafeNoFsync } = this.#options;
     if (!unsafeNoFsync) {
@@ -387,7 +387,7 @@ export class WalWriter implements Wal {
     const target = path.join(this.dir, segment.name);
     await this.#files.rename(file.path, target);
     this.#path = target;
-    await this.#timed(() => this.#files.syncDirectory(this.dir));
+    await this.#timedSync(() => this.#files.syncDirectory(this.dir));
     this.#segments.push(segment);
     this.#options.logger.info("created a new WAL segment", { path: target });
   }
@@ -408,7 +408,7 @@ export class WalWriter implements Wal {
     return file;
   }
 
-  async #timed(sync: () => Promise<void>): Promise<void> {
+  async #timedSync(sync: () => Promise<void>): Promise<void> {
     if (this.#options.unsafeNoFsync) return;
     const { clock } = this.#options;
     const start = clock.monotonicMs();
@@ -434,8 +434,8 @@ export class WalWriter implements Wal {
    * might succeed without writing the data. So nothing is retried: all waiting and future callers get the error.
    */
   #fail(cause: unknown): void {
-    const why = cause instanceof Error ? cause.message : String(cause);
-    const failure = new WalWriteError(`wal: cannot write ${this.#path}: ${why}`, { cause });
+    const reason = cause instanceof Error ? cause.message : String(cause);
+    const failure = new WalWriteError(`wal: cannot write ${this.#path}: ${reason}`, { cause });
     this.#failure = failure;
     this.#current?.reject(failure);
     for (const batch of this.#sealed) batch.reject(failure);

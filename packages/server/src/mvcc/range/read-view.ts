@@ -15,7 +15,7 @@ export function checkRevision({ currentRevision, compactRevision }: StoreState, 
   if (revision < compactRevision) throw new EtcdError("Compacted");
 }
 
-export class Moment implements PointInTime {
+export class ReadView implements PointInTime {
   readonly revision: number;
   readonly subEnd: number;
   readonly #state: StoreState;
@@ -25,10 +25,10 @@ export class Moment implements PointInTime {
   #count: number | undefined;
 
   /** Returns the current state, or that of an older revision. Throws Compacted or FutureRevision. */
-  static at(state: StoreState, revision: number): Moment {
-    if (revision <= 0) return new Moment(state, state.currentRevision);
+  static at(state: StoreState, revision: number): ReadView {
+    if (revision <= 0) return new ReadView(state, state.currentRevision);
     checkRevision(state, revision);
-    return new Moment(state, revision, { isNewest: revision === state.currentRevision });
+    return new ReadView(state, revision, { isNewest: revision === state.currentRevision });
   }
 
   constructor(
