@@ -78,7 +78,7 @@ export class Reads {
   }
 
   /** Pauses between two parts of an in-memory response if there were latency-sensitive requests recently. */
-  rest(): Promise<void> | undefined {
+  pauseIfBusy(): Promise<void> | undefined {
     return this.#deps.store.reads.pauseIfBusy();
   }
 

@@ -35,7 +35,7 @@ export function messageOf(
     const text = `grpc: trying to send message larger than max (${byteLength} vs. ${MESSAGE_BYTES_MAX})`;
     throw new StatusError(Code.ResourceExhausted, text);
   }
-  const nextTurn = isHeld ? () => server.reads.rest() : () => server.reads.nextTurn(ctx);
+  const nextTurn = isHeld ? () => server.reads.pauseIfBusy() : () => server.reads.nextTurn(ctx);
   return new StreamedMessage(byteLength, () => partsOf(pieces), { items: count, isHeld, hasWritten, nextTurn });
 }
 
