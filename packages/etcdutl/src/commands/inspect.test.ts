@@ -47,6 +47,21 @@ it("inspect prints a table of at most 80 columns and the next command", async ()
   expect(next.commands).toEqual([`etcd --name a --data-dir '${a}'`, `etcd --name b --data-dir '${b}'`]);
 }, 120_000);
 
+it("inspect includes a separate WAL directory in the commands that it prints", async () => {
+  const folder = await cluster();
+  const [dataDir, walDir] = [path.join(folder, "a"), path.join(folder, "a-wal")];
+  fs.renameSync(path.join(dataDir, "member", "wal"), walDir);
+  const words = ["inspect", dataDir, "--wal-dir", `${walDir}/`];
+  const dirFlags = `--data-dir '${dataDir}' --wal-dir '${walDir}/'`;
+  expect(JSON.parse((await run([...words, "-w", "json"])).out).next.commands).toEqual([
+    `cp -a '${dataDir}' '${dataDir}.kept'`,
+    `cp -a '${walDir}/' '${walDir}.kept'`,
+    `etcd --name a ${dirFlags} --force-new-cluster`,
+  ]);
+  fs.truncateSync(path.join(dataDir, "member", "snap", "db.lmdb"), 4_096);
+  expect((await run(words)).out).toContain(`etcdutl verify ${dirFlags}\n`);
+}, 120_000);
+
 it("inspect exits with 20 if no directory is usable", async () => {
   const folder = await cluster();
   const dataDir = path.join(folder, "a");

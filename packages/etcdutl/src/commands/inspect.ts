@@ -59,9 +59,10 @@ function rowOf({ verified, committedIndex, problem, lacks }: Copy, i: number): r
 const entries = (count: number): string => (count === 1 ? "1 entry" : `${count} entries`);
 
 /** Names the directory of a row, and what is wrong with it. */
-function describe({ dataDir, name, problem, verified }: Copy, i: number): string {
+function describe(copy: Copy, i: number): string {
+  const { dataDir, name, problem, verified } = copy;
   const details: Readonly<Record<NonNullable<typeof problem>, string>> = {
-    damaged: `for details: ${shellCommand(["etcdutl", "verify", "--data-dir", dataDir])}`,
+    damaged: `for details: ${shellCommand(["etcdutl", "verify", ...dirFlags(copy)])}`,
     "other cluster": `it belongs to cluster ${idText(verified.clusterId)}`,
     removed: "its member was removed from the cluster",
     learner: "its member is a learner and cannot go on alone",
@@ -89,7 +90,8 @@ function nextStep({ copies, clusterId, voters, quorum }: Inspected): Step {
       commands: quorum.map(startCommand),
     };
   }
-  const { dataDir, committedIndex, verified } = newest;
+  const { dataDir, walDir, committedIndex, verified } = newest;
+  const dirs = walDir === "" ? [dataDir] : [dataDir, walDir];
   const uncertain = verified.lastIndex - committedIndex;
   return {
     text:
@@ -98,12 +100,18 @@ function nextStep({ copies, clusterId, voters, quorum }: Inspected): Step {
         ? `This drops ${entries(uncertain)} at the end of its log: the member does not know if a quorum had it.\n`
         : "") +
       "Keep a copy, and start it once with its usual flags and --force-new-cluster:",
-    commands: [shellCommand(["cp", "-a", dataDir, `${dataDir}.kept`]), `${startCommand(newest)} --force-new-cluster`],
+    commands: [...dirs.map(backupCommand), `${startCommand(newest)} --force-new-cluster`],
   };
 }
 
-const startCommand = ({ dataDir, name }: Copy): string =>
-  shellCommand(["etcd", ...(name === "" ? [] : ["--name", name]), "--data-dir", dataDir]);
+/** Drops trailing slashes, with which the copy would be inside the directory. */
+const backupCommand = (dir: string): string => shellCommand(["cp", "-a", dir, `${dir.replace(/\/+$/, "")}.kept`]);
+
+const startCommand = (copy: Copy): string =>
+  shellCommand(["etcd", ...(copy.name === "" ? [] : ["--name", copy.name]), ...dirFlags(copy)]);
+
+const dirFlags = ({ dataDir, walDir }: Copy): string[] =>
+  walDir === "" ? ["--data-dir", dataDir] : ["--data-dir", dataDir, "--wal-dir", walDir];
 
 const jsonOf = ({ copies, clusterId, voters, quorum }: Inspected) => ({
   clusterId: clusterId === undefined ? null : hex(clusterId),

@@ -15,8 +15,13 @@ import { type Verified, verifyDataDir } from "./verify/index.ts";
  */
 export type CopyProblem = "damaged" | "other cluster" | "removed" | "learner";
 
-export interface Copy {
+export interface MemberDirs {
   readonly dataDir: string;
+  /** Empty: inside the data directory. */
+  readonly walDir: string;
+}
+
+export interface Copy extends MemberDirs {
   readonly verified: Verified;
   /** Empty if the database does not name the member. */
   readonly name: string;
@@ -38,21 +43,20 @@ export interface Inspected {
   readonly quorum: readonly Copy[] | undefined;
 }
 
-interface Found {
-  readonly dataDir: string;
+interface Found extends MemberDirs {
   readonly verified: Verified;
   readonly members: readonly Member[];
 }
 
 /** Throws if a directory contains no member, or one that is running. */
 export async function inspectDataDirs(
-  dirs: readonly { readonly dataDir: string; readonly walDir: string }[],
+  dirs: readonly MemberDirs[],
   options: Pick<JobOptions, "onProgress">,
 ): Promise<Inspected> {
   const found: Found[] = [];
   for (const dir of dirs) {
     const verified = await verifyDataDir({ ...options, ...dir });
-    found.push({ dataDir: dir.dataDir, verified, members: membersOf(verified) });
+    found.push({ ...dir, verified, members: membersOf(verified) });
   }
   return compareCopies(found);
 }
@@ -72,10 +76,11 @@ function membersOf({ database, backend, verdict }: Verified): readonly Member[] 
 
 function compareCopies(found: readonly Found[]): Inspected {
   const clusterId = mostFrequent(found.map(({ verified }) => verified.clusterId));
-  const copies = found.map(({ dataDir, verified, members }) => {
+  const copies = found.map(({ dataDir, walDir, verified, members }) => {
     const self = members.find(({ id }) => id === verified.memberId);
     return {
       dataDir,
+      walDir,
       verified,
       members,
       name: self?.name ?? "",
