@@ -11,11 +11,12 @@ import { dataDirPaths } from "../data-dir.ts";
 import { systemFiles } from "../file-system.ts";
 import { lockDataDir } from "../lock.ts";
 import { ListCursor } from "../rows.ts";
-import { decodeV2Store, encodeKeyValue, revisionKey } from "../schema/index.ts";
+import { decodeV2Store, encodeCounter, encodeKeyValue, revisionKey } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
 import { FaultyFiles } from "../testing/faulty-files.ts";
 import { createWal, openWal, readWal, validSnapshots } from "../wal/index.ts";
 import { inspectFile } from "../bolt/check.ts";
+import { patchMeta } from "../bolt/patch.ts";
 import { databaseFile } from "./member-dir.ts";
 import { bytesToWrite } from "./space.ts";
 import { SortThread } from "./tasks.ts";
@@ -545,6 +546,24 @@ describe("verifyDataDir()", () => {
     const { verdict, findings } = await verifyDataDir({ dataDir, walDir: "" });
     expect(verdict).toBe("lost");
     expect(findings.find(({ path: p }) => p === boltFile)?.consequence).toMatch(/nothing is lost/);
+  });
+
+  it.each([
+    [2, "repairable", /Move .*db\.lmdb away/],
+    [1, "lost", /neither is complete.*restore a snapshot/],
+  ])("for an unused database at index %d and a snapshot at 2, the advice fits %s", async (index, verdict, advice) => {
+    const dataDir = await writeMember(temporaryFolder(), "bbolt");
+    const { boltFile } = dataDirPaths(dataDir);
+    const setIndex = (to: number) =>
+      patchMeta(boltFile, [[utf8Bytes("consistent_index"), encodeCounter(to)]], systemFiles);
+    const kept = fs.readFileSync(boltFile);
+    await setIndex(0);
+    await migrateEngine({ dataDir, walDir: "", logger, to: "lmdb" });
+    fs.writeFileSync(boltFile, kept);
+    await setIndex(index);
+    const verified = await verifyDataDir({ dataDir, walDir: "" });
+    expect(verified.verdict).toBe(verdict);
+    expect(verified.findings.find((finding) => finding.path === boltFile)?.consequence).toMatch(advice);
   });
 });
 

@@ -145,15 +145,16 @@ export async function verifyDataDir(options: VerifyOptions): Promise<Verified> {
   }
   if (report.isLost(database)) reportReplacement(paths, backend, { log, snap }, report);
   if (newer) {
-    const isBehindSnapshot = snap !== undefined && index < snap.index;
-    report.add(
-      isBehindSnapshot ? (newer.index >= snap.index ? "repairable" : "lost") : "note",
-      newer.path,
-      `it is at index ${newer.index}, ahead of ${database} at ${newer.inForceIndex}: another program has used it`,
-      isBehindSnapshot
-        ? `do not remove it: it holds what ${database} lacks. Move ${database} away, so that this one is used`
-        : "the log still holds what lies between, and the next start of this server applies it",
-    );
+    const problem = `it is at index ${newer.index}, ahead of ${database} at ${newer.inForceIndex}: another program has used it`;
+    if (!snap || index >= snap.index) {
+      report.add("note", newer.path, problem, "the next start of this server applies the missing entries from the log");
+    } else if (newer.index >= snap.index) {
+      const advice = `do not remove it: only this file has the latest data. Move ${database} away, so that this one is used`;
+      report.add("repairable", newer.path, problem, advice);
+    } else {
+      const advice = `both databases are behind the snapshot at index ${snap.index}, so neither is complete. Keep a copy of both; then restore a snapshot, or remove the member and add it again`;
+      report.add("lost", newer.path, problem, advice);
+    }
   }
   if (content && snap && index < snap.index && !(newer && newer.index >= snap.index)) {
     const received = receivedDatabase(paths, snap);
