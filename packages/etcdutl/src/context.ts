@@ -1,6 +1,6 @@
 // The environment of a command: its flags, I/O and logger.
 import { Command, type Flags, type Input, type Io } from "@etcd-ts/cli";
-import type { Logger } from "./log.ts";
+import type { Logger } from "@etcd-ts/server/storage";
 
 export interface CommandContext {
   readonly command: Command<CommandContext>;

@@ -6,7 +6,6 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import {
-  type BackendOptions,
   dataDirPaths,
   defragDataDir,
   isTombstoneKey,
@@ -15,12 +14,13 @@ import {
   mainOfRevisionKey,
   OfflineError,
   offlineErrorText,
-  openBackend,
   openBolt,
+  openStore,
   readKeyValue,
+  type Store,
+  withPathInError,
 } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
-import type { Logger } from "./log.ts";
 import { runJob } from "./run-job.ts";
 import { withSnapshot } from "./snapshot-input.ts";
 
@@ -42,16 +42,8 @@ export interface DatabaseFacts {
   readonly revision: number;
 }
 
-interface ReadOptions extends JobOptions {
-  /** A database file or a data directory. */
-  readonly source: string;
-  readonly logger: Logger;
-}
-
 /** Rows read between two checks for a signal. */
 const SLICE_ROWS = 10_000;
-/** A backend that is only read does not use its clock. */
-const UNUSED_CLOCK = {} as BackendOptions["clock"];
 
 /** Bytes read between two garbage collections. */
 const GARBAGE_BYTES_MAX = 8 << 20;
@@ -66,8 +58,6 @@ function openCollector(): () => void {
   return runInNewContext("gc") as () => void;
 }
 
-type Scan = (start: Uint8Array | undefined, visit: (key: Uint8Array, value: Uint8Array) => false | undefined) => void;
-
 /**
  * Visits the changes in the order in which they were made. Refuses a member that is running. Changes nothing.
  * @param source a snapshot, `-` for one from standard input, a database file or a data directory
@@ -77,47 +67,26 @@ export const readChanges = (
   source: string,
   visit: (change: Change) => void,
 ): Promise<DatabaseFacts> =>
-  withSnapshot(context, source, (readable) =>
-    runJob(context, (job) => readDatabase({ ...job, source: readable, logger: context.logger }, visit)),
-  );
+  withSnapshot(context, source, (readable) => runJob(context, (job) => readDatabase(context, readable, job, visit)));
 
-async function readDatabase(options: ReadOptions, visit: (change: Change) => void): Promise<DatabaseFacts> {
-  const { source, logger } = options;
+async function readDatabase(
+  { logger }: CommandContext,
+  source: string,
+  job: JobOptions,
+  visit: (change: Change) => void,
+): Promise<DatabaseFacts> {
   const links = fs.mkdtempSync(path.join(os.tmpdir(), "etcdutl-"));
   try {
-    const dataDir = isDirectory(source) ? source : dataDirWith(links, source);
+    const stat = withPathInError({ call: "open", path: source }, () => fs.statSync(source));
+    const dataDir = stat.isDirectory() ? source : dataDirWith(links, source);
     const noLimit = { freeBytes: () => Number.POSITIVE_INFINITY };
     const found = await defragDataDir({ dataDir, logger, isDryRun: true, ...noLimit });
     await using _lock = await lockDataDir(dataDirPaths(dataDir));
-    const facts = { sizeBytes: found.beforeBytes, inUseBytes: found.beforeInUseBytes };
-    if (found.backend === "bbolt") {
-      const bolt = openBolt(found.path);
-      try {
-        return {
-          ...facts,
-          revision: await readSlices(options, facts, (...range) => bolt.scan("key", ...range), visit),
-        };
-      } finally {
-        bolt.close();
-      }
-    }
-    // LMDB creates a lock file next to the path that it gets. With a link, the member's directory stays unchanged.
-    const link = path.join(links, "db.lmdb");
-    fs.symlinkSync(path.resolve(found.path), link);
-    const ignored = { clock: UNUSED_CLOCK, logger, onFatal: () => {} };
-    await using backend = await openBackend({ path: link, commits: "inline", ...ignored });
-    const scan: Scan = (start, visitRow) => backend.scan("key", { start }, visitRow);
-    return { ...facts, revision: await readSlices(options, facts, scan, visit) };
+    using store = openStore(found.path, found.backend);
+    const revision = await readRows(store, found.beforeInUseBytes, job, visit);
+    return { sizeBytes: found.beforeBytes, inUseBytes: found.beforeInUseBytes, revision };
   } finally {
     fs.rmSync(links, { recursive: true, force: true });
-  }
-}
-
-function isDirectory(source: string): boolean {
-  try {
-    return fs.statSync(source).isDirectory();
-  } catch (error) {
-    throw new OfflineError(offlineErrorText(error, { call: "open", path: source }), { cause: error });
   }
 }
 
@@ -136,37 +105,30 @@ function dataDirWith(folder: string, file: string): string {
 }
 
 /** Returns the last revision. */
-async function readSlices(
+async function readRows(
+  store: Store,
+  totalBytes: number,
   { signal, onProgress }: JobOptions,
-  { inUseBytes }: Pick<DatabaseFacts, "inUseBytes">,
-  scan: Scan,
   visit: (change: Change) => void,
 ): Promise<number> {
-  let start: Uint8Array | undefined;
+  const rows = store.cursor("key");
   let revision = 0;
   let doneBytes = 0;
   let collectedBytes = 0;
   const collectGarbage = openCollector();
-  for (let isDone = false; !isDone; ) {
+  for (let hasRow = rows.next(); hasRow; ) {
     signal?.throwIfAborted();
-    isDone = true;
-    let rows = 0;
-    scan(start, (revisionKey, stored) => {
-      if (rows++ === SLICE_ROWS) {
-        start = Uint8Array.from(revisionKey);
-        isDone = false;
-        return false;
-      }
+    for (let count = 0; hasRow && count < SLICE_ROWS; count++, hasRow = rows.next()) {
+      const { key: revisionKey, value: stored } = rows;
       const { key, value } = readKeyValue(stored);
       const rowBytes = revisionKey.length + stored.length;
       doneBytes += rowBytes;
       revision = mainOfRevisionKey(revisionKey);
       // A restore with --bump-revision writes a row without a key.
       if (key.length > 0) visit({ key, value, isDeletion: isTombstoneKey(revisionKey), revision, rowBytes });
-      return undefined;
-    });
-    onProgress?.({ what: "reading", doneBytes: Math.min(doneBytes, inUseBytes), totalBytes: inUseBytes });
-    if (isDone || doneBytes - collectedBytes > GARBAGE_BYTES_MAX) {
+    }
+    onProgress?.({ what: "reading", doneBytes: Math.min(doneBytes, totalBytes), totalBytes });
+    if (!hasRow || doneBytes - collectedBytes > GARBAGE_BYTES_MAX) {
       collectedBytes = doneBytes;
       collectGarbage();
     }

@@ -376,15 +376,9 @@ describe.skipIf(!fs.existsSync(bundle))("etcdutl killed at any moment", () => {
       expect(await finish(start(backup))).toBe(0);
       const [original, copy] = [openBolt(file), openBolt(path.join(backupDir, "member", "snap", "db"))];
       expect([...copy.rows("key")].length).toBe(30_000);
-      expect(summarize({ ...keysOnly(copy) })).toEqual(summarize({ ...keysOnly(original) }));
+      expect(summarize(copy, ["key"])).toEqual(summarize(original, ["key"]));
       original.close();
       copy.close();
     }
   }, 300_000);
-});
-
-const keysOnly = (bolt: ReturnType<typeof openBolt>) => ({
-  buckets: ["key"],
-  scan: (bucket: string, from: Uint8Array | undefined, visit: (key: Uint8Array, value: Uint8Array) => unknown) =>
-    bolt.scan(bucket, from, visit),
 });

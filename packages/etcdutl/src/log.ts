@@ -1,16 +1,8 @@
 // Log lines on standard error in zap's console format: tab-separated columns, then the fields as one JSON object.
+import type { Logger } from "@etcd-ts/server/storage";
 import type { ToolIo } from "./context.ts";
 
 type LogFields = Readonly<Record<string, unknown>>;
-
-/** The logger that the storage functions write to. */
-export interface Logger {
-  debug(message: string, fields?: LogFields): void;
-  info(message: string, fields?: LogFields): void;
-  warn(message: string, fields?: LogFields): void;
-  error(message: string, fields?: LogFields): void;
-  readonly isDebugEnabled: boolean;
-}
 
 /** The caller column that etcd's tool prints for each message. */
 const CALLERS: Readonly<Record<string, string>> = {

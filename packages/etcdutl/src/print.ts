@@ -1,5 +1,5 @@
 // Prints a result in the format that `-w` selects.
-import { BAD_FEATURE, type Colors, ExitError, isPerson, noColors, wrap } from "@etcd-ts/cli";
+import { BAD_FEATURE, type Colors, ExitError, humanBytes, isPerson, noColors, wrap } from "@etcd-ts/cli";
 import { type Rows, renderTable } from "@etcd-ts/cli/table";
 import type { CommandContext } from "./context.ts";
 
@@ -28,17 +28,24 @@ export function requireFormat({ flags }: CommandContext, supported: ReadonlySet<
   throw new ExitError(BAD_FEATURE, isKnown ? `${format} not supported as output format` : "unsupported output format");
 }
 
+export const isJson = ({ flags }: CommandContext): boolean => flags.string("write-out") === "json";
+
+export function printJson({ io }: CommandContext, value: object): void {
+  io.out.write(`${JSON.stringify(value)}\n`);
+}
+
 export function printAnswer(context: CommandContext, answer: Answer): void {
   printFormat(context, answer);
-  const { io, flags } = context;
-  if (answer.note === undefined || !isPerson(io) || flags.string("write-out") === "json") return;
+  const { io } = context;
+  if (answer.note === undefined || !isPerson(io) || isJson(context)) return;
   io.err.write(`${wrap(answer.note.split(" "), io.err.columns ?? 80)}\n`);
 }
 
-function printFormat({ flags, io }: CommandContext, { table, colors = noColors, ...answer }: Answer): void {
+function printFormat(context: CommandContext, { table, colors = noColors, ...answer }: Answer): void {
+  const { flags, io } = context;
   switch (flags.string("write-out")) {
     case "json":
-      io.out.write(`${JSON.stringify(answer.json)}\n`);
+      printJson(context, answer.json);
       return;
     case "fields":
       for (const [name, value] of answer.fields) io.out.write(`"${name}" : ${value}\n`);
@@ -50,3 +57,31 @@ function printFormat({ flags, io }: CommandContext, { table, colors = noColors, 
       io.out.write(`${answer.simple}\n`);
   }
 }
+
+/**
+ * With `-w json`, prints the result as one object. In other formats, prints "Done" on a terminal; elsewhere the log
+ * lines have already reported the result.
+ */
+export function printDone(context: CommandContext, result: Answer["json"]): void {
+  const { err } = context.io;
+  if (isJson(context)) printJson(context, result);
+  else if (err.isTerminal) {
+    const { beforeBytes, afterBytes } = result;
+    const hasSizes = typeof beforeBytes === "number" && typeof afterBytes === "number";
+    err.write(`Done${hasSizes ? `: ${humanBytes(beforeBytes)} before, ${humanBytes(afterBytes)} after` : ""}.\n`);
+  }
+}
+
+type Plan = readonly (readonly [label: string, value: string])[];
+
+/** Like {@link printDone}, but prints the plan if `--dry-run` is set. */
+export function printDoneOrPlan(context: CommandContext, result: Answer["json"], plan: Plan): void {
+  if (!context.flags.bool("dry-run")) printDone(context, result);
+  else if (isJson(context)) printJson(context, { dryRun: true, ...result });
+  else {
+    const width = Math.max(...plan.map(([label]) => label.length));
+    for (const [label, value] of plan) context.io.out.write(`${label.padEnd(width)}  ${value}\n`);
+  }
+}
+
+export const hex = (id: bigint): string => id.toString(16);

@@ -97,3 +97,18 @@ it.skipIf(process.platform === "win32")("commands read a named pipe", async () =
 it("diff reads only one of its snapshots from standard input", async () => {
   expect(await run(["diff", "-", "-"])).toMatchObject({ code: 128 });
 });
+
+it("get reads an LMDB data directory and its database file, and leaves them unchanged", async () => {
+  const folder = temporaryFolder();
+  const [file, dataDir] = [path.join(folder, "s.db"), path.join(folder, "data")];
+  // More rows than are read without a pause.
+  writeSnapshot(file, 10_001);
+  expect((await run(["snapshot", "restore", file, "--data-dir", dataDir])).code).toBe(0);
+  const before = fs.readdirSync(dataDir, { recursive: true });
+  const keysOf = (source: string) => run(["get", source, "--prefix", "key", "--keys-only"]);
+  const expected = await keysOf(file);
+  expect(expected.out.split("\n\n").length - 1).toBe(10_001);
+  expect(await keysOf(dataDir)).toEqual(expected);
+  expect(await keysOf(path.join(dataDir, "member", "snap", "db.lmdb"))).toEqual(expected);
+  expect(fs.readdirSync(dataDir, { recursive: true })).toEqual(before);
+}, 120_000);

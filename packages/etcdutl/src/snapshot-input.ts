@@ -7,7 +7,7 @@ import path from "node:path";
 import { pipeline } from "node:stream/promises";
 import { createGunzip } from "node:zlib";
 import { badArgs, EndingHash } from "@etcd-ts/cli";
-import { type JobOptions, OfflineError, offlineErrorText } from "@etcd-ts/server/storage";
+import { type JobOptions, nearestExisting, OfflineError, offlineErrorText } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
 import { runJob } from "./run-job.ts";
 
@@ -22,9 +22,9 @@ const STANDARD_INPUT = "standard input";
 const MAGIC_BYTES_MAX = 6;
 const PIECE_BYTES = 256 * 1024;
 
-export interface InputOptions {
-  /** Folder for the temporary file; by default that of the system. */
-  readonly folder?: string;
+interface InputOptions {
+  /** Directory that the command creates. If set, the temporary file is on its disk, not in the system's folder. */
+  readonly dataDir?: string;
   /** Accept a snapshot whose hash at the end is wrong. */
   readonly skipHashCheck?: boolean;
 }
@@ -42,7 +42,7 @@ export async function withSnapshot<T>(
   const input = openInput(context, source);
   if (!input) return use(source);
   const name = source === "-" ? STANDARD_INPUT : source;
-  const parent = options.folder ?? os.tmpdir();
+  const parent = options.dataDir === undefined ? os.tmpdir() : nearestExisting(path.join(options.dataDir, ".."));
   const folder = fs.mkdtempSync(path.join(parent, "etcdutl-"));
   const file = path.join(folder, "snapshot.db");
   let handle: FileHandle | undefined;
@@ -64,13 +64,6 @@ export async function withSnapshot<T>(
     await handle?.close();
     fs.rmSync(folder, { recursive: true, force: true });
   }
-}
-
-/** Returns the nearest existing parent of a path that is about to be created: a folder on the same disk. */
-export function nearestFolder(file: string): string {
-  let folder = path.dirname(path.resolve(file));
-  while (!fs.existsSync(folder)) folder = path.dirname(folder);
-  return folder;
 }
 
 interface Input {

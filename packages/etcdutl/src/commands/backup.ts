@@ -2,7 +2,8 @@ import { flag } from "@etcd-ts/cli";
 import { backupDataDir } from "@etcd-ts/server/storage";
 import { backendFlag, chosenBackend } from "../backend-flag.ts";
 import { command } from "../context.ts";
-import { printDone, runJob } from "../run-job.ts";
+import { printDone } from "../print.ts";
+import { runJob } from "../run-job.ts";
 
 export const backup = () =>
   command("backup")

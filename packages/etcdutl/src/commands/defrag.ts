@@ -2,7 +2,8 @@ import { ERROR, ExitError, flag } from "@etcd-ts/cli";
 import { defragDataDir, NoDatabaseError, offlineErrorText } from "@etcd-ts/server/storage";
 import { command } from "../context.ts";
 import { NO_DATABASE } from "../exit.ts";
-import { printDone, printPlan, runJob } from "../run-job.ts";
+import { printDoneOrPlan } from "../print.ts";
+import { runJob } from "../run-job.ts";
 
 export const defrag = () =>
   command("defrag")
@@ -27,17 +28,9 @@ export const defrag = () =>
         const text = `Failed to defragment etcd data[${dataDir}] (${offlineErrorText(error)})`;
         throw new ExitError(error instanceof NoDatabaseError ? NO_DATABASE : ERROR, text, { cause: error });
       }
-      if (!isDryRun) {
-        printDone(context, { ...result });
-        return;
-      }
-      printPlan(
-        context,
-        [
-          ["would defragment", `${result.path} (${result.backend})`],
-          ["bytes now", String(result.beforeBytes)],
-          ["about, then", String(result.afterBytes)],
-        ],
-        { ...result },
-      );
+      printDoneOrPlan(context, { ...result }, [
+        ["would defragment", `${result.path} (${result.backend})`],
+        ["bytes now", String(result.beforeBytes)],
+        ["about, then", String(result.afterBytes)],
+      ]);
     });

@@ -3,7 +3,7 @@ import { alignColumns, badArgs, flag, humanBytes, keyText, prefixCell, prefixFla
 import { command } from "../context.ts";
 import { type DatabaseFacts, readChanges } from "../database.ts";
 import { KeyTable } from "../key-table.ts";
-import { requireFormat } from "../print.ts";
+import { isJson, printJson, requireFormat } from "../print.ts";
 
 /**
  * Offsets in a key's KeyTable numbers: its size (0 if it is missing) and fingerprint in the first database, then the
@@ -34,7 +34,6 @@ export const diff = () =>
         throw badArgs("diff requires two arguments");
       if (before === "-" && after === "-") throw badArgs("only one of the two can come from standard input");
       requireFormat(context);
-      const isJson = flags.string("write-out") === "json";
       const sums = prefixSums(flags, 5);
       const table = new KeyTable(2 * SECOND);
       const read = (source: string, offset: number): Promise<DatabaseFacts> =>
@@ -55,35 +54,29 @@ export const diff = () =>
         sums.add(key, Math.abs(growth) + 1, growth, added, 1 - added - removed, removed);
         if (!flags.bool("keys")) return;
         const line = `${added ? "+" : removed ? "-" : "~"} ${keyText(key)}`;
-        if (isJson) keys.push(line);
+        if (isJson(context)) keys.push(line);
         else io.out.write(`${line}\n`);
       });
       const prefixes = sums.finish().map((each) => {
         const [, growth = 0, added = 0, changed = 0, removed = 0] = each.sums;
         return { cell: prefixCell(each), prefix: keyText(each.prefix), growth, added, changed, removed };
       });
-      if (isJson) {
+      if (isJson(context)) {
         const list = prefixes.map(({ cell: _, ...numbers }) => numbers);
         const listed = flags.bool("keys") ? { keys } : {};
-        io.out.write(`${JSON.stringify({ old, new: fresh, prefixes: list, ...listed })}\n`);
+        printJson(context, { old, new: fresh, prefixes: list, ...listed });
       } else if (!flags.bool("keys")) {
-        for (const [name, { sizeBytes, revision }] of [
-          [before, old],
-          [after, fresh],
-        ] as const) {
-          io.out.write(`${name}: ${humanBytes(sizeBytes)}, revision ${revision}\n`);
-        }
+        io.out.write(describe(before, old) + describe(after, fresh));
         const rows = prefixes.map(({ growth, added, changed, removed, cell }) => [
-          ...[
-            `${growth < 0 ? "-" : "+"}${humanBytes(Math.abs(growth))}`,
-            String(added),
-            String(changed),
-            String(removed),
-          ],
+          `${growth < 0 ? "-" : "+"}${humanBytes(Math.abs(growth))}`,
+          ...[added, changed, removed].map(String),
           cell,
         ]);
         io.out.write(`\n${alignColumns([["GROWTH", "ADDED", "CHANGED", "REMOVED", "PREFIX"], ...rows])}`);
       }
     });
+
+const describe = (name: string, { sizeBytes, revision }: DatabaseFacts): string =>
+  `${name}: ${humanBytes(sizeBytes)}, revision ${revision}\n`;
 
 const fingerprint = (value: Uint8Array): number => hash("sha256", value, "buffer").readUIntBE(0, FINGERPRINT_BYTES);

@@ -51,32 +51,27 @@ export const get = () =>
       });
       if (byKey.size === 0 && !isPrefix)
         throw new ExitError(ERROR, `${quote(name)} does not exist at revision ${revision}`);
-      await print(
-        context,
-        revision,
-        [...byKey.values()].sort((a, b) => a.key.compare(b.key)),
-      );
+      const sorted = [...byKey.values()].sort((a, b) => a.key.compare(b.key));
+      await print(context, revision, sorted);
     });
 
 async function print({ flags, io }: CommandContext, revision: number, list: readonly Found[]): Promise<void> {
   const isValueOnly = flags.bool("print-value-only");
   const format = flags.string("write-out");
+  const encoded = <T>(encode: (bytes: Buffer) => T) =>
+    list.map(({ key, value, revision }) => ({
+      key: encode(key),
+      mod_revision: revision,
+      ...(flags.bool("keys-only") ? {} : { value: encode(value) }),
+    }));
   if (format === "yaml") {
     const { readableBytes, valuesText, yamlText } = await import("@etcd-ts/cli/yaml");
-    const kvs = list.map(({ key, value, revision }) => ({
-      key: readableBytes(key),
-      mod_revision: revision,
-      ...(flags.bool("keys-only") ? {} : { value: readableBytes(value) }),
-    }));
+    const kvs = encoded(readableBytes);
     io.out.write(
       isValueOnly ? valuesText(list.map(({ value }) => value)) : yamlText({ revision, kvs }, { indentsLists: true }),
     );
   } else if (format === "json") {
-    const kvs = list.map(({ key, value, revision }) => ({
-      key: key.toString("base64"),
-      mod_revision: revision,
-      ...(flags.bool("keys-only") ? {} : { value: value.toString("base64") }),
-    }));
+    const kvs = encoded((bytes) => bytes.toString("base64"));
     io.out.write(`${JSON.stringify({ revision, kvs })}\n`);
   } else {
     const newline = Buffer.from("\n");

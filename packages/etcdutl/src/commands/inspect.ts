@@ -3,9 +3,8 @@ import { renderTable } from "@etcd-ts/cli/table";
 import { type Copy, type Inspected, inspectDataDirs } from "@etcd-ts/server/storage";
 import { command } from "../context.ts";
 import { LOST } from "../exit.ts";
-import { requireFormat } from "../print.ts";
+import { hex, printJson, requireFormat } from "../print.ts";
 import { withProgress } from "../progress.ts";
-import { hex } from "../run-job.ts";
 
 const HEADER = ["", "MEMBER", "TERM", "COMMITTED", "APPLIED", "REVISION", "STATE"];
 
@@ -38,7 +37,7 @@ export const inspect = () =>
       );
       const format = flags.string("write-out");
       const next = nextStep(inspected);
-      if (format === "json") io.out.write(`${JSON.stringify({ ...jsonOf(inspected), next })}\n`);
+      if (format === "json") printJson(context, { ...jsonOf(inspected), next });
       else {
         const rows = inspected.copies.map(rowOf);
         io.out.write(format === "table" ? renderTable({ header: HEADER, rows }) : alignColumns([HEADER, ...rows]));

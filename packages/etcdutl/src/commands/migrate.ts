@@ -2,7 +2,8 @@ import { badArgs, flag } from "@etcd-ts/cli";
 import { migrateEngine, migrateVersion, OfflineError, parseTargetVersion } from "@etcd-ts/server/storage";
 import { parseBackend } from "../backend-flag.ts";
 import { type CommandContext, command } from "../context.ts";
-import { hex, printDone, printPlan, runJob } from "../run-job.ts";
+import { hex, printDoneOrPlan } from "../print.ts";
+import { runJob } from "../run-job.ts";
 
 export const migrate = () =>
   command("migrate")
@@ -35,8 +36,18 @@ export const migrate = () =>
       else throw badArgs('one of the flags "target-version" and "to" is needed');
     });
 
+const commonOptions = ({ flags, logger }: CommandContext) => ({
+  dataDir: flags.string("data-dir"),
+  walDir: flags.string("wal-dir"),
+  isDryRun: flags.bool("dry-run"),
+  logger,
+});
+
+const changeText = (result: { readonly isChanged: boolean; readonly from: string; readonly to: string }): string =>
+  result.isChanged ? `from ${result.from} to ${result.to}` : `nothing: it is ${result.to} already`;
+
 async function migrateToVersion(context: CommandContext): Promise<void> {
-  const { flags, logger } = context;
+  const { flags } = context;
   let target: ReturnType<typeof parseTargetVersion>;
   try {
     target = parseTargetVersion(flags.string("target-version"));
@@ -44,45 +55,21 @@ async function migrateToVersion(context: CommandContext): Promise<void> {
     if (error instanceof OfflineError) throw badArgs(error.message);
     throw error;
   }
-  const isDryRun = flags.bool("dry-run");
-  const common = { dataDir: flags.string("data-dir"), walDir: flags.string("wal-dir"), logger, isDryRun };
-  const result = await runJob(context, (job) =>
-    migrateVersion({ ...job, ...common, target, force: flags.bool("force") }),
-  );
-  if (!isDryRun) {
-    printDone(context, { ...result });
-    return;
-  }
-  const plan = result.isChanged ? `from ${result.from} to ${result.to}` : `nothing: it is ${result.to} already`;
-  printPlan(
-    context,
-    [
-      ["would migrate", plan],
-      ["in", result.path],
-    ],
-    { ...result },
-  );
+  const options = { ...commonOptions(context), target, force: flags.bool("force") };
+  const result = await runJob(context, (job) => migrateVersion({ ...job, ...options }));
+  printDoneOrPlan(context, { ...result }, [
+    ["would migrate", changeText(result)],
+    ["in", result.path],
+  ]);
 }
 
 async function migrateToEngine(context: CommandContext): Promise<void> {
-  const { flags, logger } = context;
-  const to = parseBackend(flags.string("to"));
-  const isDryRun = flags.bool("dry-run");
-  const common = { dataDir: flags.string("data-dir"), walDir: flags.string("wal-dir"), logger, isDryRun };
-  const { clusterId, memberId, ...rest } = await runJob(context, (job) => migrateEngine({ ...job, ...common, to }));
-  const json = { ...rest, clusterId: hex(clusterId), memberId: hex(memberId) };
-  if (!isDryRun) {
-    printDone(context, json);
-    return;
-  }
-  printPlan(
-    context,
-    [
-      ["would migrate", rest.isChanged ? `from ${rest.from} to ${rest.to}` : `nothing: it is ${rest.to} already`],
-      ["into", rest.path],
-      ["bytes now", String(rest.beforeBytes)],
-      ["member", `${json.memberId} of cluster ${json.clusterId}, unchanged`],
-    ],
-    json,
-  );
+  const options = { ...commonOptions(context), to: parseBackend(context.flags.string("to")) };
+  const { clusterId, memberId, ...rest } = await runJob(context, (job) => migrateEngine({ ...job, ...options }));
+  printDoneOrPlan(context, { ...rest, clusterId: hex(clusterId), memberId: hex(memberId) }, [
+    ["would migrate", changeText(rest)],
+    ["into", rest.path],
+    ["bytes now", String(rest.beforeBytes)],
+    ["member", `${hex(memberId)} of cluster ${hex(clusterId)}, unchanged`],
+  ]);
 }

@@ -11,7 +11,7 @@ import {
 import { command } from "../context.ts";
 import { readChanges } from "../database.ts";
 import { KeyTable } from "../key-table.ts";
-import { requireFormat } from "../print.ts";
+import { isJson, printJson, requireFormat } from "../print.ts";
 
 /** Offsets in a key's KeyTable numbers. */
 const STORED = 0;
@@ -73,9 +73,9 @@ export const space = () =>
         const [bytes = 0, historyBytes = 0, live = 0, revisions = 0] = each.sums;
         return { cell: prefixCell(each), prefix: keyText(each.prefix), keys: live, revisions, bytes, historyBytes };
       });
-      if (flags.string("write-out") === "json") {
+      if (isJson(context)) {
         const list = prefixes.map(({ cell: _, ...sizes }) => sizes);
-        io.out.write(`${JSON.stringify({ ...facts, keys, tombstones, prefixes: list, busiestKeys: busiest })}\n`);
+        printJson(context, { ...facts, keys, tombstones, prefixes: list, busiestKeys: busiest });
         return;
       }
       const all = prefixes[0] as (typeof prefixes)[0];

@@ -23,21 +23,21 @@ export const verify = () =>
       const found = await withProgress(io, (onProgress) =>
         verifyDataDir({ dataDir: flags.string("data-dir"), walDir: flags.string("wal-dir"), onProgress }),
       );
-      const { verdict, findings, untold, hash, memberId, clusterId, ...rest } = found;
+      const { verdict, findings, omitted, hash, memberId, clusterId, ...rest } = found;
       const colors = await openColors(wantsColors("auto", io.out.isTerminal, io.env));
       const tone = verdict === "clean" ? "good" : "bad";
       const hashText = hash === undefined ? "" : hash.toString(16);
       const lines = findings.map(
         ({ severity, path, problem, consequence }) => `${severity}: ${path}: ${problem}\n  ${consequence}`,
       );
-      for (const [path, count] of untold) lines.push(`${count} more in ${path}`);
+      for (const [path, count] of omitted) lines.push(`${count} more in ${path}`);
       const facts = `${rest.database} (${rest.backend}): ${rest.rows} rows, revision ${rest.revision}, index ${rest.consistentIndex}, hash ${hashText || "unreadable"}`;
       printAnswer(context, {
         simple: [...lines, facts, colors[tone](verdict)].join("\n"),
         json: {
           verdict,
           findings,
-          untold: Object.fromEntries(untold),
+          untold: Object.fromEntries(omitted),
           ...rest,
           hash: hash ?? null,
           memberId: memberId?.toString(16) ?? null,
@@ -60,14 +60,7 @@ export const verify = () =>
         table: {
           header: ["VERDICT", "FINDINGS", "ROWS", "REVISION", "INDEX", "HASH"],
           toneOf: (column) => (column === "VERDICT" ? tone : undefined),
-          row: [
-            verdict,
-            String(findings.length),
-            String(rest.rows),
-            String(rest.revision),
-            String(rest.consistentIndex),
-            hashText,
-          ],
+          row: [verdict, ...[findings.length, rest.rows, rest.revision, rest.consistentIndex].map(String), hashText],
         },
         colors,
         note: "The hash is that of all data of this member, and differs between members. To compare with others, use `etcdutl hashkv` on the database.",

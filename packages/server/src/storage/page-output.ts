@@ -7,6 +7,17 @@ import { type OpenFile, writeFully } from "./file-system.ts";
 const BUFFER_BYTES = 2 * 1024 * 1024;
 const SYNC_INTERVAL_BYTES = 64 * 1024 * 1024;
 
+/** Runs `write`, then syncs the file. Closes the file in any case. */
+export async function writeAndSync<T>(file: OpenFile, write: (file: OpenFile) => Promise<T>): Promise<T> {
+  try {
+    const result = await write(file);
+    await file.sync();
+    return result;
+  } finally {
+    await file.close();
+  }
+}
+
 export class PageOutput {
   readonly file: OpenFile;
   /** File position of the next page. */

@@ -4,8 +4,9 @@ import { alignColumns, badArgs, shellCommand } from "@etcd-ts/cli";
 import { parseInitialCluster, restoreCluster } from "@etcd-ts/server/storage";
 import { chosenBackend } from "../../backend-flag.ts";
 import type { CommandContext } from "../../context.ts";
-import { hex, runJob } from "../../run-job.ts";
-import { nearestFolder, withSnapshot } from "../../snapshot-input.ts";
+import { hex, isJson, printJson } from "../../print.ts";
+import { runJob } from "../../run-job.ts";
+import { withSnapshot } from "../../snapshot-input.ts";
 
 /** Flags that describe a single member. */
 const MEMBER_FLAGS = ["name", "initial-advertise-peer-urls"];
@@ -43,10 +44,10 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
     context,
     snapshotName,
     (snapshotPath) => runJob(context, (job) => restoreCluster({ ...job, ...options, snapshotPath, snapshotName })),
-    { folder: nearestFolder(options.dataDir), skipHashCheck: options.skipHashCheck },
+    options,
   );
-  if (flags.string("write-out") === "json") {
-    const result = {
+  if (isJson(context)) {
+    printJson(context, {
       ...(options.isDryRun ? { dryRun: true } : {}),
       clusterId: hex(clusterId),
       initialClusterToken,
@@ -54,8 +55,7 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
       revision,
       bumpRevision: Number(bump.amount),
       members: members.map(({ id, name, peerUrls, dataDir }) => ({ id: hex(id), name, peerURLs: peerUrls, dataDir })),
-    };
-    io.out.write(`${JSON.stringify(result)}\n`);
+    });
     return;
   }
   const done = options.isDryRun ? "would restore" : "restored";
@@ -112,8 +112,8 @@ function printCommands(
       ...passed.map((flag) => `--${flag}=${flags.text(flag)}`),
     ]),
   }));
-  if (flags.string("write-out") === "json") {
-    io.out.write(`${JSON.stringify({ initialClusterToken, bumpRevision: Number(bump.amount), commands })}\n`);
+  if (isJson(context)) {
+    printJson(context, { initialClusterToken, bumpRevision: Number(bump.amount), commands });
     return;
   }
   io.out.write(`# The new revision is ${bump.reason.replace("\n", "\n# ")}\n`);

@@ -2,8 +2,9 @@ import { badArgs, flag, onlyArgument } from "@etcd-ts/cli";
 import { restoreSnapshot } from "@etcd-ts/server/storage";
 import { backendFlag, chosenBackend } from "../../backend-flag.ts";
 import { command } from "../../context.ts";
-import { hex, printDone, printPlan, runJob } from "../../run-job.ts";
-import { nearestFolder, withSnapshot } from "../../snapshot-input.ts";
+import { hex, printDoneOrPlan } from "../../print.ts";
+import { runJob } from "../../run-job.ts";
+import { withSnapshot } from "../../snapshot-input.ts";
 import { restoreAll } from "./restore-all.ts";
 
 export const snapshotRestore = () =>
@@ -86,7 +87,7 @@ export const snapshotRestore = () =>
         context,
         snapshotName,
         (snapshotPath) => runJob(context, (job) => restoreSnapshot({ ...job, ...options, snapshotPath, snapshotName })),
-        { folder: nearestFolder(options.dataDir), skipHashCheck: options.skipHashCheck },
+        options,
       );
       const { clusterId, memberId, members, ...rest } = restored;
       const json = {
@@ -95,22 +96,11 @@ export const snapshotRestore = () =>
         memberId: hex(memberId),
         members: members.map(({ id, name, peerUrls }) => ({ id: hex(id), name, peerURLs: peerUrls })),
       };
-      if (!isDryRun) {
-        printDone(context, json);
-        return;
-      }
-      printPlan(
-        context,
-        [
-          ["would restore", `${snapshotName}, ${rest.sizeBytes} bytes, revision ${rest.revision}`],
-          ["into", `${rest.database} (${rest.backend})`],
-          ["log", rest.walDir],
-          ["member", `${json.memberId} of cluster ${json.clusterId}`],
-          ...json.members.map(({ id, name, peerURLs }): [string, string] => [
-            "  with",
-            `${id} ${name} ${peerURLs.join(",")}`,
-          ]),
-        ],
-        { snapshot: snapshotName, ...json },
-      );
+      printDoneOrPlan(context, isDryRun ? { snapshot: snapshotName, ...json } : json, [
+        ["would restore", `${snapshotName}, ${rest.sizeBytes} bytes, revision ${rest.revision}`],
+        ["into", `${rest.database} (${rest.backend})`],
+        ["log", rest.walDir],
+        ["member", `${json.memberId} of cluster ${json.clusterId}`],
+        ...members.map(({ id, name, peerUrls }) => ["  with", `${hex(id)} ${name} ${peerUrls.join(",")}`] as const),
+      ]);
     });

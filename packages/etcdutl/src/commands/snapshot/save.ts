@@ -1,7 +1,8 @@
 import { badArgs, flag, onlyArgument } from "@etcd-ts/cli";
 import { saveSnapshot } from "@etcd-ts/server/storage";
 import { command } from "../../context.ts";
-import { printDone, runJob } from "../../run-job.ts";
+import { printDone } from "../../print.ts";
+import { runJob } from "../../run-job.ts";
 
 export const snapshotSave = () =>
   command("save", "<filename>")
@@ -15,9 +16,7 @@ export const snapshotSave = () =>
     .run(async (context, args) => {
       const { flags, logger } = context;
       const dataDir = flags.string("data-dir");
-      if (dataDir === "") {
-        throw badArgs("In order to download snapshot use: `etcdctl snapshot save ...`");
-      }
+      if (dataDir === "") throw badArgs("In order to download snapshot use: `etcdctl snapshot save ...`");
       const snapshotPath = onlyArgument(args, "snapshot save requires exactly one argument");
       const saved = await runJob(context, (job) => saveSnapshot({ ...job, dataDir, snapshotPath, logger }));
       printDone(context, { ...saved });

@@ -17,7 +17,7 @@ export const snapshotStatus = () =>
       const file = onlyArgument(args, "snapshot status requires exactly one argument");
       requireFormat(context);
       const { hash, revision, totalKey, totalSize, totalSizeText } = await withSnapshot(context, file, (readable) =>
-        withProgress(context.io, (onProgress) => readStatus(readable, onProgress ? { onProgress } : {})),
+        withProgress(context.io, (onProgress) => readStatus(readable, { onProgress })),
       );
       const row = [hash.toString(16), String(revision), String(totalKey), totalSizeText];
       printAnswer(context, {

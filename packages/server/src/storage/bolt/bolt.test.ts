@@ -13,10 +13,11 @@ import { silentLogger } from "../../lib/log.ts";
 import { type Backend, BUCKETS, openBackend } from "../backend/index.ts";
 import { type FileSystem, systemFiles } from "../file-system.ts";
 import { decodeLmdbMeta, encodeLmdbMetaPage } from "../lmdb/format.ts";
+import { hashKeyValues } from "../offline/hash-kv.ts";
 import { importBolt, importBoltInWorker } from "../offline/import.ts";
 import { ListCursor } from "../rows.ts";
 import { encodeKeyValue, hasIndexMarker, nameKey, revisionKey, tombstoneKey } from "../schema/index.ts";
-import { BoltWriter, type ExportOptions, exportBolt, hashKeyValues, openBolt, summarize } from "./index.ts";
+import { BoltWriter, type ExportOptions, exportBolt, openBolt, summarize } from "./index.ts";
 import { inspectFile } from "./check.ts";
 import { BoltImage, type ImageSource } from "./image.ts";
 

@@ -25,7 +25,7 @@ export interface BoltSummary extends DatabaseSummary {
  * both need {@link listProblems}.
  */
 export function inspectFile(path: string, onProgress?: (bytesRead: number) => void): BoltSummary | undefined {
-  const pages = new BoltPages(path, { refusesRevisits: true });
+  using pages = new BoltPages(path, { refusesRevisits: true });
   try {
     if (pages.meta.freelist !== undefined) return undefined;
     const sum = { hash: 0, totalKeys: 0, revision: 0 };
@@ -42,8 +42,6 @@ export function inspectFile(path: string, onProgress?: (bytesRead: number) => vo
   } catch (error) {
     if (error instanceof BoltError) return undefined;
     throw error;
-  } finally {
-    pages.close();
   }
 }
 
@@ -105,7 +103,7 @@ export function listProblems(pages: BoltPages): string[] {
   };
   const isInFile = (number: number): boolean => number >= 2 && number < meta.highWater;
   const endOf = (page: Page): number => page.number + page.bytes.length / meta.pageSizeBytes;
-  const reached = new PageSet(meta);
+  const reached = new PageSet(meta.highWater);
   let free: PageSet | undefined;
 
   const reach = (page: Page): boolean => {
@@ -122,7 +120,7 @@ export function listProblems(pages: BoltPages): string[] {
 
   const readFreelist = (): void => {
     if (meta.freelist === undefined) return;
-    free = new PageSet(meta);
+    free = new PageSet(meta.highWater);
     const page = pages.read(meta.freelist);
     if (page.flags !== FLAG_FREELIST) {
       report(`page ${page.number}: invalid type: it should be the freelist`);
@@ -188,7 +186,7 @@ export function listProblems(pages: BoltPages): string[] {
       previous = key;
       if (!isBucket) continue;
       const root = bucketRoot(value, utf8Text(key));
-      if (typeof root === "number") walkSafely(root);
+      if (typeof root === "number") checkTree(root);
       else checkLeaf(root, undefined, undefined);
     }
   };
@@ -205,22 +203,19 @@ export function listProblems(pages: BoltPages): string[] {
     }
   };
 
-  const walkSafely = (root: number): void => {
+  const reportErrors = (check: () => void): void => {
     try {
-      walk(root, undefined, undefined, DEPTH_MAX);
+      check();
     } catch (error) {
       if (!(error instanceof BoltError)) throw error;
       report(error.message);
     }
   };
 
-  try {
-    readFreelist();
-  } catch (error) {
-    if (!(error instanceof BoltError)) throw error;
-    report(error.message);
-  }
-  walkSafely(meta.root);
+  const checkTree = (root: number): void => reportErrors(() => walk(root, undefined, undefined, DEPTH_MAX));
+
+  reportErrors(readFreelist);
+  checkTree(meta.root);
   if (free && problems.length === 0) {
     for (let n = 2; n < meta.highWater; n++) {
       if (!reached.has(n) && !free.has(n)) report(`page ${n}: unreachable unfreed`);

@@ -10,7 +10,7 @@ export const BUCKET_HEADER_BYTES = 16;
 
 export const FLAG_BRANCH = 0x01;
 export const FLAG_LEAF = 0x02;
-export const FLAG_META = 0x04;
+const FLAG_META = 0x04;
 export const FLAG_FREELIST = 0x10;
 /** Flag of a leaf element whose value is a bucket. */
 export const ELEMENT_IS_BUCKET = 0x01;
@@ -18,7 +18,7 @@ export const ELEMENT_IS_BUCKET = 0x01;
 export const MAGIC = 0xed0cdaed;
 export const VERSION = 2;
 /** Freelist page number if the freelist is not stored. */
-export const NO_FREELIST = 0xffffffffffffffffn;
+const NO_FREELIST = 0xffffffffffffffffn;
 export const FREELIST_COUNT_OVERFLOW = 0xffff;
 
 /** Invalid bbolt file. The message is meant for the user. */
@@ -39,7 +39,7 @@ const FNV_OFFSET = 0xcbf29ce484222325n;
 const FNV_PRIME = 0x100000001b3n;
 
 /** Computes the 64-bit FNV-1a hash. Only used for the first 56 bytes of a meta record. */
-export function fnv1a64(bytes: Uint8Array): bigint {
+function fnv1a64(bytes: Uint8Array): bigint {
   let hash = FNV_OFFSET;
   for (const byte of bytes) hash = ((hash ^ BigInt(byte)) * FNV_PRIME) & 0xffffffffffffffffn;
   return hash;
@@ -67,16 +67,7 @@ export function decodeMeta(record: Buffer): Meta | { readonly refusal: string } 
 }
 
 /** Encodes a complete meta page. */
-export function encodeMetaPage(
-  page: number,
-  meta: {
-    readonly pageSizeBytes: number;
-    readonly root: number;
-    readonly freelist: number | undefined;
-    readonly highWater: number;
-    readonly transactionId: bigint;
-  },
-): Buffer {
+export function encodeMetaPage(page: number, meta: Meta): Buffer {
   const bytes = Buffer.alloc(meta.pageSizeBytes);
   bytes.writeBigUInt64LE(BigInt(page), 0);
   bytes.writeUInt16LE(FLAG_META, 8);
@@ -90,4 +81,34 @@ export function encodeMetaPage(
   record.writeBigUInt64LE(meta.transactionId, 48);
   record.writeBigUInt64LE(fnv1a64(record.subarray(0, 56)), 56);
   return bytes;
+}
+
+export interface LeafElement {
+  readonly key: Buffer;
+  readonly value: Buffer;
+  readonly isBucket: boolean;
+}
+
+/** Encodes a leaf of exactly the needed size. Its page number and overflow count are 0, as for an inline bucket. */
+export function encodeLeaf(elements: readonly LeafElement[]): Buffer {
+  const head = Buffer.alloc(PAGE_HEADER_BYTES + elements.length * ELEMENT_BYTES);
+  head.writeUInt16LE(FLAG_LEAF, 8);
+  head.writeUInt16LE(elements.length, 10);
+  let data = head.length;
+  for (const [i, { key, value, isBucket }] of elements.entries()) {
+    const at = PAGE_HEADER_BYTES + i * ELEMENT_BYTES;
+    head.writeUInt32LE(isBucket ? ELEMENT_IS_BUCKET : 0, at);
+    head.writeUInt32LE(data - at, at + 4);
+    head.writeUInt32LE(key.length, at + 8);
+    head.writeUInt32LE(value.length, at + 12);
+    data += key.length + value.length;
+  }
+  return Buffer.concat([head, ...elements.flatMap(({ key, value }) => [key, value])]);
+}
+
+/** Writes the number of the page at `at`, and the count of the overflow pages that follow it. */
+export function writePageNumber(buffer: Buffer, at: number, number: number, overflow: number): void {
+  buffer.writeUInt32LE(number % 0x1_0000_0000, at);
+  buffer.writeUInt32LE(Math.floor(number / 0x1_0000_0000), at + 4);
+  buffer.writeUInt32LE(overflow, at + 12);
 }

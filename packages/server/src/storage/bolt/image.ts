@@ -8,18 +8,11 @@ import { LmdbBuckets } from "../lmdb/buckets.ts";
 import type { RowStore } from "../rows.ts";
 import { readConsistentIndex } from "../schema/meta.ts";
 import { BoltError } from "./format.ts";
-import { type BoltPlan, planBolt } from "./plan.ts";
-import { BoltWriter, type PageBuffer } from "./writer.ts";
+import { type BoltPlan, planBolt, type RowSizes } from "./plan.ts";
+import { BoltWriter, type BoltWriterOptions, type PageBuffer } from "./writer.ts";
 
 /** Rows in key order whose lengths are cheaper to read than the rows themselves. */
-export interface ImageSource extends RowStore {
-  eachSize(bucket: string, visit: (keyBytes: number, valueBytes: number) => void): void;
-}
-
-export interface ImageOptions {
-  readonly pageSizeBytes?: number;
-  readonly fill?: number;
-}
+export type ImageSource = RowStore & RowSizes;
 
 /** Receives the file in buffers of equal size; the last one may be partly filled. */
 export interface ImageSink {
@@ -33,12 +26,9 @@ export class BoltImage {
   readonly #plan: BoltPlan;
 
   /** Performs the first pass. Bucket names must ascend. */
-  constructor(source: ImageSource, buckets: readonly string[], layout: ImageOptions = {}) {
+  constructor(source: ImageSource, buckets: readonly string[], layout: BoltWriterOptions = {}) {
     this.#source = source;
-    this.#plan = planBolt(
-      buckets.map((name) => ({ name, eachSize: (visit) => source.eachSize(name, visit) })),
-      layout,
-    );
+    this.#plan = planBolt(source, buckets, layout);
     this.sizeBytes = this.#plan.sizeBytes;
   }
 

@@ -11,6 +11,7 @@ import {
   ELEMENT_BYTES,
   ELEMENT_IS_BUCKET,
   FLAG_LEAF,
+  type LeafElement,
   META_BYTES,
   type Meta,
   PAGE_HEADER_BYTES,
@@ -93,7 +94,7 @@ export class BoltPages {
     try {
       this.meta = readMeta(fd);
       this.file = new PageFile(fd);
-      this.#reached = refusesRevisits ? new PageSet(this.meta) : undefined;
+      this.#reached = refusesRevisits ? new PageSet(this.meta.highWater) : undefined;
     } catch (error) {
       fs.closeSync(fd);
       throw error;
@@ -141,7 +142,7 @@ export class BoltPages {
     return { number, flags, count, bytes: Buffer.from(buffer.subarray(at, at + bytes)) };
   }
 
-  close(): void {
+  [Symbol.dispose](): void {
     this.file.close();
   }
 }
@@ -150,8 +151,8 @@ export class BoltPages {
 export class PageSet {
   readonly #bits: Uint8Array;
 
-  constructor({ highWater }: Meta) {
-    this.#bits = new Uint8Array(Math.ceil(highWater / 8));
+  constructor(pages: number) {
+    this.#bits = new Uint8Array(Math.ceil(pages / 8));
   }
 
   has(n: number): boolean {
@@ -167,12 +168,6 @@ export class PageSet {
 }
 
 export const beyondPage = (number: number) => new BoltError(`page ${number}: an element reaches beyond the page`);
-
-export interface LeafElement {
-  readonly key: Buffer;
-  readonly value: Buffer;
-  readonly isBucket: boolean;
-}
 
 function part(page: Page, start: number, length: number): Buffer {
   const end = start + length;

@@ -4,12 +4,11 @@
  */
 import { TreeLevels } from "../tree-levels.ts";
 import { BUCKET_HEADER_BYTES, ELEMENT_BYTES, PAGE_HEADER_BYTES } from "./format.ts";
-import { encodeMetaPages, inlineBytesMax, NODE_ELEMENTS_MAX, pagesOf } from "./writer.ts";
+import { type BoltWriterOptions, encodeMetaPages, inlineBytesMax, NODE_ELEMENTS_MAX, pagesOf } from "./writer.ts";
 
-/** Bucket with the lengths of its rows, in order. */
-export interface BucketSizes {
-  readonly name: string;
-  eachSize(visit: (keyBytes: number, valueBytes: number) => void): void;
+export interface RowSizes {
+  /** Visits the lengths of a bucket's rows, in order. */
+  eachSize(bucket: string, visit: (keyBytes: number, valueBytes: number) => void): void;
 }
 
 export interface BucketPlan {
@@ -34,8 +33,9 @@ interface KeyLength {
 
 /** Plans the file. Names must ascend. Uses two bytes of memory per leaf. */
 export function planBolt(
-  buckets: readonly BucketSizes[],
-  { pageSizeBytes = 4096, fill = 1 }: { readonly pageSizeBytes?: number; readonly fill?: number } = {},
+  source: RowSizes,
+  buckets: readonly string[],
+  { pageSizeBytes = 4096, fill = 1 }: BoltWriterOptions,
 ): BoltPlan {
   const nodeBytesMax = Math.floor(fill * pageSizeBytes);
   let nextPage = 2;
@@ -46,9 +46,9 @@ export function planBolt(
   };
   const plans: BucketPlan[] = [];
   let rootBytes = PAGE_HEADER_BYTES;
-  for (const { name, eachSize } of buckets) {
+  for (const name of buckets) {
     const layout = new BucketLayout(nodeBytesMax, allocate);
-    eachSize((keyBytes, valueBytes) => layout.row(keyBytes, valueBytes));
+    source.eachSize(name, (keyBytes, valueBytes) => layout.row(keyBytes, valueBytes));
     const inlineBytes = layout.finish(inlineBytesMax(pageSizeBytes));
     plans.push({ name, leafRows: inlineBytes === undefined ? layout.leafRows() : undefined });
     rootBytes += ELEMENT_BYTES + Buffer.byteLength(name) + BUCKET_HEADER_BYTES + (inlineBytes ?? 0);

@@ -12,7 +12,6 @@ export const openBolt = (path: string): BoltFile => new BoltFile(path);
 
 /** Open bbolt file. A missing bucket has no rows. All reads share memory: each invalidates earlier cursors. */
 export class BoltFile implements RowStore {
-  readonly kind = "bbolt";
   readonly path: string;
   readonly meta: Meta;
   /** `pgid * pageSize`, the database size that etcd reports. A sha256 trailer, if any, follows it. */
@@ -50,16 +49,11 @@ export class BoltFile implements RowStore {
     return root === undefined ? new ListCursor([]) : new BoltCursor(this.#pages, root, options);
   }
 
-  /** Visits the rows from `start` until `visit` returns false. Key and value are valid during the call. */
-  scan(bucket: string, start: Uint8Array | undefined, visit: (key: Uint8Array, value: Uint8Array) => unknown): void {
-    const rows = this.cursor(bucket, { start, allowsNested: true });
-    while (rows.next()) if (visit(rows.key, rows.value) === false) return;
-  }
-
   /** Returns copies of all rows from `start`; for small buckets. */
   rows(bucket: string, start?: Uint8Array): Row[] {
     const rows: Row[] = [];
-    this.scan(bucket, start, (key, value) => rows.push([Buffer.from(key), Buffer.from(value)]));
+    const cursor = this.cursor(bucket, { start, allowsNested: true });
+    while (cursor.next()) rows.push([Buffer.from(cursor.key), Buffer.from(cursor.value)]);
     return rows;
   }
 
@@ -93,6 +87,10 @@ export class BoltFile implements RowStore {
   close(): void {
     if (!this.#isOpen) return;
     this.#isOpen = false;
-    this.#pages.close();
+    this.pageFile.close();
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
   }
 }

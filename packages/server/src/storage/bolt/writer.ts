@@ -6,11 +6,13 @@ import {
   BoltError,
   BUCKET_HEADER_BYTES,
   ELEMENT_BYTES,
-  ELEMENT_IS_BUCKET,
+  encodeLeaf,
   encodeMetaPage,
   FLAG_BRANCH,
   FLAG_LEAF,
+  type LeafElement,
   PAGE_HEADER_BYTES,
+  writePageNumber,
 } from "./format.ts";
 import { compareRanges, copyRange } from "../page-file.ts";
 import type { RowCursor } from "../rows.ts";
@@ -55,12 +57,6 @@ export function encodeMetaPages(pageSizeBytes: number, root: number, highWater: 
     encodeMetaPage(0, { ...meta, transactionId: TRANSACTION_ID }),
     encodeMetaPage(1, { ...meta, transactionId: TRANSACTION_ID - 1n }),
   ];
-}
-
-interface Element {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
-  readonly flags: number;
 }
 
 /** Leaf being filled: contiguous keys and values, and their lengths. */
@@ -138,7 +134,7 @@ export class BoltWriter {
   readonly #pageSizeBytes: number;
   readonly #nodeBytesMax: number;
   readonly #inlineBytesMax: number;
-  readonly #buckets: Element[] = [];
+  readonly #buckets: LeafElement[] = [];
   #nextPage = 2;
   #lastBucket: Buffer | undefined;
 
@@ -162,7 +158,7 @@ export class BoltWriter {
         writeRows: (rows, count) => this.#writeRows(rows, count),
         writeBranch: (children) => this.#writeBranch(children),
       },
-      (header) => this.#buckets.push({ key: nameBytes, value: header, flags: ELEMENT_IS_BUCKET }),
+      (header) => this.#buckets.push({ key: nameBytes, value: header, isBucket: true }),
     );
   }
 
@@ -216,23 +212,9 @@ export class BoltWriter {
   }
 
   #writeRoot(): number {
-    let size = PAGE_HEADER_BYTES;
-    for (const { key, value } of this.#buckets) size += ELEMENT_BYTES + key.length + value.length;
-    const place = this.#allocate(size);
-    const { page, at: start } = place;
-    page.writeUInt16LE(FLAG_LEAF, start + 8);
-    page.writeUInt16LE(this.#buckets.length, start + 10);
-    let data = PAGE_HEADER_BYTES + this.#buckets.length * ELEMENT_BYTES;
-    for (const [i, { key, value, flags }] of this.#buckets.entries()) {
-      const at = PAGE_HEADER_BYTES + i * ELEMENT_BYTES;
-      page.writeUInt32LE(flags, start + at);
-      page.writeUInt32LE(data - at, start + at + 4);
-      page.writeUInt32LE(key.length, start + at + 8);
-      page.writeUInt32LE(value.length, start + at + 12);
-      page.set(key, start + data);
-      page.set(value, start + data + key.length);
-      data += key.length + value.length;
-    }
+    const leaf = encodeLeaf(this.#buckets);
+    const place = this.#allocate(leaf.length);
+    leaf.copy(place.page, place.at);
     return this.#commit(place);
   }
 
@@ -271,13 +253,11 @@ export class BoltWriter {
       at = output.at;
       if (clears) page.fill(0, at + size, at + length);
     } else page = Buffer.alloc(length);
-    page.writeUInt32LE(number % 0x1_0000_0000, at);
-    page.writeUInt32LE(Math.floor(number / 0x1_0000_0000), at + 4);
-    page.writeUInt32LE(pages - 1, at + 12);
     return { page, at, length, number };
   }
 
-  #commit({ page, number }: Place): number {
+  #commit({ page, at, length, number }: Place): number {
+    writePageNumber(page, at, number, length / this.#pageSizeBytes - 1);
     if (!this.#sink.output) this.#sink.write(page, number * this.#pageSizeBytes);
     return number;
   }
@@ -332,22 +312,15 @@ export class BucketWriter {
   }
 
   put(key: Uint8Array, value: Uint8Array): void {
-    this.putRange(key, 0, key.length, value, 0, value.length);
+    this.#put(key, 0, key.length, value, 0, value.length);
   }
 
   /** Puts the cursor's current row; key and value are copied. */
   putRow({ keyIn, keyAt, keyEnd, valueIn, valueAt, valueEnd }: RowCursor): void {
-    this.putRange(keyIn, keyAt, keyEnd, valueIn, valueAt, valueEnd);
+    this.#put(keyIn, keyAt, keyEnd, valueIn, valueAt, valueEnd);
   }
 
-  putRange(
-    keyIn: Uint8Array,
-    keyAt: number,
-    keyEnd: number,
-    valueIn: Uint8Array,
-    valueAt: number,
-    valueEnd: number,
-  ): void {
+  #put(keyIn: Uint8Array, keyAt: number, keyEnd: number, valueIn: Uint8Array, valueAt: number, valueEnd: number): void {
     const keyLength = keyEnd - keyAt;
     checkKeyLength(keyLength);
     if (compareRanges(this.#lastKey, 0, this.#lastKeyLength, keyIn, keyAt, keyEnd) >= 0) {

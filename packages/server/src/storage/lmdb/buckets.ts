@@ -9,31 +9,30 @@ import { LmdbFile } from "./walk.ts";
 const isKeyedByName = (bucket: string) => bucket === "authUsers" || bucket === "authRoles";
 
 export class LmdbBuckets implements RowStore {
-  readonly kind = "lmdb";
   readonly path: string;
   readonly buckets = BUCKETS;
-  readonly #file: LmdbFile;
+  readonly file: LmdbFile;
 
   /** Reads through `descriptor` if given; the caller then closes it. */
   constructor(path: string, descriptor?: number) {
     this.path = path;
-    this.#file = new LmdbFile(path, descriptor);
+    this.file = new LmdbFile(path, descriptor);
   }
 
   get sizeBytes(): number {
-    return this.#file.sizeBytes;
+    return this.file.sizeBytes;
   }
 
   get bytesRead(): number {
-    return this.#file.pages.bytesRead;
+    return this.file.pages.bytesRead;
   }
 
   get pageFile(): PageFile {
-    return this.#file.pages;
+    return this.file.pages;
   }
 
   cursor(bucket: string): RowCursor {
-    const cursor = this.#file.cursor(bucket);
+    const cursor = this.file.cursor(bucket);
     if (!isKeyedByName(bucket)) return cursor;
     // Names too long for LMDB are stored in the order of their hashes.
     const rows: [Buffer, Buffer][] = [];
@@ -45,26 +44,26 @@ export class LmdbBuckets implements RowStore {
 
   /** Visits the lengths of all rows, which is cheaper than reading them. */
   eachSize(bucket: string, visit: (keyBytes: number, valueBytes: number) => void): void {
-    if (!isKeyedByName(bucket)) this.#file.eachSize(bucket, visit);
+    if (!isKeyedByName(bucket)) this.file.eachSize(bucket, visit);
     else for (const rows = this.cursor(bucket); rows.next(); ) visit(rows.key.length, rows.value.length);
   }
 
   /** Scans the bucket, which should be small. */
   get(bucket: string, key: Uint8Array): Buffer | undefined {
-    const cursor = this.#file.cursor(bucket);
+    const cursor = this.file.cursor(bucket);
     while (cursor.next()) if (cursor.key.equals(key)) return Buffer.from(cursor.value);
     return undefined;
   }
 
   lastKey(bucket: string): Buffer | undefined {
-    return this.#file.lastKey(bucket);
+    return this.file.lastKey(bucket);
   }
 
   rowCrc(row: RowCursor, previous: number): number {
-    return this.#file.pages.rowCrc(row, previous);
+    return this.file.pages.rowCrc(row, previous);
   }
 
-  close(): void {
-    this.#file.close();
+  [Symbol.dispose](): void {
+    this.file[Symbol.dispose]();
   }
 }

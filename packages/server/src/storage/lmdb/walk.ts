@@ -11,7 +11,7 @@ import { SUM_BYTES, SUMS_MARK, sumBytesOf } from "../backend/sums.ts";
 import { TABLES, type Table } from "../backend/types.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { compareRanges, copyRange, PageFile } from "../page-file.ts";
-import { ListCursor, RowCursor, type RowStore } from "../rows.ts";
+import { RowCursor, type RowStore } from "../rows.ts";
 import {
   decodeLmdbMeta,
   decodeTree,
@@ -40,10 +40,11 @@ import {
 
 const DEPTH_MAX = 32;
 
-/** Reports a problem that does not stop the walk. */
-export type Report = (problem: string, page?: number) => void;
+function fail(page: number, problem: string): never {
+  throw new LmdbFileError(`page ${page}: ${problem}`);
+}
 
-export interface Metas {
+interface Metas {
   readonly pageBytes: number;
   /** Meta pages 0 and 1; undefined if invalid. */
   readonly both: readonly [LmdbMeta | undefined, LmdbMeta | undefined];
@@ -73,7 +74,7 @@ function readHead(fd: number): readonly [Buffer, Buffer] {
 }
 
 /** Reads the meta pages. Throws if both are invalid. */
-export function readMetas(path: string, fd: number): Metas {
+function readMetas(path: string, fd: number): Metas {
   let head = readHead(fd);
   let before: readonly [Buffer, Buffer];
   // A commit may be writing one of them: a torn read could combine its transaction number with older roots.
@@ -89,7 +90,6 @@ export function readMetas(path: string, fd: number): Metas {
 }
 
 export class LmdbFile implements RowStore {
-  readonly path: string;
   readonly metas: Metas;
   readonly meta: LmdbMeta;
   readonly pageBytes: number;
@@ -97,13 +97,10 @@ export class LmdbFile implements RowStore {
   /** Root records of the tables by name. */
   readonly tables: ReadonlyMap<string, TreeRecord>;
   readonly hasSums: boolean;
-  /** Number of tree pages visited, counted again for each walk. */
-  pagesSeen = 0;
   readonly #isOwn: boolean;
 
   /** `descriptor`: the file, open for reading; the caller closes it. */
   constructor(path: string, descriptor?: number) {
-    this.path = path;
     this.#isOwn = descriptor === undefined;
     const fd = descriptor ?? fs.openSync(path, "r");
     try {
@@ -142,11 +139,17 @@ export class LmdbFile implements RowStore {
     return Math.min(pages * this.pageBytes, this.sizeBytes);
   }
 
+  /** Makes a page of a tree the current one of `pages`. `depth` is the number of branches above it. */
+  locate(number: number, depth: number): void {
+    const { pages, pageBytes, meta } = this;
+    if (depth >= DEPTH_MAX) fail(number, "the tree is too deep");
+    if (!(number >= 2 && number <= meta.lastPage)) fail(number, `out of bounds, the last is ${meta.lastPage}`);
+    if (!pages.locate(number * pageBytes, pageBytes)) fail(number, "the file ends before it");
+  }
+
   /** Returns a cursor over rows as the server sees them. Throws for a row with a wrong checksum. */
   cursor(table: string): RowCursor {
-    const tree = this.tables.get(table);
-    if (!tree) return new ListCursor([]);
-    return new TreeCursor(this, tree, this.sumBytes(table), table);
+    return new TreeCursor(this, this.tables.get(table) ?? EMPTY_TREE, this.sumBytes(table), table);
   }
 
   /** Like {@link cursor}, but does not verify the checksums, which stay part of the values. */
@@ -169,25 +172,20 @@ export class LmdbFile implements RowStore {
     sumBytes: number,
     visit: (keyBytes: number, valueBytes: number) => void,
   ): void {
-    const { pages, pageBytes, meta } = this;
-    const fail = (problem: string): never => {
-      throw new LmdbFileError(`page ${number}: ${problem}`);
-    };
-    if (depth > DEPTH_MAX) fail("the tree is too deep");
-    if (!(number >= 2 && number <= meta.lastPage)) fail(`out of bounds, the last is ${meta.lastPage}`);
-    if (!pages.locate(number * pageBytes, pageBytes)) fail("the file ends before it");
+    const { pages, pageBytes } = this;
+    this.locate(number, depth);
     const { buffer, at } = pages;
     const isLeaf = buffer.readUInt16LE(at + 18) === PAGE_LEAF;
-    if (!isLeaf && buffer.readUInt16LE(at + 18) !== PAGE_BRANCH) fail("neither branch nor leaf");
+    if (!isLeaf && buffer.readUInt16LE(at + 18) !== PAGE_BRANCH) fail(number, "neither branch nor leaf");
     const lower = buffer.readUInt16LE(at + 20);
-    if (lower > pageBytes - PAGE_HEADER_BYTES) fail(`its bound ${lower} is invalid`);
+    if (lower > pageBytes - PAGE_HEADER_BYTES) fail(number, `its bound ${lower} is invalid`);
     const count = lower >> 1;
     const last = pageBytes - NODE_HEADER_BYTES;
     const children: number[] = [];
     for (let i = 0; i < count; i++) {
       const slot = at + PAGE_HEADER_BYTES + 2 * i;
       const offset = PAGE_HEADER_BYTES + ((buffer[slot] as number) | ((buffer[slot + 1] as number) << 8));
-      if (offset > last) fail(`node ${i} reaches beyond the page`);
+      if (offset > last) fail(number, `node ${i} reaches beyond the page`);
       const node = at + offset;
       const low =
         (buffer[node] as number) |
@@ -205,14 +203,8 @@ export class LmdbFile implements RowStore {
   lastKey(table: string): Buffer | undefined {
     let number = this.tables.get(table)?.root;
     for (let depth = 0; number !== undefined; depth++) {
-      const { pages, pageBytes, meta } = this;
-      if (
-        depth > DEPTH_MAX ||
-        !(number >= 2 && number <= meta.lastPage) ||
-        !pages.locate(number * pageBytes, pageBytes)
-      ) {
-        throw new LmdbFileError(`page ${number}: cannot be read`);
-      }
+      const { pages, pageBytes } = this;
+      this.locate(number, depth);
       const page = Buffer.from(pages.buffer.subarray(pages.at, pages.at + pageBytes));
       const last = page.readUInt16LE(20) / 2 - 1;
       if (last < 0) return undefined;
@@ -230,7 +222,7 @@ export class LmdbFile implements RowStore {
     return (TABLES as readonly string[]).includes(table) ? sumBytesOf(table as Table, this.hasSums) : 0;
   }
 
-  close(): void {
+  [Symbol.dispose](): void {
     if (this.#isOwn) this.pages.close();
   }
 }
@@ -245,7 +237,7 @@ interface Branch {
 }
 
 /** Called for each page of a tree in walking order; `pages` is above 1 for a long value. */
-export type PageVisitor = (number: number, pages: number, kind: "branch" | "leaf" | "overflow") => void;
+export type PageVisitor = (number: number, pages: number) => void;
 
 export class TreeCursor extends RowCursor {
   readonly #file: LmdbFile;
@@ -302,7 +294,7 @@ export class TreeCursor extends RowCursor {
   }
 
   #fail(problem: string, page = this.page): never {
-    throw new LmdbFileError(`page ${page}: ${problem}`);
+    fail(page, problem);
   }
 
   #child(branch: Branch): void {
@@ -319,11 +311,8 @@ export class TreeCursor extends RowCursor {
 
   #descend(number: number, low: Buffer | undefined, high: Buffer | undefined): void {
     const { pages, pageBytes, meta } = this.#file;
-    if (this.#branches.length >= DEPTH_MAX) this.#fail("the tree is too deep", number);
-    if (!(number >= 2 && number <= meta.lastPage)) this.#fail(`out of bounds, the last is ${meta.lastPage}`, number);
-    if (!pages.locate(number * pageBytes, pageBytes)) this.#fail("the file ends before it", number);
+    this.#file.locate(number, this.#branches.length);
     const { buffer, at } = pages;
-    this.#file.pagesSeen++;
     if (buffer.readUInt32LE(at) + buffer.readUInt32LE(at + 4) * 0x1_0000_0000 !== number) {
       this.#fail(`says that it is page ${buffer.readBigUInt64LE(at)}`, number);
     }
@@ -341,7 +330,7 @@ export class TreeCursor extends RowCursor {
     }
     const count = lower / 2;
     if (flags === PAGE_LEAF) {
-      this.#visit?.(number, 1, "leaf");
+      this.#visit?.(number, 1);
       this.leafPages++;
       this.#buffer = buffer;
       this.#at = at;
@@ -356,7 +345,7 @@ export class TreeCursor extends RowCursor {
     }
     if (flags !== PAGE_BRANCH) this.#fail(`neither branch nor leaf (${flags})`, number);
     if (count === 0) this.#fail("a branch without children", number);
-    this.#visit?.(number, 1, "branch");
+    this.#visit?.(number, 1);
     this.branchPages++;
     const page = Buffer.from(buffer.subarray(at, at + pageBytes));
     for (let i = 0; i < count; i++) {
@@ -454,8 +443,7 @@ export class TreeCursor extends RowCursor {
     if (buffer.readBigUInt64LE(from + 8) > BigInt(meta.transaction) || buffer.readUInt16LE(from + 16) !== 0) {
       this.#fail("its header is invalid", number);
     }
-    this.#visit?.(number, count, "overflow");
-    this.#file.pagesSeen += count;
+    this.#visit?.(number, count);
     this.overflowPages += count;
     this.longPage = number;
     this.valueIn = buffer;
@@ -484,11 +472,9 @@ export class TreeCursor extends RowCursor {
 }
 
 function nodeAt(buffer: Buffer, page: number, i: number, number: number): number {
-  const pageBytes = buffer.length;
   const offset = buffer.readUInt16LE(page + PAGE_HEADER_BYTES + 2 * i);
   const node = page + PAGE_HEADER_BYTES + offset;
-  if (node + NODE_HEADER_BYTES > pageBytes)
-    throw new LmdbFileError(`page ${number}: node ${i} reaches beyond the page`);
+  if (node + NODE_HEADER_BYTES > buffer.length) fail(number, `node ${i} reaches beyond the page`);
   return node;
 }
 
@@ -496,6 +482,6 @@ function branchKey({ page, number }: Branch, i: number): Buffer {
   const node = nodeAt(page, 0, i, number);
   const start = node + NODE_HEADER_BYTES;
   const end = start + page.readUInt16LE(node + 6);
-  if (end > page.length) throw new LmdbFileError(`page ${number}: node ${i} reaches beyond the page`);
+  if (end > page.length) fail(number, `node ${i} reaches beyond the page`);
   return page.subarray(start, end);
 }

@@ -4,6 +4,7 @@
  * come last. Several tables may be open at once. Uses ordinary file operations, no memory map.
  */
 import { assert } from "../../lib/assert.ts";
+import { asBuffer } from "../../lib/bytes.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { SUMS_MARK, sumBytesOf } from "../backend/sums.ts";
 import { TABLES, type Table } from "../backend/types.ts";
@@ -96,14 +97,9 @@ export class LmdbWriter {
     await writeFully(this.#file, pages, pages.length, 0);
     return (lastPage + 1) * PAGE_BYTES;
   }
-
-  /** Waits for pending writes. Call it before closing the file, also after a failure. */
-  settle(): Promise<void> {
-    return this.output.settle();
-  }
 }
 
-export class TableWriter {
+class TableWriter {
   readonly #output: PageOutput;
   readonly #sumBytes: number;
   readonly #nodeFlags: number;
@@ -313,8 +309,4 @@ function writeHeader(page: Buffer, at: number, number: number, flags: number): v
   view.setUint32(at + 12, 0, true);
   view.setUint16(at + 16, 0, true);
   view.setUint16(at + 18, flags, true);
-}
-
-function asBuffer(bytes: Uint8Array): Buffer {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }

@@ -5,30 +5,27 @@
  */
 import fs from "node:fs";
 import path from "node:path";
-import { hexId, utf8Bytes } from "../../lib/bytes.ts";
-import { type Clock, systemClock } from "../../lib/clock.ts";
+import { systemClock } from "../../lib/clock.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import type { Logger } from "../../lib/log.ts";
 import { InternalRaftRequest, Request } from "../../pb/etcdserverpb.ts";
 import { Entry, EntryType } from "../../pb/raftpb.ts";
-import { BUCKETS } from "../backend/types.ts";
 import type { Row } from "../bolt/index.ts";
 import { type DataDirPaths, dataDirPaths } from "../data-dir.ts";
-import type { FileSystem } from "../file-system.ts";
 import { lockForReading } from "../lock.ts";
 import { writeMigrationNote } from "../migration-note.ts";
-import { decodeV2Store, encodeV2Store, type Member, memberToJson } from "../schema/index.ts";
+import { decodeV2Store, encodeV2Store, type Member } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
 import { createWal, readWal, validSnapshots, type WalContent, type WalStart } from "../wal/index.ts";
 import { ListCursor } from "../rows.ts";
 import { convert, warnSkippedBuckets } from "./convert.ts";
-import { counterBytes, metaKeys } from "./database-file.ts";
 import { OfflineFatal } from "./errors.ts";
 import { FreshMember } from "./fresh-member.ts";
 import { type Job, type JobOptions, jobOf } from "./job.ts";
 import { type BackendKind, backendKind, databaseFile, refuseNewerBeside } from "./member-dir.ts";
+import { appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
-import { type Changes, damageAsError, openStore, type Store } from "./store.ts";
+import { damageAsError, openStore, type Store } from "./store.ts";
 
 export interface BackupOptions extends JobOptions {
   readonly dataDir: string;
@@ -39,14 +36,23 @@ export interface BackupOptions extends JobOptions {
   readonly backupWalDir: string;
   readonly withV3: boolean;
   readonly backend: BackendKind;
-  readonly clock?: Clock | undefined;
   readonly logger: Logger;
 }
 
+/** State of a backup in progress. */
+interface Backup {
+  readonly options: BackupOptions;
+  readonly source: DataDirPaths;
+  readonly fresh: FreshMember;
+  readonly job: Job;
+  /** The only member of the copy. */
+  readonly member: Member;
+}
+
 /** Returns the placeholder for the members of the copy. Its name and URL are etcd's; the URL names the flag to use. */
-function inventedMember(clock: Clock): Member {
+function inventedMember(): Member {
   // As in etcd's ID generator: 40 bits of milliseconds, then a counter; its first value is the cluster ID.
-  const id = ((BigInt(Math.floor(clock.nowMs())) & 0xffffffffffn) << 8n) + 2n;
+  const id = ((BigInt(Math.floor(systemClock.nowMs())) & 0xffffffffffn) << 8n) + 2n;
   return {
     id,
     name: "etcdctl-v2-backup",
@@ -66,13 +72,12 @@ async function step<T>(message: string, run: () => Promise<T>): Promise<T> {
 
 /** Copies the member. If this fails, there is no incomplete copy. */
 export async function backupDataDir(options: BackupOptions): Promise<void> {
-  const { clock = systemClock } = options;
   const job = jobOf(options);
   const { files } = job;
   const source = dataDirPaths(options.dataDir, options.walDir);
   const target = dataDirPaths(options.backupDir, options.backupWalDir);
   const fresh = new FreshMember({ dataDir: options.backupDir, walDir: options.backupWalDir }, files);
-  const member = inventedMember(clock);
+  const backup: Backup = { options, source, fresh, job, member: inventedMember() };
   await step("failed creating backup snapshot dir", async () => requireNoMember(target));
   await step("failed creating backup snapshot dir", () => fresh.removeLeftovers());
   await step("wal.Create failed", async () => requireNoLog(target.walDir));
@@ -82,9 +87,8 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
       new Error(`open ${source.snapDir}: no such file or directory`),
     );
   }
-  const lock = await step("failed to lock the data directory", () => lockForReading(source));
+  await using _lock = await step("failed to lock the data directory", () => lockForReading(source));
   try {
-    const { snapDir, walDir } = fresh;
     await step("failed creating backup snapshot dir", async () => {
       requireBackupSpace(options, source);
       await fresh.begin();
@@ -92,16 +96,14 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
     });
     // A killed member may have left a snapshot file that its WAL does not record.
     const recorded = await step("unable to read WAL", () => validSnapshots(source.walDir, { fileSystem: files }));
-    const start = await step("saveSnap(Snapshoter.Load) failed", () =>
-      copySnapFile(options, member, recorded, { from: source.snapDir, to: snapDir, files }),
-    );
+    const start = await step("saveSnap(Snapshoter.Load) failed", () => copySnapFile(backup, recorded));
     const content = await step("unable to read WAL", () => readWal(source.walDir, start, { fileSystem: files }));
-    await step("saveDB failed", () => copyDatabase(options, member, content, { source, snapDir, job }));
+    await step("saveDB failed", () => copyDatabase(backup, content));
     await step("wal.Create failed", async () => {
       await fresh.prepareWal();
-      await writeLog(options, content, { start, member, walDir, files });
+      await writeLog(backup, content, start);
       if (options.backend === "lmdb") {
-        await writeMigrationNote({ snapDir, walDir: options.backupWalDir }, options.logger);
+        await writeMigrationNote({ snapDir: fresh.snapDir, walDir: options.backupWalDir }, options.logger);
       }
       job.signal?.throwIfAborted();
       removeEmptyMember(target);
@@ -113,7 +115,6 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
     throw error;
   } finally {
     await fresh.release();
-    await lock.release();
   }
 }
 
@@ -148,25 +149,10 @@ function requireBackupSpace(options: BackupOptions, source: DataDirPaths): void 
   requireSpace(options.backupDir, needed, options);
 }
 
-const confStateOf = (member: Member) => ({
-  voters: [member.id],
-  learners: [],
-  votersOutgoing: [],
-  learnersNext: [],
-  autoLeave: false,
-});
-
-const quiet = (logger: Logger): Logger => ({ ...logger, isDebugEnabled: false, debug: () => {}, info: () => {} });
-
-async function copySnapFile(
-  options: BackupOptions,
-  member: Member,
-  recorded: readonly WalStart[],
-  dirs: { readonly from: string; readonly to: string; readonly files: FileSystem },
-): Promise<WalStart> {
-  const { clock = systemClock, logger } = options;
-  const common = { clock, logger: quiet(logger), fileSystem: dirs.files };
-  const snapshot = await new SnapStore({ ...common, dir: dirs.from }).loadNewestAvailable(recorded);
+async function copySnapFile(backup: Backup, recorded: readonly WalStart[]): Promise<WalStart> {
+  const { options, source, fresh, job, member } = backup;
+  const quiet = quietOptions(options.logger, job);
+  const snapshot = await new SnapStore({ ...quiet, dir: source.snapDir }).loadNewestAvailable(recorded);
   if (!snapshot) return { index: 0, term: 0 };
   const { index, term } = snapshot.metadata;
   const data = encodeV2Store({
@@ -174,61 +160,40 @@ async function copySnapFile(
     members: new Map([[member.id, member]]),
     removed: new Set(),
   });
-  await new SnapStore({ ...common, dir: dirs.to }).save({
-    data,
-    metadata: { index, term, confState: confStateOf(member) },
-  });
+  const metadata = { index, term, confState: confStateOf([member]) };
+  await new SnapStore({ ...quiet, dir: fresh.snapDir }).save({ data, metadata });
   return { index, term };
 }
 
-async function copyDatabase(
-  options: BackupOptions,
-  member: Member,
-  content: WalContent,
-  to: { readonly source: DataDirPaths; readonly snapDir: string; readonly job: Job },
-): Promise<void> {
-  const { logger } = options;
-  const members: Changes["replaced"] = new Map([
+async function copyDatabase({ options, source, fresh, job, member }: Backup, content: WalContent): Promise<void> {
+  const { logger, backend } = options;
+  const replaced = new Map<string, Row[]>([
     ["cluster", []],
-    ["members", [[utf8Bytes(hexId(member.id)), utf8Bytes(memberToJson(member))]]],
+    ["members", [memberRow(member)]],
     ["members_removed", []],
   ]);
-  const target = {
-    to: options.backend,
-    path: path.join(to.snapDir, options.backend === "lmdb" ? "db.lmdb" : "db"),
-    job: to.job,
-    what: "copying",
-  } as const;
+  const target = { to: backend, path: fresh.databaseFile(backend), job, what: "copying", changes: { replaced } };
   if (!options.withV3) {
     const { commit, term } = content.hardState;
-    const meta: Row[] = [
-      [metaKeys.consistentIndex, counterBytes(commit)],
-      [metaKeys.term, counterBytes(term)],
-    ];
-    const empty = new Map(BUCKETS.map((bucket): [string, Row[]] => [bucket, bucket === "meta" ? meta : []]));
-    const quiet = { ...to.job, hasThreads: false };
-    await convert(NO_STORE, { ...target, job: quiet, changes: { replaced: new Map([...empty, ...members]) } });
+    replaced.set("meta", appliedRows({ index: commit, term }));
+    await convert(NO_STORE, { ...target, job: { ...job, hasThreads: false } });
     return;
   }
   logger.info("Trimming membership information from the backend...");
-  const kind = backendKind(to.source);
-  refuseNewerBeside(to.source, kind);
-  const file = databaseFile(to.source, kind);
-  const store = openStore(file, kind);
+  const kind = backendKind(source);
+  refuseNewerBeside(source, kind);
+  using store = openStore(databaseFile(source, kind), kind);
   try {
-    warnSkippedBuckets(store, options.backend, logger);
-    await convert(store, { ...target, changes: { replaced: members } });
+    warnSkippedBuckets(store, backend, logger);
+    await convert(store, target);
   } catch (error) {
-    throw damageAsError(file, error);
-  } finally {
-    store.close();
+    throw damageAsError(store.path, error);
   }
 }
 
 /** Empty database. */
 const NO_STORE: Store = {
   path: "",
-  kind: "bbolt",
   sizeBytes: 0,
   buckets: [],
   bytesRead: 0,
@@ -236,22 +201,15 @@ const NO_STORE: Store = {
   get: () => undefined,
   lastKey: () => undefined,
   rowCrc: (row, previous) => crc32c(row.value, crc32c(row.key, previous)),
-  close: () => {},
+  [Symbol.dispose]: () => {},
 };
 
-async function writeLog(
-  options: BackupOptions,
-  content: WalContent,
-  to: { readonly start: WalStart; readonly member: Member; readonly walDir: string; readonly files: FileSystem },
-): Promise<void> {
-  const { clock = systemClock, logger } = options;
-  const wal = await createWal(to.walDir, content.metadata, { clock, logger: quiet(logger), fileSystem: to.files });
+async function writeLog({ options, fresh, job, member }: Backup, content: WalContent, start: WalStart): Promise<void> {
+  const wal = await createWal(fresh.walDir, content.metadata, quietOptions(options.logger, job));
   try {
-    await wal.save(
-      content.hardState,
-      content.entries.map((entry) => withoutMembership(entry, options.withV3)),
-    );
-    if (to.start.index > 0) await wal.saveSnapshot({ ...to.start, confState: confStateOf(to.member) });
+    const entries = content.entries.map((entry) => withoutMembership(entry, options.withV3));
+    await wal.save(content.hardState, entries);
+    if (start.index > 0) await wal.saveSnapshot({ ...start, confState: confStateOf([member]) });
   } finally {
     await wal.close();
   }

@@ -1,6 +1,7 @@
 /**
- * Copies a database to a new file in either format, with optional changes. The new file has a temporary name; the
- * caller renames it.
+ * Copies a database to a new file in either format, with optional changes, for both the server and etcdutl. The new
+ * file has a temporary name; the caller renames it. A snapshot that is sent over the network needs its meta pages
+ * first, so bolt/image.ts drives the same reader and writer in two passes instead.
  */
 import { utf8Bytes } from "../../lib/bytes.ts";
 import { crc32c } from "../../lib/crc32c.ts";
@@ -8,9 +9,9 @@ import type { Logger } from "../../lib/log.ts";
 import { BUCKETS, TABLES } from "../backend/types.ts";
 import { BoltWriter } from "../bolt/writer.ts";
 import { type OpenFile, writeFully } from "../file-system.ts";
-import { LmdbFile } from "../lmdb/walk.ts";
+import { LmdbBuckets } from "../lmdb/buckets.ts";
 import { LmdbWriter } from "../lmdb/writer.ts";
-import { PageOutput } from "../page-output.ts";
+import { PageOutput, writeAndSync } from "../page-output.ts";
 import type { RowCursor } from "../rows.ts";
 import { IndexBuilder } from "./index-build.ts";
 import type { Job } from "./job.ts";
@@ -19,6 +20,7 @@ import { allBuckets, type Changes, changedCursor, type Store, unknownBuckets, wi
 import { SortThread } from "./tasks.ts";
 
 const BOLT_PAGE_BYTES = 4096;
+
 /** Warns about buckets of a bbolt file that an LMDB backend cannot store. For commands that keep the source file. */
 export function warnSkippedBuckets(store: Store, to: BackendKind, logger: Logger): void {
   const buckets = unknownBuckets(store);
@@ -53,15 +55,9 @@ export interface Converted {
 }
 
 export async function convert(store: Store, options: ConvertOptions): Promise<Converted> {
-  const { files } = options.job;
-  const file = await files.open(options.path, "create", 0o600);
-  try {
-    const converted = options.to === "bbolt" ? await toBolt(store, file, options) : await toLmdb(store, file, options);
-    await file.sync();
-    return converted;
-  } finally {
-    await file.close();
-  }
+  const write = options.to === "bbolt" ? toBolt : toLmdb;
+  const file = await options.job.files.open(options.path, "create", 0o600);
+  return writeAndSync(file, () => write(store, file, options));
 }
 
 async function toBolt(store: Store, file: OpenFile, options: ConvertOptions): Promise<Converted> {
@@ -99,21 +95,17 @@ async function toLmdb(store: Store, file: OpenFile, options: ConvertOptions): Pr
         while (bounded.next()) into.putRow(bounded);
         return { put: () => {}, finish: () => into.finish() };
       }
-      const putRow = () => into.putRow(rows, store.rowCrc(rows, 0));
-      if (bucket !== "key") return { put: putRow, finish: () => into.finish() };
-      return {
-        put: () => {
-          putRow();
-          return (thread ?? builder).add(rows);
-        },
-        finish: () => into.finish(),
+      const put = () => {
+        into.putRow(rows, store.rowCrc(rows, 0));
+        return bucket === "key" ? (thread ?? builder).add(rows) : undefined;
       };
+      return { put, finish: () => into.finish() };
     });
     await builder.write(writer, thread);
     return { ...totals, sizeBytes: await writer.finish() };
   } finally {
     await thread?.stop();
-    await writer.settle();
+    await writer.output.settle();
     await builder.close();
   }
 }
@@ -131,7 +123,7 @@ async function eachRow<Bucket extends string>(
   options: ConvertOptions,
   open: (bucket: Bucket, rows: RowCursor) => BucketTarget,
 ): Promise<{ readonly hash: number; readonly rows: number }> {
-  const { job, what, wantsHash = false, changes = {} } = options;
+  const { job, wantsHash = false, changes = {} } = options;
   let hash = 0;
   let count = 0;
   for (const bucket of buckets) {
@@ -143,10 +135,7 @@ async function eachRow<Bucket extends string>(
       count++;
       const backpressure = target.put();
       if (backpressure) await backpressure;
-      if (!output.isFull) continue;
-      await output.drain();
-      job.signal?.throwIfAborted();
-      job.progress(what, Math.min(store.bytesRead, store.sizeBytes), store.sizeBytes);
+      if (output.isFull) await drain(output, store, options);
     }
     target.finish();
   }
@@ -154,39 +143,35 @@ async function eachRow<Bucket extends string>(
   return { hash, rows: count };
 }
 
+type Work = Pick<ConvertOptions, "path" | "job" | "what">;
+
+/** Starts writing the full buffers, checks for an abort and reports progress. */
+async function drain(output: PageOutput, source: Store, { job, what }: Work): Promise<void> {
+  await output.drain();
+  job.signal?.throwIfAborted();
+  job.progress(what, source.bytesRead, source.sizeBytes);
+}
+
 /** Rewrites an LMDB file without free pages: copies all tables unchanged, and verifies their checksums. */
-export async function rewriteLmdb(
-  from: string,
-  options: Pick<ConvertOptions, "path" | "job" | "what">,
-): Promise<number> {
-  const { job, path, what } = options;
-  const source = new LmdbFile(from);
-  try {
-    const file = await job.files.open(path, "create", 0o600);
+export async function rewriteLmdb(from: string, work: Work): Promise<number> {
+  using source = new LmdbBuckets(from);
+  return await writeAndSync(await work.job.files.open(work.path, "create", 0o600), async (file) => {
     const writer = new LmdbWriter(file);
     try {
       for (const table of TABLES) {
-        const into = writer.table(table, source.pages);
-        const rows = source.cursor(table);
-        const sumBytes = source.sumBytes(table);
+        const into = writer.table(table, source.pageFile);
+        const rows = source.file.cursor(table);
+        const sumBytes = source.file.sumBytes(table);
         while (rows.next()) {
           // Reuse the checksum, which follows the value; the cursor has just verified it.
           into.putRow(rows, sumBytes > 0 ? rows.valueIn.readUInt32LE(rows.valueEnd) : undefined);
-          if (!writer.output.isFull) continue;
-          await writer.output.drain();
-          job.signal?.throwIfAborted();
-          job.progress(what, Math.min(source.pages.bytesRead, source.sizeBytes), source.sizeBytes);
+          if (writer.output.isFull) await drain(writer.output, source, work);
         }
         into.finish();
       }
-      const sizeBytes = await writer.finish();
-      await file.sync();
-      return sizeBytes;
+      return await writer.finish();
     } finally {
-      await writer.settle();
-      await file.close();
+      await writer.output.settle();
     }
-  } finally {
-    source.close();
-  }
+  });
 }

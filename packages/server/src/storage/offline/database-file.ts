@@ -1,15 +1,14 @@
 /** `.db` files as input of the tools: a bbolt image, followed by its sha256 if `snapshot save` wrote it. */
 import fs from "node:fs";
 import { utf8Bytes } from "../../lib/bytes.ts";
-import { crc32c } from "../../lib/crc32c.ts";
 import { humanBytes } from "../../lib/go-format.ts";
-import { type BoltFile, type DatabaseSummary, openBolt, summarize } from "../bolt/index.ts";
 import { inspectFile } from "../bolt/check.ts";
-import { mainOfRevisionKey } from "../schema/revision.ts";
-import { OfflineError, offlineErrorText } from "./errors.ts";
-import type { Job, JobOptions } from "./job.ts";
+import { type DatabaseSummary, summarize } from "../bolt/hash.ts";
+import { type BoltFile, openBolt } from "../bolt/reader.ts";
+import { OfflineError, withPathInError } from "./errors.ts";
+import { type Job, type JobOptions, jobOf } from "./job.ts";
 import { isDamage, kindOfFile, openStore } from "./store.ts";
-import { sha256OfFile, TaskThread } from "./tasks.ts";
+import { startSha256 } from "./tasks.ts";
 
 const HASH_BYTES = 32;
 
@@ -22,28 +21,20 @@ export interface SnapshotStatus {
   readonly totalSizeText: string;
 }
 
-export interface StatusOptions {
-  readonly onProgress?: JobOptions["onProgress"];
-}
-
 /** Returns the data of `snapshot status`, after bbolt's integrity check. Also accepts an LMDB file. */
-export function snapshotStatus(file: string, { onProgress }: StatusOptions = {}): SnapshotStatus {
-  statFile(file);
-  const { size } = fs.statSync(file);
-  if (fs.statSync(file).isDirectory()) throw new OfflineError(`open ${file}: is a directory`);
-  const tell = (doneBytes: number) =>
-    onProgress?.({ what: "reading", doneBytes: Math.min(doneBytes, size), totalBytes: size });
+export function snapshotStatus(file: string, options: JobOptions = {}): SnapshotStatus {
+  const size = sizeOfFile(file);
+  const { progress } = jobOf(options);
+  const onProgress = (doneBytes: number) => progress("reading", doneBytes, size);
   // bbolt tries to initialize an empty file, which fails because it is open for reading only.
   if (size === 0) throw new OfflineError(`write ${file}: bad file descriptor`);
-  if (kindOfFile(file) === "lmdb") return lmdbStatus(file, tell);
-  const bolt = openDatabase(file);
-  try {
-    const { sizeBytes } = bolt;
-    const { hash, revision, totalKeys } = inspectFile(file, tell) ?? inspectSlowly(bolt);
-    return { hash, revision, totalKey: totalKeys, totalSize: sizeBytes, totalSizeText: humanBytes(sizeBytes) };
-  } finally {
-    bolt.close();
-  }
+  if (kindOfFile(file) === "lmdb") return lmdbStatus(file, onProgress);
+  using bolt = withPathInError({ path: file }, () => openBolt(file));
+  return statusOf(inspectFile(file, onProgress) ?? inspectSlowly(bolt), bolt.sizeBytes);
+}
+
+function statusOf({ hash, revision, totalKeys }: DatabaseSummary, sizeBytes: number): SnapshotStatus {
+  return { hash, revision, totalKey: totalKeys, totalSize: sizeBytes, totalSizeText: humanBytes(sizeBytes) };
 }
 
 /** Throws if bbolt's full check finds problems; otherwise (e.g. with a stored freelist) returns the summary. */
@@ -57,47 +48,21 @@ function inspectSlowly(bolt: BoltFile): DatabaseSummary {
   return summarize(bolt);
 }
 
-function lmdbStatus(file: string, tell: (doneBytes: number) => void): SnapshotStatus {
-  const store = openStore(file, "lmdb");
+function lmdbStatus(file: string, onProgress: (doneBytes: number) => void): SnapshotStatus {
+  using store = openStore(file, "lmdb");
   try {
-    let hash = 0;
-    let totalKey = 0;
-    for (const bucket of store.buckets) {
-      hash = crc32c(utf8Bytes(bucket), hash);
-      for (const rows = store.cursor(bucket); rows.next(); totalKey++) hash = store.rowCrc(rows, hash);
-      tell(store.bytesRead);
-    }
-    const last = store.lastKey("key");
-    return {
-      hash,
-      revision: last ? mainOfRevisionKey(last) : 0,
-      totalKey,
-      totalSize: store.sizeBytes,
-      totalSizeText: humanBytes(store.sizeBytes),
-    };
+    return statusOf(summarize(store, store.buckets, onProgress), store.sizeBytes);
   } catch (error) {
     if (!isDamage(error)) throw error;
     throw new OfflineError(`${file} is damaged: ${error.message}`, { cause: error });
-  } finally {
-    store.close();
   }
 }
 
-/** Throws if the file does not exist, with the text of a failed stat. */
-export function statFile(file: string): void {
-  try {
-    fs.statSync(file);
-  } catch (error) {
-    throw new OfflineError(offlineErrorText(error, { call: "stat", path: file }), { cause: error });
-  }
-}
-
-function openDatabase(file: string): BoltFile {
-  try {
-    return openBolt(file);
-  } catch (error) {
-    throw new OfflineError(offlineErrorText(error, { path: file }), { cause: error });
-  }
+/** Throws with etcd's text if the file does not exist or is a directory. */
+export function sizeOfFile(file: string): number {
+  const stat = withPathInError({ call: "stat", path: file }, () => fs.statSync(file));
+  if (stat.isDirectory()) throw new OfflineError(`open ${file}: is a directory`);
+  return stat.size;
 }
 
 /** Formats bytes as Go prints a byte slice. */
@@ -120,12 +85,7 @@ export function startHashCheck(
 ): SnapshotFile {
   let size: number;
   const stored = Buffer.alloc(HASH_BYTES);
-  let descriptor: number;
-  try {
-    descriptor = fs.openSync(file, "r");
-  } catch (error) {
-    throw new OfflineError(offlineErrorText(error, { path: file }), { cause: error });
-  }
+  const descriptor = withPathInError({ path: file }, () => fs.openSync(file, "r"));
   try {
     const stat = fs.fstatSync(descriptor);
     if (stat.isDirectory()) throw new OfflineError(`read ${file}: is a directory`);
@@ -135,26 +95,16 @@ export function startHashCheck(
   } finally {
     fs.closeSync(descriptor);
   }
-  const stop = async (): Promise<void> => {};
-  if (!options.isRequired) return { bytes: size, verified: async () => {}, stop };
+  if (!options.isRequired) return { bytes: size, verified: async () => {}, stop: async () => {} };
   if (size % 512 !== HASH_BYTES) throw new OfflineError("snapshot missing hash but --skip-hash-check=false");
   const bytes = size - HASH_BYTES;
-  const compare = (computed: Uint8Array): void => {
+  const { result, stop } = startSha256(file, bytes, options.job);
+  const verified = async (): Promise<void> => {
+    const computed = await result();
     if (stored.equals(computed)) return;
     throw new OfflineError(`expected sha256 ${decimalBytes(stored)}, got ${decimalBytes(computed)}`);
   };
-  if (!options.job.hasThreads) {
-    return { bytes, verified: async () => compare(sha256OfFile(file, bytes)), stop };
-  }
-  const thread = new TaskThread<Uint8Array>({ kind: "sha256", path: file, bytes });
-  return { bytes, verified: async () => compare(await thread.result), stop: () => thread.stop() };
-}
-
-/** Encodes 8 bytes, big endian. */
-export function counterBytes(value: number): Uint8Array {
-  const bytes = Buffer.alloc(8);
-  bytes.writeBigUInt64BE(BigInt(value));
-  return bytes;
+  return { bytes, verified, stop };
 }
 
 export const metaKeys = {

@@ -5,7 +5,7 @@
  */
 import fs from "node:fs";
 import path from "node:path";
-import { type Clock, systemClock } from "../../lib/clock.ts";
+import { systemClock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { FileSizes } from "../backend/environment.ts";
 import { BoltPages } from "../bolt/pages.ts";
@@ -18,11 +18,10 @@ import { convert, DEFRAG_FILL, rewriteLmdb } from "./convert.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "./job.ts";
 import { type BackendKind, backendKind, databaseFile, refuseNewerBeside, removeWorkFiles } from "./member-dir.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
-import { damageAsError, namingDamage, openStore } from "./store.ts";
+import { damageAsError, openStore } from "./store.ts";
 
 export interface DefragOptions extends JobOptions {
   readonly dataDir: string;
-  readonly clock?: Clock | undefined;
   readonly logger: Logger;
   /** Only checks whether it is possible, and how much space it would release. */
   readonly isDryRun?: boolean | undefined;
@@ -39,21 +38,14 @@ export interface DefragResult {
 
 /** Throws if the directory does not belong to a member, or if its database is in use. */
 export async function defragDataDir(options: DefragOptions): Promise<DefragResult> {
-  const paths = dataDirPaths(options.dataDir);
-  const kind = backendKind(paths);
-  const lock = await (options.isDryRun ? lockForReading : lockDataDir)(paths);
-  try {
-    refuseNewerBeside(paths, kind);
-    return await defragFile(databaseFile(paths, kind), kind, options);
-  } finally {
-    await lock.release();
-  }
-}
-
-async function defragFile(file: string, backend: BackendKind, options: DefragOptions): Promise<DefragResult> {
-  const { clock = systemClock, logger } = options;
+  const { logger } = options;
   const job = jobOf(options);
-  const before = namingDamage(file, () => (backend === "lmdb" ? lmdbSizes(file) : boltSizes(file)));
+  const paths = dataDirPaths(options.dataDir);
+  const backend = backendKind(paths);
+  const file = databaseFile(paths, backend);
+  await using _lock = await (options.isDryRun ? lockForReading : lockDataDir)(paths);
+  refuseNewerBeside(paths, backend);
+  const before = sizesOf(file, backend);
   const result = { path: file, backend, beforeBytes: before.fileBytes, beforeInUseBytes: before.inUseBytes };
   if (!options.isDryRun) await removeWorkFiles(file, job.files);
   // A rewritten LMDB file never has more pages than were in use before.
@@ -63,38 +55,32 @@ async function defragFile(file: string, backend: BackendKind, options: DefragOpt
       : bytesToWrite({ path: file, from: backend, to: backend, fill: DEFRAG_FILL, usedBytes: before.inUseBytes });
   requireSpace(path.dirname(file), needed, options);
   if (options.isDryRun) return { ...result, afterBytes: before.inUseBytes };
-  const finished = logDefragmentation(file, before, { clock, logger });
+  const finished = logDefragmentation(file, before, { clock: systemClock, logger });
   const afterBytes = await rewrite(file, backend, job);
   finished({ fileBytes: afterBytes, inUseBytes: afterBytes });
   return { ...result, afterBytes };
 }
 
-function lmdbSizes(path: string): FileSizes {
-  const file = new LmdbFile(path);
+function sizesOf(file: string, backend: BackendKind): FileSizes {
   try {
-    return { fileBytes: file.sizeBytes, inUseBytes: file.inUseBytes };
-  } finally {
-    file.close();
+    if (backend === "bbolt") return boltSizes(file);
+    using lmdb = new LmdbFile(file);
+    return { fileBytes: lmdb.sizeBytes, inUseBytes: lmdb.inUseBytes };
+  } catch (error) {
+    throw damageAsError(file, error);
   }
 }
 
 /** Counts the pages in use, as bbolt does when it opens a file: the file does not store the number of free pages. */
 function boltSizes(path: string): FileSizes {
-  const pages = new BoltPages(path);
-  const { meta } = pages;
-  try {
-    for (const [, root] of bucketRoots(pages)) {
-      if (typeof root !== "number") continue;
-      const walk = new LeafWalk(pages, root);
-      while (walk.next());
-    }
-    return {
-      fileBytes: meta.highWater * meta.pageSizeBytes,
-      inUseBytes: (2 + pages.reachedPages) * meta.pageSizeBytes,
-    };
-  } finally {
-    pages.close();
+  using pages = new BoltPages(path);
+  const { highWater, pageSizeBytes } = pages.meta;
+  for (const [, root] of bucketRoots(pages)) {
+    if (typeof root !== "number") continue;
+    const walk = new LeafWalk(pages, root);
+    while (walk.next());
   }
+  return { fileBytes: highWater * pageSizeBytes, inUseBytes: (2 + pages.reachedPages) * pageSizeBytes };
 }
 
 async function rewrite(file: string, backend: BackendKind, job: Job): Promise<number> {
@@ -105,12 +91,8 @@ async function rewrite(file: string, backend: BackendKind, job: Job): Promise<nu
     let sizeBytes: number;
     if (backend === "lmdb") sizeBytes = await rewriteLmdb(file, work);
     else {
-      const store = openStore(file, "bbolt");
-      try {
-        ({ sizeBytes } = await convert(store, { ...work, to: "bbolt", fill: DEFRAG_FILL }));
-      } finally {
-        store.close();
-      }
+      using store = openStore(file, "bbolt");
+      ({ sizeBytes } = await convert(store, { ...work, to: "bbolt", fill: DEFRAG_FILL }));
     }
     keepModeAndOwner(file, temporary);
     job.signal?.throwIfAborted();

@@ -38,18 +38,30 @@ const TEXTS: Readonly<Record<string, string>> = {
   EROFS: "read-only file system",
 };
 
-export function isSystemError(error: unknown): error is NodeJS.ErrnoException {
+function isSystemError(error: unknown): error is NodeJS.ErrnoException {
   return error instanceof Error && typeof (error as NodeJS.ErrnoException).code === "string" && "syscall" in error;
 }
 
+/** Replaces the system call and the path that an error names. */
+interface Operation {
+  readonly call?: string;
+  readonly path?: string;
+}
+
 /** Returns `open /x/y: no such file or directory`, or the unchanged message if it is not a system error. */
-export function offlineErrorText(
-  error: unknown,
-  place: { readonly call?: string; readonly path?: string } = {},
-): string {
+export function offlineErrorText(error: unknown, operation: Operation = {}): string {
   if (!isSystemError(error)) return error instanceof Error ? error.message : String(error);
   const text = TEXTS[error.code ?? ""] ?? error.message;
-  const call = place.call ?? error.syscall ?? "";
-  const path = place.path ?? error.path;
+  const call = operation.call ?? error.syscall ?? "";
+  const path = operation.path ?? error.path;
   return path === undefined ? `${call}: ${text}` : `${call} ${path}: ${text}`;
+}
+
+/** Returns the result of `run`; converts its errors to {@link OfflineError} with the text of {@link offlineErrorText}. */
+export function withPathInError<T>(operation: Operation, run: () => T): T {
+  try {
+    return run();
+  } catch (error) {
+    throw new OfflineError(offlineErrorText(error, operation), { cause: error });
+  }
 }

@@ -10,6 +10,8 @@ import path from "node:path";
 import { utf8Bytes } from "../../lib/bytes.ts";
 import { type FileSystem, writeFully } from "../file-system.ts";
 import { type DataDirLock, isLockFile, lockDataDir } from "../lock.ts";
+import { writeAndSync } from "../page-output.ts";
+import type { BackendKind } from "./member-dir.ts";
 
 export interface FreshNames {
   /** Name of the new directory in its parent. */
@@ -50,6 +52,10 @@ export class FreshMember {
     this.snapDir = path.join(this.#unfinished, "snap");
     this.walDir = target.walDir === "" ? path.join(this.#unfinished, "wal") : path.resolve(target.walDir);
     this.#isNewDir = !fs.existsSync(target.dataDir);
+  }
+
+  databaseFile(kind: BackendKind): string {
+    return path.join(this.snapDir, kind === "lmdb" ? "db.lmdb" : "db");
   }
 
   /**
@@ -120,14 +126,9 @@ export class FreshMember {
   /** Must be called before the log is created. */
   async prepareWal(): Promise<void> {
     if (this.#target.walDir === "") return;
+    const bytes = utf8Bytes(this.walDir);
     const note = await this.#files.open(path.join(this.#unfinished, NOTE), "create", 0o600);
-    try {
-      const bytes = utf8Bytes(this.walDir);
-      await writeFully(note, bytes, bytes.length, 0);
-      await note.sync();
-    } finally {
-      await note.close();
-    }
+    await writeAndSync(note, () => writeFully(note, bytes, bytes.length, 0));
     await this.#files.syncDirectory(this.#unfinished);
     await makeDurableDirectory(path.dirname(this.walDir), this.#files);
   }

@@ -1,41 +1,69 @@
 /** Computes the hash of the keys at a revision from a `.db` file, equal to HashKV on a member with the same history. */
-import fs from "node:fs";
-import { HashRevisionError, hashKeyValues, type KeyValueHash, type RowSource } from "../bolt/index.ts";
-import { mainOfRevisionKey } from "../schema/revision.ts";
-import { metaKeys, statFile } from "./database-file.ts";
+import { keyString, utf8Bytes } from "../../lib/bytes.ts";
+import { crc32c } from "../../lib/crc32c.ts";
+import type { RowStore } from "../rows.ts";
+import { keyOfKeyValue } from "../schema/key-value.ts";
+import { isTombstoneKey, mainOfRevisionKey } from "../schema/revision.ts";
+import { metaKeys, sizeOfFile } from "./database-file.ts";
 import { OfflineError } from "./errors.ts";
-import { kindOfFile, openStore, type Store } from "./store.ts";
+import { kindOfFile, openStore } from "./store.ts";
+
+export interface KeyValueHash {
+  readonly hash: number;
+  readonly hashRevision: number;
+  /** -1 if there was no compaction yet. */
+  readonly compactRevision: number;
+}
 
 /** `revision` 0: the newest. */
 export function snapshotHashKv(file: string, revision: number): KeyValueHash {
-  statFile(file);
-  const store = openStoreOf(file);
-  try {
-    const finished = store.get("meta", metaKeys.finishedCompactRevision);
-    const scheduled = store.get("meta", metaKeys.scheduledCompactRevision);
-    const compactRevision = Math.max(
-      finished ? mainOfRevisionKey(finished) : -1,
-      scheduled ? mainOfRevisionKey(scheduled) : -1,
-    );
-    return hashKeyValues(rowsOf(store), revision, compactRevision);
-  } catch (error) {
-    if (error instanceof HashRevisionError) throw new OfflineError(error.message, { cause: error });
-    throw error;
-  } finally {
-    store.close();
+  // Reports a missing file or a directory with etcd's text.
+  sizeOfFile(file);
+  using store = openStore(file, kindOfFile(file));
+  const finished = store.get("meta", metaKeys.finishedCompactRevision);
+  const scheduled = store.get("meta", metaKeys.scheduledCompactRevision);
+  const compactRevision = Math.max(
+    finished ? mainOfRevisionKey(finished) : -1,
+    scheduled ? mainOfRevisionKey(scheduled) : -1,
+  );
+  return hashKeyValues(store, revision, compactRevision);
+}
+
+/**
+ * Computes the hash of `key` at a revision (0: the newest), which is equal on all members with the same history: rows
+ * that a compaction up to `compactRevision` removes, or will still remove, are skipped.
+ */
+export function hashKeyValues(source: RowStore, at: number, compactRevision: number): KeyValueHash {
+  let newest = 1;
+  for (const rows = source.cursor("key"); rows.next(); ) newest = mainOfRevisionKey(rows.key);
+  const current = Math.max(newest, compactRevision);
+  if (at !== 0 && at < compactRevision) throw new OfflineError("mvcc: required revision has been compacted");
+  if (at > current) throw new OfflineError("mvcc: required revision is a future revision");
+  const revision = at === 0 ? current : at;
+  const keep = compactRevision < 0 ? undefined : newestOfEachKey(source, revision);
+  let hash = crc32c(utf8Bytes("key"));
+  for (const rows = source.cursor("key"); rows.next(); ) {
+    const { key, value } = rows;
+    const main = mainOfRevisionKey(key);
+    if (main > revision) break;
+    if (main <= compactRevision) {
+      if (keep && keep.size > 0 && !keep.has(keyString(key))) continue;
+      if (main === compactRevision && isTombstoneKey(key)) continue;
+    }
+    hash = crc32c(value, crc32c(key, hash));
   }
+  return { hash, hashRevision: revision, compactRevision };
 }
 
-function openStoreOf(file: string): Store {
-  if (fs.statSync(file).isDirectory()) throw new OfflineError(`open ${file}: is a directory`);
-  return openStore(file, kindOfFile(file));
-}
-
-function rowsOf(store: Store): RowSource {
-  return {
-    buckets: store.buckets,
-    scan: (bucket, _start, visit) => {
-      for (const rows = store.cursor(bucket); rows.next(); ) if (visit(rows.key, rows.value) === false) return;
-    },
-  };
+/** Returns the row keys of the newest revision, up to `revision`, of every user key that exists there. */
+function newestOfEachKey(source: RowStore, revision: number): ReadonlySet<string> {
+  const newest = new Map<string, string>();
+  for (const rows = source.cursor("key"); rows.next(); ) {
+    const { key, value } = rows;
+    if (mainOfRevisionKey(key) > revision) break;
+    const userKey = keyString(keyOfKeyValue(value));
+    if (isTombstoneKey(key)) newest.delete(userKey);
+    else newest.set(userKey, keyString(key));
+  }
+  return new Set(newest.values());
 }

@@ -1,9 +1,9 @@
 /** Builds a member's LMDB backend from a bbolt file: a snapshot from the leader, or the database of a stopped etcd. */
 import path from "node:path";
 import { assert } from "../../lib/assert.ts";
+import { latestRevision } from "../bolt/hash.ts";
 import { openBolt } from "../bolt/reader.ts";
 import { type FileSystem, systemFiles } from "../file-system.ts";
-import { mainOfRevisionKey } from "../schema/revision.ts";
 import { convert } from "./convert.ts";
 import { jobOf } from "./job.ts";
 import { TaskThread } from "./tasks.ts";
@@ -29,7 +29,7 @@ export async function importBolt(paths: ImportPaths, files: FileSystem = systemF
   const { boltPath, backendPath } = paths;
   assert(!(await files.exists(backendPath)), () => `importBolt: ${backendPath} exists`);
   const temporary = `${backendPath}.tmp.load`;
-  const source = openBolt(boltPath);
+  using source = openBolt(boltPath);
   try {
     const { rows } = await convert(source, {
       to: "lmdb",
@@ -39,16 +39,13 @@ export async function importBolt(paths: ImportPaths, files: FileSystem = systemF
       what: "importing",
       syncIntervalBytes: SYNC_INTERVAL_BYTES,
     });
-    const newest = source.lastKey("key");
-    const revision = newest ? mainOfRevisionKey(newest) : 1;
+    const revision = latestRevision(source) ?? 1;
     await files.rename(temporary, backendPath);
     await files.syncDirectory(path.dirname(backendPath));
     return { revision, rows };
   } catch (error) {
     await files.removeTree(temporary);
     throw error;
-  } finally {
-    source.close();
   }
 }
 

@@ -202,7 +202,7 @@ export class IndexBuilder {
         if (!isSameKey) this.#close(present, live);
         // A put followed by another change of its key is superseded by it.
         const superseded = isSameKey && !present.isTombstone ? present.pastKey() : undefined;
-        present.take(buffer, { keyAt, keyEnd, payloadAt, payloadEnd }, isSameKey);
+        present.take(rows, isSameKey);
         if (superseded) past.put(superseded, encodePastRow(present.main));
         if (present.isTombstone) past.put(present.pastKey(), EMPTY_BYTES);
       }
@@ -243,13 +243,6 @@ export class IndexBuilder {
   }
 }
 
-interface RecordPlace {
-  readonly keyAt: number;
-  readonly keyEnd: number;
-  readonly payloadAt: number;
-  readonly payloadEnd: number;
-}
-
 /** Copy of the newest record so far of the current key: user key, then payload. */
 class Present {
   readonly bytes = Buffer.alloc(RECORD_BYTES_MAX);
@@ -278,7 +271,7 @@ class Present {
     return true;
   }
 
-  take(buffer: Buffer, { keyAt, keyEnd, payloadAt, payloadEnd }: RecordPlace, isSameKey: boolean): void {
+  take({ buffer, keyAt, keyEnd, payloadAt, payloadEnd }: IndexRows, isSameKey: boolean): void {
     const { bytes } = this;
     const length = keyEnd - keyAt;
     // The payload directly follows the key.

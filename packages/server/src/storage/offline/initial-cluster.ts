@@ -12,13 +12,11 @@ export interface InitialCluster {
   readonly localId: bigint;
 }
 
-const sorted = (texts: Iterable<string>): string[] => [...texts].sort((a, b) => (a < b ? -1 : a > b ? 1 : 0));
 const quote = (text: string): string => JSON.stringify(text);
 
 function parseUrls(texts: readonly string[]): string[] {
-  if (texts.length === 0) throw new OfflineError("no valid URLs given");
   try {
-    return sorted(texts.map((text) => parseEtcdUrl(text).text));
+    return texts.map((text) => parseEtcdUrl(text).text).sort();
   } catch (error) {
     throw new OfflineError((error as Error).message, { cause: error });
   }
@@ -39,7 +37,10 @@ export function parseInitialCluster(text: string): Map<string, string[]> {
 }
 
 const clusterText = (cluster: ReadonlyMap<string, readonly string[]>): string =>
-  sorted([...cluster].flatMap(([name, urls]) => urls.map((url) => `${name}=${url}`))).join(",");
+  [...cluster]
+    .flatMap(([name, urls]) => urls.map((url) => `${name}=${url}`))
+    .sort()
+    .join(",");
 
 export async function resolveInitialCluster(options: {
   readonly name: string;

@@ -65,12 +65,8 @@ export async function inspectDataDirs(
 function membersOf({ database, backend, verdict }: Verified): readonly Member[] {
   if (backend === "none" || verdict === "lost") return [];
   const members: Member[] = [];
-  const store = openStore(database, backend);
-  try {
-    for (const rows = store.cursor("members"); rows.next(); ) members.push(memberFromJson(utf8Text(rows.value)));
-  } finally {
-    store.close();
-  }
+  using store = openStore(database, backend);
+  for (const rows = store.cursor("members"); rows.next(); ) members.push(memberFromJson(utf8Text(rows.value)));
   return members;
 }
 
@@ -129,8 +125,5 @@ function problemOf(
 function mostFrequent(values: readonly (bigint | undefined)[]): bigint | undefined {
   const counts = new Map<bigint, number>();
   for (const value of values) if (value !== undefined) counts.set(value, (counts.get(value) ?? 0) + 1);
-  return [...counts].reduce<readonly [bigint, number] | undefined>(
-    (best, entry) => (best && best[1] >= entry[1] ? best : entry),
-    undefined,
-  )?.[0];
+  return [...counts].sort((a, b) => b[1] - a[1])[0]?.[0];
 }

@@ -24,6 +24,7 @@ export interface Job {
   /** Whether worker threads may be used; not in tests that inject faults into `files`, which workers would bypass. */
   readonly hasThreads: boolean;
   readonly signal: AbortSignal | undefined;
+  /** Reports at most `totalBytes` as done: pages can be read more than once. */
   progress(what: string, doneBytes: number, totalBytes: number): void;
 }
 
@@ -32,7 +33,8 @@ export function jobOf({ files = systemFiles, onProgress, signal }: JobOptions): 
     files,
     hasThreads: files === systemFiles,
     signal,
-    progress: (what, doneBytes, totalBytes) => onProgress?.({ what, doneBytes, totalBytes }),
+    progress: (what, doneBytes, totalBytes) =>
+      onProgress?.({ what, doneBytes: Math.min(doneBytes, totalBytes), totalBytes }),
   };
 }
 

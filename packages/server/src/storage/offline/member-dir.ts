@@ -38,13 +38,9 @@ export const otherKind = (kind: BackendKind): BackendKind => (kind === "lmdb" ? 
 /** Returns the log index applied to the database; undefined if it cannot be read. */
 export function indexOfDatabase(file: string, kind: BackendKind): number | undefined {
   try {
-    const store = openStore(file, kind);
-    try {
-      const stored = store.get("meta", metaKeys.consistentIndex);
-      return stored?.length === 8 ? Number(stored.readBigUInt64BE(0)) : undefined;
-    } finally {
-      store.close();
-    }
+    using store = openStore(file, kind);
+    const stored = store.get("meta", metaKeys.consistentIndex);
+    return stored?.length === 8 ? Number(stored.readBigUInt64BE(0)) : undefined;
   } catch {
     return undefined;
   }

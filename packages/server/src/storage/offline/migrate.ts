@@ -14,21 +14,22 @@
 import fs from "node:fs";
 import path from "node:path";
 import { hexId, utf8Bytes, utf8Text } from "../../lib/bytes.ts";
-import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
-import { Metadata } from "../../pb/etcdserverpb.ts";
+import { InternalRaftRequest, Metadata } from "../../pb/etcdserverpb.ts";
 import { EntryType } from "../../pb/raftpb.ts";
 import { Environment, type Store as Table } from "../backend/environment.ts";
 import { prepareEnvironmentFiles } from "../backend/prepare.ts";
 import { withSum } from "../backend/sums.ts";
-import { TABLES } from "../backend/types.ts";
+import { BUCKETS, TABLES } from "../backend/types.ts";
+import { inspectFile } from "../bolt/check.ts";
+import { summarize } from "../bolt/hash.ts";
 import { patchMeta } from "../bolt/patch.ts";
 import { type DataDirPaths, dataDirPaths } from "../data-dir.ts";
 import { lockDataDir, lockForReading } from "../lock.ts";
 import { removeMigrationNote, writeMigrationNote } from "../migration-note.ts";
-import { readWal, validSnapshots } from "../wal/index.ts";
+import { readWal, validSnapshots, type WalContent } from "../wal/index.ts";
 import { convert } from "./convert.ts";
-import { inspectFile } from "../bolt/check.ts";
+import { metaKeys } from "./database-file.ts";
 import { OfflineError } from "./errors.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "./job.ts";
 import {
@@ -40,15 +41,20 @@ import {
   removeWorkFiles,
 } from "./member-dir.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
-import { damageAsError, hashOfBuckets, openStore, type Store, unknownBuckets } from "./store.ts";
+import { allBuckets, damageAsError, openStore, type Store, unknownBuckets } from "./store.ts";
 
 interface CommonOptions extends JobOptions {
   readonly dataDir: string;
   /** Empty: inside the data directory. */
   readonly walDir: string;
-  readonly clock?: Clock | undefined;
   readonly logger: Logger;
   readonly isDryRun?: boolean | undefined;
+}
+
+/** Reads the log from its last snapshot on. */
+async function readLog({ walDir }: DataDirPaths): Promise<WalContent> {
+  const last = (await validSnapshots(walDir)).at(-1);
+  return readWal(walDir, last ?? { index: 0, term: 0 });
 }
 
 // --------------------------------------------------------------------------------------------------- version change
@@ -88,7 +94,16 @@ export interface VersionMigration {
 }
 
 const STORAGE_VERSION = utf8Bytes("storageVersion");
-const TERM = utf8Bytes("term");
+
+function readVersion(file: string, kind: BackendKind, logger: Logger): Version {
+  using store = openStore(file, kind);
+  try {
+    return detectVersion(store);
+  } catch (error) {
+    logger.error("failed to detect storage version. Please make sure you are using data dir from etcd v3.5 and older");
+    throw damageAsError(file, error);
+  }
+}
 
 function detectVersion(store: Store): Version {
   const stored = store.get("meta", STORAGE_VERSION);
@@ -97,59 +112,32 @@ function detectVersion(store: Store): Version {
     if (!match) throw new OfflineError(`the storage version ${JSON.stringify(utf8Text(stored))} is invalid`);
     return { major: Number(match[1]), minor: Number(match[2]) };
   }
-  const term = store.get("meta", TERM);
+  const term = store.get("meta", metaKeys.term);
   if (!term || term.every((byte) => byte === 0)) throw new OfflineError("missing term information");
   return { major: 3, minor: 5 };
 }
 
-/** Field number of a request that 3.6 added for testing downgrades; it contains a version, and 3.5 cannot replay it. */
-const DOWNGRADE_VERSION_TEST = 9900;
-
 /** Returns the etcd version required by the entries after the last snapshot; undefined: any. */
 async function versionOfWal(paths: DataDirPaths): Promise<Version | undefined> {
-  const last = (await validSnapshots(paths.walDir)).at(-1);
-  const { entries } = await readWal(paths.walDir, last ?? { index: 0, term: 0 });
-  let highest: Version | undefined;
-  for (const { type, data } of entries) {
-    if (type !== EntryType.EntryNormal || !data) continue;
-    for (const test of fieldsOf(data, DOWNGRADE_VERSION_TEST)) {
-      const [text] = fieldsOf(test, 1);
-      const match = /^(\d+)\.(\d+)/.exec(utf8Text(text ?? new Uint8Array(0)));
-      for (const found of [{ major: 3, minor: 6 }, match && { major: Number(match[1]), minor: Number(match[2]) }]) {
-        if (found && (!highest || compareVersions(found, highest) > 0)) highest = found;
-      }
-    }
+  const versions: Version[] = [];
+  for (const { type, data } of (await readLog(paths)).entries) {
+    const tested = type === EntryType.EntryNormal && data ? downgradeTestVersion(data) : undefined;
+    if (tested === undefined) continue;
+    versions.push({ major: 3, minor: 6 });
+    const match = /^(\d+)\.(\d+)/.exec(tested);
+    if (match) versions.push({ major: Number(match[1]), minor: Number(match[2]) });
   }
-  return highest;
+  return versions.sort(compareVersions).at(-1);
 }
 
-/** Returns the values of a length-delimited field. Returns what was found so far if the message is malformed. */
-function fieldsOf(message: Uint8Array, wanted: number): Uint8Array[] {
-  const found: Uint8Array[] = [];
-  let at = 0;
-  const varint = (): number => {
-    let value = 0;
-    for (let scale = 1; ; scale *= 128) {
-      const byte = message[at++];
-      if (byte === undefined) return Number.NaN;
-      value += (byte & 0x7f) * scale;
-      if (byte < 128) return value;
-    }
-  };
-  while (at < message.length) {
-    const tag = varint();
-    const kind = tag % 8;
-    if (kind === 0) varint();
-    else if (kind === 1) at += 8;
-    else if (kind === 5) at += 4;
-    else if (kind === 2) {
-      const length = varint();
-      if (!(at + length <= message.length)) return found;
-      if (Math.floor(tag / 8) === wanted) found.push(message.subarray(at, at + length));
-      at += length;
-    } else return found;
+/** Returns the version in a request that 3.6 added for testing downgrades, and that 3.5 cannot replay. */
+function downgradeTestVersion(data: Uint8Array): string | undefined {
+  try {
+    return InternalRaftRequest.decode(data).downgradeVersionTest?.ver;
+  } catch {
+    // A request of the v2 API.
+    return undefined;
   }
-  return found;
 }
 
 /** Returns why the schema cannot be migrated between the versions; undefined if it can. */
@@ -179,42 +167,27 @@ export async function migrateVersion(options: MigrateVersionOptions): Promise<Ve
   const paths = dataDirPaths(options.dataDir, options.walDir);
   const kind = backendKind(paths);
   const file = databaseFile(paths, kind);
-  const lock = await (options.isDryRun ? lockForReading : lockDataDir)(paths);
-  try {
-    refuseNewerBeside(paths, kind);
-    const store = openStore(file, kind);
-    let current: Version;
-    try {
-      current = detectVersion(store);
-    } catch (error) {
-      logger.error(
-        "failed to detect storage version. Please make sure you are using data dir from etcd v3.5 and older",
-      );
-      throw damageAsError(file, error);
-    } finally {
-      store.close();
-    }
-    const result = { path: file, from: versionText(current), to: versionText(target) };
-    if (compareVersions(current, target) === 0) {
-      logger.info("storage version up-to-date", { "storage-version": versionText(current) });
-      return { ...result, isChanged: false };
-    }
-    const problem = obstacle(current, target, await versionOfWal(paths));
-    if (problem !== undefined) {
-      if (!options.force) throw new OfflineError(problem);
-      logger.info("normal migrate failed, trying with force", { error: problem });
-    }
-    if (options.isDryRun) return { ...result, isChanged: true };
-    const isStored = compareVersions(target, { major: 3, minor: 6 }) >= 0;
-    await setStorageVersion(file, kind, isStored ? utf8Bytes(`${versionText(target)}.0`) : null, job);
-    if (problem === undefined)
-      logger.info("updated storage version", { "new-storage-version": `${versionText(target)}.0` });
-    else if (isStored) logger.warn("forcefully set storage version", { "storage-version": versionText(target) });
-    else logger.warn("forcefully cleared storage version");
-    return { ...result, isChanged: true };
-  } finally {
-    await lock.release();
+  await using _lock = await (options.isDryRun ? lockForReading : lockDataDir)(paths);
+  refuseNewerBeside(paths, kind);
+  const current = readVersion(file, kind, logger);
+  const result = { path: file, from: versionText(current), to: versionText(target) };
+  if (compareVersions(current, target) === 0) {
+    logger.info("storage version up-to-date", { "storage-version": versionText(current) });
+    return { ...result, isChanged: false };
   }
+  const problem = obstacle(current, target, await versionOfWal(paths));
+  if (problem !== undefined) {
+    if (!options.force) throw new OfflineError(problem);
+    logger.info("normal migrate failed, trying with force", { error: problem });
+  }
+  if (options.isDryRun) return { ...result, isChanged: true };
+  const isStored = compareVersions(target, { major: 3, minor: 6 }) >= 0;
+  await setStorageVersion(file, kind, isStored ? utf8Bytes(`${versionText(target)}.0`) : null, job);
+  if (problem === undefined)
+    logger.info("updated storage version", { "new-storage-version": `${versionText(target)}.0` });
+  else if (isStored) logger.warn("forcefully set storage version", { "storage-version": versionText(target) });
+  else logger.warn("forcefully cleared storage version");
+  return { ...result, isChanged: true };
 }
 
 async function setStorageVersion(file: string, kind: BackendKind, value: Uint8Array | null, job: Job): Promise<void> {
@@ -234,22 +207,13 @@ async function setStorageVersion(file: string, kind: BackendKind, value: Uint8Ar
   }
   const set = [[STORAGE_VERSION, value]] as const;
   if (await patchMeta(file, set, job.files)) return;
-  const store = openStore(file, kind);
-  try {
-    const temporary = `${file}.tmp.migrate`;
-    await convert(store, {
-      to: kind,
-      path: temporary,
-      job,
-      what: "migrating",
-      changes: { set: new Map([["meta", set]]) },
-    });
-    keepModeAndOwner(file, temporary);
-    await job.files.rename(temporary, file);
-    await job.files.syncDirectory(path.dirname(file));
-  } finally {
-    store.close();
-  }
+  using store = openStore(file, kind);
+  const temporary = `${file}.tmp.migrate`;
+  const changes = { set: new Map([["meta", set]]) };
+  await convert(store, { to: kind, path: temporary, job, what: "migrating", changes });
+  keepModeAndOwner(file, temporary);
+  await job.files.rename(temporary, file);
+  await job.files.syncDirectory(path.dirname(file));
 }
 
 // ---------------------------------------------------------------------------------------------------- engine change
@@ -278,40 +242,34 @@ export async function migrateEngine(options: MigrateEngineOptions): Promise<Engi
   const job = jobOf(options);
   const paths = dataDirPaths(options.dataDir, options.walDir);
   const from = backendKind(paths);
-  const lock = await (options.isDryRun ? lockForReading : lockDataDir)(paths);
-  try {
-    const identity = await identityOf(paths);
-    const [old, fresh] = [databaseFile(paths, otherKind(to)), databaseFile(paths, to)];
-    const common = { path: fresh, to, ...identity };
-    refuseNewerBeside(paths, from);
-    if (from === to) {
-      const beforeBytes = fs.statSync(fresh).size;
-      const same = { ...common, from, isChanged: false, beforeBytes, afterBytes: beforeBytes };
-      if (!options.isDryRun) await updateNote(paths, options);
-      return { ...same, hash: await settleLeftover(fresh, old, options, job) };
-    }
-    const store = openStore(old, from);
-    try {
-      const { sizeBytes: beforeBytes } = store;
-      refuseUnknownBuckets(store, to);
-      const result = { ...common, from, isChanged: true, beforeBytes };
-      requireSpace(paths.snapDir, bytesToWrite({ path: old, from, to }), options);
-      if (options.isDryRun) return { ...result, afterBytes: beforeBytes, hash: 0 };
-      logger.info("migrating database", { from: old, to: fresh, ...hexIdentity(identity) });
-      const { sizeBytes: afterBytes, hash } = await writeVerified(store, old, fresh, to, job);
-      await job.files.removeTree(old);
-      // LMDB's lock file is useless without its database.
-      await job.files.removeTree(`${paths.backendFile}-lock`);
-      await updateNote(paths, options);
-      await job.files.syncDirectory(paths.snapDir);
-      logger.info("migrated database", { path: fresh, hash, ...hexIdentity(identity) });
-      return { ...result, afterBytes, hash };
-    } finally {
-      store.close();
-    }
-  } finally {
-    await lock.release();
+  await using _lock = await (options.isDryRun ? lockForReading : lockDataDir)(paths);
+  // A directory with an unreadable log is not migrated.
+  const { clusterId, nodeId: memberId } = Metadata.decode((await readLog(paths)).metadata);
+  const logFields = { "cluster-id": hexId(clusterId), "member-id": hexId(memberId) };
+  const [old, fresh] = [databaseFile(paths, otherKind(to)), databaseFile(paths, to)];
+  const common = { path: fresh, to, clusterId, memberId };
+  refuseNewerBeside(paths, from);
+  if (from === to) {
+    const beforeBytes = fs.statSync(fresh).size;
+    const same = { ...common, from, isChanged: false, beforeBytes, afterBytes: beforeBytes };
+    if (!options.isDryRun) await updateNote(paths, options);
+    return { ...same, hash: await settleLeftover(fresh, old, options, job) };
   }
+  using store = openStore(old, from);
+  const { sizeBytes: beforeBytes } = store;
+  refuseUnknownBuckets(store, to);
+  const result = { ...common, from, isChanged: true, beforeBytes };
+  requireSpace(paths.snapDir, bytesToWrite({ path: old, from, to }), options);
+  if (options.isDryRun) return { ...result, afterBytes: beforeBytes, hash: 0 };
+  logger.info("migrating database", { from: old, to: fresh, ...logFields });
+  const { sizeBytes: afterBytes, hash } = await writeVerified(store, fresh, to, job);
+  await job.files.removeTree(old);
+  // LMDB's lock file is useless without its database.
+  await job.files.removeTree(`${paths.backendFile}-lock`);
+  await updateNote(paths, options);
+  await job.files.syncDirectory(paths.snapDir);
+  logger.info("migrated database", { path: fresh, hash, ...logFields });
+  return { ...result, afterBytes, hash };
 }
 
 function updateNote({ snapDir }: DataDirPaths, { to, walDir, logger }: MigrateEngineOptions): Promise<void> {
@@ -328,23 +286,9 @@ function refuseUnknownBuckets(store: Store, to: BackendKind): void {
   );
 }
 
-const hexIdentity = ({ clusterId, memberId }: { readonly clusterId: bigint; readonly memberId: bigint }) => ({
-  "cluster-id": hexId(clusterId),
-  "member-id": hexId(memberId),
-});
-
-/** Reads the member's identity from its log. A directory with an unreadable log is not migrated. */
-async function identityOf(paths: DataDirPaths): Promise<{ readonly clusterId: bigint; readonly memberId: bigint }> {
-  const last = (await validSnapshots(paths.walDir)).at(-1);
-  const { metadata } = await readWal(paths.walDir, last ?? { index: 0, term: 0 });
-  const { nodeId, clusterId } = Metadata.decode(metadata);
-  return { clusterId, memberId: nodeId };
-}
-
 /** Writes the new file, reads it back, compares the hashes and renames it. Does not modify the old one. */
 async function writeVerified(
   store: Store,
-  old: string,
   fresh: string,
   to: BackendKind,
   job: Job,
@@ -353,40 +297,33 @@ async function writeVerified(
   await removeWorkFiles(fresh, job.files);
   try {
     const { sizeBytes, hash } = await convert(store, { to, path: temporary, job, what: "migrating", wantsHash: true });
-    const readBack = await hashOf(temporary, to, (bytes) =>
-      job.progress("verifying", Math.min(bytes, sizeBytes), sizeBytes),
-    );
+    const readBack = hashOf(temporary, to, (bytes) => job.progress("verifying", bytes, sizeBytes));
     if (readBack !== hash) {
       throw new OfflineError(
         `${temporary} reads back with hash ${readBack.toString(16)} instead of ${hash.toString(16)}`,
       );
     }
     job.signal?.throwIfAborted();
-    keepModeAndOwner(old, temporary);
+    keepModeAndOwner(store.path, temporary);
     await job.files.rename(temporary, fresh);
     await job.files.syncDirectory(path.dirname(fresh));
     return { sizeBytes, hash };
   } catch (error) {
     await job.files.removeTree(temporary);
     await removeWorkFiles(fresh, job.files);
-    throw damageAsError(old, error);
+    throw damageAsError(store.path, error);
   }
 }
 
-async function hashOf(file: string, kind: BackendKind, onProgress?: (bytesRead: number) => void): Promise<number> {
+/** Computes the hash of `snapshot status`; missing buckets of etcd count as empty. */
+function hashOf(file: string, kind: BackendKind, onProgress?: (bytesRead: number) => void): number {
   if (kind === "bbolt") {
     const inspection = inspectFile(file, onProgress);
-    if (inspection && inspection.buckets === ETCD_BUCKETS) return inspection.hash;
+    if (inspection && inspection.buckets === BUCKETS.length) return inspection.hash;
   }
-  const store = openStore(file, kind);
-  try {
-    return hashOfBuckets(store, onProgress);
-  } finally {
-    store.close();
-  }
+  using store = openStore(file, kind);
+  return summarize(store, allBuckets(store), onProgress).hash;
 }
-
-const ETCD_BUCKETS = 10;
 
 /**
  * Handles a member that already uses the requested engine. A file of the other engine beside it is left from an
@@ -396,16 +333,15 @@ const ETCD_BUCKETS = 10;
 async function settleLeftover(
   present: string,
   leftover: string,
-  { logger, isDryRun }: MigrateEngineOptions,
+  { to, logger, isDryRun }: MigrateEngineOptions,
   job: Job,
 ): Promise<number> {
-  const kind: BackendKind = present.endsWith(".lmdb") ? "lmdb" : "bbolt";
-  const hash = await hashOf(present, kind);
+  const hash = hashOf(present, to);
   logger.info("already in the requested format", { path: present, hash });
   if (!fs.existsSync(leftover)) return hash;
   let other: number | undefined;
   try {
-    other = await hashOf(leftover, kind === "lmdb" ? "bbolt" : "lmdb");
+    other = hashOf(leftover, otherKind(to));
   } catch {
     other = undefined;
   }

@@ -529,7 +529,7 @@ describe("verifyDataDir()", () => {
     const whole = await verifyDataDir({ dataDir, walDir: "" });
     expect(whole.verdict).toBe("repairable");
     expect(whole.findings.map(({ consequence }) => consequence)).toEqual([
-      "the log is whole, and the next start makes it of that",
+      "the log is complete, and the next start rebuilds the database from it",
     ]);
     fs.rmSync(walDir, { recursive: true });
     await expect(verifyDataDir({ dataDir, walDir: "" })).rejects.toThrow("no such file or directory");

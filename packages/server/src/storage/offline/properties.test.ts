@@ -160,12 +160,11 @@ async function restored(folder: string, backend: "lmdb" | "bbolt"): Promise<stri
 }
 
 function digestOf(file: string, kind: "lmdb" | "bbolt", bucket: string): string {
-  const store = openStore(file, kind);
+  using store = openStore(file, kind);
   const hash = createHash("sha256");
   for (const rows = store.cursor(bucket); rows.next(); ) {
     hash.update(`${rows.key.length} ${rows.value.length} `).update(rows.key).update(rows.value);
   }
-  store.close();
   return hash.digest("hex");
 }
 
@@ -205,7 +204,7 @@ describe("random data dirs", () => {
         expect(digestOf(backendFile, "lmdb", "key")).toBe(digest);
         expect(snapshotStatus(backendFile).hash).toBe(hash);
         const index = expectedIndex(key);
-        const file = new LmdbFile(backendFile);
+        using file = new LmdbFile(backendFile);
         for (const [table, expected] of index) {
           const found = new Map<string, string>();
           for (const rows = file.rawCursor(table); rows.next(); ) {
@@ -214,7 +213,6 @@ describe("random data dirs", () => {
           }
           expect(found).toEqual(expected);
         }
-        file.close();
         const { verdict, findings } = await verifyDataDir({ dataDir, walDir: "" });
         expect([verdict, findings.filter(({ severity }) => severity !== "note")]).toEqual(["clean", []]);
         fs.rmSync(folder, { recursive: true });

@@ -4,29 +4,27 @@
  * the new cluster.
  */
 import fs from "node:fs";
-import path from "node:path";
-import { hexId, utf8Bytes } from "../../lib/bytes.ts";
-import { type Clock, systemClock } from "../../lib/clock.ts";
+import { hexId } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
 import { ConfChange, ConfChangeType, Entry, EntryType } from "../../pb/raftpb.ts";
+import { latestRevision } from "../bolt/hash.ts";
 import type { Row } from "../bolt/index.ts";
 import { dataDirPaths } from "../data-dir.ts";
-import type { FileSystem } from "../file-system.ts";
 import { writeMigrationNote } from "../migration-note.ts";
-import { encodeConfChangeContext, encodeV2Store, type Member, memberToJson, revisionKey } from "../schema/index.ts";
-import { mainOfRevisionKey } from "../schema/revision.ts";
+import { encodeConfChangeContext, encodeV2Store, type Member, revisionKey } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
 import { createWal } from "../wal/index.ts";
-import { type Converted, convert, warnSkippedBuckets } from "./convert.ts";
-import { counterBytes, metaKeys, type SnapshotFile, startHashCheck } from "./database-file.ts";
+import { convert, warnSkippedBuckets } from "./convert.ts";
+import { metaKeys, type SnapshotFile, startHashCheck } from "./database-file.ts";
 import { OfflineError } from "./errors.ts";
 import { FreshMember } from "./fresh-member.ts";
 import { type InitialCluster, resolveInitialCluster } from "./initial-cluster.ts";
 import { type Job, type JobOptions, jobOf } from "./job.ts";
-import type { BackendKind } from "./member-dir.ts";
+import { type BackendKind, databaseFile } from "./member-dir.ts";
+import { appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
-import { type Changes, kindOfFile, openStore, type Store } from "./store.ts";
+import { type Changes, kindOfFile, openStore } from "./store.ts";
 
 export interface RestoreOptions extends JobOptions {
   readonly snapshotPath: string;
@@ -47,7 +45,6 @@ export interface RestoreOptions extends JobOptions {
   /** Only logged: the size of the memory map has no effect here. */
   readonly initialMemoryMapSize: bigint;
   readonly backend: BackendKind;
-  readonly clock?: Clock | undefined;
   readonly logger: Logger;
   /** Only checks whether it is possible, and returns the expected result. */
   readonly isDryRun?: boolean | undefined;
@@ -64,6 +61,21 @@ export interface Restored {
   readonly members: readonly Member[];
   readonly revision: number;
   /** Size of the new database; with `isDryRun`, of the snapshot. */
+  readonly sizeBytes: number;
+}
+
+/** State of a restore in progress. */
+interface Restore {
+  readonly options: RestoreOptions;
+  readonly cluster: InitialCluster;
+  readonly fresh: FreshMember;
+  readonly job: Job;
+  readonly snapshot: SnapshotFile;
+}
+
+interface Database {
+  /** Latest revision of the snapshot. */
+  readonly latest: number;
   readonly sizeBytes: number;
 }
 
@@ -94,30 +106,27 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
   if (!isDryRun) logger.info("restoring snapshot", fields);
   const snapshot = startHashCheck(options.snapshotPath, { isRequired: !options.skipHashCheck, job });
   try {
-    const database = options.backend === "lmdb" ? paths.backendFile : paths.boltFile;
-    const result = (revision: number, sizeBytes: number): Restored => ({
+    const result = ({ latest, sizeBytes }: Database): Restored => ({
       dataDir,
       walDir: paths.walDir,
-      database,
+      database: databaseFile(paths, options.backend),
       backend: options.backend,
       clusterId: cluster.clusterId,
       memberId: cluster.localId,
       members: cluster.members,
-      revision,
+      revision: latest + Number(options.bumpRevision),
       sizeBytes,
     });
     const kind = kindOfFile(options.snapshotPath);
     requireSpace(dataDir, bytesToWrite({ path: options.snapshotPath, from: kind, to: options.backend }), options);
     if (isDryRun) {
       await snapshot.verified();
-      const store = openStore(options.snapshotPath, kind);
-      const latest = latestRevision(store) + Number(options.bumpRevision);
-      store.close();
-      return result(latest, snapshot.bytes);
+      using store = openStore(options.snapshotPath, kind);
+      return result({ latest: latestRevision(store) ?? 0, sizeBytes: snapshot.bytes });
     }
-    const { sizeBytes, revision } = await build(options, cluster, fresh, { job, snapshot });
+    const database = await build({ options, cluster, fresh, job, snapshot });
     logger.info("restored snapshot", fields);
-    return result(revision, sizeBytes);
+    return result(database);
   } catch (error) {
     if (!isDryRun) await fresh.abandon();
     throw error;
@@ -144,70 +153,47 @@ export function requireEmpty(dataDir: string): void {
   }
 }
 
-async function build(
-  options: RestoreOptions,
-  cluster: InitialCluster,
-  fresh: FreshMember,
-  from: { readonly job: Job; readonly snapshot: SnapshotFile },
-): Promise<{ readonly sizeBytes: number; readonly revision: number }> {
-  const { job } = from;
+async function build(restore: Restore): Promise<Database> {
+  const { options, fresh, job } = restore;
   await fresh.begin();
   await job.files.makeDirectory(fresh.snapDir, 0o700);
-  const { sizeBytes, latest } = await writeDatabase(options, cluster, { ...from, snapDir: fresh.snapDir });
-  tellChanges(options, cluster, latest);
+  const database = await writeDatabase(restore);
+  logChanges(restore, database.latest);
   await fresh.prepareWal();
-  await writeRaftState(options, cluster, { walDir: fresh.walDir, snapDir: fresh.snapDir, files: job.files });
+  await writeRaftState(restore);
   if (options.backend === "lmdb") {
     await writeMigrationNote({ snapDir: fresh.snapDir, walDir: options.walDir }, options.logger);
   }
   job.signal?.throwIfAborted();
   await job.files.syncDirectory(fresh.snapDir);
   await fresh.finish();
-  return { sizeBytes, revision: latest + Number(options.bumpRevision) };
+  return database;
 }
 
 /** Writes the database while the snapshot is hashed; no file gets its final name before the hash is verified. */
-async function writeDatabase(
-  options: RestoreOptions,
-  cluster: InitialCluster,
-  to: { readonly job: Job; readonly snapshot: SnapshotFile; readonly snapDir: string },
-): Promise<Converted & { readonly latest: number }> {
-  const { job, snapshot } = to;
+async function writeDatabase(restore: Restore): Promise<Database> {
+  const { options, fresh, job, snapshot } = restore;
   // With one thread, verify the hash first, to avoid parsing a damaged file.
   if (!job.hasThreads) await snapshot.verified();
-  let outcome: { readonly converted: Converted; readonly latest: number } | { readonly error: unknown };
   try {
-    const store = openStore(options.snapshotPath, kindOfFile(options.snapshotPath));
-    try {
-      const latest = latestRevision(store);
-      warnSkippedBuckets(store, options.backend, options.logger);
-      const converted = await convert(store, {
-        to: options.backend,
-        path: path.join(to.snapDir, options.backend === "lmdb" ? "db.lmdb" : "db"),
-        changes: changesFor(options, cluster, latest),
-        job,
-        what: "restoring",
-      });
-      outcome = { converted, latest };
-    } finally {
-      store.close();
-    }
-  } catch (error) {
-    if (job.signal?.aborted) throw error;
-    outcome = { error };
+    using store = openStore(options.snapshotPath, kindOfFile(options.snapshotPath));
+    const latest = latestRevision(store) ?? 0;
+    warnSkippedBuckets(store, options.backend, options.logger);
+    const { sizeBytes } = await convert(store, {
+      to: options.backend,
+      path: fresh.databaseFile(options.backend),
+      changes: changesFor(restore, latest),
+      job,
+      what: "restoring",
+    });
+    return { latest, sizeBytes };
+  } finally {
+    // If the hash is wrong, report that instead of any error caused by it. An aborted restore is abandoned anyway.
+    if (!job.signal?.aborted) await snapshot.verified();
   }
-  // If the hash is wrong, report that instead of any error caused by it.
-  await snapshot.verified();
-  if ("error" in outcome) throw outcome.error;
-  return { ...outcome.converted, latest: outcome.latest };
 }
 
-function latestRevision(store: Store): number {
-  const last = store.lastKey("key");
-  return last ? mainOfRevisionKey(last) : 0;
-}
-
-function tellChanges(options: RestoreOptions, cluster: InitialCluster, latest: number): void {
+function logChanges({ options, cluster }: Restore, latest: number): void {
   const { logger } = options;
   logger.info("Trimming membership information from the backend...");
   if (options.bumpRevision > 0n) {
@@ -229,18 +215,14 @@ function tellChanges(options: RestoreOptions, cluster: InitialCluster, latest: n
   }
 }
 
-function changesFor(options: RestoreOptions, cluster: InitialCluster, latest: number): Changes {
-  const meta: Row[] = [
-    [metaKeys.consistentIndex, counterBytes(cluster.members.length)],
-    [metaKeys.term, counterBytes(TERM)],
-  ];
+function changesFor({ options, cluster }: Restore, latest: number): Changes {
+  const meta = appliedRows({ index: cluster.members.length, term: TERM });
   const keys: Row[] = [];
   if (options.bumpRevision > 0n) {
     const bumped = latest + Number(options.bumpRevision);
     keys.push([revisionKey(bumped, 0), new Uint8Array(0)]);
     meta.push([metaKeys.scheduledCompactRevision, revisionKey(bumped, 0)]);
   }
-  const memberRow = (member: Member): Row => [utf8Bytes(hexId(member.id)), utf8Bytes(memberToJson(member))];
   return {
     replaced: new Map([
       ["members", cluster.members.map(memberRow)],
@@ -252,24 +234,13 @@ function changesFor(options: RestoreOptions, cluster: InitialCluster, latest: nu
 }
 
 /** Writes the log and the `.snap` file of a cluster whose first entries add its members and are committed. */
-async function writeRaftState(
-  options: RestoreOptions,
-  cluster: InitialCluster,
-  to: { readonly walDir: string; readonly snapDir: string; readonly files: FileSystem },
-): Promise<void> {
-  const { clock = systemClock, logger } = options;
+async function writeRaftState({ options, cluster, fresh, job }: Restore): Promise<void> {
   const { members } = cluster;
-  const quiet: Logger = { ...logger, isDebugEnabled: false, debug: () => {}, info: () => {} };
-  const confState = {
-    voters: members.map(({ id }) => id),
-    learners: [],
-    votersOutgoing: [],
-    learnersNext: [],
-    autoLeave: false,
-  };
+  const quiet = quietOptions(options.logger, job);
+  const confState = confStateOf(members);
   const index = members.length;
   const metadata = Metadata.encode({ nodeId: cluster.localId, clusterId: cluster.clusterId });
-  const wal = await createWal(to.walDir, metadata, { clock, logger: quiet, fileSystem: to.files });
+  const wal = await createWal(fresh.walDir, metadata, quiet);
   try {
     const entries = members.map((member, i) =>
       Entry.create({
@@ -292,7 +263,7 @@ async function writeRaftState(
       version: undefined,
       foreign: {},
     });
-    const snap = new SnapStore({ dir: to.snapDir, clock, logger: quiet, fileSystem: to.files });
+    const snap = new SnapStore({ ...quiet, dir: fresh.snapDir });
     await snap.save({ data, metadata: { confState, index, term: TERM } });
     await wal.saveSnapshot({ index, term: TERM, confState });
   } finally {

@@ -2,17 +2,18 @@
 import fs from "node:fs";
 import path from "node:path";
 import type { Logger } from "../../lib/log.ts";
+import { latestRevision } from "../bolt/hash.ts";
 import { dataDirPaths } from "../data-dir.ts";
 import { writeFully } from "../file-system.ts";
 import { lockForReading } from "../lock.ts";
-import { mainOfRevisionKey } from "../schema/revision.ts";
+import { writeAndSync } from "../page-output.ts";
 import { convert } from "./convert.ts";
 import { OfflineError } from "./errors.ts";
-import { type JobOptions, jobOf } from "./job.ts";
+import { type Job, type JobOptions, jobOf } from "./job.ts";
 import { backendKind, databaseFile, refuseNewerBeside } from "./member-dir.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { damageAsError, openStore } from "./store.ts";
-import { sha256OfFile, TaskThread } from "./tasks.ts";
+import { startSha256 } from "./tasks.ts";
 
 export interface SaveOptions extends JobOptions {
   readonly dataDir: string;
@@ -43,35 +44,24 @@ export async function saveSnapshot(options: SaveOptions): Promise<Saved> {
   }
   const folder = path.dirname(path.resolve(snapshotPath));
   if (!fs.existsSync(folder)) throw new OfflineError(`open ${temporary}: no such file or directory`);
-  const lock = await lockForReading(paths);
+  await using _lock = await lockForReading(paths);
+  refuseNewerBeside(paths, kind);
+  using store = openStore(source, kind);
   try {
-    refuseNewerBeside(paths, kind);
-    const store = openStore(source, kind);
-    try {
-      requireSpace(folder, bytesToWrite({ path: source, from: kind, to: "bbolt" }), options);
-      logger.info("saving snapshot", { path: snapshotPath, "data-dir": options.dataDir });
-      const last = store.lastKey("key");
-      const { sizeBytes, hash } = await convert(store, {
-        to: "bbolt",
-        path: temporary,
-        job,
-        what: "saving",
-        wantsHash: true,
-      });
-      await appendHash(temporary, sizeBytes, job);
-      job.signal?.throwIfAborted();
-      await job.files.rename(temporary, snapshotPath);
-      await job.files.syncDirectory(folder);
-      logger.info("saved snapshot", { path: snapshotPath, hash });
-      return { path: snapshotPath, sizeBytes, hash, revision: last ? mainOfRevisionKey(last) : 0 };
-    } catch (error) {
-      await job.files.removeTree(temporary);
-      throw damageAsError(source, error);
-    } finally {
-      store.close();
-    }
-  } finally {
-    await lock.release();
+    requireSpace(folder, bytesToWrite({ path: source, from: kind, to: "bbolt" }), options);
+    logger.info("saving snapshot", { path: snapshotPath, "data-dir": options.dataDir });
+    const revision = latestRevision(store) ?? 0;
+    const work = { path: temporary, job, what: "saving" };
+    const { sizeBytes, hash } = await convert(store, { ...work, to: "bbolt", wantsHash: true });
+    await appendHash(temporary, sizeBytes, job);
+    job.signal?.throwIfAborted();
+    await job.files.rename(temporary, snapshotPath);
+    await job.files.syncDirectory(folder);
+    logger.info("saved snapshot", { path: snapshotPath, hash });
+    return { path: snapshotPath, sizeBytes, hash, revision };
+  } catch (error) {
+    await job.files.removeTree(temporary);
+    throw damageAsError(source, error);
   }
 }
 
@@ -87,21 +77,8 @@ function isWithin(dir: string, file: string): boolean {
   return relative === "" || !(relative.startsWith("..") || path.isAbsolute(relative));
 }
 
-async function appendHash(file: string, sizeBytes: number, job: ReturnType<typeof jobOf>): Promise<void> {
-  let hash: Uint8Array;
-  if (job.hasThreads) {
-    const thread = new TaskThread<Uint8Array>({ kind: "sha256", path: file, bytes: sizeBytes });
-    try {
-      hash = await thread.result;
-    } finally {
-      await thread.stop();
-    }
-  } else hash = sha256OfFile(file, sizeBytes);
-  const opened = await job.files.open(file, "write");
-  try {
-    await writeFully(opened, hash, hash.length, sizeBytes);
-    await opened.sync();
-  } finally {
-    await opened.close();
-  }
+async function appendHash(file: string, sizeBytes: number, job: Job): Promise<void> {
+  const task = startSha256(file, sizeBytes, job);
+  const hash = await task.result().finally(task.stop);
+  await writeAndSync(await job.files.open(file, "write"), (opened) => writeFully(opened, hash, hash.length, sizeBytes));
 }

@@ -43,11 +43,16 @@ function freeBytesOf(dir: string): number | undefined {
   }
 }
 
-/** Throws if the disk is too full for the command. The disk is that of `dir` or of its nearest existing parent. */
-export function requireSpace(dir: string, neededBytes: number, options: JobOptions): void {
+/** Returns `dir` or, if it does not exist yet, its nearest existing parent, which is on the same disk. */
+export function nearestExisting(dir: string): string {
   let nearest = path.resolve(dir);
   while (!fs.existsSync(nearest)) nearest = path.dirname(nearest);
-  const free = (options.freeBytes ?? freeBytesOf)(nearest);
+  return nearest;
+}
+
+/** Throws if the disk of `dir` is too full for the command. */
+export function requireSpace(dir: string, neededBytes: number, options: JobOptions): void {
+  const free = (options.freeBytes ?? freeBytesOf)(nearestExisting(dir));
   if (free === undefined || free >= neededBytes) return;
   throw new OfflineError(
     `not enough space on the disk of ${dir}: ${humanBytes(neededBytes)} are needed, ${humanBytes(free)} are free`,
@@ -213,14 +218,10 @@ function boltPages(file: string) {
 const INDEX_TABLES: ReadonlySet<string> = new Set(["live", "past", "leased"]);
 
 function lmdbPages(file: string) {
-  const lmdb = new LmdbFile(file);
-  try {
-    let used = 2;
-    for (const [name, tree] of lmdb.tables) {
-      if (!INDEX_TABLES.has(name)) used += tree.branchPages + tree.leafPages + tree.overflowPages;
-    }
-    return { pageBytes: lmdb.pageBytes, pages: lmdb.meta.lastPage + 1, used: used * lmdb.pageBytes };
-  } finally {
-    lmdb.close();
+  using lmdb = new LmdbFile(file);
+  let used = 2;
+  for (const [name, tree] of lmdb.tables) {
+    if (!INDEX_TABLES.has(name)) used += tree.branchPages + tree.leafPages + tree.overflowPages;
   }
+  return { pageBytes: lmdb.pageBytes, pages: lmdb.meta.lastPage + 1, used: used * lmdb.pageBytes };
 }

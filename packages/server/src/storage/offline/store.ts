@@ -1,40 +1,26 @@
 /** Access to etcd's buckets in either database format, reading the file by page. */
 import fs from "node:fs";
-import { crc32c } from "../../lib/crc32c.ts";
 import { compareBytes, utf8Bytes } from "../../lib/bytes.ts";
 import { BUCKETS } from "../backend/types.ts";
 import { openBolt } from "../bolt/reader.ts";
 import { BoltError } from "../bolt/format.ts";
+import type { BucketReader } from "../bolt/hash.ts";
+import type { Row } from "../bolt/types.ts";
 import { LmdbFileError, MAGIC } from "../lmdb/format.ts";
 import { LmdbBuckets } from "../lmdb/buckets.ts";
 import type { PageFile } from "../page-file.ts";
-import { ChainCursor, ListCursor, type RowCursor, type RowStore } from "../rows.ts";
+import { ChainCursor, ListCursor, type RowCursor } from "../rows.ts";
 import { nameKey } from "../schema/names.ts";
 import { OfflineError, offlineErrorText } from "./errors.ts";
 import type { BackendKind } from "./member-dir.ts";
 
-export interface Store extends RowStore {
+export interface Store extends BucketReader, Disposable {
   readonly path: string;
-  readonly kind: BackendKind;
   /** Size of the database, without a trailing hash. */
   readonly sizeBytes: number;
-  /** Bucket names in byte order; for an LMDB file, etcd's buckets. */
-  readonly buckets: readonly string[];
-  /** Bytes read so far, for progress. */
-  readonly bytesRead: number;
-  /**
-   * Opens a cursor; any other read invalidates it, because they share memory. Users and roles are sorted by their full
-   * names, even if LMDB stores them under shortened keys.
-   */
-  cursor(bucket: string): RowCursor;
   get(bucket: string, key: Uint8Array): Buffer | undefined;
-  /** Returns the key of the last row. */
-  lastKey(bucket: string): Buffer | undefined;
   /** Reader of the underlying file, if any. */
   readonly pageFile?: PageFile;
-  /** Adds the cursor's current key and value to the checksum `previous`. */
-  rowCrc(row: RowCursor, previous: number): number;
-  close(): void;
 }
 
 /** Detects the format of a database by its first bytes. */
@@ -71,15 +57,6 @@ export function damageAsError(path: string, error: unknown): unknown {
   return new OfflineError(`${path} is damaged: ${error.message}; "etcdutl verify" says what is lost`, { cause: error });
 }
 
-/** Returns the result of `run`; errors about damage get the path of the file. */
-export function namingDamage<T>(path: string, run: () => T): T {
-  try {
-    return run();
-  } catch (error) {
-    throw damageAsError(path, error);
-  }
-}
-
 /** Refuses a damaged list of buckets at once, before the command changes anything. */
 function openBoltStore(path: string): Store {
   const bolt = openBolt(path);
@@ -102,11 +79,11 @@ export function withBoundedNames(cursor: RowCursor): RowCursor {
 /** Changes applied to a database while it is copied. */
 export interface Changes {
   /** Buckets whose rows are replaced, in key order. */
-  readonly replaced?: ReadonlyMap<string, readonly (readonly [Uint8Array, Uint8Array])[]>;
+  readonly replaced?: ReadonlyMap<string, readonly Row[]>;
   /** Rows to set in small buckets; a null value removes the row. */
   readonly set?: ReadonlyMap<string, readonly (readonly [Uint8Array, Uint8Array | null])[]>;
   /** Rows to append after all others. */
-  readonly appended?: ReadonlyMap<string, readonly (readonly [Uint8Array, Uint8Array])[]>;
+  readonly appended?: ReadonlyMap<string, readonly Row[]>;
 }
 
 /** Returns the rows of a bucket with the changes applied. */
@@ -118,7 +95,7 @@ export function changedCursor(store: Pick<Store, "cursor">, bucket: string, chan
   const rows = store.cursor(bucket);
   if (appended) return new ChainCursor(rows, new ListCursor(appended));
   if (!set) return rows;
-  const all = new Map<string, readonly [Uint8Array, Uint8Array]>();
+  const all = new Map<string, Row>();
   while (rows.next()) all.set(rows.key.toString("latin1"), [Buffer.from(rows.key), Buffer.from(rows.value)]);
   for (const [key, value] of set) {
     const name = Buffer.from(key).toString("latin1");
@@ -136,16 +113,4 @@ export function unknownBuckets(store: Store): string[] {
 /** Returns the names of etcd's buckets, whether present or not, and of all others present, in byte order. */
 export function allBuckets(store: Store): string[] {
   return [...BUCKETS, ...unknownBuckets(store)].sort((a, b) => compareBytes(utf8Bytes(a), utf8Bytes(b)));
-}
-
-/** Computes `snapshot status`'s hash of all buckets, for either format. Missing buckets of etcd count as empty. */
-export function hashOfBuckets(store: Store, onProgress?: (bytesRead: number) => void): number {
-  let hash = 0;
-  for (const bucket of allBuckets(store)) {
-    hash = crc32c(utf8Bytes(bucket), hash);
-    const rows = store.cursor(bucket);
-    while (rows.next()) hash = store.rowCrc(rows, hash);
-    onProgress?.(store.bytesRead);
-  }
-  return hash;
 }

@@ -10,6 +10,7 @@ import type { FileSystem } from "../file-system.ts";
 import { copyRange } from "../page-file.ts";
 import { OfflineError } from "./errors.ts";
 import { IndexRecords, type IndexRows, RECORD_BYTES_MAX } from "./index-build.ts";
+import type { Job } from "./job.ts";
 import { RECORD_HEADER_BYTES, RowSorter, type SortedRows } from "./row-sorter.ts";
 import type { RowCursor } from "../rows.ts";
 
@@ -49,6 +50,17 @@ export function sha256OfFile(path: string, bytes: number): Uint8Array {
   } finally {
     fs.closeSync(fd);
   }
+}
+
+export interface HashTask {
+  result(): Promise<Uint8Array>;
+  stop(): Promise<void>;
+}
+
+/** Starts {@link sha256OfFile} in another thread; without threads, it runs when the result is requested. */
+export function startSha256(path: string, bytes: number, { hasThreads }: Job): HashTask {
+  const thread = hasThreads ? new TaskThread<Uint8Array>({ kind: "sha256", path, bytes }) : undefined;
+  return { result: async () => thread?.result ?? sha256OfFile(path, bytes), stop: async () => thread?.stop() };
 }
 
 /** Adds and sorts records, then fills each buffer it receives with sorted ones. The last buffer it returns is empty. */
@@ -109,10 +121,7 @@ export class TaskThread<T> {
         if (answer.kind === "spent") onBytes?.(answer.memory, 0);
         else if (answer.kind === "sorted") onBytes?.(answer.memory, answer.bytes);
         else if (answer.kind === "done") resolve(answer.result as T);
-        else
-          reject(
-            Object.assign(new OfflineError(answer.message), answer.code === undefined ? {} : { code: answer.code }),
-          );
+        else reject(Object.assign(new OfflineError(answer.message), { code: answer.code }));
       });
       this.#worker.once("error", reject);
       this.#worker.once("exit", () => reject(new Error(`the ${request.kind} thread has ended`)));

@@ -2,7 +2,7 @@
 import { openBolt } from "../../bolt/index.ts";
 import { isDamage } from "../store.ts";
 import { inspectFile } from "../../bolt/check.ts";
-import type { Report } from "./report.ts";
+import { LOST, type Report } from "./report.ts";
 import { nameOfRowAt, newRowFacts, type RowFacts, takeRow, verifyFacts } from "./rows.ts";
 
 export interface DatabaseContent {
@@ -12,8 +12,7 @@ export interface DatabaseContent {
   readonly hash: number | undefined;
 }
 
-const CONSEQUENCE =
-  "all rows below it are lost to this member: restore a snapshot, or remove the member and add it anew";
+const CONSEQUENCE = `all rows below the damaged page are ${LOST}`;
 
 export function verifyBoltFile(
   file: string,
@@ -21,34 +20,26 @@ export function verifyBoltFile(
   onProgress: (bytesRead: number) => void,
 ): DatabaseContent | undefined {
   const facts = newRowFacts();
-  let sizeBytes = 0;
-  let hash: number | undefined;
   try {
-    const bolt = openBolt(file);
-    try {
-      ({ sizeBytes } = bolt);
-      const inspection = inspectFile(file);
-      hash = inspection?.hash;
-      if (!inspection) {
-        const problems = bolt.check();
-        for (const problem of problems) report.add("lost", file, problem, CONSEQUENCE);
-        if (problems.length > 0) return undefined;
-      }
-      for (const bucket of bolt.buckets) {
-        for (const rows = bolt.cursor(bucket); rows.next(); onProgress(bolt.bytesRead)) {
-          const problem = takeRow(bucket, rows, facts);
-          if (problem === undefined) continue;
-          report.add("lost", file, `${nameOfRowAt(bucket, rows.key, rows.value)}: ${problem}`, "this row is lost");
-        }
-      }
-    } finally {
-      bolt.close();
+    using bolt = openBolt(file);
+    const inspection = inspectFile(file);
+    if (!inspection) {
+      const problems = bolt.check();
+      for (const problem of problems) report.add("lost", file, problem, CONSEQUENCE);
+      if (problems.length > 0) return undefined;
     }
+    for (const bucket of bolt.buckets) {
+      for (const rows = bolt.cursor(bucket); rows.next(); onProgress(bolt.bytesRead)) {
+        const problem = takeRow(bucket, rows, facts);
+        if (problem === undefined) continue;
+        report.add("lost", file, `${nameOfRowAt(bucket, rows.key, rows.value)}: ${problem}`, "this row is lost");
+      }
+    }
+    verifyFacts(file, facts, report);
+    return { facts, sizeBytes: bolt.sizeBytes, hash: inspection?.hash };
   } catch (error) {
     if (!isDamage(error)) throw error;
     report.add("lost", file, error.message, CONSEQUENCE);
     return undefined;
   }
-  verifyFacts(file, facts, report);
-  return { facts, sizeBytes, hash };
 }

@@ -9,15 +9,12 @@ import { type DataDirPaths, dataDirPaths } from "../../data-dir.ts";
 import { refuseIfInUse } from "../../lock.ts";
 import { snapDatabaseName } from "../../snap/snap-store.ts";
 import { NoDatabaseError, OfflineError } from "../errors.ts";
-import type { JobOptions } from "../job.ts";
-import { jobOf } from "../job.ts";
+import { type JobOptions, jobOf } from "../job.ts";
 import { type BackendKind, backendKind, databaseFile, indexOfDatabase, newerUnusedDatabase } from "../member-dir.ts";
 import { verifyBoltFile } from "./bolt-file.ts";
 import { verifyLmdbFile } from "./lmdb-file.ts";
 import { type LogContent, membersAt, type SnapContent, verifyLog, verifySnaps } from "./log.ts";
-import { type Finding, Report, type Verdict } from "./report.ts";
-
-export type { Finding, Severity, Verdict } from "./report.ts";
+import { type Finding, LOST, Report, type Severity, type Verdict } from "./report.ts";
 
 export interface VerifyOptions extends JobOptions {
   readonly dataDir: string;
@@ -29,7 +26,7 @@ export interface Verified {
   readonly verdict: Verdict;
   readonly findings: readonly Finding[];
   /** Number of further problems per file that are not in `findings`. */
-  readonly untold: ReadonlyMap<string, number>;
+  readonly omitted: ReadonlyMap<string, number>;
   readonly database: string;
   /** `none`: the database is missing. */
   readonly backend: BackendKind | "none";
@@ -78,19 +75,15 @@ function reportNoDatabase(
 ): undefined {
   const received = snap && receivedDatabase(paths, snap);
   const file = databaseFile(paths, "lmdb");
+  const add = (severity: Severity, consequence: string) =>
+    report.add(severity, file, "the database is missing", consequence);
   if (received !== undefined && fs.existsSync(received)) {
-    report.add("repairable", file, "there is no database", `the next start makes it of ${received} and the log`);
+    add("repairable", `the next start rebuilds it from ${received} and the log`);
   } else if (!snap && log?.firstIndex === 1 && log.snapshots.every(({ index }) => index === 0)) {
-    report.add("repairable", file, "there is no database", "the log is whole, and the next start makes it of that");
+    add("repairable", "the log is complete, and the next start rebuilds the database from it");
   } else {
     const from = snap ? snap.index : (log?.firstIndex ?? 1) - 1;
-    report.add(
-      "lost",
-      file,
-      "there is no database",
-      `all keys, leases, users and alarms as of index ${from} are lost to this member; the log has what came after ` +
-        "that. Restore a snapshot, or remove the member and add it anew",
-    );
+    add("lost", `all keys, leases, users and alarms as of index ${from} are ${LOST}`);
   }
   return undefined;
 }
@@ -126,7 +119,7 @@ export async function verifyDataDir(options: VerifyOptions): Promise<Verified> {
   const log = await verifyLog(paths.walDir, report);
   const snap = fs.existsSync(paths.snapDir) ? verifySnaps(paths.snapDir, log, report) : undefined;
   const size = backend ? fs.statSync(database).size : 0;
-  const onProgress = (bytes: number) => progress("verifying", Math.min(bytes, size), size);
+  const onProgress = (bytes: number) => progress("verifying", bytes, size);
   const content =
     backend === undefined
       ? reportNoDatabase(paths, log, snap, report)
@@ -170,23 +163,13 @@ export async function verifyDataDir(options: VerifyOptions): Promise<Verified> {
   }
   if (content && log && (snap || log.firstIndex === 1)) {
     const expected = membersAt(index, snap, log);
+    const { memberIds } = content.facts;
+    const add = (problem: string) =>
+      report.add("repairable", database, problem, "the server restores the members from the snapshot and the log");
     for (const id of expected) {
-      if (content.facts.memberIds.delete(id)) continue;
-      report.add(
-        "repairable",
-        database,
-        `member ${hexId(id)} is in the log and not in the database`,
-        "the server takes the members from snapshot and log",
-      );
+      if (!memberIds.delete(id)) add(`member ${hexId(id)} is in the log but not in the database`);
     }
-    for (const id of content.facts.memberIds) {
-      report.add(
-        "repairable",
-        database,
-        `member ${hexId(id)} is in the database and not in the log`,
-        "the server takes the members from snapshot and log",
-      );
-    }
+    for (const id of memberIds) add(`member ${hexId(id)} is in the database but not in the log`);
     if (expected.size > 0 && !expected.has(log.memberId)) {
       report.add("note", paths.walDir, `member ${hexId(log.memberId)} is not in its own cluster`, "it was removed");
     }
@@ -194,7 +177,7 @@ export async function verifyDataDir(options: VerifyOptions): Promise<Verified> {
   return {
     verdict: report.verdict,
     findings: report.findings,
-    untold: report.untold,
+    omitted: report.omitted,
     database,
     backend: backend ?? "none",
     sizeBytes: content?.sizeBytes ?? size,
@@ -206,7 +189,7 @@ export async function verifyDataDir(options: VerifyOptions): Promise<Verified> {
     clusterId: log?.clusterId,
     lastIndex: log?.lastIndex ?? 0,
     lastTerm: log?.lastTerm ?? 0,
-    commit: log?.commit ?? 0,
-    term: log?.term ?? 0,
+    commit: log?.hardState.commit ?? 0,
+    term: log?.hardState.term ?? 0,
   };
 }

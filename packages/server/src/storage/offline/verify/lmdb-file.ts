@@ -9,6 +9,7 @@ import { utf8Bytes } from "../../../lib/bytes.ts";
 import { crc32c } from "../../../lib/crc32c.ts";
 import { hasRightSum, SUM_BYTES, SUMS_MARK } from "../../backend/sums.ts";
 import { BUCKETS, TABLES } from "../../backend/types.ts";
+import { PageSet } from "../../bolt/pages.ts";
 import { systemFiles } from "../../file-system.ts";
 import { LmdbFileError, type TreeRecord } from "../../lmdb/format.ts";
 import { LmdbFile, TreeCursor } from "../../lmdb/walk.ts";
@@ -18,11 +19,11 @@ import { ListCursor } from "../../rows.ts";
 import { IndexBuilder, type IndexTable, type IndexTarget } from "../index-build.ts";
 import { isDamage } from "../store.ts";
 import type { DatabaseContent } from "./bolt-file.ts";
-import type { Report } from "./report.ts";
+import { LOST, type Report } from "./report.ts";
 import { nameOfRowAt, newRowFacts, type RowFacts, takeRow, verifyFacts } from "./rows.ts";
 
 const REBUILD = "the index follows from the keys: `etcdutl migrate --to bbolt`, then `--to lmdb`, rebuilds it";
-const LOST = "lost to this member: restore a snapshot, or remove the member and add it anew";
+const DEFRAG = "run `etcdutl defrag` to rewrite the file";
 
 export async function verifyLmdbFile(
   file: string,
@@ -36,16 +37,13 @@ export async function verifyLmdbFile(
     report.add("lost", file, (error as Error).message, `the whole database is ${LOST}`);
     return undefined;
   }
+  using _file = lmdb;
   const check = new LmdbCheck(file, lmdb, report, onProgress);
-  try {
-    check.metas();
-    check.pages();
-    await check.indexes();
-    verifyFacts(file, check.facts, report);
-    return { facts: check.facts, sizeBytes: lmdb.sizeBytes, hash: check.hash };
-  } finally {
-    lmdb.close();
-  }
+  check.metas();
+  check.pages();
+  await check.indexes();
+  verifyFacts(file, check.facts, report);
+  return { facts: check.facts, sizeBytes: lmdb.sizeBytes, hash: check.hash };
 }
 
 class LmdbCheck {
@@ -53,7 +51,8 @@ class LmdbCheck {
   readonly #file: LmdbFile;
   readonly #report: Report;
   readonly #onProgress: (bytesRead: number) => void;
-  readonly #used: Uint8Array;
+  readonly #used: PageSet;
+  readonly #free: number[] = [];
   readonly facts: RowFacts = newRowFacts();
   hash: number | undefined = 0;
   #keysAreSound = true;
@@ -63,11 +62,11 @@ class LmdbCheck {
     this.#file = file;
     this.#report = report;
     this.#onProgress = onProgress;
-    this.#used = new Uint8Array(Math.ceil((Math.min(file.meta.lastPage, file.pages.fileBytes / 512) + 1) / 8) + 1);
+    this.#used = new PageSet(Math.min(file.meta.lastPage, file.pages.fileBytes / 512) + 2);
     this.#mark(0, 2, "meta");
   }
 
-  #repairable(problem: string, consequence: string): void {
+  #repairable(problem: string, consequence = DEFRAG): void {
     this.#report.add("repairable", this.#path, problem, consequence);
   }
 
@@ -77,30 +76,28 @@ class LmdbCheck {
 
   metas(): void {
     const { both, newest } = this.#file.metas;
-    const rewrite = "`etcdutl defrag` writes the file anew";
     for (const [number, meta] of both.entries()) {
       if (!meta) {
-        this.#repairable(`meta page ${number} is damaged; the other one is whole`, rewrite);
+        this.#repairable(`meta page ${number} is damaged; the other one is whole`);
         continue;
       }
       if (meta.transaction > 1 && meta.transaction % 2 !== number) {
-        this.#repairable(`meta page ${number} has transaction ${meta.transaction}`, rewrite);
+        this.#repairable(`meta page ${number} has transaction ${meta.transaction}`);
       }
       if (meta.address !== 0n || (meta.free.flags & ~0x4000) !== 8 || meta.names.flags !== 0 || meta.names.pad !== 0) {
-        this.#repairable(`meta page ${number} has settings that this server does not write`, rewrite);
+        this.#repairable(`meta page ${number} has settings that this server does not write`);
       }
-      if (meta.free.pad !== this.#file.pageBytes)
-        this.#repairable(`meta page ${number} has another page size`, rewrite);
+      if (meta.free.pad !== this.#file.pageBytes) this.#repairable(`meta page ${number} has another page size`);
     }
     const [first, second] = both;
     if (first && second) {
       const older = newest === first ? second : first;
       if (newest.transaction > 1 && older.transaction !== newest.transaction - 1) {
-        this.#repairable(`the meta pages have transactions ${first.transaction} and ${second.transaction}`, rewrite);
+        this.#repairable(`the meta pages have transactions ${first.transaction} and ${second.transaction}`);
       }
     }
     if (newest.lastPage * this.#file.pageBytes > this.#file.pages.fileBytes + 2 ** 32) {
-      this.#repairable(`the last page is ${newest.lastPage}, far behind the end of the file`, rewrite);
+      this.#repairable(`the last page is ${newest.lastPage}, far behind the end of the file`);
     }
   }
 
@@ -124,7 +121,7 @@ class LmdbCheck {
       if (bucket && !sound) this.hash = undefined;
     }
     for (const page of this.#free) {
-      if (this.#isMarked(page)) {
+      if (this.#used.has(page)) {
         this.#repairable(
           `page ${page} is in use and listed as free`,
           "do not start the server on it, which would write over that page; `etcdutl defrag` writes the file anew",
@@ -132,8 +129,6 @@ class LmdbCheck {
       }
     }
   }
-
-  readonly #free: number[] = [];
 
   /**
    * Reads a record of free pages: a count, then page numbers. A negative number -n means that the next number starts a
@@ -150,23 +145,15 @@ class LmdbCheck {
         continue;
       }
       if (number < 2 || number + run - 1 > this.#file.meta.lastPage) {
-        this.#repairable(
-          `the list of free pages names ${run} from ${number} on`,
-          "`etcdutl defrag` writes the file anew",
-        );
+        this.#repairable(`the list of free pages names ${run} from ${number} on`);
       } else for (let page = number; page < number + run; page++) this.#free.push(page);
       run = 1;
     }
   }
 
-  #isMarked(page: number): boolean {
-    return ((this.#used[page >>> 3] as number) & (1 << (page & 7))) !== 0;
-  }
-
   #mark(page: number, count: number, what: string): void {
     for (let n = page; n < page + count; n++) {
-      if (this.#isMarked(n)) throw new LmdbFileError(`page ${n}: belongs to two places, one of them "${what}"`);
-      this.#used[n >>> 3] = (this.#used[n >>> 3] as number) | (1 << (n & 7));
+      if (!this.#used.add(n)) throw new LmdbFileError(`page ${n}: belongs to two places, one of them "${what}"`);
     }
   }
 
@@ -182,7 +169,7 @@ class LmdbCheck {
     } catch (error) {
       if (!isDamage(error)) throw error;
       if (isIndex) this.#repairable(`"${name}": ${error.message}`, REBUILD);
-      else if (name === "free pages") this.#repairable(error.message, "`etcdutl defrag` writes the file anew");
+      else if (name === "free pages") this.#repairable(error.message);
       else {
         this.#lost(
           `"${name}": ${error.message}`,
@@ -203,7 +190,7 @@ class LmdbCheck {
       if (said > found && !isIndex && name !== "free pages") {
         this.#lost(`"${name}" has ${found} rows, and its record says ${said}`, `the rows that are missing are ${LOST}`);
       } else {
-        this.#repairable(`"${name}" is not as its record describes it`, "`etcdutl defrag` writes the file anew");
+        this.#repairable(`"${name}" is not as its record describes it`);
       }
     }
     return true;
@@ -252,7 +239,7 @@ class LmdbCheck {
       throw error;
     }
     const builder = new IndexBuilder(path.join(os.tmpdir(), `etcdutl-verify-${process.pid}`), systemFiles);
-    const tables = new Map<string, ComparedTable>();
+    const tables: ComparedTable[] = [];
     try {
       const rows = this.#file.cursor("key");
       while (rows.next()) {
@@ -262,7 +249,7 @@ class LmdbCheck {
       const comparing: IndexTarget = {
         table: (name) => {
           const table = new ComparedTable(this.#path, name, (problem) => this.#repairable(problem, REBUILD));
-          tables.set(name, table);
+          tables.push(table);
           return table;
         },
         output: { isFull: false, drain: async () => {} },
@@ -272,7 +259,7 @@ class LmdbCheck {
       if (!isDamage(error)) throw error;
       this.#repairable(`the index cannot be read: ${error.message}`, REBUILD);
     } finally {
-      for (const table of tables.values()) table.close();
+      for (const table of tables) table.close();
       await builder.close();
     }
   }
@@ -318,6 +305,6 @@ class ComparedTable implements IndexTable {
   }
 
   close(): void {
-    this.#file.close();
+    this.#file[Symbol.dispose]();
   }
 }

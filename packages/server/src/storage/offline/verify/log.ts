@@ -15,26 +15,13 @@ import { RecordReader } from "../../wal/reader.ts";
 import { RecordType } from "../../wal/record-buffer.ts";
 import type { Report } from "./report.ts";
 
-export interface ConfEntry {
+interface ConfEntry {
   readonly index: number;
   readonly change: "add" | "remove" | "other";
   readonly nodeId: bigint;
 }
 
-export interface LogContent {
-  readonly memberId: bigint;
-  readonly clusterId: bigint;
-  readonly firstIndex: number;
-  readonly lastIndex: number;
-  readonly lastTerm: number;
-  readonly commit: number;
-  readonly term: number;
-  readonly entries: number;
-  readonly snapshots: readonly { readonly index: number; readonly term: number }[];
-  /** Committed membership changes, in order. */
-  readonly confEntries: readonly ConfEntry[];
-}
-
+/** What has been read of the log so far. */
 interface State {
   metadata: Uint8Array | undefined;
   firstIndex: number;
@@ -43,8 +30,15 @@ interface State {
   hardState: HardState;
   entries: number;
   crc: number;
-  readonly snapshots: { readonly index: number; readonly term: number }[];
+  snapshots: { readonly index: number; readonly term: number }[];
+  /** Membership changes, in order. */
   confEntries: ConfEntry[];
+}
+
+/** The whole log. Lists only the snapshots and membership changes that are committed. */
+export interface LogContent extends Readonly<State> {
+  readonly memberId: bigint;
+  readonly clusterId: bigint;
 }
 
 const CONSEQUENCE_CORRUPT =
@@ -87,16 +81,11 @@ export async function verifyLog(walDir: string, report: Report): Promise<LogCont
   }
   if (!state.metadata) return undefined;
   const { nodeId, clusterId } = Metadata.decode(state.metadata);
-  const { commit, term } = state.hardState;
+  const { commit } = state.hardState;
   return {
+    ...state,
     memberId: nodeId,
     clusterId,
-    firstIndex: state.firstIndex,
-    lastIndex: state.lastIndex,
-    lastTerm: state.lastTerm,
-    commit,
-    term,
-    entries: state.entries,
     snapshots: state.snapshots.filter(({ index }) => index <= commit),
     confEntries: state.confEntries.filter(({ index }) => index <= commit),
   };
@@ -121,21 +110,17 @@ async function verifySegment(
         record = await reader.next();
       } catch (error) {
         if (!(error instanceof WalError)) throw error;
-        const isTorn = error.kind === "unexpectedEof" && place.isLast;
-        if (isTorn) {
-          report.add(
-            "repairable",
-            path_,
-            `${error.message}`,
-            `the next start cuts the log off behind entry ${state.lastIndex}, at byte ${reader.offset}; a record that was never whole was never acknowledged`,
-          );
-        } else
+        if (error.kind === "unexpectedEof" && place.isLast) {
+          const consequence = `the next start truncates the log after entry ${state.lastIndex}, at byte ${reader.offset}; an incomplete record was never acknowledged`;
+          report.add("repairable", path_, error.message, consequence);
+        } else {
           report.add(
             "lost",
             path_,
-            `${error.message}`,
-            `${CONSEQUENCE_CORRUPT} (the last entry before it is ${state.lastIndex})`,
+            error.message,
+            `${CONSEQUENCE_CORRUPT} (the last valid entry is ${state.lastIndex})`,
           );
+        }
         return false;
       }
       if (record === undefined) break;
@@ -240,8 +225,7 @@ function takeRecord(record: Record, count: number, state: State, isFirstSegment:
 function takeEntry(data: Uint8Array, state: State): string | undefined {
   const entry = Entry.decode(data);
   if (!equalBytes(Entry.encode(entry), data)) return "no entry";
-  if (state.entries === 0 && state.lastIndex === 0) state.firstIndex = entry.index;
-  else if (entry.index > state.lastIndex + 1 && state.entries > 0) {
+  if (entry.index > state.lastIndex + 1 && state.entries > 0) {
     return `entry ${entry.index} follows entry ${state.lastIndex}`;
   }
   if (state.firstIndex === 0) state.firstIndex = entry.index;
@@ -325,24 +309,11 @@ export function verifySnaps(snapDir: string, log: LogContent | undefined, report
 
 function verifyMembershipOf(snap: SnapContent, file: string, report: Report): void {
   const members = new Set(snap.store.members.keys());
+  const add = (problem: string) => report.add("repairable", file, problem, "the next snapshot corrects this");
   for (const id of [...snap.voters, ...snap.learners]) {
-    if (members.has(id)) members.delete(id);
-    else
-      report.add(
-        "repairable",
-        file,
-        `raft has member ${hexId(id)}, and the cluster's records do not`,
-        "the next snapshot mends it",
-      );
+    if (!members.delete(id)) add(`member ${hexId(id)} is in the Raft configuration but not in the member list`);
   }
-  for (const id of members) {
-    report.add(
-      "repairable",
-      file,
-      `member ${hexId(id)} is in the cluster's records, and raft does not have it`,
-      "the next snapshot mends it",
-    );
-  }
+  for (const id of members) add(`member ${hexId(id)} is in the member list but not in the Raft configuration`);
 }
 
 /** Returns the members after applying the entries up to `index`. */

@@ -17,19 +17,23 @@ export interface Finding {
   readonly consequence: string;
 }
 
+/** End of a consequence that names lost data. */
+export const LOST = "lost on this member: restore a snapshot, or remove the member and add it again";
+
 /** Findings reported per file; a damaged file may have any number, so further ones are only counted. */
 const FINDINGS_PER_FILE_MAX = 50;
 
 export class Report {
   readonly findings: Finding[] = [];
-  readonly #untold = new Map<string, number>();
+  /** Number of findings per file that are not in `findings`. */
+  readonly omitted = new Map<string, number>();
   #worst: Verdict = "clean";
 
   add(severity: Severity, path: string, problem: string, consequence: string): void {
     if (severity === "lost" || (severity === "repairable" && this.#worst === "clean")) this.#worst = severity;
-    const told = this.findings.filter((finding) => finding.path === path).length;
-    if (told < FINDINGS_PER_FILE_MAX) this.findings.push({ severity, path, problem, consequence });
-    else this.#untold.set(path, (this.#untold.get(path) ?? 0) + 1);
+    const listed = this.findings.filter((finding) => finding.path === path).length;
+    if (listed < FINDINGS_PER_FILE_MAX) this.findings.push({ severity, path, problem, consequence });
+    else this.omitted.set(path, (this.omitted.get(path) ?? 0) + 1);
   }
 
   /** Returns whether there is data loss in a file, or in any file of a directory. */
@@ -41,10 +45,5 @@ export class Report {
 
   get verdict(): Verdict {
     return this.#worst;
-  }
-
-  /** Number of findings per file that are not reported. */
-  get untold(): ReadonlyMap<string, number> {
-    return this.#untold;
   }
 }

@@ -7,41 +7,21 @@ import { Lease } from "../../../pb/leasepb.ts";
 import type { RowCursor } from "../../rows.ts";
 import { memberFromJson } from "../../schema/index.ts";
 import { readKeyValue } from "../../schema/key-value.ts";
-import {
-  mainOfRevisionKey,
-  REVISION_BYTES,
-  subOfRevisionKey,
-  TOMBSTONE_REVISION_BYTES,
-} from "../../schema/revision.ts";
+import { isTombstoneKey, mainOfRevisionKey, REVISION_BYTES, subOfRevisionKey } from "../../schema/revision.ts";
 import type { Report } from "./report.ts";
 
 export interface RowFacts {
   rows: number;
   revision: number;
-  tombstones: number;
   consistentIndex: number;
-  term: number;
-  storageVersion: string | undefined;
   readonly leases: Set<bigint>;
   /** Leases that keys refer to, each with one of the keys. */
   readonly usedLeases: Map<bigint, string>;
   readonly memberIds: Set<bigint>;
-  readonly roles: Set<string>;
 }
 
 export function newRowFacts(): RowFacts {
-  return {
-    rows: 0,
-    revision: 1,
-    tombstones: 0,
-    consistentIndex: 0,
-    term: 0,
-    storageVersion: undefined,
-    leases: new Set(),
-    usedLeases: new Map(),
-    memberIds: new Set(),
-    roles: new Set(),
-  };
+  return { rows: 0, revision: 1, consistentIndex: 0, leases: new Set(), usedLeases: new Map(), memberIds: new Set() };
 }
 
 const text = (bytes: Uint8Array): string => JSON.stringify(keyString(bytes.subarray(0, 64)));
@@ -81,11 +61,8 @@ export function takeRow(bucket: string, { key, value }: RowCursor, facts: RowFac
         return value.length === 0 ? undefined : "an alarm has no value";
       case "authUsers":
         return equalBytes(User.decode(value).name ?? new Uint8Array(0), key) ? undefined : "it holds another user";
-      case "authRoles": {
-        const name = Role.decode(value).name ?? new Uint8Array(0);
-        facts.roles.add(utf8Text(name));
-        return equalBytes(name, key) ? undefined : "it holds another role";
-      }
+      case "authRoles":
+        return equalBytes(Role.decode(value).name ?? new Uint8Array(0), key) ? undefined : "it holds another role";
       case "members": {
         const { id } = memberFromJson(utf8Text(value));
         facts.memberIds.add(id);
@@ -117,7 +94,7 @@ export function takeRow(bucket: string, { key, value }: RowCursor, facts: RowFac
 }
 
 function takeKey(key: Buffer, value: Buffer, facts: RowFacts): string | undefined {
-  const isTombstone = key.length === TOMBSTONE_REVISION_BYTES && key[REVISION_BYTES] === 0x74;
+  const isTombstone = isTombstoneKey(key);
   if ((key.length !== REVISION_BYTES && !isTombstone) || key[8] !== 0x5f) return "its key is no revision";
   const main = mainOfRevisionKey(key);
   facts.revision = main;
@@ -125,7 +102,6 @@ function takeKey(key: Buffer, value: Buffer, facts: RowFacts): string | undefine
   const stored = readKeyValue(value);
   if (stored.key.length === 0) return "a value without a key";
   if (isTombstone) {
-    facts.tombstones++;
     const isBare = stored.modRevision === 0 && stored.createRevision === 0 && stored.version === 0;
     return isBare && stored.lease === 0n && stored.value.length === 0 ? undefined : "a deletion with more than a key";
   }
@@ -146,16 +122,14 @@ function takeMeta(key: string, value: Buffer, facts: RowFacts): string | undefin
       facts.consistentIndex = counterOf(value);
       return Number.isSafeInteger(facts.consistentIndex) ? undefined : "no index";
     case "term":
-      facts.term = counterOf(value);
-      return Number.isSafeInteger(facts.term) ? undefined : "no term";
+      return Number.isSafeInteger(counterOf(value)) ? undefined : "no term";
     case "scheduledCompactRev":
     case "finishedCompactRev":
       return value.length === REVISION_BYTES && value[8] === 0x5f ? undefined : "no revision";
     case "confState":
       return isJsonObject(parseJson(utf8Text(value))) ? undefined : "no state";
     case "storageVersion":
-      facts.storageVersion = utf8Text(value);
-      return /^\d+\.\d+\.\d+$/.test(facts.storageVersion) ? undefined : "no version";
+      return /^\d+\.\d+\.\d+$/.test(utf8Text(value)) ? undefined : "no version";
     default:
       return "unknown";
   }

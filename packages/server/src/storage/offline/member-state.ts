@@ -1,0 +1,27 @@
+/** Parts of a new member's state that `snapshot restore` and `backup` both write. */
+import { hexId, utf8Bytes } from "../../lib/bytes.ts";
+import { systemClock } from "../../lib/clock.ts";
+import type { Logger } from "../../lib/log.ts";
+import { ConfState } from "../../pb/raftpb.ts";
+import type { Row } from "../bolt/index.ts";
+import { encodeCounter, type Member, memberToJson } from "../schema/index.ts";
+import { metaKeys } from "./database-file.ts";
+import type { Job } from "./job.ts";
+
+export const memberRow = (member: Member): Row => [utf8Bytes(hexId(member.id)), utf8Bytes(memberToJson(member))];
+
+/** Returns the rows of `meta` that record the last applied entry. */
+export const appliedRows = (applied: { readonly index: number; readonly term: number }): Row[] => [
+  [metaKeys.consistentIndex, encodeCounter(applied.index)],
+  [metaKeys.term, encodeCounter(applied.term)],
+];
+
+export const confStateOf = (voters: readonly Member[]): ConfState =>
+  ConfState.create({ voters: voters.map(({ id }) => id) });
+
+/** Returns the options for a log or snapshot store that only logs warnings and errors. */
+export const quietOptions = (logger: Logger, { files }: Job) => ({
+  clock: systemClock,
+  logger: { ...logger, isDebugEnabled: false, debug: () => {}, info: () => {} },
+  fileSystem: files,
+});
