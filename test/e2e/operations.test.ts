@@ -44,7 +44,7 @@ const outputs: Readonly<Record<string, readonly string[]>> = {
     "Error: standard input is damaged or incomplete: unexpected end of file\nexit code 1\n",
     "~ /config/color\n",
   ],
-  "quorum-lost.md": ["These are 2 of the 3 voting members", "continue from 1, the newest", "/config/color\ngreen\n"],
+  "quorum-lost.md": ["These are 2 of the 3 voting members", "from directory 1, the newest", "/config/color\ngreen\n"],
   "replace-member.md": [
     "2 of 2 voters answer, 2 are needed\n2. add c at http://",
     "Error: this would stop the cluster: without it, 1 of 2 voters answer, 2 are needed; no answer from c (",

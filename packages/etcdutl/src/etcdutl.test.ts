@@ -51,7 +51,7 @@ describe("etcdutl", () => {
     expect(restored).toEqual({ code: 0, out: "", err: "Done.\n" });
     const verified = await person("verify", "--data-dir", dataDir);
     expect(verified.out.endsWith("\n\x1b[32mclean\x1b[39m\n")).toBe(true);
-    expect(verified.err).toMatch(/^The hash is that of all data of this member/);
+    expect(verified.err).toMatch(/^The hash covers all data of this member/);
   });
 
   it("hashkv prints the hash and revisions", async () => {
@@ -250,7 +250,7 @@ describe("etcdutl", () => {
       dataDir,
     });
     expect((await run([...migrate, "--to", "lmdb", "--target-version", "3.5"])).code).toBe(128);
-    expect((await run(migrate)).err).toBe('Error: one of the flags "target-version" and "to" is needed\n');
+    expect((await run(migrate)).err).toBe("Error: either --target-version or --to is required\n");
     expect((await run([...migrate, "--target-version", "3"])).code).toBe(128);
   }, 120_000);
 
@@ -277,7 +277,7 @@ describe("etcdutl", () => {
     flip(whole.lastIndexOf(Buffer.from("key50")) + 6);
     const repairable = await run(["verify", "--data-dir", dataDir]);
     expect([repairable.code, repairable.out.trim().split("\n").at(-1)]).toEqual([10, "repairable"]);
-    expect(repairable.out).toContain('"live" does not fit the keys');
+    expect(repairable.out).toContain('"live" does not match the keys');
     expect((await run(["verify", "--data-dir", path.join(folder, "none")])).code).toBe(1);
   }, 120_000);
 

@@ -13,14 +13,14 @@ import { runJob } from "./run-job.ts";
 
 const GZIP = Buffer.from("1f8b", "hex");
 /** Formats that cannot be read here, each with the program that can. */
-const FOREIGN_FORMATS: readonly (readonly [magic: Buffer, program: string])[] = [
+const UNSUPPORTED_FORMATS: readonly (readonly [magic: Buffer, program: string])[] = [
   [Buffer.from("28b52ffd", "hex"), "zstd"],
   [Buffer.from("fd377a585a00", "hex"), "xz"],
   [Buffer.from("425a68", "hex"), "bzip2"],
 ];
 const STANDARD_INPUT = "standard input";
 const MAGIC_BYTES_MAX = 6;
-const PIECE_BYTES = 256 * 1024;
+const CHUNK_BYTES = 256 * 1024;
 
 interface InputOptions {
   /** Directory that the command creates. If set, the temporary file is on its disk, not in the system's folder. */
@@ -80,7 +80,7 @@ function openInput({ io }: CommandContext, source: string): Input | undefined {
   }
   const stat = fs.statSync(source, { throwIfNoEntry: false });
   if (!stat || stat.isDirectory() || (stat.isFile() && !isCompressed(source))) return undefined;
-  const pieces = fs.createReadStream(source, { highWaterMark: PIECE_BYTES });
+  const pieces = fs.createReadStream(source, { highWaterMark: CHUNK_BYTES });
   return { pieces, sizeBytes: stat.isFile() ? stat.size : 0 };
 }
 
@@ -96,7 +96,7 @@ function isCompressed(file: string): boolean {
     // The command reports the error with etcd's text.
     return false;
   }
-  return [GZIP, ...FOREIGN_FORMATS.map(([magic]) => magic)].some((magic) => startsWith(head, magic));
+  return [GZIP, ...UNSUPPORTED_FORMATS.map(([magic]) => magic)].some((magic) => startsWith(head, magic));
 }
 
 interface Target {
@@ -129,14 +129,14 @@ async function copy({ pieces, sizeBytes }: Input, target: Target, { signal, onPr
   const source = counted();
   try {
     const { head, whole } = await peek(source);
-    refuseForeignFormat(head, name);
+    refuseUnsupportedFormat(head, name);
     if (startsWith(head, GZIP)) {
-      await pipeline(whole, createGunzip({ chunkSize: PIECE_BYTES }), write, { signal });
+      await pipeline(whole, createGunzip({ chunkSize: CHUNK_BYTES }), write, { signal });
     } else await pipeline(whole, write, { signal });
   } catch (error) {
     if (error instanceof OfflineError) throw error;
     const { code = "", message } = error as NodeJS.ErrnoException;
-    const hint = parent === os.tmpdir() ? ": set TMPDIR to a folder on a larger one" : "";
+    const hint = parent === os.tmpdir() ? ": set TMPDIR to a folder on a larger disk" : "";
     const text = code.startsWith("Z_")
       ? `${name} is damaged or incomplete: ${message}`
       : code === "ENOSPC"
@@ -153,9 +153,9 @@ async function copy({ pieces, sizeBytes }: Input, target: Target, { signal, onPr
   if (result === "cut") throw new OfflineError(`${name} is incomplete: it ends within a page`);
 }
 
-function refuseForeignFormat(head: Uint8Array, name: string): void {
+function refuseUnsupportedFormat(head: Uint8Array, name: string): void {
   if (head.length === 0) throw new OfflineError(`${name} is empty`);
-  const program = FOREIGN_FORMATS.find(([magic]) => startsWith(head, magic))?.[1];
+  const program = UNSUPPORTED_FORMATS.find(([magic]) => startsWith(head, magic))?.[1];
   if (program === undefined) return;
   const command = `${program} -dc ${name === STANDARD_INPUT ? "" : `${name} `}| etcdutl ... -`;
   throw new OfflineError(`${name} is compressed with ${program}: use \`${command}\``);

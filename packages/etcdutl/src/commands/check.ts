@@ -9,7 +9,9 @@ const checkV2Store = () =>
       flag.string("data-dir", "Required. A data directory not in use by etcd.", { isPath: true, isRequired: true }),
       flag.string("wal-dir", "Optional. A dedicated WAL directory.", { isPath: true }),
     )
-    .description("Looks for data of the v2 API, with which etcd 3.6 does not start. Run this check before an upgrade.")
+    .description(
+      "Looks for data of the v2 API, which prevents etcd 3.6 from starting. Run this check before an upgrade.",
+    )
     .run(async ({ flags, io, logger }) => {
       const options = { dataDir: flags.string("data-dir"), walDir: flags.string("wal-dir"), logger };
       const { isInStore, isInLog } = await findV2Content(options);

@@ -30,7 +30,7 @@ export const defrag = () =>
       }
       printDoneOrPlan(context, { ...result }, [
         ["would defragment", `${result.path} (${result.backend})`],
-        ["bytes now", String(result.beforeBytes)],
-        ["about, then", String(result.afterBytes)],
+        ["current bytes", String(result.beforeBytes)],
+        ["estimated bytes", String(result.afterBytes)],
       ]);
     });

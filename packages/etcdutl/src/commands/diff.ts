@@ -20,7 +20,7 @@ export const diff = () =>
   command("diff", "<old> <new>")
     .summary("Compares the keys of two snapshots or data directories")
     .description(
-      "Compares present keys and values, whatever their revisions, and lists the prefixes that changed most: GROWTH is\n" +
+      "Compares the current keys and values, ignoring revisions, and lists the prefixes that changed most: GROWTH is\n" +
         "the difference in bytes of keys and values. With --keys, prints each key after + (added), ~ (changed) or - (removed).",
     )
     .examples("etcdutl diff monday.db tuesday.db", "etcdutl diff monday.db /var/lib/etcd --keys | grep ^-")
@@ -32,7 +32,7 @@ export const diff = () =>
       const [before, after, ...surplus] = args;
       if (before === undefined || after === undefined || surplus.length > 0)
         throw badArgs("diff requires two arguments");
-      if (before === "-" && after === "-") throw badArgs("only one of the two can come from standard input");
+      if (before === "-" && after === "-") throw badArgs("only one of the two snapshots can come from standard input");
       requireFormat(context);
       const sums = prefixSums(flags, 5);
       const table = new KeyTable(2 * SECOND);

@@ -16,7 +16,7 @@ export const get = () =>
   command("get", "<filename or data dir> <key>")
     .summary("Prints keys of a snapshot or of a stopped member")
     .description(
-      "Prints present keys and their values, as `etcdctl get` does. With -w yaml, the objects of a Kubernetes cluster are\n" +
+      "Prints the current keys and their values, as `etcdctl get` does. With -w yaml, the objects of a Kubernetes cluster are\n" +
         "printed as by kubectl.",
     )
     .examples(

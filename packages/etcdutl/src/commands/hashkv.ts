@@ -29,6 +29,6 @@ export const hashKv = () =>
           ["Compact revision", compactRevision],
         ],
         table: { header: ["HASH", "HASH REVISION", "COMPACT REVISION"], row },
-        note: `The first number is the hash of the keys and their history up to revision ${hashRevision}. Members with the same history have the same: \`etcdctl endpoint hashkv --rev ${hashRevision}\`.`,
+        note: `The first number is the hash of the keys and their history up to revision ${hashRevision}. To compare with a member, run \`etcdctl endpoint hashkv --rev ${hashRevision}\`.`,
       });
     });

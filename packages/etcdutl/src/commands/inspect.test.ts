@@ -30,11 +30,11 @@ it("inspect prints a table of at most 80 columns and the next command", async ()
   expect(alone.code).toBe(0);
   const lines = alone.out.split("\n");
   expect(lines[0]).toMatch(/^ +MEMBER +TERM +COMMITTED +APPLIED +REVISION +STATE$/);
-  expect(lines[1]).toMatch(/^1 +[0-9a-f]{15,16} +1 +3 +3 +1000000011 +lacks nothing$/);
+  expect(lines[1]).toMatch(/^1 +[0-9a-f]{15,16} +1 +3 +3 +1000000011 +newest$/);
   for (const line of lines.slice(0, 2)) expect(line.length).toBeLessThanOrEqual(80);
   expect(alone.out).toContain(`1: ${a} (a)\n`);
   expect(alone.out).toMatch(
-    /\nNo quorum of the 3 voting members of cluster [0-9a-f]+: continue from 1, the newest\.\n/,
+    / not a quorum of the 3 voting members of cluster [0-9a-f]+\.\nRecover the cluster from directory 1, the newest\.\n/,
   );
   expect(alone.out).toContain(`\n  etcd --name a --data-dir '${a}' --force-new-cluster\n`);
   const both = await run(["inspect", a, b, "-w", "json"]);
@@ -68,8 +68,8 @@ it("inspect exits with 20 if no directory is usable", async () => {
   fs.truncateSync(path.join(dataDir, "member", "snap", "db.lmdb"), 4_096);
   const { code, out } = await run(["inspect", dataDir]);
   expect(code).toBe(20);
-  expect(out).toContain(`1: ${dataDir}: for details: etcdutl verify --data-dir '${dataDir}'\n`);
-  expect(out).toContain("The cluster cannot continue from any of them. Restore its latest snapshot:\n");
+  expect(out).toContain(`1: ${dataDir}: it is damaged; for details, run: etcdutl verify --data-dir '${dataDir}'\n`);
+  expect(out).toContain("None of these directories is usable. Restore the latest snapshot of the cluster:\n");
   expect(await run(["inspect"])).toMatchObject({ code: 128 });
   expect(await run(["inspect", path.join(folder, "none")])).toMatchObject({
     code: 1,

@@ -10,15 +10,19 @@ const HEADER = ["", "MEMBER", "TERM", "COMMITTED", "APPLIED", "REVISION", "STATE
 
 export const inspect = () =>
   command("inspect", "<data dir>...")
-    .summary("Finds the newest of the remaining data directories of a cluster")
+    .summary("Finds the most recent data directory among a cluster's members")
     .description(
-      "For clusters that have lost their quorum: compares the data directories of stopped members, checks each completely\n" +
-        "like `verify`, and prints the next command. Changes nothing. COMMITTED is the last entry of the log that the member\n" +
-        "knows to be on a majority, APPLIED the last one in its database, which is at REVISION. Exits with 20 if the cluster\n" +
-        "cannot continue from any of them.",
+      "Use this command after a cluster has lost its quorum. It checks the data directory of each stopped member like\n" +
+        "`verify`, compares the directories, and prints the commands to run next. It changes nothing.\n" +
+        "COMMITTED is the last log index that the member knows to be committed. APPLIED is the last index applied to its\n" +
+        "database, and REVISION is the revision of that database. Exits with 20 if no directory is usable.",
     )
     .examples("etcdutl inspect /mnt/a/etcd /mnt/b/etcd")
-    .flags(flag.strings("wal-dir", "separate WAL directories, one for each data directory", { isPath: true }))
+    .flags(
+      flag.strings("wal-dir", "Separate WAL directories, one for each data directory and in the same order", {
+        isPath: true,
+      }),
+    )
     .completes("file")
     .extra()
     .run(async (context, dirs) => {
@@ -26,7 +30,7 @@ export const inspect = () =>
       if (dirs.length === 0) throw badArgs("inspect requires at least one data directory");
       const walDirs = flags.list("wal-dir");
       if (walDirs.length > 0 && walDirs.length !== dirs.length) {
-        throw badArgs(`${walDirs.length} WAL directories for ${dirs.length} data directories`);
+        throw badArgs(`--wal-dir needs one path for each data directory: got ${walDirs.length} for ${dirs.length}`);
       }
       requireFormat(context);
       const inspected = await withProgress(io, (onProgress) =>
@@ -51,7 +55,7 @@ const idText = (id: bigint | undefined): string => (id === undefined ? "unknown"
 
 function rowOf({ verified, committedIndex, problem, lacks }: Copy, i: number): readonly string[] {
   const { memberId, term, consistentIndex, revision } = verified;
-  const state = problem ?? (lacks === 0 ? "lacks nothing" : `lacks ${entries(lacks)}`);
+  const state = problem ?? (lacks === 0 ? "newest" : `${entries(lacks)} behind`);
   return [String(i + 1), idText(memberId), ...[term, committedIndex, consistentIndex, revision].map(String), state];
 }
 
@@ -61,10 +65,10 @@ const entries = (count: number): string => (count === 1 ? "1 entry" : `${count} 
 function describe(copy: Copy, i: number): string {
   const { dataDir, name, problem, verified } = copy;
   const details: Readonly<Record<NonNullable<typeof problem>, string>> = {
-    damaged: `for details: ${shellCommand(["etcdutl", "verify", ...dirFlags(copy)])}`,
+    damaged: `it is damaged; for details, run: ${shellCommand(["etcdutl", "verify", ...dirFlags(copy)])}`,
     "other cluster": `it belongs to cluster ${idText(verified.clusterId)}`,
     removed: "its member was removed from the cluster",
-    learner: "its member is a learner and cannot go on alone",
+    learner: "its member is a learner and cannot start a cluster alone",
   };
   return `${i + 1}: ${dataDir}${name === "" ? "" : ` (${name})`}${problem ? `: ${details[problem]}` : ""}\n`;
 }
@@ -78,7 +82,7 @@ function nextStep({ copies, clusterId, voters, quorum }: Inspected): Step {
   const [newest] = copies;
   if (!newest || newest.problem !== undefined) {
     return {
-      text: "The cluster cannot continue from any of them. Restore its latest snapshot:",
+      text: "None of these directories is usable. Restore the latest snapshot of the cluster:",
       commands: ["etcdutl snapshot restore SNAPSHOT --all --initial-cluster NAME=URL,... --data-dir NEW_DIR"],
     };
   }
@@ -94,11 +98,11 @@ function nextStep({ copies, clusterId, voters, quorum }: Inspected): Step {
   const uncertain = verified.lastIndex - committedIndex;
   return {
     text:
-      `No quorum ${ofCluster}: continue from 1, the newest.\n` +
+      `The usable directories are not a quorum ${ofCluster}.\nRecover the cluster from directory 1, the newest.\n` +
       (uncertain > 0
-        ? `This drops ${entries(uncertain)} at the end of its log: the member does not know if a quorum had it.\n`
+        ? `This drops the end of its log (${entries(uncertain)}), which is not known to be committed.\n`
         : "") +
-      "Keep a copy, and start it once with its usual flags and --force-new-cluster:",
+      "Make a backup, then start the member once with its usual flags and --force-new-cluster:",
     commands: [...dirs.map(backupCommand), `${startCommand(newest)} --force-new-cluster`],
   };
 }

@@ -7,7 +7,7 @@ import { runJob } from "../run-job.ts";
 
 export const migrate = () =>
   command("migrate")
-    .summary("Migrates a stopped member to another version of etcd, or to another kind of database")
+    .summary("Migrates a stopped member to another storage version or database format")
     .flags(
       flag.string("data-dir", "Path to the etcd data dir", { isPath: true, isRequired: true }),
       flag.bool("force", "Ignore migration failure and forcefully override storage version. Not recommended."),
@@ -22,8 +22,9 @@ export const migrate = () =>
       flag.bool("dry-run", "Only print what would be done"),
     )
     .description(
-      "With --target-version, as in 3.6, changes the storage version. With --to, rewrites the database for the other\n" +
-        "server, compares hashes and replaces the old one. The member keeps its log and identity in both cases.",
+      "--target-version changes the storage version of the database, like etcdutl 3.6.\n" +
+        "--to converts the database between LMDB (this server) and bbolt (the original etcd). The old file is removed only\n" +
+        "after the new one has been read back with the same hash. In both cases, the member keeps its log and its ID.",
     )
     .extra()
     .run(async (context) => {
@@ -33,7 +34,7 @@ export const migrate = () =>
       if (hasVersion && hasEngine) throw badArgs("--target-version and --to cannot be used together");
       if (hasEngine) await migrateToEngine(context);
       else if (hasVersion) await migrateToVersion(context);
-      else throw badArgs('one of the flags "target-version" and "to" is needed');
+      else throw badArgs("either --target-version or --to is required");
     });
 
 const commonOptions = ({ flags, logger }: CommandContext) => ({
@@ -44,7 +45,7 @@ const commonOptions = ({ flags, logger }: CommandContext) => ({
 });
 
 const changeText = (result: { readonly isChanged: boolean; readonly from: string; readonly to: string }): string =>
-  result.isChanged ? `from ${result.from} to ${result.to}` : `nothing: it is ${result.to} already`;
+  result.isChanged ? `from ${result.from} to ${result.to}` : `nothing: the database is already ${result.to}`;
 
 async function migrateToVersion(context: CommandContext): Promise<void> {
   const { flags } = context;
@@ -69,7 +70,7 @@ async function migrateToEngine(context: CommandContext): Promise<void> {
   printDoneOrPlan(context, { ...rest, clusterId: hex(clusterId), memberId: hex(memberId) }, [
     ["would migrate", changeText(rest)],
     ["into", rest.path],
-    ["bytes now", String(rest.beforeBytes)],
+    ["current bytes", String(rest.beforeBytes)],
     ["member", `${hex(memberId)} of cluster ${hex(clusterId)}, unchanged`],
   ]);
 }

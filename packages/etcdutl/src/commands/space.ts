@@ -29,10 +29,10 @@ interface BusyKey {
 
 export const space = () =>
   command("space", "<filename or data dir>")
-    .summary("Shows which prefixes take up a snapshot or the database of a stopped member")
+    .summary("Shows the space used by each key prefix in a snapshot or a stopped member")
     .description(
-      "STORED are the bytes of all revisions, HISTORY those that a compaction removes: old values and deletions.\n" +
-        "A defragmentation releases free pages.",
+      "STORED is the size of all revisions. HISTORY is the part that a compaction would remove: old values and deletions.\n" +
+        "Free pages are released by a defragmentation.",
     )
     .examples(
       "etcdutl space backup.db",

@@ -7,7 +7,7 @@ import { withProgress } from "../progress.ts";
 
 export const verify = () =>
   command("verify")
-    .summary("Checks everything a stopped member has on its disk")
+    .summary("Checks all files of a stopped member for damage")
     .flags(
       flag.string("data-dir", "Path to the etcd data dir", { isPath: true, isRequired: true }),
       flag.string("wal-dir", "Path to the WAL directory (use --data-dir if none given)", { isPath: true }),
@@ -30,7 +30,7 @@ export const verify = () =>
       const lines = findings.map(
         ({ severity, path, problem, consequence }) => `${severity}: ${path}: ${problem}\n  ${consequence}`,
       );
-      for (const [path, count] of omitted) lines.push(`${count} more in ${path}`);
+      for (const [path, count] of omitted) lines.push(`${count} more findings in ${path}`);
       const facts = `${rest.database} (${rest.backend}): ${rest.rows} rows, revision ${rest.revision}, index ${rest.consistentIndex}, hash ${hashText || "unreadable"}`;
       printAnswer(context, {
         simple: [...lines, facts, colors[tone](verdict)].join("\n"),
@@ -63,7 +63,7 @@ export const verify = () =>
           row: [verdict, ...[findings.length, rest.rows, rest.revision, rest.consistentIndex].map(String), hashText],
         },
         colors,
-        note: "The hash is that of all data of this member, and differs between members. To compare with others, use `etcdutl hashkv` on the database.",
+        note: "The hash covers all data of this member and differs between members. To compare members, use `etcdutl hashkv` on the database.",
       });
       if (verdict !== "clean") throw exitSilently(verdict === "repairable" ? REPAIRABLE : LOST, verdict);
     });

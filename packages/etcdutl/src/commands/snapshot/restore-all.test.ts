@@ -45,11 +45,11 @@ it("restore --all bumps the revision by the age of the snapshot, or by --bump-re
   const weeksAgo = new Date(Date.now() - 15 * 24 * 3_600_000);
   fs.utimesSync(file, weeksAgo, weeksAgo);
   const old = await run([...restore, file, ...words, "--dry-run"]);
-  expect(old.out).toContain("\nrevision 3000000101: 3000000000 above the snapshot, more than 3 weeks of 1500 writes");
+  expect(old.out).toContain("\nrevision 3000000101: 3000000000 above the snapshot. This covers 3 weeks at 1500 writes");
   const given = await run([...restore, file, ...words, "--dry-run", "--bump-revision", "5"]);
   expect(given.out).toContain("\nrevision 106: 5 above the snapshot\n");
   const none = await run([...restore, file, ...words, "--dry-run", "--bump-revision", "0"]);
-  expect(none.out).toContain("\nrevision 101: that of the snapshot\n");
+  expect(none.out).toContain("\nrevision 101: the same as in the snapshot\n");
 });
 
 it("restore --print-commands prints commands that create the same cluster on separate machines", async () => {
@@ -73,7 +73,7 @@ it("restore --all refuses wrong arguments and damaged snapshots, and creates not
   const { folder, file, dataDir, words } = snapshot();
   const cases: [words: readonly string[], code: number, err: RegExp][] = [
     [["--all", "--data-dir", dataDir], 128, /--all requires --initial-cluster/],
-    [[...words, "--name", "a"], 128, /--name is for one member/],
+    [[...words, "--name", "a"], 128, /--name applies to a single member/],
     [["--print-commands", "--data-dir", dataDir], 128, /--print-commands requires --all/],
     [["--all", "--initial-cluster", "../x=http://127.0.0.1:1", "--data-dir", dataDir], 1, /cannot be the name of a/],
     [["--all", "--initial-cluster", "a=http://h:1,b=http://h:1", "--data-dir", dataDir], 1, /duplicate url/],
@@ -90,7 +90,9 @@ it("restore --all refuses wrong arguments and damaged snapshots, and creates not
   writeSnapshot(file, 100);
   // This folder is not from an interrupted run.
   fs.mkdirSync(path.join(folder, "new.restoring", "photos"), { recursive: true });
-  expect((await run([...restore, file, ...words])).err).toMatch(/^Error: .*new\.restoring is in the way: remove it\n$/);
+  expect((await run([...restore, file, ...words])).err).toMatch(
+    /^Error: .*new\.restoring contains files that this restore did not create: move or remove it\n$/,
+  );
   expect(fs.readdirSync(folder).sort()).toEqual(["new.restoring", "s.db"]);
 });
 

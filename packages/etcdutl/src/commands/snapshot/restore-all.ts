@@ -16,7 +16,8 @@ const BUMP_PER_WEEK = 1_000_000_000n;
 
 export async function restoreAll(context: CommandContext, snapshotName: string): Promise<void> {
   const { flags, io, logger } = context;
-  for (const name of MEMBER_FLAGS) if (flags.changed(name)) throw badArgs(`--${name} is for one member, not for --all`);
+  for (const name of MEMBER_FLAGS)
+    if (flags.changed(name)) throw badArgs(`--${name} applies to a single member and cannot be used with --all`);
   if (!flags.changed("initial-cluster")) throw badArgs("--all requires --initial-cluster NAME=URL,...");
   const bump = chosenBump(context, snapshotName);
   const initialClusterToken = flags.changed("initial-cluster-token")
@@ -26,7 +27,7 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
     printCommands(context, snapshotName, { bump, initialClusterToken });
     return;
   }
-  if (flags.changed("wal-dir")) throw badArgs("--wal-dir is for one member: use --print-commands");
+  if (flags.changed("wal-dir")) throw badArgs("--wal-dir can be used with --all only together with --print-commands");
   const options = {
     dataDir: flags.string("data-dir"),
     initialCluster: flags.string("initial-cluster"),
@@ -75,7 +76,7 @@ interface Bump {
 function chosenBump({ flags }: CommandContext, snapshotName: string): Bump {
   if (flags.changed("bump-revision")) {
     const amount = flags.bigint("bump-revision");
-    return { amount, reason: amount > 0n ? `${amount} above the snapshot` : "that of the snapshot" };
+    return { amount, reason: amount > 0n ? `${amount} above the snapshot` : "the same as in the snapshot" };
   }
   const modifiedMs = snapshotName === "-" ? undefined : fs.statSync(snapshotName, { throwIfNoEntry: false })?.mtimeMs;
   const weeks = Math.max(1, Math.ceil((Date.now() - (modifiedMs ?? Date.now())) / WEEK_MS));
@@ -84,8 +85,8 @@ function chosenBump({ flags }: CommandContext, snapshotName: string): Bump {
   return {
     amount,
     reason:
-      `${amount} above the snapshot, more than ${time} of 1500 writes per\n` +
-      "second, so that watchers and caches, such as those of Kubernetes, never see a lower one.",
+      `${amount} above the snapshot. This covers ${time} at 1500 writes per second,\n` +
+      "so that watchers and caches, such as those of Kubernetes, never see the revision decrease.",
   };
 }
 
@@ -99,7 +100,8 @@ function printCommands(
   { bump, initialClusterToken }: { readonly bump: Bump; readonly initialClusterToken: string },
 ): void {
   const { flags, io } = context;
-  if (snapshotName === "-") throw badArgs("--print-commands requires a file, which each machine must have");
+  if (snapshotName === "-")
+    throw badArgs("--print-commands requires a snapshot file, because each machine needs a copy");
   const initialCluster = flags.string("initial-cluster");
   const passed = ["wal-dir", "backend", "skip-hash-check"].filter((name) => flags.changed(name));
   const commands = [...parseInitialCluster(initialCluster)].map(([name, peerUrls]) => ({

@@ -38,18 +38,20 @@ export const snapshotRestore = () =>
       flag.string("wal-dir", "Path to the WAL directory (use --data-dir if none given)", { isPath: true }),
       backendFlag(),
       flag.bool("dry-run", "Only print what would be done", { isExtra: true }),
-      flag.bool("all", "Restore all members of --initial-cluster, each into a directory of its name in --data-dir", {
+      flag.bool("all", "Restore every member of --initial-cluster, each into <data-dir>/<member name>", {
         isExtra: true,
       }),
-      flag.bool("print-commands", "With --all, print the command for the machine of each member instead", {
+      flag.bool("print-commands", "With --all, restore nothing and print the restore command to run on each machine", {
         isExtra: true,
       }),
     )
     .description(
-      "Refuses a data directory that is not empty and a file with a wrong sha256. With --bump-revision and\n" +
-        "--mark-compacted, revisions do not go backwards for clients that remember them. The snapshot may be\n" +
-        "compressed with gzip, or come from standard input (-).\n" +
-        "With --all, the token and the increase of the revision are chosen automatically, and can be set.",
+      "The snapshot may be compressed with gzip, or come from standard input (-). Its sha256 must match, and the data\n" +
+        "directory must be empty or missing. Use --bump-revision with --mark-compacted so that clients never see the\n" +
+        "revision decrease.\n" +
+        "--all restores a whole cluster. By default it generates a new cluster token, and increases the revision by one\n" +
+        "billion for each started week of the snapshot's age. Override these with --initial-cluster-token and --bump-revision.\n" +
+        "--initial-memory-map-size is accepted for compatibility and has no effect.",
     )
     .examples(
       "etcdutl snapshot restore backup.db.gz --all --data-dir restored \\",

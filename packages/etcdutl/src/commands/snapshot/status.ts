@@ -30,6 +30,6 @@ export const snapshotStatus = () =>
           ["Size", totalSize],
         ],
         table: { header: ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE"], row },
-        note: "The first number is the hash of all data in the file: only copies of this file have the same. To compare with a member, use `etcdutl hashkv`.",
+        note: "The first number is the hash of all data in the file: it matches only copies of this file. To compare with a member, use `etcdutl hashkv`.",
       });
     });

@@ -406,7 +406,7 @@ describe("BoltImage", () => {
   it("fails if the rows change between the passes", () => {
     const names = ["key"];
     const longer = new BoltImage(new Rows([["key", counted(3_000)]], -10), names);
-    expect(() => take(longer, 65_536)).toThrow("rows that are longer than they were");
+    expect(() => take(longer, 65_536)).toThrow("the rows are longer than planned");
     const [more, fewer] = [counted(3_000), counted(2_990)];
     for (const [measured, read] of [
       [more, fewer],

@@ -67,9 +67,10 @@ function sumLeaf(
     const valueEnd = keyEnd + view.getUint32(at + 12, true);
     if (valueEnd > end || view.getUint32(at, true) !== 0) throw new BoltError("invalid element");
     if (i > 0) {
-      if (compareRanges(buffer, previousAt, previousEnd, buffer, keyAt, keyEnd) >= 0) throw new BoltError("order");
+      if (compareRanges(buffer, previousAt, previousEnd, buffer, keyAt, keyEnd) >= 0)
+        throw new BoltError("keys out of order");
     } else if (low.page && compareRanges(buffer, keyAt, keyEnd, low.page, low.at, low.end) < 0) {
-      throw new BoltError("order");
+      throw new BoltError("keys out of order");
     }
     previousAt = keyAt;
     previousEnd = keyEnd;
@@ -81,7 +82,7 @@ function sumLeaf(
     if (isKey && i === count - 1 && keyEnd - keyAt >= 8) total.revision = Number(buffer.readBigUInt64BE(keyAt));
   }
   if (count > 0 && high.page && compareRanges(buffer, previousAt, previousEnd, high.page, high.at, high.end) >= 0) {
-    throw new BoltError("order");
+    throw new BoltError("keys out of order");
   }
   if (runTo > runFrom) hash = file.crc(buffer, runFrom, runTo - runFrom, hash);
   total.hash = hash;
@@ -174,8 +175,9 @@ export function listProblems(pages: BoltPages): string[] {
   ): void => {
     const name = () => JSON.stringify(keyString(key).slice(0, 40));
     if (previous && compareBytes(previous, key) >= 0) report(`page ${page.number}: key ${name()} is out of order`);
-    if (low && compareBytes(key, low) < 0) report(`page ${page.number}: key ${name()} is below its parent's`);
-    if (high && compareBytes(key, high) >= 0) report(`page ${page.number}: key ${name()} is above its parent's next`);
+    if (low && compareBytes(key, low) < 0) report(`page ${page.number}: key ${name()} is below its parent's key`);
+    if (high && compareBytes(key, high) >= 0)
+      report(`page ${page.number}: key ${name()} is above its parent's next key`);
   };
 
   const checkLeaf = (page: Page, low: Buffer | undefined, high: Buffer | undefined): void => {
@@ -192,7 +194,7 @@ export function listProblems(pages: BoltPages): string[] {
   };
 
   const checkBranch = (page: Page, low: Buffer | undefined, high: Buffer | undefined, depth: number): void => {
-    if (page.count === 0) report(`page ${page.number}: a branch without children`);
+    if (page.count === 0) report(`page ${page.number}: the branch has no children`);
     let previous: Buffer | undefined;
     for (let i = 0; i < page.count; i++) {
       const { key, child } = branchElement(page, i);

@@ -41,7 +41,7 @@ export interface ImageJob {
   readonly chunkBytes: number;
   /** Number of chunks the reader has taken; shared by both threads. */
   readonly taken: Int32Array;
-  readonly agreement: string;
+  readonly tableList: string;
 }
 
 export type ImageMessage =
@@ -54,27 +54,27 @@ export type ImageMessage =
 let running = 0;
 const waiting: (() => void)[] = [];
 
-async function takeTurn(signal: AbortSignal | undefined): Promise<void> {
+async function acquireSlot(signal: AbortSignal | undefined): Promise<void> {
   if (running < IMAGES_MAX) {
     running++;
     return;
   }
   await new Promise<void>((resolve, reject) => {
-    const onTurn = () => {
+    const onSlot = () => {
       signal?.removeEventListener("abort", onAbort);
       resolve();
     };
     const onAbort = () => {
-      waiting.splice(waiting.indexOf(onTurn), 1);
+      waiting.splice(waiting.indexOf(onSlot), 1);
       reject(signal?.reason);
     };
-    waiting.push(onTurn);
+    waiting.push(onSlot);
     signal?.addEventListener("abort", onAbort, { once: true });
   });
 }
 
 /** Passes the slot to the export that has waited longest. */
-function giveTurn(): void {
+function releaseSlot(): void {
   const next = waiting.shift();
   if (next) next();
   else running--;
@@ -90,21 +90,21 @@ export async function exportBolt(
 ): Promise<BoltExport> {
   const { signal, isBackground = false, isInline = false } = options;
   signal?.throwIfAborted();
-  const takesTurns = !isBackground && !isInline;
-  if (takesTurns) await takeTurn(signal);
+  const needsSlot = !isBackground && !isInline;
+  if (needsSlot) await acquireSlot(signal);
   const done = () => {
-    if (takesTurns) giveTurn();
+    if (needsSlot) releaseSlot();
   };
   let snapshot: BackendSnapshot | undefined;
   try {
     const pinned = await backend.openSnapshot();
     snapshot = pinned;
     signal?.throwIfAborted();
-    const closed = () => {
+    const onClosed = () => {
       pinned.close();
       done();
     };
-    return isInline ? new InlineExport(pinned, closed, options) : await WorkerExport.begin(pinned, closed, options);
+    return isInline ? new InlineExport(pinned, onClosed, options) : await WorkerExport.begin(pinned, onClosed, options);
   } catch (error) {
     snapshot?.close();
     done();
@@ -113,14 +113,14 @@ export async function exportBolt(
 }
 
 class InlineExport implements BoltExport {
-  readonly #closed: () => void;
+  readonly #onClosed: () => void;
   readonly #image: BackendImage;
   readonly #hash: ReturnType<typeof createHash> | undefined;
   readonly #signal: AbortSignal | undefined;
   #isOpen = true;
 
-  constructor({ file }: BackendSnapshot, closed: () => void, { signal, wantsHash }: ExportOptions) {
-    this.#closed = closed;
+  constructor({ file }: BackendSnapshot, onClosed: () => void, { signal, wantsHash }: ExportOptions) {
+    this.#onClosed = onClosed;
     this.#image = new BackendImage(file.path, file.descriptor);
     this.#hash = wantsHash ? createHash("sha256") : undefined;
     this.#signal = signal;
@@ -154,12 +154,12 @@ class InlineExport implements BoltExport {
   }
 
   sha256(): Uint8Array {
-    assert(this.#hash, "no hash was asked for");
+    assert(this.#hash, "sha256() requires wantsHash");
     return this.#hash.digest();
   }
 
   async close(): Promise<void> {
-    if (this.#isOpen) this.#closed();
+    if (this.#isOpen) this.#onClosed();
     this.#isOpen = false;
   }
 
@@ -187,7 +187,7 @@ class WorkerExport implements BoltExport {
   #sha256: Uint8Array | undefined;
   #failure: { readonly error: unknown } | undefined;
   #wake: (() => void) | undefined;
-  #closed: (() => void) | undefined;
+  #onClosed: (() => void) | undefined;
   #closing: Promise<void> | undefined;
 
   private constructor(
@@ -202,20 +202,20 @@ class WorkerExport implements BoltExport {
       memory: this.#memory,
       chunkBytes: CHUNK_BYTES,
       taken: this.#taken,
-      agreement: TABLE_LIST,
+      tableList: TABLE_LIST,
     };
     this.#worker = new Worker(workerFile("image-worker"), { workerData: job, name: "bolt image" });
     this.#ended = new Promise((resolve) => this.#worker.once("exit", () => resolve()));
     this.#worker.on("message", (message: ImageMessage) => this.#receive(message));
     this.#worker.once("error", (error) => this.#fail(error));
     this.#worker.once("exit", () => {
-      if (!this.#isDone) this.#fail(new Error("the thread of an image has ended"));
+      if (!this.#isDone) this.#fail(new Error("the snapshot export thread exited unexpectedly"));
     });
     signal?.addEventListener("abort", this.#onAbort, { once: true });
   }
 
-  /** Resolves when the size is known. `closed` is called when the thread has ended, unless this rejects. */
-  static async begin({ file }: BackendSnapshot, closed: () => void, options: ExportOptions): Promise<WorkerExport> {
+  /** Resolves when the size is known. `onClosed` is called when the thread has ended, unless this rejects. */
+  static async begin({ file }: BackendSnapshot, onClosed: () => void, options: ExportOptions): Promise<WorkerExport> {
     const previous = lastStart;
     const started = deferred();
     lastStart = started.promise;
@@ -229,8 +229,8 @@ class WorkerExport implements BoltExport {
       started.resolve();
     }
     try {
-      while (image.#plan.sizeBytes === 0) await image.#news();
-      image.#closed = closed;
+      while (image.#plan.sizeBytes === 0) await image.#nextMessage();
+      image.#onClosed = onClosed;
       return image;
     } catch (error) {
       await image.close();
@@ -254,17 +254,17 @@ class WorkerExport implements BoltExport {
         Atomics.add(this.#taken, 0, 1);
         Atomics.notify(this.#taken, 0);
       } else if (this.#isDone && !this.#failure) return;
-      else await this.#news();
+      else await this.#nextMessage();
     }
   }
 
   sha256(): Uint8Array {
-    assert(this.#sha256, "a hash that was not asked for, or before the last chunk was taken");
+    assert(this.#sha256, "sha256() requires wantsHash, and all chunks must have been read");
     return this.#sha256;
   }
 
   /** Waits for the next message; rejects if the worker has failed. */
-  async #news(): Promise<void> {
+  async #nextMessage(): Promise<void> {
     if (!this.#failure) {
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
@@ -308,7 +308,7 @@ class WorkerExport implements BoltExport {
       this.#fail(new Error("the image is closed"));
       // The worker uses the pages and the descriptor until it has ended.
       await this.#ended;
-      this.#closed?.();
+      this.#onClosed?.();
     })();
     return this.#closing;
   }

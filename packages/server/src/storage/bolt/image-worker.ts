@@ -13,50 +13,50 @@ const CHUNKS_PER_MESSAGE = 4;
 
 const port = ownPort("image-worker");
 send({ kind: "loaded" });
-const { path, descriptor, wantsHash, isBackground, memory, chunkBytes, taken, agreement } = workerData as ImageJob;
-assert(agreement === TABLE_LIST, "the bundle of the thread for images is out of date: build again");
+const { path, descriptor, wantsHash, isBackground, memory, chunkBytes, taken, tableList } = workerData as ImageJob;
+assert(tableList === TABLE_LIST, "the bundle of image-worker is out of date: build again");
 const slots = memory.byteLength / chunkBytes;
 
 function send(message: ImageMessage): void {
   port.postMessage(message);
 }
 
-function make(): void {
+function exportImage(): void {
   const image = new BackendImage(path, descriptor);
   send({ kind: "planned", sizeBytes: image.sizeBytes, applied: image.applied });
   const hash = wantsHash ? createHash("sha256") : undefined;
-  let made = 0;
-  let told: number[] = [];
-  const tell = () => {
-    if (told.length > 0) send({ kind: "chunks", lengths: told });
-    told = [];
+  let filledChunks = 0;
+  let lengths: number[] = [];
+  const sendChunks = () => {
+    if (lengths.length > 0) send({ kind: "chunks", lengths });
+    lengths = [];
   };
   const file = image.writeTo({
     memory: () => {
       // Wait until the slot's previous chunk has been taken. A reader that needs no more terminates this thread.
       for (;;) {
         const count = Atomics.load(taken, 0);
-        if (made - count < slots) break;
-        tell();
+        if (filledChunks - count < slots) break;
+        sendChunks();
         Atomics.wait(taken, 0, count);
       }
-      return Buffer.from(memory, (made % slots) * chunkBytes, chunkBytes);
+      return Buffer.from(memory, (filledChunks % slots) * chunkBytes, chunkBytes);
     },
     filled: (chunk) => {
       hash?.update(chunk);
-      made++;
-      told.push(chunk.length);
-      if (told.length === CHUNKS_PER_MESSAGE || made === 1) tell();
+      filledChunks++;
+      lengths.push(chunk.length);
+      if (lengths.length === CHUNKS_PER_MESSAGE || filledChunks === 1) sendChunks();
     },
   });
   while (!file.next().done);
-  tell();
+  sendChunks();
   send({ kind: "end", sha256: hash?.digest() });
 }
 
 if (isBackground) lowerPriority();
 try {
-  make();
+  exportImage();
 } catch (error) {
   send({ kind: "failed", error });
 }

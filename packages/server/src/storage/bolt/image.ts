@@ -46,7 +46,7 @@ export class BoltImage {
         // The meta pages have been sent already; a difference now means that the rows have changed.
         write: (page, position) => {
           if (compareBytes(page, head[position / pageSizeBytes] as Buffer) !== 0) {
-            throw new BoltError("the rows are not those that the file was laid out for");
+            throw new BoltError("the rows have changed since the layout was planned");
           }
         },
       },
@@ -57,11 +57,11 @@ export class BoltImage {
       const rows = this.#source.cursor(name);
       if (leafRows) {
         for (const count of leafRows) {
-          if (!rows.next()) throw new BoltError("fewer rows than there were");
+          if (!rows.next()) throw new BoltError("found fewer rows than planned");
           bucket.putLeaf(rows, count);
           yield;
         }
-        if (rows.next()) throw new BoltError("more rows than there were");
+        if (rows.next()) throw new BoltError("found more rows than planned");
       } else while (rows.next()) bucket.putRow(rows);
       bucket.finish();
     }
@@ -76,7 +76,7 @@ class ChunkBuffer implements PageBuffer {
   #chunk: Buffer;
   #used = 0;
   /** `buffer` holds a node that has not been copied to the chunks yet. */
-  #isApart = false;
+  #isSeparate = false;
   buffer: Buffer;
   at = 0;
 
@@ -87,12 +87,12 @@ class ChunkBuffer implements PageBuffer {
   }
 
   page(length: number): void {
-    this.#settle();
-    if (this.#used === this.#chunk.length) this.#turn();
+    this.#copySeparate();
+    if (this.#used === this.#chunk.length) this.#nextChunk();
     if (this.#used + length > this.#chunk.length) {
       this.buffer = Buffer.allocUnsafeSlow(length);
       this.at = 0;
-      this.#isApart = true;
+      this.#isSeparate = true;
       return;
     }
     this.buffer = this.#chunk;
@@ -102,24 +102,24 @@ class ChunkBuffer implements PageBuffer {
 
   /** Passes on the last chunk. */
   end(): void {
-    this.#settle();
+    this.#copySeparate();
     if (this.#used > 0) this.#sink.filled(this.#chunk.subarray(0, this.#used));
     this.#used = 0;
   }
 
   /** Copies a separately built node to the chunks, split at their boundaries. */
-  #settle(): void {
-    if (!this.#isApart) return;
-    this.#isApart = false;
+  #copySeparate(): void {
+    if (!this.#isSeparate) return;
+    this.#isSeparate = false;
     for (let from = 0; from < this.buffer.length; ) {
-      if (this.#used === this.#chunk.length) this.#turn();
+      if (this.#used === this.#chunk.length) this.#nextChunk();
       const count = this.buffer.copy(this.#chunk, this.#used, from);
       from += count;
       this.#used += count;
     }
   }
 
-  #turn(): void {
+  #nextChunk(): void {
     this.#sink.filled(this.#chunk);
     this.#chunk = this.#sink.memory();
     this.#used = 0;

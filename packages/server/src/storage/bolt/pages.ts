@@ -123,7 +123,7 @@ export class BoltPages {
       buffer.readUInt32LE(at) !== number % 0x1_0000_0000 ||
       buffer.readUInt32LE(at + 4) !== Math.floor(number / 0x1_0000_0000)
     ) {
-      throw new BoltError(`page ${number}: says that it is page ${pageNumber(buffer.readBigUInt64LE(at))}`);
+      throw new BoltError(`page ${number}: its header has page number ${pageNumber(buffer.readBigUInt64LE(at))}`);
     }
     this.buffer = buffer;
     this.at = at;
@@ -197,12 +197,12 @@ export function branchElement(page: Page, index: number): { key: Buffer; child: 
 }
 
 export function bucketRoot(value: Buffer, name: string): Root {
-  if (value.length < BUCKET_HEADER_BYTES) throw new BoltError(`bucket "${name}": its header is cut short`);
+  if (value.length < BUCKET_HEADER_BYTES) throw new BoltError(`bucket "${name}": its header is truncated`);
   const root = pageNumber(value.readBigUInt64LE(0));
   if (root !== 0) return root;
   const bytes = value.subarray(BUCKET_HEADER_BYTES);
   if (bytes.length < PAGE_HEADER_BYTES || bytes.readUInt16LE(8) !== FLAG_LEAF) {
-    throw new BoltError(`bucket "${name}": its inline page is no leaf`);
+    throw new BoltError(`bucket "${name}": its inline page is not a leaf`);
   }
   return { number: 0, flags: FLAG_LEAF, count: bytes.readUInt16LE(10), bytes };
 }

@@ -102,12 +102,12 @@ export class LeafWalk {
       return;
     }
     if (pages.flags !== FLAG_BRANCH) throw new BoltError(`page ${number}: neither branch nor leaf (${pages.flags})`);
-    if (pages.count === 0) throw new BoltError(`page ${number}: a branch without children`);
+    if (pages.count === 0) throw new BoltError(`page ${number}: the branch has no children`);
     const page = Buffer.from(pages.buffer.subarray(pages.at, pages.at + pages.bytes));
     const branch: Branch = { page, number, count: pages.count, next: 0, high };
     const first = branchKey(branch, 0);
     if (low.page && compareRanges(page, first.at, first.end, low.page, low.at, low.end) < 0) {
-      throw new BoltError(`page ${number}: its first key is below its parent's`);
+      throw new BoltError(`page ${number}: its first key is below its parent's key`);
     }
     for (const start = this.#start; start && branch.next + 1 < branch.count; branch.next++) {
       const { at, end } = branchKey(branch, branch.next + 1);
@@ -190,7 +190,7 @@ export class BoltCursor extends RowCursor {
     const at = walk.at + PAGE_HEADER_BYTES + this.#next++ * ELEMENT_BYTES;
     // bbolt defines no other flags, and ignores them.
     if ((view.getUint32(at, true) & ELEMENT_IS_BUCKET) !== 0 && !this.#allowsNested) {
-      throw new BoltError(`page ${walk.number}: a bucket among the rows of a bucket`);
+      throw new BoltError(`page ${walk.number}: nested buckets are not supported`);
     }
     this.keyAt = at + view.getUint32(at + 4, true);
     this.keyEnd = this.keyAt + view.getUint32(at + 8, true);

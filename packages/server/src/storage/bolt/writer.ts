@@ -172,28 +172,28 @@ export class BoltWriter {
   }
 
   #writeLeaf(leaf: Leaf): number {
-    const place = this.#allocate(leaf.bytes);
-    leaf.writeTo(place.page, place.at);
-    return this.#commit(place);
+    const allocation = this.#allocate(leaf.bytes);
+    leaf.writeTo(allocation.page, allocation.at);
+    return this.#commit(allocation);
   }
 
   /** Writes a leaf with `count` rows, starting with the cursor's current row; leaves the cursor at the last one. */
   #writeRows(rows: RowCursor, count: number): number {
     let data = PAGE_HEADER_BYTES + count * ELEMENT_BYTES;
-    const place = this.#allocate(data + rowBytes(rows), false);
-    const { page, at } = place;
-    const end = at + place.length;
+    const allocation = this.#allocate(data + rowBytes(rows), false);
+    const { page, at } = allocation;
+    const end = at + allocation.length;
     page.writeUInt16LE(FLAG_LEAF, at + 8);
     page.writeUInt16LE(count, at + 10);
     let element = at + PAGE_HEADER_BYTES;
     data += at;
     for (let n = 0; n < count; n++, element += ELEMENT_BYTES) {
-      if (n > 0 && !rows.next()) throw new BoltError("fewer rows than there were");
+      if (n > 0 && !rows.next()) throw new BoltError("found fewer rows than planned");
       const { keyIn, keyAt, keyEnd, valueIn, valueAt, valueEnd } = rows;
       const keyLength = keyEnd - keyAt;
       const valueLength = valueEnd - valueAt;
       checkKeyLength(keyLength);
-      if (data + keyLength + valueLength > end) throw new BoltError("rows that are longer than they were");
+      if (data + keyLength + valueLength > end) throw new BoltError("the rows are longer than planned");
       writeUint32(page, element, 0);
       writeUint32(page, element + 4, data - element);
       writeUint32(page, element + 8, keyLength);
@@ -208,21 +208,21 @@ export class BoltWriter {
     }
     // Call the engine's fill: Buffer's version spends more time on checking arguments than on filling.
     Uint8Array.prototype.fill.call(page, 0, data, end);
-    return this.#commit(place);
+    return this.#commit(allocation);
   }
 
   #writeRoot(): number {
     const leaf = encodeLeaf(this.#buckets);
-    const place = this.#allocate(leaf.length);
-    leaf.copy(place.page, place.at);
-    return this.#commit(place);
+    const allocation = this.#allocate(leaf.length);
+    leaf.copy(allocation.page, allocation.at);
+    return this.#commit(allocation);
   }
 
   #writeBranch(children: readonly Child[]): number {
     let size = PAGE_HEADER_BYTES;
     for (const { key } of children) size += ELEMENT_BYTES + key.length;
-    const place = this.#allocate(size);
-    const { page, at: start } = place;
+    const allocation = this.#allocate(size);
+    const { page, at: start } = allocation;
     page.writeUInt16LE(FLAG_BRANCH, start + 8);
     page.writeUInt16LE(children.length, start + 10);
     let data = PAGE_HEADER_BYTES + children.length * ELEMENT_BYTES;
@@ -235,11 +235,11 @@ export class BoltWriter {
       page.set(key, start + data);
       data += key.length;
     }
-    return this.#commit(place);
+    return this.#commit(allocation);
   }
 
   /** `clears`: zeroes the rest of the page, so that equal rows give equal files; otherwise the caller must do it. */
-  #allocate(size: number, clears = true): Place {
+  #allocate(size: number, clears = true): Allocation {
     const pages = pagesOf(size, this.#pageSizeBytes);
     const number = this.#nextPage;
     this.#nextPage += pages;
@@ -256,14 +256,14 @@ export class BoltWriter {
     return { page, at, length, number };
   }
 
-  #commit({ page, at, length, number }: Place): number {
+  #commit({ page, at, length, number }: Allocation): number {
     writePageNumber(page, at, number, length / this.#pageSizeBytes - 1);
     if (!this.#sink.output) this.#sink.write(page, number * this.#pageSizeBytes);
     return number;
   }
 }
 
-interface Place {
+interface Allocation {
   readonly page: Buffer;
   readonly at: number;
   readonly length: number;
@@ -273,7 +273,7 @@ interface Place {
 const rowBytes = ({ keyAt, keyEnd, valueAt, valueEnd }: RowCursor): number => keyEnd - keyAt + valueEnd - valueAt;
 
 function checkKeyLength(bytes: number): void {
-  if (bytes === 0 || bytes > KEY_BYTES_MAX) throw new BoltError(`a key of ${bytes} bytes`);
+  if (bytes === 0 || bytes > KEY_BYTES_MAX) throw new BoltError(`invalid key length of ${bytes} bytes`);
 }
 
 function writeUint32(page: Buffer, at: number, value: number): void {

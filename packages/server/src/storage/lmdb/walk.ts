@@ -57,7 +57,7 @@ function readPage(fd: number, position: number): Buffer {
   return bytes.subarray(0, count);
 }
 
-function soundMeta(page: Buffer, number: number): LmdbMeta | undefined {
+function validMeta(page: Buffer, number: number): LmdbMeta | undefined {
   if (page.length < PAGE_HEADER_BYTES + META_BYTES || page.readUInt16LE(18) !== PAGE_META) return undefined;
   if (page.readBigUInt64LE(0) !== BigInt(number)) return undefined;
   const meta = decodeLmdbMeta(page);
@@ -70,7 +70,7 @@ function soundMeta(page: Buffer, number: number): LmdbMeta | undefined {
 function readHead(fd: number): readonly [Buffer, Buffer] {
   const first = readPage(fd, 0);
   // The first meta page holds the page size; if it is invalid, use the size of all files written here.
-  return [first, readPage(fd, soundMeta(first, 0)?.free.pad ?? 4096)];
+  return [first, readPage(fd, validMeta(first, 0)?.free.pad ?? 4096)];
 }
 
 /** Reads the meta pages. Throws if both are invalid. */
@@ -82,7 +82,7 @@ function readMetas(path: string, fd: number): Metas {
     before = head;
     head = readHead(fd);
   } while (!head[0].equals(before[0]) || !head[1].equals(before[1]));
-  const [first, second] = [soundMeta(head[0], 0), soundMeta(head[1], 1)];
+  const [first, second] = [validMeta(head[0], 0), validMeta(head[1], 1)];
   const pageBytes = first?.free.pad ?? 4096;
   const newest = !first ? second : second && second.transaction > first.transaction ? second : first;
   if (!newest) throw new LmdbFileError(`${path} is not an LMDB file, or its head is damaged`);
@@ -97,11 +97,11 @@ export class LmdbFile implements RowStore {
   /** Root records of the tables by name. */
   readonly tables: ReadonlyMap<string, TreeRecord>;
   readonly hasSums: boolean;
-  readonly #isOwn: boolean;
+  readonly #ownsDescriptor: boolean;
 
   /** `descriptor`: the file, open for reading; the caller closes it. */
   constructor(path: string, descriptor?: number) {
-    this.#isOwn = descriptor === undefined;
+    this.#ownsDescriptor = descriptor === undefined;
     const fd = descriptor ?? fs.openSync(path, "r");
     try {
       // Read before the file length: the pages that a meta page refers to have been written by then.
@@ -114,14 +114,14 @@ export class LmdbFile implements RowStore {
       while (names.next()) {
         const name = names.key.toString("latin1").replace(/\0$/, "");
         if (!names.isTree || names.value.length !== TREE_BYTES) {
-          throw new LmdbFileError(`page ${names.page}: ${JSON.stringify(name)} is no table`);
+          throw new LmdbFileError(`page ${names.page}: ${JSON.stringify(name)} is not a table`);
         }
         tables.set(name, decodeTree(names.value, 0));
       }
       this.tables = tables;
       this.hasSums = tables.size === 0 || tables.has(SUMS_MARK);
     } catch (error) {
-      if (this.#isOwn) fs.closeSync(fd);
+      if (this.#ownsDescriptor) fs.closeSync(fd);
       throw error;
     }
   }
@@ -143,7 +143,7 @@ export class LmdbFile implements RowStore {
   locate(number: number, depth: number): void {
     const { pages, pageBytes, meta } = this;
     if (depth >= DEPTH_MAX) fail(number, "the tree is too deep");
-    if (!(number >= 2 && number <= meta.lastPage)) fail(number, `out of bounds, the last is ${meta.lastPage}`);
+    if (!(number >= 2 && number <= meta.lastPage)) fail(number, `out of bounds, the last page is ${meta.lastPage}`);
     if (!pages.locate(number * pageBytes, pageBytes)) fail(number, "the file ends before it");
   }
 
@@ -223,7 +223,7 @@ export class LmdbFile implements RowStore {
   }
 
   [Symbol.dispose](): void {
-    if (this.#isOwn) this.pages.close();
+    if (this.#ownsDescriptor) this.pages.close();
   }
 }
 
@@ -314,7 +314,7 @@ export class TreeCursor extends RowCursor {
     this.#file.locate(number, this.#branches.length);
     const { buffer, at } = pages;
     if (buffer.readUInt32LE(at) + buffer.readUInt32LE(at + 4) * 0x1_0000_0000 !== number) {
-      this.#fail(`says that it is page ${buffer.readBigUInt64LE(at)}`, number);
+      this.#fail(`its header has page number ${buffer.readBigUInt64LE(at)}`, number);
     }
     if (buffer.readBigUInt64LE(at + 8) > BigInt(meta.transaction)) this.#fail("written by a later transaction", number);
     const flags = buffer.readUInt16LE(at + 18);
@@ -340,11 +340,11 @@ export class TreeCursor extends RowCursor {
       this.#high = high;
       this.page = number;
       this.depth = Math.max(this.depth, this.#branches.length + 1);
-      if (count === 0) this.#fail("a leaf without rows");
+      if (count === 0) this.#fail("the leaf has no rows");
       return;
     }
     if (flags !== PAGE_BRANCH) this.#fail(`neither branch nor leaf (${flags})`, number);
-    if (count === 0) this.#fail("a branch without children", number);
+    if (count === 0) this.#fail("the branch has no children", number);
     this.#visit?.(number, 1);
     this.branchPages++;
     const page = Buffer.from(buffer.subarray(at, at + pageBytes));
@@ -366,7 +366,7 @@ export class TreeCursor extends RowCursor {
     this.keyIn = buffer;
     this.keyAt = node + NODE_HEADER_BYTES;
     this.keyEnd = this.keyAt + buffer.readUInt16LE(node + 6);
-    if (flags > NODE_TREE) this.#fail(`row ${this.#next} has flags ${flags}`);
+    if (flags > NODE_TREE) this.#fail(`row ${this.#next} has invalid flags ${flags}`);
     const isLong = flags === NODE_LONG;
     const end = this.keyEnd + (isLong ? LONG_VALUE_BYTES : size);
     if (end > page + pageBytes || node < page + PAGE_HEADER_BYTES + buffer.readUInt16LE(page + 22)) {
@@ -383,7 +383,7 @@ export class TreeCursor extends RowCursor {
     }
     this.#next++;
     this.entries++;
-    if (this.#sumBytes > 0) this.#takeSum();
+    if (this.#sumBytes > 0) this.#verifySum();
   }
 
   #checkOrder(): void {
@@ -418,12 +418,13 @@ export class TreeCursor extends RowCursor {
     const wanted = pagesOfValue(size, pageBytes);
     if (count !== wanted) this.#fail(`the value of row ${this.#next} has ${count} pages instead of ${wanted}`);
     if (this.#buffer.readBigUInt64LE(at + 8) > BigInt(meta.transaction)) {
-      this.#fail(`the value of row ${this.#next} is of a later transaction`);
+      this.#fail(`the value of row ${this.#next} was written by a later transaction`);
     }
     if (NODE_HEADER_BYTES + this.keyEnd - this.keyAt + size <= nodeBytesMax(pageBytes)) {
-      this.#fail(`the value of row ${this.#next} has ${size} bytes and pages of its own`);
+      this.#fail(`the value of row ${this.#next} is too small for overflow pages (${size} bytes)`);
     }
-    if (!(number >= 2 && number + count - 1 <= meta.lastPage)) this.#fail(`out of bounds, as a value`, number);
+    if (!(number >= 2 && number + count - 1 <= meta.lastPage))
+      this.#fail("the overflow pages are out of bounds", number);
     // Reading the value's pages may reuse the leaf's memory, so copy the leaf first.
     const key = Buffer.from(this.key);
     const leaf = Buffer.from(this.#buffer.subarray(this.#at, this.#at + pageBytes));
@@ -435,10 +436,10 @@ export class TreeCursor extends RowCursor {
     if (!pages.locate(number * pageBytes, PAGE_HEADER_BYTES + size)) this.#fail("the file ends inside a value", number);
     const { buffer, at: from } = pages;
     if (buffer.readBigUInt64LE(from) !== BigInt(number)) {
-      this.#fail(`says that it is page ${buffer.readBigUInt64LE(from)}`, number);
+      this.#fail(`its header has page number ${buffer.readBigUInt64LE(from)}`, number);
     }
     if (buffer.readUInt16LE(from + 18) !== PAGE_OVERFLOW || buffer.readUInt32LE(from + 20) !== count) {
-      this.#fail("is no value of its row", number);
+      this.#fail("not the overflow page that its row expects", number);
     }
     if (buffer.readBigUInt64LE(from + 8) > BigInt(meta.transaction) || buffer.readUInt16LE(from + 16) !== 0) {
       this.#fail("its header is invalid", number);
@@ -451,7 +452,7 @@ export class TreeCursor extends RowCursor {
     this.valueEnd = this.valueAt + size;
   }
 
-  #takeSum(): void {
+  #verifySum(): void {
     const length = this.valueEnd - this.valueAt - SUM_BYTES;
     if (length < 0) this.#fail(`row ${this.#next - 1} of "${this.#name}" has no checksum`);
     const { pages } = this.#file;

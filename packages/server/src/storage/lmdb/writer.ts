@@ -43,7 +43,7 @@ const KEY_BYTES_MAX = NODE_BYTES_MAX - (NODE_HEADER_BYTES + 48);
  */
 const PAGE_TRANSACTION = 1;
 /** Block size for copies of first keys; holds those of several hundred leaves. */
-const KEPT_BYTES = 16 * 1024;
+const KEY_BLOCK_BYTES = 16 * 1024;
 const MAP_SIZE = 2n ** 38n;
 /** Flags of the tree of free pages, whose record also holds the file's settings: a single file, integer keys. */
 const FREE_TREE_FLAGS = 0x4008;
@@ -167,7 +167,8 @@ class TableWriter {
     knownSum?: number,
   ): void {
     const keyLength = keyEnd - keyAt;
-    if (keyLength === 0 || keyLength > KEY_BYTES_MAX) throw new LmdbFileError(`a key of ${keyLength} bytes`);
+    if (keyLength === 0 || keyLength > KEY_BYTES_MAX)
+      throw new LmdbFileError(`invalid key length of ${keyLength} bytes`);
     const page = this.#page;
     const view = this.#view;
     if (compareRanges(page, this.#lastAt, this.#lastEnd, keyIn, keyAt, keyEnd) >= 0) {
@@ -189,8 +190,8 @@ class TableWriter {
     const at = node + NODE_HEADER_BYTES;
     const data = at + keyLength;
     // Copy key and value together if they are contiguous, as in bbolt pages.
-    const isWhole = !isLong && keyIn === valueIn && keyEnd === valueAt;
-    if (!isWhole) copyRange(keyIn, keyAt, keyEnd, page, at);
+    const isContiguous = !isLong && keyIn === valueIn && keyEnd === valueAt;
+    if (!isContiguous) copyRange(keyIn, keyAt, keyEnd, page, at);
     else if (!this.#source?.copyToPage(keyIn, keyAt, valueEnd, at)) copyRange(keyIn, keyAt, valueEnd, page, at);
     this.#lastAt = at;
     this.#lastEnd = data;
@@ -200,7 +201,7 @@ class TableWriter {
     }
     this.#entries++;
     if (!isLong) {
-      if (!isWhole) copyRange(valueIn, valueAt, valueEnd, page, data);
+      if (!isContiguous) copyRange(valueIn, valueAt, valueEnd, page, data);
       if (this.#sumBytes > 0) {
         const sum = knownSum ?? crc32c(page.subarray(at, data + valueLength));
         view.setUint32(data + valueLength, sum, true);
@@ -238,17 +239,17 @@ class TableWriter {
     this.#leafPages++;
     this.#lower = 0;
     this.#upper = PAGE_BODY_BYTES;
-    this.#levels.addLeaf({ key: this.#keptKey(this.#firstAt, this.#firstEnd), page: number });
+    this.#levels.addLeaf({ key: this.#copyKey(this.#firstAt, this.#firstEnd), page: number });
   }
 
   /** Copies a key of the page into a block shared with other keys. */
-  #keptKey(at: number, end: number): Uint8Array {
+  #copyKey(at: number, end: number): Uint8Array {
     const from = this.#keysUsed;
     const to = from + end - at;
     if (to > this.#keys.length) {
-      this.#keys = Buffer.allocUnsafeSlow(KEPT_BYTES);
+      this.#keys = Buffer.allocUnsafeSlow(KEY_BLOCK_BYTES);
       this.#keysUsed = 0;
-      return this.#keptKey(at, end);
+      return this.#copyKey(at, end);
     }
     copyRange(this.#page, at, end, this.#keys, from);
     this.#keysUsed = to;
@@ -267,7 +268,7 @@ class TableWriter {
       // The first child holds everything below the second child's key, so it needs no key.
       const keyLength = i === 0 ? 0 : key.length;
       upper -= even(NODE_HEADER_BYTES + keyLength);
-      assert(upper >= 2 * (i + 1), "a branch of the backend file that does not fit");
+      assert(upper >= 2 * (i + 1), "the children of a branch do not fit into its page");
       const node = at + PAGE_HEADER_BYTES + upper;
       buffer.writeUInt16LE(upper, at + PAGE_HEADER_BYTES + 2 * i);
       buffer.writeUInt32LE(child % 0x1_0000_0000, node);

@@ -22,7 +22,7 @@ import { convert, warnSkippedBuckets } from "./convert.ts";
 import { OfflineFatal } from "./errors.ts";
 import { FreshMember } from "./fresh-member.ts";
 import { type Job, type JobOptions, jobOf } from "./job.ts";
-import { type BackendKind, backendKind, databaseFile, refuseNewerBeside } from "./member-dir.ts";
+import { type BackendKind, backendKind, databaseFile, refuseIfUnusedIsNewer } from "./member-dir.ts";
 import { appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { damageAsError, openStore, type Store } from "./store.ts";
@@ -50,7 +50,7 @@ interface Backup {
 }
 
 /** Returns the placeholder for the members of the copy. Its name and URL are etcd's; the URL names the flag to use. */
-function inventedMember(): Member {
+function placeholderMember(): Member {
   // As in etcd's ID generator: 40 bits of milliseconds, then a counter; its first value is the cluster ID.
   const id = ((BigInt(Math.floor(systemClock.nowMs())) & 0xffffffffffn) << 8n) + 2n;
   return {
@@ -77,7 +77,7 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
   const source = dataDirPaths(options.dataDir, options.walDir);
   const target = dataDirPaths(options.backupDir, options.backupWalDir);
   const fresh = new FreshMember({ dataDir: options.backupDir, walDir: options.backupWalDir }, files);
-  const backup: Backup = { options, source, fresh, job, member: inventedMember() };
+  const backup: Backup = { options, source, fresh, job, member: placeholderMember() };
   await step("failed creating backup snapshot dir", async () => requireNoMember(target));
   await step("failed creating backup snapshot dir", () => fresh.removeLeftovers());
   await step("wal.Create failed", async () => requireNoLog(target.walDir));
@@ -176,12 +176,12 @@ async function copyDatabase({ options, source, fresh, job, member }: Backup, con
   if (!options.withV3) {
     const { commit, term } = content.hardState;
     replaced.set("meta", appliedRows({ index: commit, term }));
-    await convert(NO_STORE, { ...target, job: { ...job, hasThreads: false } });
+    await convert(EMPTY_STORE, { ...target, job: { ...job, hasThreads: false } });
     return;
   }
   logger.info("Trimming membership information from the backend...");
   const kind = backendKind(source);
-  refuseNewerBeside(source, kind);
+  refuseIfUnusedIsNewer(source, kind);
   using store = openStore(databaseFile(source, kind), kind);
   try {
     warnSkippedBuckets(store, backend, logger);
@@ -191,8 +191,7 @@ async function copyDatabase({ options, source, fresh, job, member }: Backup, con
   }
 }
 
-/** Empty database. */
-const NO_STORE: Store = {
+const EMPTY_STORE: Store = {
   path: "",
   sizeBytes: 0,
   buckets: [],
@@ -215,17 +214,17 @@ async function writeLog({ options, fresh, job, member }: Backup, content: WalCon
   }
 }
 
-const emptied = (entry: Entry): Entry => Entry.create({ term: entry.term, index: entry.index });
+const emptyEntry = (entry: Entry): Entry => Entry.create({ term: entry.term, index: entry.index });
 
 /** Replaces changes of members, and without `withV3` any v3 request, by an empty entry with the same index. */
 function withoutMembership(entry: Entry, withV3: boolean): Entry {
-  if (entry.type !== EntryType.EntryNormal) return emptied(entry);
+  if (entry.type !== EntryType.EntryNormal) return emptyEntry(entry);
   if (!entry.data || entry.data.length === 0) return entry;
   const v2 = decodeV2Request(entry.data);
-  if (v2) return isMemberAttribute(v2) ? emptied(entry) : entry;
+  if (v2) return isMemberAttribute(v2) ? emptyEntry(entry) : entry;
   const request = InternalRaftRequest.decode(entry.data);
-  if (request.v2) return isMemberAttribute(request.v2) ? emptied(entry) : entry;
-  if (!withV3 || request.clusterMemberAttrSet) return emptied(entry);
+  if (request.v2) return isMemberAttribute(request.v2) ? emptyEntry(entry) : entry;
+  if (!withV3 || request.clusterMemberAttrSet) return emptyEntry(entry);
   return entry;
 }
 

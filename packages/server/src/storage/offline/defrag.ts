@@ -16,7 +16,7 @@ import { LmdbFile } from "../lmdb/walk.ts";
 import { lockDataDir, lockForReading } from "../lock.ts";
 import { convert, DEFRAG_FILL, rewriteLmdb } from "./convert.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "./job.ts";
-import { type BackendKind, backendKind, databaseFile, refuseNewerBeside, removeWorkFiles } from "./member-dir.ts";
+import { type BackendKind, backendKind, databaseFile, refuseIfUnusedIsNewer, removeWorkFiles } from "./member-dir.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { damageAsError, openStore } from "./store.ts";
 
@@ -44,7 +44,7 @@ export async function defragDataDir(options: DefragOptions): Promise<DefragResul
   const backend = backendKind(paths);
   const file = databaseFile(paths, backend);
   await using _lock = await (options.isDryRun ? lockForReading : lockDataDir)(paths);
-  refuseNewerBeside(paths, backend);
+  refuseIfUnusedIsNewer(paths, backend);
   const before = sizesOf(file, backend);
   const result = { path: file, backend, beforeBytes: before.fileBytes, beforeInUseBytes: before.inUseBytes };
   if (!options.isDryRun) await removeWorkFiles(file, job.files);

@@ -189,8 +189,8 @@ describe("a fault at any step of", () => {
           },
           attempt: async (files) => void (await migrateEngine({ ...migrate, files })),
           check: async (place) => {
-            const inForce = fs.existsSync(paths.backendFile) ? paths.backendFile : paths.boltFile;
-            expect(snapshotStatus(inForce).hash, place).toBe(hash);
+            const active = fs.existsSync(paths.backendFile) ? paths.backendFile : paths.boltFile;
+            expect(snapshotStatus(active).hash, place).toBe(hash);
             await migrateEngine({ ...migrate, files: plain() });
             expect(namesIn(paths.snapDir), place).toEqual([path.basename(fresh)]);
             expect(fs.existsSync(path.join(paths.snapDir, MIGRATION_NOTE)), place).toBe(to === "lmdb");

@@ -22,7 +22,7 @@ export interface FreshNames {
 
 const MEMBER: FreshNames = { final: "member", unfinished: "member.tmp" };
 /** File in the unfinished directory with the path of the log directory that belongs to it. */
-const NOTE = "wal-dir";
+const WAL_DIR_FILE = "wal-dir";
 
 export interface FreshMemberTarget {
   readonly dataDir: string;
@@ -41,7 +41,7 @@ export class FreshMember {
   readonly #final: string;
   readonly #isNewDir: boolean;
   #lock: DataDirLock | undefined;
-  #isNamed = false;
+  #isRenamed = false;
 
   /** @param names replaced to create another directory in the same way, such as one with several members */
   constructor(target: FreshMemberTarget, files: FileSystem, names = MEMBER) {
@@ -83,7 +83,7 @@ export class FreshMember {
     if (this.#target.walDir !== "") {
       let noted: string | undefined;
       try {
-        noted = fs.readFileSync(path.join(this.#unfinished, NOTE), "utf8");
+        noted = fs.readFileSync(path.join(this.#unfinished, WAL_DIR_FILE), "utf8");
       } catch {
         noted = undefined;
       }
@@ -127,7 +127,7 @@ export class FreshMember {
   async prepareWal(): Promise<void> {
     if (this.#target.walDir === "") return;
     const bytes = utf8Bytes(this.walDir);
-    const note = await this.#files.open(path.join(this.#unfinished, NOTE), "create", 0o600);
+    const note = await this.#files.open(path.join(this.#unfinished, WAL_DIR_FILE), "create", 0o600);
     await writeAndSync(note, () => writeFully(note, bytes, bytes.length, 0));
     await this.#files.syncDirectory(this.#unfinished);
     await makeDurableDirectory(path.dirname(this.walDir), this.#files);
@@ -138,10 +138,10 @@ export class FreshMember {
     const { dataDir, walDir } = this.#target;
     await this.#files.syncDirectory(this.#unfinished);
     await this.#files.rename(this.#unfinished, this.#final);
-    this.#isNamed = true;
+    this.#isRenamed = true;
     this.#lock?.setDirectory(this.#final);
     await this.#files.syncDirectory(dataDir);
-    if (walDir !== "") await this.#files.remove(path.join(this.#final, NOTE));
+    if (walDir !== "") await this.#files.remove(path.join(this.#final, WAL_DIR_FILE));
   }
 
   /**
@@ -149,7 +149,7 @@ export class FreshMember {
    * final name it is complete, and is kept whatever failed afterwards.
    */
   async abandon(): Promise<void> {
-    if (this.#isNamed || !this.#lock) return;
+    if (this.#isRenamed || !this.#lock) return;
     await this.#removeUnfinished();
   }
 

@@ -50,7 +50,7 @@ interface KeyNumbers {
  * Reads the numbers of the KeyValue at [at, end) without allocating objects for key and value. Returns false if it is
  * not in the field order that every etcd writes; the caller then uses the slower decoder.
  */
-function plainNumbers(bytes: Buffer, at: number, end: number, into: KeyNumbers): boolean {
+function readNumbersFast(bytes: Buffer, at: number, end: number, into: KeyNumbers): boolean {
   let i = at;
   let tag = 0;
   into.keyAt = into.keyEnd = at;
@@ -106,10 +106,10 @@ export class IndexRecords {
     const length = keyEnd - keyAt;
     const isTombstone = length === TOMBSTONE_REVISION_BYTES && keyIn[keyEnd - 1] === 0x74;
     if (length !== REVISION_BYTES && !isTombstone) {
-      throw new OfflineError(`bucket "key": a revision of ${length} bytes`);
+      throw new OfflineError(`bucket "key": invalid revision of ${length} bytes`);
     }
     const numbers = this.#numbers;
-    if (!plainNumbers(valueIn, valueAt, valueEnd, numbers)) {
+    if (!readNumbersFast(valueIn, valueAt, valueEnd, numbers)) {
       const value = row.value;
       const { key, createRevision, version, lease } = readKeyValue(value);
       numbers.keyAt = valueAt + (key.length === 0 ? 0 : key.byteOffset - value.byteOffset);
@@ -192,24 +192,24 @@ export class IndexBuilder {
     const live = target.table("live");
     const past = target.table("past");
     writeIndexMarker({ put: (_table, key, value) => past.put(key, value) });
-    const present = new Present();
+    const latest = new LatestRecord();
     const rows = sorted ?? (await this.#keys.sorted());
     while (rows.next() || (await rows.more())) {
       const { buffer, keyAt, keyEnd, payloadAt, payloadEnd } = rows;
       if (keyAt === keyEnd) past.put(longKeyRow(buffer.subarray(payloadAt, payloadEnd)), EMPTY_BYTES);
       else {
-        const isSameKey = present.isOf(buffer, keyAt, keyEnd);
-        if (!isSameKey) this.#close(present, live);
+        const isSameKey = latest.hasKey(buffer, keyAt, keyEnd);
+        if (!isSameKey) this.#writeLive(latest, live);
         // A put followed by another change of its key is superseded by it.
-        const superseded = isSameKey && !present.isTombstone ? present.pastKey() : undefined;
-        present.take(rows, isSameKey);
-        if (superseded) past.put(superseded, encodePastRow(present.main));
-        if (present.isTombstone) past.put(present.pastKey(), EMPTY_BYTES);
+        const superseded = isSameKey && !latest.isTombstone ? latest.pastKey() : undefined;
+        latest.copyFrom(rows, isSameKey);
+        if (superseded) past.put(superseded, encodePastRow(latest.main));
+        if (latest.isTombstone) past.put(latest.pastKey(), EMPTY_BYTES);
       }
       if (target.output.isFull) await target.output.drain();
       if (!this.#leases.tryReserve(RECORD_BYTES_MAX)) await this.#leases.spill();
     }
-    this.#close(present, live);
+    this.#writeLive(latest, live);
     live.finish();
     past.finish();
     const leased = target.table("leased");
@@ -223,16 +223,16 @@ export class IndexBuilder {
   }
 
   /** Writes the newest put of a key to `live`. */
-  #close(present: Present, live: IndexTable): void {
-    const { bytes, keyLength, rowAt, end } = present;
-    if (keyLength === 0 || present.isTombstone) return;
+  #writeLive(latest: LatestRecord, live: IndexTable): void {
+    const { bytes, keyLength, rowAt, end } = latest;
+    if (keyLength === 0 || latest.isTombstone) return;
     live.putRange(bytes, 0, keyLength, bytes, rowAt, end);
-    if (!present.hasLease) return;
+    if (!latest.hasLease) return;
     const { arena, used } = this.#leases;
     const key = used + RECORD_HEADER_BYTES;
     arena.writeUInt32LE(8 + keyLength, used);
     arena.writeUInt32LE(0, used + 4);
-    bytes.copy(arena, key, present.leaseAt, present.leaseAt + 8);
+    bytes.copy(arena, key, latest.leaseAt, latest.leaseAt + 8);
     bytes.copy(arena, key + 8, 0, keyLength);
     this.#leases.commit(key + 8 + keyLength);
   }
@@ -244,7 +244,7 @@ export class IndexBuilder {
 }
 
 /** Copy of the newest record so far of the current key: user key, then payload. */
-class Present {
+class LatestRecord {
   readonly bytes = Buffer.alloc(RECORD_BYTES_MAX);
   keyLength = 0;
   #flags = 0;
@@ -263,7 +263,7 @@ class Present {
     return (this.#flags & HAS_LEASE) !== 0;
   }
 
-  isOf(buffer: Buffer, keyAt: number, keyEnd: number): boolean {
+  hasKey(buffer: Buffer, keyAt: number, keyEnd: number): boolean {
     const { bytes, keyLength } = this;
     if (keyEnd - keyAt !== keyLength) return false;
     // Compare backwards: neighbouring keys mostly differ at their ends.
@@ -271,7 +271,7 @@ class Present {
     return true;
   }
 
-  take({ buffer, keyAt, keyEnd, payloadAt, payloadEnd }: IndexRows, isSameKey: boolean): void {
+  copyFrom({ buffer, keyAt, keyEnd, payloadAt, payloadEnd }: IndexRows, isSameKey: boolean): void {
     const { bytes } = this;
     const length = keyEnd - keyAt;
     // The payload directly follows the key.

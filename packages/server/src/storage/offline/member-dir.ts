@@ -10,7 +10,7 @@ import { openStore } from "./store.ts";
 export type BackendKind = "lmdb" | "bbolt";
 
 /** Returns whether a file exists. Throws if that cannot be determined. */
-function isThere(file: string): boolean {
+function exists(file: string): boolean {
   try {
     fs.statSync(file);
     return true;
@@ -25,8 +25,8 @@ function isThere(file: string): boolean {
  * an exception see {@link newerUnusedDatabase}.
  */
 export function backendKind(paths: DataDirPaths): BackendKind {
-  if (isThere(paths.backendFile)) return "lmdb";
-  if (isThere(paths.boltFile)) return "bbolt";
+  if (exists(paths.backendFile)) return "lmdb";
+  if (exists(paths.boltFile)) return "bbolt";
   throw new NoDatabaseError(`open ${paths.boltFile}: no such file or directory`);
 }
 
@@ -50,31 +50,31 @@ export function indexOfDatabase(file: string, kind: BackendKind): number | undef
  * The unused one of two databases, if it has a higher index than the one in use: another program has continued with it,
  * as a real etcd does in a member directory that still contains its `db`.
  */
-export interface NewerBeside {
+export interface UnusedDatabase {
   readonly path: string;
   readonly index: number;
-  readonly inForceIndex: number;
+  readonly activeIndex: number;
 }
 
-export function newerUnusedDatabase(paths: DataDirPaths, inForce: BackendKind): NewerBeside | undefined {
-  const beside = databaseFile(paths, otherKind(inForce));
-  if (!fs.existsSync(beside)) return undefined;
-  const index = indexOfDatabase(beside, otherKind(inForce));
+export function newerUnusedDatabase(paths: DataDirPaths, active: BackendKind): UnusedDatabase | undefined {
+  const unused = databaseFile(paths, otherKind(active));
+  if (!fs.existsSync(unused)) return undefined;
+  const index = indexOfDatabase(unused, otherKind(active));
   if (index === undefined) return undefined;
-  const inForceIndex = indexOfDatabase(databaseFile(paths, inForce), inForce);
-  return inForceIndex === undefined || index <= inForceIndex ? undefined : { path: beside, index, inForceIndex };
+  const activeIndex = indexOfDatabase(databaseFile(paths, active), active);
+  return activeIndex === undefined || index <= activeIndex ? undefined : { path: unused, index, activeIndex };
 }
 
 /**
  * Throws if the unused database is newer: overwriting it, or working on the older one, would lose writes that the other
  * program has acknowledged.
  */
-export function refuseNewerBeside(paths: DataDirPaths, inForce: BackendKind): void {
-  const newer = newerUnusedDatabase(paths, inForce);
+export function refuseIfUnusedIsNewer(paths: DataDirPaths, active: BackendKind): void {
+  const newer = newerUnusedDatabase(paths, active);
   if (!newer) return;
   throw new OfflineError(
-    `${newer.path} is at index ${newer.index}, ahead of ${databaseFile(paths, inForce)} at ${newer.inForceIndex}: ` +
-      "move away the one you do not need",
+    `${newer.path} is at index ${newer.index}, ahead of ${databaseFile(paths, active)} at ${newer.activeIndex}: ` +
+      "move the one that you do not need out of this directory",
   );
 }
 

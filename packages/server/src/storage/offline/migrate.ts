@@ -37,7 +37,7 @@ import {
   backendKind,
   databaseFile,
   otherKind,
-  refuseNewerBeside,
+  refuseIfUnusedIsNewer,
   removeWorkFiles,
 } from "./member-dir.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
@@ -141,7 +141,7 @@ function downgradeTestVersion(data: Uint8Array): string | undefined {
 }
 
 /** Returns why the schema cannot be migrated between the versions; undefined if it can. */
-function obstacle(current: Version, target: Version, wal: Version | undefined): string | undefined {
+function migrationError(current: Version, target: Version, wal: Version | undefined): string | undefined {
   if (current.major !== target.major) {
     return "cannot create migration plan: changing major storage version is not supported";
   }
@@ -168,14 +168,14 @@ export async function migrateVersion(options: MigrateVersionOptions): Promise<Ve
   const kind = backendKind(paths);
   const file = databaseFile(paths, kind);
   await using _lock = await (options.isDryRun ? lockForReading : lockDataDir)(paths);
-  refuseNewerBeside(paths, kind);
+  refuseIfUnusedIsNewer(paths, kind);
   const current = readVersion(file, kind, logger);
   const result = { path: file, from: versionText(current), to: versionText(target) };
   if (compareVersions(current, target) === 0) {
     logger.info("storage version up-to-date", { "storage-version": versionText(current) });
     return { ...result, isChanged: false };
   }
-  const problem = obstacle(current, target, await versionOfWal(paths));
+  const problem = migrationError(current, target, await versionOfWal(paths));
   if (problem !== undefined) {
     if (!options.force) throw new OfflineError(problem);
     logger.info("normal migrate failed, trying with force", { error: problem });
@@ -248,12 +248,12 @@ export async function migrateEngine(options: MigrateEngineOptions): Promise<Engi
   const logFields = { "cluster-id": hexId(clusterId), "member-id": hexId(memberId) };
   const [old, fresh] = [databaseFile(paths, otherKind(to)), databaseFile(paths, to)];
   const common = { path: fresh, to, clusterId, memberId };
-  refuseNewerBeside(paths, from);
+  refuseIfUnusedIsNewer(paths, from);
   if (from === to) {
     const beforeBytes = fs.statSync(fresh).size;
     const same = { ...common, from, isChanged: false, beforeBytes, afterBytes: beforeBytes };
     if (!options.isDryRun) await updateNote(paths, options);
-    return { ...same, hash: await settleLeftover(fresh, old, options, job) };
+    return { ...same, hash: await removeLeftover(fresh, old, options, job) };
   }
   using store = openStore(old, from);
   const { sizeBytes: beforeBytes } = store;
@@ -278,11 +278,11 @@ function updateNote({ snapDir }: DataDirPaths, { to, walDir, logger }: MigrateEn
 
 /** Throws if the old file, which will be removed, has buckets that the new one cannot store. */
 function refuseUnknownBuckets(store: Store, to: BackendKind): void {
-  const strange = unknownBuckets(store);
-  if (to === "bbolt" || strange.length === 0) return;
+  const unknown = unknownBuckets(store);
+  if (to === "bbolt" || unknown.length === 0) return;
   throw new OfflineError(
     `${store.path} has unknown buckets, which an LMDB database cannot store: ` +
-      `${strange.map((name) => JSON.stringify(name)).join(", ")}`,
+      `${unknown.map((name) => JSON.stringify(name)).join(", ")}`,
   );
 }
 
@@ -300,7 +300,7 @@ async function writeVerified(
     const readBack = hashOf(temporary, to, (bytes) => job.progress("verifying", bytes, sizeBytes));
     if (readBack !== hash) {
       throw new OfflineError(
-        `${temporary} reads back with hash ${readBack.toString(16)} instead of ${hash.toString(16)}`,
+        `verification failed: ${temporary} has hash ${readBack.toString(16)} instead of ${hash.toString(16)}`,
       );
     }
     job.signal?.throwIfAborted();
@@ -330,7 +330,7 @@ function hashOf(file: string, kind: BackendKind, onProgress?: (bytesRead: number
  * interrupted migration or a server start. Removes it if its content is the same; otherwise keeps it and logs a
  * warning.
  */
-async function settleLeftover(
+async function removeLeftover(
   present: string,
   leftover: string,
   { to, logger, isDryRun }: MigrateEngineOptions,
@@ -345,11 +345,12 @@ async function settleLeftover(
   } catch {
     other = undefined;
   }
-  if (other !== hash) logger.warn("left an older database of another kind in place", { path: leftover });
+  if (other !== hash)
+    logger.warn("kept the database in the other format because its content differs", { path: leftover });
   else if (!isDryRun) {
     await job.files.removeTree(leftover);
     await job.files.syncDirectory(path.dirname(leftover));
-    logger.info("removed the database that this one was made of", { path: leftover, hash });
+    logger.info("removed the source database of an earlier migration", { path: leftover, hash });
   }
   return hash;
 }

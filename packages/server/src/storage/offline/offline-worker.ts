@@ -7,7 +7,7 @@ import { lowerPriority } from "../../lib/low-priority.ts";
 import { importBolt } from "./import.ts";
 import {
   type RecordBatch,
-  type RecordsWanted,
+  type SortedRequest,
   sha256OfFile,
   sortRecords,
   type TaskAnswer,
@@ -15,8 +15,8 @@ import {
 } from "./tasks.ts";
 
 /** Yields the messages of the port. */
-async function* inbox(port: MessagePort): AsyncGenerator<RecordBatch | RecordsWanted> {
-  for await (const [message] of on(port, "message")) yield message as RecordBatch | RecordsWanted;
+async function* inbox(port: MessagePort): AsyncGenerator<RecordBatch | SortedRequest> {
+  for await (const [message] of on(port, "message")) yield message as RecordBatch | SortedRequest;
 }
 
 async function perform(request: TaskRequest, port: MessagePort): Promise<unknown> {

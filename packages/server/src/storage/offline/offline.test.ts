@@ -482,7 +482,9 @@ describe("migrateEngine()", () => {
     const dataDir = await writeMember(temporaryFolder(), "lmdb");
     const { backendFile } = dataDirPaths(dataDir);
     const bytes = fs.readFileSync(backendFile);
-    await expect(saveSnapshot({ dataDir, snapshotPath: backendFile, logger })).rejects.toThrow(/files of the member/);
+    await expect(saveSnapshot({ dataDir, snapshotPath: backendFile, logger })).rejects.toThrow(
+      /member's own directory/,
+    );
     expect(fs.readFileSync(backendFile).equals(bytes)).toBe(true);
   });
 

@@ -27,7 +27,7 @@ export async function restoreCluster(options: ClusterRestoreOptions): Promise<Re
   const cluster = [...parseInitialCluster(options.initialCluster)];
   for (const [name] of cluster) {
     if (name === "" || name === "." || name === ".." || /[/\\]/.test(name)) {
-      throw new OfflineError(`${JSON.stringify(name)} cannot be the name of a directory`);
+      throw new OfflineError(`member name ${JSON.stringify(name)} cannot be the name of a directory`);
     }
   }
   requireEmpty(dataDir);
@@ -82,12 +82,13 @@ export async function restoreCluster(options: ClusterRestoreOptions): Promise<Re
 function requireReplaceable(dataDir: string): void {
   const present = fs.statSync(dataDir, { throwIfNoEntry: false });
   if (!present || present.dev === fs.statSync(path.dirname(dataDir)).dev) return;
-  throw new OfflineError(`data-dir "${dataDir}" is a mount point: name a new folder in it`);
+  throw new OfflineError(`data-dir "${dataDir}" is a mount point: use a new directory inside it`);
 }
 
 /** Throws if the folder of an interrupted run has entries that a restore did not create: it is about to be removed. */
 function requireOwnLeftovers(unfinished: string, names: ReadonlySet<string>): void {
   if (!fs.existsSync(unfinished)) return;
   const foreign = fs.readdirSync(unfinished).find((name) => !isLockFile(name) && !names.has(name));
-  if (foreign !== undefined) throw new OfflineError(`${unfinished} is in the way: remove it`);
+  if (foreign !== undefined)
+    throw new OfflineError(`${unfinished} contains files that this restore did not create: move or remove it`);
 }

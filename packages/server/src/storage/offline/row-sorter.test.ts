@@ -53,7 +53,7 @@ describe("RowSorter", () => {
     addRecords(sorter, 300);
     await sorter.spill();
     fs.truncateSync(file, bytes);
-    await expect(keysOf(sorter)).rejects.toThrow("cut short");
+    await expect(keysOf(sorter)).rejects.toThrow("is truncated");
     await sorter.close();
   });
 });

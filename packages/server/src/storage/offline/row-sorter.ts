@@ -12,8 +12,8 @@ const RUN_RECORDS = 600_000;
 /** Initial memory, so that a small member uses little; when it is full, the maximum is allocated. */
 const FIRST_BYTES = 256 * 1024;
 const FIRST_RECORDS = 4_096;
-/** Number of records sorted at a time as they arrive; the sorted stretches are merged at the end. */
-const STRETCH_RECORDS = 32_768;
+/** Number of records sorted at a time as they arrive; the sorted blocks are merged at the end. */
+const BLOCK_RECORDS = 32_768;
 const READ_BYTES = 256 * 1024;
 const WRITE_BYTES = 1024 * 1024;
 /** Header of a record: key length u32, payload length u32. Key and payload follow. */
@@ -34,8 +34,8 @@ export class RowSorter {
   #offsets = new Uint32Array(0);
   #count = 0;
   #used = 0;
-  /** Ends of the sorted stretches, as positions in the offsets. */
-  readonly #stretches: number[] = [];
+  /** Ends of the sorted blocks, as positions in the offsets. */
+  readonly #blocks: number[] = [];
   readonly #runs: Run[] = [];
   #file: OpenFile | undefined;
   #position = 0;
@@ -59,7 +59,7 @@ export class RowSorter {
 
   /** Adds the record between `used` and `end`. */
   commit(end: number): void {
-    assert(end <= this.arena.length && this.#count < RUN_RECORDS, "a sorter that is full");
+    assert(end <= this.arena.length && this.#count < RUN_RECORDS, "the sorter is full");
     let offsets = this.#offsets;
     if (this.#count === offsets.length) {
       offsets = new Uint32Array(offsets.length === 0 ? FIRST_RECORDS : RUN_RECORDS);
@@ -68,23 +68,23 @@ export class RowSorter {
     }
     offsets[this.#count++] = this.#used;
     this.#used = end;
-    if (this.#count % STRETCH_RECORDS === 0) this.#sortStretch();
+    if (this.#count % BLOCK_RECORDS === 0) this.#sortBlock();
   }
 
-  #sortStretch(): void {
-    const from = this.#stretches.at(-1) ?? 0;
+  #sortBlock(): void {
+    const from = this.#blocks.at(-1) ?? 0;
     if (from === this.#count) return;
     sortRecords(this.arena, this.#offsets, from, this.#count, 0);
-    this.#stretches.push(this.#count);
+    this.#blocks.push(this.#count);
   }
 
-  /** Returns readers for the sorted stretches in memory. */
-  #inMemory(firstAge: number): RunReader[] {
-    this.#sortStretch();
+  /** Returns readers for the sorted blocks in memory. */
+  #inMemory(firstSequence: number): RunReader[] {
+    this.#sortBlock();
     const { arena } = this;
-    return this.#stretches.map((to, i) => {
-      const offsets = this.#offsets.subarray(this.#stretches[i - 1] ?? 0, to);
-      return new RunReader(firstAge + i, arena, { offsets });
+    return this.#blocks.map((to, i) => {
+      const offsets = this.#offsets.subarray(this.#blocks[i - 1] ?? 0, to);
+      return new RunReader(firstSequence + i, arena, { offsets });
     });
   }
 
@@ -117,7 +117,7 @@ export class RowSorter {
     this.#file ??= await this.#files.open(this.#path, "create", 0o600);
     const start = this.#position;
     const readers = this.#inMemory(0);
-    const shared = Buffer.from(sharedBy(readers.map((reader) => reader.shared)));
+    const shared = Buffer.from(commonPrefix(readers.map((reader) => reader.shared)));
     const rows = new SortedRows(readers);
     let out = Buffer.allocUnsafeSlow(WRITE_BYTES);
     let filled = 0;
@@ -136,7 +136,7 @@ export class RowSorter {
     this.#runs.push({ position: start, bytes: this.#position - start, shared });
     this.#count = 0;
     this.#used = 0;
-    this.#stretches.length = 0;
+    this.#blocks.length = 0;
   }
 
   async #write(bytes: Buffer, length: number): Promise<void> {
@@ -150,7 +150,7 @@ export class RowSorter {
     if (this.#runs.length > 0) {
       const fd = fs.openSync(this.#path, "r");
       readers.push(
-        ...this.#runs.map((run, age) => new RunReader(age, Buffer.allocUnsafeSlow(READ_BYTES), { fd, run })),
+        ...this.#runs.map((run, sequence) => new RunReader(sequence, Buffer.allocUnsafeSlow(READ_BYTES), { fd, run })),
       );
     }
     this.#sorted = new SortedRows([...readers, ...this.#inMemory(readers.length)]);
@@ -168,23 +168,23 @@ export class RowSorter {
   }
 }
 
-const NOTHING = Buffer.alloc(0);
-const CUT_SHORT = "a run of sorted records is cut short";
+const EMPTY = Buffer.alloc(0);
+const TRUNCATED = "a run of sorted records is truncated";
 
 /** Merged records. The fields locate the current one and are valid until the next step. */
 export class SortedRows {
-  buffer: Buffer = NOTHING;
+  buffer: Buffer = EMPTY;
   keyAt = 0;
   keyEnd = 0;
   payloadAt = 0;
   payloadEnd = 0;
   readonly #readers: readonly RunReader[];
-  /** Heap of readers: the first has the smallest key; equal keys are ordered by the age of the run. */
+  /** Heap of readers: the first has the smallest key; equal keys are ordered by run, oldest first. */
   #heap: RunReader[] | undefined;
 
   constructor(readers: readonly RunReader[]) {
     this.#readers = readers;
-    const { length } = sharedBy(readers.map((reader) => reader.shared));
+    const { length } = commonPrefix(readers.map((reader) => reader.shared));
     for (const reader of readers) reader.skip = length;
   }
 
@@ -205,7 +205,7 @@ export class SortedRows {
   #advance(): RunReader[] {
     if (!this.#heap) {
       const heap = this.#readers.filter((reader) => reader.next());
-      for (let i = (heap.length >> 1) - 1; i >= 0; i--) sink(heap, i);
+      for (let i = (heap.length >> 1) - 1; i >= 0; i--) siftDown(heap, i);
       this.#heap = heap;
       return heap;
     }
@@ -217,7 +217,7 @@ export class SortedRows {
       if (heap.length === 0) return heap;
       if (last !== first) heap[0] = last;
     }
-    if (heap.length > 1) sink(heap, 0);
+    if (heap.length > 1) siftDown(heap, 0);
     return heap;
   }
 
@@ -234,10 +234,10 @@ export class SortedRows {
 type RunSource = { readonly fd: number; readonly run: Run } | { readonly offsets: Uint32Array };
 
 /** Returns the common prefix. */
-function sharedBy(beginnings: readonly Buffer[]): Buffer {
-  const [first = NOTHING] = beginnings;
+function commonPrefix(keys: readonly Buffer[]): Buffer {
+  const [first = EMPTY] = keys;
   let { length } = first;
-  for (const other of beginnings) {
+  for (const other of keys) {
     let n = 0;
     while (n < length && n < other.length && other[n] === first[n]) n++;
     length = n;
@@ -247,7 +247,7 @@ function sharedBy(beginnings: readonly Buffer[]): Buffer {
 
 /** Reads the records of one run from a file or from memory. */
 class RunReader {
-  readonly age: number;
+  readonly sequence: number;
   readonly fd: number | undefined;
   readonly #offsets: Uint32Array | undefined;
   readonly #view: DataView;
@@ -264,8 +264,8 @@ class RunReader {
   prefix = 0;
   #filled = 0;
 
-  constructor(age: number, buffer: Buffer, source: RunSource) {
-    this.age = age;
+  constructor(sequence: number, buffer: Buffer, source: RunSource) {
+    this.sequence = sequence;
     this.buffer = buffer;
     this.#view = new DataView(buffer.buffer, buffer.byteOffset, buffer.length);
     if ("fd" in source) {
@@ -277,7 +277,7 @@ class RunReader {
       const { offsets } = source;
       this.#offsets = offsets;
       this.#left = offsets.length;
-      this.shared = sharedBy([offsets[0], offsets.at(-1)].map((at) => this.#keyAt(at as number)));
+      this.shared = commonPrefix([offsets[0], offsets.at(-1)].map((at) => this.#keyAt(at as number)));
     }
   }
 
@@ -294,19 +294,19 @@ class RunReader {
     } else {
       this.at = this.end;
       if (this.#filled - this.at < HEADER_BYTES && !this.#fill(HEADER_BYTES)) {
-        if (this.#filled > 0 || this.#left > 0) throw new Error(CUT_SHORT);
+        if (this.#filled > 0 || this.#left > 0) throw new Error(TRUNCATED);
         return false;
       }
       const view = this.#view;
       const bytes = HEADER_BYTES + view.getUint32(this.at, true) + view.getUint32(this.at + 4, true);
-      if (this.#filled - this.at < bytes && !this.#fill(bytes)) throw new Error(CUT_SHORT);
+      if (this.#filled - this.at < bytes && !this.#fill(bytes)) throw new Error(TRUNCATED);
     }
     this.keyEnd = this.at + HEADER_BYTES + this.#view.getUint32(this.at, true);
     this.end = this.keyEnd + this.#view.getUint32(this.at + 4, true);
-    const place = this.at + HEADER_BYTES + this.skip;
-    this.prefix = place + 4 <= this.keyEnd ? this.#view.getUint32(place) : 0;
-    if (place + 4 > this.keyEnd) {
-      for (let b = place; b < place + 4; b++) {
+    const start = this.at + HEADER_BYTES + this.skip;
+    this.prefix = start + 4 <= this.keyEnd ? this.#view.getUint32(start) : 0;
+    if (start + 4 > this.keyEnd) {
+      for (let b = start; b < start + 4; b++) {
         this.prefix = this.prefix * 256 + (b < this.keyEnd ? (this.buffer[b] as number) : 0);
       }
     }
@@ -333,10 +333,10 @@ class RunReader {
 function comesBefore(a: RunReader, b: RunReader): boolean {
   if (a.prefix !== b.prefix) return a.prefix < b.prefix;
   const order = compareRanges(a.buffer, a.at + HEADER_BYTES, a.keyEnd, b.buffer, b.at + HEADER_BYTES, b.keyEnd);
-  return order < 0 || (order === 0 && a.age < b.age);
+  return order < 0 || (order === 0 && a.sequence < b.sequence);
 }
 
-function sink(heap: RunReader[], from: number): void {
+function siftDown(heap: RunReader[], from: number): void {
   for (let i = from; ; ) {
     let least = i;
     for (let child = 2 * i + 1; child <= 2 * i + 2; child++) {
@@ -352,10 +352,10 @@ function sink(heap: RunReader[], from: number): void {
 }
 
 /** Up to this many records, an insertion sort is faster than a sort by prefix. */
-const FEW = 24;
+const INSERTION_SORT_MAX = 24;
 /** Bits for the index of a record within the sorted range, next to 44 bits of its key. */
-const PLACE_BITS = 20;
-const PLACES = 2 ** PLACE_BITS;
+const INDEX_BITS = 20;
+const INDEX_COUNT = 2 ** INDEX_BITS;
 const IS_LITTLE_ENDIAN = new Uint8Array(Uint32Array.of(1).buffer)[0] === 1;
 /** Key bytes sorted per pass, plus the upper half of the next one. */
 const PREFIX_BYTES = 5;
@@ -366,7 +366,7 @@ const PREFIX_BYTES = 5;
  */
 function sortRecords(arena: Buffer, offsets: Uint32Array, from: number, to: number, depth: number): void {
   const count = to - from;
-  if (count <= FEW) {
+  if (count <= INSERTION_SORT_MAX) {
     insertionSort(arena, offsets, from, to, depth);
     return;
   }
@@ -379,29 +379,29 @@ function sortRecords(arena: Buffer, offsets: Uint32Array, from: number, to: numb
   for (let i = 0; i < count; i++) {
     const at = offsets[from + i] as number;
     const end = at + HEADER_BYTES + view.getUint32(at, true);
-    const place = at + HEADER_BYTES + shared;
+    const start = at + HEADER_BYTES + shared;
     let prefix = 0;
     let more = 0;
-    if (place + 6 <= end) {
-      prefix = view.getUint32(place);
-      more = view.getUint16(place + 4) >>> 4;
+    if (start + 6 <= end) {
+      prefix = view.getUint32(start);
+      more = view.getUint16(start + 4) >>> 4;
     } else {
-      for (let b = place; b < place + 4; b++) prefix = prefix * 256 + (b < end ? (arena[b] as number) : 0);
-      if (place + 4 < end) more = (arena[place + 4] as number) << 4;
+      for (let b = start; b < start + 4; b++) prefix = prefix * 256 + (b < end ? (arena[b] as number) : 0);
+      if (start + 4 < end) more = (arena[start + 4] as number) << 4;
     }
     halves[2 * i + high] = prefix;
-    halves[2 * i + low] = more * PLACES + i;
+    halves[2 * i + low] = more * INDEX_COUNT + i;
   }
   numbers.sort();
   const before = offsets.slice(from, to);
   for (let i = 0; i < count; i++) {
-    offsets[from + i] = before[(halves[2 * i + low] as number) & (PLACES - 1)] as number;
+    offsets[from + i] = before[(halves[2 * i + low] as number) & (INDEX_COUNT - 1)] as number;
   }
   for (let i = 0; i < count; ) {
     const prefix = halves[2 * i + high] as number;
-    const more = (halves[2 * i + low] as number) >>> PLACE_BITS;
+    const more = (halves[2 * i + low] as number) >>> INDEX_BITS;
     let j = i + 1;
-    while (j < count && halves[2 * j + high] === prefix && (halves[2 * j + low] as number) >>> PLACE_BITS === more) j++;
+    while (j < count && halves[2 * j + high] === prefix && (halves[2 * j + low] as number) >>> INDEX_BITS === more) j++;
     if (j - i > 1) sortTies(arena, offsets, from + i, from + j, shared + PREFIX_BYTES);
     i = j;
   }

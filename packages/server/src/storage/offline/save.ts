@@ -10,7 +10,7 @@ import { writeAndSync } from "../page-output.ts";
 import { convert } from "./convert.ts";
 import { OfflineError } from "./errors.ts";
 import { type Job, type JobOptions, jobOf } from "./job.ts";
-import { backendKind, databaseFile, refuseNewerBeside } from "./member-dir.ts";
+import { backendKind, databaseFile, refuseIfUnusedIsNewer } from "./member-dir.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { damageAsError, openStore } from "./store.ts";
 import { startSha256 } from "./tasks.ts";
@@ -40,12 +40,12 @@ export async function saveSnapshot(options: SaveOptions): Promise<Saved> {
     throw new OfflineError(`${snapshotPath} is not a regular file`);
   }
   if (isWithin(paths.memberDir, snapshotPath)) {
-    throw new OfflineError(`${snapshotPath} is among the files of the member itself`);
+    throw new OfflineError(`${snapshotPath} is inside the member's own directory`);
   }
   const folder = path.dirname(path.resolve(snapshotPath));
   if (!fs.existsSync(folder)) throw new OfflineError(`open ${temporary}: no such file or directory`);
   await using _lock = await lockForReading(paths);
-  refuseNewerBeside(paths, kind);
+  refuseIfUnusedIsNewer(paths, kind);
   using store = openStore(source, kind);
   try {
     requireSpace(folder, bytesToWrite({ path: source, from: kind, to: "bbolt" }), options);

@@ -67,12 +67,12 @@ interface RowLengths {
 }
 
 /** Computes the size of the new file as its writer would produce it. */
-class Packing {
+class SizeEstimate {
   /** Size of the completed pages. */
   bytes = 0;
   readonly #to: BackendKind;
   readonly #leafBytes: number;
-  #open = 0;
+  #leafUsedBytes = 0;
 
   constructor(to: BackendKind, fill: number) {
     this.#to = to;
@@ -81,29 +81,29 @@ class Packing {
   }
 
   add({ key, value, userKey }: RowLengths): void {
-    if (this.#to === "bbolt") this.#take(ELEMENT_BYTES + key + value);
+    if (this.#to === "bbolt") this.#addToLeaf(ELEMENT_BYTES + key + value);
     else {
       this.bytes += 2 * userKey + INDEX_ROW_BYTES + SORT_ROW_BYTES;
       const stored = value + sumBytesOf("key", true);
       const node = NODE_HEADER_BYTES + key + stored;
-      if (node <= nodeBytesMax(PAGE_BYTES)) this.#take(node + 2);
+      if (node <= nodeBytesMax(PAGE_BYTES)) this.#addToLeaf(node + 2);
       else {
         this.bytes += pagesOfValue(stored, PAGE_BYTES) * PAGE_BYTES;
-        this.#take(NODE_HEADER_BYTES + key + 26);
+        this.#addToLeaf(NODE_HEADER_BYTES + key + 26);
       }
     }
   }
 
-  #take(bytes: number): void {
-    if (this.#open + bytes > this.#leafBytes) this.finish();
-    this.#open += bytes;
+  #addToLeaf(bytes: number): void {
+    if (this.#leafUsedBytes + bytes > this.#leafBytes) this.finish();
+    this.#leafUsedBytes += bytes;
   }
 
   /** Closes the current leaf, which may span several pages in a bbolt file. */
   finish(): void {
-    if (this.#open > 0)
-      this.bytes += Math.max(1, Math.ceil((this.#open + BOLT_HEADER_BYTES) / PAGE_BYTES)) * PAGE_BYTES;
-    this.#open = 0;
+    if (this.#leafUsedBytes > 0)
+      this.bytes += Math.max(1, Math.ceil((this.#leafUsedBytes + BOLT_HEADER_BYTES) / PAGE_BYTES)) * PAGE_BYTES;
+    this.#leafUsedBytes = 0;
   }
 }
 
@@ -186,7 +186,7 @@ export function bytesToWrite(rewrite: Rewrite): number {
 
 function estimate({ path: file, from, to, fill = 1, usedBytes }: Rewrite): number {
   const { pageBytes, pages, used } = from === "bbolt" ? boltPages(file) : lmdbPages(file);
-  const packing = new Packing(to, fill);
+  const size = new SizeEstimate(to, fill);
   let read = 0;
   let kept = 0;
   const fd = fs.openSync(file, "r");
@@ -200,13 +200,13 @@ function estimate({ path: file, from, to, fill = 1, usedBytes }: Rewrite): numbe
       if (rows === "other") continue;
       read += pageBytes;
       if (rows === undefined || rows.length === 0) kept += pageBytes;
-      else for (const row of rows) packing.add(row);
+      else for (const row of rows) size.add(row);
     }
   } finally {
     fs.closeSync(fd);
   }
-  packing.finish();
-  const factor = read === 0 ? 1 : (kept + packing.bytes) / read;
+  size.finish();
+  const factor = read === 0 ? 1 : (kept + size.bytes) / read;
   return Math.ceil((usedBytes ?? used) * factor * MARGIN) + MARGIN_BYTES;
 }
 

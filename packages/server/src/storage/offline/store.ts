@@ -54,7 +54,9 @@ export function isDamage(error: unknown): error is Error {
 /** Converts an error about damage to one that ends the command; returns other errors unchanged. */
 export function damageAsError(path: string, error: unknown): unknown {
   if (!isDamage(error)) return error;
-  return new OfflineError(`${path} is damaged: ${error.message}; "etcdutl verify" says what is lost`, { cause: error });
+  return new OfflineError(`${path} is damaged: ${error.message}; run "etcdutl verify" to see what is lost`, {
+    cause: error,
+  });
 }
 
 /** Refuses a damaged list of buckets at once, before the command changes anything. */

@@ -29,8 +29,8 @@ export interface RecordBatch {
 }
 
 /** Sent after all records were added: the worker fills this memory with the next sorted ones. */
-export interface RecordsWanted {
-  readonly kind: "wanted";
+export interface SortedRequest {
+  readonly kind: "fill";
   readonly memory: ArrayBuffer;
 }
 
@@ -67,7 +67,7 @@ export function startSha256(path: string, bytes: number, { hasThreads }: Job): H
 export async function sortRecords(
   path: string,
   files: FileSystem,
-  inbox: AsyncIterable<RecordBatch | RecordsWanted>,
+  inbox: AsyncIterable<RecordBatch | SortedRequest>,
   answer: (answer: TaskAnswer) => void,
 ): Promise<void> {
   const sorter = new RowSorter(path, files);
@@ -78,7 +78,7 @@ export async function sortRecords(
       if (message.kind === "records") {
         if (!sorter.tryReserve(message.bytes)) await sorter.spill();
         sorter.addAll(Buffer.from(memory, 0, message.bytes));
-        answer({ kind: "spent", memory });
+        answer({ kind: "released", memory });
         continue;
       }
       rows ??= await sorter.sorted();
@@ -103,7 +103,7 @@ function fill(into: Buffer, rows: SortedRows): number {
 }
 
 export type TaskAnswer =
-  | { readonly kind: "spent"; readonly memory: ArrayBuffer }
+  | { readonly kind: "released"; readonly memory: ArrayBuffer }
   | { readonly kind: "sorted"; readonly memory: ArrayBuffer; readonly bytes: number }
   | { readonly kind: "done"; readonly result: unknown }
   | { readonly kind: "failed"; readonly message: string; readonly code: string | undefined };
@@ -118,19 +118,19 @@ export class TaskThread<T> {
     this.#worker = new Worker(workerFile("offline-worker"), { workerData: request, name: request.kind });
     this.result = new Promise<T>((resolve, reject) => {
       this.#worker.on("message", (answer: TaskAnswer) => {
-        if (answer.kind === "spent") onBytes?.(answer.memory, 0);
+        if (answer.kind === "released") onBytes?.(answer.memory, 0);
         else if (answer.kind === "sorted") onBytes?.(answer.memory, answer.bytes);
         else if (answer.kind === "done") resolve(answer.result as T);
         else reject(Object.assign(new OfflineError(answer.message), { code: answer.code }));
       });
       this.#worker.once("error", reject);
-      this.#worker.once("exit", () => reject(new Error(`the ${request.kind} thread has ended`)));
+      this.#worker.once("exit", () => reject(new Error(`the ${request.kind} thread exited without a result`)));
     });
     // After an early stop, nothing awaits the result.
     this.result.catch(() => {});
   }
 
-  send(message: RecordBatch | RecordsWanted): void {
+  send(message: RecordBatch | SortedRequest): void {
     this.#worker.postMessage(message, [message.memory]);
   }
 
@@ -141,10 +141,10 @@ export class TaskThread<T> {
 
 const BATCH_BYTES = 512 * 1024;
 /** Maximum number of batches that the worker may lag behind. */
-const BATCHES = 16;
+const BATCHES_MAX = 16;
 
 /** Number of batches reused for returning the sorted records. */
-const BATCHES_WANTED = 4;
+const SORTED_BATCHES = 4;
 
 interface SortedBatch {
   readonly bytes: Buffer<ArrayBuffer>;
@@ -163,7 +163,7 @@ export class SortThread implements IndexRows {
   #used = 0;
   #onFree: (() => void) | undefined;
   readonly #sorted: SortedBatch[] = [];
-  #isAsking = false;
+  #isReadingSorted = false;
   // Location of the current record in the batch.
   buffer: Buffer<ArrayBuffer> = Buffer.from(new ArrayBuffer(0));
   keyAt = 0;
@@ -176,7 +176,7 @@ export class SortThread implements IndexRows {
   constructor(path: string) {
     this.#path = `${path}.keys`;
     this.#thread = new TaskThread<void>({ kind: "sort", path: this.#path }, (memory, bytes) => {
-      if (this.#isAsking) this.#sorted.push({ bytes: Buffer.from(memory), used: bytes });
+      if (this.#isReadingSorted) this.#sorted.push({ bytes: Buffer.from(memory), used: bytes });
       else this.#free.push(memory);
       this.#onFree?.();
     });
@@ -195,7 +195,7 @@ export class SortThread implements IndexRows {
 
   async #startBatch(): Promise<void> {
     this.#send();
-    while (this.#free.length === 0 && this.#batches === BATCHES) await this.#nextAnswer();
+    while (this.#free.length === 0 && this.#batches === BATCHES_MAX) await this.#nextAnswer();
     const free = this.#free.pop();
     if (!free) this.#batches++;
     this.#batch = Buffer.from(free ?? new ArrayBuffer(BATCH_BYTES));
@@ -221,14 +221,14 @@ export class SortThread implements IndexRows {
 
   /** Loads the next batch of sorted records; no more rows can be added. */
   async more(): Promise<boolean> {
-    if (!this.#isAsking) {
+    if (!this.#isReadingSorted) {
       this.#send();
       // Wait for all memory first, so that everything returned later holds sorted records.
       while (this.#free.length < this.#batches) await this.#nextAnswer();
-      this.#isAsking = true;
-      for (const memory of this.#free.slice(0, BATCHES_WANTED)) this.#thread.send({ kind: "wanted", memory });
+      this.#isReadingSorted = true;
+      for (const memory of this.#free.slice(0, SORTED_BATCHES)) this.#thread.send({ kind: "fill", memory });
       this.#free.length = 0;
-    } else if (this.#end > 0) this.#thread.send({ kind: "wanted", memory: this.buffer.buffer });
+    } else if (this.#end > 0) this.#thread.send({ kind: "fill", memory: this.buffer.buffer });
     while (this.#sorted.length === 0) await this.#nextAnswer();
     const { bytes, used } = this.#sorted.shift() as SortedBatch;
     this.buffer = bytes;

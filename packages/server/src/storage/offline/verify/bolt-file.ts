@@ -3,7 +3,7 @@ import { openBolt } from "../../bolt/index.ts";
 import { isDamage } from "../store.ts";
 import { inspectFile } from "../../bolt/check.ts";
 import { LOST, type Report } from "./report.ts";
-import { nameOfRowAt, newRowFacts, type RowFacts, takeRow, verifyFacts } from "./rows.ts";
+import { describeRow, newRowFacts, type RowFacts, checkRow, verifyFacts } from "./rows.ts";
 
 export interface DatabaseContent {
   readonly facts: RowFacts;
@@ -30,9 +30,9 @@ export function verifyBoltFile(
     }
     for (const bucket of bolt.buckets) {
       for (const rows = bolt.cursor(bucket); rows.next(); onProgress(bolt.bytesRead)) {
-        const problem = takeRow(bucket, rows, facts);
+        const problem = checkRow(bucket, rows, facts);
         if (problem === undefined) continue;
-        report.add("lost", file, `${nameOfRowAt(bucket, rows.key, rows.value)}: ${problem}`, "this row is lost");
+        report.add("lost", file, `${describeRow(bucket, rows.key, rows.value)}: ${problem}`, `this row is ${LOST}`);
       }
     }
     verifyFacts(file, facts, report);

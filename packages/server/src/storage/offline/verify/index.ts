@@ -34,7 +34,7 @@ export interface Verified {
   readonly rows: number;
   readonly revision: number;
   readonly consistentIndex: number;
-  /** Hash as printed by `snapshot status`, to compare with other members at the same index; undefined if unreadable. */
+  /** Hash as printed by `snapshot status`, which differs between members; undefined if unreadable. */
   readonly hash: number | undefined;
   readonly memberId: bigint | undefined;
   readonly clusterId: bigint | undefined;
@@ -91,19 +91,19 @@ function reportNoDatabase(
 /** Adds a note if the old bbolt file and the log can replace the damaged LMDB file. */
 function reportReplacement(
   paths: DataDirPaths,
-  inForce: BackendKind | undefined,
+  active: BackendKind | undefined,
   { log, snap }: { readonly log: LogContent | undefined; readonly snap: SnapContent | undefined },
   report: Report,
 ): void {
-  if (inForce !== "lmdb" || !log || report.isLost(paths.walDir) || !fs.existsSync(paths.boltFile)) return;
+  if (active !== "lmdb" || !log || report.isLost(paths.walDir) || !fs.existsSync(paths.boltFile)) return;
   const index = indexOfDatabase(paths.boltFile, "bbolt");
   if (index === undefined || index < (snap?.index ?? 0) || index + 1 < log.firstIndex || index > log.lastIndex) return;
   report.add(
     "note",
     paths.boltFile,
-    `it is at index ${index}, and the log has everything after that`,
-    `when \`etcdutl snapshot status\` finds it whole, move ${paths.backendFile} away: the next start takes this one ` +
-      "over and applies the log, and nothing is lost",
+    `this database is at index ${index}, and the log has all later entries`,
+    `if \`etcdutl snapshot status\` finds no damage in it, move ${paths.backendFile} away: the next start then ` +
+      "converts this database and applies the log, and nothing is lost",
   );
 }
 
@@ -132,13 +132,13 @@ export async function verifyDataDir(options: VerifyOptions): Promise<Verified> {
     report.add(
       "lost",
       database,
-      `it is at index ${index}, and the log ends with ${log.lastIndex}`,
-      "entries of the log are lost to this member",
+      `the database is at index ${index}, but the log ends at index ${log.lastIndex}`,
+      `the later log entries are ${LOST}`,
     );
   }
   if (report.isLost(database)) reportReplacement(paths, backend, { log, snap }, report);
   if (newer) {
-    const problem = `it is at index ${newer.index}, ahead of ${database} at ${newer.inForceIndex}: another program has used it`;
+    const problem = `this database is at index ${newer.index}, ahead of ${database} at ${newer.activeIndex}: another program has used it`;
     if (!snap || index >= snap.index) {
       report.add("note", newer.path, problem, "the next start of this server applies the missing entries from the log");
     } else if (newer.index >= snap.index) {
@@ -151,14 +151,12 @@ export async function verifyDataDir(options: VerifyOptions): Promise<Verified> {
   }
   if (content && snap && index < snap.index && !(newer && newer.index >= snap.index)) {
     const received = receivedDatabase(paths, snap);
-    const isThere = fs.existsSync(received);
+    const isPresent = fs.existsSync(received);
     report.add(
-      isThere ? "repairable" : "lost",
+      isPresent ? "repairable" : "lost",
       database,
-      `it is at index ${index}, and the snapshot at ${snap.index}`,
-      isThere
-        ? `the next start takes ${received} in its place`
-        : "what lies between is lost to this member: restore a snapshot, or remove the member and add it anew",
+      `the database is at index ${index}, behind the snapshot at index ${snap.index}`,
+      isPresent ? `the next start replaces it with ${received}` : `the changes between the two are ${LOST}`,
     );
   }
   if (content && log && (snap || log.firstIndex === 1)) {
@@ -171,7 +169,12 @@ export async function verifyDataDir(options: VerifyOptions): Promise<Verified> {
     }
     for (const id of memberIds) add(`member ${hexId(id)} is in the database but not in the log`);
     if (expected.size > 0 && !expected.has(log.memberId)) {
-      report.add("note", paths.walDir, `member ${hexId(log.memberId)} is not in its own cluster`, "it was removed");
+      report.add(
+        "note",
+        paths.walDir,
+        `member ${hexId(log.memberId)} is not in the member list`,
+        "it was removed from the cluster",
+      );
     }
   }
   return {

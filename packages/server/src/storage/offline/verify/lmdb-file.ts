@@ -20,9 +20,9 @@ import { IndexBuilder, type IndexTable, type IndexTarget } from "../index-build.
 import { isDamage } from "../store.ts";
 import type { DatabaseContent } from "./bolt-file.ts";
 import { LOST, type Report } from "./report.ts";
-import { nameOfRowAt, newRowFacts, type RowFacts, takeRow, verifyFacts } from "./rows.ts";
+import { describeRow, newRowFacts, type RowFacts, checkRow, verifyFacts } from "./rows.ts";
 
-const REBUILD = "the index follows from the keys: `etcdutl migrate --to bbolt`, then `--to lmdb`, rebuilds it";
+const REBUILD = "rebuild the index from the keys: run `etcdutl migrate --to bbolt`, then `--to lmdb`";
 const DEFRAG = "run `etcdutl defrag` to rewrite the file";
 
 export async function verifyLmdbFile(
@@ -55,10 +55,10 @@ class LmdbCheck {
   readonly #free: number[] = [];
   readonly facts: RowFacts = newRowFacts();
   hash: number | undefined = 0;
-  #keysAreSound = true;
+  #areKeysIntact = true;
 
-  constructor(path_: string, file: LmdbFile, report: Report, onProgress: (bytesRead: number) => void) {
-    this.#path = path_;
+  constructor(filePath: string, file: LmdbFile, report: Report, onProgress: (bytesRead: number) => void) {
+    this.#path = filePath;
     this.#file = file;
     this.#report = report;
     this.#onProgress = onProgress;
@@ -70,7 +70,7 @@ class LmdbCheck {
     this.#report.add("repairable", this.#path, problem, consequence);
   }
 
-  #lost(problem: string, consequence = `all rows below it are ${LOST}`): void {
+  #lost(problem: string, consequence = `its rows are ${LOST}`): void {
     this.#report.add("lost", this.#path, problem, consequence);
   }
 
@@ -78,53 +78,55 @@ class LmdbCheck {
     const { both, newest } = this.#file.metas;
     for (const [number, meta] of both.entries()) {
       if (!meta) {
-        this.#repairable(`meta page ${number} is damaged; the other one is whole`);
+        this.#repairable(`meta page ${number} is damaged; the other one is intact`);
         continue;
       }
       if (meta.transaction > 1 && meta.transaction % 2 !== number) {
-        this.#repairable(`meta page ${number} has transaction ${meta.transaction}`);
+        this.#repairable(`meta page ${number} has unexpected transaction ID ${meta.transaction}`);
       }
       if (meta.address !== 0n || (meta.free.flags & ~0x4000) !== 8 || meta.names.flags !== 0 || meta.names.pad !== 0) {
         this.#repairable(`meta page ${number} has settings that this server does not write`);
       }
-      if (meta.free.pad !== this.#file.pageBytes) this.#repairable(`meta page ${number} has another page size`);
+      if (meta.free.pad !== this.#file.pageBytes) this.#repairable(`meta page ${number} has a different page size`);
     }
     const [first, second] = both;
     if (first && second) {
       const older = newest === first ? second : first;
       if (newest.transaction > 1 && older.transaction !== newest.transaction - 1) {
-        this.#repairable(`the meta pages have transactions ${first.transaction} and ${second.transaction}`);
+        this.#repairable(
+          `the transaction IDs ${first.transaction} and ${second.transaction} of the meta pages are not consecutive`,
+        );
       }
     }
     if (newest.lastPage * this.#file.pageBytes > this.#file.pages.fileBytes + 2 ** 32) {
-      this.#repairable(`the last page is ${newest.lastPage}, far behind the end of the file`);
+      this.#repairable(`the last page is ${newest.lastPage}, far beyond the end of the file`);
     }
   }
 
   /** Walks all trees: free pages, table names, and each table. */
   pages(): void {
-    this.#walk("free pages", this.#file.meta.free, (cursor) => this.#takeFree(cursor));
+    this.#walk("free pages", this.#file.meta.free, (cursor) => this.#readFreePages(cursor));
     this.#walk("names", this.#file.meta.names, () => {});
     const expected = new Set<string>([...TABLES, ...(this.#file.hasSums ? [SUMS_MARK] : [])]);
     for (const name of this.#file.tables.keys()) {
-      if (!expected.has(name)) this.#lost(`a table ${JSON.stringify(name)} that this server does not make`);
+      if (!expected.has(name)) this.#lost(`unknown table ${JSON.stringify(name)}`);
       expected.delete(name);
     }
     for (const name of expected) this.#lost(`the table "${name}" is missing`);
     for (const [name, tree] of this.#file.tables) {
-      const bucket = (BUCKETS as readonly string[]).includes(name);
-      if (bucket && this.hash !== undefined) this.hash = crc32c(utf8Bytes(name), this.hash);
-      const sound = this.#walk(name, tree, (cursor) => {
-        if (bucket) this.#takeRow(name, cursor);
+      const isBucket = (BUCKETS as readonly string[]).includes(name);
+      if (isBucket && this.hash !== undefined) this.hash = crc32c(utf8Bytes(name), this.hash);
+      const isIntact = this.#walk(name, tree, (cursor) => {
+        if (isBucket) this.#checkRow(name, cursor);
       });
-      if (name === "key" && !sound) this.#keysAreSound = false;
-      if (bucket && !sound) this.hash = undefined;
+      if (name === "key" && !isIntact) this.#areKeysIntact = false;
+      if (isBucket && !isIntact) this.hash = undefined;
     }
     for (const page of this.#free) {
       if (this.#used.has(page)) {
         this.#repairable(
           `page ${page} is in use and listed as free`,
-          "do not start the server on it, which would write over that page; `etcdutl defrag` writes the file anew",
+          `the server would overwrite that page; before you start it, ${DEFRAG}`,
         );
       }
     }
@@ -134,7 +136,7 @@ class LmdbCheck {
    * Reads a record of free pages: a count, then page numbers. A negative number -n means that the next number starts a
    * run of n pages.
    */
-  #takeFree(cursor: TreeCursor): void {
+  #readFreePages(cursor: TreeCursor): void {
     const { value } = cursor;
     let run = 1;
     for (let at = 8; at + 8 <= value.length; at += 8) {
@@ -145,7 +147,7 @@ class LmdbCheck {
         continue;
       }
       if (number < 2 || number + run - 1 > this.#file.meta.lastPage) {
-        this.#repairable(`the list of free pages names ${run} from ${number} on`);
+        this.#repairable(`free pages ${number} to ${number + run - 1} are out of bounds`);
       } else for (let page = number; page < number + run; page++) this.#free.push(page);
       run = 1;
     }
@@ -153,17 +155,17 @@ class LmdbCheck {
 
   #mark(page: number, count: number, what: string): void {
     for (let n = page; n < page + count; n++) {
-      if (!this.#used.add(n)) throw new LmdbFileError(`page ${n}: belongs to two places, one of them "${what}"`);
+      if (!this.#used.add(n)) throw new LmdbFileError(`page ${n}: referenced twice, the second time by "${what}"`);
     }
   }
 
   /** Returns false if the tree cannot be read to its end. */
-  #walk(name: string, tree: TreeRecord, take: (cursor: TreeCursor) => void): boolean {
+  #walk(name: string, tree: TreeRecord, visit: (cursor: TreeCursor) => void): boolean {
     const isIndex = name === "live" || name === "past" || name === "leased";
     const cursor = new TreeCursor(this.#file, tree, 0, name, (page, count) => this.#mark(page, count, name));
     try {
       while (cursor.next()) {
-        take(cursor);
+        visit(cursor);
         this.#onProgress(this.#file.pages.bytesRead);
       }
     } catch (error) {
@@ -173,40 +175,40 @@ class LmdbCheck {
       else {
         this.#lost(
           `"${name}": ${error.message}`,
-          `the rows of "${name}" from the ${ordinal(cursor.entries + 1)} on are ${LOST}`,
+          `row ${cursor.entries + 1} of "${name}" and all later rows are ${LOST}`,
         );
       }
       return false;
     }
-    const isRight =
+    const matchesRecord =
       cursor.entries === tree.entries &&
       cursor.branchPages === tree.branchPages &&
       cursor.leafPages === tree.leafPages &&
       cursor.overflowPages === tree.overflowPages &&
       cursor.depth === tree.depth &&
       (name === "free pages" || name === "names" || (tree.flags === 0 && tree.pad === 0));
-    if (!isRight) {
-      const [said, found] = [tree.entries, cursor.entries];
-      if (said > found && !isIndex && name !== "free pages") {
-        this.#lost(`"${name}" has ${found} rows, and its record says ${said}`, `the rows that are missing are ${LOST}`);
+    if (!matchesRecord) {
+      const [recorded, found] = [tree.entries, cursor.entries];
+      if (recorded > found && !isIndex && name !== "free pages") {
+        this.#lost(`"${name}" has ${found} rows instead of ${recorded}`, `the missing rows are ${LOST}`);
       } else {
-        this.#repairable(`"${name}" is not as its record describes it`);
+        this.#repairable(`"${name}" does not match its root record`);
       }
     }
     return true;
   }
 
-  #takeRow(table: string, cursor: TreeCursor): void {
+  #checkRow(table: string, cursor: TreeCursor): void {
     const { key, value: stored } = cursor;
     const hasSum = this.#file.sumBytes(table) > 0;
     const value = hasSum ? stored.subarray(0, Math.max(0, stored.length - SUM_BYTES)) : stored;
     if (hasSum && !hasRightSum(key, stored)) {
       const place = cursor.longPage === undefined ? `page ${cursor.page}` : `page ${cursor.longPage}`;
       this.#lost(
-        `${nameOfRowAt(table, key, value)} is damaged (${place}): its checksum is wrong`,
+        `${describeRow(table, key, value)} is damaged (${place}): its checksum is wrong`,
         `this row is ${LOST}`,
       );
-      if (table === "key") this.#keysAreSound = false;
+      if (table === "key") this.#areKeysIntact = false;
       this.facts.rows++;
       return;
     }
@@ -215,14 +217,14 @@ class LmdbCheck {
     const name = isName && isLongNameKey(key) ? nameOfRow(table as "authUsers", key, value) : key;
     const row = new ListCursor([[name, value]]);
     row.next();
-    const problem = takeRow(table, row, this.facts);
-    if (problem !== undefined) this.#lost(`${nameOfRowAt(table, key, value)}: ${problem}`, `this row is ${LOST}`);
+    const problem = checkRow(table, row, this.facts);
+    if (problem !== undefined) this.#lost(`${describeRow(table, key, value)}: ${problem}`, `this row is ${LOST}`);
   }
 
   /** Rebuilds the index tables from `key` and compares them with the stored ones. */
   async indexes(): Promise<void> {
-    if (!this.#keysAreSound) {
-      this.#report.add("note", this.#path, "the index was not compared", "the keys are damaged");
+    if (!this.#areKeysIntact) {
+      this.#report.add("note", this.#path, "the index was not checked", "the keys are damaged");
       return;
     }
     const marker = this.#file.rawCursor("past");
@@ -265,25 +267,20 @@ class LmdbCheck {
   }
 }
 
-function ordinal(n: number): string {
-  const ending = n % 100 > 10 && n % 100 < 14 ? "th" : (["th", "st", "nd", "rd"][n % 10] ?? "th");
-  return `${n}${ending}`;
-}
-
 /** Receives the expected rows and compares them with a stored table. */
 class ComparedTable implements IndexTable {
   readonly #file: LmdbFile;
   readonly #rows: TreeCursor;
   readonly #name: string;
-  readonly #tell: (problem: string) => void;
+  readonly #onDifference: (problem: string) => void;
   #isDone = false;
 
-  constructor(path_: string, name: string, tell: (problem: string) => void) {
+  constructor(filePath: string, name: string, onDifference: (problem: string) => void) {
     // Each cursor needs its own LmdbFile, because cursors share its memory.
-    this.#file = new LmdbFile(path_);
+    this.#file = new LmdbFile(filePath);
     this.#rows = this.#file.rawCursor(name);
     this.#name = name;
-    this.#tell = tell;
+    this.#onDifference = onDifference;
   }
 
   putRange(keyIn: Buffer, keyAt: number, keyEnd: number, valueIn: Buffer, valueAt: number, valueEnd: number): void {
@@ -296,11 +293,11 @@ class ComparedTable implements IndexTable {
     if (rows.next() && rows.key.equals(key) && rows.value.equals(value)) return;
     // After one difference, further ones mean nothing; one is enough for a rebuild.
     this.#isDone = true;
-    this.#tell(`"${this.#name}" does not fit the keys, from its ${ordinal(Math.max(1, rows.entries))} row on`);
+    this.#onDifference(`"${this.#name}" does not match the keys, starting at row ${Math.max(1, rows.entries)}`);
   }
 
   finish(): void {
-    if (!this.#isDone && this.#rows.next()) this.#tell(`"${this.#name}" has rows of keys that are not there`);
+    if (!this.#isDone && this.#rows.next()) this.#onDifference(`"${this.#name}" has rows for keys that do not exist`);
     this.#isDone = true;
   }
 

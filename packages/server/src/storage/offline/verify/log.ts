@@ -13,7 +13,7 @@ import { WalError } from "../../wal/index.ts";
 import { listSegments, type SegmentName } from "../../wal/names.ts";
 import { RecordReader } from "../../wal/reader.ts";
 import { RecordType } from "../../wal/record-buffer.ts";
-import type { Report } from "./report.ts";
+import { LOST, type Report } from "./report.ts";
 
 interface ConfEntry {
   readonly index: number;
@@ -41,15 +41,20 @@ export interface LogContent extends Readonly<State> {
   readonly clusterId: bigint;
 }
 
-const CONSEQUENCE_CORRUPT =
-  "the server refuses to start on it; what the log held from here on is lost to this member: take the entries from the others by removing and adding it, or restore a snapshot";
+const CONSEQUENCE_CORRUPT = `the server refuses to start, and the rest of the log is ${LOST}`;
+const NO_MEMBERSHIP = `the log does not start at index 1, so the member list is ${LOST}`;
 
 export async function verifyLog(walDir: string, report: Report): Promise<LogContent | undefined> {
   let segments: SegmentName[];
   try {
     segments = await listSegments(systemFiles, walDir, silentLogger);
   } catch (error) {
-    report.add("lost", walDir, (error as Error).message, "the member has no log, and so no identity");
+    report.add(
+      "lost",
+      walDir,
+      (error as Error).message,
+      "the member has no log, so its member and cluster IDs are unknown",
+    );
     return undefined;
   }
   const state: State = {
@@ -67,7 +72,12 @@ export async function verifyLog(walDir: string, report: Report): Promise<LogCont
     const file = path.join(walDir, segment.name);
     const before = segments[i - 1];
     if (before && before.sequence + 1 !== segment.sequence) {
-      report.add("lost", walDir, `nothing lies between ${before.name} and ${segment.name}`, CONSEQUENCE_CORRUPT);
+      report.add(
+        "lost",
+        walDir,
+        `segments are missing between ${before.name} and ${segment.name}`,
+        CONSEQUENCE_CORRUPT,
+      );
     }
     if (!(await verifySegment(file, state, { isFirst: i === 0, isLast: i === segments.length - 1 }, report))) break;
   }
@@ -75,8 +85,8 @@ export async function verifyLog(walDir: string, report: Report): Promise<LogCont
     report.add(
       "lost",
       walDir,
-      `the log ends with entry ${state.lastIndex}, and says that ${state.hardState.commit} is committed`,
-      `entries ${state.lastIndex + 1} to ${state.hardState.commit} are lost to this member`,
+      `the log ends with entry ${state.lastIndex}, but its commit index is ${state.hardState.commit}`,
+      `entries ${state.lastIndex + 1} to ${state.hardState.commit} are ${LOST}`,
     );
   }
   if (!state.metadata) return undefined;
@@ -93,12 +103,12 @@ export async function verifyLog(walDir: string, report: Report): Promise<LogCont
 
 /** Returns false if nothing after this segment can be read. */
 async function verifySegment(
-  path_: string,
+  segmentPath: string,
   state: State,
-  place: { readonly isFirst: boolean; readonly isLast: boolean },
+  position: { readonly isFirst: boolean; readonly isLast: boolean },
   report: Report,
 ): Promise<boolean> {
-  const file = await systemFiles.open(path_, "read");
+  const file = await systemFiles.open(segmentPath, "read");
   try {
     const size = await file.size();
     const reader = new RecordReader([{ file, size }]);
@@ -110,13 +120,13 @@ async function verifySegment(
         record = await reader.next();
       } catch (error) {
         if (!(error instanceof WalError)) throw error;
-        if (error.kind === "unexpectedEof" && place.isLast) {
+        if (error.kind === "unexpectedEof" && position.isLast) {
           const consequence = `the next start truncates the log after entry ${state.lastIndex}, at byte ${reader.offset}; an incomplete record was never acknowledged`;
-          report.add("repairable", path_, error.message, consequence);
+          report.add("repairable", segmentPath, error.message, consequence);
         } else {
           report.add(
             "lost",
-            path_,
+            segmentPath,
             error.message,
             `${CONSEQUENCE_CORRUPT} (the last valid entry is ${state.lastIndex})`,
           );
@@ -124,17 +134,22 @@ async function verifySegment(
         return false;
       }
       if (record === undefined) break;
-      const problem = takeRecord(record, count, state, place.isFirst);
+      const problem = checkRecord(record, count, state, position.isFirst);
       if (problem === undefined && reader.offset % 8 !== 0) {
-        report.add("repairable", path_, `the record at byte ${at} has a wrong padding`, "it is read all the same");
+        report.add(
+          "repairable",
+          segmentPath,
+          `the record at byte ${at} has wrong padding`,
+          "the server can still read it",
+        );
       }
       if (problem !== undefined) {
-        report.add("lost", path_, `the record at byte ${at}: ${problem}`, CONSEQUENCE_CORRUPT);
+        report.add("lost", segmentPath, `the record at byte ${at}: ${problem}`, CONSEQUENCE_CORRUPT);
         return false;
       }
       count++;
     }
-    await verifyRest(file, size, reader.offset, path_, { ...place, state }, report);
+    await verifyTail(file, size, reader.offset, segmentPath, { ...position, state }, report);
     state.crc = reader.crc;
     return true;
   } finally {
@@ -143,16 +158,21 @@ async function verifySegment(
 }
 
 /** Checks that only zeros follow the last record; in a finished segment, nothing may follow. */
-async function verifyRest(
+async function verifyTail(
   file: OpenFile,
   size: number,
   from: number,
-  path_: string,
+  segmentPath: string,
   { isLast, state }: { readonly isLast: boolean; readonly state: State },
   report: Report,
 ): Promise<void> {
   if (!isLast && from < size) {
-    report.add("lost", path_, `a finished segment that ends at byte ${from} of ${size}`, CONSEQUENCE_CORRUPT);
+    report.add(
+      "lost",
+      segmentPath,
+      `the records of this closed segment end at byte ${from} of ${size}`,
+      CONSEQUENCE_CORRUPT,
+    );
     return;
   }
   const buffer = Buffer.allocUnsafeSlow(1024 * 1024);
@@ -164,9 +184,9 @@ async function verifyRest(
       const first = at + buffer.subarray(0, count).findIndex((byte) => byte !== 0);
       report.add(
         "lost",
-        path_,
-        `the log ends at byte ${from}, and there is data behind it, from byte ${first} on`,
-        `unless a crash left it there, it was entries from ${state.lastIndex + 1} on, which the next start cuts off`,
+        segmentPath,
+        `the log ends at byte ${from}, but more data follows from byte ${first}`,
+        `the next start discards this data; unless a crash left it there, it held entry ${state.lastIndex + 1} and later ones`,
       );
       return;
     }
@@ -175,36 +195,36 @@ async function verifyRest(
 }
 
 /** Checks a record against what the writer would have written: the CRC covers only the data, not the type. */
-function takeRecord(record: Record, count: number, state: State, isFirstSegment: boolean): string | undefined {
+function checkRecord(record: Record, count: number, state: State, isFirstSegment: boolean): string | undefined {
   const data = record.data ?? new Uint8Array(0);
-  if (count === 0 && record.type !== RecordType.crc) return "a segment begins with its checksum, and this one does not";
-  if (count === 1 && record.type !== RecordType.metadata)
-    return "the second record of a segment is its metadata, and here is not";
+  if (count === 0 && record.type !== RecordType.crc) return "the segment does not start with a checksum record";
+  if (count === 1 && record.type !== RecordType.metadata) return "the second record of the segment is not metadata";
   try {
     switch (record.type) {
       case RecordType.crc:
-        if (count > 0) return "a checksum record in the middle of a segment";
-        if (!isFirstSegment && record.crc !== state.crc)
-          return "it does not continue the checksum of the segment before";
+        if (count > 0) return "unexpected checksum record in the middle of a segment";
+        if (!isFirstSegment && record.crc !== state.crc) return "the checksum does not match the previous segment";
         return undefined;
       case RecordType.metadata:
-        if (!equalBytes(Metadata.encode(Metadata.decode(data)), data)) return "no metadata";
-        if (state.metadata && !equalBytes(state.metadata, data)) return "another identity than before";
+        if (!equalBytes(Metadata.encode(Metadata.decode(data)), data)) return "invalid metadata";
+        if (state.metadata && !equalBytes(state.metadata, data))
+          return "the member or cluster ID differs from that in earlier segments";
         state.metadata = data;
         return undefined;
       case RecordType.state: {
         const hardState = HardState.decode(data);
-        if (!equalBytes(HardState.encode(hardState), data)) return "no state of raft";
-        if (hardState.term < state.hardState.term) return `term ${hardState.term} after ${state.hardState.term}`;
+        if (!equalBytes(HardState.encode(hardState), data)) return "invalid Raft hard state";
+        if (hardState.term < state.hardState.term)
+          return `the term drops from ${state.hardState.term} to ${hardState.term}`;
         if (hardState.commit < state.hardState.commit) {
-          return `commit ${hardState.commit} after ${state.hardState.commit}`;
+          return `the commit index drops from ${state.hardState.commit} to ${hardState.commit}`;
         }
         state.hardState = hardState;
         return undefined;
       }
       case RecordType.snapshot: {
         const snapshot = WalSnapshot.decode(data);
-        if (!equalBytes(WalSnapshot.encode(snapshot), data)) return "no snapshot";
+        if (!equalBytes(WalSnapshot.encode(snapshot), data)) return "invalid snapshot record";
         state.snapshots.push(snapshot);
         if (snapshot.index > state.lastIndex) {
           state.lastIndex = snapshot.index;
@@ -213,18 +233,18 @@ function takeRecord(record: Record, count: number, state: State, isFirstSegment:
         return undefined;
       }
       case RecordType.entry:
-        return takeEntry(data, state);
+        return checkEntry(data, state);
       default:
-        return `a record of unknown type ${record.type}`;
+        return `unknown record type ${record.type}`;
     }
   } catch (error) {
     return (error as Error).message;
   }
 }
 
-function takeEntry(data: Uint8Array, state: State): string | undefined {
+function checkEntry(data: Uint8Array, state: State): string | undefined {
   const entry = Entry.decode(data);
-  if (!equalBytes(Entry.encode(entry), data)) return "no entry";
+  if (!equalBytes(Entry.encode(entry), data)) return "invalid entry";
   if (entry.index > state.lastIndex + 1 && state.entries > 0) {
     return `entry ${entry.index} follows entry ${state.lastIndex}`;
   }
@@ -277,10 +297,11 @@ export function verifySnaps(snapDir: string, log: LogContent | undefined, report
     try {
       const snapshot = decodeSnapFile(fs.readFileSync(file));
       const { index, term, confState } = snapshot.metadata;
-      if (snapFileName({ index, term }) !== name) throw new Error(`it is the snapshot at term ${term}, index ${index}`);
+      if (snapFileName({ index, term }) !== name)
+        throw new Error(`the file name does not match term ${term}, index ${index}`);
       const store = decodeV2Store(snapshot.data ?? new Uint8Array(0));
       if (log && !known.has(name)) {
-        report.add("note", file, "the log does not mention it", "it is not used");
+        report.add("note", file, "the log does not record this snapshot", "the server ignores it");
         continue;
       }
       newest = { index, term, voters: confState.voters, learners: confState.learners, store };
@@ -288,21 +309,21 @@ export function verifySnaps(snapDir: string, log: LogContent | undefined, report
       damaged.push({ file, problem: (error as Error).message });
     }
   }
-  const isWholeLog = log !== undefined && log.firstIndex === 1;
+  const isLogComplete = log !== undefined && log.firstIndex === 1;
   for (const { file, problem } of damaged) {
-    const canDoWithout = newest !== undefined || isWholeLog;
+    const isReplaceable = newest !== undefined || isLogComplete;
     report.add(
-      canDoWithout ? "repairable" : "lost",
+      isReplaceable ? "repairable" : "lost",
       file,
       problem,
-      canDoWithout
-        ? "the next start sets it aside and begins with an older one and the log"
-        : "no other snapshot is there, and the log does not begin at the start: membership is lost to this member",
+      isReplaceable
+        ? "the next start skips it, and uses another snapshot or the complete log"
+        : `there is no other snapshot, and ${NO_MEMBERSHIP}`,
     );
   }
   if (newest) verifyMembershipOf(newest, path.join(snapDir, snapFileName(newest)), report);
   else if (log && damaged.length === 0 && log.firstIndex > 1) {
-    report.add("lost", snapDir, "no snapshot is there", "the log does not begin at the start: membership is lost");
+    report.add("lost", snapDir, "there is no snapshot", NO_MEMBERSHIP);
   }
   return newest;
 }

@@ -27,7 +27,7 @@ export function newRowFacts(): RowFacts {
 const text = (bytes: Uint8Array): string => JSON.stringify(keyString(bytes.subarray(0, 64)));
 
 /** Describes a row: `revision 12 of key "a"`; for a damaged one, as far as it can be read. */
-export function nameOfRowAt(bucket: string, key: Uint8Array, value: Uint8Array): string {
+export function describeRow(bucket: string, key: Uint8Array, value: Uint8Array): string {
   if (bucket !== "key" || key.length < REVISION_BYTES) return `row ${text(key)} of "${bucket}"`;
   try {
     const main = mainOfRevisionKey(key);
@@ -44,47 +44,52 @@ export function nameOfRowAt(bucket: string, key: Uint8Array, value: Uint8Array):
 }
 
 /** Records the facts of a row; returns what is wrong with it, if anything. */
-export function takeRow(bucket: string, { key, value }: RowCursor, facts: RowFacts): string | undefined {
+export function checkRow(bucket: string, { key, value }: RowCursor, facts: RowFacts): string | undefined {
   facts.rows++;
   try {
     switch (bucket) {
       case "key":
-        return takeKey(key, value, facts);
+        return checkKeyRow(key, value, facts);
       case "lease": {
         const { id, ttl } = Lease.decode(value);
-        if (key.length !== 8 || key.readBigInt64BE(0) !== id) return `it holds lease ${id.toString(16)}`;
+        if (key.length !== 8 || key.readBigInt64BE(0) !== id) return `the key does not match lease ${id.toString(16)}`;
         facts.leases.add(id);
-        return Number(ttl) > 0 ? undefined : `a time to live of ${ttl}`;
+        return Number(ttl) > 0 ? undefined : `invalid TTL ${ttl}`;
       }
       case "alarm":
         AlarmMember.decode(key);
-        return value.length === 0 ? undefined : "an alarm has no value";
+        return value.length === 0 ? undefined : "an alarm must not have a value";
       case "authUsers":
-        return equalBytes(User.decode(value).name ?? new Uint8Array(0), key) ? undefined : "it holds another user";
+        return equalBytes(User.decode(value).name ?? new Uint8Array(0), key)
+          ? undefined
+          : "the key is not the user name";
       case "authRoles":
-        return equalBytes(Role.decode(value).name ?? new Uint8Array(0), key) ? undefined : "it holds another role";
+        return equalBytes(Role.decode(value).name ?? new Uint8Array(0), key)
+          ? undefined
+          : "the key is not the role name";
       case "members": {
         const { id } = memberFromJson(utf8Text(value));
         facts.memberIds.add(id);
-        return hexId(id) === utf8Text(key) ? undefined : `it holds member ${hexId(id)}`;
+        return hexId(id) === utf8Text(key) ? undefined : `the key does not match member ${hexId(id)}`;
       }
       case "members_removed":
         return /^[0-9a-f]{1,16}$/.test(utf8Text(key)) && utf8Text(value) === "removed"
           ? undefined
-          : "no removed member";
+          : "invalid record of a removed member";
       case "meta":
-        return takeMeta(utf8Text(key), value, facts);
+        return checkMetaRow(utf8Text(key), value, facts);
       case "auth":
-        if (utf8Text(key) === "authRevision") return value.length === 8 ? undefined : "no revision";
+        if (utf8Text(key) === "authRevision") return value.length === 8 ? undefined : "invalid revision";
         if (utf8Text(key) === "authEnabled") {
-          return value.length === 1 && (value[0] as number) <= 1 ? undefined : "neither on nor off";
+          return value.length === 1 && (value[0] as number) <= 1 ? undefined : "invalid boolean";
         }
-        return "unknown";
+        return "unknown key";
       case "cluster":
         if (utf8Text(key) === "clusterVersion")
-          return /^\d+\.\d+\.\d+$/.test(utf8Text(value)) ? undefined : "no version";
-        if (utf8Text(key) === "downgrade") return isJsonObject(parseJson(utf8Text(value))) ? undefined : "no downgrade";
-        return "unknown";
+          return /^\d+\.\d+\.\d+$/.test(utf8Text(value)) ? undefined : "invalid version";
+        if (utf8Text(key) === "downgrade")
+          return isJsonObject(parseJson(utf8Text(value))) ? undefined : "invalid downgrade record";
+        return "unknown key";
       default:
         return undefined;
     }
@@ -93,21 +98,23 @@ export function takeRow(bucket: string, { key, value }: RowCursor, facts: RowFac
   }
 }
 
-function takeKey(key: Buffer, value: Buffer, facts: RowFacts): string | undefined {
+function checkKeyRow(key: Buffer, value: Buffer, facts: RowFacts): string | undefined {
   const isTombstone = isTombstoneKey(key);
-  if ((key.length !== REVISION_BYTES && !isTombstone) || key[8] !== 0x5f) return "its key is no revision";
+  if ((key.length !== REVISION_BYTES && !isTombstone) || key[8] !== 0x5f) return "the row key is not a revision";
   const main = mainOfRevisionKey(key);
   facts.revision = main;
-  if (value.length === 0) return isTombstone ? "a deletion of no key" : undefined;
+  if (value.length === 0) return isTombstone ? "the tombstone has no key" : undefined;
   const stored = readKeyValue(value);
-  if (stored.key.length === 0) return "a value without a key";
+  if (stored.key.length === 0) return "the record has no key";
   if (isTombstone) {
     const isBare = stored.modRevision === 0 && stored.createRevision === 0 && stored.version === 0;
-    return isBare && stored.lease === 0n && stored.value.length === 0 ? undefined : "a deletion with more than a key";
+    return isBare && stored.lease === 0n && stored.value.length === 0 ? undefined : "the tombstone has more than a key";
   }
-  if (stored.modRevision !== main) return `it says that it is of revision ${stored.modRevision}`;
-  if (stored.createRevision < 1 || stored.createRevision > main) return `created at ${stored.createRevision}`;
-  if (stored.version < 1 || stored.version > main - stored.createRevision + 1) return `of version ${stored.version}`;
+  if (stored.modRevision !== main) return `wrong mod revision ${stored.modRevision}`;
+  if (stored.createRevision < 1 || stored.createRevision > main)
+    return `invalid create revision ${stored.createRevision}`;
+  if (stored.version < 1 || stored.version > main - stored.createRevision + 1)
+    return `invalid version ${stored.version}`;
   if (stored.lease !== 0n && !facts.usedLeases.has(stored.lease)) facts.usedLeases.set(stored.lease, text(stored.key));
   return undefined;
 }
@@ -116,22 +123,22 @@ function counterOf(value: Buffer): number {
   return value.length === 8 ? Number(value.readBigUInt64BE(0)) : Number.NaN;
 }
 
-function takeMeta(key: string, value: Buffer, facts: RowFacts): string | undefined {
+function checkMetaRow(key: string, value: Buffer, facts: RowFacts): string | undefined {
   switch (key) {
     case "consistent_index":
       facts.consistentIndex = counterOf(value);
-      return Number.isSafeInteger(facts.consistentIndex) ? undefined : "no index";
+      return Number.isSafeInteger(facts.consistentIndex) ? undefined : "invalid index";
     case "term":
-      return Number.isSafeInteger(counterOf(value)) ? undefined : "no term";
+      return Number.isSafeInteger(counterOf(value)) ? undefined : "invalid term";
     case "scheduledCompactRev":
     case "finishedCompactRev":
-      return value.length === REVISION_BYTES && value[8] === 0x5f ? undefined : "no revision";
+      return value.length === REVISION_BYTES && value[8] === 0x5f ? undefined : "invalid revision";
     case "confState":
-      return isJsonObject(parseJson(utf8Text(value))) ? undefined : "no state";
+      return isJsonObject(parseJson(utf8Text(value))) ? undefined : "invalid Raft configuration";
     case "storageVersion":
-      return /^\d+\.\d+\.\d+$/.test(utf8Text(value)) ? undefined : "no version";
+      return /^\d+\.\d+\.\d+$/.test(utf8Text(value)) ? undefined : "invalid version";
     default:
-      return "unknown";
+      return "unknown key";
   }
 }
 
@@ -143,11 +150,17 @@ export function verifyFacts(path: string, facts: RowFacts, report: Report): void
       "note",
       path,
       `key ${key} refers to lease ${lease.toString(16)}, which does not exist`,
-      "as a revoked lease leaves old revisions behind, that is usual; a living key would never expire",
+      "this is normal for an old revision whose lease has ended; if the key still exists, it never expires",
     );
     break;
   }
-  let idle = 0;
-  for (const lease of facts.leases) if (!facts.usedLeases.has(lease)) idle++;
-  if (idle > 0) report.add("note", path, `${idle} leases have no keys`, "they expire by themselves");
+  let unused = 0;
+  for (const lease of facts.leases) if (!facts.usedLeases.has(lease)) unused++;
+  if (unused > 0)
+    report.add(
+      "note",
+      path,
+      `${unused} leases have no keys`,
+      "no action is needed: they expire unless they are renewed",
+    );
 }
