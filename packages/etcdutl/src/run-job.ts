@@ -1,8 +1,35 @@
 // Runs long commands with a progress display, and stops them on a signal.
+import { ExitError } from "@etcd-ts/cli";
 import type { JobOptions } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
-import { interruptible } from "./interrupt.ts";
 import { withProgress } from "./progress.ts";
+
+/** The shell convention: 128 plus the number of the signal. */
+const EXIT_CODES = { SIGINT: 130, SIGTERM: 143 } as const;
 
 export const runJob = <T>({ io }: CommandContext, run: (job: JobOptions) => Promise<T>): Promise<T> =>
   interruptible((signal) => withProgress(io, (onProgress) => run({ signal, onProgress })));
+
+/** Runs a job that SIGINT and SIGTERM abort. A second signal ends the process immediately. */
+async function interruptible<T>(run: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  const controller = new AbortController();
+  let received: keyof typeof EXIT_CODES | undefined;
+  const onSignal = (signal: NodeJS.Signals): void => {
+    if (received) process.exit(EXIT_CODES[received]);
+    received = signal as keyof typeof EXIT_CODES;
+    controller.abort(new Error(`interrupted by ${signal}`));
+  };
+  process.on("SIGINT", onSignal);
+  process.on("SIGTERM", onSignal);
+  try {
+    return await run(controller.signal);
+  } catch (error) {
+    if (received && controller.signal.aborted) {
+      throw new ExitError(EXIT_CODES[received], "interrupted: nothing was changed", { cause: error });
+    }
+    throw error;
+  } finally {
+    process.off("SIGINT", onSignal);
+    process.off("SIGTERM", onSignal);
+  }
+}

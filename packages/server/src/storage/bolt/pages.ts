@@ -35,15 +35,6 @@ export interface Page {
 export type Root = number | Page;
 
 /** Returns the current meta page, selected as bbolt does. Throws {@link BoltError} with bbolt's texts. */
-export function boltMeta(path: string): Meta {
-  const fd = fs.openSync(path, "r");
-  try {
-    return readMeta(fd);
-  } finally {
-    fs.closeSync(fd);
-  }
-}
-
 function readMeta(fd: number): Meta {
   const fileBytes = fs.fstatSync(fd).size;
   if (fileBytes < DEFAULT_PAGE_BYTES) throw new BoltError("invalid database");

@@ -8,7 +8,7 @@ import path from "node:path";
 import { humanBytes } from "../../lib/go-format.ts";
 import { sumBytesOf } from "../backend/sums.ts";
 import { ELEMENT_BYTES, FLAG_LEAF, PAGE_HEADER_BYTES as BOLT_HEADER_BYTES, ELEMENT_IS_BUCKET } from "../bolt/format.ts";
-import { boltMeta } from "../bolt/pages.ts";
+import { BoltPages } from "../bolt/pages.ts";
 import {
   NODE_HEADER_BYTES,
   NODE_LONG,
@@ -211,7 +211,8 @@ function estimate({ path: file, from, to, fill = 1, usedBytes }: Rewrite): numbe
 }
 
 function boltPages(file: string) {
-  const { pageSizeBytes, highWater } = boltMeta(file);
+  using bolt = new BoltPages(file);
+  const { pageSizeBytes, highWater } = bolt.meta;
   return { pageBytes: pageSizeBytes, pages: highWater, used: highWater * pageSizeBytes };
 }
 
