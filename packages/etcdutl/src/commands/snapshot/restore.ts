@@ -38,7 +38,7 @@ export const snapshotRestore = () =>
       flag.string("wal-dir", "Path to the WAL directory (use --data-dir if none given)", { isPath: true }),
       backendFlag(),
       flag.bool("dry-run", "Only print what would be done", { isExtra: true }),
-      flag.bool("all", "Restore every member of --initial-cluster, each into <data-dir>/<member name>", {
+      flag.bool("all", "Restore every member of --initial-cluster, each into a subdirectory of --data-dir", {
         isExtra: true,
       }),
       flag.bool("print-commands", "With --all, restore nothing and print the restore command to run on each machine", {
