@@ -5,7 +5,7 @@
 import type { Codec, Compare, FieldInfo, Init, RequestOp, TxnRequest } from "@etcd-ts/client/wire";
 import { Compare as CompareCodec, PutRequest, RequestOp as RequestOpCodec } from "@etcd-ts/client/wire";
 import { EMPTY_BYTES, utf8Bytes } from "../lib/bytes.ts";
-import { varintSize } from "./entry-writer.ts";
+import { varintLength } from "./varint.ts";
 
 /** Quoting is slow, so long keys and transactions are cut off. */
 const QUOTED_BYTES_MAX = 512;
@@ -67,7 +67,7 @@ export function textOf<T>(codec: Codec<T>, message: Init<T>): string {
 export function putSize(put: PutRequest): number {
   const { length } = put.value;
   const rest = PutRequest.encode({ ...put, value: EMPTY_BYTES }).length;
-  return length === 0 ? rest : rest + 1 + varintSize(length) + length;
+  return length === 0 ? rest : rest + 1 + varintLength(length) + length;
 }
 
 /** Formats a put with the size of its value instead of the value. */

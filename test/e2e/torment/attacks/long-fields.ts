@@ -1,6 +1,6 @@
 /** Requests with one very long string or byte string, whose content is expensive to decode, quote or trim. */
 import type { Codec } from "@etcd-ts/client/wire";
-import { varintLength, writeVarint } from "../../../../packages/server/src/storage/schema/varint.ts";
+import { varintLength, writeVarint } from "../../../../packages/server/src/pb/varint.ts";
 import { framed } from "../../harness/raw-grpc.ts";
 import { type Attack, type Attacker, endOf } from "../attacker.ts";
 import { allMethods } from "../services.ts";

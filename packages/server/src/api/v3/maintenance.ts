@@ -1,6 +1,7 @@
 /** Maintenance service: the state of this member, and snapshots of its store. */
 import { Maintenance, SnapshotResponse } from "@etcd-ts/client/wire";
 import { goDuration, humanBytes } from "../../lib/go-format.ts";
+import { writeVarint } from "../../pb/varint.ts";
 import { EncodedMessage, type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
 import type { ServingState } from "./health.ts";
@@ -16,12 +17,9 @@ function pieceOf(remainingBytes: number, version: string, blob: Uint8Array): Enc
   const start = SnapshotResponse.encode({ remainingBytes, version });
   const head = Buffer.allocUnsafe(start.length + 6);
   head.set(start);
-  let at = start.length;
-  head[at++] = BLOB_TAG;
-  let length = blob.length;
-  for (; length >= 0x80; length >>>= 7) head[at++] = (length & 0x7f) | 0x80;
-  head[at++] = length;
-  return new EncodedMessage([head.subarray(0, at), blob]);
+  head[start.length] = BLOB_TAG;
+  const end = writeVarint(head, start.length + 1, blob.length);
+  return new EncodedMessage([head.subarray(0, end), blob]);
 }
 
 export function maintenanceService(

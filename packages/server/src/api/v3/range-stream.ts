@@ -6,15 +6,13 @@ import { Code, type RangeRequest, type RangeStreamResponse, SortOrder, SortTarge
 import type { EtcdServer, RequestContext } from "../../etcdserver/index.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { checkRangeRequest } from "../../mvcc/index.ts";
+import { fieldHead } from "../../pb/varint.ts";
 import { EncodedMessage, type ResponseSink, StatusError } from "../../rpc/index.ts";
 
 /** Encodes a RangeStreamResponse around encoded parts of a RangeResponse (field 1). */
 function chunkOf(pieces: readonly Uint8Array[]): EncodedMessage {
-  const prefix = [0x0a];
-  let length = pieces.reduce((sum, piece) => sum + piece.length, 0);
-  for (; length >= 0x80; length = Math.floor(length / 128)) prefix.push((length & 0x7f) | 0x80);
-  prefix.push(length);
-  return new EncodedMessage([Uint8Array.from(prefix), ...pieces]);
+  const length = pieces.reduce((sum, piece) => sum + piece.length, 0);
+  return new EncodedMessage([fieldHead(1, length), ...pieces]);
 }
 
 export async function streamRange(

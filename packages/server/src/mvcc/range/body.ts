@@ -1,5 +1,5 @@
 /** Encodes RangeResponses directly from the stored KeyValues. */
-import { varintLength, writeVarint } from "../../storage/index.ts";
+import { varintLength, writeVarint } from "../../pb/varint.ts";
 
 const TAG_KVS = 0x12;
 const TAG_MORE = 0x18;

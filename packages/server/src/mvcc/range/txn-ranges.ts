@@ -11,7 +11,7 @@ import {
   TxnResponse,
 } from "@etcd-ts/client/wire";
 import type { Slices } from "../../lib/slices.ts";
-import { varintLength, writeVarint } from "../../storage/index.ts";
+import { fieldHead } from "../../pb/varint.ts";
 import { keyRange } from "../key-range.ts";
 import { TXN_AT_ONCE_BYTES } from "../limits.ts";
 import { encodeDeletion } from "../previous-pairs.ts";
@@ -129,8 +129,5 @@ export function* readRest(
 /** Wraps an encoded message as a field of another one. */
 function asField(field: number, pieces: readonly AnswerPiece[]): AnswerPiece[] {
   const byteLength = pieces.reduce((sum, piece) => sum + piece.byteLength, 0);
-  const frame = Buffer.allocUnsafe(1 + varintLength(byteLength));
-  frame[0] = (field << 3) | 2;
-  writeVarint(frame, 1, byteLength);
-  return [frame, ...pieces];
+  return [fieldHead(field, byteLength), ...pieces];
 }

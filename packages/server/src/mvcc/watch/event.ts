@@ -7,15 +7,8 @@
  */
 import { type Event, EventType, type KeyValue } from "@etcd-ts/client/wire";
 import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
-import {
-  encodeKeyValue,
-  keyOfKeyValue,
-  readKeyValue,
-  VarintCursor,
-  varintLength,
-  writeKeyValue,
-  writeVarint,
-} from "../../storage/index.ts";
+import { VarintCursor, varintLength, writeVarint } from "../../pb/varint.ts";
+import { encodeKeyValue, keyOfKeyValue, readKeyValue, writeKeyValue } from "../../storage/index.ts";
 import { EVENT_MEMORY_BYTES } from "../limits.ts";
 
 /** Field `events` of a WatchResponse. */

@@ -7,6 +7,7 @@
  * key are in chronological order. No objects are allocated per row or record.
  */
 import { EMPTY_BYTES } from "../../lib/bytes.ts";
+import { writeVarint } from "../../pb/varint.ts";
 import type { FileSystem } from "../file-system.ts";
 import { copyRange, viewOf } from "../page-file.ts";
 import type { RowCursor } from "../rows.ts";
@@ -21,7 +22,6 @@ import {
 } from "../schema/index-rows.ts";
 import { readKeyValue } from "../schema/key-value.ts";
 import { REVISION_BYTES, readCounter, TOMBSTONE_REVISION_BYTES } from "../schema/revision.ts";
-import { writeVarint } from "../schema/varint.ts";
 import { OfflineError } from "./errors.ts";
 import { RECORD_HEADER_BYTES, RowSorter } from "./row-sorter.ts";
 

@@ -2,6 +2,7 @@ import { KeyValue } from "@etcd-ts/client/wire";
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { compareBytes, type KeyString, keyBytes, keyString } from "../../lib/bytes.ts";
+import { VarintCursor, varintLength, writeVarint } from "../../pb/varint.ts";
 import { KEY_BYTES_MAX } from "../backend/index.ts";
 import {
   decodeLiveRow,
@@ -30,7 +31,6 @@ import {
   tombstoneKey,
   writeCounter,
 } from "./revision.ts";
-import { VarintCursor, varintLength, writeVarint } from "./varint.ts";
 
 /** Keys of every length around the limits, made of critical byte values, with long common prefixes. */
 const userKey = fc

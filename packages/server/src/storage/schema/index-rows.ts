@@ -23,6 +23,7 @@
  *   past    0x00 0x00, row key in `key`              -> empty
  */
 import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
+import { VarintCursor, varintLength, writeVarint } from "../../pb/varint.ts";
 import type { BackendTxn } from "../backend/index.ts";
 import { keyOfKeyValue, readKeyValue } from "./key-value.ts";
 import {
@@ -33,7 +34,6 @@ import {
   subOfRevisionKey,
   writeCounter,
 } from "./revision.ts";
-import { VarintCursor, varintLength, writeVarint } from "./varint.ts";
 
 /** Maximum length of an escaped key whose rows are stored in the file. */
 const ESCAPED_KEY_BYTES_MAX = 1_920;

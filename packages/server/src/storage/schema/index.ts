@@ -69,7 +69,6 @@ export {
   tombstoneKey,
   writeRevisionKey,
 } from "./revision.ts";
-export { VarintCursor, varintLength, writeVarint } from "./varint.ts";
 export {
   type Attributes,
   attributesFromJson,

@@ -4,7 +4,7 @@
  */
 import type { KeyValue } from "@etcd-ts/client/wire";
 import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
-import { VarintCursor, varintLength, writeVarint } from "./varint.ts";
+import { int64Length, VarintCursor, varintLength, writeInt64, writeVarint } from "../../pb/varint.ts";
 
 const TAG_KEY = 0x0a;
 const TAG_CREATE_REVISION = 0x10;
@@ -12,24 +12,6 @@ const TAG_MOD_REVISION = 0x18;
 const TAG_VERSION = 0x20;
 const TAG_VALUE = 0x2a;
 const TAG_LEASE = 0x30;
-
-function int64Length(value: bigint): number {
-  if (value < 0n) return 10;
-  if (value <= 0x1f_ffff_ffff_ffffn) return varintLength(Number(value));
-  return value < 1n << 56n ? 8 : 9;
-}
-
-function writeInt64(into: Uint8Array, offset: number, value: bigint): number {
-  if (value >= 0n && value <= 0x1f_ffff_ffff_ffffn) return writeVarint(into, offset, Number(value));
-  let at = offset;
-  let rest = BigInt.asUintN(64, value);
-  while (rest >= 128n) {
-    into[at++] = Number(rest & 0x7fn) | 0x80;
-    rest >>= 7n;
-  }
-  into[at++] = Number(rest);
-  return at;
-}
 
 /** Encodes a KeyValue; omits zero and empty fields, as etcd does. The caller owns the result. */
 export function encodeKeyValue(fields: KeyValue): Buffer {

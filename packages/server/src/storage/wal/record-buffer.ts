@@ -12,15 +12,9 @@
  * in 15 of 16 cases, and moved otherwise.
  */
 import { crc32c } from "../../lib/crc32c.ts";
-import {
-  entrySize,
-  separateData,
-  varintSize,
-  writeEntry,
-  writeEntryStart,
-  writeVarint,
-} from "../../pb/entry-writer.ts";
+import { entrySize, separateData, writeEntry, writeEntryStart } from "../../pb/entry-writer.ts";
 import type { Entry, HardState } from "../../pb/raftpb.ts";
+import { varintLength, writeInt64, writeVarint } from "../../pb/varint.ts";
 import { type OpenFile, writeFully } from "../file-system.ts";
 
 export const RecordType = { metadata: 1, entry: 2, state: 3, crc: 4, snapshot: 5 } as const;
@@ -83,26 +77,14 @@ export class RecordBuffer {
     this.#bytes = grown;
   }
 
-  #varintBigint(value: bigint, at: number): number {
-    if (value <= 0xffff_ffffn) return writeVarint(this.#bytes, Number(value), at);
-    let rest = BigInt.asUintN(64, value);
-    let position = at;
-    while (rest >= 0x80n) {
-      this.#bytes[position++] = Number(rest & 0x7fn) | 0x80;
-      rest >>= 7n;
-    }
-    this.#bytes[position++] = Number(rest);
-    return position;
-  }
-
   /**
    * Returns the start of a record's data for a CRC of five bytes. Reserves space for the whole record, except for
    * separate data.
    */
   #dataStart(dataBytes: number, separateBytes = 0): number {
     const copiedBytes = dataBytes - separateBytes;
-    this.#reserve(FRAME_HEADER_BYTES + 2 + 1 + CRC_VARINT_BYTES_MAX + 1 + varintSize(dataBytes) + copiedBytes + 8);
-    return this.#used + FRAME_HEADER_BYTES + 2 + 1 + CRC_VARINT_BYTES_MAX + 1 + varintSize(dataBytes);
+    this.#reserve(FRAME_HEADER_BYTES + 2 + 1 + CRC_VARINT_BYTES_MAX + 1 + varintLength(dataBytes) + copiedBytes + 8);
+    return this.#used + FRAME_HEADER_BYTES + 2 + 1 + CRC_VARINT_BYTES_MAX + 1 + varintLength(dataBytes);
   }
 
   /**
@@ -117,9 +99,9 @@ export class RecordBuffer {
     bytes[at++] = 0x08;
     bytes[at++] = type;
     bytes[at++] = 0x10;
-    at = writeVarint(bytes, crc, at);
+    at = writeVarint(bytes, at, crc);
     bytes[at++] = 0x1a;
-    at = writeVarint(bytes, copiedBytes + (separate?.length ?? 0), at);
+    at = writeVarint(bytes, at, copiedBytes + (separate?.length ?? 0));
     if (at !== start) bytes.copyWithin(at, start, start + copiedBytes);
     this.#finish(at + copiedBytes, separate);
     return crc;
@@ -152,7 +134,7 @@ export class RecordBuffer {
     this.#bytes[at++] = 0x08;
     this.#bytes[at++] = RecordType.crc;
     this.#bytes[at++] = 0x10;
-    this.#finish(writeVarint(this.#bytes, previousCrc, at));
+    this.#finish(writeVarint(this.#bytes, at, previousCrc));
   }
 
   entry(entry: Entry, previousCrc: number): number {
@@ -170,11 +152,11 @@ export class RecordBuffer {
     const bytes = this.#bytes;
     let at = start;
     bytes[at++] = 0x08;
-    at = writeVarint(this.#bytes, state.term, at);
+    at = writeVarint(bytes, at, state.term);
     bytes[at++] = 0x10;
-    at = this.#varintBigint(state.vote, at);
+    at = writeInt64(bytes, at, state.vote);
     bytes[at++] = 0x18;
-    at = writeVarint(this.#bytes, state.commit, at);
+    at = writeVarint(bytes, at, state.commit);
     return this.#frame(RecordType.state, start, at - start, previousCrc);
   }
 }

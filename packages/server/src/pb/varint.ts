@@ -1,4 +1,4 @@
-/** Reads and writes protobuf varints as numbers, for rows that are encoded without a generated codec. */
+/** Reads and writes protobuf varints, for messages and rows that are encoded without a generated codec. */
 
 /** Returns the encoded length of `value` (an integer, 0 to 2^53 - 1). */
 export function varintLength(value: number): number {
@@ -10,6 +10,7 @@ export function varintLength(value: number): number {
 export function writeVarint(into: Uint8Array, offset: number, value: number): number {
   let at = offset;
   let rest = value;
+  // Bit operations are exact up to 2^31; only larger values need a division.
   while (rest > 0x7fff_ffff) {
     into[at++] = (rest % 128) | 0x80;
     rest = Math.floor(rest / 128);
@@ -20,6 +21,34 @@ export function writeVarint(into: Uint8Array, offset: number, value: number): nu
   }
   into[at++] = rest;
   return at;
+}
+
+/** Returns the encoded length of an int64. */
+export function int64Length(value: bigint): number {
+  if (value < 0n) return 10;
+  if (value <= 0x1f_ffff_ffff_ffffn) return varintLength(Number(value));
+  return value < 1n << 56n ? 8 : 9;
+}
+
+/** Writes an int64 or uint64 at `offset`; returns the offset after it. */
+export function writeInt64(into: Uint8Array, offset: number, value: bigint): number {
+  if (value >= 0n && value <= 0x1f_ffff_ffff_ffffn) return writeVarint(into, offset, Number(value));
+  let at = offset;
+  let rest = BigInt.asUintN(64, value);
+  while (rest >= 128n) {
+    into[at++] = Number(rest & 0x7fn) | 0x80;
+    rest >>= 7n;
+  }
+  into[at++] = Number(rest);
+  return at;
+}
+
+/** Returns the tag and length that precede the content of a length-delimited field with a number below 16. */
+export function fieldHead(field: number, byteLength: number): Uint8Array {
+  const head = Buffer.allocUnsafe(1 + varintLength(byteLength));
+  head[0] = (field << 3) | 2;
+  writeVarint(head, 1, byteLength);
+  return head;
 }
 
 /** Reads consecutive varints. Throws RangeError beyond the end, and for values that are not safe integers. */
