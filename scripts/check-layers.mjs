@@ -11,12 +11,15 @@ const MAY_IMPORT = {
   "client/src/wire": [],
   "client/src/concurrency": ["client/src", "client/src/wire"],
   "client/src": ["client/src/wire", "client/src/concurrency"],
-  "cli/src": [],
+  // Go's formats and error texts, which the server and the tools have in common.
+  "cli/src/go": [],
+  "cli/src": ["cli/src/go"],
   "cli/src/table": ["cli/src"],
   "cli/src/kubernetes": ["cli/src", "client/src/wire"],
   "cli/src/yaml": ["cli/src", "cli/src/kubernetes"],
   "etcdctl/src": [
     "cli/src",
+    "cli/src/go",
     "cli/src/table",
     "cli/src/kubernetes",
     "cli/src/yaml",
@@ -26,7 +29,7 @@ const MAY_IMPORT = {
   ],
   "etcd-ts/src": ["client/src"],
   "etcdutl/src": ["cli/src", "cli/src/table", "cli/src/kubernetes", "cli/src/yaml", "server/src/storage"],
-  "server/src/lib": [],
+  "server/src/lib": ["cli/src/go"],
   "server/src/pb": ["server/src/lib", "client/src/wire"],
   "server/src/storage": ["server/src/pb", "server/src/lib", "client/src/wire"],
   "server/src/raft": ["server/src/pb", "server/src/lib"],
@@ -34,7 +37,7 @@ const MAY_IMPORT = {
   "server/src/lease": ["server/src/storage", "server/src/pb", "server/src/lib", "client/src/wire"],
   "server/src/auth": ["server/src/storage", "server/src/pb", "server/src/lib", "client/src/wire"],
   "server/src/membership": ["server/src/storage", "server/src/pb", "server/src/lib", "client/src/wire"],
-  "server/src/config": ["server/src/lib"],
+  "server/src/config": ["cli/src/go", "server/src/lib"],
   "server/src/etcdserver": [
     "server/src/config",
     "server/src/raft",
@@ -97,7 +100,7 @@ const MAY_IMPORT = {
 };
 
 /** Small modules without an index.ts, whose files may be imported directly. */
-const WITHOUT_INDEX = new Set(["server/src/lib", "server/src/pb", "server/src/api/http"]);
+const WITHOUT_INDEX = new Set(["cli/src/go", "server/src/lib", "server/src/pb", "server/src/api/http"]);
 
 const modules = Object.keys(MAY_IMPORT).sort((a, b) => b.length - a.length);
 const packages = path.join(root, "packages");

@@ -1,7 +1,7 @@
 // The flag values of a command, including inherited flags.
 import type { AnyCommand } from "./command.ts";
 import type { Flag, FlagValue } from "./flag.ts";
-import { formatDuration, ParseError } from "./go/strconv.ts";
+import { formatDuration, ParseError, saturate } from "./go/strconv.ts";
 
 export class Flags {
   readonly #command: AnyCommand;
@@ -75,10 +75,4 @@ export class Flags {
     if (!found) throw new Error(`${this.#command.name()} has no flag --${name}`);
     return found;
   }
-}
-
-/** Converts to a number, saturated at +-(2^53 - 1). No real counter is larger, so comparisons give the same result. */
-export function saturate(value: bigint): number {
-  const max = BigInt(Number.MAX_SAFE_INTEGER);
-  return Number(value > max ? max : value < -max ? -max : value);
 }

@@ -11,7 +11,7 @@ export {
 export { EndingHash } from "./ending-hash.ts";
 export { BAD_ARGS, BAD_FEATURE, badArgs, ERROR, ExitError, exitSilently, SUCCESS } from "./exit.ts";
 export { type Flag, type FlagOptions, flag } from "./flag.ts";
-export { Flags, saturate } from "./flags.ts";
+export { Flags } from "./flags.ts";
 export { fromBytes, toBytes } from "./go/bytes.ts";
 export { quote, quoteList, unquoteInside } from "./go/quote.ts";
 export {
@@ -23,6 +23,7 @@ export {
   ParseError,
   parseInt64,
   parseUint64,
+  saturate,
 } from "./go/strconv.ts";
 export { splitWords } from "./go/words.ts";
 export { explainUnknownCommand, helpTopic, mistakeText, nearest, plainText } from "./hints.ts";

@@ -1,5 +1,6 @@
 // The log line that etcd's client writes for each failed attempt of a call; scripts search for its exact text.
 import { type Io, quote, writeLog } from "@etcd-ts/cli";
+import { errnoText } from "@etcd-ts/cli/go/errno";
 import type { FailedAttempt } from "@etcd-ts/client";
 import { errorText, statusText } from "./errors.ts";
 
@@ -36,7 +37,7 @@ export function dialText(problem: string): string {
   const [, code, where = ""] = /^connect (E[A-Z]+) (.*)$/.exec(problem) ?? [];
   if (code !== undefined) {
     const network = where.startsWith("/") || where.startsWith("@") ? "unix" : "tcp";
-    return `transport: Error while dialing: dial ${network} ${where}: connect: ${reasons[code] ?? code}`;
+    return `transport: Error while dialing: dial ${network} ${where}: connect: ${errnoText({ code, message: code })}`;
   }
   const [, port] = /^Port should be .* \((\d+)\)/.exec(problem) ?? [];
   if (port !== undefined) return `transport: Error while dialing: dial tcp: address ${port}: invalid port`;
@@ -46,16 +47,6 @@ export function dialText(problem: string): string {
   if (/^Failed to connect \(/.test(problem)) return "error reading server preface: EOF";
   return `transport: authentication handshake failed: ${tlsText(problem)}`;
 }
-
-const reasons: Readonly<Record<string, string>> = {
-  ECONNREFUSED: "connection refused",
-  ECONNRESET: "connection reset by peer",
-  EHOSTUNREACH: "no route to host",
-  ENETUNREACH: "network is unreachable",
-  ETIMEDOUT: "connection timed out",
-  ENOENT: "no such file or directory",
-  EACCES: "permission denied",
-};
 
 function tlsText(problem: string): string {
   if (/self[- ]signed|unable to (?:get|verify)/i.test(problem)) {

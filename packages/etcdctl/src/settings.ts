@@ -13,6 +13,7 @@ import {
   nearest,
   writeLog,
 } from "@etcd-ts/cli";
+import { errnoText } from "@etcd-ts/cli/go/errno";
 import type { ClientOptions, TlsOptions } from "@etcd-ts/client";
 import { BAD_CONNECTION } from "./exit.ts";
 
@@ -163,8 +164,6 @@ export async function passwordFromFile(path: string): Promise<string> {
   try {
     return readFileSync(path, "utf8").split(/\r?\n/, 1)[0] ?? "";
   } catch (error) {
-    const code = (error as NodeJS.ErrnoException).code;
-    const reason = code === "ENOENT" ? "no such file or directory" : (code ?? "cannot be read");
-    throw new ExitError(BAD_ARGS, `open ${path}: ${reason}`, { cause: error });
+    throw new ExitError(BAD_ARGS, `open ${path}: ${errnoText(error)}`, { cause: error });
   }
 }

@@ -4,6 +4,7 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import fs from "node:fs";
 import { badArgs } from "@etcd-ts/cli";
+import { errnoText } from "@etcd-ts/cli/go/errno";
 import type { TlsOptions } from "@etcd-ts/client";
 import type { TlsFiles } from "./settings.ts";
 
@@ -84,13 +85,7 @@ function read(path: string): Buffer {
   try {
     return fs.readFileSync(path);
   } catch (error) {
-    const { code = "", message } = error as NodeJS.ErrnoException;
-    throw badArgs(`${code === "EISDIR" ? "read" : "open"} ${path}: ${reasons[code] ?? message}`);
+    const { code } = error as NodeJS.ErrnoException;
+    throw badArgs(`${code === "EISDIR" ? "read" : "open"} ${path}: ${errnoText(error)}`);
   }
 }
-
-const reasons: Readonly<Record<string, string>> = {
-  ENOENT: "no such file or directory",
-  EACCES: "permission denied",
-  EISDIR: "is a directory",
-};

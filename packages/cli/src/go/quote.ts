@@ -1,5 +1,5 @@
 // Quotes and unquotes strings like Go's %q.
-import { fromBytes, runes, toBytes } from "./bytes.ts";
+import { fromBytes, toBytes } from "./bytes.ts";
 
 const NAMED: Readonly<Record<string, string>> = {
   "\x07": "\\a",
@@ -22,11 +22,8 @@ const hex = (value: number, digits: number): string => value.toString(16).padSta
 /** Returns `value` in double quotes with Go's escapes. */
 export function quote(value: string | Uint8Array): string {
   if (typeof value === "string" && PLAIN.test(value)) return `"${value}"`;
-  let out = '"';
-  for (const { text, byte } of runes(typeof value === "string" ? toBytes(value) : value)) {
-    out += byte === undefined ? escapeRune(text, '"') : `\\x${hex(byte, 2)}`;
-  }
-  return `${out}"`;
+  const text = fromBytes(typeof value === "string" ? toBytes(value) : value);
+  return `"${text.replace(/[^ !#-[\]-~]/gu, (character) => escapeRune(character, '"'))}"`;
 }
 
 /** Returns one character in single quotes, as Go's %q prints a rune. */
@@ -38,6 +35,7 @@ function escapeRune(character: string, delimiter: string): string {
   if (named !== undefined) return named;
   if (PRINTABLE.test(character)) return character;
   const code = character.codePointAt(0) as number;
+  if (code >= 0xdc80 && code <= 0xdcff) return `\\x${hex(code - 0xdc00, 2)}`;
   if (code < 0x20 || code === 0x7f) return `\\x${hex(code, 2)}`;
   return code < 0x10000 ? `\\u${hex(code, 4)}` : `\\U${hex(code, 8)}`;
 }

@@ -40,6 +40,12 @@ export function parseUint32(text: string): bigint {
   return value;
 }
 
+/** Converts to a number, saturated at +-(2^53 - 1). No real counter is larger, so comparisons give the same result. */
+export function saturate(value: bigint): number {
+  const max = BigInt(Number.MAX_SAFE_INTEGER);
+  return Number(value > max ? max : value < -max ? -max : value);
+}
+
 function parseDigits(text: string, base: 0 | 10 | 16): bigint | undefined {
   if (base === 10) return /^[0-9]+$/.test(text) ? BigInt(text) : undefined;
   if (base === 16) return /^[0-9a-fA-F]+$/.test(text) ? BigInt(`0x${text}`) : undefined;
@@ -75,17 +81,17 @@ const UNIT_NANOSECONDS: Readonly<Record<string, bigint>> = {
 
 /** time.ParseDuration, in nanoseconds. @throws ParseError with Go's text */
 export function parseDuration(text: string): bigint {
-  const invalid = new ParseError(`time: invalid duration ${quote(text)}`);
+  const invalid = () => new ParseError(`time: invalid duration ${quote(text)}`);
   const sign = /^[+-]/.exec(text)?.[0] ?? "";
   let rest = text.slice(sign.length);
   if (rest === "0") return 0n;
-  if (rest === "") throw invalid;
+  if (rest === "") throw invalid();
   let total = 0n;
   while (rest !== "") {
     const number = /^([0-9]*)(?:\.([0-9]*))?/.exec(rest) as RegExpExecArray;
     const whole = number[1] ?? "";
     const fraction = number[2] ?? "";
-    if (whole === "" && fraction === "") throw invalid;
+    if (whole === "" && fraction === "") throw invalid();
     rest = rest.slice(number[0].length);
     const unit = (/^[^.0-9]*/.exec(rest) as RegExpExecArray)[0];
     if (unit === "") throw new ParseError(`time: missing unit in duration ${quote(text)}`);
@@ -94,7 +100,7 @@ export function parseDuration(text: string): bigint {
     rest = rest.slice(unit.length);
     total += BigInt(whole || "0") * scale;
     if (fraction !== "") total += (BigInt(fraction) * scale) / 10n ** BigInt(fraction.length);
-    if (total > (sign === "-" ? INT64_MAX + 1n : INT64_MAX)) throw invalid;
+    if (total > (sign === "-" ? INT64_MAX + 1n : INT64_MAX)) throw invalid();
   }
   return sign === "-" ? -total : total;
 }

@@ -2,6 +2,7 @@
  * Combines command line, environment and config file by etcd's precedence. With a config file, the other two are
  * ignored. Otherwise flags apply first, then variables for flags that are not set; setting both is a fatal error.
  */
+import { parseBool, parseInt64, parseUint32, parseUint64, saturate } from "@etcd-ts/cli/go/strconv";
 import { parseGoDuration } from "../lib/go-format.ts";
 import { gateNames } from "./feature-gates.ts";
 import { envName, type FlagSpec, flagsAndAliases } from "./flags.ts";
@@ -22,40 +23,27 @@ export class ConfigError extends Error {
 
 const specByName: ReadonlyMap<string, FlagSpec> = new Map(flagsAndAliases.map((spec) => [spec.name, spec]));
 
-const TRUE = new Set(["1", "t", "T", "TRUE", "true", "True"]);
-const FALSE = new Set(["0", "f", "F", "FALSE", "false", "False"]);
-const PARSE_ERROR = "parse error";
-const RANGE_ERROR = "value out of range";
-
-/** Parses integers in Go's syntax: base prefixes, and underscores between digits. */
-function parseGoInteger(text: string): bigint | undefined {
-  const match = /^([+-]?)(0x(?:_?[\da-f])+|0b(?:_?[01])+|0o(?:_?[0-7])+|0(?:_?[0-7])*|[1-9](?:_?\d)*)$/i.exec(text);
-  if (!match) return undefined;
-  const digits = (match[2] as string).replaceAll("_", "");
-  const value = /^0[0-7]+$/.test(digits) ? BigInt(`0o${digits.substring(1)}`) : BigInt(digits);
-  return match[1] === "-" ? -value : value;
-}
-
-const SAFE = BigInt(Number.MAX_SAFE_INTEGER);
-
-function boundedInteger(text: string, low: bigint, high: bigint): number {
-  const value = parseGoInteger(text);
-  if (value === undefined || (low === 0n && /^[+-]/.test(text))) throw new Error(PARSE_ERROR);
-  if (value < low || value > high) throw new Error(RANGE_ERROR);
-  return Number(value > SAFE ? SAFE : value < -SAFE ? -SAFE : value);
+/** Returns the result of `parse`, or throws the short form of its error that Go's flag package prints. */
+function withShortError<T>(parse: () => T): T {
+  try {
+    return parse();
+  } catch (error) {
+    throw new Error((error as Error).message.endsWith("value out of range") ? "value out of range" : "parse error");
+  }
 }
 
 /** Normalizes one pair of `--feature-gates` to `Name=true` or `Name=false`. */
 function parseGate(pair: string): string {
   const [name = "", value] = pair.split(/=(.*)/s).map((part) => part.trim());
   if (value === undefined) throw new Error(`missing bool value for ${name}`);
-  if (!TRUE.has(value) && !FALSE.has(value)) {
-    throw new Error(
-      `invalid value of ${name}=${value}, err: strconv.ParseBool: parsing ${JSON.stringify(value)}: invalid syntax`,
-    );
+  let isEnabled: boolean;
+  try {
+    isEnabled = parseBool(value);
+  } catch (error) {
+    throw new Error(`invalid value of ${name}=${value}, err: ${(error as Error).message}`);
   }
   if (!gateNames.includes(name)) throw new Error(`unrecognized feature gate: ${name}`);
-  return `${name}=${TRUE.has(value)}`;
+  return `${name}=${isEnabled}`;
 }
 
 /** Parses the value of a flag. Throws an Error with Go's message. */
@@ -65,28 +53,17 @@ export function parseFlagValue(spec: FlagSpec, text: string): FlagValue {
     case "ignored":
       return text;
     case "bool":
-      if (TRUE.has(text)) return true;
-      if (FALSE.has(text)) return false;
-      throw new Error(PARSE_ERROR);
+      return withShortError(() => parseBool(text));
     case "int":
     case "int64":
-      return boundedInteger(text, -(1n << 63n), (1n << 63n) - 1n);
+      return saturate(withShortError(() => parseInt64(text, 0)));
     case "uint":
     case "uint64":
-      return boundedInteger(text, 0n, (1n << 64n) - 1n);
+      return saturate(withShortError(() => parseUint64(text, 0)));
     case "uint32":
-      try {
-        return boundedInteger(text, 0n, (1n << 32n) - 1n);
-      } catch (error) {
-        const reason = (error as Error).message === RANGE_ERROR ? RANGE_ERROR : "invalid syntax";
-        throw new Error(`strconv.ParseUint: parsing ${JSON.stringify(text)}: ${reason}`);
-      }
+      return Number(parseUint32(text));
     case "duration":
-      try {
-        return parseGoDuration(text);
-      } catch {
-        throw new Error(PARSE_ERROR);
-      }
+      return withShortError(() => parseGoDuration(text));
     case "urls":
       return text === "" ? [] : parseEtcdUrls(text);
     case "cors":

@@ -3,6 +3,7 @@
  * joins a running cluster, who the members are and whether their version is compatible.
  */
 import { hexId } from "../lib/bytes.ts";
+import { clusterText } from "../lib/listen-url.ts";
 import type { Logger } from "../lib/log.ts";
 import {
   compareVersions,
@@ -25,13 +26,6 @@ export interface RemoteMembers {
   ): Promise<{ readonly clusterId: bigint; readonly members: readonly Member[] } | undefined>;
   version(peerUrls: readonly string[]): Promise<{ readonly server: string; readonly cluster: string } | undefined>;
   isDowngradeEnabled(peerUrls: readonly string[]): Promise<boolean | undefined>;
-}
-
-function clusterText(map: ReadonlyMap<string, readonly string[]>): string {
-  return [...map]
-    .flatMap(([member, urls]) => urls.map((url) => `${member}=${url}`))
-    .sort()
-    .join(",");
 }
 
 /**

@@ -12,7 +12,7 @@ import {
   type LeaseTimeToLiveResponse,
   type ResponseHeader,
 } from "@etcd-ts/client/wire";
-import { hexId } from "../lib/bytes.ts";
+import { hex16, hexId } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
 import type { Logger } from "../lib/log.ts";
@@ -23,7 +23,6 @@ import type { Memory, MvccStore } from "../mvcc/index.ts";
 import type { Access } from "./access.ts";
 import type { Answer, RequestContext } from "./api-types.ts";
 import { LEASE_OVERHEAD_BYTES, type Quota } from "./apply/quota.ts";
-import { leaseHex } from "./apply/request-text.ts";
 import type { Headers } from "./headers.ts";
 import type { Leadership } from "./leadership.ts";
 import {
@@ -250,7 +249,7 @@ export class Leases {
       await proposals.proposeLocally({ leaseRevoke: { id } }, access.auth.root());
     } catch (error) {
       if (stop.aborted || (error instanceof EtcdError && error.kind === "LeaseNotFound")) return;
-      logger.warn("failed to revoke lease", { "lease-id": leaseHex(id), error });
+      logger.warn("failed to revoke lease", { "lease-id": hex16(id), error });
     }
   }
 }

@@ -6,7 +6,8 @@
 import { lookup } from "node:dns/promises";
 import type { Clock } from "../lib/clock.ts";
 import { dialErrorText } from "../lib/go-errors.ts";
-import { isUnixScheme, parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
+import { quoteList } from "../lib/go-format.ts";
+import { isUnixScheme, joinHostPort, parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
 import type { Logger } from "../lib/log.ts";
 
 /** Returns the IP address of a host name. */
@@ -28,17 +29,13 @@ export interface PeerUrlDeps {
   readonly resolveHost: ResolveHost;
 }
 
-function goList(urls: readonly string[]): string {
-  return `[${urls.map((url) => JSON.stringify(url)).join(" ")}]`;
-}
-
 /** Returns undefined if the lists are equivalent; otherwise the difference, in etcd's format. */
 export async function describeDifference(
   a: readonly string[],
   b: readonly string[],
   deps: PeerUrlDeps,
 ): Promise<string | undefined> {
-  if (a.length !== b.length) return `len(${goList(a)}) != len(${goList(b)})`;
+  if (a.length !== b.length) return `len(${quoteList(a)}) != len(${quoteList(b)})`;
   const [left, right] = [a.toSorted(), b.toSorted()];
   if (left.every((url, i) => url === right[i])) return undefined;
   const deadlineMs = deps.clock.monotonicMs() + RESOLVE_BUDGET_MS;
@@ -64,7 +61,7 @@ async function resolveUrl(url: string, deadlineMs: number, deps: PeerUrlDeps): P
   for (;;) {
     try {
       const address = await deps.resolveHost(parts.host);
-      const hostPort = `${address.includes(":") ? `[${address}]` : address}:${parts.port}`;
+      const hostPort = joinHostPort(address, parts.port);
       deps.logger.info("resolved URL Host", { url, host, "resolved-addr": hostPort });
       return `${scheme}://${hostPort}`;
     } catch (error) {

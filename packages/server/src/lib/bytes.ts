@@ -81,6 +81,11 @@ export function hexId(id: bigint): string {
   return BigInt.asUintN(64, id).toString(16);
 }
 
+/** Formats a lease ID or a counter like {@link hexId}, padded with zeros to 16 digits. */
+export function hex16(value: bigint | number): string {
+  return hexId(BigInt(value)).padStart(16, "0");
+}
+
 /**
  * Returns the end of the range of keys that begin with `prefix`. If all bytes are 0xff, returns a zero byte ("no upper
  * bound").

@@ -1,4 +1,8 @@
 /** Formats file, connection and TLS errors like Go, because operators search the log for these texts. */
+import { errnoText } from "@etcd-ts/cli/go/errno";
+import { joinHostPort } from "@etcd-ts/cli/go/url";
+
+export { errnoText };
 
 interface SystemError extends Error {
   readonly code?: string;
@@ -10,18 +14,9 @@ interface SystemError extends Error {
   readonly reason?: string;
 }
 
-const fileTexts: Readonly<Record<string, string>> = {
-  EACCES: "permission denied",
-  EISDIR: "is a directory",
-  ENOENT: "no such file or directory",
-  ENOTDIR: "not a directory",
-  EROFS: "read-only file system",
-};
-
 /** Returns a text such as `open /x/y: no such file or directory`. */
 export function fileErrorText(operation: "open" | "read" | "readdirent", path: string, error: unknown): string {
-  const { code = "", message } = error as SystemError;
-  return `${operation} ${path}: ${fileTexts[code] ?? message}`;
+  return `${operation} ${path}: ${errnoText(error)}`;
 }
 
 const UNVERIFIED = "tls: failed to verify certificate: x509:";
@@ -54,14 +49,12 @@ export function alertText(error: Error): string | undefined {
 export function dialErrorText(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const { code, address, port, hostname, syscall, message } = error as SystemError;
-  const target = address === undefined ? "" : ` ${address.includes(":") ? `[${address}]` : address}:${port}`;
+  const target = address === undefined ? "" : ` ${joinHostPort(address, port)}`;
   switch (code) {
     case "ECONNREFUSED":
-      return `dial tcp${target}: connect: connection refused`;
     case "ENETUNREACH":
-      return `dial tcp${target}: connect: network is unreachable`;
     case "EHOSTUNREACH":
-      return `dial tcp${target}: connect: no route to host`;
+      return `dial tcp${target}: connect: ${errnoText(error)}`;
     case "ETIMEDOUT":
       return syscall === "connect" ? `dial tcp${target}: connect: connection timed out` : "i/o timeout";
     case "ENOTFOUND":

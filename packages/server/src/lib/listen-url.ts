@@ -3,40 +3,14 @@
  * duplicates.
  */
 import { isIP } from "node:net";
-import { type GoUrl, parseGoUrl } from "./go-url.ts";
+import { type GoUrl, parseEtcdUrl, splitHostPort } from "@etcd-ts/cli/go/url";
+
+export { joinHostPort, parseEtcdUrl, splitHostPort } from "@etcd-ts/cli/go/url";
 
 /**
  * `host` includes the port: `127.0.0.1:2379`, `[::1]:2379`. For Unix sockets it is the text between `//` and the path.
  */
 export type EtcdUrl = GoUrl;
-
-/** Splits `host:port` or `[host]:port`; undefined if there is no port. */
-export function splitHostPort(host: string): { readonly host: string; readonly port: string } | undefined {
-  const match = /^\[([^\]]*)\]:([^:]*)$/.exec(host) ?? /^([^:[\]]*):([^:]*)$/.exec(host);
-  return match ? { host: match[1] ?? "", port: match[2] ?? "" } : undefined;
-}
-
-/**
- * Parses one URL. Throws an Error with etcd's text. `text` of the result is Go's form of the URL, which may differ from
- * the input: member IDs are hashes of these texts, so all members must use the same form.
- */
-export function parseEtcdUrl(given: string): EtcdUrl {
-  // Go's TrimSpace removes other characters than JavaScript's trim(). The lookbehind avoids quadratic time.
-  const text = given.replace(/^\p{White_Space}+|(?<!\p{White_Space})\p{White_Space}+$/gu, "");
-  const url = parseGoUrl(text);
-  switch (url.scheme) {
-    case "http":
-    case "https":
-      if (!splitHostPort(url.host)) throw new Error(`URL address does not have the form "host:port": ${text}`);
-      if (url.path !== "") throw new Error(`URL must not contain a path: ${text}`);
-      return url;
-    case "unix":
-    case "unixs":
-      return url;
-    default:
-      throw new Error(`URL scheme must be http, https, unix, or unixs: ${text}`);
-  }
-}
 
 export function isEtcdUrl(text: string): boolean {
   try {
@@ -95,4 +69,12 @@ export function parseInitialCluster(text: string): Map<string, string[]> {
     urls.set(name, [...(urls.get(name) ?? []), parseEtcdUrl(url).text].sort());
   }
   return urls;
+}
+
+/** Formats an initial cluster as `a=URL,b=URL`, sorted. */
+export function clusterText(map: ReadonlyMap<string, readonly string[]>): string {
+  return [...map]
+    .flatMap(([member, urls]) => urls.map((url) => `${member}=${url}`))
+    .sort()
+    .join(",");
 }

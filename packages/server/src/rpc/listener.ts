@@ -12,7 +12,8 @@ import { createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 import { backlog } from "../lib/backlog.ts";
 import type { Clock } from "../lib/clock.ts";
-import { type EtcdUrl, isUnixScheme, parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
+import { errnoText } from "../lib/go-errors.ts";
+import { type EtcdUrl, isUnixScheme, joinHostPort, parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
 import type { Logger } from "../lib/log.ts";
 import type { PeerInfo } from "./handlers.ts";
 import { containFailures, type HttpHandler } from "./http.ts";
@@ -103,20 +104,12 @@ export function remoteAddressOf(socket: Socket): string {
   const { remoteAddress, remotePort } = socket;
   if (remoteAddress === undefined) return "@";
   const host = remoteAddress.startsWith("::ffff:") ? remoteAddress.substring(7) : remoteAddress;
-  return host.includes(":") ? `[${host}]:${remotePort}` : `${host}:${remotePort}`;
+  return joinHostPort(host, remotePort);
 }
 
 /** Returns Go's error text for an address that cannot be bound. */
 export function listenErrorText(network: "tcp" | "unix", address: string, error: unknown): string {
-  const { code, message } = error as NodeJS.ErrnoException;
-  const reasons: Readonly<Record<string, string>> = {
-    EADDRINUSE: "address already in use",
-    EACCES: "permission denied",
-    EADDRNOTAVAIL: "cannot assign requested address",
-    EINVAL: "invalid argument",
-    ENOENT: "no such file or directory",
-  };
-  return `listen ${network} ${address}: bind: ${reasons[code ?? ""] ?? message}`;
+  return `listen ${network} ${address}: bind: ${errnoText(error)}`;
 }
 
 function bindErrorText(url: EtcdUrl, error: unknown): string {

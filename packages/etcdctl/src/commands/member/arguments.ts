@@ -1,5 +1,5 @@
 import { ERROR, ExitError, onlyArgument, parseArgument, parseUint64 } from "@etcd-ts/cli";
-import { hasHostAndPort, parseUrl, UrlError } from "../../go/url.ts";
+import { parseEtcdUrl } from "@etcd-ts/cli/go/url";
 
 /** @throws ExitError 128 */
 export function memberId(args: readonly string[]): bigint {
@@ -12,21 +12,11 @@ export function memberId(args: readonly string[]): bigint {
 
 /** Splits and checks peer URLs before any request is made. @throws ExitError 1 */
 export function checkedUrls(text: string): string[] {
-  const refuse = (message: string): ExitError => new ExitError(ERROR, message);
   const urls = text.split(",");
-  for (const given of urls) {
-    const url = given.trim();
-    try {
-      const { scheme, host, path } = parseUrl(url);
-      if (scheme === "http" || scheme === "https") {
-        if (!hasHostAndPort(host)) throw refuse(`URL address does not have the form "host:port": ${url}`);
-        if (path !== "") throw refuse(`URL must not contain a path: ${url}`);
-      } else if (scheme !== "unix" && scheme !== "unixs") {
-        throw refuse(`URL scheme must be http, https, unix, or unixs: ${url}`);
-      }
-    } catch (error) {
-      throw error instanceof UrlError ? refuse(error.message) : error;
-    }
+  try {
+    for (const url of urls) parseEtcdUrl(url);
+  } catch (error) {
+    throw new ExitError(ERROR, (error as Error).message, { cause: error });
   }
   return urls;
 }

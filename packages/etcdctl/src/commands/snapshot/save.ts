@@ -12,6 +12,7 @@ import {
   startProgress,
   writeLog,
 } from "@etcd-ts/cli";
+import { errnoText } from "@etcd-ts/cli/go/errno";
 import { Maintenance } from "@etcd-ts/client/wire";
 import { attemptText } from "../../attempt-log.ts";
 import { type CommandContext, type Connected, type CtlClient, command } from "../../context.ts";
@@ -172,7 +173,7 @@ function open(part: string): number {
   try {
     return fs.openSync(part, "w", 0o600);
   } catch (error) {
-    throw new ExitError(INTERRUPTED, `could not open ${part} (open ${part}: ${reason(error)})`, { cause: error });
+    throw new ExitError(INTERRUPTED, `could not open ${part} (open ${part}: ${errnoText(error)})`, { cause: error });
   }
 }
 
@@ -180,7 +181,7 @@ function writeFully(opened: number, piece: Uint8Array, part: string): void {
   try {
     for (let done = 0; done < piece.length; ) done += fs.writeSync(opened, piece, done);
   } catch (error) {
-    throw new ExitError(INTERRUPTED, `write ${part}: ${reason(error)}`, { cause: error });
+    throw new ExitError(INTERRUPTED, `write ${part}: ${errnoText(error)}`, { cause: error });
   }
 }
 
@@ -188,21 +189,9 @@ function rename(from: string, to: string): void {
   try {
     fs.renameSync(from, to);
   } catch (error) {
-    const text = `could not rename ${from} to ${to} (rename ${from} ${to}: ${reason(error)})`;
+    // Go reports a directory at the destination as EEXIST.
+    const reason = (error as NodeJS.ErrnoException).code === "EISDIR" ? "file exists" : errnoText(error);
+    const text = `could not rename ${from} to ${to} (rename ${from} ${to}: ${reason})`;
     throw new ExitError(INTERRUPTED, text, { cause: error });
   }
 }
-
-const reasons: Readonly<Record<string, string>> = {
-  ENOENT: "no such file or directory",
-  EACCES: "permission denied",
-  EISDIR: "file exists",
-  ENOTDIR: "not a directory",
-  EEXIST: "file exists",
-  ENOTEMPTY: "directory not empty",
-  EROFS: "read-only file system",
-  ENOSPC: "no space left on device",
-};
-
-const reason = (error: unknown): string =>
-  reasons[(error as NodeJS.ErrnoException).code ?? ""] ?? (error as Error).message;

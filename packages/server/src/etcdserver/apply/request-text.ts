@@ -3,6 +3,7 @@
  * without passwords. Only called for lines that are written.
  */
 import { AlarmRequest, CompactionRequest, DeleteRangeRequest, type TxnResponse } from "@etcd-ts/client/wire";
+import { hex16 } from "../../lib/bytes.ts";
 import { InternalRaftRequest, RequestHeader } from "../../pb/etcdserverpb.ts";
 import { putText, textOf, txnText } from "../../pb/text.ts";
 
@@ -12,9 +13,9 @@ export function raftRequestText(request: InternalRaftRequest): string {
   if (request.put) return `${header} put:<${putText(request.put)}>`;
   if (request.txn) return `${header} txn:<${txnText(request.txn)}>`;
   if (request.leaseGrant) {
-    return `${header} lease_grant:<ttl:${request.leaseGrant.ttl}-second id:${leaseHex(request.leaseGrant.id)}>`;
+    return `${header} lease_grant:<ttl:${request.leaseGrant.ttl}-second id:${hex16(request.leaseGrant.id)}>`;
   }
-  if (request.leaseRevoke) return `${header} lease_revoke:<id:${leaseHex(request.leaseRevoke.id)}>`;
+  if (request.leaseRevoke) return `${header} lease_revoke:<id:${hex16(request.leaseRevoke.id)}>`;
   // Unlike etcd, omit the token: with the entry's index, it would let a reader of the log act as the user.
   if (request.authenticate) return `${header} authenticate:<name:${request.authenticate.name}>`;
   if (request.authUserAdd) return `${header} auth_user_add:<name:${request.authUserAdd.name}>`;
@@ -25,10 +26,6 @@ export function raftRequestText(request: InternalRaftRequest): string {
   if (request.compaction) return `${header} compaction:<${textOf(CompactionRequest, request.compaction)}> `;
   if (request.alarm) return `${header} alarm:<${textOf(AlarmRequest, request.alarm)}> `;
   return textOf(InternalRaftRequest, request);
-}
-
-export function leaseHex(id: bigint): string {
-  return BigInt.asUintN(64, id).toString(16).padStart(16, "0");
 }
 
 /** `responses:<range_response_count:5 range_response_count:0> size:614` */

@@ -1,4 +1,5 @@
 /** Errors of the offline tools, with the texts of Go's os package. */
+import { errnoText } from "../../lib/go-errors.ts";
 
 /** Ends a command; the message is the complete explanation. */
 export class OfflineError extends Error {
@@ -19,25 +20,6 @@ export class OfflineFatal extends Error {
   }
 }
 
-const TEXTS: Readonly<Record<string, string>> = {
-  EACCES: "permission denied",
-  EBUSY: "device or resource busy",
-  EDQUOT: "disk quota exceeded",
-  EEXIST: "file exists",
-  EFBIG: "file too large",
-  EINVAL: "invalid argument",
-  EIO: "input/output error",
-  EISDIR: "is a directory",
-  EMFILE: "too many open files",
-  ENAMETOOLONG: "file name too long",
-  ENOENT: "no such file or directory",
-  ENOSPC: "no space left on device",
-  ENOTDIR: "not a directory",
-  ENOTEMPTY: "directory not empty",
-  EPERM: "operation not permitted",
-  EROFS: "read-only file system",
-};
-
 function isSystemError(error: unknown): error is NodeJS.ErrnoException {
   return error instanceof Error && typeof (error as NodeJS.ErrnoException).code === "string" && "syscall" in error;
 }
@@ -51,7 +33,7 @@ interface Operation {
 /** Returns `open /x/y: no such file or directory`, or the unchanged message if it is not a system error. */
 export function offlineErrorText(error: unknown, operation: Operation = {}): string {
   if (!isSystemError(error)) return error instanceof Error ? error.message : String(error);
-  const text = TEXTS[error.code ?? ""] ?? error.message;
+  const text = errnoText(error);
   const call = operation.call ?? error.syscall ?? "";
   const path = operation.path ?? error.path;
   return path === undefined ? `${call}: ${text}` : `${call} ${path}: ${text}`;

@@ -1,7 +1,8 @@
 /** Checks `--initial-cluster` against the name and URLs of the restored member, with etcd's error texts. */
 import dns from "node:dns/promises";
 import net from "node:net";
-import { parseEtcdUrl, splitHostPort } from "../../lib/listen-url.ts";
+import { quoteList } from "../../lib/go-format.ts";
+import { clusterText, joinHostPort, parseEtcdUrl, splitHostPort } from "../../lib/listen-url.ts";
 import { compareIds, computeClusterId, computeMemberId, type Member } from "../schema/index.ts";
 import { OfflineError } from "./errors.ts";
 
@@ -35,12 +36,6 @@ export function parseInitialCluster(text: string): Map<string, string[]> {
   }
   return new Map([...given].map(([name, urls]) => [name, parseUrls(urls)]));
 }
-
-const clusterText = (cluster: ReadonlyMap<string, readonly string[]>): string =>
-  [...cluster]
-    .flatMap(([name, urls]) => urls.map((url) => `${name}=${url}`))
-    .sort()
-    .join(",");
 
 export async function resolveInitialCluster(options: {
   readonly name: string;
@@ -91,11 +86,9 @@ async function requireSameAddresses(
   throw new OfflineError(`failed to resolve ${advertised.join(",")} to match --initial-cluster=${own} (${difference})`);
 }
 
-const goList = (texts: readonly string[]): string => `[${texts.map(quote).join(" ")}]`;
-
 /** Returns undefined if the URLs are equal as text or after resolving their host names, otherwise the difference. */
 async function differenceOf(a: readonly string[], b: readonly string[]): Promise<string | undefined> {
-  if (a.length !== b.length) return `len(${goList(a)}) != len(${goList(b)})`;
+  if (a.length !== b.length) return `len(${quoteList(a)}) != len(${quoteList(b)})`;
   if (a.every((url, i) => url === b[i])) return undefined;
   const resolvedA = await Promise.all(a.map(resolved));
   const resolvedB = await Promise.all(b.map(resolved));
@@ -111,7 +104,7 @@ async function resolved(text: string): Promise<string> {
   if (!parts || net.isIP(parts.host) !== 0 || parts.host === "") return text;
   try {
     const { address } = await dns.lookup(parts.host);
-    return `${scheme}://${address.includes(":") ? `[${address}]` : address}:${parts.port}`;
+    return `${scheme}://${joinHostPort(address, parts.port)}`;
   } catch {
     return text;
   }

@@ -5,6 +5,7 @@
  */
 import { randomBytes } from "node:crypto";
 import path from "node:path";
+import { hex16 } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { humanBytes } from "../../lib/go-format.ts";
@@ -40,8 +41,6 @@ const KNOWN_FILES: ReadonlySet<string> = new Set(["db", "db.lmdb", "db.lmdb-lock
 const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
 
 const TEMPORARY_PREFIX = "tmp";
-
-const hex16 = (value: number): string => value.toString(16).padStart(16, "0");
 
 export function snapFileName(at: { readonly term: number; readonly index: number }): string {
   return `${hex16(at.term)}-${hex16(at.index)}.snap`;

@@ -1,5 +1,6 @@
 /** Names of segment files: `<sequence>-<first index>.wal`, both as 16 hex digits. */
 import path from "node:path";
+import { hex16 } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
 import { type FileSystem, hasCode } from "../file-system.ts";
 import { WalError } from "./types.ts";
@@ -10,8 +11,6 @@ export interface SegmentName {
   /** Next index when the segment began. Entries that replace those of an earlier leader may have lower ones. */
   readonly firstIndex: number;
 }
-
-const hex16 = (value: number): string => value.toString(16).padStart(16, "0");
 
 export function segmentName(sequence: number, firstIndex: number): SegmentName {
   return { name: `${hex16(sequence)}-${hex16(firstIndex)}.wal`, sequence, firstIndex };

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { parseEtcdUrl } from "./listen-url.ts";
+import { parseEtcdUrl, splitHostPort } from "./url.ts";
 
 // Recorded from MemberAdd of etcd 3.5.30, built with Go 1.26: the URLs that it stores, and those that it rejects.
 
@@ -191,4 +191,9 @@ test.each(REFUSED)("parseEtcdUrl() rejects %j", (url) => {
 
 test("parseEtcdUrl() rejects a million blanks inside a URL without hanging", () => {
   expect(() => parseEtcdUrl(`a${" ".repeat(1_000_000)}\n:`)).toThrow();
+});
+
+test("splitHostPort() accepts what Go's SplitHostPort accepts", () => {
+  expect(["h:1", ":1", "[::1]:1", "h:"].every(splitHostPort)).toBe(true);
+  expect(["", "h", "::1", "[::1]", "[h:1", "a]:1"].some(splitHostPort)).toBe(false);
 });

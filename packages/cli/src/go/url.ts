@@ -3,6 +3,7 @@
  * accepts a URL that is accepted here. Where Go releases differ, this follows the newest and strictest one (1.26).
  */
 import { isIPv6 } from "node:net";
+import { quote } from "./quote.ts";
 
 export interface GoUrl {
   /** Lower case; empty if missing. */
@@ -23,8 +24,41 @@ const PATH: Unescaped = /[\w.~$&+,/:;=@-]/;
 const USER: Unescaped = /[\w.~$&+,;=-]/;
 const FRAGMENT: Unescaped = /[\w.~$&+,/:;=?@!()*-]/;
 
+/** Splits `host:port` or `[host]:port`; undefined if there is no port. */
+export function splitHostPort(host: string): { readonly host: string; readonly port: string } | undefined {
+  const match = /^\[([^\]]*)\]:([^:]*)$/.exec(host) ?? /^([^:[\]]*):([^:]*)$/.exec(host);
+  return match ? { host: match[1] ?? "", port: match[2] ?? "" } : undefined;
+}
+
+/** Returns `host:port`, or `[host]:port` for an IPv6 address. */
+export function joinHostPort(host: string, port: number | string | undefined): string {
+  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
+}
+
+/**
+ * Parses the URL of a member. Throws an Error with etcd's text. `text` of the result is Go's form of the URL, which may
+ * differ from the input: member IDs are hashes of these texts, so all members must use the same form.
+ */
+export function parseEtcdUrl(given: string): GoUrl {
+  // Go's TrimSpace removes other characters than JavaScript's trim(). The lookbehind avoids quadratic time.
+  const text = given.replace(/^\p{White_Space}+|(?<!\p{White_Space})\p{White_Space}+$/gu, "");
+  const url = parseGoUrl(text);
+  switch (url.scheme) {
+    case "http":
+    case "https":
+      if (!splitHostPort(url.host)) throw new Error(`URL address does not have the form "host:port": ${text}`);
+      if (url.path !== "") throw new Error(`URL must not contain a path: ${text}`);
+      return url;
+    case "unix":
+    case "unixs":
+      return url;
+    default:
+      throw new Error(`URL scheme must be http, https, unix, or unixs: ${text}`);
+  }
+}
+
 /** Parses a URL. Throws an Error with Go's text, `parse "URL": REASON`. */
-export function parseGoUrl(text: string): GoUrl {
+function parseGoUrl(text: string): GoUrl {
   const hash = text.indexOf("#");
   const body = hash < 0 ? text : text.slice(0, hash);
   const url = withUrlInError(body, () => parseBody(body));
@@ -36,7 +70,7 @@ function withUrlInError<T>(text: string, parse: () => T): T {
   try {
     return parse();
   } catch (error) {
-    throw new Error(`parse ${JSON.stringify(text)}: ${(error as Error).message}`);
+    throw new Error(`parse ${quote(text)}: ${(error as Error).message}`);
   }
 }
 
@@ -104,7 +138,7 @@ function parseHost(text: string, isHttp: boolean): string {
 }
 
 function checkPort(text: string): void {
-  if (!/^:[0-9]*$/.test(text)) throw new Error(`invalid port ${JSON.stringify(text)} after host`);
+  if (!/^:[0-9]*$/.test(text)) throw new Error(`invalid port ${quote(text)} after host`);
 }
 
 /** Decodes a host, in which only non-ASCII bytes and the percent sign may be percent-encoded. */
@@ -126,14 +160,14 @@ function decodeZone(text: string): string {
 function checkedHost(text: string): string {
   for (const character of text) {
     if (character < "\x80" && character !== "%" && !HOST.test(character)) {
-      throw new Error(`invalid character ${JSON.stringify(character)} in host name`);
+      throw new Error(`invalid character ${quote(character)} in host name`);
     }
   }
   return text;
 }
 
 function invalidEscape(text: string): Error {
-  return new Error(`invalid URL escape ${JSON.stringify(text)}`);
+  return new Error(`invalid URL escape ${quote(text)}`);
 }
 
 function decode(text: string): string {

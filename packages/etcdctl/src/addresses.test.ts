@@ -1,19 +1,6 @@
 import { expect, test } from "vitest";
-import { dialText } from "../attempt-log.ts";
-import { checkedUrls } from "../commands/member/arguments.ts";
-import { hasHostAndPort, parseUrl } from "./url.ts";
-
-test.each([
-  ["http://h:1", { scheme: "http", host: "h:1", path: "" }],
-  ["HTTP://u:p@h:1/x%20y?q#f", { scheme: "http", host: "h:1", path: "/x%20y" }],
-  ["http:h:1", { scheme: "http", host: "", path: "" }],
-  ["//h:1", { scheme: "", host: "h:1", path: "" }],
-  ["unix://sock", { scheme: "unix", host: "sock", path: "" }],
-  ["http://[::1]:2", { scheme: "http", host: "[::1]:2", path: "" }],
-  ["*", { scheme: "", host: "", path: "*" }],
-])("parseUrl(%s)", (text, url) => {
-  expect(parseUrl(text)).toEqual(url);
-});
+import { dialText } from "./attempt-log.ts";
+import { checkedUrls } from "./commands/member/arguments.ts";
 
 // Error texts of the Go tool.
 test.each([
@@ -34,11 +21,6 @@ test.each([
 
 test("checkedUrls() returns peer URLs as they were given", () => {
   expect(checkedUrls("http://b:1, http://a:1?x,unix://s")).toEqual(["http://b:1", " http://a:1?x", "unix://s"]);
-});
-
-test("hasHostAndPort() accepts what Go's SplitHostPort accepts", () => {
-  expect(["h:1", ":1", "[::1]:1", "h:"].every(hasHostAndPort)).toBe(true);
-  expect(["", "h", "::1", "[::1]", "[h:1", "a]:1"].some(hasHostAndPort)).toBe(false);
 });
 
 test.each([
