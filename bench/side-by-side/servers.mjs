@@ -15,7 +15,7 @@ export async function generate(kind, job) {
   return JSON.parse(await outputOf(kind, process.execPath, [generatorFile, JSON.stringify(job)]));
 }
 
-export const endpointOf = (port) => ({ host: "127.0.0.1", port });
+const endpointOf = (port) => ({ host: "127.0.0.1", port });
 
 /** Returns the memory of processes in bytes: anonymous, and file-backed, which the kernel can reclaim. */
 export function memoryOf(pids) {

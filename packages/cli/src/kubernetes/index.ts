@@ -3,4 +3,4 @@
  * fields of the Kubernetes API, as `kubectl get -o yaml` prints them. Contains large tables, so import this module
  * dynamically.
  */
-export { type KubernetesJson, type KubernetesObject, type ReadOptions, readKubernetes } from "./object.ts";
+export { type ReadOptions, readKubernetes } from "./object.ts";

@@ -47,7 +47,7 @@ function parseGate(pair: string): string {
 }
 
 /** Parses the value of a flag. Throws an Error with Go's message. */
-export function parseFlagValue(spec: FlagSpec, text: string): FlagValue {
+function parseFlagValue(spec: FlagSpec, text: string): FlagValue {
   switch (spec.kind) {
     case "string":
     case "ignored":

@@ -8,7 +8,7 @@
  */
 
 export type { EncodedAnswer, RequestContext } from "./api-types.ts";
-export { type Bootstrapped, bootstrap } from "./bootstrap.ts";
+export { bootstrap } from "./bootstrap.ts";
 export { checkInitially, type PeerHash } from "./corruption.ts";
 export { PEER_URLS_CHARS_MAX, RAFT_INFLIGHT_MAX, RAFT_MESSAGE_BYTES_MAX } from "./limits.ts";
 export { MemberDisk } from "./member-disk.ts";
@@ -18,5 +18,5 @@ export { decodeAnswer } from "./reads.ts";
 export { ReceivedDatabases } from "./received-databases.ts";
 export { Server, type Server as EtcdServer } from "./server.ts";
 export { MemberRemovedError } from "./server-deps.ts";
-export type { PeerChannel, Transport, TransportSink } from "./transport.ts";
+export type { Transport, TransportSink } from "./transport.ts";
 export { serverGauges, serverMetrics } from "./metrics.ts";

@@ -32,10 +32,10 @@ export const COUNT_BLOCK_KEYS = 256;
  * A block is split at this multiple of its normal size. A lower limit would cause more splits, and each one scans
  * the block, which sorts its buffered rows.
  */
-export const SPLIT_AT_BLOCKS = 4;
+const SPLIT_AT_BLOCKS = 4;
 
 /** Blocks per group; a group is split at twice as many. */
-export const COUNT_GROUP_BLOCKS = 512;
+const COUNT_GROUP_BLOCKS = 512;
 
 /** Blocks built per slice of the initial scan. */
 const SCAN_SLICE_BLOCKS = 8;

@@ -13,7 +13,7 @@ const TXN_CHARS_MAX = 8 * 1024;
 
 const escapes: Readonly<Record<number, string>> = { 9: "\\t", 10: "\\n", 13: "\\r", 34: '\\"', 92: "\\\\" };
 
-export function quotedBytes(bytes: Uint8Array): string {
+function quotedBytes(bytes: Uint8Array): string {
   let text = '"';
   for (const byte of bytes.subarray(0, QUOTED_BYTES_MAX)) {
     text +=

@@ -61,7 +61,7 @@ export function describeConfState(state: ConfState): string {
   );
 }
 
-export function describeSnapshot(snapshot: Snapshot): string {
+function describeSnapshot(snapshot: Snapshot): string {
   const confState = snapshot.metadata?.confState;
   const text = confState ? describeConfState(confState) : "";
   return `Index:${snapshotIndex(snapshot)} Term:${snapshotTerm(snapshot)} ConfState:${text}`;

@@ -5,8 +5,8 @@
 export * from "./backend/index.ts";
 export * from "./bolt/index.ts";
 export * from "./schema/index.ts";
-export { type DataDirPaths, dataDirPaths, prepareDataDir, systemErrorText } from "./data-dir.ts";
-export { type FileSystem, hasCode, type OpenFile, systemFiles, writeFully } from "./file-system.ts";
+export { type DataDirPaths, dataDirPaths, prepareDataDir } from "./data-dir.ts";
+export { systemFiles, writeFully } from "./file-system.ts";
 export { lockDataDir } from "./lock.ts";
 export { writeMigrationNote } from "./migration-note.ts";
 export * from "./offline/index.ts";

@@ -10,6 +10,7 @@ import { assert } from "../lib/assert.ts";
 import { asBuffer } from "../lib/bytes.ts";
 import { entrySize, separateData, writeEntry, writeEntryStart } from "../pb/entry-writer.ts";
 import { Entry, Message, MessageType } from "../pb/raftpb.ts";
+import { writeCounter } from "../storage/index.ts";
 import { MESSAGE_BYTES_MAX } from "./limits.ts";
 
 export type StreamType = "message" | "msgapp";
@@ -38,14 +39,8 @@ export function isLinkHeartbeat(message: Message): boolean {
 
 function lengthBytes(length: number): Buffer {
   const bytes = Buffer.allocUnsafe(LENGTH_BYTES);
-  writeUint64(bytes, length, 0);
+  writeCounter(bytes, 0, length);
   return bytes;
-}
-
-/** Writes a counter as u64, without a BigInt, which would take longer than encoding the whole entry. */
-function writeUint64(bytes: Buffer, value: number, at: number): void {
-  bytes.writeUInt32BE(Math.floor(value / 2 ** 32), at);
-  bytes.writeUInt32BE(value % 2 ** 32, at + 4);
 }
 
 /** Appends the frame of one message to `pieces` and returns its size. */
@@ -88,19 +83,19 @@ export class MsgAppEncoder implements StreamEncoder {
       const bytes = Buffer.allocUnsafe(size - separateBytes);
       let sent = 0;
       bytes[0] = FRAME_ENTRIES;
-      writeUint64(bytes, entries.length, 1);
+      writeCounter(bytes, 1, entries.length);
       let at = 1 + LENGTH_BYTES;
       for (const entry of entries) {
         const start = at + LENGTH_BYTES;
         const separate = separateData(entry);
         const end = (separate ? writeEntryStart : writeEntry)(bytes, entry, start);
-        writeUint64(bytes, end - start + (separate?.length ?? 0), at);
+        writeCounter(bytes, at, end - start + (separate?.length ?? 0));
         at = end;
         if (!separate) continue;
         pieces.push(bytes.subarray(sent, at), separate);
         sent = at;
       }
-      writeUint64(bytes, commit, at);
+      writeCounter(bytes, at, commit);
       pieces.push(sent === 0 ? bytes : bytes.subarray(sent));
       this.#index += entries.length;
       return size;

@@ -30,7 +30,7 @@ const LEARNER_METHODS: ReadonlySet<string> = new Set([
   wire.KV.methods.range.path,
 ]);
 
-export function requiresLeader(call: CallContext): boolean {
+function requiresLeader(call: CallContext): boolean {
   return call.metadata.get("hasleader") === "true";
 }
 

@@ -15,7 +15,7 @@ import { ConfChangeError } from "./changer.ts";
 
 export type AnyConfChange = ConfChange | ConfChangeV2;
 
-export function isV2(change: AnyConfChange): change is ConfChangeV2 {
+function isV2(change: AnyConfChange): change is ConfChangeV2 {
   return "changes" in change;
 }
 

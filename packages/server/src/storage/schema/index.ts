@@ -67,13 +67,13 @@ export {
   subOfRevisionKey,
   TOMBSTONE_REVISION_BYTES,
   tombstoneKey,
+  writeCounter,
   writeRevisionKey,
 } from "./revision.ts";
 export {
   type Attributes,
   attributesFromJson,
   attributesToJson,
-  type ConfChangeContext,
   compareIds,
   computeClusterId,
   computeMemberId,
@@ -81,20 +81,10 @@ export {
   encodeConfChangeContext,
   isStarted,
   type Member,
-  MemberRecordError,
   memberFromJson,
   membersFromJson,
   membersToJson,
   memberToJson,
   type RaftAttributes,
-  raftAttributesFromJson,
-  raftAttributesToJson,
 } from "./member.ts";
-export {
-  decodeV2Store,
-  emptyV2Content,
-  encodeV2Store,
-  hasV2UserData,
-  type V2Content,
-  V2StoreError,
-} from "./v2-store.ts";
+export { decodeV2Store, emptyV2Content, encodeV2Store, hasV2UserData, type V2Content } from "./v2-store.ts";

@@ -93,7 +93,7 @@ export function decodeConfChangeContext(context: Uint8Array): ConfChangeContext 
   return { member: memberFromJson(value), isPromote: isJsonObject(value) && value["isPromote"] === true };
 }
 
-export class MemberRecordError extends Error {
+class MemberRecordError extends Error {
   override readonly name = "MemberRecordError";
 }
 

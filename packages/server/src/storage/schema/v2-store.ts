@@ -24,7 +24,7 @@ export interface V2Content {
   readonly foreign: JsonObject;
 }
 
-export class V2StoreError extends Error {
+class V2StoreError extends Error {
   override readonly name = "V2StoreError";
 }
 

@@ -300,7 +300,7 @@ export async function recordedSnapshots(
  * is of another kind, or if reading fails; rejects if writing fails. A torn record was never synced, so no synced data
  * is lost, unless other damage looks like a torn write (see reader.ts).
  */
-export async function repairWal(dir: string, options: WalOptions): Promise<boolean> {
+async function repairWal(dir: string, options: WalOptions): Promise<boolean> {
   const files = options.fileSystem ?? systemFiles;
   const { logger } = options;
   const segments = await listSegments(files, dir, logger);
