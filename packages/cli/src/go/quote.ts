@@ -43,9 +43,6 @@ function escapeRune(character: string, delimiter: string): string {
 /** Returns `["a" "b"]`: Go's %q of a list. */
 export const quoteList = (values: readonly string[]): string => `[${values.map((value) => quote(value)).join(" ")}]`;
 
-/** The characters of the escapes that consist of a backslash and one more character. */
-const UNESCAPED = new Map(Object.entries({ ...NAMED, '"': '\\"' }).map(([character, text]) => [text, character]));
-
 /**
  * Unescapes the content of a double-quoted Go string (see go/bytes.ts for bytes that are not UTF-8). Returns undefined
  * for a malformed escape, which strconv.Unquote rejects. `inside` excludes the surrounding quotes.
@@ -61,7 +58,7 @@ export function unquoteInside(inside: string): string | undefined {
     }
     const kind = inside[++i];
     if (kind === undefined) return undefined;
-    const simple = UNESCAPED.get(c + kind);
+    const simple = kind === '"' ? kind : Object.keys(NAMED).find((character) => NAMED[character] === c + kind);
     if (simple !== undefined) {
       out += simple;
       continue;
