@@ -49,7 +49,7 @@ async function lag({ entries, valueBytes, print, bins, rounds }: ScenarioOptions
     const flags = ["--quota-backend-bytes", `${8 * 2 ** 30}`];
     const outcome = await laggingFollower({ bins, entries, valueBytes, idleMs: 20_000, cluster: { flags }, print });
     if (outcome.termsAfter !== outcome.termsBefore)
-      throw new Error("a leader election took config while the follower caught up");
+      throw new Error("a leader election took place while the follower caught up");
     if (outcome.snapshotsApplied === 0) throw new Error("the follower caught up without a snapshot");
   }
 }
