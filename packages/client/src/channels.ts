@@ -6,8 +6,8 @@
 import { isIP } from "node:net";
 import type { ChannelCredentials, Client as GrpcClient, ChannelOptions as GrpcOptions } from "@grpc/grpc-js";
 import { ConnectionError, closedError, DEADLINE_TEXT, noEndpointsError, RpcError } from "./errors.ts";
-import { type ClientOptions, DEFAULT_DIAL_TIMEOUT_MS, parseEndpoint, RECEIVE_BYTES_MAX } from "./options.ts";
-import { removeListenerLimit, orAborted } from "./retry.ts";
+import { type ClientOptions, parseEndpoint } from "./options.ts";
+import { orAborted, removeListenerLimit } from "./retry.ts";
 import { Code } from "./wire/index.ts";
 
 export type Grpc = typeof import("@grpc/grpc-js");
@@ -16,6 +16,8 @@ type Channel = ReturnType<GrpcClient["getChannel"]>;
 /** First reconnect delay. etcd's client starts at 1 s; a member of a local cluster restarts faster than that. */
 const RECONNECT_FIRST_MS = 100;
 const RECONNECT_MAX_MS = 2_000;
+/** The maximum that grpc-js supports; etcd's client does not limit responses. */
+const RECEIVE_BYTES_MAX = 2 ** 31 - 1;
 const KEEP_ALIVE_TIMEOUT_MS = 20_000;
 const KEEP_ALIVE_MIN_MS = 10_000;
 /** A method that every server implements. */
@@ -207,5 +209,3 @@ function withoutIpInSni(credentials: ChannelCredentials): ChannelCredentials {
   };
   return credentials;
 }
-
-export const dialTimeoutMs = (options: ClientOptions): number => options.dialTimeoutMs ?? DEFAULT_DIAL_TIMEOUT_MS;

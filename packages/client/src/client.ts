@@ -8,7 +8,7 @@
  */
 import type { ClientDuplexStream, ClientReadableStream, Metadata } from "@grpc/grpc-js";
 import { AuthClient } from "./auth.ts";
-import { Channels, type Connection, dialTimeoutMs, type Grpc } from "./channels.ts";
+import { Channels, type Connection, type Grpc } from "./channels.ts";
 import { ClusterClient } from "./cluster.ts";
 import {
   ConnectionError,
@@ -22,17 +22,15 @@ import {
 import { Keyspace } from "./keyspace.ts";
 import { LeaseClient } from "./lease.ts";
 import { MaintenanceClient } from "./maintenance.ts";
-import {
-  ATTEMPTS_MAX,
-  type CallOptions,
-  type ClientOptions,
-  type ConnectOptions,
-  DEFAULT_ENDPOINT,
-  DEFAULT_SEND_BYTES_MAX,
-} from "./options.ts";
-import { isRepeatable, pauseMs, shouldRepeat, sleep, wasNeverSent } from "./retry.ts";
+import type { CallOptions, ClientOptions, ConnectOptions } from "./options.ts";
+import { ATTEMPTS_MAX, isRepeatable, pauseMs, sleep, wasNeverSent } from "./retry.ts";
 import { Auth, Code, type ErrorKind, EtcdError } from "./wire/index.ts";
 
+const DEFAULT_ENDPOINT = "127.0.0.1:2379";
+const DEFAULT_DIAL_TIMEOUT_MS = 5_000;
+const DEFAULT_SEND_BYTES_MAX = 2 * 1024 * 1024;
+
+const dialTimeoutMs = (options: ClientOptions): number => options.dialTimeoutMs ?? DEFAULT_DIAL_TIMEOUT_MS;
 const deadlineOf = ({ timeoutMs }: CallOptions): number =>
   timeoutMs === undefined ? Number.POSITIVE_INFINITY : Date.now() + timeoutMs;
 
@@ -146,7 +144,8 @@ export class Client extends Keyspace implements AsyncDisposable {
           if (error instanceof RpcError && details === DEADLINE_TEXT) throw error;
           throw new RpcError(Code.DeadlineExceeded, DEADLINE_TEXT, { cause: error });
         }
-        if (!shouldRepeat(repeatable || wasNeverSent(code, details), code, attempt)) throw error;
+        const canRetry = code === Code.Unavailable && (repeatable || wasNeverSent(details));
+        if (!canRetry || attempt + 1 >= ATTEMPTS_MAX) throw error;
         await sleep(pauseMs(), options.signal);
       }
     }

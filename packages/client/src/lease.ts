@@ -12,8 +12,8 @@
  */
 import type { Client, Duplex } from "./client.ts";
 import { isBrokenConnection } from "./errors.ts";
-import { ATTEMPTS_MAX, type CallOptions, withDeadline } from "./options.ts";
-import { removeListenerLimit, sleep } from "./retry.ts";
+import { type CallOptions, withDeadline } from "./options.ts";
+import { ATTEMPTS_MAX, removeListenerLimit, sleep } from "./retry.ts";
 import {
   EtcdError,
   type Init,

@@ -97,16 +97,6 @@ export interface ParsedEndpoint {
   readonly authority?: string;
 }
 
-export const DEFAULT_ENDPOINT = "127.0.0.1:2379";
-export const DEFAULT_DIAL_TIMEOUT_MS = 5_000;
-export const DEFAULT_SEND_BYTES_MAX = 2 * 1024 * 1024;
-/** The maximum that grpc-js supports; etcd's client does not limit responses. */
-export const RECEIVE_BYTES_MAX = 2 ** 31 - 1;
-/** Maximum attempts of a retryable call, from etcd's `retry.go`. */
-export const ATTEMPTS_MAX = 100;
-/** Pause between two attempts, with 10% jitter; also from `retry.go`. */
-export const RETRY_PAUSE_MS = 25;
-
 /**
  * Parses an endpoint as etcd's client does (client/v3/internal/endpoint). The scheme decides whether TLS is used;
  * without a scheme, and for `unix`, TLS is used if `tls` is set. For a Unix socket, the last path element serves as

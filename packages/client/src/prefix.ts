@@ -21,7 +21,7 @@ export class KeyPrefix {
     this.#end = prefixRangeEnd(prefix);
   }
 
-  add(key: Uint8Array): Uint8Array {
+  #add(key: Uint8Array): Uint8Array {
     return Buffer.concat([this.#prefix, key]);
   }
 
@@ -29,9 +29,9 @@ export class KeyPrefix {
   addToRange<T extends Keys>(keys: T): T {
     const { key, rangeEnd } = keys;
     if (!key?.length) return keys;
-    if (!rangeEnd?.length) return { ...keys, key: this.add(key) };
+    if (!rangeEnd?.length) return { ...keys, key: this.#add(key) };
     const isUnbounded = rangeEnd.length === 1 && rangeEnd[0] === 0;
-    return { ...keys, key: this.add(key), rangeEnd: isUnbounded ? this.#end : this.add(rangeEnd) };
+    return { ...keys, key: this.#add(key), rangeEnd: isUnbounded ? this.#end : this.#add(rangeEnd) };
   }
 
   addToOperation(operation: Operation): Operation {

@@ -5,18 +5,12 @@
  * sent, which is always safe.
  */
 import { setMaxListeners } from "node:events";
-import { ATTEMPTS_MAX, RETRY_PAUSE_MS } from "./options.ts";
-import {
-  Auth,
-  Cluster,
-  Code,
-  type Init,
-  KV,
-  Lease,
-  Maintenance,
-  type RequestOp,
-  type TxnRequest,
-} from "./wire/index.ts";
+import { Auth, Cluster, type Init, KV, Lease, Maintenance, type RequestOp, type TxnRequest } from "./wire/index.ts";
+
+/** Maximum attempts of a retryable call, from etcd's `retry.go`. */
+export const ATTEMPTS_MAX = 100;
+/** Pause between two attempts; also from `retry.go`. */
+const RETRY_PAUSE_MS = 25;
 
 const REPEATABLE_PATHS: ReadonlySet<string> = new Set(
   [
@@ -56,14 +50,9 @@ export function isRepeatable(path: string, request: unknown): boolean {
   return path === KV.methods.txn.path ? !hasWrite(request as Init<TxnRequest>) : REPEATABLE_PATHS.has(path);
 }
 
-/** Returns whether grpc reports that it had no connection for this attempt. */
-export function wasNeverSent(code: number, details: string): boolean {
-  return code === Code.Unavailable && /^(?:No connection established|Name resolution failed)/.test(details);
-}
-
-/** Returns whether to retry after `attempt` (counted from 0) failed with this status. */
-export function shouldRepeat(repeatable: boolean, code: number, attempt: number): boolean {
-  return repeatable && code === Code.Unavailable && attempt + 1 < ATTEMPTS_MAX;
+/** Returns whether the text of an Unavailable status says that grpc had no connection for this attempt. */
+export function wasNeverSent(details: string): boolean {
+  return /^(?:No connection established|Name resolution failed)/.test(details);
 }
 
 /** Returns the pause before the next attempt: 25 ms with 10% jitter, so that many clients do not retry at once. */

@@ -5,7 +5,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { reservePorts } from "./ports.ts";
-import { disconnect, type Flags, startWatchdog, unrefChild, ServerProcess } from "./process.ts";
+import { disconnect, type Flags, ServerProcess, startWatchdog, unrefChild } from "./process.ts";
 
 export interface TestEtcdOptions {
   /** Number of members, 1 to 7. Default: 1. */

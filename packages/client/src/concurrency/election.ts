@@ -12,17 +12,7 @@
  * ```
  */
 
-import {
-  type BytesLike,
-  type CallOptions,
-  compare,
-  deleteOp,
-  getOp,
-  putOp,
-  throwIfCanceled,
-  toBytes,
-  watchInit,
-} from "../index.ts";
+import { type BytesLike, type CallOptions, compare, deleteOp, getOp, putOp, toBytes, watchInit } from "../index.ts";
 import {
   EtcdError,
   EventType,
@@ -42,6 +32,7 @@ import {
   prefixOf,
   type WaitOptions,
   waitDeletes,
+  watchEvents,
 } from "./holder.ts";
 
 /** The current leader's key, as of the revision in `header`. */
@@ -170,39 +161,31 @@ export class Election {
       const current = kvs[0];
       const leadership = current ? { header, kv: current } : await this.#waitForLeader(header?.revision ?? 0, options);
       yield leadership;
-      const { kv } = leadership;
-      const seenRevision = leadership.header?.revision ?? kv.modRevision;
-      yield* this.#changes(kv.key, seenRevision + 1, options);
+      yield* this.#newValues(leadership, options);
     }
   }
 
   /** Waits for the first key under the prefix. */
   async #waitForLeader(startRevision: number, options: WaitOptions): Promise<Leadership> {
     const request = watchInit(this.#prefix, { prefix: true, startRevision });
-    for await (const response of this.#holder.client.kv.watch(request, options)) {
-      const { events, header } = response;
-      const kv = events.find((event) => event.type === EventType.Put)?.kv;
-      if (kv) return { header: header && { ...header, revision: kv.modRevision }, kv };
-      throwIfCanceled(response);
+    for await (const { type, header, kv } of watchEvents(this.#holder.client, request, options)) {
+      if (type === EventType.Put && kv) return leadershipAt(kv, header);
     }
-    options.signal?.throwIfAborted();
     throw new Error("lost watcher waiting for a leader");
   }
 
   /** Yields new values of the leader's key until it is deleted. */
-  async *#changes(
-    key: Uint8Array,
-    startRevision: number,
-    options: WaitOptions,
-  ): AsyncGenerator<Leadership, void, void> {
-    for await (const response of this.#holder.client.kv.watch({ key, startRevision }, options)) {
-      for (const { type, kv } of response.events) {
-        if (type === EventType.Delete) return;
-        if (kv) yield { header: response.header && { ...response.header, revision: kv.modRevision }, kv };
-      }
-      throwIfCanceled(response);
+  async *#newValues(leader: Leadership, options: WaitOptions): AsyncGenerator<Leadership, void, void> {
+    const request = { key: leader.kv.key, startRevision: (leader.header?.revision ?? leader.kv.modRevision) + 1 };
+    for await (const { type, header, kv } of watchEvents(this.#holder.client, request, options)) {
+      if (type === EventType.Delete) return;
+      if (kv) yield leadershipAt(kv, header);
     }
-    options.signal?.throwIfAborted();
     throw new Error("lost watcher waiting for the leader's key to be deleted");
   }
+}
+
+/** Returns the leadership as of the put that wrote `kv`. */
+function leadershipAt(kv: KeyValue, header: ResponseHeader | undefined): Leadership {
+  return { header: header && { ...header, revision: kv.modRevision }, kv };
 }

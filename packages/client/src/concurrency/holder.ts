@@ -6,15 +6,14 @@
  * each contender owns the key `NAME/LEASE` (lease ID in lower-case hex), and the smallest create revision comes first.
  * Each contender watches only the key directly before its own, so that a release wakes one contender instead of all.
  */
-import { type CallOptions, type MethodOf, prefixRangeEnd, throwIfCanceled } from "../index.ts";
+import { type Keyspace, prefixRangeEnd, throwIfCanceled } from "../index.ts";
 import {
+  type Event,
   EventType,
   type Init,
   type KeyValue,
   KV,
   type RangeRequest,
-  type RequestOp,
-  type ResponseHeader,
   SortOrder,
   SortTarget,
   type TxnResponse,
@@ -23,12 +22,7 @@ import {
 } from "../wire/index.ts";
 
 /** The client methods that locks and elections use; `Client` satisfies it. */
-export interface RecipeClient {
-  call<Request, Response>(
-    method: MethodOf<Request, Response>,
-    request: Request,
-    options?: CallOptions,
-  ): Promise<Response>;
+export interface RecipeClient extends Pick<Keyspace, "call"> {
   readonly kv: {
     /** Must end when its iterator is returned or the signal is aborted. */
     watch(
@@ -53,12 +47,12 @@ export interface WaitOptions {
 /** Timeout for deleting the key of a canceled wait, in case the cluster is unreachable. */
 export const CLEAN_UP_TIMEOUT_MS = 5_000;
 
-/** `NAME/` */
+/** Returns `NAME/`. */
 export function prefixOf(name: Uint8Array): Uint8Array {
   return Buffer.concat([name, Buffer.from("/")]);
 }
 
-/** `NAME/LEASE` */
+/** Returns `NAME/LEASE`. */
 export function contenderKey(prefix: Uint8Array, leaseId: bigint): Uint8Array {
   return Buffer.concat([prefix, Buffer.from(leaseId.toString(16))]);
 }
@@ -74,41 +68,40 @@ export function oldestKeyRequest(prefix: Uint8Array): Init<RangeRequest> {
   };
 }
 
-export function rangeOp(value: Init<RangeRequest>): Init<RequestOp> {
-  return { request: { kind: "requestRange", value } };
-}
-
 /** Returns the pairs found by the range operation at `index` of a transaction. */
 export function rangeResultAt(response: TxnResponse, index: number): readonly KeyValue[] {
   const choice = response.responses[index]?.response;
   return choice?.kind === "responseRange" ? choice.value.kvs : [];
 }
 
-async function waitDelete(
+/** Yields the events of a watch. Throws if the server cancels it or the signal is aborted. */
+export async function* watchEvents(
   client: RecipeClient,
-  key: Uint8Array,
-  startRevision: number,
+  request: Init<WatchCreateRequest>,
   options: WaitOptions,
-): Promise<void> {
-  for await (const response of client.kv.watch({ key, startRevision }, options)) {
-    if (response.events.some((event) => event.type === EventType.Delete)) return;
+): AsyncGenerator<Event & Pick<WatchResponse, "header">, void, void> {
+  for await (const response of client.kv.watch(request, options)) {
+    for (const event of response.events) yield { ...event, header: response.header };
     throwIfCanceled(response);
   }
   options.signal?.throwIfAborted();
+}
+
+async function waitDelete(client: RecipeClient, watch: Init<WatchCreateRequest>, options: WaitOptions): Promise<void> {
+  for await (const { type } of watchEvents(client, watch, options)) if (type === EventType.Delete) return;
   throw new Error("lost watcher waiting for delete");
 }
 
 /**
  * Waits until no key under the prefix has a create revision up to `createRevisionMax`. Watches only the newest such
- * key, because it is normally deleted last, and then checks again. Resolves with the header of the read that found
- * none.
+ * key, because it is normally deleted last, and then checks again.
  */
 export async function waitDeletes(
   client: RecipeClient,
   prefix: Uint8Array,
   createRevisionMax: number,
   options: WaitOptions,
-): Promise<ResponseHeader | undefined> {
+): Promise<void> {
   const request: Init<RangeRequest> = {
     ...oldestKeyRequest(prefix),
     sortOrder: SortOrder.Descend,
@@ -117,7 +110,8 @@ export async function waitDeletes(
   for (;;) {
     const response = await client.call(KV.methods.range, request, options);
     const newest = response.kvs[0];
-    if (newest === undefined) return response.header;
-    await waitDelete(client, Uint8Array.from(newest.key), response.header?.revision ?? 0, options);
+    if (newest === undefined) return;
+    const watch = { key: Uint8Array.from(newest.key), startRevision: response.header?.revision ?? 0 };
+    await waitDelete(client, watch, options);
   }
 }

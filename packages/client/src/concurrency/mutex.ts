@@ -21,7 +21,6 @@ import {
   rangeResultAt,
   type Holder,
   prefixOf,
-  rangeOp,
   type WaitOptions,
   waitDeletes,
 } from "./holder.ts";
@@ -78,7 +77,7 @@ export class Mutex {
       this.#header = header;
     } catch (error) {
       // The key may still exist; if it cannot be deleted now, it is deleted with the lease.
-      if (this.#key) await this.unlock({ timeoutMs: CLEAN_UP_TIMEOUT_MS }).catch(() => {});
+      await this.unlock({ timeoutMs: CLEAN_UP_TIMEOUT_MS }).catch(() => {});
       throw error;
     }
   }
@@ -107,7 +106,7 @@ export class Mutex {
   async #tryAcquire(options: CallOptions): Promise<boolean> {
     const { client, leaseId } = this.#holder;
     const key = contenderKey(this.#prefix, leaseId);
-    const first = rangeOp(oldestKeyRequest(this.#prefix));
+    const first = { request: { kind: "requestRange", value: oldestKeyRequest(this.#prefix) } } as const;
     const response = await client.call(
       KV.methods.txn,
       {
