@@ -38,28 +38,33 @@ export async function importBundled(input) {
   }
 }
 
-/** Parses the command line like `parseArgs`. With --help, prints the comment at the top of the script and exits. */
+/**
+ * Parses the command line like `parseArgs`, with the additional option type "integer". With --help, prints the comment
+ * at the top of the script and exits.
+ */
 export function parseCommandLine(scriptUrl, config) {
-  const parsed = parseArgs({ ...config, options: { ...config.options, help: { type: "boolean", short: "h" } } });
-  if (!parsed.values.help) return parsed;
-  const [head] = fs.readFileSync(new URL(scriptUrl), "utf8").split("\nimport ");
-  console.log(head.replaceAll(/^\/\/ ?/gm, ""));
-  process.exit(0);
+  const options = { ...config.options, help: { type: "boolean", short: "h" } };
+  const integers = Object.keys(options).filter((name) => options[name].type === "integer");
+  for (const name of integers) options[name] = { type: "string" };
+  const { values, positionals } = parseArgs({ ...config, options });
+  if (values.help) {
+    const [head] = fs.readFileSync(new URL(scriptUrl), "utf8").split("\nimport ");
+    console.log(head.replaceAll(/^\/\/ ?/gm, ""));
+    process.exit(0);
+  }
+  for (const name of integers) {
+    const text = values[name];
+    if (text === undefined) values[name] = config.options[name].default;
+    else if (/^\d{1,9}$/.test(text)) values[name] = Number(text);
+    else exitWithUsageError(`--${name} must be a non-negative integer, not ${text}`);
+  }
+  return { values, positionals };
 }
 
 /** Ends the process because of wrong arguments. */
 export function exitWithUsageError(problem) {
   process.stderr.write(`${problem}\n`);
   process.exit(2);
-}
-
-/** Parses an integer option; returns undefined if it is not set. */
-export function integerOption(values, name) {
-  const text = values[name];
-  if (text === undefined) return undefined;
-  return /^\d{1,9}$/.test(text)
-    ? Number(text)
-    : exitWithUsageError(`--${name} must be a non-negative integer, not ${text}`);
 }
 
 /** Returns `names`, or all scenario names if it is empty. Exits if a name is unknown. */

@@ -4,6 +4,13 @@ import fs from "node:fs";
 import path from "node:path";
 import { root } from "./ensure.mjs";
 
+const CLI = ["cli/src", "cli/src/go", "cli/src/table", "cli/src/kubernetes", "cli/src/yaml"];
+/** Helpers and message types. */
+const BASE = ["server/src/lib", "server/src/pb", "client/src/wire"];
+const STORAGE = ["server/src/storage", ...BASE];
+/** The replicated state; these modules do not import one another. */
+const STORES = ["server/src/mvcc", "server/src/lease", "server/src/auth", "server/src/membership"];
+
 /**
  * Modules that each module may import. Paths are relative to packages/; a file belongs to the longest matching prefix.
  */
@@ -17,48 +24,20 @@ const MAY_IMPORT = {
   "cli/src/table": ["cli/src"],
   "cli/src/kubernetes": ["cli/src", "client/src/wire"],
   "cli/src/yaml": ["cli/src", "cli/src/kubernetes"],
-  "etcdctl/src": [
-    "cli/src",
-    "cli/src/go",
-    "cli/src/table",
-    "cli/src/kubernetes",
-    "cli/src/yaml",
-    "client/src",
-    "client/src/wire",
-    "client/src/concurrency",
-  ],
+  "etcdctl/src": [...CLI, "client/src", "client/src/wire", "client/src/concurrency"],
   "etcd-ts/src": ["client/src"],
-  "etcdutl/src": ["cli/src", "cli/src/table", "cli/src/kubernetes", "cli/src/yaml", "server/src/storage"],
+  "etcdutl/src": [...CLI, "server/src/storage"],
   "server/src/lib": ["cli/src/go"],
   "server/src/pb": ["server/src/lib", "client/src/wire"],
-  "server/src/storage": ["server/src/pb", "server/src/lib", "client/src/wire"],
+  "server/src/storage": BASE,
   "server/src/raft": ["server/src/pb", "server/src/lib"],
-  "server/src/mvcc": ["server/src/storage", "server/src/pb", "server/src/lib", "client/src/wire"],
-  "server/src/lease": ["server/src/storage", "server/src/pb", "server/src/lib", "client/src/wire"],
-  "server/src/auth": ["server/src/storage", "server/src/pb", "server/src/lib", "client/src/wire"],
-  "server/src/membership": ["server/src/storage", "server/src/pb", "server/src/lib", "client/src/wire"],
+  "server/src/mvcc": STORAGE,
+  "server/src/lease": STORAGE,
+  "server/src/auth": STORAGE,
+  "server/src/membership": STORAGE,
   "server/src/config": ["cli/src/go", "server/src/lib"],
-  "server/src/etcdserver": [
-    "server/src/config",
-    "server/src/raft",
-    "server/src/mvcc",
-    "server/src/lease",
-    "server/src/auth",
-    "server/src/membership",
-    "server/src/storage",
-    "server/src/pb",
-    "server/src/lib",
-    "client/src/wire",
-  ],
-  "server/src/transport": [
-    "server/src/etcdserver",
-    "server/src/raft",
-    "server/src/membership",
-    "server/src/storage",
-    "server/src/pb",
-    "server/src/lib",
-    "client/src/wire",
-  ],
+  "server/src/etcdserver": ["server/src/config", "server/src/raft", ...STORES, ...STORAGE],
+  "server/src/transport": ["server/src/etcdserver", "server/src/raft", "server/src/membership", ...STORAGE],
   "server/src/rpc/http2": ["server/src/lib"],
   "server/src/rpc": ["server/src/rpc/http2", "server/src/lib", "client/src/wire"],
   "server/src/proxy": ["cli/src", "server/src/rpc", "server/src/lib"],
@@ -77,14 +56,8 @@ const MAY_IMPORT = {
     "server/src/config",
     "server/src/rpc",
     "server/src/etcdserver",
-    "server/src/mvcc",
-    "server/src/lease",
-    "server/src/auth",
-    "server/src/membership",
-    "server/src/storage",
-    "server/src/pb",
-    "server/src/lib",
-    "client/src/wire",
+    ...STORES,
+    ...STORAGE,
     "client/src/concurrency",
   ],
   "server/src/discovery": [

@@ -12,7 +12,6 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
-import http from "node:http";
 import os from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
@@ -64,18 +63,9 @@ async function planMembers(folder, count) {
 }
 
 function isHealthy(port) {
-  return new Promise((resolve) => {
-    const request = http.get({ host: HOST, port, path: "/health", timeout: 2000, agent: false }, (response) => {
-      let text = "";
-      response.on("data", (chunk) => {
-        text += chunk;
-      });
-      response.on("end", () => resolve(text.includes('"health":"true"')));
-      response.on("error", () => resolve(false));
-    });
-    request.on("timeout", () => request.destroy());
-    request.on("error", () => resolve(false));
-  });
+  return fetch(`http://${HOST}:${port}/health`, { headers: { connection: "close" }, signal: AbortSignal.timeout(2000) })
+    .then(async (response) => (await response.json()).health === "true")
+    .catch(() => false);
 }
 
 /** Returns the reason why a member could not start, from the end of its log. */

@@ -5,14 +5,14 @@
 //   git clone --depth 1 https://github.com/kubernetes/apimachinery
 //   node scripts/generate-kubernetes.mjs api apimachinery
 //
-// The Go types say more than the .proto files beside them: which fields JSON omits if they are zero, and which are
+// The Go types contain information that the .proto files lack: which fields JSON omits if they are zero, and which are
 // embedded. Objects that Kubernetes has encoded for its own tests become the test data.
 import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
+import { root } from "./ensure.mjs";
 
-const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 const module = path.join(root, "packages", "cli", "src", "kubernetes");
 
 /** Packages whose objects are only sent, never stored. */

@@ -14,22 +14,15 @@
 // code is 1 otherwise.
 //
 //   npm run power -- --help                       prints this
-import {
-  selectScenarios,
-  exitOnSignals,
-  importBundled,
-  parseCommandLine,
-  exitWithUsageError,
-  integerOption,
-} from "./bundled.mjs";
+import { exitOnSignals, exitWithUsageError, importBundled, parseCommandLine, selectScenarios } from "./bundled.mjs";
 import { ensure } from "./ensure.mjs";
 
 const { values, positionals } = parseCommandLine(import.meta.url, {
   allowPositionals: true,
   options: {
-    cuts: { type: "string", default: "100" },
-    seed: { type: "string" },
-    cut: { type: "string" },
+    cuts: { type: "integer", default: 100 },
+    seed: { type: "integer" },
+    cut: { type: "integer" },
     recording: { type: "string" },
     "unsafe-no-fsync": { type: "boolean", default: false },
   },
@@ -41,11 +34,11 @@ exitOnSignals();
 const problem = mountUnsupportedReason();
 if (problem) exitWithUsageError(problem);
 const hasPassed = await runPower(selectScenarios(positionals, scenarios), {
-  cuts: integerOption(values, "cuts"),
-  seed: integerOption(values, "seed") ?? Math.floor(Math.random() * 1e9),
-  cut: integerOption(values, "cut"),
+  cuts: values.cuts,
+  seed: values.seed ?? Math.floor(Math.random() * 1e9),
+  cut: values.cut,
   recording: values.recording,
   flags: values["unsafe-no-fsync"] ? ["--unsafe-no-fsync"] : [],
-  print: (line) => process.stdout.write(`${line}\n`),
+  print: console.log,
 });
 process.exit(hasPassed ? 0 : 1);

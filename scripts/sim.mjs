@@ -4,15 +4,14 @@
 //   npm run sim -- --seed SEED --trace           one seed, with a trace of all events
 //
 // Exit code 1 if an invariant was violated; the output contains the command that replays it.
-import { parseArgs } from "node:util";
-import { importBundled, integerOption } from "./bundled.mjs";
+import { importBundled, parseCommandLine } from "./bundled.mjs";
 import { ensure } from "./ensure.mjs";
 
-const { values } = parseArgs({
+const { values } = parseCommandLine(import.meta.url, {
   options: {
-    seeds: { type: "string", default: "200" },
-    from: { type: "string", default: "1" },
-    seed: { type: "string" },
+    seeds: { type: "integer", default: 200 },
+    from: { type: "integer", default: 1 },
+    seed: { type: "integer" },
     trace: { type: "boolean", default: false },
   },
 });
@@ -20,12 +19,7 @@ const { values } = parseArgs({
 ensure({ installOnly: true });
 const { runSimulations } = await importBundled("packages/server/src/raft/sim/main.ts");
 
-process.exitCode = runSimulations(
-  {
-    seeds: integerOption(values, "seeds"),
-    from: integerOption(values, "from"),
-    seed: integerOption(values, "seed"),
-    trace: values.trace,
-  },
-  { write: (text) => process.stdout.write(text), nowMs: () => performance.now() },
-);
+process.exitCode = runSimulations(values, {
+  write: (text) => process.stdout.write(text),
+  nowMs: () => performance.now(),
+});

@@ -13,18 +13,18 @@
 //
 //   npm run soak -- --help                        prints this
 import path from "node:path";
-import { selectScenarios, exitOnSignals, importBundled, parseCommandLine, integerOption } from "./bundled.mjs";
+import { exitOnSignals, importBundled, parseCommandLine, selectScenarios } from "./bundled.mjs";
 import { ensure, root } from "./ensure.mjs";
 
 const { values, positionals } = parseCommandLine(import.meta.url, {
   allowPositionals: true,
   options: {
-    rounds: { type: "string" },
-    "election-ms": { type: "string", default: "1000" },
-    seed: { type: "string" },
+    rounds: { type: "integer" },
+    "election-ms": { type: "integer", default: 1000 },
+    seed: { type: "integer" },
     only: { type: "string", default: "" },
-    entries: { type: "string", default: "200000" },
-    "value-bytes": { type: "string", default: "5120" },
+    entries: { type: "integer", default: 200000 },
+    "value-bytes": { type: "integer", default: 5120 },
   },
 });
 
@@ -34,12 +34,12 @@ const { runSoaks, soaks } = await importBundled("test/e2e/harness/soak.ts");
 exitOnSignals();
 const hasPassed = await runSoaks({
   scenarios: selectScenarios(positionals, soaks),
-  rounds: integerOption(values, "rounds"),
-  electionMs: integerOption(values, "election-ms"),
+  rounds: values.rounds,
+  electionMs: values["election-ms"],
   only: new RegExp(values.only),
-  seed: integerOption(values, "seed") ?? Math.floor(Math.random() * 1e9),
-  entries: integerOption(values, "entries"),
-  valueBytes: integerOption(values, "value-bytes"),
-  print: (line) => process.stdout.write(`${line}\n`),
+  seed: values.seed ?? Math.floor(Math.random() * 1e9),
+  entries: values.entries,
+  valueBytes: values["value-bytes"],
+  print: console.log,
 });
 process.exit(hasPassed ? 0 : 1);

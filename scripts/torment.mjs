@@ -16,17 +16,17 @@
 //
 //   npm run torment -- --help                     prints this
 import path from "node:path";
-import { selectScenarios, exitOnSignals, importBundled, parseCommandLine, integerOption } from "./bundled.mjs";
+import { exitOnSignals, importBundled, parseCommandLine, selectScenarios } from "./bundled.mjs";
 import { ensure, root } from "./ensure.mjs";
 
 const { values } = parseCommandLine(import.meta.url, {
   options: {
     list: { type: "boolean", default: false },
-    minutes: { type: "string", default: "0" },
+    minutes: { type: "integer", default: 0 },
     only: { type: "string" },
-    seed: { type: "string", default: "1" },
-    cases: { type: "string" },
-    "p99-ms": { type: "string", default: "50" },
+    seed: { type: "integer", default: 1 },
+    cases: { type: "integer" },
+    "p99-ms": { type: "integer", default: 50 },
     bin: { type: "string" },
   },
 });
@@ -43,9 +43,9 @@ if (values.list) {
 
 exitOnSignals();
 const kinds = selectScenarios(values.only?.split(",") ?? [], attacks);
-const endMs = performance.now() + integerOption(values, "minutes") * 60_000;
-const p99MsMax = integerOption(values, "p99-ms") || undefined;
-const cases = integerOption(values, "cases");
+const endMs = performance.now() + values.minutes * 60_000;
+const p99MsMax = values["p99-ms"] || undefined;
+const { cases } = values;
 const SEEDS_PER_ROUND = 10_000;
 /** Much longer than any response takes, even on a busy machine. */
 const RESPONSE_TIMEOUT_MS = 30_000;
@@ -53,7 +53,7 @@ const RESPONSE_TIMEOUT_MS = 30_000;
 const ONE_ATTACK_FACTOR = 5;
 let findings = 0;
 const latenciesMsByKind = new Map();
-let seed = integerOption(values, "seed");
+let { seed } = values;
 do {
   process.stdout.write(`seed ${seed}\n`);
   findings += await torment({
@@ -64,7 +64,7 @@ do {
     p99MsMax: p99MsMax && p99MsMax * ONE_ATTACK_FACTOR,
     onLatencies: (kind, latenciesMs) =>
       latenciesMsByKind.set(kind, (latenciesMsByKind.get(kind) ?? []).concat(latenciesMs)),
-    print: (line) => process.stdout.write(`${line}\n`),
+    print: console.log,
   });
   seed += SEEDS_PER_ROUND;
 } while (performance.now() < endMs);
