@@ -21,22 +21,19 @@
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { fileURLToPath } from "node:url";
+import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
-import { ensure } from "../scripts/ensure.mjs";
-import { sleep } from "./generator/measure.mjs";
+import { ensure, root } from "../scripts/ensure.mjs";
 import { h2loadRange, hasH2load } from "./side-by-side/h2load.mjs";
 import { inTurns } from "./side-by-side/processes.mjs";
 import { markdown, median, number, plain, summarize, svg } from "./side-by-side/report.mjs";
 import { fixtures, rows } from "./side-by-side/rows.mjs";
 import { Cluster, generate, memoryOf } from "./side-by-side/servers.mjs";
 
-const here = path.dirname(fileURLToPath(import.meta.url));
-const root = path.dirname(here);
 const { values } = parseArgs({
   options: {
     peer: { type: "string" },
-    only: { type: "string" },
+    only: { type: "string", default: "" },
     rounds: { type: "string" },
     seconds: { type: "string" },
     quick: { type: "boolean" },
@@ -55,18 +52,15 @@ const seconds = Number(values.seconds ?? (quick ? 2 : 5));
 const turnMs = Number(values["turn-ms"] ?? 0);
 const SETTLE_SECONDS = 5;
 
-const wanted = Object.entries(rows).filter(([name, { title }]) => {
-  if (values.only === undefined) return true;
-  const only = new RegExp(values.only);
-  return only.test(name) || only.test(title);
-});
+const only = new RegExp(values.only);
+const wanted = Object.entries(rows).filter(([name, { title }]) => only.test(name) || only.test(title));
 if (values.list) {
   for (const [name, { title }] of wanted) console.log(`${name.padEnd(20)} ${title}`);
   process.exit(0);
 }
 
 if (values.ours === undefined) ensure();
-const results = path.join(here, "results");
+const results = path.join(root, "bench", "results");
 fs.mkdirSync(results, { recursive: true });
 const stamp = new Date().toISOString().replaceAll(":", "").slice(0, 15);
 const work = fs.mkdtempSync(path.join(values.dir ?? os.tmpdir(), "etcd-bench-"));
@@ -77,9 +71,9 @@ const kinds = {
   ours: {
     name: "ours",
     bin: path.resolve(values.ours ?? path.join(root, "bin")),
-    flags: values["ours-flags"]?.split(" ") ?? [],
+    flags: values["ours-flags"]?.split(" "),
   },
-  ...(values.peer ? { peer: { name: "peer", bin: path.resolve(values.peer), flags: [] } } : {}),
+  ...(values.peer ? { peer: { name: "peer", bin: path.resolve(values.peer) } } : {}),
 };
 for (const { bin } of Object.values(kinds)) {
   if (!fs.existsSync(path.join(bin, "etcd"))) throw new Error(`${bin} does not contain etcd`);
@@ -94,7 +88,7 @@ async function fixtureDir(kind, name) {
   if (fs.existsSync(path.join(dir, "complete"))) return { dir, keys };
   fs.rmSync(dir, { recursive: true, force: true });
   fs.mkdirSync(dir, { recursive: true });
-  const cluster = new Cluster({ kind, dir, flags: kind.flags });
+  const cluster = new Cluster({ kind, dir });
   await cluster.start();
   const load = spec.perTxn > 1 ? { connections: 4, streams: 4 } : { connections: 50, streams: 10 };
   const { perSecond } = await generate(kind, { kind: "fill", endpoints: cluster.endpoints, ...load, ...spec, keys });
@@ -105,7 +99,7 @@ async function fixtureDir(kind, name) {
 }
 
 /** Limits the keys of a job to those of the fixture, which is smaller in a quick run. */
-function within(job, keys) {
+function limitKeys(job, keys) {
   if (keys === undefined) return job;
   const narrow = (spec) => (spec.keys > keys ? { ...spec, keys } : spec);
   return {
@@ -125,10 +119,10 @@ async function measure(name, row, kind, round) {
       ? ["--cpu-prof", `--cpu-prof-dir=${path.join(results, `${stamp}-${name}-${round}`)}`]
       : undefined;
   const { members: size = 1, hasTls } = row;
-  const cluster = new Cluster({ kind, dir, size, flags: kind.flags, nodeFlags: profile, hasTls });
+  const cluster = new Cluster({ kind, dir, size, nodeFlags: profile, hasTls });
   const withServer = (job) =>
     generate(kind, {
-      ...within(job, fixture?.keys),
+      ...limitKeys(job, fixture?.keys),
       endpoints: cluster.endpoints,
       pids: cluster.pids,
       cycleMs: 2 * turnMs,
@@ -200,7 +194,7 @@ for (const [name, row] of wanted) {
   );
   const { ratio, isMet } = summaries[name];
   process.stderr.write(
-    `${row.title}: ${each.join(" | ")}${ratio === undefined ? "" : ` | ${ratio.toFixed(2)}x`}${isMet === undefined ? "" : isMet ? "" : "  (short of the goal)"}\n`,
+    `${row.title}: ${each.join(" | ")}${ratio === undefined ? "" : ` | ${ratio.toFixed(2)}x`}${isMet === false ? "  (goal not met)" : ""}\n`,
   );
   write();
 }

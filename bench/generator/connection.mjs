@@ -65,12 +65,12 @@ export class Connection {
   #at = 0;
   #isReading = false;
   #flushIsDue = false;
-  #rest;
+  #partialFrame;
   /** Payload bytes of the current DATA frame that have not arrived yet. */
   #dataLeft = 0;
   #dataCall;
   #dataEnds = false;
-  #unreturned = 0;
+  #unackedBytes = 0;
   #sendWindow = 65_535;
   #peerStreamWindow = 65_535;
   #waiting = [];
@@ -98,10 +98,10 @@ export class Connection {
       socket.once(tls ? "secureConnect" : "connect", () => resolve(connection));
       socket.on("error", (error) => {
         reject(error);
-        connection.#lost(error);
+        connection.#fail(error);
       });
-      socket.on("close", () => connection.#lost(new Error("the connection was closed")));
-      connection.#hello();
+      socket.on("close", () => connection.#fail(new Error("the connection was closed")));
+      connection.#sendPreface();
     });
   }
 
@@ -110,14 +110,14 @@ export class Connection {
     this.#socket.destroy();
   }
 
-  #lost(error) {
+  #fail(error) {
     if (this.#closed) return;
     this.#closed = true;
     for (const call of this.#calls.values()) call.onEnd(14, error.message);
     this.#calls.clear();
   }
 
-  #hello() {
+  #sendPreface() {
     this.#reserve(PREFACE.length + 64);
     this.#slab.set(PREFACE, this.#at);
     this.#at += PREFACE.length;
@@ -159,7 +159,7 @@ export class Connection {
     this.#header(block.length, HEADERS, END_HEADERS, id);
     this.#slab.set(block, this.#at);
     this.#at += block.length;
-    call.unreturned = 0;
+    call.unackedBytes = 0;
     this.#calls.set(id, call);
     return id;
   }
@@ -251,13 +251,13 @@ export class Connection {
     this.#isReading = true;
     let bytes = buffer;
     let end = length;
-    if (this.#rest) {
-      bytes = Buffer.concat([this.#rest, buffer.subarray(0, length)]);
+    if (this.#partialFrame) {
+      bytes = Buffer.concat([this.#partialFrame, buffer.subarray(0, length)]);
       end = bytes.length;
-      this.#rest = undefined;
+      this.#partialFrame = undefined;
     }
     const at = this.#frames(bytes, end);
-    if (at < end) this.#rest = Buffer.from(bytes.subarray(at, end));
+    if (at < end) this.#partialFrame = Buffer.from(bytes.subarray(at, end));
     this.#isReading = false;
     if (!this.#closed) this.flush();
   }
@@ -271,7 +271,7 @@ export class Connection {
         this.#dataLeft -= take;
         this.#payload(bytes, at, at + take);
         at += take;
-        if (this.#dataLeft === 0 && this.#dataEnds) this.#dataCall?.onEnd(2, "the answer has no trailers");
+        if (this.#dataLeft === 0 && this.#dataEnds) this.#dataCall?.onEnd(2, "the response has no trailers");
         continue;
       }
       if (end - at < HEADER_BYTES) return at;
@@ -284,18 +284,18 @@ export class Connection {
         this.#dataLeft = length;
         this.#dataCall = this.#calls.get(id);
         this.#dataEnds = (flags & END_STREAM) !== 0;
-        this.#unreturned += length;
-        if (this.#unreturned > WINDOW_BYTES / 4) {
+        this.#unackedBytes += length;
+        if (this.#unackedBytes > WINDOW_BYTES / 4) {
           this.#header(4, WINDOW_UPDATE, 0, 0);
-          this.#uint32(this.#unreturned);
-          this.#unreturned = 0;
+          this.#uint32(this.#unackedBytes);
+          this.#unackedBytes = 0;
         }
         if (this.#dataCall) {
-          this.#dataCall.unreturned += length;
-          if (this.#dataCall.unreturned > WINDOW_BYTES / 4 && !this.#dataEnds) {
+          this.#dataCall.unackedBytes += length;
+          if (this.#dataCall.unackedBytes > WINDOW_BYTES / 4 && !this.#dataEnds) {
             this.#header(4, WINDOW_UPDATE, 0, id);
-            this.#uint32(this.#dataCall.unreturned);
-            this.#dataCall.unreturned = 0;
+            this.#uint32(this.#dataCall.unackedBytes);
+            this.#dataCall.unackedBytes = 0;
           }
         }
         continue;
@@ -383,7 +383,7 @@ export class Connection {
         return;
       }
       case GOAWAY:
-        if (!this.#closed) this.#lost(new Error(`GOAWAY ${bytes.readUInt32BE(start + 4)}`));
+        this.#fail(new Error(`GOAWAY ${bytes.readUInt32BE(start + 4)}`));
         return;
       default:
     }

@@ -8,9 +8,11 @@
 //   stall      measures the latency of one reader during a maintenance call, such as defragment
 //   firstRead  repeats a linearizable read until it succeeds, and returns the time
 //   snapshot   reads the Snapshot stream and writes it to a file
+import { randomInt } from "node:crypto";
 import { closeSync, fsyncSync, openSync, writeSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Connection, framed } from "./connection.mjs";
-import { CostWindow, Latencies, sleep, window } from "./measure.mjs";
+import { CostWindow, Latencies, window } from "./measure.mjs";
 import {
   fields,
   leaseGrant,
@@ -28,6 +30,10 @@ import { filler, keyName, mixed, prefixEnd, Template } from "./operations.mjs";
 
 const ERRORS_KEPT = 5;
 const WARM_UP_SECONDS = 1.5;
+
+/** Settles like `promise`, or rejects after a minute with the message that `describe` returns. */
+const withTimeout = (promise, describe) =>
+  Promise.race([promise, sleep(60_000).then(() => Promise.reject(new Error(describe())))]);
 
 /** Makes a new connection for each call. */
 const reconnecting = (endpoint) => ({
@@ -85,7 +91,7 @@ class ClosedLoop {
             if (status !== 0) this.#failed(status, text);
             else if (this.isCounting) this.latencies.add(performance.now() - call.startedAt);
             if (status !== 0 && this.errors > 1000) this.#ended();
-            else soon();
+            else schedule();
           },
         };
         let at = turn++ % operations.length;
@@ -97,8 +103,8 @@ class ClosedLoop {
           call.startedAt = performance.now();
           link.unary(path, next(call), call);
         };
-        const soon = pauseMs ? () => setTimeout(again, pauseMs) : again;
-        soon();
+        const schedule = pauseMs ? () => setTimeout(again, pauseMs) : again;
+        schedule();
       }
     }
   }
@@ -122,7 +128,7 @@ class ClosedLoop {
     });
   }
 
-  findings(tookMs) {
+  results(tookMs) {
     const { count, ...quantiles } = this.latencies.summary();
     return {
       count,
@@ -135,20 +141,20 @@ class ClosedLoop {
   }
 }
 
-/** Warms up and measures; calls `count` with true when the measurement begins, and with false when it ends. */
-async function measured(job, count) {
+/** Warms up and measures; calls `setCounting` with true when the measurement begins, and with false when it ends. */
+async function measured(job, setCounting) {
   const { warmUpSeconds = WARM_UP_SECONDS, seconds, pids, cycleMs } = job;
   await window(cycleMs > 0 ? 2 * warmUpSeconds : warmUpSeconds, job);
-  count(true);
+  setCounting(true);
   const cost = new CostWindow(pids);
   await window(seconds, job);
-  count(false);
+  setCounting(false);
   return cost.end();
 }
 
 /**
  * Watches all keys with a prefix on each connection, as the API servers of Kubernetes do: with the previous values, and
- * regular requests for the progress. Counts the events in the same window as the loops beside it.
+ * regular progress requests. Counts the events in the same window as the concurrent loops.
  */
 class Watchers {
   isCounting = false;
@@ -182,7 +188,7 @@ class Watchers {
     if (this.#failure) throw new Error(this.#failure);
   }
 
-  findings(tookMs) {
+  results(tookMs) {
     return { count: this.#events, perSecond: (this.#events / tookMs) * 1000 };
   }
 }
@@ -203,7 +209,7 @@ async function unary(job) {
   });
   await Promise.all(loops.map((loop) => loop.stop()));
   for (const link of links) link.close();
-  const [own, ...beside] = loops.map((loop) => loop.findings(spent.tookMs));
+  const [own, ...beside] = loops.map((loop) => loop.results(spent.tookMs));
   return { ...own, ...spent, beside };
 }
 
@@ -244,23 +250,11 @@ async function keepAlive(job) {
   const latencies = new Latencies();
   let isCounting = false;
   let failure;
+  // As long on the wire as the IDs that a server chooses.
+  let id = 2n ** 62n + BigInt(randomInt(2 ** 47));
   for (const link of links) {
-    for (let i = 0; i < job.streams; i++) {
-      const granted = await link.call(paths.leaseGrant, leaseGrant({ ttl: 3600 }));
-      // LeaseGrantResponse.ID as its raw varint: 63 bits do not fit into a number.
-      let id = 0n;
-      let at = 0;
-      while (at < granted.length) {
-        const tag = granted[at++];
-        if (tag === 0x10) {
-          for (let shift = 0n; ; shift += 7n) {
-            const byte = granted[at++];
-            id |= BigInt(byte & 127) << shift;
-            if (byte < 128) break;
-          }
-        } else if ((tag & 7) === 2) at += 1 + granted[at];
-        else while (granted[at++] >= 128);
-      }
+    for (let i = 0; i < job.streams; i++, id++) {
+      await link.call(paths.leaseGrant, leaseGrant({ ttl: 3600, id }));
       const bytes = framed(leaseKeepAlive({ id }));
       let sentAt = 0;
       const stream = link.stream(paths.leaseKeepAlive, {
@@ -284,7 +278,7 @@ async function keepAlive(job) {
   if (failure) throw new Error(`a keep-alive stream ended: ${failure}`);
   for (const link of links) link.close();
   const { count, ...latencyMs } = latencies.summary();
-  return { count, perSecond: (count / spent.tookMs) * 1000, latencyMs, errors: 0, errorTexts: [], ...spent };
+  return { count, perSecond: (count / spent.tookMs) * 1000, latencyMs, ...spent };
 }
 
 const TIME_BYTES = 13;
@@ -310,19 +304,19 @@ async function watch(job) {
   /** Each value ends with the time of its write, in microseconds as decimal digits. */
   const onMessage = (bytes, start, end) => {
     let firstValue = -1;
-    let here = 0;
+    let eventCount = 0;
     fields(bytes, start, end, (number, type, _from, to) => {
       if (number === 3 && type === 0) {
         created++;
         if (created === watchers) allCreated();
       } else if (number === 11) {
-        here++;
+        eventCount++;
         if (firstValue < 0) firstValue = to;
       }
     });
-    if (here === 0) return;
+    if (eventCount === 0) return;
     responses++;
-    events += here;
+    events += eventCount;
     // The value is the last field of KeyValue, which is the last field of Event: the time is in its last bytes.
     if (isCounting && backlog === 0) {
       let sent = 0;
@@ -347,27 +341,19 @@ async function watch(job) {
         link.send(stream, framed(watchCreate({ ...one, startRevision })));
       }
     }
+    return withTimeout(areReady, () => `only ${created} of ${watchers} watchers were created; ${failure ?? ""}`);
   };
-  const check = (ms) =>
-    Promise.race([
-      areReady,
-      sleep(ms).then(() => {
-        throw new Error(`only ${created} of ${watchers} watchers were created; ${failure ?? ""}`);
-      }),
-    ]);
   if (backlog > 0) {
     // Watch from the start of history: delivers all events that were written, at full speed.
     const cost = new CostWindow(job.pids);
-    openWatchers(1);
-    await check(60_000);
+    await openWatchers(1);
     while (events < backlog * watchers && !failure) await sleep(1);
     const spent = cost.end();
     if (failure) throw new Error(`a watch ended: ${failure}`);
     for (const link of links) link.close();
-    return { count: events, perSecond: (events / spent.tookMs) * 1000, responses, errors: 0, errorTexts: [], ...spent };
+    return { count: events, perSecond: (events / spent.tookMs) * 1000, responses, ...spent };
   }
-  openWatchers(undefined);
-  await check(60_000);
+  await openWatchers(undefined);
 
   const value = filler(valueBytes);
   const writerLinks = await connections({ ...job, connections: job.writerConnections });
@@ -422,8 +408,6 @@ async function watch(job) {
     putsPerSecond: (putCount / spent.tookMs) * 1000,
     responsesPerSecond: ((responses - before.responses) / spent.tookMs) * 1000,
     latencyMs,
-    errors: 0,
-    errorTexts: [],
     ...spent,
   };
 }
@@ -445,7 +429,7 @@ async function stall(job) {
   await loop.stop();
   reader.close();
   actor.close();
-  return { ...loop.findings(spent.tookMs), ...spent, actionMs };
+  return { ...loop.results(spent.tookMs), ...spent, actionMs };
 }
 
 /** Returns the time of the first successful read, in ns on the machine's monotonic clock, which all processes share. */
@@ -456,14 +440,9 @@ async function firstRead(job) {
     try {
       const link = await Connection.open(job.endpoints[0]);
       try {
-        const answer = await Promise.race([
-          link.call(paths.range, range({ key })),
-          sleep(60_000).then(() => {
-            throw new Error("no answer");
-          }),
-        ]);
+        const response = await withTimeout(link.call(paths.range, range({ key })), () => "the read timed out");
         const at = process.hrtime.bigint();
-        if (varintField(answer, 0, answer.length, 4) !== 1 && job.mustFind !== false)
+        if (varintField(response, 0, response.length, 4) !== 1 && job.mustFind !== false)
           throw new Error("the key is gone");
         return { atNs: String(at) };
       } finally {
@@ -497,7 +476,7 @@ async function snapshot(job) {
   const spent = cost.end();
   closeSync(file);
   link.close();
-  return { bytes, perSecond: (bytes / spent.tookMs) * 1000, errors: 0, errorTexts: [], ...spent };
+  return { bytes, perSecond: (bytes / spent.tookMs) * 1000, ...spent };
 }
 
 export const jobs = { unary, fill, keepAlive, watch, stall, firstRead, snapshot };

@@ -7,6 +7,6 @@ import { jobs } from "./jobs.mjs";
 
 const job = JSON.parse(process.argv[2]);
 const run = jobs[job.kind];
-if (!run) throw new Error(`no job is called ${job.kind}; there are ${Object.keys(jobs).join(", ")}`);
+if (!run) throw new Error(`unknown job ${job.kind}; choose from ${Object.keys(jobs).join(", ")}`);
 const result = await run(job);
 process.stdout.write(`${JSON.stringify(result)}\n`, () => process.exit(0));

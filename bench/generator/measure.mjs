@@ -1,5 +1,6 @@
 // Measures latencies, counts and CPU time in a time window.
 import { readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 
 /** Latencies in ms, for quantiles. */
 export class Latencies {
@@ -15,10 +16,6 @@ export class Latencies {
     this.#values[this.#count++] = value;
   }
 
-  get count() {
-    return this.#count;
-  }
-
   summary() {
     const sorted = this.#values.subarray(0, this.#count).sort();
     const at = (part) =>
@@ -29,13 +26,14 @@ export class Latencies {
 
 const TICKS_PER_SECOND = 100;
 
-/** Returns the CPU time used by processes, in ms. */
-export function cpuOf(pids) {
+/** Returns the CPU time in ms used by processes or, with `ofChildren`, by their children that have exited. */
+export function cpuOf(pids, { ofChildren = false } = {}) {
   let ticks = 0;
   for (const pid of pids ?? []) {
     const stat = readFileSync(`/proc/${pid}/stat`, "latin1");
     const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-    ticks += Number(fields[11]) + Number(fields[12]);
+    const [user, system] = fields.slice(ofChildren ? 13 : 11);
+    ticks += Number(user) + Number(system);
   }
   return (ticks / TICKS_PER_SECOND) * 1000;
 }
@@ -78,5 +76,3 @@ export async function window(seconds, { pids, cycleMs }) {
   if (!pids) return;
   while (cpuOf(pids) < cpuWanted && performance.now() - start < seconds * 1000 * STRETCH_MAX) await sleep(50);
 }
-
-export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));

@@ -60,8 +60,8 @@ export function guardedPut({ key, value, lease, modRevision }) {
 
 export const txnOfPuts = (puts) => message(...puts.map((one) => [2, requestOp(2, put(one))]));
 
-export const watchCreate = ({ key, rangeEnd, startRevision, prevKv, watchId }) =>
-  message([1, message([1, key], [2, rangeEnd], [3, startRevision], [6, prevKv], [7, watchId])]);
+export const watchCreate = ({ key, rangeEnd, startRevision, prevKv }) =>
+  message([1, message([1, key], [2, rangeEnd], [3, startRevision], [6, prevKv])]);
 /** Asks for the progress of all watchers of a stream. */
 export const watchProgress = () => message([3, Buffer.alloc(0)]);
 

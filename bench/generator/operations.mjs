@@ -22,19 +22,19 @@ export function filler(bytes) {
 /** An encoded message in which the key number is overwritten for each call, which avoids encoding it again. */
 export class Template {
   #bytes;
-  #places = [];
+  #keyEnds = [];
 
   constructor(make, prefix) {
     const marker = keyName(prefix, 0);
     this.#bytes = framed(make(marker));
     for (let at = this.#bytes.indexOf(marker); at >= 0; at = this.#bytes.indexOf(marker, at + 1)) {
-      this.#places.push(at + marker.length);
+      this.#keyEnds.push(at + marker.length);
     }
   }
 
   /** Inserts a number. Always returns the same memory, so the caller must send it immediately. */
   with(number) {
-    for (const end of this.#places) {
+    for (const end of this.#keyEnds) {
       let left = number;
       for (let at = end - 1; at >= end - KEY_DIGITS; at--) {
         const next = Math.floor(left / 10);
@@ -156,13 +156,12 @@ function operation(spec) {
     case "leaseGrant":
       return fixed(paths.leaseGrant, leaseGrant({ ttl: 3600 }));
     default:
-      throw new Error(`no operation is called ${name}`);
+      throw new Error(`unknown operation ${name}`);
   }
 }
 
 /** Returns a sequence that contains each operation as often as its weight says, evenly distributed. */
 export function mixed(specs) {
-  if (specs.length === 1) return [operation(specs[0])];
   const total = specs.reduce((sum, spec) => sum + (spec.weight ?? 1), 0);
   const order = [];
   const credit = specs.map(() => 0);

@@ -7,30 +7,8 @@ import { revisionKey } from "../../packages/server/src/storage/schema/revision.t
 
 const [file = "", keys = "1000000", valueBytes = "650"] = process.argv.slice(2);
 const fd = fs.openSync(file, "w+");
-let pending: Uint8Array[] = [];
-let pendingBytes = 0;
-let at = 8_192;
-
-function flush(): void {
-  const bytes = Buffer.concat(pending);
-  fs.writeSync(fd, bytes, 0, bytes.length, at);
-  at += bytes.length;
-  pending = [];
-  pendingBytes = 0;
-}
-
 const writer = new BoltWriter(
-  {
-    write(bytes, position) {
-      if (position < 8_192) {
-        fs.writeSync(fd, bytes, 0, bytes.length, position);
-        return;
-      }
-      pending.push(bytes);
-      pendingBytes += bytes.length;
-      if (pendingBytes > 4_000_000) flush();
-    },
-  },
+  { write: (bytes, position) => void fs.writeSync(fd, bytes, 0, bytes.length, position) },
   { fill: 0.9 },
 );
 const counter = (value: number): Buffer => {
@@ -59,13 +37,7 @@ meta.put(Buffer.from("consistent_index"), counter(count + 5));
 meta.put(Buffer.from("term"), counter(2));
 meta.finish();
 const size = writer.finish();
-flush();
 const hash = createHash("sha256");
-const piece = Buffer.alloc(1024 * 1024);
-for (let from = 0; from < size; ) {
-  const length = fs.readSync(fd, piece, 0, Math.min(piece.length, size - from), from);
-  hash.update(piece.subarray(0, length));
-  from += length;
-}
+for await (const chunk of fs.createReadStream(file)) hash.update(chunk);
 fs.writeSync(fd, hash.digest(), 0, 32, size);
 fs.closeSync(fd);

@@ -8,12 +8,15 @@
 // GB of free space. etcdutl 3.5 has no `migrate`, so that row is compared with its defrag, which also rewrites the
 // database. Uses the bundles in dist/, so build first.
 import { spawn } from "node:child_process";
+import { once } from "node:events";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
+import { text } from "node:stream/consumers";
 import { parseArgs } from "node:util";
 import { bundle } from "../../scripts/bundled.mjs";
 import { root } from "../../scripts/ensure.mjs";
+import { cpuOf } from "../generator/measure.mjs";
 
 const { values: options } = parseArgs({
   options: {
@@ -37,24 +40,18 @@ const snapshot = path.join(folder, `${options.keys}-${options["value-bytes"]}.db
 async function measure(program, args) {
   const started = process.hrtime.bigint();
   const child = spawn(program, args, { stdio: ["ignore", "ignore", "pipe"], cwd: folder });
-  let err = "";
-  child.stderr.on("data", (piece) => {
-    err += piece;
-  });
   let peakBytes = 0;
   let cpuSeconds = 0;
   const sampling = setInterval(() => {
     try {
       const kb = /VmHWM:\s+(\d+) kB/.exec(fs.readFileSync(`/proc/${child.pid}/status`, "utf8"))?.[1];
       peakBytes = Math.max(peakBytes, Number(kb ?? 0) * 1024);
-      const stat = fs.readFileSync(`/proc/${child.pid}/stat`, "utf8").split(") ")[1]?.split(" ") ?? [];
-      // User and system time of all threads, in ticks of 10 ms.
-      cpuSeconds = Math.max(cpuSeconds, (Number(stat[11]) + Number(stat[12])) / 100);
+      cpuSeconds = cpuOf([child.pid]) / 1000;
     } catch {
       // The process has just ended, or this is not Linux.
     }
   }, 10);
-  const code = await new Promise((resolve) => child.once("close", resolve));
+  const [err, [code]] = await Promise.all([text(child.stderr), once(child, "close")]);
   clearInterval(sampling);
   if (code !== 0) throw new Error(`${program} ${args.join(" ")}: exit code ${code}\n${err}`);
   return { seconds: Number(process.hrtime.bigint() - started) / 1e9, cpuSeconds, peakBytes };

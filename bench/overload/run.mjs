@@ -9,17 +9,17 @@ import http2 from "node:http2";
 import net from "node:net";
 import os from "node:os";
 import path from "node:path";
-import { fileURLToPath } from "node:url";
+import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { Connection, framed } from "../generator/connection.mjs";
 import { BlockWriter } from "../generator/hpack.mjs";
-import { Latencies, sleep } from "../generator/measure.mjs";
+import { Latencies } from "../generator/measure.mjs";
 import { paths, put, range, watchCreate } from "../generator/messages.mjs";
 import { Cluster, generate } from "../side-by-side/servers.mjs";
 
 const { values: options } = parseArgs({
   options: {
-    bin: { type: "string", default: fileURLToPath(new URL("../../bin", import.meta.url)) },
+    bin: { type: "string", default: path.join(import.meta.dirname, "../../bin") },
     only: { type: "string" },
     seconds: { type: "string", default: "10" },
     connections: { type: "string", default: "10000" },

@@ -19,12 +19,7 @@ export async function h2loadRange(kind, { port, connections, streams, seconds, s
   fs.rmSync(log, { force: true });
   fs.writeFileSync(body, framed(range({ key: "k/0000000007", serializable })));
   const serversBefore = cpuOf(pids);
-  const childCpu = () => {
-    // utime and stime of child processes that have been waited for.
-    const stat = fs.readFileSync("/proc/self/stat", "latin1");
-    const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-    return (Number(fields[13]) + Number(fields[14])) * 10;
-  };
+  const childCpu = () => cpuOf(["self"], { ofChildren: true });
   const cpuBefore = childCpu();
   const stdout = await outputOf(kind, "h2load", [
     ...["-c", String(connections), "-m", String(streams), "-D", String(seconds), "--warm-up-time", "1"],
@@ -47,8 +42,6 @@ export async function h2loadRange(kind, { port, connections, streams, seconds, s
     count,
     perSecond,
     latencyMs: latencies.summary(),
-    errors: 0,
-    errorTexts: [],
     tookMs: seconds * 1000,
     generatorCpuMs: generatorCpuMs * ratio,
     serverCpuMs: (cpuOf(pids) - serversBefore) * ratio,

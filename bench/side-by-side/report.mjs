@@ -65,75 +65,51 @@ export function summarize(row, runs) {
 }
 
 const times = (ratio) => (ratio === undefined || Number.isNaN(ratio) ? "-" : `${ratio.toFixed(2)}x`);
-const figureText = (row, kind) => (kind ? `${number(kind.figure)}${row.unit}` : "-");
-const metText = ({ isMet }) => (isMet === undefined ? "" : isMet ? "yes" : "no");
-
 function goalText({ goal, goalIs, better, unit }) {
   if (goal === undefined) return "";
   if (goalIs === "limit") return `< ${number(goal)}${unit}`;
   return better === "less" ? `<= ${goal}x` : `${goal}x`;
 }
 
+const figureText = (kind, unit) => (kind ? `${number(kind.figure)}${unit}` : "-");
+const memoryText = (kind) => (kind ? `${megabytes(kind.anonymous)} / ${megabytes(kind.mapped)}` : "-");
+
+function titleText({ title, ours, peer }) {
+  const errors = [ours.errors, peer?.errors ?? 0];
+  return errors.some((count) => count > 0) ? `${title} (${errors.join("+")} errors)` : title;
+}
+
+/** The heading of each column, and the function that formats its cell of a summary. */
+const COLUMNS = [
+  ["", titleText],
+  ["ours", ({ ours, unit }) => figureText(ours, unit)],
+  ["p99 ms", ({ ours }) => number(ours.p99)],
+  ["theirs", ({ peer, unit }) => figureText(peer, unit)],
+  ["p99 ms", ({ peer }) => number(peer?.p99)],
+  ["ratio", ({ ratio }) => times(ratio)],
+  ["p99 ratio", ({ p99Ratio }) => times(p99Ratio)],
+  ["goal", goalText],
+  ["met", ({ isMet }) => (isMet === undefined ? "" : isMet ? "yes" : "no")],
+  ["ours own / mapped MB", ({ ours }) => memoryText(ours)],
+  ["theirs own / mapped MB", ({ peer }) => memoryText(peer)],
+  [
+    "CPU us/op ours, theirs, generator",
+    ({ ours, peer }) => [ours.serverCpuUs, peer?.serverCpuUs, ours.generatorCpuUs].map(number).join(", "),
+  ],
+  ["CPU ratio", ({ cpuRatio }) => times(cpuRatio)],
+];
+const HEAD = COLUMNS.map(([heading]) => heading);
+const cellsOf = (summaries) => Object.values(summaries).map((row) => COLUMNS.map(([, format]) => format(row)));
+
 export function markdown(summaries, context) {
-  const lines = [`${context.what}`, ""];
-  lines.push(
-    "| | ours | p99 ms | theirs | p99 ms | ratio | p99 ratio | goal | met | ours own / mapped MB | theirs own / mapped MB | CPU us/op ours, theirs, generator | CPU ratio |",
-    "|---|--:|--:|--:|--:|--:|--:|--:|:-:|--:|--:|--:|--:|",
-  );
-  for (const row of Object.values(summaries)) {
-    const { ours, peer } = row;
-    const memory = (kind) => (kind ? `${megabytes(kind.anonymous)} / ${megabytes(kind.mapped)}` : "-");
-    const errors = (ours.errors ?? 0) + (peer?.errors ?? 0);
-    lines.push(
-      `| ${row.title}${errors > 0 ? ` (${errors} errors)` : ""} | ${figureText(row, ours)} | ${number(ours.p99)} | ${figureText(row, peer)} | ${number(peer?.p99)} ` +
-        `| ${times(row.ratio)} | ${times(row.p99Ratio)} ` +
-        `| ${goalText(row)} | ${metText(row)} | ${memory(ours)} | ${memory(peer)} ` +
-        `| ${number(ours.serverCpuUs)}, ${number(peer?.serverCpuUs)}, ${number(ours.generatorCpuUs)} | ${times(row.cpuRatio)} |`,
-    );
-  }
-  return `${lines.join("\n")}\n`;
+  const [head, ...rows] = [HEAD, ...cellsOf(summaries)].map((cells) => `| ${cells.join(" | ")} |\n`);
+  return `${context.what}\n\n${head}|---|${"--:|".repeat(HEAD.length - 1)}\n${rows.join("")}`;
 }
 
 /** Formats the results for a terminal, in columns. */
 export function plain(summaries) {
-  const head = [
-    "",
-    "ours",
-    "p99",
-    "theirs",
-    "p99",
-    "ratio",
-    "goal",
-    "met",
-    "MB ours",
-    "MB theirs",
-    "us/op",
-    "CPU",
-    "generator",
-  ];
-  const table = [head];
-  for (const row of Object.values(summaries)) {
-    const { ours, peer } = row;
-    const memory = (kind) => (kind ? `${megabytes(kind.anonymous)}/${megabytes(kind.mapped)}` : "-");
-    table.push([
-      row.title + (ours.errors + (peer?.errors ?? 0) > 0 ? ` (${ours.errors}+${peer?.errors ?? 0} errors)` : ""),
-      figureText(row, ours),
-      number(ours.p99),
-      figureText(row, peer),
-      number(peer?.p99),
-      times(row.ratio),
-      goalText(row),
-      metText(row),
-      memory(ours),
-      memory(peer),
-      `${number(ours.serverCpuUs)}/${number(peer?.serverCpuUs)}`,
-      times(row.cpuRatio),
-      ours.generatorCpuUs === undefined
-        ? "-"
-        : `${number(ours.generatorCpuUs)} us, ${(100 * ours.generatorShare).toFixed(0)}% of a core`,
-    ]);
-  }
-  const widths = head.map((_, column) => Math.max(...table.map((line) => line[column].length)));
+  const table = [HEAD, ...cellsOf(summaries)];
+  const widths = HEAD.map((_, column) => Math.max(...table.map((line) => line[column].length)));
   return table
     .map((line) => line.map((cell, i) => (i === 0 ? cell.padEnd(widths[i]) : cell.padStart(widths[i]))).join("  "))
     .join("\n");
@@ -150,7 +126,7 @@ const escaped = (text) => text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").
  */
 export function svg(summaries, context) {
   const rows = Object.values(summaries)
-    .filter((row) => row.ratio !== undefined && Number.isFinite(row.ratio) && row.ratio > 0)
+    .filter((row) => Number.isFinite(row.ratio) && row.ratio > 0)
     .map((row) => {
       const gainOf = (ratio) => (row.better === "less" ? 1 / ratio : ratio);
       return {

@@ -15,8 +15,6 @@ export async function generate(kind, job) {
   return JSON.parse(await outputOf(kind, process.execPath, [generatorFile, JSON.stringify(job)]));
 }
 
-const endpointOf = (port) => ({ host: "127.0.0.1", port });
-
 /** Returns the memory of processes in bytes: anonymous, and file-backed, which the kernel can reclaim. */
 export function memoryOf(pids) {
   let anonymous = 0;
@@ -46,11 +44,10 @@ export class Cluster {
    * `nodeFlags`: if set, the server is started through node with these flags. `hasTls`: clients use TLS and identify
    * themselves with a certificate.
    */
-  constructor({ kind, dir, size = 1, flags = [], nodeFlags, hasTls = false }) {
+  constructor({ kind, dir, size = 1, nodeFlags, hasTls = false }) {
     this.kind = kind;
     this.dir = dir;
     this.size = size;
-    this.flags = flags;
     this.nodeFlags = nodeFlags;
     this.tls = hasTls ? makeCertificate(dir) : undefined;
     this.members = [];
@@ -61,11 +58,7 @@ export class Cluster {
   }
 
   get endpoints() {
-    return this.members.map((member) => ({ ...endpointOf(member.port), tls: this.tls }));
-  }
-
-  dataDir(index) {
-    return path.join(this.dir, `member-${index}`);
+    return this.members.map((member) => ({ host: "127.0.0.1", port: member.port, tls: this.tls }));
   }
 
   /** Starts the members; returns the start time in ns on the machine's monotonic clock. */
@@ -84,14 +77,14 @@ export class Cluster {
         this.nodeFlags ? process.execPath : program,
         [
           ...(this.nodeFlags ? [...this.nodeFlags, program] : []),
-          ...["--name", `m${i}`, "--data-dir", this.dataDir(i), "--log-level", "error"],
+          ...["--name", `m${i}`, "--data-dir", path.join(this.dir, `member-${i}`), "--log-level", "error"],
           ...["--listen-client-urls", url, "--advertise-client-urls", url],
           ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl],
           ...["--initial-cluster", initial, "--initial-cluster-state", "new"],
           ...["--quota-backend-bytes", String(8 * 2 ** 30)],
           ...(this.tls ? ["--cert-file", this.tls.certFile, "--key-file", this.tls.keyFile] : []),
           ...(this.tls ? ["--client-cert-auth", "--trusted-ca-file", this.tls.certFile] : []),
-          ...this.flags,
+          ...(this.kind.flags ?? []),
         ],
         log,
       );
@@ -101,27 +94,21 @@ export class Cluster {
     return startedAt;
   }
 
-  async ready() {
-    const answer = Promise.all(
+  /** Starts the members and waits until each of them serves a read. */
+  async start() {
+    await this.launch();
+    const ready = Promise.all(
       this.endpoints.map((endpoint) =>
         generate(this.kind, { kind: "firstRead", endpoints: [endpoint], mustFind: false, limitMs: START_LIMIT_MS }),
       ),
     );
-    const early = this.members.map((member, i) =>
+    const exits = this.members.map((member, i) =>
       member.ended.then(() => {
         const log = fs.readFileSync(path.join(this.dir, `member-${i}.log`), "utf8").slice(-2000);
         throw new Error(`${this.kind.name}: member ${i} ended early: ${log}`);
       }),
     );
-    const all = Promise.race([answer, ...early]);
-    // Avoids an unhandled rejection: `early` also rejects when stop() ends the members.
-    for (const promise of [answer, ...early]) promise.catch(() => {});
-    await all;
-  }
-
-  async start() {
-    await this.launch();
-    await this.ready();
+    await Promise.race([ready, ...exits]);
   }
 
   async stop(signal = "SIGTERM") {
