@@ -7,7 +7,7 @@
  * Storage (mvcc, lease, storage), consensus (raft) and communication (transport, api) are separate modules.
  */
 
-export type { EncodedAnswer, RequestContext } from "./api-types.ts";
+export type { EncodedAnswer, RequestContext, SnapshotStream } from "./api-types.ts";
 export { bootstrap } from "./bootstrap.ts";
 export { checkInitially, type PeerHash } from "./corruption.ts";
 export { PEER_URLS_CHARS_MAX, RAFT_INFLIGHT_MAX, RAFT_MESSAGE_BYTES_MAX } from "./limits.ts";

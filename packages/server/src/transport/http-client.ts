@@ -46,7 +46,7 @@ export interface PeerResponse {
   readonly body: Buffer;
 }
 
-/** The request failed, or its response was incomplete. */
+/** The request failed or was refused, or its response was incomplete. */
 export class PeerRequestError extends Error {
   override readonly name = "PeerRequestError";
 }

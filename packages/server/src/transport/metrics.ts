@@ -1,9 +1,10 @@
 /** Metrics of the connections to peers, with etcd's names, labels and buckets. */
 import { hexId } from "../lib/bytes.ts";
 import { exponentialBounds, type Registry } from "../lib/metrics.ts";
-import type { TransportObserver } from "./types.ts";
 
-export function transportMetrics(registry: Registry, localId: bigint): TransportObserver {
+type Direction = "send" | "receive";
+
+export function transportMetrics(registry: Registry, localId: bigint) {
   const counters = (name: string, help: string) => registry.labelled("counter", name, help);
   const roundTrip = registry.histograms(
     "etcd_network_peer_round_trip_time_seconds",
@@ -28,22 +29,23 @@ export function transportMetrics(registry: Registry, localId: bigint): Transport
   );
   const snapshots = { send: snapshotMetrics(registry, "send"), receive: snapshotMetrics(registry, "receive") };
   return {
-    sentBytes: (to, bytes) => sent.add({ To: hexId(to) }, bytes),
-    receivedBytes: (from, bytes) => received.add({ From: hexId(from) }, bytes),
-    sendFailed: (to) => sendFailures.add({ To: hexId(to) }),
-    receiveFailed: (from) => receiveFailures.add({ From: hexId(from) }),
-    roundTrip: (to, durationMs) => roundTrip.observe({ To: hexId(to) }, durationMs / 1000),
-    peerActive: (peer, isActive) => {
+    sentBytes: (to: bigint, bytes: number) => sent.add({ To: hexId(to) }, bytes),
+    receivedBytes: (from: bigint, bytes: number) => received.add({ From: hexId(from) }, bytes),
+    sendFailed: (to: bigint) => sendFailures.add({ To: hexId(to) }),
+    receiveFailed: (from: bigint) => receiveFailures.add({ From: hexId(from) }),
+    roundTrip: (to: bigint, durationMs: number) => roundTrip.observe({ To: hexId(to) }, durationMs / 1000),
+    peerActive: (peer: bigint, isActive: boolean) => {
       const labels = { Local: hexId(localId), Remote: hexId(peer) };
       active.set(labels, isActive ? 1 : 0);
       if (!isActive) disconnected.add(labels);
     },
-    snapshotStarted: (direction, peer) => snapshots[direction].started(peer),
-    snapshotEnded: (direction, peer, isOk, durationMs) => snapshots[direction].ended(peer, isOk, durationMs),
+    snapshotStarted: (direction: Direction, peer: bigint) => snapshots[direction].started(peer),
+    snapshotEnded: (direction: Direction, peer: bigint, isOk: boolean, durationMs: number) =>
+      snapshots[direction].ended(peer, isOk, durationMs),
   };
 }
 
-function snapshotMetrics(registry: Registry, verb: "send" | "receive") {
+function snapshotMetrics(registry: Registry, verb: Direction) {
   const name = `etcd_network_snapshot_${verb}`;
   const inflight = registry.labelled("gauge", `${name}_inflights_total`, `Total number of inflight snapshot ${verb}s`);
   const successes = registry.labelled("counter", `${name}_success`, `Total number of successful snapshot ${verb}s`);

@@ -15,12 +15,10 @@ import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
 import { type Member, membersFromJson } from "../membership/index.ts";
 import { LeaseInternalRequest, LeaseInternalResponse } from "../pb/leasepb.ts";
 import { parseHexId, TEXT_CLUSTER_ID_MISMATCH } from "./headers.ts";
-import { type PeerResponse, type PeerTls, request } from "./http-client.ts";
+import { type PeerResponse, request } from "./http-client.ts";
+import type { TransportDeps } from "./types.ts";
 
-export interface PeerClientOptions {
-  readonly tls?: PeerTls | undefined;
-  /** Source address of new TCP connections. */
-  readonly localAddress?: string | undefined;
+export interface PeerClientOptions extends Pick<TransportDeps, "tls" | "localAddress"> {
   /** Time without any data on a connection after which the next URL is tried. */
   readonly timeoutMs: number;
 }

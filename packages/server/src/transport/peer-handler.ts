@@ -35,6 +35,7 @@ import {
   POSTED_MESSAGE_BYTES_MAX,
   SMALL_BODY_BYTES_MAX,
 } from "./limits.ts";
+import type { HttpTransport } from "./transport.ts";
 import type { TransportDeps } from "./types.ts";
 
 /** Services for other members, provided by the server. An EtcdError is converted to etcd's HTTP response. */
@@ -51,16 +52,6 @@ export interface PeerServices {
   renewLease(id: bigint, signal: AbortSignal): Promise<number>;
   /** Responds as the leader, without forwarding. */
   leaseTimeToLive(request: LeaseTimeToLiveRequest, signal: AbortSignal): Promise<LeaseTimeToLiveResponse>;
-}
-
-/** Methods of the transport that the handler uses. */
-export interface HandlerHost {
-  readonly deps: TransportDeps;
-  /** Undefined until the member serves peers. */
-  services(): PeerServices | undefined;
-  hasPeer(id: bigint): boolean;
-  addRemote(id: bigint, urls: readonly string[]): void;
-  attach(id: bigint, type: StreamType, response: ServerResponse): void;
 }
 
 /** Request for one of the {@link PeerServices}. */
@@ -98,13 +89,16 @@ function requireMethod(request: IncomingMessage, response: ServerResponse, metho
 
 /** Handler for all requests on the peer port except gRPC. */
 export class PeerHandler {
-  readonly #host: HandlerHost;
+  readonly #transport: HttpTransport;
   readonly #deps: TransportDeps;
   readonly #bodies = new MemoryBudget(HELD_BODIES_BYTES_MAX);
 
-  constructor(host: HandlerHost) {
-    this.#host = host;
-    this.#deps = host.deps;
+  /** Undefined until the member serves peers. */
+  services: PeerServices | undefined;
+
+  constructor(deps: TransportDeps, transport: HttpTransport) {
+    this.#deps = deps;
+    this.#transport = transport;
   }
 
   /** The caller must handle a rejected promise. */
@@ -115,7 +109,7 @@ export class PeerHandler {
     if (path === "/raft/snapshot") return this.#snapshot(request, response);
     limitReadTime(request, BODY_TIMEOUT_MS, this.#deps.clock);
     if (path === "/raft") return this.#message(request, response);
-    const services = this.#host.services();
+    const { services } = this;
     if (services) {
       const closed = new AbortController();
       response.once("close", () => closed.abort());
@@ -176,7 +170,7 @@ export class PeerHandler {
   #addRemote(request: IncomingMessage): void {
     const from = parseHexId(headerText(request.headers, "x-server-from"));
     const urls = headerText(request.headers, "x-peerurls");
-    if (from !== undefined && urls !== "") this.#host.addRemote(from, urls.split(","));
+    if (from !== undefined && urls !== "") this.#transport.addRemote(from, urls.split(","));
   }
 
   // Raft
@@ -259,7 +253,7 @@ export class PeerHandler {
       sendText(response, 410, "removed member");
       return;
     }
-    if (!this.#host.hasPeer(from)) {
+    if (!this.#transport.hasPeer(from)) {
       // This member may not have applied the change that added the sender.
       this.#addRemote(request);
       logger.warn("failed to find remote peer in cluster", { ...fields, "cluster-id": hexId(identity.clusterId) });
@@ -278,7 +272,7 @@ export class PeerHandler {
     }
     response.writeHead(200);
     response.flushHeaders();
-    this.#host.attach(from, match[1] as StreamType, response);
+    this.#transport.attach(from, match[1] as StreamType, response);
   }
 
   async #snapshot(request: IncomingMessage, response: ServerResponse): Promise<void> {

@@ -98,11 +98,6 @@ class PeerStatus {
   }
 }
 
-/** The peer responded to a POST but refused the message. */
-class RefusedError extends Error {
-  override readonly name = "RefusedError";
-}
-
 export class Peer {
   readonly id: bigint;
   readonly status: PeerStatus;
@@ -279,9 +274,9 @@ export class Peer {
       });
     } else if (status === 403) {
       onRemoved();
-      throw new RefusedError("the member has been permanently removed from the cluster");
+      throw new PeerRequestError("the member has been permanently removed from the cluster");
     }
-    throw new RefusedError(status === 412 ? text : `unexpected http status ${status}`);
+    throw new PeerRequestError(status === 412 ? text : `unexpected http status ${status}`);
   }
 
   // Snapshots
@@ -413,9 +408,9 @@ export class Peer {
       switch (response.statusCode) {
         case 410:
           onRemoved();
-          throw new RefusedError("the member has been permanently removed from the cluster");
+          throw new PeerRequestError("the member has been permanently removed from the cluster");
         case 404:
-          throw new RefusedError(`peer ${hexId(this.id)} failed to find local node ${hexId(identity.memberId)}`);
+          throw new PeerRequestError(`peer ${hexId(this.id)} failed to find local node ${hexId(identity.memberId)}`);
         case 412:
           if (text === TEXT_INCOMPATIBLE_VERSION) {
             logger.warn("request sent was ignored by remote peer due to server version incompatibility", {
@@ -431,9 +426,9 @@ export class Peer {
               error: text,
             });
           }
-          throw new RefusedError(text);
+          throw new PeerRequestError(text);
         default:
-          throw new RefusedError(`unhandled stream type or http status ${response.statusCode}`);
+          throw new PeerRequestError(`unhandled stream type or http status ${response.statusCode}`);
       }
     } catch (error) {
       this.picker.unreachable(url);
@@ -474,17 +469,15 @@ export class Peer {
    */
   #deliver(message: Message): void {
     const { sink, identity, logger, observer } = this.#deps;
-    if (message.to === identity.memberId && !sink.isRemoved(message.from)) {
+    const isAddressedHere = message.to === identity.memberId;
+    if (isAddressedHere && !sink.isRemoved(message.from)) {
       sink.process(message, "stream");
       return;
     }
     observer?.receiveFailed?.(message.from);
     logger.warn("failed to process Raft message", {
       "local-member-id": hexId(identity.memberId),
-      error:
-        message.to === identity.memberId
-          ? "cannot process message from removed member"
-          : "cannot process message to mismatch member",
+      error: `cannot process message ${isAddressedHere ? "from removed" : "to mismatch"} member`,
     });
   }
 
@@ -500,7 +493,7 @@ export class Peer {
       const sentAtMs = clock.nowMs();
       try {
         const response = await request(this.#request("GET", this.picker.pick(), "/raft/probing"));
-        if (response.status !== 200) throw new RefusedError(`unexpected http status ${response.status}`);
+        if (response.status !== 200) throw new PeerRequestError(`unexpected http status ${response.status}`);
         const rttMs = clock.monotonicMs() - startMs;
         observer?.roundTrip?.(this.id, rttMs);
         isWarned = false;

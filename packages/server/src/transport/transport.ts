@@ -25,31 +25,24 @@ export class HttpTransport implements Transport {
   /** Removed peers that are still closing. */
   readonly #closing = new Set<Promise<void>>();
   readonly #client: PeerClient;
-  #services: PeerServices | undefined;
+  readonly #handler: PeerHandler;
   #snapshots = 0;
 
   /** Handler for all requests on the peer port that are not gRPC. */
-  readonly handler: (request: IncomingMessage, response: ServerResponse) => void;
+  readonly handler = (request: IncomingMessage, response: ServerResponse) => this.#handler.serve(request, response);
 
   constructor(deps: TransportDeps) {
     this.#deps = deps;
     // Each running request to a peer adds a listener to this signal.
     setMaxListeners(0, this.#stopping.signal);
     this.#client = new PeerClient({ tls: deps.tls, localAddress: deps.localAddress, timeoutMs: deps.readTimeoutMs });
-    const handler = new PeerHandler({
-      deps,
-      services: () => this.#services,
-      hasPeer: (id) => this.#peers.has(id),
-      addRemote: (id, urls) => this.addRemote(id, urls),
-      attach: (id, type, response) => this.#attach(id, type, response),
-    });
-    this.handler = (request, response) => handler.serve(request, response);
+    this.#handler = new PeerHandler(deps, this);
     this.#heartbeats = this.#runHeartbeats();
   }
 
   /** Sets the services for HTTP requests other than raft's, which get a 404 until then. */
   serve(services: PeerServices): void {
-    this.#services = services;
+    this.#handler.services = services;
   }
 
   get snapshotsInFlight(): number {
@@ -80,7 +73,8 @@ export class HttpTransport implements Transport {
     for (const peer of touched) peer.flush();
   }
 
-  #attach(id: bigint, type: StreamType, response: ServerResponse): void {
+  /** Sends messages on a stream that the peer has opened. */
+  attach(id: bigint, type: StreamType, response: ServerResponse): void {
     const peer = this.#peers.get(id);
     if (peer && !this.#stopping.signal.aborted) peer.attach(type, response);
     else response.destroy();
@@ -106,11 +100,7 @@ export class HttpTransport implements Transport {
     const remote = this.#remotes.get(id);
     if (remote) this.#close(remote);
     this.#peers.set(id, new Peer(this.#deps, id, peerUrls, true, this.#onSnapshotChange));
-    this.#deps.logger.info("added remote peer", {
-      ...this.#localId(),
-      "remote-peer-id": hexId(id),
-      "remote-peer-urls": peerUrls,
-    });
+    this.#logAdded("added remote peer", id, peerUrls);
   }
 
   /**
@@ -124,11 +114,11 @@ export class HttpTransport implements Transport {
     const [oldest] = this.#remotes.values();
     if (oldest && this.#remotes.size >= REMOTES_MAX) this.#close(oldest);
     this.#remotes.set(id, new Peer(this.#deps, id, peerUrls, false, this.#onSnapshotChange));
-    this.#deps.logger.info("added new remote peer", {
-      ...this.#localId(),
-      "remote-peer-id": hexId(id),
-      "remote-peer-urls": peerUrls,
-    });
+    this.#logAdded("added new remote peer", id, peerUrls);
+  }
+
+  #logAdded(message: string, id: bigint, peerUrls: readonly string[]): void {
+    this.#deps.logger.info(message, { ...this.#localId(), "remote-peer-id": hexId(id), "remote-peer-urls": peerUrls });
   }
 
   updatePeer(id: bigint, peerUrls: readonly string[]): void {
@@ -162,6 +152,10 @@ export class HttpTransport implements Transport {
 
   #localId(): { readonly "local-member-id": string } {
     return { "local-member-id": hexId(this.#deps.identity.memberId) };
+  }
+
+  hasPeer(id: bigint): boolean {
+    return this.#peers.has(id);
   }
 
   activeSinceMs(id: bigint): number | undefined {

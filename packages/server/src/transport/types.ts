@@ -1,30 +1,15 @@
-import type { TransportSink } from "../etcdserver/index.ts";
+import type { SnapshotStream, TransportSink } from "../etcdserver/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/log.ts";
 import type { Message } from "../pb/raftpb.ts";
 import type { Identity } from "./headers.ts";
 import type { PeerTls } from "./http-client.ts";
+import type { transportMetrics } from "./metrics.ts";
 
 /** Snapshot to be sent to a peer: a message followed by the database as a bbolt file. */
-export interface OutgoingSnapshot {
+export interface OutgoingSnapshot extends Omit<SnapshotStream, "sha256"> {
   /** MsgSnap with the index, term, conf state and data of exactly this database. */
   readonly message: Message;
-  readonly totalBytes: number;
-  chunks(): AsyncIterable<Uint8Array>;
-  close(): Promise<void>;
-}
-
-/** Callbacks for recording metrics. Durations are in milliseconds. */
-export interface TransportObserver {
-  sentBytes?(to: bigint, bytes: number): void;
-  receivedBytes?(from: bigint, bytes: number): void;
-  sendFailed?(to: bigint): void;
-  receiveFailed?(from: bigint): void;
-  roundTrip?(to: bigint, durationMs: number): void;
-  peerActive?(peer: bigint, isActive: boolean): void;
-  /** Called when a snapshot transfer starts; `snapshotEnded` reports its result. */
-  snapshotStarted?(direction: "send" | "receive", peer: bigint): void;
-  snapshotEnded?(direction: "send" | "receive", peer: bigint, ok: boolean, durationMs: number): void;
 }
 
 export interface TransportDeps {
@@ -32,7 +17,7 @@ export interface TransportDeps {
   readonly sink: TransportSink;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly observer?: TransportObserver | undefined;
+  readonly observer?: Partial<ReturnType<typeof transportMetrics>> | undefined;
   readonly tls?: PeerTls | undefined;
   /** Source address of new TCP connections. */
   readonly localAddress?: string | undefined;
