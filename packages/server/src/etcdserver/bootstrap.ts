@@ -55,9 +55,10 @@ export interface Bootstrapped {
   readonly storage: MemoryStorage;
   readonly wal: Wal;
   readonly snaps: SnapStore;
-  /** Index of the snapshot; 0 without one. */
+  /** Index of the snapshot that the member starts from; 0 without one. */
   readonly snapshotIndex: number;
   readonly confState: ConfState;
+  /** Index of the last entry that the backend contains. */
   readonly consistentIndex: number;
   readonly isNew: boolean;
   /** Members of the cluster being joined, to be contacted before the log contains the membership. */

@@ -55,12 +55,9 @@ export async function decideClusterVersion(query: VersionQuery): Promise<Version
       return version;
     }),
   );
-  let smallest: Version | undefined;
-  for (const version of versions) {
-    if (!version) return undefined;
-    if (!smallest || compareVersions(version, smallest) < 0) smallest = version;
-  }
-  return smallest && toClusterVersion(smallest);
+  if (!versions.every((version) => version !== undefined)) return undefined;
+  const [lowest] = versions.sort(compareVersions);
+  return lowest && toClusterVersion(lowest);
 }
 
 /** Returns whether every member reports the downgrade target as server and cluster version. Logs the first mismatch. */

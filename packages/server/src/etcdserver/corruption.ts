@@ -11,6 +11,7 @@
  * and revocations. The alarm names no member, because it is unknown which one has the wrong data.
  */
 import { type ErrorKind, EtcdError } from "@etcd-ts/client/wire";
+import type { Config } from "../config/index.ts";
 import { hexId } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
 import { goDuration } from "../lib/go-format.ts";
@@ -267,12 +268,7 @@ async function requestHash(
   }
 }
 
-export interface CorruptionSchedule {
-  /** 0: disabled. */
-  readonly corruptCheckIntervalMs: number;
-  readonly compactHashCheck: boolean;
-  readonly compactHashCheckIntervalMs: number;
-}
+type CorruptionSchedule = Pick<Config, "corruptCheckIntervalMs" | "compactHashCheck" | "compactHashCheckIntervalMs">;
 
 /** Runs the leader's checks until the signal is aborted. */
 export async function runCorruptionChecks(

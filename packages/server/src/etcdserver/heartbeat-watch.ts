@@ -4,15 +4,11 @@
  */
 import type { Config } from "../config/index.ts";
 import { hexId } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
 import { goDuration } from "../lib/go-format.ts";
-import type { Logger } from "../lib/log.ts";
+import type { ServerDeps } from "./server-deps.ts";
 
-export interface HeartbeatWatchDeps {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export interface HeartbeatWatchDeps extends Pick<ServerDeps, "clock" | "logger" | "observer"> {
   readonly config: Pick<Config, "tickMs">;
-  observer?: { heartbeatLate?(): void } | undefined;
 }
 
 export class HeartbeatWatch {
@@ -24,7 +20,6 @@ export class HeartbeatWatch {
     this.#deps = deps;
   }
 
-  /** Records a heartbeat sent to a follower. */
   sent(to: bigint): void {
     const { clock, config, logger, observer } = this.#deps;
     const intervalMs = config.tickMs;

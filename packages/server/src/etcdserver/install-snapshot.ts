@@ -6,19 +6,14 @@ import { failpoint } from "../lib/failpoint.ts";
 import type { Cluster } from "../membership/index.ts";
 import type { Snapshot } from "../pb/raftpb.ts";
 import { readConsistentIndex } from "../storage/index.ts";
-import type { AlarmStore } from "./apply/alarms.ts";
 import type { ApplyLoop } from "./apply/apply-loop.ts";
-import type { ServerDeps } from "./server-deps.ts";
+import type { DepsWith } from "./server-deps.ts";
 import type { Snapshotter } from "./snapshotter.ts";
 import type { Transport } from "./transport.ts";
-import type { IndexWaiters } from "./waiters.ts";
 
-export interface InstallDeps extends ServerDeps {
-  readonly alarms: AlarmStore;
-  readonly applied: IndexWaiters;
+export interface InstallDeps extends DepsWith<"alarms" | "applied" | "transport"> {
   readonly apply: ApplyLoop;
   readonly snapshotter: Snapshotter;
-  readonly transport: Transport;
 }
 
 export async function installSnapshot({ data, metadata }: Snapshot, deps: InstallDeps): Promise<void> {

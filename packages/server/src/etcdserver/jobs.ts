@@ -4,33 +4,24 @@ import type { ApplyLoop } from "./apply/apply-loop.ts";
 import { runAutoCompaction } from "./auto-compaction.ts";
 import { CorruptionChecker, runCorruptionChecks } from "./corruption.ts";
 import { fastForwardElection } from "./fast-forward.ts";
-import type { Proposals } from "./proposals.ts";
 import type { RaftLoop } from "./raft-loop.ts";
-import type { Reads } from "./reads.ts";
 import { requestTimeoutMs } from "../config/index.ts";
-import type { ServerDeps } from "./server-deps.ts";
-import type { Transport } from "./transport.ts";
-import type { IndexWaiters } from "./waiters.ts";
+import type { DepsWith } from "./server-deps.ts";
 
-export interface JobParts {
-  readonly apply: Pick<ApplyLoop, "confState">;
-  readonly applied: IndexWaiters;
-  readonly proposals: Proposals;
+interface JobDeps extends DepsWith<"applied" | "proposals" | "reads" | "transport"> {
+  readonly apply: ApplyLoop;
   readonly raft: RaftLoop;
-  readonly reads: Pick<Reads, "linearizable">;
-  readonly transport: Transport;
 }
 
 /** Starts the jobs; each runs until it is done or `stop` is aborted. */
-export function startJobs(deps: ServerDeps, parts: JobParts, stop: AbortSignal): Promise<void>[] {
-  const jobs = [runFastForward(deps, parts, stop), watchCorruption(deps, parts, stop)];
-  if (deps.config.autoCompactionRetention > 0) jobs.push(compactAutomatically(deps, parts, stop));
+export function startJobs(deps: JobDeps, stop: AbortSignal): Promise<void>[] {
+  const jobs = [runFastForward(deps, stop), watchCorruption(deps, stop)];
+  if (deps.config.autoCompactionRetention > 0) jobs.push(compactAutomatically(deps, stop));
   return jobs;
 }
 
-function runFastForward(deps: ServerDeps, parts: JobParts, stop: AbortSignal): Promise<void> {
-  const { clock, cluster, config, logger, storage } = deps;
-  const { apply, applied, raft, transport } = parts;
+function runFastForward(deps: JobDeps, stop: AbortSignal): Promise<void> {
+  const { apply, applied, clock, cluster, config, logger, raft, storage, transport } = deps;
   return fastForwardElection(
     {
       clock,
@@ -56,8 +47,8 @@ function runFastForward(deps: ServerDeps, parts: JobParts, stop: AbortSignal): P
   );
 }
 
-function watchCorruption({ clock, cluster, config, logger, store }: ServerDeps, parts: JobParts, stop: AbortSignal) {
-  const { proposals, raft, reads, transport } = parts;
+function watchCorruption(jobDeps: JobDeps, stop: AbortSignal) {
+  const { clock, cluster, config, logger, proposals, raft, reads, store, transport } = jobDeps;
   const deps = {
     clock,
     logger,
@@ -74,8 +65,7 @@ function watchCorruption({ clock, cluster, config, logger, store }: ServerDeps, 
   return runCorruptionChecks(new CorruptionChecker(deps), config, deps, stop);
 }
 
-function compactAutomatically({ clock, config, logger, store }: ServerDeps, parts: JobParts, stop: AbortSignal) {
-  const { proposals, raft } = parts;
+function compactAutomatically({ clock, config, logger, proposals, raft, store }: JobDeps, stop: AbortSignal) {
   return runAutoCompaction(
     {
       clock,

@@ -2,26 +2,21 @@
 import { setMaxListeners } from "node:events";
 import { EtcdError } from "@etcd-ts/client/wire";
 import { hexId } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
 import { goDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 import { quorumOf } from "../lib/quorum.ts";
 import { Slots, withEitherSignal } from "../lib/wait.ts";
-import type { Cluster } from "../membership/index.ts";
 import type { RequestContext } from "./api-types.ts";
 import { APPLIED_INDEX_WAIT_MS, LEADER_RETRY_MS, FORWARD_RETRY_MS, FORWARDED_REQUESTS_MAX } from "./limits.ts";
 import type { RaftLoop } from "./raft-loop.ts";
 import type { ReadIndex } from "./read-index.ts";
-import { electionTimeoutMs, requestTimeoutMs, type Config } from "../config/index.ts";
+import { electionTimeoutMs, requestTimeoutMs } from "../config/index.ts";
+import type { ServerDeps } from "./server-deps.ts";
 import type { Transport } from "./transport.ts";
 import type { IndexWaiters } from "./waiters.ts";
 
-export interface LeadershipDeps {
-  readonly config: Config;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly cluster: Cluster;
+export interface LeadershipDeps extends Pick<ServerDeps, "clock" | "cluster" | "config" | "logger"> {
   readonly transport: Pick<Transport, "activeSinceMs">;
   readonly readIndex: Pick<ReadIndex, "confirmLeader">;
   readonly applied: IndexWaiters;
@@ -152,7 +147,7 @@ export class Leadership {
   }
 
   /**
-   * Has the leader serve a request, retrying until it answers. Waits for a leader if there is none.
+   * Serves a request on the leader, and retries until it answers. Waits for a leader if there is none.
    *
    * @throws EtcdError Timeout or NoLeader after the request timeout
    */

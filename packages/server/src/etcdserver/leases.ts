@@ -13,18 +13,13 @@ import {
   type ResponseHeader,
 } from "@etcd-ts/client/wire";
 import { hex16, hexId } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
-import type { Logger } from "../lib/log.ts";
 import type { Slices } from "../lib/slices.ts";
 import { orAborted } from "../lib/wait.ts";
-import { EXPIRED_LEASE_SCAN_MS, type Lessor } from "../lease/index.ts";
-import type { Memory, MvccStore } from "../mvcc/index.ts";
-import type { Access } from "./access.ts";
+import { EXPIRED_LEASE_SCAN_MS } from "../lease/index.ts";
+import type { Memory } from "../mvcc/index.ts";
 import type { Answer, RequestContext } from "./api-types.ts";
-import { LEASE_OVERHEAD_BYTES, type Quota } from "./apply/quota.ts";
-import type { Headers } from "./headers.ts";
-import type { Leadership } from "./leadership.ts";
+import { LEASE_OVERHEAD_BYTES } from "./apply/quota.ts";
 import {
   CHECKED_KEYS_PER_SLICE,
   LEASE_REVOKES_IN_FLIGHT_MAX,
@@ -33,24 +28,11 @@ import {
   RENEWAL_WAIT_MS,
 } from "./limits.ts";
 import type { PendingRevocations } from "./pending-revocations.ts";
-import type { Proposals } from "./proposals.ts";
-import type { Reads } from "./reads.ts";
-import type { RequestIds } from "./request-ids.ts";
-import type { Transport } from "./transport.ts";
+import type { DepsWith } from "./server-deps.ts";
 
-export interface LeasesDeps {
-  readonly access: Access;
-  readonly headers: Headers;
-  readonly ids: RequestIds;
-  readonly leadership: Leadership;
-  readonly lessor: Lessor;
-  readonly proposals: Proposals;
-  readonly quota: Quota;
-  readonly reads: Pick<Reads, "noteActivity">;
-  readonly revocations: Pick<PendingRevocations, "has">;
-  readonly store: Pick<MvccStore, "keysOfLease" | "longWrite" | "reads">;
-  readonly transport: Pick<Transport, "renewLease" | "leaseTimeToLive">;
-  observer?: { leaseRenewed?(): void; leaseExpired?(): void } | undefined;
+export interface LeasesDeps
+  extends DepsWith<"access" | "headers" | "ids" | "leadership" | "proposals" | "quota" | "reads" | "transport"> {
+  readonly revocations: PendingRevocations;
 }
 
 export class Leases {
@@ -208,11 +190,8 @@ export class Leases {
   }
 
   /** As the leader, revokes expired leases and stores due checkpoints. Runs until `stop` is aborted. */
-  async watchExpiry(
-    { clock, logger }: { readonly clock: Clock; readonly logger: Logger },
-    stop: AbortSignal,
-  ): Promise<void> {
-    const { leadership, lessor, proposals } = this.#deps;
+  async watchExpiry(stop: AbortSignal): Promise<void> {
+    const { clock, leadership, lessor, logger, proposals } = this.#deps;
     let inFlight = 0;
     for await (const _tick of clock.every(EXPIRED_LEASE_SCAN_MS, stop)) {
       if (!lessor.isPrimary) continue;
@@ -226,7 +205,7 @@ export class Leases {
       for (const { id } of expired) {
         while (inFlight >= LEASE_REVOKES_IN_FLIGHT_MAX && !stop.aborted) await clock.sleep(10, stop).catch(() => {});
         inFlight++;
-        void this.#revokeExpired(id, logger, stop).finally(() => inFlight--);
+        void this.#revokeExpired(id, stop).finally(() => inFlight--);
       }
       const checkpoints = lessor.takeCheckpoints();
       if (checkpoints.length > 0) {
@@ -242,8 +221,8 @@ export class Leases {
     }
   }
 
-  async #revokeExpired(id: bigint, logger: Logger, stop: AbortSignal): Promise<void> {
-    const { access, observer, proposals } = this.#deps;
+  async #revokeExpired(id: bigint, stop: AbortSignal): Promise<void> {
+    const { access, logger, observer, proposals } = this.#deps;
     observer?.leaseExpired?.();
     try {
       await proposals.proposeLocally({ leaseRevoke: { id } }, access.auth.root());

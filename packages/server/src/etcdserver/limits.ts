@@ -111,12 +111,12 @@ export const CHECKED_KEYS_PER_SLICE = 2000;
  */
 export const TRACES_PER_SECOND_MAX = 100;
 
-/** Linearizable reads that wait for the next round, including those whose callers have gone. Not from etcd. */
+/** Linearizable reads that wait for the next round, including those whose callers have disconnected. Not from etcd. */
 export const READS_PER_ROUND_MAX = 50_000;
 
 /** Requests of one kind that a follower forwards to the leader at a time, each on its own connection. Not from etcd. */
 export const FORWARDED_REQUESTS_MAX = 128;
 
-/** Pause before the leader is asked again. A forwarded request continues earlier if the leader changes. */
+/** Delays before a request to the leader is retried. A forwarded one is retried earlier if the leader changes. */
 export const LEADER_RETRY_MS = 50;
 export const FORWARD_RETRY_MS = 250;

@@ -13,35 +13,17 @@ import {
   type MoveLeaderResponse,
   StatusResponse,
 } from "@etcd-ts/client/wire";
-import type { Clock, Timer } from "../lib/clock.ts";
+import type { Timer } from "../lib/clock.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
-import type { Logger } from "../lib/log.ts";
-import type { Cluster } from "../membership/index.ts";
-import type { MvccStore } from "../mvcc/index.ts";
-import { type Backend, type BoltExport, type ExportOptions, readStorageVersion } from "../storage/index.ts";
-import type { Access } from "./access.ts";
+import { type BoltExport, type ExportOptions, readStorageVersion } from "../storage/index.ts";
 import type { RaftView, RequestContext, SnapshotStream } from "./api-types.ts";
-import { type AlarmStore, alarmName } from "./apply/alarms.ts";
-import type { Quota } from "./apply/quota.ts";
-import type { Headers } from "./headers.ts";
-import type { Leadership } from "./leadership.ts";
+import { alarmName } from "./apply/alarms.ts";
 import { SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_WARNING_MS } from "./limits.ts";
-import type { Proposals } from "./proposals.ts";
+import type { DepsWith } from "./server-deps.ts";
 
-export interface MaintenanceDeps {
-  readonly access: Access;
-  readonly backend: Backend;
-  readonly clock: Clock;
-  readonly cluster: Cluster;
-  readonly headers: Headers;
-  readonly leadership: Leadership;
-  readonly logger: Logger;
-  readonly proposals: Proposals;
-  readonly quota: Quota;
-  readonly store: MvccStore;
-  readonly alarms: AlarmStore;
+export interface MaintenanceDeps
+  extends DepsWith<"access" | "alarms" | "headers" | "leadership" | "proposals" | "quota"> {
   raftView(): RaftView;
-  exportImage(options: ExportOptions): Promise<BoltExport>;
 }
 
 export class Maintenance {

@@ -1,12 +1,10 @@
-/** WAL and `.snap` files of a member, as used by the raft loop and the snapshotter. */
+/** WAL and `.snap` files of a member, as used by the raft loop and the snapshotter. Saves take effect in order. */
 import { failpoint } from "../lib/failpoint.ts";
 import type { Entry, HardState, Snapshot } from "../pb/raftpb.ts";
 import type { SnapStore, Wal } from "../storage/index.ts";
-import type { RaftDisk } from "./raft-loop.ts";
 import type { Config } from "../config/index.ts";
-import type { SnapshotDisk } from "./snapshotter.ts";
 
-export class MemberDisk implements RaftDisk, SnapshotDisk {
+export class MemberDisk {
   readonly #wal: Wal;
   readonly #snaps: SnapStore;
   readonly #retention: { readonly maxSnapshotFiles: number; readonly maxWalFiles: number };
@@ -17,12 +15,20 @@ export class MemberDisk implements RaftDisk, SnapshotDisk {
     this.#retention = config;
   }
 
+  /**
+   * Resolves when the data is as durable as raft requires. `mayBlock`: the call may block the main thread while the
+   * disk works, because there is no other work.
+   */
   save(hardState: HardState | undefined, entries: readonly Entry[], mayBlock: boolean): Promise<void> {
     if (mayBlock) failpoint("raftBeforeSaveWaitWalSync");
     failpoint("raftBeforeSave");
     return this.#wal.save(hardState, entries, mayBlock);
   }
 
+  /**
+   * Saves a snapshot received from the leader, then the state and entries that follow it. Resolves when all of it is
+   * durable, even if the state only moves the commit index: the next start uses a snapshot only if it is committed.
+   */
   async saveSnapshot(snapshot: Snapshot, hardState: HardState | undefined, entries: readonly Entry[]): Promise<void> {
     failpoint("raftBeforeSaveSnap");
     await this.saveSnapshotFile(snapshot);
@@ -35,6 +41,7 @@ export class MemberDisk implements RaftDisk, SnapshotDisk {
     failpoint("raftAfterWALRelease");
   }
 
+  /** Resolves when the file is durable. */
   saveSnapshotFile(snapshot: Snapshot): Promise<void> {
     return this.#snaps.save(snapshot);
   }
@@ -45,11 +52,13 @@ export class MemberDisk implements RaftDisk, SnapshotDisk {
     return this.#wal.saveSnapshot({ index, term, confState });
   }
 
+  /** Releases entries and received databases before this index. */
   releaseTo(index: number): Promise<void> {
     this.#wal.releaseTo(index);
     return this.#snaps.releaseDatabases(index, { isOrphaned: true });
   }
 
+  /** Returns what {@link purge} covers: files with `suffix` in `dir`, of which `max` are kept. */
   purgeTargets() {
     const { maxSnapshotFiles, maxWalFiles } = this.#retention;
     const snaps = maxSnapshotFiles > 0 ? ["snap.db", "snap"] : [];
@@ -59,6 +68,7 @@ export class MemberDisk implements RaftDisk, SnapshotDisk {
     ];
   }
 
+  /** Deletes released files in excess of the configured numbers. */
   async purge(): Promise<void> {
     await this.#snaps.purge(this.#retention.maxSnapshotFiles);
     if (this.#retention.maxWalFiles > 0) await this.#wal.purge(this.#retention.maxWalFiles);

@@ -13,22 +13,13 @@ import {
   type MemberUpdateRequest,
   type MemberUpdateResponse,
 } from "@etcd-ts/client/wire";
-import type { Config } from "../config/index.ts";
 import { hexId } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
-import type { Logger } from "../lib/log.ts";
 import { quorumOf } from "../lib/quorum.ts";
-import { type Cluster, computeMemberId, encodeConfChangeContext, type Member } from "../membership/index.ts";
+import { computeMemberId, encodeConfChangeContext, type Member } from "../membership/index.ts";
 import { ConfChangeType, ConfChangeTypeInfo } from "../pb/raftpb.ts";
-import type { RawNode } from "../raft/index.ts";
-import type { Access } from "./access.ts";
 import type { RequestContext } from "./api-types.ts";
-import type { Headers } from "./headers.ts";
-import type { Leadership } from "./leadership.ts";
 import { HEALTHY_PERIOD_MS, LEARNER_READY_PORTION } from "./limits.ts";
-import type { Proposals } from "./proposals.ts";
-import type { Reads } from "./reads.ts";
-import type { Transport } from "./transport.ts";
+import type { DepsWith } from "./server-deps.ts";
 
 /** Refusals by the leader that a retry would not change. */
 const finalRefusals: ReadonlySet<ErrorKind> = new Set([
@@ -41,20 +32,7 @@ const finalRefusals: ReadonlySet<ErrorKind> = new Set([
 
 const BREAKS_QUORUM = "local member has not been connected to all peers, reconfigure breaks active quorum";
 
-export interface MembersDeps {
-  readonly access: Access;
-  readonly clock: Clock;
-  readonly cluster: Cluster;
-  readonly headers: Headers;
-  readonly config: Pick<Config, "strictReconfigCheck">;
-  readonly leadership: Leadership;
-  readonly logger: Logger;
-  readonly node: Pick<RawNode, "status">;
-  readonly proposals: Proposals;
-  readonly reads: Pick<Reads, "linearizable">;
-  readonly transport: Pick<Transport, "activeSinceMs" | "promoteMember">;
-  observer?: { learnerPromoted?(refusal: string | undefined): void } | undefined;
-}
+export type MembersDeps = DepsWith<"access" | "headers" | "leadership" | "proposals" | "reads" | "transport">;
 
 export class Members {
   readonly #deps: MembersDeps;

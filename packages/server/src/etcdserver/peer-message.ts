@@ -180,7 +180,7 @@ function checkProposal(entry: Entry): void {
   });
 }
 
-/** Checks an entry from a leader. It may come from an old release with fewer checks, so refuses only the impossible. */
+/** Checks an entry from a leader. It may come from an old release with fewer checks, so it only has to decode. */
 function checkDecodes(data: Uint8Array): void {
   if (data.length > 0) decodeOrRefuse("entry", () => asV2Request(data) ?? InternalRaftRequest.decode(data));
 }

@@ -1,40 +1,25 @@
 // Publishes the name and client URLs of this member to the cluster.
 
 import { hexId } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
 import { goDuration } from "../lib/go-format.ts";
-import type { Logger } from "../lib/log.ts";
-import { attributesToJson, type Cluster } from "../membership/index.ts";
-import type { LocalMember } from "./api-types.ts";
+import { attributesToJson } from "../membership/index.ts";
 import { attributesPath } from "./apply/v2-request.ts";
 import { PUBLISH_RETRY_MS } from "./limits.ts";
-import type { Proposals } from "./proposals.ts";
-import type { IndexWaiters } from "./waiters.ts";
-import { requestTimeoutMs, type Config } from "../config/index.ts";
+import type { DepsWith } from "./server-deps.ts";
+import { requestTimeoutMs } from "../config/index.ts";
 
 /** Repeats until it succeeds; resolves with false if `stop` is aborted first. */
-export async function publishMember(
-  options: {
-    readonly applied: IndexWaiters;
-    readonly clock: Clock;
-    readonly cluster: Pick<Cluster, "isActingAs36" | "localMember">;
-    readonly logger: Logger;
-    readonly member: LocalMember;
-    readonly proposals: Pick<Proposals, "putRecord" | "putV2">;
-    readonly config: Config;
-  },
-  stop: AbortSignal,
-): Promise<boolean> {
-  const { applied, clock, cluster, config, logger, member, proposals } = options;
+export async function publishMember(deps: DepsWith<"applied" | "proposals">, stop: AbortSignal): Promise<boolean> {
+  const { applied, clock, cluster, config, logger, proposals } = deps;
   const clientUrls = [...config.advertiseClientUrls];
-  const memberAttributes = { name: member.name, clientUrls };
-  const path = attributesPath(hexId(member.id));
+  const memberAttributes = { name: config.name, clientUrls };
+  const path = attributesPath(hexId(cluster.localId));
   const fields = {
-    "local-member-id": hexId(member.id),
-    "local-member-attributes": `{Name:${member.name} ClientURLs:[${clientUrls.join(" ")}]}`,
+    "local-member-id": hexId(cluster.localId),
+    "local-member-attributes": `{Name:${config.name} ClientURLs:[${clientUrls.join(" ")}]}`,
     "request-path": path,
-    "cluster-id": hexId(member.clusterId),
+    "cluster-id": hexId(cluster.id),
     "publish-timeout": goDuration(requestTimeoutMs(config)),
   };
   failpoint("beforePublishing");
@@ -44,7 +29,7 @@ export async function publishMember(
       while (!cluster.localMember())
         await applied.waitAtMost(applied.reached + 1, requestTimeoutMs(config), clock, stop);
       if (cluster.isActingAs36)
-        await proposals.putRecord({ clusterMemberAttrSet: { memberId: member.id, memberAttributes } });
+        await proposals.putRecord({ clusterMemberAttrSet: { memberId: cluster.localId, memberAttributes } });
       else await proposals.putV2(path, attributesToJson(memberAttributes));
       logger.info("published local member to cluster through raft", fields);
       return true;

@@ -16,73 +16,43 @@
  * fails, which stops the member.
  */
 import { hexId } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
-import type { Logger } from "../lib/log.ts";
 import { type Deferred, deferred, yieldToEventLoop } from "../lib/wait.ts";
-import {
-  type ConfChange,
-  type Entry,
-  EntryType,
-  type HardState,
-  type Message,
-  MessageType,
-  type Snapshot,
-} from "../pb/raftpb.ts";
+import { type ConfChange, type Entry, EntryType, type Message, MessageType, type Snapshot } from "../pb/raftpb.ts";
 import {
   LOCAL_APPEND_THREAD,
   LOCAL_APPLY_THREAD,
-  type MemoryStorage,
   messageTypeName,
   type RaftError,
   type RawNode,
   type Ready,
   type ReadState,
 } from "../raft/index.ts";
+import type { ApplyLoop } from "./apply/apply-loop.ts";
 import { BLOCKING_SAVE_BYTES_MAX, REFUSED_MESSAGE_LOG_MS, WAITING_MESSAGES_MAX } from "./limits.ts";
+import type { MemberDisk } from "./member-disk.ts";
 import { checkAgainstLog, checkPeerMessage, PeerMessageError } from "./peer-message.ts";
 import type { Proposals } from "./proposals.ts";
+import type { ServerDeps } from "./server-deps.ts";
 import type { PeerChannel, Transport } from "./transport.ts";
 
-/** Proposal for the log. */
 export type Proposal =
   | { readonly kind: "entry"; readonly requestNumber: number; readonly data: Uint8Array }
   | { readonly kind: "confChange"; readonly requestNumber: number; readonly change: ConfChange };
 
-/** Operations on the WAL and the `.snap` files. Calls take effect in order. */
-export interface RaftDisk {
-  /**
-   * Resolves when the data is as durable as raft requires. `mayBlock`: the call may block the main thread while the
-   * disk works, because there is no other work.
-   */
-  save(hardState: HardState | undefined, entries: readonly Entry[], mayBlock: boolean): Promise<void>;
-  /**
-   * Saves a snapshot received from the leader, then the state and entries that follow it. Resolves when all of it is
-   * durable, even if the state only moves the commit index: the next start uses a snapshot only if it is committed.
-   */
-  saveSnapshot(snapshot: Snapshot, hardState: HardState | undefined, entries: readonly Entry[]): Promise<void>;
-}
+export type RaftDisk = Pick<MemberDisk, "save" | "saveSnapshot">;
 
 /** Consumer of committed entries. Batches arrive in order, each entry once. */
-export interface ApplySink {
-  /** Calls `done` when all entries are applied: synchronously, or in a later turn if there are many. */
-  apply(entries: readonly Entry[], done: () => void): void;
-  /** Replaces the whole state with a received snapshot, after all earlier entries. The snapshot's file is durable. */
-  install(snapshot: Snapshot): void;
-}
+export type ApplySink = Pick<ApplyLoop, "apply" | "install">;
 
 /** With at least this many waiting callers, a batch is full once it holds proposals from half of them. */
 const MANY_CALLERS = 64;
 const BATCHING_TURNS_MAX = 4;
 
-export interface RaftLoopDeps {
-  readonly node: RawNode;
-  readonly storage: MemoryStorage;
+export interface RaftLoopDeps extends Pick<ServerDeps, "clock" | "logger" | "node" | "storage"> {
   readonly disk: RaftDisk;
   readonly transport: Pick<Transport, "send">;
   readonly sink: ApplySink;
-  readonly clock: Clock;
-  readonly logger: Logger;
   readonly memberId: bigint;
   readonly tickMs: number;
   readonly proposals: Pick<Proposals, "isAwaited" | "handOver" | "reject">;
@@ -131,7 +101,7 @@ export class RaftLoop {
   #isWaking = false;
   #isPumping = false;
   #state: "new" | "running" | "ended" = "new";
-  /** Saves after a received snapshot wait for its file; undefined if none is being saved. */
+  /** Pending save of a received snapshot, or the last save queued behind it. Later saves wait for it. */
   #snapshotSave: Promise<void> | undefined;
   /**
    * Saves whose responses have not been sent, oldest first. A save may finish before an older one (one that only

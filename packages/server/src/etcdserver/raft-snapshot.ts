@@ -1,17 +1,14 @@
 // Snapshots for followers that are too far behind the log.
 import { equalBytes } from "../lib/bytes.ts";
-import type { Cluster } from "../membership/index.ts";
 import type { Message } from "../pb/raftpb.ts";
 import type { SnapshotStream } from "./api-types.ts";
 import type { ApplyLoop } from "./apply/apply-loop.ts";
 import type { Maintenance } from "./maintenance.ts";
-import type { IndexWaiters } from "./waiters.ts";
+import type { DepsWith } from "./server-deps.ts";
 
-export interface RaftSnapshotSource {
-  readonly applied: Pick<IndexWaiters, "wait">;
-  readonly apply: Pick<ApplyLoop, "confState">;
-  readonly cluster: Pick<Cluster, "v2StoreBytes">;
-  readonly maintenance: Pick<Maintenance, "openImage">;
+interface RaftSnapshotSource extends DepsWith<"applied"> {
+  readonly apply: ApplyLoop;
+  readonly maintenance: Maintenance;
 }
 
 /** Returns the database, and raft's message with the index, configuration and members that match it exactly. */

@@ -69,7 +69,7 @@ export class ReadIndex {
   #next: Readers | undefined;
   /** Callers of the next round that do not wait for apply. */
   #nextConfirmation: Deferred | undefined;
-  /** Begins the next round although the readers of the last one still wait for apply. */
+  /** Starts the next round early, while the readers of the last one still wait for apply. */
   #startNextRound: (() => void) | undefined;
   #round: Round | undefined;
   #isRunning = false;

@@ -3,37 +3,24 @@
  * them and schedules clients.
  */
 import { EtcdError, RangeRequest, RangeResponse, type TxnRequest, TxnResponse } from "@etcd-ts/client/wire";
-import type { Auth, Caller } from "../auth/index.ts";
+import type { Caller } from "../auth/index.ts";
 import type { Config } from "../config/index.ts";
 import { utf8Text } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
 import { goDuration } from "../lib/go-format.ts";
-import type { Logger } from "../lib/log.ts";
 import { orAborted } from "../lib/wait.ts";
-import {
-  type AnswerPiece,
-  isTxnSerializable,
-  type MvccStore,
-  type RangeAnswer,
-  READ_ATTEMPTS_MAX,
-} from "../mvcc/index.ts";
+import { type AnswerPiece, isTxnSerializable, type RangeAnswer, READ_ATTEMPTS_MAX } from "../mvcc/index.ts";
 import { textOf, txnText } from "../pb/text.ts";
 import { txnResponseText } from "./apply/request-text.ts";
 import type { EncodedAnswer, RequestContext } from "./api-types.ts";
 import type { Headers } from "./headers.ts";
 import type { ReadIndex } from "./read-index.ts";
-import type { ServerObserver } from "./server-deps.ts";
+import type { ServerDeps } from "./server-deps.ts";
 import { TRACE_THRESHOLD_MS, type TraceStep, traceIfLong } from "./trace.ts";
 
-export interface ReadsDeps {
-  readonly store: MvccStore;
-  readonly auth: Auth;
+export interface ReadsDeps extends Pick<ServerDeps, "auth" | "clock" | "logger" | "observer" | "store"> {
   readonly readIndex: Pick<ReadIndex, "wait">;
-  readonly clock: Clock;
-  readonly logger: Logger;
   readonly config: Pick<Config, "warningApplyDurationMs">;
   readonly headers: Headers;
-  observer?: Pick<ServerObserver, "rangeRead" | "slowApply"> | undefined;
 }
 
 /** Times on the monotonic clock: when a read was requested, and when it could be served. */

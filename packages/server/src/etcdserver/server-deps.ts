@@ -1,17 +1,26 @@
-// Dependencies of the server, and its callbacks for metrics.
+// Dependencies of the server, the components that it shares, and its callbacks for metrics.
 import type { Auth } from "../auth/index.ts";
 import type { Lessor } from "../lease/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/log.ts";
-import type { Cluster } from "../membership/index.ts";
 import type { MvccStore } from "../mvcc/index.ts";
-import type { ConfState } from "../pb/raftpb.ts";
-import type { MemoryStorage, RawNode } from "../raft/index.ts";
+import type { RawNode } from "../raft/index.ts";
 import type { Backend, BoltExport, ExportOptions } from "../storage/index.ts";
-import type { RaftDisk } from "./raft-loop.ts";
+import type { Access } from "./access.ts";
+import type { AlarmStore } from "./apply/alarms.ts";
+import type { Quota } from "./apply/quota.ts";
+import type { Bootstrapped } from "./bootstrap.ts";
+import type { Headers } from "./headers.ts";
+import type { Leadership } from "./leadership.ts";
+import type { MemberDisk } from "./member-disk.ts";
+import type { Proposals } from "./proposals.ts";
 import type { Config } from "../config/index.ts";
+import type { ReadIndex } from "./read-index.ts";
+import type { Reads } from "./reads.ts";
 import type { ReceivedDatabases } from "./received-databases.ts";
-import type { SnapshotDisk } from "./snapshotter.ts";
+import type { RequestIds } from "./request-ids.ts";
+import type { Transport } from "./transport.ts";
+import type { IndexWaiters } from "./waiters.ts";
 
 /** This member has been removed from its cluster. */
 export class MemberRemovedError extends Error {
@@ -22,28 +31,41 @@ export class MemberRemovedError extends Error {
   }
 }
 
-/** Components used by the server; the caller that opened them must close them. */
-export interface ServerDeps {
+/** Modules used by the server; the caller that opened them must close them. */
+export interface ServerDeps
+  extends Pick<Bootstrapped, "cluster" | "storage" | "snapshotIndex" | "confState" | "consistentIndex"> {
   readonly config: Config;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly cluster: Cluster;
   readonly backend: Backend;
   readonly store: MvccStore;
   readonly lessor: Lessor;
   readonly auth: Auth;
   readonly node: RawNode;
-  readonly storage: MemoryStorage;
-  readonly disk: RaftDisk & SnapshotDisk;
-  /** Index of the snapshot that the member starts from; 0 without one. */
-  readonly snapshotIndex: number;
-  readonly confState: ConfState;
-  readonly consistentIndex: number;
+  readonly disk: MemberDisk;
   /** Opens the current backend as a `.db` file of etcd. */
   exportImage(options: ExportOptions): Promise<BoltExport>;
   readonly received: Pick<ReceivedDatabases, "take" | "release">;
   observer?: ServerObserver | undefined;
 }
+
+/** Components that the server creates once. Each user picks the ones that it needs. */
+export interface Components {
+  readonly access: Access;
+  readonly alarms: AlarmStore;
+  readonly applied: IndexWaiters;
+  readonly headers: Headers;
+  readonly ids: RequestIds;
+  readonly leadership: Leadership;
+  readonly proposals: Proposals;
+  readonly quota: Quota;
+  readonly readIndex: ReadIndex;
+  readonly reads: Reads;
+  readonly transport: Transport;
+}
+
+/** The server's dependencies, and the named components. */
+export type DepsWith<Name extends keyof Components> = ServerDeps & Pick<Components, Name>;
 
 /** Callbacks for recording metrics. */
 export interface ServerObserver {

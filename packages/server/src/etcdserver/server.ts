@@ -12,7 +12,7 @@ import { Access } from "./access.ts";
 import type { LocalMember, RaftView, SnapshotStream } from "./api-types.ts";
 import { AlarmStore } from "./apply/alarms.ts";
 import { ApplyLoop } from "./apply/apply-loop.ts";
-import { createQuota, type Quota } from "./apply/quota.ts";
+import { createQuota } from "./apply/quota.ts";
 import { Headers } from "./headers.ts";
 import { HeartbeatWatch } from "./heartbeat-watch.ts";
 import { addPeers, installSnapshot } from "./install-snapshot.ts";
@@ -32,10 +32,10 @@ import { ReadIndex } from "./read-index.ts";
 import { Reads } from "./reads.ts";
 import { RequestIds } from "./request-ids.ts";
 import { electionTimeoutMs, requestTimeoutMs } from "../config/index.ts";
-import { MemberRemovedError, type ServerDeps } from "./server-deps.ts";
+import { type Components, MemberRemovedError, type ServerDeps } from "./server-deps.ts";
 import { Snapshotter } from "./snapshotter.ts";
 import type { PeerChannel, Transport } from "./transport.ts";
-import { Users } from "./users.ts";
+import { createUsers, type Users } from "./users.ts";
 import { shortClusterVersion, VersionMonitor } from "./version-monitor.ts";
 import { IndexWaiters } from "./waiters.ts";
 
@@ -55,17 +55,9 @@ export class Server {
   readonly users: Users;
   readonly versions: VersionMonitor;
 
-  readonly #deps: ServerDeps;
-  readonly #transport: Transport;
-  readonly #alarms: AlarmStore;
-  readonly #quota: Quota;
-  readonly #applied = new IndexWaiters();
-  readonly #readIndex: ReadIndex;
-  readonly #headers: Headers;
-  readonly #proposals: Proposals;
+  readonly #deps: ServerDeps & Components;
   readonly #apply: ApplyLoop;
   readonly #loop: RaftLoop;
-  readonly #leadership: Leadership;
   readonly #snapshotter: Snapshotter;
   readonly #heartbeats: HeartbeatWatch;
   readonly #stop = new AbortController();
@@ -79,9 +71,7 @@ export class Server {
     const { auth, backend, clock, cluster, config, logger, observer, store } = deps;
     const memberId = cluster.localId;
     const timeoutMs = requestTimeoutMs(config);
-    const applied = this.#applied;
-    this.#deps = deps;
-    this.#transport = transport;
+    const applied = new IndexWaiters();
     this.member = { id: memberId, clusterId: cluster.id, name: config.name };
     this.stopped = this.#stoppedResult.promise;
     this.ready = this.#readyResult.promise;
@@ -129,7 +119,9 @@ export class Server {
       () => ({ raft: this.#loop, apply: this.#apply }),
     );
     const reads = new Reads({ ...deps, headers, readIndex });
-    const parts = { ...deps, access, alarms, applied, headers, ids, leadership, proposals, quota, reads, transport };
+    const components = { access, alarms, applied, headers, ids, leadership, proposals, quota, readIndex, reads };
+    const parts = { ...deps, ...components, transport };
+    this.#deps = parts;
     const failed = (error: unknown) => this.#fail(error);
     const snapshotter = new Snapshotter({ ...parts, failed });
     const apply: ApplyLoop = new ApplyLoop({
@@ -142,12 +134,6 @@ export class Server {
       failed,
     });
     applied.reach(deps.snapshotIndex);
-    this.#headers = headers;
-    this.#alarms = alarms;
-    this.#quota = quota;
-    this.#readIndex = readIndex;
-    this.#leadership = leadership;
-    this.#proposals = proposals;
     this.#heartbeats = new HeartbeatWatch(deps);
     this.#snapshotter = snapshotter;
     this.#apply = apply;
@@ -168,7 +154,7 @@ export class Server {
     this.leases = new Leases({ ...parts, revocations: new PendingRevocations(deps.node, applied) });
     this.members = new Members(parts);
     this.maintenance = new Maintenance({ ...parts, raftView: () => this.raftView() });
-    this.users = new Users(parts);
+    this.users = createUsers(parts);
     this.versions = new VersionMonitor(parts);
   }
 
@@ -176,7 +162,7 @@ export class Server {
 
   /** Joins the cluster; see {@link ready}. */
   start(): void {
-    const { clock, cluster, config, logger } = this.#deps;
+    const { cluster, config, logger, transport } = this.#deps;
     const stop = this.#stop.signal;
     logger.info("starting etcd server", {
       "local-member-id": hexId(this.member.id),
@@ -184,30 +170,22 @@ export class Server {
       ...(cluster.version() === undefined ? {} : { "cluster-id": hexId(this.member.clusterId) }),
       "cluster-version": shortClusterVersion(cluster.version()) ?? "to_be_decided",
     });
-    addPeers(cluster, this.#transport);
+    addPeers(cluster, transport);
     this.#loop.run().then(
       () => this.#fail(undefined),
       (error) => this.#fail(error),
     );
     this.#job(this.#snapshotter.runPurge());
-    this.#job(this.leases.watchExpiry({ clock, logger }, stop));
+    this.#job(this.leases.watchExpiry(stop));
     this.#job(this.versions.watchVersion(stop));
     this.#job(this.versions.watchDowngrade(config.downgradeCheckIntervalMs, stop));
-    const parts = {
-      apply: this.#apply,
-      applied: this.#applied,
-      proposals: this.#proposals,
-      raft: this.#loop,
-      reads: this.reads,
-      transport: this.#transport,
-    };
-    for (const job of startJobs(this.#deps, parts, stop)) this.#job(job);
+    for (const job of startJobs({ ...this.#deps, apply: this.#apply, raft: this.#loop }, stop)) this.#job(job);
     this.#job(this.#publish());
   }
 
   /** Transfers leadership if possible, then stops. Idempotent. */
   async stop(): Promise<void> {
-    if (!this.#stopping) await this.#leadership.handOver();
+    if (!this.#stopping) await this.#deps.leadership.handOver();
     this.#fail(undefined);
     await this.#stopping;
   }
@@ -234,16 +212,16 @@ export class Server {
   }
 
   async #shutDown(): Promise<void> {
-    const { backend } = this.#deps;
+    const { applied, backend, lessor, proposals, readIndex, transport } = this.#deps;
     const stopped = () => new EtcdError("Stopped");
     this.#stop.abort();
     this.#readyResult.reject(this.#failure ?? stopped());
     this.#apply.stop();
-    this.#readIndex.stop();
-    this.#applied.rejectAll(stopped);
-    this.#proposals.stop();
-    this.#deps.lessor.stop();
-    await this.#transport.stop();
+    readIndex.stop();
+    applied.rejectAll(stopped);
+    proposals.stop();
+    lessor.stop();
+    await transport.stop();
     await this.#loop.stop();
     await this.#snapshotter.stop();
     await Promise.all(this.#jobs);
@@ -253,8 +231,7 @@ export class Server {
   }
 
   async #publish(): Promise<void> {
-    const options = { ...this.#deps, member: this.member, applied: this.#applied, proposals: this.#proposals };
-    if (await publishMember(options, this.#stop.signal)) this.#readyResult.resolve();
+    if (await publishMember(this.#deps, this.#stop.signal)) this.#readyResult.resolve();
   }
 
   #removed(): void {
@@ -273,31 +250,31 @@ export class Server {
   /** Returns whether this is a single-member cluster with few callers, all waiting for the disk, and no recent read. */
   #isIdle(): boolean {
     return (
-      this.#proposals.size <= BLOCKING_SAVE_CALLERS_MAX &&
+      this.#deps.proposals.size <= BLOCKING_SAVE_CALLERS_MAX &&
       this.#isAlone() &&
       this.#deps.clock.monotonicMs() - this.reads.lastMs > BLOCKING_SAVE_QUIET_MS
     );
   }
 
   #leaderChanged(leaderId: bigint): void {
-    const { lessor, observer } = this.#deps;
+    const { leadership, lessor, observer, readIndex } = this.#deps;
     this.#heartbeats.reset();
-    if (leaderId !== 0n) this.#readIndex.leaderChanged();
+    if (leaderId !== 0n) readIndex.leaderChanged();
     // A new leader takes over the leases once it has applied everything of earlier terms.
     if (leaderId !== this.member.id && lessor.isPrimary) lessor.demote();
     observer?.leaderChanged?.(leaderId !== 0n);
-    this.#leadership.changed(leaderId);
+    leadership.changed(leaderId);
   }
 
   #firstCommitInTerm(): void {
-    const { config, lessor } = this.#deps;
-    this.#readIndex.firstCommitInTerm();
+    const { config, lessor, readIndex } = this.#deps;
+    readIndex.firstCommitInTerm();
     if (this.#loop.isLeader) lessor.promote(electionTimeoutMs(config));
     this.versions.firstCommitInTerm();
   }
 
   #appliedTo(index: number, confState: ConfState): void {
-    this.#applied.reach(index);
+    this.#deps.applied.reach(index);
     this.#snapshotter.appliedTo(index, confState);
   }
 
@@ -323,9 +300,7 @@ export class Server {
 
   /** Opens a snapshot for a follower that is too far behind: raft's message, and the database at the same index. */
   openRaftSnapshot(message: Message): Promise<{ readonly message: Message } & SnapshotStream> {
-    const { cluster } = this.#deps;
-    const { maintenance } = this;
-    return openRaftSnapshot(message, { applied: this.#applied, apply: this.#apply, cluster, maintenance });
+    return openRaftSnapshot(message, { ...this.#deps, apply: this.#apply, maintenance: this.maintenance });
   }
 
   /**
@@ -333,12 +308,12 @@ export class Server {
    * as soon as everything committed has been applied, because clients can name any index in a token.
    */
   waitUntilApplied(index: number, signal: AbortSignal | undefined): Promise<boolean> | undefined {
-    if (index <= this.#applied.reached) return undefined;
-    const { clock, config } = this.#deps;
+    const { applied, clock, config, readIndex } = this.#deps;
+    if (index <= applied.reached) return undefined;
     const caughtUp = new AbortController();
-    this.#readIndex.wait().then(caughtUp.abort.bind(caughtUp), () => {});
-    const wait = (end: AbortSignal) => this.#applied.waitAtMost(index, requestTimeoutMs(config), clock, end);
-    const isApplied = () => index <= this.#applied.reached;
+    readIndex.wait().then(caughtUp.abort.bind(caughtUp), () => {});
+    const wait = (end: AbortSignal) => applied.waitAtMost(index, requestTimeoutMs(config), clock, end);
+    const isApplied = () => index <= applied.reached;
     return withEitherSignal(signal, caughtUp.signal, wait).then(isApplied, isApplied);
   }
 
@@ -346,12 +321,12 @@ export class Server {
 
   /** Number of proposals waiting for commit and apply. */
   get pendingProposals(): number {
-    return this.#proposals.size;
+    return this.#deps.proposals.size;
   }
 
   /** Quota in bytes; 0: no quota. */
   get quotaBytes(): number {
-    return this.#quota.limitBytes;
+    return this.#deps.quota.limitBytes;
   }
 
   get watch(): WatchHub {
@@ -359,7 +334,7 @@ export class Server {
   }
 
   header(): ResponseHeader {
-    return this.#headers.now();
+    return this.#deps.headers.now();
   }
 
   raftView(): RaftView {
@@ -388,6 +363,6 @@ export class Server {
   }
 
   alarms(): readonly AlarmMember[] {
-    return this.#alarms.get(AlarmType.None);
+    return this.#deps.alarms.get(AlarmType.None);
   }
 }

@@ -11,41 +11,24 @@
  */
 import type { Config } from "../config/index.ts";
 import { hexId } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
 import { goDuration } from "../lib/go-format.ts";
-import type { Logger } from "../lib/log.ts";
 import type { Cluster } from "../membership/index.ts";
-import type { ConfState, Snapshot } from "../pb/raftpb.ts";
-import type { MemoryStorage, RawNode } from "../raft/index.ts";
-import type { Backend } from "../storage/index.ts";
+import type { ConfState } from "../pb/raftpb.ts";
+import type { RawNode } from "../raft/index.ts";
 import { FILE_PURGE_INTERVAL_MS, SNAPSHOT_CATCH_UP_MS } from "./limits.ts";
+import type { MemberDisk } from "./member-disk.ts";
+import type { ServerDeps } from "./server-deps.ts";
 import type { Transport } from "./transport.ts";
 
-/** Operations on the WAL and the `.snap` files. */
-export interface SnapshotDisk {
-  /** Resolves when the file is durable. */
-  saveSnapshotFile(snapshot: Snapshot): Promise<void>;
-  saveSnapshotRecord(snapshot: Snapshot): Promise<void>;
-  /** Releases entries and received databases before this index. */
-  releaseTo(index: number): Promise<void>;
-  /** Deletes released files in excess of the configured numbers. */
-  purge(): Promise<void>;
-  /** Returns what {@link purge} covers: files with `suffix` in `dir`, of which `max` are kept. */
-  purgeTargets(): readonly { readonly dir: string; readonly suffix: string; readonly max: number }[];
-}
+export type SnapshotDisk = Omit<MemberDisk, "save" | "saveSnapshot">;
 
-export interface SnapshotterDeps {
-  readonly backend: Backend;
-  readonly storage: MemoryStorage;
+export interface SnapshotterDeps
+  extends Pick<ServerDeps, "backend" | "clock" | "logger" | "snapshotIndex" | "storage"> {
   readonly disk: SnapshotDisk;
-  readonly clock: Clock;
-  readonly logger: Logger;
   readonly cluster: Pick<Cluster, "forcedSnapshots" | "localId" | "v2StoreBytes">;
   readonly config: Pick<Config, "snapshotCount" | "snapshotCatchupEntries">;
   readonly transport: Pick<Transport, "activeSinceMs" | "snapshotsInFlight">;
   readonly node: Pick<RawNode, "status">;
-  /** Index of the snapshot that the member started from. */
-  readonly snapshotIndex: number;
   failed(error: unknown): void;
 }
 

@@ -1,6 +1,5 @@
 /** `--force-new-cluster`: continues with one member and its data after the other members were lost. */
 import { hexId } from "../lib/bytes.ts";
-import type { Logger } from "../lib/log.ts";
 import { encodeConfChangeContext, storedMembers, storedV2Store } from "../membership/index.ts";
 import {
   ConfChange,
@@ -11,15 +10,11 @@ import {
   type Snapshot as RaftSnapshot,
 } from "../pb/raftpb.ts";
 import { emptyConfState } from "../raft/index.ts";
-import { type Backend, readConsistentIndex, type Wal } from "../storage/index.ts";
+import { readConsistentIndex, type Wal } from "../storage/index.ts";
+import type { BootstrapDeps } from "./bootstrap.ts";
 import type { RaftDisk } from "./raft-loop.ts";
-import type { Config } from "../config/index.ts";
 
-export interface StandAloneDeps {
-  readonly config: Config;
-  readonly logger: Logger;
-  readonly backend: Backend;
-}
+export type StandAloneDeps = Pick<BootstrapDeps, "backend" | "config" | "logger">;
 
 /**
  * Replaces a log that ends before the backend's applied index with a snapshot at that index. Only for a single

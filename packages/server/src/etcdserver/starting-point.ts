@@ -7,10 +7,10 @@ import {
   type SnapStore,
   snapFileName,
   WalError,
-  type WalOptions,
   type WalSnapshot,
 } from "../storage/index.ts";
 import { BootstrapError } from "./bootstrap-error.ts";
+import type { BootstrapDeps } from "./bootstrap.ts";
 
 export interface StartingPoint {
   /** Undefined if the log is read from its beginning. */
@@ -18,10 +18,7 @@ export interface StartingPoint {
   readonly opened: OpenedWal;
 }
 
-interface WalLocation {
-  readonly walDir: string;
-  readonly walOptions: WalOptions;
-}
+type WalLocation = Pick<BootstrapDeps, "walDir" | "walOptions">;
 
 /**
  * Opens the log at the newest readable snapshot that it records. Only committed snapshots are recorded, but a crash may

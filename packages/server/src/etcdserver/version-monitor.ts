@@ -1,6 +1,5 @@
 // Cluster version: the leader raises it when all members support it, and lowers it in a downgrade.
 import { DowngradeAction, type DowngradeRequest, type DowngradeResponse, EtcdError } from "@etcd-ts/client/wire";
-import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/log.ts";
 import { deferred } from "../lib/wait.ts";
 import {
@@ -11,28 +10,13 @@ import {
   shortVersion,
   type VersionReport,
 } from "../membership/index.ts";
-import type { Access } from "./access.ts";
 import type { RequestContext } from "./api-types.ts";
 import { VERSION_PATH } from "./apply/v2-request.ts";
 import { decideClusterVersion, isDowngraded, nextClusterVersion } from "./cluster-version.ts";
-import type { Headers } from "./headers.ts";
-import type { Leadership } from "./leadership.ts";
 import { CLUSTER_VERSION_CHECK_MS } from "./limits.ts";
-import type { Proposals } from "./proposals.ts";
-import type { Reads } from "./reads.ts";
-import type { Transport } from "./transport.ts";
+import type { DepsWith } from "./server-deps.ts";
 
-export interface VersionMonitorDeps {
-  readonly access: Access;
-  readonly clock: Clock;
-  readonly cluster: Cluster;
-  readonly headers: Headers;
-  readonly leadership: Pick<Leadership, "isLocal">;
-  readonly logger: Logger;
-  readonly proposals: Proposals;
-  readonly reads: Pick<Reads, "linearizable">;
-  readonly transport: Pick<Transport, "memberVersion">;
-}
+export type VersionMonitorDeps = DepsWith<"access" | "headers" | "leadership" | "proposals" | "reads" | "transport">;
 
 export class VersionMonitor {
   readonly #deps: VersionMonitorDeps;

@@ -6,22 +6,14 @@
  * An EtcdError is a valid result, because it follows from the entry and the state before it. Any other exception means
  * that this member has diverged from the others; it propagates and ends the process.
  */
-import {
-  AlarmAction,
-  type AlarmRequest,
-  type AlarmResponse,
-  AlarmType,
-  type CompactionRequest,
-  EtcdError,
-  type LeaseGrantRequest,
-} from "@etcd-ts/client/wire";
+import { AlarmAction, type AlarmMember, type AlarmRequest, AlarmType, EtcdError } from "@etcd-ts/client/wire";
 import type { AuthStore } from "../../auth/index.ts";
 import { hexId } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Lessor } from "../../lease/index.ts";
 import type { Cluster } from "../../membership/index.ts";
 import type { MvccStore } from "../../mvcc/index.ts";
-import type { InternalRaftRequest, LeaseCheckpointRequest } from "../../pb/etcdserverpb.ts";
+import type { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import type { BackendTxn } from "../../storage/index.ts";
 import { type AlarmStore, alarmName } from "./alarms.ts";
 import { costOfPut, costOfTxn, LEASE_OVERHEAD_BYTES, type Quota } from "./quota.ts";
@@ -63,7 +55,7 @@ export function applyRequest(
   try {
     if (applyMembership(deps, tx, request)) return {};
     if (deps.auth.isEnabled) deps.auth.checkApply(request, request.header);
-    refuseByAlarm(deps.alarms, request);
+    checkAlarms(deps.alarms, request);
     return applyOperation(deps, tx, request, options);
   } catch (error) {
     if (error instanceof EtcdError) return { error };
@@ -73,11 +65,10 @@ export function applyRequest(
 
 /** Applies the cluster requests of 3.6. Also called for replayed entries, with `tx` undefined. */
 export function applyMembership(
-  deps: Pick<ApplyDeps, "cluster">,
+  { cluster }: Pick<ApplyDeps, "cluster">,
   tx: BackendTxn | undefined,
   request: InternalRaftRequest,
 ): boolean {
-  const { cluster } = deps;
   if (request.clusterVersionSet) {
     cluster.setVersion(tx, request.clusterVersionSet.ver);
     return true;
@@ -98,20 +89,10 @@ export function applyMembership(
   return false;
 }
 
-function refuseByAlarm(alarms: AlarmStore, request: InternalRaftRequest): void {
-  if (alarms.has(AlarmType.Corrupt)) {
-    if (
-      request.range ||
-      request.put ||
-      request.deleteRange ||
-      request.txn ||
-      request.compaction ||
-      request.leaseGrant ||
-      request.leaseRevoke
-    ) {
-      throw new EtcdError("Corrupt");
-    }
-  }
+const REFUSED_IF_CORRUPT = ["range", "put", "deleteRange", "txn", "compaction", "leaseGrant", "leaseRevoke"] as const;
+
+function checkAlarms(alarms: AlarmStore, request: InternalRaftRequest): void {
+  if (alarms.has(AlarmType.Corrupt) && REFUSED_IF_CORRUPT.some((key) => request[key])) throw new EtcdError("Corrupt");
   if (alarms.has(AlarmType.NoSpace)) {
     if (request.put || request.leaseGrant || (request.txn && costOfTxn(request.txn) > 0)) {
       throw new EtcdError("NoSpace");
@@ -137,18 +118,23 @@ function applyOperation(
     const fitsQuota = quota.allows(costOfTxn(request.txn));
     return orNoSpace(fitsQuota, store.txn(tx, request.txn, options.isAwaited));
   }
-  if (request.compaction) return applyCompaction(store, tx, request.compaction);
+  if (request.compaction) return { response: {}, compacted: store.compact(tx, request.compaction.revision).done };
   if (request.leaseGrant) {
     const fitsQuota = quota.allows(LEASE_OVERHEAD_BYTES);
-    return orNoSpace(fitsQuota, applyLeaseGrant(lessor, tx, request.leaseGrant));
+    const { id } = request.leaseGrant;
+    const ttl = lessor.grant(tx, { id, ttlSeconds: request.leaseGrant.ttl });
+    return orNoSpace(fitsQuota, { response: { id, ttl, error: "" } });
   }
   if (request.leaseRevoke) {
     const { id } = request.leaseRevoke;
     if (!lessor.has(id)) throw new EtcdError("LeaseNotFound");
     return finishRevocation(lessor, tx, id, store.deleteLeaseKeys(tx, id));
   }
-  if (request.leaseCheckpoint) return applyLeaseCheckpoint(lessor, tx, request.leaseCheckpoint);
-  if (request.alarm) return { response: applyAlarm(deps, tx, request.alarm) };
+  if (request.leaseCheckpoint) {
+    for (const { id, remainingTtl } of request.leaseCheckpoint.checkpoints) lessor.checkpoint(tx, id, remainingTtl);
+    return { response: {} };
+  }
+  if (request.alarm) return { response: { header: undefined, alarms: applyAlarm(deps, tx, request.alarm) } };
   const response = deps.auth.apply(tx, request, options.index);
   if (response !== undefined) return { response };
   throw new Error("log entry contains no known request type");
@@ -167,45 +153,20 @@ function orNoSpace(fitsQuota: boolean, result: ApplyResult): ApplyResult {
   return resume ? { resume: () => orNoSpace(false, resume()) } : { ...result, error: new EtcdError("NoSpace") };
 }
 
-function applyCompaction(store: MvccStore, tx: BackendTxn, request: CompactionRequest): ApplyResult {
-  const { done } = store.compact(tx, request.revision);
-  return { response: {}, compacted: done };
-}
-
-function applyLeaseGrant(lessor: Lessor, tx: BackendTxn, request: LeaseGrantRequest): ApplyResult {
-  const ttl = lessor.grant(tx, { id: request.id, ttlSeconds: request.ttl });
-  return { response: { id: request.id, ttl, error: "" } };
-}
-
-function applyLeaseCheckpoint(lessor: Lessor, tx: BackendTxn, request: LeaseCheckpointRequest): ApplyResult {
-  for (const checkpoint of request.checkpoints) {
-    lessor.checkpoint(tx, checkpoint.id, checkpoint.remainingTtl);
-  }
-  return { response: {} };
-}
-
-function applyAlarm(deps: ApplyDeps, tx: BackendTxn, request: AlarmRequest): AlarmResponse {
-  const { alarms, logger } = deps;
+/** Returns the alarms that were listed, raised or disarmed. */
+function applyAlarm({ alarms, logger }: ApplyDeps, tx: BackendTxn, request: AlarmRequest): AlarmMember[] {
   const alarm = { memberId: request.memberId, alarm: request.alarm };
-  switch (request.action) {
-    case AlarmAction.Get:
-      return { header: undefined, alarms: alarms.get(request.alarm) };
-    case AlarmAction.Activate: {
-      if (request.alarm === AlarmType.None) break;
-      const isFirst = !alarms.has(request.alarm);
-      alarms.activate(tx, alarm);
-      if (isFirst) {
-        logger.warn("alarm raised", { alarm: alarmName(request.alarm), from: hexId(request.memberId) });
-      }
-      return { header: undefined, alarms: [alarm] };
-    }
-    case AlarmAction.Deactivate: {
-      if (!alarms.deactivate(tx, alarm)) break;
-      if (!alarms.has(request.alarm)) {
-        logger.warn("alarm disarmed", { alarm: alarmName(request.alarm), from: hexId(request.memberId) });
-      }
-      return { header: undefined, alarms: [alarm] };
-    }
+  const fields = { alarm: alarmName(request.alarm), from: hexId(request.memberId) };
+  if (request.action === AlarmAction.Get) return alarms.get(request.alarm);
+  if (request.action === AlarmAction.Activate && request.alarm !== AlarmType.None) {
+    const isFirst = !alarms.has(request.alarm);
+    alarms.activate(tx, alarm);
+    if (isFirst) logger.warn("alarm raised", fields);
+    return [alarm];
   }
-  return { header: undefined, alarms: [] };
+  if (request.action === AlarmAction.Deactivate && alarms.deactivate(tx, alarm)) {
+    if (!alarms.has(request.alarm)) logger.warn("alarm disarmed", fields);
+    return [alarm];
+  }
+  return [];
 }

@@ -12,7 +12,6 @@ import { AlarmType, EtcdError, type LeaseGrantResponse } from "@etcd-ts/client/w
 import type { Config } from "../../config/index.ts";
 import { assert } from "../../lib/assert.ts";
 import { hexId } from "../../lib/bytes.ts";
-import type { Clock } from "../../lib/clock.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { goDuration } from "../../lib/go-format.ts";
 import { SECTION_MS, sectionEnded } from "../../lib/loop-watch.ts";
@@ -21,11 +20,10 @@ import { decodeConfChangeContext, wasEverMember } from "../../membership/index.t
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { ConfChange, ConfChangeType, type ConfState, type Entry, EntryType, type Snapshot } from "../../pb/raftpb.ts";
 import { ConfChangeError, type RawNode } from "../../raft/index.ts";
-import { type Backend, type BackendTxn, writeConfStateJson, writeConsistentIndex } from "../../storage/index.ts";
+import { type BackendTxn, writeConfStateJson, writeConsistentIndex } from "../../storage/index.ts";
 import { APPLY_CHUNK_ENTRIES, APPLY_CHUNK_MS, APPLY_GROUP_ENTRIES } from "../limits.ts";
 import type { Proposals } from "../proposals.ts";
-import type { ApplySink } from "../raft-loop.ts";
-import type { ServerObserver } from "../server-deps.ts";
+import type { ServerDeps, ServerObserver } from "../server-deps.ts";
 import type { Transport } from "../transport.ts";
 import { type ApplyDeps, type ApplyResult, applyMembership, applyRequest } from "./applier.ts";
 import { confStateToJson } from "./conf-state.ts";
@@ -46,16 +44,11 @@ export interface OwnRequest {
   readonly request: InternalRaftRequest | undefined;
 }
 
-export interface ApplyLoopDeps extends ApplyDeps {
-  readonly backend: Backend;
+export interface ApplyLoopDeps
+  extends ApplyDeps,
+    Pick<ServerDeps, "backend" | "clock" | "confState" | "consistentIndex" | "observer" | "snapshotIndex"> {
   readonly transport: Transport;
-  readonly clock: Clock;
   readonly config: Pick<Config, "maxLearners" | "warningApplyDurationMs">;
-  /** Index of the last entry that the backend contains. */
-  readonly consistentIndex: number;
-  /** Index after which raft starts to deliver entries. */
-  readonly snapshotIndex: number;
-  readonly confState: ConfState;
   readonly node: Pick<RawNode, "applyConfChange">;
   readonly proposals: Pick<Proposals, "takeOwn" | "numberOf" | "resolve" | "raiseNoSpace">;
   /** The first entry of a new leader was applied, and thus everything from earlier terms. */
@@ -64,7 +57,6 @@ export interface ApplyLoopDeps extends ApplyDeps {
   appliedTo(index: number, confState: ConfState): void;
   /** This member was removed from the cluster. */
   removed(): void;
-  observer?: ServerObserver | undefined;
   installSnapshot(snapshot: Snapshot): Promise<void>;
   failed(error: unknown): void;
 }
@@ -84,7 +76,7 @@ type Work =
   | { readonly kind: "entries"; readonly entries: readonly Entry[]; at: number; readonly done: () => void }
   | { readonly kind: "snapshot"; readonly snapshot: Snapshot };
 
-export class ApplyLoop implements ApplySink {
+export class ApplyLoop {
   readonly #deps: ApplyLoopDeps;
   #queue: Work[] = [];
   #isRunning = false;
@@ -120,11 +112,13 @@ export class ApplyLoop implements ApplySink {
     return this.#confState;
   }
 
+  /** Calls `done` when all entries are applied: synchronously, or in a later turn if there are many. */
   apply(entries: readonly Entry[], done: () => void): void {
     this.#queue.push({ kind: "entries", entries, at: 0, done });
     if (!this.#isRunning) this.#run();
   }
 
+  /** Replaces the whole state with a received snapshot, after all earlier entries. The snapshot's file is durable. */
   install(snapshot: Snapshot): void {
     this.#queue.push({ kind: "snapshot", snapshot });
     if (!this.#isRunning) this.#run();
