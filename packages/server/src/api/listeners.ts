@@ -4,10 +4,8 @@
  */
 import { type Config, hideSecretArguments, type TlsSettings } from "../config/index.ts";
 import type { EtcdServer } from "../etcdserver/index.ts";
-import type { Clock, Timer } from "../lib/clock.ts";
+import type { Timer } from "../lib/clock.ts";
 import { isTlsScheme, parseEtcdUrl } from "../lib/listen-url.ts";
-import type { Logger } from "../lib/log.ts";
-import type { Random } from "../lib/random.ts";
 import {
   type CallHooks,
   canReusePort,
@@ -24,7 +22,7 @@ import { createGateway, type Gateway } from "./gateway/gateway.ts";
 import { fileDescriptors, ServerMetrics } from "./http/metrics.ts";
 import { pprofRoutes } from "./http/pprof.ts";
 import { clientHandler, type HttpDeps, metricsHandler } from "./http/routes.ts";
-import { acceptorOf, checkSchemes, diallerOf, resolveTlsSettings } from "./tls-ports.ts";
+import { acceptorOf, checkSchemes, diallerOf, resolveTlsSettings, type TlsPortsDeps } from "./tls-ports.ts";
 import { admitCall } from "./v3/guard.ts";
 import { type ApiServices, apiServices, WAITING_METHODS } from "./v3/services.ts";
 
@@ -39,10 +37,7 @@ const PEER_SHARE = 1 / 4;
 const FIELDS_PER_OPERATION_MAX = 100;
 const FILES_CHECK_INTERVAL_MS = 10 * 60 * 1000;
 
-export interface ListenersDeps {
-  readonly clock: Clock;
-  readonly random: Random;
-  readonly logger: Logger;
+export interface ListenersDeps extends TlsPortsDeps {
   /** Called when a handler breaks an invariant: the process must end. */
   readonly onFatal: (error: unknown) => void;
   /** Wraps every service, closest to its handlers. */
@@ -73,25 +68,13 @@ export class BoundListeners {
   readonly metrics: ServerMetrics;
   #peerTls: TlsSettings | undefined;
 
-  private constructor(config: Config, deps: ListenersDeps) {
+  constructor(config: Config, deps: ListenersDeps) {
     this.#config = config;
     this.#deps = deps;
     this.metrics = new ServerMetrics(() => deps.clock.monotonicMs(), config.metrics === "extensive");
   }
 
-  /** Binds every address. If one fails, throws an Error with Go's text and closes the others. */
-  static async bind(config: Config, deps: ListenersDeps): Promise<BoundListeners> {
-    const bound = new BoundListeners(config, deps);
-    try {
-      await bound.#bindAll();
-    } catch (error) {
-      bound.close();
-      throw error;
-    }
-    return bound;
-  }
-
-  async #bindAll(): Promise<void> {
+  async bindAll(): Promise<void> {
     const { logger } = this.#deps;
     const config = this.#config;
     if (config.socketReusePort || config.socketReuseAddress) {
@@ -324,6 +307,14 @@ export class BoundListeners {
   }
 }
 
-export function bindListeners(config: Config, deps: ListenersDeps): Promise<BoundListeners> {
-  return BoundListeners.bind(config, deps);
+/** Binds every address. If one fails, throws an Error with Go's text and closes the others. */
+export async function bindListeners(config: Config, deps: ListenersDeps): Promise<BoundListeners> {
+  const bound = new BoundListeners(config, deps);
+  try {
+    await bound.bindAll();
+  } catch (error) {
+    bound.close();
+    throw error;
+  }
+  return bound;
 }

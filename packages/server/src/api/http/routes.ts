@@ -1,6 +1,6 @@
 /**
- * HTTP routes beside gRPC: health, metrics, version and variables. The metrics ports serve only health and metrics.
- * Unknown paths return 404 as from Go's mux. On the client ports, the host whitelist and CORS are handled first.
+ * HTTP routes other than gRPC: health, metrics, version and variables. The metrics ports serve only health and metrics.
+ * Unknown paths get the 404 response of Go's mux. On the client ports, the host whitelist and CORS are handled first.
  */
 import { posix } from "node:path";
 import type { TLSSocket } from "node:tls";

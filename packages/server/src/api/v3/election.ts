@@ -14,16 +14,7 @@ import {
 import { EMPTY_BYTES, equalBytes, prefixEnd } from "../../lib/bytes.ts";
 import { SharedMessage, type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
-import {
-  asUnknown,
-  chargeWaitingCall,
-  createdAt,
-  createOrGet,
-  keyUnder,
-  LocalClient,
-  prefixOf,
-  rangeOf,
-} from "./local-client.ts";
+import { chargeWaitingCall, createdAt, createOrGet, keyUnder, LocalClient, prefixOf, rangeOf } from "./local-client.ts";
 
 /** Returns a transaction that changes the value of a leader key, or deletes it, if its owner is still the leader. */
 export function ifStillLeader(
@@ -58,97 +49,92 @@ function leaderMessage(header: ResponseHeader | undefined, kv: KeyValue): Shared
 
 export function electionService({ server }: ApiDeps): ServiceRegistration {
   return serve(Election, {
-    campaign: (request, call) =>
-      asUnknown(async () => {
-        chargeWaitingCall(call, request.name.length + request.value.length);
-        const client = new LocalClient(server, callerOf(call));
-        const lease = await client.session(request.lease);
+    async campaign(request, call) {
+      chargeWaitingCall(call, request.name.length + request.value.length);
+      const client = new LocalClient(server, callerOf(call));
+      const lease = await client.session(request.lease);
+      const prefix = prefixOf(request.name);
+      const key = keyUnder(prefix, lease);
+      const { value } = request;
+      const created = await client.txn(createOrGet({ key, value, lease, prefix: undefined }));
+      const [existing] = rangeOf(created, 0);
+      const rev = created.succeeded ? (created.header?.revision ?? 0) : (existing?.createRevision ?? 0);
+      const resign = () =>
+        client
+          .detached()
+          .txn(ifStillLeader({ key, rev }, undefined, lease))
+          .catch(() => {});
+      try {
+        if (!created.succeeded && existing && !equalBytes(existing.value, value)) {
+          const changed = await client.txn(ifStillLeader({ key, rev }, value, lease));
+          if (!changed.succeeded) throw new EtcdError("ElectionNotLeader");
+        }
+        await client.waitDeletes(prefix, rev - 1);
+        // This candidate's key is deleted if its lease expires; another candidate may then be the leader.
+        const [own] = (await client.get(key)).kvs;
+        if (own?.createRevision !== rev) throw new EtcdError("ElectionNotLeader");
+      } catch (error) {
+        await resign();
+        throw error;
+      }
+      return { header: created.header, leader: { name: request.name, key, rev, lease } };
+    },
+    async proclaim(request, call) {
+      const leader = requireLeaderKey(request.leader);
+      const client = new LocalClient(server, callerOf(call));
+      const lease = await client.session(leader.lease);
+      const changed = await client.txn(ifStillLeader(leader, request.value, lease));
+      if (!changed.succeeded) throw new EtcdError("ElectionNotLeader");
+      return { header: changed.header };
+    },
+    async leader(request, call) {
+      const { header, kvs } = await new LocalClient(server, callerOf(call)).oldest(prefixOf(request.name));
+      const [kv] = kvs;
+      if (!kv) throw new EtcdError("ElectionNoLeader");
+      return { header, kv };
+    },
+    async observe(requests, out, call) {
+      const client = new LocalClient(server, callerOf(call));
+      const send = async (message: SharedMessage) => {
+        if (!out.write(message)) await out.drained();
+      };
+      for await (const request of requests) {
+        chargeWaitingCall(call, request.name.length);
         const prefix = prefixOf(request.name);
-        const key = keyUnder(prefix, lease);
-        const { value } = request;
-        const created = await client.txn(createOrGet({ key, value, lease, prefix: undefined }));
-        const [existing] = rangeOf(created, 0);
-        const rev = created.succeeded ? (created.header?.revision ?? 0) : (existing?.createRevision ?? 0);
-        const resign = () =>
-          client
-            .detached()
-            .txn(ifStillLeader({ key, rev }, undefined, lease))
-            .catch(() => {});
-        try {
-          if (!created.succeeded && existing && !equalBytes(existing.value, value)) {
-            const changed = await client.txn(ifStillLeader({ key, rev }, value, lease));
-            if (!changed.succeeded) throw new EtcdError("ElectionNotLeader");
-          }
-          await client.waitDeletes(prefix, rev - 1);
-          // This candidate's key is deleted if its lease expires; another candidate may then be the leader.
-          const [own] = (await client.get(key)).kvs;
-          if (own?.createRevision !== rev) throw new EtcdError("ElectionNotLeader");
-        } catch (error) {
-          await resign();
-          throw error;
-        }
-        return { header: created.header, leader: { name: request.name, key, rev, lease } };
-      }),
-    proclaim: (request, call) =>
-      asUnknown(async () => {
-        const leader = requireLeaderKey(request.leader);
-        const client = new LocalClient(server, callerOf(call));
-        const lease = await client.session(leader.lease);
-        const changed = await client.txn(ifStillLeader(leader, request.value, lease));
-        if (!changed.succeeded) throw new EtcdError("ElectionNotLeader");
-        return { header: changed.header };
-      }),
-    leader: (request, call) =>
-      asUnknown(async () => {
-        const { header, kvs } = await new LocalClient(server, callerOf(call)).oldest(prefixOf(request.name));
-        const [kv] = kvs;
-        if (!kv) throw new EtcdError("ElectionNoLeader");
-        return { header, kv };
-      }),
-    observe: (requests, out, call) =>
-      asUnknown(async () => {
-        const client = new LocalClient(server, callerOf(call));
-        const send = async (message: SharedMessage) => {
-          if (!out.write(message)) await out.drained();
-        };
-        for await (const request of requests) {
-          chargeWaitingCall(call, request.name.length);
-          const prefix = prefixOf(request.name);
-          while (!call.signal.aborted) {
-            const now = await client.oldest(prefix);
-            let { header } = now;
-            let [kv] = now.kvs;
-            if (!kv) {
-              // There is no leader yet: the first key to be created belongs to the leader.
-              for await (const batch of client.watch(prefix, prefixEnd(prefix), now.header?.revision ?? 0)) {
-                kv = batch.events.find((event) => event.type === EventType.Put)?.kv;
-                if (!kv) continue;
-                header = { ...batch.header, revision: kv.modRevision };
-                break;
-              }
+        while (!call.signal.aborted) {
+          const now = await client.oldest(prefix);
+          let { header } = now;
+          let [kv] = now.kvs;
+          if (!kv) {
+            // There is no leader yet: the first key to be created belongs to the leader.
+            for await (const batch of client.watch(prefix, prefixEnd(prefix), now.header?.revision ?? 0)) {
+              kv = batch.events.find((event) => event.type === EventType.Put)?.kv;
+              if (!kv) continue;
+              header = { ...batch.header, revision: kv.modRevision };
+              break;
             }
-            if (!kv) return;
-            // This observer has its own copy of the pair, both decoded and encoded.
-            const ownBytes = 2 * (kv.key.length + kv.value.length);
-            call.chargeMemory?.(ownBytes);
-            await send(leaderMessage(header, kv));
-            watching: for await (const batch of client.watch(kv.key, EMPTY_BYTES, (header?.revision ?? 0) + 1)) {
-              for (const event of batch.events) {
-                if (event.type === EventType.Delete) break watching;
-                if (event.kv) await send(leaderMessage(batch.header, event.kv));
-              }
-            }
-            call.chargeMemory?.(-ownBytes);
           }
+          if (!kv) return;
+          // This observer has its own copy of the pair, both decoded and encoded.
+          const ownBytes = 2 * (kv.key.length + kv.value.length);
+          call.chargeMemory?.(ownBytes);
+          await send(leaderMessage(header, kv));
+          watching: for await (const batch of client.watch(kv.key, EMPTY_BYTES, (header?.revision ?? 0) + 1)) {
+            for (const event of batch.events) {
+              if (event.type === EventType.Delete) break watching;
+              if (event.kv) await send(leaderMessage(batch.header, event.kv));
+            }
+          }
+          call.chargeMemory?.(-ownBytes);
         }
-      }),
-    resign: (request, call) =>
-      asUnknown(async () => {
-        const leader = requireLeaderKey(request.leader);
-        const client = new LocalClient(server, callerOf(call));
-        const lease = await client.session(leader.lease);
-        const { header } = await client.txn(ifStillLeader(leader, undefined, lease));
-        return { header };
-      }),
+      }
+    },
+    async resign(request, call) {
+      const leader = requireLeaderKey(request.leader);
+      const client = new LocalClient(server, callerOf(call));
+      const lease = await client.session(leader.lease);
+      const { header } = await client.txn(ifStillLeader(leader, undefined, lease));
+      return { header };
+    },
   });
 }

@@ -116,13 +116,7 @@ interface RequestStats {
   readonly content: string;
 }
 
-const NO_STATS: RequestStats = {
-  requestCount: -1,
-  requestBytes: -1,
-  responseCount: -1,
-  responseBytes: -1,
-  content: "",
-};
+const NO_STATS = { requestCount: -1, requestBytes: -1, responseCount: -1, responseBytes: -1, content: "" };
 
 function isEncoded(response: unknown): response is EncodedMessage | StreamedMessage {
   return response instanceof EncodedMessage || response instanceof StreamedMessage;
@@ -136,48 +130,30 @@ function sizeOf(method: MethodDescriptor, response: unknown): number {
 /** Returns the sizes to log. As in etcd, most methods have none (-1), and a failed call has no response. */
 function statsOf(method: MethodDescriptor, request: unknown, response: unknown): RequestStats {
   const responseBytes = sizeOf(method, response);
+  const defaults = { requestCount: 0, requestBytes: 0, responseCount: 0, responseBytes, content: "" };
   switch (method.path) {
     case wire.KV.methods.range.path: {
       const range = request as wire.RangeRequest;
-      const count = isEncoded(response)
-        ? (response.items ?? 0)
-        : ((response as wire.RangeResponse | undefined)?.count ?? 0);
+      const count = isEncoded(response) ? response.items : (response as wire.RangeResponse | undefined)?.count;
       const requestBytes = wire.RangeRequest.encode(range).length;
-      return {
-        requestCount: 0,
-        requestBytes,
-        responseCount: count,
-        responseBytes,
-        content: textOf(wire.RangeRequest, range),
-      };
+      return { ...defaults, requestBytes, responseCount: count ?? 0, content: textOf(wire.RangeRequest, range) };
     }
     case wire.KV.methods.put.path: {
       const put = request as wire.PutRequest;
-      return { requestCount: 1, requestBytes: putSize(put), responseCount: 0, responseBytes, content: putText(put) };
+      return { ...defaults, requestCount: 1, requestBytes: putSize(put), content: putText(put) };
     }
     case wire.KV.methods.deleteRange.path: {
       const del = request as wire.DeleteRangeRequest;
-      return {
-        requestCount: 0,
-        requestBytes: wire.DeleteRangeRequest.encode(del).length,
-        responseCount: (response as wire.Init<wire.DeleteRangeResponse> | undefined)?.deleted ?? 0,
-        responseBytes,
-        content: textOf(wire.DeleteRangeRequest, del),
-      };
+      const requestBytes = wire.DeleteRangeRequest.encode(del).length;
+      const responseCount = (response as wire.Init<wire.DeleteRangeResponse> | undefined)?.deleted ?? 0;
+      return { ...defaults, requestBytes, responseCount, content: textOf(wire.DeleteRangeRequest, del) };
     }
     case wire.KV.methods.txn.path: {
+      if (response === undefined) return defaults;
       const txn = request as wire.TxnRequest;
-      if (response === undefined) {
-        return { requestCount: 0, requestBytes: 0, responseCount: 0, responseBytes: 0, content: "" };
-      }
       const operations = (response as wire.Init<wire.TxnResponse>).succeeded ? txn.success : txn.failure;
-      return {
-        requestCount: operations.length,
-        requestBytes: operations.reduce((sum, op) => sum + wire.RequestOp.encode(op).length, 0),
-        responseCount: 0,
-        responseBytes,
-        content: txnText(txn),
-      };
+      const requestBytes = operations.reduce((sum, op) => sum + wire.RequestOp.encode(op).length, 0);
+      return { ...defaults, requestCount: operations.length, requestBytes, content: txnText(txn) };
     }
     default:
       return NO_STATS;

@@ -25,7 +25,7 @@ import { decodeAnswer, type EtcdServer, type RequestContext } from "../../etcdse
 import { concatBytes, EMPTY_BYTES, prefixEnd, utf8Bytes } from "../../lib/bytes.ts";
 import { deferred } from "../../lib/wait.ts";
 import { checkTxnRequest } from "../../mvcc/index.ts";
-import { type CallContext, StatusError, statusOf } from "../../rpc/index.ts";
+import { type CallContext, type ServiceRegistration, StatusError, statusOf } from "../../rpc/index.ts";
 import { storeRangeEnd } from "./watch.ts";
 
 /** TTL of a lease that is granted for a caller without one. */
@@ -39,13 +39,19 @@ export function chargeWaitingCall(call: CallContext, requestBytes: number): void
   call.chargeMemory?.(COPIES_PER_CALL * requestBytes);
 }
 
-/** Converts all errors to Unknown, as these two services do in etcd. */
-export async function asUnknown<T>(work: () => Promise<T>): Promise<T> {
-  try {
-    return await work();
-  } catch (error) {
-    throw new StatusError(Code.Unknown, statusOf(error).message, { cause: error });
+/** Wraps a service so that all its errors have the code Unknown, as those of these two services do in etcd. */
+export function withUnknownErrors({ service, handlers }: ServiceRegistration): ServiceRegistration {
+  const wrapped: Record<string, unknown> = {};
+  for (const [name, handler] of Object.entries(handlers)) {
+    wrapped[name] = async (...args: unknown[]) => {
+      try {
+        return await (handler as (...args: unknown[]) => unknown)(...args);
+      } catch (error) {
+        throw new StatusError(Code.Unknown, statusOf(error).message, { cause: error });
+      }
+    };
   }
+  return { service, handlers: wrapped };
 }
 
 export class LocalClient {

@@ -35,7 +35,7 @@ export class OutputBudget {
     return waiter.promise;
   }
 
-  /** Renews the budget once per turn while there is anybody waiting. */
+  /** Renews the budget once per turn while callers are waiting. */
   async #refill(): Promise<void> {
     this.#isRefilling = true;
     do {

@@ -9,6 +9,7 @@ import { LeaderMonitor, withLeaderWatch, withRequestStats } from "./guard.ts";
 import { healthService, ServingState } from "./health.ts";
 import { kvService } from "./kv.ts";
 import { leaseService } from "./lease.ts";
+import { withUnknownErrors } from "./local-client.ts";
 import { lockService } from "./lock.ts";
 import { maintenanceService } from "./maintenance.ts";
 import { watchService } from "./watch.ts";
@@ -41,6 +42,6 @@ export function apiServices(
       maintenanceService(deps, serving),
       healthService(deps, serving),
     ].map(guarded),
-    onClientPorts: [lockService(deps), electionService(deps)].map(guarded),
+    onClientPorts: [lockService(deps), electionService(deps)].map(withUnknownErrors).map(guarded),
   };
 }
