@@ -244,7 +244,6 @@ export class RaftLog {
     return this.unstable.entries.length > 0;
   }
 
-  /** Returns the newest snapshot. */
   snapshot(): Snapshot {
     return this.unstable.snapshot ?? this.storage.snapshot();
   }

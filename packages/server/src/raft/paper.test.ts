@@ -470,19 +470,19 @@ describe("thesis 6.2 A leader without contact to a quorum steps down", () => {
 
   test("with checkQuorumEachTick, it steps down after exactly one election timeout", () => {
     const members = ledCluster(3, true);
-    const { electionTicks } = (members[0] as Member).core;
+    const { electionTicks } = (members[0] as Member).core.config;
     for (const after of [0, 1, electionTicks - 1]) expect(lasts(ledCluster(3, true), after)).toBe(electionTicks);
   });
 
   test("without checkQuorumEachTick, it steps down at the second check at the latest", () => {
-    const { electionTicks } = (ledCluster(3, false)[0] as Member).core;
+    const { electionTicks } = (ledCluster(3, false)[0] as Member).core.config;
     expect(lasts(ledCluster(3, false), 1)).toBe(2 * electionTicks - 1);
   });
 
   test("a response from one of two followers is enough, and a new member has a full timeout to respond", () => {
     const members = ledCluster(3, true);
     const [leader, second, third] = members as [Member, Member, Member];
-    const { electionTicks } = leader.core;
+    const { electionTicks } = leader.core.config;
     for (let i = 0; i < 3 * electionTicks; i++) {
       leader.raw.tick();
       converse([leader, second]);
@@ -509,7 +509,7 @@ describe("6 Cluster membership changes", () => {
     expect(second.receive(MsgVote, 9n, 50, { index: 100, logTerm: 40 })).toEqual([]);
     expect(second.raw.basicStatus()).toMatchObject({ term: 1, lead: 1n });
     // Once the leader was silent for an election timeout, the vote request is processed.
-    second.core.electionElapsed = second.core.electionTicks;
+    second.core.electionElapsed = second.core.config.electionTicks;
     expect(texts(second.receive(MsgVote, 9n, 50, { index: 100, logTerm: 40 }))).toEqual(["MsgVoteResp 2->9 term 50"]);
   });
 

@@ -23,14 +23,6 @@ const STATE_NAMES: Readonly<Record<ProgressState, string>> = {
   snapshot: "StateSnapshot",
 };
 
-export interface ProgressInit {
-  readonly match: number;
-  readonly next: number;
-  readonly inflights: Inflights;
-  readonly isLearner: boolean;
-  readonly isRecentlyActive: boolean;
-}
-
 export class Progress {
   match: number;
   next: number;
@@ -48,7 +40,7 @@ export class Progress {
   isLearner: boolean;
   readonly inflights: Inflights;
 
-  constructor(init: ProgressInit) {
+  constructor(init: Pick<Progress, "match" | "next" | "inflights" | "isLearner" | "isRecentlyActive">) {
     this.match = init.match;
     this.next = init.next;
     this.inflights = init.inflights;
@@ -58,13 +50,7 @@ export class Progress {
 
   /** Copies the progress for a configuration change, which modifies only `isLearner`. The inflights are shared. */
   clone(): Progress {
-    const copy = new Progress(this);
-    copy.state = this.state;
-    copy.sentCommit = this.sentCommit;
-    copy.pendingSnapshot = this.pendingSnapshot;
-    copy.isAppendPaused = this.isAppendPaused;
-    copy.heardAtTick = this.heardAtTick;
-    return copy;
+    return Object.assign(new Progress(this), this);
   }
 
   #enter(state: ProgressState): void {

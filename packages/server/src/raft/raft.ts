@@ -18,7 +18,6 @@
 import { assert, assertNever, InvariantError } from "../lib/assert.ts";
 import { EMPTY_BYTES, equalBytes, hexId, utf8Bytes } from "../lib/bytes.ts";
 import type { Logger } from "../lib/log.ts";
-import type { Random } from "../lib/random.ts";
 import {
   type ConfState,
   type Entry,
@@ -55,7 +54,6 @@ import {
   type RaftConfig,
   RaftError,
   type RaftState,
-  type ReadOnlyOption,
   type ReadState,
   STATE_NAMES,
 } from "./types.ts";
@@ -141,20 +139,8 @@ export class Raft {
   heartbeatElapsed = 0;
   randomizedElectionTicks = 0;
 
-  readonly electionTicks: number;
-  readonly heartbeatTicks: number;
-  readonly checkQuorum: boolean;
-  readonly preVote: boolean;
-  readonly readOnlyOption: ReadOnlyOption;
-  readonly messageBytesMax: number;
-  readonly uncommittedBytesMax: number;
-  readonly #checkQuorumEachTick: boolean;
-  readonly #disableConfChangeValidation: boolean;
-  readonly #stepDownOnRemoval: boolean;
-  /** Without asynchronous writes, a single message to itself acknowledges all appends of a Ready. */
-  readonly #mergesOwnAcks: boolean;
+  readonly config: RaftConfig;
   readonly #logger: Logger;
-  readonly #random: Random;
   readonly #hex: string;
 
   constructor(config: RaftConfig) {
@@ -162,18 +148,7 @@ export class Raft {
     this.id = config.id;
     this.#hex = hexId(config.id);
     this.#logger = config.logger;
-    this.#random = config.random;
-    this.electionTicks = config.electionTicks;
-    this.heartbeatTicks = config.heartbeatTicks;
-    this.checkQuorum = config.checkQuorum ?? false;
-    this.#checkQuorumEachTick = this.checkQuorum && (config.checkQuorumEachTick ?? false);
-    this.preVote = config.preVote ?? false;
-    this.readOnlyOption = config.readOnlyOption ?? "safe";
-    this.messageBytesMax = config.messageBytesMax;
-    this.uncommittedBytesMax = config.uncommittedBytesMax || Number.POSITIVE_INFINITY;
-    this.#disableConfChangeValidation = config.disableConfChangeValidation ?? false;
-    this.#stepDownOnRemoval = config.stepDownOnRemoval ?? false;
-    this.#mergesOwnAcks = !config.asyncStorageWrites;
+    this.config = config;
     const applyingBytesMax = config.committedBytesPerReadyMax || config.messageBytesMax;
     this.log = new RaftLog(config.storage, config.logger, Math.max(1, applyingBytesMax));
     this.tracker = new ProgressTracker(config.inflightMessagesMax);
@@ -265,7 +240,7 @@ export class Raft {
     const entries =
       progress.state === "replicate" && progress.inflights.isFull
         ? []
-        : this.log.entriesFrom(progress.next, this.messageBytesMax);
+        : this.log.entriesFrom(progress.next, this.config.messageBytesMax);
     if (entries?.length === 0 && !evenIfEmpty) return false;
     if (entries === undefined) return evenIfEmpty ? this.#maybeSendSnapshot(to, progress) : false;
 
@@ -347,7 +322,8 @@ export class Raft {
 
   /** Acknowledges the leader's own entries by a message to itself, so that they count only once they are durable. */
   #acknowledgeOwn(index: number): void {
-    if (this.#mergesOwnAcks) {
+    // Without asynchronous writes, a single message acknowledges all appends of a Ready.
+    if (!this.config.asyncStorageWrites) {
       const newest = this.messagesAfterAppend.at(-1);
       if (newest?.type === MessageType.MsgAppResp && newest.to === this.id && newest.term === this.term) {
         newest.index = index;
@@ -365,9 +341,8 @@ export class Raft {
    */
   #increaseUncommitted(entries: readonly Entry[]): boolean {
     const bytes = payloadsSize(entries);
-    if (this.uncommittedBytes > 0 && bytes > 0 && this.uncommittedBytes + bytes > this.uncommittedBytesMax) {
-      return false;
-    }
+    const bytesMax = this.config.uncommittedBytesMax || Number.POSITIVE_INFINITY;
+    if (this.uncommittedBytes > 0 && bytes > 0 && this.uncommittedBytes + bytes > bytesMax) return false;
     this.uncommittedBytes += bytes;
     return true;
   }
@@ -422,7 +397,7 @@ export class Raft {
     this.lead = NONE;
     this.electionElapsed = 0;
     this.heartbeatElapsed = 0;
-    this.randomizedElectionTicks = this.electionTicks + this.#random.below(this.electionTicks);
+    this.randomizedElectionTicks = this.config.electionTicks + this.config.random.below(this.config.electionTicks);
     this.leadTransferee = NONE;
     this.tracker.resetVotes();
 
@@ -499,16 +474,17 @@ export class Raft {
   }
 
   #tickHeartbeat(): void {
+    const { electionTicks, heartbeatTicks, checkQuorum, checkQuorumEachTick } = this.config;
     this.heartbeatElapsed++;
     this.electionElapsed++;
-    if (this.electionElapsed >= this.electionTicks) {
+    if (this.electionElapsed >= electionTicks) {
       this.electionElapsed = 0;
-      if (this.checkQuorum) this.#checkQuorum();
+      if (checkQuorum) this.#checkQuorum();
       // Abort a leadership transfer that takes longer than an election timeout.
       if (this.state === "leader") this.leadTransferee = NONE;
     }
-    if (this.state === "leader" && this.#checkQuorumEachTick) this.#checkQuorumOnTick();
-    if (this.state === "leader" && this.heartbeatElapsed >= this.heartbeatTicks) {
+    if (this.state === "leader" && checkQuorum && checkQuorumEachTick) this.#checkQuorumOnTick();
+    if (this.state === "leader" && this.heartbeatElapsed >= heartbeatTicks) {
       this.heartbeatElapsed = 0;
       this.#broadcastHeartbeat(this.readOnly.lastContext);
     }
@@ -521,7 +497,7 @@ export class Raft {
   }
 
   #checkQuorumOnTick(): void {
-    if (!this.tracker.isQuorumHeard(this.id, this.#ticks, this.electionTicks)) this.#stepDownWithoutQuorum();
+    if (!this.tracker.isQuorumHeard(this.id, this.#ticks, this.config.electionTicks)) this.#stepDownWithoutQuorum();
   }
 
   #stepDownWithoutQuorum(): void {
@@ -617,7 +593,8 @@ export class Raft {
    */
   isInLease(m: Message): boolean {
     const isForced = m.context !== undefined && equalBytes(m.context, TRANSFER_CONTEXT);
-    return !isForced && this.checkQuorum && this.lead !== NONE && this.electionElapsed < this.electionTicks;
+    const { checkQuorum = false, electionTicks } = this.config;
+    return !isForced && checkQuorum && this.lead !== NONE && this.electionElapsed < electionTicks;
   }
 
   /**
@@ -690,41 +667,38 @@ export class Raft {
     }
 
     switch (m.type) {
+      case MessageType.MsgProp:
+        if (this.state === "leader") return this.#handleProposal(m);
+        // A candidate has no leader, so it drops the proposal.
+        return this.#forward(m, "proposal") ? undefined : PROPOSAL_DROPPED;
       case MessageType.MsgHup:
-        this.#hup(this.preVote ? "preElection" : "election");
-        return undefined;
+        this.#hup(this.config.preVote ? "preElection" : "election");
+        break;
       case MessageType.MsgStorageAppendResp:
         if (m.index !== 0) this.log.unstable.stableTo(m.index, m.logTerm);
         if (m.snapshot) this.#appliedSnapshot(m.snapshot);
-        return undefined;
+        break;
       case MessageType.MsgStorageApplyResp: {
         const last = m.entries.at(-1);
         if (last) this.appliedEntries(last.index, entriesSize(m.entries), payloadsSize(m.entries));
-        return undefined;
+        break;
       }
       case MessageType.MsgVote:
       case MessageType.MsgPreVote:
         this.#handleVote(m);
-        return undefined;
+        break;
       default:
-        switch (this.state) {
-          case "leader":
-            return this.#stepLeader(m);
-          case "follower":
-            return this.#stepFollower(m);
-          case "candidate":
-          case "preCandidate":
-            return this.#stepCandidate(m);
-          default:
-            return assertNever(this.state);
-        }
+        if (this.state === "leader") this.#stepLeader(m);
+        else if (this.state === "follower") this.#stepFollower(m);
+        else this.#stepCandidate(m);
     }
+    return undefined;
   }
 
   /** Handles a message of a later term. Returns false if it must not be processed further. */
   stepHigherTerm(m: Message): boolean {
     if ((m.type === MessageType.MsgVote || m.type === MessageType.MsgPreVote) && this.isInLease(m)) {
-      const ticks = this.electionTicks - this.electionElapsed;
+      const ticks = this.config.electionTicks - this.electionElapsed;
       this.#logVote("ignored", "from", m, `: lease is not expired (remaining ticks: ${ticks})`);
       return false;
     }
@@ -741,7 +715,8 @@ export class Raft {
   }
 
   stepLowerTerm(m: Message): void {
-    if ((this.checkQuorum || this.preVote) && (m.type === MessageType.MsgHeartbeat || m.type === MessageType.MsgApp)) {
+    const { checkQuorum, preVote } = this.config;
+    if ((checkQuorum || preVote) && (m.type === MessageType.MsgHeartbeat || m.type === MessageType.MsgApp)) {
       // With pre-vote or CheckQuorum, vote requests no longer raise the terms of others. Only this response tells a
       // leader with an older term about ours. Without it, a node whose term increased while it was isolated could never
       // rejoin.
@@ -770,53 +745,48 @@ export class Raft {
   // ------------------------------------------------------------------------------------------------------------------
   // Leader
 
-  #stepLeader(m: Message): RaftError | undefined {
+  #stepLeader(m: Message): void {
     switch (m.type) {
       case MessageType.MsgBeat:
         this.#broadcastHeartbeat(this.readOnly.lastContext);
-        return undefined;
+        return;
       case MessageType.MsgCheckQuorum:
         this.#checkQuorum();
-        return undefined;
-      case MessageType.MsgProp:
-        return this.#handleProposal(m);
+        return;
       case MessageType.MsgReadIndex:
         this.#handleReadIndex(m);
-        return undefined;
+        return;
       case MessageType.MsgForgetLeader:
-        return undefined;
+        return;
       default:
     }
 
     const progress = this.tracker.progress.get(m.from);
     if (!progress) {
       this.#debugLogger?.debug(`${this.#hex} no progress available for ${hexId(m.from)}`);
-      return undefined;
+      return;
     }
     switch (m.type) {
       case MessageType.MsgAppResp:
         this.#markActive(progress);
         if (m.reject) this.#handleAppendRejection(m, progress);
         else this.#handleAppendAck(m, progress);
-        return undefined;
+        return;
       case MessageType.MsgHeartbeatResp:
         this.#handleHeartbeatResponse(m, progress);
-        return undefined;
+        return;
       case MessageType.MsgSnapStatus:
         this.#handleSnapshotStatus(m, progress);
-        return undefined;
+        return;
       case MessageType.MsgUnreachable:
         // The entries sent ahead are probably lost.
         if (progress.state === "replicate") progress.becomeProbe();
         this.#debugLogger?.debug(
           `${this.#hex} failed to send message to ${hexId(m.from)} because it is unreachable [${progress}]`,
         );
-        return undefined;
+        return;
       case MessageType.MsgTransferLeader:
         this.#handleTransfer(m, progress);
-        return undefined;
-      default:
-        return undefined;
     }
   }
 
@@ -864,7 +834,7 @@ export class Raft {
     } else if (!isJoint && leaves) {
       problem = "not in joint state; refusing empty conf change";
     }
-    if (problem !== undefined && !this.#disableConfChangeValidation) {
+    if (problem !== undefined && !this.config.disableConfChangeValidation) {
       this.#logger.info(
         `${this.#hex} ignoring conf change ${confChangeGoText(change)} at config ` +
           `${configurationText(this.tracker.config)}: ${problem}`,
@@ -947,7 +917,7 @@ export class Raft {
     // acknowledge.
     if (progress.match < this.log.lastIndex() || progress.state === "probe") this.#sendAppend(m.from, progress);
 
-    if (this.readOnlyOption !== "safe" || !m.context?.length) return;
+    if (this.config.readOnlyOption === "leaseBased" || !m.context?.length) return;
     const acks = this.readOnly.acknowledge(m.from, m.context);
     if (!acks || !this.isLeadershipConfirmed(acks)) return;
     for (const { request, index } of this.readOnly.release(m.context)) this.#answerRead(request, index);
@@ -1028,23 +998,13 @@ export class Raft {
 
   #startRead(m: Message): void {
     // The only voter needs no confirmation. A leader that removed itself must ask even a single remaining voter.
-    if (this.tracker.isQuorum(this.id)) {
+    if (this.tracker.isQuorum(this.id) || this.config.readOnlyOption === "leaseBased") {
       this.#answerRead(m, this.log.committed);
       return;
     }
-    switch (this.readOnlyOption) {
-      case "safe": {
-        const context = this.readOnly.add(this.log.committed, m);
-        this.readOnly.acknowledge(this.id, context);
-        this.#broadcastHeartbeat(context);
-        return;
-      }
-      case "leaseBased":
-        this.#answerRead(m, this.log.committed);
-        return;
-      default:
-        assertNever(this.readOnlyOption);
-    }
+    const context = this.readOnly.add(this.log.committed, m);
+    this.readOnly.acknowledge(this.id, context);
+    this.#broadcastHeartbeat(context);
   }
 
   #answerRead(request: Message, index: number): void {
@@ -1072,27 +1032,22 @@ export class Raft {
   // ------------------------------------------------------------------------------------------------------------------
   // Candidate and follower
 
-  #stepCandidate(m: Message): RaftError | undefined {
+  #stepCandidate(m: Message): void {
     switch (m.type) {
-      case MessageType.MsgProp:
-        this.#logger.info(`${this.#hex} no leader at term ${this.term}; dropping proposal`);
-        return PROPOSAL_DROPPED;
       case MessageType.MsgApp:
       case MessageType.MsgHeartbeat:
       case MessageType.MsgSnap:
         this.becomeFollower(m.term, m.from);
-        return this.#stepFollower(m);
+        this.#stepFollower(m);
+        return;
       case MessageType.MsgVoteResp:
       case MessageType.MsgPreVoteResp:
         if (this.isVoteOfThisCampaign(m)) this.#countVote(m);
-        return undefined;
+        return;
       case MessageType.MsgTimeoutNow:
         this.#debugLogger?.debug(
           `${this.#hex} [term ${this.term} state ${STATE_NAMES[this.state]}] ignored MsgTimeoutNow from ${hexId(m.from)}`,
         );
-        return undefined;
-      default:
-        return undefined;
     }
   }
 
@@ -1105,46 +1060,37 @@ export class Raft {
   }
 
   #countVote(m: Message): void {
-    switch (this.#poll(m)) {
-      case "won":
-        if (this.state === "preCandidate") {
-          this.#campaign("election");
-        } else {
-          this.becomeLeader();
-          this.#broadcastAppend();
-        }
-        return;
-      case "lost":
-        // A response to a pre-vote contains the next term, so use our own.
-        this.becomeFollower(this.term, NONE);
-        return;
-      case "pending":
-        return;
+    const result = this.#poll(m);
+    if (result === "pending") return;
+    // A response to a pre-vote contains the next term, so use our own.
+    if (result === "lost") this.becomeFollower(this.term, NONE);
+    else if (this.state === "preCandidate") this.#campaign("election");
+    else {
+      this.becomeLeader();
+      this.#broadcastAppend();
     }
   }
 
-  #stepFollower(m: Message): RaftError | undefined {
+  #stepFollower(m: Message): void {
     switch (m.type) {
-      case MessageType.MsgProp:
-        return this.#forward(m, "proposal") ? undefined : PROPOSAL_DROPPED;
       case MessageType.MsgApp:
         this.#recordLeaderContact(m);
         this.handleAppend(m);
-        return undefined;
+        return;
       case MessageType.MsgHeartbeat:
         this.#recordLeaderContact(m);
         this.#handleHeartbeat(m);
-        return undefined;
+        return;
       case MessageType.MsgSnap:
         this.#recordLeaderContact(m);
         this.#handleSnapshot(m);
-        return undefined;
+        return;
       case MessageType.MsgTransferLeader:
         this.#forward(m, "leader transfer msg");
-        return undefined;
+        return;
       case MessageType.MsgForgetLeader:
         this.#forgetLeader();
-        return undefined;
+        return;
       case MessageType.MsgTimeoutNow:
         this.#logger.info(
           `${this.#hex} [term ${this.term}] received MsgTimeoutNow from ${hexId(m.from)} and starts an election to get ` +
@@ -1152,10 +1098,10 @@ export class Raft {
         );
         // Skip the pre-vote, as the leader requested this election.
         this.#hup("transfer");
-        return undefined;
+        return;
       case MessageType.MsgReadIndex:
         this.#forward(m, "index reading msg");
-        return undefined;
+        return;
       case MessageType.MsgReadIndexResp:
         if (m.entries.length !== 1) {
           this.#logger.error(
@@ -1164,9 +1110,6 @@ export class Raft {
         } else {
           this.readStates.push({ index: m.index, context: m.entries[0]?.data ?? EMPTY_BYTES });
         }
-        return undefined;
-      default:
-        return undefined;
     }
   }
 
@@ -1189,7 +1132,7 @@ export class Raft {
   }
 
   #forgetLeader(): void {
-    if (this.readOnlyOption === "leaseBased") {
+    if (this.config.readOnlyOption === "leaseBased") {
       // Lease-based reads are safe only if followers do not forget their leader.
       this.#logger.error("ignoring MsgForgetLeader due to ReadOnlyLeaseBased");
       return;
@@ -1325,7 +1268,7 @@ export class Raft {
     if (!own || own.isLearner) {
       // This node was removed or demoted. It may continue to lead until another leader is elected, without counting
       // itself.
-      if (this.#stepDownOnRemoval) this.becomeFollower(this.term, NONE);
+      if (this.config.stepDownOnRemoval) this.becomeFollower(this.term, NONE);
       return confState;
     }
     if (confState.voters.length === 0) return confState;

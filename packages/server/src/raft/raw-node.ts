@@ -102,7 +102,7 @@ export class RawNode {
     this.#raft.tick();
   }
 
-  /** Starts an election. */
+  /** Starts an election without waiting for the timeout. */
   campaign(): void {
     this.#raft.step(newMessage(MessageType.MsgHup, NONE));
   }

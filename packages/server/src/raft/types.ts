@@ -5,7 +5,6 @@ import type { ConfState, Entry, HardState, Message, Snapshot } from "../pb/raftp
 import type { Raft } from "./raft.ts";
 import type { MemoryStorage } from "./storage.ts";
 
-/** ID of a node. */
 export type NodeId = bigint;
 
 /** No node: no leader, no vote. */
