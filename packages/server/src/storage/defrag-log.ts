@@ -3,7 +3,7 @@ import { goDuration, humanBytes } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 import type { FileSizes } from "./backend/environment.ts";
 
-/** Logs the start of a defragmentation, in etcd's words; the returned function logs its end. */
+/** Logs the start of a defragmentation, with etcd's messages; the returned function logs its end. */
 export function logDefragmentation(
   path: string,
   before: FileSizes,

@@ -18,47 +18,34 @@ const environment = new Environment(settings);
 
 const send = (response: WorkerResponse): void => port.postMessage(response);
 
-function perform(request: WorkerRequest): void {
-  const start = systemClock.monotonicMs();
-  const done = () =>
-    send({
-      kind: "done",
-      id: request.id,
-      sizes: environment.sizes(),
-      durationMs: systemClock.monotonicMs() - start,
-    });
-  switch (request.kind) {
-    case "commit":
-      environment.commit(
-        request.chunks.map((chunk) => new Uint8Array(chunk)),
-        request.used,
-      );
-      done();
-      return;
-    case "copyFrom": {
-      const source = new Environment({ path: request.path, mapSizeBytes: settings.mapSizeBytes });
-      try {
-        copyRows(source, environment);
-      } finally {
-        void source.close();
-      }
-      done();
-      return;
-    }
-    case "close":
-      void environment.close().then(() => {
-        send({ kind: "done", id: request.id, sizes: { fileBytes: 0, inUseBytes: 0 }, durationMs: 0 });
-        port.close();
-      });
+function copyFrom(path: string): void {
+  const source = new Environment({ path, mapSizeBytes: settings.mapSizeBytes });
+  try {
+    copyRows(source, environment);
+  } finally {
+    void source.close();
   }
 }
 
-port.on("message", (request: WorkerRequest) => {
+port.on("message", (request: WorkerRequest & { readonly id: number }) => {
+  const { id } = request;
+  if (request.kind === "close") {
+    void environment.close().then(() => {
+      send({ kind: "done", id });
+      port.close();
+    });
+    return;
+  }
   try {
-    perform(request);
+    const start = systemClock.monotonicMs();
+    if (request.kind === "commit") {
+      const chunks = request.chunks.map((chunk) => new Uint8Array(chunk));
+      environment.commit(chunks, request.used);
+    } else copyFrom(request.path);
+    send({ kind: "done", id, result: { sizes: environment.sizes(), durationMs: systemClock.monotonicMs() - start } });
   } catch (error) {
     const { message, code } = error as Error & { code?: unknown };
-    send({ kind: "failed", id: request.id, message, code: code === undefined ? undefined : String(code) });
+    send({ kind: "failed", id, message, code: code === undefined ? undefined : String(code) });
   }
 });
-send({ kind: "ready" });
+send({ kind: "done", id: 0 });

@@ -20,7 +20,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { assert } from "../../lib/assert.ts";
-import { copyBytes, copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
+import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { deferred } from "../../lib/wait.ts";
@@ -28,10 +28,10 @@ import { systemFiles } from "../file-system.ts";
 import { InlineCommitter, WorkerCommitter } from "./committer.ts";
 import { DatabaseFile, openDatabaseFile, writeFailureReason, settingsOf } from "./database-file.ts";
 import { defragment, type Replay } from "./defragment.ts";
-import { Environment, type FileSizes, type Store } from "./environment.ts";
+import { Environment, type FileSizes } from "./environment.ts";
 import { ChunkPool, Layer, type ReservedSpace } from "./layer.ts";
 import { createDatabaseAtomically, prepareEnvironmentFiles } from "./prepare.ts";
-import { aheadOf, countLayers, firstOf, indexOf, peekLayers, scanLayers } from "./reader.ts";
+import { indexOf, TableReader } from "./reader.ts";
 import type {
   Backend,
   BackendOptions,
@@ -69,21 +69,16 @@ interface FlushWaiter {
   reject(error: Error): void;
 }
 
-export class LmdbBackend implements Backend {
+export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   readonly path: string;
   readonly #options: BackendOptions;
   readonly #batchIntervalMs: number;
   readonly #batchOperationsMax: number;
   readonly #pool = new ChunkPool();
-  readonly #txn: BackendTxn;
   /** Reused result of `reserve`. */
   readonly #space: ReservedSpace = { bytes: EMPTY_BYTES, keyAt: 0, valueAt: 0 };
 
   #file: DatabaseFile;
-  #stores: readonly Store[];
-
-  /** Newest first: the open layer and, during a commit, the one being committed. */
-  #layers: readonly Layer[];
   #open: Layer;
   #committing: Layer | undefined;
   /** Layers are numbered in the order they are frozen; the open one is `#frozen + 1`. */
@@ -97,6 +92,7 @@ export class LmdbBackend implements Backend {
   #isPaused = false;
   #isHeld = false;
   #isWriting = false;
+  /** Index of the table that is being scanned; -1: none. */
   #scanning = -1;
   #openSnapshots = 0;
   #waiters: FlushWaiter[] = [];
@@ -118,68 +114,25 @@ export class LmdbBackend implements Backend {
   #replay: Replay | undefined;
 
   constructor(options: BackendOptions, file: DatabaseFile) {
+    super(file.environment.stores);
     this.path = options.path;
     this.#options = options;
     this.#batchIntervalMs = options.batchIntervalMs ?? BATCH_INTERVAL_MS;
     this.#batchOperationsMax = options.batchOperationsMax ?? BATCH_OPERATIONS_MAX;
     this.#file = file;
-    this.#stores = file.environment.stores;
     this.#open = new Layer(this.#pool);
-    this.#layers = [this.#open];
+    this.layers = [this.#open];
     this.#sizes = file.environment.sizes();
-    this.#txn = {
-      get: (table, key) => this.get(table, key),
-      peek: (table, key) => this.peek(table, key),
-      has: (table, key) => this.has(table, key),
-      scan: (table, scan, visit) => this.scan(table, scan, visit),
-      first: (table, scan) => this.first(table, scan),
-      count: (table, range) => this.count(table, range),
-      ahead: (table, start, rows) => this.ahead(table, start, rows),
-      put: (table, key, value) => this.#put(table, key, value),
-      reserve: (table, keyBytes, valueBytes) => this.#reserve(table, keyBytes, valueBytes),
-      delete: (table, key) => this.#put(table, key, undefined),
-    };
   }
 
-  // ---- reads
-
-  get(table: Table, key: Uint8Array): Uint8Array | undefined {
-    const value = this.peek(table, key);
-    return value && copyBytes(value);
-  }
-
-  peek(table: Table, key: Uint8Array): Uint8Array | undefined {
-    const index = indexOf(table);
-    return peekLayers(this.#layers, this.#stores[index] as Store, index, key);
-  }
-
-  has(table: Table, key: Uint8Array): boolean {
-    return this.peek(table, key) !== undefined;
-  }
-
-  scan(table: Table, options: ScanOptions, visit: ScanVisitor): void {
-    const index = indexOf(table);
+  override scan(table: Table, options: ScanOptions, visit: ScanVisitor): void {
     const outer = this.#scanning;
-    this.#scanning = index;
+    this.#scanning = indexOf(table);
     try {
-      scanLayers(this.#layers, this.#stores[index] as Store, index, options, visit);
+      super.scan(table, options, visit);
     } finally {
       this.#scanning = outer;
     }
-  }
-
-  first(table: Table, options: Omit<ScanOptions, "limit">) {
-    return firstOf(this, table, options);
-  }
-
-  count(table: Table, { start, end }: Pick<ScanOptions, "start" | "end">): number {
-    const index = indexOf(table);
-    return countLayers(this.#layers, this.#stores[index] as Store, index, { start, end });
-  }
-
-  ahead(table: Table, start: Uint8Array | undefined, rows: number): { key: Uint8Array | undefined; count: number } {
-    const index = indexOf(table);
-    return aheadOf(this.#layers, this.#stores[index] as Store, index, start, rows);
   }
 
   // ---- writes
@@ -190,7 +143,7 @@ export class LmdbBackend implements Backend {
     this.#isWriting = true;
     let result: T;
     try {
-      result = fn(this.#txn);
+      result = fn(this);
       failpoint("beforeWritebackBuf");
     } catch (error) {
       // A partial change must never be committed, so disable all further commits.
@@ -218,17 +171,19 @@ export class LmdbBackend implements Backend {
     return this.#open.find(indexOf(table), key) !== undefined;
   }
 
-  #put(table: Table, key: Uint8Array, value: Uint8Array | undefined): void {
-    assert(this.#isWriting, "a backend transaction was used outside of its write");
-    const index = indexOf(table);
-    assert(this.#scanning !== index, "cannot write to a table that is being scanned");
-    const space = this.#space;
-    this.#open.reserve(index, key.length, value?.length, space);
+  put(table: Table, key: Uint8Array, value: Uint8Array): void {
+    const space = this.reserve(table, key.length, value.length);
     copyInto(space.bytes, space.keyAt, key);
-    if (value) copyInto(space.bytes, space.valueAt, value);
+    copyInto(space.bytes, space.valueAt, value);
   }
 
-  #reserve(table: Table, keyBytes: number, valueBytes: number): RowSpace {
+  delete(table: Table, key: Uint8Array): void {
+    const space = this.reserve(table, key.length, undefined);
+    copyInto(space.bytes, space.keyAt, key);
+  }
+
+  /** Reserves a deletion if `valueBytes` is undefined. */
+  reserve(table: Table, keyBytes: number, valueBytes: number | undefined): RowSpace {
     assert(this.#isWriting, "a backend transaction was used outside of its write");
     const index = indexOf(table);
     assert(this.#scanning !== index, "cannot write to a table that is being scanned");
@@ -276,7 +231,7 @@ export class LmdbBackend implements Backend {
     failpoint("commitAfterPreCommitHook");
     this.#committing = layer;
     this.#open = new Layer(this.#pool);
-    this.#layers = [this.#open, layer];
+    this.layers = [this.#open, layer];
     const replayed = this.#replay?.commit(layer);
     this.#lastCommit = this.#file.committer.commit(layer).then(
       ({ sizes, durationMs }) => {
@@ -286,7 +241,7 @@ export class LmdbBackend implements Backend {
         this.#sizes = sizes;
         this.#durable = number;
         this.#committing = undefined;
-        this.#layers = [this.#open];
+        this.layers = [this.#open];
         this.#delayNextCommit(Math.max(durationMs, PAUSE_INTERVALS * this.#batchIntervalMs));
         if (replayed) void replayed.finally(() => layer.release());
         else layer.release();
@@ -462,7 +417,7 @@ export class LmdbBackend implements Backend {
     const old = this.#file;
     fresh.environment.renew();
     this.#file = fresh;
-    this.#stores = fresh.environment.stores;
+    this.stores = fresh.environment.stores;
     this.#sizes = fresh.environment.sizes();
     this.#closingOldFiles = Promise.all([this.#closingOldFiles, old.close()]).then(() => {});
     return this.#closingOldFiles;
@@ -490,7 +445,7 @@ export class LmdbBackend implements Backend {
     void this.adopt(fresh);
     this.#open.release();
     this.#open = new Layer(this.#pool);
-    this.#layers = [this.#open];
+    this.layers = [this.#open];
     this.#timer?.cancel();
     this.#timer = undefined;
     this.#isDue = false;

@@ -23,20 +23,15 @@ export interface Committer {
   close(): Promise<void>;
 }
 
-/** Request of the main thread; the response has the same `id`. */
+/** Request of the main thread. It is sent with an `id`, which the response repeats. */
 export type WorkerRequest =
-  | {
-      readonly kind: "commit";
-      readonly id: number;
-      readonly chunks: readonly SharedArrayBuffer[];
-      readonly used: readonly number[];
-    }
-  | { readonly kind: "copyFrom"; readonly id: number; readonly path: string }
-  | { readonly kind: "close"; readonly id: number };
+  | { readonly kind: "commit"; readonly chunks: readonly SharedArrayBuffer[]; readonly used: readonly number[] }
+  | { readonly kind: "copyFrom"; readonly path: string }
+  | { readonly kind: "close" };
 
+/** ID 0 reports that the worker has started. That response and the one to "close" have no result. */
 export type WorkerResponse =
-  | { readonly kind: "ready" }
-  | { readonly kind: "done"; readonly id: number; readonly sizes: FileSizes; readonly durationMs: number }
+  | { readonly kind: "done"; readonly id: number; readonly result?: Committed }
   | { readonly kind: "failed"; readonly id: number; readonly message: string; readonly code: string | undefined };
 
 export interface WorkerSettings {
@@ -46,7 +41,7 @@ export interface WorkerSettings {
 }
 
 interface PendingRequest {
-  resolve(result: Committed): void;
+  resolve(result: Committed | undefined): void;
   reject(error: Error): void;
 }
 
@@ -88,44 +83,36 @@ export class WorkerCommitter implements Committer {
 
   commit(layer: Layer): Promise<Committed> {
     const chunks = layer.chunks.map((chunk) => chunk.buffer as unknown as SharedArrayBuffer);
-    return this.#request({ kind: "commit", id: this.#nextId++, chunks, used: layer.used });
+    return this.#request({ kind: "commit", chunks, used: layer.used }) as Promise<Committed>;
   }
 
   copyFrom(file: string): Promise<unknown> {
-    return this.#request({ kind: "copyFrom", id: this.#nextId++, path: file });
+    return this.#request({ kind: "copyFrom", path: file });
   }
 
   close(): Promise<void> {
     this.#closing ??= (async () => {
-      if (!this.#failure) await this.#request({ kind: "close", id: this.#nextId++ }).catch(() => undefined);
+      if (!this.#failure) await this.#request({ kind: "close" }).catch(() => undefined);
       await this.#ended;
     })();
     return this.#closing;
   }
 
-  #request(request: WorkerRequest): Promise<Committed> {
+  #request(request: WorkerRequest): Promise<unknown> {
     if (this.#failure) return Promise.reject(this.#failure);
     return new Promise((resolve, reject) => {
-      this.#waiting.set(request.id, { resolve, reject });
-      this.#worker.postMessage(request);
+      const id = this.#nextId++;
+      this.#waiting.set(id, { resolve, reject });
+      this.#worker.postMessage({ ...request, id });
     });
   }
 
   #receive(response: WorkerResponse): void {
-    const id = response.kind === "ready" ? 0 : response.id;
-    const waiting = this.#waiting.get(id);
+    const waiting = this.#waiting.get(response.id);
     assert(waiting, "the backend's writer thread sent a response without a request");
-    this.#waiting.delete(id);
-    switch (response.kind) {
-      case "ready":
-        waiting.resolve({ sizes: { fileBytes: 0, inUseBytes: 0 }, durationMs: 0 });
-        return;
-      case "done":
-        waiting.resolve({ sizes: response.sizes, durationMs: response.durationMs });
-        return;
-      case "failed":
-        waiting.reject(Object.assign(new Error(response.message), { code: response.code }));
-    }
+    this.#waiting.delete(response.id);
+    if (response.kind === "done") waiting.resolve(response.result);
+    else waiting.reject(Object.assign(new Error(response.message), { code: response.code }));
   }
 
   #fail(error: Error): void {

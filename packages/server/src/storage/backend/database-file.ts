@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { type Committer, InlineCommitter, WorkerCommitter, type WorkerSettings } from "./committer.ts";
 import { Environment } from "./environment.ts";
-import { PinnedReader, type ReadTransaction } from "./reader.ts";
+import { TableReader } from "./reader.ts";
 import type { BackendOptions, BackendSnapshot } from "./types.ts";
 
 /** If less disk space than this is left, a failed write is attributed to a full disk. */
@@ -21,13 +21,23 @@ export class DatabaseFile {
   }
 
   openSnapshot(file: string, sizeBytes: number, closed: () => void): BackendSnapshot {
+    const { root, stores, descriptor } = this.environment;
     this.environment.renew();
-    const transaction = this.environment.root.useReadTransaction() as unknown as ReadTransaction;
+    const transaction = root.useReadTransaction();
     this.#holders++;
-    return new Snapshot(this.environment, transaction, { path: file, sizeBytes }, () => {
+    let isOpen = true;
+    const close = (): void => {
+      if (!isOpen) return;
+      isOpen = false;
       transaction.done();
       closed();
       void this.#release();
+    };
+    return Object.assign(new TableReader(stores, transaction), {
+      sizeBytes,
+      file: { path: file, descriptor },
+      close,
+      [Symbol.asyncDispose]: async () => close(),
     });
   }
 
@@ -42,35 +52,6 @@ export class DatabaseFile {
   async close(): Promise<void> {
     await this.#release();
     await this.committer.close();
-  }
-}
-
-class Snapshot extends PinnedReader implements BackendSnapshot {
-  readonly sizeBytes: number;
-  readonly file: BackendSnapshot["file"];
-  readonly #release: () => void;
-  #isOpen = true;
-
-  constructor(
-    environment: Environment,
-    transaction: ReadTransaction,
-    { path, sizeBytes }: { readonly path: string; readonly sizeBytes: number },
-    release: () => void,
-  ) {
-    super(environment, transaction);
-    this.sizeBytes = sizeBytes;
-    this.file = { path, descriptor: environment.descriptor };
-    this.#release = release;
-  }
-
-  close(): void {
-    if (!this.#isOpen) return;
-    this.#isOpen = false;
-    this.#release();
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    this.close();
   }
 }
 

@@ -18,31 +18,28 @@ export class Replay {
   /** Size of the layers that are not written yet. */
   bytes = 0;
   readonly #committer: Committer;
-  readonly #written: () => void;
+  readonly #onWritten: () => void;
   #last: Promise<void> = Promise.resolve();
   #failure: Error | undefined;
 
-  constructor(committer: Committer, written: () => void) {
+  constructor(committer: Committer, onWritten: () => void) {
     this.#committer = committer;
-    this.#written = written;
+    this.#onWritten = onWritten;
   }
 
   /** Never rejects; see {@link settled}. */
   commit(layer: Layer): Promise<void> {
-    this.bytes += layer.bytes;
-    this.#last = this.#committer
-      .commit(layer)
-      .then(
-        () => {},
-        (error: Error) => {
-          this.#failure ??= error;
-        },
-      )
-      .then(() => {
-        this.bytes -= layer.bytes;
-        this.#written();
-      });
+    this.#last = this.#write(layer);
     return this.#last;
+  }
+
+  async #write(layer: Layer): Promise<void> {
+    this.bytes += layer.bytes;
+    await this.#committer.commit(layer).catch((error: Error) => {
+      this.#failure ??= error;
+    });
+    this.bytes -= layer.bytes;
+    this.#onWritten();
   }
 
   /** Resolves when all layers are written; rejects if one could not be. */

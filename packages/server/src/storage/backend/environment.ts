@@ -50,6 +50,7 @@ const APPEND = { append: true } as const;
 const DEFAULT_MAP_SIZE_BYTES = 2 ** 38;
 /** Maximum number of concurrent read transactions; each needs 64 bytes in the lock file. */
 const READERS_MAX = 1024;
+const META_PAGES = 2;
 
 /**
  * Returns a decoder that copies values without their checksum into Node's buffer pool. By default lmdb allocates an
@@ -118,7 +119,11 @@ export class Environment {
   }
 
   sizes(): FileSizes {
-    return fileSizes(this);
+    const tables = this.stores.map((store) => store.getStats() as EnvironmentStats);
+    const { root, free, lastPageNumber, pageSize } = tables.at(-1) as EnvironmentStats;
+    const pages = [...tables, root, free].reduce((sum, stats) => sum + pagesOf(stats), META_PAGES);
+    const filePages = lastPageNumber + 1;
+    return { fileBytes: filePages * pageSize, inUseBytes: Math.min(pages, filePages) * pageSize };
   }
 
   /**
@@ -133,24 +138,20 @@ export class Environment {
   }
 
   /**
-   * Writes the rows of a layer in one durable transaction, each table in key order. Returns the number of rows. Throws
-   * if LMDB fails; nothing is written then.
+   * Writes the rows of a layer in one durable transaction, each table in key order. If LMDB fails, throws and
+   * writes nothing.
    */
-  commit(chunks: readonly Uint8Array[], used: readonly number[]): number {
+  commit(chunks: readonly Uint8Array[], used: readonly number[]): void {
     this.requireSpace(used.reduce((sum, bytes) => sum + bytes, 0));
     failpoint("beforeStartDBTxn");
-    const rows = this.root.transactionSync(() => {
+    this.root.transactionSync(() => {
       failpoint("afterStartDBTxn");
-      let count = 0;
       for (const batch of splitIntoParts(chunks, used)) {
-        for (let table = 0; table < this.stores.length; table++)
-          count += writeTable(this.stores[table] as Store, batch, table);
+        for (const [table, store] of this.stores.entries()) writeTable(store, batch, table);
       }
       failpoint("beforeCommit");
-      return count;
     }, 2);
     failpoint("afterCommit");
-    return rows;
   }
 
   /** Closes the descriptor last, in another thread: freeing the disk space of a large deleted file takes long. */
@@ -175,26 +176,13 @@ interface EnvironmentStats extends DbStats {
 
 const pagesOf = (stats: DbStats): number => stats.treeBranchPageCount + stats.treeLeafPageCount + stats.overflowPages;
 
-function fileSizes(environment: Environment): FileSizes {
-  let pages = 0;
-  let stats: EnvironmentStats | undefined;
-  for (const store of environment.stores) {
-    stats = store.getStats() as EnvironmentStats;
-    pages += pagesOf(stats);
-  }
-  if (!stats) return { fileBytes: 0, inUseBytes: 0 };
-  pages += 2 + pagesOf(stats.root) + pagesOf(stats.free);
-  const filePages = stats.lastPageNumber + 1;
-  return { fileBytes: filePages * stats.pageSize, inUseBytes: Math.min(pages, filePages) * stats.pageSize };
-}
-
 /** Keys up to this size are copied in a loop, which is faster than a function call. */
 const COPIED_BYTES_MAX = 48;
 
 /** Writes one table within a transaction. Keys and values are passed in place; a row is represented by its number. */
-function writeTable(store: Store, batch: BatchRows, table: number): number {
+function writeTable(store: Store, batch: BatchRows, table: number): void {
   const rows = batch.inOrder(table);
-  if (rows.length === 0) return 0;
+  if (rows.length === 0) return;
   const { keyAt, keyBytes, valueBytes } = batch;
   const bytes: PartOfBuffer = batch.bytes;
   // lmdb interprets `start` and `end` relative to the underlying memory.
@@ -233,5 +221,4 @@ function writeTable(store: Store, batch: BatchRows, table: number): number {
   } finally {
     keyed.writeKey = writeKey;
   }
-  return rows.length;
 }

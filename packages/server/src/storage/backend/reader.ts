@@ -1,6 +1,7 @@
-/** Reads tables from two buffer layers on top of LMDB, or from an LMDB snapshot alone. */
+/** Reads tables from up to two buffer layers on top of LMDB, or from an LMDB snapshot alone. */
+import type { RangeOptions, Transaction } from "lmdb";
 import { compareBytes, copyBytes, EMPTY_BYTES, type KeyString, keyBytes, keyString } from "../../lib/bytes.ts";
-import type { Environment, Store } from "./environment.ts";
+import type { Store } from "./environment.ts";
 import { type Layer, lowerBound, type SortedKeys } from "./layer.ts";
 import { type BackendReader, type ScanOptions, type ScanVisitor, TABLES, type Table } from "./types.ts";
 
@@ -10,13 +11,8 @@ export function indexOf(table: Table): number {
   return tableIndex.get(table) as number;
 }
 
-/** Methods of lmdb's read transactions that are missing from its types. */
-export interface ReadTransaction {
-  done(): void;
-}
-
 interface FastStore {
-  getBinaryFast(key: Uint8Array, options?: { transaction?: ReadTransaction }): Buffer | undefined;
+  getBinaryFast(key: Uint8Array, options?: { transaction?: Transaction }): Buffer | undefined;
   lastSize: number;
 }
 
@@ -26,7 +22,7 @@ type Row = { readonly key: Uint8Array; readonly value: Uint8Array };
 function storeRows(
   store: Store,
   options: Omit<ScanOptions, "limit">,
-  transaction: ReadTransaction | undefined,
+  transaction: Transaction | undefined,
 ): Iterator<Row | Uint8Array> {
   const { reverse = false, keysOnly = false } = options;
   const low = options.start && options.start.length > 0 ? options.start : undefined;
@@ -52,24 +48,14 @@ function isEmptyRange({ start, end, limit }: ScanOptions): boolean {
   return end.length === 0 || (start !== undefined && compareBytes(start, end) >= 0);
 }
 
-export function peekStore(
-  store: Store,
-  key: Uint8Array,
-  transaction: ReadTransaction | undefined,
-): Uint8Array | undefined {
+function peekStore(store: Store, key: Uint8Array, transaction: Transaction | undefined): Uint8Array | undefined {
   const fast = store as unknown as FastStore;
   const found = fast.getBinaryFast(key, transaction ? { transaction } : undefined);
   // lmdb returns a shared buffer that is larger than the value, so return a view of the value only.
   return found && new Uint8Array(found.buffer, found.byteOffset, Math.max(0, fast.lastSize - store.sumBytes));
 }
 
-export function scanStore(
-  store: Store,
-  options: ScanOptions,
-  transaction: ReadTransaction | undefined,
-  visit: ScanVisitor,
-): void {
-  if (isEmptyRange(options)) return;
+function scanStore(store: Store, options: ScanOptions, transaction: Transaction | undefined, visit: ScanVisitor): void {
   const { keysOnly = false } = options;
   let left = options.limit ?? Number.POSITIVE_INFINITY;
   const rows = storeRows(store, options, transaction);
@@ -85,66 +71,6 @@ export function scanStore(
   } finally {
     rows.return?.();
   }
-}
-
-function countStore(
-  store: Store,
-  { start, end }: Pick<ScanOptions, "start" | "end">,
-  transaction: ReadTransaction | undefined,
-): number {
-  const low = start && start.length > 0 ? { start } : undefined;
-  const request = { ...low, ...(end && { end }), ...(transaction && { transaction }) };
-  return store.getKeysCount(request as Parameters<Store["getKeysCount"]>[0]);
-}
-
-function keyAheadInStore(
-  store: Store,
-  start: Uint8Array | undefined,
-  rows: number,
-  transaction: ReadTransaction | undefined,
-): Uint8Array | undefined {
-  const low = start && start.length > 0 ? { start } : undefined;
-  const request = { ...low, offset: rows, limit: 1, values: false, ...(transaction && { transaction }) };
-  const found = store.getRange(request as unknown as Parameters<Store["getRange"]>[0])[Symbol.iterator]();
-  const first = found.next() as IteratorResult<unknown>;
-  found.return?.();
-  return first.done ? undefined : (first.value as Uint8Array);
-}
-
-/** Implements {@link BackendReader.ahead}. `layers` from newest to oldest. */
-export function aheadOf(
-  layers: readonly Layer[],
-  store: Store,
-  table: number,
-  start: Uint8Array | undefined,
-  rows: number,
-): { key: Uint8Array | undefined; count: number } {
-  const key = keyAheadInStore(store, start, rows, undefined);
-  const isBuffered = layers.some((layer) => layer.has(table));
-  return { key, count: key && !isBuffered ? rows : countLayers(layers, store, table, { start, end: key }) };
-}
-
-/** Implements {@link BackendReader.count}. `layers` from newest to oldest. */
-export function countLayers(
-  layers: readonly Layer[],
-  store: Store,
-  table: number,
-  range: Pick<ScanOptions, "start" | "end">,
-): number {
-  if (isEmptyRange(range)) return 0;
-  let count = countStore(store, range, undefined);
-  const seen = new Set<KeyString>();
-  for (const layer of layers) {
-    if (!layer.has(table)) continue;
-    for (const cursor = new LayerCursor(layer, table, range); !cursor.isEmpty; cursor.advance()) {
-      const key = cursor.key as KeyString;
-      if (seen.has(key)) continue;
-      seen.add(key);
-      if (layer.valueOf(table, cursor.entry)) count++;
-      if (peekStore(store, keyBytes(key), undefined)) count--;
-    }
-  }
-  return count;
 }
 
 /** Cursor over the keys of a layer in a range; from the end if reversed. */
@@ -183,25 +109,14 @@ class LayerCursor {
   }
 }
 
-/** Implements {@link BackendReader.scan}. `layers` from newest to oldest. */
-export function scanLayers(
-  layers: readonly Layer[],
+/** Scans LMDB merged with the layers. `cursors` from newest to oldest. */
+function scanMerged(
+  cursors: readonly LayerCursor[],
   store: Store,
   table: number,
   options: ScanOptions,
   visit: ScanVisitor,
 ): void {
-  if (isEmptyRange(options)) return;
-  const cursors: LayerCursor[] = [];
-  for (const layer of layers) {
-    if (!layer.has(table)) continue;
-    const cursor = new LayerCursor(layer, table, options);
-    if (!cursor.isEmpty) cursors.push(cursor);
-  }
-  if (cursors.length === 0) {
-    scanStore(store, options, undefined, visit);
-    return;
-  }
   const { reverse = false, keysOnly = false } = options;
   const comesBefore = (a: KeyString, b: KeyString): boolean => (reverse ? a > b : a < b);
   let left = options.limit ?? Number.POSITIVE_INFINITY;
@@ -243,13 +158,15 @@ export function scanLayers(
   }
 }
 
-/** Reads the state pinned by a read transaction. */
-export class PinnedReader implements BackendReader {
-  readonly #environment: Environment;
-  readonly #transaction: ReadTransaction;
+/** Reads the newest state through its layers, or, without layers, the state that a read transaction pins. */
+export class TableReader implements BackendReader {
+  protected stores: readonly Store[];
+  /** Newest first: the open layer and, during a commit, the one being committed. */
+  protected layers: readonly Layer[] = [];
+  readonly #transaction: Transaction | undefined;
 
-  constructor(environment: Environment, transaction: ReadTransaction) {
-    this.#environment = environment;
+  constructor(stores: readonly Store[], transaction?: Transaction) {
+    this.stores = stores;
     this.#transaction = transaction;
   }
 
@@ -259,7 +176,13 @@ export class PinnedReader implements BackendReader {
   }
 
   peek(table: Table, key: Uint8Array): Uint8Array | undefined {
-    return peekStore(this.#store(table), key, this.#transaction);
+    const index = indexOf(table);
+    for (const layer of this.layers) {
+      const value = layer.find(index, key);
+      if (value === null) return undefined;
+      if (value !== undefined) return value;
+    }
+    return peekStore(this.stores[index] as Store, key, this.#transaction);
   }
 
   has(table: Table, key: Uint8Array): boolean {
@@ -267,7 +190,17 @@ export class PinnedReader implements BackendReader {
   }
 
   scan(table: Table, options: ScanOptions, visit: ScanVisitor): void {
-    scanStore(this.#store(table), options, this.#transaction, visit);
+    if (isEmptyRange(options)) return;
+    const index = indexOf(table);
+    const store = this.stores[index] as Store;
+    const cursors: LayerCursor[] = [];
+    for (const layer of this.layers) {
+      if (!layer.has(index)) continue;
+      const cursor = new LayerCursor(layer, index, options);
+      if (!cursor.isEmpty) cursors.push(cursor);
+    }
+    if (cursors.length === 0) scanStore(store, options, this.#transaction, visit);
+    else scanMerged(cursors, store, index, options, visit);
   }
 
   first(table: Table, options: Omit<ScanOptions, "limit">): Row | undefined {
@@ -275,31 +208,36 @@ export class PinnedReader implements BackendReader {
   }
 
   count(table: Table, { start, end }: Pick<ScanOptions, "start" | "end">): number {
-    return isEmptyRange({ start, end }) ? 0 : countStore(this.#store(table), { start, end }, this.#transaction);
+    const range = { start, end };
+    if (isEmptyRange(range)) return 0;
+    const index = indexOf(table);
+    const store = this.stores[index] as Store;
+    let count = store.getKeysCount({ ...this.#rangeFrom(start), ...(end && { end }) });
+    const seen = new Set<KeyString>();
+    for (const layer of this.layers) {
+      if (!layer.has(index)) continue;
+      for (const cursor = new LayerCursor(layer, index, range); !cursor.isEmpty; cursor.advance()) {
+        const key = cursor.key as KeyString;
+        if (seen.has(key)) continue;
+        seen.add(key);
+        if (layer.valueOf(index, cursor.entry)) count++;
+        if (peekStore(store, keyBytes(key), undefined)) count--;
+      }
+    }
+    return count;
   }
 
   ahead(table: Table, start: Uint8Array | undefined, rows: number): { key: Uint8Array | undefined; count: number } {
-    const key = keyAheadInStore(this.#store(table), start, rows, this.#transaction);
-    return { key, count: key ? rows : this.count(table, { start }) };
+    const index = indexOf(table);
+    const [key] = (this.stores[index] as Store).getKeys({ ...this.#rangeFrom(start), offset: rows, limit: 1 });
+    const isBuffered = this.layers.some((layer) => layer.has(index));
+    return { key, count: key && !isBuffered ? rows : this.count(table, { start, end: key }) };
   }
 
-  #store(table: Table): Store {
-    return this.#environment.stores[indexOf(table)] as Store;
+  #rangeFrom(start: Uint8Array | undefined): RangeOptions {
+    const transaction = this.#transaction;
+    return { ...(start?.length ? { start } : undefined), ...(transaction && { transaction }) };
   }
-}
-
-export function peekLayers(
-  layers: readonly Layer[],
-  store: Store,
-  table: number,
-  key: Uint8Array,
-): Uint8Array | undefined {
-  for (const layer of layers) {
-    const value = layer.find(table, key);
-    if (value === null) return undefined;
-    if (value !== undefined) return value;
-  }
-  return peekStore(store, key, undefined);
 }
 
 export function firstOf(

@@ -24,6 +24,8 @@ function decodeCounter(bytes: Uint8Array | undefined): number {
   return Number(new DataView(bytes.buffer, bytes.byteOffset, 8).getBigUint64(0));
 }
 
+const textOf = (bytes: Uint8Array | undefined): string | undefined => bytes && utf8Text(bytes);
+
 /** Returns index and term of the last entry applied to the backend; zeros for a new one. */
 export function readConsistentIndex(reader: Pick<BackendReader, "peek">): { index: number; term: number } {
   return {
@@ -45,10 +47,7 @@ function readRevision(reader: BackendReader, key: Uint8Array): number | undefine
 }
 
 /** Returns the revisions of the last requested and the last completed compaction; undefined if there was none. */
-export function readCompactRevisions(reader: BackendReader): {
-  scheduled: number | undefined;
-  finished: number | undefined;
-} {
+export function readCompactRevisions(reader: BackendReader) {
   return {
     scheduled: readRevision(reader, SCHEDULED_COMPACT_REVISION),
     finished: readRevision(reader, FINISHED_COMPACT_REVISION),
@@ -70,8 +69,7 @@ export function writeConfStateJson(tx: BackendTxn, json: string): void {
 
 /** Returns the storage version, e.g. `3.6.0`; only 3.6 and later write it. */
 export function readStorageVersion(reader: BackendReader): string | undefined {
-  const bytes = reader.peek("meta", STORAGE_VERSION);
-  return bytes && utf8Text(bytes);
+  return textOf(reader.peek("meta", STORAGE_VERSION));
 }
 
 /** Sets the storage version, or removes it if `version` is undefined. */
@@ -82,8 +80,7 @@ export function writeStorageVersion(tx: BackendTxn, version: string | undefined)
 }
 
 export function readClusterVersion(reader: BackendReader): string | undefined {
-  const bytes = reader.peek("cluster", CLUSTER_VERSION);
-  return bytes && utf8Text(bytes);
+  return textOf(reader.peek("cluster", CLUSTER_VERSION));
 }
 
 export function writeClusterVersion(tx: BackendTxn, version: string): void {
@@ -92,8 +89,7 @@ export function writeClusterVersion(tx: BackendTxn, version: string): void {
 
 /** Returns etcd's downgrade record as JSON: `{"target-version":"3.4.0","enabled":true}`. */
 export function readDowngradeJson(reader: BackendReader): string | undefined {
-  const bytes = reader.peek("cluster", DOWNGRADE);
-  return bytes && utf8Text(bytes);
+  return textOf(reader.peek("cluster", DOWNGRADE));
 }
 
 export function writeDowngradeJson(tx: BackendTxn, json: string): void {
