@@ -12,79 +12,33 @@
  *   finished      meta: finishedCompactRev = R
  */
 import { assert } from "../lib/assert.ts";
-import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
 import {
   type BackendTxn,
   decodePastRow,
-  LONG_KEY_REVISIONS,
   longKeyRow,
   mainOfPastKey,
   revisionKey,
   STORED_ROW_KEY_BYTES_MAX,
   subOfPastKey,
   tombstoneKey,
-  writeFinishedCompactRevision,
 } from "../storage/index.ts";
 import type { IndexReader } from "./index-reader.ts";
 import { keyAfter } from "./key-range.ts";
 import { weightOfRow } from "./limits.ts";
-import type { StoreState } from "./state.ts";
 
 /** Rows scanned per row that a batch may remove, because history that is kept is scanned as well. */
 const WALKED_PER_REMOVED = 4;
 
-/** Removes all rows affected by a compaction and marks it as finished. Resolves with the number of removed rows. */
-export async function removeCompacted(
-  { backend, reader }: StoreState,
-  compactRevision: number,
-  {
-    batchRows,
-    pause,
-    onBatch,
-    clock,
-    signal,
-  }: {
-    readonly batchRows: number;
-    readonly pause: () => Promise<void>;
-    /** Called after each batch. */
-    readonly onBatch: (durationMs: number) => void;
-    readonly clock: Clock;
-    readonly signal: AbortSignal;
-  },
-): Promise<number> {
-  let removed = 0;
-  let start: Uint8Array | undefined = LONG_KEY_REVISIONS.end;
-  while (start) {
-    signal.throwIfAborted();
-    const from: Uint8Array = start;
-    const startMs = clock.monotonicMs();
-    const batch = backend.write((tx) => {
-      failpoint("compactAfterAcquiredBatchTxLock");
-      return removeBatch(tx, reader, from, compactRevision, batchRows);
-    });
-    onBatch(clock.monotonicMs() - startMs);
-    removed += batch.removed;
-    start = batch.next;
-    if (!start) break;
-    failpoint("compactBeforeCommitBatch");
-    await pause();
-    failpoint("compactAfterCommitBatch");
-  }
-  signal.throwIfAborted();
-  failpoint("compactBeforeSetFinishedCompact");
-  backend.write((tx) => writeFinishedCompactRevision(tx, compactRevision));
-  failpoint("compactAfterSetFinishedCompact");
-  return removed;
-}
-
-function removeBatch(
+/** Removes about `batchRows` rows, scanning `past` from `start`. `next` is where the next batch starts, if any. */
+export function removeBatch(
   tx: BackendTxn,
   reader: IndexReader,
   start: Uint8Array,
   compactRevision: number,
   batchRows: number,
 ): { readonly removed: number; readonly next: Uint8Array | undefined } {
+  failpoint("compactAfterAcquiredBatchTxLock");
   const garbage: { readonly pastRow: Uint8Array; readonly historyRow: Uint8Array }[] = [];
   let next: Uint8Array | undefined;
   let walked = 0;

@@ -23,10 +23,8 @@ import { yieldToEventLoop } from "../lib/wait.ts";
 import type { BackendReader } from "../storage/index.ts";
 import { storedBounds } from "./index-reader.ts";
 import { isEmptyRange, type KeyRange } from "./key-range.ts";
+import { COUNT_BLOCK_KEYS } from "./limits.ts";
 import type { BlockPairs, PairCache } from "./range/pair-cache.ts";
-
-/** Keys per new block. */
-export const COUNT_BLOCK_KEYS = 256;
 
 /**
  * A block is split at this multiple of its normal size. A lower limit would cause more splits, and each one scans

@@ -1,9 +1,6 @@
 /** Limits of mvcc, with unit and source. etcd's values unless marked as ours. */
 import { weightOfBytes } from "../lib/sort.ts";
 
-/** Rows that a compaction removes per batch before other work gets a turn. */
-export const COMPACTION_BATCH_ROWS = 1000;
-
 /** Rows read per slice of a hash or an index rebuild. Ours. */
 export const SCAN_SLICE_ROWS = 500;
 
@@ -13,10 +10,7 @@ export const SCAN_SLICE_BYTES = 1024 * 1024;
 /** Number of stored hashes of finished compactions. */
 export const COMPACTION_HASHES_MAX = 10;
 
-/** Keys scanned by the first slice of a read, which is enough for most reads. Ours. */
-export const FIRST_SLICE_KEYS = 1000;
-
-/** Keys per later slice. It delays other work by about 0.25 ms. Ours. */
+/** Keys per slice of a read after the first one. It delays other work by about 0.25 ms. Ours. */
 export const READ_SLICE_KEYS = 192;
 
 /** Bytes after which a slice of a read ends; its last pair may exceed the limit. Ours. */
@@ -38,11 +32,8 @@ export const COMMIT_FIRST_CHANGES_MIN = 10_000;
 /** Attempts of a read whose revision is compacted in the meantime. Ours. */
 export const READ_ATTEMPTS_MAX = 3;
 
-/** Bytes of a response that do not count towards {@link HELD_ANSWERS_BYTES_MAX}. Ours. */
+/** Bytes of a response that do not count towards `heldAnswersBytesMax`. Ours. */
 export const ANSWER_UNCOUNTED_BYTES = 64 * 1024;
-
-/** Bytes of all responses held in memory until sent; one that does not fit is read again while it is sent. Ours. */
-export const HELD_ANSWERS_BYTES_MAX = 64 * 1024 * 1024;
 
 /** Bytes held by all reads together, including sort buffers. Ours. */
 export const READS_BYTES_MAX = 192 * 1024 * 1024;
@@ -99,8 +90,7 @@ export const CATCH_UP_TURN_MS = 4;
 /** Bytes of history read per slice of catching up, rounded up to whole revisions. Ours. */
 export const CATCH_UP_SLICE_BYTES = 1024 * 1024;
 
-/** Keys and bytes that a transaction's ranges read while it is applied; the others are read afterwards. Ours. */
-export const TXN_AT_ONCE_KEYS = 100;
+/** Bytes that a transaction's ranges read while it is applied; the others are read afterwards. Ours. */
 export const TXN_AT_ONCE_BYTES = 64 * 1024;
 
 /** Keys that a transaction's interval comparisons may read (about 20 ms); and the cost of a key with a value. Ours. */
@@ -120,3 +110,26 @@ export const CHEAP_WATCHERS_MAX = 8;
 
 /** Maximum bytes of a buffer shared by a transaction's events; watchers that get only some receive copies. Ours. */
 export const EVENT_MEMORY_BYTES = 64 * 1024;
+
+/** Keys per new block of counts.ts. Ours. */
+export const COUNT_BLOCK_KEYS = 256;
+
+/** Limits that flags or tests can change. */
+export const DEFAULT_LIMITS = {
+  /** Rows removed per batch of a compaction: `--experimental-compaction-batch-limit`. */
+  compactionBatchRows: 1000,
+  /** Pause after each batch: `--experimental-compaction-sleep-interval`. */
+  compactionPauseMs: 0,
+  /** Bytes of all responses held in memory until sent; one that does not fit is read again while it is sent. Ours. */
+  heldAnswersBytesMax: 64 * 1024 * 1024,
+  /** Keys scanned by the first slice of a read, which is enough for most reads. Ours. */
+  firstSliceKeys: 1000,
+  /** Keys that a transaction's ranges read while it is applied. Ours. */
+  txnRangeKeys: 100,
+  readSliceKeys: READ_SLICE_KEYS,
+  writeSliceKeys: WRITE_SLICE_KEYS,
+  countBlockKeys: COUNT_BLOCK_KEYS,
+  outboxResponsesMax: OUTBOX_RESPONSES_MAX,
+};
+
+export type MvccLimits = Readonly<typeof DEFAULT_LIMITS>;

@@ -5,11 +5,10 @@ import { Counts } from "./counts.ts";
 import { IndexReader } from "./index-reader.ts";
 import { readLive } from "./key-index.ts";
 import type { KeyRange } from "./key-range.ts";
-import { PAIR_CACHE_BYTES_MAX, PAIR_CACHE_IDLE_MS } from "./limits.ts";
+import { type MvccLimits, PAIR_CACHE_BYTES_MAX, PAIR_CACHE_IDLE_MS } from "./limits.ts";
 import { LongKeys } from "./long-keys.ts";
 import type { BlockSource } from "./range/blocks.ts";
 import { PairCache } from "./range/pair-cache.ts";
-import type { MvccLimits } from "./types.ts";
 
 /** Compact revision before the first compaction. Below every revision, so that a compaction at 0 is accepted once. */
 export const NEVER_COMPACTED = -1;

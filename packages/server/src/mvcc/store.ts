@@ -30,30 +30,25 @@ import {
   type Backend,
   type BackendReader,
   type BackendTxn,
+  LONG_KEY_REVISIONS,
   mainOfRevisionKey,
   readCompactRevisions,
+  writeFinishedCompactRevision,
   writeScheduledCompactRevision,
 } from "../storage/index.ts";
 import { type Client, laterSlices, oneSlice, runSlices, type Slices } from "../lib/slices.ts";
 import { deferred, orAborted, Slots, yieldToEventLoop, withEitherSignal } from "../lib/wait.ts";
-import { removeCompacted } from "./compaction.ts";
-import { COUNT_BLOCK_KEYS } from "./counts.ts";
+import { removeBatch } from "./compaction.ts";
 import { hashAll, hashKeyTable } from "./hash.ts";
 import { IndexReader } from "./index-reader.ts";
 import { readLive } from "./key-index.ts";
 import { firstLeaseKey, readLeaseKeys } from "./lease-keys.ts";
 import {
-  COMPACTION_BATCH_ROWS,
   COMPACTION_HASHES_MAX,
   COMPACTION_WAIT_MS,
-  FIRST_SLICE_KEYS,
-  HELD_ANSWERS_BYTES_MAX,
-  OUTBOX_RESPONSES_MAX,
-  READ_SLICE_KEYS,
+  DEFAULT_LIMITS,
   SNAPSHOT_READS_MAX,
-  TXN_AT_ONCE_KEYS,
   WAITING_READS_PER_CLIENT_MAX,
-  WRITE_SLICE_KEYS,
 } from "./limits.ts";
 import { LongKeys } from "./long-keys.ts";
 import { LongWrite } from "./long-write.ts";
@@ -62,7 +57,7 @@ import { RangeReader } from "./range/reader.ts";
 import { isIndexUsable, rebuildIndex } from "./rebuild.ts";
 import { NEVER_COMPACTED, StoreState } from "./state.ts";
 import { checkCompares, checkPath, choosePath, runPath } from "./txn.ts";
-import type { HashAt, KeyValueHash, LeaseAttacher, MvccLimits, MvccOptions, Written } from "./types.ts";
+import type { HashAt, KeyValueHash, LeaseAttacher, MvccOptions, Written } from "./types.ts";
 import { WatchHub } from "./watch/hub.ts";
 import { WriteTxn } from "./write-txn.ts";
 
@@ -75,13 +70,11 @@ interface ScheduledCompaction {
 
 export class MvccStore {
   readonly watch: WatchHub;
-  /** Serves range requests. */
   readonly reads: RangeReader;
   readonly #state: StoreState;
   readonly #leases: LeaseAttacher;
   readonly #clock: Clock;
   readonly #logger: Logger;
-  readonly #limits: MvccLimits;
   readonly #onFatal: (error: unknown) => void;
   /** Oldest first. */
   #compactionHashes: KeyValueHash[] = [];
@@ -110,19 +103,7 @@ export class MvccStore {
       ((error) => {
         throw error;
       });
-    this.#limits = {
-      compactionBatchRows: COMPACTION_BATCH_ROWS,
-      compactionPauseMs: 0,
-      outboxResponsesMax: OUTBOX_RESPONSES_MAX,
-      countBlockKeys: COUNT_BLOCK_KEYS,
-      firstSliceKeys: FIRST_SLICE_KEYS,
-      readSliceKeys: READ_SLICE_KEYS,
-      txnRangeKeys: TXN_AT_ONCE_KEYS,
-      writeSliceKeys: WRITE_SLICE_KEYS,
-      heldAnswersBytesMax: HELD_ANSWERS_BYTES_MAX,
-      ...options.limits,
-    };
-    const state = new StoreState(options.backend, options.clock, this.#limits);
+    const state = new StoreState(options.backend, options.clock, { ...DEFAULT_LIMITS, ...options.limits });
     this.#state = state;
     this.reads = new RangeReader(state, options);
     this.watch = new WatchHub(state, options.clock, this.#onFatal);
@@ -138,7 +119,7 @@ export class MvccStore {
     this.#state.counts.stopped().catch(this.#onFatal);
   }
 
-  /** Reads the current revision and the compact revisions. */
+  /** Reads the current revision and the compact revisions, and resumes an interrupted compaction. */
   #readHead(backend: Backend, isStart: boolean): void {
     const { revision, scheduled, finished } = historyHead(backend);
     this.#state.currentRevision = revision;
@@ -240,7 +221,7 @@ export class MvccStore {
   async keysOfLease(lease: bigint, client: Client = {}): Promise<Uint8Array[]> {
     const name = "the keys of a lease";
     const read = (reader: IndexReader, memory?: Memory) =>
-      readLeaseKeys(reader, lease, this.#limits.firstSliceKeys, memory);
+      readLeaseKeys(reader, lease, this.#state.limits.firstSliceKeys, memory);
     const first = await this.reads.run(
       oneSlice(() => read(this.#state.reader).next()),
       client,
@@ -266,7 +247,7 @@ export class MvccStore {
 
   #begin(tx: BackendTxn): WriteTxn {
     assert(!this.#longWrite, "a write began before a long one had ended");
-    return new WriteTxn(tx, { state: this.#state, leases: this.#leases, isWatched: this.watch.isWatched });
+    return new WriteTxn(tx, this.#state, this.#leases, this.watch.isWatched);
   }
 
   #end(txn: WriteTxn): void {
@@ -385,9 +366,32 @@ export class MvccStore {
     return this.#compactions;
   }
 
+  /** Removes all rows affected by a compaction and marks it as finished. Resolves with the number of removed rows. */
+  async #removeCompacted(revision: number, signal: AbortSignal): Promise<number> {
+    const { backend, reader, limits } = this.#state;
+    let removed = 0;
+    for (let start: Uint8Array = LONG_KEY_REVISIONS.end; ; ) {
+      signal.throwIfAborted();
+      const startMs = this.#clock.monotonicMs();
+      const batch = backend.write((tx) => removeBatch(tx, reader, start, revision, limits.compactionBatchRows));
+      this.times.compactionPause.observe(this.#clock.monotonicMs() - startMs);
+      removed += batch.removed;
+      if (!batch.next) break;
+      start = batch.next;
+      failpoint("compactBeforeCommitBatch");
+      await this.#pauseCompaction(signal);
+      failpoint("compactAfterCommitBatch");
+    }
+    signal.throwIfAborted();
+    failpoint("compactBeforeSetFinishedCompact");
+    backend.write((tx) => writeFinishedCompactRevision(tx, revision));
+    failpoint("compactAfterSetFinishedCompact");
+    return removed;
+  }
+
   /** Pauses between two batches: for the configured time, or else for one turn of the event loop. */
   async #pauseCompaction(signal: AbortSignal): Promise<void> {
-    const { compactionPauseMs } = this.#limits;
+    const { compactionPauseMs } = this.#state.limits;
     if (compactionPauseMs > 0) await this.#clock.sleep(compactionPauseMs, signal);
     else await yieldToEventLoop();
     await this.#state.backend.pressure();
@@ -418,13 +422,7 @@ export class MvccStore {
     await this.#waitForReaders(revision, signal);
     if (this.longWrite) await orAborted(this.longWrite, signal);
     this.#state.removedRevision = revision;
-    this.#stats.compactedRows += await removeCompacted(this.#state, revision, {
-      batchRows: this.#limits.compactionBatchRows,
-      onBatch: (durationMs) => this.times.compactionPause.observe(durationMs),
-      clock: this.#clock,
-      pause: () => this.#pauseCompaction(signal),
-      signal,
-    });
+    this.#stats.compactedRows += await this.#removeCompacted(revision, signal);
     await backend.flush();
     const sizeBytes = backend.sizeBytes();
     const sizeInUseBytes = backend.sizeInUseBytes();

@@ -8,6 +8,7 @@ import {
   CompareTarget,
   EtcdError,
   type RequestOp,
+  ResponseHeader,
   type ResponseOp,
   type TxnRequest,
   type TxnResponse,
@@ -29,7 +30,6 @@ import {
 import { checkRevision, ReadView } from "./range/read-view.ts";
 import { loadLive } from "./range/pairs.ts";
 import { TxnRanges } from "./range/txn-ranges.ts";
-import { emptyHeader, revisionHeader } from "./response-header.ts";
 import type { StoreState } from "./state.ts";
 import type { LeaseAttacher } from "./types.ts";
 import type { WriteTxn } from "./write-txn.ts";
@@ -132,15 +132,7 @@ function keysLeftAfterOperations(state: StoreState, operations: readonly Request
   return left;
 }
 
-interface Compared {
-  readonly version: number;
-  readonly createRevision: number;
-  readonly modRevision: number;
-  readonly lease: bigint;
-  readonly value: Uint8Array;
-}
-
-const NO_KEY: Compared = { version: 0, createRevision: 0, modRevision: 0, lease: 0n, value: EMPTY_BYTES };
+const NO_KEY: LiveRow = { main: 0, sub: 0, createRevision: 0, version: 0, lease: 0n };
 
 /**
  * Returns whether a condition holds for every key of its interval. If there is no key, its numbers count as 0, and a
@@ -153,26 +145,20 @@ function holds(view: CompareView, values: ComparedValues, compare: Compare): boo
   const range = keyRange(compare.key, compare.rangeEnd);
   if (range.isSingle) {
     const live = view.live(compare.key);
-    if (live) return holdsForRow(values, compare, live);
+    if (live) return holdsFor(values, compare, live);
   } else {
     walkLive(reader, range, (_key, row) => {
       isFound = true;
-      result = holdsForRow(values, compare, decodeLiveRow(row));
+      result = holdsFor(values, compare, decodeLiveRow(row));
       return result;
     });
   }
   if (isFound) return result;
-  return compare.target !== CompareTarget.Value && holdsFor(compare, NO_KEY);
+  return compare.target !== CompareTarget.Value && holdsFor(values, compare, NO_KEY);
 }
 
-function holdsForRow(values: ComparedValues, compare: Compare, live: LiveRow): boolean {
-  const { main, createRevision, version, lease } = live;
-  const value = compare.target === CompareTarget.Value ? values.read(live, wantedValue(compare)) : EMPTY_BYTES;
-  return holdsFor(compare, { version, createRevision, modRevision: main, lease, value });
-}
-
-function holdsFor(compare: Compare, pair: Compared): boolean {
-  const order = compareWith(compare, pair);
+function holdsFor(values: ComparedValues, compare: Compare, row: LiveRow): boolean {
+  const order = compareWith(values, compare, row);
   switch (compare.result) {
     case CompareResult.Equal:
       return order === 0;
@@ -188,20 +174,20 @@ function holdsFor(compare: Compare, pair: Compared): boolean {
 }
 
 /** Compares only the union member that the target selects; if another one or none is set, it counts as zero. */
-function compareWith(compare: Compare, pair: Compared): number {
+function compareWith(values: ComparedValues, compare: Compare, row: LiveRow): number {
   const { target, targetUnion: wanted } = compare;
   switch (target) {
     case CompareTarget.Value:
-      return compareBytes(pair.value, wantedValue(compare));
+      return compareBytes(values.read(row, wantedValue(compare)), wantedValue(compare));
     case CompareTarget.Create:
-      return pair.createRevision - (wanted?.kind === "createRevision" ? wanted.value : 0);
+      return row.createRevision - (wanted?.kind === "createRevision" ? wanted.value : 0);
     case CompareTarget.Mod:
-      return pair.modRevision - (wanted?.kind === "modRevision" ? wanted.value : 0);
+      return row.main - (wanted?.kind === "modRevision" ? wanted.value : 0);
     case CompareTarget.Version:
-      return pair.version - (wanted?.kind === "version" ? wanted.value : 0);
+      return row.version - (wanted?.kind === "version" ? wanted.value : 0);
     case CompareTarget.Lease: {
       const lease = wanted?.kind === "lease" ? wanted.value : 0n;
-      return pair.lease === lease ? 0 : pair.lease > lease ? 1 : -1;
+      return row.lease === lease ? 0 : row.lease > lease ? 1 : -1;
     }
     default:
       return 0;
@@ -266,7 +252,7 @@ export function* runPath(txn: WriteTxn, path: TxnPath, isAwaited: boolean): Slic
       responses.push({ response: { kind: "responseTxn", value } });
     }
   }
-  return { header: emptyHeader(), succeeded: path.succeeded, responses };
+  return { header: ResponseHeader.create(), succeeded: path.succeeded, responses };
 }
 
 /** Executes a transaction that contains only ranges. Throws like {@link checkPath}. */
@@ -275,11 +261,11 @@ export function runReadOnly(state: StoreState, request: TxnRequest): TxnResponse
   const path = choosePath({ reader, live: (key) => readLive(reader, key) }, request);
   checkRanges(state, path);
   const ranges = new TxnRanges(state.limits.txnRangeKeys);
-  const header = revisionHeader(currentRevision);
+  const header = ResponseHeader.create({ revision: currentRevision });
   const responses = path.operations.map(({ request: operation }): ResponseOp => {
     if (operation?.kind !== "requestRange") throw new EtcdError("KeyNotFound");
     const view = ReadView.at(state, operation.value.revision);
     return { response: { kind: "responseRange", value: ranges.read(view, operation.value, header) } };
   });
-  return { header: revisionHeader(currentRevision), succeeded: path.succeeded, responses };
+  return { header: ResponseHeader.create({ revision: currentRevision }), succeeded: path.succeeded, responses };
 }

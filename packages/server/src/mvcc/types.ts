@@ -2,6 +2,7 @@
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/log.ts";
 import type { Backend } from "../storage/index.ts";
+import type { MvccLimits } from "./limits.ts";
 
 /** Part of the lessor that mvcc needs: whether a lease exists. The keys of a lease are in mvcc's own `leased` table. */
 export interface LeaseAttacher {
@@ -20,26 +21,6 @@ export interface MvccOptions {
   readonly nextTurn?: (() => Promise<void>) | undefined;
   /** Called between two parts of a response in memory. Returns undefined if no pause is needed, which is the default. */
   readonly pauseIfBusy?: (() => Promise<void> | undefined) | undefined;
-}
-
-export interface MvccLimits {
-  /** Rows removed per batch of a compaction: `--experimental-compaction-batch-limit`. */
-  readonly compactionBatchRows: number;
-  /** Pause after each batch: `--experimental-compaction-sleep-interval`. */
-  readonly compactionPauseMs: number;
-  /** Responses queued per watch stream. */
-  readonly outboxResponsesMax: number;
-  /** Keys per new block of {@link Counts}. */
-  readonly countBlockKeys: number;
-  /** Bytes of all responses held in memory until they are sent. */
-  readonly heldAnswersBytesMax: number;
-  /** Keys scanned by the first slice of a read, and by a later one. */
-  readonly firstSliceKeys: number;
-  readonly readSliceKeys: number;
-  /** Keys that a transaction's ranges may read while it is applied. */
-  readonly txnRangeKeys: number;
-  /** Keys that a write reads or changes per slice. */
-  readonly writeSliceKeys: number;
 }
 
 /**

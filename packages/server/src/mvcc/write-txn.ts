@@ -12,7 +12,7 @@ import type {
   RangeRequest,
   RangeResponse,
 } from "@etcd-ts/client/wire";
-import { EtcdError } from "@etcd-ts/client/wire";
+import { EtcdError, ResponseHeader } from "@etcd-ts/client/wire";
 import { EMPTY_BYTES } from "../lib/bytes.ts";
 import type { Slices } from "../lib/slices.ts";
 import {
@@ -43,18 +43,9 @@ import { TXN_AT_ONCE_BYTES, WRITE_BYTES_PER_KEY, weightOfRow } from "./limits.ts
 import { ReadView } from "./range/read-view.ts";
 import { isFiltered, loadLive } from "./range/pairs.ts";
 import { TxnRanges } from "./range/txn-ranges.ts";
-import { revisionHeader } from "./response-header.ts";
 import type { StoreState } from "./state.ts";
 import type { LeaseAttacher } from "./types.ts";
 import { EventLog } from "./watch/event.ts";
-
-/** Dependencies of a write transaction. */
-export interface WriteTxnContext {
-  readonly state: StoreState;
-  readonly leases: LeaseAttacher;
-  /** Whether there are synced watchers; otherwise changes are not recorded. */
-  readonly isWatched: boolean;
-}
 
 /** Compares keys in a loop, because they are short and a function call would take longer. */
 function isSameKey(a: Uint8Array, b: Uint8Array): boolean {
@@ -80,7 +71,7 @@ export class WriteTxn {
   /** Main revision of everything written in this transaction. */
   readonly revision: number;
   /** Events for watchers; undefined without watchers or before the first change. */
-  #log: EventLog | undefined;
+  log: EventLog | undefined;
   /** Number of operations that follow in the same transaction, if known. */
   operationsLeft = 0;
   /** Number of changes so far, which is the sub revision of the next one. */
@@ -100,26 +91,24 @@ export class WriteTxn {
   /** Shared response for all puts that do not ask for the previous pair. */
   #plainPut: PutResponse | undefined;
   #ranges: TxnRanges | undefined;
-  readonly #context: WriteTxnContext;
+  readonly #leases: LeaseAttacher;
+  /** Whether there are synced watchers; otherwise changes are not recorded. */
+  readonly #isWatched: boolean;
   readonly #state: StoreState;
   readonly #tx: BackendTxn;
 
-  constructor(tx: BackendTxn, context: WriteTxnContext) {
+  constructor(tx: BackendTxn, state: StoreState, leases: LeaseAttacher, isWatched: boolean) {
     this.#tx = tx;
-    this.#context = context;
-    this.#state = context.state;
-    this.reader = context.state.reader;
-    this.revision = context.state.currentRevision + 1;
-  }
-
-  /** Returns the events for watchers; undefined if there are none, or no watchers. */
-  get log(): EventLog | undefined {
-    return this.#log;
+    this.#leases = leases;
+    this.#isWatched = isWatched;
+    this.#state = state;
+    this.reader = state.reader;
+    this.revision = state.currentRevision + 1;
   }
 
   #ensureLog(): EventLog {
-    this.#log ??= new EventLog(this.revision);
-    return this.#log;
+    this.log ??= new EventLog(this.revision);
+    return this.log;
   }
 
   /** Accounts for work on some keys. Returns true if the caller must end the slice. */
@@ -145,7 +134,7 @@ export class WriteTxn {
     return this.hasChanges ? this.revision : this.revision - 1;
   }
 
-  /** Returns the row of `live`. */
+  /** Returns the row of a key in the table `live`. */
   live(key: Uint8Array): LiveRow | undefined {
     if (this.#lastKey && isSameKey(this.#lastKey, key)) return this.#lastRow;
     const row = readLive(this.reader, key);
@@ -160,7 +149,7 @@ export class WriteTxn {
   }
 
   range(request: RangeRequest): RangeResponse {
-    const header = revisionHeader(this.currentRevision);
+    const header = ResponseHeader.create({ revision: this.currentRevision });
     const pair = this.#lastPair;
     if (pair && this.#lastKey && isSameKey(this.#lastKey, request.key) && isSinglePairRequest(request)) {
       // A transaction can ask for a large pair thousands of times, and its response is encoded in one step.
@@ -186,7 +175,7 @@ export class WriteTxn {
    */
   put(request: PutRequest): PutResponse {
     const { key } = request;
-    if (request.lease !== 0n && !this.#context.leases.has(request.lease)) throw new EtcdError("LeaseNotFound");
+    if (request.lease !== 0n && !this.#leases.has(request.lease)) throw new EtcdError("LeaseNotFound");
     const before = this.live(key);
     if (!before && (request.ignoreValue || request.ignoreLease)) throw new EtcdError("KeyNotFound");
     return this.putUnchecked(request, before);
@@ -200,8 +189,8 @@ export class WriteTxn {
     const value = request.ignoreValue ? (previous?.value ?? EMPTY_BYTES) : request.value;
     const lease = request.ignoreLease ? (before?.lease ?? 0n) : request.lease;
     this.#write(request.key, value, lease, before);
-    if (request.prevKv) return { header: revisionHeader(this.revision), prevKv: previous };
-    this.#plainPut ??= { header: revisionHeader(this.revision), prevKv: undefined };
+    if (request.prevKv) return { header: ResponseHeader.create({ revision: this.revision }), prevKv: previous };
+    this.#plainPut ??= { header: ResponseHeader.create({ revision: this.revision }), prevKv: undefined };
     return this.#plainPut;
   }
 
@@ -222,7 +211,7 @@ export class WriteTxn {
     const space = tx.reserve("key", REVISION_BYTES, bytes);
     writeRevisionKey(space.bytes, main, sub, space.keyAt);
     writeKeyValue(space.bytes, space.valueAt, fields);
-    if (this.#context.isWatched) this.#ensureLog().addPut(fields, bytes, this.operationsLeft);
+    if (this.#isWatched) this.#ensureLog().addPut(fields, bytes, this.operationsLeft);
     const row = { main, sub, createRevision, version, lease };
     this.#cacheLastKey(key, row);
     this.#lastPair = fields;
@@ -262,7 +251,12 @@ export class WriteTxn {
         this.#remove(key, row);
         if (this.spend(1)) yield;
       }
-      if (!next) return { header: revisionHeader(this.currentRevision), deleted: this.#count - countBefore, prevKvs };
+      if (!next)
+        return {
+          header: ResponseHeader.create({ revision: this.currentRevision }),
+          deleted: this.#count - countBefore,
+          prevKvs,
+        };
       if (this.spend(0)) yield;
       range = { ...range, start: next };
     }
@@ -315,6 +309,6 @@ export class WriteTxn {
       if (row.lease !== 0n) tx.delete("leased", leasedKey(row.lease, key));
       this.#state.counts.removed(key, main);
     }
-    if (this.#context.isWatched) this.#ensureLog().addDelete(key, stored);
+    if (this.#isWatched) this.#ensureLog().addDelete(key, stored);
   }
 }

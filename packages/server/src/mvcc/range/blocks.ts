@@ -17,8 +17,8 @@ import type { PairBody } from "./body.ts";
 import { type BlockPairs, cutPairs, PairWriter, patchPairs } from "./pair-cache.ts";
 import { type Bounds, type ListProgress, listLive, listOld, loadAt, peekStored } from "./pairs.ts";
 
-/** Number of pairs whose copying from a cached block costs as much as one read. */
-const PATCHED_KEYS_FREE = 16;
+/** Copying this many pairs from a cached block costs as much as one read. */
+const COPIED_PAIRS_PER_READ = 16;
 
 /** Number of index rows whose scan costs as much as one read. */
 const SCANNED_ROWS_PER_READ = 4;
@@ -71,8 +71,8 @@ export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBo
     let pairs = isCacheValid ? cached : undefined;
     if (cached && !isCacheValid && shouldCache) {
       pairs = patchBlock(source, block, cached);
-      readKeys += cached.changes + Math.ceil(pairs.keys / PATCHED_KEYS_FREE);
-      readBytes += pairs.bytes.length / PATCHED_KEYS_FREE;
+      readKeys += cached.changes + Math.ceil(pairs.keys / COPIED_PAIRS_PER_READ);
+      readBytes += pairs.bytes.length / COPIED_PAIRS_PER_READ;
     } else if (shouldCache && !isCacheValid && block.changedAt <= source.revision && !hasLongKeys(source, block)) {
       const found = readBlock(source, block);
       readKeys += found.pairs.keys;

@@ -52,32 +52,20 @@ export class PairBody {
   #piece: Buffer | undefined;
   #used = 0;
   readonly #mayHold: ((bytes: number) => boolean) | undefined;
-  #isHeld = true;
-  #bytes = 0;
-  #pairs = 0;
+  /** Whether the pieces are in memory; otherwise only their length is counted. */
+  isHeld = true;
+  /** Total size of all added pairs, whether held or not. */
+  byteLength = 0;
+  pairs = 0;
 
   constructor(mayHold?: (bytes: number) => boolean) {
     this.#mayHold = mayHold;
   }
 
-  /** Whether the pieces are in memory; otherwise only their length is counted. */
-  get isHeld(): boolean {
-    return this.#isHeld;
-  }
-
-  /** Total size of all added pairs, whether held or not. */
-  get byteLength(): number {
-    return this.#bytes;
-  }
-
-  get pairs(): number {
-    return this.#pairs;
-  }
-
   add(stored: Uint8Array): void {
-    this.#pairs++;
-    this.#bytes += 1 + varintLength(stored.length) + stored.length;
-    if (!this.#isHeld) return;
+    this.pairs++;
+    this.byteLength += 1 + varintLength(stored.length) + stored.length;
+    if (!this.isHeld) return;
     const piece = this.#space(stored.length + PAIR_FRAME_BYTES_MAX);
     if (!piece) return;
     const at = writePairFrame(piece, this.#used, stored.length);
@@ -87,9 +75,9 @@ export class PairBody {
 
   /** Adds encoded pairs by reference; they must not be modified afterwards. */
   addEncoded(encoded: Uint8Array, pairs: number): void {
-    this.#pairs += pairs;
-    this.#bytes += encoded.length;
-    if (!this.#isHeld || encoded.length === 0) return;
+    this.pairs += pairs;
+    this.byteLength += encoded.length;
+    if (!this.isHeld || encoded.length === 0) return;
     if (encoded.length < PIECE_BYTES_SHARED_MIN) {
       const piece = this.#space(encoded.length);
       if (!piece) return;
@@ -111,7 +99,7 @@ export class PairBody {
 
   #reserve(bytes: number): boolean {
     if (!this.#mayHold || this.#mayHold(bytes)) return true;
-    this.#isHeld = false;
+    this.isHeld = false;
     this.#pieces = [];
     this.#piece = undefined;
     return false;

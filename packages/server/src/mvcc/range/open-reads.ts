@@ -8,7 +8,7 @@ import { ANSWER_UNCOUNTED_BYTES, READS_BYTES_MAX } from "../limits.ts";
 import type { Memory } from "./read.ts";
 
 export class OpenReads {
-  readonly #answerBytesMax: number;
+  readonly answerBytesMax: number;
   readonly #all = new Set<OpenRead>();
   /** Resolved when the next read ends. */
   #ended: Deferred | undefined;
@@ -16,11 +16,11 @@ export class OpenReads {
   bytes = 0;
 
   constructor(answerBytesMax: number) {
-    this.#answerBytesMax = answerBytesMax;
+    this.answerBytesMax = answerBytesMax;
   }
 
   open(revision: number): OpenRead {
-    const read = new OpenRead(this, revision, this.#answerBytesMax);
+    const read = new OpenRead(this, revision);
     this.#all.add(read);
     return read;
   }
@@ -45,21 +45,19 @@ export class OpenRead implements Memory {
   /** Revision that compactions must keep for this read; infinite once it has read everything. */
   revision: number;
   readonly #reads: OpenReads;
-  readonly #answerBytesMax: number;
   #answerBytes = 0;
   #counted = 0;
 
-  constructor(reads: OpenReads, revision: number, answerBytesMax: number) {
+  constructor(reads: OpenReads, revision: number) {
     this.#reads = reads;
     this.revision = revision;
-    this.#answerBytesMax = answerBytesMax;
   }
 
   readonly holdAnswer = (bytes: number): boolean => {
     const answerBytes = this.#answerBytes + bytes;
     // Most responses are small and sent immediately.
     const change = bytes < 0 ? Math.max(bytes, -this.#counted) : answerBytes <= ANSWER_UNCOUNTED_BYTES ? 0 : bytes;
-    if (change > 0 && this.#reads.bytes + change > this.#answerBytesMax) return false;
+    if (change > 0 && this.#reads.bytes + change > this.#reads.answerBytesMax) return false;
     this.#answerBytes = answerBytes;
     this.#count(change);
     return true;

@@ -165,7 +165,7 @@ export class PairWriter {
   }
 }
 
-/** Returns the pairs of a block with the changed ones replaced by `stored`; it returns `undefined` for deleted keys. */
+/** Returns the pairs of a block with the changed ones read again by `stored`, which has none for a deleted key. */
 export function patchPairs(
   pairs: BlockPairs,
   writer: PairWriter,
@@ -185,20 +185,12 @@ export function patchPairs(
   return writer.finish(since);
 }
 
-/** Part of a block's pairs. */
-export interface PairsCut {
-  readonly bytes: Uint8Array;
-  readonly keys: number;
-  /** Key of the last pair, if the part was ended by `keysMax`. */
-  readonly cutAfter: Uint8Array | undefined;
-}
-
-/** Returns the pairs from `start` to `end` (exclusive), at most `keysMax`. */
+/** Returns the pairs of a range. If `keysMax` excludes some, `cutAfter` is the key of the last one returned. */
 export function cutPairs(
   pairs: BlockPairs,
   range: { readonly start: Uint8Array; readonly end: Uint8Array | undefined },
   keysMax: number,
-): PairsCut {
+): { bytes: Uint8Array; keys: number; cutAfter: Uint8Array | undefined } {
   const from = pairs.indexOf(range.start);
   let to = range.end ? pairs.indexOf(range.end, from) : pairs.keys;
   const isCut = to - from > keysMax;

@@ -11,11 +11,10 @@ import {
   readLiveRevision,
   writeRevisionKey,
 } from "../../storage/index.ts";
-import { COUNT_BLOCK_KEYS } from "../counts.ts";
 import type { IndexReader } from "../index-reader.ts";
 import { findAt, type PointInTime, readAt, walkLive } from "../key-index.ts";
 import type { KeyRange } from "../key-range.ts";
-import { READ_SLICE_BYTES } from "../limits.ts";
+import { COUNT_BLOCK_KEYS, READ_SLICE_BYTES } from "../limits.ts";
 import type { Slices } from "../../lib/slices.ts";
 import type { ReadView } from "./read-view.ts";
 
@@ -25,7 +24,6 @@ export interface Bounds {
   readonly bytesMax: number;
 }
 
-/** Progress of a listing. */
 export interface ListProgress {
   readonly keys: number;
   /** Start of the rest; `undefined` if the end of the interval was reached. */

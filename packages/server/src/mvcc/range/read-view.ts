@@ -48,7 +48,7 @@ export class ReadView implements PointInTime {
     return this.#state.reader;
   }
 
-  /** Returns whether nothing has been written since. Throws Compacted if rows of this state may have been removed. */
+  /** Whether nothing has been written since this view was created. Throws like {@link check}. */
   get isNewest(): boolean {
     this.check();
     return this.#state.changes === this.#changes;

@@ -101,7 +101,7 @@ class InKeyOrder implements Selection {
   /** Start of the next slice. */
   #next: Uint8Array | undefined;
   /** A pair beyond the limit passes the filter. */
-  #isCut = false;
+  #isTruncated = false;
 
   constructor(view: ReadView, range: KeyRange, request: RangeRequest) {
     this.#view = view;
@@ -114,7 +114,7 @@ class InKeyOrder implements Selection {
   *addTo(body: PairBody, bounds: PartBounds): Slices<void> {
     this.#seen = 0;
     this.#added = 0;
-    this.#isCut = false;
+    this.#isTruncated = false;
     let range = this.#range;
     // Use the larger first slice only if the limit, or else the key count, shows that the read can finish in it.
     let keysMax =
@@ -125,7 +125,7 @@ class InKeyOrder implements Selection {
       const { keys, next } = isWhole ? this.#list(range, slice, body) : this.#select(range, slice, body);
       this.#seen += keys;
       this.#next = next;
-      if (!next || this.#isCut) return;
+      if (!next || this.#isTruncated) return;
       const count = this.#view.count(this.#range) ?? Number.POSITIVE_INFINITY;
       const canFinish = isFirst && keys >= keysMax && count <= bounds.firstKeysMax;
       if (!canFinish) yield;
@@ -147,7 +147,7 @@ class InKeyOrder implements Selection {
     } else if (view.isNewest) step = listLive(view.reader, range, bounds, body);
     else step = listOld(view.reader, range, view, bounds, body);
     this.#added += step.keys;
-    this.#isCut = step.next !== undefined && this.#added === this.#limit;
+    this.#isTruncated = step.next !== undefined && this.#added === this.#limit;
     return step;
   }
 
@@ -156,8 +156,8 @@ class InKeyOrder implements Selection {
     const endBytes = body.byteLength + bytesMax;
     return visitPairs(this.#view, range, keysMax, (userKey, row) => {
       if (!passesFilter(this.#request, row)) return true;
-      this.#isCut = this.#added === this.#limit;
-      if (this.#isCut || body.byteLength >= endBytes) return false;
+      this.#isTruncated = this.#added === this.#limit;
+      if (this.#isTruncated || body.byteLength >= endBytes) return false;
       this.#added++;
       body.add(this.#request.keysOnly ? withoutValue(userKey, row) : loadLive(this.#view.reader, row));
       return true;
@@ -170,6 +170,6 @@ class InKeyOrder implements Selection {
       const counted = this.#view.count(this.#range);
       count = counted ?? count + (yield* countKeys(this.#view, { ...this.#range, start: this.#next }));
     }
-    return { more: this.#isFiltered ? this.#isCut : count > this.#added, count };
+    return { more: this.#isFiltered ? this.#isTruncated : count > this.#added, count };
   }
 }

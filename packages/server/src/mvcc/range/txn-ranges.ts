@@ -74,12 +74,7 @@ export class TxnRanges {
 
   #readNow(view: ReadView, request: RangeRequest) {
     const keysMax = Math.max(1, this.#keysLeft);
-    const bounds = {
-      firstKeysMax: keysMax,
-      keysMax,
-      bytesMax: this.#bytesLeft,
-      addedBytesMax: this.#bytesLeft,
-    };
+    const bounds = { firstKeysMax: keysMax, keysMax, bytesMax: this.#bytesLeft, addedBytesMax: this.#bytesLeft };
     const slice = readRange(view, request, UNCOUNTED, bounds).next();
     if (slice.done) return slice.value;
     this.#keysLeft = 0;

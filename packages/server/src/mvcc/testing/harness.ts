@@ -8,7 +8,8 @@ import { silentLogger } from "../../lib/log.ts";
 import type { Client } from "../../lib/slices.ts";
 import { type Backend, type BackendTxn, INDEX_MARKER_KEY, openBackend } from "../../storage/index.ts";
 import { MvccStore } from "../store.ts";
-import type { AnswerPiece, MvccLimits, Written } from "../types.ts";
+import type { MvccLimits } from "../limits.ts";
+import type { AnswerPiece, Written } from "../types.ts";
 
 /** Returns the complete response, including parts that are read while it is sent. */
 export function bytesOf({ pieces }: { readonly pieces: readonly AnswerPiece[] }): Buffer {

@@ -22,27 +22,20 @@ const eventBytesOf = (rowBytes: number): number => 1 + varintLength(rowBytes) + 
 const framedBytesOf = (eventBytes: number): number => 1 + varintLength(eventBytes) + eventBytes;
 
 /** Writes the fields before the row in a put's event; returns the offset for the row. */
-function writeHeadOfPut(into: Uint8Array, offset: number, rowBytes: number): number {
+function writePutPrefix(into: Uint8Array, offset: number, rowBytes: number): number {
   into[offset] = TAG_EVENTS;
   let at = writeVarint(into, offset + 1, eventBytesOf(rowBytes));
   into[at++] = TAG_KV;
   return writeVarint(into, at, rowBytes);
 }
 
-/** Location of an encoded event, including its tag and length as a field of WatchResponse. */
-export interface EncodedEvent {
-  readonly memory: Uint8Array;
-  readonly from: number;
-  readonly to: number;
-}
-
 /** Appends the memory ranges of the events to `pieces`, and returns it. Adjacent events are merged. */
-export function piecesOf(events: readonly EncodedEvent[], pieces: Uint8Array[] = []): Uint8Array[] {
+export function piecesOf(events: readonly WatchEvent[], pieces: Uint8Array[] = []): Uint8Array[] {
   for (let i = 0; i < events.length; ) {
-    const { memory, from, to } = events[i++] as EncodedEvent;
+    const { memory, from, to } = events[i++] as WatchEvent;
     let end = to;
     while (i < events.length) {
-      const next = events[i] as EncodedEvent;
+      const next = events[i] as WatchEvent;
       if (next.memory !== memory || next.from !== end) break;
       end = next.to;
       i++;
@@ -58,10 +51,11 @@ interface Pairs {
 }
 
 /** Event of a watcher. Compatible with {@link Event}, so that `Event.encode` accepts it. Shared and immutable. */
-export class WatchEvent implements Event, EncodedEvent {
+export class WatchEvent implements Event {
   readonly isDelete: boolean;
   /** Main revision of the change. */
   readonly modRevision: number;
+  /** Location of the encoded event, including its tag and length as a field of WatchResponse. */
   readonly memory: Uint8Array;
   readonly from: number;
   readonly to: number;
@@ -216,7 +210,7 @@ export class EventLog {
     const bytes = framedBytesOf(eventBytesOf(length));
     const memory = this.#reserve(bytes, others);
     const from = this.#used;
-    writeKeyValue(memory, writeHeadOfPut(memory, from, length), pair);
+    writeKeyValue(memory, writePutPrefix(memory, from, length), pair);
     this.#used = from + bytes;
     this.#add(pair.key, new WatchEvent(false, this.#revision, memory, from, this.#used));
   }

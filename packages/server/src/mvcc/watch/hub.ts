@@ -41,17 +41,6 @@ type WatchSource = Readonly<
   Pick<StoreState, "reader" | "currentRevision" | "compactRevision" | "longWrite" | "limits">
 >;
 
-export interface WatchStats {
-  readonly streams: number;
-  readonly watchers: number;
-  /** Unsynced watchers and victims. */
-  readonly slowWatchers: number;
-  /** Events in all outboxes. */
-  readonly pendingEvents: number;
-  /** Events put into outboxes since the start. */
-  readonly events: number;
-}
-
 /** Change read from history. Its events, with and without the previous pair, are created on demand and shared. */
 class PastChange {
   readonly key: KeyString;
@@ -142,7 +131,7 @@ interface Delivery {
   matches: number;
 }
 
-/** Keeps and returns the quarter of the watchers that need `revision` with the fewest events; defers the others. */
+/** Of the watchers that need `revision`, keeps and returns the quarter with the fewest events. The others wait. */
 function keepSmallest(collected: Map<Watcher, WatchEvent[]>, revision: number): WatcherGroup {
   for (const watcher of collected.keys()) if (watcher.position > revision) collected.delete(watcher);
   const kept = new WatcherGroup();
@@ -201,7 +190,8 @@ export class WatchHub {
     this.#unreadCheck ??= this.#clock.after(UNREAD_CHECK_MS, check, { unref: true });
   }
 
-  get stats(): WatchStats {
+  /** `pendingEvents` are in outboxes now; `events` counts all that were put into one since the start. */
+  get stats() {
     let pendingEvents = 0;
     for (const stream of this.#streams) pendingEvents += stream.pendingEvents;
     const slowWatchers = this.#unsynced.size + this.#victims.size;
@@ -242,7 +232,11 @@ export class WatchHub {
     this.#pending = [];
     for (const { revision, log } of pending) {
       if (log.events.length === 1) this.#notifyOne(revision, log);
-      else this.#notify(revision, log);
+      else {
+        const delivery = this.#newDelivery(revision, log);
+        this.#findRecipients(delivery);
+        this.#sendAll(delivery);
+      }
     }
   }
 
@@ -272,12 +266,6 @@ export class WatchHub {
   #newDelivery(revision: number, log: EventLog): Delivery {
     const variants = new EventVariants(this.#source, log.events);
     return { revision, log, variants, recipients: new Map(), index: 0, matches: 0 };
-  }
-
-  #notify(revision: number, log: EventLog): void {
-    const delivery = this.#newDelivery(revision, log);
-    this.#findRecipients(delivery);
-    this.#sendAll(delivery);
   }
 
   #findRecipients(delivery: Delivery): void {

@@ -4,15 +4,13 @@
  */
 import { EtcdError } from "@etcd-ts/client/wire";
 import { assert } from "../../lib/assert.ts";
-import { copyBytes } from "../../lib/bytes.ts";
+import { compareBytes } from "../../lib/bytes.ts";
 import { failpoint } from "../../lib/failpoint.ts";
-import { isEmptyRange, type KeyRange } from "../key-range.ts";
 import { OUTBOX_BYTES_MAX } from "../limits.ts";
 import { sizeOfEvents, type WatchEvent } from "./event.ts";
 import type { WatchHub } from "./hub.ts";
 import { Watcher, type WatcherState } from "./watcher.ts";
 
-/** Request to create a watcher. */
 export interface WatchCreate {
   /** 0: the stream chooses a free one. */
   readonly watchId?: bigint | undefined;
@@ -168,25 +166,14 @@ export class WatchStream {
    */
   create(request: WatchCreate): bigint {
     assert(!this.#isClosed, "the watch stream is closed");
-    const range: KeyRange = {
-      start: copyBytes(request.key),
-      end: request.rangeEnd && request.rangeEnd.length > 0 ? copyBytes(request.rangeEnd) : undefined,
-      isSingle: request.rangeEnd === undefined,
-    };
-    if (isEmptyRange(range)) throw new Error("mvcc: watcher range is empty");
+    const { key, rangeEnd } = request;
+    if (rangeEnd?.length && compareBytes(key, rangeEnd) >= 0) throw new Error("mvcc: watcher range is empty");
     const startRevision = request.startRevision ?? 0;
     // 3.5.16 treats a negative revision as a very old one; etcd refuses it since 3.5.24.
     if (startRevision < 0) throw new EtcdError("Compacted");
     const id = this.#chooseId(request.watchId ?? 0n);
-    const watcher = new Watcher({
-      stream: this,
-      id,
-      range,
-      position: startRevision === 0 ? this.#hub.currentRevision + 1 : startRevision,
-      noPut: request.noPut ?? false,
-      noDelete: request.noDelete ?? false,
-      prevKv: request.prevKv ?? false,
-    });
+    const position = startRevision === 0 ? this.#hub.currentRevision + 1 : startRevision;
+    const watcher = new Watcher(this, id, position, request);
     this.#watchers.set(id, watcher);
     this.#hub.add(watcher);
     this.chargeMemory?.(costOf(watcher));

@@ -13,22 +13,10 @@
 import { hash } from "node:crypto";
 import { assert } from "../../lib/assert.ts";
 import { type KeyString, keyString } from "../../lib/bytes.ts";
-import type { KeyRange } from "../key-range.ts";
 import { IntervalTree } from "./interval-tree.ts";
-import type { WatchStream } from "./stream.ts";
+import type { WatchCreate, WatchStream } from "./stream.ts";
 
 export type WatcherState = "synced" | "unsynced" | "victim" | "gone";
-
-export interface WatcherInit {
-  readonly stream: WatchStream;
-  readonly id: bigint;
-  readonly range: KeyRange;
-  /** First revision to deliver. */
-  readonly position: number;
-  readonly noPut: boolean;
-  readonly noDelete: boolean;
-  readonly prevKv: boolean;
-}
 
 export class Watcher {
   readonly stream: WatchStream;
@@ -48,16 +36,16 @@ export class Watcher {
    */
   position: number;
 
-  constructor(init: WatcherInit) {
-    this.stream = init.stream;
-    this.id = init.id;
-    this.start = keyString(init.range.start);
-    this.end = init.range.isSingle || !init.range.end ? undefined : keyString(init.range.end);
-    this.isSingle = init.range.isSingle;
-    this.position = init.position;
-    this.noPut = init.noPut;
-    this.noDelete = init.noDelete;
-    this.prevKv = init.prevKv;
+  constructor(stream: WatchStream, id: bigint, position: number, request: WatchCreate) {
+    this.stream = stream;
+    this.id = id;
+    this.position = position;
+    this.start = keyString(request.key);
+    this.end = request.rangeEnd?.length ? keyString(request.rangeEnd) : undefined;
+    this.isSingle = request.rangeEnd === undefined;
+    this.noPut = request.noPut ?? false;
+    this.noDelete = request.noDelete ?? false;
+    this.prevKv = request.prevKv ?? false;
   }
 
   wants(isDelete: boolean): boolean {
