@@ -123,7 +123,6 @@ class ExchangeResponse extends Writable implements HttpResponse {
   }
 }
 
-/** Passes a request to `handler`. */
 export function startExchange(
   stream: ServerStream,
   fields: HeaderList,

@@ -122,11 +122,7 @@ function bindErrorText(url: EtcdUrl, error: unknown): string {
 export class OnePortListener {
   readonly url: string;
   readonly #server: Server;
-  readonly #tls: TlsAcceptor | undefined;
-  readonly #alsoPlain: boolean;
-  readonly #connectionsMax: number;
-  readonly #clock: Clock;
-  readonly #logger: Logger;
+  readonly #options: ListenOptions;
   readonly #socketFile: string | undefined;
   #http: HttpServer | undefined;
   #httpOnHttp2: HttpHandler | undefined;
@@ -139,11 +135,7 @@ export class OnePortListener {
 
   private constructor(options: ListenOptions, server: Server) {
     this.url = options.url;
-    this.#tls = options.tls;
-    this.#alsoPlain = options.tls === undefined || options.alsoPlain === true;
-    this.#connectionsMax = options.connectionsMax ?? Number.POSITIVE_INFINITY;
-    this.#clock = options.clock;
-    this.#logger = options.logger;
+    this.#options = options;
     this.#server = server;
     this.#socketFile = unixSocketPath(parseEtcdUrl(options.url));
     server.on("connection", (socket: Socket) => this.#onConnection(socket));
@@ -195,10 +187,9 @@ export class OnePortListener {
 
   /** Starts serving, including the connections accepted so far. */
   async serve(services: PortServices): Promise<void> {
-    const deps = { clock: this.#clock, logger: this.#logger };
     if (services.http) {
       const { createServer: createHttpServer } = await import("node:http");
-      const handler = containFailures(inOrder(requireHost(services.http)), deps);
+      const handler = containFailures(inOrder(requireHost(services.http)), this.#options);
       this.#http = createHttpServer(
         {
           IncomingMessage: UpgradableRequest,
@@ -212,14 +203,14 @@ export class OnePortListener {
         },
         handler,
       );
-      this.#http.on("checkExpectation", containFailures(inOrder(refuseExpectation), deps));
+      this.#http.on("checkExpectation", containFailures(inOrder(refuseExpectation), this.#options));
       serveWebSocketRequests(this.#http, handler);
       // As in Go, a client that has closed its sending side still gets its response.
       Object.assign(this.#http, { httpAllowHalfOpen: true });
       // This server never listens itself; the event makes it start its connection timeout checks.
       this.#http.emit("listening");
     }
-    if (services.httpOnHttp2) this.#httpOnHttp2 = containFailures(services.httpOnHttp2, deps);
+    if (services.httpOnHttp2) this.#httpOnHttp2 = containFailures(services.httpOnHttp2, this.#options);
     this.#services = services;
     for (const socket of this.#undecided) this.#classify(socket);
   }
@@ -247,7 +238,8 @@ export class OnePortListener {
       this.#open.delete(socket);
       this.#undecided.delete(socket);
     });
-    if (this.#undecided.size > UNDECIDED_CONNECTIONS_MAX || this.#open.size > this.#connectionsMax) {
+    const { connectionsMax = Number.POSITIVE_INFINITY } = this.#options;
+    if (this.#undecided.size > UNDECIDED_CONNECTIONS_MAX || this.#open.size > connectionsMax) {
       const oldest = this.#undecided.values().next().value as Socket;
       this.#open.delete(oldest);
       this.#undecided.delete(oldest);
@@ -263,15 +255,16 @@ export class OnePortListener {
    */
   #onRefused(): void {
     this.#http?.closeIdleConnections();
-    const nowMs = this.#clock.monotonicMs();
+    const nowMs = this.#options.clock.monotonicMs();
     if (nowMs < this.#nextWarningMs) return;
     this.#nextWarningMs = nowMs + FULL_WARNING_INTERVAL_MS;
-    this.#logger.warn("refusing connections: too many are open", { address: this.url, open: this.#open.size });
+    this.#options.logger.warn("refusing connections: too many are open", { address: this.url, open: this.#open.size });
   }
 
   /** Reads until the first bytes identify the protocol, puts them back, and passes the connection to its server. */
   #classify(socket: Socket): void {
-    const timer = this.#clock.after(FIRST_BYTES_TIMEOUT_MS, () => socket.destroy(), { unref: true });
+    const { clock, tls, alsoPlain } = this.#options;
+    const timer = clock.after(FIRST_BYTES_TIMEOUT_MS, () => socket.destroy(), { unref: true });
     const onClose = () => timer.cancel();
     const decided = () => {
       this.#undecided.delete(socket);
@@ -284,19 +277,19 @@ export class OnePortListener {
       if (chunk === null) return;
       seen = seen ? Buffer.concat([seen, chunk]) : chunk;
       const protocol = protocolOf(seen);
-      const isRefused = !this.#alsoPlain && seen[0] !== TLS_HANDSHAKE;
+      const isRefused = tls !== undefined && !alsoPlain && seen[0] !== TLS_HANDSHAKE;
       if (protocol === undefined && !isRefused) return;
       // Remove the listener first: unshift() with a "readable" listener emits the event again, in an endless loop.
       socket.off("readable", onReadable);
       socket.off("end", onEnd);
       socket.unshift(seen);
-      if (this.#tls && protocol === "tls") {
+      if (tls && protocol === "tls") {
         this.#startHandshake(socket, decided);
         return;
       }
       decided();
       if (isRefused) {
-        this.#tls?.refusePlain(socket);
+        tls.refusePlain(socket);
         return;
       }
       const peer: PeerInfo = { address: remoteAddressOf(socket), isTls: false, commonName: undefined };
@@ -312,27 +305,23 @@ export class OnePortListener {
   #startHandshake(socket: Socket, decided: () => void): void {
     void backlog.next(this).then(() => {
       if (socket.destroyed) return;
-      this.#tls?.accept(socket, (secure, commonName) => {
+      this.#options.tls?.accept(socket, (secure, commonName) => {
         decided();
-        this.#onSecure(secure, socket, commonName);
+        secure.on("error", () => {});
+        const peer: PeerInfo = { address: remoteAddressOf(socket), isTls: true, commonName };
+        this.#dispatch(secure, secure.alpnProtocol === "h2", peer);
       });
     });
-  }
-
-  #onSecure(secure: TLSSocket, raw: Socket, commonName: string | undefined): void {
-    secure.on("error", () => {});
-    const peer: PeerInfo = { address: remoteAddressOf(raw), isTls: true, commonName };
-    this.#dispatch(secure, secure.alpnProtocol === "h2", peer);
   }
 
   #dispatch(socket: Socket, isHttp2: boolean, peer: PeerInfo): void {
     if (isHttp2 && this.#services?.grpc) {
       this.#services.grpc.accept(socket, peer, this.#httpOnHttp2);
     } else if (!isHttp2 && this.#http) {
-      const onFault = (error: unknown) => this.#logger.warn("failed to serve an HTTP request", { error });
+      const onFault = (error: unknown) => this.#options.logger.warn("failed to serve an HTTP request", { error });
       this.#http.emit("connection", new PacedSocket(socket, splitLines, onFault));
     } else {
-      this.#logger.debug("closing connection: protocol not served", { address: peer.address });
+      this.#options.logger.debug("closing connection: protocol not served", { address: peer.address });
       socket.destroy();
     }
   }

@@ -81,8 +81,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   #abort: AbortController | undefined;
   #whenOver: (() => void)[] | undefined;
   #timer: Timer | undefined;
-  #hasStarted = false;
-  #hasEndedHooks = false;
+  #hasReportedEnd = false;
 
   /** Message whose end has not arrived yet. */
   #partial: PartialMessage | undefined;
@@ -132,7 +131,6 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   /** Admits the call and starts a streaming handler; a unary handler starts when its message is complete. */
   begin(): void {
     const { hooks } = this.#options;
-    this.#hasStarted = true;
     hooks?.started?.(this);
     try {
       hooks?.admit?.(this);
@@ -170,7 +168,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
 
   onGone(): void {
     this.#end(CANCELED);
-    this.#hooksEnded(this.over);
+    this.#reportEnd(this.over);
   }
 
   onDrain(): void {
@@ -257,10 +255,10 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
 
   #read(flag: number, bytes: Buffer, owedBytes: number): IteratorResult<unknown> {
     this.#stream.giveWindow(owedBytes);
-    return { value: this.#decode(this.#decompressed(flag, bytes)), done: false };
+    return { value: this.#decode(this.#decompress(flag, bytes)), done: false };
   }
 
-  #decompressed(flag: number, bytes: Buffer): Buffer {
+  #decompress(flag: number, bytes: Buffer): Buffer {
     if (flag === 0) return bytes;
     try {
       return decompress(flag, bytes, this.#head.encoding, this.#options.limits.requestBytesMax);
@@ -280,7 +278,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   #runUnary(flag: number, bytes: Buffer): void {
     try {
       const run = this.#head.handler as UnaryHandler<MethodDescriptor>;
-      const answer = run(this.#decode(this.#decompressed(flag, bytes)) as never, this);
+      const answer = run(this.#decode(this.#decompress(flag, bytes)) as never, this);
       if (answer instanceof CallbackResult) {
         this.#watchDeadline();
         answer.listen(this);
@@ -314,25 +312,20 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     this.#fail(error);
   }
 
+  /** Throws if the message cannot be encoded. */
   #reply(message: unknown): void {
     this.#request.handlerEnded();
     if (this.over) {
-      this.#hooksEnded(this.over);
+      this.#reportEnd(this.over);
       return;
     }
     if (message instanceof StreamedMessage) {
       this.#replyInParts(message).catch((error: unknown) => this.#abortResponse(error, message.hasWritten));
       return;
     }
-    let encoded: EncodedMessage;
-    try {
-      encoded = this.#encoded(message);
-    } catch (error) {
-      this.#fail(error);
-      return;
-    }
+    const encoded = this.#encode(message);
     this.#timer?.cancel();
-    this.#hooksEnded(undefined);
+    this.#reportEnd(undefined);
     const stream = this.#stream;
     sendHeaders(stream);
     writeMessage(stream, encoded.pieces, encoded.byteLength);
@@ -369,7 +362,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       if (this.over) throw this.over;
     }
     if (left !== 0) throw new Error(`announced ${message.byteLength} bytes, but wrote ${message.byteLength - left}`);
-    this.#hooksEnded(undefined);
+    this.#reportEnd(undefined);
     finishOk(stream);
     this.#end(CANCELED);
   }
@@ -381,7 +374,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
    */
   #abortResponse(error: unknown, hasWritten: boolean): void {
     if (this.over) {
-      this.#hooksEnded(this.over);
+      this.#reportEnd(this.over);
       return;
     }
     this.#options.logger.warn("response aborted", { method: this.path, error });
@@ -389,10 +382,10 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     this.#end(status);
     const isRepeatable = !hasWritten && status.code !== Code.Unknown && status.code !== Code.Internal;
     this.#stream.reset(isRepeatable ? ErrorCode.RefusedStream : ErrorCode.InternalError);
-    this.#hooksEnded(status);
+    this.#reportEnd(status);
   }
 
-  #encoded(message: unknown): EncodedMessage {
+  #encode(message: unknown): EncodedMessage {
     const encoded =
       message instanceof EncodedMessage
         ? message
@@ -408,11 +401,11 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       await run(this.#requests() as AsyncIterable<never>, this.#sink(), this);
       this.#request.handlerEnded();
       if (this.over) {
-        this.#hooksEnded(this.over);
+        this.#reportEnd(this.over);
         return;
       }
       this.#timer?.cancel();
-      this.#hooksEnded(undefined);
+      this.#reportEnd(undefined);
       finishOk(this.#stream);
       this.#end(CANCELED);
     } catch (error) {
@@ -471,7 +464,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       write: (message) => {
         if (this.over) throw this.over;
         sendHeaders(stream);
-        const { pieces, byteLength } = this.#encoded(message);
+        const { pieces, byteLength } = this.#encode(message);
         canWrite = writeMessage(stream, pieces, byteLength);
         if (!(message instanceof SharedMessage)) stream.chargeQueue();
         return canWrite;
@@ -511,7 +504,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     // Trailers would have to wait for a client that reads slowly.
     this.#end(stoppedError());
     this.#stream.reset(ErrorCode.RefusedStream);
-    this.#hooksEnded(this.over);
+    this.#reportEnd(this.over);
   }
 
   #watchDeadline(): void {
@@ -522,9 +515,9 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     if (leftMs < 2 ** 31) this.#timer = clock.after(leftMs, () => this.#fail(deadlineError()), { unref: true });
   }
 
-  #hooksEnded(error: StatusError | undefined): void {
-    if (!this.#hasStarted || this.#hasEndedHooks) return;
-    this.#hasEndedHooks = true;
+  #reportEnd(error: StatusError | undefined): void {
+    if (this.#hasReportedEnd) return;
+    this.#hasReportedEnd = true;
     this.#options.hooks?.ended?.(this, error);
   }
 
@@ -533,7 +526,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     const status = endingStatus(error, this.path, this.#options);
     if (!this.over) finishWithError(this.#stream, status.code, status.message);
     this.#end(status);
-    this.#hooksEnded(status);
+    this.#reportEnd(status);
   }
 
   /** Releases everything that still waits on this call. */

@@ -19,7 +19,10 @@ import {
   FRAME_BYTES_LIMIT,
   FRAME_HEADER_BYTES,
   FrameType,
+  flowControlError,
+  frameSizeError,
   PREFACE,
+  protocolError,
   Setting,
   WINDOW_BYTES_MAX,
 } from "./frames.ts";
@@ -161,14 +164,14 @@ export class ServerConnection {
           return;
         }
         if (bytes.compare(PREFACE, 0, PREFACE.length, 0, PREFACE.length) !== 0) {
-          throw new ConnectionError(ErrorCode.ProtocolError, "invalid connection preface");
+          throw protocolError("invalid connection preface");
         }
         this.#hasPreface = true;
         at = PREFACE.length;
       }
       while (bytes.length - at >= FRAME_HEADER_BYTES) {
         const length = ((bytes[at] as number) << 16) | ((bytes[at + 1] as number) << 8) | (bytes[at + 2] as number);
-        if (length > DEFAULT_FRAME_BYTES) throw new ConnectionError(ErrorCode.FrameSizeError, "frame too large");
+        if (length > DEFAULT_FRAME_BYTES) throw frameSizeError("frame too large");
         const end = at + FRAME_HEADER_BYTES + length;
         if (end > bytes.length) break;
         const type = bytes[at + 3] as number;
@@ -214,11 +217,9 @@ export class ServerConnection {
 
   #frame(type: number, flags: number, streamId: number, payload: Buffer): void {
     if (this.#block && (type !== FrameType.Continuation || streamId !== this.#block.streamId)) {
-      throw new ConnectionError(ErrorCode.ProtocolError, "a header block was interrupted");
+      throw protocolError("a header block was interrupted");
     }
-    if (!this.#hasSettings && type !== FrameType.Settings) {
-      throw new ConnectionError(ErrorCode.ProtocolError, "SETTINGS must come first");
-    }
+    if (!this.#hasSettings && type !== FrameType.Settings) throw protocolError("SETTINGS must come first");
     switch (type) {
       case FrameType.Data:
         this.#data(flags, streamId, payload);
@@ -242,28 +243,27 @@ export class ServerConnection {
         this.#windowUpdate(streamId, payload);
         return;
       case FrameType.GoAway:
-        if (streamId !== 0) throw new ConnectionError(ErrorCode.ProtocolError, "GOAWAY on a stream");
-        if (payload.length < 8) throw new ConnectionError(ErrorCode.FrameSizeError, "GOAWAY too short");
+        if (streamId !== 0) throw protocolError("GOAWAY on a stream");
+        if (payload.length < 8) throw frameSizeError("GOAWAY too short");
         this.#guard.idleFrame();
         return;
       case FrameType.Priority:
-        if (streamId === 0) throw new ConnectionError(ErrorCode.ProtocolError, "PRIORITY on the connection");
+        if (streamId === 0) throw protocolError("PRIORITY on the connection");
         this.#guard.idleFrame();
         return;
       case FrameType.PushPromise:
-        throw new ConnectionError(ErrorCode.ProtocolError, "a client cannot push");
+        throw protocolError("a client cannot push");
       default:
         this.#guard.idleFrame();
     }
   }
 
   #data(flags: number, streamId: number, payload: Buffer): void {
-    if (streamId === 0) throw new ConnectionError(ErrorCode.ProtocolError, "DATA on the connection");
-    if (streamId > this.#lastStreamId) throw new ConnectionError(ErrorCode.ProtocolError, "DATA on an idle stream");
+    if (streamId === 0) throw protocolError("DATA on the connection");
+    if (streamId > this.#lastStreamId) throw protocolError("DATA on an idle stream");
     const { length } = payload;
     const isEnd = (flags & Flag.EndStream) !== 0;
-    if (length > this.#receiveWindow)
-      throw new ConnectionError(ErrorCode.FlowControlError, "flow control window exceeded");
+    if (length > this.#receiveWindow) throw flowControlError("flow control window exceeded");
     if (length === 0 && !isEnd) this.#guard.idleFrame();
     this.#receiveWindow -= length;
     this.#unreturned += length;
@@ -291,12 +291,10 @@ export class ServerConnection {
   }
 
   #headers(flags: number, streamId: number, payload: Buffer): void {
-    if (streamId === 0 || streamId % 2 === 0) {
-      throw new ConnectionError(ErrorCode.ProtocolError, "HEADERS with an invalid stream ID");
-    }
+    if (streamId === 0 || streamId % 2 === 0) throw protocolError("HEADERS with an invalid stream ID");
     let fragment = unpad(flags, payload);
     if ((flags & Flag.Priority) !== 0) {
-      if (fragment.length < 5) throw new ConnectionError(ErrorCode.FrameSizeError, "HEADERS too short");
+      if (fragment.length < 5) throw frameSizeError("HEADERS too short");
       fragment = fragment.subarray(5);
     }
     const isEnd = (flags & Flag.EndStream) !== 0;
@@ -309,7 +307,7 @@ export class ServerConnection {
 
   #continuation(flags: number, streamId: number, payload: Buffer): void {
     const block = this.#block;
-    if (!block) throw new ConnectionError(ErrorCode.ProtocolError, "CONTINUATION without HEADERS");
+    if (!block) throw protocolError("CONTINUATION without HEADERS");
     block.parts.push(Buffer.from(payload));
     block.bytes += payload.length;
     block.count++;
@@ -361,10 +359,9 @@ export class ServerConnection {
   }
 
   #reset(streamId: number, payload: Buffer): void {
-    if (streamId === 0) throw new ConnectionError(ErrorCode.ProtocolError, "RST_STREAM on the connection");
-    if (payload.length !== 4) throw new ConnectionError(ErrorCode.FrameSizeError, "RST_STREAM with an invalid length");
-    if (streamId > this.#lastStreamId)
-      throw new ConnectionError(ErrorCode.ProtocolError, "RST_STREAM on an idle stream");
+    if (streamId === 0) throw protocolError("RST_STREAM on the connection");
+    if (payload.length !== 4) throw frameSizeError("RST_STREAM with an invalid length");
+    if (streamId > this.#lastStreamId) throw protocolError("RST_STREAM on an idle stream");
     const stream = this.#multiplexer.streams.get(streamId);
     if (!stream) {
       this.#guard.idleFrame(); // sent before the client received our response
@@ -375,14 +372,13 @@ export class ServerConnection {
   }
 
   #settings(flags: number, streamId: number, payload: Buffer): void {
-    if (streamId !== 0) throw new ConnectionError(ErrorCode.ProtocolError, "SETTINGS on a stream");
+    if (streamId !== 0) throw protocolError("SETTINGS on a stream");
     if ((flags & Flag.Ack) !== 0) {
-      if (payload.length !== 0) throw new ConnectionError(ErrorCode.FrameSizeError, "SETTINGS ack with a payload");
+      if (payload.length !== 0) throw frameSizeError("SETTINGS ack with a payload");
       this.#guard.idleFrame();
       return;
     }
-    if (payload.length % 6 !== 0)
-      throw new ConnectionError(ErrorCode.FrameSizeError, "SETTINGS with an invalid length");
+    if (payload.length % 6 !== 0) throw frameSizeError("SETTINGS with an invalid length");
     this.#guard.idleFrame();
     this.#hasSettings = true;
     const multiplexer = this.#multiplexer;
@@ -393,16 +389,16 @@ export class ServerConnection {
           multiplexer.encoder.setPeerTableBytes(value);
           break;
         case Setting.EnablePush:
-          if (value > 1) throw new ConnectionError(ErrorCode.ProtocolError, "ENABLE_PUSH must be 0 or 1");
+          if (value > 1) throw protocolError("ENABLE_PUSH must be 0 or 1");
           break;
         case Setting.InitialWindowSize:
-          if (value > WINDOW_BYTES_MAX) throw new ConnectionError(ErrorCode.FlowControlError, "window too large");
+          if (value > WINDOW_BYTES_MAX) throw flowControlError("window too large");
           this.#guard.idleFrame(multiplexer.streams.size / STREAMS_PER_IDLE_FRAME);
           multiplexer.setStreamWindow(value);
           break;
         case Setting.MaxFrameSize:
           if (value < DEFAULT_FRAME_BYTES || value > FRAME_BYTES_LIMIT) {
-            throw new ConnectionError(ErrorCode.ProtocolError, "MAX_FRAME_SIZE out of bounds");
+            throw protocolError("MAX_FRAME_SIZE out of bounds");
           }
           multiplexer.frameBytesMax = value;
           break;
@@ -416,8 +412,8 @@ export class ServerConnection {
   }
 
   #ping(flags: number, streamId: number, payload: Buffer): void {
-    if (streamId !== 0) throw new ConnectionError(ErrorCode.ProtocolError, "PING on a stream");
-    if (payload.length !== 8) throw new ConnectionError(ErrorCode.FrameSizeError, "PING with an invalid length");
+    if (streamId !== 0) throw protocolError("PING on a stream");
+    if (payload.length !== 8) throw frameSizeError("PING with an invalid length");
     if ((flags & Flag.Ack) !== 0) {
       this.#guard.idleFrame();
       return;
@@ -428,24 +424,19 @@ export class ServerConnection {
   }
 
   #windowUpdate(streamId: number, payload: Buffer): void {
-    if (payload.length !== 4)
-      throw new ConnectionError(ErrorCode.FrameSizeError, "WINDOW_UPDATE with an invalid length");
+    if (payload.length !== 4) throw frameSizeError("WINDOW_UPDATE with an invalid length");
     const increment = payload.readUInt32BE(0) & 0x7fffffff;
     const multiplexer = this.#multiplexer;
     if (increment > 0 && increment <= multiplexer.returnable) multiplexer.returnable -= increment;
     else this.#guard.idleFrame();
     if (streamId === 0) {
-      if (increment === 0) throw new ConnectionError(ErrorCode.ProtocolError, "WINDOW_UPDATE with an increment of 0");
+      if (increment === 0) throw protocolError("WINDOW_UPDATE with an increment of 0");
       multiplexer.sendWindow += increment;
-      if (multiplexer.sendWindow > WINDOW_BYTES_MAX) {
-        throw new ConnectionError(ErrorCode.FlowControlError, "window too large");
-      }
+      if (multiplexer.sendWindow > WINDOW_BYTES_MAX) throw flowControlError("window too large");
       multiplexer.pump();
       return;
     }
-    if (streamId > this.#lastStreamId) {
-      throw new ConnectionError(ErrorCode.ProtocolError, "WINDOW_UPDATE on an idle stream");
-    }
+    if (streamId > this.#lastStreamId) throw protocolError("WINDOW_UPDATE on an idle stream");
     const stream = multiplexer.streams.get(streamId);
     if (!stream) return; // closed recently
     stream.sendWindow += increment;
@@ -533,8 +524,6 @@ export class ServerConnection {
 function unpad(flags: number, payload: Buffer): Buffer {
   if ((flags & Flag.Padded) === 0) return payload;
   const padding = payload[0];
-  if (padding === undefined || padding >= payload.length) {
-    throw new ConnectionError(ErrorCode.ProtocolError, "padding exceeds the frame length");
-  }
+  if (padding === undefined || padding >= payload.length) throw protocolError("padding exceeds the frame length");
   return payload.subarray(1, payload.length - padding);
 }

@@ -56,3 +56,7 @@ export class ConnectionError extends Error {
     this.code = code;
   }
 }
+
+export const protocolError = (message: string) => new ConnectionError(ErrorCode.ProtocolError, message);
+export const frameSizeError = (message: string) => new ConnectionError(ErrorCode.FrameSizeError, message);
+export const flowControlError = (message: string) => new ConnectionError(ErrorCode.FlowControlError, message);

@@ -102,9 +102,8 @@ interface DecodedBlock extends HeaderBlock {
   readonly encoded: string;
 }
 
-/** Longer blocks are not cached, ... */
+/** Limits for the size and number of cached blocks; well-behaved clients use a few short ones. */
 const CACHED_BLOCK_BYTES_MAX = 64;
-/** ... nor are more blocks than this; well-behaved clients use a few. */
 const CACHED_BLOCKS_MAX = 64;
 
 export class HpackDecoder {

@@ -4,14 +4,7 @@
  */
 import type { MemoryAccount } from "../../lib/memory-budget.ts";
 import type { AbuseGuard } from "./abuse.ts";
-import {
-  ConnectionError,
-  DEFAULT_FRAME_BYTES,
-  DEFAULT_WINDOW_BYTES,
-  ErrorCode,
-  FrameType,
-  WINDOW_BYTES_MAX,
-} from "./frames.ts";
+import { DEFAULT_FRAME_BYTES, DEFAULT_WINDOW_BYTES, FrameType, flowControlError, WINDOW_BYTES_MAX } from "./frames.ts";
 import { HeaderEncoder, type HeaderList, type RepeatedFields } from "./hpack.ts";
 import { RECEIVE_BUFFER_BYTES_MAX } from "./limits.ts";
 import type { ServerStream } from "./stream.ts";
@@ -66,9 +59,7 @@ export class Multiplexer {
     this.streamWindow = bytes;
     for (const stream of this.streams.values()) {
       stream.sendWindow += change;
-      if (stream.sendWindow > WINDOW_BYTES_MAX) {
-        throw new ConnectionError(ErrorCode.FlowControlError, "window too large");
-      }
+      if (stream.sendWindow > WINDOW_BYTES_MAX) throw flowControlError("window too large");
       this.waitIfReady(stream);
     }
   }

@@ -51,7 +51,7 @@ export class ServerStream {
   /** Called once the queue is empty and everything has been sent. */
   #onSent: (() => void) | undefined;
   #trailers: HeaderList | RepeatedFields | undefined;
-  #isRestRefused = false;
+  #resetsAfterEnd = false;
 
   constructor(id: number, multiplexer: Multiplexer, openedMs: number, costBytes: number) {
     this.costBytes = costBytes;
@@ -191,7 +191,7 @@ export class ServerStream {
 
   /** Like {@link finish}, and stops a client that is still sending its request (RFC 9113 section 8.1). */
   finishEarly(trailers: HeaderList): void {
-    if (!this.isLocalEnded) this.#isRestRefused = true;
+    if (!this.isLocalEnded) this.#resetsAfterEnd = true;
     this.finish(trailers);
   }
 
@@ -199,7 +199,7 @@ export class ServerStream {
     const { writer, guard } = this.#multiplexer;
     if (this.#trailers) this.#multiplexer.sendHeaders(this.id, this.#trailers, true);
     else writer.header(FrameType.Data, Flag.EndStream, this.id, 0);
-    if (!this.isRemoteEnded && this.#isRestRefused) {
+    if (!this.isRemoteEnded && this.#resetsAfterEnd) {
       writer.reset(this.id, ErrorCode.NoError);
       this.isRemoteEnded = true;
     }
@@ -209,7 +209,6 @@ export class ServerStream {
 
   // ---- the request
 
-  /** Handles the end of the request. */
   endRequest(): void {
     this.isRemoteEnded = true;
     this.events?.onEnd();
