@@ -107,7 +107,6 @@ export class Command<Context> extends CommanderCommand {
     return this;
   }
 
-  /** Sets the function that runs the command. */
   run(run: (context: Context, args: readonly string[]) => void | Promise<void>): this {
     this.isRunnable = true;
     return this.action(() => {

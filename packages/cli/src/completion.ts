@@ -83,7 +83,6 @@ const usage: Readonly<Record<Shell, (program: string) => string>> = {
   zsh: (program) => `${program} completion zsh > "\${fpath[1]}/_${program}"`,
 };
 
-/** Creates the `completion` command of a program. */
 export function completionCommand<Context extends { readonly flags: Flags; readonly io: Pick<Io, "out"> }>(
   program: string,
 ): Command<Context> {

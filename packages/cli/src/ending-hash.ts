@@ -19,7 +19,7 @@ export class EndingHash {
   }
 
   /**
-   * Returns how the stream has ended; call it only once. `pages` is a database without a hash, as copied from a data
+   * Returns how the stream ended; call it only once. `pages` is a database without a hash, as copied from a data
    * directory; a stream that ends within a page is `cut`.
    */
   result(): "matches" | "differs" | "pages" | "cut" {

@@ -11,9 +11,7 @@ export interface Output {
 
 export interface Input {
   readonly isTerminal: boolean;
-  /** Reads up to the end. */
   readAll(): Promise<Uint8Array>;
-  /** Yields the input piece by piece. */
   pieces(): AsyncIterable<Uint8Array>;
   /** Yields lines without their newline; text after the last newline is dropped. */
   lines(): AsyncIterable<string>;

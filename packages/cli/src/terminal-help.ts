@@ -3,7 +3,7 @@
 import type { Colors } from "./color.ts";
 import type { AnyCommand } from "./command.ts";
 import type { Flag } from "./flag.ts";
-import { flagRows } from "./usage.ts";
+import { flagRows, sortedByName } from "./usage.ts";
 
 export interface CommandGroup {
   readonly title: string;
@@ -29,7 +29,7 @@ export function terminalHelp(command: AnyCommand, options: TerminalHelpOptions):
   const { columns, colors, groups } = options;
   const [program = command, ...below] = command.path;
   const isGroup = command.commands.length > 0;
-  const listed = command.commands.filter(({ deprecation }) => deprecation === undefined);
+  const listed = sortedByName(command.commands).filter(({ deprecation }) => deprecation === undefined);
   const rowsOf = (commands: readonly AnyCommand[]): Row[] => commands.map((each) => [each.name(), each.summary()]);
   const section = (title: string, rows: readonly Row[]): string =>
     rows.length === 0 ? "" : `${title}\n${list(rows, options)}`;
@@ -40,26 +40,22 @@ export function terminalHelp(command: AnyCommand, options: TerminalHelpOptions):
     `${wrap(command.summary().split(" "), columns)}\n\n${GAP}${wrap(shortUsage(command).split(" "), columns - INDENT.length, `\n${INDENT}`)}\n`,
   ];
   if (command.description() !== "") sections.push(paragraphs(command.description(), columns));
-  if (below.length > 0) sections.push(section("Commands", sorted(rowsOf(listed))));
+  if (below.length > 0) sections.push(section("Commands", rowsOf(listed)));
   else {
     const grouped = new Set(groups.flatMap(({ names }) => names));
     for (const { title, names } of groups) {
       sections.push(section(title, rowsOf(names.flatMap((name) => listed.find((each) => each.name() === name) ?? []))));
     }
-    sections.push(section("Other", sorted(rowsOf(listed.filter((each) => !grouped.has(each.name()))))));
+    sections.push(section("Other", rowsOf(listed.filter((each) => !grouped.has(each.name())))));
   }
-  if (command.isRunnable) {
-    const examples = command.exampleLines.map((line) => `${GAP}${exampleText(line, columns - GAP.length)}\n`);
-    if (examples.length > 0) sections.push(`Examples\n${examples.join("")}`);
-  }
+  const examples = command.exampleLines.map((line) => `${GAP}${exampleText(line, columns - GAP.length)}\n`);
+  if (command.isRunnable && examples.length > 0) sections.push(`Examples\n${examples.join("")}`);
   sections.push(section("Options", flagRowsOf(flags)));
-  const hints = [
-    ...(isGroup
-      ? [`Help for a command: ${program.name()} help ${[...below.map((each) => each.name()), "<command>"].join(" ")}`]
-      : []),
-    ...(areAllListed ? [] : [`Options for all commands: ${program.name()} help options`]),
-  ];
-  if (hints.length > 0) sections.push(hints.map((hint) => `${colors.faint(hint)}\n`).join(""));
+  const helpCommand = [program.name(), "help", ...below.map((each) => each.name())].join(" ");
+  const hints: string[] = [];
+  if (isGroup) hints.push(`Help for a command: ${helpCommand} <command>`);
+  if (!areAllListed) hints.push(`Options for all commands: ${program.name()} help options`);
+  sections.push(hints.map((hint) => `${colors.faint(hint)}\n`).join(""));
   return sections.filter((each) => each !== "").join("\n");
 }
 
@@ -88,8 +84,6 @@ export function wrap(words: readonly string[], columns: number, lineEnd = "\n"):
 }
 
 type Row = readonly [name: string, text: string];
-
-const sorted = (rows: readonly Row[]): readonly Row[] => rows.toSorted(([a], [b]) => (a < b ? -1 : 1));
 
 const flagRowsOf = (flags: readonly Flag[]): readonly Row[] =>
   flagRows(flags.filter((each) => each.name() !== "help")).map(([label, text]) => [label.slice(2), text]);

@@ -26,9 +26,7 @@ const NAME_COLUMNS_MIN = 11;
 
 function commandLines(commands: readonly AnyCommand[]): readonly string[] {
   const width = Math.max(NAME_COLUMNS_MIN, ...commands.map((command) => command.name().length));
-  return commands
-    .toSorted((a, b) => (a.name() < b.name() ? -1 : 1))
-    .map((command) => `  ${command.name().padEnd(width)} ${command.summary()}\n`);
+  return sortedByName(commands).map((command) => `  ${command.name().padEnd(width)} ${command.summary()}\n`);
 }
 
 /** Returns the name and type of each flag, and its description with the default. */
@@ -44,8 +42,8 @@ function flagLines(flags: readonly Flag[]): readonly string[] {
   return rows.map(([label, text]) => `${label.padEnd(width)}   ${text}\n`);
 }
 
-export const sortedByName = (flags: readonly Flag[]): readonly Flag[] =>
-  flags.toSorted((a, b) => (a.name() < b.name() ? -1 : 1));
+export const sortedByName = <T extends Flag | AnyCommand>(items: readonly T[]): readonly T[] =>
+  items.toSorted((a, b) => (a.name() < b.name() ? -1 : 1));
 
 function defaultText({ type, defaultText: text }: Flag): string {
   if (text === "" || (type !== "string" && /^(?:false|0|0s)$/.test(text))) return "";

@@ -3,6 +3,8 @@
 // which survives all string operations; `toBytes` converts it back.
 import { isUtf8 } from "node:buffer";
 
+import { isUtf8 } from "node:buffer";
+
 const LONE_SURROGATE = /[\udc80-\udcff]/;
 
 /** Encodes a string as UTF-8; surrogates as described above become single bytes. */
@@ -17,7 +19,7 @@ export function toBytes(text: string): Uint8Array {
   return Buffer.concat(parts);
 }
 
-/** Decodes bytes; the inverse of `toBytes`. Like Go, takes one byte of an invalid sequence and continues with the next. */
+/** The inverse of `toBytes`. Like Go, keeps the first byte of an invalid sequence and continues with the next. */
 export function fromBytes(bytes: Uint8Array): string {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   if (isUtf8(buffer)) return buffer.toString("utf8");

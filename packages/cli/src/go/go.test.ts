@@ -161,3 +161,10 @@ test.each([
 ])("splitWords(%j)", (line, words) => expect(splitWords(line)).toEqual(words));
 
 test("splitWords() rejects invalid escapes", () => expect(splitWords('put "\\q"')).toBeUndefined());
+
+test.each([
+  ["a byte order mark", "efbbbf41", "\ufeffA"],
+  ["a truncated sequence", "c3a9e282", "é\udce2\udc82"],
+  ["an overlong sequence", "c080", "\udcc0\udc80"],
+  ["an encoded surrogate", "eda080f09f9880", "\udced\udca0\udc80😀"],
+])("fromBytes() keeps %s", (_, hex, text) => expect(fromBytes(Buffer.from(hex, "hex"))).toBe(text));

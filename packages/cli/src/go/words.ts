@@ -6,17 +6,9 @@ const WORD = /"(?:[^"\\]|\\.)*"|'[^']*'|[^'" \t\n\f\r][^ \t\n\f\r]*[^'" \t\n\f\r
 
 /** Returns the words of a line; undefined if a double-quoted word has an invalid escape. */
 export function splitWords(line: string): string[] | undefined {
-  const words: string[] = [];
-  for (const [word] of line.matchAll(WORD)) {
-    if (word.startsWith("'")) {
-      words.push(word.slice(1, -1));
-    } else if (word.startsWith('"')) {
-      const text = unquoteInside(word.slice(1, -1));
-      if (text === undefined) return undefined;
-      words.push(text);
-    } else {
-      words.push(word);
-    }
-  }
-  return words;
+  const words = Array.from(line.matchAll(WORD), ([word]) => {
+    if (word.startsWith('"')) return unquoteInside(word.slice(1, -1));
+    return word.startsWith("'") ? word.slice(1, -1) : word;
+  });
+  return words.every((word) => word !== undefined) ? words : undefined;
 }

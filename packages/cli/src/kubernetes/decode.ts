@@ -124,7 +124,6 @@ function decode(type: string, content: Content | undefined): KubernetesJson {
   }
 }
 
-/** Returns one field of a message. */
 const partOf = (message: Content | undefined, number: number): Content | undefined =>
   new Map(contentsOf(bytesOf(message))).get(number);
 

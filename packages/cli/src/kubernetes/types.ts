@@ -36,7 +36,6 @@ export function messageOfKind(apiVersion: string, kind: string): string | undefi
   return entry?.slice(entry.indexOf("=") + 1);
 }
 
-/** Returns the fields of a message in the table. */
 export function fieldsOfMessage(name: string): readonly Field[] {
   let fields = parsed.get(name);
   if (!fields) {

@@ -3,13 +3,11 @@ import { Document } from "yaml";
 import { fromBytes } from "../index.ts";
 import { type ReadOptions, readKubernetes } from "../kubernetes/index.ts";
 
-export interface YamlOptions {
-  /** Indents lists within objects, which kubectl does not. */
-  readonly indentsLists?: boolean;
-}
-
-/** Returns a value as YAML. Also quotes text that only YAML 1.1 (kubectl) treats as another type, such as `yes`. */
-export const yamlText = (value: unknown, { indentsLists = false }: YamlOptions = {}): string =>
+/**
+ * Also quotes text that only YAML 1.1 (kubectl) treats as another type, such as `yes`.
+ * @param options.indentsLists indents lists within objects, which kubectl does not
+ */
+export const yamlText = (value: unknown, { indentsLists = false } = {}): string =>
   new Document(value, { customTags: ["binary"], compat: "yaml-1.1" }).toString({
     lineWidth: 0,
     indentSeq: indentsLists,
