@@ -1,7 +1,7 @@
-// Finds the members of a cluster, and where to ask each of them.
+// Finds the members of a cluster, and an endpoint for each of them.
 import { hexId } from "@etcd-ts/cli";
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
-import type { Connected } from "./context.ts";
+import type { CallClient } from "./context.ts";
 
 /** A member, or an endpoint that belongs to no known one. */
 export interface Target {
@@ -11,10 +11,7 @@ export interface Target {
 }
 
 /** Returns all members, and given endpoints that belong to none of them. */
-export async function findTargets({
-  client,
-  timeoutMs,
-}: Pick<Connected, "client" | "timeoutMs">): Promise<readonly Target[]> {
+export async function findTargets(client: CallClient, timeoutMs: number): Promise<readonly Target[]> {
   const endpoints = client.endpoints.map((endpoint) => endpoint.trim());
   const ids = await Promise.all(
     endpoints.map((endpoint) =>
@@ -29,10 +26,7 @@ export async function findTargets({
     if (ids[i] === undefined) continue;
     // This read may return an old list. It works without a leader, but learners refuse it.
     const list = client.call(Cluster.methods.memberList, { linearizable: false }, { timeoutMs, endpoint });
-    members = await list.then(
-      (found) => found.members,
-      () => [],
-    );
+    members = (await list.catch(() => undefined))?.members ?? [];
     if (members.length > 0) break;
   }
   const address = (url: string): string => url.replace(/^[a-z]+:\/\/|\/+$/g, "");

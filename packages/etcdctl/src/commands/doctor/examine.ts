@@ -17,12 +17,6 @@ const READS = 5;
 const SERVER_ID = "etcd_server_id";
 const NO_USER = "etcdserver: user name is empty";
 
-export interface ExamineOptions {
-  readonly intervalMs: number;
-  /** Where metrics are served, if not at the client URLs. */
-  readonly metricsUrls: readonly string[];
-}
-
 /** State of a member at one time. */
 interface Sample {
   readonly status: StatusResponse | undefined;
@@ -32,11 +26,11 @@ interface Sample {
   readonly clock: Range | undefined;
 }
 
-export async function examine(context: CommandContext, options: ExamineOptions): Promise<Examination> {
+export async function examine(context: CommandContext, durationMs: number): Promise<Examination> {
   await using connected = await openClient(context);
   const { tls } = connected;
-  const targets = await findTargets(connected);
-  const urlsById = await metricsUrlsById(connected, options.metricsUrls);
+  const targets = await findTargets(connected.client, connected.timeoutMs);
+  const urlsById = await metricsUrlsById(connected, context.flags.list("metrics-urls"));
   const sample = (target: Target): Promise<Sample> => takeSample(connected, target, urlsById);
 
   const first = await Promise.all(targets.map(sample));
@@ -44,7 +38,7 @@ export async function examine(context: CommandContext, options: ExamineOptions):
   const times = targets.map((): CallTimes[] => []);
   const readErrors = targets.map((): string | undefined => undefined);
   for (let read = 0; read < READS; read++) {
-    await delay(options.intervalMs / READS);
+    await delay(durationMs / READS);
     await Promise.all(
       targets.map(async ({ endpoint }, i) => {
         const status = first[i]?.status;

@@ -23,7 +23,7 @@ export interface Finding {
   /** A notice does not need action yet. */
   readonly severity: "problem" | "notice";
   /** The member that causes the problem; undefined if it is the cluster. */
-  readonly member: string | undefined;
+  readonly member?: string | undefined;
   /** What is wrong, with the measured value. */
   readonly text: string;
   /** Where the value comes from. */

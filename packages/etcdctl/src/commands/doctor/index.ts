@@ -28,9 +28,7 @@ export const doctor = () =>
       const printer = await context.printer();
       printer.require("report");
       const progress = await startProgress(io, "measuring the members");
-      const examination = await examine(context, { intervalMs, metricsUrls: flags.list("metrics-urls") }).finally(() =>
-        progress.stop(),
-      );
+      const examination = await examine(context, intervalMs).finally(() => progress.stop());
       const findings = bySeverity(checks.flatMap((check) => check(examination)));
       const colors = await openColors(wantsColors(flags.string("color"), io.out.isTerminal, io.env));
       const text = pageText(examination, findings, colors);

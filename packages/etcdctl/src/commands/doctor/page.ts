@@ -1,9 +1,7 @@
 // Prints the result on one page of 80 columns, or as JSON for a ticket.
 import { alignColumns, type Colors, hexId, percent, wrap } from "@etcd-ts/cli";
 import { type Json, mapLeaves } from "../../go/json.ts";
-import { measuredSteps } from "./checks/durations.ts";
-import { ROUND_TRIP } from "./checks/network.ts";
-import { medianReadMs } from "./checks/reads.ts";
+import { measuredSteps, medianReadMs, ROUND_TRIP } from "./checks/latency.ts";
 import { type Examination, isLeader, type MemberMeasurements, quotaOf, type Timing, timing } from "./measurements.ts";
 import { type Finding, formatMs } from "./finding.ts";
 
@@ -104,10 +102,10 @@ export function pageJson(examination: Examination, findings: readonly Finding[])
 
 function memberJson(member: MemberMeasurements): Json {
   const { name, id, endpoint, isLearner, status, calls, clock } = member;
-  const times = measuredSteps.map(({ metric }): [string, Json | undefined] => [
-    metric,
-    timingJson(timing(member, metric)),
-  ]);
+  const durations = [...measuredSteps.map(({ metric }) => metric), ROUND_TRIP].map((metric) => {
+    const time = timing(member, metric);
+    return [metric, time && { ...time }];
+  });
   return {
     name,
     id: id === undefined ? undefined : hexId(id),
@@ -123,11 +121,9 @@ function memberJson(member: MemberMeasurements): Json {
     raftAppliedIndex: status?.last.raftAppliedIndex,
     readMs: calls.length > 0 ? medianReadMs(calls) : undefined,
     clockAheadMs: clock && [clock.fromMs, clock.toMs],
-    durations: Object.fromEntries([...times, [ROUND_TRIP, timingJson(timing(member, ROUND_TRIP))]]),
+    durations: Object.fromEntries(durations),
   };
 }
-
-const timingJson = (time: Timing | undefined): Json | undefined => time && { ...time };
 
 /** Removes usernames, passwords and query strings, which may contain tokens, from the URLs in a text. */
 export const withoutSecrets = (text: string): string =>

@@ -7,8 +7,7 @@ import { findTargets, type Target } from "../../targets.ts";
 import { reportLines, type View } from "./layout.ts";
 import { showLive } from "./live.ts";
 import { Poller } from "./poller.ts";
-import type { Order } from "./prefixes.ts";
-import { refresher, type State, viewOf } from "./refresher.ts";
+import { type Order, refresher, type State, viewOf } from "./refresher.ts";
 import { WriteSampler } from "./writes.ts";
 
 const INTERVAL_MS_MIN = 500;
@@ -65,7 +64,7 @@ export const top = () =>
 /** @throws an error of the client if no endpoint answers */
 async function findMembers({ client, timeoutMs }: Connected): Promise<readonly Target[]> {
   await client.call(Cluster.methods.memberList, { linearizable: false }, { timeoutMs });
-  const targets = await findTargets({ client, timeoutMs: STATUS_TIMEOUT_MS });
+  const targets = await findTargets(client, STATUS_TIMEOUT_MS);
   return targets.filter(({ member }) => member);
 }
 

@@ -1,6 +1,6 @@
 // Lays out a report for a terminal of a given size.
 import { alignColumns, formatDuration, humanBytes, type PrefixSum, percent, prefixCell } from "@etcd-ts/cli";
-import type { Latency, MemberReport, MethodRate, Report } from "./report.ts";
+import type { Latency, MemberReport, Report } from "./report.ts";
 
 export interface View {
   readonly report: Report;
@@ -127,7 +127,8 @@ const latencyText = ({ seconds, isRecent }: Latency): string => `${isRecent ? ""
 
 /** Returns the tables of methods and of prefixes, side by side. */
 function rateLines({ report, prefixes, problem }: View): readonly Line[] {
-  const left = tableLines([["REQ/S", "ERR/S", "METHOD"], ...(report.methods ?? []).map(methodCells)]);
+  const methods = (report.methods ?? []).map((each) => [rate(each.perSecond), rate(each.errorsPerSecond), each.method]);
+  const left = tableLines([["REQ/S", "ERR/S", "METHOD"], ...methods]);
   const right =
     problem !== undefined
       ? [`cannot watch writes: ${problem}`]
@@ -140,12 +141,6 @@ function rateLines({ report, prefixes, problem }: View): readonly Line[] {
     return i === 0 ? heading(text) : plain(text);
   });
 }
-
-const methodCells = ({ method, perSecond, errorsPerSecond }: MethodRate): readonly string[] => [
-  rate(perSecond),
-  rate(errorsPerSecond),
-  method,
-];
 
 const prefixCells = (prefix: PrefixSum): readonly string[] => {
   const [writes = 0, bytes = 0] = prefix.sums;

@@ -1,11 +1,10 @@
-// Shows the state on the whole terminal until a key ends it.
+// Shows the state on the whole terminal until the user quits.
 import { setTimeout as delay } from "node:timers/promises";
 import { type Colors, openColors, wantsColors } from "@etcd-ts/cli";
 import { aborted } from "../../aborted.ts";
 import type { CommandContext } from "../../context.ts";
 import { type Line, screenLines, type View } from "./layout.ts";
-import type { Order } from "./prefixes.ts";
-import type { State } from "./refresher.ts";
+import type { Order, State } from "./refresher.ts";
 
 const orders: Readonly<Record<string, Order>> = { w: "writes", b: "bytes", n: "name" };
 const CTRL_C = "\x03";

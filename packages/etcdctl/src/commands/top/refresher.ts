@@ -1,8 +1,7 @@
 // Collects and sorts the data of one refresh.
-import type { Io } from "@etcd-ts/cli";
+import { type Flags, type Io, type PrefixSum, prefixSums } from "@etcd-ts/cli";
 import type { View } from "./layout.ts";
 import type { Poller } from "./poller.ts";
-import { type Order, type PrefixRatesOptions, prefixRates } from "./prefixes.ts";
 import { type Report, reportOf } from "./report.ts";
 import type { WriteSample, WriteSampler } from "./writes.ts";
 
@@ -28,8 +27,8 @@ export function refresher(io: Io, poller: Poller, sampler: WriteSampler | undefi
   };
 }
 
-export function viewOf({ report, leases, sample, seconds }: State, options: Omit<PrefixRatesOptions, "seconds">): View {
-  const prefixes = sample && seconds !== undefined ? prefixRates(sample, { ...options, seconds }) : undefined;
+export function viewOf({ report, leases, sample, seconds }: State, options: ViewOptions): View {
+  const prefixes = sample && seconds !== undefined ? prefixRates(sample, seconds, options) : undefined;
   return { report: sorted(report, options.order), leases, prefixes, problem: sample?.problem };
 }
 
@@ -37,3 +36,33 @@ const sorted = (report: Report, order: Order): Report =>
   order === "name"
     ? { ...report, methods: report.methods?.toSorted((a, b) => (a.method < b.method ? -1 : 1)) }
     : report;
+
+/** How the tables are sorted: by writes or bytes, the largest first, or by name. */
+export type Order = "writes" | "bytes" | "name";
+
+interface ViewOptions {
+  /** Includes the flags of `prefixFlags`. */
+  readonly flags: Flags;
+  readonly root: Uint8Array;
+  readonly order: Order;
+}
+
+/** Returns writes and bytes per second by prefix. */
+function prefixRates(
+  { writes, share }: WriteSample,
+  seconds: number,
+  { flags, root, order }: ViewOptions,
+): readonly PrefixSum[] {
+  const sums = prefixSums(flags, 2, root);
+  const isByBytes = order === "bytes";
+  for (const { key, bytes } of writes.toSorted((a, b) => Buffer.compare(a.key, b.key))) {
+    sums.add(key, ...(isByBytes ? [bytes, 1] : [1, bytes]));
+  }
+  const scale = 1 / (share * seconds);
+  const rates = sums.finish().map(({ prefix, level, sums: [first = 0, second = 0] }) => {
+    const [count, bytes] = isByBytes ? [second, first] : [first, second];
+    return { prefix, level, sums: [count * scale, bytes * scale] };
+  });
+  // Byte order preserves the tree: a prefix sorts before the longer ones that start with it.
+  return order === "name" ? rates.toSorted((a, b) => Buffer.compare(a.prefix, b.prefix)) : rates;
+}

@@ -1,6 +1,6 @@
 // Values kept of each refresh: a whole metrics page would take hundreds of kilobytes.
 import type { StatusResponse } from "@etcd-ts/client/wire";
-import type { Durations, Metrics } from "../../metrics.ts";
+import type { Metrics } from "../../metrics.ts";
 
 export interface Sample {
   readonly atMs: number;
@@ -11,26 +11,17 @@ export interface Sample {
   readonly metrics: MemberMetrics | undefined;
 }
 
-export interface MemberMetrics {
-  /** Start of the process. If it changes, all counters have started again. */
-  readonly startedAt: number | undefined;
-  /** Messages received, by gRPC method: unary requests and messages on streams. */
-  readonly received: ReadonlyMap<string, number>;
-  /** Calls that ended with an error, by gRPC method. */
-  readonly failed: ReadonlyMap<string, number>;
-  readonly fsync: Durations | undefined;
-  readonly commit: Durations | undefined;
-  readonly roundTrip: Durations | undefined;
-  readonly quotaBytes: number | undefined;
-  readonly watchers: number | undefined;
-}
+export type MemberMetrics = ReturnType<typeof selectMetrics>;
 
-export function selectMetrics(metrics: Metrics): MemberMetrics {
+export function selectMetrics(metrics: Metrics) {
   const handled = metrics.valuesBy("grpc_method", "grpc_server_handled_total");
   const successful = metrics.valuesBy("grpc_method", "grpc_server_handled_total", { grpc_code: "OK" });
   return {
+    /** Start of the process. If it changes, all counters have started again. */
     startedAt: metrics.value("process_start_time_seconds"),
+    /** Messages received, by gRPC method: unary requests and messages on streams. */
     received: nonZero(metrics.valuesBy("grpc_method", "grpc_server_msg_received_total")),
+    /** Calls that ended with an error, by gRPC method. */
     failed: nonZero(new Map([...handled].map(([method, count]) => [method, count - (successful.get(method) ?? 0)]))),
     fsync: metrics.durations("etcd_disk_wal_fsync_duration_seconds"),
     commit: metrics.durations("etcd_disk_backend_commit_duration_seconds"),

@@ -42,7 +42,7 @@ export class WriteSampler implements Disposable {
     void this.#watch();
   }
 
-  /** Returns the writes since the last call. @param known the cluster's present revision; 0 if no member answers */
+  /** Returns the writes since the last call. @param known the cluster's current revision; 0 if no member answers */
   take(known: number): WriteSample {
     const revision = Math.max(known, this.#taken ?? this.#from ?? 0);
     const from = this.#from ?? revision;

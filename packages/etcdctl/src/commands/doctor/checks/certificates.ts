@@ -9,14 +9,8 @@ const REMAINING_SHARE = 0.25;
 
 /** Finds certificates that have expired or will soon. */
 export const checkCertificates = ({ certificates, nowMs }: Examination): readonly Finding[] =>
-  certificates.flatMap(({ title, member, validFromMs, validToMs, command }): Finding[] => {
-    const finding = {
-      step: "certificate",
-      severity: "problem",
-      member,
-      source: "the certificate",
-      next: command,
-    } as const;
+  certificates.flatMap(({ title, member, validFromMs, validToMs, command: next }): Finding[] => {
+    const finding = { step: "certificate", severity: "problem", member, source: "the certificate", next } as const;
     const date = new Date(validToMs).toISOString().slice(0, 10);
     if (nowMs >= validToMs) return [{ ...finding, text: `the ${title} expired on ${date}` }];
     if (nowMs < validFromMs) {

@@ -31,11 +31,9 @@ export function checkClocks({ members }: Examination): readonly Finding[] {
     const behindMs = median.clock.fromMs - clock.toMs;
     const differenceMs = Math.max(aheadMs, behindMs);
     if (differenceMs < DIFFERENCE_MS) return [];
-    // Of two clocks it is unknown which one is wrong.
+    // Name both members: either clock may be the wrong one.
     const text = `its clock is at least ${formatMs(differenceMs)} ${aheadMs > 0 ? "ahead of" : "behind"} that of ${median.name}`;
-    const next = { next: "timedatectl", nextOn: name };
-    return [
-      { step: "clock", severity: "problem", member: name, text, source: "Date header of the metrics pages", ...next },
-    ];
+    const source = "Date header of the metrics pages";
+    return [{ step: "clock", severity: "problem", member: name, text, source, next: "timedatectl", nextOn: name }];
   });
 }

@@ -1,0 +1,129 @@
+// Checks that the members answer, agree on a leader and keep up with it.
+import { hexId } from "@etcd-ts/cli";
+import { quorumOf } from "../../../members.ts";
+import { type Finding, formatMs } from "../finding.ts";
+import { type Examination, increase, type Outage } from "../measurements.ts";
+
+/** Finds a lost quorum, and members without a leader. */
+export function checkQuorum({ members }: Examination): readonly Finding[] {
+  const findings: Finding[] = [];
+  const voters = members.filter(({ isLearner, id }) => !isLearner && id !== undefined);
+  const answering = voters.filter(({ status }) => status !== undefined);
+  const needed = quorumOf(voters.length);
+  const silent = members.filter(({ status }) => status === undefined);
+  const withLeader = members.filter(({ status }) => status !== undefined && status.last.leader !== 0n);
+  const leaderless = members.filter(({ status }) => status?.last.leader === 0n);
+  if (withLeader.length === 0 && leaderless.length > 0) {
+    const isLost = answering.length < needed;
+    const text = isLost
+      ? `no leader: ${answering.length} of ${voters.length} voters answer, ${needed} are needed`
+      : `no leader, although ${answering.length} of ${voters.length} voters answer: they cannot reach each other, or cannot agree on a leader`;
+    const [first] = isLost ? silent : leaderless;
+    const command = isLost ? "systemctl status etcd" : "journalctl -u etcd -n 50";
+    const next = { next: command, nextOn: first?.name ?? "a member" };
+    findings.push({ step: "quorum", severity: "problem", text, source: "Status: leader", ...next });
+  } else {
+    for (const { name } of leaderless) {
+      const text = `no leader, unlike ${withLeader.map((member) => member.name).join(", ")}: it is isolated from the cluster`;
+      const next = { next: "journalctl -u etcd -n 50", nextOn: name };
+      findings.push({ step: "quorum", severity: "problem", member: name, text, source: "Status: leader", ...next });
+    }
+  }
+  return findings;
+}
+
+const ACTIVE_PEERS = "etcd_network_active_peers";
+
+/** Finds members that do not answer, or have never started. */
+export const checkConnections = ({ members }: Examination): readonly Finding[] =>
+  members.flatMap(({ name, id, endpoint, outage }): Finding[] => {
+    const finding = { step: "connection", severity: "problem", member: name } as const;
+    if (endpoint === undefined) {
+      const text = "added, but never started: start it with --initial-cluster-state existing, or remove it";
+      return [{ ...finding, text, source: "member list", next: "etcdctl member list" }];
+    }
+    if (!outage) return [];
+    // Behind a proxy or a firewall only some members may be reached from here.
+    const isUnreachable = outage.step === "dns" || outage.step === "tcp";
+    const peer = members.find(({ metrics }) => id && metrics?.last.value(ACTIVE_PEERS, { Remote: hexId(id) }));
+    if (isUnreachable && peer) {
+      const text = `unreachable from this machine, but ${peer.name} is connected to it: ${outage.step}: ${outage.problem}`;
+      const next = `etcdctl member list  # does this machine reach ${endpoint}?`;
+      return [{ ...finding, severity: "notice", text, source: `metrics page: ${ACTIVE_PEERS}`, next }];
+    }
+    const text = `no answer: ${outage.step}: ${outage.problem}; ${outage.advice}`;
+    return [{ ...finding, text, source: `a request to ${endpoint}`, ...nextOf(outage.step, name, endpoint) }];
+  });
+
+function nextOf(step: Outage["step"], name: string, endpoint: string): Pick<Finding, "next" | "nextOn"> {
+  const host = endpoint.replace(/^([a-z]+:\/\/)?([^/]*@)?/, "");
+  if (step === "dns") return { next: `getent hosts ${host.replace(/:\d+$/, "")}` };
+  if (step === "login") return { next: "etcdctl doctor --user root" };
+  if (step === "tls") return { next: `curl -v https://${host}/health` };
+  return { next: "systemctl status etcd", nextOn: name };
+}
+
+const LEADER_CHANGES = "etcd_server_leader_changes_seen_total";
+const HOUR_SECONDS = 3_600;
+/** Number of changes that are normal, because starts and upgrades cause them. */
+const USUAL_CHANGES = 3;
+
+/** Finds elections between the two samples, and frequent ones since the start of a member. */
+export function checkLeaderChanges({ members, intervalMs, nowMs }: Examination): readonly Finding[] {
+  const finding = { step: "leader changes" } as const;
+  const next = "journalctl -u etcd | grep -i leader | tail";
+  for (const { name, status } of members) {
+    const terms = status ? status.last.raftTerm - status.first.raftTerm : 0;
+    if (terms <= 0) continue;
+    const text = `${terms === 1 ? "an election" : `${terms} elections`} in ${formatMs(intervalMs)}: writes are blocked during an election`;
+    return [{ ...finding, severity: "problem", text, source: `Status of ${name}: raft term`, next, nextOn: name }];
+  }
+  for (const member of members) {
+    const changes = member.metrics?.last.value(LEADER_CHANGES) ?? 0;
+    const startSeconds = member.metrics?.last.value("process_start_time_seconds") ?? 0;
+    const hours = (nowMs / 1000 - startSeconds) / HOUR_SECONDS;
+    const isRecent = (increase(member, LEADER_CHANGES) ?? 0) > 0;
+    if (!isRecent && (changes <= USUAL_CHANGES || changes < hours)) continue;
+    const severity = isRecent ? "problem" : "notice";
+    const text = `${member.name} has seen ${changes} changes of leader in ${Math.max(1, Math.round(hours))} h`;
+    return [{ ...finding, severity, text, source: `metrics page: ${LEADER_CHANGES}`, next, nextOn: member.name }];
+  }
+  return [];
+}
+
+/** Finds members that have not applied what was committed at the first sample, and learners that can be promoted. */
+export function checkLag({ members, intervalMs }: Examination): readonly Finding[] {
+  const committed = Math.max(...members.map(({ status }) => status?.first.raftIndex ?? 0));
+  return members.flatMap(({ name, id, status, isLearner }): Finding[] => {
+    if (!status) return [];
+    const finding = { step: "lag", member: name, source: "Status: raft applied index" } as const;
+    const missing = committed - status.last.raftAppliedIndex;
+    if (missing > 0) {
+      const applied = status.last.raftAppliedIndex - status.first.raftAppliedIndex;
+      const subject = isLearner ? "the learner" : "it";
+      const progress = applied > 0 ? `applied ${applied} since then` : "applied none of them";
+      const text = `${subject} lacks ${missing} entries that were committed ${formatMs(intervalMs)} ago, and has ${progress}`;
+      const next = { next: "journalctl -u etcd -n 50", nextOn: name };
+      return [{ ...finding, severity: applied > missing ? "notice" : "problem", text, ...next }];
+    }
+    if (!isLearner || id === undefined) return [];
+    const text = "the learner has caught up, but does not vote yet";
+    return [{ ...finding, severity: "notice", text, next: `etcdctl member promote ${hexId(id)}` }];
+  });
+}
+
+/** Finds members with different versions. Only neighbouring minor versions work together. */
+export function checkVersions({ members }: Examination): readonly Finding[] {
+  const byVersion = new Map<string, string[]>();
+  for (const { name, status } of members) {
+    if (status) byVersion.set(status.last.version, [...(byVersion.get(status.last.version) ?? []), name]);
+  }
+  if (byVersion.size < 2) return [];
+  const minors = [...byVersion.keys()].map((version) => Number(version.split(".")[1]));
+  const areIncompatible = Math.max(...minors) - Math.min(...minors) > 1;
+  const list = [...byVersion].map(([version, names]) => `${version} on ${names.join(", ")}`).join("; ");
+  const text = `the members have different versions: ${list}${areIncompatible ? "; they are incompatible" : ""}`;
+  const severity = areIncompatible ? "problem" : "notice";
+  const next = "etcdctl endpoint status --cluster -w table";
+  return [{ step: "version", severity, text, source: "Status: version", next }];
+}

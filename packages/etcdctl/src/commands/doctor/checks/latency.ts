@@ -1,0 +1,130 @@
+// Checks for slow disks, requests, links and reads.
+import { hexId } from "@etcd-ts/cli";
+import { addressOf } from "../../../diagnose.ts";
+import { type Finding, formatMs } from "../finding.ts";
+import { type CallTimes, type Examination, isLeader, type Timing, timing } from "../measurements.ts";
+
+interface Limits {
+  /** Thresholds for the average duration: for a notice, and for a problem. */
+  readonly noticeMs: number;
+  readonly problemMs: number;
+  /** A single longer duration is a problem, because other members may mistake it for a failure. */
+  readonly stallMs: number;
+}
+
+/** A step of a request whose duration a member measures itself. */
+interface MeasuredStep extends Limits {
+  readonly step: "disk sync" | "backend commit" | "apply" | "processor";
+  readonly metric: string;
+  readonly command: string;
+}
+
+/** Half of the default election timeout. */
+const STALL_MS = 500;
+
+export const measuredSteps: readonly MeasuredStep[] = [
+  {
+    // etcd recommends 10 ms, and a disk with at least 50 syncs per second.
+    ...{ step: "disk sync", noticeMs: 10, problemMs: 20, stallMs: STALL_MS },
+    metric: "etcd_disk_wal_fsync_duration_seconds",
+    command: "iostat -x 1 5",
+  },
+  {
+    // etcd recommends 25 ms, and commits every 100 ms.
+    ...{ step: "backend commit", noticeMs: 25, problemMs: 100, stallMs: 2 * STALL_MS },
+    metric: "etcd_disk_backend_commit_duration_seconds",
+    command: "iostat -x 1 5",
+  },
+  {
+    // etcd logs "apply request took too long" above 100 ms.
+    ...{ step: "apply", noticeMs: 20, problemMs: 100, stallMs: STALL_MS },
+    metric: "etcd_server_apply_duration_seconds",
+    command: "journalctl -u etcd | grep 'took too long' | tail",
+  },
+  {
+    ...{ step: "processor", noticeMs: 20, problemMs: 100, stallMs: STALL_MS },
+    metric: "etcd_ts_event_loop_delay_seconds",
+    command: "top -b -n 1 | head -15",
+  },
+];
+
+/** Finds members with a slow disk, slow requests or a busy processor. */
+export const checkDurations = ({ members, intervalMs }: Examination): readonly Finding[] =>
+  members.flatMap((member) =>
+    measuredSteps.flatMap(({ step, metric, command, ...limits }): Finding[] => {
+      const time = timing(member, metric);
+      const severity = time && severityOf(time, limits);
+      if (!time || !severity) return [];
+      const effect = step === "disk sync" && isLeader(member) ? "; it is the leader, so each write waits for it" : "";
+      const text = `${formatTiming(time, intervalMs)}${effect}`;
+      const next = { next: command, nextOn: member.name };
+      return [{ step, severity, member: member.name, text, source: `metrics page: ${metric}`, ...next }];
+    }),
+  );
+
+/** Old durations are reported only if they were slow on average: the problem may be over. */
+function severityOf({ meanMs, slowestMs, isRecent }: Timing, limits: Limits): Finding["severity"] | undefined {
+  const isSlow = meanMs >= limits.problemMs;
+  if (isRecent)
+    return isSlow || slowestMs >= limits.stallMs ? "problem" : meanMs >= limits.noticeMs ? "notice" : undefined;
+  return isSlow ? "notice" : undefined;
+}
+
+/** `62 ms on average, slowest over 128 ms (24 times in 5 s)` */
+function formatTiming({ count, meanMs, slowestMs, isRecent }: Timing, intervalMs: number): string {
+  const slowest = slowestMs > meanMs ? `, slowest over ${formatMs(slowestMs)}` : "";
+  const when = isRecent ? `in ${formatMs(intervalMs)}` : "since the member started, none recently";
+  return `${formatMs(meanMs)} on average${slowest} (${count} ${count === 1 ? "time" : "times"} ${when})`;
+}
+
+export const ROUND_TRIP = "etcd_network_peer_round_trip_time_seconds";
+/**
+ * etcd recommends a heartbeat interval of about one round trip, and an election timeout of ten. The default interval is
+ * 100 ms.
+ */
+const ROUND_TRIP_LIMITS = { noticeMs: 50, problemMs: 100, stallMs: 500 };
+
+/** Finds slow links between members. */
+export const checkNetwork = ({ members, intervalMs }: Examination): readonly Finding[] =>
+  members.flatMap((from) =>
+    members.flatMap((to): Finding[] => {
+      const time = to.id === undefined ? undefined : timing(from, ROUND_TRIP, { To: hexId(to.id) });
+      const severity = time && severityOf(time, ROUND_TRIP_LIMITS);
+      if (!time || !severity) return [];
+      const text = `round trip to ${to.name} takes ${formatTiming(time, intervalMs)}`;
+      // etcd 3.5 measures round trips every 30 s, so a short interval may contain no measurement.
+      const next = time.isRecent
+        ? { next: `ping -c 10 ${addressOf(to.peerUrls[0] ?? to.name, undefined).host}`, nextOn: from.name }
+        : { next: "etcdctl doctor --interval 35s" };
+      return [{ step: "network", severity, member: from.name, text, source: `metrics page: ${ROUND_TRIP}`, ...next }];
+    }),
+  );
+
+/** etcd logs reads that take longer. */
+const SLOW_READ_MS = 100;
+
+/** Finds members that answer slowly, and reads that wait for the leader. */
+export const checkReads = ({ members }: Examination): readonly Finding[] =>
+  members.flatMap(({ name, calls, readError }): Finding[] => {
+    const finding = { step: "reads", severity: "problem", member: name } as const;
+    if (readError !== undefined) {
+      const text = `a linearizable read fails: ${readError}`;
+      return [{ ...finding, text, source: "a read of one key", next: "etcdctl endpoint health --cluster" }];
+    }
+    const statusMs = medianOf(calls.map((each) => each.statusMs));
+    const readMs = medianOf(calls.map((each) => each.readMs));
+    const source = `median of ${calls.length} calls from this machine`;
+    if (statusMs >= SLOW_READ_MS) {
+      const text = `answers after ${formatMs(statusMs)}, even without contacting other members: it is busy, or the network to it is slow`;
+      return [{ ...finding, text, source, next: "top -b -n 1 | head -15", nextOn: name }];
+    }
+    if (readMs - statusMs < SLOW_READ_MS) return [];
+    const text = `a linearizable read takes ${formatMs(readMs)}, of which ${formatMs(readMs - statusMs)} are spent waiting for the leader and a quorum`;
+    return [{ ...finding, text, source, next: "etcdctl endpoint status --cluster -w table" }];
+  });
+
+/** Returns 0 if there are no values. */
+const medianOf = (values: readonly number[]): number =>
+  values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)] ?? 0;
+
+export const medianReadMs = (calls: readonly CallTimes[]): number => medianOf(calls.map(({ readMs }) => readMs));

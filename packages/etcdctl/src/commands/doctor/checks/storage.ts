@@ -1,0 +1,75 @@
+// Checks for alarms, full databases and large values.
+import { humanBytes, percent } from "@etcd-ts/cli";
+import { alarmsIn } from "../../../alarms.ts";
+import { parseRule } from "../../defrag/rule.ts";
+import type { Finding } from "../finding.ts";
+import { type Examination, increase, isLeader, quotaOf } from "../measurements.ts";
+
+export function checkAlarms({ members }: Examination): readonly Finding[] {
+  return alarmsIn(members.flatMap(({ status }) => status?.last ?? [])).map(({ memberId, alarm }): Finding => {
+    const member = members.find(({ id }) => id === memberId)?.name ?? String(memberId);
+    const isFull = alarm === "NOSPACE";
+    const effect = isFull ? "the cluster refuses writes" : "its data differs from that of the others";
+    const next = isFull ? "etcdctl space recover --dry-run" : "etcdctl endpoint hashkv --cluster";
+    const text = `the alarm ${alarm} is raised: ${effect}`;
+    return { step: "alarm", severity: "problem", member, text, source: "Status: errors", next };
+  });
+}
+
+const FULL = "size > 95%";
+const NEARLY_FULL = "size > 80%";
+const MOSTLY_FREE = "free > 200MiB && free > 50%";
+
+/** Finds databases near their quota, and those that a defragmentation would shrink considerably. */
+export const checkSpace = ({ members }: Examination): readonly Finding[] =>
+  members.flatMap((member): Finding[] => {
+    if (!member.status) return [];
+    const { dbSize: size, dbSizeInUse: used } = member.status.last;
+    const quota = quotaOf(member) ?? Number.NaN;
+    const applies = (rule: string): boolean => parseRule(rule)({ size, used, free: size - used, quota });
+    const finding = { step: "quota", member: member.name, source: "Status: size; metrics page: quota" } as const;
+    if (applies(NEARLY_FULL)) {
+      const severity = applies(FULL) ? "problem" : "notice";
+      const text = `the database takes ${humanBytes(size)}, ${percent(size, quota)} of its quota (${humanBytes(size - used)} free): at 100% the cluster refuses writes`;
+      const next = used < size / 2 ? "etcdctl defrag --cluster --dry-run" : "etcdctl space";
+      return [{ ...finding, severity, text, next }];
+    }
+    if (!applies(MOSTLY_FREE)) return [];
+    const text = `${humanBytes(size - used)} of the database are free, and could be returned to the disk`;
+    const next = `etcdctl defrag --cluster --when '${MOSTLY_FREE}' --dry-run`;
+    return [{ ...finding, severity: "notice", text, next, source: "Status: size and size in use" }];
+  });
+
+const PUT_BYTES = "etcd_debugging_mvcc_total_put_size_in_bytes";
+const SENT_BYTES = "etcd_network_client_grpc_sent_bytes_total";
+/** By default etcd refuses requests above 1.5 MiB; each value is written to the log of every member. */
+const PUT = { notice: 64_000, problem: 256_000 };
+const RESPONSE = { notice: 1_000_000, problem: 4_000_000 };
+
+const severityOf = (bytes: number, limits: typeof PUT): Finding["severity"] | undefined =>
+  bytes >= limits.problem ? "problem" : bytes >= limits.notice ? "notice" : undefined;
+
+/** Finds large values that are written, and large responses. */
+export function checkRequests({ members }: Examination): readonly Finding[] {
+  const findings: Finding[] = [];
+  // All members apply the same writes.
+  const writer = members.find(isLeader) ?? members.find(({ metrics }) => metrics !== undefined);
+  const puts = (writer && increase(writer, "etcd_mvcc_put_total")) || 0;
+  const putBytes = puts > 0 && writer ? (increase(writer, PUT_BYTES) ?? 0) / puts : 0;
+  const severity = severityOf(putBytes, PUT);
+  if (severity) {
+    const text = `clients write ${humanBytes(Math.round(putBytes))} per key on average (${puts} puts)`;
+    const source = `metrics page: ${PUT_BYTES}`;
+    findings.push({ step: "big requests", severity, text, source, next: "etcdctl space" });
+  }
+  for (const member of members) {
+    const sent = increase(member, "grpc_server_msg_sent_total") ?? 0;
+    const sentBytes = sent > 0 ? (increase(member, SENT_BYTES) ?? 0) / sent : 0;
+    const grade = severityOf(sentBytes, RESPONSE);
+    if (!grade) continue;
+    const text = `clients read ${humanBytes(Math.round(sentBytes))} per response on average (${sent} responses): they should read in pages`;
+    const source = `metrics page: ${SENT_BYTES}`;
+    findings.push({ step: "big requests", severity: grade, member: member.name, text, source, next: "etcdctl space" });
+  }
+  return findings;
+}
