@@ -10,11 +10,12 @@ import {
   flag,
   fromBytes,
   hex16,
+  type Output,
   startProgress,
 } from "@etcd-ts/cli";
 import { compare, deleteOp, putOp } from "@etcd-ts/client";
 import { Event, EventType, type KeyValue, KV, Lease } from "@etcd-ts/client/wire";
-import { canAsk, isConfirmed } from "./confirm.ts";
+import { isConfirmed, shouldConfirm } from "./confirm.ts";
 import type { CommandContext, Connected } from "./context.ts";
 import { keyCountText, FIRST_KEY } from "./keys.ts";
 import { currentRevision } from "./listing.ts";
@@ -27,7 +28,6 @@ const WRITE_BYTES_MAX = 1 << 20;
 /** Maximum number of ended (expired or revoked) leases that a message lists. */
 const LEASES_LISTED_MAX = 5;
 
-/** A key as it should be. */
 export interface DesiredKey {
   readonly key: Uint8Array;
   /** Undefined if the key should not exist. */
@@ -51,9 +51,9 @@ export const changeFlags = (...leaseChoices: readonly string[]): readonly Flag[]
 ];
 
 /**
- * Prints or makes the changes, as the flags say.
+ * Makes the changes or, with --dry-run, prints them.
  * @param options.isRepeatable whether the listing can be read a second time, which is necessary to ask for confirmation
- * @throws ExitError if others wrote one of the keys meanwhile
+ * @throws ExitError if another client has changed one of the keys in the meantime
  */
 export async function makeChanges(
   context: CommandContext,
@@ -71,9 +71,9 @@ export async function makeChanges(
   const isDryRun = flags.bool("dry-run");
   printer.require(isDryRun ? "preview" : "changed");
   const plan = (leases: Leases): AsyncGenerator<Event> =>
-    differences(connected, { listing, revision, leases, keepsExisting: flags.bool("keep-existing") });
+    differences(connected, listing, { revision, leases, keepsExisting: flags.bool("keep-existing") });
 
-  if (isDryRun || (isRepeatable && canAsk(io) && !flags.bool("yes"))) {
+  if (isDryRun || (isRepeatable && shouldConfirm(context))) {
     const { readKubernetes: readObject } = await import("@etcd-ts/cli/kubernetes");
     const leases = new Leases(connected, choice, true);
     const planned = { put: 0, deleted: 0 };
@@ -101,9 +101,7 @@ export async function makeChanges(
   }
 
   const leases = new Leases(connected, choice, false);
-  const writer = new Writer(connected, ({ kv }) => {
-    io.err.write(`${fromBytes(kv?.key ?? FIRST_KEY)}: skipped, because another client has changed it\n`);
-  });
+  const writer = new Writer(connected, io.err);
   const progress = await startProgress(io, "Comparing keys");
   try {
     for await (const event of plan(leases)) {
@@ -121,20 +119,14 @@ export async function makeChanges(
   if (conflicts > 0) throw new ExitError(ERROR, `skipped ${keyCountText(conflicts)} that other clients have changed`);
 }
 
-interface Comparison {
-  readonly listing: Listing;
-  readonly revision: number;
-  readonly leases: Leases;
-  readonly keepsExisting: boolean;
-}
-
 /**
  * Yields the events that change the keys from their state at a revision to the wanted one. `prevKv` is the earlier
  * state.
  */
 async function* differences(
   connected: Connected,
-  { listing, revision, leases, keepsExisting }: Comparison,
+  listing: Listing,
+  { revision, leases, keepsExisting }: { revision: number; leases: Leases; keepsExisting: boolean },
 ): AsyncGenerator<Event> {
   for await (const group of listing(revision)) {
     const keys = group.map(({ key }) => key);
@@ -165,7 +157,7 @@ export async function readKeys(
   return responses.map(({ response }) => (response?.kind === "responseRange" ? response.value.kvs[0] : undefined));
 }
 
-/** Decides what becomes of keys whose lease has ended. */
+/** Applies --ended-leases to keys whose lease has expired or was revoked. */
 class Leases {
   readonly #connected: Connected;
   readonly #choice: string;
@@ -211,14 +203,14 @@ class Leases {
 /** Writes events in transactions that succeed only if all their keys are still in the state of `prevKv`. */
 class Writer {
   readonly #connected: Connected;
-  readonly #onConflict: (event: Event) => void;
+  readonly #err: Output;
   #waiting: Event[] = [];
   #waitingBytes = 0;
   readonly counts = { put: 0, deleted: 0, conflicts: 0 };
 
-  constructor(connected: Connected, onConflict: (event: Event) => void) {
+  constructor(connected: Connected, err: Output) {
     this.#connected = connected;
-    this.#onConflict = onConflict;
+    this.#err = err;
   }
 
   async add(event: Event): Promise<void> {
@@ -255,7 +247,7 @@ class Writer {
       await this.#write(events.slice(half));
     } else {
       this.counts.conflicts++;
-      for (const event of events) this.#onConflict(event);
+      this.#err.write(`${fromBytes(keyOf(events[0] as Event))}: skipped, because another client has changed it\n`);
     }
   }
 }

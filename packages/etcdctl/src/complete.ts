@@ -23,19 +23,15 @@ const KEYS_MAX = 200;
 const none: Candidates = { words: [] };
 
 export async function runComplete(io: Io, contextOf: ContextMaker): Promise<void> {
-  const words = io.argv.slice(1);
   const quiet: Io = { ...io, err: { isTerminal: false, write: () => {} } };
-  writeCandidates(io, await candidates(quiet, contextOf, words.slice(0, -1), words.at(-1) ?? ""));
+  writeCandidates(io, await candidates(quiet, contextOf));
 }
 
-async function candidates(
-  io: Io,
-  contextOf: ContextMaker,
-  before: readonly string[],
-  typed: string,
-): Promise<Candidates> {
+async function candidates(io: Io, contextOf: ContextMaker): Promise<Candidates> {
+  const words = io.argv.slice(1);
+  const typed = words.pop() ?? "";
   const program = etcdctl();
-  const found = completing(program, before, typed);
+  const found = completing(program, words, typed);
   if (found.kind === "names") return found.candidates;
   const isFlag = found.kind === "flagValue";
   if (isFlag && found.flag.name() !== "endpoints") return none;
@@ -44,7 +40,7 @@ async function candidates(
     await using connected = await contextOf(command, new Flags(command), io).connect();
     const { client } = connected;
     if (isFlag) return await endpoints(client, found.written);
-    return (await ask[found.argumentKind]?.(client, typed)) ?? none;
+    return (await fetchers[found.argumentKind]?.(client, typed)) ?? none;
   } catch {
     return none;
   }
@@ -60,16 +56,14 @@ async function endpoints(client: CallClient, written: string): Promise<Candidate
 }
 
 /** Fetches candidates by kind of argument. */
-const ask: Readonly<Record<string, (client: CallClient, typed: string) => Promise<Candidates>>> = {
+const fetchers: Readonly<Record<string, (client: CallClient, typed: string) => Promise<Candidates>>> = {
   permission: () => Promise.resolve({ words: ["read", "write", "readwrite"].map((word) => [word, ""] as const) }),
   async key(client, typed) {
     const range = prefixRange(toBytes(typed));
     const request = { ...range, keysOnly: true, limit: KEYS_MAX, serializable: true };
     const { kvs } = await client.call(KV.methods.range, request, options);
-    return keyCandidates(
-      kvs.map(({ key }) => fromBytes(key)),
-      typed,
-    );
+    const keys = kvs.map(({ key }) => fromBytes(key));
+    return keyCandidates(keys, typed);
   },
   async user(client) {
     const { users } = await client.call(Auth.methods.userList, {}, options);

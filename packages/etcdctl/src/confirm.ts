@@ -1,8 +1,9 @@
-// Questions to the person at the terminal.
-import type { Io } from "@etcd-ts/cli";
+import type { Flags, Io } from "@etcd-ts/cli";
 
 /** Returns whether a person can answer a question. */
 export const canAsk = ({ input, err }: Io): boolean => input.isTerminal && err.isTerminal;
+
+export const shouldConfirm = ({ flags, io }: { flags: Flags; io: Io }): boolean => canAsk(io) && !flags.bool("yes");
 
 /** Asks a question, which must end in `?`; returns true only for the answers `y` and `yes`. */
 export async function isConfirmed(io: Io, question: string): Promise<boolean> {

@@ -1,4 +1,3 @@
-// The flag --consistency of reads.
 import { BAD_FEATURE, ExitError, type Flag, type FlagOptions, type Flags, flag, quote } from "@etcd-ts/cli";
 
 export const consistencyFlag = (options?: FlagOptions): Flag =>

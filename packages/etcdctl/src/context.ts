@@ -16,7 +16,6 @@ export interface Connected<C extends CallClient = CallClient> extends AsyncDispo
   readonly printer: Printer;
   /** --command-timeout in milliseconds. */
   readonly timeoutMs: number;
-  /** TLS options given by flags. */
   readonly tls: TlsOptions | undefined;
 }
 
@@ -49,7 +48,7 @@ export interface CommandContext {
   printer(): Promise<Printer>;
 }
 
-/** Time-out of each request of a command that makes many: a short delay must not end it halfway. */
+/** Timeout of each request of a command that makes many: a short delay must not end it halfway. */
 const BULK_TIMEOUT_MS = 60_000;
 
 /** Like `connect`, for commands that make many requests; --command-timeout applies to each. */

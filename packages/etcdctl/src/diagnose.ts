@@ -2,6 +2,7 @@
 // first one that fails, with advice.
 import type { X509Certificate } from "node:crypto";
 import dns from "node:dns/promises";
+import { once } from "node:events";
 import net from "node:net";
 import tls from "node:tls";
 import type { MethodOf, TlsOptions } from "@etcd-ts/client";
@@ -21,25 +22,18 @@ export interface Finding {
 const STEP_TIMEOUT_MS = 1_000;
 const PORT_ADVICE = "is it etcd's client port? see the server's log";
 
-/** Address of an endpoint, and whether it uses TLS. */
-export interface Address {
-  readonly host: string;
-  readonly connect: net.NetConnectOpts;
-  readonly isUnix: boolean;
-  readonly isTls: boolean;
-}
-
-export function addressOf(endpoint: string, options: TlsOptions | undefined): Address {
+export function addressOf(endpoint: string, options: TlsOptions | undefined) {
   const [, scheme = "", rest = endpoint] = /^([a-z]+):\/\/(.*)$/.exec(endpoint) ?? [];
   const isUnix = scheme.startsWith("unix");
   const isTls = scheme === "https" || scheme === "unixs" || (options !== undefined && scheme !== "http");
-  const { host, port } = splitHost(rest);
+  const [, bracketed, plain, digits = "2379"] = /^(?:[^/]*@)?(?:\[([^\]]*)\]|([^:/]*))(?::(\d+))?/.exec(rest) ?? [];
+  const host = bracketed ?? plain ?? rest;
+  const port = Math.min(Number(digits), 65535);
   return { host, connect: isUnix ? { path: rest } : { host, port }, isUnix, isTls };
 }
 
 export interface DiagnoseOptions {
   readonly tls: TlsOptions | undefined;
-  /** Asks the member whether it has a leader. */
   readonly hasLeader: (endpoint: string) => Promise<boolean>;
   /** Explains why a member has no leader. */
   readonly explainQuorum: (endpoint: string) => Promise<Explanation>;
@@ -163,24 +157,12 @@ export async function serverCertificate(endpoint: string, options: TlsOptions | 
   }
 }
 
-function splitHost(text: string): { host: string; port: number } {
-  const [, bracketed, plain, port = "2379"] = /^(?:[^/]*@)?(?:\[([^\]]*)\]|([^:/]*))(?::(\d+))?/.exec(text) ?? [];
-  return { host: bracketed ?? plain ?? text, port: Math.min(Number(port), 65535) };
-}
-
-function opened<T extends net.Socket>(socket: T, event: string): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const timer = setTimeout(() => socket.destroy(new Error("no answer")), STEP_TIMEOUT_MS);
-    socket.once("error", (error) => {
-      clearTimeout(timer);
-      reject(error);
-    });
-    socket.once(event, () => {
-      clearTimeout(timer);
-      socket.on("error", () => {});
-      resolve(socket);
-    });
-  });
+async function opened<T extends net.Socket>(socket: T, event: string): Promise<T> {
+  const timer = setTimeout(() => socket.destroy(new Error("no answer")), STEP_TIMEOUT_MS);
+  // An error after the event must not end the process.
+  socket.on("error", () => {});
+  await once(socket, event).finally(() => clearTimeout(timer));
+  return socket;
 }
 
 /**

@@ -52,11 +52,8 @@ interface FailureContext {
 }
 
 /** @returns the exit code */
-export async function reportFailure(
-  io: Io,
-  error: unknown,
-  { command, trace, flags }: FailureContext,
-): Promise<number> {
+export async function reportFailure(io: Io, error: unknown, context: FailureContext): Promise<number> {
+  const { command, trace, flags } = context;
   const { exitCode, isReported } = error instanceof ExitError ? error : { exitCode: ERROR, isReported: false };
   if (errorsFormat(io, flags) === "json") {
     const finding = isConnectionError(error) ? (await findings(trace)).find((found) => found !== undefined) : undefined;
@@ -96,9 +93,8 @@ export async function reportFailure(
   } else if (isConnectionError(error) && !trace.isExplained) {
     writeFindings(io, colors, await findings(trace));
   } else if (trace.step === "authentication") {
-    io.err.write(
-      `  ${colors.faint("auth: check --user, and the password (--password-file, ETCDCTL_PASSWORD or the prompt)")}\n`,
-    );
+    const hint = "auth: check --user, and the password (--password-file, ETCDCTL_PASSWORD or the prompt)";
+    io.err.write(`  ${colors.faint(hint)}\n`);
   }
   return exitCode;
 }
@@ -120,9 +116,8 @@ function writeFindings(io: Io, colors: Colors, findings: readonly (Finding | und
   }
   // Print "no leader" only once: the reason is the same for all members.
   const first = found.find(({ step }) => step === "no leader");
-  for (const { advice, endpoint, problem, step } of found.filter(
-    (each) => each.step !== "no leader" || each === first,
-  )) {
+  const shown = found.filter((each) => each.step !== "no leader" || each === first);
+  for (const { advice, endpoint, problem, step } of shown) {
     io.err.write(`  ${colors.name(endpoint)}: ${step}: ${problem}\n`);
     io.err.write(`    ${colors.faint(`try: ${advice}`)}\n`);
   }

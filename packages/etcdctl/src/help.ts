@@ -89,10 +89,7 @@ export const nameBelowRoot = (command: EtcdctlCommand): string =>
 
 function commandRows(group: EtcdctlCommand, commands: readonly EtcdctlCommand[]): string {
   const prefix = group.parent ? `${nameBelowRoot(group)} ` : "";
-  const rows = commands.map((command): [string, string] => [
-    `\t${nameBelowRoot(command).slice(prefix.length)}`,
-    command.summary(),
-  ]);
+  const rows = commands.map((each) => [`\t${nameBelowRoot(each).slice(prefix.length)}`, each.summary()] as const);
   return columns(rows.toSorted(([a], [b]) => (a < b ? -1 : 1)));
 }
 

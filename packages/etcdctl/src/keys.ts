@@ -1,4 +1,3 @@
-// Keys and key ranges.
 import { badArgs, keyText, toBytes } from "@etcd-ts/cli";
 import { keyAndEnd, prefixRangeEnd } from "@etcd-ts/client";
 

@@ -24,7 +24,6 @@ export const listableRange = ({ key, rangeEnd }: KeyRange): KeyRange => ({
   rangeEnd: rangeEnd.length > 0 ? rangeEnd : keyAfter(key),
 });
 
-/** Returns the latest revision of the cluster. */
 export async function currentRevision({ client, timeoutMs }: Connected): Promise<number> {
   const { header } = await client.call(KV.methods.range, { key: FIRST_KEY, keysOnly: true }, { timeoutMs });
   return header?.revision ?? 0;

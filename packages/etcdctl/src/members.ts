@@ -129,11 +129,8 @@ export async function defragmentSequentially(
       log(`${endpoint}: defragmented from ${humanBytes(status.dbSize)} to ${humanBytes(dbSize)}`);
     } catch (error) {
       const left = chosen.length - done.length - 1;
-      throw exitWith(
-        ERROR,
-        error,
-        (reason) => `${endpoint}: ${reason}; stopped, with ${left} members not yet defragmented`,
-      );
+      const consequence = `stopped, with ${left} members not yet defragmented`;
+      throw exitWith(ERROR, error, (reason) => `${endpoint}: ${reason}; ${consequence}`);
     } finally {
       progress.stop();
     }

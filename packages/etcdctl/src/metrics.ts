@@ -112,13 +112,9 @@ export function fetchPage(url: string, tls: TlsOptions | undefined, timeoutMs = 
   const options: https.RequestOptions = { ...socketOptions(tls), timeout: timeoutMs };
   return new Promise((resolve, reject) => {
     const request = (url.startsWith("https:") ? https : http).get(url, options, (response) => {
-      let text = "";
-      response.setEncoding("utf8");
-      response.on("data", (chunk: string) => {
-        text += chunk;
-      });
-      response.on("end", () => resolve({ status: response.statusCode ?? 0, text, date: response.headers.date }));
-      response.on("error", reject);
+      const { statusCode: status = 0, headers } = response;
+      const chunks = response.setEncoding("utf8").toArray();
+      chunks.then((all) => resolve({ status, text: all.join(""), date: headers.date }), reject);
     });
     request.on("timeout", () => request.destroy(new Error("timeout")));
     request.on("error", reject);

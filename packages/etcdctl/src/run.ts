@@ -1,4 +1,3 @@
-// Runs a command line and returns its exit code.
 import {
   type Command,
   ERROR,

@@ -118,17 +118,11 @@ export interface TlsSettings extends TlsFiles {
 /** Reads the files; undefined if nothing requires TLS. @throws ExitError 128 for unusable files */
 export async function tlsOptions(settings: TlsSettings): Promise<TlsOptions | undefined> {
   const { cert, key, cacert, serverName, insecureTransport, insecureSkipVerify } = settings;
-  if (cert === "" && key === "" && cacert === "" && serverName === "") {
-    if (insecureTransport) return undefined;
-    return insecureSkipVerify ? { skipVerify: true } : {};
-  }
+  const verification = insecureSkipVerify ? { skipVerify: true } : {};
+  if (cert === "" && key === "" && cacert === "" && serverName === "")
+    return insecureTransport ? undefined : verification;
   const { readTlsFiles } = await import("./tls.ts");
-  const files = readTlsFiles({ cert, key, cacert });
-  return {
-    ...files,
-    ...(serverName === "" ? {} : { serverName }),
-    ...(insecureSkipVerify ? { skipVerify: true } : {}),
-  };
+  return { ...readTlsFiles(settings), ...(serverName === "" ? {} : { serverName }), ...verification };
 }
 
 /** Returns the message size limits; undefined selects the client's default. @throws ExitError 2 */

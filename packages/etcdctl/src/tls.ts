@@ -33,13 +33,11 @@ function readPair(certPath: string, keyPath: string): { cert: Uint8Array; key: U
   return { cert, key };
 }
 
+const PEM_BLOCK = /-----BEGIN ([^\n]*?)-----[\s\S]*?-----END \1-----/g;
+
 /** Returns the types of the PEM blocks in a file, in order. */
-const pemTypes = (pem: Uint8Array): string[] =>
-  [
-    ...Buffer.from(pem)
-      .toString("latin1")
-      .matchAll(/-----BEGIN ([^\n]*?)-----[\s\S]*?-----END \1-----/g),
-  ].map(([, type = ""]) => type);
+const pemTypes = (pem: Buffer): string[] =>
+  Array.from(pem.toString("latin1").matchAll(PEM_BLOCK), ([, type = ""]) => type);
 
 /** Throws Go's error if a file contains no PEM block of the wanted type. */
 function requirePemBlock(wanted: "CERTIFICATE" | "PRIVATE KEY", types: readonly string[]): void {

@@ -1,6 +1,6 @@
 import { badArgs, ERROR, exitSilently, type Flags, flag } from "@etcd-ts/cli";
 import { type DeleteRangeRequest, type Init, KV } from "@etcd-ts/client/wire";
-import { canAsk, isConfirmed } from "../confirm.ts";
+import { isConfirmed, shouldConfirm } from "../confirm.ts";
 import { type CommandContext, type Connected, command } from "../context.ts";
 import { keyCountText, type KeyRange, keyRange, rangeText, requireNotBoth, requireNoRangeFlag } from "../keys.ts";
 
@@ -22,9 +22,7 @@ export const del = () =>
       await using connected = await context.connect();
       const { client, printer, timeoutMs } = connected;
       const isRange = request.rangeEnd.length > 0;
-      if (isRange && canAsk(io) && !flags.bool("yes") && !(await confirmDeletion(context, connected, request))) {
-        throw exitSilently(ERROR, "nothing was deleted");
-      }
+      if (isRange && shouldConfirm(context)) await confirmDeletion(context, connected, request);
       printer.print("del", await client.call(KV.methods.deleteRange, request, { timeoutMs }));
     });
 
@@ -54,14 +52,11 @@ export function deleteRequest(
   return { ...keyRange(key, end, prefix, fromKey), prevKv: flags.bool("prev-kv") };
 }
 
-async function confirmDeletion(
-  { io }: CommandContext,
-  { client, timeoutMs }: Connected,
-  { key, rangeEnd }: KeyRange,
-): Promise<boolean> {
+/** @throws ExitError if the user declines */
+async function confirmDeletion({ io }: CommandContext, { client, timeoutMs }: Connected, range: KeyRange) {
+  const { key, rangeEnd } = range;
   const { count } = await client.call(KV.methods.range, { key, rangeEnd, countOnly: true }, { timeoutMs });
-  if (count === 0) return true;
-  if (await isConfirmed(io, `Delete ${keyCountText(count)} ${rangeText({ key, rangeEnd })}?`)) return true;
+  if (count === 0 || (await isConfirmed(io, `Delete ${keyCountText(count)} ${rangeText(range)}?`))) return;
   io.err.write("Nothing was deleted.\n");
-  return false;
+  throw exitSilently(ERROR, "nothing was deleted");
 }

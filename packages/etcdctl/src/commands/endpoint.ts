@@ -3,6 +3,7 @@ import { Cluster, Maintenance } from "@etcd-ts/client/wire";
 import { listAlarms } from "../alarms.ts";
 import { type CommandContext, command } from "../context.ts";
 import { errorText, exitWith } from "../errors.ts";
+import { BAD_CONNECTION } from "../exit.ts";
 import { confirmRead } from "../members.ts";
 import type { EndpointHash, EndpointHealth, EndpointStatus } from "../print/answers.ts";
 
@@ -55,7 +56,7 @@ async function healthOf(context: CommandContext, endpoint: string): Promise<Heal
       return unhealthy("Unable to fetch the alarm list");
     }
   } catch (error) {
-    if (error instanceof ExitError && error.exitCode !== 2) throw error;
+    if (error instanceof ExitError && error.exitCode !== BAD_CONNECTION) throw error;
     return unhealthy(errorText(error), error);
   }
 }
@@ -99,18 +100,18 @@ const endpointHashKv = () =>
       const { client, printer, timeoutMs } = connected;
       const request = { revision: context.flags.number("rev") };
       const list: EndpointHash[] = [];
-      let failure: { error: unknown } | undefined;
+      let cause: unknown;
       for (const endpoint of endpoints) {
         try {
           const options = { timeoutMs, endpoint: endpoint.trim() };
           list.push({ endpoint, hash: await client.call(Maintenance.methods.hashKv, request, options) });
         } catch (error) {
-          failure = { error };
+          cause = error;
           context.io.err.write(`Failed to get the hash of endpoint ${endpoint} (${errorText(error)})\n`);
         }
       }
       printer.print("endpointHash", list);
-      if (failure) throw exitWith(ERROR, failure.error);
+      if (list.length < endpoints.length) throw exitWith(ERROR, cause);
     });
 
 /** The endpoints given by flags or, with --cluster, the client URLs of all members, ordered by member ID. */

@@ -109,16 +109,12 @@ function permissionRange(flags: Flags, args: readonly string[]): { key: string; 
   const [key = "", end] = args;
   const prefix = flags.bool("prefix");
   const fromKey = flags.bool("from-key");
-  if (key === "") {
-    if (prefix && fromKey) throw badArgs("--from-key and --prefix flags are mutually exclusive");
-    return { key: "\0", rangeEnd: prefix || fromKey ? "\0" : "" };
-  }
-  if (end !== undefined) {
-    if (prefix) throw badArgs("unexpected endkey argument with --prefix flag");
-    if (fromKey) throw badArgs("unexpected endkey argument with --from-key flag");
+  if (key !== "" && end !== undefined) {
+    if (prefix || fromKey) throw badArgs(`unexpected endkey argument with --${prefix ? "prefix" : "from-key"} flag`);
     return { key, rangeEnd: end };
   }
   if (prefix && fromKey) throw badArgs("--from-key and --prefix flags are mutually exclusive");
+  if (key === "") return { key: "\0", rangeEnd: prefix || fromKey ? "\0" : "" };
   if (prefix) return { key, rangeEnd: fromBytes(prefixRangeEnd(toBytes(key))) };
   return { key, rangeEnd: fromKey ? "\0" : "" };
 }

@@ -68,10 +68,8 @@ export function parseCompare(line: string): Init<Compare> {
   const paren = line.indexOf("(");
   if (paren < 0) throw invalid(`malformed comparison: ${line}`);
   const target = line.slice(0, paren);
-  const { key, operator, value, isWhole } = scanCompare(line.slice(paren + 1));
-  if (!isWhole) {
-    throw invalid(`malformed comparison: ${line}; got ${target}(${quote(key)}) ${operator} ${quote(value)}`);
-  }
+  const { key = "", operator = "", value } = scanCompare(line.slice(paren + 1));
+  if (value === undefined) throw invalid(`malformed comparison: ${line}; got ${target}(${quote(key)}) ${operator} ""`);
   const operand = compareTarget(target, value, line);
   const result = RESULTS[operator];
   if (result === undefined) throw invalid(`malformed comparison: ${line} (unknown operator ${operator})`);
@@ -103,23 +101,15 @@ function compareTarget(target: string, value: string, line: string): Pick<Init<C
   throw invalid(`malformed comparison: ${line} (unknown target ${target})`);
 }
 
-interface ScannedCompare {
-  readonly key: string;
-  readonly operator: string;
-  readonly value: string;
-  /** False if the input ended in an error; the fields before it are set. */
-  readonly isWhole: boolean;
-}
-
-/** Reads `"KEY") OP "VALUE"`; blanks are required around OP and allowed before the strings. */
-function scanCompare(text: string): ScannedCompare {
+/**
+ * Reads `"KEY") OP "VALUE"`, and returns the parts before the first error. Blanks are required around OP and allowed
+ * before the strings.
+ */
+function scanCompare(text: string): Partial<Record<"key" | "operator" | "value", string | undefined>> {
   const [key, afterKey] = scanQuoted(text);
-  if (key === undefined) return { key: "", operator: "", value: "", isWhole: false };
-  const operator = /^\)[ \t]+([^ \t]+)/.exec(afterKey);
-  if (!operator) return { key, operator: "", value: "", isWhole: false };
-  const rest = afterKey.slice(operator[0].length);
-  const [value] = /^[ \t]/.test(rest) ? scanQuoted(rest) : [undefined];
-  return { key, operator: operator[1] as string, value: value ?? "", isWhole: value !== undefined };
+  if (key === undefined) return {};
+  const [, operator, rest = ""] = /^\)[ \t]+([^ \t]+)(.*)/s.exec(afterKey) ?? [];
+  return { key, operator, value: scanQuoted(rest)[0] };
 }
 
 /** Reads a quoted string at the start; returns it and the rest of the text. */

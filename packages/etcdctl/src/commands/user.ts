@@ -21,22 +21,19 @@ const userAdd = () =>
     )
     .run(async (context, args) => {
       const given = onlyArgument(args, "user add command requires user name as its argument");
-      const { name, password, noPassword } = await newUser(context, given);
+      const noPassword = context.flags.bool("no-password");
+      const [name, password] = noPassword ? [given, ""] : await nameAndPassword(context, given);
       const request = { name, password, options: { noPassword } };
       await changeAuth(context, Auth.methods.userAdd, request, `User ${name} created`);
     });
 
-async function newUser(
-  { flags, io }: CommandContext,
-  given: string,
-): Promise<{ name: string; password: string; noPassword: boolean }> {
-  if (flags.bool("no-password")) return { name: given, password: "", noPassword: true };
+async function nameAndPassword({ flags, io }: CommandContext, given: string): Promise<[string, string]> {
   const fromFlag = flags.string("new-user-password");
-  if (fromFlag !== "") return { name: given, password: fromFlag, noPassword: false };
+  if (fromFlag !== "") return [given, fromFlag];
   const colon = given.indexOf(":");
   if (colon === 0) throw badArgs("empty user name is not allowed");
-  if (colon > 0) return { name: given.slice(0, colon), password: given.slice(colon + 1), noPassword: false };
-  return { name: given, password: await newPassword(io, flags.bool("interactive"), given), noPassword: false };
+  if (colon > 0) return [given.slice(0, colon), given.slice(colon + 1)];
+  return [given, await newPassword(io, flags.bool("interactive"), given)];
 }
 
 const userGet = () =>

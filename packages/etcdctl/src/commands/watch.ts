@@ -57,9 +57,9 @@ export interface WatchWords {
   readonly command: readonly string[];
 }
 
-const NUMBER = "bad number of arguments";
-const CONFLICT = `${NUMBER} (found conflicting environment key)`;
-const SEPARATOR = `${NUMBER} (found separator --, but no commands)`;
+const BAD_COUNT = "bad number of arguments";
+const CONFLICTING_KEY = `${BAD_COUNT} (found conflicting environment key)`;
+const NO_COMMAND = `${BAD_COUNT} (found separator --, but no commands)`;
 
 /** Keys from ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END. @throws ExitError if only the latter is set */
 function keysFromEnvironment(env: Readonly<Record<string, string | undefined>>): readonly string[] {
@@ -84,23 +84,19 @@ export function watchWords(
 ): WatchWords {
   const start = argv.indexOf("watch");
   const own = start < 0 ? argv : argv.slice(start + 1);
+  if (own.length === 0 && environment.length === 0) throw badArgs(BAD_COUNT);
   const separator = own.indexOf("--");
-  if (separator < 0) {
-    if (own.length === 0 && environment.length === 0) throw badArgs(NUMBER);
-    if (args.length > 0 && environment.length > 0) throw badArgs(CONFLICT);
-    return { keys: [...environment, ...args], command: [] };
-  }
-  const command = own.slice(separator + 1);
-  if (command.length === 0) throw badArgs(SEPARATOR);
+  const command = separator < 0 ? [] : own.slice(separator + 1);
+  if (separator >= 0 && command.length === 0) throw badArgs(NO_COMMAND);
   const keys = args.slice(0, args.length - command.length);
-  if (keys.length > 0 && environment.length > 0) throw badArgs(CONFLICT);
+  if (keys.length > 0 && environment.length > 0) throw badArgs(CONFLICTING_KEY);
   return { keys: [...environment, ...keys], command };
 }
 
 /** @throws ExitError 128 */
 function createRequest(flags: Flags, keys: readonly string[]): Init<WatchCreateRequest> {
   const [key, end] = keys;
-  if (key === undefined) throw badArgs(NUMBER);
+  if (key === undefined) throw badArgs(BAD_COUNT);
   const prefix = flags.bool("prefix");
   // As in etcdctl 3.5, with more than two arguments only the first key is watched.
   const rangeEnd = keys.length === 2 ? end : undefined;
@@ -260,16 +256,13 @@ function interactiveWords(
   environment: readonly string[],
 ): WatchWords {
   const separator = words.indexOf("--");
-  if (separator >= 0 && separator === words.length - 1) throw badArgs(SEPARATOR);
+  if (separator >= 0 && separator === words.length - 1) throw badArgs(NO_COMMAND);
   let args: readonly string[];
   try {
     args = request.readFlags(words);
   } catch (error) {
     throw error instanceof FlagError ? badArgs(error.message) : error;
   }
-  const command = separator < 0 ? [] : words.slice(separator + 1);
-  const keys = args.slice(0, args.length - command.length);
-  if (separator < 0 && keys.length === 0 && environment.length === 0) throw badArgs(NUMBER);
-  if (keys.length > 0 && environment.length > 0) throw badArgs(CONFLICT);
-  return { keys: [...environment, ...keys], command };
+  if (args.length === 0 && environment.length === 0) throw badArgs(BAD_COUNT);
+  return watchWords(["watch", ...words], args, environment);
 }

@@ -98,12 +98,10 @@ export interface PrintTarget extends PrintOptions {
   readonly hasPrinted: boolean;
   /** Appends text or bytes to standard output. */
   out(piece: string | Uint8Array): void;
-  /** Writes one line to standard error. */
   errLine(line: string): void;
   /** Print bytes as \x61\x62; some formats also print IDs in hexadecimal. */
   readonly hex: boolean;
   readonly colors: Colors;
-  /** Colours of standard error. */
   readonly errColors: Colors;
   /** Width of the terminal that standard output goes to. */
   readonly columns: number | undefined;

@@ -1,32 +1,19 @@
 // Go's JSON encoding of the responses: field names and order of the .proto files, zero values omitted, bytes in base64.
 import { hexId } from "@etcd-ts/cli";
-import type {
-  DeleteRangeResponse,
-  Event,
-  HashKVResponse,
-  KeyValue,
-  Member,
-  Permission,
-  PutResponse,
-  RangeResponse,
-  ResponseHeader,
-  ResponseOp,
-  StatusResponse,
-  TxnResponse,
-} from "@etcd-ts/client/wire";
-import { encodeJson, type Json, omitEmpty } from "../go/json.ts";
+import type * as wire from "@etcd-ts/client/wire";
+import { encodeJson, type Json, type JsonObject, omitEmpty } from "../go/json.ts";
 import type { Answers, Format, HeaderOnly, PagedRange, PrintTarget } from "./answers.ts";
 
-const headerFields = (header: ResponseHeader | undefined) => ({
+const headerFields = (header: wire.ResponseHeader | undefined) => ({
   cluster_id: omitEmpty(header?.clusterId ?? 0n),
   member_id: omitEmpty(header?.memberId ?? 0n),
   revision: omitEmpty(header?.revision ?? 0),
   raft_term: omitEmpty(header?.raftTerm ?? 0),
 });
 
-export const headerJson = (header: ResponseHeader | undefined): Json | undefined => header && headerFields(header);
+export const headerJson = (header: wire.ResponseHeader | undefined): Json | undefined => header && headerFields(header);
 
-export const kvJson = (kv: KeyValue): Json => ({
+export const kvJson = (kv: wire.KeyValue): Json => ({
   key: omitEmpty(kv.key),
   create_revision: omitEmpty(kv.createRevision),
   mod_revision: omitEmpty(kv.modRevision),
@@ -35,28 +22,26 @@ export const kvJson = (kv: KeyValue): Json => ({
   lease: omitEmpty(kv.lease),
 });
 
-const rangeJson = (r: RangeResponse): Json => ({
-  header: headerJson(r.header),
-  kvs: omitEmpty(r.kvs.map(kvJson)),
-  more: omitEmpty(r.more),
-  count: omitEmpty(r.count),
-});
+/** Returns the fields of a message without the empty ones. */
+const message = (fields: JsonObject): JsonObject =>
+  Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, omitEmpty(value ?? null)]));
 
-const putJson = (r: PutResponse): Json => ({ header: headerJson(r.header), prev_kv: r.prevKv && kvJson(r.prevKv) });
+/** Returns a message whose first field is the header of a response. */
+const withHeader = ({ header }: HeaderOnly, fields?: JsonObject): Json =>
+  message({ header: headerJson(header), ...fields });
 
-const deleteJson = (r: DeleteRangeResponse): Json => ({
-  header: headerJson(r.header),
-  deleted: omitEmpty(r.deleted),
-  prev_kvs: omitEmpty(r.prevKvs.map(kvJson)),
-});
+const rangeJson = (r: wire.RangeResponse): Json =>
+  withHeader(r, { kvs: r.kvs.map(kvJson), more: r.more, count: r.count });
 
-const txnJson = (r: TxnResponse): Json => ({
-  header: headerJson(r.header),
-  succeeded: omitEmpty(r.succeeded),
-  responses: omitEmpty(r.responses.map(responseOpJson)),
-});
+const putJson = (r: wire.PutResponse): Json => withHeader(r, { prev_kv: r.prevKv && kvJson(r.prevKv) });
 
-function responseOpJson({ response }: ResponseOp): Json {
+const deleteJson = (r: wire.DeleteRangeResponse): Json =>
+  withHeader(r, { deleted: r.deleted, prev_kvs: r.prevKvs.map(kvJson) });
+
+const txnJson = (r: wire.TxnResponse): Json =>
+  withHeader(r, { succeeded: r.succeeded, responses: r.responses.map(responseOpJson) });
+
+function responseOpJson({ response }: wire.ResponseOp): Json {
   switch (response?.kind) {
     case "responseRange":
       return { Response: { response_range: rangeJson(response.value) } };
@@ -71,59 +56,41 @@ function responseOpJson({ response }: ResponseOp): Json {
   }
 }
 
-export const eventJson = (event: Event): Json => ({
+export const eventJson = (event: wire.Event): Json => ({
   type: omitEmpty(event.type),
   kv: event.kv && kvJson(event.kv),
   prev_kv: event.prevKv && kvJson(event.prevKv),
 });
 
-export const memberJson = (member: Member): Json => ({
-  ID: omitEmpty(member.id),
-  name: omitEmpty(member.name),
-  peerURLs: omitEmpty(member.peerUrls),
-  clientURLs: omitEmpty(member.clientUrls),
-  isLearner: omitEmpty(member.isLearner),
-});
+export const memberJson = ({ id, name, peerUrls, clientUrls, isLearner }: wire.Member): Json =>
+  message({ ID: id, name, peerURLs: peerUrls, clientURLs: clientUrls, isLearner });
 
-const statusJson = (r: StatusResponse): Json => ({
-  header: headerJson(r.header),
-  version: omitEmpty(r.version),
-  dbSize: omitEmpty(r.dbSize),
-  leader: omitEmpty(r.leader),
-  raftIndex: omitEmpty(r.raftIndex),
-  raftTerm: omitEmpty(r.raftTerm),
-  raftAppliedIndex: omitEmpty(r.raftAppliedIndex),
-  errors: omitEmpty(r.errors),
-  dbSizeInUse: omitEmpty(r.dbSizeInUse),
-  isLearner: omitEmpty(r.isLearner),
-  // Only members since 3.6 send the following fields.
-  storageVersion: omitEmpty(r.storageVersion),
-  dbSizeQuota: omitEmpty(r.dbSizeQuota),
-  downgradeInfo: r.downgradeInfo && {
-    enabled: omitEmpty(r.downgradeInfo.enabled),
-    targetVersion: omitEmpty(r.downgradeInfo.targetVersion),
-  },
-});
+const statusJson = (r: wire.StatusResponse): Json =>
+  withHeader(r, {
+    version: r.version,
+    dbSize: r.dbSize,
+    leader: r.leader,
+    raftIndex: r.raftIndex,
+    raftTerm: r.raftTerm,
+    raftAppliedIndex: r.raftAppliedIndex,
+    errors: r.errors,
+    dbSizeInUse: r.dbSizeInUse,
+    isLearner: r.isLearner,
+    // Only members since 3.6 send the following fields.
+    storageVersion: r.storageVersion,
+    dbSizeQuota: r.dbSizeQuota,
+    downgradeInfo:
+      r.downgradeInfo && message({ enabled: r.downgradeInfo.enabled, targetVersion: r.downgradeInfo.targetVersion }),
+  });
 
-const hashJson = (r: HashKVResponse): Json => ({
-  header: headerJson(r.header),
-  hash: omitEmpty(r.hash),
-  compact_revision: omitEmpty(r.compactRevision),
-  // Only sent by members since 3.6.
-  hash_revision: omitEmpty(r.hashRevision),
-});
+/** Only members since 3.6 send `hash_revision`. */
+const hashJson = (r: wire.HashKVResponse): Json =>
+  withHeader(r, { hash: r.hash, compact_revision: r.compactRevision, hash_revision: r.hashRevision });
 
-const permissionJson = (permission: Permission): Json => ({
-  permType: omitEmpty(permission.permType),
-  key: omitEmpty(permission.key),
-  range_end: omitEmpty(permission.rangeEnd),
-});
+const permissionJson = ({ permType, key, rangeEnd }: wire.Permission): Json =>
+  message({ permType, key, range_end: rangeEnd });
 
-const headerOnly = ({ header }: HeaderOnly): Json => ({ header: headerJson(header) });
-const members = (r: HeaderOnly & { readonly members: readonly Member[] }): Json => ({
-  header: headerJson(r.header),
-  members: omitEmpty(r.members.map(memberJson)),
-});
+const members = (r: wire.MemberListResponse): Json => withHeader(r, { members: r.members.map(memberJson) });
 
 /** Converts responses to JSON values; `hex` prints the IDs of a member list as hexadecimal strings. */
 export const jsonOf: { readonly [K in keyof Answers]: (answer: Answers[K], hex: boolean) => Json } = {
@@ -142,7 +109,7 @@ export const jsonOf: { readonly [K in keyof Answers]: (answer: Answers[K], hex: 
   preview: eventJson,
   changed: ({ put, deleted, conflicts }) => ({ put, deleted, conflicts }),
   leaseGrant: (r) => ({ ...headerFields(r.header), ID: r.id, TTL: r.ttl, Error: r.error }),
-  leaseRevoke: headerOnly,
+  leaseRevoke: (r) => withHeader(r),
   leaseKeepAlive: (r) => ({ ...headerFields(r.header), ID: r.id, TTL: r.ttl }),
   leaseTimeToLive: (r) => ({
     ...headerFields(r.header),
@@ -152,11 +119,7 @@ export const jsonOf: { readonly [K in keyof Answers]: (answer: Answers[K], hex: 
     keys: r.keys.length === 0 ? null : r.keys,
   }),
   leaseList: (r) => ({ ...headerFields(r.header), leases: r.leases.map(({ id }) => ({ id })) }),
-  memberAdd: (r) => ({
-    header: headerJson(r.header),
-    member: r.member && memberJson(r.member),
-    members: omitEmpty(r.members.map(memberJson)),
-  }),
+  memberAdd: (r) => withHeader(r, { member: r.member && memberJson(r.member), members: r.members.map(memberJson) }),
   memberUpdate: members,
   memberRemove: members,
   memberPromote: members,
@@ -165,24 +128,16 @@ export const jsonOf: { readonly [K in keyof Answers]: (answer: Answers[K], hex: 
     all.map(({ endpoint, health, took, error }) => ({ endpoint, health, took, error: omitEmpty(error) })),
   endpointStatus: (all) => all.map(({ endpoint, status }) => ({ Endpoint: endpoint, Status: statusJson(status) })),
   endpointHash: (all) => all.map(({ endpoint, hash }) => ({ Endpoint: endpoint, HashKV: hashJson(hash) })),
-  alarm: (r) => ({
-    header: headerJson(r.header),
-    alarms: omitEmpty(
-      r.alarms.map(({ memberId, alarm }) => ({ memberID: omitEmpty(memberId), alarm: omitEmpty(alarm) })),
-    ),
-  }),
-  moveLeader: headerOnly,
-  downgrade: (r) => ({ header: headerJson(r.header), version: omitEmpty(r.version) }),
-  authStatus: (r) => ({
-    header: headerJson(r.header),
-    enabled: omitEmpty(r.enabled),
-    authRevision: omitEmpty(r.authRevision),
-  }),
-  authChange: headerOnly,
-  userGet: (r) => ({ header: headerJson(r.header), roles: omitEmpty(r.roles) }),
-  userList: (r) => ({ header: headerJson(r.header), users: omitEmpty(r.users) }),
-  roleGet: (r) => ({ header: headerJson(r.header), perm: omitEmpty(r.perm.map(permissionJson)) }),
-  roleList: (r) => ({ header: headerJson(r.header), roles: omitEmpty(r.roles) }),
+  alarm: (r) =>
+    withHeader(r, { alarms: r.alarms.map(({ memberId, alarm }) => message({ memberID: memberId, alarm })) }),
+  moveLeader: (r) => withHeader(r),
+  downgrade: (r) => withHeader(r, { version: r.version }),
+  authStatus: (r) => withHeader(r, { enabled: r.enabled, authRevision: r.authRevision }),
+  authChange: (r) => withHeader(r),
+  userGet: (r) => withHeader(r, { roles: r.roles }),
+  userList: (r) => withHeader(r, { users: r.users }),
+  roleGet: (r) => withHeader(r, { perm: r.perm.map(permissionJson) }),
+  roleList: (r) => withHeader(r, { roles: r.roles }),
   report: ({ json }) => json,
 };
 
@@ -207,7 +162,6 @@ function hexMemberList(r: Answers["memberList"]): Json {
   };
 }
 
-/** Prints a range page by page, with the same output as for the whole range at once. */
 const pagedRange: PagedRange = {
   first(target, { header }) {
     target.out(`{"header":${encodeJson(headerJson(header) ?? {})}`);
@@ -232,7 +186,4 @@ export const formatOf = (print: (target: PrintTarget, value: Json, kind: string)
 
 export const printLine = (target: PrintTarget, value: Json): void => target.out(`${encodeJson(value)}\n`);
 
-export const json: Format = {
-  ...formatOf(printLine),
-  pagedRange,
-};
+export const json: Format = { ...formatOf(printLine), pagedRange };

@@ -22,18 +22,7 @@ export interface PrinterOptions {
   readonly errColors?: Colors;
 }
 
-export interface Printer {
-  readonly format: string;
-  /** Checks the format before a long command. @throws ExitError if it does not support this kind of response */
-  require(kind: AnswerKind): void;
-  /** @throws ExitError if the format does not support this kind of response */
-  print<K extends AnswerKind>(kind: K, answer: Answers[K], options?: PrintOptions): void;
-  /**
-   * Prints a range page by page, with the same output as `print("get", ...)` for the whole range. Undefined if the
-   * format needs the whole range at once.
-   */
-  readonly pagedRange: ((options?: PrintOptions) => RangePages) | undefined;
-}
+export type Printer = Awaited<ReturnType<typeof openPrinter>>;
 
 export interface RangePages {
   page(page: RangeResponse): void;
@@ -44,7 +33,7 @@ export interface RangePages {
 export async function openPrinter(
   name: string,
   { hex, out, err, colors = noColors, errColors = noColors }: PrinterOptions,
-): Promise<Printer> {
+) {
   const open = Object.hasOwn(formats, name) ? formats[name] : undefined;
   if (!open) throw new ExitError(BAD_FEATURE, "unsupported output format");
   const format = await open();
@@ -98,12 +87,15 @@ export async function openPrinter(
   };
   return {
     format: name,
-    require: (kind) => void printerOf(kind),
-    print(kind, answer, options) {
+    /** Checks the format before a long command. @throws ExitError if it does not support this kind of response */
+    require: (kind: AnswerKind): void => void printerOf(kind),
+    /** @throws ExitError if the format does not support this kind of response */
+    print<K extends AnswerKind>(kind: K, answer: Answers[K], options?: PrintOptions): void {
       const print = printerOf(kind);
       collect((target) => print(target, answer), options);
     },
-    pagedRange: pagedRange && ((options) => openPages(pagedRange, options)),
+    /** Prints a range page by page. Undefined if the format needs the whole range at once. */
+    pagedRange: pagedRange && ((options?: PrintOptions) => openPages(pagedRange, options)),
   };
 }
 

@@ -3,20 +3,14 @@
 import { blankHex16, fromBytes, hex16, hexId, noColors } from "@etcd-ts/cli";
 import type { Rows } from "@etcd-ts/cli/table";
 import { prefixRangeEnd } from "@etcd-ts/client";
-import {
-  type Event,
-  EventType,
-  type KeyValue,
-  type Permission,
-  PermissionType,
-  type ResponseHeader,
-} from "@etcd-ts/client/wire";
+import { type Event, EventType, type KeyValue, type Permission, PermissionType } from "@etcd-ts/client/wire";
 import { keyCountText } from "../keys.ts";
 import {
   type Answers,
   enumName,
   eventNames,
   type Format,
+  type HeaderOnly,
   type PagedRange,
   type PrintTarget,
   printOperation,
@@ -89,10 +83,10 @@ export const simple: Format = {
     for (const { id } of leases) target.out(`${hex16(id)}\n`);
   },
 
-  memberAdd: (target, { header, member }) => memberLine(target, member?.id ?? 0n, "added to", header),
-  memberUpdate: (target, { header, id }) => memberLine(target, id, "updated in", header),
-  memberRemove: (target, { header, id }) => memberLine(target, id, "removed from", header),
-  memberPromote: (target, { header, id }) => memberLine(target, id, "promoted in", header),
+  memberAdd: (target, answer) => memberLine(target, { ...answer, id: answer.member?.id ?? 0n }, "added to"),
+  memberUpdate: (target, answer) => memberLine(target, answer, "updated in"),
+  memberRemove: (target, answer) => memberLine(target, answer, "removed from"),
+  memberPromote: (target, answer) => memberLine(target, answer, "promoted in"),
   memberList: (target, answer) => printRows(target, memberRows(answer)),
 
   endpointHealth(target, list) {
@@ -130,7 +124,7 @@ export const simple: Format = {
   report: (target, { text }) => target.out(text),
 };
 
-const memberLine = (target: PrintTarget, id: bigint, change: string, header: ResponseHeader | undefined): void =>
+const memberLine = (target: PrintTarget, { id, header }: HeaderOnly & { id: bigint }, change: string): void =>
   target.out(`Member ${blankHex16(id)} ${change} cluster ${blankHex16(header?.clusterId ?? 0n)}\n`);
 
 /** Prints one line about a change, and the differences between the two values; `isFirst` compares with an empty one. */

@@ -1,4 +1,3 @@
-// The table format.
 import { type Rows, renderTable } from "@etcd-ts/cli/table";
 import type { Format, PrintTarget } from "./answers.ts";
 import { hashRows, healthRows, memberRows, statusRows } from "./rows.ts";

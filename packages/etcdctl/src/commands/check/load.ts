@@ -5,18 +5,14 @@ import { errorText } from "../../errors.ts";
 import { INVALID_INPUT } from "../../exit.ts";
 import { prefixRange } from "../../keys.ts";
 
-type Size = "s" | "m" | "l" | "xl";
+const sizes = [
+  ["s", "small"],
+  ["m", "medium"],
+  ["l", "large"],
+  ["xl", "xLarge"],
+] as const;
 
-const sizes: Readonly<Record<string, Size>> = {
-  s: "s",
-  small: "s",
-  m: "m",
-  medium: "m",
-  l: "l",
-  large: "l",
-  xl: "xl",
-  xLarge: "xl",
-};
+type Size = (typeof sizes)[number][0];
 
 /**
  * A load: `limit` is puts per second for `perf` and total puts for `datascale`; `clients` is the number of concurrent
@@ -63,21 +59,11 @@ export class Report {
 
   summary(nowMs: number): { perSecond: number; slowest: number; deviation: number } {
     const all = this.#seconds;
-    let sum = 0;
-    let slowest = 0;
-    for (const seconds of all) {
-      sum += seconds;
-      slowest = Math.max(slowest, seconds);
-    }
-    const mean = sum / all.length;
-    let squares = 0;
-    for (const seconds of all) squares += (seconds - mean) ** 2;
-    const elapsed = (nowMs - this.#start) / 1000;
-    return {
-      perSecond: all.length / elapsed,
-      slowest,
-      deviation: all.length === 0 ? 0 : Math.sqrt(squares / all.length),
-    };
+    const slowest = all.reduce((max, seconds) => Math.max(max, seconds), 0);
+    const mean = all.reduce((sum, seconds) => sum + seconds, 0) / all.length;
+    const squares = all.reduce((sum, seconds) => sum + (seconds - mean) ** 2, 0);
+    const deviation = all.length === 0 ? 0 : Math.sqrt(squares / all.length);
+    return { perSecond: all.length / ((nowMs - this.#start) / 1000), slowest, deviation };
   }
 }
 
@@ -91,7 +77,7 @@ export class LoadTest implements AsyncDisposable {
   /** @throws ExitError 4 for an unknown --load */
   constructor(context: CommandContext, loads: Loads) {
     const given = context.flags.string("load");
-    const size = Object.hasOwn(sizes, given) ? sizes[given] : undefined;
+    const size = sizes.find(([short, long]) => given === short || given === long)?.[0];
     if (!size) throw new ExitError(BAD_FEATURE, `unknown load option ${given}`);
     this.load = loads[size];
     this.#context = context;
@@ -144,7 +130,7 @@ export class LoadTest implements AsyncDisposable {
     return report;
   }
 
-  /** Deletes the keys, then compacts and defragments if the flags say so. */
+  /** Deletes the keys, then compacts and defragments if --auto-compact and --auto-defrag are set. */
   async cleanUp(): Promise<void> {
     const { flags, io } = this.#context;
     const { client } = this.connected;

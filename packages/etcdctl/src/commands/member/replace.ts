@@ -2,9 +2,10 @@
 // the new one. Adding first would raise the quorum while the old member is still missing.
 import { badArgs, ERROR, ExitError, exitSilently, flag, hexId } from "@etcd-ts/cli";
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
-import { canAsk, isConfirmed } from "../../confirm.ts";
+import { isConfirmed, shouldConfirm } from "../../confirm.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { errorText, exitWith } from "../../errors.ts";
+import { BAD_CONNECTION } from "../../exit.ts";
 import { quorumOf } from "../../members.ts";
 import { addMember } from "./add.ts";
 import { checkedUrls, memberId } from "./arguments.ts";
@@ -72,7 +73,7 @@ export const memberReplace = () =>
         printer.print("report", { text: plan, json: { steps } });
         return;
       }
-      if (canAsk(io) && !flags.bool("yes")) {
+      if (shouldConfirm(context)) {
         io.err.write(plan);
         if (!(await isConfirmed(io, `Replace ${titleOf(old)}?`))) throw exitSilently(ERROR, "nothing was changed");
       }
@@ -121,7 +122,7 @@ async function answerOf(context: CommandContext, member: Member): Promise<Answer
       const { leader } = await connected.client.call(Maintenance.methods.status, {}, options);
       if (leader !== 0n) return { member, endpoint, isLeader: leader === member.id };
     } catch (error) {
-      if (error instanceof ExitError && error.exitCode !== 2) throw error;
+      if (error instanceof ExitError && error.exitCode !== BAD_CONNECTION) throw error;
       context.io.err.write(`No answer from ${titleOf(member)} at ${endpoint}: ${errorText(error)}\n`);
     }
   }

@@ -67,7 +67,6 @@ const snapshotStatus = () =>
       return runEtcdutl(context, ["snapshot", "status"], args);
     });
 
-/** Prints that the command has moved to etcdutl. */
 function warnDeprecated({ io }: CommandContext, command: string): void {
   io.err.write(`Deprecated: Use \`etcdutl snapshot ${command}\` instead.\n\n`);
 }

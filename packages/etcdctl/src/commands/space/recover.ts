@@ -1,7 +1,7 @@
 import { badArgs, ERROR, ExitError, exitSilently, flag, humanBytes } from "@etcd-ts/cli";
 import { AlarmType, KV } from "@etcd-ts/client/wire";
 import { disarm, listAlarms } from "../../alarms.ts";
-import { canAsk, isConfirmed } from "../../confirm.ts";
+import { isConfirmed, shouldConfirm } from "../../confirm.ts";
 import { type Connected, command } from "../../context.ts";
 import { errorText } from "../../errors.ts";
 import { allMembers, defragmentSequentially, quotaBytes, REWRITE_TIMEOUT_MS } from "../../members.ts";
@@ -59,7 +59,7 @@ export const spaceRecover = () =>
         printer.print("report", { text: "", json: { dryRun: true, revision, members: plan } });
         return;
       }
-      if (canAsk(io) && !flags.bool("yes") && !(await isConfirmed(io, "Continue?"))) {
+      if (shouldConfirm(context) && !(await isConfirmed(io, "Continue?"))) {
         throw exitSilently(ERROR, "nothing was changed");
       }
       await compact(connected, revision);
