@@ -172,6 +172,14 @@ describe("config file", () => {
     });
   });
 
+  it("keeps the default of a comma-separated list that is an empty string", () => {
+    expect(load('{cors: "", host-whitelist: "", listen-peer-urls: ""}')).toMatchObject({
+      cors: ["*"],
+      hostWhitelist: ["*"],
+      listenPeerUrls: ["http://localhost:2380"],
+    });
+  });
+
   it("disables compaction if a retention has no mode, and rejects a duration without one", () => {
     expect(load("auto-compaction-retention: '1'").autoCompactionRetention).toBe(0);
     expect(problemOf(() => load("auto-compaction-retention: '5m'"))).toContain("unsupported compaction mode");

@@ -343,8 +343,8 @@ export function flagsFromFile(content: unknown): FlagSet {
         typeof value === "object" && value !== null ? (value as Readonly<Record<string, unknown>>)[step] : undefined;
     }
     if (value === undefined || value === null) continue;
-    // An empty string leaves a list of URLs unchanged.
-    if (value === "" && spec.kind === "urls") continue;
+    // An empty string keeps the default of such a list.
+    if (value === "" && isStringList(spec)) continue;
     flags.set(spec.name, fileValue(spec, value));
   }
   return flags;
