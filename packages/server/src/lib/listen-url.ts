@@ -66,8 +66,11 @@ export function parseInitialCluster(text: string): Map<string, string[]> {
     const trimmed = part.trim();
     if (trimmed === "") continue;
     const [name = "", url = ""] = trimmed.split(/=(.*)/s);
-    urls.set(name, [...(urls.get(name) ?? []), parseEtcdUrl(url).text].sort());
+    const list = urls.get(name) ?? [];
+    list.push(parseEtcdUrl(url).text);
+    urls.set(name, list);
   }
+  for (const list of urls.values()) list.sort();
   return urls;
 }
 
