@@ -2,6 +2,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { parseArguments } from "./config/index.ts";
 import { VirtualClock } from "./lib/clock.ts";
 import { formatLogTime } from "./lib/go-format.ts";
 import {
@@ -96,24 +97,17 @@ describe("ZapLogger", () => {
 });
 
 describe("openLogger()", () => {
-  const settings = {
-    logger: "zap",
-    logOutputs: ["default"],
-    logLevel: "info",
-    enableLogRotation: false,
-    logRotationConfigJson: "{}",
-  };
   const clock = new VirtualClock();
 
   it.each([
-    [{ logger: "capnslog" }, "--logger=capnslog is removed in v3.5"],
-    [{ logger: "foo" }, 'unknown logger option "foo"'],
-    [{ logOutputs: ["default", "stdout"] }, 'multi logoutput for "default" is not supported yet'],
-    [{ enableLogRotation: true }, "--log-outputs requires a single file path when --log-rotate-config-json is defined"],
-    [{ logFormat: "xml" }, "unknown log format: xml, supported values json, console"],
-    [{ logLevel: "loud" }, 'unrecognized level: "loud"'],
-  ])("openLogger() refuses %j", (change, message) => {
-    expect(() => openLogger({ ...settings, ...change }, clock)).toThrow(message);
+    ["--logger=capnslog", "--logger=capnslog is removed in v3.5"],
+    ["--logger=foo", 'unknown logger option "foo"'],
+    ["--log-outputs=default,stdout", 'multi logoutput for "default" is not supported yet'],
+    ["--enable-log-rotation", "--log-outputs requires a single file path when --log-rotate-config-json is defined"],
+    ["--log-format=xml", "unknown log format: xml, supported values json, console"],
+    ["--log-level=loud", 'unrecognized level: "loud"'],
+  ])("openLogger() refuses %s", (argument, message) => {
+    expect(() => openLogger(parseArguments([argument]).flags, clock)).toThrow(message);
   });
 
   it("parseLogLevel() accepts zap's levels", () => {
@@ -133,10 +127,7 @@ describe("log files", () => {
   it("existing log files are appended to", () => {
     const file = path.join(folder, "etcd.log");
     for (const message of ["one", "two"]) {
-      const log = openLogger(
-        { logger: "zap", logOutputs: [file], logLevel: "info", enableLogRotation: false, logRotationConfigJson: "" },
-        new VirtualClock(),
-      );
+      const log = openLogger(parseArguments(["--log-outputs", file]).flags, new VirtualClock());
       log.info(message);
       log.close();
     }

@@ -7,6 +7,7 @@
  */
 import fs from "node:fs";
 import path from "node:path";
+import { type FlagSet, SetupError } from "./config/index.ts";
 import { asBuffer } from "./lib/bytes.ts";
 import { type Clock, isoTime, zoneOffsetMinutes } from "./lib/clock.ts";
 import { fileErrorText } from "./lib/go-errors.ts";
@@ -60,9 +61,6 @@ export interface LogEntry {
   readonly fields: LogFields | undefined;
 }
 
-export type LogEncoder = (entry: LogEntry) => string;
-
-/** Encodes an entry as JSON. Undefined fields are omitted. */
 export function encodeJson(entry: LogEntry): string {
   let line = `{"level":"${entry.level}","ts":"${formatLogTime(entry.timeMs)}"`;
   if (entry.name) line += `,"logger":${jsonString(entry.name)}`;
@@ -81,7 +79,6 @@ export function encodeConsole(entry: LogEntry): string {
   return `${columns.join("\t")}\n`;
 }
 
-/** Output for whole log lines. */
 export interface LogSink {
   write(line: string): void;
   close(): void;
@@ -94,9 +91,8 @@ function writeAll(fd: number, line: string): void {
     try {
       done += fs.writeSync(fd, bytes, done);
     } catch (error) {
-      const code = (error as NodeJS.ErrnoException).code;
       // The pipe is full: its reader is slow but still there.
-      if (code === "EAGAIN") continue;
+      if ((error as NodeJS.ErrnoException).code === "EAGAIN") continue;
       // The reader is gone or the disk is full. The server must continue without its log.
       return;
     }
@@ -112,27 +108,17 @@ function fileSink(file: string): LogSink {
   return { write: (line) => writeAll(fd, line), close: () => fs.closeSync(fd) };
 }
 
-export interface RotationConfig {
-  /** Size at which the file is rotated, in units of 2^20 bytes. */
-  readonly maxSizeMegabytes: number;
-  /** Days to keep rotated files; 0 means no limit. */
-  readonly maxAgeDays: number;
-  /** Number of rotated files to keep; 0 means all. */
-  readonly maxBackups: number;
-  readonly isLocalTime: boolean;
-  readonly compress: boolean;
-}
+type RotationConfig = ReturnType<typeof parseRotationConfig>;
 
 /** Parses `--log-rotation-config-json`. Throws etcd's error text for malformed JSON or wrong types. */
-export function parseRotationConfig(json: string): RotationConfig {
+export function parseRotationConfig(json: string) {
   let parsed: unknown;
   try {
     parsed = JSON.parse(json);
   } catch (error) {
     throw new Error(`improperly formatted log rotation config: ${(error as Error).message}`);
   }
-  const found = new Map<string, unknown>();
-  for (const [key, value] of Object.entries(Object(parsed))) found.set(key.toLowerCase(), value);
+  const found = new Map(Object.entries(Object(parsed)).map(([key, value]) => [key.toLowerCase(), value]));
   const take = <T extends number | boolean>(key: string, fallback: T): T => {
     const value = found.get(key);
     if (value === undefined || value === null) return fallback;
@@ -144,13 +130,16 @@ export function parseRotationConfig(json: string): RotationConfig {
     }
     return value as T;
   };
-  const maxSize = take("maxsize", 0);
+  const maxSize = take<number>("maxsize", 0);
   return {
+    /** Size at which the file is rotated, in units of 2^20 bytes. */
     maxSizeMegabytes: maxSize > 0 ? maxSize : 100,
-    maxAgeDays: take("maxage", 0),
-    maxBackups: take("maxbackups", 0),
-    isLocalTime: take("localtime", false),
-    compress: take("compress", false),
+    /** Days to keep rotated files; 0 means no limit. */
+    maxAgeDays: take<number>("maxage", 0),
+    /** Number of rotated files to keep; 0 means all. */
+    maxBackups: take<number>("maxbackups", 0),
+    isLocalTime: take<boolean>("localtime", false),
+    compress: take<boolean>("compress", false),
   };
 }
 
@@ -287,10 +276,9 @@ export interface ZapLoggerOptions {
   readonly level: LogLevel;
   readonly sinks: readonly LogSink[];
   readonly clock: Clock;
-  readonly encoder?: LogEncoder;
+  readonly encoder?: (entry: LogEntry) => string;
 }
 
-/** Logger that main.ts passes to all modules. */
 export class ZapLogger implements Logger {
   readonly #options: ZapLoggerOptions;
   readonly #threshold: number;
@@ -314,13 +302,12 @@ export class ZapLogger implements Logger {
     return this.#threshold <= severity.debug;
   }
 
-  /** Returns a logger for the same outputs whose lines carry `"logger":name`. */
   named(name: string): ZapLogger {
     return new ZapLogger(this.#options, name, this);
   }
 
   debug(message: string, fields?: LogFields): void {
-    if (this.isDebugEnabled) this.#write("debug", message, fields, this.debug);
+    this.#write("debug", message, fields, this.debug);
   }
 
   info(message: string, fields?: LogFields): void {
@@ -354,52 +341,43 @@ export class ZapLogger implements Logger {
   }
 }
 
-export interface LogSettings {
-  readonly logger: string;
-  readonly logOutputs: readonly string[];
-  readonly logLevel: string;
-  /** `json` (the default) or `console`. */
-  readonly logFormat?: string;
-  readonly enableLogRotation: boolean;
-  readonly logRotationConfigJson: string;
+/** Returns a logger for the proxies, and for the server until its flags are known. */
+export function stderrLogger(level: LogLevel, clock: Clock): ZapLogger {
+  return new ZapLogger({ level, sinks: [fdSink(2)], clock });
 }
 
 const ROTATION_NEEDS_ONE_FILE = "--log-outputs requires a single file path when --log-rotate-config-json is defined";
 
-/** Invalid log level. etcd panics then, with exit code 2. */
-export class LogLevelError extends Error {
-  override readonly name = "LogLevelError";
-}
-
 /** Opens the outputs of `--log-outputs`. Throws etcd's error text for invalid settings. */
-export function openLogger(settings: LogSettings, clock: Clock): ZapLogger {
-  if (settings.logger === "capnslog") throw new Error("--logger=capnslog is removed in v3.5");
-  if (settings.logger !== "zap") throw new Error(`unknown logger option ${JSON.stringify(settings.logger)}`);
-  const outputs = settings.logOutputs.length === 0 ? ["default"] : settings.logOutputs;
+export function openLogger(flags: FlagSet, clock: Clock): ZapLogger {
+  const logger = flags.text("logger");
+  if (logger === "capnslog") throw new Error("--logger=capnslog is removed in v3.5");
+  if (logger !== "zap") throw new Error(`unknown logger option ${JSON.stringify(logger)}`);
+  const outputs = flags.list("log-outputs").length === 0 ? ["default"] : flags.list("log-outputs");
   if (outputs.length > 1 && outputs.includes("default")) {
     throw new Error('multi logoutput for "default" is not supported yet');
   }
-  const format = settings.logFormat || "json";
+  const format = flags.text("log-format") || "json";
   if (format !== "json" && format !== "console") {
     throw new Error(`unknown log format: ${format}, supported values json, console`);
   }
   const standard = new Set(["default", "stderr", "stdout"]);
   const files = outputs.filter((output) => !standard.has(output));
   let rotation: RotationConfig | undefined;
-  if (settings.enableLogRotation) {
+  if (flags.bool("enable-log-rotation")) {
     if ((outputs.length === 1 && files.length === 0) || files.length > 1) throw new Error(ROTATION_NEEDS_ONE_FILE);
-    rotation = parseRotationConfig(settings.logRotationConfigJson);
+    rotation = parseRotationConfig(flags.text("log-rotation-config-json"));
   }
   if (outputs.includes("systemd/journal")) {
     throw new Error("can't find journal (dial unixgram: the native journal protocol is not supported)");
   }
-  const level = parseLogLevel(settings.logLevel);
-  if (level === undefined) throw new LogLevelError(`unrecognized level: ${JSON.stringify(settings.logLevel)}`);
+  const level = parseLogLevel(flags.text("log-level"));
+  if (!level) throw new SetupError(`panic: unrecognized level: ${JSON.stringify(flags.text("log-level"))}`, 2);
   const sinks: LogSink[] = [];
   if (!outputs.includes("/dev/null")) {
     if (outputs.includes("default") || outputs.includes("stderr")) sinks.push(fdSink(2));
     if (outputs.includes("stdout")) sinks.push(fdSink(1));
-    for (const file of [...files].sort()) {
+    for (const file of files.toSorted()) {
       try {
         sinks.push(rotation ? new RotatingFileSink(file, rotation, clock) : fileSink(file));
       } catch (error) {

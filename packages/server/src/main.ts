@@ -16,8 +16,7 @@ import {
   buildConfig,
   dataDirOf,
   readConfigFile,
-  type Settings,
-  resolveSettings,
+  resolveFlags,
   UNSET_ADVERTISE,
   validate,
   envName,
@@ -37,7 +36,7 @@ import { fileErrorText } from "./lib/go-errors.ts";
 import type { Logger } from "./lib/log.ts";
 import { systemRandom } from "./lib/random.ts";
 import { ETCD_VERSION, OWN_VERSION } from "./lib/version.ts";
-import { LogLevelError, openLogger, type ZapLogger } from "./log-output.ts";
+import { openLogger, stderrLogger, type ZapLogger } from "./log-output.ts";
 
 /** Ends the process with an exit code. Everything has been logged before. */
 class Exit extends Error {
@@ -65,39 +64,28 @@ function printVersion(): void {
   process.stdout.write(`${lines.join("\n")}\n`);
 }
 
-function defaultLogger(logLevel = "info"): ZapLogger {
-  return openLogger(
-    { logger: "zap", logOutputs: ["default"], logLevel, enableLogRotation: false, logRotationConfigJson: "{}" },
-    systemClock,
-  );
-}
-
 /**
  * Collects flags by etcd's precedence. Messages about the environment are logged at once, as the configured logger does
  * not exist yet. `file` is the path of the config file, or empty.
  */
 function collectFlags(args: readonly string[], logger: ZapLogger): { flags: FlagSet; file: string } {
-  const parsed = parseArguments(args);
-  if (parsed.isHelp) {
+  const { flags, isHelp, rest } = parseArguments(args);
+  if (isHelp) {
     process.stderr.write(USAGE);
     process.stdout.write(flagsText());
     throw new Exit(0);
   }
-  const [word] = parsed.rest;
-  if (word !== undefined) throw new ConfigError(`'${word}' is not a valid flag`);
-  const { flags } = parsed;
+  if (rest.length > 0) throw new ConfigError(`'${rest[0]}' is not a valid flag`);
   if (flags.bool("version")) {
     printVersion();
     throw new Exit(0);
   }
   const file = flags.text("config-file") || process.env[envName("config-file")] || "";
   if (file !== "") return { flags: readConfigFile(file), file };
-  const { notes, error } = applyEnvironment(flags, process.env);
-  for (const { level, message, fields } of notes) {
+  applyEnvironment(flags, process.env, (level, message, fields) => {
     logger[level](message, fields);
     if (level === "fatal") throw new Exit(1);
-  }
-  if (error) throw error;
+  });
   for (const side of ["read", "write"]) {
     if (flags.number(`raft-${side}-timeout`) < 5000) logger.info(`raft-${side}-timeout increased to minimum value: 5s`);
   }
@@ -129,30 +117,18 @@ function identifyDataDir(dataDir: string, logger: ZapLogger): "member" | "proxy"
 
 /** Returns an address of this machine that others can reach. */
 function ownAddress(): string | undefined {
-  for (const addresses of Object.values(networkInterfaces())) {
-    for (const { family, internal, address } of addresses ?? []) if (family === "IPv4" && !internal) return address;
-  }
-  return undefined;
+  const addresses = Object.values(networkInterfaces()).flat();
+  return addresses.find((each) => each?.family === "IPv4" && !each.internal)?.address;
 }
 
-/** Returns the validated settings and the configured logger. */
-function configure(argv: readonly string[]): { settings: Settings; logger: ZapLogger } {
-  let logger = defaultLogger();
+/** Returns the validated flags and the configured logger. */
+function configure(argv: readonly string[]): { flags: FlagSet; logger: ZapLogger } {
+  let logger = stderrLogger("info", systemClock);
   try {
     const { flags, file } = collectFlags(argv.slice(1), logger);
-    const settings = resolveSettings(flags, file !== "");
-    logger = openLogger(
-      {
-        logger: flags.text("logger"),
-        logOutputs: flags.list("log-outputs"),
-        logLevel: flags.text("log-level"),
-        logFormat: flags.text("log-format"),
-        enableLogRotation: flags.bool("enable-log-rotation"),
-        logRotationConfigJson: flags.text("log-rotation-config-json"),
-      },
-      systemClock,
-    );
-    validate(settings, (message) => logger.warn(message));
+    resolveFlags(flags);
+    logger = openLogger(flags, systemClock);
+    validate(flags, (message) => logger.warn(message));
     if (file !== "") {
       logger.info(
         "loaded server configuration, other configuration command line flags and environment variables will be ignored if provided",
@@ -160,7 +136,7 @@ function configure(argv: readonly string[]): { settings: Settings; logger: ZapLo
       );
     }
     logger.info("Running: ", { args: hideSecretArguments(argv) });
-    return { settings, logger };
+    return { flags, logger };
   } catch (error) {
     if (error instanceof Exit) throw error;
     if (error instanceof UsageError) {
@@ -169,11 +145,7 @@ function configure(argv: readonly string[]): { settings: Settings; logger: ZapLo
     }
     if (error instanceof SetupError) {
       process.stderr.write(`${error.message}\n`);
-      throw new Exit(1);
-    }
-    if (error instanceof LogLevelError) {
-      process.stderr.write(`panic: ${error.message}\n`);
-      throw new Exit(2);
+      throw new Exit(error.exitCode);
     }
     logger.info("Running: ", { args: hideSecretArguments(argv) });
     logger.warn("failed to verify flags", { error });
@@ -182,7 +154,7 @@ function configure(argv: readonly string[]): { settings: Settings; logger: ZapLo
   }
 }
 
-/** Notifies systemd that the service is ready, if requested. */
+/** Notifies systemd that the service is ready, if `NOTIFY_SOCKET` is set. */
 function notifyInitDaemon(logger: Logger): void {
   logger.info("notifying init daemon");
   if (!process.env["NOTIFY_SOCKET"]) {
@@ -216,7 +188,7 @@ async function runProxyCommand(argv: readonly string[]): Promise<void> {
     names: systemGatewayNames,
     print: (text: string) => process.stdout.write(text),
     printError: (text: string) => process.stderr.write(text),
-    logger: defaultLogger,
+    logger: (level: "debug" | "info") => stderrLogger(level, systemClock),
     ready: notifyInitDaemon,
     onFatal: (error: unknown) => {
       process.stderr.write(`etcd: ${(error as Error).stack}\n`);
@@ -234,12 +206,11 @@ async function runProxyCommand(argv: readonly string[]): Promise<void> {
 async function run(argv: readonly string[]): Promise<void> {
   ignoreHangupWithoutTerminal();
   if (argv[1] === "gateway" || argv[1] === "grpc-proxy") return runProxyCommand(argv);
-  const { settings, logger } = configure(argv);
-  const host = adoptDefaultHost(settings, ownAddress);
+  const { flags, logger } = configure(argv);
+  const host = adoptDefaultHost(flags, ownAddress);
   if (host !== undefined) logger.info("detected default host for advertise", { host });
-  const dataDir = dataDirOf(settings.flags);
-  if (settings.flags.text("data-dir") === "")
-    logger.warn("'data-dir' was empty; using default", { "data-dir": dataDir });
+  const dataDir = dataDirOf(flags);
+  if (flags.text("data-dir") === "") logger.warn("'data-dir' was empty; using default", { "data-dir": dataDir });
   const onFatal = (error: unknown): never => {
     logger.fatal("unrecoverable internal error; exiting to protect the data", {
       error,
@@ -261,7 +232,7 @@ async function run(argv: readonly string[]): Promise<void> {
   if (process.pid === 1) for (const signal of signals) process.on(signal, quit);
   let running: RunningEtcd;
   try {
-    const config = buildConfig(settings, dirType === "member");
+    const config = buildConfig(flags, dirType === "member");
     for (const { flag, reason } of config.withoutEffect)
       logger.info("flag is accepted but has no effect", { flag, reason });
     const { startEtcd } = await import("./boot.ts").catch(explainMissingLmdb);
@@ -312,7 +283,6 @@ function logFailure(logger: ZapLogger, message: string, error: unknown): Exit {
   return new Exit(1);
 }
 
-/** Returns whether the member ended because it was removed from the cluster. */
 function isRemoval(error: unknown): boolean {
   return error instanceof Error && error.name === "MemberRemovedError";
 }

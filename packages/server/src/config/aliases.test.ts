@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import { buildConfig, configFromArguments, resolveSettings } from "./config.ts";
+import { buildConfig, configFromArguments, resolveFlags } from "./config.ts";
 import { flagsFromFile } from "./parse.ts";
 
 const configOf = (line: string) => configFromArguments(line.split(" "));
@@ -57,7 +57,8 @@ it("a config file accepts the keys of 3.6", () => {
     "snapshot-catchup-entries": 7,
     "peer-transport-security": { "skip-client-san-verification": true },
   });
-  expect(buildConfig(resolveSettings(flags, true))).toMatchObject({
+  resolveFlags(flags);
+  expect(buildConfig(flags)).toMatchObject({
     initialCorruptCheck: true,
     snapshotCatchupEntries: 7,
     peerTls: { skipClientSanVerification: true },

@@ -8,7 +8,7 @@ import {
   type Config,
   configFromArguments,
   readConfigFile,
-  resolveSettings,
+  resolveFlags,
   validate,
 } from "./config.ts";
 import { envName, flagSpecs } from "./flags.ts";
@@ -83,10 +83,15 @@ describe("parseArguments()", () => {
 });
 
 describe("applyEnvironment()", () => {
+  const logOf = (flags: FlagSet, environment: Record<string, string>) => {
+    const lines: { level: string; message: string; fields: object }[] = [];
+    applyEnvironment(flags, environment, (level, message, fields) => lines.push({ level, message, fields }));
+    return lines;
+  };
+
   it("sets flags that the command line does not, and logs it", () => {
     const { flags } = parseArguments(["--name", "a"]);
-    const { notes, error } = applyEnvironment(flags, { ETCD_DATA_DIR: "/d", ETCD_WAL_DIR: "", PATH: "/bin" });
-    expect(error).toBeUndefined();
+    const notes = logOf(flags, { ETCD_DATA_DIR: "/d", ETCD_WAL_DIR: "", PATH: "/bin" });
     expect(flags.text("data-dir")).toBe("/d");
     expect(notes).toEqual([
       {
@@ -104,7 +109,7 @@ describe("applyEnvironment()", () => {
 
   it("fails if both flag and variable are set", () => {
     const { flags } = parseArguments(["--name", "a"]);
-    expect(applyEnvironment(flags, { ETCD_NAME: "b" }).notes.at(-1)).toEqual({
+    expect(logOf(flags, { ETCD_NAME: "b" }).at(-1)).toEqual({
       level: "fatal",
       message:
         "conflicting environment variable is shadowed by corresponding command-line flag (either unset environment variable or disable flag))",
@@ -113,12 +118,12 @@ describe("applyEnvironment()", () => {
   });
 
   it("names the variable of an invalid value", () => {
-    const { error } = applyEnvironment(new FlagSet(), { ETCD_HEARTBEAT_INTERVAL: "abc" });
-    expect(error?.message).toBe('invalid value "abc" for ETCD_HEARTBEAT_INTERVAL: parse error');
+    const problem = problemOf(() => logOf(new FlagSet(), { ETCD_HEARTBEAT_INTERVAL: "abc" }));
+    expect(problem).toBe('invalid value "abc" for ETCD_HEARTBEAT_INTERVAL: parse error');
   });
 
   it("warns about unknown variables and ETCD_VERSION", () => {
-    const { notes } = applyEnvironment(new FlagSet(), { ETCD_NOPE: "1", ETCD_VERSION: "3" });
+    const notes = logOf(new FlagSet(), { ETCD_NOPE: "1", ETCD_VERSION: "3" });
     expect(notes.map(({ message }) => message)).toEqual([
       "cannot set special environment variable",
       "unrecognized environment variable",
@@ -140,9 +145,10 @@ describe("config file", () => {
   const load = (text: string): Config => {
     const file = path.join(folder, "etcd.yml");
     writeFileSync(file, text);
-    const settings = resolveSettings(readConfigFile(file), true);
-    validate(settings, () => {});
-    return buildConfig(settings);
+    const flags = readConfigFile(file);
+    resolveFlags(flags);
+    validate(flags, () => {});
+    return buildConfig(flags);
   };
 
   it("reads durations in nanoseconds, nested security settings and lists", () => {
@@ -324,16 +330,13 @@ describe("buildConfig()", () => {
   });
 
   it("advertises the machine's address instead of the default URLs when listening on 0.0.0.0", () => {
-    const settings = resolveSettings(
-      parseArguments([
-        "--listen-client-urls=http://0.0.0.0:2379",
-        "--advertise-client-urls=http://localhost:2379",
-        "--listen-peer-urls=http://0.0.0.0:2380",
-      ]).flags,
-      false,
-    );
-    expect(adoptDefaultHost(settings, () => "10.0.0.7")).toBe("10.0.0.7");
-    const config = buildConfig(settings);
+    const { flags } = parseArguments([
+      "--listen-client-urls=http://0.0.0.0:2379",
+      "--advertise-client-urls=http://localhost:2379",
+      "--listen-peer-urls=http://0.0.0.0:2380",
+    ]);
+    expect(adoptDefaultHost(flags, () => "10.0.0.7")).toBe("10.0.0.7");
+    const config = buildConfig(flags);
     expect(config.advertiseClientUrls).toEqual(["http://10.0.0.7:2379"]);
     expect(config.advertisePeerUrls).toEqual(["http://10.0.0.7:2380"]);
   });

@@ -61,41 +61,25 @@ function asConfigError(check: () => void, wrap: (reason: string) => string = (re
   }
 }
 
-/** Intermediate settings: parsed, with initial cluster and dependent defaults filled in, but not validated. */
-export interface Settings {
-  readonly flags: FlagSet;
-  readonly isFromFile: boolean;
-  advertiseClientUrls: readonly string[] | undefined;
-  initialCluster: string;
+/** Applies etcd's rules for aliases and for defaults that depend on other flags. Throws ConfigError. */
+export function resolveFlags(flags: FlagSet): void {
+  resolveAliases(flags);
+  const hasDiscovery = ["discovery", "discovery-srv", "discovery-token"].some((name) => flags.text(name) !== "");
+  const dropsDefaultCluster = flags.isFromFile
+    ? hasDiscovery && flags.text("initial-cluster") === DEFAULT_CLUSTER
+    : (hasDiscovery || flags.text("discovery-srv-name") !== "") && !flags.isSet("initial-cluster");
+  if (dropsDefaultCluster) flags.setImplicitly("initial-cluster", "");
 }
 
-/** Applies etcd's rules for aliases and for defaults that depend on other settings. Throws ConfigError. */
-export function resolveSettings(flags: FlagSet, isFromFile: boolean): Settings {
-  resolveAliases(flags);
-  const settings: Settings = {
-    flags,
-    isFromFile,
-    advertiseClientUrls: flags.list("advertise-client-urls"),
-    initialCluster: flags.text("initial-cluster"),
-  };
-  const hasDiscovery = ["discovery", "discovery-srv", "discovery-token"].some((name) => flags.text(name) !== "");
-  if (isFromFile) {
-    if (hasDiscovery && settings.initialCluster === DEFAULT_CLUSTER) settings.initialCluster = "";
-    return settings;
-  }
+/** Returns whether `--advertise-client-urls` is required but not set. Config files and v2 proxies do not need it. */
+function isAdvertiseMissing(flags: FlagSet): boolean {
   const mayBeProxy =
     flags.text("proxy") !== "off" || (flags.text("discovery") !== "" && flags.text("discovery-fallback") === "proxy");
-  const isMissing = flags.isSet("listen-client-urls") && !flags.isSet("advertise-client-urls");
-  if (isMissing && !mayBeProxy) settings.advertiseClientUrls = undefined;
-  if ((hasDiscovery || flags.text("discovery-srv-name") !== "") && !flags.isSet("initial-cluster")) {
-    settings.initialCluster = "";
-  }
-  return settings;
+  return !flags.isFromFile && !mayBeProxy && flags.isSet("listen-client-urls") && !flags.isSet("advertise-client-urls");
 }
 
 /** Throws ConfigError for the first violated rule, in etcd's order. `warn` receives messages that are not errors. */
-export function validate(settings: Settings, warn: (message: string) => void): void {
-  const { flags } = settings;
+export function validate(flags: FlagSet, warn: (message: string) => void): void {
   for (const name of ["listen-peer-urls", "listen-client-urls", "listen-client-http-urls"]) {
     asConfigError(() => checkBindUrls(flags.list(name)));
   }
@@ -103,15 +87,14 @@ export function validate(settings: Settings, warn: (message: string) => void): v
     warn("Running http and grpc server on single port. This is not recommended for production.");
   }
   asConfigError(() => checkBindUrls(flags.list("listen-metrics-urls")));
-  const checkAdvertised = (name: string, urls: readonly string[]) =>
+  for (const name of ["initial-advertise-peer-urls", "advertise-client-urls"]) {
     asConfigError(
-      () => checkHostUrls(urls),
-      (reason) => `--${name} ${JSON.stringify(urls.join(","))} must be "host:port" (${reason})`,
+      () => checkHostUrls(flags.list(name)),
+      (reason) => `--${name} ${JSON.stringify(flags.list(name).join(","))} must be "host:port" (${reason})`,
     );
-  checkAdvertised("initial-advertise-peer-urls", flags.list("initial-advertise-peer-urls"));
-  checkAdvertised("advertise-client-urls", settings.advertiseClientUrls ?? []);
+  }
 
-  const bootstraps = [flags.text("discovery"), settings.initialCluster, flags.text("discovery-srv")];
+  const bootstraps = [flags.text("discovery"), flags.text("initial-cluster"), flags.text("discovery-srv")];
   failIf(
     bootstraps.filter((text) => text !== "").length > 1,
     'multiple discovery or bootstrap flags are set. Choose one of "initial-cluster", "discovery" or "discovery-srv"',
@@ -136,7 +119,7 @@ export function validate(settings: Settings, warn: (message: string) => void): v
     electionMs > ELECTION_MS_MAX,
     `--election-timeout[${electionMs}ms] is too long, and should be set less than ${ELECTION_MS_MAX}ms`,
   );
-  failIf(settings.advertiseClientUrls === undefined, UNSET_ADVERTISE);
+  failIf(isAdvertiseMissing(flags), UNSET_ADVERTISE);
   const mode = flags.text("auto-compaction-mode");
   failIf(!["", "periodic", "revision"].includes(mode), `unknown auto-compaction-mode ${JSON.stringify(mode)}`);
   const checkpoint = flags.bool("experimental-enable-lease-checkpoint");
@@ -196,9 +179,10 @@ export function configFromArguments(
   args: readonly string[],
   options: { readonly warn?: ((message: string) => void) | undefined } = {},
 ): Config {
-  const settings = resolveSettings(parseArguments(args).flags, false);
-  validate(settings, options.warn ?? (() => {}));
-  return buildConfig(settings);
+  const { flags } = parseArguments(args);
+  resolveFlags(flags);
+  validate(flags, options.warn ?? (() => {}));
+  return buildConfig(flags);
 }
 
 /**
@@ -206,8 +190,7 @@ export function configFromArguments(
  * `discovery failed`, exit code 1), such as the initial cluster and the retention, and for unsupported v2 settings.
  * `isInitialized` means that the member has data; the initial cluster, `--proxy` and `--discovery` are then ignored.
  */
-export function buildConfig(settings: Settings, isInitialized = false) {
-  const { flags } = settings;
+export function buildConfig(flags: FlagSet, isInitialized = false) {
   /** Settings that were not given are empty strings. */
   const tls = (prefix: "" | "peer-") => {
     const side = prefix === "" ? "client-" : "peer-";
@@ -228,7 +211,7 @@ export function buildConfig(settings: Settings, isInitialized = false) {
   };
   const name = flags.text("name");
   const advertisePeerUrls = flags.list("initial-advertise-peer-urls");
-  let clusterText = settings.initialCluster;
+  let clusterText = flags.text("initial-cluster");
   // Only the name was set: the cluster consists of this member.
   if (name !== DEFAULT_NAME && clusterText === DEFAULT_CLUSTER) {
     clusterText = advertisePeerUrls.map((url) => `${name === "" ? DEFAULT_NAME : name}=${url}`).join(",");
@@ -268,7 +251,7 @@ export function buildConfig(settings: Settings, isInitialized = false) {
     peerLocalAddress: gateValue(flags.list("feature-gates"), SET_MEMBER_LOCAL_ADDR)
       ? firstRoutableAddress(advertisePeerUrls)
       : undefined,
-    advertiseClientUrls: settings.advertiseClientUrls ?? [],
+    advertiseClientUrls: flags.list("advertise-client-urls"),
     listenPeerUrls: flags.list("listen-peer-urls"),
     listenClientUrls: flags.list("listen-client-urls"),
     listenClientHttpUrls: flags.list("listen-client-http-urls"),
@@ -343,7 +326,7 @@ export function buildConfig(settings: Settings, isInitialized = false) {
     watchProgressNotifyIntervalMs: positiveOr(flags.number("experimental-watch-progress-notify-interval"), 600_000),
     clientTls: tls(""),
     peerTls: tls("peer-"),
-    selfSignedCertValidityYears: settings.isFromFile
+    selfSignedCertValidityYears: flags.isFromFile
       ? positiveOr(flags.number("self-signed-cert-validity"), 1)
       : flags.number("self-signed-cert-validity"),
     cipherSuites: flags.list("cipher-suites"),
@@ -391,7 +374,6 @@ export function buildConfig(settings: Settings, isInitialized = false) {
   });
 }
 
-/** Settings of a member. */
 export type Config = ReturnType<typeof buildConfig>;
 
 /** TLS settings of the client or the peer ports. */
@@ -408,7 +390,7 @@ function firstRoutableAddress(urls: readonly string[]): string | undefined {
     .find((host) => isIP(host) !== 0 && !/^(127\.|0\.0\.0\.0$|[0:]+1?$)/.test(host));
 }
 
-/** Parses `name=url,...`. A member that has data does not use the result, so malformed text is no error then. */
+/** Parses `name=url,...`. Malformed text is ignored for a member that has data, which does not use the result. */
 export function initialClusterOf(text: string, isInitialized = false): ReadonlyMap<string, readonly string[]> {
   try {
     return parseInitialCluster(text);
@@ -422,20 +404,16 @@ export function initialClusterOf(text: string, isInitialized = false): ReadonlyM
  * Replaces the default advertise URLs with the machine's own address if the member listens on `0.0.0.0`, which other
  * members cannot use. Returns the address if it was used.
  */
-export function adoptDefaultHost(settings: Settings, findHost: () => string | undefined): string | undefined {
-  const { flags } = settings;
-  const wildcardPort = (name: string) => /^https?:\/\/0\.0\.0\.0:(\d+)$/.exec(flags.list(name)[0] ?? "")?.[1];
-  const peerPort = isDeepStrictEqual(flags.list("initial-advertise-peer-urls"), [DEFAULT_PEER_URL])
-    ? wildcardPort("listen-peer-urls")
-    : undefined;
-  const clientPort = isDeepStrictEqual(settings.advertiseClientUrls, [DEFAULT_CLIENT_URL])
-    ? wildcardPort("listen-client-urls")
-    : undefined;
-  if (peerPort === undefined && clientPort === undefined) return undefined;
-  const host = findHost();
-  if (host === undefined) return undefined;
-  if (peerPort !== undefined) flags.setImplicitly("initial-advertise-peer-urls", [`http://${host}:${peerPort}`]);
-  if (clientPort !== undefined) settings.advertiseClientUrls = [`http://${host}:${clientPort}`];
+export function adoptDefaultHost(flags: FlagSet, findHost: () => string | undefined): string | undefined {
+  let host: string | undefined;
+  const adopt = (advertiseFlag: string, defaultUrl: string, listenFlag: string) => {
+    const port = /^https?:\/\/0\.0\.0\.0:(\d+)$/.exec(flags.list(listenFlag)[0] ?? "")?.[1];
+    if (port === undefined || !isDeepStrictEqual(flags.list(advertiseFlag), [defaultUrl])) return;
+    host ??= findHost();
+    if (host !== undefined) flags.setImplicitly(advertiseFlag, [`http://${host}:${port}`]);
+  };
+  adopt("initial-advertise-peer-urls", DEFAULT_PEER_URL, "listen-peer-urls");
+  adopt("advertise-client-urls", DEFAULT_CLIENT_URL, "listen-client-urls");
   return host;
 }
 

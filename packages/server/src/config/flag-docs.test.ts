@@ -100,9 +100,9 @@ describe("each flag is accepted", () => {
     (variable, spec) => {
       const { text, value } = sampleOf(spec);
       const flags = new FlagSet();
-      const { notes, error } = applyEnvironment(flags, { [variable]: text });
-      expect(error).toBeUndefined();
-      expect(notes.map(({ message }) => message)).toEqual(["recognized and used environment variable"]);
+      const messages: string[] = [];
+      applyEnvironment(flags, { [variable]: text }, (_level, message) => messages.push(message));
+      expect(messages).toEqual(["recognized and used environment variable"]);
       expect(takenBy(flags, spec)).toEqual(value);
     },
   );

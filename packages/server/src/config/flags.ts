@@ -5,7 +5,7 @@
 import { EMULATED_VERSIONS } from "../lib/version.ts";
 import { featureGates, gateNames } from "./feature-gates.ts";
 
-/** The kinds of flags, each with the default of the flags that declare none. */
+/** The kinds of flags. The values are the defaults of flags that do not declare one. */
 const zeroValues = {
   string: "",
   enum: "",
@@ -57,11 +57,16 @@ function flag(kind: FlagKind, name: string, help: string, options: Partial<Decla
   return { name, kind, help, default: options.choices?.[0] ?? zeroValues[kind], alias: aliasOf(name), ...options };
 }
 
-const section = (title: string, flags: readonly Declaration[]): FlagSpec[] =>
-  flags.map((spec) => ({ ...spec, section: title }));
+/** `shared` applies to all flags of the section. */
+const section = (title: string, flags: readonly Declaration[], shared: Partial<Declaration> = {}): FlagSpec[] =>
+  flags.map((spec) => ({ ...spec, ...shared, section: title }));
 
-const clientTlsKey = (key: string) => ({ fileKey: `client-transport-security.${key}` });
-const peerTlsKey = (key: string) => ({ fileKey: `peer-transport-security.${key}` });
+/** In a config file, TLS flags are in one object per side, without the prefix `peer-`. */
+const clientTls: typeof flag = (kind, name, help, options) =>
+  flag(kind, name, help, { fileKey: `client-transport-security.${name}`, ...options });
+const peerTls: typeof flag = (kind, name, help, options) =>
+  flag(kind, name, help, { fileKey: `peer-transport-security.${name.replace("peer-", "")}`, ...options });
+
 const discoveryKey = (key: string) => ({ fileKey: `discovery-config.${key}`, since: "3.6" as const });
 
 const GATEWAY_IN_PROCESS = "the JSON gateway calls the services directly, without a connection";
@@ -125,9 +130,7 @@ const member = section("Member", [
     "duration",
     "grpc-keepalive-min-time",
     "Minimum time that a client must wait between pings; 0 disables the check.",
-    {
-      default: "5s",
-    },
+    { default: "5s" },
   ),
   flag("duration", "grpc-keepalive-interval", "Idle time after which the server pings a client; 0 disables pings.", {
     default: "2h0m0s",
@@ -168,9 +171,7 @@ const clustering = section("Clustering", [
     "string",
     "initial-cluster-token",
     "Token that is hashed into the cluster and member IDs, to tell clusters apart.",
-    {
-      default: "etcd-cluster",
-    },
+    { default: "etcd-cluster" },
   ),
   flag("string", "discovery", "URL of a v2 discovery service."),
   flag("enum", "discovery-fallback", "Action if the discovered cluster is already full: exit or proxy.", {
@@ -206,10 +207,7 @@ const clustering = section("Clustering", [
     "enum",
     "emulated-version",
     "Version of etcd to act as. With auto, the member acts as 3.6 in a 3.6 cluster, and otherwise as 3.5.",
-    {
-      choices: EMULATED_VERSIONS,
-      since: "etcd-ts",
-    },
+    { choices: EMULATED_VERSIONS, since: "etcd-ts" },
   ),
   flag("bool", "enable-v2", "Serve the v2 API.", { withoutEffect: NO_V2_API }),
   flag("string", "experimental-enable-v2v3", "Key prefix under which the v3 store emulates the v2 API.", {
@@ -249,10 +247,7 @@ const discovery = section("v3 discovery", [
     "bool",
     "discovery-insecure-transport",
     "Connect to the discovery service without TLS, unless another TLS flag for it is set.",
-    {
-      default: "true",
-      ...discoveryKey("client.secure.insecure-transport"),
-    },
+    { default: "true", ...discoveryKey("client.secure.insecure-transport") },
   ),
   flag(
     "bool",
@@ -278,74 +273,46 @@ const discovery = section("v3 discovery", [
 ]);
 
 const security = section("Security", [
-  flag("string", "cert-file", "Path to the TLS certificate of the client listeners.", clientTlsKey("cert-file")),
-  flag("string", "key-file", "Path to the private key for --cert-file.", clientTlsKey("key-file")),
-  flag(
+  clientTls("string", "cert-file", "Path to the TLS certificate of the client listeners."),
+  clientTls("string", "key-file", "Path to the private key for --cert-file."),
+  clientTls(
     "string",
     "client-cert-file",
     "Path to the client certificate with which the JSON gateway connects to the gRPC server.",
-    {
-      ...clientTlsKey("client-cert-file"),
-      withoutEffect: GATEWAY_IN_PROCESS,
-    },
+    { withoutEffect: GATEWAY_IN_PROCESS },
   ),
-  flag("string", "client-key-file", "Path to the private key for --client-cert-file.", {
-    ...clientTlsKey("client-key-file"),
+  clientTls("string", "client-key-file", "Path to the private key for --client-cert-file.", {
     withoutEffect: GATEWAY_IN_PROCESS,
   }),
-  flag(
-    "bool",
-    "client-cert-auth",
-    "Require client certificates, and use their common name as the user name.",
-    clientTlsKey("client-cert-auth"),
-  ),
+  clientTls("bool", "client-cert-auth", "Require client certificates, and use their common name as the user name."),
   flag("string", "client-crl-file", "Path to the revocation list for client certificates.", { fileKey: null }),
-  flag(
+  clientTls(
     "strings",
     "client-cert-allowed-hostname",
     "Accept only client certificates that are valid for one of these host names.",
-    clientTlsKey("allowed-hostname"),
+    { fileKey: "client-transport-security.allowed-hostname" },
   ),
-  flag(
-    "string",
-    "trusted-ca-file",
-    "Path to the CA bundle for verifying client certificates.",
-    clientTlsKey("trusted-ca-file"),
-  ),
-  flag("bool", "auto-tls", "Generate a self-signed certificate for the client listeners.", clientTlsKey("auto-tls")),
-  flag("string", "peer-cert-file", "Path to the TLS certificate of the peer listeners.", peerTlsKey("cert-file")),
-  flag("string", "peer-key-file", "Path to the private key for --peer-cert-file.", peerTlsKey("key-file")),
-  flag(
+  clientTls("string", "trusted-ca-file", "Path to the CA bundle for verifying client certificates."),
+  clientTls("bool", "auto-tls", "Generate a self-signed certificate for the client listeners."),
+  peerTls("string", "peer-cert-file", "Path to the TLS certificate of the peer listeners."),
+  peerTls("string", "peer-key-file", "Path to the private key for --peer-cert-file."),
+  peerTls(
     "string",
     "peer-client-cert-file",
     "Path to the certificate for connecting to peers; empty means --peer-cert-file.",
-    peerTlsKey("client-cert-file"),
   ),
-  flag(
-    "string",
-    "peer-client-key-file",
-    "Path to the private key for --peer-client-cert-file.",
-    peerTlsKey("client-key-file"),
-  ),
-  flag("bool", "peer-client-cert-auth", "Require client certificates from peers.", peerTlsKey("client-cert-auth")),
-  flag(
-    "string",
-    "peer-trusted-ca-file",
-    "Path to the CA bundle for verifying peer certificates.",
-    peerTlsKey("trusted-ca-file"),
-  ),
-  flag("bool", "peer-auto-tls", "Generate a self-signed certificate for the peer listeners.", peerTlsKey("auto-tls")),
-  flag(
-    "strings",
-    "peer-cert-allowed-cn",
-    "Accept only peer certificates with one of these common names.",
-    peerTlsKey("allowed-cn"),
-  ),
-  flag(
+  peerTls("string", "peer-client-key-file", "Path to the private key for --peer-client-cert-file."),
+  peerTls("bool", "peer-client-cert-auth", "Require client certificates from peers."),
+  peerTls("string", "peer-trusted-ca-file", "Path to the CA bundle for verifying peer certificates."),
+  peerTls("bool", "peer-auto-tls", "Generate a self-signed certificate for the peer listeners."),
+  peerTls("strings", "peer-cert-allowed-cn", "Accept only peer certificates with one of these common names.", {
+    fileKey: "peer-transport-security.allowed-cn",
+  }),
+  peerTls(
     "strings",
     "peer-cert-allowed-hostname",
     "Accept only peer certificates that are valid for one of these host names.",
-    peerTlsKey("allowed-hostname"),
+    { fileKey: "peer-transport-security.allowed-hostname" },
   ),
   flag("string", "peer-crl-file", "Path to the revocation list for peer certificates.", { fileKey: null }),
   flag(
@@ -384,9 +351,7 @@ const logging = section("Logging", [
     "uniqueStrings",
     "log-outputs",
     "Log destinations: default, stderr, stdout or file paths. systemd/journal is not supported.",
-    {
-      default: "default",
-    },
+    { default: "default" },
   ),
   flag("string", "log-level", "Minimum level to log: debug, info, warn, error, panic or fatal.", { default: "info" }),
   flag("string", "log-format", "Format of log lines: json or console.", { default: "json", since: "3.6" }),
@@ -395,9 +360,7 @@ const logging = section("Logging", [
     "string",
     "log-rotation-config-json",
     "Log rotation settings as JSON: when to rotate, and which old files to keep.",
-    {
-      default: '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
-    },
+    { default: '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}' },
   ),
 ]);
 
@@ -413,40 +376,29 @@ const tracing = section("Experimental distributed tracing", [
   flag("int", "experimental-distributed-tracing-sampling-rate", "Number of root spans to sample per million."),
 ]);
 
-const v2Proxy = section("v2 proxy", [
-  flag("enum", "proxy", "Mode of the v2 proxy: off, readonly or on.", {
-    choices: ["off", "readonly", "on"],
-    withoutEffect: NO_V2_PROXY,
-  }),
-  flag("uint", "proxy-failure-wait", "Time for which a failed endpoint is not used, in milliseconds.", {
-    default: "5000",
-    withoutEffect: NO_V2_PROXY,
-  }),
-  flag("uint", "proxy-refresh-interval", "Time between refreshes of the endpoints, in milliseconds.", {
-    default: "30000",
-    withoutEffect: NO_V2_PROXY,
-  }),
-  flag("uint", "proxy-dial-timeout", "Timeout for connecting to an endpoint, in milliseconds.", {
-    default: "1000",
-    withoutEffect: NO_V2_PROXY,
-  }),
-  flag("uint", "proxy-write-timeout", "Timeout for a write to an endpoint, in milliseconds.", {
-    default: "5000",
-    withoutEffect: NO_V2_PROXY,
-  }),
-  flag("uint", "proxy-read-timeout", "Timeout for a read from an endpoint, in milliseconds.", {
-    withoutEffect: NO_V2_PROXY,
-  }),
-]);
+const v2Proxy = section(
+  "v2 proxy",
+  [
+    flag("enum", "proxy", "Mode of the v2 proxy: off, readonly or on.", { choices: ["off", "readonly", "on"] }),
+    flag("uint", "proxy-failure-wait", "Time for which a failed endpoint is not used, in milliseconds.", {
+      default: "5000",
+    }),
+    flag("uint", "proxy-refresh-interval", "Time between refreshes of the endpoints, in milliseconds.", {
+      default: "30000",
+    }),
+    flag("uint", "proxy-dial-timeout", "Timeout for connecting to an endpoint, in milliseconds.", { default: "1000" }),
+    flag("uint", "proxy-write-timeout", "Timeout for a write to an endpoint, in milliseconds.", { default: "5000" }),
+    flag("uint", "proxy-read-timeout", "Timeout for a read from an endpoint, in milliseconds."),
+  ],
+  { withoutEffect: NO_V2_PROXY },
+);
 
 const experimental = section("Experimental", [
   flag(
     "gates",
     "feature-gates",
     `Feature gates to set, as comma-separated Name=true or Name=false pairs. Names: ${gateNames.join(", ")}.`,
-    {
-      since: "3.6",
-    },
+    { since: "3.6" },
   ),
   flag(
     "bool",
@@ -479,17 +431,13 @@ const experimental = section("Experimental", [
     "duration",
     "experimental-downgrade-check-time",
     "Time between checks whether a downgrade has finished; 0 disables them.",
-    {
-      default: "5s",
-    },
+    { default: "5s" },
   ),
   flag(
     "duration",
     "experimental-warning-apply-duration",
     "Log a warning for requests that take longer than this to apply.",
-    {
-      default: "100ms",
-    },
+    { default: "100ms" },
   ),
   flag(
     "duration",
@@ -521,16 +469,6 @@ const unsafe = section("Unsafe", [
   flag("bool", "unsafe-no-fsync", "Disable fsync. Data can be lost if the machine crashes or loses power."),
 ]);
 
-const other = section("Other", [
-  flag(
-    "string",
-    "config-file",
-    "Path to a YAML or JSON configuration file. If set, other flags and environment variables are ignored.",
-    { fileKey: null },
-  ),
-  flag("bool", "version", "Print the version and exit.", { fileKey: null }),
-]);
-
 /** Obsolete flags that scripts may still pass. */
 const obsoleteNames = [
   "cluster-active-size",
@@ -549,6 +487,17 @@ const obsoleteNames = [
   "test.coverprofile",
   "test.outputdir",
 ];
+
+const other = section("Other", [
+  flag(
+    "string",
+    "config-file",
+    "Path to a YAML or JSON configuration file. If set, other flags and environment variables are ignored.",
+    { fileKey: null },
+  ),
+  flag("bool", "version", "Print the version and exit.", { fileKey: null }),
+  ...obsoleteNames.map((name) => flag("ignored", name, "Accepted and ignored.", { fileKey: null, hidden: true })),
+]);
 
 /** Returns the name in etcd 3.6, without `experimental-`; undefined if it was not renamed in this way. */
 function aliasOf(name: string): string | undefined {
@@ -569,10 +518,6 @@ export const flagSpecs: readonly FlagSpec[] = [
   ...experimental,
   ...unsafe,
   ...other,
-  ...section(
-    "Other",
-    obsoleteNames.map((name) => flag("ignored", name, "Accepted and ignored.", { fileKey: null, hidden: true })),
-  ),
 ];
 
 /** One entry per accepted name: each flag, followed by its alias. */

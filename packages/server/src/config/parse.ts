@@ -4,6 +4,7 @@
  */
 import { parseBool, parseInt64, parseUint32, parseUint64, saturate } from "@etcd-ts/cli/go/strconv";
 import { parseGoDuration } from "../lib/go-format.ts";
+import type { LogFields } from "../lib/log.ts";
 import { gateNames } from "./feature-gates.ts";
 import { envName, type FlagSpec, flagsAndAliases } from "./flags.ts";
 import { hideSecretVariable } from "./secrets.ts";
@@ -11,7 +12,18 @@ import { parseEtcdUrls } from "../lib/listen-url.ts";
 
 export type FlagValue = string | boolean | number | readonly string[];
 
-/** The command line is malformed: the process prints a line and the usage to standard error, and exits with 2. */
+/** An error that the process prints to standard error instead of its log, before it exits. */
+export class SetupError extends Error {
+  override readonly name = "SetupError";
+  readonly exitCode: number;
+
+  constructor(message: string, exitCode = 1) {
+    super(message);
+    this.exitCode = exitCode;
+  }
+}
+
+/** The command line is malformed: the message is followed by the usage, and the exit code is 2. */
 export class UsageError extends Error {
   override readonly name = "UsageError";
 }
@@ -82,10 +94,13 @@ function parseFlagValue(spec: FlagSpec, text: string): FlagValue {
 
 /** Flag values by name, and which of them were set explicitly. */
 export class FlagSet {
+  /** Some of etcd's defaults differ between a config file and the command line. */
+  readonly isFromFile: boolean;
   readonly #values = new Map<string, FlagValue>();
   readonly #set = new Set<string>();
 
-  constructor() {
+  constructor({ isFromFile = false } = {}) {
+    this.isFromFile = isFromFile;
     for (const spec of flagsAndAliases) this.#values.set(spec.name, parseFlagValue(spec, spec.default));
   }
 
@@ -131,45 +146,25 @@ export class FlagSet {
   }
 }
 
-export interface ParsedArguments {
-  readonly flags: FlagSet;
-  readonly isHelp: boolean;
-  /** Arguments after the flags; etcd accepts none. */
-  readonly rest: readonly string[];
-}
-
 /**
- * Parses like Go's flag package: one or two dashes, `-x v` or `-x=v`, booleans only with `=`; stops at the first other
- * word.
+ * Parses like Go's flag package: one or two dashes, `-x v` or `-x=v`, booleans only with `=`. Stops at the first word
+ * that is not a flag; `rest` has the arguments from there on.
  */
-export function parseArguments(args: readonly string[]): ParsedArguments {
+export function parseArguments(args: readonly string[]): { flags: FlagSet; isHelp: boolean; rest: string[] } {
   const flags = new FlagSet();
-  let i = 0;
-  while (i < args.length) {
-    const word = args[i] as string;
-    if (word.length < 2 || !word.startsWith("-")) break;
-    if (word === "--") {
-      i++;
-      break;
-    }
-    const body = word.substring(word.startsWith("--") ? 2 : 1);
-    if (body === "" || body.startsWith("-") || body.startsWith("=")) throw new UsageError(`bad flag syntax: ${word}`);
-    i++;
-    const equals = body.indexOf("=", 1);
-    const name = equals === -1 ? body : body.substring(0, equals);
-    let value = equals === -1 ? undefined : body.substring(equals + 1);
+  const rest = [...args];
+  while (rest[0]?.startsWith("-") && rest[0] !== "-") {
+    const word = rest.shift() as string;
+    if (word === "--") break;
+    const [name = "", inlineValue] = word.replace(/^--?/, "").split(/=(.*)/s);
+    if (name === "" || name.startsWith("-")) throw new UsageError(`bad flag syntax: ${word}`);
     const spec = specByName.get(name);
     if (!spec) {
       if (name === "help" || name === "h") return { flags, isHelp: true, rest: [] };
       throw new UsageError(`flag provided but not defined: -${name}`);
     }
-    if (spec.kind === "bool" || spec.kind === "ignored") {
-      value ??= "true";
-    } else if (value === undefined) {
-      value = args[i];
-      if (value === undefined) throw new UsageError(`flag needs an argument: -${name}`);
-      i++;
-    }
+    const value = inlineValue ?? (spec.kind === "bool" || spec.kind === "ignored" ? "true" : rest.shift());
+    if (value === undefined) throw new UsageError(`flag needs an argument: -${name}`);
     try {
       // Repeated --feature-gates accumulate.
       flags.set(name, parseFlagValue(spec, spec.kind === "gates" ? [...flags.list(name), value].join(",") : value));
@@ -183,37 +178,27 @@ export function parseArguments(args: readonly string[]): ParsedArguments {
       );
     }
   }
-  return { flags, isHelp: false, rest: args.slice(i) };
-}
-
-/** Log lines produced while reading the environment, in order. */
-export interface EnvironmentNote {
-  readonly level: "info" | "warn" | "fatal";
-  readonly message: string;
-  readonly fields: Readonly<Record<string, string>>;
+  return { flags, isHelp: false, rest };
 }
 
 const SHADOWED =
   "conflicting environment variable is shadowed by corresponding command-line flag (either unset environment variable or disable flag))";
 
-/** Applies variables to unset flags. Like etcd, continues after an invalid value and returns the last error. */
+/**
+ * Applies variables to unset flags. Like etcd, continues after an invalid value and throws the last error at the end.
+ * If a flag and its variable are both set, calls `log` with the level `fatal`, which must end the startup.
+ */
 export function applyEnvironment(
   flags: FlagSet,
   environment: Readonly<Record<string, string | undefined>>,
-): { readonly notes: readonly EnvironmentNote[]; readonly error: ConfigError | undefined } {
-  const notes: EnvironmentNote[] = [];
+  log: (level: "info" | "warn" | "fatal", message: string, fields: LogFields) => void,
+): void {
   const given = new Set(flags.explicitNames().map(envName));
   const used = new Set<string>();
   let failure: ConfigError | undefined;
   const version = environment["ETCD_VERSION"];
-  if (version) {
-    notes.push({
-      level: "warn",
-      message: "cannot set special environment variable",
-      fields: { key: "ETCD_VERSION", value: version },
-    });
-  }
-  for (const spec of [...flagsAndAliases].sort((a, b) => (a.name < b.name ? -1 : 1))) {
+  if (version) log("warn", "cannot set special environment variable", { key: "ETCD_VERSION", value: version });
+  for (const spec of flagsAndAliases.toSorted((a, b) => (a.name < b.name ? -1 : 1))) {
     const key = envName(spec.name);
     const value = environment[key];
     if (given.has(key) || !value || key === "ETCD_VERSION") continue;
@@ -224,30 +209,18 @@ export function applyEnvironment(
       failure = new ConfigError(`invalid value ${JSON.stringify(value)} for ${key}: ${(error as Error).message}`);
       continue;
     }
-    notes.push({
-      level: "info",
-      message: "recognized and used environment variable",
-      fields: { "variable-name": key, "variable-value": hideSecretVariable(key, value) },
-    });
+    const fields = { "variable-name": key, "variable-value": hideSecretVariable(key, value) };
+    log("info", "recognized and used environment variable", fields);
   }
   for (const [key, value] of Object.entries(environment)) {
-    if (value === undefined || used.has(key) || key === "ETCD_VERSION") continue;
-    if (given.has(key)) {
-      notes.push({ level: "fatal", message: SHADOWED, fields: { "environment-variable": key } });
-      break;
-    }
-    if (key.startsWith("ETCD_")) {
-      notes.push({
-        level: "warn",
-        message: "unrecognized environment variable",
-        fields: { "environment-variable": `${key}=${value}` },
-      });
-    }
+    if (value === undefined || used.has(key) || key === "ETCD_VERSION" || !key.startsWith("ETCD_")) continue;
+    if (given.has(key)) log("fatal", SHADOWED, { "environment-variable": key });
+    else log("warn", "unrecognized environment variable", { "environment-variable": `${key}=${value}` });
   }
-  return { notes, error: failure };
+  if (failure) throw failure;
 }
 
-/** Returns whether a config file has this list as a single comma-separated string. */
+/** Returns whether this list is written as one comma-separated string in a config file. */
 function isStringList({ kind, name }: FlagSpec): boolean {
   return kind === "urls" || kind === "cors" || name === "host-whitelist";
 }
@@ -262,7 +235,7 @@ function goTypeOf(spec: FlagSpec): string {
 
 function jsonTypeName(value: unknown): string {
   if (Array.isArray(value)) return "array";
-  return value === null ? "null" : typeof value === "boolean" ? "bool" : typeof value;
+  return typeof value === "boolean" ? "bool" : typeof value;
 }
 
 function typeError(value: unknown, spec: FlagSpec): ConfigError {
@@ -272,11 +245,6 @@ function typeError(value: unknown, spec: FlagSpec): ConfigError {
   return new ConfigError(
     `error unmarshaling JSON: while decoding JSON: json: cannot unmarshal ${shown} into Go struct field configYAML.${field} of type ${goType}`,
   );
-}
-
-/** An error reported as one line on standard error with exit code 1, without a log line. */
-export class SetupError extends Error {
-  override readonly name = "SetupError";
 }
 
 function fileValue(spec: FlagSpec, value: unknown): FlagValue {
@@ -298,7 +266,7 @@ function fileValue(spec: FlagSpec, value: unknown): FlagValue {
   }
 }
 
-/** Parses a string of a config file. etcd treats an invalid value differently from one setting to the next. */
+/** Parses a string in a config file. As in etcd, the handling of an invalid value depends on the setting. */
 function parseFileText(spec: FlagSpec, text: string): FlagValue {
   const { name, kind } = spec;
   try {
@@ -327,7 +295,7 @@ const EMPTY_IN_FILE = ["auto-compaction-mode", "auto-compaction-retention", "tls
  * cannot be decoded, and SetupError for errors that etcd reports outside its log.
  */
 export function flagsFromFile(content: unknown): FlagSet {
-  const flags = new FlagSet();
+  const flags = new FlagSet({ isFromFile: true });
   for (const name of EMPTY_IN_FILE) flags.setImplicitly(name, "");
   if (content === null || content === undefined) return flags;
   if (typeof content !== "object" || Array.isArray(content)) {
