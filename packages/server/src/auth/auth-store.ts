@@ -260,7 +260,7 @@ export class AuthStore {
     return false;
   }
 
-  // Changes and queries that came through the log.
+  // Requests that are applied from the log.
 
   /** Applies an auth request. Returns the response without its header, or undefined if it is not an auth request. */
   apply(tx: BackendTxn, request: InternalRaftRequest, index: number): object | undefined {

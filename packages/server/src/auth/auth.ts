@@ -14,7 +14,7 @@ import type { Logger } from "../lib/log.ts";
 import type { Backend } from "../storage/index.ts";
 import { AuthStore, logTextOf } from "./auth-store.ts";
 import { BCRYPT_COST_DEFAULT, BCRYPT_COST_MAX, BCRYPT_COST_MIN } from "./limits.ts";
-import { openPasswords, type Passwords } from "./passwords.ts";
+import { Passwords } from "./passwords.ts";
 import { checkNewName } from "./rows.ts";
 import { fingerprint, openTokenProvider, type TokenOptions, type TokenProvider } from "./tokens.ts";
 import type { Caller, Credentials, LeaseKeys } from "./types.ts";
@@ -44,26 +44,24 @@ export class Auth {
   readonly #usesCertificates: boolean;
   readonly #logger: Logger;
 
-  private constructor(options: AuthOptions, parts: { store: AuthStore; tokens: TokenProvider; passwords: Passwords }) {
-    this.store = parts.store;
-    this.#tokens = parts.tokens;
-    this.#passwords = parts.passwords;
+  private constructor(options: AuthOptions, tokens: TokenProvider) {
+    const { backend, leases, random, logger, passwordThreads: threads = "worker" } = options;
+    const bcryptCost = checkedCost(options.bcryptCost, logger);
+    this.store = new AuthStore({ backend, leases, tokens, bcryptCost, logger });
+    this.#tokens = tokens;
+    this.#passwords = new Passwords({ cost: bcryptCost, random, threads });
     this.#usesCertificates = options.usesCertificates;
-    this.#logger = options.logger;
+    this.#logger = logger;
+    if (this.store.isEnabled) this.#passwords.prepare();
   }
 
   /** Opens auth; the caller must stop it. Rejects with etcd's error text when the token options are invalid. */
   static async open(options: AuthOptions): Promise<Auth> {
-    const { backend, leases, random, logger } = options;
     const tokens = await openTokenProvider(options).catch((error: unknown) => {
-      logger.warn("failed to create token provider", { error });
+      options.logger.warn("failed to create token provider", { error });
       throw error;
     });
-    const bcryptCost = checkedCost(options.bcryptCost, logger);
-    const store = new AuthStore({ backend, leases, tokens, bcryptCost, logger });
-    const passwords = openPasswords({ cost: bcryptCost, random, threads: options.passwordThreads ?? "worker" });
-    if (store.isEnabled) passwords.prepare();
-    return new Auth(options, { store, tokens, passwords });
+    return new Auth(options, tokens);
   }
 
   async stop(): Promise<void> {

@@ -7,15 +7,14 @@ import { createPrivateKey, createPublicKey, createSecretKey, type KeyObject } fr
 import { readFileSync } from "node:fs";
 import { EtcdError } from "@etcd-ts/client/wire";
 import type { JWTPayload } from "jose";
-import { type Clock, dateAt } from "../lib/clock.ts";
+import { dateAt } from "../lib/clock.ts";
 import { fileErrorText } from "../lib/go-errors.ts";
 import { parseGoDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 import { JWT_CHARS_MAX, JWT_TTL_DEFAULT_MS, VERIFIED_TOKENS_MAX } from "./limits.ts";
-import { fingerprint, INVALID_OPTIONS, type TokenProvider } from "./tokens.ts";
+import { fingerprint, INVALID_OPTIONS, type TokenOptions, type TokenProvider } from "./tokens.ts";
 import type { Caller } from "./types.ts";
 
-type Jose = typeof import("jose");
 type Family = "RSA" | "ECDSA" | "Ed25519" | "HMAC";
 
 const methods: ReadonlyMap<string, Family> = new Map([
@@ -36,10 +35,8 @@ interface Keys {
   readonly verify: KeyObject;
 }
 
-export async function openJwtTokens(
-  settings: ReadonlyMap<string, string>,
-  { clock, logger }: { readonly clock: Clock; readonly logger: Logger },
-): Promise<TokenProvider> {
+/** Parses the options of `--auth-token=jwt,...` and reads the keys. */
+function parseSettings(settings: ReadonlyMap<string, string>, logger: Logger) {
   const fail = (error: unknown): never => {
     logger.error("problem loading JWT options", { error });
     throw new Error(INVALID_OPTIONS);
@@ -62,9 +59,7 @@ export async function openJwtTokens(
   const unknown = [...settings.keys()].filter((name) => !knownOptions.has(name));
   if (unknown.length > 0) logger.warn("unknown JWT options", { keys: unknown });
   const keys = family === "HMAC" ? secretKeys(privatePem) : pairedKeys(family, { publicPem, privatePem });
-  // Load the library only when JWTs are in use.
-  const jose = await import("jose");
-  return new JwtTokens({ jose, method, keys, ttlMs, clock, logger });
+  return { method, keys, ttlMs };
 }
 
 function readKeyFile(path: string | undefined): Buffer | undefined {
@@ -123,41 +118,17 @@ function isMismatch(own: KeyObject, given: KeyObject): boolean {
   return a.x !== b.x;
 }
 
-interface Verified {
-  readonly caller: Caller;
-  readonly validUntilMs: number;
-}
+export async function openJwtTokens(
+  settings: ReadonlyMap<string, string>,
+  { clock, logger }: TokenOptions,
+): Promise<Pick<TokenProvider, "callerOf" | "issue" | "stop">> {
+  const { method, keys, ttlMs } = parseSettings(settings, logger);
+  // Load the library only when JWTs are in use.
+  const jose = await import("jose");
+  /** Verified tokens in order of last use, least recent first. */
+  const cache = new Map<string, { readonly caller: Caller; readonly validUntilMs: number }>();
 
-interface JwtOptions {
-  readonly jose: Jose;
-  readonly method: string;
-  readonly keys: Keys;
-  readonly ttlMs: number;
-  readonly clock: Clock;
-  readonly logger: Logger;
-}
-
-class JwtTokens implements TokenProvider {
-  readonly #options: JwtOptions;
-  /** In order of last use, least recent first. */
-  readonly #verified = new Map<string, Verified>();
-
-  constructor(options: JwtOptions) {
-    this.#options = options;
-  }
-
-  callerOf(token: string): Caller | undefined | Promise<Caller | undefined> {
-    if (token.length > JWT_CHARS_MAX) return undefined;
-    const verified = this.#verified.get(token);
-    if (!verified) return this.#verify(token);
-    this.#verified.delete(token);
-    if (this.#options.clock.nowMs() >= verified.validUntilMs) return this.#verify(token);
-    this.#verified.set(token, verified);
-    return verified.caller;
-  }
-
-  async #verify(token: string): Promise<Caller | undefined> {
-    const { jose, method, keys, clock, logger } = this.#options;
+  async function verify(token: string): Promise<Caller | undefined> {
     let payload: JWTPayload;
     const nowMs = clock.nowMs();
     try {
@@ -178,38 +149,31 @@ class JwtTokens implements TokenProvider {
       return undefined;
     }
     const caller = { username, authRevision: Math.min(Math.trunc(revision), Number.MAX_SAFE_INTEGER) };
-    if (this.#verified.size >= VERIFIED_TOKENS_MAX) {
-      const [oldest = ""] = this.#verified.keys();
-      this.#verified.delete(oldest);
+    if (cache.size >= VERIFIED_TOKENS_MAX) {
+      const [oldest = ""] = cache.keys();
+      cache.delete(oldest);
     }
-    this.#verified.set(token, { caller, validUntilMs: exp === undefined ? Number.POSITIVE_INFINITY : exp * 1000 });
+    cache.set(token, { caller, validUntilMs: exp === undefined ? Number.POSITIVE_INFINITY : exp * 1000 });
     return caller;
   }
 
-  newPrefix(): string {
-    return "";
-  }
-
-  assign(): string {
-    return "";
-  }
-
-  async issue({ username, authRevision }: Caller): Promise<string> {
-    const { jose, method, keys, ttlMs, clock } = this.#options;
-    if (!keys.sign) throw new EtcdError("VerifyOnlyKey");
-    const exp = Math.floor((clock.nowMs() + ttlMs) / 1000);
-    return new jose.SignJWT({ exp, revision: authRevision, username })
-      .setProtectedHeader({ alg: method, typ: "JWT" })
-      .sign(keys.sign);
-  }
-
-  enable(): void {}
-
-  disable(): void {}
-
-  invalidateUser(): void {}
-
-  stop(): void {
-    this.#verified.clear();
-  }
+  return {
+    callerOf(token) {
+      if (token.length > JWT_CHARS_MAX) return undefined;
+      const cached = cache.get(token);
+      if (!cached) return verify(token);
+      cache.delete(token);
+      if (clock.nowMs() >= cached.validUntilMs) return verify(token);
+      cache.set(token, cached);
+      return cached.caller;
+    },
+    async issue({ username, authRevision }) {
+      if (!keys.sign) throw new EtcdError("VerifyOnlyKey");
+      const exp = Math.floor((clock.nowMs() + ttlMs) / 1000);
+      return new jose.SignJWT({ exp, revision: authRevision, username })
+        .setProtectedHeader({ alg: method, typ: "JWT" })
+        .sign(keys.sign);
+    },
+    stop: () => cache.clear(),
+  };
 }

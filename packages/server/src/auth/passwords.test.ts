@@ -2,12 +2,12 @@ import { setMaxListeners } from "node:events";
 import { describe, expect, it } from "vitest";
 import { SeededRandom } from "../lib/random.ts";
 import { PASSWORD_JOBS_MAX } from "./limits.ts";
-import { openPasswords, type Passwords } from "./passwords.ts";
+import { Passwords } from "./passwords.ts";
 
 const caller = { group: "" };
 
 describe.each(["inline", "worker"] as const)("passwords (%s)", (threads) => {
-  const open = (cost = 4) => openPasswords({ cost, random: new SeededRandom(3), threads });
+  const open = (cost = 4) => new Passwords({ cost, random: new SeededRandom(3), threads });
 
   it("passwords are hashed in Go's bcrypt format, each with its own salt", async () => {
     const passwords = open();
@@ -66,7 +66,7 @@ describe("queued password checks", () => {
   const HASH = "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga"; // of "allmine"
 
   async function withPasswords(test: (passwords: Passwords) => Promise<void>): Promise<void> {
-    const passwords = openPasswords({ cost: 4, random: new SeededRandom(3), threads: "worker" });
+    const passwords = new Passwords({ cost: 4, random: new SeededRandom(3), threads: "worker" });
     try {
       await test(passwords);
     } finally {

@@ -14,19 +14,13 @@ import bcrypt from "bcryptjs";
 import { assert } from "../lib/assert.ts";
 import { utf8Bytes } from "../lib/bytes.ts";
 import type { Random } from "../lib/random.ts";
-import { deferred, orAborted } from "../lib/wait.ts";
+import { type Deferred, deferred, orAborted } from "../lib/wait.ts";
 import { workerFile } from "../lib/worker-file.ts";
 import { FairQueue } from "./fair-queue.ts";
+import { type PasswordJob, type PasswordResult, runJob } from "./password-job.ts";
 import { LOGIN_PASSWORD_CHARS_MAX, PASSWORD_BYTES_MAX, PASSWORD_JOBS_MAX, PASSWORD_THREADS_MAX } from "./limits.ts";
 
 const SALT_BYTES = 16;
-
-export type PasswordJob =
-  | { readonly kind: "hash"; readonly password: string; readonly salt: string }
-  | { readonly kind: "compare"; readonly password: string; readonly hash: string };
-
-/** The hash, or whether the password matches. */
-export type PasswordResult = string | boolean;
 
 /** The client that requests a password job. */
 export interface PasswordCaller {
@@ -36,22 +30,10 @@ export interface PasswordCaller {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface Passwords {
-  /** Returns the bcrypt hash. Rejects with PasswordTooLong, or with TooManyRequests when the queue is full. */
-  hash(password: string, caller: PasswordCaller): Promise<string>;
-  /**
-   * Returns whether the password matches the stored hash; false if the hash is malformed. Rejects with TooManyRequests.
-   */
-  compare(password: string, hash: string, caller: PasswordCaller): Promise<boolean>;
-  /** Starts a thread in advance, so that the first caller does not wait for it. */
-  prepare(): void;
-  stop(): Promise<void>;
-}
-
 export interface PasswordsOptions {
   readonly cost: number;
   readonly random: Random;
-  /** `"inline"` runs bcrypt on the calling thread, for tests and tools that have nothing else to do. */
+  /** `"inline"` runs bcrypt on the calling thread, for tests. */
   readonly threads: "worker" | "inline";
 }
 
@@ -64,10 +46,6 @@ function newSalt({ cost, random }: PasswordsOptions): string {
   bytes.writeBigUInt64LE(random.bits64(), 0);
   bytes.writeBigUInt64LE(random.bits64(), 8);
   return saltText(cost, bytes);
-}
-
-function checkLength(password: string): void {
-  if (Buffer.byteLength(password) > PASSWORD_BYTES_MAX) throw new EtcdError("PasswordTooLong");
 }
 
 /**
@@ -84,35 +62,11 @@ export function hashOldPassword(entry: {
   return utf8Bytes(bcrypt.hashSync(entry.password, saltText(entry.cost, salt)));
 }
 
-export function openPasswords(options: PasswordsOptions): Passwords {
-  return options.threads === "worker" ? new WorkerPasswords(options) : inlinePasswords(options);
-}
-
-function inlinePasswords(options: PasswordsOptions): Passwords {
-  return {
-    async hash(password) {
-      checkLength(password);
-      return bcrypt.hashSync(password, newSalt(options));
-    },
-    async compare(password, hash) {
-      try {
-        return bcrypt.compareSync(password, hash);
-      } catch {
-        return false;
-      }
-    },
-    prepare() {},
-    stop: () => Promise.resolve(),
-  };
-}
-
-interface PendingJob {
+interface PendingJob extends Deferred<PasswordResult> {
   readonly job: PasswordJob;
-  resolve(result: PasswordResult): void;
-  reject(error: Error): void;
 }
 
-class WorkerPasswords implements Passwords {
+export class Passwords {
   readonly #options: PasswordsOptions;
   readonly #threadsMax = Math.max(1, Math.min(PASSWORD_THREADS_MAX, availableParallelism() - 1));
   readonly #threads = new Set<Worker>();
@@ -125,19 +79,23 @@ class WorkerPasswords implements Passwords {
     this.#options = options;
   }
 
+  /** Rejects with PasswordTooLong, or with TooManyRequests when the queue is full. */
   async hash(password: string, caller: PasswordCaller): Promise<string> {
-    checkLength(password);
+    if (Buffer.byteLength(password) > PASSWORD_BYTES_MAX) throw new EtcdError("PasswordTooLong");
     const hash = await this.#run({ kind: "hash", password, salt: newSalt(this.#options) }, caller);
     assert(typeof hash === "string", "the password thread failed to hash a password");
     return hash;
   }
 
+  /** Returns whether the password matches; false if the hash is malformed. Rejects with TooManyRequests. */
   async compare(password: string, hash: string, caller: PasswordCaller): Promise<boolean> {
     if (password.length > LOGIN_PASSWORD_CHARS_MAX) return false;
     return (await this.#run({ kind: "compare", password, hash }, caller)) === true;
   }
 
+  /** Starts a thread in advance, so that the first caller does not wait for it. */
   prepare(): void {
+    if (this.#options.threads === "inline") return;
     if (!this.#isStopped && this.#threads.size === 0) this.#idle.push(this.#start());
   }
 
@@ -148,15 +106,15 @@ class WorkerPasswords implements Passwords {
   }
 
   async #run(job: PasswordJob, { group, signal }: PasswordCaller): Promise<PasswordResult> {
+    if (this.#options.threads === "inline") return runJob(job);
     if (this.#isStopped) throw new EtcdError("Stopped");
     signal?.throwIfAborted();
-    const { promise, resolve, reject } = deferred<PasswordResult>();
-    const waiting = { job, resolve, reject };
+    const waiting = { job, ...deferred<PasswordResult>() };
     this.#queue.push(group, waiting);
     if (this.#queue.size > PASSWORD_JOBS_MAX) this.#queue.dropFromLongest()?.reject(new EtcdError("TooManyRequests"));
     this.#next();
     try {
-      return await orAborted(promise, signal);
+      return await orAborted(waiting.promise, signal);
     } finally {
       if (signal?.aborted) this.#queue.remove((other) => other === waiting);
     }

@@ -78,11 +78,9 @@ export class SimpleTokens implements TokenProvider {
   ): Caller | undefined | Promise<Caller | undefined> {
     const entry = this.#use(token);
     if (entry) return { username: entry.username, authRevision };
-    const index = Number(TOKEN_PATTERN.exec(token)?.[1] ?? Number.NaN);
-    if (Number.isNaN(index)) return undefined;
-    const waiting = this.#waitForIndex(index + 1, signal);
-    if (!waiting) return undefined;
-    return waiting.then((isApplied) => {
+    const index = TOKEN_PATTERN.exec(token)?.[1];
+    if (index === undefined) return undefined;
+    return this.#waitForIndex(Number(index) + 1, signal)?.then((isApplied) => {
       const found = isApplied ? this.#use(token) : undefined;
       return found && { username: found.username, authRevision };
     });

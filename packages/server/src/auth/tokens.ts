@@ -82,7 +82,8 @@ export async function openTokenProvider(options: TokenOptions): Promise<TokenPro
       logger.warn("simple token is not cryptographically signed");
       return new SimpleTokens(options);
     case "jwt":
-      return openJwtTokens(settings, options);
+      // JWTs need no state, so there is nothing to assign or invalidate.
+      return { ...noTokens, ...(await openJwtTokens(settings, options)) };
     case "":
       return noTokens;
     default:
