@@ -15,7 +15,6 @@ import { type Target, TcpProxy } from "./tcp-proxy.ts";
 
 const PORT_MAX = 65_535;
 
-/** Name resolution. */
 export interface GatewayNames extends SrvNames {
   /** Resolves a host to all its addresses; an IP address resolves to itself. */
   lookup(host: string): Promise<readonly string[]>;
@@ -29,11 +28,6 @@ export const systemGatewayNames: GatewayNames = {
 export interface GatewayDeps extends ProxyDeps {
   readonly names: GatewayNames;
 }
-
-/** A running gateway, or the exit code of a command that has ended. */
-export type GatewayOutcome =
-  | { readonly code: number }
-  | { readonly port: number; readonly proxy: TcpProxy; stop(): Promise<void> };
 
 const startFlags = () => [
   flag.string("listen-addr", "listen address", { default: "127.0.0.1:23790" }),
@@ -49,18 +43,12 @@ const startFlags = () => [
 ];
 
 /** @param args the arguments after `gateway` */
-export function runGateway(args: readonly string[], deps: GatewayDeps): Promise<GatewayOutcome> {
-  const command = {
-    name: "gateway",
-    summary: "gateway related command",
-    startSummary: "start the gateway",
-    flags: startFlags(),
-    start: (flags: Flags) => startGateway(flags, deps),
-  };
-  return runStartCommand<GatewayOutcome>(command, args, deps);
+export function runGateway(args: readonly string[], deps: GatewayDeps) {
+  const command = { name: "gateway", startSummary: "start the gateway", flags: startFlags, start: startGateway };
+  return runStartCommand(command, args, deps);
 }
 
-async function startGateway(flags: Flags, deps: GatewayDeps): Promise<GatewayOutcome> {
+async function startGateway(flags: Flags, deps: GatewayDeps): Promise<{ stop(): Promise<void> }> {
   const logger = deps.logger("info");
   logger.info("Running: ", { args: deps.argv });
   let targets: readonly Target[] = await discoverMembers(flags, "trusted-ca-file", deps.names, logger);
@@ -95,8 +83,6 @@ async function startGateway(flags: Flags, deps: GatewayDeps): Promise<GatewayOut
   deps.ready(logger);
   proxy.serve(server);
   return {
-    port: (server.address() as net.AddressInfo).port,
-    proxy,
     stop: async () => {
       proxy.stop();
       server.close();

@@ -27,34 +27,30 @@ export class StartError extends Error {
   }
 }
 
-export interface StartCommand<T> {
+export interface StartCommand<Deps, T> {
   /** For example `gateway`. */
   readonly name: string;
-  readonly summary: string;
   /** Summary of `start`, the only command below `name`. */
   readonly startSummary: string;
-  readonly flags: readonly Flag[];
-  start(flags: Flags): Promise<T>;
+  flags(): readonly Flag[];
+  start(flags: Flags, deps: Deps): Promise<T>;
 }
 
-/**
- * Runs `etcd NAME ARGS`. Returns the result of `start`, or an exit code if the command printed help or an error.
- *
- * @param args the arguments after the name
- */
-export async function runStartCommand<T>(
-  { name, summary, startSummary, flags, start }: StartCommand<T>,
+/** Runs `etcd NAME ARGS`. Returns the result of `start`, or an exit code if the command printed help or an error. */
+export async function runStartCommand<Deps extends ProxyDeps, T>(
+  { name, startSummary, flags, start }: StartCommand<Deps, T>,
   args: readonly string[],
-  { print, printError }: ProxyDeps,
+  deps: Deps,
 ): Promise<T | { readonly code: number }> {
+  const { print, printError } = deps;
   let outcome: T | { readonly code: number } = { code: 0 };
   const startCommand = new Command<Flags>("start")
     .summary(startSummary)
-    .flags(...flags)
+    .flags(...flags())
     .run(async (given) => {
-      outcome = await start(given);
+      outcome = await start(given, deps);
     });
-  const parent = new Command<Flags>(name).summary(summary).subcommands(startCommand);
+  const parent = new Command<Flags>(name).summary(`${name} related command`).subcommands(startCommand);
   const etcd = new Command<Flags>("etcd").subcommands(parent);
   etcd.program = {
     contextOf: (_command, given) => given,

@@ -70,9 +70,7 @@ export class TcpProxy {
     this.#options.logger.info("ready to proxy client requests", {
       endpoints: this.#remotes.map(({ address }) => address),
     });
-    listener.on("connection", (socket: net.Socket) => {
-      void this.#forward(socket);
-    });
+    listener.on("connection", (socket: net.Socket) => void this.#forward(socket));
     void this.#monitor();
   }
 

@@ -26,7 +26,7 @@ it("Registrations pauses for a second each time its watch of other proxies has e
   const stop = new AbortController();
   onTestFinished(() => stop.abort());
   const { signal } = stop;
-  new Registrations({ prefix: "p", ttlSeconds: 5, address: "a:1" }, { keys, clock, logger: silentLogger, signal });
+  new Registrations({ prefix: "p", ttlSeconds: 5, address: "a:1", keys, clock, logger: silentLogger, signal });
   for (const round of [1, 2, 3]) {
     await expect.poll(() => sleep.mock.calls.length, { timeout: 10_000 }).toBe(round);
     expect(sleep).toHaveBeenLastCalledWith(1000, signal);

@@ -12,30 +12,30 @@ import { forwardingService, type Upstream } from "./upstream.ts";
 
 const RETRY_PAUSE_MS = 1000;
 
-export interface RegistrationSettings {
+/** What a background task of the proxy needs. The signal is aborted when the proxy stops. */
+export interface TaskDeps {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+interface RegistrationOptions extends TaskDeps {
+  readonly keys: Keyspace;
   readonly prefix: string;
   readonly ttlSeconds: number;
   /** The address that clients of this proxy use. */
   readonly address: string;
 }
 
-export interface RegistrationDeps {
-  readonly keys: Keyspace;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly signal: AbortSignal;
-}
-
 /** This proxy's registration, and those of all others. */
 export class Registrations {
   #known: Cache | undefined;
 
-  constructor(settings: RegistrationSettings, deps: RegistrationDeps) {
-    void this.#repeat(deps, "failed to create a session", () => this.#register(settings, deps));
-    void this.#repeat(deps, "failed to establish endpoint watch", () => this.#follow(settings, deps));
+  constructor(options: RegistrationOptions) {
+    void this.#repeat(options, "failed to create a session", () => this.#register(options));
+    void this.#repeat(options, "failed to establish endpoint watch", () => this.#follow(options));
   }
 
-  /** Returns name and address of each registered proxy. */
   list(): readonly { readonly name: string; readonly address: string }[] {
     return [...(this.#known ?? [])].flatMap((entry) => {
       try {
@@ -47,7 +47,7 @@ export class Registrations {
     });
   }
 
-  async #repeat({ clock, logger, signal }: RegistrationDeps, failureMessage: string, run: () => Promise<void>) {
+  async #repeat({ clock, logger, signal }: TaskDeps, failureMessage: string, run: () => Promise<void>) {
     while (!signal.aborted) {
       await run().catch((error: unknown) => logger.warn(failureMessage, { error }));
       await clock.sleep(RETRY_PAUSE_MS, signal).catch(() => {});
@@ -55,7 +55,7 @@ export class Registrations {
   }
 
   /** Registers with a lease, in the format of etcd's client; resolves when the lease is lost. */
-  async #register({ prefix, ttlSeconds, address }: RegistrationSettings, { keys, logger, signal }: RegistrationDeps) {
+  async #register({ keys, prefix, ttlSeconds, address, logger, signal }: RegistrationOptions) {
     await using session = await keys.session({ ttlSeconds, signal });
     const value = { Op: 0, Addr: address, Metadata: JSON.stringify({ name: hostname() }) };
     await keys.put(`${prefix}/${address}`, JSON.stringify(value), { lease: session.leaseId, signal });
@@ -66,7 +66,7 @@ export class Registrations {
   }
 
   /** Keeps the list of registrations up to date until its watch fails. */
-  async #follow({ prefix }: RegistrationSettings, { keys, signal }: RegistrationDeps) {
+  async #follow({ keys, prefix, signal }: RegistrationOptions) {
     await using known = await keys.cache(`${prefix}/`, { signal });
     try {
       for await (const current of known) this.#known = current;

@@ -31,7 +31,6 @@ export interface Receiver {
   cancel(response: WatchResponse): void;
 }
 
-/** What a watcher wants to receive. */
 export interface EventOptions {
   readonly puts: boolean;
   readonly deletes: boolean;
@@ -209,7 +208,7 @@ export class SharedWatches {
     if (!end) return;
     const { compactRevision } = end;
     for (const receiver of receivers) {
-      // Another client may still have the permission or the valid token that the first one has lost.
+      // The watch used one client's token. If that was refused, clients with other tokens may still be allowed.
       const isOver = compactRevision > 0 ? receiver.nextRevision < compactRevision : receiver.token === watch.token;
       if (isOver) {
         this.#watchOf.delete(receiver);

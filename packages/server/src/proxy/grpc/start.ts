@@ -9,13 +9,12 @@ import { Auth, Election, Lock, Maintenance } from "@etcd-ts/client/wire";
 import { ServerMetrics } from "../../api/http/metrics.ts";
 import { pprofRoutes } from "../../api/http/pprof.ts";
 import { utf8Bytes } from "../../lib/bytes.ts";
-import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
 import { counter, type Family, gauge } from "../../lib/metrics.ts";
 import type { SrvNames } from "../../lib/srv.ts";
 import { createRpcServer, OnePortListener, type ServiceRegistration } from "../../rpc/index.ts";
 import { discoverMembers, type ProxyDeps, StartError, runStartCommand } from "../index.ts";
-import { clusterService, Registrations } from "./cluster.ts";
+import { clusterService, Registrations, type TaskDeps } from "./cluster.ts";
 import { checkFlags, startFlags } from "./flags.ts";
 import { proxyHandler } from "./http.ts";
 import { kvService } from "./kv.ts";
@@ -37,29 +36,22 @@ export interface GrpcProxyDeps extends ProxyDeps {
   onFatal(error: unknown): void;
 }
 
-/** A running proxy, or the exit code of a command that has ended. */
-export type GrpcProxyOutcome = { readonly code: number } | { readonly port: number; stop(): void };
-
 /** @param args the arguments after `grpc-proxy` */
-export function runGrpcProxy(args: readonly string[], deps: GrpcProxyDeps): Promise<GrpcProxyOutcome> {
-  const command = {
-    name: "grpc-proxy",
-    summary: "grpc-proxy related command",
-    startSummary: "start the grpc proxy",
-    flags: startFlags(),
-    async start(flags: Flags): Promise<GrpcProxyOutcome> {
-      checkFlags(flags);
-      const stop = new AbortController();
-      setMaxListeners(0, stop.signal);
-      try {
-        return { port: await startProxy(flags, deps, stop.signal), stop: () => stop.abort() };
-      } catch (error) {
-        stop.abort();
-        throw error instanceof StartError ? error : new StartError(`${(error as Error).message}\n`, true);
-      }
-    },
-  };
-  return runStartCommand<GrpcProxyOutcome>(command, args, deps);
+export function runGrpcProxy(args: readonly string[], deps: GrpcProxyDeps) {
+  const command = { name: "grpc-proxy", startSummary: "start the grpc proxy", flags: startFlags, start };
+  return runStartCommand(command, args, deps);
+}
+
+async function start(flags: Flags, deps: GrpcProxyDeps): Promise<{ readonly port: number; stop(): void }> {
+  checkFlags(flags);
+  const stop = new AbortController();
+  setMaxListeners(0, stop.signal);
+  try {
+    return { port: await startProxy(flags, deps, stop.signal), stop: () => stop.abort() };
+  } catch (error) {
+    stop.abort();
+    throw error instanceof StartError ? error : new StartError(`${(error as Error).message}\n`, true);
+  }
 }
 
 /** Starts the proxy and returns its port. The proxy stops when the signal is aborted. */
@@ -92,21 +84,17 @@ async function startProxy(flags: Flags, deps: GrpcProxyDeps, signal: AbortSignal
     keys: namespace === "" ? client : client.namespace(namespace),
     isNamespaced: namespace !== "",
   };
-  void syncEndpoints(client, flags.milliseconds("endpoints-auto-sync-interval"), clock, logger, signal);
+  const task: TaskDeps = { clock, logger, signal };
+  void syncEndpoints(client, flags.milliseconds("endpoints-auto-sync-interval"), task);
 
   const cache = new RangeCache(clock);
   const isOrdered = flags.bool("experimental-serializable-ordering");
-  if (isOrdered) cache.latestRevision = await currentRevision(client, clock, logger, signal);
+  if (isOrdered) cache.latestRevision = await currentRevision(client, task);
   const watches = new SharedWatches(upstream.keys, clock);
   const advertised = flags.string("advertise-client-url");
   const prefix = flags.string("resolver-prefix");
-  const registrations =
-    prefix === ""
-      ? undefined
-      : new Registrations(
-          { prefix, ttlSeconds: flags.number("resolver-ttl"), address: advertised },
-          { keys: upstream.keys, clock, logger, signal },
-        );
+  const registration = { keys: upstream.keys, prefix, ttlSeconds: flags.number("resolver-ttl"), address: advertised };
+  const registrations = prefix === "" ? undefined : new Registrations({ ...task, ...registration });
   const services: readonly ServiceRegistration[] = [
     kvService(upstream, cache, isOrdered),
     watchService({ upstream, watches, logger }),
@@ -187,13 +175,7 @@ async function connectToMembers(
 }
 
 /** Replaces the endpoints by those of the current members at every interval; 0 disables this. */
-async function syncEndpoints(
-  client: Client,
-  intervalMs: number,
-  clock: Clock,
-  logger: Logger,
-  signal: AbortSignal,
-): Promise<void> {
+async function syncEndpoints(client: Client, intervalMs: number, { clock, logger, signal }: TaskDeps): Promise<void> {
   if (intervalMs <= 0) return;
   for await (const _tick of clock.every(intervalMs, signal)) {
     try {
@@ -210,8 +192,8 @@ async function syncEndpoints(
   }
 }
 
-/** Returns the revision that reads may not fall behind after a restart of the proxy. */
-async function currentRevision(client: Client, clock: Clock, logger: Logger, signal: AbortSignal): Promise<number> {
+/** Returns the cluster's current revision, so that reads stay ordered across a restart of the proxy. */
+async function currentRevision(client: Client, { clock, logger, signal }: TaskDeps): Promise<number> {
   logger.info("waiting for linearized read from cluster to recover ordering");
   for (;;) {
     try {

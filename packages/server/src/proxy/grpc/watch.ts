@@ -169,7 +169,6 @@ class WatchStream {
   async #create(given: WatchCreateRequest): Promise<void> {
     // The empty key stands for the smallest one.
     const request = given.key.length > 0 ? given : { ...given, key: new Uint8Array(1) };
-    const { watches } = this.#deps;
     let header: ResponseHeader | undefined;
     try {
       header = await this.#check(request);
@@ -190,7 +189,7 @@ class WatchStream {
     this.#watchers.set(id, watcher);
     watcher.chargeMemory(watcher.costBytes);
     const hasSpace = this.#out.write({ header, watchId: id, created: true });
-    watches.add(watcher);
+    this.#deps.watches.add(watcher);
     if (!hasSpace) await this.#out.drained();
   }
 
