@@ -108,7 +108,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
   const pace = new Pace(clock);
   const dialTimeoutMs = 1000 + electionTimeoutMs(config);
   const closers: (() => Promise<void> | void)[] = [];
-  // Only logs until there is a server to stop: with a broken disk, the next step of the startup fails by itself.
+  // Until the server exists, a disk error is only logged; the next step of the startup then fails as well.
   let fail = (error: unknown): void => logger.error("failed to start", { error });
   /** Closes everything even if some of it fails, and logs the first error at the end. */
   const closeAll = async () => {
@@ -178,7 +178,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
     const { cluster, storage } = booted;
     const received = new ReceivedDatabases(booted.snaps, isInline);
 
-    const lessor = Lessor.open(backend, {
+    const lessor = new Lessor(backend, {
       clock,
       minTtlSeconds: minLeaseTtlSeconds(config),
       expiredRetryMs: requestTimeoutMs(config),
@@ -358,8 +358,22 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
       // If the member has stopped by itself, report its reason.
       throw (await server.stopped) ?? error;
     }
+    const stop = async () => {
+      const fields = {
+        name: config.name,
+        "data-dir": config.dataDir,
+        "advertise-peer-urls": config.advertisePeerUrls,
+        "advertise-client-urls": config.advertiseClientUrls,
+      };
+      logger.info("closing etcd server", fields);
+      await ports.stopClients(requestTimeoutMs(config));
+      await member.stop();
+      ports.close();
+      await tracing?.stop();
+      logger.info("closed etcd server", fields);
+    };
     let stopping: Promise<void> | undefined;
-    return { server, stop: () => (stopping ??= stop(config, member, ports, logger, tracing)) };
+    return { server, stop: () => (stopping ??= stop()) };
   } catch (error) {
     ports.close();
     await tracing?.stop();
@@ -379,33 +393,10 @@ async function discoverIfNew(config: Config, deps: BootDeps): Promise<Discovered
 async function openTracing(config: Config, { clock, logger }: BootDeps): Promise<Tracing | undefined> {
   if (!config.tracing.isEnabled) return undefined;
   const { startTracing } = await import("./tracing.ts");
-  return startTracing(config.tracing, { clock, logger });
+  return startTracing(config.tracing, clock, logger);
 }
 
-async function stop(
-  config: Config,
-  member: RunningEtcd,
-  ports: BoundListeners,
-  logger: Logger,
-  tracing: Tracing | undefined,
-): Promise<void> {
-  const fields = {
-    name: config.name,
-    "data-dir": config.dataDir,
-    "advertise-peer-urls": config.advertisePeerUrls,
-    "advertise-client-urls": config.advertiseClientUrls,
-  };
-  logger.info("closing etcd server", fields);
-  await ports.stopClients(requestTimeoutMs(config));
-  await member.stop();
-  ports.close();
-  await tracing?.stop();
-  logger.info("closed etcd server", fields);
-}
-
-/**
- * Implements `--experimental-bootstrap-defrag-threshold-megabytes`: defragments at startup if that frees enough space.
- */
+/** Implements `--experimental-bootstrap-defrag-threshold-megabytes`. */
 async function defragmentIfWorthwhile(backend: Backend, thresholdMegabytes: number, logger: Logger): Promise<void> {
   if (thresholdMegabytes === 0) return;
   const size = backend.sizeBytes();

@@ -24,15 +24,10 @@ import { splitHostPort } from "./lib/listen-url.ts";
 import type { Logger } from "./lib/log.ts";
 import { OWN_VERSION } from "./lib/version.ts";
 import { CallbackResult } from "./lib/wait.ts";
-import {
-  type CallContext,
-  type CallMetadata,
-  type MethodDescriptor,
-  type ServiceRegistration,
-  type StreamHandler,
-  statusOf,
-  type UnaryHandler,
-} from "./rpc/index.ts";
+import { type CallContext, type CallMetadata, type ServiceRegistration, statusOf } from "./rpc/index.ts";
+
+/** A unary or streaming handler. The last argument of both is the {@link CallContext}. */
+type Handler = (...args: readonly unknown[]) => unknown;
 
 export interface Tracing {
   /** Wraps a service so that each call creates a span. */
@@ -68,21 +63,16 @@ const metadataGetter = {
 
 function attributesOf(call: CallContext): Record<string, string | number> {
   const [, service = "", method = ""] = call.path.split("/");
-  const attributes: Record<string, string | number> = {
+  const peer = splitHostPort(call.peer.address);
+  return {
     "rpc.system": "grpc",
     "rpc.service": service,
     "rpc.method": method,
+    ...(peer && { "net.sock.peer.addr": peer.host, "net.sock.peer.port": Number(peer.port) }),
   };
-  const peer = splitHostPort(call.peer.address);
-  if (peer) {
-    attributes["net.sock.peer.addr"] = peer.host;
-    attributes["net.sock.peer.port"] = Number(peer.port);
-  }
-  return attributes;
 }
 
-export function startTracing(settings: Config["tracing"], deps: { clock: Clock; logger: Logger }): Tracing {
-  const { clock, logger } = deps;
+export function startTracing(settings: Config["tracing"], clock: Clock, logger: Logger): Tracing {
   const logError = (message: string) => logger.warn("distributed tracing failed", { error: message });
   diag.setLogger(
     { error: logError, warn: logError, info: () => {}, debug: () => {}, verbose: () => {} },
@@ -133,13 +123,14 @@ export function startTracing(settings: Config["tracing"], deps: { clock: Clock; 
     };
   };
 
-  const unary =
-    (run: UnaryHandler<MethodDescriptor>): UnaryHandler<MethodDescriptor> =>
-    (request, call) => {
-      const end = begin(call);
-      let result: ReturnType<typeof run>;
+  /** Wraps a handler in a span. Synchronous results stay synchronous. */
+  const traced =
+    (handler: Handler): Handler =>
+    (...args) => {
+      const end = begin(args.at(-1) as CallContext);
+      let result: unknown;
       try {
-        result = run(request, call);
+        result = handler(...args);
       } catch (error) {
         end(error);
         throw error;
@@ -161,28 +152,11 @@ export function startTracing(settings: Config["tracing"], deps: { clock: Clock; 
       );
     };
 
-  const stream =
-    (run: StreamHandler<MethodDescriptor>): StreamHandler<MethodDescriptor> =>
-    async (requests, out, call) => {
-      const end = begin(call);
-      try {
-        await run(requests, out, call);
-        end();
-      } catch (error) {
-        end(error);
-        throw error;
-      }
-    };
-
   return {
     around: ({ service, handlers }) => {
-      const wrapped: Record<string, unknown> = { ...handlers };
-      for (const [name, { kind }] of Object.entries(service.methods)) {
-        if (handlers[name] === undefined) continue;
-        wrapped[name] =
-          kind === "unary"
-            ? unary(handlers[name] as UnaryHandler<MethodDescriptor>)
-            : stream(handlers[name] as StreamHandler<MethodDescriptor>);
+      const wrapped = { ...handlers };
+      for (const name of Object.keys(service.methods)) {
+        if (handlers[name] !== undefined) wrapped[name] = traced(handlers[name] as Handler);
       }
       return { service, handlers: wrapped };
     },

@@ -202,7 +202,7 @@ export class Leases {
         });
         continue;
       }
-      for (const { id } of expired) {
+      for (const id of expired) {
         while (inFlight >= LEASE_REVOKES_IN_FLIGHT_MAX && !stop.aborted) await clock.sleep(10, stop).catch(() => {});
         inFlight++;
         void this.#revokeExpired(id, stop).finally(() => inFlight--);

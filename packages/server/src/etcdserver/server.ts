@@ -220,7 +220,7 @@ export class Server {
     readIndex.stop();
     applied.rejectAll(stopped);
     proposals.stop();
-    lessor.stop();
+    lessor.demote();
     await transport.stop();
     await this.#loop.stop();
     await this.#snapshotter.stop();

@@ -36,7 +36,7 @@ function memoryTable(): BackendTxn {
 function setUp(options: Partial<LessorOptions> = {}) {
   const clock = new VirtualClock();
   const tx = memoryTable();
-  const lessor = Lessor.open(tx, {
+  const lessor = new Lessor(tx, {
     clock,
     minTtlSeconds: 2,
     expiredRetryMs: 7000,
@@ -77,10 +77,7 @@ function interpreter() {
         case "remaining":
           return seconds(lessor.lookup(id())?.remainingMs ?? Number.NaN);
         case "expired":
-          return `[${lessor
-            .takeExpired()
-            .map((l) => l.id)
-            .join(" ")}]`;
+          return `[${lessor.takeExpired().join(" ")}]`;
         case "promote":
           lessor.promote(Number(named["extend"]));
           return "ok";

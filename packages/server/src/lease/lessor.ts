@@ -47,10 +47,6 @@ export interface LeaseInfo {
   readonly remainingMs: number;
 }
 
-export interface ExpiredLease {
-  readonly id: bigint;
-}
-
 export type RenewOutcome =
   | { readonly kind: "renewed"; readonly ttlSeconds: number }
   /** The lease has a checkpointed remaining TTL: clear it through raft, then renew again. */
@@ -92,15 +88,10 @@ export class Lessor {
   #isPrimary = false;
 
   /** Loads the granted leases. The lessor is not primary until {@link promote}. */
-  static open(reader: BackendReader, options: LessorOptions): Lessor {
-    const lessor = new Lessor(options);
-    lessor.reload(reader);
-    return lessor;
-  }
-
-  private constructor(options: LessorOptions) {
+  constructor(reader: BackendReader, options: LessorOptions) {
     this.#options = options;
     this.#clock = options.clock;
+    this.reload(reader);
   }
 
   /** Discards all state and loads it again: at startup, and after a received snapshot has replaced the backend. */
@@ -207,7 +198,7 @@ export class Lessor {
     if (this.#leases.size >= LEASE_REVOKES_PER_SECOND) this.#spreadExpiries(extendMs);
   }
 
-  /** Called when this member loses leadership: discards all deadlines. */
+  /** Discards all deadlines and releases callers that wait for a revocation: on loss of leadership, and at shutdown. */
   demote(): void {
     this.#isPrimary = false;
     this.#expiries.clear();
@@ -219,17 +210,12 @@ export class Lessor {
     }
   }
 
-  /** Releases all callers that wait for an expired lease; called at shutdown. */
-  stop(): void {
-    this.demote();
-  }
-
   /**
-   * Returns leases past their deadline, up to the limit of one scan. A lease that still exists after `expiredRetryMs`,
+   * Returns the IDs of expired leases, up to the limit of one scan. A lease that still exists after `expiredRetryMs`,
    * because its revocation was lost, is returned again.
    */
-  takeExpired(limit: number = EXPIRED_LEASES_PER_SCAN_MAX): ExpiredLease[] {
-    const expired: ExpiredLease[] = [];
+  takeExpired(limit: number = EXPIRED_LEASES_PER_SCAN_MAX): bigint[] {
+    const expired: bigint[] = [];
     if (!this.#isPrimary) return expired;
     const now = this.#clock.monotonicMs();
     while (expired.length < limit) {
@@ -242,7 +228,7 @@ export class Lessor {
         continue;
       }
       this.#enqueue(lease, now + this.#options.expiredRetryMs);
-      expired.push({ id: lease.id });
+      expired.push(lease.id);
     }
     return expired;
   }

@@ -8,25 +8,15 @@ export interface Timer {
   cancel(): void;
 }
 
-export interface Clock {
+export abstract class Clock {
   /** Wall-clock time in milliseconds since 1970. May jump. */
-  nowMs(): number;
-  /** Monotonic time in milliseconds, with fractions; for measurements and deadlines. */
-  monotonicMs(): number;
-  /** Runs `fn` once after `delayMs` (>= 0). A timer with `unref` does not keep the process alive. */
-  after(delayMs: number, fn: () => void, options?: { unref?: boolean }): Timer;
-  /** Resolves after `delayMs`; rejects with the signal's reason if it is aborted first. */
-  sleep(delayMs: number, signal?: AbortSignal): Promise<void>;
-  /** Yields at most once every `intervalMs` until the signal is aborted. A slow consumer skips ticks. */
-  every(intervalMs: number, signal: AbortSignal): AsyncIterable<void>;
-}
-
-/** Implements `sleep` and `every` with the other methods of a clock. */
-abstract class BaseClock implements Clock {
   abstract nowMs(): number;
+  /** Monotonic time in milliseconds, with fractions; for measurements and deadlines. */
   abstract monotonicMs(): number;
-  abstract after(delayMs: number, fn: () => void): Timer;
+  /** Runs `fn` once after `delayMs` (>= 0). A timer with `unref` does not keep the process alive. */
+  abstract after(delayMs: number, fn: () => void, options?: { unref?: boolean }): Timer;
 
+  /** Resolves after `delayMs`; rejects with the signal's reason if it is aborted first. */
   sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
     return new Promise((resolve, reject) => {
       signal?.throwIfAborted();
@@ -42,6 +32,7 @@ abstract class BaseClock implements Clock {
     });
   }
 
+  /** Yields at most once every `intervalMs` until the signal is aborted. A slow consumer skips ticks. */
   async *every(intervalMs: number, signal: AbortSignal): AsyncIterable<void> {
     let next = this.monotonicMs() + intervalMs;
     while (!signal.aborted) {
@@ -58,7 +49,7 @@ abstract class BaseClock implements Clock {
   }
 }
 
-class SystemClock extends BaseClock {
+class SystemClock extends Clock {
   nowMs(): number {
     return Date.now();
   }
@@ -82,7 +73,7 @@ interface VirtualTimer {
 }
 
 /** A clock that moves only in {@link advance}; for tests and simulations. */
-export class VirtualClock extends BaseClock {
+export class VirtualClock extends Clock {
   #nowMs: number;
   readonly #startMs: number;
   /** In the order of creation. */

@@ -1,33 +1,27 @@
 /** Random numbers. Modules receive a {@link Random}; one created from a seed is reproducible. */
 import { randomFillSync } from "node:crypto";
 
-export interface Random {
-  /** Returns an integer n with 0 <= n < bound; bound is 1 to 2^32. */
-  below(bound: number): number;
-  /** Returns x with 0 <= x < 1. */
-  fraction(): number;
-  /** Returns 64 random bits as an unsigned integer. */
-  bits64(): bigint;
-}
-
-/** Derives all kinds of numbers from a source of 32 random bits. */
-abstract class BaseRandom implements Random {
+export abstract class Random {
+  /** Returns 32 random bits as an unsigned integer. */
   protected abstract next(): number;
 
+  /** Returns an integer n with 0 <= n < bound; bound is 1 to 2^32. */
   below(bound: number): number {
     return Math.floor(this.fraction() * bound);
   }
 
+  /** Returns x with 0 <= x < 1. */
   fraction(): number {
     return this.next() / 2 ** 32;
   }
 
+  /** Returns 64 random bits as an unsigned integer. */
   bits64(): bigint {
     return (BigInt(this.next()) << 32n) | BigInt(this.next());
   }
 }
 
-class SystemRandom extends BaseRandom {
+class SystemRandom extends Random {
   readonly #pool = new Uint32Array(256);
   #used = this.#pool.length;
 
@@ -43,7 +37,7 @@ class SystemRandom extends BaseRandom {
 export const systemRandom: Random = new SystemRandom();
 
 /** xoshiro128** (Blackman, Vigna 2018), seeded through splitmix32. A seed always produces the same sequence. */
-export class SeededRandom extends BaseRandom {
+export class SeededRandom extends Random {
   readonly #state = new Uint32Array(4);
 
   constructor(seed: number) {

@@ -497,7 +497,7 @@ function readVersion(text: string): Version {
   return version;
 }
 
-/** Returns whether the storage version is 3.6. It follows the cluster version, and stays while that is undecided. */
+/** Returns whether the storage version is 3.6. It follows the cluster version, unless that is undecided. */
 function isStorage36(reader: BackendReader): boolean {
   const version = readClusterVersion(reader) ?? MIN_CLUSTER_VERSION;
   return isAtLeast36(version === MIN_CLUSTER_VERSION ? readStorageVersion(reader) : version);
