@@ -394,7 +394,7 @@ describe("migrateEngine()", () => {
   it("other commands also refuse if the other database is newer, and verify reports it", async () => {
     const folder = temporaryFolder();
     const dataDir = await writeMember(folder, "lmdb");
-    const { backendFile, boltFile, memberDir } = dataDirPaths(dataDir);
+    const { backendFile, boltFile, memberDir, walDir } = dataDirPaths(dataDir);
     fs.copyFileSync(path.join(folder, "s.db"), boltFile);
     const common = { dataDir, walDir: "", logger };
     const snapshotPath = path.join(folder, "x.db");
@@ -408,9 +408,17 @@ describe("migrateEngine()", () => {
     const error = await backupDataDir(backup).catch((thrown: Error) => thrown);
     expect(((error as Error).cause as Error).message).toMatch(/is at index 99, ahead of/);
     expect(fs.existsSync(backupDir)).toBe(false);
-    // Snapshot and LMDB database are both at index 2, so the log has everything after it.
     const of = async () =>
       (await verifyDataDir({ dataDir, walDir: "" })).findings.filter(({ path: p }) => p === boltFile);
+    // The log ends before index 99, so a start cannot catch up.
+    expect(await of()).toMatchObject([
+      { severity: "lost", consequence: expect.stringMatching(/log ends at index 2,/) },
+    ]);
+    const { wal } = await openWal(walDir, { index: 2, term: 1 }, { clock: systemClock, logger });
+    const entries = Array.from({ length: 97 }, (_, i) => Entry.create({ term: 1, index: 3 + i }));
+    await wal.save({ term: 1, vote: 1n, commit: 99 }, entries);
+    await wal.close();
+    // Snapshot and LMDB database are both at index 2, and the log has everything after it.
     expect(await of()).toMatchObject([{ severity: "note", problem: expect.stringContaining("index 99, ahead of") }]);
     // The LMDB database is older than the snapshot, so the log is not enough.
     const backend = await openInline(backendFile);

@@ -139,7 +139,11 @@ export async function verifyDataDir(options: VerifyOptions): Promise<Verified> {
   if (report.isLost(database)) reportReplacement(paths, backend, { log, snap }, report);
   if (newer) {
     const problem = `this database is at index ${newer.index}, ahead of ${database} at ${newer.activeIndex}: another program has used it`;
-    if (!snap || index >= snap.index) {
+    const lastIndex = log?.lastIndex ?? 0;
+    if (newer.index > lastIndex) {
+      const advice = `the log ends at index ${lastIndex}, so only this file has the later changes. Keep a copy of it; then restore a snapshot, or remove the member and add it again`;
+      report.add("lost", newer.path, problem, advice);
+    } else if (!snap || index >= snap.index) {
       report.add("note", newer.path, problem, "the next start of this server applies the missing entries from the log");
     } else if (newer.index >= snap.index) {
       const advice = `do not remove it: only this file has the latest data. Move ${database} away, so that this one is used`;
