@@ -79,6 +79,7 @@ async function readDatabase(
   try {
     const stat = withPathInError({ call: "open", path: source }, () => fs.statSync(source));
     const dataDir = stat.isDirectory() ? source : dataDirWith(links, source);
+    // A dry run of defrag selects the database, and measures it.
     const noLimit = { freeBytes: () => Number.POSITIVE_INFINITY };
     const found = await defragDataDir({ dataDir, logger, isDryRun: true, ...noLimit });
     await using _lock = await lockDataDir(dataDirPaths(dataDir));
@@ -90,7 +91,7 @@ async function readDatabase(
   }
 }
 
-/** Returns a data directory whose database is a link to the file. */
+/** Makes `folder` a data directory whose database is a link to the file, and returns it. */
 function dataDirWith(folder: string, file: string): string {
   const { snapDir, boltFile, backendFile } = dataDirPaths(folder);
   const isLmdb = file.endsWith(".lmdb");

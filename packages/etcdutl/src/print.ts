@@ -35,27 +35,22 @@ export function printJson({ io }: CommandContext, value: object): void {
 }
 
 export function printAnswer(context: CommandContext, answer: Answer): void {
-  printFormat(context, answer);
-  const { io } = context;
-  if (answer.note === undefined || !isPerson(io) || isJson(context)) return;
-  io.err.write(`${wrap(answer.note.split(" "), io.err.columns ?? 80)}\n`);
-}
-
-function printFormat(context: CommandContext, { table, colors = noColors, ...answer }: Answer): void {
   const { flags, io } = context;
+  const { table, colors = noColors, note } = answer;
   switch (flags.string("write-out")) {
     case "json":
       printJson(context, answer.json);
       return;
     case "fields":
       for (const [name, value] of answer.fields) io.out.write(`"${name}" : ${value}\n`);
-      return;
+      break;
     case "table":
       io.out.write(renderTable({ ...table, rows: [table.row] }, { colors, columns: io.out.columns }));
-      return;
+      break;
     default:
       io.out.write(`${answer.simple}\n`);
   }
+  if (note !== undefined && isPerson(io)) io.err.write(`${wrap(note.split(" "), io.err.columns ?? 80)}\n`);
 }
 
 /**

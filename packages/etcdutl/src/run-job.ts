@@ -7,11 +7,8 @@ import { withProgress } from "./progress.ts";
 /** The shell convention: 128 plus the number of the signal. */
 const EXIT_CODES = { SIGINT: 130, SIGTERM: 143 } as const;
 
-export const runJob = <T>({ io }: CommandContext, run: (job: JobOptions) => Promise<T>): Promise<T> =>
-  interruptible((signal) => withProgress(io, (onProgress) => run({ signal, onProgress })));
-
-/** Runs a job that SIGINT and SIGTERM abort. A second signal ends the process immediately. */
-async function interruptible<T>(run: (signal: AbortSignal) => Promise<T>): Promise<T> {
+/** SIGINT and SIGTERM abort the job. A second signal ends the process immediately. */
+export async function runJob<T>({ io }: CommandContext, run: (job: JobOptions) => Promise<T>): Promise<T> {
   const controller = new AbortController();
   let received: keyof typeof EXIT_CODES | undefined;
   const onSignal = (signal: NodeJS.Signals): void => {
@@ -22,12 +19,10 @@ async function interruptible<T>(run: (signal: AbortSignal) => Promise<T>): Promi
   process.on("SIGINT", onSignal);
   process.on("SIGTERM", onSignal);
   try {
-    return await run(controller.signal);
+    return await withProgress(io, (onProgress) => run({ signal: controller.signal, onProgress }));
   } catch (error) {
-    if (received && controller.signal.aborted) {
-      throw new ExitError(EXIT_CODES[received], "interrupted: nothing was changed", { cause: error });
-    }
-    throw error;
+    if (!received) throw error;
+    throw new ExitError(EXIT_CODES[received], "interrupted: nothing was changed", { cause: error });
   } finally {
     process.off("SIGINT", onSignal);
     process.off("SIGTERM", onSignal);

@@ -54,7 +54,7 @@ export async function withSnapshot<T>(
       fs.rmSync(folder, { recursive: true });
       readable = `/proc/self/fd/${handle.fd}`;
     }
-    const target = { handle, parent, name, isHashed: !options.skipHashCheck };
+    const target = { handle, parent, name, checksHash: !options.skipHashCheck };
     await runJob(context, (job) => copy(input, target, job));
     return await use(readable);
   } catch (error) {
@@ -105,12 +105,11 @@ interface Target {
   readonly parent: string;
   /** Name of the source in messages. */
   readonly name: string;
-  /** Whether to check the hash at the end of the snapshot. */
-  readonly isHashed: boolean;
+  readonly checksHash: boolean;
 }
 
 async function copy({ pieces, sizeBytes }: Input, target: Target, { signal, onProgress }: JobOptions): Promise<void> {
-  const { handle, parent, name, isHashed } = target;
+  const { handle, parent, name, checksHash } = target;
   const check = new EndingHash();
   const counted = async function* (): AsyncGenerator<Uint8Array> {
     let doneBytes = 0;
@@ -122,7 +121,7 @@ async function copy({ pieces, sizeBytes }: Input, target: Target, { signal, onPr
   };
   const write = async (content: AsyncIterable<Uint8Array>): Promise<void> => {
     for await (const piece of content) {
-      if (isHashed) check.update(piece);
+      if (checksHash) check.update(piece);
       for (let done = 0; done < piece.length; ) done += (await handle.write(piece, done)).bytesWritten;
     }
   };
@@ -147,7 +146,7 @@ async function copy({ pieces, sizeBytes }: Input, target: Target, { signal, onPr
     // Closes the input if it was not read to its end.
     await source.return(undefined);
   }
-  if (!isHashed) return;
+  if (!checksHash) return;
   const result = check.result();
   if (result === "differs") throw new OfflineError(`${name} is damaged: its sha256 does not match its content`);
   if (result === "cut") throw new OfflineError(`${name} is incomplete: it ends within a page`);

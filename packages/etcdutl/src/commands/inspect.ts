@@ -73,12 +73,7 @@ function describe(copy: Copy, i: number): string {
   return `${i + 1}: ${dataDir}${name === "" ? "" : ` (${name})`}${problem ? `: ${details[problem]}` : ""}\n`;
 }
 
-interface Step {
-  readonly text: string;
-  readonly commands: readonly string[];
-}
-
-function nextStep({ copies, clusterId, voters, quorum }: Inspected): Step {
+function nextStep({ copies, clusterId, voters, quorum }: Inspected): { text: string; commands: string[] } {
   const [newest] = copies;
   if (!newest || newest.problem !== undefined) {
     return {
@@ -107,7 +102,7 @@ function nextStep({ copies, clusterId, voters, quorum }: Inspected): Step {
   };
 }
 
-/** Drops trailing slashes, with which the copy would be inside the directory. */
+/** Removes trailing slashes; otherwise the copy would be inside the directory. */
 const backupCommand = (dir: string): string => shellCommand(["cp", "-a", dir, `${dir.replace(/\/+$/, "")}.kept`]);
 
 const startCommand = (copy: Copy): string =>

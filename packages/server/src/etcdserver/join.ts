@@ -3,7 +3,7 @@
  * joins a running cluster, who the members are and whether their version is compatible.
  */
 import { hexId } from "../lib/bytes.ts";
-import { clusterText } from "../lib/listen-url.ts";
+import { initialClusterProblem } from "../lib/initial-cluster.ts";
 import type { Logger } from "../lib/log.ts";
 import {
   compareVersions,
@@ -33,43 +33,10 @@ export interface RemoteMembers {
  * the advertised URLs of this member.
  */
 export async function verifyInitialCluster(config: Config, deps: PeerUrlDeps): Promise<void> {
-  const { name, initialCluster, advertisePeerUrls } = config;
-  const own = initialCluster.get(name);
-  if (!own) {
-    throw new BootstrapError(`couldn't find local name ${JSON.stringify(name)} in the initial cluster configuration`);
-  }
   // A joining member's URLs are already known to the cluster.
-  if (config.isNewCluster) await verifyAdvertised(name, advertisePeerUrls, own, deps);
-  const all = [...initialCluster.values()].flat();
-  if (new Set(all).size !== all.length) {
-    throw new BootstrapError(`initial cluster ${clusterText(initialCluster)} has duplicate url`);
-  }
-}
-
-async function verifyAdvertised(
-  name: string,
-  advertised: readonly string[],
-  listed: readonly string[],
-  deps: PeerUrlDeps,
-): Promise<void> {
-  const reason = await describeDifference(advertised, listed, deps);
-  if (reason === undefined) return;
-  const sorted = advertised.toSorted().join(",");
-  const missing = listed.filter((url) => !advertised.includes(url)).sort();
-  if (missing.length > 0) {
-    const text = missing.map((url) => `${name}=${url}`).join(",");
-    throw new BootstrapError(
-      `--initial-cluster has ${text} but missing from --initial-advertise-peer-urls=${sorted} (${reason})`,
-    );
-  }
-  const own = clusterText(new Map([[name, advertised]]));
-  const unlisted = advertised.filter((url) => !listed.includes(url)).sort();
-  if (unlisted.length > 0) {
-    throw new BootstrapError(
-      `--initial-advertise-peer-urls has ${unlisted.join(",")} but missing from --initial-cluster=${own}`,
-    );
-  }
-  throw new BootstrapError(`failed to resolve ${sorted} to match --initial-cluster=${own} (${reason})`);
+  const local = { name: config.name, advertised: config.isNewCluster ? config.advertisePeerUrls : undefined };
+  const problem = await initialClusterProblem(config.initialCluster, local, (a, b) => describeDifference(a, b, deps));
+  if (problem !== undefined) throw new BootstrapError(problem);
 }
 
 /** Formats the cluster as Go prints it in an error. */

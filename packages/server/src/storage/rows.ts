@@ -6,6 +6,8 @@ import { asBuffer, EMPTY_BYTES } from "../lib/bytes.ts";
 
 const EMPTY_BUFFER: Buffer = Buffer.from(EMPTY_BYTES);
 
+export type Row = readonly [key: Uint8Array, value: Uint8Array];
+
 export abstract class RowCursor {
   keyIn: Buffer = EMPTY_BUFFER;
   keyAt = 0;
@@ -38,10 +40,10 @@ export abstract class RowCursor {
 
 /** Cursor over rows in memory. */
 export class ListCursor extends RowCursor {
-  readonly #rows: readonly (readonly [key: Uint8Array, value: Uint8Array])[];
+  readonly #rows: readonly Row[];
   #at = 0;
 
-  constructor(rows: readonly (readonly [key: Uint8Array, value: Uint8Array])[]) {
+  constructor(rows: readonly Row[]) {
     super();
     this.#rows = rows;
   }

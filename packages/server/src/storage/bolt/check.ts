@@ -46,11 +46,7 @@ export function inspectFile(path: string, onProgress?: (bytesRead: number) => vo
 }
 
 /** Keys and values of a leaf are usually contiguous, so they are hashed in one call. */
-function sumLeaf(
-  leaf: LeafWalk,
-  isKey: boolean,
-  total: { -readonly [K in keyof DatabaseSummary]: DatabaseSummary[K] },
-): void {
+function sumLeaf(leaf: LeafWalk, isKey: boolean, total: Record<keyof DatabaseSummary, number>): void {
   const { buffer, at: page, count, low, high } = leaf;
   const { file } = leaf.pages;
   const view = viewOf(buffer);
@@ -166,13 +162,7 @@ export function listProblems(pages: BoltPages): string[] {
     else report(`page ${number}: invalid type: ${page.flags}`);
   };
 
-  const checkOrder = (
-    page: Page,
-    key: Buffer,
-    previous: Buffer | undefined,
-    low: Buffer | undefined,
-    high: Buffer | undefined,
-  ): void => {
+  const checkOrder = (page: Page, key: Buffer, previous?: Buffer, low?: Buffer, high?: Buffer): void => {
     const name = () => JSON.stringify(keyString(key).slice(0, 40));
     if (previous && compareBytes(previous, key) >= 0) report(`page ${page.number}: key ${name()} is out of order`);
     if (low && compareBytes(key, low) < 0) report(`page ${page.number}: key ${name()} is below its parent's key`);

@@ -11,7 +11,6 @@ import { deferred } from "../../lib/wait.ts";
 import { workerFile } from "../../lib/worker-file.ts";
 import { TABLE_LIST, type Backend, type BackendSnapshot } from "../backend/types.ts";
 import { BackendImage } from "./image.ts";
-import type { BoltExport } from "./types.ts";
 
 /** Size of a chunk in the shared memory; small enough to still be in the CPU caches when the reader gets it. */
 const CHUNK_BYTES = 256 * 1024;
@@ -19,6 +18,23 @@ const CHUNKS = 16;
 
 /** Maximum number of concurrent exports, and thus threads, excluding background exports; further ones are queued. */
 const IMAGES_MAX = 16;
+
+/** bbolt image of the backend, built while it is read. */
+export interface BoltExport extends AsyncDisposable {
+  /** Known before the first byte is sent, for `remaining_bytes`. A multiple of the page size. */
+  readonly sizeBytes: number;
+  /** Index and term of the last entry applied to the image. */
+  readonly applied: { readonly index: number; readonly term: number };
+  /**
+   * Yields the image once, in chunks of 256 KiB; the last one may be smaller. A chunk is valid until the next one is
+   * requested. Rejects if the backend is damaged or the image is closed.
+   */
+  chunks(): AsyncIterable<Uint8Array>;
+  /** Returns the hash of all chunks; call it after the last chunk, and only if `wantsHash` was set. */
+  sha256(): Uint8Array;
+  /** Discards the remaining chunks and releases the backend. Idempotent. */
+  close(): Promise<void>;
+}
 
 export interface ExportOptions {
   /** Aborts the export; pending reads of a chunk reject with its reason. */
@@ -113,6 +129,8 @@ export async function exportBolt(
 }
 
 class InlineExport implements BoltExport {
+  readonly sizeBytes: number;
+  readonly applied: BoltExport["applied"];
   readonly #onClosed: () => void;
   readonly #image: BackendImage;
   readonly #hash: ReturnType<typeof createHash> | undefined;
@@ -122,16 +140,10 @@ class InlineExport implements BoltExport {
   constructor({ file }: BackendSnapshot, onClosed: () => void, { signal, wantsHash }: ExportOptions) {
     this.#onClosed = onClosed;
     this.#image = new BackendImage(file.path, file.descriptor);
+    this.sizeBytes = this.#image.sizeBytes;
+    this.applied = this.#image.applied;
     this.#hash = wantsHash ? createHash("sha256") : undefined;
     this.#signal = signal;
-  }
-
-  get sizeBytes(): number {
-    return this.#image.sizeBytes;
-  }
-
-  get applied(): BoltExport["applied"] {
-    return this.#image.applied;
   }
 
   async *chunks(): AsyncGenerator<Uint8Array> {
@@ -172,13 +184,14 @@ class InlineExport implements BoltExport {
 let lastStart = Promise.resolve();
 
 class WorkerExport implements BoltExport {
+  sizeBytes = 0;
+  applied = { index: 0, term: 0 };
   readonly #signal: AbortSignal | undefined;
   readonly #memory = new SharedArrayBuffer(CHUNKS * CHUNK_BYTES);
   readonly #taken = new Int32Array(new SharedArrayBuffer(4));
   readonly #worker: Worker;
   readonly #ended: Promise<void>;
   readonly #onAbort = () => this.#fail(this.#signal?.reason);
-  #plan: Pick<BoltExport, "sizeBytes" | "applied"> = { sizeBytes: 0, applied: { index: 0, term: 0 } };
   /** Lengths of the chunks received but not taken yet. */
   readonly #chunks: number[] = [];
   /** Resolved when the worker has loaded its modules. */
@@ -229,21 +242,13 @@ class WorkerExport implements BoltExport {
       started.resolve();
     }
     try {
-      while (image.#plan.sizeBytes === 0) await image.#nextMessage();
+      while (image.sizeBytes === 0) await image.#nextMessage();
       image.#onClosed = onClosed;
       return image;
     } catch (error) {
       await image.close();
       throw error;
     }
-  }
-
-  get sizeBytes(): number {
-    return this.#plan.sizeBytes;
-  }
-
-  get applied(): BoltExport["applied"] {
-    return this.#plan.applied;
   }
 
   async *chunks(): AsyncGenerator<Uint8Array> {
@@ -279,7 +284,8 @@ class WorkerExport implements BoltExport {
         this.#loaded.resolve();
         break;
       case "planned":
-        this.#plan = message;
+        this.sizeBytes = message.sizeBytes;
+        this.applied = message.applied;
         break;
       case "chunks":
         this.#chunks.push(...message.lengths);

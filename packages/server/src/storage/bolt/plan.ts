@@ -11,7 +11,7 @@ export interface RowSizes {
   eachSize(bucket: string, visit: (keyBytes: number, valueBytes: number) => void): void;
 }
 
-export interface BucketPlan {
+interface BucketPlan {
   readonly name: string;
   /** Number of rows in each leaf; undefined for an inline bucket. */
   readonly leafRows: Uint16Array | undefined;

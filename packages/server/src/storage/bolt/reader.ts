@@ -1,10 +1,9 @@
 /** Reads the buckets of a bbolt file synchronously, page by page: memory use does not grow with the file. */
 import type { PageFile } from "../page-file.ts";
-import { ListCursor, type RowCursor, type RowStore } from "../rows.ts";
+import { ListCursor, type Row, type RowCursor, type RowStore } from "../rows.ts";
 import { listProblems } from "./check.ts";
 import { BoltError, FLAG_BRANCH, type Meta } from "./format.ts";
 import { BoltPages, branchElement, DEPTH_MAX, leafElement, type Root } from "./pages.ts";
-import type { Row } from "./types.ts";
 import { BoltCursor, bucketRoots, type CursorOptions } from "./walk.ts";
 
 /** Opens a bbolt file for reading. Throws {@link BoltError} with bbolt's text if neither meta page is valid. */

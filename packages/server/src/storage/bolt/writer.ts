@@ -62,8 +62,8 @@ export function encodeMetaPages(pageSizeBytes: number, root: number, highWater: 
 /** Leaf being filled: contiguous keys and values, and their lengths. */
 class Leaf {
   data = Buffer.allocUnsafeSlow(16 * 1024);
-  keyLengths = new Uint32Array(512);
-  valueLengths = new Uint32Array(512);
+  readonly keyLengths: number[] = [];
+  readonly valueLengths: number[] = [];
   count = 0;
   dataBytes = 0;
 
@@ -75,10 +75,6 @@ class Leaf {
     const keyLength = keyEnd - keyAt;
     const length = keyLength + valueEnd - valueAt;
     if (this.dataBytes + length > this.data.length) this.#grow(length);
-    if (this.count === this.keyLengths.length) {
-      this.keyLengths = doubled(this.keyLengths);
-      this.valueLengths = doubled(this.valueLengths);
-    }
     copyRange(keyIn, keyAt, keyEnd, this.data, this.dataBytes);
     copyRange(valueIn, valueAt, valueEnd, this.data, this.dataBytes + keyLength);
     this.keyLengths[this.count] = keyLength;
@@ -123,62 +119,60 @@ class Leaf {
   }
 }
 
-function doubled(lengths: Uint32Array<ArrayBuffer>): Uint32Array<ArrayBuffer> {
-  const larger = new Uint32Array(2 * lengths.length);
-  larger.set(lengths);
-  return larger;
-}
-
 export class BoltWriter {
-  readonly #sink: BoltSink;
-  readonly #pageSizeBytes: number;
-  readonly #nodeBytesMax: number;
-  readonly #inlineBytesMax: number;
+  readonly #nodes: NodeWriter;
   readonly #buckets: LeafElement[] = [];
-  #nextPage = 2;
   #lastBucket: Buffer | undefined;
 
   constructor(sink: BoltSink, options: BoltWriterOptions = {}) {
-    this.#sink = sink;
-    this.#pageSizeBytes = options.pageSizeBytes ?? 4096;
-    this.#nodeBytesMax = Math.floor((options.fill ?? 1) * this.#pageSizeBytes);
-    this.#inlineBytesMax = inlineBytesMax(this.#pageSizeBytes);
+    this.#nodes = new NodeWriter(sink, options);
   }
 
   /** Begins the next bucket; names must ascend. Put its rows, keys ascending, into the result, then call `finish()`. */
   bucket(name: string): BucketWriter {
-    const nameBytes = Buffer.from(name, "utf8");
-    if (this.#lastBucket && this.#lastBucket.compare(nameBytes) >= 0) throw new BoltError("buckets out of order");
-    this.#lastBucket = nameBytes;
-    return new BucketWriter(
-      {
-        nodeBytesMax: this.#nodeBytesMax,
-        inlineBytesMax: this.#inlineBytesMax,
-        writeLeaf: (leaf) => this.#writeLeaf(leaf),
-        writeRows: (rows, count) => this.#writeRows(rows, count),
-        writeBranch: (children) => this.#writeBranch(children),
-      },
-      (header) => this.#buckets.push({ key: nameBytes, value: header, isBucket: true }),
-    );
+    const key = Buffer.from(name, "utf8");
+    if (this.#lastBucket && this.#lastBucket.compare(key) >= 0) throw new BoltError("buckets out of order");
+    this.#lastBucket = key;
+    return new BucketWriter(this.#nodes, (value) => this.#buckets.push({ key, value, isBucket: true }));
   }
 
   /** Writes the root and the meta pages. Returns the file size. */
   finish(): number {
-    const root = this.#writeRoot();
-    const [first, second] = encodeMetaPages(this.#pageSizeBytes, root, this.#nextPage);
-    this.#sink.write(first, 0);
-    this.#sink.write(second, this.#pageSizeBytes);
-    return this.#nextPage * this.#pageSizeBytes;
+    return this.#nodes.finish(this.#buckets);
+  }
+}
+
+/** Allocates consecutive pages and encodes nodes in them. Each write method returns the node's page number. */
+class NodeWriter {
+  readonly pageSizeBytes: number;
+  readonly nodeBytesMax: number;
+  readonly #sink: BoltSink;
+  #nextPage = 2;
+
+  constructor(sink: BoltSink, { pageSizeBytes = 4096, fill = 1 }: BoltWriterOptions) {
+    this.#sink = sink;
+    this.pageSizeBytes = pageSizeBytes;
+    this.nodeBytesMax = Math.floor(fill * pageSizeBytes);
   }
 
-  #writeLeaf(leaf: Leaf): number {
+  finish(buckets: readonly LeafElement[]): number {
+    const leaf = encodeLeaf(buckets);
+    const root = this.#allocate(leaf.length);
+    leaf.copy(root.page, root.at);
+    const [first, second] = encodeMetaPages(this.pageSizeBytes, this.#commit(root), this.#nextPage);
+    this.#sink.write(first, 0);
+    this.#sink.write(second, this.pageSizeBytes);
+    return this.#nextPage * this.pageSizeBytes;
+  }
+
+  writeLeaf(leaf: Leaf): number {
     const allocation = this.#allocate(leaf.bytes);
     leaf.writeTo(allocation.page, allocation.at);
     return this.#commit(allocation);
   }
 
   /** Writes a leaf with `count` rows, starting with the cursor's current row; leaves the cursor at the last one. */
-  #writeRows(rows: RowCursor, count: number): number {
+  writeRows(rows: RowCursor, count: number): number {
     let data = PAGE_HEADER_BYTES + count * ELEMENT_BYTES;
     const allocation = this.#allocate(data + rowBytes(rows), false);
     const { page, at } = allocation;
@@ -211,14 +205,7 @@ export class BoltWriter {
     return this.#commit(allocation);
   }
 
-  #writeRoot(): number {
-    const leaf = encodeLeaf(this.#buckets);
-    const allocation = this.#allocate(leaf.length);
-    leaf.copy(allocation.page, allocation.at);
-    return this.#commit(allocation);
-  }
-
-  #writeBranch(children: readonly Child[]): number {
+  writeBranch(children: readonly Child[]): number {
     let size = PAGE_HEADER_BYTES;
     for (const { key } of children) size += ELEMENT_BYTES + key.length;
     const allocation = this.#allocate(size);
@@ -240,25 +227,21 @@ export class BoltWriter {
 
   /** `clears`: zeroes the rest of the page, so that equal rows give equal files; otherwise the caller must do it. */
   #allocate(size: number, clears = true): Allocation {
-    const pages = pagesOf(size, this.#pageSizeBytes);
+    const pages = pagesOf(size, this.pageSizeBytes);
     const number = this.#nextPage;
     this.#nextPage += pages;
-    const length = pages * this.#pageSizeBytes;
+    const length = pages * this.pageSizeBytes;
     const { output } = this.#sink;
-    let page: Buffer;
-    let at = 0;
-    if (output) {
-      output.page(length);
-      page = output.buffer;
-      at = output.at;
-      if (clears) page.fill(0, at + size, at + length);
-    } else page = Buffer.alloc(length);
+    if (!output) return { page: Buffer.alloc(length), at: 0, length, number };
+    output.page(length);
+    const { buffer: page, at } = output;
+    if (clears) page.fill(0, at + size, at + length);
     return { page, at, length, number };
   }
 
   #commit({ page, at, length, number }: Allocation): number {
-    writePageNumber(page, at, number, length / this.#pageSizeBytes - 1);
-    if (!this.#sink.output) this.#sink.write(page, number * this.#pageSizeBytes);
+    writePageNumber(page, at, number, length / this.pageSizeBytes - 1);
+    if (!this.#sink.output) this.#sink.write(page, number * this.pageSizeBytes);
     return number;
   }
 }
@@ -283,16 +266,8 @@ function writeUint32(page: Buffer, at: number, value: number): void {
   page[at + 3] = value >>> 24;
 }
 
-interface Nodes {
-  readonly nodeBytesMax: number;
-  readonly inlineBytesMax: number;
-  writeLeaf(leaf: Leaf): number;
-  writeRows(rows: RowCursor, count: number): number;
-  writeBranch(children: readonly Child[]): number;
-}
-
-export class BucketWriter {
-  readonly #nodes: Nodes;
+class BucketWriter {
+  readonly #nodes: NodeWriter;
   readonly #done: (header: Buffer) => void;
   readonly #leaf = new Leaf();
   readonly #levels: TreeLevels;
@@ -300,7 +275,7 @@ export class BucketWriter {
   #lastKey: Buffer = Buffer.alloc(64);
   #lastKeyLength = 0;
 
-  constructor(nodes: Nodes, done: (header: Buffer) => void) {
+  constructor(nodes: NodeWriter, done: (header: Buffer) => void) {
     this.#nodes = nodes;
     this.#done = done;
     this.#levels = new TreeLevels({
@@ -350,7 +325,7 @@ export class BucketWriter {
 
   finish(): void {
     const header = Buffer.alloc(BUCKET_HEADER_BYTES);
-    if (this.#leaves === 0 && this.#leaf.bytes <= this.#nodes.inlineBytesMax) {
+    if (this.#leaves === 0 && this.#leaf.bytes <= inlineBytesMax(this.#nodes.pageSizeBytes)) {
       const inline = Buffer.alloc(this.#leaf.bytes);
       this.#leaf.writeTo(inline, 0);
       this.#done(Buffer.concat([header, inline]));

@@ -388,20 +388,15 @@ export class TreeCursor extends RowCursor {
 
   #checkOrder(): void {
     const { keyIn, keyAt, keyEnd } = this;
-    if (
-      this.#previousLength >= 0 &&
-      compareRanges(this.#previous, 0, this.#previousLength, keyIn, keyAt, keyEnd) >= 0
-    ) {
+    const isFirstOfTree = this.#previousLength < 0;
+    if (!isFirstOfTree && compareRanges(this.#previous, 0, this.#previousLength, keyIn, keyAt, keyEnd) >= 0) {
       this.#fail(`row ${this.#next} is out of order`);
     }
     if (this.#next === 0 && this.#low && compareRanges(keyIn, keyAt, keyEnd, this.#low, 0, this.#low.length) < 0) {
       this.#fail("its first row is below its parent's key");
     }
-    if (
-      this.#next === this.#count - 1 &&
-      this.#high &&
-      compareRanges(keyIn, keyAt, keyEnd, this.#high, 0, this.#high.length) >= 0
-    ) {
+    const isLast = this.#next === this.#count - 1;
+    if (isLast && this.#high && compareRanges(keyIn, keyAt, keyEnd, this.#high, 0, this.#high.length) >= 0) {
       this.#fail("its last row is above its parent's next key");
     }
     const length = keyEnd - keyAt;

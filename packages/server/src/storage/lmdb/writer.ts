@@ -18,6 +18,7 @@ import {
   encodeLmdbMetaPage,
   encodeTree,
   LmdbFileError,
+  type LmdbMeta,
   LONG_VALUE_BYTES,
   MAGIC,
   NODE_HEADER_BYTES,
@@ -48,13 +49,7 @@ const MAP_SIZE = 2n ** 38n;
 /** Flags of the tree of free pages, whose record also holds the file's settings: a single file, integer keys. */
 const FREE_TREE_FLAGS = 0x4008;
 
-interface Content {
-  readonly names: TreeRecord;
-  readonly lastPage: number;
-  readonly transaction: number;
-}
-
-function metaPages({ names, lastPage, transaction }: Content): Buffer {
+function metaPages({ names, lastPage, transaction }: Pick<LmdbMeta, "names" | "lastPage" | "transaction">): Buffer {
   const free = { ...EMPTY_TREE, pad: PAGE_BYTES, flags: FREE_TREE_FLAGS };
   const meta = { magic: MAGIC, version: VERSION, address: 0n, mapSize: MAP_SIZE, free, names, lastPage, transaction };
   return Buffer.concat([0, 1].map((number) => encodeLmdbMetaPage(number, PAGE_BYTES, meta)));
@@ -118,10 +113,7 @@ class TableWriter {
   // First keys of leaves that have no parent yet.
   #keys = Buffer.alloc(0);
   #keysUsed = 0;
-  #branchPages = 0;
-  #leafPages = 0;
-  #overflowPages = 0;
-  #entries = 0;
+  readonly #counts = { branchPages: 0, leafPages: 0, overflowPages: 0, entries: 0 };
 
   constructor(
     output: PageOutput,
@@ -199,7 +191,7 @@ class TableWriter {
       this.#firstAt = at;
       this.#firstEnd = data;
     }
-    this.#entries++;
+    this.#counts.entries++;
     if (!isLong) {
       if (!isContiguous) copyRange(valueIn, valueAt, valueEnd, page, data);
       if (this.#sumBytes > 0) {
@@ -224,7 +216,7 @@ class TableWriter {
     page.writeBigUInt64LE(BigInt(number), data);
     page.writeBigUInt64LE(BigInt(PAGE_TRANSACTION), data + 8);
     page.writeBigUInt64LE(BigInt(pages), data + 16);
-    this.#overflowPages += pages;
+    this.#counts.overflowPages += pages;
   }
 
   #closeLeaf(): void {
@@ -236,7 +228,7 @@ class TableWriter {
     page.fill(0, PAGE_HEADER_BYTES + this.#lower, PAGE_HEADER_BYTES + this.#upper);
     this.#output.page(PAGE_BYTES);
     this.#output.buffer.set(page, this.#output.at);
-    this.#leafPages++;
+    this.#counts.leafPages++;
     this.#lower = 0;
     this.#upper = PAGE_BODY_BYTES;
     this.#levels.addLeaf({ key: this.#copyKey(this.#firstAt, this.#firstEnd), page: number });
@@ -278,27 +270,19 @@ class TableWriter {
     }
     buffer.writeUInt16LE(2 * children.length, at + 20);
     buffer.writeUInt16LE(upper, at + 22);
-    this.#branchPages++;
+    this.#counts.branchPages++;
     return number;
   }
 
   finish(): void {
-    if (this.#entries > 0) this.#closeLeaf();
+    if (this.#counts.entries > 0) this.#closeLeaf();
     this.#source?.releasePage();
-    if (this.#entries === 0) {
+    if (this.#counts.entries === 0) {
       this.#done(EMPTY_TREE);
       return;
     }
     const root = this.#levels.close();
-    this.#done({
-      ...EMPTY_TREE,
-      depth: this.#levels.height + 1,
-      branchPages: this.#branchPages,
-      leafPages: this.#leafPages,
-      overflowPages: this.#overflowPages,
-      entries: this.#entries,
-      root,
-    });
+    this.#done({ ...EMPTY_TREE, ...this.#counts, depth: this.#levels.height + 1, root });
   }
 }
 

@@ -10,27 +10,23 @@ import { crc32c } from "../../lib/crc32c.ts";
 import type { Logger } from "../../lib/log.ts";
 import { InternalRaftRequest, Request } from "../../pb/etcdserverpb.ts";
 import { Entry, EntryType } from "../../pb/raftpb.ts";
-import type { Row } from "../bolt/index.ts";
 import { type DataDirPaths, dataDirPaths } from "../data-dir.ts";
 import { lockForReading } from "../lock.ts";
 import { writeMigrationNote } from "../migration-note.ts";
 import { decodeV2Store, encodeV2Store, type Member } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
 import { createWal, readWal, validSnapshots, type WalContent, type WalStart } from "../wal/index.ts";
-import { ListCursor } from "../rows.ts";
+import { ListCursor, type Row } from "../rows.ts";
 import { convert, warnSkippedBuckets } from "./convert.ts";
 import { OfflineFatal } from "./errors.ts";
 import { FreshMember } from "./fresh-member.ts";
 import { type Job, type JobOptions, jobOf } from "./job.ts";
-import { type BackendKind, backendKind, databaseFile, refuseIfUnusedIsNewer } from "./member-dir.ts";
+import { type BackendKind, backendKind, databaseFile, type MemberDirs, refuseIfUnusedIsNewer } from "./member-dir.ts";
 import { appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { damageAsError, openStore, type Store } from "./store.ts";
 
-export interface BackupOptions extends JobOptions {
-  readonly dataDir: string;
-  /** Empty: inside the data directory. */
-  readonly walDir: string;
+export interface BackupOptions extends JobOptions, MemberDirs {
   readonly backupDir: string;
   /** Empty: inside the backup directory. */
   readonly backupWalDir: string;
@@ -80,7 +76,9 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
   const backup: Backup = { options, source, fresh, job, member: placeholderMember() };
   await step("failed creating backup snapshot dir", async () => requireNoMember(target));
   await step("failed creating backup snapshot dir", () => fresh.removeLeftovers());
-  await step("wal.Create failed", async () => requireNoLog(target.walDir));
+  if (fs.existsSync(target.walDir)) {
+    throw new OfflineFatal("wal.Create failed", new Error(`mkdir ${target.walDir}: file exists`));
+  }
   if (!fs.existsSync(source.snapDir)) {
     throw new OfflineFatal(
       "saveSnap(Snapshoter.Load) failed",
@@ -88,7 +86,7 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
     );
   }
   await using _lock = await step("failed to lock the data directory", () => lockForReading(source));
-  try {
+  await fresh.withCleanup(async () => {
     await step("failed creating backup snapshot dir", async () => {
       requireBackupSpace(options, source);
       await fresh.begin();
@@ -110,12 +108,7 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
       await files.syncDirectory(fresh.snapDir);
       await fresh.finish();
     });
-  } catch (error) {
-    await fresh.abandon();
-    throw error;
-  } finally {
-    await fresh.release();
-  }
+  });
 }
 
 /** Accepts an existing directory if it is empty. */
@@ -125,10 +118,6 @@ function requireNoMember({ memberDir, snapDir }: DataDirPaths): void {
     const names = fs.readdirSync(dir).filter((name) => dir !== memberDir || name !== "snap");
     if (names.length > 0) throw new Error(`expected ${JSON.stringify(dir)} to be empty`);
   }
-}
-
-function requireNoLog(walDir: string): void {
-  if (fs.existsSync(walDir)) throw new Error(`mkdir ${walDir}: file exists`);
 }
 
 /** Removes the empty directories that {@link requireNoMember} accepted. */

@@ -11,7 +11,7 @@ import { utf8Bytes } from "../../lib/bytes.ts";
 import { type FileSystem, writeFully } from "../file-system.ts";
 import { type DataDirLock, isLockFile, lockDataDir } from "../lock.ts";
 import { writeAndSync } from "../page-output.ts";
-import type { BackendKind } from "./member-dir.ts";
+import type { BackendKind, MemberDirs } from "./member-dir.ts";
 
 export interface FreshNames {
   /** Name of the new directory in its parent. */
@@ -24,18 +24,12 @@ const MEMBER: FreshNames = { final: "member", unfinished: "member.tmp" };
 /** File in the unfinished directory with the path of the log directory that belongs to it. */
 const WAL_DIR_FILE = "wal-dir";
 
-export interface FreshMemberTarget {
-  readonly dataDir: string;
-  /** Empty: inside the data directory. */
-  readonly walDir: string;
-}
-
 export class FreshMember {
   /** Directory for the database and the snapshots; does not exist yet. */
   readonly snapDir: string;
   /** Directory for the log; does not exist yet. */
   readonly walDir: string;
-  readonly #target: FreshMemberTarget;
+  readonly #target: MemberDirs;
   readonly #files: FileSystem;
   readonly #unfinished: string;
   readonly #final: string;
@@ -44,7 +38,7 @@ export class FreshMember {
   #isRenamed = false;
 
   /** @param names replaced to create another directory in the same way, such as one with several members */
-  constructor(target: FreshMemberTarget, files: FileSystem, names = MEMBER) {
+  constructor(target: MemberDirs, files: FileSystem, names = MEMBER) {
     this.#target = target;
     this.#files = files;
     this.#unfinished = path.join(target.dataDir, names.unfinished);
@@ -58,9 +52,7 @@ export class FreshMember {
     return path.join(this.snapDir, kind === "lmdb" ? "db.lmdb" : "db");
   }
 
-  /**
-   * Lists the entries of a data directory except an unfinished member. Throws the system's error if it is unreadable.
-   */
+  /** Lists the entries of a data directory except an unfinished member. Throws if it is unreadable. */
   static foreignFiles(dataDir: string): string[] {
     return fs.readdirSync(dataDir).filter((name) => name !== MEMBER.unfinished);
   }
@@ -79,24 +71,24 @@ export class FreshMember {
     return { memberDir: this.#unfinished, walDir: this.walDir };
   }
 
+  #recordedWalDir(): string | undefined {
+    try {
+      return fs.readFileSync(path.join(this.#unfinished, WAL_DIR_FILE), "utf8");
+    } catch {
+      return undefined;
+    }
+  }
+
   async #removeUnfinished(): Promise<void> {
-    if (this.#target.walDir !== "") {
-      let noted: string | undefined;
-      try {
-        noted = fs.readFileSync(path.join(this.#unfinished, WAL_DIR_FILE), "utf8");
-      } catch {
-        noted = undefined;
-      }
-      if (noted === this.walDir) {
-        await this.#files.removeTree(this.walDir);
-        await this.#files.removeTree(`${this.walDir}.tmp`);
-      }
+    if (this.#target.walDir !== "" && this.#recordedWalDir() === this.walDir) {
+      await this.#files.removeTree(this.walDir);
+      await this.#files.removeTree(`${this.walDir}.tmp`);
     }
     for (const name of fs.readdirSync(this.#unfinished)) {
       if (!isLockFile(name)) await this.#files.removeTree(path.join(this.#unfinished, name));
     }
     // Another run may lock the directory from now on, so remove it only if it is empty.
-    await this.release();
+    await this.#release();
     this.#removeEmpty();
   }
 
@@ -145,16 +137,22 @@ export class FreshMember {
   }
 
   /**
-   * Removes everything after a failure, including the data directory if it was created here. Once the member has its
-   * final name it is complete, and is kept whatever failed afterwards.
+   * Runs `create`, which calls {@link begin} and {@link finish}, and then releases the lock. After a failure, removes
+   * everything, including the data directory if it was created here. Once the member has its final name it is complete,
+   * and is kept whatever failed afterwards.
    */
-  async abandon(): Promise<void> {
-    if (this.#isRenamed || !this.#lock) return;
-    await this.#removeUnfinished();
+  async withCleanup<T>(create: () => Promise<T>): Promise<T> {
+    try {
+      return await create();
+    } catch (error) {
+      if (this.#lock && !this.#isRenamed) await this.#removeUnfinished();
+      throw error;
+    } finally {
+      await this.#release();
+    }
   }
 
-  /** Releases the lock. Must be called at the end in any case. */
-  async release(): Promise<void> {
+  async #release(): Promise<void> {
     await this.#lock?.release();
     this.#lock = undefined;
   }

@@ -36,14 +36,15 @@ const HAS_LEASE = 2;
 /** Upper bound for the size of a record. */
 export const RECORD_BYTES_MAX = 2048;
 
-interface KeyNumbers {
-  keyAt: number;
-  keyEnd: number;
-  main: number;
-  sub: number;
-  createRevision: number;
-  version: number;
-  lease: bigint;
+/** Fields of one row of `key`; the object is reused for all rows. */
+class KeyNumbers {
+  keyAt = 0;
+  keyEnd = 0;
+  main = 0;
+  sub = 0;
+  createRevision = 0;
+  version = 0;
+  lease = 0n;
 }
 
 /**
@@ -87,15 +88,7 @@ function readNumbersFast(bytes: Buffer, at: number, end: number, into: KeyNumber
 
 /** Encodes rows as records. */
 export class IndexRecords {
-  readonly #numbers: KeyNumbers = {
-    keyAt: 0,
-    keyEnd: 0,
-    main: 0,
-    sub: 0,
-    createRevision: 0,
-    version: 0,
-    lease: 0n,
-  };
+  readonly #numbers = new KeyNumbers();
 
   /**
    * Writes the record for the cursor's current row of `key` to `into` at `at`, where RECORD_BYTES_MAX must be free.
@@ -148,7 +141,7 @@ export interface IndexRows {
   readonly buffer: Buffer;
   readonly keyAt: number;
   readonly keyEnd: number;
-  readonly payloadAt: number;
+  /** The payload starts at `keyEnd`. */
   readonly payloadEnd: number;
   /** Moves to the next record; returns false if none is loaded. */
   next(): boolean;
@@ -195,8 +188,8 @@ export class IndexBuilder {
     const latest = new LatestRecord();
     const rows = sorted ?? (await this.#keys.sorted());
     while (rows.next() || (await rows.more())) {
-      const { buffer, keyAt, keyEnd, payloadAt, payloadEnd } = rows;
-      if (keyAt === keyEnd) past.put(longKeyRow(buffer.subarray(payloadAt, payloadEnd)), EMPTY_BYTES);
+      const { buffer, keyAt, keyEnd, payloadEnd } = rows;
+      if (keyAt === keyEnd) past.put(longKeyRow(buffer.subarray(keyEnd, payloadEnd)), EMPTY_BYTES);
       else {
         const isSameKey = latest.hasKey(buffer, keyAt, keyEnd);
         if (!isSameKey) this.#writeLive(latest, live);
@@ -271,11 +264,10 @@ class LatestRecord {
     return true;
   }
 
-  copyFrom({ buffer, keyAt, keyEnd, payloadAt, payloadEnd }: IndexRows, isSameKey: boolean): void {
+  copyFrom({ buffer, keyAt, keyEnd, payloadEnd }: IndexRows, isSameKey: boolean): void {
     const { bytes } = this;
     const length = keyEnd - keyAt;
-    // The payload directly follows the key.
-    if (isSameKey) copyRange(buffer, payloadAt, payloadEnd, bytes, length);
+    if (isSameKey) copyRange(buffer, keyEnd, payloadEnd, bytes, length);
     else copyRange(buffer, keyAt, payloadEnd, bytes, 0);
     this.keyLength = length;
     this.#flags = bytes[length] as number;
@@ -283,7 +275,7 @@ class LatestRecord {
     this.sub = this.#varint(this.#at);
     this.leaseAt = this.#at;
     this.rowAt = this.leaseAt + (this.hasLease ? 8 : 0);
-    this.end = length + payloadEnd - payloadAt;
+    this.end = payloadEnd - keyAt;
   }
 
   #at = 0;

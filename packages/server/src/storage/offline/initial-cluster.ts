@@ -1,8 +1,9 @@
-/** Checks `--initial-cluster` against the name and URLs of the restored member, with etcd's error texts. */
+/** Computes the members and IDs of a restored cluster from `--initial-cluster`. */
 import dns from "node:dns/promises";
 import net from "node:net";
 import { quoteList } from "../../lib/go-format.ts";
-import { clusterText, joinHostPort, parseEtcdUrl, splitHostPort } from "../../lib/listen-url.ts";
+import { initialClusterProblem } from "../../lib/initial-cluster.ts";
+import { joinHostPort, parseEtcdUrl, splitHostPort } from "../../lib/listen-url.ts";
 import { compareIds, computeClusterId, computeMemberId, type Member } from "../schema/index.ts";
 import { OfflineError } from "./errors.ts";
 
@@ -23,38 +24,33 @@ function parseUrls(texts: readonly string[]): string[] {
   }
 }
 
-/** Parses `a=http://1.2.3.4:2380,b=...`; a name may occur several times with different URLs. */
+/** Parses `a=http://1.2.3.4:2380,b=...`; a name may occur several times. Unlike the server, keeps blanks in names. */
 export function parseInitialCluster(text: string): Map<string, string[]> {
   const given = new Map<string, string[]>();
   for (const part of text.split(",")) {
     if (part === "") continue;
-    const equals = part.indexOf("=");
-    const name = equals < 0 ? part : part.substring(0, equals);
-    const urls = given.get(name) ?? [];
-    urls.push(equals < 0 ? "" : part.substring(equals + 1));
-    given.set(name, urls);
+    const [name = "", url = ""] = part.split(/=(.*)/s);
+    given.set(name, [...(given.get(name) ?? []), url]);
   }
   return new Map([...given].map(([name, urls]) => [name, parseUrls(urls)]));
 }
 
-export async function resolveInitialCluster(options: {
+export interface ClusterOptions {
   readonly name: string;
   readonly initialCluster: string;
-  readonly token: string;
-  readonly peerUrls: string;
-}): Promise<InitialCluster> {
+  readonly initialClusterToken: string;
+  /** Comma-separated. */
+  readonly initialAdvertisePeerUrls: string;
+}
+
+export async function resolveInitialCluster(options: ClusterOptions): Promise<InitialCluster> {
   const { name } = options;
-  const advertised = parseUrls(options.peerUrls.split(","));
+  const advertised = parseUrls(options.initialAdvertisePeerUrls.split(","));
   const cluster = parseInitialCluster(options.initialCluster);
-  const listed = cluster.get(name);
-  if (!listed) throw new OfflineError(`couldn't find local name ${quote(name)} in the initial cluster configuration`);
-  await requireSameAddresses(name, advertised, listed);
-  const all = [...cluster.values()].flat();
-  if (new Set(all).size !== all.length) {
-    throw new OfflineError(`initial cluster ${clusterText(cluster)} has duplicate url`);
-  }
+  const problem = await initialClusterProblem(cluster, { name, advertised }, differenceOf);
+  if (problem !== undefined) throw new OfflineError(problem);
   const members = [...cluster].map(([member, peerUrls]): Member => {
-    const id = computeMemberId(peerUrls, { token: options.token });
+    const id = computeMemberId(peerUrls, { token: options.initialClusterToken });
     return { id, name: member, peerUrls, clientUrls: [], isLearner: false };
   });
   members.sort((a, b) => compareIds(a.id, b.id));
@@ -62,31 +58,10 @@ export async function resolveInitialCluster(options: {
   return { clusterId: computeClusterId(members.map(({ id }) => id)), members, localId: local.id };
 }
 
-async function requireSameAddresses(
-  name: string,
-  advertised: readonly string[],
-  listed: readonly string[],
-): Promise<void> {
-  const difference = await differenceOf(advertised, listed);
-  if (difference === undefined) return;
-  const unadvertised = listed.filter((url) => !advertised.includes(url));
-  if (unadvertised.length > 0) {
-    throw new OfflineError(
-      `--initial-cluster has ${unadvertised.map((url) => `${name}=${url}`).join(",")} but missing from ` +
-        `--initial-advertise-peer-urls=${advertised.join(",")} (${difference})`,
-    );
-  }
-  const unlisted = advertised.filter((url) => !listed.includes(url));
-  const own = clusterText(new Map([[name, advertised]]));
-  if (unlisted.length > 0) {
-    throw new OfflineError(
-      `--initial-advertise-peer-urls has ${unlisted.join(",")} but missing from --initial-cluster=${own}`,
-    );
-  }
-  throw new OfflineError(`failed to resolve ${advertised.join(",")} to match --initial-cluster=${own} (${difference})`);
-}
-
-/** Returns undefined if the URLs are equal as text or after resolving their host names, otherwise the difference. */
+/**
+ * Returns undefined if the URLs are equal as text or after resolving their host names, otherwise the difference. Unlike
+ * the server, does not wait for a name that DNS does not know.
+ */
 async function differenceOf(a: readonly string[], b: readonly string[]): Promise<string | undefined> {
   if (a.length !== b.length) return `len(${quoteList(a)}) != len(${quoteList(b)})`;
   if (a.every((url, i) => url === b[i])) return undefined;

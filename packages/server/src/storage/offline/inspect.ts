@@ -6,6 +6,7 @@ import { utf8Text } from "../../lib/bytes.ts";
 import { quorumOf } from "../../lib/quorum.ts";
 import { type Member, memberFromJson } from "../schema/index.ts";
 import type { JobOptions } from "./job.ts";
+import type { MemberDirs } from "./member-dir.ts";
 import { openStore } from "./store.ts";
 import { type Verified, verifyDataDir } from "./verify/index.ts";
 
@@ -14,12 +15,6 @@ import { type Verified, verifyDataDir } from "./verify/index.ts";
  * removed member, or its member is a learner.
  */
 export type CopyProblem = "damaged" | "other cluster" | "removed" | "learner";
-
-export interface MemberDirs {
-  readonly dataDir: string;
-  /** Empty: inside the data directory. */
-  readonly walDir: string;
-}
 
 export interface Copy extends MemberDirs {
   readonly verified: Verified;
@@ -72,18 +67,12 @@ function membersOf({ database, backend, verdict }: Verified): readonly Member[] 
 
 function compareCopies(found: readonly Found[]): Inspected {
   const clusterId = mostFrequent(found.map(({ verified }) => verified.clusterId));
-  const copies = found.map(({ dataDir, walDir, verified, members }) => {
+  const copies = found.map((copy) => {
+    const { verified, members } = copy;
     const self = members.find(({ id }) => id === verified.memberId);
-    return {
-      dataDir,
-      walDir,
-      verified,
-      members,
-      name: self?.name ?? "",
-      problem: problemOf(verified, { self, members }, clusterId),
-      // The database contains only committed changes, even if the log does not show yet that they were committed.
-      committedIndex: Math.max(verified.commit, verified.consistentIndex),
-    };
+    // The database contains only committed changes, even if the log does not show yet that they were committed.
+    const committedIndex = Math.max(verified.commit, verified.consistentIndex);
+    return { ...copy, name: self?.name ?? "", problem: problemOf(copy, self, clusterId), committedIndex };
   });
   copies.sort(
     (a, b) =>
@@ -110,8 +99,8 @@ function compareCopies(found: readonly Found[]): Inspected {
 }
 
 function problemOf(
-  { verdict, clusterId }: Verified,
-  { self, members }: { readonly self: Member | undefined; readonly members: readonly Member[] },
+  { verified: { verdict, clusterId }, members }: Found,
+  self: Member | undefined,
   expected: bigint | undefined,
 ): CopyProblem | undefined {
   if (clusterId !== undefined && clusterId !== expected) return "other cluster";

@@ -9,6 +9,12 @@ import { openStore } from "./store.ts";
 
 export type BackendKind = "lmdb" | "bbolt";
 
+export interface MemberDirs {
+  readonly dataDir: string;
+  /** Empty: inside the data directory. */
+  readonly walDir: string;
+}
+
 /** Returns whether a file exists. Throws if that cannot be determined. */
 function exists(file: string): boolean {
   try {

@@ -3,7 +3,7 @@ import { hexId, utf8Bytes } from "../../lib/bytes.ts";
 import { systemClock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
 import { ConfState } from "../../pb/raftpb.ts";
-import type { Row } from "../bolt/index.ts";
+import type { Row } from "../rows.ts";
 import { encodeCounter, type Member, memberToJson } from "../schema/index.ts";
 import { metaKeys } from "./database-file.ts";
 import type { Job } from "./job.ts";

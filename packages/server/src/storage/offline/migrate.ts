@@ -28,7 +28,7 @@ import { type DataDirPaths, dataDirPaths } from "../data-dir.ts";
 import { lockDataDir, lockForReading } from "../lock.ts";
 import { removeMigrationNote, writeMigrationNote } from "../migration-note.ts";
 import { readWal, validSnapshots, type WalContent } from "../wal/index.ts";
-import { convert } from "./convert.ts";
+import { type Converted, convert } from "./convert.ts";
 import { metaKeys } from "./database-file.ts";
 import { OfflineError } from "./errors.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "./job.ts";
@@ -36,6 +36,7 @@ import {
   type BackendKind,
   backendKind,
   databaseFile,
+  type MemberDirs,
   otherKind,
   refuseIfUnusedIsNewer,
   removeWorkFiles,
@@ -43,10 +44,7 @@ import {
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { allBuckets, damageAsError, openStore, type Store, unknownBuckets } from "./store.ts";
 
-interface CommonOptions extends JobOptions {
-  readonly dataDir: string;
-  /** Empty: inside the data directory. */
-  readonly walDir: string;
+interface CommonOptions extends JobOptions, MemberDirs {
   readonly logger: Logger;
   readonly isDryRun?: boolean | undefined;
 }
@@ -282,21 +280,17 @@ function refuseUnknownBuckets(store: Store, to: BackendKind): void {
   if (to === "bbolt" || unknown.length === 0) return;
   throw new OfflineError(
     `${store.path} has unknown buckets, which an LMDB database cannot store: ` +
-      `${unknown.map((name) => JSON.stringify(name)).join(", ")}`,
+      unknown.map((name) => JSON.stringify(name)).join(", "),
   );
 }
 
 /** Writes the new file, reads it back, compares the hashes and renames it. Does not modify the old one. */
-async function writeVerified(
-  store: Store,
-  fresh: string,
-  to: BackendKind,
-  job: Job,
-): Promise<{ readonly sizeBytes: number; readonly hash: number }> {
+async function writeVerified(store: Store, fresh: string, to: BackendKind, job: Job): Promise<Converted> {
   const temporary = `${fresh}.tmp.migrate`;
   await removeWorkFiles(fresh, job.files);
   try {
-    const { sizeBytes, hash } = await convert(store, { to, path: temporary, job, what: "migrating", wantsHash: true });
+    const converted = await convert(store, { to, path: temporary, job, what: "migrating", wantsHash: true });
+    const { sizeBytes, hash } = converted;
     const readBack = hashOf(temporary, to, (bytes) => job.progress("verifying", bytes, sizeBytes));
     if (readBack !== hash) {
       throw new OfflineError(
@@ -307,7 +301,7 @@ async function writeVerified(
     keepModeAndOwner(store.path, temporary);
     await job.files.rename(temporary, fresh);
     await job.files.syncDirectory(path.dirname(fresh));
-    return { sizeBytes, hash };
+    return converted;
   } catch (error) {
     await job.files.removeTree(temporary);
     await removeWorkFiles(fresh, job.files);
@@ -343,7 +337,7 @@ async function removeLeftover(
   try {
     other = hashOf(leftover, otherKind(to));
   } catch {
-    other = undefined;
+    // An unreadable file counts as different.
   }
   if (other !== hash)
     logger.warn("kept the database in the other format because its content differs", { path: leftover });

@@ -1,23 +1,9 @@
 /** Worker thread of a {@link TaskThread}: runs one task, sends the result and exits. */
-import { on } from "node:events";
 import { type MessagePort, workerData } from "node:worker_threads";
 import { ownPort } from "../../lib/worker-file.ts";
-import { systemFiles } from "../file-system.ts";
 import { lowerPriority } from "../../lib/low-priority.ts";
 import { importBolt } from "./import.ts";
-import {
-  type RecordBatch,
-  type SortedRequest,
-  sha256OfFile,
-  sortRecords,
-  type TaskAnswer,
-  type TaskRequest,
-} from "./tasks.ts";
-
-/** Yields the messages of the port. */
-async function* inbox(port: MessagePort): AsyncGenerator<RecordBatch | SortedRequest> {
-  for await (const [message] of on(port, "message")) yield message as RecordBatch | SortedRequest;
-}
+import { sha256OfFile, sortRecords, type TaskAnswer, type TaskRequest } from "./tasks.ts";
 
 async function perform(request: TaskRequest, port: MessagePort): Promise<unknown> {
   switch (request.kind) {
@@ -27,9 +13,7 @@ async function perform(request: TaskRequest, port: MessagePort): Promise<unknown
       lowerPriority();
       return importBolt(request);
     case "sort":
-      return sortRecords(request.path, systemFiles, inbox(port), (answer) =>
-        port.postMessage(answer, "memory" in answer ? [answer.memory] : []),
-      );
+      return sortRecords(request.path, port);
   }
 }
 

@@ -39,23 +39,16 @@ export async function restoreCluster(options: ClusterRestoreOptions): Promise<Re
     dataDir: path.join(parent, name),
     walDir: "",
   });
-  const result = ({ clusterId, revision, members }: Restored): RestoredCluster => ({
-    clusterId,
-    revision,
-    backend,
-    members: cluster.flatMap(([name]) =>
-      members
-        .filter((member) => member.name === name)
-        .map((member) => ({ ...member, dataDir: path.join(options.dataDir, name) })),
-    ),
-  });
   const [first] = cluster;
   if (!first) throw new OfflineError("the initial cluster has no members");
   // A dry run fails early, before anything is written, if the snapshot or the description of the cluster is wrong.
-  const expected = await restoreSnapshot({ ...optionsOf(first, dataDir), isDryRun: true });
+  const { clusterId, revision, members } = await restoreSnapshot({ ...optionsOf(first, dataDir), isDryRun: true });
+  const inGivenOrder = cluster.flatMap(([name]) => members.filter((member) => member.name === name));
+  const withDirs = inGivenOrder.map((member) => ({ ...member, dataDir: path.join(options.dataDir, member.name) }));
+  const result = { clusterId, revision, backend, members: withDirs };
   const perMember = bytesToWrite({ path: snapshotPath, from: kindOfFile(snapshotPath), to: backend });
   requireSpace(dataDir, cluster.length * perMember, options);
-  if (isDryRun) return result(expected);
+  if (isDryRun) return result;
 
   const { files, signal } = jobOf(options);
   const names = { final: path.basename(dataDir), unfinished: `${path.basename(dataDir)}.restoring` };
@@ -64,18 +57,13 @@ export async function restoreCluster(options: ClusterRestoreOptions): Promise<Re
   requireOwnLeftovers(unfinished, new Set(cluster.map(([name]) => name)));
   const fresh = new FreshMember({ dataDir: parent, walDir: "" }, files, names);
   await fresh.removeLeftovers();
-  try {
+  await fresh.withCleanup(async () => {
     await fresh.begin();
     for (const member of cluster) await restoreSnapshot(optionsOf(member, unfinished));
     signal?.throwIfAborted();
     await fresh.finish();
-    return result(expected);
-  } catch (error) {
-    await fresh.abandon();
-    throw error;
-  } finally {
-    await fresh.release();
-  }
+  });
+  return result;
 }
 
 /** Throws if the empty directory is a mount point, which the finished folder cannot replace by a rename. */

@@ -9,7 +9,7 @@ import type { Logger } from "../../lib/log.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
 import { ConfChange, ConfChangeType, Entry, EntryType } from "../../pb/raftpb.ts";
 import { latestRevision } from "../bolt/hash.ts";
-import type { Row } from "../bolt/index.ts";
+import type { Row } from "../rows.ts";
 import { dataDirPaths } from "../data-dir.ts";
 import { writeMigrationNote } from "../migration-note.ts";
 import { encodeConfChangeContext, encodeV2Store, type Member, revisionKey } from "../schema/index.ts";
@@ -19,25 +19,17 @@ import { convert, warnSkippedBuckets } from "./convert.ts";
 import { metaKeys, type SnapshotFile, startHashCheck } from "./database-file.ts";
 import { OfflineError } from "./errors.ts";
 import { FreshMember } from "./fresh-member.ts";
-import { type InitialCluster, resolveInitialCluster } from "./initial-cluster.ts";
+import { type ClusterOptions, type InitialCluster, resolveInitialCluster } from "./initial-cluster.ts";
 import { type Job, type JobOptions, jobOf } from "./job.ts";
-import { type BackendKind, databaseFile } from "./member-dir.ts";
+import { type BackendKind, databaseFile, type MemberDirs } from "./member-dir.ts";
 import { appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { type Changes, kindOfFile, openStore } from "./store.ts";
 
-export interface RestoreOptions extends JobOptions {
+export interface RestoreOptions extends JobOptions, MemberDirs, ClusterOptions {
   readonly snapshotPath: string;
   /** Name of the snapshot in log lines; default: its path. */
   readonly snapshotName?: string | undefined;
-  readonly dataDir: string;
-  /** Empty: inside the data directory. */
-  readonly walDir: string;
-  readonly name: string;
-  readonly initialCluster: string;
-  readonly initialClusterToken: string;
-  /** Comma-separated. */
-  readonly initialAdvertisePeerUrls: string;
   readonly skipHashCheck: boolean;
   /** Amount added to the revision; more than 0 only with `markCompacted`. */
   readonly bumpRevision: bigint;
@@ -84,12 +76,7 @@ const TERM = 1;
 export async function restoreSnapshot(options: RestoreOptions): Promise<Restored> {
   const { dataDir, logger, isDryRun = false } = options;
   const job = jobOf(options);
-  const cluster = await resolveInitialCluster({
-    name: options.name,
-    initialCluster: options.initialCluster,
-    token: options.initialClusterToken,
-    peerUrls: options.initialAdvertisePeerUrls,
-  });
+  const cluster = await resolveInitialCluster(options);
   requireEmpty(dataDir);
   const fresh = new FreshMember(options, job.files);
   if (!isDryRun) await fresh.removeLeftovers();
@@ -124,20 +111,17 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
       using store = openStore(options.snapshotPath, kind);
       return result({ latest: latestRevision(store) ?? 0, sizeBytes: snapshot.bytes });
     }
-    const database = await build({ options, cluster, fresh, job, snapshot });
+    const database = await fresh.withCleanup(() => build({ options, cluster, fresh, job, snapshot }));
     logger.info("restored snapshot", fields);
     return result(database);
-  } catch (error) {
-    if (!isDryRun) await fresh.abandon();
-    throw error;
   } finally {
-    await fresh.release();
     await snapshot.stop();
   }
 }
 
 /** Throws unless the directory is missing or empty. */
 export function requireEmpty(dataDir: string): void {
+  const message = `data-dir "${dataDir}" not empty or could not be read`;
   let names: string[];
   try {
     names = FreshMember.foreignFiles(dataDir);
@@ -146,11 +130,9 @@ export function requireEmpty(dataDir: string): void {
     // If a parent of the path is a file, creating the directory fails later. An existing path that is not a directory
     // is refused here.
     if (code === "ENOENT" || (code === "ENOTDIR" && !fs.existsSync(dataDir))) return;
-    throw new OfflineError(`data-dir "${dataDir}" not empty or could not be read`, { cause: error });
+    throw new OfflineError(message, { cause: error });
   }
-  if (names.length > 0) {
-    throw new OfflineError(`data-dir "${dataDir}" not empty or could not be read`);
-  }
+  if (names.length > 0) throw new OfflineError(message);
 }
 
 async function build(restore: Restore): Promise<Database> {
@@ -217,10 +199,10 @@ function logChanges({ options, cluster }: Restore, latest: number): void {
 
 function changesFor({ options, cluster }: Restore, latest: number): Changes {
   const meta = appliedRows({ index: cluster.members.length, term: TERM });
-  const keys: Row[] = [];
+  const appended = new Map<string, Row[]>();
   if (options.bumpRevision > 0n) {
     const bumped = latest + Number(options.bumpRevision);
-    keys.push([revisionKey(bumped, 0), new Uint8Array(0)]);
+    appended.set("key", [[revisionKey(bumped, 0), new Uint8Array(0)]]);
     meta.push([metaKeys.scheduledCompactRevision, revisionKey(bumped, 0)]);
   }
   return {
@@ -229,7 +211,7 @@ function changesFor({ options, cluster }: Restore, latest: number): Changes {
       ["members_removed", []],
     ]),
     set: new Map([["meta", meta]]),
-    ...(keys.length > 0 ? { appended: new Map([["key", keys]]) } : {}),
+    appended,
   };
 }
 

@@ -39,7 +39,7 @@ export class RowSorter {
   readonly #runs: Run[] = [];
   #file: OpenFile | undefined;
   #position = 0;
-  #sorted: SortedRows | undefined;
+  #readFd: number | undefined;
 
   /** `path` is created when memory runs out, and removed by `close`. */
   constructor(path: string, files: FileSystem) {
@@ -147,20 +147,17 @@ export class RowSorter {
   /** Returns all records in order. No more can be added. */
   async sorted(): Promise<SortedRows> {
     const readers: RunReader[] = [];
-    if (this.#runs.length > 0) {
-      const fd = fs.openSync(this.#path, "r");
-      readers.push(
-        ...this.#runs.map((run, sequence) => new RunReader(sequence, Buffer.allocUnsafeSlow(READ_BYTES), { fd, run })),
-      );
+    for (const [sequence, run] of this.#runs.entries()) {
+      this.#readFd ??= fs.openSync(this.#path, "r");
+      readers.push(new RunReader(sequence, Buffer.allocUnsafeSlow(READ_BYTES), { fd: this.#readFd, run }));
     }
-    this.#sorted = new SortedRows([...readers, ...this.#inMemory(readers.length)]);
-    return this.#sorted;
+    return new SortedRows([...readers, ...this.#inMemory(readers.length)]);
   }
 
   async close(): Promise<void> {
     this.#arena = undefined;
-    this.#sorted?.close();
-    this.#sorted = undefined;
+    if (this.#readFd !== undefined) fs.closeSync(this.#readFd);
+    this.#readFd = undefined;
     if (!this.#file) return;
     await this.#file.close();
     this.#file = undefined;
@@ -176,7 +173,6 @@ export class SortedRows {
   buffer: Buffer = EMPTY;
   keyAt = 0;
   keyEnd = 0;
-  payloadAt = 0;
   payloadEnd = 0;
   readonly #readers: readonly RunReader[];
   /** Heap of readers: the first has the smallest key; equal keys are ordered by run, oldest first. */
@@ -197,7 +193,6 @@ export class SortedRows {
     this.buffer = buffer;
     this.keyAt = at + HEADER_BYTES;
     this.keyEnd = first.keyEnd;
-    this.payloadAt = first.keyEnd;
     this.payloadEnd = first.end;
     return true;
   }
@@ -225,15 +220,10 @@ export class SortedRows {
   more(): Promise<boolean> {
     return Promise.resolve(false);
   }
-
-  close(): void {
-    for (const fd of new Set(this.#readers.map((reader) => reader.fd))) if (fd !== undefined) fs.closeSync(fd);
-  }
 }
 
 type RunSource = { readonly fd: number; readonly run: Run } | { readonly offsets: Uint32Array };
 
-/** Returns the common prefix. */
 function commonPrefix(keys: readonly Buffer[]): Buffer {
   const [first = EMPTY] = keys;
   let { length } = first;
@@ -248,7 +238,7 @@ function commonPrefix(keys: readonly Buffer[]): Buffer {
 /** Reads the records of one run from a file or from memory. */
 class RunReader {
   readonly sequence: number;
-  readonly fd: number | undefined;
+  readonly #fd: number | undefined;
   readonly #offsets: Uint32Array | undefined;
   readonly #view: DataView;
   #left: number;
@@ -269,7 +259,7 @@ class RunReader {
     this.buffer = buffer;
     this.#view = new DataView(buffer.buffer, buffer.byteOffset, buffer.length);
     if ("fd" in source) {
-      this.fd = source.fd;
+      this.#fd = source.fd;
       this.#position = source.run.position;
       this.#left = source.run.bytes;
       this.shared = source.run.shared;
@@ -304,12 +294,8 @@ class RunReader {
     this.keyEnd = this.at + HEADER_BYTES + this.#view.getUint32(this.at, true);
     this.end = this.keyEnd + this.#view.getUint32(this.at + 4, true);
     const start = this.at + HEADER_BYTES + this.skip;
-    this.prefix = start + 4 <= this.keyEnd ? this.#view.getUint32(start) : 0;
-    if (start + 4 > this.keyEnd) {
-      for (let b = start; b < start + 4; b++) {
-        this.prefix = this.prefix * 256 + (b < this.keyEnd ? (this.buffer[b] as number) : 0);
-      }
-    }
+    this.prefix =
+      start + 4 <= this.keyEnd ? this.#view.getUint32(start) : paddedUint32(this.buffer, start, this.keyEnd);
     return true;
   }
 
@@ -320,7 +306,7 @@ class RunReader {
     this.at = 0;
     while (this.#filled < wanted && this.#left > 0) {
       const length = Math.min(buffer.length - this.#filled, this.#left);
-      const count = fs.readSync(this.fd as number, buffer, this.#filled, length, this.#position);
+      const count = fs.readSync(this.#fd as number, buffer, this.#filled, length, this.#position);
       if (count === 0) return false;
       this.#position += count;
       this.#left -= count;
@@ -328,6 +314,13 @@ class RunReader {
     }
     return this.#filled >= wanted;
   }
+}
+
+/** Reads four bytes, big endian; those from `end` on count as zeros. */
+function paddedUint32(bytes: Buffer, start: number, end: number): number {
+  let value = 0;
+  for (let at = start; at < start + 4; at++) value = value * 256 + (at < end ? (bytes[at] as number) : 0);
+  return value;
 }
 
 function comesBefore(a: RunReader, b: RunReader): boolean {
@@ -380,13 +373,13 @@ function sortRecords(arena: Buffer, offsets: Uint32Array, from: number, to: numb
     const at = offsets[from + i] as number;
     const end = at + HEADER_BYTES + view.getUint32(at, true);
     const start = at + HEADER_BYTES + shared;
-    let prefix = 0;
+    let prefix: number;
     let more = 0;
     if (start + 6 <= end) {
       prefix = view.getUint32(start);
       more = view.getUint16(start + 4) >>> 4;
     } else {
-      for (let b = start; b < start + 4; b++) prefix = prefix * 256 + (b < end ? (arena[b] as number) : 0);
+      prefix = paddedUint32(arena, start, end);
       if (start + 4 < end) more = (arena[start + 4] as number) << 4;
     }
     halves[2 * i + high] = prefix;
@@ -421,15 +414,9 @@ function sortTies(arena: Buffer, offsets: Uint32Array, from: number, to: number,
 
 function compareRecords(arena: Buffer, a: number, b: number, depth: number): number {
   const view = viewOf(arena);
-  const [aKey, bKey] = [a + HEADER_BYTES, b + HEADER_BYTES];
-  return compareRanges(
-    arena,
-    aKey + depth,
-    aKey + view.getUint32(a, true),
-    arena,
-    bKey + depth,
-    bKey + view.getUint32(b, true),
-  );
+  const aEnd = a + HEADER_BYTES + view.getUint32(a, true);
+  const bEnd = b + HEADER_BYTES + view.getUint32(b, true);
+  return compareRanges(arena, a + HEADER_BYTES + depth, aEnd, arena, b + HEADER_BYTES + depth, bEnd);
 }
 
 function insertionSort(arena: Buffer, offsets: Uint32Array, from: number, to: number, depth: number): void {

@@ -108,10 +108,10 @@ class SizeEstimate {
 }
 
 /**
- * Returns the rows of `key` on a page. Undefined: the page has none and counts with its present size. "other": the page
+ * Returns the rows of `key` on a page. Undefined: the page has none and counts with its current size. "skip": the page
  * is left out of the sample.
  */
-type PageReader = (page: Buffer, number: number) => RowLengths[] | "other" | undefined;
+type PageReader = (page: Buffer, number: number) => RowLengths[] | "skip" | undefined;
 
 const isRevision = (page: Buffer, at: number, length: number): boolean =>
   (length === REVISION_BYTES || length === TOMBSTONE_REVISION_BYTES) && page[at + 8] === 0x5f;
@@ -152,12 +152,12 @@ const lmdbPage: PageReader = (page, number) => {
   const rows: RowLengths[] = [];
   const count = page.readUInt16LE(20) / 2;
   for (let i = 0; i < count; i++) {
-    if (LMDB_HEADER_BYTES + 2 * i + 2 > page.length) return "other";
+    if (LMDB_HEADER_BYTES + 2 * i + 2 > page.length) return "skip";
     const node = LMDB_HEADER_BYTES + page.readUInt16LE(LMDB_HEADER_BYTES + 2 * i);
-    if (node + NODE_HEADER_BYTES + REVISION_BYTES > page.length) return "other";
+    if (node + NODE_HEADER_BYTES + REVISION_BYTES > page.length) return "skip";
     const key = page.readUInt16LE(node + 6);
     // Rows of the index tables, which are not copied.
-    if (!isRevision(page, node + NODE_HEADER_BYTES, key)) return "other";
+    if (!isRevision(page, node + NODE_HEADER_BYTES, key)) return "skip";
     const isLong = (page.readUInt16LE(node + 4) & NODE_LONG) !== 0;
     rows.push({ key, value: isLong ? 0 : page.readUInt32LE(node), userKey: 0 });
   }
@@ -197,7 +197,7 @@ function estimate({ path: file, from, to, fill = 1, usedBytes }: Rewrite): numbe
       const number = Math.floor(at);
       if (fs.readSync(fd, page, 0, pageBytes, number * pageBytes) < pageBytes) break;
       const rows = (from === "bbolt" ? boltPage : lmdbPage)(page, number);
-      if (rows === "other") continue;
+      if (rows === "skip") continue;
       read += pageBytes;
       if (rows === undefined || rows.length === 0) kept += pageBytes;
       else for (const row of rows) size.add(row);

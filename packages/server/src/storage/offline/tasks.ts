@@ -3,10 +3,11 @@
  * of a new LMDB file. Without worker threads, they run on the calling thread.
  */
 import { createHash } from "node:crypto";
+import { on } from "node:events";
 import fs from "node:fs";
-import { Worker } from "node:worker_threads";
+import { type MessagePort, Worker } from "node:worker_threads";
 import { workerFile } from "../../lib/worker-file.ts";
-import type { FileSystem } from "../file-system.ts";
+import { systemFiles } from "../file-system.ts";
 import { copyRange } from "../page-file.ts";
 import { OfflineError } from "./errors.ts";
 import { IndexRecords, type IndexRows, RECORD_BYTES_MAX } from "./index-build.ts";
@@ -21,17 +22,13 @@ export type TaskRequest =
   | { readonly kind: "import"; readonly boltPath: string; readonly backendPath: string }
   | { readonly kind: "sort"; readonly path: string };
 
-/** Records for a sorting task. The worker returns the memory once it has added them. */
-export interface RecordBatch {
-  readonly kind: "records";
+/** Memory that is transferred between the threads of a sorting task; the worker returns each batch that it receives. */
+export interface Batch {
+  /** `add`: the batch has records to add. `fill`: all records were added, and the batch is for the next sorted ones. */
+  readonly kind: "add" | "fill";
   readonly memory: ArrayBuffer;
+  /** Size of the records in `memory`. */
   readonly bytes: number;
-}
-
-/** Sent after all records were added: the worker fills this memory with the next sorted ones. */
-export interface SortedRequest {
-  readonly kind: "fill";
-  readonly memory: ArrayBuffer;
 }
 
 /** Hashes the first `bytes` bytes of a file. */
@@ -64,26 +61,22 @@ export function startSha256(path: string, bytes: number, { hasThreads }: Job): H
 }
 
 /** Adds and sorts records, then fills each buffer it receives with sorted ones. The last buffer it returns is empty. */
-export async function sortRecords(
-  path: string,
-  files: FileSystem,
-  inbox: AsyncIterable<RecordBatch | SortedRequest>,
-  answer: (answer: TaskAnswer) => void,
-): Promise<void> {
-  const sorter = new RowSorter(path, files);
+export async function sortRecords(path: string, port: MessagePort): Promise<void> {
+  const sorter = new RowSorter(path, systemFiles);
+  const answer = (batch: Batch) => port.postMessage(batch, [batch.memory]);
   let rows: SortedRows | undefined;
   try {
-    for await (const message of inbox) {
-      const { memory } = message;
-      if (message.kind === "records") {
+    for await (const [message] of on(port, "message") as AsyncIterable<[Batch]>) {
+      const { kind, memory } = message;
+      if (kind === "add") {
         if (!sorter.tryReserve(message.bytes)) await sorter.spill();
         sorter.addAll(Buffer.from(memory, 0, message.bytes));
-        answer({ kind: "released", memory });
+        answer({ kind, memory, bytes: 0 });
         continue;
       }
       rows ??= await sorter.sorted();
       const bytes = fill(Buffer.from(memory), rows);
-      answer({ kind: "sorted", memory, bytes });
+      answer({ kind, memory, bytes });
       if (bytes === 0) return;
     }
   } finally {
@@ -103,8 +96,7 @@ function fill(into: Buffer, rows: SortedRows): number {
 }
 
 export type TaskAnswer =
-  | { readonly kind: "released"; readonly memory: ArrayBuffer }
-  | { readonly kind: "sorted"; readonly memory: ArrayBuffer; readonly bytes: number }
+  | Batch
   | { readonly kind: "done"; readonly result: unknown }
   | { readonly kind: "failed"; readonly message: string; readonly code: string | undefined };
 
@@ -113,15 +105,14 @@ export class TaskThread<T> {
   readonly result: Promise<T>;
   readonly #worker: Worker;
 
-  /** `onBytes` is called when the worker returns memory, with the number of bytes in it. */
-  constructor(request: TaskRequest, onBytes?: (memory: ArrayBuffer, bytes: number) => void) {
+  constructor(request: TaskRequest, onBatch?: (batch: Batch) => void) {
     this.#worker = new Worker(workerFile("offline-worker"), { workerData: request, name: request.kind });
     this.result = new Promise<T>((resolve, reject) => {
       this.#worker.on("message", (answer: TaskAnswer) => {
-        if (answer.kind === "released") onBytes?.(answer.memory, 0);
-        else if (answer.kind === "sorted") onBytes?.(answer.memory, answer.bytes);
-        else if (answer.kind === "done") resolve(answer.result as T);
-        else reject(Object.assign(new OfflineError(answer.message), { code: answer.code }));
+        if (answer.kind === "done") resolve(answer.result as T);
+        else if (answer.kind === "failed")
+          reject(Object.assign(new OfflineError(answer.message), { code: answer.code }));
+        else onBatch?.(answer);
       });
       this.#worker.once("error", reject);
       this.#worker.once("exit", () => reject(new Error(`the ${request.kind} thread exited without a result`)));
@@ -130,8 +121,8 @@ export class TaskThread<T> {
     this.result.catch(() => {});
   }
 
-  send(message: RecordBatch | SortedRequest): void {
-    this.#worker.postMessage(message, [message.memory]);
+  send(kind: Batch["kind"], memory: ArrayBuffer, bytes = 0): void {
+    this.#worker.postMessage({ kind, memory, bytes } satisfies Batch, [memory]);
   }
 
   async stop(): Promise<void> {
@@ -146,11 +137,6 @@ const BATCHES_MAX = 16;
 /** Number of batches reused for returning the sorted records. */
 const SORTED_BATCHES = 4;
 
-interface SortedBatch {
-  readonly bytes: Buffer<ArrayBuffer>;
-  readonly used: number;
-}
-
 /** Sorts index records in another thread. */
 export class SortThread implements IndexRows {
   readonly #thread: TaskThread<void>;
@@ -161,24 +147,23 @@ export class SortThread implements IndexRows {
   #batches = 1;
   #batch = Buffer.from(new ArrayBuffer(BATCH_BYTES));
   #used = 0;
-  #onFree: (() => void) | undefined;
-  readonly #sorted: SortedBatch[] = [];
+  #onAnswer: (() => void) | undefined;
+  readonly #sorted: Batch[] = [];
   #isReadingSorted = false;
   // Location of the current record in the batch.
   buffer: Buffer<ArrayBuffer> = Buffer.from(new ArrayBuffer(0));
   keyAt = 0;
   keyEnd = 0;
-  payloadAt = 0;
   payloadEnd = 0;
   #view = new DataView(this.buffer.buffer);
   #end = 0;
 
   constructor(path: string) {
     this.#path = `${path}.keys`;
-    this.#thread = new TaskThread<void>({ kind: "sort", path: this.#path }, (memory, bytes) => {
-      if (this.#isReadingSorted) this.#sorted.push({ bytes: Buffer.from(memory), used: bytes });
-      else this.#free.push(memory);
-      this.#onFree?.();
+    this.#thread = new TaskThread<void>({ kind: "sort", path: this.#path }, (batch) => {
+      if (batch.kind === "fill") this.#sorted.push(batch);
+      else this.#free.push(batch.memory);
+      this.#onAnswer?.();
     });
   }
 
@@ -189,7 +174,7 @@ export class SortThread implements IndexRows {
   }
 
   #send(): void {
-    this.#thread.send({ kind: "records", memory: this.#batch.buffer, bytes: this.#used });
+    this.#thread.send("add", this.#batch.buffer, this.#used);
     this.#used = 0;
   }
 
@@ -203,7 +188,7 @@ export class SortThread implements IndexRows {
 
   async #nextAnswer(): Promise<void> {
     const answered = new Promise<void>((resolve) => {
-      this.#onFree = resolve;
+      this.#onAnswer = resolve;
     });
     // The result settles if the worker fails; then no more memory is returned.
     await Promise.race([answered, this.#thread.result]);
@@ -214,7 +199,6 @@ export class SortThread implements IndexRows {
     if (at === this.#end) return false;
     this.keyAt = at + RECORD_HEADER_BYTES;
     this.keyEnd = this.keyAt + this.#view.getUint32(at, true);
-    this.payloadAt = this.keyEnd;
     this.payloadEnd = this.keyEnd + this.#view.getUint32(at + 4, true);
     return true;
   }
@@ -223,18 +207,18 @@ export class SortThread implements IndexRows {
   async more(): Promise<boolean> {
     if (!this.#isReadingSorted) {
       this.#send();
-      // Wait for all memory first, so that everything returned later holds sorted records.
+      // Wait until the worker has added all records and returned their memory.
       while (this.#free.length < this.#batches) await this.#nextAnswer();
       this.#isReadingSorted = true;
-      for (const memory of this.#free.slice(0, SORTED_BATCHES)) this.#thread.send({ kind: "fill", memory });
+      for (const memory of this.#free.slice(0, SORTED_BATCHES)) this.#thread.send("fill", memory);
       this.#free.length = 0;
-    } else if (this.#end > 0) this.#thread.send({ kind: "fill", memory: this.buffer.buffer });
+    } else if (this.#end > 0) this.#thread.send("fill", this.buffer.buffer);
     while (this.#sorted.length === 0) await this.#nextAnswer();
-    const { bytes, used } = this.#sorted.shift() as SortedBatch;
-    this.buffer = bytes;
-    this.#view = new DataView(bytes.buffer);
+    const { memory, bytes } = this.#sorted.shift() as Batch;
+    this.buffer = Buffer.from(memory);
+    this.#view = new DataView(memory);
     this.payloadEnd = 0;
-    this.#end = used;
+    this.#end = bytes;
     return this.next();
   }
 

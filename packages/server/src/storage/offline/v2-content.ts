@@ -1,4 +1,4 @@
-/** `check v2store`: finds data of the v2 API in a stopped member, with which etcd 3.6 refuses to start. */
+/** `check v2store`: finds data of the v2 API in a stopped member. Such data prevents etcd 3.6 from starting. */
 import type { Logger } from "../../lib/log.ts";
 import { systemClock } from "../../lib/clock.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
@@ -9,6 +9,7 @@ import { SnapStore } from "../snap/index.ts";
 import { readWal, validSnapshots, WalError } from "../wal/index.ts";
 import { decodeV2Request, isMemberAttribute } from "./backup.ts";
 import { OfflineError, offlineErrorText } from "./errors.ts";
+import type { MemberDirs } from "./member-dir.ts";
 
 export interface V2Content {
   readonly isInStore: boolean;
@@ -16,12 +17,7 @@ export interface V2Content {
 }
 
 /** Checks the newest snapshot and the log entries after it. */
-export async function findV2Content(options: {
-  readonly dataDir: string;
-  /** Empty: inside the data directory. */
-  readonly walDir: string;
-  readonly logger: Logger;
-}): Promise<V2Content> {
+export async function findV2Content(options: MemberDirs & { readonly logger: Logger }): Promise<V2Content> {
   const { snapDir, walDir } = dataDirPaths(options.dataDir, options.walDir);
   try {
     const recorded = await validSnapshots(walDir);
@@ -30,7 +26,7 @@ export async function findV2Content(options: {
     const { entries } = await readWal(walDir, snapshot?.metadata ?? { index: 0, term: 0 });
     return {
       isInStore: snapshot?.data !== undefined && hasV2UserData(decodeV2Store(snapshot.data)),
-      isInLog: entries.some(isForeignRequest),
+      isInLog: entries.some(isClientV2Request),
     };
   } catch (error) {
     const isAbsent = error instanceof WalError && error.kind === "notFound";
@@ -41,10 +37,8 @@ export async function findV2Content(options: {
   }
 }
 
-/**
- * Returns whether this is a v2 request other than those of 3.5 itself, for member attributes and the cluster version.
- */
-function isForeignRequest({ type, data }: Entry): boolean {
+/** Detects a client's v2 request. etcd 3.5 itself uses v2 for member attributes and the cluster version. */
+function isClientV2Request({ type, data }: Entry): boolean {
   if (type !== EntryType.EntryNormal || !data || data.length === 0) return false;
   const request = decodeV2Request(data) ?? InternalRaftRequest.decode(data).v2;
   if (!request || isMemberAttribute(request)) return false;

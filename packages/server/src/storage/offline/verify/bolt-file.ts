@@ -2,7 +2,7 @@
 import { openBolt } from "../../bolt/index.ts";
 import { isDamage } from "../store.ts";
 import { inspectFile } from "../../bolt/check.ts";
-import { LOST, type Report } from "./report.ts";
+import { type FileReport, LOST } from "./report.ts";
 import { describeRow, newRowFacts, type RowFacts, checkRow, verifyFacts } from "./rows.ts";
 
 export interface DatabaseContent {
@@ -16,7 +16,7 @@ const CONSEQUENCE = `all rows below the damaged page are ${LOST}`;
 
 export function verifyBoltFile(
   file: string,
-  report: Report,
+  report: FileReport,
   onProgress: (bytesRead: number) => void,
 ): DatabaseContent | undefined {
   const facts = newRowFacts();
@@ -25,21 +25,21 @@ export function verifyBoltFile(
     const inspection = inspectFile(file);
     if (!inspection) {
       const problems = bolt.check();
-      for (const problem of problems) report.add("lost", file, problem, CONSEQUENCE);
+      for (const problem of problems) report.lost(problem, CONSEQUENCE);
       if (problems.length > 0) return undefined;
     }
     for (const bucket of bolt.buckets) {
       for (const rows = bolt.cursor(bucket); rows.next(); onProgress(bolt.bytesRead)) {
-        const problem = checkRow(bucket, rows, facts);
+        const problem = checkRow(bucket, rows.key, rows.value, facts);
         if (problem === undefined) continue;
-        report.add("lost", file, `${describeRow(bucket, rows.key, rows.value)}: ${problem}`, `this row is ${LOST}`);
+        report.lost(`${describeRow(bucket, rows.key, rows.value)}: ${problem}`, `this row is ${LOST}`);
       }
     }
-    verifyFacts(file, facts, report);
+    verifyFacts(facts, report);
     return { facts, sizeBytes: bolt.sizeBytes, hash: inspection?.hash };
   } catch (error) {
     if (!isDamage(error)) throw error;
-    report.add("lost", file, error.message, CONSEQUENCE);
+    report.lost(error.message, CONSEQUENCE);
     return undefined;
   }
 }

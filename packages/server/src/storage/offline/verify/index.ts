@@ -10,17 +10,18 @@ import { refuseIfInUse } from "../../lock.ts";
 import { snapDatabaseName } from "../../snap/snap-store.ts";
 import { NoDatabaseError, OfflineError } from "../errors.ts";
 import { type JobOptions, jobOf } from "../job.ts";
-import { type BackendKind, backendKind, databaseFile, indexOfDatabase, newerUnusedDatabase } from "../member-dir.ts";
+import {
+  type BackendKind,
+  backendKind,
+  databaseFile,
+  indexOfDatabase,
+  type MemberDirs,
+  newerUnusedDatabase,
+} from "../member-dir.ts";
 import { verifyBoltFile } from "./bolt-file.ts";
 import { verifyLmdbFile } from "./lmdb-file.ts";
 import { type LogContent, membersAt, type SnapContent, verifyLog, verifySnaps } from "./log.ts";
-import { type Finding, LOST, Report, type Severity, type Verdict } from "./report.ts";
-
-export interface VerifyOptions extends JobOptions {
-  readonly dataDir: string;
-  /** Empty: inside the data directory. */
-  readonly walDir: string;
-}
+import { type FileReport, type Finding, LOST, Report, type Verdict } from "./report.ts";
 
 export interface Verified {
   readonly verdict: Verdict;
@@ -71,19 +72,17 @@ function reportNoDatabase(
   paths: DataDirPaths,
   log: LogContent | undefined,
   snap: SnapContent | undefined,
-  report: Report,
+  report: FileReport,
 ): undefined {
   const received = snap && receivedDatabase(paths, snap);
-  const file = databaseFile(paths, "lmdb");
-  const add = (severity: Severity, consequence: string) =>
-    report.add(severity, file, "the database is missing", consequence);
+  const problem = "the database is missing";
   if (received !== undefined && fs.existsSync(received)) {
-    add("repairable", `the next start rebuilds it from ${received} and the log`);
+    report.repairable(problem, `the next start rebuilds it from ${received} and the log`);
   } else if (!snap && log?.firstIndex === 1 && log.snapshots.every(({ index }) => index === 0)) {
-    add("repairable", "the log is complete, and the next start rebuilds the database from it");
+    report.repairable(problem, "the log is complete, and the next start rebuilds the database from it");
   } else {
     const from = snap ? snap.index : (log?.firstIndex ?? 1) - 1;
-    add("lost", `all keys, leases, users and alarms as of index ${from} are ${LOST}`);
+    report.lost(problem, `all keys, leases, users and alarms as of index ${from} are ${LOST}`);
   }
   return undefined;
 }
@@ -98,17 +97,14 @@ function reportReplacement(
   if (active !== "lmdb" || !log || report.isLost(paths.walDir) || !fs.existsSync(paths.boltFile)) return;
   const index = indexOfDatabase(paths.boltFile, "bbolt");
   if (index === undefined || index < (snap?.index ?? 0) || index + 1 < log.firstIndex || index > log.lastIndex) return;
-  report.add(
-    "note",
-    paths.boltFile,
-    `this database is at index ${index}, and the log has all later entries`,
+  const advice =
     `if \`etcdutl snapshot status\` finds no damage in it, move ${paths.backendFile} away: the next start then ` +
-      "converts this database and applies the log, and nothing is lost",
-  );
+    "converts this database and applies the log, and nothing is lost";
+  report.on(paths.boltFile).note(`this database is at index ${index}, and the log has all later entries`, advice);
 }
 
 /** Throws if there is no member, or if it is running. */
-export async function verifyDataDir(options: VerifyOptions): Promise<Verified> {
+export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<Verified> {
   const paths = dataDirPaths(options.dataDir, options.walDir);
   const { progress } = jobOf(options);
   const backend = backendOf(paths);
@@ -116,22 +112,21 @@ export async function verifyDataDir(options: VerifyOptions): Promise<Verified> {
   if (backend && !fs.statSync(database).isFile()) throw new OfflineError(`${database} is not a regular file`);
   await refuseIfInUse(paths);
   const report = new Report();
+  const onDatabase = report.on(database);
   const log = await verifyLog(paths.walDir, report);
   const snap = fs.existsSync(paths.snapDir) ? verifySnaps(paths.snapDir, log, report) : undefined;
   const size = backend ? fs.statSync(database).size : 0;
   const onProgress = (bytes: number) => progress("verifying", bytes, size);
   const content =
     backend === undefined
-      ? reportNoDatabase(paths, log, snap, report)
+      ? reportNoDatabase(paths, log, snap, onDatabase)
       : backend === "lmdb"
-        ? await verifyLmdbFile(database, report, onProgress)
-        : verifyBoltFile(database, report, onProgress);
+        ? await verifyLmdbFile(database, onDatabase, onProgress)
+        : verifyBoltFile(database, onDatabase, onProgress);
   const index = content?.facts.consistentIndex ?? 0;
   const newer = backend && newerUnusedDatabase(paths, backend);
   if (content && log && log.entries > 0 && index > log.lastIndex) {
-    report.add(
-      "lost",
-      database,
+    onDatabase.lost(
       `the database is at index ${index}, but the log ends at index ${log.lastIndex}`,
       `the later log entries are ${LOST}`,
     );
@@ -139,46 +134,39 @@ export async function verifyDataDir(options: VerifyOptions): Promise<Verified> {
   if (report.isLost(database)) reportReplacement(paths, backend, { log, snap }, report);
   if (newer) {
     const problem = `this database is at index ${newer.index}, ahead of ${database} at ${newer.activeIndex}: another program has used it`;
+    const onNewer = report.on(newer.path);
     const lastIndex = log?.lastIndex ?? 0;
     if (newer.index > lastIndex) {
       const advice = `the log ends at index ${lastIndex}, so only this file has the later changes. Keep a copy of it; then restore a snapshot, or remove the member and add it again`;
-      report.add("lost", newer.path, problem, advice);
+      onNewer.lost(problem, advice);
     } else if (!snap || index >= snap.index) {
-      report.add("note", newer.path, problem, "the next start of this server applies the missing entries from the log");
+      onNewer.note(problem, "the next start of this server applies the missing entries from the log");
     } else if (newer.index >= snap.index) {
       const advice = `do not remove it: only this file has the latest data. Move ${database} away, so that this one is used`;
-      report.add("repairable", newer.path, problem, advice);
+      onNewer.repairable(problem, advice);
     } else {
       const advice = `both databases are behind the snapshot at index ${snap.index}, so neither is complete. Keep a copy of both; then restore a snapshot, or remove the member and add it again`;
-      report.add("lost", newer.path, problem, advice);
+      onNewer.lost(problem, advice);
     }
   }
   if (content && snap && index < snap.index && !(newer && newer.index >= snap.index)) {
     const received = receivedDatabase(paths, snap);
-    const isPresent = fs.existsSync(received);
-    report.add(
-      isPresent ? "repairable" : "lost",
-      database,
-      `the database is at index ${index}, behind the snapshot at index ${snap.index}`,
-      isPresent ? `the next start replaces it with ${received}` : `the changes between the two are ${LOST}`,
-    );
+    const problem = `the database is at index ${index}, behind the snapshot at index ${snap.index}`;
+    if (fs.existsSync(received)) onDatabase.repairable(problem, `the next start replaces it with ${received}`);
+    else onDatabase.lost(problem, `the changes between the two are ${LOST}`);
   }
   if (content && log && (snap || log.firstIndex === 1)) {
     const expected = membersAt(index, snap, log);
     const { memberIds } = content.facts;
     const add = (problem: string) =>
-      report.add("repairable", database, problem, "the server restores the members from the snapshot and the log");
+      onDatabase.repairable(problem, "the server restores the members from the snapshot and the log");
     for (const id of expected) {
       if (!memberIds.delete(id)) add(`member ${hexId(id)} is in the log but not in the database`);
     }
     for (const id of memberIds) add(`member ${hexId(id)} is in the database but not in the log`);
     if (expected.size > 0 && !expected.has(log.memberId)) {
-      report.add(
-        "note",
-        paths.walDir,
-        `member ${hexId(log.memberId)} is not in the member list`,
-        "it was removed from the cluster",
-      );
+      const problem = `member ${hexId(log.memberId)} is not in the member list`;
+      report.on(paths.walDir).note(problem, "it was removed from the cluster");
     }
   }
   return {

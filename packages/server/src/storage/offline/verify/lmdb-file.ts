@@ -5,7 +5,7 @@
  */
 import path from "node:path";
 import os from "node:os";
-import { utf8Bytes } from "../../../lib/bytes.ts";
+import { asBuffer, utf8Bytes } from "../../../lib/bytes.ts";
 import { crc32c } from "../../../lib/crc32c.ts";
 import { hasRightSum, SUM_BYTES, SUMS_MARK } from "../../backend/sums.ts";
 import { BUCKETS, TABLES } from "../../backend/types.ts";
@@ -15,11 +15,10 @@ import { LmdbFileError, type TreeRecord } from "../../lmdb/format.ts";
 import { LmdbFile, TreeCursor } from "../../lmdb/walk.ts";
 import { hasIndexMarker } from "../../schema/index-rows.ts";
 import { isLongNameKey, nameOfRow } from "../../schema/names.ts";
-import { ListCursor } from "../../rows.ts";
 import { IndexBuilder, type IndexTable, type IndexTarget } from "../index-build.ts";
 import { isDamage } from "../store.ts";
 import type { DatabaseContent } from "./bolt-file.ts";
-import { LOST, type Report } from "./report.ts";
+import { type FileReport, LOST } from "./report.ts";
 import { describeRow, newRowFacts, type RowFacts, checkRow, verifyFacts } from "./rows.ts";
 
 const REBUILD = "rebuild the index from the keys: run `etcdutl migrate --to bbolt`, then `--to lmdb`";
@@ -27,14 +26,14 @@ const DEFRAG = "run `etcdutl defrag` to rewrite the file";
 
 export async function verifyLmdbFile(
   file: string,
-  report: Report,
+  report: FileReport,
   onProgress: (bytesRead: number) => void,
 ): Promise<DatabaseContent | undefined> {
   let lmdb: LmdbFile;
   try {
     lmdb = new LmdbFile(file);
   } catch (error) {
-    report.add("lost", file, (error as Error).message, `the whole database is ${LOST}`);
+    report.lost((error as Error).message, `the whole database is ${LOST}`);
     return undefined;
   }
   using _file = lmdb;
@@ -42,14 +41,14 @@ export async function verifyLmdbFile(
   check.metas();
   check.pages();
   await check.indexes();
-  verifyFacts(file, check.facts, report);
+  verifyFacts(check.facts, report);
   return { facts: check.facts, sizeBytes: lmdb.sizeBytes, hash: check.hash };
 }
 
 class LmdbCheck {
   readonly #path: string;
   readonly #file: LmdbFile;
-  readonly #report: Report;
+  readonly #report: FileReport;
   readonly #onProgress: (bytesRead: number) => void;
   readonly #used: PageSet;
   readonly #free: number[] = [];
@@ -57,7 +56,7 @@ class LmdbCheck {
   hash: number | undefined = 0;
   #areKeysIntact = true;
 
-  constructor(filePath: string, file: LmdbFile, report: Report, onProgress: (bytesRead: number) => void) {
+  constructor(filePath: string, file: LmdbFile, report: FileReport, onProgress: (bytesRead: number) => void) {
     this.#path = filePath;
     this.#file = file;
     this.#report = report;
@@ -67,11 +66,7 @@ class LmdbCheck {
   }
 
   #repairable(problem: string, consequence = DEFRAG): void {
-    this.#report.add("repairable", this.#path, problem, consequence);
-  }
-
-  #lost(problem: string, consequence = `its rows are ${LOST}`): void {
-    this.#report.add("lost", this.#path, problem, consequence);
+    this.#report.repairable(problem, consequence);
   }
 
   metas(): void {
@@ -109,10 +104,10 @@ class LmdbCheck {
     this.#walk("names", this.#file.meta.names, () => {});
     const expected = new Set<string>([...TABLES, ...(this.#file.hasSums ? [SUMS_MARK] : [])]);
     for (const name of this.#file.tables.keys()) {
-      if (!expected.has(name)) this.#lost(`unknown table ${JSON.stringify(name)}`);
+      if (!expected.has(name)) this.#report.lost(`unknown table ${JSON.stringify(name)}`, `its rows are ${LOST}`);
       expected.delete(name);
     }
-    for (const name of expected) this.#lost(`the table "${name}" is missing`);
+    for (const name of expected) this.#report.lost(`the table "${name}" is missing`, `its rows are ${LOST}`);
     for (const [name, tree] of this.#file.tables) {
       const isBucket = (BUCKETS as readonly string[]).includes(name);
       if (isBucket && this.hash !== undefined) this.hash = crc32c(utf8Bytes(name), this.hash);
@@ -173,10 +168,8 @@ class LmdbCheck {
       if (isIndex) this.#repairable(`"${name}": ${error.message}`, REBUILD);
       else if (name === "free pages") this.#repairable(error.message);
       else {
-        this.#lost(
-          `"${name}": ${error.message}`,
-          `row ${cursor.entries + 1} of "${name}" and all later rows are ${LOST}`,
-        );
+        const consequence = `row ${cursor.entries + 1} of "${name}" and all later rows are ${LOST}`;
+        this.#report.lost(`"${name}": ${error.message}`, consequence);
       }
       return false;
     }
@@ -190,7 +183,7 @@ class LmdbCheck {
     if (!matchesRecord) {
       const [recorded, found] = [tree.entries, cursor.entries];
       if (recorded > found && !isIndex && name !== "free pages") {
-        this.#lost(`"${name}" has ${found} rows instead of ${recorded}`, `the missing rows are ${LOST}`);
+        this.#report.lost(`"${name}" has ${found} rows instead of ${recorded}`, `the missing rows are ${LOST}`);
       } else {
         this.#repairable(`"${name}" does not match its root record`);
       }
@@ -203,11 +196,8 @@ class LmdbCheck {
     const hasSum = this.#file.sumBytes(table) > 0;
     const value = hasSum ? stored.subarray(0, Math.max(0, stored.length - SUM_BYTES)) : stored;
     if (hasSum && !hasRightSum(key, stored)) {
-      const place = cursor.longPage === undefined ? `page ${cursor.page}` : `page ${cursor.longPage}`;
-      this.#lost(
-        `${describeRow(table, key, value)} is damaged (${place}): its checksum is wrong`,
-        `this row is ${LOST}`,
-      );
+      const problem = `${describeRow(table, key, value)} is damaged (page ${cursor.longPage ?? cursor.page})`;
+      this.#report.lost(`${problem}: its checksum is wrong`, `this row is ${LOST}`);
       if (table === "key") this.#areKeysIntact = false;
       this.facts.rows++;
       return;
@@ -215,16 +205,15 @@ class LmdbCheck {
     if (this.hash !== undefined) this.hash = crc32c(value, crc32c(key, this.hash));
     const isName = table === "authUsers" || table === "authRoles";
     const name = isName && isLongNameKey(key) ? nameOfRow(table as "authUsers", key, value) : key;
-    const row = new ListCursor([[name, value]]);
-    row.next();
-    const problem = checkRow(table, row, this.facts);
-    if (problem !== undefined) this.#lost(`${describeRow(table, key, value)}: ${problem}`, `this row is ${LOST}`);
+    const problem = checkRow(table, asBuffer(name), value, this.facts);
+    if (problem !== undefined)
+      this.#report.lost(`${describeRow(table, key, value)}: ${problem}`, `this row is ${LOST}`);
   }
 
   /** Rebuilds the index tables from `key` and compares them with the stored ones. */
   async indexes(): Promise<void> {
     if (!this.#areKeysIntact) {
-      this.#report.add("note", this.#path, "the index was not checked", "the keys are damaged");
+      this.#report.note("the index was not checked", "the keys are damaged");
       return;
     }
     const marker = this.#file.rawCursor("past");
@@ -233,7 +222,7 @@ class LmdbCheck {
         !marker.next() ||
         !hasIndexMarker({ get: (_table, key) => (marker.key.equals(key) ? marker.value : undefined) })
       ) {
-        this.#report.add("note", this.#path, "the index is not complete", "the next start rebuilds it");
+        this.#report.note("the index is not complete", "the next start rebuilds it");
         return;
       }
     } catch (error) {

@@ -13,11 +13,11 @@ import { WalError } from "../../wal/index.ts";
 import { listSegments, type SegmentName } from "../../wal/names.ts";
 import { RecordReader } from "../../wal/reader.ts";
 import { RecordType } from "../../wal/record-buffer.ts";
-import { LOST, type Report } from "./report.ts";
+import { type FileReport, LOST, type Report } from "./report.ts";
 
 interface ConfEntry {
   readonly index: number;
-  readonly change: "add" | "remove" | "other";
+  readonly type: ConfChangeType;
   readonly nodeId: bigint;
 }
 
@@ -45,16 +45,12 @@ const CONSEQUENCE_CORRUPT = `the server refuses to start, and the rest of the lo
 const NO_MEMBERSHIP = `the log does not start at index 1, so the member list is ${LOST}`;
 
 export async function verifyLog(walDir: string, report: Report): Promise<LogContent | undefined> {
+  const onLog = report.on(walDir);
   let segments: SegmentName[];
   try {
     segments = await listSegments(systemFiles, walDir, silentLogger);
   } catch (error) {
-    report.add(
-      "lost",
-      walDir,
-      (error as Error).message,
-      "the member has no log, so its member and cluster IDs are unknown",
-    );
+    onLog.lost((error as Error).message, "the member has no log, so its member and cluster IDs are unknown");
     return undefined;
   }
   const state: State = {
@@ -72,19 +68,13 @@ export async function verifyLog(walDir: string, report: Report): Promise<LogCont
     const file = path.join(walDir, segment.name);
     const before = segments[i - 1];
     if (before && before.sequence + 1 !== segment.sequence) {
-      report.add(
-        "lost",
-        walDir,
-        `segments are missing between ${before.name} and ${segment.name}`,
-        CONSEQUENCE_CORRUPT,
-      );
+      onLog.lost(`segments are missing between ${before.name} and ${segment.name}`, CONSEQUENCE_CORRUPT);
     }
-    if (!(await verifySegment(file, state, { isFirst: i === 0, isLast: i === segments.length - 1 }, report))) break;
+    if (!(await verifySegment(file, state, { isFirst: i === 0, isLast: i === segments.length - 1 }, report.on(file))))
+      break;
   }
   if (state.hardState.commit > state.lastIndex && state.entries > 0) {
-    report.add(
-      "lost",
-      walDir,
+    onLog.lost(
       `the log ends with entry ${state.lastIndex}, but its commit index is ${state.hardState.commit}`,
       `entries ${state.lastIndex + 1} to ${state.hardState.commit} are ${LOST}`,
     );
@@ -106,7 +96,7 @@ async function verifySegment(
   segmentPath: string,
   state: State,
   position: { readonly isFirst: boolean; readonly isLast: boolean },
-  report: Report,
+  report: FileReport,
 ): Promise<boolean> {
   const file = await systemFiles.open(segmentPath, "read");
   try {
@@ -122,34 +112,27 @@ async function verifySegment(
         if (!(error instanceof WalError)) throw error;
         if (error.kind === "unexpectedEof" && position.isLast) {
           const consequence = `the next start truncates the log after entry ${state.lastIndex}, at byte ${reader.offset}; an incomplete record was never acknowledged`;
-          report.add("repairable", segmentPath, error.message, consequence);
+          report.repairable(error.message, consequence);
         } else {
-          report.add(
-            "lost",
-            segmentPath,
-            error.message,
-            `${CONSEQUENCE_CORRUPT} (the last valid entry is ${state.lastIndex})`,
-          );
+          report.lost(error.message, `${CONSEQUENCE_CORRUPT} (the last valid entry is ${state.lastIndex})`);
         }
         return false;
       }
       if (record === undefined) break;
       const problem = checkRecord(record, count, state, position.isFirst);
-      if (problem === undefined && reader.offset % 8 !== 0) {
-        report.add(
-          "repairable",
-          segmentPath,
-          `the record at byte ${at} has wrong padding`,
-          "the server can still read it",
-        );
-      }
       if (problem !== undefined) {
-        report.add("lost", segmentPath, `the record at byte ${at}: ${problem}`, CONSEQUENCE_CORRUPT);
+        report.lost(`the record at byte ${at}: ${problem}`, CONSEQUENCE_CORRUPT);
         return false;
+      }
+      if (reader.offset % 8 !== 0) {
+        report.repairable(`the record at byte ${at} has wrong padding`, "the server can still read it");
       }
       count++;
     }
-    await verifyTail(file, size, reader.offset, segmentPath, { ...position, state }, report);
+    if (position.isLast) await verifyTail(file, size, reader.offset, state, report);
+    else if (reader.offset < size) {
+      report.lost(`the records of this closed segment end at byte ${reader.offset} of ${size}`, CONSEQUENCE_CORRUPT);
+    }
     state.crc = reader.crc;
     return true;
   } finally {
@@ -157,24 +140,8 @@ async function verifySegment(
   }
 }
 
-/** Checks that only zeros follow the last record; in a finished segment, nothing may follow. */
-async function verifyTail(
-  file: OpenFile,
-  size: number,
-  from: number,
-  segmentPath: string,
-  { isLast, state }: { readonly isLast: boolean; readonly state: State },
-  report: Report,
-): Promise<void> {
-  if (!isLast && from < size) {
-    report.add(
-      "lost",
-      segmentPath,
-      `the records of this closed segment end at byte ${from} of ${size}`,
-      CONSEQUENCE_CORRUPT,
-    );
-    return;
-  }
+/** Checks that only zeros follow the last record. */
+async function verifyTail(file: OpenFile, size: number, from: number, state: State, report: FileReport): Promise<void> {
   const buffer = Buffer.allocUnsafeSlow(1024 * 1024);
   const zeros = Buffer.alloc(buffer.length);
   for (let at = from; at < size; ) {
@@ -182,9 +149,7 @@ async function verifyTail(
     if (count === 0) return;
     if (buffer.compare(zeros, 0, count, 0, count) !== 0) {
       const first = at + buffer.subarray(0, count).findIndex((byte) => byte !== 0);
-      report.add(
-        "lost",
-        segmentPath,
+      report.lost(
         `the log ends at byte ${from}, but more data follows from byte ${first}`,
         `the next start discards this data; unless a crash left it there, it held entry ${state.lastIndex + 1} and later ones`,
       );
@@ -260,22 +225,14 @@ function checkEntry(data: Uint8Array, state: State): string | undefined {
   return undefined;
 }
 
-function confChangesOf({ type, data = new Uint8Array(0) }: Entry): Omit<ConfEntry, "index">[] {
-  const kind = (change: number): ConfEntry["change"] =>
-    change === ConfChangeType.ConfChangeRemoveNode
-      ? "remove"
-      : change === ConfChangeType.ConfChangeUpdateNode
-        ? "other"
-        : "add";
+/** Omits promotions, which do not change who is a member. */
+function confChangesOf({ type, data = new Uint8Array(0) }: Entry): readonly Omit<ConfEntry, "index">[] {
   if (type === EntryType.EntryConfChange) {
     const { type: change, nodeId, context } = ConfChange.decode(data);
     const isPromote = context !== undefined && context.length > 0 && decodeConfChangeContext(context).isPromote;
-    return [{ change: isPromote ? "other" : kind(change), nodeId }];
+    return isPromote ? [] : [{ type: change, nodeId }];
   }
-  if (type === EntryType.EntryConfChangeV2) {
-    return ConfChangeV2.decode(data).changes.map(({ type: change, nodeId }) => ({ change: kind(change), nodeId }));
-  }
-  return [];
+  return type === EntryType.EntryConfChangeV2 ? ConfChangeV2.decode(data).changes : [];
 }
 
 export interface SnapContent {
@@ -301,7 +258,7 @@ export function verifySnaps(snapDir: string, log: LogContent | undefined, report
         throw new Error(`the file name does not match term ${term}, index ${index}`);
       const store = decodeV2Store(snapshot.data ?? new Uint8Array(0));
       if (log && !known.has(name)) {
-        report.add("note", file, "the log does not record this snapshot", "the server ignores it");
+        report.on(file).note("the log does not record this snapshot", "the server ignores it");
         continue;
       }
       newest = { index, term, voters: confState.voters, learners: confState.learners, store };
@@ -309,28 +266,23 @@ export function verifySnaps(snapDir: string, log: LogContent | undefined, report
       damaged.push({ file, problem: (error as Error).message });
     }
   }
-  const isLogComplete = log !== undefined && log.firstIndex === 1;
+  const isReplaceable = newest !== undefined || log?.firstIndex === 1;
   for (const { file, problem } of damaged) {
-    const isReplaceable = newest !== undefined || isLogComplete;
-    report.add(
-      isReplaceable ? "repairable" : "lost",
-      file,
-      problem,
-      isReplaceable
-        ? "the next start skips it, and uses another snapshot or the complete log"
-        : `there is no other snapshot, and ${NO_MEMBERSHIP}`,
-    );
+    const onFile = report.on(file);
+    if (isReplaceable)
+      onFile.repairable(problem, "the next start skips it, and uses another snapshot or the complete log");
+    else onFile.lost(problem, `there is no other snapshot, and ${NO_MEMBERSHIP}`);
   }
-  if (newest) verifyMembershipOf(newest, path.join(snapDir, snapFileName(newest)), report);
+  if (newest) verifyMembershipOf(newest, report.on(path.join(snapDir, snapFileName(newest))));
   else if (log && damaged.length === 0 && log.firstIndex > 1) {
-    report.add("lost", snapDir, "there is no snapshot", NO_MEMBERSHIP);
+    report.on(snapDir).lost("there is no snapshot", NO_MEMBERSHIP);
   }
   return newest;
 }
 
-function verifyMembershipOf(snap: SnapContent, file: string, report: Report): void {
+function verifyMembershipOf(snap: SnapContent, report: FileReport): void {
   const members = new Set(snap.store.members.keys());
-  const add = (problem: string) => report.add("repairable", file, problem, "the next snapshot corrects this");
+  const add = (problem: string) => report.repairable(problem, "the next snapshot corrects this");
   for (const id of [...snap.voters, ...snap.learners]) {
     if (!members.delete(id)) add(`member ${hexId(id)} is in the Raft configuration but not in the member list`);
   }
@@ -340,10 +292,10 @@ function verifyMembershipOf(snap: SnapContent, file: string, report: Report): vo
 /** Returns the members after applying the entries up to `index`. */
 export function membersAt(index: number, snap: SnapContent | undefined, log: LogContent): Set<bigint> {
   const members = new Set(snap?.store.members.keys() ?? []);
-  for (const { index: at, change, nodeId } of log.confEntries) {
+  for (const { index: at, type, nodeId } of log.confEntries) {
     if (at <= (snap?.index ?? 0) || at > index) continue;
-    if (change === "add") members.add(nodeId);
-    else if (change === "remove") members.delete(nodeId);
+    if (type === ConfChangeType.ConfChangeRemoveNode) members.delete(nodeId);
+    else if (type !== ConfChangeType.ConfChangeUpdateNode) members.add(nodeId);
   }
   return members;
 }

@@ -23,14 +23,23 @@ export const LOST = "lost on this member: restore a snapshot, or remove the memb
 /** Findings reported per file; a damaged file may have any number, so further ones are only counted. */
 const FINDINGS_PER_FILE_MAX = 50;
 
+/** Adds findings about one file or directory. */
+export type FileReport = Readonly<Record<Severity, (problem: string, consequence: string) => void>>;
+
 export class Report {
   readonly findings: Finding[] = [];
   /** Number of findings per file that are not in `findings`. */
   readonly omitted = new Map<string, number>();
-  #worst: Verdict = "clean";
+  verdict: Verdict = "clean";
 
-  add(severity: Severity, path: string, problem: string, consequence: string): void {
-    if (severity === "lost" || (severity === "repairable" && this.#worst === "clean")) this.#worst = severity;
+  on(path: string): FileReport {
+    const adder = (severity: Severity) => (problem: string, consequence: string) =>
+      this.#add(severity, path, problem, consequence);
+    return { note: adder("note"), repairable: adder("repairable"), lost: adder("lost") };
+  }
+
+  #add(severity: Severity, path: string, problem: string, consequence: string): void {
+    if (severity === "lost" || (severity === "repairable" && this.verdict === "clean")) this.verdict = severity;
     const listed = this.findings.filter((finding) => finding.path === path).length;
     if (listed < FINDINGS_PER_FILE_MAX) this.findings.push({ severity, path, problem, consequence });
     else this.omitted.set(path, (this.omitted.get(path) ?? 0) + 1);
@@ -41,9 +50,5 @@ export class Report {
     return this.findings.some(
       (finding) => finding.severity === "lost" && (finding.path === path || finding.path.startsWith(`${path}/`)),
     );
-  }
-
-  get verdict(): Verdict {
-    return this.#worst;
   }
 }

@@ -1,14 +1,13 @@
 /** Verifies the rows of etcd's buckets in either format: their encoding and their references to each other. */
-import { equalBytes, hexId, keyString, utf8Text } from "../../../lib/bytes.ts";
+import { EMPTY_BYTES, equalBytes, hexId, keyString, utf8Text } from "../../../lib/bytes.ts";
 import { isJsonObject, parseJson } from "../../../lib/json.ts";
 import { Role, User } from "../../../pb/authpb.ts";
 import { AlarmMember } from "@etcd-ts/client/wire";
 import { Lease } from "../../../pb/leasepb.ts";
-import type { RowCursor } from "../../rows.ts";
 import { memberFromJson } from "../../schema/index.ts";
 import { readKeyValue } from "../../schema/key-value.ts";
 import { isTombstoneKey, mainOfRevisionKey, REVISION_BYTES, subOfRevisionKey } from "../../schema/revision.ts";
-import type { Report } from "./report.ts";
+import type { FileReport } from "./report.ts";
 
 export interface RowFacts {
   rows: number;
@@ -44,7 +43,7 @@ export function describeRow(bucket: string, key: Uint8Array, value: Uint8Array):
 }
 
 /** Records the facts of a row; returns what is wrong with it, if anything. */
-export function checkRow(bucket: string, { key, value }: RowCursor, facts: RowFacts): string | undefined {
+export function checkRow(bucket: string, key: Buffer, value: Buffer, facts: RowFacts): string | undefined {
   facts.rows++;
   try {
     switch (bucket) {
@@ -60,13 +59,9 @@ export function checkRow(bucket: string, { key, value }: RowCursor, facts: RowFa
         AlarmMember.decode(key);
         return value.length === 0 ? undefined : "an alarm must not have a value";
       case "authUsers":
-        return equalBytes(User.decode(value).name ?? new Uint8Array(0), key)
-          ? undefined
-          : "the key is not the user name";
+        return equalBytes(User.decode(value).name ?? EMPTY_BYTES, key) ? undefined : "the key is not the user name";
       case "authRoles":
-        return equalBytes(Role.decode(value).name ?? new Uint8Array(0), key)
-          ? undefined
-          : "the key is not the role name";
+        return equalBytes(Role.decode(value).name ?? EMPTY_BYTES, key) ? undefined : "the key is not the role name";
       case "members": {
         const { id } = memberFromJson(utf8Text(value));
         facts.memberIds.add(id);
@@ -143,24 +138,16 @@ function checkMetaRow(key: string, value: Buffer, facts: RowFacts): string | und
 }
 
 /** Checks references between buckets. */
-export function verifyFacts(path: string, facts: RowFacts, report: Report): void {
+export function verifyFacts(facts: RowFacts, report: FileReport): void {
   for (const [lease, key] of facts.usedLeases) {
     if (facts.leases.has(lease)) continue;
-    report.add(
-      "note",
-      path,
+    report.note(
       `key ${key} refers to lease ${lease.toString(16)}, which does not exist`,
       "this is normal for an old revision whose lease has ended; if the key still exists, it never expires",
     );
     break;
   }
-  let unused = 0;
-  for (const lease of facts.leases) if (!facts.usedLeases.has(lease)) unused++;
+  const unused = [...facts.leases].filter((lease) => !facts.usedLeases.has(lease)).length;
   if (unused > 0)
-    report.add(
-      "note",
-      path,
-      `${unused} leases have no keys`,
-      "no action is needed: they expire unless they are renewed",
-    );
+    report.note(`${unused} leases have no keys`, "no action is needed: they expire unless they are renewed");
 }
