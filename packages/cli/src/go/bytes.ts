@@ -3,8 +3,6 @@
 // which survives all string operations; `toBytes` converts it back.
 import { isUtf8 } from "node:buffer";
 
-import { isUtf8 } from "node:buffer";
-
 const LONE_SURROGATE = /[\udc80-\udcff]/;
 
 /** Encodes a string as UTF-8; surrogates as described above become single bytes. */

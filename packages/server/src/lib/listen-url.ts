@@ -73,11 +73,3 @@ export function parseInitialCluster(text: string): Map<string, string[]> {
   for (const list of urls.values()) list.sort();
   return urls;
 }
-
-/** Formats an initial cluster as `a=URL,b=URL`, sorted. */
-export function clusterText(map: ReadonlyMap<string, readonly string[]>): string {
-  return [...map]
-    .flatMap(([member, urls]) => urls.map((url) => `${member}=${url}`))
-    .sort()
-    .join(",");
-}
