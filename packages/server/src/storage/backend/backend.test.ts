@@ -645,6 +645,7 @@ async function bundledWriter(): Promise<string> {
     input: fileURLToPath(new URL("./testing/crash-writer.ts", import.meta.url)),
     platform: "node",
     external: [/^node:/, "lmdb"],
+    resolve: { conditionNames: ["etcd-ts-source", "import", "node", "default"] },
     logLevel: "silent",
   });
   await build.write({ file, format: "esm" });

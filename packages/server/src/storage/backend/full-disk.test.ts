@@ -19,6 +19,7 @@ describe.skipIf(!namespace)("a full disk", () => {
         input: path.join(import.meta.dirname, "testing/full-disk.ts"),
         platform: "node",
         external: [/^node:/, "lmdb"],
+        resolve: { conditionNames: ["etcd-ts-source", "import", "node", "default"] },
         logLevel: "silent",
       });
       await build.write({ file: program, format: "esm" });
