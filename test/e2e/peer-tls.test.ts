@@ -125,6 +125,8 @@ describe("members with certificates", () => {
     await until("both ends say why", () =>
       [one, three].every(({ log }) => log.includes("x509: certificate signed by unknown authority")),
     );
+    const alerted = /"rejected connection on peer endpoint".*"remote error: tls: bad certificate"/;
+    await until("both ends get an alert", () => [one, three].every(({ log }) => alerted.test(log)));
     expect(await hasHealth(three)).toBe(false);
   });
 

@@ -20,8 +20,8 @@ export function fileErrorText(operation: "open" | "read" | "readdirent", path: s
 }
 
 const UNVERIFIED = "tls: failed to verify certificate: x509:";
-const UNKNOWN_AUTHORITY = `${UNVERIFIED} certificate signed by unknown authority`;
-const EXPIRED = `${UNVERIFIED} certificate has expired or is not yet valid`;
+export const UNKNOWN_AUTHORITY = `${UNVERIFIED} certificate signed by unknown authority`;
+export const EXPIRED = `${UNVERIFIED} certificate has expired or is not yet valid`;
 
 const verifyTexts: Readonly<Record<string, string>> = {
   UNABLE_TO_GET_ISSUER_CERT: UNKNOWN_AUTHORITY,
@@ -39,10 +39,17 @@ export function verifyErrorText(error: { readonly code?: string | undefined; rea
   return verifyTexts[error.code ?? ""] ?? error.message;
 }
 
+/** Go's names of the alerts that OpenSSL names differently. */
+const alertNames: Readonly<Record<string, string>> = {
+  "certificate expired": "expired certificate",
+  "certificate revoked": "revoked certificate",
+  "unknown ca": "unknown certificate authority",
+};
+
 /** Returns the TLS alert with which the peer ended the connection; undefined if there was none. */
 export function alertText(error: Error): string | undefined {
   const alert = /alert (.+?)(?: *:|$)/i.exec((error as SystemError).reason ?? "")?.[1];
-  return alert === undefined ? undefined : `remote error: tls: ${alert}`;
+  return alert === undefined ? undefined : `remote error: tls: ${alertNames[alert] ?? alert}`;
 }
 
 /** Returns why dialling a peer failed or why its connection ended. */

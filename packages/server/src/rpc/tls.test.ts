@@ -10,8 +10,10 @@ import tls from "node:tls";
 import * as x509 from "@peculiar/x509";
 import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { systemClock, VirtualClock } from "../lib/clock.ts";
+import { dialErrorText } from "../lib/go-errors.ts";
 import { type LogFields, type Logger, silentLogger } from "../lib/log.ts";
 import { SeededRandom } from "../lib/random.ts";
+import { alertRefusedServer } from "../lib/tls-alert.ts";
 import { deferred } from "../lib/wait.ts";
 import { DIRECT_HANDSHAKES_MAX } from "./limits.ts";
 import { OnePortListener } from "./listener.ts";
@@ -43,7 +45,7 @@ async function makeAuthority(): Promise<void> {
 }
 
 /** Issues a certificate. `cn` may hold several CNs, separated by `+`. */
-async function issue(cn: string, serialNumber: string, host: string): Promise<Issued> {
+async function issue(cn: string, serialNumber: string, host: string, notAfter?: Date): Promise<Issued> {
   const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
   const imported = await webcrypto.subtle.importKey(
     "spki",
@@ -59,6 +61,7 @@ async function issue(cn: string, serialNumber: string, host: string): Promise<Is
       .join(", "),
     issuer: authority.subject,
     serialNumber,
+    ...(notAfter ? { notBefore: new Date(0), notAfter } : {}),
     signingAlgorithm: algorithm,
     publicKey: imported as never,
     signingKey: authorityKeys.privateKey as never,
@@ -171,6 +174,45 @@ function http2(port: number, options: tls.ConnectionOptions = {}): Promise<strin
   });
 }
 
+/** Returns the error of a refused client, as a member would log it. */
+const refusalOf = (port: number, options: tls.ConnectionOptions) => http2(port, options).catch(dialErrorText);
+
+const BAD_CERTIFICATE = "remote error: tls: bad certificate";
+
+/** Makes the listener pace further connections, by starting handshakes that never finish. */
+async function occupyDirectHandshakes(port: number): Promise<void> {
+  const emptyRecord = Buffer.from([0x16, 3, 1, 0, 0]);
+  for (let n = 0; n < DIRECT_HANDSHAKES_MAX; n++) {
+    const socket = net.connect(port, "127.0.0.1").on("error", () => {});
+    onTestFinished(() => void socket.destroy());
+    socket.write(emptyRecord);
+    await once(socket, "connect");
+  }
+}
+
+/** Sends the end of a handshake, a request and a reset at once. Returns the local port. */
+async function resetAfterRequest(port: number): Promise<number | undefined> {
+  const socket = net.connect(port, "127.0.0.1");
+  const held: Buffer[] = [];
+  // Holds everything after the first reply of the server, so that it arrives together with the reset.
+  const link = new Duplex({
+    read() {},
+    write(chunk, _encoding, done) {
+      if (socket.bytesRead === 0) socket.write(chunk);
+      else held.push(chunk);
+      done();
+    },
+  });
+  socket.on("data", (chunk) => link.push(chunk));
+  const secure = tls.connect({ socket: link, rejectUnauthorized: false, ...alice }).on("error", () => {});
+  await once(secure, "secureConnect");
+  await new Promise((resolve) => secure.write("GET / HTTP/1.1\r\nHost: a\r\n\r\n", resolve));
+  socket.write(Buffer.concat(held));
+  const { localPort } = socket;
+  socket.resetAndDestroy();
+  return localPort;
+}
+
 describe("createTlsAcceptor()", () => {
   it("serves HTTP/1, and HTTP/2 by ALPN", async () => {
     const { port } = await serveWith({});
@@ -194,13 +236,7 @@ describe("createTlsAcceptor()", () => {
     };
     const { port } = await serveWith({ trustedCaFile: file("ca.pem") });
     expect(await isPaced(port)).toBe(false);
-    const emptyRecord = Buffer.from([0x16, 3, 1, 0, 0]);
-    for (let n = 0; n < DIRECT_HANDSHAKES_MAX; n++) {
-      const socket = net.connect(port, "127.0.0.1").on("error", () => {});
-      onTestFinished(() => void socket.destroy());
-      socket.write(emptyRecord);
-      await once(socket, "connect");
-    }
+    await occupyDirectHandshakes(port);
     expect(await isPaced(port)).toBe(true);
     await expect(http2(port)).rejects.toThrow(/certificate required/);
     expect(await isPaced((await serveWith({})).port)).toBe(true);
@@ -210,24 +246,7 @@ describe("createTlsAcceptor()", () => {
     const { port } = await serveWith({ trustedCaFile: file("ca.pem") });
     const destroy = vi.spyOn(PacedSocket.prototype, "_destroy");
     onTestFinished(() => destroy.mockRestore());
-    const socket = net.connect(port, "127.0.0.1");
-    const held: Buffer[] = [];
-    // Holds everything after the first reply of the server, so that it arrives together with the reset.
-    const link = new Duplex({
-      read() {},
-      write(chunk, _encoding, done) {
-        if (socket.bytesRead === 0) socket.write(chunk);
-        else held.push(chunk);
-        done();
-      },
-    });
-    socket.on("data", (chunk) => link.push(chunk));
-    const secure = tls.connect({ socket: link, rejectUnauthorized: false, ...alice }).on("error", () => {});
-    await once(secure, "secureConnect");
-    await new Promise((resolve) => secure.write("GET / HTTP/1.1\r\nHost: a\r\n\r\n", resolve));
-    socket.write(Buffer.concat(held));
-    const { localPort } = socket;
-    socket.resetAndDestroy();
+    const localPort = await resetAfterRequest(port);
     const closedPorts = () => (destroy.mock.contexts as PacedSocket[]).map(({ remotePort }) => remotePort);
     await vi.waitFor(() => expect(closedPorts()).toContain(localPort));
   });
@@ -270,7 +289,7 @@ describe("createTlsAcceptor()", () => {
     const stranger = await issue("stranger", "07", "stranger.example");
     authority = mine;
     authorityKeys = keys;
-    expect(await get(port, stranger)).toBe("failed");
+    expect(await refusalOf(port, stranger)).toBe("remote error: tls: unknown certificate authority");
     expect(await warned).toMatchObject({
       error: "tls: failed to verify certificate: x509: certificate signed by unknown authority",
       "dns-names": ["stranger.example"],
@@ -288,6 +307,53 @@ describe("createTlsAcceptor()", () => {
     expect(await get(port, alice)).toBe(expected);
   });
 
+  it.each<tls.ConnectionOptions>([
+    { ciphers: "TLS_AES_128_GCM_SHA256" },
+    { ciphers: "TLS_AES_256_GCM_SHA384" },
+    { ciphers: "TLS_CHACHA20_POLY1305_SHA256" },
+    { maxVersion: "TLSv1.2" },
+  ])("sends an alert to a client with %j whose name is not allowed", async (options) => {
+    const { port, warned } = await serveWith({ trustedCaFile: file("ca.pem"), allowedCns: ["bob"] });
+    expect(await refusalOf(port, { ...alice, ...options })).toBe(BAD_CERTIFICATE);
+    expect(await warned).toMatchObject({
+      "remote-addr": expect.stringMatching(/^127\.0\.0\.1:/),
+      "dns-names": ["alice.example"],
+      error: "client certificate authentication failed",
+    });
+  });
+
+  it("sends an alert to a client whose certificate has expired", async () => {
+    const { port } = await serveWith({ trustedCaFile: file("ca.pem") });
+    const expired = await issue("alice", "2c", "alice.example", new Date(1000));
+    expect(await refusalOf(port, expired)).toBe("remote error: tls: expired certificate");
+  });
+
+  it.each(["direct", "paced"])("sends no session ticket with the alert's nonce on a %s connection", async (kind) => {
+    const { port } = await serveWith({ trustedCaFile: file("ca.pem"), allowedCns: ["bob"] });
+    if (kind === "paced") await occupyDirectHandshakes(port);
+    const socket = net.connect(port, "127.0.0.1");
+    // The socket outlives the TLS client, so that it counts everything that the server sends.
+    const link = new Duplex({ read() {}, write: (chunk, _encoding, done) => void socket.write(chunk, done) });
+    socket.on("data", (chunk) => link.push(chunk));
+    const closed = once(socket, "close");
+    const secure = tls.connect({ socket: link, rejectUnauthorized: false, ...alice }).resume();
+    await once(secure, "secureConnect");
+    const handshakeBytes = socket.bytesRead;
+    const [error] = await once(secure, "error");
+    expect(dialErrorText(error)).toBe(BAD_CERTIFICATE);
+    await closed;
+    const alertRecordBytes = 24;
+    expect(socket.bytesRead - handshakeBytes).toBe(alertRecordBytes);
+  });
+
+  it.each(["direct", "paced"])("survives a refused client that has reset its %s connection", async (kind) => {
+    const { port, warned } = await serveWith({ trustedCaFile: file("ca.pem"), allowedCns: ["bob"] });
+    if (kind === "paced") await occupyDirectHandshakes(port);
+    await resetAfterRequest(port);
+    expect(await warned).toMatchObject({ error: "client certificate authentication failed" });
+    expect(await refusalOf(port, alice)).toBe(BAD_CERTIFICATE);
+  });
+
   const revoke = async (...serialNumbers: string[]) => {
     const crl = await x509.X509CrlGenerator.create({
       issuer: authority.subject,
@@ -303,7 +369,7 @@ describe("createTlsAcceptor()", () => {
     const { port, warned } = await serveWith({ trustedCaFile: file("ca.pem"), crlFile: file("crl.pem") });
     expect(await get(port, alice)).toBe("secure");
     await revoke("2a");
-    expect(await get(port, alice)).toBe("failed");
+    expect(await refusalOf(port, alice)).toBe("remote error: tls: revoked certificate");
     expect(await warned).toMatchObject({ error: "transport: certificate serial 2a revoked" });
   });
 
@@ -337,6 +403,9 @@ describe("createTlsAcceptor()", () => {
       expect(await dial(session)).toMatchObject({ answer: "h2 true alice", isResumed: true });
       await revoke("2a");
       expect(await dial(session)).toMatchObject({ answer: "" });
+      if (maxVersion === "TLSv1.3") {
+        expect(await refusalOf(port, { ...alice, session })).toBe("remote error: tls: revoked certificate");
+      }
     },
   );
 
@@ -392,6 +461,35 @@ describe("createTlsAcceptor()", () => {
     expect(await get(port, { maxVersion: "TLSv1.2" })).toBe("failed");
     expect(await get(port)).toBe("secure");
   });
+});
+
+describe("alertRefusedServer()", () => {
+  const dial = (port: number, options: tls.ConnectionOptions) => {
+    const socket = tls.connect({ host: "127.0.0.1", port, ca: authority.toString("pem"), ...options });
+    onTestFinished(() => void socket.destroy());
+    alertRefusedServer(socket);
+    return socket;
+  };
+
+  it.each<[string, tls.ConnectionOptions, RegExp]>([
+    ["name", { servername: "other.example" }, /does not match/],
+    ["CA", { ca: [] }, /unable to verify/],
+  ])("notifies a server that is refused for its %s, and keeps the client's error", async (_, options, message) => {
+    const { port, warned } = await serveWith({});
+    const [error] = await once(dial(port, options), "error");
+    expect(error.message).toMatch(message);
+    expect(await warned).toMatchObject({ error: BAD_CERTIFICATE });
+  });
+
+  it.each<tls.ConnectionOptions>([{}, { ca: [], rejectUnauthorized: false }])(
+    "leaves an accepted connection with %j as it was",
+    async (options) => {
+      const { port } = await serveWith({});
+      const socket = dial(port, { ALPNProtocols: ["h2"], ...options });
+      expect(String(await once(socket, "data"))).toBe("h2 true undefined");
+      expect([socket.listenerCount("keylog"), socket.destroy]).toEqual([0, tls.TLSSocket.prototype.destroy]);
+    },
+  );
 });
 
 describe("cipherList()", () => {

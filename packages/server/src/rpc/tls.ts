@@ -12,8 +12,9 @@ import {
   type SecureContextOptions,
   TLSSocket,
 } from "node:tls";
-import { alertText, verifyErrorText } from "../lib/go-errors.ts";
+import { alertText, EXPIRED, UNKNOWN_AUTHORITY, verifyErrorText } from "../lib/go-errors.ts";
 import type { Logger } from "../lib/log.ts";
+import { type Alert, alerts, prepareClientRefusal } from "../lib/tls-alert.ts";
 import { isRevoked } from "./crl.ts";
 import { DIRECT_HANDSHAKES_MAX, TLS_HANDSHAKE_TIMEOUT_MS, TLS_SESSION_SECONDS } from "./limits.ts";
 import { remoteAddressOf, type TlsAcceptor } from "./listener.ts";
@@ -131,6 +132,22 @@ function commonNameOf(certificate: PeerCertificate): string {
   return (typeof cn === "object" ? cn.at(-1) : cn) ?? "";
 }
 
+/** Refusal of a certificate, with the alert that reports it to the client. */
+class CertificateError extends Error {
+  readonly alert: Alert;
+
+  constructor(message: string, alert: Alert = alerts.badCertificate) {
+    super(message);
+    this.alert = alert;
+  }
+}
+
+/** Go's alerts for verification errors; all others are reported as a bad certificate. */
+const verifyAlerts: Readonly<Record<string, Alert>> = {
+  [UNKNOWN_AUTHORITY]: alerts.unknownCa,
+  [EXPIRED]: alerts.certificateExpired,
+};
+
 const NOT_ALLOWED = "client certificate authentication failed";
 
 /** Throws if names are configured and the certificate contains none of them. */
@@ -140,11 +157,11 @@ export function checkNames(
 ): void {
   const { allowedCns, allowedHostnames } = settings;
   const cn = commonNameOf(certificate);
-  if (allowedCns.length > 0 && !allowedCns.some((allowed) => allowed === cn)) throw new Error(NOT_ALLOWED);
+  if (allowedCns.length > 0 && !allowedCns.some((allowed) => allowed === cn)) throw new CertificateError(NOT_ALLOWED);
   if (allowedHostnames.length > 0) {
     const { dns, ip } = alternativeNames(certificate);
     const isAllowed = allowedHostnames.some((host) => ip.includes(host) || dns.some((name) => matchesHost(name, host)));
-    if (!isAllowed) throw new Error(NOT_ALLOWED);
+    if (!isAllowed) throw new CertificateError(NOT_ALLOWED);
   }
 }
 
@@ -210,7 +227,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
   };
   context();
 
-  const reject = (raw: Socket, secure: TLSSocket | undefined, error: string) => {
+  const logRejection = (raw: Socket, secure: TLSSocket | undefined, error: string) => {
     const certificate = secure?.getPeerCertificate();
     const names = certificate?.raw ? alternativeNames(certificate) : undefined;
     // Port scanners and load balancer health checks connect and disconnect (debug level in etcd since 3.5.24).
@@ -221,28 +238,35 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
       "dns-names": names?.dns,
       error,
     });
+  };
+
+  const reject = (raw: Socket, secure: TLSSocket | undefined, error: string) => {
+    logRejection(raw, secure, error);
     (secure ?? raw).destroy();
   };
 
-  /** Throws if the client is refused. Returns the CN of its certificate if one is required. */
-  const checkClient = async (secure: TLSSocket, raw: Socket): Promise<string | undefined> => {
-    const certificate = secure.getPeerCertificate();
-    const isGiven = certificate?.raw !== undefined;
-    if (wantsCertificate) {
-      if (!isGiven) throw new Error("tls: client didn't provide a certificate");
-      const verifyError = (
-        secure as unknown as { _handle: { verifyError(): (Error & { code?: string }) | null } }
-      )._handle.verifyError();
-      if (verifyError) throw new Error(verifyErrorText(verifyError));
-      checkNames(certificate, settings);
+  /** Throws if the client's certificate is missing or refused. */
+  const checkCertificate = (secure: TLSSocket, certificate: PeerCertificate): void => {
+    if (certificate?.raw === undefined) throw new Error("tls: client didn't provide a certificate");
+    const verifyError = (
+      secure as unknown as { _handle: { verifyError(): (Error & { code?: string }) | null } }
+    )._handle.verifyError();
+    if (verifyError) {
+      const text = verifyErrorText(verifyError);
+      throw new CertificateError(text, verifyAlerts[text]);
     }
-    if (isGiven && settings.crlFile !== "" && isRevoked(readPem(settings.crlFile), certificate.serialNumber)) {
+    checkNames(certificate, settings);
+    if (settings.crlFile !== "" && isRevoked(readPem(settings.crlFile), certificate.serialNumber)) {
       const serial = certificate.serialNumber.toLowerCase().replace(/^0+/, "");
-      throw new Error(`transport: certificate serial ${serial} revoked`);
+      throw new CertificateError(`transport: certificate serial ${serial} revoked`, alerts.certificateRevoked);
     }
-    const reason = isGiven ? await options.refuse?.(certificate, raw) : undefined;
+  };
+
+  /** Applies the checks that have to wait. Throws if the client is refused; otherwise returns its CN. */
+  const identify = async (certificate: PeerCertificate, raw: Socket): Promise<string> => {
+    const reason = await options.refuse?.(certificate, raw);
     if (reason !== undefined) throw new Error(reason);
-    return wantsCertificate ? commonNameOf(certificate) : undefined;
+    return commonNameOf(certificate);
   };
 
   return {
@@ -274,6 +298,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
         remoteAddress: { value: raw.remoteAddress },
         remotePort: { value: raw.remotePort },
       });
+      const sendAlert = wantsCertificate ? prepareClientRefusal(raw, secure) : undefined;
       const onError = (error: Error) => reject(raw, secure, handshakeText(error));
       const onEnd = () => reject(raw, secure, "EOF");
       const onTimeout = () => reject(raw, secure, "tls: handshake took too long");
@@ -289,11 +314,16 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
         // Reset this flag as a tls.Server would.
         (secure as unknown as { secureConnecting: boolean }).secureConnecting = false;
         try {
-          const commonName = await checkClient(secure, raw);
+          const certificate = wantsCertificate ? secure.getPeerCertificate() : undefined;
+          // No await before this check: an alert can only be sent during the event.
+          if (certificate !== undefined) checkCertificate(secure, certificate);
+          const commonName = await (certificate && identify(certificate, raw));
           directHandshakes.delete(raw);
           if (!secure.destroyed) onSecure(secure, commonName);
         } catch (error) {
-          reject(raw, secure, (error as Error).message);
+          logRejection(raw, secure, (error as Error).message);
+          if (error instanceof CertificateError) sendAlert?.(error.alert);
+          secure.destroy();
         }
       });
     },

@@ -1,8 +1,10 @@
 /** Requests to peers with node:http, over plain connections, TLS or Unix sockets. */
 import http from "node:http";
 import https from "node:https";
+import { TLSSocket } from "node:tls";
 import { type MemoryAccount, PIECE_COST_BYTES } from "../lib/memory-budget.ts";
 import { isTlsScheme, isUnixScheme, parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
+import { alertRefusedServer } from "../lib/tls-alert.ts";
 import { BODY_BYTES_MAX } from "./limits.ts";
 
 /**
@@ -80,6 +82,7 @@ export function startRequest(request: PeerRequest): http.ClientRequest {
   started.setNoDelay(true);
   started.on("timeout", () => started.destroy(new PeerRequestError("i/o timeout")));
   started.once("socket", (socket) => {
+    if (socket instanceof TLSSocket && socket.connecting) alertRefusedServer(socket);
     const connected = () => socket.setTimeout(request.idleTimeoutMs);
     if (socket.connecting) socket.once(isTls ? "secureConnect" : "connect", connected);
     else connected();
