@@ -35,6 +35,10 @@ test.each([
     "transport: authentication handshake failed: EOF",
   ],
   ["Failed to connect (2026-01-02T03:04:05.678Z)", "error reading server preface: EOF"],
+  [
+    "error:0A000414:SSL routines:ssl3_read_bytes:sslv3 alert certificate revoked:rec_layer_s3.c:1601:SSL alert number 44",
+    "error reading server preface: remote error: tls: revoked certificate",
+  ],
 ])("dialText(%j) returns the text that Go prints", (problem, text) => {
   expect(dialText(problem)).toBe(text);
 });

@@ -1,6 +1,6 @@
 // The log line that etcd's client writes for each failed attempt of a call; scripts search for its exact text.
 import { type Io, quote, writeLog } from "@etcd-ts/cli";
-import { errnoText } from "@etcd-ts/cli/go/errno";
+import { alertName, errnoText } from "@etcd-ts/cli/go/errno";
 import type { FailedAttempt } from "@etcd-ts/client";
 import { errorText, statusText } from "./errors.ts";
 
@@ -45,6 +45,8 @@ export function dialText(problem: string): string {
   if (host !== undefined) return `transport: Error while dialing: dial tcp: lookup ${host}: no such host`;
   // The server closed the connection before it sent HTTP/2 settings: it may expect TLS.
   if (/^Failed to connect \(/.test(problem)) return "error reading server preface: EOF";
+  const [, alert] = / alert ([a-z ]+):/.exec(problem) ?? [];
+  if (alert !== undefined) return `error reading server preface: remote error: tls: ${alertName(alert)}`;
   return `transport: authentication handshake failed: ${tlsText(problem)}`;
 }
 

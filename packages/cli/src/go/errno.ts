@@ -31,3 +31,12 @@ export function errnoText(error: unknown): string {
   const { code = "", message } = error as NodeJS.ErrnoException;
   return TEXTS[code] ?? message;
 }
+
+const alertNames: Readonly<Record<string, string>> = {
+  "certificate expired": "expired certificate",
+  "certificate revoked": "revoked certificate",
+  "unknown ca": "unknown certificate authority",
+};
+
+/** Translates OpenSSL's name of a TLS alert to Go's. */
+export const alertName = (name: string): string => alertNames[name] ?? name;

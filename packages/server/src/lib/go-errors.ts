@@ -1,5 +1,5 @@
 /** Formats file, connection and TLS errors like Go, because operators search the log for these texts. */
-import { errnoText } from "@etcd-ts/cli/go/errno";
+import { alertName, errnoText } from "@etcd-ts/cli/go/errno";
 import { joinHostPort } from "@etcd-ts/cli/go/url";
 
 export { errnoText };
@@ -39,17 +39,10 @@ export function verifyErrorText(error: { readonly code?: string | undefined; rea
   return verifyTexts[error.code ?? ""] ?? error.message;
 }
 
-/** Go's names of the alerts that OpenSSL names differently. */
-const alertNames: Readonly<Record<string, string>> = {
-  "certificate expired": "expired certificate",
-  "certificate revoked": "revoked certificate",
-  "unknown ca": "unknown certificate authority",
-};
-
 /** Returns the TLS alert with which the peer ended the connection; undefined if there was none. */
 export function alertText(error: Error): string | undefined {
   const alert = /alert (.+?)(?: *:|$)/i.exec((error as SystemError).reason ?? "")?.[1];
-  return alert === undefined ? undefined : `remote error: tls: ${alertNames[alert] ?? alert}`;
+  return alert === undefined ? undefined : `remote error: tls: ${alertName(alert)}`;
 }
 
 /** Returns why dialling a peer failed or why its connection ended. */
