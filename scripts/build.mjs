@@ -9,7 +9,10 @@
 // threads. The new tree is built next to the old one and swapped in at the end, so that no program loads an incomplete
 // bundle.
 import fs from "node:fs";
+import Module from "node:module";
 import path from "node:path";
+import v8 from "node:v8";
+import vm from "node:vm";
 import { rolldown } from "rolldown";
 import { licensesOf } from "./licenses.mjs";
 
@@ -70,6 +73,8 @@ async function bundle(input, folder) {
     entryFileNames: `[name].${ending}`,
     chunkFileNames: `chunks/[name]-[hash].${ending}`,
     sourcemap: false,
+    // Code that is loaded from bytecode cannot use import().
+    dynamicImportInCjs: false,
     // Smaller files compile faster, and etcdctl never shows stack traces.
     minify: isCommonJs,
   });
@@ -95,6 +100,21 @@ function keepChunksOf(previous, next) {
   }
 }
 
+/**
+ * Writes V8's bytecode next to each CommonJS file, for bin/etcdctl. Only for Node 20, which has no compile cache; it
+ * saves about a fifth of a command's CPU time.
+ */
+function writeBytecode(folder) {
+  for (const name of fs.readdirSync(folder, { recursive: true }).filter((each) => each.endsWith(".cjs"))) {
+    const file = path.join(folder, name);
+    // Compiles all functions. V8 accepts bytecode only if it was serialized under the default flags.
+    v8.setFlagsFromString("--no-lazy");
+    const script = new vm.Script(Module.wrap(fs.readFileSync(file, "utf8")), { filename: path.join(out, name) });
+    v8.setFlagsFromString("--lazy");
+    fs.writeFileSync(`${file}.bytecode`, script.createCachedData());
+  }
+}
+
 /** Copies the launchers and the modules that are not bundled into the published package. */
 function addFilesOfPackage(modules) {
   fs.cpSync(path.join(root, "bin"), path.join(published, "bin"), { recursive: true });
@@ -116,6 +136,7 @@ try {
   const passes = [workers(), ...Object.entries(programs).map(([name, file]) => ({ [name]: file }))];
   const modules = [];
   for (const input of passes) modules.push(...(await bundle(input, fresh)));
+  if (!isPackage && !Module.enableCompileCache) writeBytecode(fresh);
   const old = `${out}.old-${process.pid}`;
   if (!isPackage) keepChunksOf(out, fresh);
   if (fs.existsSync(out)) fs.renameSync(out, old);

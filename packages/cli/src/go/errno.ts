@@ -1,4 +1,4 @@
-// The texts that Go prints for errors of system calls.
+// The texts that Go prints for errors of system calls and for TLS alerts.
 
 const TEXTS: Readonly<Record<string, string>> = {
   EACCES: "permission denied",
