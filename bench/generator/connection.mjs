@@ -36,7 +36,8 @@ const contexts = new Map();
 function credentials({ certFile, keyFile }) {
   if (!contexts.has(certFile)) {
     const cert = readFileSync(certFile);
-    contexts.set(certFile, createSecureContext({ cert, ca: cert, key: readFileSync(keyFile) }));
+    // The curve of Go clients. The system's OpenSSL configuration may prefer one that takes milliseconds.
+    contexts.set(certFile, createSecureContext({ cert, ca: cert, key: readFileSync(keyFile), ecdhCurve: "X25519" }));
   }
   return { secureContext: contexts.get(certFile), ALPNProtocols: ["h2"] };
 }

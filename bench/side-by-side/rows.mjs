@@ -290,6 +290,7 @@ export const rows = {
   }),
   "tls-put-1": closedLoop(ONE, [put], { title: "TLS: put, 1 client", hasTls: true, goal: 1 }),
   "tls-put-100": closedLoop(HUNDRED, [put], { title: "TLS: put, 100 connections", hasTls: true, goal: 4 }),
+  "tls-put-1000": closedLoop(MANY, [put], { title: "TLS: put, 100 x 10", hasTls: true, goal: 4 }),
   "tls-get-1": closedLoop(ONE, [get], { title: "TLS: get, 1 client", fixture: "10k", hasTls: true, goal: 1 }),
   "tls-get-100": closedLoop(HUNDRED, [get], {
     title: "TLS: get, 100 connections",
@@ -297,6 +298,7 @@ export const rows = {
     hasTls: true,
     goal: 4,
   }),
+  "tls-get-1000": closedLoop(MANY, [get], { title: "TLS: get, 100 x 10", fixture: "10k", hasTls: true, goal: 4 }),
   "tls-connect": closedLoop({ ...TEN, reconnects: true }, [{ name: "range" }], {
     title: "TLS: new connections with one get each, 10 clients",
     hasTls: true,
