@@ -243,6 +243,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
         reportSnapshot: (id, ok) => server.reportSnapshot(id, ok),
         isRemoved: (id) => cluster.isRemoved(id),
         heartbeatSent: (id) => server.heartbeatSent(id),
+        onRemoved: () => server.abort(new MemberRemovedError()),
       },
       clock,
       logger,
@@ -254,7 +255,6 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
       writeTimeoutMs: config.raftWriteTimeoutMs,
       openSnapshot: (message) => server.openRaftSnapshot(message),
       saveDatabase: (source, index) => received.save(source, index),
-      onRemoved: () => server.abort(new MemberRemovedError()),
     });
     const auth = await Auth.open({
       backend,
@@ -270,28 +270,16 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
       passwordThreads: deps.backendCommits,
     });
     closers.push(() => auth.stop());
-    const server: Server = new Server(
-      {
-        config,
-        clock,
-        logger,
-        cluster,
-        backend,
-        store,
-        lessor,
-        auth,
-        node,
-        storage,
-        disk: new MemberDisk(booted.wal, booted.snaps, config),
-        snapshotIndex: booted.snapshotIndex,
-        confState: booted.confState,
-        consistentIndex: booted.consistentIndex,
-        exportImage: (options) => exportBolt(backend, { ...options, isInline }),
-        received,
-        observer: { ...serverMetrics(metrics, cluster, config), proposed: () => pace.recordRequest() },
-      },
+    const observer = { ...serverMetrics(metrics, cluster, config), proposed: () => pace.recordRequest() };
+    const server: Server = new Server({
+      env: { clock, logger, config, observer },
+      state: { backend, store, lessor, auth, cluster },
+      raft: { node, storage, disk: new MemberDisk(booted.wal, booted.snaps, config) },
+      start: booted,
+      exportImage: (options) => exportBolt(backend, { ...options, isInline }),
+      received,
       transport,
-    );
+    });
     transport.serve({
       members: () => cluster.members(),
       versionReport: () => cluster.versionReport(),
@@ -302,12 +290,12 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
       hashKv: (revision, signal) => store.hashKv(revision, { signal }),
       promoteMember: (id, signal, token) => server.members.promoteForPeer(id, { signal, token }),
       renewLease: async (id, signal) => {
-        const ttl = await server.leases.renewAsLeader(id, { signal });
+        const ttl = await server.primaryLessor.renewAsLeader(id, { signal });
         if (ttl === undefined) throw new EtcdError("NotPrimaryLessor");
         if (ttl === 0) throw new EtcdError("LeaseNotFound");
         return ttl;
       },
-      leaseTimeToLive: (request, signal) => server.leases.timeToLiveAsLeader(request, { signal }),
+      leaseTimeToLive: (request, signal) => server.primaryLessor.timeToLiveAsLeader(request, { signal }),
     });
     for (const { id, peerUrls } of booted.remotes) transport.addRemote(id, peerUrls);
     const loopWatch = new LoopWatch(clock, logger);
@@ -384,7 +372,7 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
 /** Returns the configuration with the initial cluster from discovery, if that is configured. */
 async function discoverIfNew(config: Config, deps: BootDeps): Promise<Discovered> {
   const { walDir } = dataDirPaths(config.dataDir, config.walDir);
-  // A member with a log takes its cluster from there.
+  // A member that has a WAL already knows its cluster and needs no discovery.
   if (await walExists(walDir)) return { config, peerServerName: "" };
   return discover(config, deps);
 }

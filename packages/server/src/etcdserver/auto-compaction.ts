@@ -29,8 +29,8 @@ export function runAutoCompaction(deps: AutoCompactionDeps, signal: AbortSignal)
 }
 
 /**
- * Samples the revision ten times per interval and keeps the samples of one period. The first compaction starts after a
- * full period, then one per interval, always to the oldest sample. A failed one is retried at the next sample.
+ * Samples the revision ten times per interval and keeps the samples of one period. Compacts to the oldest sample, first
+ * after a full period and then once per interval. A failed compaction is retried at the next sample.
  */
 async function runPeriodic(deps: AutoCompactionDeps, signal: AbortSignal): Promise<void> {
   const periodMs = deps.retention;

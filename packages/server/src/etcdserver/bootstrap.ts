@@ -152,7 +152,7 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
       );
     }
     // A hard state that only advances the commit index may not have been synced. Whatever the backend has applied was
-    // committed. An entry with another term at that index was not committed, and the leader will replace it.
+    // committed. But if the log entry at the applied index has another term, it is uncommitted and will be replaced.
     const lastApplied = entries[applied.index - snapshotIndex - 1];
     const isInLog = lastApplied !== undefined && (applied.term === 0 || lastApplied.term === applied.term);
     const commit = Math.max(hardState.commit, snapshotIndex, isInLog ? applied.index : 0);

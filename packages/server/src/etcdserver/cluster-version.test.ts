@@ -40,13 +40,13 @@ describe("isDowngraded()", () => {
 });
 
 it.each([
-  ["rises with the last member", "3.5.0", "3.6.0", "", "3.6.0"],
+  ["rises once the last member is upgraded", "3.5.0", "3.6.0", "", "3.6.0"],
   ["keeps 3.6 while a new member reports 3.5", "3.6.0", "3.5.0", "", undefined],
   ["falls when a downgrade is enabled", "3.6.0", "3.6.0", "3.5.0", "3.5.0"],
   ["does not fall while a member is down", "3.6.0", "", "3.5.0", undefined],
   ["does not rise during a downgrade", "3.5.0", "3.6.0", "3.5.0", undefined],
   ["rises to the target of a downgrade after a restore", "3.0.0", "3.5.0", "3.5.0", "3.5.0"],
-  ["rises no further than that target", "3.0.0", "3.6.0", "3.5.0", "3.5.0"],
+  ["rises no further than the target of a downgrade", "3.0.0", "3.6.0", "3.5.0", "3.5.0"],
   ["does not fall to 3.4 without a member of 3.4", "3.5.0", "3.6.0", "3.4.0", undefined],
 ])("nextClusterVersion() %s", (_name, current, lowest, targetVersion, expected) => {
   const downgrade = { enabled: targetVersion !== "", targetVersion };

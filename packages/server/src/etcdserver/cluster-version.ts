@@ -1,7 +1,7 @@
 /**
  * Cluster version: the version that all members support. The leader computes it from the versions that the members
- * report, every few seconds and when it is elected, and proposes it through raft. It starts at 3.0 if a member cannot
- * be asked.
+ * report, every few seconds and when it is elected, and proposes it through raft. The initial version is 3.0 if a
+ * member is unreachable.
  */
 import { hexId } from "../lib/bytes.ts";
 import type { Logger } from "../lib/log.ts";

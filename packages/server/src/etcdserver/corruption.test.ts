@@ -152,7 +152,7 @@ describe("the periodic check", () => {
       "the leader has caught up by the time of the read",
       { own: [{}, { revision: 12, currentRevision: 12 }], peers: { 2: () => ({ currentRevision: 12 }) } },
     ],
-  ] as const)("raises none when %s", async (_what, setting) => {
+  ] as const)("raises no alarm when %s", async (_what, setting) => {
     expect((await check(setting)).alarms()).toBe(0);
   });
 });

@@ -1,10 +1,10 @@
 /**
- * Detects members with different data. The three checks are etcd's, and their hashes equal those of etcd's own members:
+ * Detects members with different data. The three checks are the same as in etcd and compute the same hashes:
  *
  *   initial    a restarting member compares its store with the others' before it serves, and does not start if they
  *              differ; skips members that are unreachable or were compacted at another revision
- *   periodic   the leader compares the whole history up to a revision; a linearizable read in between ensures that no
- *              member is ahead of it
+ *   periodic   the leader compares the whole history up to a revision; after fetching the peers' hashes, it does a
+ *              linearizable read, so that no reported revision can be ahead of its own
  *   compact    the leader compares the hashes stored by compactions, which is cheap
  *
  * If the leader finds a difference, it raises the CORRUPT alarm, which blocks key writes, compactions, and lease grants
@@ -43,7 +43,7 @@ export interface CorruptionDeps {
   compactionHashes(): readonly Omit<HistoryHash, "currentRevision">[];
   /** Returns all members, including this one. */
   members(): readonly Member[];
-  /** Requests the hash from a peer URL. Rejects with an EtcdError if the peer refuses, otherwise if unreachable. */
+  /** Requests the hash from a peer URL. Rejects with an EtcdError if refused, with another error if unreachable. */
   peerHashKv(url: string, revision: number, signal: AbortSignal): Promise<PeerHash>;
   linearizableRead(signal: AbortSignal): Promise<void>;
   raiseCorrupt(): void;
@@ -226,7 +226,7 @@ export class CorruptionChecker {
   }
 }
 
-/** Asks all other members in parallel, each at its URLs in turn. */
+/** Requests the hash from all other members in parallel, trying each member's URLs in order. */
 function requestHashes(deps: InitialCheckDeps, revision: number, signal?: AbortSignal): Promise<PeerResult[]> {
   const { logger, memberId } = deps;
   const others = deps.members().filter(({ id, peerUrls }) => id !== memberId && peerUrls.length > 0);

@@ -1,6 +1,6 @@
 /**
- * Speeds up the first election. A newly started member would wait for a leader as long as one that has just lost it,
- * although there may be none. A single member campaigns immediately. In a larger cluster, the member skips all but two
+ * Speeds up the first election. Otherwise, a newly started member would wait a full election timeout even if the
+ * cluster has no leader. A single member campaigns immediately. In a larger cluster, the member skips all but two
  * ticks of the election timeout once it is connected to at least two peers.
  */
 import { hexId } from "../lib/bytes.ts";

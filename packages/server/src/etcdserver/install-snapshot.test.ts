@@ -10,12 +10,13 @@ it("reads all state from the new database before the snapshot's index counts as 
     new Proxy(fields, {
       get: (_target, key) => Reflect.get(fields, key) ?? (() => void calls.push(`${name}.${String(key)}`)),
     });
-  const names = ["alarms", "applied", "apply", "backend", "lessor", "received", "snapshotter", "store", "transport"];
-  const deps = Object.fromEntries(names.map((name) => [name, recorded(name)]));
+  const allRecorded = (...names: string[]) => Object.fromEntries(names.map((name) => [name, recorded(name)]));
+  const deps = allRecorded("applied", "apply", "received", "snapshotter", "transport");
   const cluster = recorded("cluster", { localId: 1n, members: () => [{ id: 1n }, { id: 2n }] });
   const auth = { store: recorded("auth") };
+  const state = { ...allRecorded("alarms", "backend", "lessor", "store"), auth, cluster };
   const snapshot = Snapshot.create({ metadata: { index: 7, term: 2 } });
-  await installSnapshot(snapshot, { ...deps, auth, cluster, logger: silentLogger } as unknown as InstallDeps);
+  await installSnapshot(snapshot, { ...deps, state, env: { logger: silentLogger } } as unknown as InstallDeps);
   expect(calls.filter((call) => call !== "backend.peek")).toEqual([
     "received.take",
     "store.pause",

@@ -1,23 +1,26 @@
 /**
- * Replaces the state of a follower with a snapshot from the leader. Its `.snap` file and its record in the WAL are
- * durable already, and its database has been received and converted.
+ * Replaces the state of a follower with a snapshot from the leader. The snapshot's `.snap` file and WAL record are
+ * already durable, and its database has been received and converted.
  */
 import { failpoint } from "../lib/failpoint.ts";
 import type { Cluster } from "../membership/index.ts";
 import type { Snapshot } from "../pb/raftpb.ts";
 import { readConsistentIndex } from "../storage/index.ts";
 import type { ApplyLoop } from "./apply/apply-loop.ts";
-import type { DepsWith } from "./server-deps.ts";
+import type { Components, ServerDeps, StateMachine } from "./server-deps.ts";
 import type { Snapshotter } from "./snapshotter.ts";
 import type { Transport } from "./transport.ts";
 
-export interface InstallDeps extends DepsWith<"alarms" | "applied" | "transport"> {
+export interface InstallDeps extends Pick<ServerDeps, "env" | "received">, Pick<Components, "applied" | "transport"> {
+  readonly state: StateMachine;
   readonly apply: ApplyLoop;
   readonly snapshotter: Snapshotter;
 }
 
 export async function installSnapshot({ data, metadata }: Snapshot, deps: InstallDeps): Promise<void> {
-  const { alarms, applied, apply, auth, backend, cluster, lessor, logger, observer, snapshotter, store } = deps;
+  const { applied, apply, snapshotter } = deps;
+  const { logger, observer } = deps.env;
+  const { alarms, auth, backend, cluster, lessor, store } = deps.state;
   const { index, term, confState } = metadata;
   const fields = {
     "current-snapshot-index": snapshotter.snapshotIndex,

@@ -6,9 +6,12 @@ import { CorruptionChecker, runCorruptionChecks } from "./corruption.ts";
 import { fastForwardElection } from "./fast-forward.ts";
 import type { RaftLoop } from "./raft-loop.ts";
 import { requestTimeoutMs } from "../config/index.ts";
-import type { DepsWith } from "./server-deps.ts";
+import type { Components, LocalRaft, ServerDeps } from "./server-deps.ts";
 
-interface JobDeps extends DepsWith<"applied" | "proposals" | "reads" | "transport"> {
+interface JobDeps
+  extends Pick<ServerDeps, "env" | "state">,
+    Pick<Components, "applied" | "proposals" | "reads" | "transport"> {
+  readonly storage: LocalRaft["storage"];
   readonly apply: ApplyLoop;
   readonly raft: RaftLoop;
 }
@@ -16,12 +19,14 @@ interface JobDeps extends DepsWith<"applied" | "proposals" | "reads" | "transpor
 /** Starts the jobs; each runs until it is done or `stop` is aborted. */
 export function startJobs(deps: JobDeps, stop: AbortSignal): Promise<void>[] {
   const jobs = [runFastForward(deps, stop), watchCorruption(deps, stop)];
-  if (deps.config.autoCompactionRetention > 0) jobs.push(compactAutomatically(deps, stop));
+  if (deps.env.config.autoCompactionRetention > 0) jobs.push(compactAutomatically(deps, stop));
   return jobs;
 }
 
 function runFastForward(deps: JobDeps, stop: AbortSignal): Promise<void> {
-  const { apply, applied, clock, cluster, config, logger, raft, storage, transport } = deps;
+  const { apply, applied, raft, storage, transport } = deps;
+  const { clock, config, logger } = deps.env;
+  const { cluster } = deps.state;
   return fastForwardElection(
     {
       clock,
@@ -37,7 +42,7 @@ function runFastForward(deps: JobDeps, stop: AbortSignal): Promise<void> {
       },
       activePeers: () => cluster.members().filter(({ id }) => transport.activeSinceMs(id) !== undefined).length,
       campaign: () => raft.call((node) => node.campaign()),
-      // With a leader there is nothing to skip, and a leader measures the activity of followers by its own ticks.
+      // Stop once a leader is known: extra ticks are useless then, and a leader would see its followers as inactive.
       advance: (ticks) =>
         raft.call((node) => {
           for (let i = 0; i < ticks && raft.leaderId === 0n; i++) node.tick();
@@ -48,7 +53,9 @@ function runFastForward(deps: JobDeps, stop: AbortSignal): Promise<void> {
 }
 
 function watchCorruption(jobDeps: JobDeps, stop: AbortSignal) {
-  const { clock, cluster, config, logger, proposals, raft, reads, store, transport } = jobDeps;
+  const { proposals, raft, reads, transport } = jobDeps;
+  const { clock, config, logger } = jobDeps.env;
+  const { cluster, store } = jobDeps.state;
   const deps = {
     clock,
     logger,
@@ -65,14 +72,15 @@ function watchCorruption(jobDeps: JobDeps, stop: AbortSignal) {
   return runCorruptionChecks(new CorruptionChecker(deps), config, deps, stop);
 }
 
-function compactAutomatically({ clock, config, logger, proposals, raft, store }: JobDeps, stop: AbortSignal) {
+function compactAutomatically({ env, proposals, raft, state }: JobDeps, stop: AbortSignal) {
+  const { clock, config, logger } = env;
   return runAutoCompaction(
     {
       clock,
       logger,
       mode: config.autoCompactionMode,
       retention: config.autoCompactionRetention,
-      currentRevision: () => store.currentRevision,
+      currentRevision: () => state.store.currentRevision,
       isLeader: () => raft.isLeader,
       compact: async (revision) => proposals.proposeLocally({ compaction: { revision, physical: false } }),
     },

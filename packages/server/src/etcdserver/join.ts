@@ -1,5 +1,5 @@
 /**
- * Checks of a new member before it creates its log: whether `--initial-cluster` matches its other flags and, if it
+ * Checks run before a new member creates its log: whether `--initial-cluster` matches its other flags and, if it
  * joins a running cluster, who the members are and whether their version is compatible.
  */
 import { hexId } from "../lib/bytes.ts";
@@ -17,7 +17,7 @@ import { BootstrapError } from "./bootstrap-error.ts";
 import { type PeerUrlDeps, describeDifference } from "./peer-urls.ts";
 import type { Config } from "../config/index.ts";
 
-/** Requests to running members, sent before this one belongs to the cluster. Undefined if none answers. */
+/** Requests to running members, sent before this one joins. Each resolves with undefined if no member answers. */
 export interface RemoteMembers {
   /** Returns the first response from these peer URLs. `isQuiet`: do not log if there is none. */
   members(
@@ -109,7 +109,7 @@ export function verifyLearnerCount(config: Config, members: readonly Member[]): 
 /**
  * Returns whether this release can join. At least one of the other members must report a supported cluster version, and
  * none an unsupported one; some may be down. During a downgrade, the cluster version may be one minor version above
- * `own`, the highest that this member can act as.
+ * `own`, which is the highest cluster version that this member supports.
  */
 async function isCompatible(
   own: Version,

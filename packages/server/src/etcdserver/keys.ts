@@ -76,7 +76,7 @@ export class Keys {
     ctx: RequestContext,
     encoded: (answer: EncodedAnswer) => TxnResponse | T = (answer) => decodeAnswer(TxnResponse, answer),
   ): Answer<TxnResponse | T> {
-    // Check permissions first: the limit for comparisons reveals how many keys an interval has.
+    // Check permissions first: an error from the limit on compared keys would reveal how many keys a range has.
     if (this.#deps.access.isEnabled && countsKeys(request)) {
       return this.#checkPermissions(request, ctx).then(() => this.#txn(request, ctx, encoded));
     }

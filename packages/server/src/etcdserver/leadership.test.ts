@@ -7,7 +7,7 @@ import { configFromArguments } from "../config/index.ts";
 import { APPLIED_INDEX_WAIT_MS, FORWARD_RETRY_MS, FORWARDED_REQUESTS_MAX } from "./limits.ts";
 import { IndexWaiters } from "./waiters.ts";
 
-/** Creates member 1 of three; `active` says since when it has been connected to the others. */
+/** Creates member 1 of three; `active` maps each connected peer's ID to the time at which it connected. */
 function setUp(active: Readonly<Record<string, number>> = {}) {
   const clock = new VirtualClock();
   const raft = { leaderId: 0n, isLeader: false, committedIndex: 0, term: 5, hasTickedWithin: () => true };
@@ -17,10 +17,8 @@ function setUp(active: Readonly<Record<string, number>> = {}) {
   const leadership = new Leadership(
     {
       applied,
-      clock,
+      env: { clock, config, logger: silentLogger },
       cluster: { localId: 1n, votingMembers: () => members, member: () => undefined } as never,
-      config,
-      logger: silentLogger,
       readIndex: { confirmLeader: () => Promise.resolve() },
       stop: new AbortController().signal,
       transport: { activeSinceMs: (id) => active[String(id)] },

@@ -1,4 +1,4 @@
-// The current leader as seen by this member: who it is, whether this member can still act as leader, and its transfer.
+// Tracks the current leader, checks whether this member can still act as leader, and transfers leadership.
 import { setMaxListeners } from "node:events";
 import { EtcdError } from "@etcd-ts/client/wire";
 import { hexId } from "../lib/bytes.ts";
@@ -7,16 +7,20 @@ import { goDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 import { quorumOf } from "../lib/quorum.ts";
 import { Slots, withEitherSignal } from "../lib/wait.ts";
+import type { Cluster } from "../membership/index.ts";
+import type { Status } from "../raft/index.ts";
 import type { RequestContext } from "./api-types.ts";
 import { APPLIED_INDEX_WAIT_MS, LEADER_RETRY_MS, FORWARD_RETRY_MS, FORWARDED_REQUESTS_MAX } from "./limits.ts";
 import type { RaftLoop } from "./raft-loop.ts";
 import type { ReadIndex } from "./read-index.ts";
 import { electionTimeoutMs, requestTimeoutMs } from "../config/index.ts";
-import type { ServerDeps } from "./server-deps.ts";
+import type { Environment } from "./server-deps.ts";
 import type { Transport } from "./transport.ts";
 import type { IndexWaiters } from "./waiters.ts";
 
-export interface LeadershipDeps extends Pick<ServerDeps, "clock" | "cluster" | "config" | "logger"> {
+export interface LeadershipDeps {
+  readonly env: Pick<Environment, "clock" | "config" | "logger">;
+  readonly cluster: Cluster;
   readonly transport: Pick<Transport, "activeSinceMs">;
   readonly readIndex: Pick<ReadIndex, "confirmLeader">;
   readonly applied: IndexWaiters;
@@ -24,9 +28,9 @@ export interface LeadershipDeps extends Pick<ServerDeps, "clock" | "cluster" | "
   readonly stop: AbortSignal;
 }
 
-/** A request that only the leader can serve. Both functions resolve with undefined if it has to be repeated. */
+/** A request that only the leader can serve. Both functions resolve with undefined if it must be retried. */
 export interface LeaderRequest<T> {
-  /** Each kind has its own limit, so that slow requests do not delay renewals of leases. */
+  /** Each kind has its own concurrency limit for forwarding, so that slow requests do not delay lease renewals. */
   readonly kind: "renewal" | "timeToLive" | "promotion";
   serve(): Promise<T | undefined>;
   forward(leaderId: bigint, signal: AbortSignal): Promise<T | undefined>;
@@ -56,7 +60,7 @@ export class Leadership {
     this.#deps = deps;
     this.#raft = raft;
     this.#localId = deps.cluster.localId;
-    this.#raftLogger = deps.logger.named?.("raft") ?? deps.logger;
+    this.#raftLogger = deps.env.logger.named?.("raft") ?? deps.env.logger;
   }
 
   /** 0 without a leader. */
@@ -68,9 +72,14 @@ export class Leadership {
     return this.#raft().isLeader;
   }
 
+  /** Returns how much of the log each member has; only the leader tracks this. */
+  progress(): Status["progress"] {
+    return this.#raft().status().progress;
+  }
+
   changed(leaderId: bigint): void {
     this.#logChange(leaderId);
-    if (leaderId !== 0n) this.#electedAtMs = this.#deps.clock.monotonicMs();
+    if (leaderId !== 0n) this.#electedAtMs = this.#deps.env.clock.monotonicMs();
     this.#leaderChange.abort();
     this.#leaderChange = unlimitedAbortController();
   }
@@ -86,13 +95,13 @@ export class Leadership {
 
   /** Returns the error for a request that got no result in time; its text names the probable cause. */
   timeoutError(startMs: number): Error {
-    const { config, cluster } = this.#deps;
+    const { config } = this.#deps.env;
     if (startMs > this.#electedAtMs - 2 * electionTimeoutMs(config) && startMs < this.#electedAtMs) {
       return new EtcdError("TimeoutDueToLeaderFail");
     }
     const { leaderId } = this;
     if (this.isLocal) {
-      const voters = cluster.votingMembers().length;
+      const voters = this.#deps.cluster.votingMembers().length;
       if (this.connectedVoters(startMs) < quorumOf(voters)) return new EtcdError("TimeoutDueToConnectionLost");
     } else if (leaderId !== 0n && !this.#isConnectedSince(leaderId, startMs)) {
       return new EtcdError("TimeoutDueToConnectionLost");
@@ -111,17 +120,17 @@ export class Leadership {
     return activeSince !== undefined && activeSince <= sinceMs;
   }
 
-  /** Returns whether the raft loop's clock is running; after a pause, another leader may have been elected. */
+  /** Returns whether the raft loop has ticked recently; after a pause, another leader may have been elected. */
   hasTicked(): boolean {
-    return this.#raft().hasTickedWithin(3 * this.#deps.config.tickMs);
+    return this.#raft().hasTickedWithin(3 * this.#deps.env.config.tickMs);
   }
 
-  /** Confirms leadership with a quorum if the clock was paused. */
+  /** Confirms leadership with a quorum if the raft loop has not ticked recently. */
   async isConfirmed(): Promise<boolean> {
     if (this.hasTicked()) return true;
-    const { logger, readIndex } = this.#deps;
+    const { logger } = this.#deps.env;
     try {
-      await readIndex.confirmLeader();
+      await this.#deps.readIndex.confirmLeader();
     } catch (error) {
       logger.warn("Failed to check current member's leadership", { error });
       return false;
@@ -140,7 +149,8 @@ export class Leadership {
 
   /** Waits until everything committed before the call has been applied. */
   async waitApplied(limitMs = APPLIED_INDEX_WAIT_MS): Promise<void> {
-    const { applied, clock } = this.#deps;
+    const { applied } = this.#deps;
+    const { clock } = this.#deps.env;
     const index = this.#raft().committedIndex;
     if (index <= applied.reached) return;
     await applied.waitAtMost(index, limitMs, clock);
@@ -152,7 +162,7 @@ export class Leadership {
    * @throws EtcdError Timeout or NoLeader after the request timeout
    */
   async ask<T>(request: LeaderRequest<T>, ctx: RequestContext): Promise<T> {
-    const { clock, config } = this.#deps;
+    const { clock, config } = this.#deps.env;
     const deadlineMs = clock.monotonicMs() + requestTimeoutMs(config);
     for (;;) {
       await this.#waitLeader(deadlineMs, ctx);
@@ -167,7 +177,7 @@ export class Leadership {
 
   /** A failed request keeps its slot during the retry delay, so that a dead leader is not asked thousands of times. */
   #forward<T>(request: LeaderRequest<T>, deadlineMs: number, ctx: RequestContext): Promise<T | undefined> {
-    const { clock } = this.#deps;
+    const { clock } = this.#deps.env;
     const slots = this.#forwarding.get(request.kind) ?? new Slots(FORWARDED_REQUESTS_MAX);
     this.#forwarding.set(request.kind, slots);
     const attempt = async (signal: AbortSignal): Promise<T | undefined> => {
@@ -180,18 +190,19 @@ export class Leadership {
   }
 
   async #waitLeader(deadlineMs: number, ctx: RequestContext): Promise<void> {
-    const { clock, config, stop } = this.#deps;
+    const { clock, config } = this.#deps.env;
     while (this.leaderId === 0n) {
       const leftMs = deadlineMs - clock.monotonicMs();
       if (leftMs <= 0) throw new EtcdError("NoLeader");
-      if (stop.aborted) throw new EtcdError("Stopped");
+      if (this.#deps.stop.aborted) throw new EtcdError("Stopped");
       await clock.sleep(Math.min(electionTimeoutMs(config), leftMs), ctx.signal);
     }
   }
 
   /** @throws EtcdError TimeoutLeaderTransfer if the signal is aborted first */
   async transfer(to: bigint, signal: AbortSignal | undefined): Promise<void> {
-    const { clock, cluster, config, logger, stop } = this.#deps;
+    const { cluster, stop } = this.#deps;
+    const { clock, config, logger } = this.#deps.env;
     const target = cluster.member(to);
     failpoint("afterIsMemberExist");
     if (!target || target.isLearner) throw new EtcdError("BadLeaderTransferee");
@@ -221,7 +232,8 @@ export class Leadership {
 
   /** Transfers leadership before a stop, to the voter that has been connected longest. */
   async handOver(): Promise<void> {
-    const { clock, cluster, config, logger, transport } = this.#deps;
+    const { cluster, transport } = this.#deps;
+    const { clock, config, logger } = this.#deps.env;
     const fields = {
       "local-member-id": hexId(this.#localId),
       "current-leader-member-id": hexId(this.leaderId),

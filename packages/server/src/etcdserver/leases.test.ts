@@ -3,6 +3,7 @@ import { EtcdError } from "@etcd-ts/client/wire";
 import { Headers } from "./headers.ts";
 import type { LeaderRequest } from "./leadership.ts";
 import { Leases, type LeasesDeps } from "./leases.ts";
+import { PrimaryLessor, type PrimaryLessorDeps } from "./primary-lessor.ts";
 
 const headers = new Headers({ clusterId: 1n, memberId: 2n, currentRevision: () => 9, raftTerm: () => 3 });
 
@@ -13,7 +14,7 @@ function setUp(
 ) {
   const proposed: unknown[] = [];
   const renewals = [...outcomes];
-  const leases = new Leases({
+  const deps = {
     access: { isEnabled: false },
     headers,
     leadership: {
@@ -25,14 +26,19 @@ function setUp(
       ask: (request: LeaderRequest<unknown>) =>
         isLeader ? request.serve() : request.forward(7n, new AbortController().signal),
     },
-    store: { longWrite },
+    state: {
+      store: { longWrite },
+      lessor: { isPrimary: true, has: (id: bigint) => id >= 4n, renew: () => renewals.shift() },
+      quota: { allows: () => false },
+    },
     revocations: { has: (id: bigint) => id === 5n },
-    lessor: { isPrimary: true, has: (id: bigint) => id >= 4n, renew: () => renewals.shift() },
     proposals: { proposeLocally: async (body: unknown) => void proposed.push(body), refuseForSpace },
-    quota: { allows: () => false },
     reads: { noteActivity: () => {} },
     transport: { renewLease: async (leaderId: bigint, id: bigint) => Number(leaderId * 100n + id) },
-  } as unknown as LeasesDeps);
+    env: {},
+  };
+  const primary = new PrimaryLessor(deps as unknown as PrimaryLessorDeps);
+  const leases = new Leases({ ...deps, primary } as unknown as LeasesDeps);
   return { leases, proposed };
 }
 

@@ -1,6 +1,6 @@
 /** Limits and intervals of etcdserver. Source: etcd 3.5 `server/etcdserver`, unless noted otherwise. */
 
-/** Committed but unapplied entries above which new proposals are refused. */
+/** New proposals are refused while more than this many committed entries are unapplied. */
 export const APPLY_LAG_MAX = 5000;
 
 /** Time that the renewal of a known lease waits for earlier entries to be applied. Not from etcd. */
@@ -18,13 +18,13 @@ export const APPLY_GROUP_ENTRIES = 64;
 /** Proposals that may wait for a leader; further ones are refused with "too many requests". Not from etcd. */
 export const WAITING_PROPOSALS_MAX = 20_000;
 
-/** Total size of these proposals: at up to 1.5 MB each, they must not fill the heap without a leader. Not from etcd. */
+/** Total size of the proposals waiting for a leader. At up to 1.5 MB each, they could fill the heap. Not from etcd. */
 export const WAITING_PROPOSAL_BYTES_MAX = 256 * 1024 * 1024;
 
 /**
- * In a single-member cluster, the main thread syncs a small save itself, instead of using another thread, if no more
- * callers than this are waiting and there was no recent read, because a read would be blocked by the sync. Not from
- * etcd.
+ * In a single-member cluster, a small WAL save is synced on the main thread instead of another thread. This requires
+ * that at most this many callers are waiting and that there was no recent read, because the sync would block reads.
+ * Not from etcd.
  */
 export const BLOCKING_SAVE_CALLERS_MAX = 16;
 export const BLOCKING_SAVE_QUIET_MS = 100;
@@ -52,8 +52,8 @@ export const LOG_INDEX_MAX = 2 ** 52;
 export const FORWARDED_OPERATIONS_MAX = 10_000;
 
 /**
- * Minimum interval of log lines about refused messages, because a leader repeats them with each heartbeat. Not from
- * etcd.
+ * Minimum interval of log lines about refused messages, because a leader resends such a message with each
+ * heartbeat. Not from etcd.
  */
 export const REFUSED_MESSAGE_LOG_MS = 10_000;
 
@@ -86,11 +86,11 @@ export const RAFT_INFLIGHT_MAX = 512;
 /** Time for which the leader keeps the log entries that a follower still needs after it received a snapshot. */
 export const SNAPSHOT_CATCH_UP_MS = 30_000;
 
-/** A warning is logged if reading a snapshot takes longer than at this rate, and longer than the minimum below. */
+/** Reading a snapshot logs a warning once it exceeds both the time expected at this rate and SNAPSHOT_WARNING_MS. */
 export const SNAPSHOT_BYTES_PER_SECOND = 100 * 1024 * 1024;
 export const SNAPSHOT_WARNING_MS = 30_000;
 
-/** Total length of the peer URLs in a request, which are parsed before the caller is checked. Not from etcd. */
+/** Total length of the peer URLs in a request, which are parsed before the permission check. Not from etcd. */
 export const PEER_URLS_CHARS_MAX = 4096;
 
 /** Bytes of memory per lease in a listing. Not from etcd. */

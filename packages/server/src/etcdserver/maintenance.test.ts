@@ -12,13 +12,14 @@ function setUp() {
   const warnings: string[] = [];
   const maintenance = new Maintenance({
     access: { requireUser: async () => {} },
-    alarms: { get: () => [{ memberId: 5n, alarm: AlarmType.NoSpace }] },
-    backend: { sizeBytes: () => 20, sizeInUseBytes: () => 10 },
-    clock,
-    cluster: new Cluster({ logger: silentLogger, emulatedVersion: "auto" }),
+    state: {
+      alarms: { get: () => [{ memberId: 5n, alarm: AlarmType.NoSpace }] },
+      backend: { sizeBytes: () => 20, sizeInUseBytes: () => 10 },
+      cluster: new Cluster({ logger: silentLogger, emulatedVersion: "auto" }),
+    },
+    env: { clock, logger: { ...silentLogger, warn: (message: string) => warnings.push(message) } },
     exportImage: async () => ({ applied: { index: 7, term: 2 }, sizeBytes: 20, close: async () => {} }),
     headers: new Headers({ clusterId: 1n, memberId: 2n, currentRevision: () => 9, raftTerm: () => 3 }),
-    logger: { ...silentLogger, warn: (message: string) => warnings.push(message) },
     raftView: () => ({ leaderId: 0n, term: 3, committedIndex: 8, appliedIndex: 7, isLearner: false }),
   } as unknown as MaintenanceDeps);
   return { clock, maintenance, warnings };

@@ -19,10 +19,13 @@ import { type BoltExport, type ExportOptions, readStorageVersion } from "../stor
 import type { RaftView, RequestContext, SnapshotStream } from "./api-types.ts";
 import { alarmName } from "./apply/alarms.ts";
 import { SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_WARNING_MS } from "./limits.ts";
-import type { DepsWith } from "./server-deps.ts";
+import type { Components, Environment, ServerDeps, StateMachine } from "./server-deps.ts";
 
 export interface MaintenanceDeps
-  extends DepsWith<"access" | "alarms" | "headers" | "leadership" | "proposals" | "quota"> {
+  extends Pick<Components, "access" | "headers" | "leadership" | "proposals">,
+    Pick<ServerDeps, "exportImage"> {
+  readonly env: Pick<Environment, "clock" | "logger">;
+  readonly state: Pick<StateMachine, "alarms" | "backend" | "cluster" | "quota" | "store">;
   raftView(): RaftView;
 }
 
@@ -37,7 +40,7 @@ export class Maintenance {
     const { access, headers, proposals } = this.#deps;
     if (request.action === AlarmAction.Get) await access.requireUser(ctx);
     else await access.requireAdmin(ctx);
-    // etcd's own members panic when applying an unknown action or alarm, so keep it out of the log.
+    // etcd's own members panic when applying an unknown action or alarm, so do not propose such a request.
     const isKnown = request.action >= 0 && request.action <= AlarmAction.Deactivate;
     if (!isKnown || request.alarm < 0 || request.alarm > AlarmType.Corrupt) {
       return { header: headers.now(), alarms: [] };
@@ -46,7 +49,8 @@ export class Maintenance {
   }
 
   async status(ctx: RequestContext): Promise<StatusResponse> {
-    const { access, alarms, backend, cluster, headers, quota, raftView } = this.#deps;
+    const { access, headers, raftView } = this.#deps;
+    const { alarms, backend, cluster, quota } = this.#deps.state;
     await access.requireUser(ctx);
     const raft = raftView();
     const errors: string[] = [];
@@ -77,19 +81,20 @@ export class Maintenance {
   async defragment(ctx: RequestContext, started?: () => void): Promise<DefragmentResponse> {
     await this.#deps.access.requireAdminWithInternalErrors(ctx);
     started?.();
-    await this.#deps.backend.defragment();
+    await this.#deps.state.backend.defragment();
     return { header: undefined };
   }
 
   async hash(ctx: RequestContext): Promise<HashResponse> {
-    const { access, headers, store } = this.#deps;
+    const { access, headers } = this.#deps;
     await access.requireAdminWithInternalErrors(ctx);
-    const { hash, revision } = await store.hash(ctx);
+    const { hash, revision } = await this.#deps.state.store.hash(ctx);
     return { header: headers.at(revision), hash };
   }
 
   async hashKv(request: HashKVRequest, ctx: RequestContext): Promise<HashKVResponse> {
-    const { access, cluster, headers, store } = this.#deps;
+    const { access, headers } = this.#deps;
+    const { cluster, store } = this.#deps.state;
     await access.requireAdminWithInternalErrors(ctx);
     const header = headers.now();
     const { hash, compactRevision, revision } = await store.hashKv(request.revision, ctx);
@@ -98,15 +103,16 @@ export class Maintenance {
 
   /** Opens a snapshot for a client. `version` is its storage version, which is empty before 3.6. */
   async snapshot(ctx: RequestContext): Promise<SnapshotStream & { readonly version: string }> {
-    const { access, backend } = this.#deps;
-    await access.requireAdminWithInternalErrors(ctx);
+    const { backend } = this.#deps.state;
+    await this.#deps.access.requireAdminWithInternalErrors(ctx);
     const version = readStorageVersion(backend) ?? "";
     return { ...(await this.openImage({ signal: ctx.signal, wantsHash: true })), version };
   }
 
   /** Opens an image of the backend; logs a warning if its reader is slow. */
   async openImage(options: ExportOptions): Promise<SnapshotStream & Pick<BoltExport, "applied">> {
-    const { clock, exportImage, logger } = this.#deps;
+    const { exportImage } = this.#deps;
+    const { clock, logger } = this.#deps.env;
     const image = await exportImage(options);
     const { applied, sizeBytes } = image;
     const startMs = clock.monotonicMs();

@@ -58,7 +58,7 @@ export class MemberDisk {
     return this.#snaps.releaseDatabases(index, { isOrphaned: true });
   }
 
-  /** Returns what {@link purge} covers: files with `suffix` in `dir`, of which `max` are kept. */
+  /** Returns the targets of {@link purge}. For each one, `max` files with `suffix` are kept in `dir`. */
   purgeTargets() {
     const { maxSnapshotFiles, maxWalFiles } = this.#retention;
     const snaps = maxSnapshotFiles > 0 ? ["snap.db", "snap"] : [];

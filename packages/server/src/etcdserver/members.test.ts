@@ -9,7 +9,7 @@ function setUp({ voters = 3, connected = 3, isStrict = true, match = 100 } = {})
   const changes: { readonly nodeId: bigint }[] = [];
   const members = new Members({
     access: { requireAdmin: async () => {} },
-    clock: new VirtualClock(),
+    env: { clock: new VirtualClock(), config: { strictReconfigCheck: isStrict }, logger: silentLogger },
     cluster: {
       localId: 1n,
       member: (id: bigint) => ({ id, isLearner: id === 4n }),
@@ -18,17 +18,16 @@ function setUp({ voters = 3, connected = 3, isStrict = true, match = 100 } = {})
       isReadyToRemoveVotingMember: () => true,
       isReadyToPromoteMember: () => true,
     },
-    config: { strictReconfigCheck: isStrict },
     headers: new Headers({ clusterId: 1n, memberId: 1n, currentRevision: () => 9, raftTerm: () => 3 }),
-    leadership: { isLocal: true, connectedVoters: () => connected, waitApplied: async () => {} },
-    logger: silentLogger,
-    node: {
-      status: () => ({
-        progress: new Map([
+    leadership: {
+      isLocal: true,
+      connectedVoters: () => connected,
+      waitApplied: async () => {},
+      progress: () =>
+        new Map([
           [1n, { match: 100, isLearner: false }],
           [4n, { match, isLearner: true }],
         ]),
-      }),
     },
     proposals: {
       change: async (change: { readonly nodeId: bigint }) => {

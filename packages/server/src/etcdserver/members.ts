@@ -15,11 +15,11 @@ import {
 } from "@etcd-ts/client/wire";
 import { hexId } from "../lib/bytes.ts";
 import { quorumOf } from "../lib/quorum.ts";
-import { computeMemberId, encodeConfChangeContext, type Member } from "../membership/index.ts";
+import { type Cluster, computeMemberId, encodeConfChangeContext, type Member } from "../membership/index.ts";
 import { ConfChangeType, ConfChangeTypeInfo } from "../pb/raftpb.ts";
 import type { RequestContext } from "./api-types.ts";
 import { HEALTHY_PERIOD_MS, LEARNER_READY_PORTION } from "./limits.ts";
-import type { DepsWith } from "./server-deps.ts";
+import type { Components, Environment } from "./server-deps.ts";
 
 /** Refusals by the leader that a retry would not change. */
 const finalRefusals: ReadonlySet<ErrorKind> = new Set([
@@ -32,7 +32,11 @@ const finalRefusals: ReadonlySet<ErrorKind> = new Set([
 
 const BREAKS_QUORUM = "local member has not been connected to all peers, reconfigure breaks active quorum";
 
-export type MembersDeps = DepsWith<"access" | "headers" | "leadership" | "proposals" | "reads" | "transport">;
+export interface MembersDeps
+  extends Pick<Components, "access" | "headers" | "leadership" | "proposals" | "reads" | "transport"> {
+  readonly env: Environment;
+  readonly cluster: Cluster;
+}
 
 export class Members {
   readonly #deps: MembersDeps;
@@ -49,8 +53,8 @@ export class Members {
   }
 
   async add({ isLearner, peerUrls }: MemberAddRequest, ctx: RequestContext): Promise<MemberAddResponse> {
-    const { access, clock, config } = this.#deps;
-    await access.requireAdmin(ctx);
+    const { clock, config } = this.#deps.env;
+    await this.#deps.access.requireAdmin(ctx);
     const seconds = Math.floor(clock.nowMs() / 1000);
     // A refused learner must not share its ID with a voter that is added in the same second: a restart would conclude
     // from that ID that the learner had been accepted.
@@ -67,7 +71,7 @@ export class Members {
   }
 
   #checkAddition(id: bigint, isLearner: boolean): void {
-    const { clock, cluster, leadership } = this.#deps;
+    const { cluster, leadership } = this.#deps;
     const fields = { "requested-member-add": hexId(id) };
     if (!isLearner && !cluster.isReadyToAddVotingMember()) {
       throw this.#refusal("MemberNotEnoughStarted", "member add request; not enough healthy members", fields);
@@ -76,21 +80,21 @@ export class Members {
     // never add a member otherwise. Applies to learners too, as in etcd.
     const voters = cluster.votingMembers().length;
     const quorum = voters === 1 ? 1 : quorumOf(voters + 1);
-    if (leadership.connectedVoters(clock.monotonicMs() - HEALTHY_PERIOD_MS) < quorum) {
+    if (leadership.connectedVoters(this.#deps.env.clock.monotonicMs() - HEALTHY_PERIOD_MS) < quorum) {
       throw this.#refusal("Unhealthy", `member add request; ${BREAKS_QUORUM}`, fields);
     }
   }
 
   async remove({ id }: MemberRemoveRequest, ctx: RequestContext): Promise<MemberRemoveResponse> {
-    const { access, cluster, config } = this.#deps;
+    const { access, cluster } = this.#deps;
     await access.requireAdmin(ctx);
     const member = cluster.member(id);
-    if (config.strictReconfigCheck && member && !member.isLearner) this.#checkRemoval(id);
+    if (this.#deps.env.config.strictReconfigCheck && member && !member.isLearner) this.#checkRemoval(id);
     return this.#response(await this.#change(ConfChangeType.ConfChangeRemoveNode, id, undefined, ctx));
   }
 
   #checkRemoval(id: bigint): void {
-    const { clock, cluster, leadership, transport } = this.#deps;
+    const { cluster, leadership, transport } = this.#deps;
     if (!cluster.isReadyToRemoveVotingMember(id)) {
       throw this.#refusal("MemberNotEnoughStarted", "member remove request; not enough healthy members", {
         "requested-member-remove-id": hexId(id),
@@ -99,7 +103,7 @@ export class Members {
     // Removing an unreachable member does not reduce the number of connected voters.
     if (id !== cluster.localId && transport.activeSinceMs(id) === undefined) return;
     const voters = cluster.votingMembers().length;
-    const active = leadership.connectedVoters(clock.monotonicMs() - HEALTHY_PERIOD_MS);
+    const active = leadership.connectedVoters(this.#deps.env.clock.monotonicMs() - HEALTHY_PERIOD_MS);
     if (active - 1 < quorumOf(voters - 1)) {
       throw this.#refusal("Unhealthy", `member remove request; ${BREAKS_QUORUM}`, {
         "requested-member-remove": hexId(id),
@@ -138,7 +142,7 @@ export class Members {
     return this.#response(members);
   }
 
-  /** Promotes on behalf of another member, whose caller `ctx` identifies. */
+  /** Handles a promotion that another member forwarded. `ctx` identifies the original caller. */
   async promoteForPeer(id: bigint, ctx: RequestContext): Promise<readonly Member[]> {
     await this.#deps.access.requireAdmin(ctx);
     return this.#promoteAsLeader(id, ctx);
@@ -146,8 +150,8 @@ export class Members {
 
   /** Only the leader knows the progress of a learner. */
   async #promoteAsLeader(id: bigint, ctx: RequestContext): Promise<readonly Member[]> {
-    const { leadership, observer } = this.#deps;
-    if (!leadership.isLocal) throw new EtcdError("NotLeader");
+    const { observer } = this.#deps.env;
+    if (!this.#deps.leadership.isLocal) throw new EtcdError("NotLeader");
     try {
       const members = await this.#promote(id, ctx);
       observer?.learnerPromoted?.(undefined);
@@ -159,14 +163,14 @@ export class Members {
   }
 
   async #promote(id: bigint, ctx: RequestContext): Promise<readonly Member[]> {
-    const { cluster, config, leadership, node } = this.#deps;
+    const { cluster, leadership } = this.#deps;
     await leadership.waitApplied();
-    const { progress } = node.status();
+    const progress = leadership.progress();
     const target = progress.get(id);
     if (!target) throw new EtcdError("MemberNotFound");
     const leaderMatch = progress.get(cluster.localId)?.match ?? 0;
     if (target.isLearner && target.match < leaderMatch * LEARNER_READY_PORTION) throw new EtcdError("LearnerNotReady");
-    if (config.strictReconfigCheck && !cluster.isReadyToPromoteMember()) {
+    if (this.#deps.env.config.strictReconfigCheck && !cluster.isReadyToPromoteMember()) {
       throw this.#refusal("MemberNotEnoughStarted", "member promote request; not enough healthy members", {
         "requested-member-remove-id": hexId(id),
       });
@@ -183,7 +187,8 @@ export class Members {
     context: Uint8Array | undefined,
     ctx: RequestContext,
   ): Promise<readonly Member[]> {
-    const { cluster, logger, proposals } = this.#deps;
+    const { cluster, proposals } = this.#deps;
+    const { logger } = this.#deps.env;
     const { response } = await proposals.change({ type, nodeId, context }, ctx);
     logger.info("applied a configuration change through raft", {
       "local-member-id": hexId(cluster.localId),
@@ -196,7 +201,7 @@ export class Members {
   #refusal(kind: ErrorKind, reason: string, fields: Readonly<Record<string, unknown>>): EtcdError {
     const error = new EtcdError(kind);
     const local = { "local-member-id": hexId(this.#deps.cluster.localId) };
-    this.#deps.logger.warn(`rejecting ${reason}`, { ...local, ...fields, error });
+    this.#deps.env.logger.warn(`rejecting ${reason}`, { ...local, ...fields, error });
     return error;
   }
 

@@ -1,9 +1,9 @@
 /**
  * Validates messages from the peer port before raft handles them.
  *
- * Raft trusts its peers: a message that contradicts the log violates an invariant, which ends the member, and an entry
- * that cannot be applied ends every member, again at each start. But any client that reaches the port can send
- * messages, so this module refuses whatever a correct member of etcd 3.4 to 3.7 would never send. It cannot detect
+ * Raft trusts its peers: a message that contradicts the log violates an invariant and crashes the member. An entry that
+ * cannot be applied crashes every member, and does so again at each restart. But any client that reaches the port can
+ * send messages, so this module refuses whatever a correct member of etcd 3.4 to 3.7 would never send. It cannot detect
  * forged messages that a correct member might have sent; only TLS with client certificates prevents these.
  */
 import { EMPTY_BYTES, hexId } from "../lib/bytes.ts";
@@ -38,14 +38,14 @@ export class PeerMessageError extends Error {
   override readonly name = "PeerMessageError";
 }
 
-/** Followers forward these with the original sender, which may be the member that they consider the leader. */
+/** Followers forward these types with `from` unchanged, so the sender may be the receiving member itself. */
 const FORWARDED: ReadonlySet<MessageType> = new Set([
   MessageType.MsgProp,
   MessageType.MsgReadIndex,
   MessageType.MsgTransferLeader,
 ]);
 
-/** Forwarded without a term. All others have one: raft treats a message with term 0 as local. */
+/** Types forwarded without a term. All other types need one: raft treats a message with term 0 as local. */
 const WITHOUT_TERM: ReadonlySet<MessageType> = new Set([MessageType.MsgProp, MessageType.MsgReadIndex]);
 
 function isMemberId(id: NodeId): boolean {
@@ -190,7 +190,7 @@ function checkV2Request(request: Request): void {
   if (change?.kind === "version") checkClusterVersion(change.version);
 }
 
-/** Checks all operations of a request: it should have one, but apply uses the first that it finds. */
+/** Checks all operations of a request: a valid request has only one, but if there are several, apply picks one. */
 function checkRequest(request: InternalRaftRequest): void {
   const { v2, put, deleteRange, txn, clusterVersionSet, downgradeInfoSet } = request;
   if (v2) checkV2Request(v2);

@@ -1,7 +1,7 @@
 /**
- * Compares lists of peer URLs, which may contain host names in one and IP addresses in the other. Lists that differ as
- * text are compared again after resolving the hosts; retries for up to 30 s (as in etcd), because DNS may not know a
- * new name yet.
+ * Compares two lists of peer URLs, where one may use host names and the other IP addresses. Lists that differ as text
+ * are compared again after resolving the hosts. Failed lookups are retried for up to 30 s (as in etcd), because DNS may
+ * not know a new name yet.
  */
 import { lookup } from "node:dns/promises";
 import type { Clock } from "../lib/clock.ts";

@@ -1,6 +1,6 @@
 /**
  * Finds lease revocations that are committed but not applied yet. Another member may already have acknowledged one, so
- * its lease must not be renewed. All other leases can be, however far apply lags.
+ * its lease must not be renewed. All other leases can be renewed, no matter how far apply lags.
  */
 import { InternalRaftRequest } from "../pb/etcdserverpb.ts";
 import { EntryType } from "../pb/raftpb.ts";

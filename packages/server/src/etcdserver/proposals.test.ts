@@ -61,7 +61,7 @@ it("the response header has the revision at which the request was applied", asyn
   expect([proposals.size, proposals.numberOf(header?.id ?? 0n)]).toEqual([0, undefined]);
 });
 
-it("names the cause of a timeout only if raft had the request", async () => {
+it("names the cause of a timeout only if the request was handed to raft", async () => {
   const { clock, proposals, proposed } = setUp();
   const outcomes = [proposals.ask(put, {}), proposals.ask(put, {})].map((answer) =>
     answer.then(
@@ -111,7 +111,7 @@ it("rejects all waiting requests when the server stops", async () => {
   expect(() => proposals.ask(put, {})).toThrow("etcdserver: server stopped");
 });
 
-it("raiseAlarm() resolves if raft drops the proposal", async () => {
+it("raiseNoSpace() resolves if raft drops the proposal", async () => {
   const { proposals, proposed } = setUp();
   const raised = proposals.raiseNoSpace();
   proposals.reject(proposed[0]?.requestNumber ?? 0, new RaftError("proposalDropped"));

@@ -3,8 +3,8 @@
  *
  *     api -> ask() -> raft loop: handOver() -> ... committed ... -> apply loop: takeOwn(), resolve() -> caller
  *
- * Requests have a number that is also the low part of their ID in the log. Each ends with its result, with a time-out or
- * when the server stops.
+ * Each request has a number, which is also the low part of its ID in the log. A request ends when its result arrives,
+ * when it times out, or when the server stops.
  */
 import { AlarmAction, AlarmType, EtcdError, type ResponseHeader, type TxnResponse } from "@etcd-ts/client/wire";
 import type { Caller } from "../auth/index.ts";

@@ -6,12 +6,16 @@ import { goDuration } from "../lib/go-format.ts";
 import { attributesToJson } from "../membership/index.ts";
 import { attributesPath } from "./apply/v2-request.ts";
 import { PUBLISH_RETRY_MS } from "./limits.ts";
-import type { DepsWith } from "./server-deps.ts";
+import type { Components, ServerDeps } from "./server-deps.ts";
 import { requestTimeoutMs } from "../config/index.ts";
 
-/** Repeats until it succeeds; resolves with false if `stop` is aborted first. */
-export async function publishMember(deps: DepsWith<"applied" | "proposals">, stop: AbortSignal): Promise<boolean> {
-  const { applied, clock, cluster, config, logger, proposals } = deps;
+type PublishDeps = Pick<ServerDeps, "env" | "state"> & Pick<Components, "applied" | "proposals">;
+
+/** Retries until it succeeds; resolves with false if `stop` is aborted first. */
+export async function publishMember(deps: PublishDeps, stop: AbortSignal): Promise<boolean> {
+  const { applied, proposals } = deps;
+  const { clock, config, logger } = deps.env;
+  const { cluster } = deps.state;
   const clientUrls = [...config.advertiseClientUrls];
   const memberAttributes = { name: config.name, clientUrls };
   const path = attributesPath(hexId(cluster.localId));
@@ -25,7 +29,7 @@ export async function publishMember(deps: DepsWith<"applied" | "proposals">, sto
   failpoint("beforePublishing");
   for (;;) {
     try {
-      // A new member knows the cluster version, and so the request to use, once it has applied the entry that added it.
+      // The request format depends on the cluster version. A new member knows it after applying its own addition.
       while (!cluster.localMember())
         await applied.waitAtMost(applied.reached + 1, requestTimeoutMs(config), clock, stop);
       if (cluster.isActingAs36)

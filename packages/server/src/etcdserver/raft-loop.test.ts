@@ -40,22 +40,24 @@ function setUp(options: { manualDisk?: boolean } = {}) {
     readonly done: Deferred;
   }[] = [];
   const applied: string[] = [];
-  /** While `applies` is set, it collects the completion callbacks of apply for the test to call. */
+  /** While `applies` is set, apply() adds its `done` callbacks to it instead of calling them. */
   const slow: { applies?: (() => void)[] | undefined } = {};
   const reads: string[] = [];
   const dropped: number[] = [];
   const loop: RaftLoop = new RaftLoop({
-    node,
-    storage,
-    disk: {
-      save(hardState, entries, mayBlock) {
-        const done = deferred();
-        const texts = entries.map((entry) => utf8Text(entry.data ?? new Uint8Array()));
-        saves.push({ entries: texts, hardState, mayBlock, done });
-        if (!state.isManual) done.resolve();
-        return done.promise;
+    raft: {
+      node,
+      storage,
+      disk: {
+        save(hardState, entries, mayBlock) {
+          const done = deferred();
+          const texts = entries.map((entry) => utf8Text(entry.data ?? new Uint8Array()));
+          saves.push({ entries: texts, hardState, mayBlock, done });
+          if (!state.isManual) done.resolve();
+          return done.promise;
+        },
+        saveSnapshot: () => Promise.resolve(),
       },
-      saveSnapshot: () => Promise.resolve(),
     },
     transport: { send() {} },
     sink: {
@@ -70,21 +72,21 @@ function setUp(options: { manualDisk?: boolean } = {}) {
       },
       install: () => {},
     },
-    clock,
-    logger: silentLogger,
+    env: { clock, logger: silentLogger },
     memberId: 1n,
     tickMs: 100,
     isRemoved: (memberId) => memberId === 66n,
-    isIdle: () => state.isIdle,
-    callersToBatch: () => state.callers,
+    load: { isIdle: () => state.isIdle, callersToBatch: () => state.callers },
     proposals: {
       isAwaited: (number) => number !== 13,
       handOver: (number) => number !== 13,
       reject: (number) => void dropped.push(number),
     },
-    readStates: (states) => reads.push(...states.map((one) => `${utf8Text(one.context)}@${one.index}`)),
-    leaderChanged: (leader) => {
-      state.leader = leader;
+    listener: {
+      readStates: (states) => reads.push(...states.map((one) => `${utf8Text(one.context)}@${one.index}`)),
+      leaderChanged: (leader) => {
+        state.leader = leader;
+      },
     },
   });
   return { clock, loop, node, saves, applied, slow, reads, dropped, state };
@@ -231,7 +233,7 @@ describe("RaftLoop", () => {
     );
   });
 
-  it("queues proposals while the leader is one that has removed itself", async () => {
+  it("queues proposals while the known leader has removed itself from the cluster", async () => {
     const set = setUp();
     await elect(set);
     set.loop.process(Message.create({ type: MessageType.MsgHeartbeat, from: 66n, to: 1n, term: 9 }));
@@ -284,7 +286,7 @@ describe("RaftLoop", () => {
     for (const save of set.saves) save.done.resolve();
   });
 
-  it("batches proposals during a save, and a little longer if there are many callers", async () => {
+  it("batches proposals during a save, and waits a little longer for more if there are many callers", async () => {
     const set = setUp();
     await elect(set);
     set.state.isManual = true;
@@ -298,7 +300,7 @@ describe("RaftLoop", () => {
     for (const [requestNumber, text] of ["a", "b", "c"].entries()) propose(set.loop, requestNumber + 20, text);
     await settle();
     expect(groups()).toEqual([["a", "b", "c"]]);
-    // During a save, all are held back, however many they are.
+    // During a save, all proposals are held back, however many there are.
     for (const [requestNumber, text] of ["d", "e", "f", "g"].entries()) propose(set.loop, requestNumber + 30, text);
     await settle();
     expect(groups().length).toBe(1);
@@ -340,7 +342,7 @@ describe("RaftLoop", () => {
     expect(set.saves.map(({ entries }) => entries).filter((entries) => entries.length > 0)).toEqual(expected);
   });
 
-  it("sends the responses of a faster save after those of older ones", async () => {
+  it("holds the responses of a save until all earlier saves have finished", async () => {
     const set = setUp();
     await elect(set);
     set.state.isManual = true;

@@ -9,7 +9,7 @@
  *                                  +--> apply          responses are stepped once it is applied
  *
  * The node uses asynchronous storage writes: a pending save blocks neither reads nor further proposals, and queued
- * saves share one fdatasync. Messages that must not be sent before the data is durable (votes, acknowledgements, also
+ * saves share one fdatasync. Messages that must wait until the data is durable (votes and acknowledgements, including
  * the leader's own) are attached to each append as responses; they are sent in the order of the saves.
  *
  * Each iteration is synchronous. The promise of {@link RaftLoop.run} rejects if the disk, apply or the state machine
@@ -27,13 +27,14 @@ import {
   type RawNode,
   type Ready,
   type ReadState,
+  type Status,
 } from "../raft/index.ts";
 import type { ApplyLoop } from "./apply/apply-loop.ts";
 import { BLOCKING_SAVE_BYTES_MAX, REFUSED_MESSAGE_LOG_MS, WAITING_MESSAGES_MAX } from "./limits.ts";
 import type { MemberDisk } from "./member-disk.ts";
 import { checkAgainstLog, checkPeerMessage, PeerMessageError } from "./peer-message.ts";
 import type { Proposals } from "./proposals.ts";
-import type { ServerDeps } from "./server-deps.ts";
+import type { Environment, LocalRaft } from "./server-deps.ts";
 import type { PeerChannel, Transport } from "./transport.ts";
 
 export type Proposal =
@@ -49,8 +50,23 @@ export type ApplySink = Pick<ApplyLoop, "apply" | "install">;
 const MANY_CALLERS = 64;
 const BATCHING_TURNS_MAX = 4;
 
-export interface RaftLoopDeps extends Pick<ServerDeps, "clock" | "logger" | "node" | "storage"> {
-  readonly disk: RaftDisk;
+/** Current load of the member, which decides how proposals are batched and saved. */
+interface Load {
+  /** Returns whether the member's only work is proposals that wait for the disk. */
+  isIdle(): boolean;
+  /** Returns the number of waiting callers if batching pays off; 0: send each proposal to the disk immediately. */
+  callersToBatch(): number;
+}
+
+interface RaftListener {
+  readStates(states: readonly ReadState[]): void;
+  /** The leader changed; 0 if there is none. */
+  leaderChanged(leaderId: bigint): void;
+}
+
+export interface RaftLoopDeps {
+  readonly env: Pick<Environment, "clock" | "logger">;
+  readonly raft: Omit<LocalRaft, "disk"> & { readonly disk: RaftDisk };
   readonly transport: Pick<Transport, "send">;
   readonly sink: ApplySink;
   readonly memberId: bigint;
@@ -58,13 +74,8 @@ export interface RaftLoopDeps extends Pick<ServerDeps, "clock" | "logger" | "nod
   readonly proposals: Pick<Proposals, "isAwaited" | "handOver" | "reject">;
   /** Returns whether that member has been removed from the cluster. */
   isRemoved(memberId: bigint): boolean;
-  /** Returns whether the member has no work except for callers that wait for the disk. */
-  isIdle(): boolean;
-  /** Returns the number of waiting callers if batching pays off; 0: send each proposal to the disk immediately. */
-  callersToBatch(): number;
-  readStates(states: readonly ReadState[]): void;
-  /** The leader changed; 0 if there is none. */
-  leaderChanged(leaderId: bigint): void;
+  readonly load: Load;
+  readonly listener: RaftListener;
 }
 
 interface Append {
@@ -115,9 +126,9 @@ export class RaftLoop {
 
   constructor(deps: RaftLoopDeps) {
     this.#deps = deps;
-    this.#node = deps.node;
-    this.#lastTickMs = deps.clock.monotonicMs();
-    const { hardState } = deps.storage.initialState();
+    this.#node = deps.raft.node;
+    this.#lastTickMs = deps.env.clock.monotonicMs();
+    const { hardState } = deps.raft.storage.initialState();
     this.#term = hardState.term;
     this.#committedIndex = hardState.commit;
   }
@@ -148,7 +159,11 @@ export class RaftLoop {
 
   /** Returns whether ticks are recent; a member that was paused must not assume that it still leads. */
   hasTickedWithin(ms: number): boolean {
-    return this.#deps.clock.monotonicMs() - this.#lastTickMs <= ms;
+    return this.#deps.env.clock.monotonicMs() - this.#lastTickMs <= ms;
+  }
+
+  status(): Status {
+    return this.#node.status();
   }
 
   propose(proposal: Proposal): void {
@@ -205,7 +220,7 @@ export class RaftLoop {
   }
 
   async #tick(): Promise<void> {
-    for await (const _tick of this.#deps.clock.every(this.#deps.tickMs, this.#stop.signal)) {
+    for await (const _tick of this.#deps.env.clock.every(this.#deps.tickMs, this.#stop.signal)) {
       this.#hasTick = true;
       this.#wake();
     }
@@ -233,8 +248,8 @@ export class RaftLoop {
   }
 
   /**
-   * Returns whether there is a leader that accepts proposals. Followers keep a leader that has removed itself until an
-   * election timeout has passed, but it no longer appends proposals; these wait for the next leader.
+   * Returns whether there is a leader that accepts proposals. A leader that has removed itself appends none, although
+   * followers still regard it as leader for an election timeout. Proposals then wait for the next leader.
    */
   #hasLeader(): boolean {
     const leaderId = this.#leaderId;
@@ -244,16 +259,18 @@ export class RaftLoop {
   /**
    * Returns whether to hold proposals back for a larger batch: during a save, and for a few turns after it. Callers
    * that were answered together send their next requests at nearly the same time, and can share a sync. A single caller
-   * is never held back, and a few callers only if the member has no other work, because turns are short then.
+   * is never held back. A few callers are held back only if the member is otherwise idle, because turns are short then.
    */
   #shouldBatch(): boolean {
-    const callers = this.#deps.callersToBatch();
+    const callers = this.#deps.load.callersToBatch();
     if (callers === 0) return false;
     if (this.#isSaving()) return true;
     const { length } = this.#proposals;
     if (length === 0) return false;
     const expectsMore =
-      callers >= MANY_CALLERS ? length < callers / 2 : Math.max(length, this.#lastBatchSize) > 1 && this.#deps.isIdle();
+      callers >= MANY_CALLERS
+        ? length < callers / 2
+        : Math.max(length, this.#lastBatchSize) > 1 && this.#deps.load.isIdle();
     return expectsMore && this.#batchingTurns++ < BATCHING_TURNS_MAX;
   }
 
@@ -289,7 +306,7 @@ export class RaftLoop {
     if (this.#hasTick) {
       // Skip missed ticks: time in which no message could be received must not trigger an election.
       this.#hasTick = false;
-      this.#lastTickMs = this.#deps.clock.monotonicMs();
+      this.#lastTickMs = this.#deps.env.clock.monotonicMs();
       this.#node.tick();
       // Without a leader, proposals stay queued. Remove those whose callers have given up, so that they do not pile up.
       if (this.#proposals.length > 0 && !this.#hasLeader()) {
@@ -322,8 +339,8 @@ export class RaftLoop {
 
   /**
    * A follower may apply a configuration change, and answer its caller, before a leader with a slower disk does. Raft
-   * would ignore that caller's next change, so one change waits here, and is proposed even if its caller gives up.
-   * Raft ignores further changes that arrive meanwhile; their callers time out.
+   * would ignore that caller's next change, so one change is held until the previous one is applied. It is then
+   * proposed even if its caller has given up. Raft ignores further changes in the meantime; their callers time out.
    */
   #holdChange(propose: () => void): void {
     if (this.#node.isApplyingConfChange && !this.#heldChange) this.#heldChange = propose;
@@ -337,10 +354,10 @@ export class RaftLoop {
   }
 
   #logRefusal(message: Message, error: PeerMessageError): void {
-    const nowMs = this.#deps.clock.monotonicMs();
+    const nowMs = this.#deps.env.clock.monotonicMs();
     if (nowMs < this.#refusalLoggedAtMs + REFUSED_MESSAGE_LOG_MS) return;
     this.#refusalLoggedAtMs = nowMs;
-    this.#deps.logger.error("ignored Raft message that contradicts the log", {
+    this.#deps.env.logger.error("ignored Raft message that contradicts the log", {
       "local-member-id": hexId(this.#deps.memberId),
       from: hexId(message.from),
       "message-type": messageTypeName(message.type),
@@ -380,9 +397,9 @@ export class RaftLoop {
     }
     if (ready.softState && ready.softState.lead !== this.#leaderId) {
       this.#leaderId = ready.softState.lead;
-      this.#deps.leaderChanged(this.#leaderId);
+      this.#deps.listener.leaderChanged(this.#leaderId);
     }
-    if (ready.readStates.length > 0) this.#deps.readStates(ready.readStates);
+    if (ready.readStates.length > 0) this.#deps.listener.readStates(ready.readStates);
 
     const toPeers: Message[] = [];
     for (const message of ready.messages) {
@@ -397,7 +414,7 @@ export class RaftLoop {
   }
 
   #append(ready: Ready, message: Message): void {
-    const { disk } = this.#deps;
+    const { disk } = this.#deps.raft;
     const { hardState, entries } = ready;
     const snapshot = ready.snapshot && ready.snapshot.metadata.index > 0 ? ready.snapshot : undefined;
     let saving: Promise<void>;
@@ -407,7 +424,7 @@ export class RaftLoop {
       );
       this.#snapshotSave = saving;
     } else {
-      saving = disk.save(hardState, entries, isSmall(entries) && this.#deps.isIdle());
+      saving = disk.save(hardState, entries, isSmall(entries) && this.#deps.load.isIdle());
     }
     const failed = (error: unknown) => {
       this.#appends = [];
@@ -438,11 +455,11 @@ export class RaftLoop {
         failpoint("raftAfterSave");
         if (append.snapshot) {
           failpoint("raftBeforeApplySnap");
-          this.#deps.storage.applySnapshot(append.snapshot);
+          this.#deps.raft.storage.applySnapshot(append.snapshot);
           this.#deps.sink.install(append.snapshot);
           failpoint("raftAfterApplySnap");
         }
-        this.#deps.storage.append(append.entries);
+        this.#deps.raft.storage.append(append.entries);
         this.#respond(append.responses);
       }
     } catch (error) {

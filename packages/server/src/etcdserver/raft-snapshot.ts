@@ -4,9 +4,9 @@ import type { Message } from "../pb/raftpb.ts";
 import type { SnapshotStream } from "./api-types.ts";
 import type { ApplyLoop } from "./apply/apply-loop.ts";
 import type { Maintenance } from "./maintenance.ts";
-import type { DepsWith } from "./server-deps.ts";
+import type { Components, StateMachine } from "./server-deps.ts";
 
-interface RaftSnapshotSource extends DepsWith<"applied"> {
+interface RaftSnapshotSource extends Pick<Components, "applied">, Pick<StateMachine, "cluster"> {
   readonly apply: ApplyLoop;
   readonly maintenance: Maintenance;
 }
@@ -27,7 +27,7 @@ export async function openRaftSnapshot(
       await image.close();
       throw error;
     }
-    // Members that have not changed since this iteration began match the database's state.
+    // If the membership has not changed since this iteration began, it matches the database.
     if (confState === apply.confState && equalBytes(data, cluster.v2StoreBytes())) {
       return { ...image, message: { ...message, snapshot: { data, metadata: { ...at, confState } } } };
     }

@@ -46,7 +46,7 @@ describe("ReadIndex", () => {
     expect(requests).toHaveLength(2);
   });
 
-  it("lets thousands of reads of one round continue over several turns of the event loop", async () => {
+  it("releases thousands of reads of one round over several turns of the event loop", async () => {
     const { reads, answer } = setUp();
     void reads.wait();
     let served = 0;

@@ -2,8 +2,8 @@
  * Linearizable reads. A read may be served once this member has applied everything that was committed when the read
  * began. Raft's ReadIndex returns that index after the leader has confirmed its leadership (thesis 6.4).
  *
- * All reads that arrive during a round share the next one. If the response is lost, the request is repeated with the
- * same ID, so that the response to an earlier round is never mistaken for this one's.
+ * All reads that arrive during a round share the next one. If the response is lost, the request is resent with the
+ * same ID. Each round has its own ID, so a response to an earlier round is never mistaken for the current one.
  */
 import { EtcdError } from "@etcd-ts/client/wire";
 import { backlog } from "../lib/backlog.ts";
@@ -118,7 +118,7 @@ export class ReadIndex {
     this.#round?.index.reject(new EtcdError("LeaderChanged"));
   }
 
-  /** Repeats the request: a leader answers none before it has committed an entry of its term. */
+  /** Resends the request, because a leader answers no ReadIndex request until it has committed an entry of its term. */
   firstCommitInTerm(): void {
     if (!this.#round) return;
     this.#deps.logger.info("first commit in current term: resending ReadIndex request");

@@ -14,10 +14,12 @@ import { txnResponseText } from "./apply/request-text.ts";
 import type { EncodedAnswer, RequestContext } from "./api-types.ts";
 import type { Headers } from "./headers.ts";
 import type { ReadIndex } from "./read-index.ts";
-import type { ServerDeps } from "./server-deps.ts";
+import type { Environment, StateMachine } from "./server-deps.ts";
 import { TRACE_THRESHOLD_MS, type TraceStep, traceIfLong } from "./trace.ts";
 
-export interface ReadsDeps extends Pick<ServerDeps, "auth" | "clock" | "logger" | "observer" | "store"> {
+export interface ReadsDeps
+  extends Pick<Environment, "clock" | "logger" | "observer">,
+    Pick<StateMachine, "auth" | "store"> {
   readonly readIndex: Pick<ReadIndex, "wait">;
   readonly config: Pick<Config, "warningApplyDurationMs">;
   readonly headers: Headers;
@@ -59,7 +61,7 @@ export class Reads {
     return orAborted(this.#deps.readIndex.wait(), ctx.signal);
   }
 
-  /** Resolves when a client that reads a lot may continue. */
+  /** Resolves when the read scheduler gives this client its next turn. */
   nextTurn(ctx: RequestContext): Promise<void> {
     return this.#deps.store.reads.nextTurn(ctx);
   }

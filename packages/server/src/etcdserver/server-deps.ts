@@ -3,6 +3,7 @@ import type { Auth } from "../auth/index.ts";
 import type { Lessor } from "../lease/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/log.ts";
+import type { Cluster } from "../membership/index.ts";
 import type { MvccStore } from "../mvcc/index.ts";
 import type { RawNode } from "../raft/index.ts";
 import type { Backend, BoltExport, ExportOptions } from "../storage/index.ts";
@@ -31,41 +32,60 @@ export class MemberRemovedError extends Error {
   }
 }
 
-/** Modules used by the server; the caller that opened them must close them. */
-export interface ServerDeps
-  extends Pick<Bootstrapped, "cluster" | "storage" | "snapshotIndex" | "confState" | "consistentIndex"> {
-  readonly config: Config;
+/** Time, logging, settings and metrics of a member. */
+export interface Environment {
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly config: Config;
+  readonly observer?: ServerObserver | undefined;
+}
+
+/** Replicated state that committed entries are applied to, and the limit on its size. */
+export interface StateMachine {
   readonly backend: Backend;
   readonly store: MvccStore;
   readonly lessor: Lessor;
   readonly auth: Auth;
+  readonly cluster: Cluster;
+  readonly alarms: AlarmStore;
+  readonly quota: Quota;
+}
+
+/** Raft node of this member, with its log in memory and on disk. */
+export interface LocalRaft {
   readonly node: RawNode;
+  readonly storage: Bootstrapped["storage"];
   readonly disk: MemberDisk;
+}
+
+/** Position in the log at which apply resumes after a start. */
+export type ApplyStart = Pick<Bootstrapped, "snapshotIndex" | "confState" | "consistentIndex">;
+
+/** Modules used by the server; the caller that opened them must close them. */
+export interface ServerDeps {
+  readonly env: Environment;
+  /** The server adds the alarms and the quota. */
+  readonly state: Omit<StateMachine, "alarms" | "quota">;
+  readonly raft: LocalRaft;
+  readonly start: ApplyStart;
+  readonly transport: Transport;
   /** Opens the current backend as a `.db` file of etcd. */
   exportImage(options: ExportOptions): Promise<BoltExport>;
   readonly received: Pick<ReceivedDatabases, "take" | "release">;
-  observer?: ServerObserver | undefined;
 }
 
-/** Components that the server creates once. Each user picks the ones that it needs. */
+/** Components that the server creates once. Each consumer picks the ones that it needs. */
 export interface Components {
   readonly access: Access;
-  readonly alarms: AlarmStore;
   readonly applied: IndexWaiters;
   readonly headers: Headers;
   readonly ids: RequestIds;
   readonly leadership: Leadership;
   readonly proposals: Proposals;
-  readonly quota: Quota;
   readonly readIndex: ReadIndex;
   readonly reads: Reads;
   readonly transport: Transport;
 }
-
-/** The server's dependencies, and the named components. */
-export type DepsWith<Name extends keyof Components> = ServerDeps & Pick<Components, Name>;
 
 /** Callbacks for recording metrics. */
 export interface ServerObserver {

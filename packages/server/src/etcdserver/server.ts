@@ -24,6 +24,7 @@ import { BLOCKING_SAVE_CALLERS_MAX, BLOCKING_SAVE_QUIET_MS } from "./limits.ts";
 import { Maintenance } from "./maintenance.ts";
 import { Members } from "./members.ts";
 import { PendingRevocations } from "./pending-revocations.ts";
+import { PrimaryLessor } from "./primary-lessor.ts";
 import { Proposals } from "./proposals.ts";
 import { publishMember } from "./publish.ts";
 import { RaftLoop } from "./raft-loop.ts";
@@ -32,9 +33,9 @@ import { ReadIndex } from "./read-index.ts";
 import { Reads } from "./reads.ts";
 import { RequestIds } from "./request-ids.ts";
 import { electionTimeoutMs, requestTimeoutMs } from "../config/index.ts";
-import { type Components, MemberRemovedError, type ServerDeps } from "./server-deps.ts";
+import { type Components, MemberRemovedError, type ServerDeps, type StateMachine } from "./server-deps.ts";
 import { Snapshotter } from "./snapshotter.ts";
-import type { PeerChannel, Transport } from "./transport.ts";
+import type { PeerChannel } from "./transport.ts";
 import { createUsers, type Users } from "./users.ts";
 import { shortClusterVersion, VersionMonitor } from "./version-monitor.ts";
 import { IndexWaiters } from "./waiters.ts";
@@ -50,12 +51,13 @@ export class Server {
   readonly reads: Reads;
   readonly keys: Keys;
   readonly leases: Leases;
+  readonly primaryLessor: PrimaryLessor;
   readonly members: Members;
   readonly maintenance: Maintenance;
   readonly users: Users;
   readonly versions: VersionMonitor;
 
-  readonly #deps: ServerDeps & Components;
+  readonly #deps: ServerDeps & Components & { readonly state: StateMachine };
   readonly #apply: ApplyLoop;
   readonly #loop: RaftLoop;
   readonly #snapshotter: Snapshotter;
@@ -67,8 +69,10 @@ export class Server {
   #failure: Error | undefined;
   #stopping: Promise<void> | undefined;
 
-  constructor(deps: ServerDeps, transport: Transport) {
-    const { auth, backend, clock, cluster, config, logger, observer, store } = deps;
+  constructor(deps: ServerDeps) {
+    const { env, exportImage, raft, received, start, transport } = deps;
+    const { clock, config, logger, observer } = env;
+    const { auth, backend, cluster, store } = deps.state;
     const memberId = cluster.localId;
     const timeoutMs = requestTimeoutMs(config);
     const applied = new IndexWaiters();
@@ -91,6 +95,7 @@ export class Server {
       sizeBytes: () => backend.sizeBytes(),
       logger,
     });
+    const state = { ...deps.state, alarms, quota };
     const readIndex = new ReadIndex({
       clock,
       logger,
@@ -102,12 +107,14 @@ export class Server {
       failed: () => observer?.readFailed?.(),
     });
     const leadership = new Leadership(
-      { ...deps, applied, readIndex, stop: this.#stop.signal, transport },
+      { env, cluster, applied, readIndex, stop: this.#stop.signal, transport },
       () => this.#loop,
     );
     const proposals = new Proposals(
       {
-        ...deps,
+        clock,
+        logger,
+        observer,
         access,
         headers,
         ids,
@@ -118,53 +125,66 @@ export class Server {
       },
       () => ({ raft: this.#loop, apply: this.#apply }),
     );
-    const reads = new Reads({ ...deps, headers, readIndex });
-    const components = { access, alarms, applied, headers, ids, leadership, proposals, quota, readIndex, reads };
-    const parts = { ...deps, ...components, transport };
-    this.#deps = parts;
+    const reads = new Reads({ auth, clock, config, headers, logger, observer, readIndex, store });
+    this.#deps = { ...deps, state, access, applied, headers, ids, leadership, proposals, readIndex, reads };
     const failed = (error: unknown) => this.#fail(error);
-    const snapshotter = new Snapshotter({ ...parts, failed });
+    const snapshotter = new Snapshotter({ env, state, raft, transport, snapshotIndex: start.snapshotIndex, failed });
     const apply: ApplyLoop = new ApplyLoop({
-      ...parts,
-      auth: auth.store,
-      firstCommitInTerm: () => this.#firstCommitInTerm(),
-      appliedTo: (index, confState) => this.#appliedTo(index, confState),
-      removed: () => this.#removed(),
-      installSnapshot: (snapshot) => installSnapshot(snapshot, { ...parts, apply, snapshotter }),
-      failed,
+      env,
+      state,
+      start,
+      node: raft.node,
+      proposals,
+      transport,
+      installSnapshot: (snapshot) =>
+        installSnapshot(snapshot, { env, state, applied, apply, received, snapshotter, transport }),
+      listener: {
+        firstCommitInTerm: () => this.#firstCommitInTerm(),
+        appliedTo: (index, confState) => this.#appliedTo(index, confState),
+        removed: () => this.#removed(),
+        failed,
+      },
     });
-    applied.reach(deps.snapshotIndex);
-    this.#heartbeats = new HeartbeatWatch(deps);
+    applied.reach(start.snapshotIndex);
+    this.#heartbeats = new HeartbeatWatch(env);
     this.#snapshotter = snapshotter;
     this.#apply = apply;
     this.#loop = new RaftLoop({
-      ...parts,
+      env,
+      raft,
+      proposals,
+      transport,
       sink: apply,
       memberId,
       tickMs: config.tickMs,
       isRemoved: (id) => cluster.isRemoved(id),
-      isIdle: () => this.#isIdle(),
-      callersToBatch: () => (this.#isAlone() ? proposals.size : 0),
-      readStates: (states) => readIndex.receive(states),
-      leaderChanged: (leaderId) => this.#leaderChanged(leaderId),
+      load: { isIdle: () => this.#isIdle(), callersToBatch: () => (this.#isAlone() ? proposals.size : 0) },
+      listener: {
+        readStates: (states) => readIndex.receive(states),
+        leaderChanged: (leaderId) => this.#leaderChanged(leaderId),
+      },
     });
 
     this.reads = reads;
-    this.keys = new Keys(parts);
-    this.leases = new Leases({ ...parts, revocations: new PendingRevocations(deps.node, applied) });
-    this.members = new Members(parts);
-    this.maintenance = new Maintenance({ ...parts, raftView: () => this.raftView() });
-    this.users = createUsers(parts);
-    this.versions = new VersionMonitor(parts);
+    this.keys = new Keys({ access, backend, clock, logger, proposals, quota, reads, store });
+    const revocations = new PendingRevocations(raft.node, applied);
+    this.primaryLessor = new PrimaryLessor({ env, state, headers, leadership, proposals, revocations, transport });
+    this.leases = new Leases({ state, access, headers, ids, primary: this.primaryLessor, proposals, reads });
+    this.members = new Members({ env, access, cluster, headers, leadership, proposals, reads, transport });
+    const raftView = () => this.raftView();
+    this.maintenance = new Maintenance({ env, state, access, exportImage, headers, leadership, proposals, raftView });
+    this.users = createUsers({ access, proposals, reads });
+    this.versions = new VersionMonitor({ env, access, cluster, headers, leadership, proposals, reads, transport });
   }
 
   // ---------------------------------------------------------------------------------------------- start and stop
 
   /** Joins the cluster; see {@link ready}. */
   start(): void {
-    const { cluster, config, logger, transport } = this.#deps;
+    const { env, raft, state, transport } = this.#deps;
+    const { cluster } = state;
     const stop = this.#stop.signal;
-    logger.info("starting etcd server", {
+    env.logger.info("starting etcd server", {
       "local-member-id": hexId(this.member.id),
       "local-server-version": cluster.serverVersion(),
       ...(cluster.version() === undefined ? {} : { "cluster-id": hexId(this.member.clusterId) }),
@@ -176,10 +196,11 @@ export class Server {
       (error) => this.#fail(error),
     );
     this.#job(this.#snapshotter.runPurge());
-    this.#job(this.leases.watchExpiry(stop));
+    this.#job(this.primaryLessor.watchExpiry(stop));
     this.#job(this.versions.watchVersion(stop));
-    this.#job(this.versions.watchDowngrade(config.downgradeCheckIntervalMs, stop));
-    for (const job of startJobs({ ...this.#deps, apply: this.#apply, raft: this.#loop }, stop)) this.#job(job);
+    this.#job(this.versions.watchDowngrade(env.config.downgradeCheckIntervalMs, stop));
+    const jobDeps = { ...this.#deps, apply: this.#apply, raft: this.#loop, storage: raft.storage };
+    for (const job of startJobs(jobDeps, stop)) this.#job(job);
     this.#job(this.#publish());
   }
 
@@ -203,7 +224,7 @@ export class Server {
   #fail(error: unknown): void {
     if (this.#stopping) return;
     if (error !== undefined) {
-      const { logger } = this.#deps;
+      const { logger } = this.#deps.env;
       this.#failure = error instanceof Error ? error : new Error(String(error));
       logger.warn("server error", { error: this.#failure });
       if (this.#failure instanceof MemberRemovedError) logger.warn("data-dir used by this member must be removed");
@@ -212,7 +233,8 @@ export class Server {
   }
 
   async #shutDown(): Promise<void> {
-    const { applied, backend, lessor, proposals, readIndex, transport } = this.#deps;
+    const { applied, proposals, readIndex, transport } = this.#deps;
+    const { backend, lessor } = this.#deps.state;
     const stopped = () => new EtcdError("Stopped");
     this.#stop.abort();
     this.#readyResult.reject(this.#failure ?? stopped());
@@ -225,7 +247,7 @@ export class Server {
     await this.#loop.stop();
     await this.#snapshotter.stop();
     await Promise.all(this.#jobs);
-    // After a failed commit, reads of the database fail as well, perhaps earlier and always with a less useful message.
+    // Prefer the error of a failed commit: reads then fail too and may be reported first, with a less useful message.
     if (this.#failure) await backend.flush().catch(() => {});
     this.#stoppedResult.resolve(this.#failure && (backend.failure ?? this.#failure));
   }
@@ -235,7 +257,7 @@ export class Server {
   }
 
   #removed(): void {
-    const { clock, config } = this.#deps;
+    const { clock, config } = this.#deps.env;
     // Give the other members an election timeout to learn that the change is committed.
     clock.after(electionTimeoutMs(config), () => this.#fail(new MemberRemovedError()));
   }
@@ -252,24 +274,25 @@ export class Server {
     return (
       this.#deps.proposals.size <= BLOCKING_SAVE_CALLERS_MAX &&
       this.#isAlone() &&
-      this.#deps.clock.monotonicMs() - this.reads.lastMs > BLOCKING_SAVE_QUIET_MS
+      this.#deps.env.clock.monotonicMs() - this.reads.lastMs > BLOCKING_SAVE_QUIET_MS
     );
   }
 
   #leaderChanged(leaderId: bigint): void {
-    const { leadership, lessor, observer, readIndex } = this.#deps;
+    const { env, leadership, readIndex } = this.#deps;
+    const { lessor } = this.#deps.state;
     this.#heartbeats.reset();
     if (leaderId !== 0n) readIndex.leaderChanged();
     // A new leader takes over the leases once it has applied everything of earlier terms.
     if (leaderId !== this.member.id && lessor.isPrimary) lessor.demote();
-    observer?.leaderChanged?.(leaderId !== 0n);
+    env.observer?.leaderChanged?.(leaderId !== 0n);
     leadership.changed(leaderId);
   }
 
   #firstCommitInTerm(): void {
-    const { config, lessor, readIndex } = this.#deps;
+    const { env, readIndex, state } = this.#deps;
     readIndex.firstCommitInTerm();
-    if (this.#loop.isLeader) lessor.promote(electionTimeoutMs(config));
+    if (this.#loop.isLeader) state.lessor.promote(electionTimeoutMs(env.config));
     this.versions.firstCommitInTerm();
   }
 
@@ -300,7 +323,9 @@ export class Server {
 
   /** Opens a snapshot for a follower that is too far behind: raft's message, and the database at the same index. */
   openRaftSnapshot(message: Message): Promise<{ readonly message: Message } & SnapshotStream> {
-    return openRaftSnapshot(message, { ...this.#deps, apply: this.#apply, maintenance: this.maintenance });
+    const { applied, state } = this.#deps;
+    const { maintenance } = this;
+    return openRaftSnapshot(message, { applied, apply: this.#apply, cluster: state.cluster, maintenance });
   }
 
   /**
@@ -308,7 +333,8 @@ export class Server {
    * as soon as everything committed has been applied, because clients can name any index in a token.
    */
   waitUntilApplied(index: number, signal: AbortSignal | undefined): Promise<boolean> | undefined {
-    const { applied, clock, config, readIndex } = this.#deps;
+    const { applied, readIndex } = this.#deps;
+    const { clock, config } = this.#deps.env;
     if (index <= applied.reached) return undefined;
     const caughtUp = new AbortController();
     readIndex.wait().then(caughtUp.abort.bind(caughtUp), () => {});
@@ -326,11 +352,11 @@ export class Server {
 
   /** Quota in bytes; 0: no quota. */
   get quotaBytes(): number {
-    return this.#deps.quota.limitBytes;
+    return this.#deps.state.quota.limitBytes;
   }
 
   get watch(): WatchHub {
-    return this.#deps.store.watch;
+    return this.#deps.state.store.watch;
   }
 
   header(): ResponseHeader {
@@ -343,26 +369,26 @@ export class Server {
       term: this.#loop.term,
       committedIndex: this.#loop.committedIndex,
       appliedIndex: this.#apply.appliedIndex,
-      isLearner: this.#deps.cluster.isLocalMemberLearner(),
+      isLearner: this.#deps.state.cluster.isLocalMemberLearner(),
       isLeader: this.#loop.isLeader,
     };
   }
 
   raftStatus(): RaftStatus {
-    return this.#deps.node.status();
+    return this.#loop.status();
   }
 
   /** Returns e.g. "3.5.0", or undefined until the members have agreed on a version ("not_decided" over HTTP). */
   clusterVersion(): string | undefined {
-    return this.#deps.cluster.version();
+    return this.#deps.state.cluster.version();
   }
 
   /** Revision of users, roles and permissions. */
   authRevision(): number {
-    return this.#deps.auth.store.revision;
+    return this.#deps.state.auth.store.revision;
   }
 
   alarms(): readonly AlarmMember[] {
-    return this.#deps.alarms.get(AlarmType.None);
+    return this.#deps.state.alarms.get(AlarmType.None);
   }
 }

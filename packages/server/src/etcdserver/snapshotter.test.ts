@@ -2,7 +2,7 @@ import { expect, it } from "vitest";
 import { VirtualClock } from "../lib/clock.ts";
 import { silentLogger } from "../lib/log.ts";
 import { SNAPSHOT_CATCH_UP_MS } from "./limits.ts";
-import { type SnapshotDisk, Snapshotter, type SnapshotterDeps } from "./snapshotter.ts";
+import { Snapshotter, type SnapshotterDeps } from "./snapshotter.ts";
 
 const FOLLOWER = 2n;
 
@@ -22,16 +22,11 @@ function setUp() {
   };
   const cluster = { forcedSnapshots: 0, localId: 1n, v2StoreBytes: () => new Uint8Array() };
   const snapshotter = new Snapshotter({
-    backend: { flush: done },
-    cluster,
-    clock,
-    config: { snapshotCount: 10, snapshotCatchupEntries: 5 },
-    disk: disk as unknown as SnapshotDisk,
+    state: { backend: { flush: done }, cluster },
+    env: { clock, config: { snapshotCount: 10, snapshotCatchupEntries: 5 }, logger: silentLogger },
+    raft: { disk, node: { status: () => ({ progress }) }, storage },
     failed: (error: unknown) => expect.fail(`${error}`),
-    logger: silentLogger,
-    node: { status: () => ({ progress }) },
     snapshotIndex: 0,
-    storage,
     transport: { snapshotsInFlight: 0, activeSinceMs: () => (connection.isActive ? 0 : undefined) },
   } as unknown as SnapshotterDeps);
   const appliedTo = async (index: number) => {

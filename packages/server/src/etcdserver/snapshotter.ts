@@ -4,38 +4,30 @@
  *   1. flush the backend: everything written by the entries so far is durable in LMDB;
  *   2. write and sync the `.snap` file (members and cluster version, as etcd's v2 store);
  *   3. write its record to the WAL, durably: from now on, a restart begins here;
- *   4. release earlier WAL segments, and compact the in-memory log except for entries that slow followers may still
- *   need.
+ *   4. release earlier WAL segments, and compact the in-memory log, keeping entries that slow followers may still need.
  *
  * After a crash between two steps, the previous snapshot is used, and the WAL after it still exists.
  */
-import type { Config } from "../config/index.ts";
 import { hexId } from "../lib/bytes.ts";
 import { goDuration } from "../lib/go-format.ts";
-import type { Cluster } from "../membership/index.ts";
 import type { ConfState } from "../pb/raftpb.ts";
-import type { RawNode } from "../raft/index.ts";
 import { FILE_PURGE_INTERVAL_MS, SNAPSHOT_CATCH_UP_MS } from "./limits.ts";
-import type { MemberDisk } from "./member-disk.ts";
-import type { ServerDeps } from "./server-deps.ts";
+import type { Environment, LocalRaft, StateMachine } from "./server-deps.ts";
 import type { Transport } from "./transport.ts";
 
-export type SnapshotDisk = Omit<MemberDisk, "save" | "saveSnapshot">;
-
-export interface SnapshotterDeps
-  extends Pick<ServerDeps, "backend" | "clock" | "logger" | "snapshotIndex" | "storage"> {
-  readonly disk: SnapshotDisk;
-  readonly cluster: Pick<Cluster, "forcedSnapshots" | "localId" | "v2StoreBytes">;
-  readonly config: Pick<Config, "snapshotCount" | "snapshotCatchupEntries">;
+export interface SnapshotterDeps {
+  readonly env: Pick<Environment, "clock" | "config" | "logger">;
+  readonly state: Pick<StateMachine, "backend" | "cluster">;
+  readonly raft: LocalRaft;
+  readonly snapshotIndex: number;
   readonly transport: Pick<Transport, "activeSinceMs" | "snapshotsInFlight">;
-  readonly node: Pick<RawNode, "status">;
   failed(error: unknown): void;
 }
 
 export class Snapshotter {
   readonly #deps: SnapshotterDeps;
   #snapshotIndex: number;
-  /** {@link Cluster.forcedSnapshots} at the last snapshot. */
+  /** `Cluster.forcedSnapshots` at the last snapshot. */
   #forcedSnapshots = 0;
   #running: Promise<void> | undefined;
   /** Followers that have recently received a snapshot, with the time on the monotonic clock. */
@@ -56,7 +48,8 @@ export class Snapshotter {
    * Must be called between two entries.
    */
   appliedTo(index: number, confState: ConfState): void {
-    const { cluster, config, logger } = this.#deps;
+    const { config, logger } = this.#deps.env;
+    const { cluster } = this.#deps.state;
     const { snapshotCount } = config;
     const isDue = !this.#running && index - this.#snapshotIndex > snapshotCount;
     if (!isDue && cluster.forcedSnapshots === this.#forcedSnapshots) return;
@@ -83,19 +76,19 @@ export class Snapshotter {
 
   /** Records that a follower has received a snapshot. */
   sentTo(id: bigint): void {
-    this.#receivers.set(id, this.#deps.clock.monotonicMs());
+    this.#receivers.set(id, this.#deps.env.clock.monotonicMs());
   }
 
   /**
-   * Returns the lowest index that a connected, recent receiver of a snapshot has reached. If the log were compacted
-   * beyond it, the follower would need another snapshot, and under constant load never catch up.
+   * Returns the lowest match index among connected followers that recently received a snapshot. If the log were
+   * compacted beyond it, that follower would need another snapshot and, under constant load, would never catch up.
    */
   #lowestReceiverIndex(): number {
-    const { clock, node, transport } = this.#deps;
-    const { progress } = node.status();
+    const { clock } = this.#deps.env;
+    const { progress } = this.#deps.raft.node.status();
     let lowest = Number.POSITIVE_INFINITY;
     for (const [id, sentMs] of this.#receivers) {
-      const match = transport.activeSinceMs(id) === undefined ? undefined : progress.get(id)?.match;
+      const match = this.#deps.transport.activeSinceMs(id) === undefined ? undefined : progress.get(id)?.match;
       if (match === undefined || clock.monotonicMs() - sentMs > SNAPSHOT_CATCH_UP_MS) this.#receivers.delete(id);
       else lowest = Math.min(lowest, match);
     }
@@ -103,9 +96,10 @@ export class Snapshotter {
   }
 
   async #snapshot(index: number, confState: ConfState, data: Uint8Array): Promise<void> {
-    const { backend, config, storage, disk, logger, transport } = this.#deps;
+    const { config, logger } = this.#deps.env;
+    const { storage, disk } = this.#deps.raft;
     if (this.#running) await this.#running; // the previous snapshot
-    await backend.flush();
+    await this.#deps.state.backend.flush();
     // A newer one may have arrived from the leader in the meantime.
     if (index <= storage.snapshot().metadata.index) return;
     const snapshot = storage.createSnapshot(index, confState, data);
@@ -114,7 +108,7 @@ export class Snapshotter {
     await disk.releaseTo(index);
     logger.info("saved snapshot", { "snapshot-index": index });
     // Followers that receive a snapshot need the log that follows it.
-    if (transport.snapshotsInFlight > 0) {
+    if (this.#deps.transport.snapshotsInFlight > 0) {
       logger.info("skip compaction since there is an inflight snapshot");
       return;
     }
@@ -127,11 +121,11 @@ export class Snapshotter {
 
   /** Deletes old files every 30 s until {@link stop}. */
   async runPurge(): Promise<void> {
-    for (const target of this.#deps.disk.purgeTargets()) {
-      this.#deps.logger.info("started to purge file", { ...target, interval: goDuration(FILE_PURGE_INTERVAL_MS) });
+    for (const target of this.#deps.raft.disk.purgeTargets()) {
+      this.#deps.env.logger.info("started to purge file", { ...target, interval: goDuration(FILE_PURGE_INTERVAL_MS) });
     }
-    for await (const _tick of this.#deps.clock.every(FILE_PURGE_INTERVAL_MS, this.#stop.signal)) {
-      await this.#deps.disk.purge();
+    for await (const _tick of this.#deps.env.clock.every(FILE_PURGE_INTERVAL_MS, this.#stop.signal)) {
+      await this.#deps.raft.disk.purge();
     }
   }
 

@@ -17,8 +17,8 @@ import type { RaftDisk } from "./raft-loop.ts";
 export type StandAloneDeps = Pick<BootstrapDeps, "backend" | "config" | "logger">;
 
 /**
- * Replaces a log that ends before the backend's applied index with a snapshot at that index. Only for a single
- * remaining member: others might rely on the missing entries.
+ * Replaces a log that ends before the backend's applied index with a snapshot at that index. This is safe only for the
+ * last remaining member, because other members might rely on the missing entries.
  */
 export async function replaceLog(
   { backend, logger }: StandAloneDeps,

@@ -21,9 +21,9 @@ export interface StartingPoint {
 type WalLocation = Pick<BootstrapDeps, "walDir" | "walOptions">;
 
 /**
- * Opens the log at the newest readable snapshot that it records. Only committed snapshots are recorded, but a crash may
- * lose the commit index after the record. In that case, the snapshot is valid if the backend has applied it, or if the
- * database received with it exists.
+ * Opens the WAL at the newest readable snapshot recorded in it. Only committed snapshots are recorded, but a crash may
+ * keep the record and lose the commit index that follows it. In that case, the snapshot is valid if the backend has
+ * applied it, or if the database received with it exists.
  */
 export async function openStartingPoint(
   log: WalLocation,
@@ -81,7 +81,7 @@ async function openAtRecorded(
 /** Returns the initial hard state. A crash may keep the record of a received snapshot but lose the newer term. */
 export function stateAt(snapshot: Snapshot | undefined, hardState: HardState): HardState {
   const term = snapshot?.metadata.term ?? 0;
-  // A vote in that term would have become durable before the snapshot was received.
+  // Clearing the vote is safe: a vote in the snapshot's term would have been durable before the snapshot arrived.
   return term > hardState.term ? { ...hardState, term, vote: 0n } : hardState;
 }
 

@@ -52,7 +52,7 @@ describe("traceIfLong()", () => {
     }
   });
 
-  it("logs every step if requested; two spaces if there are no fields", () => {
+  it("logs every step if requested, with two spaces before the duration of a step without fields", () => {
     const { clock, lines, deps } = setUp();
     const startMs = clock.monotonicMs();
     clock.advance(150);

@@ -58,6 +58,8 @@ export interface TransportSink {
   reportUnreachable(id: bigint): void;
   reportSnapshot(id: bigint, ok: boolean): void;
   isRemoved(id: bigint): boolean;
+  /** Called when a peer reports that this member was removed: the member must stop. */
+  onRemoved(): void;
   /** A heartbeat was sent to a follower. */
   heartbeatSent?(to: bigint): void;
 }

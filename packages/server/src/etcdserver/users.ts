@@ -15,7 +15,7 @@ export type Users = {
   ) => Promise<ResponseOf<Methods[Name]>>;
 };
 
-export function createUsers({ access, proposals, reads }: Components): Users {
+export function createUsers({ access, proposals, reads }: Pick<Components, "access" | "proposals" | "reads">): Users {
   const ask = async <T>(body: Body, ctx: RequestContext): Promise<T> => proposals.ask<T>(body, ctx);
   return {
     async authenticate(request, ctx) {

@@ -17,11 +17,10 @@ function setUp({ current, other = "3.5.9" }: { readonly current?: string; readon
   };
   const monitor = new VersionMonitor({
     access: { requireAdmin: async () => {} },
-    clock: new VirtualClock(),
+    env: { clock: new VirtualClock(), logger: silentLogger },
     cluster,
     headers: new Headers({ clusterId: 1n, memberId: 1n, currentRevision: () => 9, raftTerm: () => 3 }),
     leadership: { isLocal: true },
-    logger: silentLogger,
     proposals: {
       propose: async (body: unknown) => void proposed.push(body),
       putV2: async (_path: string, version: string) => void proposed.push(version),
@@ -36,7 +35,7 @@ it.each([
   [undefined, "3.5.9", ["3.5.0"]],
   ["3.4.0", "3.5.9", ["3.5.0"]],
   ["3.4.0", "3.4.23", []],
-])("as the leader, raises the cluster version %s to what all members support: %s", async (current, other, expected) => {
+])("the leader raises version %s only as far as a peer at %s allows", async (current, other, expected) => {
   const { monitor, proposed } = setUp({ ...(current === undefined ? {} : { current }), other });
   const stop = new AbortController();
   const watching = monitor.watchVersion(stop.signal);

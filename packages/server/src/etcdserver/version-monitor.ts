@@ -14,9 +14,13 @@ import type { RequestContext } from "./api-types.ts";
 import { VERSION_PATH } from "./apply/v2-request.ts";
 import { decideClusterVersion, isDowngraded, nextClusterVersion } from "./cluster-version.ts";
 import { CLUSTER_VERSION_CHECK_MS } from "./limits.ts";
-import type { DepsWith } from "./server-deps.ts";
+import type { Components, Environment } from "./server-deps.ts";
 
-export type VersionMonitorDeps = DepsWith<"access" | "headers" | "leadership" | "proposals" | "reads" | "transport">;
+export interface VersionMonitorDeps
+  extends Pick<Components, "access" | "headers" | "leadership" | "proposals" | "reads" | "transport"> {
+  readonly env: Pick<Environment, "clock" | "logger">;
+  readonly cluster: Cluster;
+}
 
 export class VersionMonitor {
   readonly #deps: VersionMonitorDeps;
@@ -78,12 +82,13 @@ export class VersionMonitor {
 
   /** As the leader, ends a downgrade once every member runs the target version. */
   async watchDowngrade(intervalMs: number, stop: AbortSignal): Promise<void> {
-    const { clock, cluster, leadership, logger, proposals } = this.#deps;
+    const { cluster, leadership, proposals, transport } = this.#deps;
+    const { clock, logger } = this.#deps.env;
     if (intervalMs <= 0) return;
     for await (const _tick of clock.every(intervalMs, stop)) {
       const { enabled, targetVersion } = cluster.downgradeInfo();
       if (!enabled || !leadership.isLocal) continue;
-      const isDone = await isDowngraded({ ...this.#deps, memberId: cluster.localId, targetVersion });
+      const isDone = await isDowngraded({ cluster, logger, transport, memberId: cluster.localId, targetVersion });
       if (!isDone || !leadership.isLocal) continue;
       logger.info("the cluster has been downgraded", { "cluster-version": targetVersion });
       try {
@@ -96,16 +101,17 @@ export class VersionMonitor {
 
   /** As the leader, proposes the version that all members support. */
   async watchVersion(stop: AbortSignal): Promise<void> {
-    const { clock, cluster, leadership, logger, proposals, reads } = this.#deps;
+    const { cluster, leadership, proposals, reads, transport } = this.#deps;
+    const { clock, logger } = this.#deps.env;
     while (!stop.aborted) {
       await Promise.race([this.#wake.promise, clock.sleep(CLUSTER_VERSION_CHECK_MS, stop).catch(() => {})]);
       if (stop.aborted || !leadership.isLocal) continue;
-      const found = await decideClusterVersion({ ...this.#deps, memberId: cluster.localId });
+      const found = await decideClusterVersion({ cluster, logger, transport, memberId: cluster.localId });
       const decide = () => nextClusterVersion(cluster.version(), found, cluster.downgradeInfo());
       const next = decide();
       if (next === undefined) continue;
       try {
-        // A leader that still applies old entries must not repeat or undo a downgrade.
+        // A leader that is still applying old entries must not repeat or undo a downgrade.
         if (cluster.isActingAs36) await reads.linearizable({ signal: stop });
         if (next !== decide() || !leadership.isLocal) continue;
         logClusterVersionProposal(logger, cluster, next);

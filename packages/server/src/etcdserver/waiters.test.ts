@@ -154,7 +154,7 @@ describe("IndexWaiters", () => {
 });
 
 describe("RequestIds", () => {
-  it("encode member, time and counter, and recognize their own IDs", () => {
+  it("encodes member, time and counter in an ID, and recognizes its own IDs", () => {
     const ids = new RequestIds(0x8e9e05c52164694dn, 0x0123456789ab);
     const requestNumber = ids.next();
     expect(ids.idOf(requestNumber).toString(16)).toBe("694d23456789ab01");

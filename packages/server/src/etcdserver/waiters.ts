@@ -9,7 +9,7 @@ import { CallbackResult, type Deferred, deferred, orAborted, withEitherSignal } 
 import type { InternalRaftRequest } from "../pb/etcdserverpb.ts";
 import { NUMBER_END } from "./request-ids.ts";
 
-/** Proposal of this member with its waiting caller. `R` is the result of apply, `T` that of the caller. */
+/** Proposal of this member with its waiting caller. `R` is the result of apply; the caller receives a `T`. */
 class Waiter<R, T> extends CallbackResult<T> {
   readonly requestNumber: number;
   readonly startMs: number;
@@ -176,7 +176,7 @@ export class PendingRequests<R> {
     if (!waiter) return undefined;
     this.#slots[requestNumber & (this.#slots.length - 1)] = undefined;
     this.#size--;
-    // Proposals that are found by ID, or are lost, leave the queue here.
+    // Remove settled proposals that takeOwn() did not match, because they were found by ID or were lost.
     for (;;) {
       const oldest = this.#oldestHandedOver();
       if (!oldest || this.has(oldest.requestNumber)) break;

@@ -2,7 +2,7 @@
 import { createSecureContext } from "node:tls";
 import { readPem } from "./tls.ts";
 
-/** Reads the files whose names are not empty. Throws if they are invalid or do not match. */
+/** Reads the configured files ("" means unset). Throws if one is invalid or the key does not match the certificate. */
 export function readClientTls({
   caFile,
   certFile,

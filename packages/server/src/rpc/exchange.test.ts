@@ -8,7 +8,7 @@ import { createRpcServer } from "./grpc/server.ts";
 import type { HttpHandler } from "./http.ts";
 import { OnePortListener } from "./listener.ts";
 
-/** Larger than the windows of a stream plus its send queue. */
+/** Larger than a stream's flow-control windows plus its send queue. */
 const LARGE_BYTES = 3_000_000;
 let listener: OnePortListener;
 let session: http2.ClientHttp2Session;

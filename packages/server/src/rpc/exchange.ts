@@ -1,4 +1,4 @@
-/** HTTP/2 requests that are not gRPC, for handlers that also serve HTTP/1. */
+/** Adapts non-gRPC HTTP/2 requests to the handlers that also serve HTTP/1. */
 import type { IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http";
 import type { Socket } from "node:net";
 import { Readable, Writable } from "node:stream";
@@ -50,7 +50,7 @@ class ExchangeRequest extends Readable implements HttpRequest {
     this.#hasEnded = true;
   }
 
-  /** Returns window to the client for the bytes that the handler has read. */
+  /** Replenishes the flow-control window by the number of bytes that the handler has read. */
   override _read(): void {
     const bytes = this.#unreadBytes;
     if (bytes === 0) return;

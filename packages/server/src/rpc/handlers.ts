@@ -123,7 +123,7 @@ export interface CallContext {
    * {@link StatusError}. Created on first access, so handlers that return immediately should not touch it.
    */
   readonly signal: AbortSignal;
-  /** Calls back when the call is over, at once if it is already. Much cheaper than {@link signal}. */
+  /** Runs `callback` when the call ends, or at once if it has ended. Much cheaper than {@link signal}. */
   whenOver(callback: () => void): void;
   /** Counts memory towards the limit for all connections until the response is sent; a negative value releases it. */
   chargeMemory?(bytes: number): void;

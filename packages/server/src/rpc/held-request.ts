@@ -1,7 +1,7 @@
 /**
- * Accounts for the memory of a decoded request. While its call is open, it counts towards the caller's connection. A
- * handler can outlive its call, for example while a write waits for a leader. Such abandoned requests have no connection
- * that could be closed, so while they use too much memory, new requests of their class (small or large) are refused.
+ * Accounts for the memory of a decoded request. While the call is open, the memory is charged to its connection. A
+ * handler can outlive its call, for example while a write waits for a leader. Such abandoned requests have no
+ * connection to close. While they use too much memory, new requests of their size class (small or large) are refused.
  */
 import { getHeapStatistics } from "node:v8";
 import { EtcdError } from "@etcd-ts/client/wire";
@@ -17,7 +17,7 @@ import { statusOf } from "./status.ts";
 export interface AbandonedRequests {
   smallBytes: number;
   largeBytes: number;
-  /** Limit for each of the two. */
+  /** Limit that applies separately to `smallBytes` and `largeBytes`. */
   readonly bytesMax: number;
 }
 

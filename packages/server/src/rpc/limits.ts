@@ -1,8 +1,8 @@
 /** Limits for connections and requests that apply to all protocols. */
 
 /**
- * Time for a connection to show its protocol, including the TLS handshake; it runs only once the port is served. Go
- * allows the same time for the HTTP/2 preface.
+ * Timeout for detecting a connection's protocol, including the TLS handshake. The timer starts only once the port is
+ * being served. Go allows the same time for the HTTP/2 preface.
  */
 export const FIRST_BYTES_TIMEOUT_MS = 120_000;
 /** Silence after which the kernel probes a connection, to notice clients that vanished. Go uses the same value. */
@@ -10,7 +10,7 @@ export const TCP_KEEP_ALIVE_MS = 15_000;
 /** Timeout for progress within a TLS handshake. */
 export const TLS_HANDSHAKE_TIMEOUT_MS = 30_000;
 /**
- * Unfinished handshakes of one port that TLS reads directly from the socket. They can all continue in the same turn of
+ * Maximum unfinished handshakes per port that TLS reads directly from the socket. They can all run in the same turn of
  * the event loop, at 1-2 ms each. Further connections are read through a PacedSocket.
  */
 export const DIRECT_HANDSHAKES_MAX = 128;
@@ -40,7 +40,7 @@ export const STATUS_TEXT_CHARS_MAX = 1024;
 export const DECODED_FIELD_COST_BYTES = 128;
 /** Memory of a handler that still runs after its call has ended, apart from its request. */
 export const ABANDONED_CALL_COST_BYTES = 4 * 1024;
-/** Share of the heap that such handlers may use, once for large requests and once for small ones. */
+/** Share of the heap that handlers of ended calls may use. Applies separately to large and to small requests. */
 export const ABANDONED_HEAP_SHARE = 1 / 16;
 /** A decoded request above this size counts as large. */
 export const LARGE_REQUEST_COST_BYTES = 16 * 1024;

@@ -76,7 +76,7 @@ describe("OnePortListener", () => {
     for (const answer of await Promise.all(answers)) expect(answer).toMatch(expected);
   });
 
-  it.skipIf(process.platform !== "linux")("lets the kernel probe silent connections", async () => {
+  it.skipIf(process.platform !== "linux")("enables TCP keep-alive on connections", async () => {
     const { port } = await serve((_request, response) => response.write("begun"));
     const { socket } = dial(port);
     socket.write(REQUEST);
@@ -84,7 +84,7 @@ describe("OnePortListener", () => {
     const hex = (value: number): string => value.toString(16).toUpperCase().padStart(4, "0");
     const ends = `:${hex(port)} 0100007F:${hex(socket.localPort as number)} 01`;
     const timerKind = () => new RegExp(`${ends} \\S+ (\\d\\d):`).exec(fs.readFileSync("/proc/net/tcp", "utf8"))?.[1];
-    // 01 while the answer waits for its acknowledgement; then 02, the keep-alive timer, or 00 without one.
+    // The timer kind is 01 until the response is acknowledged, then 02 with keep-alive or 00 without.
     await expect.poll(timerKind, { timeout: 10_000 }).not.toBe("01");
     expect(timerKind()).toBe("02");
   });
@@ -128,7 +128,7 @@ describe("OnePortListener", () => {
     expect(await closed).toMatch(/served$/);
   });
 
-  it("at the connection limit, closes the oldest silent connection first, then new ones", async () => {
+  it("at the connection limit, closes the oldest silent connection, or the new one if none is silent", async () => {
     const serveForEver: HttpHandler = (_request, response) => response.write("served");
     const { port, warnings } = await serve(serveForEver, { connectionsMax: 2 });
     const silent = [dial(port), dial(port)];

@@ -53,7 +53,7 @@ export interface ListenOptions {
   readonly alsoPlain?: boolean;
   /** Sets SO_REUSEPORT where Node supports it. */
   readonly reusePort?: boolean;
-  /** Maximum number of open connections; above it, a new one replaces the oldest undecided one. Default: unlimited. */
+  /** Maximum open connections. Above it, the oldest one whose protocol is unknown is closed. Default: unlimited. */
   readonly connectionsMax?: number;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -301,7 +301,7 @@ export class OnePortListener {
     socket.on("readable", onReadable);
   }
 
-  /** Starts a TLS handshake from the backlog, because it takes 1-2 ms of CPU time. */
+  /** Queues a TLS handshake in the backlog, because a handshake takes 1-2 ms of CPU time. */
   #startHandshake(socket: Socket, decided: () => void): void {
     void backlog.next(this).then(() => {
       if (socket.destroyed) return;

@@ -22,7 +22,7 @@ async function connected(onFault = vi.fn()): Promise<{ client: Socket; socket: S
   return { client, socket, paced: new PacedSocket(socket, splitLines, onFault) };
 }
 
-it("passes on all input in pieces and then its end, and still writes after that", async () => {
+it("delivers all input in pieces, then emits end, and stays writable", async () => {
   const { client, paced } = await connected();
   const pieces: string[] = [];
   paced.on("data", (piece) => pieces.push(String(piece)));
@@ -33,7 +33,7 @@ it("passes on all input in pieces and then its end, and still writes after that"
   expect((await client.toArray()).join("")).toBe("answer");
 });
 
-it("holds input while the turn is full", async () => {
+it("holds input while the event-loop turn is full", async () => {
   const { client, socket, paced } = await connected();
   const turn = deferred();
   vi.spyOn(inputGate, "isTurnFull").mockReturnValue(true);
@@ -78,7 +78,7 @@ it("closes when the client resets the connection", async () => {
   expect(paced.destroyed).toBe(true);
 });
 
-it("an error of the reader closes only its connection", async () => {
+it("an exception in a data listener closes only that connection", async () => {
   const onFault = vi.fn();
   const { client, socket, paced } = await connected(onFault);
   paced.on("data", () => {
@@ -98,7 +98,7 @@ it("createRecordSplitter() counts records, wherever a read ends", () => {
     const split = createRecordSplitter();
     expect(split(bytes.subarray(0, cut))).toBe(cut);
     const records = Math.floor((cut + split(bytes.subarray(cut)) - first.length + 1) / tiny.length);
-    // A record counts for the piece in which its header ends.
+    // A record counts toward the piece in which its header ends.
     expect(records).toBe(cut < 5 ? PIECE_ITEMS_MAX - 1 : PIECE_ITEMS_MAX);
   }
 });

@@ -13,7 +13,7 @@ export const TLS_HEADER_BYTES = 5;
 /** HTTP/1 lines or TLS records per piece. */
 export const PIECE_ITEMS_MAX = 32;
 
-/** Returns the length of the next piece. Is called once for each piece of a connection, in order. */
+/** Returns the length of the next piece. Called once for each piece of a connection, in order. */
 export type Splitter = (bytes: Buffer) => number;
 
 const LINE_END = Buffer.from("\r\n");
@@ -54,7 +54,7 @@ export function createRecordSplitter(): Splitter {
   };
 }
 
-/** HTTP handlers see it as `request.socket`, so it has the properties of a socket that they and node:http use. */
+/** HTTP handlers see this as `request.socket`, so it provides the socket properties that they and node:http use. */
 export class PacedSocket extends Duplex {
   readonly #socket: Socket;
   readonly #split: Splitter;
@@ -104,7 +104,7 @@ export class PacedSocket extends Duplex {
     this.end(() => this.destroy());
   }
 
-  /** Passes on no further piece before `until` resolves. */
+  /** Pauses the input until the promise `until` resolves. */
   holdInput(until: Promise<void>): void {
     this.#socket.pause();
     this.#holds++;
@@ -133,7 +133,7 @@ export class PacedSocket extends Duplex {
     if (!isWhole) this.#postpone(bytes.subarray(length), backlog.next(this));
   }
 
-  /** Puts `bytes` back, and reads on when it is this connection's turn. */
+  /** Puts `bytes` back, and resumes reading when it is this connection's turn. */
   #postpone(bytes: Buffer, turn: Promise<void>): void {
     this.holdInput(turn);
     this.#socket.unshift(bytes);

@@ -12,7 +12,7 @@ import { type Http1Handler, openResponses, reserveConnection } from "./pipelinin
 const get = (path: string, headers = "") => `GET ${path} HTTP/1.1\r\nHost: a\r\n${headers}\r\n`;
 const UPGRADE = "Connection: Upgrade\r\nUpgrade: websocket\r\n";
 
-/** Returns a client's connection to `http`. */
+/** Serves `http` on a new listener and returns a client socket connected to it. */
 async function connectTo(http: Http1Handler, clock = systemClock): Promise<Socket> {
   const listener = await OnePortListener.bind({ url: "http://127.0.0.1:0", clock, logger: silentLogger });
   await listener.serve({ http });
@@ -43,7 +43,7 @@ it.each([
   ["an unknown expectation", get("/", "Expect: x\r\n"), "417"],
   ["a request without a host", "GET / HTTP/1.1\r\n\r\n", "400"],
   ["a WebSocket request, as a normal one,", get("/", UPGRADE), "200"],
-])("%s is answered behind another request", async (_name, second, status) => {
+])("%s is answered when pipelined behind another request", async (_name, second, status) => {
   const socket = await connectTo((_request, response) => setImmediate(() => response.end()));
   socket.end(get("/") + second);
   expect((await socket.toArray()).join("").match(/(?<=HTTP\/1\.1 )\d+/g)).toEqual(["200", status]);
@@ -62,7 +62,7 @@ it("a refused WebSocket request closes its connection, even if the client keeps 
 
 it.each([
   ["a later request", [get("/ends"), get("/stays"), get("/late")]],
-  ["a request that waits already", [get("/ends") + get("/stays") + get("/late")]],
+  ["a request that is already queued", [get("/ends") + get("/stays") + get("/late")]],
   ["an unknown expectation", [get("/ends"), get("/stays"), get("/late", "Expect: x\r\n")]],
   ["a request without a host", [get("/ends"), get("/stays"), "GET /late HTTP/1.1\r\n\r\n"]],
 ])("reserveConnection() closes the connection for %s", async (_name, writes) => {
@@ -110,7 +110,7 @@ it.each([
   ["a request that was read", "POST /read HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n1"],
   ["an incomplete request", "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n1"],
   ["a refused WebSocket request", get("/", UPGRADE)],
-])("no timer keeps %s in memory after its connection", async (_name, text) => {
+])("no timer keeps %s in memory after its connection has closed", async (_name, text) => {
   let timers = 0;
   const after: Clock["after"] = (ms) => {
     const count = Number(ms === HTTP_BODY_TIMEOUT_MS);

@@ -50,7 +50,7 @@ function closeTogether(request: IncomingMessage, response: ServerResponse): void
   });
 }
 
-/** Resolves when all earlier responses of the connection are sent; never if it is closed before. */
+/** Resolves when all earlier responses on the connection are sent. Never resolves if the connection closes first. */
 async function waitForEarlierResponses(socket: Duplex, response: ServerResponse): Promise<void> {
   await backlog.next(socket);
   if (openResponses(socket).some((open) => endless.has(open) && !open.writableEnded)) socket.destroy();
@@ -59,7 +59,7 @@ async function waitForEarlierResponses(socket: Duplex, response: ServerResponse)
   await backlog.next(socket);
 }
 
-/** Wraps `handler` so that a request waits for the earlier ones of its connection, which reads nothing meanwhile. */
+/** Wraps `handler` so that a request waits for the earlier ones on its connection. Reading is paused meanwhile. */
 export function inOrder(handler: Http1Handler): Http1Handler {
   return (request, response) => {
     const { socket } = request;

@@ -38,7 +38,7 @@ function isFault(error: unknown): error is Error {
 }
 
 /**
- * Converts an error to a status. Only throws for a broken invariant: that must end the process, because a response
+ * Converts an error to a status. Throws only for a broken invariant, which must end the process because a response
  * would be built from memory that can no longer be trusted.
  */
 export function statusOf(error: unknown): StatusError {

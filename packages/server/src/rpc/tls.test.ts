@@ -174,7 +174,7 @@ function http2(port: number, options: tls.ConnectionOptions = {}): Promise<strin
   });
 }
 
-/** Returns the error of a refused client, as a member would log it. */
+/** Returns the error that a refused client gets, as a member would log it. */
 const refusalOf = (port: number, options: tls.ConnectionOptions) => http2(port, options).catch(dialErrorText);
 
 const BAD_CERTIFICATE = "remote error: tls: bad certificate";
@@ -226,7 +226,7 @@ describe("createTlsAcceptor()", () => {
     expect(new Set(answers)).toEqual(new Set(["secure"]));
   });
 
-  it("paces a client without a certificate, and one with a certificate behind many unfinished handshakes", async () => {
+  it("paces connections if no client certificate is required, or while many handshakes are unfinished", async () => {
     const write = vi.spyOn(PacedSocket.prototype, "_writev");
     onTestFinished(() => write.mockRestore());
     const isPaced = async (port: number) => {
@@ -328,7 +328,7 @@ describe("createTlsAcceptor()", () => {
     expect(await refusalOf(port, expired)).toBe("remote error: tls: expired certificate");
   });
 
-  it.each(["direct", "paced"])("sends no session ticket with the alert's nonce on a %s connection", async (kind) => {
+  it.each(["direct", "paced"])("sends no session ticket to a refused client on a %s connection", async (kind) => {
     const { port } = await serveWith({ trustedCaFile: file("ca.pem"), allowedCns: ["bob"] });
     if (kind === "paced") await occupyDirectHandshakes(port);
     const socket = net.connect(port, "127.0.0.1");

@@ -124,8 +124,8 @@ export function alternativeNames(certificate: Pick<PeerCertificate, "subjectaltn
 }
 
 /**
- * Returns the subject's CN, or an empty string. Uses the last of several, as Go does; with another one, the client
- * would be a different user than in etcd.
+ * Returns the subject's CN, or an empty string. If there are several, uses the last, as Go does. Otherwise the client
+ * would authenticate as a different user than in etcd.
  */
 function commonNameOf(certificate: PeerCertificate): string {
   const cn: string | readonly string[] | undefined = certificate.subject?.CN;
@@ -176,8 +176,8 @@ function handshakeText(error: Error & { readonly code?: string }): string {
 }
 
 /**
- * Closes a TCP connection that the client has reset during the handshake. Node ignores that it could not write the
- * session tickets, and then no later write ever ends.
+ * Closes a TCP connection that the client has reset during the handshake. Node ignores the failed write of the
+ * session tickets, and later writes then never complete.
  */
 function closeIfReset(secure: TLSSocket): void {
   // The kernel knows no remote address after a reset. Unix sockets have no port.
@@ -262,7 +262,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
     }
   };
 
-  /** Applies the checks that have to wait. Throws if the client is refused; otherwise returns its CN. */
+  /** Runs the asynchronous checks. Throws if the client is refused; otherwise returns its CN. */
   const identify = async (certificate: PeerCertificate, raw: Socket): Promise<string> => {
     const reason = await options.refuse?.(certificate, raw);
     if (reason !== undefined) throw new Error(reason);
@@ -315,7 +315,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
         (secure as unknown as { secureConnecting: boolean }).secureConnecting = false;
         try {
           const certificate = wantsCertificate ? secure.getPeerCertificate() : undefined;
-          // No await before this check: an alert can only be sent during the event.
+          // No await before this check: an alert can only be sent during the "secure" event.
           if (certificate !== undefined) checkCertificate(secure, certificate);
           const commonName = await (certificate && identify(certificate, raw));
           directHandshakes.delete(raw);

@@ -196,7 +196,7 @@ describe.each(TRANSPORTS)("transport %s", (name, create) => {
       await expect(range("broken off")).rejects.toMatchObject({ code: isWhole ? Code.Unknown : Code.Internal });
     });
 
-    it("end with Unknown and the message for any other error", async () => {
+    it("end with code Unknown and the error's message for any other error", async () => {
       await expect(range("odd")).rejects.toMatchObject({ code: 2, details: "something odd: \u00e4 %" });
     });
 
@@ -250,7 +250,7 @@ describe.each(TRANSPORTS)("transport %s", (name, create) => {
 
     it("abort their signal at the deadline, with Go's text", async () => {
       lastSignal = deferred();
-      // The client sends the deadline but does not enforce it; one that does might give up first.
+      // This client sends the deadline but does not enforce it. A client that did might cancel before the server.
       const session = http2.connect(`http://127.0.0.1:${listener.port}`);
       const message = RangeRequest.encode({ key: Buffer.from("wait") });
       const stream = session.request({
@@ -370,7 +370,7 @@ describe.each(TRANSPORTS)("transport %s", (name, create) => {
       );
     });
 
-    it("holds connections that arrive before it serves", async () => {
+    it("holds connections that arrive before serve() is called", async () => {
       const early = await OnePortListener.bind({ url: "http://127.0.0.1:0", clock: systemClock, logger: silentLogger });
       const socket = net.connect(early.port, "127.0.0.1");
       socket.write("GET /early HTTP/1.1\r\nHost: a\r\n\r\n");

@@ -7,7 +7,7 @@ import { IncomingMessage, type Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { type Http1Handler, openResponses } from "./pipelining.ts";
 
-/** Returns whether all requests of a connection are answered. The last response may still be on its way. */
+/** Returns whether all requests of a connection are answered. The last response may not be fully sent yet. */
 function isAnswered(socket: Socket): boolean {
   const [first, second] = openResponses(socket);
   return first === undefined || (first.writableEnded && second === undefined);
@@ -33,7 +33,7 @@ export function serveWebSocketRequests(server: Server, handler: Http1Handler): v
     const response = new ServerResponse(request);
     response.shouldKeepAlive = false;
     response.assignSocket(socket);
-    // Node no longer does this for an upgraded connection.
+    // Node stops forwarding "drain" to the response once a connection is upgraded.
     socket.on("drain", () => response.emit("drain"));
     response.once("finish", () => {
       response.detachSocket(socket);

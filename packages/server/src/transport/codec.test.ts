@@ -31,7 +31,7 @@ function encodeAll(encoder: StreamEncoder, messages: readonly Message[]): Buffer
   return bytes;
 }
 
-/** Passes the bytes to a decoder in pieces, whose sizes repeat. */
+/** Passes the bytes to a decoder in pieces, cycling through `sizes`. */
 function decodeAll(decoder: StreamDecoder, bytes: Buffer, sizes: readonly number[] = [bytes.length || 1]): Message[] {
   const messages: Message[] = [];
   for (let at = 0, i = 0; at < bytes.length; i++) {

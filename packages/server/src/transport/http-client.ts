@@ -8,8 +8,8 @@ import { alertRefusedServer } from "../lib/tls-alert.ts";
 import { BODY_BYTES_MAX } from "./limits.ts";
 
 /**
- * Returns the TLS settings for a new connection to a peer, as certificates may have changed. Throws if they cannot be
- * read.
+ * Returns the current TLS settings. Called for each request to a peer, because certificates may have changed. Throws if
+ * the settings cannot be read.
  */
 export type PeerTls = () => Pick<
   https.RequestOptions,
@@ -34,7 +34,7 @@ export interface PeerRequest {
   readonly localAddress?: string | undefined;
   /** Time limit for establishing a connection. */
   readonly dialTimeoutMs: number;
-  /** Time limit without any data on the connection. */
+  /** Maximum time that the connection may stay idle. */
   readonly idleTimeoutMs: number;
   readonly signal?: AbortSignal | undefined;
   /** Pool of reusable connections; without it, each request opens its own. */
@@ -112,7 +112,7 @@ export function responseOf(request: http.ClientRequest): Promise<http.IncomingMe
   });
 }
 
-/** Reads the whole body; rejects if it exceeds `bytesMax`. `held` counts the received bytes. */
+/** Reads the whole body; rejects if it exceeds `bytesMax`. Charges the received bytes to `held`. */
 export async function readBody(stream: AsyncIterable<Buffer>, bytesMax: number, held?: MemoryAccount): Promise<Buffer> {
   const pieces: Buffer[] = [];
   let size = 0;

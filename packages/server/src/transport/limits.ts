@@ -11,7 +11,7 @@ export const PROBE_INTERVAL_MS = 4000;
 /** Clock difference to a peer above which a warning is logged. */
 export const CLOCK_DRIFT_MS = 1000;
 
-/** Concurrent requests of a peer's pipeline, and messages queued for it; further ones are dropped. */
+/** Limits per peer on concurrent pipeline requests and on queued messages; further messages are dropped. */
 export const PIPELINE_REQUESTS_MAX = 4;
 export const PIPELINE_WAITING_MAX = 64;
 
@@ -26,20 +26,21 @@ export const MESSAGE_BYTES_MAX = 512 * 1024 * 1024;
 
 /**
  * Maximum size of a posted message; anyone with access to the port can send one. Not from etcd. Members send up to 1 MiB
- * of entries, or a single entry of at most `--max-request-bytes`, and streams of this server buffer no more either.
+ * of entries, or a single entry of at most `--max-request-bytes`, and this server's streams have the same limit for
+ * unsent bytes.
  */
 export const POSTED_MESSAGE_BYTES_MAX = STREAM_WAITING_BYTES_MAX;
 
 /**
  * Maximum number of nested messages, byte strings and IDs in a posted message, as a field of two bytes may take a
- * hundred bytes in memory. Not from etcd; 1 MiB of entries has a tenth of this.
+ * hundred bytes in memory. Not from etcd; 1 MiB of entries has a tenth as many fields.
  */
 export const MESSAGE_FIELDS_MAX = 512 * 1024;
 
-/** Total size of all bodies being read; above it, the largest one is cut off. Not from etcd. */
+/** Maximum total size of all bodies being read; above it, the largest request is aborted. Not from etcd. */
 export const HELD_BODIES_BYTES_MAX = 256 * 1024 * 1024;
 
-/** Snapshots being sent to peers. */
+/** Maximum number of snapshots being sent to peers at a time. */
 export const SNAPSHOTS_IN_FLIGHT_MAX = 16;
 
 /** Time after which sending a snapshot fails if the receiver accepts no data. Not from etcd, which uses 5 s. */

@@ -29,7 +29,7 @@ interface RequestSpec {
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: Uint8Array;
   readonly signal?: AbortSignal | undefined;
-  /** Overrides the client's timeout; 0 leaves it to the signal. */
+  /** Overrides the client's timeout; with 0, only the signal limits the idle time. */
   readonly idleTimeoutMs?: number;
 }
 

@@ -1,7 +1,7 @@
 /**
  * HTTP handler of the peer port for requests of other members. Paths, status codes and texts are those of etcd, because
  * its members depend on them. A member that gets status 410 for a stream or 403 for a POST stops for good, so only
- * members that were removed from the cluster get these.
+ * members that were removed from the cluster get these codes.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import {
@@ -38,6 +38,8 @@ import {
 import type { HttpTransport } from "./transport.ts";
 import type { TransportDeps } from "./types.ts";
 
+type PeerHandlerDeps = Pick<TransportDeps, "clock" | "identity" | "logger" | "observer" | "saveDatabase" | "sink">;
+
 /** Services for other members, provided by the server. An EtcdError is converted to etcd's HTTP response. */
 export interface PeerServices {
   members(): readonly Member[];
@@ -46,7 +48,7 @@ export interface PeerServices {
   isDowngradeEnabled(signal: AbortSignal): Promise<boolean>;
   /** Returns the hash up to `revision`, where 0 means the latest one. */
   hashKv(revision: number, signal: AbortSignal): Promise<PeerHash>;
-  /** `token` is that of the client whose request the other member has forwarded. */
+  /** `token` is the auth token of the client whose request was forwarded. */
   promoteMember(id: bigint, signal: AbortSignal, token: string | undefined): Promise<readonly Member[]>;
   /** Renews a lease as the leader, without forwarding, and returns its TTL. Rejects with LeaseNotFound or a timeout. */
   renewLease(id: bigint, signal: AbortSignal): Promise<number>;
@@ -90,13 +92,13 @@ function requireMethod(request: IncomingMessage, response: ServerResponse, metho
 /** Handler for all requests on the peer port except gRPC. */
 export class PeerHandler {
   readonly #transport: HttpTransport;
-  readonly #deps: TransportDeps;
+  readonly #deps: PeerHandlerDeps;
   readonly #bodies = new MemoryBudget(HELD_BODIES_BYTES_MAX);
 
   /** Undefined until the member serves peers. */
   services: PeerServices | undefined;
 
-  constructor(deps: TransportDeps, transport: HttpTransport) {
+  constructor(deps: PeerHandlerDeps, transport: HttpTransport) {
     this.#deps = deps;
     this.#transport = transport;
   }

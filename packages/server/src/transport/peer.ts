@@ -49,17 +49,28 @@ import {
   SNAPSHOT_ANSWER_TIMEOUT_MS,
   SNAPSHOT_WRITE_TIMEOUT_MS,
 } from "./limits.ts";
+import type { OutgoingSnapshots } from "./outgoing-snapshots.ts";
 import { StreamWriter } from "./stream-writer.ts";
 import type { TransportDeps } from "./types.ts";
 import { UrlPicker } from "./url-picker.ts";
 
+type PeerStatusDeps = Pick<TransportDeps, "clock" | "logger" | "observer">;
+type PeerDeps = Omit<TransportDeps, "openSnapshot" | "saveDatabase">;
+
+interface PeerTarget {
+  readonly id: bigint;
+  readonly urls: readonly string[];
+  /** False for a remote: not a known member, so messages are only sent to it by POST, and no streams are opened. */
+  readonly hasStreams: boolean;
+}
+
 /** Tracks whether the last attempt to reach the peer was successful. */
 class PeerStatus {
-  readonly #deps: TransportDeps;
+  readonly #deps: PeerStatusDeps;
   readonly #id: bigint;
   #sinceMs: number | undefined;
 
-  constructor(deps: TransportDeps, id: bigint) {
+  constructor(deps: PeerStatusDeps, id: bigint) {
     this.#deps = deps;
     this.#id = id;
   }
@@ -102,7 +113,7 @@ export class Peer {
   readonly id: bigint;
   readonly status: PeerStatus;
   readonly picker: UrlPicker;
-  readonly #deps: TransportDeps;
+  readonly #deps: PeerDeps;
   readonly #hasStreams: boolean;
   readonly #writers: Readonly<Record<StreamType, StreamWriter>>;
   /** Messages of one `send` per stream, which are encoded and written together. */
@@ -113,23 +124,13 @@ export class Peer {
   #snapshot: Promise<void> | undefined;
   readonly #stopping = new AbortController();
   readonly #loops: Promise<void>[] = [];
-  readonly #onSnapshotChange: (change: 1 | -1) => boolean;
+  readonly #snapshots: OutgoingSnapshots;
 
-  /**
-   * If `hasStreams` is false, this is a remote: not a known member, so messages are only sent to it by POST, and no
-   * streams are opened. `onSnapshotChange` counts snapshots in flight; it returns false to refuse another one.
-   */
-  constructor(
-    deps: TransportDeps,
-    id: bigint,
-    urls: readonly string[],
-    hasStreams: boolean,
-    onSnapshotChange: (change: 1 | -1) => boolean,
-  ) {
+  constructor(deps: PeerDeps, { id, urls, hasStreams }: PeerTarget, snapshots: OutgoingSnapshots) {
     this.#deps = deps;
     this.id = id;
     this.#hasStreams = hasStreams;
-    this.#onSnapshotChange = onSnapshotChange;
+    this.#snapshots = snapshots;
     this.status = new PeerStatus(deps, id);
     this.picker = new UrlPicker(urls);
     const agent = { keepAlive: true, maxSockets: PIPELINE_REQUESTS_MAX };
@@ -262,7 +263,7 @@ export class Peer {
 
   #checkPostResponse(status: number, headers: http.IncomingHttpHeaders, body: Buffer): void {
     if (status === 204) return;
-    const { logger, identity, onRemoved } = this.#deps;
+    const { logger, identity, sink } = this.#deps;
     const text = body.toString("utf8").replace(/\n$/, "");
     if (status === 412 && text === TEXT_INCOMPATIBLE_VERSION) {
       logger.error("request sent was ignored by peer", { "remote-peer-id": hexId(this.id) });
@@ -273,7 +274,7 @@ export class Peer {
         "local-member-cluster-id": hexId(identity.clusterId),
       });
     } else if (status === 403) {
-      onRemoved();
+      sink.onRemoved();
       throw new PeerRequestError("the member has been permanently removed from the cluster");
     }
     throw new PeerRequestError(status === 412 ? text : `unexpected http status ${status}`);
@@ -282,13 +283,13 @@ export class Peer {
   // Snapshots
 
   #sendSnapshot(message: Message): void {
-    if (this.#snapshot || !this.#onSnapshotChange(1)) {
+    if (this.#snapshot || !this.#snapshots.tryAcquire()) {
       this.#dropped(message, "snapshot");
       return;
     }
     this.#snapshot = this.#runSnapshot(message).finally(() => {
       this.#snapshot = undefined;
-      this.#onSnapshotChange(-1);
+      this.#snapshots.release();
     });
   }
 
@@ -303,7 +304,7 @@ export class Peer {
     };
     let ok = false;
     try {
-      const snapshot = await this.#deps.openSnapshot(raftMessage);
+      const snapshot = await this.#snapshots.open(raftMessage);
       let merged: LogFields;
       try {
         const pieces: Uint8Array[] = [];
@@ -396,7 +397,7 @@ export class Peer {
 
   /** Opens a stream on which the peer sends messages. */
   async #dial(type: StreamType): Promise<http.IncomingMessage> {
-    const { identity, logger, onRemoved } = this.#deps;
+    const { identity, logger, sink } = this.#deps;
     const url = this.picker.pick();
     try {
       const path = `/raft/stream/${type}/${hexId(identity.memberId)}`;
@@ -407,7 +408,7 @@ export class Peer {
       const text = (await readBody(response, BODY_BYTES_MAX)).toString("utf8").replace(/\n$/, "");
       switch (response.statusCode) {
         case 410:
-          onRemoved();
+          sink.onRemoved();
           throw new PeerRequestError("the member has been permanently removed from the cluster");
         case 404:
           throw new PeerRequestError(`peer ${hexId(this.id)} failed to find local node ${hexId(identity.memberId)}`);

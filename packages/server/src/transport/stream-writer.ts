@@ -11,10 +11,12 @@ import { STREAM_WAITING_BYTES_MAX } from "./limits.ts";
 import type { Peer } from "./peer.ts";
 import type { TransportDeps } from "./types.ts";
 
+type StreamWriterDeps = Pick<TransportDeps, "clock" | "identity" | "logger" | "observer" | "sink" | "writeTimeoutMs">;
+
 interface Connection {
   readonly response: ServerResponse;
   readonly encoder: StreamEncoder;
-  /** Number of bytes accepted by the socket when it last made progress, and the time of that. */
+  /** Number of bytes accepted by the socket when it last made progress, and when that was. */
   acceptedBytes: number;
   progressAtMs: number;
 }
@@ -33,12 +35,12 @@ function writePieces(response: ServerResponse, pieces: readonly Uint8Array[], by
 }
 
 export class StreamWriter {
-  readonly #deps: TransportDeps;
+  readonly #deps: StreamWriterDeps;
   readonly #peer: Peer;
   readonly #type: StreamType;
   #connection: Connection | undefined;
 
-  constructor(deps: TransportDeps, peer: Peer, type: StreamType) {
+  constructor(deps: StreamWriterDeps, peer: Peer, type: StreamType) {
     this.#deps = deps;
     this.#peer = peer;
     this.#type = type;

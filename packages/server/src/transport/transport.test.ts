@@ -99,6 +99,9 @@ async function side(id: bigint, over: Partial<TransportDeps> & { clusterId?: big
     reportUnreachable: (peer) => void made.unreachable.push(peer),
     reportSnapshot: (peer, ok) => void made.snapshots.push([peer, ok]),
     isRemoved: (peer) => made.removed.has(peer),
+    onRemoved: () => {
+      result.removedHere++;
+    },
   };
   const transport = new HttpTransport({
     identity: {
@@ -120,9 +123,6 @@ async function side(id: bigint, over: Partial<TransportDeps> & { clusterId?: big
       const all = Buffer.concat(pieces);
       made.databases.set(index, all);
       return all.length;
-    },
-    onRemoved: () => {
-      result.removedHere++;
     },
     ...over,
   });
@@ -306,7 +306,7 @@ describe("snapshots", () => {
   const snap = (from: Side, to: Side) =>
     Message.create({ type: MessageType.MsgSnap, from: from.id, to: to.id, term: 3 });
 
-  it("a snapshot is received completely, and followed by its message", async () => {
+  it("a snapshot's database is received completely, and its message is then passed to raft", async () => {
     const closed = { count: 0 };
     const [a, b] = await pair({ openSnapshot: outgoing(false, closed) });
     a.transport.send([snap(a, b)]);
@@ -685,6 +685,9 @@ describe.skipIf(!realBin)("with a real etcd (ETCD_REAL_BIN)", () => {
         reportUnreachable: (peerId) => node.reportUnreachable(peerId),
         reportSnapshot: (peerId, ok) => node.reportSnapshot(peerId, ok),
         isRemoved: () => false,
+        onRemoved: () => {
+          isRemoved = true;
+        },
       },
       clock: systemClock,
       logger: silentLogger,
@@ -693,9 +696,6 @@ describe.skipIf(!realBin)("with a real etcd (ETCD_REAL_BIN)", () => {
       writeTimeoutMs: 5000,
       openSnapshot: () => Promise.reject(new Error("none")),
       saveDatabase: () => Promise.reject(new Error("none")),
-      onRemoved: () => {
-        isRemoved = true;
-      },
     });
     mine.handler = transport.handler;
     transport.serve({
@@ -731,7 +731,7 @@ describe.skipIf(!realBin)("with a real etcd (ETCD_REAL_BIN)", () => {
         }
       });
     await until("the log so far", () => values().includes("1"));
-    // Publish the member's name first: otherwise adding a voter is refused because this one counts as not started.
+    // Publish the name first; otherwise etcd counts this member as not started and refuses to make it a voter.
     const published = Request.encode({
       id: 4711n,
       method: "PUT",

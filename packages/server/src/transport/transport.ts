@@ -9,7 +9,8 @@ import { withEitherSignal } from "../lib/wait.ts";
 import type { Member } from "../membership/index.ts";
 import { type Message, MessageType, MessageTypeInfo } from "../pb/raftpb.ts";
 import type { StreamType } from "./codec.ts";
-import { LINK_HEARTBEATS, REMOTES_MAX, SNAPSHOTS_IN_FLIGHT_MAX } from "./limits.ts";
+import { LINK_HEARTBEATS, REMOTES_MAX } from "./limits.ts";
+import { OutgoingSnapshots } from "./outgoing-snapshots.ts";
 import { Peer } from "./peer.ts";
 import { PeerClient, type PeerVersions } from "./peer-client.ts";
 import { PeerHandler, type PeerServices } from "./peer-handler.ts";
@@ -26,13 +27,14 @@ export class HttpTransport implements Transport {
   readonly #closing = new Set<Promise<void>>();
   readonly #client: PeerClient;
   readonly #handler: PeerHandler;
-  #snapshots = 0;
+  readonly #snapshots: OutgoingSnapshots;
 
   /** Handler for all requests on the peer port that are not gRPC. */
   readonly handler = (request: IncomingMessage, response: ServerResponse) => this.#handler.serve(request, response);
 
   constructor(deps: TransportDeps) {
     this.#deps = deps;
+    this.#snapshots = new OutgoingSnapshots(deps.openSnapshot);
     // Each running request to a peer adds a listener to this signal.
     setMaxListeners(0, this.#stopping.signal);
     this.#client = new PeerClient({ tls: deps.tls, localAddress: deps.localAddress, timeoutMs: deps.readTimeoutMs });
@@ -46,7 +48,7 @@ export class HttpTransport implements Transport {
   }
 
   get snapshotsInFlight(): number {
-    return this.#snapshots;
+    return this.#snapshots.inFlight;
   }
 
   // Messages
@@ -73,7 +75,7 @@ export class HttpTransport implements Transport {
     for (const peer of touched) peer.flush();
   }
 
-  /** Sends messages on a stream that the peer has opened. */
+  /** Attaches a stream that the peer has opened, for sending messages to that peer. */
   attach(id: bigint, type: StreamType, response: ServerResponse): void {
     const peer = this.#peers.get(id);
     if (peer && !this.#stopping.signal.aborted) peer.attach(type, response);
@@ -87,25 +89,19 @@ export class HttpTransport implements Transport {
     }
   }
 
-  readonly #onSnapshotChange = (change: 1 | -1): boolean => {
-    if (change > 0 && this.#snapshots >= SNAPSHOTS_IN_FLIGHT_MAX) return false;
-    this.#snapshots += change;
-    return true;
-  };
-
   // Peers
 
   addPeer(id: bigint, peerUrls: readonly string[]): void {
     if (this.#stopping.signal.aborted || this.#peers.has(id) || id === this.#deps.identity.memberId) return;
     const remote = this.#remotes.get(id);
     if (remote) this.#close(remote);
-    this.#peers.set(id, new Peer(this.#deps, id, peerUrls, true, this.#onSnapshotChange));
+    this.#peers.set(id, new Peer(this.#deps, { id, urls: peerUrls, hasStreams: true }, this.#snapshots));
     this.#logAdded("added remote peer", id, peerUrls);
   }
 
   /**
-   * Adds a remote, which can be answered although it is not known as a member: it may have been added by an entry that
-   * is not applied here yet. A joining member adds the existing members as remotes.
+   * Adds a remote: a sender that can receive responses although it is not a known member. It may have been added by an
+   * entry that is not applied here yet. A joining member adds the existing members as remotes.
    */
   addRemote(id: bigint, peerUrls: readonly string[]): void {
     if (this.#stopping.signal.aborted || id === 0n || id === this.#deps.identity.memberId) return;
@@ -113,7 +109,7 @@ export class HttpTransport implements Transport {
     if (!peerUrls.every(isEtcdUrl)) return;
     const [oldest] = this.#remotes.values();
     if (oldest && this.#remotes.size >= REMOTES_MAX) this.#close(oldest);
-    this.#remotes.set(id, new Peer(this.#deps, id, peerUrls, false, this.#onSnapshotChange));
+    this.#remotes.set(id, new Peer(this.#deps, { id, urls: peerUrls, hasStreams: false }, this.#snapshots));
     this.#logAdded("added new remote peer", id, peerUrls);
   }
 

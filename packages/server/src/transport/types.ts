@@ -30,10 +30,8 @@ export interface TransportDeps {
   readonly readTimeoutMs: number;
   /** Time after which a peer that accepts no data is disconnected: `--raft-write-timeout`. */
   readonly writeTimeoutMs: number;
-  /** Replaces raft's MsgSnap by a current one with the whole database. */
+  /** Opens a snapshot of the current database, with raft's MsgSnap updated to match it. */
   openSnapshot(message: Message): Promise<OutgoingSnapshot>;
   /** Saves the database of the snapshot at `index`. Resolves with its size once it is durable. */
   saveDatabase(source: AsyncIterable<Uint8Array>, index: number): Promise<number>;
-  /** Called when a peer reports that this member was removed: the member must stop. */
-  onRemoved(): void;
 }

@@ -17,7 +17,7 @@ const onFatal = (error: unknown): never => {
   throw error;
 };
 
-/** Applies the request and returns the member's resulting state and the error, with or without a waiting caller. */
+/** Applies the request, with or without a waiting caller. Returns the store's revision and the error, if any. */
 async function applied(request: InternalRaftRequest, isAwaited: boolean) {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "applier-"));
   const clock = new VirtualClock();

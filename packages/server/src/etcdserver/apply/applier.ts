@@ -1,7 +1,7 @@
 /**
  * Applies requests deterministically: every member computes the same result from the log. Each request passes the same
- * steps in the same order: permission, alarms, the operation itself, and the quota, which does not block the write but
- * reports that space is short, so that the alarm is raised.
+ * steps in the same order: permission, alarms, the operation itself, and the quota. A write that exceeds the quota is
+ * still applied, but its result is NoSpace, which raises the alarm.
  *
  * An EtcdError is a valid result, because it follows from the entry and the state before it. Any other exception means
  * that this member has diverged from the others; it propagates and ends the process.
@@ -41,7 +41,7 @@ export interface ApplyResult {
 export interface ApplyOptions {
   /** Log index of the entry. */
   readonly index: number;
-  /** Whether a local caller waits; some responses are only computed for it. */
+  /** Whether a local caller waits for the result; some responses are computed only in that case. */
   readonly isAwaited: boolean;
 }
 

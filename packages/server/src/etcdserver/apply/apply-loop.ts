@@ -9,7 +9,6 @@
  * of these, only the membership changes, which are kept in memory, are applied again.
  */
 import { AlarmType, EtcdError, type LeaseGrantResponse } from "@etcd-ts/client/wire";
-import type { Config } from "../../config/index.ts";
 import { assert } from "../../lib/assert.ts";
 import { hexId } from "../../lib/bytes.ts";
 import { failpoint } from "../../lib/failpoint.ts";
@@ -23,7 +22,7 @@ import { ConfChangeError, type RawNode } from "../../raft/index.ts";
 import { type BackendTxn, writeConfStateJson, writeConsistentIndex } from "../../storage/index.ts";
 import { APPLY_CHUNK_ENTRIES, APPLY_CHUNK_MS, APPLY_GROUP_ENTRIES } from "../limits.ts";
 import type { Proposals } from "../proposals.ts";
-import type { ServerDeps, ServerObserver } from "../server-deps.ts";
+import type { ApplyStart, Environment, ServerObserver, StateMachine } from "../server-deps.ts";
 import type { Transport } from "../transport.ts";
 import { type ApplyDeps, type ApplyResult, applyMembership, applyRequest } from "./applier.ts";
 import { confStateToJson } from "./conf-state.ts";
@@ -38,27 +37,31 @@ export interface Applied extends ApplyResult {
   readonly appliedAtMs: number;
 }
 
-/** Request of this member in its decoded form, so that it need not be decoded again. */
+/** Request proposed by this member, kept in decoded form so that apply need not decode it. */
 export interface OwnRequest {
   readonly requestNumber: number;
   readonly request: InternalRaftRequest | undefined;
 }
 
-export interface ApplyLoopDeps
-  extends ApplyDeps,
-    Pick<ServerDeps, "backend" | "clock" | "confState" | "consistentIndex" | "observer" | "snapshotIndex"> {
-  readonly transport: Transport;
-  readonly config: Pick<Config, "maxLearners" | "warningApplyDurationMs">;
-  readonly node: Pick<RawNode, "applyConfChange">;
-  readonly proposals: Pick<Proposals, "takeOwn" | "numberOf" | "resolve" | "raiseNoSpace">;
+interface ApplyListener {
   /** The first entry of a new leader was applied, and thus everything from earlier terms. */
   firstCommitInTerm(): void;
   /** Called after each batch of committed entries from raft has been applied completely. */
   appliedTo(index: number, confState: ConfState): void;
   /** This member was removed from the cluster. */
   removed(): void;
-  installSnapshot(snapshot: Snapshot): Promise<void>;
   failed(error: unknown): void;
+}
+
+export interface ApplyLoopDeps {
+  readonly env: Environment;
+  readonly state: StateMachine;
+  readonly start: ApplyStart;
+  readonly transport: Pick<Transport, "addPeer" | "removePeer" | "updatePeer">;
+  readonly node: Pick<RawNode, "applyConfChange">;
+  readonly proposals: Pick<Proposals, "takeOwn" | "numberOf" | "resolve" | "raiseNoSpace">;
+  readonly listener: ApplyListener;
+  installSnapshot(snapshot: Snapshot): Promise<void>;
 }
 
 interface StartedRequest {
@@ -78,6 +81,7 @@ type Work =
 
 export class ApplyLoop {
   readonly #deps: ApplyLoopDeps;
+  readonly #applyDeps: ApplyDeps;
   #queue: Work[] = [];
   #isRunning = false;
   #isStopped = false;
@@ -90,7 +94,7 @@ export class ApplyLoop {
   #results: { readonly requestNumber: number; readonly result: Applied }[] = [];
   /** Milliseconds used in this turn of the event loop. Runs shorter than 1 ms are not counted. */
   #spentMs = 0;
-  /** Time at which the last request was applied or the group began, i.e. at which the next request starts. */
+  /** Start time of the next request: the end of the previous one, or the start of the group. */
   #lapMs = 0;
   /** Actions to run after the group, because they affect other modules. */
   #after: (() => void)[] = [];
@@ -99,9 +103,10 @@ export class ApplyLoop {
 
   constructor(deps: ApplyLoopDeps) {
     this.#deps = deps;
-    this.#appliedIndex = deps.snapshotIndex;
-    this.#consistentIndex = deps.consistentIndex;
-    this.#confState = deps.confState;
+    this.#applyDeps = { ...deps.state, auth: deps.state.auth.store, logger: deps.env.logger };
+    this.#appliedIndex = deps.start.snapshotIndex;
+    this.#consistentIndex = deps.start.consistentIndex;
+    this.#confState = deps.start.confState;
   }
 
   get appliedIndex(): number {
@@ -124,7 +129,7 @@ export class ApplyLoop {
     if (!this.#isRunning) this.#run();
   }
 
-  /** Finishes a partly applied entry, because earlier ones in its batch cannot be committed without it. */
+  /** Finishes a partly applied entry, because the backend cannot commit earlier entries of the batch without it. */
   stop(): void {
     const [work] = this.#queue;
     this.#isStopped = true;
@@ -138,7 +143,7 @@ export class ApplyLoop {
 
   #abandonLongWrite(error: unknown): void {
     this.#resume = undefined;
-    if (this.#deps.store.longWrite) this.#deps.backend.refuseCommits(error);
+    if (this.#deps.state.store.longWrite) this.#deps.state.backend.refuseCommits(error);
   }
 
   /** Resets the state after a snapshot was installed. Its database may be ahead of the snapshot's index. */
@@ -151,9 +156,9 @@ export class ApplyLoop {
 
   /** Applies the first chunk immediately and the rest in later turns of the event loop. */
   #run(): void {
-    const { clock } = this.#deps;
+    const { clock } = this.#deps.env;
     const startMs = clock.monotonicMs();
-    // Set before the chunk, because `done` of a piece of work can queue the next one.
+    // Set before the chunk, because a `done` callback can queue more work.
     this.#isRunning = true;
     try {
       const pause = this.#applySome(startMs + APPLY_CHUNK_MS - this.#spentMs);
@@ -161,12 +166,12 @@ export class ApplyLoop {
       this.#isRunning = pause !== undefined;
       pause?.then(
         () => this.#run(),
-        (error) => this.#deps.failed(error),
+        (error) => this.#deps.listener.failed(error),
       );
     } catch (error) {
       this.#isStopped = true;
       this.#abandonLongWrite(error);
-      this.#deps.failed(error);
+      this.#deps.listener.failed(error);
     }
   }
 
@@ -190,20 +195,20 @@ export class ApplyLoop {
       const isResumed = this.#resume !== undefined;
       const pressure = isResumed
         ? undefined
-        : (deps.store.longWrite?.then(yieldToEventLoop) ?? deps.backend.pressure());
+        : (deps.state.store.longWrite?.then(yieldToEventLoop) ?? deps.state.backend.pressure());
       if (pressure) return pressure;
       if (work.kind === "snapshot") {
         this.#queue.shift();
         return deps.installSnapshot(work.snapshot);
       }
-      if (budget <= 0 || deps.clock.monotonicMs() > untilMs) return yieldToEventLoop();
+      if (budget <= 0 || deps.env.clock.monotonicMs() > untilMs) return yieldToEventLoop();
       const end = Math.min(work.entries.length, work.at + (isResumed ? 1 : Math.min(APPLY_GROUP_ENTRIES, budget)));
       const next = this.#applyGroup(work.entries, work.at, end);
       budget -= next - work.at;
       work.at = next;
       if (next === work.entries.length) {
         this.#queue.shift();
-        deps.appliedTo(this.#appliedIndex, this.#confState);
+        deps.listener.appliedTo(this.#appliedIndex, this.#confState);
         work.done();
       }
       // Give the waiting reads a turn between two long writes.
@@ -212,11 +217,11 @@ export class ApplyLoop {
     return undefined;
   }
 
-  /** Applies entries until `to`, or until the time of a chunk is used. Returns the position of the next entry. */
+  /** Applies entries until `to`, or until APPLY_CHUNK_MS have passed. Returns the position of the next entry. */
   #applyGroup(entries: readonly Entry[], from: number, to: number): number {
     if (from === to) return to;
-    const { backend, store, clock } = this.#deps;
-    const endMs = clock.monotonicMs() + APPLY_CHUNK_MS;
+    const { backend, store } = this.#deps.state;
+    const endMs = this.#deps.env.clock.monotonicMs() + APPLY_CHUNK_MS;
     this.#lapMs = endMs - APPLY_CHUNK_MS;
     let i = from;
     backend.write((tx) => {
@@ -229,7 +234,7 @@ export class ApplyLoop {
         );
         const isReplayed = entry.index <= this.#consistentIndex;
         if (!isReplayed && !this.#areMembersStored) {
-          this.#deps.cluster.store(tx);
+          this.#deps.state.cluster.store(tx);
           this.#areMembersStored = true;
         }
         if (this.#resume) this.#resume();
@@ -272,7 +277,7 @@ export class ApplyLoop {
   #applyNormal(tx: BackendTxn | undefined, entry: Entry): void {
     const { data } = entry;
     if (!data || data.length === 0) {
-      this.#after.push(() => this.#deps.firstCommitInTerm());
+      this.#after.push(() => this.#deps.listener.firstCommitInTerm());
       return;
     }
     const own = this.#deps.proposals.takeOwn(data);
@@ -282,14 +287,14 @@ export class ApplyLoop {
     }
     const v2 = asV2Request(data);
     if (v2) {
-      applyV2Request(this.#deps.cluster, tx, v2);
+      applyV2Request(this.#deps.state.cluster, tx, v2);
       this.#answer(own?.requestNumber ?? this.#deps.proposals.numberOf(v2.id), { response: {} });
       return;
     }
     if (!tx && !mayConcernMembership(data)) return;
     const request = InternalRaftRequest.decode(data);
     if (request.v2) {
-      applyV2Request(this.#deps.cluster, tx, request.v2);
+      applyV2Request(this.#deps.state.cluster, tx, request.v2);
       this.#answer(this.#deps.proposals.numberOf(request.v2.id), { response: {} });
       return;
     }
@@ -303,7 +308,7 @@ export class ApplyLoop {
     entry: Entry,
     requestNumber: number | undefined,
   ): void {
-    const deps = this.#deps;
+    const deps = this.#applyDeps;
     if (!tx) {
       applyMembership(deps, undefined, request);
       return;
@@ -312,7 +317,7 @@ export class ApplyLoop {
     this.#afterSlice({ request, entry, requestNumber, startMs: this.#lapMs }, result);
   }
 
-  /** A method of its own, so that entries with a single slice allocate nothing for the closure. */
+  /** A separate method, so that single-slice entries do not allocate the closure's context. */
   #nextSlice(started: StartedRequest, resume: () => ApplyResult): () => void {
     return () => this.#afterSlice(started, resume());
   }
@@ -320,25 +325,25 @@ export class ApplyLoop {
   #afterSlice(started: StartedRequest, result: ApplyResult): void {
     const deps = this.#deps;
     const { request, requestNumber, startMs } = started;
-    const now = deps.clock.monotonicMs();
+    const now = deps.env.clock.monotonicMs();
     const sliceMs = now - this.#lapMs;
     this.#lapMs = now;
     if (sliceMs >= SECTION_MS) reportSlice(started, sliceMs);
     this.#resume = result.resume && this.#nextSlice(started, result.resume);
     if (this.#resume) return;
     const tookMs = now - startMs;
-    if (deps.observer) observeApplied(deps.observer, request, result, tookMs);
-    if (tookMs > deps.config.warningApplyDurationMs) this.#warnSlow(request, result, tookMs);
+    if (deps.env.observer) observeApplied(deps.env.observer, request, result, tookMs);
+    if (tookMs > deps.env.config.warningApplyDurationMs) this.#warnSlow(request, result, tookMs);
     const { error } = result;
     if (error) {
       if (!(error instanceof EtcdError && error.kind === "Compacted")) this.#warnFailed(request, error, tookMs);
-      if (error instanceof EtcdError && error.kind === "NoSpace" && !deps.alarms.has(AlarmType.NoSpace)) {
+      if (error instanceof EtcdError && error.kind === "NoSpace" && !deps.state.alarms.has(AlarmType.NoSpace)) {
         this.#overQuota(requestNumber, result, error);
         return;
       }
     }
     // At startup, the downgrade state is read from the backend before the log is replayed, so it must be on disk.
-    if (request.downgradeInfoSet) this.#answerLater(requestNumber, result, () => deps.backend.flush());
+    if (request.downgradeInfoSet) this.#answerLater(requestNumber, result, () => deps.state.backend.flush());
     else this.#answer(requestNumber, result, startMs);
   }
 
@@ -350,7 +355,7 @@ export class ApplyLoop {
         response: result.response,
         error: result.error,
         compacted: result.compacted,
-        revision: this.#deps.store.currentRevision,
+        revision: this.#deps.state.store.currentRevision,
         appliedAtMs,
       },
     });
@@ -358,8 +363,8 @@ export class ApplyLoop {
 
   /** Answers the caller once the alarm is raised, so that its next write is refused. */
   #overQuota(requestNumber: number | undefined, result: ApplyResult, error: Error): void {
-    const { quota, logger } = this.#deps;
-    logger.warn("message exceeded backend quota; raising alarm", {
+    const { quota } = this.#deps.state;
+    this.#deps.env.logger.warn("message exceeded backend quota; raising alarm", {
       "quota-size-bytes": quota.limitBytes,
       "quota-size": quota.limitText,
       error: applyErrorText(error),
@@ -369,17 +374,17 @@ export class ApplyLoop {
 
   /** Runs `work` after the group, and then answers the caller. */
   #answerLater(requestNumber: number | undefined, result: ApplyResult, work: () => Promise<void>): void {
-    const { failed, proposals, store } = this.#deps;
-    const applied = { ...result, revision: store.currentRevision, appliedAtMs: 0 };
+    const { listener, proposals } = this.#deps;
+    const applied = { ...result, revision: this.#deps.state.store.currentRevision, appliedAtMs: 0 };
     const answer = () => requestNumber !== undefined && proposals.resolve(requestNumber, applied);
-    this.#after.push(() => void work().then(answer, failed));
+    this.#after.push(() => void work().then(answer, listener.failed));
   }
 
   #warnSlow(request: InternalRaftRequest, result: ApplyResult, tookMs: number): void {
-    this.#deps.observer?.slowApply?.();
-    this.#deps.logger.warn("apply request took too long", {
+    this.#deps.env.observer?.slowApply?.();
+    this.#deps.env.logger.warn("apply request took too long", {
       took: goDuration(tookMs),
-      "expected-duration": goDuration(this.#deps.config.warningApplyDurationMs),
+      "expected-duration": goDuration(this.#deps.env.config.warningApplyDurationMs),
       prefix: "",
       request: raftRequestText(request),
       response: "",
@@ -388,7 +393,7 @@ export class ApplyLoop {
   }
 
   #warnFailed(request: InternalRaftRequest, error: Error, tookMs: number): void {
-    this.#deps.logger.warn("failed to apply request", {
+    this.#deps.env.logger.warn("failed to apply request", {
       took: goDuration(tookMs),
       request: raftRequestText(request),
       response: "",
@@ -396,19 +401,20 @@ export class ApplyLoop {
     });
   }
 
-  /** Returns a limit that gives a replayed entry its original outcome, as `--max-learners` may have changed since. */
+  /** Returns a learner limit that reproduces a replayed entry's outcome, even if `--max-learners` has changed. */
   #learnersMaxForReplay(id: bigint): number {
-    const { backend, config } = this.#deps;
-    return wasEverMember(backend, id) ? Number.POSITIVE_INFINITY : Math.min(config.maxLearners, 1);
+    const { backend } = this.#deps.state;
+    return wasEverMember(backend, id) ? Number.POSITIVE_INFINITY : Math.min(this.#deps.env.config.maxLearners, 1);
   }
 
   #applyConfChange(tx: BackendTxn | undefined, entry: Entry): void {
     const deps = this.#deps;
-    const { cluster, logger } = deps;
+    const { logger } = deps.env;
+    const { cluster } = deps.state;
     const change = ConfChange.decode(entry.data ?? new Uint8Array(0));
     const requestNumber = deps.proposals.numberOf(change.id);
     try {
-      cluster.validateConfChange(change, tx ? deps.config.maxLearners : this.#learnersMaxForReplay(change.nodeId));
+      cluster.validateConfChange(change, tx ? deps.env.config.maxLearners : this.#learnersMaxForReplay(change.nodeId));
       this.#confState = deps.node.applyConfChange(change);
     } catch (thrown) {
       // Raft refuses to remove its last voter. (etcd crashes here, and again at each start.)
@@ -438,7 +444,7 @@ export class ApplyLoop {
       }
       case ConfChangeType.ConfChangeRemoveNode:
         cluster.removeMember(tx, change.nodeId);
-        if (isSelf) this.#after.push(() => deps.removed());
+        if (isSelf) this.#after.push(() => deps.listener.removed());
         else deps.transport.removePeer(change.nodeId);
         break;
       case ConfChangeType.ConfChangeUpdateNode: {
@@ -469,7 +475,7 @@ function observeApplied(
 /**
  * Returns whether a replayed entry may be one of the three cluster requests. Their field numbers are above the
  * header's, so such an entry starts with the header, or with the ID (field 1). An embedded v2 request (field 2) matches
- * too. All frequent requests start with a field between these and the header.
+ * too. All frequent requests start with a field number between 2 and the header's, so they do not match.
  */
 function mayConcernMembership(data: Uint8Array): boolean {
   const isHeaderFirst = data[0] === 0xa2 && data[1] === 0x06;

@@ -12,8 +12,8 @@ const KEY_OVERHEAD_BYTES = 256;
 export const LEASE_OVERHEAD_BYTES = 64;
 
 /**
- * An empty LMDB database is this much larger than one of bbolt: because of its meta pages, the additional tables, and
- * pages freed by the first commits. The quota does not count it, so that a small quota allows as many keys as in etcd.
+ * Extra size of an empty LMDB database compared with bbolt: its meta pages, the additional tables, and pages freed by
+ * the first commits. The quota excludes these bytes, so that a small quota allows as many keys as in etcd.
  */
 export const LAYOUT_ALLOWANCE_BYTES = 48 * 1024;
 

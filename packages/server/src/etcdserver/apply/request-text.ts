@@ -1,6 +1,6 @@
 /**
  * Formats requests and responses as in etcd's log lines: protobuf's compact text, with sizes instead of values, and
- * without passwords. Only called for lines that are written.
+ * without passwords. Only called when the line is actually logged.
  */
 import { AlarmRequest, CompactionRequest, DeleteRangeRequest, type TxnResponse } from "@etcd-ts/client/wire";
 import { hex16 } from "../../lib/bytes.ts";

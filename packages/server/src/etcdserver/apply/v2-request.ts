@@ -17,7 +17,7 @@ export function attributesPath(memberIdHex: string): string {
 
 /**
  * Returns the v2 request, or undefined for an InternalRaftRequest. A v2 request always starts with field 1 as a varint
- * and has its method in field 2, where the other type has a message; 3.5 never writes field 1 of the other type.
+ * and has its method in field 2, where an InternalRaftRequest has a message. 3.5 never sets InternalRaftRequest.ID.
  */
 export function asV2Request(data: Uint8Array): Request | undefined {
   if (data[0] !== 0x08) return undefined;

@@ -27,7 +27,7 @@ function begin(method: MethodDescriptor, handler: unknown, monotonicMs = () => 0
   return { call, stream, finished: finished.promise };
 }
 
-it("a stream's handler gets slow messages in order, and other work runs between them", async () => {
+it("a slow stream handler gets its messages in order, and other work runs between them", async () => {
   const ids = Array.from({ length: 40 }, (_, n) => BigInt(n));
   const handled: (bigint | "other")[] = [];
   let nowMs = 0;

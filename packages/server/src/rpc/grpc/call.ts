@@ -46,6 +46,8 @@ import {
   writeMessage,
 } from "./framing.ts";
 
+type CallOptions = Pick<RpcServerOptions, "clock" | "hooks" | "limits" | "logger" | "onFatal">;
+
 /** Parsed request headers; shared by all requests that send the same header block. */
 export interface RequestHead {
   readonly method: MethodDescriptor;
@@ -60,7 +62,7 @@ const CANCELED = canceledError();
 
 const NO_MORE_MESSAGES: IteratorResult<unknown> = { value: undefined, done: true };
 
-/** Unread messages at which further data is left unsplit: a 5-byte message takes hundreds of bytes in memory. */
+/** Splitting pauses at this many unread messages, because a 5-byte message takes hundreds of bytes in memory. */
 const UNREAD_MESSAGES_MAX = 16;
 /** Unsplit pieces below this size are joined, so that a full stream window has only a few hundred pieces. */
 const UNSPLIT_PIECE_BYTES = 1024;
@@ -75,7 +77,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   /** Set once the call has ended for the caller. */
   over: StatusError | undefined;
   readonly #head: RequestHead;
-  readonly #options: RpcServerOptions;
+  readonly #options: CallOptions;
   readonly #stream: ServerStream;
   readonly #request: HeldRequest;
   #abort: AbortController | undefined;
@@ -93,12 +95,12 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   #isRequestEnded = false;
   /** Set while the handler waits for a message. */
   #reader: Deferred<IteratorResult<unknown>> | undefined;
-  /** End of the slice in which the handler reads messages that have piled up. */
+  /** End of the time slice in which the handler may read queued messages without yielding. */
   #sliceEndMs: number | undefined;
   #drain: Deferred<void> | undefined;
   #sent: Deferred<void> | undefined;
 
-  constructor(options: RpcServerOptions, stream: ServerStream, head: RequestHead, peer: PeerInfo) {
+  constructor(options: CallOptions, stream: ServerStream, head: RequestHead, peer: PeerInfo) {
     const { method, metadata, timeoutMs } = head;
     this.#options = options;
     this.#head = head;
@@ -178,7 +180,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
 
   // ---- incoming messages
 
-  /** Splits data into messages. Returns the rest if the handler has to read some of them first. */
+  /** Splits data into messages. Returns the remaining bytes if the queue of unread messages is full. */
   #split(bytes: Buffer): Buffer | undefined {
     let rest = bytes;
     while (rest.length > 0 && !this.over) {
@@ -229,7 +231,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     return false;
   }
 
-  /** `owedBytes`: window not returned to the client yet; if above 0, `bytes` is a view of the socket's buffer. */
+  /** `owedBytes`: flow-control credit still owed to the client. If above 0, `bytes` is a view of the socket buffer. */
   #message(flag: number, bytes: Buffer, owedBytes: number): void {
     if (this.kind === "unary") {
       this.#stream.giveWindow(owedBytes);
@@ -241,7 +243,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     const kept = owedBytes > 0 ? Buffer.from(bytes) : bytes;
     const reader = this.#reader;
     if (!reader) {
-      // Return the window only when the handler reads, so that a faster client has to wait.
+      // Replenish the window only when the handler reads, which applies backpressure to a faster client.
       if (this.#stream.hold(bytes.length + PREFIX_BYTES)) this.#unread?.push({ flag, bytes: kept, owedBytes });
       return;
     }
@@ -298,7 +300,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     }
   }
 
-  /** Receives the result of the handler's {@link CallbackResult}. Errors must not propagate to the code that resolved it. */
+  /** Receives the result of the handler's {@link CallbackResult}. Must not throw into the code that resolved it. */
   resolved(message: unknown): void {
     try {
       this.#reply(message);
@@ -335,7 +337,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   }
 
   /**
-   * Sends a response in parts, each encoded after the previous one was sent, so a slow caller holds one part in memory.
+   * Sends a response in parts. Each is encoded after the previous one is sent, so a slow caller holds only one part.
    */
   async #replyInParts(message: StreamedMessage): Promise<void> {
     this.#timer?.cancel();
@@ -369,8 +371,8 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
 
   /**
    * Aborts a response that has begun: headers cannot be taken back, so the stream is reset. RefusedStream tells clients
-   * that a retry is safe. Most libraries then retry automatically, and receive the error if it persists. A call that has
-   * written must not be repeated, so it gets InternalError, like a call that failed because of a bug.
+   * that a retry is safe. Most libraries then retry automatically, and receive the error if it persists. A call that
+   * changed data must not be repeated, so it gets InternalError, like a call that failed because of a bug.
    */
   #abortResponse(error: unknown, hasWritten: boolean): void {
     if (this.over) {
@@ -434,7 +436,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     return this.#reader.promise;
   }
 
-  /** Pauses after each slice, because up to 100,000 messages can arrive together. */
+  /** Yields after each time slice, because up to 100,000 messages can arrive together. */
   async #nextUnread(): Promise<IteratorResult<unknown>> {
     const { clock } = this.#options;
     const nowMs = clock.monotonicMs();
@@ -494,8 +496,8 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
   // ---- end of the call
 
   /** Ends the call when the server stops, unless it is a unary call that will be answered soon. */
-  stop(): void {
-    const willBeAnswered = this.kind === "unary" && this.#hasMessage && !this.#options.waitingMethods?.has(this.path);
+  stop(waitingMethods: RpcServerOptions["waitingMethods"]): void {
+    const willBeAnswered = this.kind === "unary" && this.#hasMessage && !waitingMethods?.has(this.path);
     if (willBeAnswered || this.over) return;
     if (this.#stream.queuedBytes === 0) {
       this.#fail(stoppedError());

@@ -76,7 +76,7 @@ export class PartialMessage {
     this.messageBytes = messageBytes;
   }
 
-  /** Copies what belongs to the prefix or to the message, and returns the number of bytes. */
+  /** Copies bytes up to the end of the prefix or, once the length is known, of the message. Returns their count. */
   add(bytes: Buffer): number {
     const end = PREFIX_BYTES + (this.messageBytes ?? 0);
     const part = Buffer.from(bytes.subarray(0, end - this.byteLength));

@@ -152,7 +152,7 @@ class GrpcServer implements RpcServer {
       finishWithError(stream, Code.Unimplemented, this.#unknownMethodText(path));
       return undefined;
     }
-    // No spread: it is slow, and this runs for every call with a deadline, whose headers are never the same.
+    // Object spread is too slow here: calls with a deadline never repeat their headers, so each one gets this far.
     return { method: route.method, handler: route.handler, metadata: new HeaderMetadata(headers), encoding, timeoutMs };
   }
 
@@ -169,7 +169,8 @@ class GrpcServer implements RpcServer {
     this.#isStopping = true;
     for (const connection of [...this.#connections]) {
       connection.goAway();
-      for (const { events } of connection.openStreams()) if (events instanceof GrpcCall) events.stop();
+      for (const { events } of connection.openStreams())
+        if (events instanceof GrpcCall) events.stop(this.#options.waitingMethods);
     }
     if (this.#connections.size === 0) return;
     this.#stopped = deferred();

@@ -29,7 +29,7 @@ class TokenBucket {
     this.#at = clock.monotonicMs();
   }
 
-  /** `earned`: total of the tokens that the client has earned in addition to those that come with time. */
+  /** `earned`: running total of the tokens granted to the client on top of the time-based refill. */
   take(cost: number, earned: number): boolean {
     this.#left = Math.min(this.#burst, this.#left + earned - this.#earned);
     this.#earned = earned;

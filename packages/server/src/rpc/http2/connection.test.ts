@@ -1,4 +1,4 @@
-/** Hostile or broken clients: GOAWAY or a stream reset as RFC 9113 demands, never an exception, leak or hang. */
+/** Hostile or broken clients get GOAWAY or a stream reset (RFC 9113), and never cause an exception, leak or hang. */
 import { Duplex } from "node:stream";
 import { beforeEach, describe, expect, it, vi } from "vitest";
 import { INPUT_SLICE_MS, inputGate } from "../../lib/backlog.ts";
@@ -195,7 +195,7 @@ describe("a connection ends with GOAWAY", () => {
     expect(wire.goAway()?.code).toBe(ErrorCode.EnhanceYourCalm);
   });
 
-  it("after a rapid reset, and keeps no stream", async () => {
+  it("after a rapid reset attack, and releases the streams", async () => {
     const { wire, gone } = open();
     await send(wire, PREFACE, SETTINGS);
     const cancel = Buffer.from("00000008", "hex");
@@ -275,7 +275,7 @@ describe("a connection stays open for a client that", () => {
 });
 
 describe("a connection", () => {
-  it("stops reading from a client that does not read, until it does", async () => {
+  it("stops reading from a client until that client reads its responses", async () => {
     const { wire } = open({ pingMinTimeMs: 0 });
     await send(wire, PREFACE, SETTINGS);
     wire.isHeld = true;
@@ -308,7 +308,7 @@ describe("a connection", () => {
     expect(connection.openStreams().length).toBe(2);
   });
 
-  it("sends no more than the windows allow, and everything in the end", async () => {
+  it("sends no more than the windows allow, and sends the rest after window updates", async () => {
     const { wire, stream } = await openWithWindow();
     stream?.sendHeaders(STATUS_200);
     stream?.write([Buffer.alloc(1000, 1)]);
@@ -324,7 +324,7 @@ describe("a connection", () => {
     expect(wire.frames().at(-1)).toMatchObject({ type: FrameType.Headers, flags: 5, streamId: 1 });
   });
 
-  it("sends nothing for a stream whose window became negative while it waited for the connection's", async () => {
+  it("sends nothing for a stream whose window became negative while it waited for connection window", async () => {
     const streams: ServerStream[] = [];
     const { wire } = open({ onRequest: (stream) => streams.push(stream) });
     const streamWindow = (hex: string) => frame(FrameType.Settings, 0, 0, Buffer.from(`0004${hex}`, "hex"));
@@ -464,7 +464,7 @@ describe("many streams", () => {
     expect(small.isClosed()).toBe(true);
   });
 
-  it("count their headers as decoded", async () => {
+  it("are charged for the decoded size of their headers", async () => {
     const { wire, isClosed } = open({ memory: new MemoryBudget(6 * STREAM_COST_BYTES) });
     // A table entry of 4,000 bytes, and 14 references to it.
     const block = [REQUEST, Buffer.from("400178" + "7fa11e", "hex"), Buffer.alloc(4000, "a"), Buffer.alloc(14, 0xbe)];
@@ -472,7 +472,7 @@ describe("many streams", () => {
     expect([isClosed(), wire.goAway()?.code]).toEqual([true, ErrorCode.EnhanceYourCalm]);
   });
 
-  it("count after their reset until the handler has ended", async () => {
+  it("stay charged to the memory budget after a reset, until the handler has ended", async () => {
     const onRequest = (stream: ServerStream): void => {
       stream.reset(ErrorCode.InternalError);
       stream.chargeUntil(stream.id < 10 ? Promise.resolve() : new Promise(() => {}));
@@ -485,7 +485,7 @@ describe("many streams", () => {
     expect(isClosed()).toBe(true);
   });
 
-  it("that write again when they are drained do not nest their calls", async () => {
+  it("that write from onDrain() do not cause nested onDrain() calls", async () => {
     const streams: ServerStream[] = [];
     const { wire } = open({ onRequest: (stream) => void streams.push(stream) });
     const windowOf = (hex: string) => frame(FrameType.Settings, 0, 0, Buffer.from(`0004${hex}`, "hex"));
@@ -507,7 +507,7 @@ describe("many streams", () => {
     expect(depths).toEqual([1, 1, 1, 1, 1]);
   });
 
-  it("count the memory of their responses until they end", async () => {
+  it("are charged for their responses until the stream ends", async () => {
     const onRequest = (stream: ServerStream): void => {
       stream.chargeMemory(5 * STREAM_COST_BYTES);
       if (stream.id < 10) stream.finish(OK);
@@ -519,7 +519,7 @@ describe("many streams", () => {
     expect(isClosed()).toBe(true);
   });
 
-  it("count responses that wait for window, and release them when they are sent", async () => {
+  it("are charged for responses blocked by flow control, until those are sent", async () => {
     const onRequest = (stream: ServerStream): void => {
       stream.write([Buffer.alloc(10 * STREAM_COST_BYTES)]);
       stream.chargeQueue();
@@ -532,7 +532,7 @@ describe("many streams", () => {
     expect(isClosed()).toBe(true);
   });
 
-  it("are handled in order and in slices, for which connections take turns", async () => {
+  it("are handled in order, in time slices that alternate between connections", async () => {
     const handled: string[] = [];
     const flood = (name: string) => {
       const { wire, clock } = open({ onRequest: ({ id }) => void handled.push(`${name}${id}`) });
@@ -547,7 +547,7 @@ describe("many streams", () => {
     expect(handled.indexOf("b101")).toBeLessThan(handled.indexOf("a199"));
   });
 
-  it("wait in the backlog if they arrive when the turn is full", async () => {
+  it("wait in the backlog if they arrive when the event-loop turn is full", async () => {
     const handled: number[] = [];
     const { wire } = open({ onRequest: ({ id }) => void handled.push(id) });
     await send(wire, PREFACE, SETTINGS);

@@ -1,8 +1,8 @@
 /**
  * Server side of one HTTP/2 connection: reads frames, checks them, and passes them to their streams.
  *
- * Reading: the connection's window is returned for bytes that have arrived, a stream's window for bytes that the caller
- * has consumed, both in batches. Connection errors of RFC 9113 end the connection with GOAWAY, stream errors reset the
+ * Flow control: the connection's window is replenished as bytes arrive, and a stream's window as the caller consumes
+ * them. Updates are batched. Connection errors (RFC 9113) end the connection with GOAWAY; stream errors reset the
  * stream. Priorities are ignored, and the server never pushes.
  */
 import type { Duplex } from "node:stream";
@@ -147,7 +147,7 @@ export class ServerConnection {
     else this.#read();
   }
 
-  /** Handles the pending frames for one slice. */
+  /** Handles pending frames for at most one time slice. */
   #read(): void {
     const bytes = this.#pending;
     if (!bytes) return;
@@ -484,7 +484,7 @@ export class ServerConnection {
     this.#multiplexer.whenEmpty(() => this.#closeWithGoAway(ErrorCode.NoError, ""));
   }
 
-  /** Sends all frames and GOAWAY, and closes the connection. */
+  /** Flushes the buffered frames, followed by GOAWAY, and closes the connection. */
   #closeWithGoAway(errorCode: number, reason: string): void {
     if (this.#isClosed) return;
     this.#writer.goAway(this.#lastStreamId, errorCode, reason);

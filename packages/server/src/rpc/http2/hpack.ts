@@ -225,7 +225,7 @@ export class HpackDecoder {
     return entry ? entry[0] : (this.#names[this.#slot(index)] as string);
   }
 
-  /** Returns the position of a dynamic table index. */
+  /** Converts an HPACK index into a position in #names and #values. */
   #slot(index: number): number {
     const slot = this.#names.length - (index - STATIC_COUNT);
     if (slot < this.#first) throw new HpackError("table index out of range");
@@ -290,7 +290,7 @@ function appendString(out: number[], text: string): void {
   for (let i = 0; i < text.length; i++) out.push(text.charCodeAt(i) & 0xff);
 }
 
-/** Appends a literal field: `indexing` 0 without indexing, 0x40 with incremental indexing. */
+/** Appends a literal field. `indexing` is 0 for "without indexing" or 0x40 for "with incremental indexing". */
 function appendLiteral(out: number[], name: string, value: string, indexing: 0 | 0x40): void {
   const index = STATIC.findIndex(([known]) => known === name) + 1;
   appendInteger(out, indexing, indexing === 0 ? 4 : 6, index);
@@ -315,7 +315,7 @@ export function encodeStateless(fields: HeaderList): Buffer {
   return Buffer.from(out);
 }
 
-/** Fields of many responses, for which {@link HeaderEncoder} uses the client's dynamic table. */
+/** Fields that recur in many responses. {@link HeaderEncoder} adds them to the client's dynamic table. */
 export class RepeatedFields {
   readonly fields: HeaderList;
   /** Block that does not depend on the table. */
@@ -337,7 +337,7 @@ const TABLE_SIZE_ZERO = 0x20;
 export class HeaderEncoder {
   /** Entries of the client's table, oldest first. */
   readonly #table: string[] = [];
-  /** Blocks that only refer to the tables. */
+  /** Cached blocks that consist only of table references. */
   readonly #references = new Map<RepeatedFields, Buffer>();
   #usesTable = true;
   #needsSizeUpdate = false;

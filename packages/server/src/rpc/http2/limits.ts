@@ -19,20 +19,20 @@ export const HEADER_LIST_BYTES_MAX = 64 * 1024;
 /** CONTINUATION frames of one header block. */
 export const CONTINUATIONS_MAX = 16;
 
-/** Requests that a client may reset right after sending them, before they are answered: the burst ... */
+/** Requests that a client may reset right after sending them, before they are answered (token bucket size). */
 export const RESETS_BURST = 1_000;
-/** ... and the rate on top of it. Ends the connection in a rapid reset attack (CVE-2023-44487). */
+/** Refill rate for RESETS_BURST. A rapid reset attack (CVE-2023-44487) empties the bucket and ends the connection. */
 export const RESETS_PER_SECOND = 200;
 /** A request that was open for longer (deadline exceeded, watch canceled) does not count as a rapid reset. */
 export const RAPID_RESET_MS = 20;
 /**
- * Frames without progress: SETTINGS, PRIORITY, GOAWAY, PING answers, empty DATA, frames of unknown types or on closed
- * streams, refused streams, and WINDOW_UPDATE for more than was sent. The burst ...
+ * Token bucket size for frames that make no progress: SETTINGS, PRIORITY, GOAWAY, PING acks, empty DATA, frames of
+ * unknown types or on closed streams, refused streams, and WINDOW_UPDATE for more than was sent.
  */
 export const IDLE_FRAMES_BURST = 10_000;
-/** ... and the rate on top of it. Each answered request allows one more. */
+/** Refill rate for IDLE_FRAMES_BURST. Each answered request also adds one token. */
 export const IDLE_FRAMES_PER_SECOND = 1_000;
-/** A SETTINGS frame that changes the stream windows counts as one more such frame per this many open streams. */
+/** A SETTINGS frame that changes the stream windows costs one extra idle-frame token per this many open streams. */
 export const STREAMS_PER_IDLE_FRAME = 100;
 
 /** Early pings allowed before the client gets GOAWAY (as in grpc-go). */

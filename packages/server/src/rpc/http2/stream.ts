@@ -75,7 +75,7 @@ export class ServerStream {
     return this.#multiplexer.memory.usesHalfOfBudget;
   }
 
-  /** Counts the memory of a closed stream again, until its handler has released the request. */
+  /** Keeps a closed stream's memory charged to the connection until its handler has released the request. */
   chargeUntil(released: Promise<unknown>): void {
     const { memory } = this.#multiplexer;
     const release = () => memory.charge(-this.costBytes);
@@ -98,7 +98,7 @@ export class ServerStream {
   }
 
   /**
-   * Begins a DATA frame of `bytes` bytes, which the caller must write next. This saves a short message its own buffer.
+   * Begins a DATA frame of `bytes` bytes, which the caller must write next. This avoids a buffer per short message.
    * Returns undefined if the frame cannot be sent immediately; the caller then has to use {@link write}.
    */
   beginData(bytes: number): FrameWriter | undefined {
@@ -227,7 +227,7 @@ export class ServerStream {
     return false;
   }
 
-  /** Returns window to the client for `bytes` that the caller has consumed. */
+  /** Replenishes the flow-control window by `bytes`, which the caller has consumed. */
   giveWindow(bytes: number): void {
     this.#unreturned += bytes;
     if (this.isGone || this.isRemoteEnded || this.#unreturned < WINDOW_RETURN_BYTES) return;

@@ -1,6 +1,6 @@
 /**
- * Fuzz test with connections of a misbehaving client, replayable by seed: valid frame sequences with bits flipped and
- * frames truncated, repeated, swapped and dropped, split into pieces of any size. They run against a complete server
+ * Fuzz test, replayable by seed. A client takes valid frames, corrupts, truncates, repeats, reorders and drops some,
+ * and sends the result in pieces of any size. It runs against a complete server
  * whose handlers answer immediately, later, with large responses, with errors and with streams.
  *
  * Invariants of each connection: the server throws nothing; its output consists of complete frames; each admitted call

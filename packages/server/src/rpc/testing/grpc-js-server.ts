@@ -6,7 +6,7 @@
  * {@link rewriteStatus} replaces them with grpc-go's where it can. It does not check how often clients ping, and refuses
  * requests that are not gRPC.
  *
- * `node scripts/build.mjs --grpc-js` builds an etcd on it, for the end-to-end tests.
+ * `node scripts/build.mjs --grpc-js` builds an etcd that uses this server, for the end-to-end tests.
  */
 import type { EventEmitter } from "node:events";
 import type { Duplex } from "node:stream";
@@ -77,13 +77,12 @@ class JsCall implements CallContext {
   #abort: AbortController | undefined;
   readonly #whenOver: (() => void)[] = [];
 
-  constructor(method: MethodDescriptor, call: AnyCall, peer: PeerInfo, options: RpcServerOptions) {
+  constructor(method: MethodDescriptor, call: AnyCall, peer: PeerInfo, { clock }: Pick<RpcServerOptions, "clock">) {
     this.path = method.path;
     this.kind = method.kind;
     this.metadata = new JsMetadata(call.metadata);
     this.peer = peer;
     const deadline = call.getDeadline();
-    const { clock } = options;
     this.deadlineMs =
       typeof deadline === "number" && !Number.isFinite(deadline)
         ? undefined
