@@ -16,7 +16,7 @@ export default defineConfig({
           environment: "node",
           globalSetup: ["./test/build-first.ts"],
           testTimeout: 60_000,
-          // By default one core is left alone, which on a machine of two is half of it.
+          // The default leaves one core idle, which is half of a two-core machine.
           maxWorkers: Math.max(2, os.availableParallelism() - 1),
           server: { deps: { inline: [/@etcd-ts\//] } },
         },

@@ -1,6 +1,6 @@
 // Measures the startup time of etcdctl: `version`, and `get k` against a running server, compared with `node -e 0` and,
-// if ETCD_REAL_BIN names a folder with them, the real tools. Goal on an idle machine: at most 1.3 times `node -e 0` +
-// 25 ms.
+// if ETCD_REAL_BIN names its folder, with the real etcdctl. Goal on an idle machine: at most 1.3 times the time of
+// `node -e 0`, plus 25 ms.
 //
 //   node bench/etcdctl-start.mjs [--endpoints=127.0.0.1:2379] [--runs=20]
 import { spawnSync } from "node:child_process";

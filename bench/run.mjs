@@ -9,15 +9,15 @@
 //     --dir DIR        parent of the data dirs; choose the disk to be measured (default: the temporary folder)
 //     --fixtures DIR   keep the filled data dirs there and reuse them
 //     --ours DIR       programs to measure as ours (default: bin/); --ours-flags 'FLAGS' adds flags for them
-//     --turn-ms N      run both servers at once and pause them in turns, so that a noisy machine slows both alike. Only
+//     --turn-ms N      start both servers and run them in turns of N ms, so that a noisy machine slows both alike. Only
 //                      the ratios of rates are meaningful, and goals are not checked; 50 is a good value
 //     --profile        write a CPU profile of our server for each row, next to the results
 //
 // Prints a table, and writes it to bench/results/ as Markdown, with all values as JSON and an SVG plot. Each row starts
 // from a new data dir or from a new copy of a filled one. Memory is read at the end of a row's load: `own` is anonymous
 // resident memory, `mapped` is file-backed. The last columns show the generator's own CPU time: on a machine with few
-// cores it reduces the server's share. `CPU ratio` compares the servers' CPU time per operation; it is the value least
-// affected by other load on the machine.
+// cores, the generator competes with the server. `CPU ratio` compares the servers' CPU time per operation; it is the
+// value least affected by other load on the machine.
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";

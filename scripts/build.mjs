@@ -115,7 +115,7 @@ function writeBytecode(folder) {
   }
 }
 
-/** Copies the launchers and the modules that are not bundled into the published package. */
+/** Copies the launchers and the unbundled modules into the published package. */
 function addFilesOfPackage(modules) {
   fs.cpSync(path.join(root, "bin"), path.join(published, "bin"), { recursive: true });
   fs.cpSync(path.join(root, "scripts", "first-screen.mjs"), path.join(out, "first-screen.mjs"));

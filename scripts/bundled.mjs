@@ -7,7 +7,7 @@ import { parseArgs } from "node:util";
 import { rolldown } from "rolldown";
 import { root } from "./ensure.mjs";
 
-/** Writes a module with the sources that it imports into one file. */
+/** Bundles a module and the repository sources it imports into one file. */
 export async function bundle(input, file, options = {}) {
   const build = await rolldown({
     input,
@@ -26,7 +26,7 @@ export async function bundle(input, file, options = {}) {
 
 /** Bundles a module and imports the bundle. */
 export async function importBundled(input) {
-  // At the same depth as the modules of the test harness, which locate the repository root relative to themselves.
+  // Keep this folder as deep as test/e2e/harness: the harness finds the repository root relative to its own file.
   const folder = path.join(root, "node_modules", ".cache", "bundled");
   const file = path.join(folder, `${path.parse(input).name}-${process.pid}.mjs`);
   await bundle(input, file);
@@ -75,7 +75,7 @@ export function selectScenarios(names, scenarios) {
   return names.length > 0 ? names : known;
 }
 
-/** Exits immediately on a signal, which also kills the members. */
+/** Exits immediately on a signal. The test harness's exit handler then kills the running members. */
 export function exitOnSignals() {
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => process.exit(130));
 }

@@ -14,10 +14,10 @@ const WORDS = [
   [/\bthere is none of\b|\bhas none of\b/i, "does not have"],
 ];
 
-/** Room that is space, not a module. */
+/** Allows "room" where it means space, not a module. */
 const EXCEPTIONS = /\bhasRoom|\broom for\b/i;
 
-/** Problems of a text, one line each. */
+/** Returns one message for each line of `text` that uses a refused word. */
 export function findWords(text) {
   return text.split("\n").flatMap((line, i) => {
     const found = EXCEPTIONS.test(line) ? undefined : WORDS.find(([pattern]) => pattern.test(line));

@@ -113,7 +113,7 @@ class Cluster {
           ...["--initial-cluster", initial, "--initial-cluster-token", "npm-run-cluster"],
           ...flags,
         ],
-        // A process group of its own: Ctrl-C in the terminal reaches only this process, which stops the members in
+        // Each member gets its own process group, so Ctrl-C reaches only this script, which stops the members in
         // order.
         { stdio: ["ignore", log, log], detached: true },
       );

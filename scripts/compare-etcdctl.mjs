@@ -4,8 +4,8 @@
 //   node scripts/compare-etcdctl.mjs --real DIR [--ours DIR] [--server-bin DIR] [--only REGEX] [--list] [-v]
 //
 // --real names the folder with the real etcd and etcdctl; --ours defaults to bin/ of this checkout, --server-bin to the
-// real one. Random values (ports, temporary paths, times, durations, lease IDs) are normalized. Of help texts, only
-// section titles, command names, and names and defaults of flags are compared. The last line is
+// --real folder. Random values (ports, temporary paths, times, durations, lease IDs) are normalized. In help texts,
+// only section titles, command names, and names and defaults of flags are compared. The last line is
 // `N compared, N different`. The scenarios are the text files in compare-etcdctl/; scenario.mjs explains them.
 import fs from "node:fs";
 import path from "node:path";

@@ -18,8 +18,8 @@ const ADVICE = [
 ];
 
 /**
- * Runs the server in this process with its command line. `program`: URL of its bundle; `etcdctl`: the command that
- * starts etcdctl. Changes nothing if the log is not shown on a terminal or its destination was configured.
+ * Runs the server in this process, with `process.argv`. `program`: URL of the server's bundle; `etcdctl`: the command
+ * that starts etcdctl. Leaves the log alone if stderr is not a terminal or logging was configured.
  */
 export async function startServer(program, etcdctl) {
   const args = process.argv.slice(2);
@@ -36,7 +36,7 @@ export async function startServer(program, etcdctl) {
       process.stderr.write(greeting(log, etcdctl));
     }, 50).unref();
     process.on("exit", (code) => {
-      // After --version, or an invalid flag.
+      // The log is empty after --version or an invalid flag.
       if (fs.statSync(log.file, { throwIfNoEntry: false })?.size === 0) fs.rmSync(log.file);
       const reason = code === 0 ? undefined : log.entries().findLast(({ error }) => error)?.error;
       if (reason === undefined) return;
@@ -47,7 +47,7 @@ export async function startServer(program, etcdctl) {
   await import(program);
 }
 
-/** Returns the log file beside the data directory, or in the temporary folder if that is not writable. */
+/** Returns the log file beside the data directory, or in the temporary folder if the first location is not writable. */
 function openLog(args) {
   const options = { name: { type: "string", default: "default" }, "data-dir": { type: "string" } };
   const { values } = parseArgs({ args, options, strict: false });
@@ -64,7 +64,7 @@ function openLog(args) {
   return undefined;
 }
 
-/** Returns the complete lines of the log after a position, at most those of the last megabyte. */
+/** Parses the complete log lines after offset `start`; reads at most the last megabyte. */
 function readEntries(fd, start) {
   const { size } = fs.fstatSync(fd);
   const from = Math.max(start, size - TAIL_BYTES);

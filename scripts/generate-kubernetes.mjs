@@ -1,4 +1,4 @@
-// Generates the table of Kubernetes' types by which etcdctl and etcdutl print objects, from the Go types of the
+// Generates the type table that etcdctl and etcdutl use to print Kubernetes objects, from the Go types of the
 // Kubernetes API. Run it for a new version of Kubernetes, and commit the result:
 //
 //   git clone --depth 1 https://github.com/kubernetes/api
@@ -18,7 +18,7 @@ const module = path.join(root, "packages", "cli", "src", "kubernetes");
 /** Packages whose objects are only sent, never stored. */
 const NOT_STORED = /^(?:admission|apidiscovery|authentication|authorization|imagepolicy)\//;
 
-/** Messages with their own form in JSON; the decoder knows them. */
+/** Messages with a custom JSON encoding, which the decoder handles as special cases. */
 const SPECIAL = new Set([
   "Duration",
   "FieldsV1",
@@ -131,7 +131,7 @@ export function tableOf(types, groupOf) {
     return name;
   };
   for (const { name } of kinds) reach(name);
-  // Start with one class of messages and divide it until all in a class have the same fields.
+  // Partition refinement: start with one class and split it until all messages in a class have the same fields.
   let classes = new Map([...reached.keys()].map((name) => [name, 0]));
   for (let count = 1; ; ) {
     const numbers = new Map();
@@ -175,7 +175,7 @@ export function tableOf(types, groupOf) {
 
 const splitName = (name) => [name.slice(0, name.lastIndexOf(".")), name.slice(name.lastIndexOf(".") + 1)];
 
-/** Sorts stable versions first, and core first among them. The first of several equal messages names all of them. */
+/** Sorts stable versions first, and core first among them. Equal messages all take the name of the first one. */
 function byNamingPriority(a, b) {
   const rank = (name) => `${/\/v\d+\./.test(name) ? 0 : 1}${name.startsWith("core/") ? 0 : 1}${name}`;
   return rank(a) < rank(b) ? -1 : 1;

@@ -54,7 +54,7 @@ const table = (fields) =>
     (folder) => (folder.startsWith("web/") ? "web.example.com" : undefined),
   );
 
-it("reads names, numbers, types and what JSON omits from Go types", () => {
+it("reads field names, numbers, types and JSON omission rules from Go types", () => {
   expect(table({ v1: "port" })).toEqual({
     kinds: ["web.example.com/v1 Web"],
     messages: [

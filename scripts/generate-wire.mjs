@@ -48,13 +48,13 @@ function load() {
   return tree.resolveAll();
 }
 
-/** Returns everything below a node, each enum of a message before the message. */
+/** Returns all descendants of a node; a message's nested enums come before the message. */
 const descendants = (node) =>
   (node.nestedArray ?? []).flatMap((child) =>
     child instanceof protobuf.Type ? [...descendants(child), child] : [child, ...descendants(child)],
   );
 
-/** Returns whether a message contains another, or itself, directly or indirectly. */
+/** Returns whether `message` contains `wanted`, directly or indirectly. The two may be the same type. */
 function contains(message, wanted, seen = new Set()) {
   return message.fieldsArray.some(({ resolvedType: next }) => {
     if (!(next instanceof protobuf.Type) || seen.has(next)) return false;

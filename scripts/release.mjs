@@ -47,7 +47,7 @@ function setVersion(version) {
 }
 
 /**
- * Adds the repository to a package in GitHub's CI: npm accepts a provenance only if the package names the repository.
+ * In GitHub's CI, sets `repository` in package.json: npm accepts provenance only if that field is set.
  */
 function addRepositoryField(name) {
   const { GITHUB_SERVER_URL: server, GITHUB_REPOSITORY: repository } = process.env;

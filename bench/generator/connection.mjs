@@ -36,7 +36,7 @@ const contexts = new Map();
 function credentials({ certFile, keyFile }) {
   if (!contexts.has(certFile)) {
     const cert = readFileSync(certFile);
-    // The curve of Go clients. The system's OpenSSL configuration may prefer one that takes milliseconds.
+    // Use the same curve as Go clients. The system's OpenSSL configuration may prefer one that takes milliseconds.
     contexts.set(certFile, createSecureContext({ cert, ca: cert, key: readFileSync(keyFile), ecdhCurve: "X25519" }));
   }
   return { secureContext: contexts.get(certFile), ALPNProtocols: ["h2"] };
@@ -52,8 +52,8 @@ export function framed(message) {
 }
 
 /**
- * A connection. A call's listener has `onMessage(bytes, start, end)` for each message (without it, messages are not
- * assembled) and `onEnd(status, text)`, called once.
+ * A gRPC connection. Each call has a listener: `onMessage(bytes, start, end)` receives each message, and
+ * `onEnd(status, text)` is called once. If the listener has no `onMessage`, messages are not reassembled.
  */
 export class Connection {
   #socket;
@@ -166,7 +166,7 @@ export class Connection {
   }
 
   /**
-   * Queues a message until the connection's window allows it. Messages larger than the stream's window are an error.
+   * Sends a message, or queues it until it fits the connection's window. Throws if it exceeds the stream's window.
    */
   send(id, bytes, isEnd = false) {
     if (bytes.length > this.#peerStreamWindow) throw new Error("request exceeds the stream's flow-control window");

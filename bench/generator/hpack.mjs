@@ -144,7 +144,7 @@ export class BlockReader {
   }
 }
 
-/** Encodes the request headers of one connection: a path is a literal the first time and a few bytes afterwards. */
+/** Encodes the request headers of one connection: a path is sent as a literal once, then as a table index. */
 export class BlockWriter {
   #authority;
   #inserted = [];

@@ -250,7 +250,7 @@ async function keepAlive(job) {
   const latencies = new Latencies();
   let isCounting = false;
   let failure;
-  // As long on the wire as the IDs that a server chooses.
+  // These lease IDs have the same encoded length as those that a server chooses.
   let id = 2n ** 62n + BigInt(randomInt(2 ** 47));
   for (const link of links) {
     for (let i = 0; i < job.streams; i++, id++) {
@@ -284,9 +284,9 @@ async function keepAlive(job) {
 const TIME_BYTES = 13;
 
 /**
- * Runs `watchers` on `connections` connections, with one stream per connection. They watch a single key, one of `keys`
- * keys each, or all keys. `writerConnections` x `writerStreams` writers send `perTxn` puts per request. Each value
- * contains the time at which it was written.
+ * Spreads `watchers` watchers over `connections` connections, with one stream per connection. Each watches one of
+ * `keys` keys or, with `watchAll`, all keys. `writerConnections` x `writerStreams` writers send `perTxn` puts per
+ * request. Each value contains the time at which it was written.
  */
 async function watch(job) {
   const { prefix = "k/", watchers, keys, valueBytes = 300, watchAll = false, perTxn = 1, backlog = 0 } = job;

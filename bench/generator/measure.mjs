@@ -58,15 +58,15 @@ export class CostWindow {
   }
 }
 
-/** Maximum extension of a window on a busy machine, as a factor. */
+/** On a busy machine, a window may grow to this multiple of its length. */
 const STRETCH_MAX = 4;
-/** CPU time that the servers must have received before the window ends, as a share of its length. */
+/** CPU time that the servers must use before the window ends, as a fraction of the window's length. */
 const CPU_SHARE_MIN = 0.6;
 
 /**
  * Waits for a measurement window. If other load on the machine takes CPU time from the servers, extends the window
- * until they have received enough for a valid measurement, up to a limit. Servers that run in turns get a whole number
- * of cycles instead, so that each has the same share.
+ * until they have received enough for a valid measurement, up to a limit. If the servers run in turns, rounds the
+ * window up to whole cycles instead, so that each server runs for the same time.
  */
 export async function window(seconds, { pids, cycleMs }) {
   if (cycleMs > 0) return sleep(Math.ceil((seconds * 1000) / cycleMs) * cycleMs);

@@ -1,5 +1,4 @@
-// Encodes and decodes the benchmark's few messages by hand, because the generator's CPU time reduces the servers'
-// share.
+// Encodes and decodes the benchmark's few messages by hand, because the generator competes with the servers for CPU.
 
 export function varint(value) {
   const bytes = [];
@@ -50,7 +49,7 @@ export function txn({ key, value }) {
   return message([1, compare], [2, requestOp(2, put({ key, value }))], [2, requestOp(1, range({ key }))]);
 }
 
-/** The API server's write: puts a key if its mod_revision is the expected one (0: it does not exist), else gets it. */
+/** Kubernetes' write: puts a key if its mod_revision equals `modRevision` (0 for a missing key), else gets it. */
 export function guardedPut({ key, value, lease, modRevision }) {
   const EQUAL = 0;
   const MOD = 2;

@@ -32,7 +32,7 @@ export class Template {
     }
   }
 
-  /** Inserts a number. Always returns the same memory, so the caller must send it immediately. */
+  /** Sets the key number. Always returns the same buffer, so the caller must send it immediately. */
   with(number) {
     for (const end of this.#keyEnds) {
       let left = number;
@@ -91,7 +91,7 @@ function guardedPuts({ prefix, keys, value, lease, random }) {
   };
 }
 
-/** Lists all keys in pages, each of which continues after the last key of the one before at the same revision. */
+/** Lists all keys in pages at one revision. Each page starts after the last key of the previous page. */
 function pages({ prefix, keys, limit, revision }) {
   const rangeEnd = prefixEnd(prefix);
   const requests = Array.from({ length: Math.ceil(keys / limit) }, (_, page) => {
@@ -121,8 +121,8 @@ function compactions() {
 }
 
 /**
- * Returns an operation as `{ path, next(call) }`; `next` returns the framed message of the next call. With
- * `onMessage(call, bytes, start, end)`, it also reads the responses.
+ * Returns an operation as `{ path, next(call) }`; `next` returns the framed message of the next call. An operation that
+ * reads its responses also has `onMessage(call, bytes, start, end)`.
  */
 function operation(spec) {
   const { name, prefix = "k/", keys = 1, valueBytes = 300 } = spec;

@@ -4,8 +4,8 @@
 //   node bench/offline/run.mjs --real DIR [--keys 1000000] [--value-bytes 650] [--rounds 3] [--dir DIR] [--keep]
 //     [--only REGEX]
 //
-// --real is the folder of the original etcdutl. With the default options, the snapshot has 1 GB, and the disk needs 6
-// GB of free space. etcdutl 3.5 has no `migrate`, so that row is compared with its defrag, which also rewrites the
+// --real is the folder of the original etcdutl. With the default options, the snapshot is 1 GB, and the disk needs
+// 6 GB of free space. etcdutl 3.5 has no `migrate`, so ours is compared with its `defrag`, which also rewrites the
 // database. Uses the bundles in dist/, so build first.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -75,8 +75,8 @@ const migrate = (dir, backend) => ["migrate", "--data-dir", dir, "--to", backend
 const status = ["snapshot", "status", snapshot];
 
 /**
- * Returns for each row the arguments of our etcdutl and of the original. A third command, if any, restores the initial
- * state.
+ * Each row returns the arguments for our etcdutl and for the original. An optional third argument list undoes the
+ * effect of the first.
  */
 const rows = {
   status: () => [status, status],
@@ -99,7 +99,7 @@ console.log(
   "| command | ours, s | real, s | ratio | ours, CPU s | real, CPU s | ours, MB resident | real, MB resident |\n|---|---|---|---|---|---|---|---|",
 );
 for (const [name, prepare] of Object.entries(rows)) {
-  // The input of a row is created by the restores before it.
+  // The defrag and migrate rows need the data dirs that the restore rows create.
   if (!new RegExp(options.only).test(name)) continue;
   const [mine, theirs] = [[], []];
   for (let round = 0; round < Number(options.rounds); round++) {

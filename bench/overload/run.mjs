@@ -41,7 +41,7 @@ function frame(type, flags, streamId, payload) {
   return Buffer.concat([head, payload]);
 }
 
-/** Opens connections that send these bytes first. */
+/** Opens `count` connections and writes `first` to each. */
 async function dial(port, count, first) {
   const sockets = [];
   for (let i = 0; i < count; i += 200) {
@@ -80,7 +80,7 @@ async function startProbe(endpoint) {
 
 const rows = [];
 
-/** Runs a scenario on a new server and adds a row to the table. `run` returns the description in the row. */
+/** Runs a scenario on a new server and adds a row to the table. `run` returns the row's title. */
 async function measure(name, run, prepare = () => {}) {
   if (options.only && options.only !== name) return;
   const dir = fs.mkdtempSync(path.join(os.tmpdir(), "etcd-overload-"));

@@ -11,7 +11,7 @@ import { outputOf } from "./processes.mjs";
 export const hasH2load = () => spawnSync("h2load", ["--version"]).status === 0;
 
 /**
- * Measures ranges of one key. h2load does not check gRPC statuses, so the caller must verify one request beforehand.
+ * Measures single-key reads. h2load does not check gRPC statuses, so the caller must verify one request beforehand.
  */
 export async function h2loadRange(kind, { port, connections, streams, seconds, serializable, scratch, pids }) {
   const body = path.join(scratch, "h2load-body");

@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
 
-/** Running processes with their kinds; killed when the benchmark exits for any reason. */
+/** Maps each running process to its server kind. All are killed when the benchmark exits for any reason. */
 const running = new Map();
 process.on("exit", () => {
   for (const child of running.keys()) child.kill("SIGKILL");

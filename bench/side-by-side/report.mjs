@@ -17,7 +17,7 @@ export function number(value) {
 
 const megabytes = (bytes) => (bytes === undefined ? "-" : (bytes / 1e6).toFixed(0));
 
-/** Aggregates all rounds of a row for each kind of server, and computes the ratio of the pairs. */
+/** Aggregates a row's rounds for each kind of server, and computes the median of the per-round ratios ours / peer. */
 export function summarize(row, runs) {
   const kinds = {};
   for (const [kind, list] of Object.entries(runs)) {
@@ -67,7 +67,7 @@ export function summarize(row, runs) {
 const times = (ratio) => (ratio === undefined || Number.isNaN(ratio) ? "-" : `${ratio.toFixed(2)}x`);
 function goalText({ goal, goalIs, better, unit }) {
   if (goal === undefined) return "";
-  if (goalIs === "limit") return `< ${number(goal)}${unit}`;
+  if (goalIs === "limit") return `<= ${number(goal)}${unit}`;
   return better === "less" ? `<= ${goal}x` : `${goal}x`;
 }
 
@@ -79,7 +79,7 @@ function titleText({ title, ours, peer }) {
   return errors.some((count) => count > 0) ? `${title} (${errors.join("+")} errors)` : title;
 }
 
-/** The heading of each column, and the function that formats its cell of a summary. */
+/** Table columns: a heading and a function that formats the cell from a row's summary. */
 const COLUMNS = [
   ["", titleText],
   ["ours", ({ ours, unit }) => figureText(ours, unit)],
@@ -90,8 +90,8 @@ const COLUMNS = [
   ["p99 ratio", ({ p99Ratio }) => times(p99Ratio)],
   ["goal", goalText],
   ["met", ({ isMet }) => (isMet === undefined ? "" : isMet ? "yes" : "no")],
-  ["ours own / mapped MB", ({ ours }) => memoryText(ours)],
-  ["theirs own / mapped MB", ({ peer }) => memoryText(peer)],
+  ["ours anonymous / mapped MB", ({ ours }) => memoryText(ours)],
+  ["theirs anonymous / mapped MB", ({ peer }) => memoryText(peer)],
   [
     "CPU us/op ours, theirs, generator",
     ({ ours, peer }) => [ours.serverCpuUs, peer?.serverCpuUs, ours.generatorCpuUs].map(number).join(", "),

@@ -1,7 +1,7 @@
 // The rows of the table: what to measure on both servers, the initial state, and the goal.
 //
-// Each run of a row returns a value. `better` says whether higher or lower is better. `goal` is the wanted ratio to the
-// peer's value or, with `goalIs: "limit"`, the wanted value itself.
+// Each run of a row returns a value. `better` says whether higher or lower is better. `goal` is the target ratio to the
+// peer's value or, with `goalIs: "limit"`, an absolute limit.
 
 const KEYS_WRITTEN = 100_000;
 const VALUE_BYTES = 300;
@@ -10,7 +10,7 @@ const TEN = { connections: 10, streams: 1 };
 const ONE = { connections: 1, streams: 1 };
 const HUNDRED = { connections: 100, streams: 1 };
 
-/** Objects of Kubernetes: most have 1 to 3 kB, some more than 10 kB. */
+/** Kubernetes objects: most are 1 to 3 kB in size, some exceed 10 kB. */
 const OBJECTS = 5000;
 const OBJECT_BYTES = 2000;
 const LARGE_OBJECT_BYTES = 10_000;

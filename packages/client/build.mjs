@@ -1,5 +1,5 @@
-// Builds dist/ as it is published (`npm pack` runs this): the library with the gRPC library inside, so that it has no
-// dependencies, its types, and the licenses of what it contains.
+// Builds dist/ as it is published (`npm pack` runs this): the library, its type declarations and third-party licenses.
+// The gRPC library is bundled, so that the package has no dependencies.
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";

@@ -3,7 +3,7 @@
 /** Returns the names and defaults of the flags and commands in a help text; its wording may differ. */
 function helpShape(text) {
   const shape = [];
-  // Without the commands and flags that only ours has.
+  // Skip the commands and flags that only our etcdctl has.
   for (const line of text.replaceAll(/^FURTHER \w+:\n(?:.+\n)*/gm, "").split("\n")) {
     const flag = /^ {2}(?:-\w, )? *(--[a-z-]+[^\t]*)/.exec(line);
     if (flag) shape.push(flag[1]);

@@ -66,10 +66,10 @@ export class Runner {
   #jobs = new Map();
   /** Replacements of ports and IDs, which differ between two runs. */
   #names = [];
-  /** Replacements of the directive `replace`. */
+  /** Replacements set by the `replace` directive. */
   #replacements = [];
 
-  /** @param programs paths of the `etcdctl` to test, the `etcd` to run, and an etcdctl that `probe`s it */
+  /** @param programs paths: `etcdctl` (under test), `etcd` (the server), `probe` (etcdctl for readiness checks) */
   static async open(programs) {
     const runner = new Runner();
     runner.programs = programs;
@@ -86,11 +86,11 @@ export class Runner {
 
   /**
    * Runs etcdctl. Options:
-   *  - `background=NAME`: do not wait for its end; without given input, standard input stays open
+   *  - `background=NAME`: do not wait for it to exit; standard input stays open unless the step gives input
    *  - `timeout=MS`: kill it after this time
    *  - `bare`: do not add --endpoints
    *  - `sort`: compare the lines regardless of their order
-   *  - `capture=NAME`: `{{NAME}}` is the new ID that it prints
+   *  - `capture=NAME`: store the new lease or member ID that it prints as `{{NAME}}`
    *  - `known`: a known difference, which is not reported
    */
   async run({ command, stdin, options }) {
@@ -152,7 +152,7 @@ export class Runner {
     throw new Error("the server does not answer");
   }
 
-  /** Replaces patterns in the outputs of the steps that follow; given as pairs. */
+  /** Sets the replacements for the output of later steps; the arguments are pairs of pattern and replacement. */
   replace(...pairs) {
     this.#replacements = pairs.flatMap((pattern, i) => (i % 2 === 0 ? [[new RegExp(pattern, "g"), pairs[i + 1]]] : []));
   }

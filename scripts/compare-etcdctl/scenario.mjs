@@ -6,9 +6,9 @@
 //   watch k @background=w @sort        with options, see Runner.run()
 //   :sleep 500                         one of the directives of Runner
 //
-// `{{ep}}` is the address of the server `ep`, `{{dead}}` one without a server, `{{tmp}}` the working folder.
+// `{{ep}}` is the address of the server `ep`, `{{dead}}` an address with no server, `{{tmp}}` the working folder.
 
-/** Names of lists of alternatives. */
+/** Named lists of alternatives, for use in braces: `{formats}`. */
 const LISTS = {
   formats: "simple,json,fields,table,protobuf,bogus",
   commands:
@@ -27,7 +27,7 @@ export const parseScenario = (text) =>
     .split("\n")
     .flatMap((line) => (line.startsWith(":") ? { line, directive: line.slice(1) } : expand(line).map(parseCommand)));
 
-/** Returns the line with each alternative of its braces. */
+/** Expands braces: returns one line for each combination of alternatives. */
 function expand(line) {
   const [braces, list] = /(?<!\{)\{([^{}]*)\}(?!\})/.exec(line) ?? [];
   if (braces === undefined) return [line];

@@ -20,7 +20,7 @@ const block = (head, lines, end = "}") => [`${head} {`, ...indented(lines), end]
 const text = (lines) => `${lines.join("\n")}\n`;
 
 /**
- * Returns the declarations of a message, some of which several messages may share.
+ * Returns the declarations of a message; other messages may generate some of the same ones.
  * @param isLocal whether a message is generated into the same file, so that its functions can be called directly
  */
 export function messageCode(type, { isRecursive, isLocal }) {
@@ -61,7 +61,7 @@ function interfaceCode({ type, name, properties }) {
 // --------------------------------------------------------------------------------------------------------------------
 // Writing
 
-/** A message is written backwards, from the highest number, so that each length is known when it is written. */
+/** A message is written backwards, from the highest field number, so that each length is known when it is written. */
 function writeFunction({ name, fields, properties, isLocal }) {
   const numbersOf = ({ field, choices = [field] }) => choices.map(({ number }) => number);
   for (const property of properties) {
@@ -178,12 +178,12 @@ function readCases(f, isLocal) {
         : `${key} = ${read};`;
   const lines = [`case ${tagOf(f)}:`, `  ${assignment}`, "  break;"];
   if (!f.repeated || wireType(f) !== 0) return lines;
-  // Readers accept packed and separate values.
+  // Readers accept both packed and unpacked encoding.
   const packed = ["const stop = r.end();", `while (r.pos < stop) ${key}.push(${read});`, "r.done(stop);", "break;"];
   return [...lines, ...block(`case ${tagOf(f, 2)}:`, packed)];
 }
 
-/** Returns a property of the object that is read. */
+/** Returns the code for one property of the decoded object. */
 function result(f) {
   if (!f.message || f.repeated || !f.always) return f.key;
   const name = tsName(f.message);
@@ -272,7 +272,7 @@ function createField(f) {
   return f.presence ? given : `${given} ?? ${zero(f)}`;
 }
 
-/** Returns the function that creates the value of a oneof, whose choices are all messages, or none is. */
+/** Returns the function that creates the value of a oneof. Either all choices are messages, or none is. */
 function createChoice(name, key, choices) {
   const head = `function create${name}${pascal(key)}(init: Init<${name}>["${key}"]): ${name}["${key}"]`;
   if (choices.every((f) => !f.message)) {

@@ -44,7 +44,7 @@ describe("logs", () => {
     const rotated = () =>
       fs.readdirSync(folder.path).filter((name) => /^etcd-\d{4}-\d\d-\d\dT[\d.-]+\.log$/.test(name));
     const seen = new Set<string>();
-    // Long keys, which the log prints in full. Of each message only the first hundred lines per second are written.
+    // Use long keys, which are logged in full: each message is logged at most a hundred times per second.
     await until("the log has been rotated three times", async () => {
       await Promise.all(Array.from({ length: 200 }, (_, i) => client.kv.put(`${i}${"x".repeat(20_000)}`, "v")));
       for (const name of rotated()) seen.add(name);
@@ -139,7 +139,7 @@ it("a slow request is logged with its steps, as by etcd", async () => {
       .split("\n")
       .filter((line) => /"msg":"trace\[\d+\] range"/.test(line))
       .map((line) => JSON.parse(line) as Record<string, unknown>);
-  // Sorting by value takes longer than 100 ms at some size on every machine.
+  // On any machine, sorting by value takes longer than 100 ms once there are enough keys.
   await until("a range is slow", async () => {
     await fill(200);
     await client.kv.get("key/", { prefix: true, sortTarget: SortTarget.Value, sortOrder: SortOrder.Descend, limit: 1 });

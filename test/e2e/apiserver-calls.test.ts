@@ -1,5 +1,5 @@
 /**
- * Sends the requests with which a kube-apiserver uses etcd (k8s.io/apiserver, pkg/storage/etcd3), and compares the
+ * Sends the requests that a kube-apiserver makes to etcd (k8s.io/apiserver, pkg/storage/etcd3), and compares the
  * complete responses with a recording of the real server's. If the real server is available, the recording is compared
  * with it too; UPDATE_GOLDEN=1 records it again.
  */
@@ -137,7 +137,7 @@ const steps: readonly (readonly [what: string, request: Call | WatchCall, watche
 /** Fields with values that depend on the server and on the time. */
 const VARYING = new Set(["raftTerm", "raftIndex", "raftAppliedIndex", "dbSize", "dbSizeInUse"]);
 
-/** Makes messages readable as JSON: without zero values and generated IDs. */
+/** JSON replacer that omits zero values and masks generated IDs and other varying values. */
 function readable(key: string, value: unknown): unknown {
   if (VARYING.has(key) && value) return "#";
   if (key === "version" && typeof value === "string") return value.replace(/\.\d+$/, ".x");

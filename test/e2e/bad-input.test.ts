@@ -72,7 +72,7 @@ describe("the server refuses to start with", () => {
     }
   });
 
-  it("a data dir locked by another server, and starts when that one has stopped", async () => {
+  it("a data dir locked by another server, but starts once that server has stopped", async () => {
     using folder = temporaryFolder("locked");
     const dataDir = path.join(folder.path, "d");
     {

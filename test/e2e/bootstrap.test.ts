@@ -159,7 +159,7 @@ describe.each(bins)("a member that cannot start (%s)", (_which, bin) => {
     fs.rmSync(all[1].dataDir, { recursive: true, force: true });
     fs.renameSync(aside, all[1].dataDir);
 
-    // A member that is removed while it runs exits by itself, and again after a restart.
+    // A member that is removed while it runs exits by itself, and exits again if it is restarted.
     await using back = await launchAt(all[1], all);
     await back.ready();
     await until("it is removed", async () => (await tryCtl(first, "member", "remove", memberId)).code === 0);
@@ -226,7 +226,7 @@ describe.each(bins)("a member that cannot start (%s)", (_which, bin) => {
   });
 });
 
-it("--force-new-cluster makes a learner, or the backup of a member with a raft snapshot, the only voter", async () => {
+it("--force-new-cluster leaves one voter when run on a learner or on a backup with a raft snapshot", async () => {
   using folder = temporaryFolder("bootstrap");
   const all = (await allocateMembers(folder.path, [ourBin, ourBin])) as [MemberConfig, MemberConfig];
   const [first, second] = all;

@@ -14,7 +14,7 @@ test("a revert of 10,000 deleted keys that is killed twice is completed by the n
   await using member = await Member.start({ dataDir: path.join(folder.path, "d") });
   await using client = await connect({ endpoints: member.endpoint });
   for (let i = 0; i < KEYS; i += KEYS_PER_TXN) {
-    // Values with all byte values, which no conversion to text survives.
+    // The values cover all 256 byte values, so any conversion to text would corrupt them.
     const bytesOf = (n: number) => Uint8Array.from({ length: 20 }, (_, at) => (n * 7 + at * 13) % 256);
     const puts = Array.from({ length: KEYS_PER_TXN }, (_, n) => putOp(`k/${i + n}`, bytesOf(i + n)));
     await client.kv

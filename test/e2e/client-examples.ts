@@ -28,7 +28,7 @@ function examplesOf(page: string): Example[] {
   return codes.map((code, i) => ({ name: `${path.basename(page, ".md")}-${i + 1}`, code }));
 }
 
-/** Makes a module of an example: adds the imports and the client that it does not declare. */
+/** Turns an example into a module by adding the imports and the client that the example does not declare. */
 function moduleOf(code: string, endpoint: string): string {
   const connected = code
     .replaceAll("connect()", `connect({ endpoints: "${endpoint}" })`)

@@ -124,7 +124,7 @@ describe("conditional writes", () => {
 });
 
 describe("namespace()", () => {
-  it("has its own keys for every call, and leaves those around it alone", async () => {
+  it("prefixes the keys of every call, and leaves keys outside the prefix alone", async () => {
     const around = ["ns", "ns/", "ns0", "nr", "ns/a"];
     for (const key of around) await client.put(key, "outside");
     const ns = client.namespace("ns/").namespace("b/");
@@ -245,7 +245,7 @@ describe("transaction()", () => {
     expect([attempts, seen]).toEqual([2, "3"]);
   });
 
-  it("ends with its time limit or its signal if it never succeeds", async () => {
+  it("stops retrying at its time limit or when its signal aborts", async () => {
     const work = async (txn: Parameters<Parameters<Client["transaction"]>[0]>[0]) => {
       await txn.get("txn/hot");
       await client.put("txn/hot", "again");
@@ -277,7 +277,7 @@ async function behindNetwork() {
 const contents = (cache: Cache) => Object.fromEntries([...cache].map((entry) => [entry.key, entry.string()]));
 
 describe("cache()", () => {
-  it("follows all changes below its prefix, and yields itself after each", async () => {
+  it("follows all changes below its prefix, and yields the cache after each change", async () => {
     await client.put("cache/a", "1");
     await client.put("cache0", "outside");
     await using cache = await client.cache("cache/");
@@ -423,7 +423,7 @@ describe("lock()", () => {
 });
 
 describe("connect()", () => {
-  it("with a JWT acts as its user, and asks for another when it has expired", async () => {
+  it("with a JWT acts as its user, and asks for a new token when the old one has expired", async () => {
     const secret = `${folder.path}/secret`;
     fs.writeFileSync(secret, "of both services");
     const flags = ["--auth-token", `jwt,sign-method=HS256,priv-key=${secret}`];
@@ -460,7 +460,7 @@ describe("connect()", () => {
     );
   });
 
-  it("every call ends with its signal: aborted before, in flight, or while there is no connection", async () => {
+  it("every call rejects if its signal aborts before the call, in flight, or without a connection", async () => {
     using remote = await behindNetwork();
     const { client: own } = remote;
     const calls: Record<string, (options: { signal: AbortSignal }) => Promise<unknown>> = {

@@ -139,7 +139,7 @@ describe("lease", () => {
     expect((await client.lease.timeToLive(id)).ttl).toBe(-1);
   });
 
-  it("a lease that is kept alive outlives its TTL, and expires afterwards", async () => {
+  it("a lease that is kept alive outlives its TTL, and expires once the keep-alives stop", async () => {
     const { id, ttl } = await client.lease.grant(2);
     await client.kv.put("lease/b", "1", { lease: id });
     const until = Date.now() + ttl * 2000;

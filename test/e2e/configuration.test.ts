@@ -1,5 +1,5 @@
-// Tests flags, variables and config files with a running server: all flags at once in each form, and flags with an
-// effect that only a running server shows.
+// Tests flags, environment variables and config files: all flags at once in each of the three forms, and flags whose
+// effect shows only in a running server.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
@@ -86,7 +86,7 @@ describe("all flags at once", () => {
     });
   });
 
-  it("are accepted as variables", async () => {
+  it("are accepted as environment variables", async () => {
     using folder = temporaryFolder("flags");
     const values = await workingValues(folder.path);
     const env: Record<string, string> = {};
@@ -170,7 +170,7 @@ describe("flags with a visible effect", () => {
     expect(member.log).not.toContain('"msg":"Skipping defragmentation"');
   });
 
-  it("--log-format=console logs calls slower than --warning-unary-request-duration in columns", async () => {
+  it("calls slower than --warning-unary-request-duration are logged in the console log format", async () => {
     using folder = temporaryFolder("flags");
     const flags = ["--log-format=console", "--warning-unary-request-duration=1ns"];
     await using member = await Member.start({ dataDir: folder.path, flags });
@@ -178,7 +178,7 @@ describe("flags with a visible effect", () => {
     await until("the call is logged", async () => /\twarn\t\S+\trequest stats\t/.test(member.log));
   });
 
-  it("--max-learners limits learners, and a new value does not change earlier outcomes", async () => {
+  it("--max-learners limits learners, and a restart with another limit keeps the same members", async () => {
     using folder = temporaryFolder("flags");
     const place = { dataDir: folder.path, clientPort: await freePort(), peerPort: await freePort() };
     const options = (max: number) => ({ ...place, flags: [`--max-learners=${max}`, "--strict-reconfig-check=false"] });

@@ -1,6 +1,6 @@
 /**
- * Replays recorded sessions of the real tools with ours. The recordings are beside the checkout; without them the tests
- * are skipped. There is one test per combination of tools and server.
+ * Replays sessions recorded with the real tools and compares the output. The recordings are beside the checkout;
+ * without them the tests are skipped. There is one test per combination of tools and server.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";

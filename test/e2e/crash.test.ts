@@ -18,7 +18,7 @@ const PAGE = 10_000;
 const keyOf = (n: number): string => `key-${n}`;
 const pairValueOf = (n: number): string => `${n}:`.padEnd(VALUE_BYTES, "v");
 
-/** Puts keys 0, 1, 2, ... until the server has gone or all are written; returns the acknowledged and the sent ones. */
+/** Puts keys 0, 1, 2, ... until a put fails or all are written; returns the acknowledged keys and the number sent. */
 async function load(
   client: Client,
   onAcknowledged: (count: number) => void,

@@ -114,7 +114,7 @@ it("/debug/vars returns raft's state with etcd's field names", async () => {
   });
 });
 
-// Only the server's own HTTP/2 implementation sees single header fields.
+// Only the server's own HTTP/2 implementation sees individual header fields.
 it.skipIf(isOnReferenceTransport)(
   "GODEBUG=http2debug=2 prints the header fields of calls, like a Go server",
   async () => {

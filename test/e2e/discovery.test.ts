@@ -48,7 +48,7 @@ it.for([
   expect(await ctl(again, "get", "key")).toBe("key\nvalue\n");
 });
 
-it("a member waits for the service, and exits if the size is missing", async () => {
+it("a member waits for the service, and exits if the cluster size key is missing", async () => {
   using folder = temporaryFolder("discovery");
   const clientPort = await freePort();
   const options = await optionsOf(`${folder.path}/a`, `127.0.0.1:${clientPort}`, "--discovery-request-timeout=1s");

@@ -1,6 +1,6 @@
 /**
- * Injects faults into running servers, and expects `etcdctl doctor` to name the member and the step. On a busy machine
- * it may rightly find more, so each test looks only for its own fault.
+ * Injects faults into running servers, and expects `etcdctl doctor` to name the member and the failed step. On a busy
+ * machine it may find other real problems, so each test looks only for its own fault.
  */
 import path from "node:path";
 import { expect, it } from "vitest";

@@ -174,7 +174,7 @@ test.skipIf(!hasScript).each([
   [{ TERM: "dumb" }, [], false],
   [{}, ["--color=never"], false],
   [{ NO_COLOR: "1", TERM: "dumb" }, ["--color=always"], true],
-] as const)("colours with %j and %j", async (env, words, isColored) => {
+] as const)("colouring follows the environment %j and the flags %j", async (env, words, isColored) => {
   await must("etcdctl", ["--endpoints", member.endpoint, "put", "color", "1"]);
   const screen = terminal(["get", "color", ...words], env as Record<string, string>);
   expect(await screen.end()).toBe(0);

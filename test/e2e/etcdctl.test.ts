@@ -17,7 +17,7 @@ const isScript = (line: string): boolean => line === "" || /^(#|<|\$|\^C)/.test(
 
 test("all commands print the output in testdata/etcdctl.txt", { timeout: 600_000 }, async () => {
   using folder = temporaryFolder("etcdctl");
-  // With this peer address the members have their default IDs.
+  // With this peer address the member and the cluster get etcd's default IDs.
   const flags = [
     "--initial-advertise-peer-urls=http://localhost:2380",
     "--initial-cluster=default=http://localhost:2380",

@@ -67,7 +67,7 @@ async function seen(member: Member): Promise<string> {
 
 const utl = (...args: string[]) => must("etcdutl", args);
 
-/** Starts a server on the data dir, compares its data, and stops it. */
+/** Starts a server on the data dir, compares its data with `before` if given, and stops it. Returns the data. */
 async function atStop(what: string, dataDir: string, bin: string, before: string | undefined): Promise<string> {
   await using member = await Member.start({ dataDir, bin });
   const now = await seen(member);
@@ -123,7 +123,7 @@ describe("a member's data", () => {
   );
 
   it.skipIf(!realBin)(
-    "is restored from a snapshot on either server, with the same status as from the real tool",
+    "is restored from a snapshot on either server, and snapshot status matches the real tool's",
     async () => {
       const real = realBin as string;
       using folder = temporaryFolder("utl-restore");
@@ -155,7 +155,7 @@ describe("a member's data", () => {
       const again = path.join(folder.path, "again");
       await must("etcdutl", ["snapshot", "restore", saved, "--data-dir", again], { bin: real });
       await atStop("saved offline", again, real, before);
-      // The revision increases, and everything before it is compacted.
+      // The revision increases, and all earlier revisions are marked as compacted.
       const bumped = path.join(folder.path, "bumped");
       await utl(
         "snapshot",
@@ -181,7 +181,7 @@ describe("a member's data", () => {
     },
   );
 
-  it.skipIf(!oldBin || !realBin)("of 3.4 is restored, and served by ours and by 3.5", async () => {
+  it.skipIf(!oldBin || !realBin)("is restored from a 3.4 snapshot, and served by our server and by 3.5", async () => {
     using folder = temporaryFolder("utl-34");
     const file = path.join(folder.path, "s.db");
     let before: string;

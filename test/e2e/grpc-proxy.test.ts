@@ -133,7 +133,7 @@ it("serves 200 identical watchers with one watch on the member, and resumes them
   await until("the member has no watch any more", async () => (await left()) === 0);
 });
 
-it("ends the watch of a client that vanishes, and does not let one that stops reading delay others", async () => {
+it("does not let a client that stops reading delay others, and ends its watch when it is killed", async () => {
   using folder = temporaryFolder("grpc-proxy-vanish");
   const { member: first, proxy: opened } = await startBoth(folder.path);
   await using member = first;

@@ -1,4 +1,4 @@
-/** Tests requests within the size limit whose content would take seconds or hours without further limits. */
+/** Tests requests that fit the size limit but would take seconds or hours to process without further limits. */
 import { once } from "node:events";
 import http from "node:http";
 import path from "node:path";
@@ -63,7 +63,7 @@ it("messages that arrive faster than they are read stay in order, and a truncate
   using folder = temporaryFolder("content");
   await using member = await Member.start({ dataDir: path.join(folder.path, "d") });
   const session = await connect(member.clientUrl);
-  // More than the window of a stream.
+  // More data than a stream's flow-control window.
   const ids = Array.from({ length: 40_000 }, (_, n) => 2n ** 60n + BigInt(n));
   const all = Buffer.concat(ids.map((id, n) => (n % 100 ? framed : compressed)(LeaseKeepAliveRequest.encode({ id }))));
   const send = async (bytes: Buffer) => {
@@ -129,7 +129,7 @@ it("clients that wait for a lock with a long name cannot fill the heap", async (
   expect(await httpGet(`${member.clientUrl}/version`)).toContain("etcdserver");
 });
 
-it("changes of members with impossible IDs are refused, and the cluster continues", async () => {
+it("membership changes with impossible member IDs are refused, and the cluster continues", async () => {
   await using cluster = await TestCluster.start({ bins: threeOfOurs });
   for (const { endpoint } of cluster.slots) {
     await using client = await connectClient({ endpoints: [endpoint] });
@@ -165,7 +165,7 @@ it("requests that time out without a quorum cannot fill the heap", async () => {
   expect(await httpGet(`${member.clientUrl}/version`)).toContain("etcdserver");
 });
 
-it("the limit for comparisons tells a client without permission nothing about keys", async () => {
+it("the limit on txn comparisons does not reveal to an unauthorized client whether keys exist", async () => {
   using folder = temporaryFolder("content");
   await using member = await Member.start({ dataDir: path.join(folder.path, "d") });
   const client = await connectClient({ endpoints: [member.endpoint] });

@@ -1,6 +1,7 @@
 /**
- * A follower returns too far behind for the log and must catch up with a snapshot, without an election. This test uses
- * 20 MB; `npm run soak -- lag` uses a gigabyte and measures the effect on the leader's writers.
+ * A follower restarts after the leader has compacted the entries it needs, so it must catch up from a snapshot, without
+ * an election. This test uses 20 MB; `npm run soak -- lag` uses a gigabyte and measures the effect on the leader's
+ * writers.
  */
 import { describe, expect, it } from "vitest";
 import { laggingFollower } from "./harness/lagging.ts";

@@ -1,7 +1,7 @@
 /**
  * Tests the log lines that operators and log parsers rely on: starts, uses, stops and restarts a member, and checks
  * that every line in a recording of the real server's log exists with the same fields. If the real server is available,
- * the recording is compared with it too; UPDATE_GOLDEN=1 records it again.
+ * its log is checked against the recording too; UPDATE_GOLDEN=1 rewrites the recording.
  */
 import fs from "node:fs";
 import path from "node:path";

@@ -23,12 +23,12 @@ async function post(member: Member, method: string, body: object): Promise<Recor
   return (await response.json()) as Record<string, unknown>;
 }
 
-it.for(["kill", "stop"] as const)("a deletion is applied once and whole despite a %s during it", async (end) => {
+it.for(["kill", "stop"] as const)("a deletion interrupted by a %s is applied once and in full", async (end) => {
   using folder = temporaryFolder("long-write");
   const dataDir = path.join(folder.path, "d");
   await using member = await Member.start({ dataDir });
   await fill(member, 10_000);
-  // Repeating the deletion makes it long without more data.
+  // Repeating the deletion makes the transaction slow to apply without needing more keys.
   const value = DeleteRangeRequest.create({ key: Buffer.from("k"), rangeEnd: Buffer.from("l") });
   const success = Array(128).fill({ request: { kind: "requestDeleteRange", value } });
   const session = await connect(member.clientUrl);

@@ -23,7 +23,7 @@ function followNote(dataDir: string): void {
   execSync(command, { cwd: dataDir, env, stdio: "pipe" });
 }
 
-it("a killed member leaves a note whose command works after a move and with --wal-dir", async () => {
+it("a killed member leaves a note whose command works in a moved data directory and with --wal-dir", async () => {
   using folder = temporaryFolder("note");
   const [dataDir, moved] = [path.join(folder.path, "data"), path.join(folder.path, "moved")];
   await writeAndKill(dataDir, "--wal-dir", path.join(folder.path, "ann's $log"));

@@ -1,6 +1,6 @@
 /**
- * Tests our members in a cluster with real etcd 3.4 members: the cluster version stays 3.4 until the last of those is
- * removed.
+ * Tests our members in a cluster with real etcd 3.4 members: the cluster version stays 3.4 until the last 3.4 member
+ * is removed.
  */
 import { expect, it } from "vitest";
 import { ctl, launchAt, makeLeader, type MemberConfig, allocateMembers, statusOf, tryCtl } from "./harness/cluster.ts";
@@ -24,7 +24,7 @@ async function agree(members: readonly Member[]): Promise<void> {
 }
 
 it.skipIf(!oldBin)(
-  "our members join a 3.4 cluster and lead it; the version becomes 3.5 when only they are left",
+  "our members join a 3.4 cluster and lead it; the version becomes 3.5 when the 3.4 member is removed",
   async () => {
     using folder = temporaryFolder("mixed-versions");
     const all = await allocateMembers(folder.path, [oldBin as string, ourBin, ourBin]);

@@ -190,7 +190,7 @@ describe("a very large range response", () => {
     },
   );
 
-  it("is complete, and the same unary and streamed, during concurrent writes", async () => {
+  it("is complete during concurrent writes, and has the same keys whether unary or streamed", async () => {
     const session = await connect(member.clientUrl);
     const request = RangeRequest.encode(all);
     const writing = (async () => {
@@ -223,7 +223,7 @@ describe("a very large range response", () => {
     session.destroy();
   });
 
-  it("is rejected as a stream for requests that cannot be streamed", async () => {
+  it("is not streamed for an empty key, a sort order or a revision filter; countOnly and limit work", async () => {
     const session = await connect(member.clientUrl);
     const ask = (init: object) =>
       call(session, KV.methods.rangeStream.path, RangeRequest.encode(RangeRequest.create({ ...all, ...init })));

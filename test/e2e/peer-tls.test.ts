@@ -83,7 +83,7 @@ describe("members with certificates", () => {
       // The wrong name again: existing connections stay open, new ones are rejected.
       await authority.issue(third.name, "stranger");
       await one.kill();
-      // If the third member leads now, the first does not get ready until it accepts that member again.
+      // If the third member leads now, the first is not ready until it accepts the third again, so do not wait.
       one = await launch(first, all, firstFlags);
       await until("the stranger is refused again", () => refused.test(one.log));
 

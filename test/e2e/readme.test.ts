@@ -5,12 +5,12 @@ import path from "node:path";
 import { expect, it } from "vitest";
 import { codeBlocks, runScript } from "./harness/doc-blocks.ts";
 import { freePort, repoRoot } from "./harness/processes.ts";
-// Imported so that its test never overlaps with those below: both files pack the client library in the same folder.
+// Imported so that its test and those below never run at once: both files pack the client library in the same folder.
 import "./client-examples.ts";
 
 /**
- * The reader's other terminal: a server that runs there gets Ctrl-C before the next one starts. Job control gives it a
- * process group, as a terminal does.
+ * Simulates the reader's second terminal: the server running there gets Ctrl-C before the next one starts. Job control
+ * gives each server its own process group, as a terminal does.
  */
 const OTHER_TERMINAL = `set -m
 stop() { kill -INT -- -$server && wait $server || true; }
@@ -52,11 +52,11 @@ it("all shell blocks of README.md work in order", async () => {
     return { script, env };
   });
   expect(output).toMatch(/exit code 0$/);
-  // Before the backup and from the restored data.
+  // The key is read twice: before the backup, and from the restored data.
   expect(output.match(/^foo\nbar$/gm)).toHaveLength(2);
 }, 900_000);
 
-it("the shell blocks of the packages' pages, and the examples of etcd3, work in a new project", async ({ skip }) => {
+it("the shell blocks of the package READMEs, and the etcd3 examples, work in a new project", async ({ skip }) => {
   const output = await runScript(async (folder) => {
     skip(!hasRegistry(folder), "there is no registry");
     const blocks = [
@@ -64,7 +64,7 @@ it("the shell blocks of the packages' pages, and the examples of etcd3, work in 
       ...codeBlocks("packages/etcd-ts/README.md", "sh"),
     ];
     const isInstallation = (block: string) => block.startsWith("npm install");
-    // The packages come from here instead of the registry.
+    // Install the locally packed tarballs instead of the registry's packages.
     const installations = blocks
       .filter(isInstallation)
       .map((block) =>

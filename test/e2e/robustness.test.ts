@@ -56,12 +56,12 @@ function expectSound(outcome: RobustnessOutcome): void {
 }
 
 describe("the history recorded by clients and watchers under faults", () => {
-  it("is consistent with three of our members", async () => {
+  it("passes the checks on three of our members", async () => {
     expectSound(await robustness({ rounds: 3, seed: Math.floor(Math.random() * 1e9) }));
   }, 300_000);
 
   it.skipIf(!realBin)(
-    "is consistent with three real members",
+    "passes the checks on three real members",
     async () => {
       const real = realBin as string;
       const seed = Math.floor(Math.random() * 1e9);

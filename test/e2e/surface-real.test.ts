@@ -329,7 +329,7 @@ describe.skipIf(realBin === undefined)("compared with the real server (needs ETC
 const promtool = spawnSync("promtool", ["--version"]).status === 0;
 
 it.skipIf(!promtool)(
-  "promtool reports nothing about /metrics except etcd's own metric names (needs promtool)",
+  "promtool reports nothing about /metrics except the naming of etcd's own metrics (needs promtool)",
   async () => {
     using folder = temporaryFolder("promtool");
     await using member = await Member.start({ dataDir: `${folder.path}/data`, flags: ["--metrics", "extensive"] });

@@ -1,4 +1,4 @@
-/** Tests deploy/etcd.service, and the notification that systemd waits for. Skipped where their programs are missing. */
+/** Tests deploy/etcd.service, and the notification that systemd waits for. Skipped if the needed tools are missing. */
 import { spawn, spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
@@ -11,7 +11,7 @@ it.skipIf(!has("systemd-analyze"))("systemd-analyze verify accepts deploy/etcd.s
   using folder = temporaryFolder("unit");
   const unit = path.join(folder.path, "etcd.service");
   const text = fs.readFileSync(path.join(repoRoot, "deploy", "etcd.service"), "utf8");
-  // systemd looks for a program without a path only in the system's folders.
+  // systemd resolves a bare program name only in system folders, so use an absolute path.
   fs.writeFileSync(unit, text.replace(/^ExecStart=etcd$/m, `ExecStart=${path.join(ourBin, "etcd")}`));
   const { status, stderr } = spawnSync("systemd-analyze", ["verify", unit], { encoding: "utf8" });
   expect([status, stderr]).toEqual([0, ""]);

@@ -38,7 +38,7 @@ test.skipIf(!hasScript)(
     const signalled = new Terminal(["sh", "-c", `echo "pid $$ "; exec ${top}`], env);
     await signalled.waitFor(HELP_LINE);
     const pid = Number(/pid (\d+) /.exec(signalled.shown)?.[1]);
-    // No shell is there to continue the process, so the signal does not stop it.
+    // The process group is orphaned (no shell could resume it), so SIGTSTP does not stop the process.
     process.kill(pid, "SIGTSTP");
     await until("the screen is drawn again", () => signalled.shown.split(RESTORED)[1]?.includes(HELP_LINE));
     process.kill(pid, "SIGTERM");

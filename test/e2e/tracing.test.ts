@@ -174,7 +174,7 @@ describe("distributed tracing", () => {
     }
   });
 
-  it("samples all calls at a rate of a million, streams too, and sends the remaining spans at shutdown", async () => {
+  it("traces every call and stream at a sampling rate of 100%, and flushes pending spans at shutdown", async () => {
     using folder = temporaryFolder("tracing");
     await using collector = await Collector.start();
     await using member = await Member.start({ dataDir: `${folder.path}/data`, flags: flags(collector, 1_000_000) });

@@ -113,7 +113,7 @@ it("a member that was added during a downgrade can join when all others have bec
   await untilVersions([first, added], "3.5 3.5");
 });
 
-it.skipIf(!real36)("a cluster of etcd 3.6 moves to ours and back, by new members and in place", async () => {
+it.skipIf(!real36)("a cluster of etcd 3.6 moves to ours and back, by member replacement and in place", async () => {
   await underLoad({ ...LIGHT_LOAD, bins: [real36, real36, real36] }, async (cluster, load) => {
     await untilVersions(cluster.slots, "3.6 3.6 3.6");
     for (const bin of [ourBin, real36]) {
@@ -130,7 +130,7 @@ it.skipIf(!real36)("a cluster of etcd 3.6 moves to ours and back, by new members
 it.skipIf(!real36 || !realBin).each([
   ["ours", 0],
   ["etcd 3.6", 2],
-] as const)("etcd 3.5 takes over after a downgrade that %s leads", async (_name, leader) => {
+] as const)("etcd 3.5 takes over after a downgrade (leader: %s)", async (_name, leader) => {
   const flagsOf = async ({ bin }: Slot) => (bin === ourBin ? [AS_36] : []);
   await underLoad({ ...LIGHT_LOAD, bins: [ourBin, ourBin, real36], cluster: { flagsOf } }, async (cluster, load) => {
     const slots = threeOf(cluster);

@@ -32,7 +32,7 @@ test("flags and arguments may be mixed; -- ends the flags", () => {
   expect([flags.string("write-out"), flags.number("limit"), flags.bool("interactive")]).toEqual(["json", 16, false]);
 });
 
-test("shorthands accept their value in all forms and may be combined", () => {
+test("short flags accept -wVALUE, -w=VALUE and -w VALUE, and may be combined", () => {
   expect([["-wjson"], ["-w=json"], ["-w", "json"]].map((argv) => parse(...argv).string("write-out"))).toEqual([
     "json",
     "json",
@@ -123,7 +123,7 @@ test("resolve() finds commands after flags and by any unambiguous prefix", () =>
   expect(() => find("--nosuch", "get", "k")).toThrow('unknown command "k" for "ctl"');
 });
 
-test("commander runs the action with the flags of all levels", async () => {
+test("commander runs the action with the flags of the command and of its parents", async () => {
   const seen: unknown[] = [];
   const health = new Command<string>("health").run((context, args) => void seen.push(context, args));
   const root = new Command<string>("ctl")

@@ -52,9 +52,9 @@ export class Command<Context> extends CommanderCommand {
   exampleLines: readonly string[] = [];
   /** Kinds of the positional arguments, for completion; `file` completes file names. */
   argumentKinds: readonly string[] = [];
-  /** Not in etcd's own tool: listed separately, and ignored when a prefix of a name is checked for ambiguity. */
+  /** True if etcd's own tool lacks this command. Help lists it separately; an ambiguous prefix never selects it. */
   isExtra = false;
-  /** The replacement for a deprecated command, which is not listed in the help. */
+  /** For a deprecated command, what to use instead. The help does not list deprecated commands. */
   deprecation: string | undefined;
   /** False for a command that only groups others. */
   isRunnable = false;
@@ -138,7 +138,7 @@ export class Command<Context> extends CommanderCommand {
     return this.path.slice(0, -1).flatMap(({ options }) => options.filter((each) => each.name() !== "help"));
   }
 
-  /** The commands without subcommands below this one. */
+  /** The leaf commands of the tree that starts at this command. */
   get leaves(): readonly Command<Context>[] {
     return this.commands.length === 0 ? [this] : this.commands.flatMap(({ leaves }) => leaves);
   }

@@ -15,7 +15,7 @@ export interface Candidates {
 export const isCompletionRequest = ([first]: readonly string[]): boolean =>
   first === "__complete" || first === "__completeNoDesc";
 
-/** Kind of the word being typed, with its candidates if the command tree has them. */
+/** The kind of word being typed. Includes the candidates if they can be taken from the command tree. */
 export type Completing =
   | { readonly kind: "names"; readonly candidates: Candidates }
   | { readonly kind: "flagValue"; readonly flag: Flag; readonly written: string }

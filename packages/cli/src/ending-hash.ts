@@ -1,4 +1,4 @@
-// Checks a snapshot while it is read as a stream: whole pages, followed by the SHA-256 of all that precedes it.
+// Checks a snapshot while it is read as a stream: it must be whole pages, followed by their SHA-256.
 import { createHash } from "node:crypto";
 
 const HASH_BYTES = 32;

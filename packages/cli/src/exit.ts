@@ -20,6 +20,6 @@ export class ExitError extends Error {
 
 export const badArgs = (message: string): ExitError => new ExitError(BAD_ARGS, message);
 
-/** Creates an error for a command whose output has already reported it. @param message used in JSON errors */
+/** Creates an error for a failure that the command has already printed. @param message used in JSON errors */
 export const exitSilently = (exitCode: number, message = "failed"): ExitError =>
   new ExitError(exitCode, message, { isReported: true });

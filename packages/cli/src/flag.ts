@@ -1,4 +1,4 @@
-// Flags: options of commander that parse values like Go's pflag.
+// Flags: commander options that parse their values as Go's pflag does.
 import { Option } from "commander";
 import { toBytes } from "./go/bytes.ts";
 import { ParseError, parseBool, parseDuration, parseInt64, parseUint32, parseUint64 } from "./go/strconv.ts";
@@ -35,7 +35,7 @@ export interface FlagOptions {
 
 export class Flag extends Option {
   readonly type: FlagType;
-  /** The type as it follows the name in the help. */
+  /** The type name that the help prints after the flag's name. */
   readonly typeLabel: string;
   readonly defaultText: string;
   readonly isRequired: boolean;

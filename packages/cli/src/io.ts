@@ -3,7 +3,7 @@
 
 export interface Output {
   write(piece: string | Uint8Array): void;
-  /** Whether a person reads the output. False for a terminal without a size, which a program reads. */
+  /** Whether a person reads the output. False for a terminal without a size: assume that a program reads it. */
   readonly isTerminal: boolean;
   /** Width of the terminal. */
   readonly columns?: number | undefined;
@@ -57,9 +57,9 @@ export interface Io {
   sibling(name: string): readonly string[];
   /** Runs a command to its end; its output goes to this process's streams. */
   run(child: Child): Promise<ChildEnd>;
-  /** Makes SIGINT and SIGTERM abort the returned signal, with their name as reason, instead of ending the process. */
+  /** Makes SIGINT and SIGTERM abort the returned signal instead of ending the process; the reason is their name. */
   catchSignals(): AbortSignal;
-  /** Takes over the terminal of standard output. Signals that end the process restore it first. */
+  /** Takes over the terminal of standard output. The terminal is restored before a signal ends the process. */
   openScreen(onEvent: (event: ScreenEvent) => void): Screen;
   /** A monotonic clock in milliseconds, with fractions. */
   now(): number;

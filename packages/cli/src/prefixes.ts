@@ -21,9 +21,9 @@ interface PrefixNode {
 }
 
 export interface PrefixOptions {
-  /** All keys start with this; the first result has their sums. */
+  /** Common prefix of all keys; the first result has the sums over all of them. */
   readonly root?: Uint8Array;
-  /** A prefix ends with this, as `/config/` with `/`. */
+  /** The bytes that end a prefix, such as the last `/` in `/config/`. */
   readonly separator: Uint8Array;
   /** Maximum number of results, including the first. */
   readonly top: number;
@@ -71,8 +71,8 @@ export class PrefixSums {
       list.push({ prefix: node.prefix, level, sums: node.sums });
       for (let next = take(node); next; next = take(node)) visit(next, level + 1);
     };
-    // Removes and returns the heaviest remaining prefix below `node`. It is a direct child: its parent would be
-    // heavier.
+    // Removes and returns the heaviest remaining prefix below `node`. It is a direct child of `node`, because any
+    // prefix between the two would be heavier.
     const take = (node: PrefixNode): PrefixNode | undefined => {
       const at = rest.findIndex(({ prefix }) => startsWith(prefix, node.prefix));
       return at < 0 ? undefined : rest.splice(at, 1)[0];

@@ -188,7 +188,7 @@ function readHidden(): Promise<string> {
   });
 }
 
-/** Returns the command that starts another program: its bundle in the same dist/ folder or, without one, its name. */
+/** Returns the command that runs another program's bundle in the same dist/ folder, or else just its name. */
 function sibling(name: string): readonly string[] {
   const here = path.dirname(fileURLToPath(import.meta.url));
   const bundle = [here, path.dirname(here)]
@@ -220,8 +220,8 @@ async function runChild({ words, env, hasInput }: Child): Promise<ChildEnd> {
 function catchSignals(): AbortSignal {
   const controller = new AbortController();
   for (const name of ["SIGINT", "SIGTERM"] as const) {
-    // The launcher's handlers are active until here. Add the new one first: without any handler a signal would end the
-    // process.
+    // The launcher's handlers are still installed. Add the new handler before removing them: without any handler, a
+    // signal would end the process.
     const earlier = process.listeners(name);
     process.on(name, () => controller.abort(name));
     for (const listener of earlier) process.off(name, listener);

@@ -6,7 +6,7 @@ import type { Output, Screen, ScreenEvent } from "./io.ts";
 const ENTER = "\x1b[?1049h\x1b[?25l\x1b[?7l";
 const LEAVE = "\x1b[?7h\x1b[?25h\x1b[?1049l";
 const HOME = "\x1b[H";
-/** Both must be written before the text of a line. After a line of full width, they would erase its last character. */
+/** Write these two sequences before a line's text. After a full-width line, they would erase its last character. */
 const CLEAR_LINE = "\x1b[K";
 const CLEAR_BELOW = "\x1b[J";
 
@@ -43,7 +43,7 @@ export function openScreen(out: Output, onEvent: (event: ScreenEvent) => void): 
     process.off("SIGTSTP", suspend);
     // Stops all processes of the job, as the terminal does for Ctrl-Z.
     process.kill(0, "SIGTSTP");
-    // Fires when the shell continues the process. Without a shell, the signal has no effect, and this fires soon.
+    // The timer fires once the shell resumes the process. Without a shell, SIGTSTP has no effect and it fires soon.
     resuming = setTimeout(() => {
       process.on("SIGTSTP", suspend);
       show();

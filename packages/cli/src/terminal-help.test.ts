@@ -27,7 +27,7 @@ const tool = () =>
 const options = { columns: 50, colors: noColors, groups: [{ title: "Things", names: ["write", "read"] }] };
 const find = (name: string) => tool().resolve([name]).command;
 
-test("terminalHelp() lists the commands of a program in groups, and the others after them", () => {
+test("terminalHelp() lists commands by group, then the ungrouped ones", () => {
   expect(terminalHelp(tool(), options)).toBe(`Stores things
 
   tool <command>
@@ -64,7 +64,7 @@ Options for all commands: tool help options
 `);
 });
 
-test("terminalHelp() lists the flags that a group adds to its commands", () => {
+test("terminalHelp() lists the flags that a command inherits from its parent command", () => {
   expect(terminalHelp(tool().resolve(["shelf", "count"]).command, options)).toBe(`Count shelves
 
   tool shelf count [options]

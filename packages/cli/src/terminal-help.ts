@@ -13,13 +13,13 @@ export interface CommandGroup {
 export interface TerminalHelpOptions {
   readonly columns: number;
   readonly colors: Colors;
-  /** Groups of the program's commands; the others follow below "Other". */
+  /** Groups of the program's commands; commands in no group are listed under "Other". */
   readonly groups: readonly CommandGroup[];
 }
 
-/** If the program has more flags than this, the help of a command only refers to them. */
+/** If there are more global flags than this, a command's help points to `help options` instead of listing them. */
 const LISTED_FLAGS_MAX = 3;
-/** The description of a longer name starts on the next line. */
+/** If a name is longer than this, its description starts on the next line. */
 const NAME_COLUMNS_MAX = 32;
 const GAP = "  ";
 /** Indentation of a continued command line. */
@@ -63,7 +63,7 @@ export function terminalHelp(command: AnyCommand, options: TerminalHelpOptions):
 export function shortUsage({ fullName, isRunnable, path, synopsis }: AnyCommand): string {
   if (!isRunnable) return `${fullName} <command>`;
   const words = synopsis.replace(/ ?\[flags\]$/, "");
-  // All commands have --help.
+  // Every command has --help, so a command with one option has no flags worth mentioning.
   const isComplete = words.includes("[options]") || path.slice(1).every(({ options }) => options.length === 1);
   return [fullName, ...(isComplete ? [] : ["[options]"]), words].join(" ").trimEnd();
 }
@@ -72,7 +72,7 @@ export function shortUsage({ fullName, isRunnable, path, synopsis }: AnyCommand)
 export const terminalOptions = (program: AnyCommand, options: TerminalHelpOptions): string =>
   `Options for all commands of ${program.name()}\n${list(flagRowsOf(program.options), options)}`;
 
-/** Wraps text between words; a longer word gets a line of its own. */
+/** Wraps text between words; a word longer than `columns` gets a line of its own. */
 export function wrap(words: readonly string[], columns: number, lineEnd = "\n"): string {
   const lines: string[] = [];
   for (const word of words) {

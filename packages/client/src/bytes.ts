@@ -25,7 +25,7 @@ export function keyOfId(id: string): Uint8Array {
 /** A value to write; a number is stored as decimal text. */
 export type Value = BytesLike | number;
 
-/** Encodes a value; see {@link toBytes}. Throws a TypeError for NaN, which is a mistake of the caller. */
+/** Encodes a value; see {@link toBytes}. Throws a TypeError for NaN, which indicates a bug in the caller. */
 export function toValue(value: Value): Uint8Array {
   if (Number.isNaN(value)) throw new TypeError("a value must not be NaN");
   return toBytes(typeof value === "number" ? String(value) : value);

@@ -41,7 +41,7 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
   /** Keyed by {@link idOfKey}. */
   #entries = new Map<string, Entry>();
   #revision = 0;
-  /** Set when the cache is no longer kept up to date; without an error if it was closed. */
+  /** Set once the cache is no longer kept up to date; has no `error` if close() ended it. */
   #end: { readonly error?: unknown } | undefined;
   readonly #waiting: (() => void)[] = [];
 

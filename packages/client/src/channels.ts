@@ -1,6 +1,6 @@
 /**
  * The client's connections: one gRPC channel per endpoint, created on first use. Calls are distributed round robin over
- * the connected endpoints. If none is connected, a call waits for the first one until its own deadline. Unreachable
+ * the connected endpoints. If none is connected, a call waits until one connects or its deadline passes. Unreachable
  * endpoints are skipped without an error, as in etcd's client.
  */
 import { isIP } from "node:net";
@@ -24,7 +24,7 @@ const KEEP_ALIVE_MIN_MS = 10_000;
 const PROBE_PATH = "/grpc.health.v1.Health/Check";
 /** Longest wait for a state change of one channel before all channels are checked again. */
 const STATE_WATCH_MS = 1_000;
-/** grpc fails the probe immediately if it has no connection; this bounds the call if a connection exists after all. */
+/** Without a connection, grpc fails the probe at once; this timeout applies if the channel has connected meanwhile. */
 const PROBE_TIMEOUT_MS = 100;
 /** Extracts the reason from grpc's error for a channel without a connection. */
 const NO_CONNECTION =

@@ -158,7 +158,7 @@ describe("call()", () => {
     expect((await c.kv.get("k", { timeoutMs: 30_000 })).count).toBe(2);
   });
 
-  it("call() fails with etcd's deadline text, connected or not", async () => {
+  it("call() times out with 'context deadline exceeded', whether or not it is connected", async () => {
     const fake = await server();
     fake.on(KV.methods.range, () => new Promise<never>(() => {}));
     const error = { code: Code.DeadlineExceeded, details: "context deadline exceeded" };

@@ -1,10 +1,10 @@
 /**
  * The client of one cluster: its connections, its authentication, and the three kinds of call (unary, server stream,
  * bidirectional stream). The service clients (`kv`, `lease`, `cluster`, `maintenance`, `auth`) and {@link Keyspace} use
- * these.
+ * these calls.
  *
- * A call waits for a connected endpoint, sends its token, and is retried according to `retry.ts`. It ends with its
- * response, its timeout or its signal.
+ * A call waits for a connected endpoint, sends its token, and is retried according to `retry.ts`. It ends when the
+ * response arrives, the timeout expires or the signal is aborted.
  */
 import type { ClientDuplexStream, ClientReadableStream, Metadata } from "@grpc/grpc-js";
 import { AuthClient } from "./auth.ts";
@@ -52,7 +52,7 @@ export interface Duplex<Request, Response> extends AsyncIterable<Response> {
 }
 
 /**
- * Creates a client, by default of the server on 127.0.0.1:2379. If a username and a password are set, authenticates
+ * Creates a client. The default endpoint is 127.0.0.1:2379. If a username and a password are set, authenticates
  * within the dial timeout. Without them no connection is made before the first call.
  */
 export function connect(options: ConnectOptions = {}): Promise<Client> {
@@ -254,7 +254,7 @@ export class Client extends Keyspace implements AsyncDisposable {
     }
   }
 
-  /** Calls a server-streaming method. Only a limited number of responses is received before the caller reads them. */
+  /** Calls a server-streaming method. Buffers only a limited number of responses that the caller has not read. */
   async *serverStream<Request, Response>(
     method: MethodOf<Request, Response>,
     request: Request,

@@ -1,6 +1,6 @@
 /**
- * A key with its value, and its conversion to text, numbers and JSON. A conversion throws a TypeError if the value does
- * not have this format.
+ * A key with its value, and its conversion to text, numbers and JSON. A conversion throws a TypeError if the value is
+ * not in the requested format.
  */
 import { isUtf8 } from "node:buffer";
 import { inspect } from "node:util";
@@ -67,7 +67,7 @@ export class Entry {
 
 const quote = (key: Uint8Array): string => JSON.stringify(toText(key));
 
-/** Decodes a key; throws a TypeError if it is not UTF-8, since its text would name another key. */
+/** Decodes a key; throws a TypeError if it is not UTF-8, since lossy decoding would produce a different key. */
 export function decodeKey(key: Uint8Array): string {
   if (!isUtf8(key)) throw new TypeError(`the key ${quote(key)} is not UTF-8; use its bytes`);
   return toText(key);

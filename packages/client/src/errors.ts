@@ -34,7 +34,7 @@ export class ConnectionError extends Error {
   }
 }
 
-/** A conditional write was refused, as the key is not in the state that was read. Nothing was written. */
+/** A conditional write was refused because the key has changed since it was read. Nothing was written. */
 export class ConflictError extends Error {
   override readonly name = "ConflictError";
 

@@ -33,8 +33,8 @@ export type ReadOptions = CallOptions & Pick<GetOptions, "revision" | "serializa
 /** Options of a write that depends on the key's state. */
 export interface ConditionalOptions extends CallOptions {
   /**
-   * Write only if the key has not changed since this entry was read; null: only if the key does not exist. Otherwise
-   * the write throws {@link ConflictError}.
+   * Write only if the key has not changed since this entry was read. With null, write only if the key does not exist.
+   * If the condition fails, the write throws {@link ConflictError}.
    */
   readonly ifUnchanged?: Pick<Entry, "modRevision"> | null;
 }
@@ -53,7 +53,7 @@ export interface Change {
   readonly key: string;
   /** The new state; null if the key was deleted. */
   readonly entry: Entry | null;
-  /** The state before; null if the key did not exist, or without `prevKv`. */
+  /** The previous state; null if the key did not exist or `prevKv` is not set. */
   readonly previous: Entry | null;
   readonly revision: number;
 }
@@ -108,8 +108,8 @@ export abstract class Keyspace {
   }
 
   /**
-   * Writes one key. Resolves when the write is durable on a quorum, with the revision that a later conditional write
-   * can refer to.
+   * Writes one key. Resolves when the write is durable on a quorum. The result can be passed as `ifUnchanged` to a
+   * later write.
    */
   async put(
     key: BytesLike,
@@ -297,7 +297,7 @@ class Namespace extends Keyspace {
       cancel: () => stream.cancel(),
       write({ requestUnion }) {
         if (requestUnion?.kind !== "createRequest") return stream.write({ requestUnion });
-        // etcd treats an empty key as the first one.
+        // etcd treats an empty key as the smallest key, "\0".
         const { key, ...rest } = requestUnion.value;
         const value = prefix.addToRange({ ...rest, key: key?.length ? key : new Uint8Array(1) });
         stream.write({ requestUnion: { kind: "createRequest", value } });

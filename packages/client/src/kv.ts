@@ -131,7 +131,7 @@ const RESULTS: Record<CompareOperator, number> = {
   "<": CompareResult.Less,
   ">": CompareResult.Greater,
 };
-/** For each target, its number and the field of its operand. */
+/** For each compare target, its enum value and the name of the field that holds the operand. */
 const TARGETS = {
   value: [CompareTarget.Value, "value"],
   version: [CompareTarget.Version, "version"],

@@ -47,7 +47,7 @@ describe("lease", () => {
     expect(seen).toEqual([2, 2]);
   });
 
-  it("leases share a stream; one that ends does not affect the others", async () => {
+  it("leases share a stream; an expired lease does not affect the others", async () => {
     const { client, fake } = await pair();
     let streams = 0;
     fake.onStream(Lease.methods.leaseKeepAlive, (stream) => {
@@ -64,7 +64,7 @@ describe("lease", () => {
     expect(streams).toBe(1);
   });
 
-  it("keepAlive() works for a lease added just after the last other one ended", async () => {
+  it("keepAlive() works when called right after the only other keepAlive() has ended", async () => {
     const { client, fake } = await pair();
     fake.onStream(Lease.methods.leaseKeepAlive, (stream) => {
       stream.onRequest(({ id }) => stream.send({ id, ttl: 9 }));

@@ -8,7 +8,7 @@
  * ```
  *
  * All leases that a client keeps alive share one stream. Each lease is renewed when a third of its TTL has passed. A
- * broken stream is reopened; a lease that expired in the meantime is given up.
+ * broken stream is reopened; if a lease has expired in the meantime, the client stops renewing it.
  */
 import type { Client, Duplex } from "./client.ts";
 import { isBrokenConnection } from "./errors.ts";
@@ -42,7 +42,7 @@ class KeepAlive {
   readonly id: bigint;
   readonly responses: LeaseKeepAliveResponse[] = [];
   nextSendMs = 0;
-  /** When the oldest request without a response was sent on the current stream. */
+  /** Send time of the oldest unanswered request on the current stream. */
   sentMs: number | undefined;
   end: { error?: unknown } | undefined;
   #expiry: NodeJS.Timeout;
@@ -139,8 +139,8 @@ export class LeaseClient {
   /**
    * Keeps a lease alive for as long as the caller iterates, and yields each response. Ends when the lease no longer
    * exists, when no renewal was confirmed within its TTL, or when the client closes; throws when the signal is aborted
-   * or the server returns an error. `aliveMs` is how long the lease lives without a renewal, if known; default: 5,000
-   * until the first response.
+   * or the server returns an error. `aliveMs` is how long the lease lives without a renewal, if known (default: 5,000).
+   * It applies only until the first response.
    */
   async *keepAlive(
     id: bigint,

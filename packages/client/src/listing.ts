@@ -4,8 +4,8 @@ import { Entry } from "./entry.ts";
 import type { GetOptions, KvClient } from "./kv.ts";
 
 /**
- * The result of `getAll()`: an async iterable of the entries in the order of their keys, for any number of keys, and
- * methods that collect all of them.
+ * The result of `getAll()`: an async iterable that yields any number of entries in key order. Its methods collect all
+ * entries in memory.
  */
 export class Listing implements AsyncIterable<Entry> {
   readonly #kv: KvClient;

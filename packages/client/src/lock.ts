@@ -1,4 +1,4 @@
-/** Distributed locks in one call; they share their keys with {@link Mutex} and the locks of etcd's other clients. */
+/** High-level distributed locks. They use the same keys as {@link Mutex} and the locks of etcd's other clients. */
 import type { BytesLike } from "./bytes.ts";
 import { Mutex, type Session, type WaitOptions } from "./concurrency/index.ts";
 import type { Keyspace } from "./keyspace.ts";
@@ -53,7 +53,7 @@ export class Lock {
 
 /** A lock that this process holds. */
 export class HeldLock implements AsyncDisposable {
-  /** Aborted when the lock is lost because its lease was revoked or not renewed in time, and after the release. */
+  /** Aborted when the lock is released or lost (its lease was revoked or not renewed in time). */
   readonly signal: AbortSignal;
   readonly #session: Session;
   readonly #mutex: Mutex;
@@ -67,8 +67,8 @@ export class HeldLock implements AsyncDisposable {
   }
 
   /**
-   * Returns a transaction condition that is true only while the lock is held. It protects writes from a holder that has
-   * not noticed yet that it lost the lock.
+   * Returns a transaction condition that is true only while the lock is held. Use it to reject writes by a holder that
+   * has not yet noticed that it lost the lock.
    */
   heldCondition(): Init<Compare> {
     return this.#mutex.isOwner();

@@ -35,8 +35,8 @@ export interface ClientOptions {
   readonly username?: string | undefined;
   readonly password?: string | undefined;
   /**
-   * A JWT that another service has issued, with the claims `username`, `revision` and `exp`. Or a function that returns
-   * one; it is called again when the token has expired. Replaces username and password.
+   * A JWT that another service has issued, with the claims `username`, `revision` and `exp`, or a function that returns
+   * one. The function is called again when the token has expired. Takes precedence over username and password.
    */
   readonly token?: string | (() => string | Promise<string>) | undefined;
   /**

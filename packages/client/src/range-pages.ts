@@ -22,8 +22,9 @@ export function canPage({ rangeEnd, sortOrder, sortTarget, countOnly }: Init<Ran
 
 /**
  * Yields the pages of a request for which {@link canPage} is true; at least one. Each page has the header and `count`
- * of the first. `more` reports that keys follow, in a later page or, on the last page, beyond `limit`. The next page is
- * requested while the consumer processes the current one. Throws Compacted if the revision is compacted meanwhile.
+ * of the first. `more` is true if more keys follow; on the last page, it means that `limit` cut off the result. The
+ * next page is requested while the consumer processes the current one. Throws Compacted if the revision is compacted
+ * meanwhile.
  */
 export async function* rangePages(
   client: Pick<Client, "call">,
@@ -50,8 +51,8 @@ export async function* rangePages(
     else if (bytes > 4 * PAGE_BYTES) size = Math.max(1, Math.floor(size / 4));
     const key = new Uint8Array(last.key.length + 1);
     key.set(last.key);
-    // The next page may come from another member, which must have reached the first page's revision: never
-    // serializable.
+    // The next page may come from another member, which must have reached the first page's revision, so this read is
+    // always linearizable.
     const next = readPage({ key, revision, limit: Math.min(size, keysMax - keysRead), serializable: false });
     next.catch(() => {}); // the await below throws the error, unless the consumer stops first
     yield { ...page, header, count };

@@ -61,7 +61,7 @@ function recorder(fake: FakeServer) {
 const bytes = (text: string) => new Uint8Array(Buffer.from(text));
 
 describe("kv.getStream()", () => {
-  /** Simulates a store with these keys whose revision increases with each request. */
+  /** Simulates a store that holds `keys`. Its revision increases with each request. */
   async function stored(keys: readonly string[], valueBytes = 10) {
     const { client, fake } = await pair();
     const asked: { key: string; limit: number; revision: number; serializable: boolean }[] = [];
@@ -119,7 +119,7 @@ describe("kv.getStream()", () => {
     expect(sizes.slice(0, 2)).toEqual([64, 16]);
   });
 
-  it("stops requesting when the consumer leaves, and rejects other sort orders", async () => {
+  it("stops fetching pages when the caller leaves the loop, and rejects unsupported options", async () => {
     const { client, asked } = await stored(many);
     for await (const _page of client.kv.getStream("k", { prefix: true })) break;
     expect(asked.length).toBeLessThanOrEqual(2);

@@ -113,7 +113,7 @@ describe("watch()", () => {
     expect(breaks).toMatchObject([{ kind: "Stopped" }]);
   });
 
-  it('"from now on" still means the original revision after a reconnect', async () => {
+  it("a watch without a start revision resumes after the revision at which it was first created", async () => {
     const { client, creates } = await scripted([
       (stream) => {
         created(stream, 0n, 41);
@@ -209,7 +209,7 @@ describe("watch()", () => {
     expect(await take(watchK(client, { startRevision: 1 }), 99)).toEqual(["w0 canceled(10,)"]);
   });
 
-  it("delivers a rejected create request and ends", async () => {
+  it("yields the server's rejection of a create request, then ends", async () => {
     const { client } = await scripted([
       (stream) => stream.send({ watchId: -1n, created: true, canceled: true, cancelReason: "no" }),
     ]);
@@ -284,7 +284,7 @@ describe("watch()", () => {
     expect(seen).toEqual(["progress -1 9", "canceled 7"]);
   });
 
-  it("close() ends the loop without an error, an aborted signal with its reason", async () => {
+  it("close() ends the loop without an error; aborting the signal throws its reason", async () => {
     const { client } = await scripted([(stream) => created(stream), (stream) => created(stream)]);
     const watcher = watchK(client, {}, { createdNotify: true });
     for await (const _ of watcher) watcher.close();

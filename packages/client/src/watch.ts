@@ -56,7 +56,7 @@ interface Range {
   readonly create: WatchInit;
   /** The next revision to deliver; 0 until the server reports the current revision. */
   nextRevision: number;
-  /** Watch ID that the consumer sees: the one of the first stream. */
+  /** Watch ID that the consumer sees: the ID assigned on the first stream. */
   stableId: bigint | undefined;
   /** Watch ID on the current stream. */
   streamId: bigint | undefined;
@@ -228,7 +228,7 @@ function errorFromReason(reason: string): EtcdError | undefined {
   return error && new EtcdError(error.kind);
 }
 
-/** Throws an error if the server has cancelled the watch: Compacted if its next revision no longer exists. */
+/** Throws an error if the server has cancelled the watch. The error is Compacted if the next revision is gone. */
 export function throwIfCanceled({ canceled, compactRevision, cancelReason }: WatchResponse): void {
   if (!canceled) return;
   if (compactRevision !== 0) throw new EtcdError("Compacted");

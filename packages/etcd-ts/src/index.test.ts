@@ -6,7 +6,7 @@ import { connect } from "@etcd-ts/client";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { startEtcd, startTestEtcd, type TestMember } from "./index.ts";
 
-/** Maximum time to wait for anything, also on a busy machine. */
+/** Timeout for every wait, long enough for a busy machine. */
 const WAIT_LIMIT_MS = 250_000;
 vi.setConfig({ testTimeout: WAIT_LIMIT_MS });
 
@@ -20,7 +20,7 @@ afterEach(() => {
   fs.rmSync(folder, { recursive: true });
 });
 
-/** Repeats a write that fails: the leader that should carry it out may just have been killed. */
+/** Retries the write until it succeeds, because the leader may just have been killed. */
 async function put(endpoint: string, value: string): Promise<void> {
   await using client = await connect({ endpoints: endpoint });
   await vi.waitFor(() => client.put("key", value, { timeoutMs: 2000 }), { timeout: WAIT_LIMIT_MS });

@@ -1,5 +1,5 @@
-// The child process of a server that startEtcd() or startTestEtcd() has started. It ends when its parent has ended,
-// however that happened: the IPC channel closes then.
+// The child process of a server that startEtcd() or startTestEtcd() has started. It exits when the IPC channel
+// closes, which happens whenever its parent exits, even after a crash.
 //
 //   member.mjs BUNDLE "" FLAGS...        runs the server; when the channel closes, stops it as SIGTERM would
 //   member.mjs BUNDLE FOLDER FLAGS...    runs the server; when the channel closes, deletes FOLDER and exits at once
@@ -22,13 +22,13 @@ function end() {
     removeFolder();
   } catch (error) {
     if (bundle === "") throw error;
-    // Windows does not delete the open files of this process, so another one does it.
+    // Windows cannot delete files that this process has open, so another process deletes the folder.
     spawn(process.execPath, [fileURLToPath(import.meta.url), "", folder], { detached: true, stdio: "ignore" });
   }
   process.kill(process.pid, "SIGKILL");
 }
 
-/** Repeats the deletion from the start: threads of the server may still create files. */
+/** Deletes the folder. Retries from the start, because server threads may still be creating files. */
 function removeFolder() {
   for (let attempt = 1; ; attempt++) {
     try {
@@ -44,7 +44,7 @@ function killPaused(pid) {
   try {
     process.kill(pid, "SIGKILL");
   } catch {
-    // It has ended.
+    // The process has already exited.
   }
 }
 

@@ -14,7 +14,7 @@ import path from "node:path";
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { reservePorts } from "./ports.ts";
 
-/** Maximum time to wait for anything, also on a busy machine. */
+/** Timeout for every wait, long enough for a busy machine. */
 const WAIT_LIMIT_MS = 250_000;
 vi.setConfig({ testTimeout: WAIT_LIMIT_MS });
 
@@ -30,7 +30,7 @@ function run(command: string, args: readonly string[], cwd = project): string {
 
 const node = (...args: string[]) => run(process.execPath, args);
 
-/** Installs packages like npm, with the dependencies of the repository. */
+/** Unpacks the tarballs into node_modules and links their dependencies to the repository's copies. */
 function unpack(tarballs: readonly string[]): void {
   for (const tarball of tarballs) {
     run("tar", ["-xzf", tarball], folder);
@@ -91,7 +91,7 @@ it("the installed programs start a server, write, read and show versions", async
   expect(etcdctl("get", "foo")).toBe("foo\nbar\n");
   expect(node(program("etcdutl"), "version")).toMatch(/^etcdutl version: 3\.5/);
   expect(node(program("etcd"), "--version")).toMatch(/^etcd Version: 3\.5/);
-  // The started process is the server itself.
+  // The spawned process is the server itself, not a wrapper, so killing it closes the port.
   server.kill("SIGKILL");
   await once(server, "exit");
   const refused = new Promise((resolve) => net.connect(Number(new URL(client).port), "127.0.0.1").on("error", resolve));

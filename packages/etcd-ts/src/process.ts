@@ -10,7 +10,7 @@ export type Flags = Readonly<Record<string, string | number | boolean>>;
 const LOG_BYTES_MAX = 256 * 1024;
 
 const memberScript = fileURLToPath(new URL("./member.mjs", import.meta.url));
-/** The server: beside this module in the published package, otherwise in the `dist` folder of the repository. */
+/** Path of the server bundle: next to this module in the published package, otherwise in the repository's `dist`. */
 const bundle = ["./etcd.mjs", "../../../dist/etcd.mjs"]
   .map((file) => fileURLToPath(new URL(file, import.meta.url)))
   .find((file) => fs.existsSync(file));
@@ -29,13 +29,13 @@ function run(args: readonly string[], stderr: "pipe" | "inherit" | "ignore"): Ch
   return spawn(process.execPath, [memberScript, ...args], {
     env: Object.fromEntries(env),
     stdio: ["ignore", "ignore", stderr, "ipc"],
-    // In a separate process group, so that Ctrl-C does not end it before this process has finished with it.
+    // In a separate process group, so that Ctrl-C does not kill the child while this process still needs it.
     detached: true,
     windowsHide: true,
   });
 }
 
-/** Starts a process that deletes the folder of a server when this process ends; it first kills `pausedPid`. */
+/** Starts a watchdog that kills `pausedPid`, if given, and deletes the server's folder when this process exits. */
 export function startWatchdog(folder: string, pausedPid?: number): ChildProcess {
   const child = run(["", folder, ...(pausedPid === undefined ? [] : [String(pausedPid)])], "ignore");
   unrefChild(child);
@@ -44,7 +44,7 @@ export function startWatchdog(folder: string, pausedPid?: number): ChildProcess 
 
 export class ServerProcess {
   readonly child: ChildProcess;
-  /** Resolves when clients are served; rejects if the server ends before. */
+  /** Resolves when the server is ready for clients; rejects if it exits first. */
   readonly ready: Promise<void>;
   readonly exited: Promise<void>;
 
@@ -80,7 +80,7 @@ export class ServerProcess {
   }
 }
 
-/** Lets this process exit although the child runs. */
+/** Lets this process exit while the child is still running. */
 export function unrefChild(child: ChildProcess): void {
   child.unref();
   child.channel?.unref();
@@ -96,7 +96,7 @@ export async function disconnect(child: ChildProcess): Promise<void> {
   await exited;
 }
 
-/** Returns the error of the last log line that has one, or the first line that is not part of the log. */
+/** Returns the last `error` field in the JSON log lines or, if there is none, the first line that is not JSON. */
 function errorIn(text: string): string | undefined {
   let found: string | undefined;
   for (const line of text.trim().split("\n").reverse()) {

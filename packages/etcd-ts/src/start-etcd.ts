@@ -9,7 +9,7 @@ export interface EtcdOptions {
   readonly name?: string | undefined;
   /** Folder of the data. Default: `NAME.etcd` in the working directory. */
   readonly dataDir?: string | undefined;
-  /** URL for clients; port 0 selects a free port. Default: `http://127.0.0.1:2379`, with `https` if there is `tls`. */
+  /** URL for clients; port 0 selects a free port. Default: `http://127.0.0.1:2379`, with `https` if `tls` is set. */
   readonly clientUrl?: string | undefined;
   /** URL for other members; port 0 selects a free port. Default: a free port of 127.0.0.1. */
   readonly peerUrl?: string | undefined;
@@ -34,7 +34,7 @@ export interface Etcd extends AsyncDisposable {
 
 /**
  * Starts a server as a child process, and resolves when it serves clients. It stops when this process ends. Its log is
- * in `DATA_DIR.log`, unless `flags` has other `log-outputs`.
+ * in `DATA_DIR.log`, unless `flags` sets `log-outputs`.
  */
 export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
   const { name = "default", dataDir = `${name}.etcd`, tls, flags } = options;

@@ -17,7 +17,7 @@ export const disarm = ({ client, timeoutMs }: Connection, { memberId, alarm }: A
 export function alarmsIn(statuses: readonly StatusResponse[]): readonly { memberId: bigint; alarm: string }[] {
   const errors = new Set(statuses.flatMap((status) => status.errors));
   return [...errors].flatMap((error) => {
-    // Like `memberID:1 alarm:NOSPACE `; other errors have no such form.
+    // An alarm looks like `memberID:1 alarm:NOSPACE `; other errors do not match.
     const [, id, alarm] = /^memberID:(\d+) alarm:(\w+)/.exec(error) ?? [];
     return id === undefined || alarm === undefined ? [] : [{ memberId: BigInt(id), alarm }];
   });

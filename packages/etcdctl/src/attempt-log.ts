@@ -28,7 +28,7 @@ export function logAttempt(
   writeLog(io, "warn", "v3/retry_interceptor.go:63", "retrying of unary invoker failed", fields, logger);
 }
 
-/** Returns the target name as in the Go client's log: a memory address, without a meaning here, and the endpoint. */
+/** Returns the target name as in the Go client's log: a dummy memory address followed by the endpoint. */
 const targetOf = (endpoint: string): string =>
   `etcd-endpoints://0xc000${process.pid.toString(16).padStart(6, "0")}/${endpoint.trim().replace(/^[a-z]+:\/\//, "")}`;
 

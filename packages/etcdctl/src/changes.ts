@@ -1,4 +1,4 @@
-// Plans changes to many keys, then prints them, or asks for confirmation and makes them. Each key is written only if
+// Plans changes to many keys, then either prints them or, after confirmation, applies them. A key is written only if
 // nobody has changed it since the plan was made. Keys that need no change are skipped, so the same command can be
 // repeated after an interruption.
 import {
@@ -20,7 +20,7 @@ import type { CommandContext, Connected } from "./context.ts";
 import { keyCountText, FIRST_KEY } from "./keys.ts";
 import { currentRevision } from "./listing.ts";
 
-/** Keys read in one transaction. Each value may have more than a megabyte. */
+/** Keys read in one transaction. A single value may be larger than a megabyte. */
 export const READ_KEYS = 64;
 /** The server's default limits are 128 operations in a transaction, and 1.5 MiB for a request. */
 const WRITE_KEYS_MAX = 128;
@@ -36,7 +36,7 @@ export interface DesiredKey {
     | undefined;
 }
 
-/** Lists the wanted states of keys in groups of at most READ_KEYS; they are compared with those at `revision`. */
+/** Yields desired key states in groups of at most READ_KEYS, for comparison with the stored keys at `revision`. */
 export type Listing = (revision: number) => AsyncIterable<readonly DesiredKey[]>;
 
 /** @param leaseChoices what can be done with keys whose lease has ended, in addition to skipping them */
@@ -120,8 +120,8 @@ export async function makeChanges(
 }
 
 /**
- * Yields the events that change the keys from their state at a revision to the wanted one. `prevKv` is the earlier
- * state.
+ * Yields the puts and deletes that bring the keys from their state at `revision` to the desired state. `prevKv` is the
+ * state at `revision`.
  */
 async function* differences(
   connected: Connected,

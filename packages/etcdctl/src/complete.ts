@@ -83,7 +83,7 @@ const fetchers: Readonly<Record<string, (client: CallClient, typed: string) => P
   },
 };
 
-/** Returns the keys; those that share the part up to the next `/` are combined into one candidate. */
+/** Returns one candidate for each distinct key prefix up to the first `/` after `typed`, or else the whole key. */
 export function keyCandidates(keys: readonly string[], typed: string): Candidates {
   const steps = new Map<string, number>();
   for (const key of keys) {

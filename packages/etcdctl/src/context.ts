@@ -36,7 +36,7 @@ export interface CommandContext {
   readonly io: Io;
   /** Opens a client for unary calls, configured by the global flags and the environment. @throws ExitError */
   connect(options?: ConnectOptions): Promise<Connected>;
-  /** Opens a client with streams, which takes longer to load. */
+  /** Opens a client that also supports streams; its code takes longer to load. */
   connectFully(options?: ConnectOptions): Promise<Connected<CtlClient>>;
   /** Opens a client of another cluster, configured by the flags that start with `dest-`. */
   connectToDestination(endpoint: string): Promise<CtlClient>;
@@ -48,7 +48,7 @@ export interface CommandContext {
   printer(): Promise<Printer>;
 }
 
-/** Timeout of each request of a command that makes many: a short delay must not end it halfway. */
+/** Per-request timeout of bulk commands. It is long, so that a short delay does not abort the command halfway. */
 const BULK_TIMEOUT_MS = 60_000;
 
 /** Like `connect`, for commands that make many requests; --command-timeout applies to each. */

@@ -7,11 +7,11 @@ import type * as Harness from "./testing/harness.ts";
 const source = fileURLToPath(new URL(".", import.meta.url));
 const root = path.resolve(source, "../../..");
 
-test("CONTRIBUTING.md adds a command with one file and one line", async () => {
+test("the example in CONTRIBUTING.md adds a working command with one new file and one new line", async () => {
   const guide = fs.readFileSync(path.join(root, "CONTRIBUTING.md"), "utf8");
   const [file, line] = [...guide.matchAll(/```ts\n([\s\S]*?)```/g)].map(([, code]) => code as string);
   const name = /packages\/etcdctl\/src\/(commands\/\w+\.ts)/.exec(guide)?.[1] as string;
-  // Below the repository, so that the copy finds its packages.
+  // Copy the source to a folder inside the repository, so that its imports still resolve.
   const parent = path.join(root, "node_modules", ".cache", "@etcd-ts");
   fs.mkdirSync(parent, { recursive: true });
   const copy = fs.mkdtempSync(path.join(parent, "etcdctl-"));

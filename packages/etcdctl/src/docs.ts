@@ -26,11 +26,11 @@ On a terminal, etcdctl differs from the original:
 
 - It uses colour, unless \`--color\`, \`NO_COLOR\` or \`TERM=dumb\` disables it.
 - Help lists the commands in groups. A wrong command line is explained in one line, without the whole help.
-- It asks before it deletes a range, unless \`--yes\` is set or standard input is no terminal.
+- It asks before it deletes a range, unless \`--yes\` is set or standard input is not a terminal.
 - It explains why an endpoint does not answer.
 
-If the output is piped, it is that of etcd. With \`--errors=json\`, an error is printed to standard error as one JSON object with
-\`code\`, \`message\`, \`step\`, \`endpoint\` and \`exitCode\`.
+Piped output is the same as the original's. With \`--errors=json\`, an error is printed to standard error as one JSON
+object with \`code\`, \`message\`, \`step\`, \`endpoint\` and \`exitCode\`.
 `;
 
 export const docsText = (): string => `${INTRODUCTION}\n${commandReference(etcdctl())}`;

@@ -1,4 +1,4 @@
-// Formats client errors for etcdctl: errors in etcd's error table as their text alone, all others with their gRPC code.
+// Formats client errors for etcdctl: errors in etcd's error table print as plain text, others with their gRPC code.
 // Errors are recognised by name, so that this module does not load the client.
 import { ExitError } from "@etcd-ts/cli";
 import type { RpcError } from "@etcd-ts/client";
@@ -19,7 +19,7 @@ export const statusText = (code: number, details: string): string =>
 /** Returns the text that follows `Error: `. */
 export function errorText(error: unknown): string {
   if (!isRpcError(error)) {
-    // Errors with other texts, such as "auth: permission denied", are not in the Go client's table.
+    // The Go client's table lacks errors without the "etcdserver: " prefix, such as "auth: permission denied".
     const { name, message, code } = error as { name?: unknown; message?: unknown; code?: unknown };
     if (name === "EtcdError" && typeof message === "string" && !message.startsWith("etcdserver: ")) {
       return statusText(Number(code), message);

@@ -1,5 +1,5 @@
-// Delegates the offline commands that etcdctl 3.5 still has to etcdutl, because etcdctl does not include the
-// storage code. Starts the etcdutl installed beside it and exits with the same code.
+// Runs etcdctl 3.5's remaining offline commands through etcdutl, because etcdctl does not include the storage
+// code. Starts the etcdutl installed beside it and exits with the same code.
 import { ERROR, ExitError, exitSilently } from "@etcd-ts/cli";
 import type { CommandContext } from "./context.ts";
 

@@ -99,7 +99,7 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
   return exitCode;
 }
 
-/** Prints a diagnosis if no endpoint is usable, because streams wait silently and without a timeout until one is. */
+/** Prints a diagnosis if no endpoint is usable. Streams would otherwise wait silently and without a timeout. */
 export async function explainOutage(io: Io, color: string, trace: Trace): Promise<void> {
   const found = await findings(trace);
   if (found.length === 0 || found.includes(undefined)) return;

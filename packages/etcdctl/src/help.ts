@@ -1,5 +1,5 @@
-// Prints help: on a terminal the commands in groups, else in etcdctl's layout: section names in capitals, tab stops every 8
-// columns.
+// Prints help. On a terminal, the commands are listed in groups. Otherwise the help has etcdctl's layout: section names
+// in capitals, tab stops every 8 columns.
 import {
   type Command,
   type CommandGroup,

@@ -18,7 +18,7 @@ export interface KeyPage {
 /** Returns the key that follows `key` immediately. */
 const keyAfter = (key: Uint8Array): Uint8Array => Buffer.concat([key, Uint8Array.of(0)]);
 
-/** Returns a single key as a range, which can be listed like any other. */
+/** Converts a single key to a one-key range, so that it can be listed. Returns a range unchanged. */
 export const listableRange = ({ key, rangeEnd }: KeyRange): KeyRange => ({
   key,
   rangeEnd: rangeEnd.length > 0 ? rangeEnd : keyAfter(key),

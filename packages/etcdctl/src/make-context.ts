@@ -25,7 +25,7 @@ export interface Trace {
   step: "arguments" | "environment" | "tls files" | "authentication" | "call";
   /** The endpoint contacted last. */
   endpoint?: string;
-  /** The endpoints of all clients so far, which a failure is diagnosed for. */
+  /** The endpoints of all clients opened so far. They are probed to diagnose a failure. */
   target?: { readonly endpoints: readonly string[]; readonly tls: TlsOptions | undefined };
   /** Whether the diagnosis has been printed. */
   isExplained?: boolean;

@@ -15,7 +15,7 @@ export interface MemberStatus {
 
 const READ_KEY = Buffer.from("health");
 const QUOTA_METRIC = "etcd_server_quota_backend_bytes";
-/** Limit for operations that rewrite a database. */
+/** Timeout for operations that rewrite a database. */
 export const REWRITE_TIMEOUT_MS = 3_600_000;
 const CATCH_UP_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 200;
@@ -55,7 +55,7 @@ export async function memberStatuses(
 
 /**
  * Returns the status of all members, the leader last.
- * @throws ExitError if one does not answer: work on another member could then stop the cluster
+ * @throws ExitError if a member does not answer, because maintenance on a second member could then stop the cluster
  */
 export async function allMembers(connected: Connected): Promise<readonly MemberStatus[]> {
   const { client, timeoutMs } = connected;

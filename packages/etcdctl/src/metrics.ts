@@ -53,7 +53,7 @@ export class Metrics {
     return (this.#series.get(name) ?? []).filter(isWanted);
   }
 
-  /** Returns the sum for each value of a label, over the series that have all of the wanted labels. */
+  /** Sums the series that match `wanted`, grouped by the value of `label`. */
   valuesBy(label: string, name: string, wanted: Labels = {}): ReadonlyMap<string, number> {
     const sums = new Map<string, number>();
     for (const { labels, value } of this.#chosen(name, wanted)) {

@@ -215,7 +215,7 @@ test("calls to an unreachable endpoint and large requests go to the full client"
   expect([handed.length, large.handed.length]).toEqual([1, 1]);
 });
 
-test("closing does not hide why the full client could not be opened", async () => {
+test("if the full client cannot be opened, the call throws that error and closing does not throw", async () => {
   const quick = new QuickClient({ endpoints: ["unix:none"] }, () => Promise.reject(new Error("wrong password")));
   await expect(quick.call(KV.methods.put, {})).rejects.toThrow("wrong password");
   await quick[Symbol.asyncDispose]();

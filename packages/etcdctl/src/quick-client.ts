@@ -39,7 +39,7 @@ export const isQuick = ({ endpoints, tls, sendBytesMax, receiveBytesMax }: Clien
   endpoints.length > 0 &&
   endpoints.every((endpoint) => urlOf(endpoint, tls !== undefined) !== undefined);
 
-/** Converts TLS options for the modules of Node. */
+/** Converts the client's TLS options to Node's socket options. */
 export const socketOptions = (tls: TlsOptions | undefined) => ({
   ...(tls?.ca ? { ca: Buffer.from(tls.ca) } : {}),
   ...(tls?.cert ? { cert: Buffer.from(tls.cert) } : {}),

@@ -37,7 +37,7 @@ export function applyEnvironment(flags: Flags, globalNames: readonly string[], i
     const value = io.env[key];
     if (!value) continue;
     flags.setFromEnvironment(name, value);
-    // etcdctl 3.5 sets the deadline of most commands before it reads this variable, so they succeed with a value of 0.
+    // etcdctl 3.5 sets the deadline of most commands before it reads this variable, so 0 does not time them out.
     if (name === "command-timeout" && flags.milliseconds(name) <= 0) flags.reset(name);
   }
   for (const [key, value] of Object.entries(io.env)) {

@@ -3,14 +3,14 @@ import { hexId } from "@etcd-ts/cli";
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
 import type { CallClient } from "./context.ts";
 
-/** A member, or an endpoint that belongs to no known one. */
+/** A member, or an endpoint that belongs to no known member. */
 export interface Target {
   readonly name: string;
   readonly member: Member | undefined;
   readonly endpoint: string | undefined;
 }
 
-/** Returns all members, and given endpoints that belong to none of them. */
+/** Returns all members, followed by the client's endpoints that belong to no member. */
 export async function findTargets(client: CallClient, timeoutMs: number): Promise<readonly Target[]> {
   const endpoints = client.endpoints.map((endpoint) => endpoint.trim());
   const ids = await Promise.all(

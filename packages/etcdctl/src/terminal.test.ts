@@ -73,7 +73,7 @@ test("del does not ask for confirmation without a terminal", async () => {
   expect(calls).toHaveLength(1);
 });
 
-test("a conflict of a flag and a variable names both on a terminal", async () => {
+test("on a terminal, the error for a flag that conflicts with a variable names both", async () => {
   const env = { ETCDCTL_ENDPOINTS: "a:1", NO_COLOR: "1" };
   const person = await etcdctl(["get", "k", "--endpoints=b:1"], { isTerminal: true, env });
   expect(person).toMatchObject({
@@ -193,7 +193,7 @@ test("put and txn prompt for their input only on a terminal", async () => {
 test.each([
   [["auth", "enable"], "root user does not exist", "etcdctl user add root"],
   [["get", "k"], "user name is empty", "--user NAME, because the cluster requires authentication"],
-])("%j: %s is followed by the next step on a terminal", async (words, problem, advice) => {
+])("%j: on a terminal, the error '%s' is followed by advice", async (words, problem, advice) => {
   const answer = () => {
     throw etcdError(`etcdserver: ${problem}`);
   };

@@ -5,7 +5,7 @@ import type { Client } from "@etcd-ts/client";
 import type { TxnResponse } from "@etcd-ts/client/wire";
 import type { CallClient } from "./context.ts";
 
-/** If another client has written since the previous call, the next call waits this many times the last one's duration. */
+/** Pause after a call, as a multiple of its duration. Applies if another client has written since the call before. */
 const PAUSE_FACTOR = 19;
 const PAUSE_MS_MAX = 3_000;
 

@@ -49,8 +49,8 @@ const SLICE_ROWS = 10_000;
 const GARBAGE_BYTES_MAX = 8 << 20;
 
 /**
- * Returns a function that collects garbage. V8 alone would let 100 MB accumulate: it hardly counts the buffers that
- * hold parts of the file, and enlarges the space for new objects.
+ * Returns a function that collects garbage. On its own, V8 would let 100 MB accumulate: it barely accounts for the
+ * buffers that hold parts of the file, and it grows the young generation.
  */
 function openCollector(): () => void {
   setFlagsFromString("--expose-gc");
@@ -79,7 +79,7 @@ async function readDatabase(
   try {
     const stat = withPathInError({ call: "open", path: source }, () => fs.statSync(source));
     const dataDir = stat.isDirectory() ? source : dataDirWith(links, source);
-    // A dry run of defrag selects the database, and measures it.
+    // Use a defrag dry run to find the database file and its size.
     const noLimit = { freeBytes: () => Number.POSITIVE_INFINITY };
     const found = await defragDataDir({ dataDir, logger, isDryRun: true, ...noLimit });
     await using _lock = await lockDataDir(dataDirPaths(dataDir));

@@ -64,7 +64,7 @@ describe("etcdutl", () => {
     );
   });
 
-  it("space separates present keys, history and deletions", async () => {
+  it("space separates live keys, history and deletions", async () => {
     const file = path.join(temporaryFolder(), "s.db");
     const value = "x".repeat(100);
     writeChanges(file, [["/a/1", value], ["/a/1", value], ["/a/1", "y"], ["/a/2", "y"], ["/b/1", value], ["/b/1"]]);
@@ -84,13 +84,13 @@ describe("etcdutl", () => {
     expect((await run(["space", file])).out).toContain("2 keys with 6 revisions, 1 of them deletions\n");
   });
 
-  it("space counts every key of a database with more rows than one slice", async () => {
+  it("space counts every key of a database that is too large to scan without yielding", async () => {
     const file = path.join(temporaryFolder(), "s.db");
     writeSnapshot(file, 20_000);
     expect((await run(["space", file])).out).toContain("20000 keys with 20000 revisions");
   });
 
-  it("get prints the present values of a snapshot", async () => {
+  it("get prints the current values of a snapshot", async () => {
     const file = path.join(temporaryFolder(), "s.db");
     const tab = '{"apiVersion":"example.com/v1","kind":"Tab","metadata":{"name":"a"}}';
     writeChanges(file, [["/a/1", "old"], ["/a/2", "two"], ["/a/gone", "x"], ["/b", tab], ["/a/1", "new"], ["/a/gone"]]);
@@ -114,7 +114,7 @@ describe("etcdutl", () => {
     });
   });
 
-  it("diff compares present values, whatever their revisions", async () => {
+  it("diff compares current values and ignores their revisions", async () => {
     const folder = temporaryFolder();
     const [before, after] = [path.join(folder, "1.db"), path.join(folder, "2.db")];
     writeChanges(before, [
@@ -281,7 +281,7 @@ describe("etcdutl", () => {
     expect((await run(["verify", "--data-dir", path.join(folder, "none")])).code).toBe(1);
   }, 120_000);
 
-  it("a progress line shows share, sizes, rate and remaining time, at most ten times a second", () => {
+  it("a progress line shows percentage, sizes, rate and remaining time, at most ten times a second", () => {
     const gigabyte = 1e9;
     expect(progressLine({ what: "restoring", doneBytes: 0.25 * gigabyte, totalBytes: gigabyte }, 500)).toBe(
       "restoring  [=======>                      ]  25%  250 MB of 1.0 GB  500 MB/s  2 s left",
@@ -327,7 +327,7 @@ describe.skipIf(!fs.existsSync(bundle))("etcdutl killed at any moment", () => {
     return code;
   }
 
-  /** Kills the process a few event-loop turns after something has appeared in the folder. */
+  /** Kills the process once a `.tmp` entry has existed in `folder` for `turns` event-loop turns. */
   async function killWhenBusy(child: ChildProcess, folder: string, turns: number): Promise<void> {
     const exited = once(child, "exit");
     let left = turns;

@@ -12,7 +12,7 @@ export class KeyTable {
   #bytes = Buffer.allocUnsafeSlow(1 << 16);
   /** Where each key ends in `#bytes`. */
   #ends = new Float64Array(1 << 10);
-  /** Hash table with linear probing, at most half full: positions of keys, plus 1. */
+  /** Hash table with linear probing, at most half full. A slot holds a key's position plus 1, or 0 if free. */
   #slots = new Uint32Array(1 << 11);
   /** The numbers of the key at position `i` start at `i * width`. */
   numbers: Float64Array;
@@ -22,7 +22,7 @@ export class KeyTable {
     this.numbers = new Float64Array(width << 10);
   }
 
-  /** Returns where the numbers of a key start; adds the key, with zeros, if it is new. */
+  /** Returns the key's offset in `numbers`. A new key is added with all its numbers set to 0. */
   at(key: Uint8Array): number {
     let slot = this.#slotOf(key, 0, key.length);
     const found = this.#slots[slot] as number;

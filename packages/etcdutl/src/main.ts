@@ -2,7 +2,7 @@
 import { processIo } from "@etcd-ts/cli";
 
 const { runCli } = await import("./run.ts").catch((error: Error) => {
-  // lmdb reports a missing native module in many lines.
+  // Replace lmdb's long error about a missing native module with one line.
   if (!error.message.startsWith("No native build was found")) throw error;
   process.stderr.write(
     `Error: lmdb has no native module for ${process.platform}-${process.arch} in node_modules: install again on this ` +

@@ -17,7 +17,7 @@ export interface Answer {
 const FORMATS = new Set(["fields", "json", "simple", "table"]);
 
 /**
- * Called before any work is done.
+ * Checks the output format. Call it before doing any work.
  * @param supported the formats of the command
  * @throws ExitError for another format
  */

@@ -17,7 +17,7 @@ function snapshots() {
   return { folder, file, compressed, bytes };
 }
 
-/** Splits bytes like a pipe; the first piece is shorter than any magic number. */
+/** Splits `bytes` into chunks as a pipe would; the first chunk is shorter than any magic number. */
 function pieces(bytes: Uint8Array): Uint8Array[] {
   const all = [bytes.subarray(0, 1)];
   for (let at = 1; at < bytes.length; at += 65_536) all.push(bytes.subarray(at, at + 65_536));
@@ -43,7 +43,7 @@ it("commands read compressed snapshots and standard input like the file itself",
   }
 }, 120_000);
 
-it("snapshot restore logs the name of a compressed snapshot and leaves only the member", async () => {
+it("snapshot restore logs the name of a compressed snapshot and leaves no temporary file", async () => {
   const { folder, compressed } = snapshots();
   const dataDir = path.join(folder, "data");
   const { code, err } = await run(["snapshot", "restore", compressed, "--data-dir", dataDir]);
@@ -69,7 +69,7 @@ it("a damaged or incomplete snapshot is reported in one line, and nothing is res
     [damaged, /^Error: standard input is damaged: its sha256 does not match its content\n$/],
     [gzipSync(damaged), /sha256 does not match/],
     [bytes.subarray(0, -1), /^Error: standard input is incomplete: it ends within a page\n$/],
-    // A pipe usually ends at the end of a page.
+    // Truncated input from a pipe usually ends at a page boundary.
     [bytes.subarray(0, 40_960), /^Error: .+\n$/, /\nError: snapshot missing hash/],
     [
       packed.subarray(0, packed.length >> 1),
@@ -101,7 +101,7 @@ it("diff reads only one of its snapshots from standard input", async () => {
 it("get reads an LMDB data directory and its database file, and leaves them unchanged", async () => {
   const folder = temporaryFolder();
   const [file, dataDir] = [path.join(folder, "s.db"), path.join(folder, "data")];
-  // More rows than are read without a pause.
+  // Enough rows that the scan has to yield to the event loop.
   writeSnapshot(file, 10_001);
   expect((await run(["snapshot", "restore", file, "--data-dir", dataDir])).code).toBe(0);
   const before = fs.readdirSync(dataDir, { recursive: true });

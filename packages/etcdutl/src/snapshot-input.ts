@@ -1,5 +1,5 @@
-// Reads snapshots from standard input or a pipe, and compressed ones. Commands need random access, so the stream is
-// written to a temporary file.
+// Reads snapshots that are compressed or come from standard input or a pipe. Commands need random access, so the stream
+// is written to a temporary file.
 import fs from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import os from "node:os";
@@ -23,9 +23,9 @@ const MAGIC_BYTES_MAX = 6;
 const CHUNK_BYTES = 256 * 1024;
 
 interface InputOptions {
-  /** Directory that the command creates. If set, the temporary file is on its disk, not in the system's folder. */
+  /** Directory that the command creates. If set, the temporary file goes on the same disk instead of in TMPDIR. */
   readonly dataDir?: string;
-  /** Accept a snapshot whose hash at the end is wrong. */
+  /** Accept a snapshot whose trailing hash is wrong. */
   readonly skipHashCheck?: boolean;
 }
 
@@ -50,7 +50,7 @@ export async function withSnapshot<T>(
   try {
     handle = await open(file, "wx+", 0o600);
     if (fs.existsSync("/proc/self/fd")) {
-      // Without a name, the file disappears with the process, however that ends.
+      // Unlink the file now, so that it is freed however the process exits.
       fs.rmSync(folder, { recursive: true });
       readable = `/proc/self/fd/${handle.fd}`;
     }

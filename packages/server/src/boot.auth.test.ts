@@ -1,4 +1,4 @@
-/** Authorization and restarts of a whole member with auth enabled, without ports. */
+/** Tests authorization and restarts on a complete member with auth enabled. The member opens no ports. */
 import { generateKeyPairSync } from "node:crypto";
 import fs from "node:fs";
 import os from "node:os";
@@ -69,7 +69,7 @@ const put = (key: string, init: Partial<PutRequest> = {}) =>
 const range = (key: string, rangeEnd: Uint8Array = EMPTY_BYTES, init: Partial<RangeRequest> = {}) =>
   RangeRequest.create({ key: bytes(key), rangeEnd, ...init });
 
-/** Creates users root and ann, where ann may read and write [a, c), read d and write w, and enables auth. */
+/** Creates the users root and ann, then enables auth. ann may read and write [a, c), read d, and write w. */
 async function withUsers(server: Server): Promise<void> {
   await server.users.userAdd({ name: "root", password: "rootpw", options: undefined, hashedPassword: "" }, {});
   await server.users.userGrantRole({ user: "root", role: "root" }, {});
@@ -91,7 +91,7 @@ async function login(server: Server, name: string): Promise<RequestContext> {
 }
 
 describe("every call", () => {
-  it("a token that names a future entry is refused without waiting for that entry", async () => {
+  it("a token with the index of a future log entry is refused without waiting for that entry", async () => {
     // The request timeout is longer than the time limit of this test.
     const { server } = await start(temporaryDir(), { electionTicks: 5000 });
     await withUsers(server);

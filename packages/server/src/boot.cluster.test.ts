@@ -142,7 +142,7 @@ async function get(server: Server, key: string): Promise<string | undefined> {
 
 const UNTIL_MS = 60_000;
 
-/** Resolves when the condition holds. Fails before the test's timeout, which would not name the condition. */
+/** Resolves when the condition holds. Throws before the test times out, so the error names the condition. */
 async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
   const endMs = systemClock.monotonicMs() + UNTIL_MS;
   while (!(await condition())) {
@@ -299,8 +299,8 @@ it("any member can be asked to add, promote, update and remove members", async (
   await Promise.all(three.map((place) => start(place, three)));
   await moveLeader(three, a);
   const asked = serverOf(b);
-  // A follower can apply a change before the leader does. Until then the leader drops the next one, as in etcd, and a
-  // call without a deadline waits for ever.
+  // A follower can apply a change before the leader does. Until the leader has applied it, the leader drops the next
+  // change, as in etcd, and a call without a deadline waits forever.
   const appliedEverywhere = () =>
     until(() => {
       const running = all.filter(({ member }) => member);
@@ -309,7 +309,7 @@ it("any member can be asked to add, promote, update and remove members", async (
   const add = () => asked.members.add({ peerUrls: [d.url], isLearner: true }, {});
   // Refused until the members have been connected for five seconds.
   await expect(add()).rejects.toMatchObject({ kind: "Unhealthy" });
-  // On a busy machine, a change can succeed although its call fails. It is then refused when it is repeated.
+  // On a busy machine, a change can succeed although its call fails. The retry then gets PeerURLExist.
   await until(() =>
     add().then(
       () => true,
@@ -360,10 +360,10 @@ it("any member can be asked to add, promote, update and remove members", async (
   await until(() => !serverOf(d).raftView().isLearner);
   await appliedEverywhere();
 
-  // The leader removes itself once it has been connected for long enough. The others continue, and it stops.
+  // The leader removes itself once it has been connected for long enough. It then stops; the others continue.
   let left: (string | undefined)[] = [];
   await until(async () => {
-    // A follower may learn of its removal from its peers, and stop without an answer.
+    // Make d the leader: a follower may learn of its removal from its peers, and stop without answering.
     await moveLeader(all, d);
     return serverOf(d)
       .members.remove({ id: dId }, {})
@@ -525,7 +525,7 @@ it("a member survives forged messages on its peer port, and can be restarted aft
   const propose = (type: number, data: Uint8Array) => post({ type: MessageType.MsgProp, entries: [{ type, data }] });
   expect(await post({ type: MessageType.MsgProp })).toBe(500);
   expect(await propose(EntryType.EntryNormal, utf8Bytes("garbage"))).toBe(500);
-  // These could be from a correct member, but cannot be applied.
+  // These proposals could come from a correct member, but cannot be applied.
   const removal = { type: ConfChangeType.ConfChangeRemoveNode, nodeId: id };
   expect(await propose(EntryType.EntryConfChange, ConfChange.encode(removal))).toBe(204);
   const attributes = { method: "PUT", path: "/0/members/2a/attributes", val: "{}" };

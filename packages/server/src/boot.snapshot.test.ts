@@ -154,8 +154,8 @@ describe("a member killed after it has recorded a received snapshot", () => {
   }
 
   /**
-   * Creates a member with a short log, lets `leave` write the remaining state at the time of the kill, and restarts it.
-   * Returns its keys.
+   * Creates a member with a short log, calls `leave` to write the rest of the state that the kill leaves on disk, and
+   * restarts the member. Returns its keys.
    */
   async function restart(leave: (killed: Killed) => Promise<void>): Promise<string[]> {
     const original = temporaryDir();
@@ -192,7 +192,7 @@ describe("a member killed after it has recorded a received snapshot", () => {
 
   const install = async ({ paths, sender }: Killed) => fs.copyFileSync(sender.backendFile, paths.backendFile);
 
-  /** Appends proposals of an earlier term, in which this member was leader but nobody replicated them. */
+  /** Appends unreplicated entries from an earlier term in which this member was leader. */
   const diverge = async ({ wal, snapshot }: Killed) => {
     const { index, term } = snapshot.metadata;
     const stale = Array.from({ length: 20 }, (_, i) =>
@@ -248,7 +248,7 @@ it("a member killed while saving its first entries starts as a new one", async (
   const nodeId = cluster.memberByName("a")?.id as bigint;
   const { walDir } = dataDirPaths(dataDir);
   const wal = await createWal(walDir, Metadata.encode({ nodeId, clusterId: cluster.id }), storageOptions);
-  // Only the first of three entries, without the hard state that completes the write.
+  // Save only the first of three entries, without the hard state that completes the write.
   await wal.save(undefined, [Entry.create({ type: EntryType.EntryConfChange, term: 1, index: 1 })]);
   await wal.close();
   const { server } = await startWithoutQuorum(dataDir, changes);
@@ -282,7 +282,7 @@ it("a log that continues from a missing snapshot file is refused, with the name 
   );
 });
 
-it("the member records in the backend follow the log, whatever an etcd before 3.5.26 has left there", async () => {
+it("the member records in the backend are corrected from the log if etcd before 3.5.26 left stale ones", async () => {
   const dataDir = temporaryDir();
   const { server, stop } = await start(dataDir);
   const { id } = server.member;

@@ -104,7 +104,7 @@ it("Campaign does not elect a candidate whose lease expired while it waited", as
   expect(await second).toBe("election: not leader");
 });
 
-/** Imitates Windows: directories cannot be opened, and the data directory is locked by a named pipe, here a file. */
+/** Imitates Windows: directories cannot be opened, and a named pipe (a file in this test) locks the data directory. */
 function imitateWindows(): void {
   const { platform } = process;
   const cwd = process.cwd();

@@ -2,8 +2,8 @@
  * The `etcd` program: starts a member from arguments, environment and configuration file, and stops it on signals.
  *
  * Exit codes: 0 after removal from the cluster; 1 for an invalid configuration, a failed start or a fatal error; 2 for
- * an invalid command line or log level; 143 and 130 after SIGTERM and SIGINT, which are raised again once everything is
- * closed (as PID 1, the process exits with 0 instead, or with 2 during startup).
+ * an invalid command line or log level; 143 after SIGTERM and 130 after SIGINT, because the process re-raises the
+ * signal once everything is closed (as PID 1, it exits with 0 instead, or with 2 during startup).
  * SIGHUP only ends a process that is attached to a terminal.
  */
 import { execFile } from "node:child_process";
@@ -38,7 +38,7 @@ import { systemRandom } from "./lib/random.ts";
 import { ETCD_VERSION, OWN_VERSION } from "./lib/version.ts";
 import { openLogger, stderrLogger, type ZapLogger } from "./log-output.ts";
 
-/** Ends the process with an exit code. Everything has been logged before. */
+/** Ends the process with an exit code. The reason has already been reported. */
 class Exit extends Error {
   readonly code: number;
 
@@ -48,7 +48,7 @@ class Exit extends Error {
   }
 }
 
-/** etcd refuses to start with this limit of open files or less. */
+/** etcd refuses to start if the open-file limit is at or below this value. */
 const RESERVED_FILES = 150;
 
 const goArch: Readonly<Record<string, string>> = { x64: "amd64", ia32: "386" };

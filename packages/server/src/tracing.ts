@@ -32,7 +32,7 @@ type Handler = (...args: readonly unknown[]) => unknown;
 export interface Tracing {
   /** Wraps a service so that each call creates a span. */
   around(registration: ServiceRegistration): ServiceRegistration;
-  /** Exports the remaining spans, for a limited time. */
+  /** Exports the remaining spans; gives up after `STOP_TIMEOUT_MS`. */
   stop(): Promise<void>;
 }
 

@@ -71,7 +71,7 @@ export async function statusOf(member: Member): Promise<MemberStatus> {
   };
 }
 
-/** Transfers leadership to `member`, and waits until all members know. */
+/** Transfers leadership to `member`, and waits until all members report it as leader. */
 export async function makeLeader(member: Member, members: readonly Member[]): Promise<void> {
   const endpoints = members.map(({ endpoint }) => endpoint).join(",");
   await until("the member is the leader", async () => {

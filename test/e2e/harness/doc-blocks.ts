@@ -1,4 +1,4 @@
-/** Runs the shell blocks of a documentation page, as a reader who pastes them in order. */
+/** Runs the shell blocks of a documentation page, as if a reader pasted them in order. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
@@ -6,8 +6,8 @@ import path from "node:path";
 import { freePort, repoRoot, temporaryFolder } from "./processes.ts";
 
 /**
- * Start of each script. Servers that it started end with it; and if the test process dies, which closes descriptor 3, the
- * shell ends and removes its folder.
+ * Prepended to each script. Stops the script's servers when the shell exits. If the test process dies, descriptor 3
+ * reaches end of file, and the shell exits and removes its folder.
  */
 const PRELUDE = `folder=$PWD
 exec 3<&0 < /dev/null
@@ -71,7 +71,7 @@ async function runOnce({ folder, script, env }: Attempt): Promise<string | undef
       output += piece.toString();
     });
   }
-  // The script waits for its servers without a limit, so end it if one cannot start.
+  // The script waits for its servers without a timeout, so kill it if a server cannot bind its port.
   let isAborted = false;
   const timer = setInterval(() => {
     if (isAborted || !hasPortConflict(folder)) return;

@@ -130,7 +130,7 @@ const cases: Readonly<Record<Failpoint, Case>> = {
 
 export const failpointNames = Object.keys(cases) as Failpoint[];
 
-/** Watches from the first revision, through history to new events. */
+/** Watches from the load's first revision, so the watcher replays history and then receives new events. */
 async function watchFromStart({ client, slot }: TriggerContext): Promise<void> {
   const signal = AbortSignal.timeout(CALL_TIMEOUT_MS);
   const init = watchInit("load/", { prefix: true, startRevision: FILLER_REVISIONS + 2 });
@@ -138,7 +138,7 @@ async function watchFromStart({ client, slot }: TriggerContext): Promise<void> {
   for await (const _response of watcher) watcher.requestProgress();
 }
 
-/** A watcher that does not read until the server has stopped sending. */
+/** Opens a watch and does not read from it until the server has stopped sending. */
 async function stalledWatch({ slot, load }: TriggerContext): Promise<void> {
   const session = await connect(`http://${slot.endpoint}`);
   try {
@@ -164,7 +164,7 @@ const REVISIONS_PER_COMPACTION = 4;
 const SNAPSHOT_COUNT = 50;
 const CATCH_UP_ENTRIES = 10;
 
-/** Time to reach a failpoint. The leader may change meanwhile, so the next attempt uses another member. */
+/** Time limit for reaching a failpoint. The leader may change meanwhile, so each attempt picks its member again. */
 const ATTEMPT_MS = 30_000;
 const ATTEMPTS_MAX = 4;
 
@@ -253,7 +253,7 @@ class FailpointKiller {
     this.#control = control;
   }
 
-  /** Kills a member at the failpoint; resolves when it serves again. */
+  /** Kills a member at the failpoint; restarts it and resolves when it serves again. */
   async kill(name: Failpoint, role: Role): Promise<Slot> {
     const isAtStart = role === "receiver" || role === "starting";
     const slot = await (isAtStart ? this.#killAtStart(name, role) : this.#killRunning(name, role));

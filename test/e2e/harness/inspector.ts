@@ -3,7 +3,7 @@ import { WebSocket } from "ws";
 import { deferred } from "../../../packages/server/src/lib/wait.ts";
 import { type Member, until } from "./processes.ts";
 
-/** Lets a process choose a free port for its inspector, which starts with the signal SIGUSR1. */
+/** Environment that makes a process open its inspector on a free port when it receives SIGUSR1. */
 export const inspectable = { NODE_OPTIONS: `${process.env["NODE_OPTIONS"] ?? ""} --inspect-port=127.0.0.1:0` };
 
 export class Inspector implements Disposable {

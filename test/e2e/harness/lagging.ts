@@ -1,7 +1,6 @@
 /**
- * A follower that returns so far behind that it needs a snapshot. Measures the effect on the leader's writers and
- * counts elections. The latency is that of single small puts on the leader, one after the other, first while the
- * follower is down and then while it catches up.
+ * Restarts a follower that is so far behind that it needs a snapshot. Counts elections, and measures the latency of
+ * small sequential puts on the leader: first while the follower is down, then while it catches up.
  */
 import { connect } from "@etcd-ts/client";
 import { type ClusterOptions, type Slot, TestCluster, threeOfOurs } from "./test-cluster.ts";
@@ -63,7 +62,7 @@ export async function laggingFollower(options: LaggingOptions): Promise<LaggingO
     `${entries} entries of ${valueBytes} bytes written in ${seconds.toFixed(0)} s (${(entries / seconds).toFixed(0)}/s)`,
   );
 
-  /** Puts one after the other until `isOver`, and returns the latencies. */
+  /** Sends sequential puts until `isOver`, and returns the latencies. */
   const measure = async (isOver: () => boolean): Promise<number[]> => {
     const latencies: number[] = [];
     for (let n = 0; !isOver(); n++) {

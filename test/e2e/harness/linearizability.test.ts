@@ -39,7 +39,7 @@ const wasRead = (
 const verdict = (...operations: Operation[]): string => checkLinearizable(operations).kind;
 
 describe("checkLinearizable()", () => {
-  it("accepts reads that see a concurrent write or not", () => {
+  it("accepts a read whether or not it sees a concurrent write", () => {
     expect(verdict(wasPut([0, 10], "a", "1", 2), wasRead([5, 6], "a", undefined, 1))).toBe("linearizable");
     expect(verdict(wasPut([0, 10], "a", "1", 2), wasRead([5, 6], "a", ["1", 2], 2))).toBe("linearizable");
   });

@@ -1,6 +1,6 @@
 /**
  * Checks whether a history of concurrent operations is linearizable: Wing and Gong's search with Lowe's cache of
- * visited states. Clients record when they called, when they received the answer, and its content. The search looks for
+ * visited states. Clients record the call time, the return time and the answer of each operation. The search looks for
  * an order that is consistent with all answers and with real time: an operation that ended before another one started
  * comes first.
  *
@@ -25,8 +25,8 @@ export type Step =
   | { readonly kind: "delete"; readonly key: string };
 
 /**
- * Runs `steps` if all conditions hold, otherwise `otherwise`. A condition with modRevision 0 requires that the key is
- * absent.
+ * A transaction: runs `steps` if all conditions hold, else `otherwise`. A condition with modRevision 0 requires that
+ * the key is absent.
  */
 export interface Input {
   readonly conditions: readonly { readonly key: string; readonly modRevision: number }[];
@@ -297,8 +297,8 @@ export interface Change {
 
 /**
  * Resolves unanswered operations with the complete list of changes. Each value is written only once, so a put that is
- * not in the list did not happen and is removed, and one in the list has its revision. Deletions remain unresolved,
- * because several unanswered ones cannot be told apart. Unanswered reads are removed.
+ * not in the list did not happen and is removed, and a put in the list gets the listed revision. Deletions remain
+ * unresolved, because several unanswered ones cannot be told apart. Unanswered reads are removed.
  */
 export function settleUnanswered(operations: readonly Operation[], changes: readonly Change[]): Operation[] {
   const revisionOf = new Map<string, number>();

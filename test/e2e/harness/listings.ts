@@ -1,7 +1,7 @@
 /**
  * Checks range responses against the sequence of all changes. Each must show every key as it was at one revision, with
- * its value, create revision, mod revision and version. A read of the current revision reports that revision; unless it
- * is serializable, it must not be older than any revision known to a client before the request.
+ * its value, create revision, mod revision and version. A read of the current state is checked at its header revision.
+ * Unless the read is serializable, that revision must not be older than any revision a client knew before the request.
  */
 import type { Change } from "./linearizability.ts";
 

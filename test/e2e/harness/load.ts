@@ -4,7 +4,7 @@
  * revision:
  *
  * - every acknowledged write exists with its revision and value;
- * - no write occurs twice, and none that was not sent;
+ * - no write occurs twice, and every write in the history was sent;
  * - no two writes have the same revision;
  * - all members report the same history.
  *
@@ -31,7 +31,7 @@ export function isRetriable(error: unknown): boolean {
   if (RETRIABLE_CODES.has(code)) return true;
   if (code === Code.Internal || code === Code.Unknown) {
     const text = error instanceof Error ? error.message : "";
-    // Returned by a real leader that is about to transfer leadership.
+    // A real etcd leader returns "raft proposal dropped" when it is about to transfer leadership.
     return BROKEN_CONNECTION.test(text) || text.includes("raft proposal dropped");
   }
   return false;
@@ -167,7 +167,7 @@ export class WriteLoad implements AsyncDisposable {
     return answeredMs ?? Number.NaN;
   }
 
-  /** Resolves when this many more writes have been acknowledged. */
+  /** Resolves when `count` more writes have been acknowledged. */
   async writes(count: number): Promise<void> {
     const wanted = this.acknowledged.size + count;
     while (this.acknowledged.size < wanted) await pause(10);
@@ -302,7 +302,7 @@ export async function* history(
 
 export const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
-/** Returns the value below which this share of the values lies. */
+/** Returns the quantile `share` (0 to 1) of `values`; NaN if there are none. */
 export function quantile(values: readonly number[], share: number): number {
   if (values.length === 0) return Number.NaN;
   const sorted = Float64Array.from(values).sort();

@@ -73,7 +73,7 @@ class Flow {
     else if (this.#source.isPaused()) this.#source.resume();
   }
 
-  /** Returns whether bytes are on their way. */
+  /** Returns whether queued bytes can still be delivered. */
   get isDelivering(): boolean {
     return this.#waiting.length > 0 && !this.#sink.destroyed && !this.#link().cut;
   }
@@ -162,7 +162,7 @@ export class Network {
     for (const socket of [client, server]) {
       socket.setNoDelay(true);
       socket.on("error", end);
-      // A delayed response arrives although its sender has closed the connection.
+      // Delayed bytes must still be delivered after their sender has closed the connection.
       socket.on("close", () => {
         if (!toServer.isDelivering && !toClient.isDelivering) end();
       });

@@ -45,8 +45,8 @@ export function temporaryFolder(name: string): { path: string; [Symbol.dispose](
 }
 
 /**
- * A port is unused before its server starts and while it restarts, so nobody else may choose it. The conformance kit
- * chooses ports below this range, and systems choose ports above it for outgoing connections.
+ * A port is unbound before its server starts and while it restarts, so tests use a range that nothing else picks from:
+ * the conformance kit uses lower ports, and the operating system uses higher ones for outgoing connections.
  */
 const FIRST_PORT = 30_000;
 const PORTS = 2_768;

@@ -173,7 +173,7 @@ const SNAPSHOT_STEPS = [
 const SNAPSHOT_FLAGS = ["--snapshot-count", "50", "--experimental-snapshot-catchup-entries", "5"];
 
 /**
- * Kills a follower while it receives and installs a snapshot; every other time together with the leader that sends it.
+ * Kills a follower while it receives and installs a snapshot. Every other round also kills the sending leader.
  */
 export function snapshotKills({ seed, ...options }: ScenarioOptions & { readonly seed: number }): Promise<Outcome> {
   const random = new Random(seed);
@@ -190,7 +190,7 @@ export function snapshotKills({ seed, ...options }: ScenarioOptions & { readonly
         await load.writes(150);
         const member = await cluster.launch(follower);
         const reached = () => member.log.includes(`"${step}"`);
-        // While another member receives a snapshot, the leader keeps its log, so that this one may need no snapshot.
+        // While another member receives a snapshot, the leader keeps its log, so this follower may not need one.
         await until(`${follower.name} logs "${step}"`, async () => reached() || (await member.isHealthy()));
         isReached = reached();
       }
@@ -204,7 +204,7 @@ export function snapshotKills({ seed, ...options }: ScenarioOptions & { readonly
 }
 
 /**
- * Cuts links with proxies: one or both directions, or isolates a member; holds or resets connections, and adds delays.
+ * Cuts links in one or both directions, isolates a member, or adds delays. Cuts alternate between `hold` and `reset`.
  */
 export function linkCuts(options: ScenarioOptions): Promise<Outcome> {
   return underLoad({ ...options, cluster: { ...options.cluster, hasProxies: true } }, async (cluster, load, gapsMs) => {
@@ -301,8 +301,8 @@ async function compareHashes(cluster: TestCluster, load: WriteLoad, what: string
 }
 
 /**
- * Replaces the members of a running cluster one by one: first all `from` by `to`, each of which then leads in turn, and
- * then back. A round is both directions.
+ * Replaces the `from` members of a running cluster one by one with `to` members, and makes each new member leader in
+ * turn. Then does the same in reverse. A round covers both directions.
  */
 export function migration(options: ScenarioOptions & { readonly from: string; readonly to: string }): Promise<Outcome> {
   const { from, to, print } = options;

@@ -37,7 +37,7 @@ interface Soak {
 
 const ELECTION_TIMEOUTS_MAX = 3;
 
-/** Writes must succeed again within three election timeouts of a leader's end. */
+/** Writes must succeed again within three election timeouts after the leader is killed. */
 async function leaderKillsInTime(options: ScenarioOptions): Promise<void> {
   const { worstGap } = await leaderKills(options);
   if (worstGap <= ELECTION_TIMEOUTS_MAX) return;
@@ -68,7 +68,7 @@ async function randomFaults({ rounds, seed, print, cluster, bins }: ScenarioOpti
   }
 }
 
-/** Returns the programs of a mixed cluster; throws if the real ones are missing. */
+/** Returns the program folders of three members, `ours` of them ours and the rest real; throws without real etcd. */
 function mixed(ours: number): string[] {
   const real = realBin;
   if (!real) throw new Error("ETCD_REAL_BIN must name the folder of the real etcd programs");

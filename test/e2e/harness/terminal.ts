@@ -36,7 +36,7 @@ export class Terminal {
     return this.#shown.replaceAll("\r\n", "\n");
   }
 
-  /** Waits for a text, then types. */
+  /** Waits until the screen shows `text`, then types `keys`. */
   async answer(text: string | RegExp, keys: string): Promise<void> {
     await this.waitFor(text);
     this.#child.stdin?.write(keys);

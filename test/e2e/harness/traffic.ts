@@ -11,7 +11,7 @@ import type { RecordedResponse, RecordedStream } from "./watching.ts";
 
 export const TRAFFIC_PREFIX = "traffic/";
 
-/** How many revisions back reads of the past go. */
+/** Historical reads pick one of this many most recent revisions. */
 const PAST_REVISIONS = 200;
 
 /** A sequence of pseudo-random numbers determined by a seed. */
@@ -77,7 +77,7 @@ export class Traffic implements AsyncDisposable {
       ...options.endpoints.map((endpoint) => traffic.#runLister(endpoint)),
     ]);
     traffic.#watchers = Promise.all([
-      // One watcher that stays with each member, and one that changes the member when its stream breaks.
+      // One watcher pinned to each member, and one that moves to the next member when its stream breaks.
       ...options.endpoints.map((endpoint) => traffic.#runWatcher(`at ${endpoint}`, [endpoint])),
       traffic.#runWatcher("anywhere", options.endpoints),
     ]);
@@ -211,7 +211,7 @@ export class Traffic implements AsyncDisposable {
     };
   }
 
-  /** Opens one stream after the other, each after the last revision received; records all events unfiltered. */
+  /** Watches, resuming after the last received revision whenever the stream ends; records all events unfiltered. */
   async #runWatcher(name: string, endpoints: readonly string[]): Promise<void> {
     const { signal } = this.#stopWatchers;
     let from = 1;

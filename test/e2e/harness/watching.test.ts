@@ -24,7 +24,7 @@ const check = (from: number, ...responses: RecordedResponse[]): string[] => {
 };
 
 describe("checkStream()", () => {
-  it("accepts a complete history in any division into responses", () => {
+  it("accepts a complete history however it is split into responses", () => {
     expect(check(1, response(0, 1, 2, 3, 4))).toEqual([]);
     expect(
       check(1, response(0), progress(2), response(1, 2), progress(4), response(3), response(4), progress(6)),

@@ -30,8 +30,8 @@ export interface CutFailure {
 }
 
 /**
- * Chooses the cuts. Each one depends only on the seed and its number. Half of them are near a change of names, the
- * others anywhere.
+ * Chooses the cuts. Each one depends only on the seed and its number. About half of them are near a directory
+ * change, a directory sync or a truncation; the others can be anywhere.
  */
 function chooseCuts(recording: Recording, log: Buffer, seed: number, numbers: readonly number[]): Cut[] {
   const moments: number[] = [];
@@ -68,7 +68,7 @@ function readLarge(file: string): Buffer {
   }
 }
 
-/** Performs these cuts one after the other and returns those that revealed a problem. */
+/** Performs the cuts in `options.numbers` one after the other and returns those that revealed a problem. */
 export async function cutPower(
   recording: Recording,
   options: { readonly seed: number; readonly numbers: readonly number[]; print?(line: string): void },

@@ -1,11 +1,11 @@
 /**
  * Rebuilds a disk as a power cut would have left it, from the log written by `recording-disk.c`.
  *
- * Synced data is always present. File systems guarantee almost nothing about the rest, so the cut chooses:
+ * Synced data is always present. File systems guarantee almost nothing about unsynced data, so each cut chooses:
  *
  * - File content: keeps none, all or a prefix of the writes since the last sync, or a separate prefix for each sector.
  * - Names (creations, renames, removals): "journal" keeps them in order, and any fsync makes all of them durable, as in
- *   ext4 and XFS. "posix" makes them durable only with a sync of their directory, and keeps any subset of the others.
+ *   ext4 and XFS. "posix" makes them durable only with a sync of their directory, and keeps any of the unsynced ones.
  *
  * Each top-level directory of the mount is a separate disk, so that one member's syncs do not affect another's data.
  */
@@ -154,7 +154,7 @@ class File {
       for (const change of changes.slice(0, kept)) apply(content, change);
       return content;
     }
-    // The size and each sector reflect a different number of the changes; often none or all.
+    // The file size and each sector independently keep a random prefix of the changes, often none or all of them.
     const moment = () => [0, changes.length, random.below(changes.length + 1)][random.below(3)] as number;
     const resized = moment();
     const sectors = new Map<number, number>();
@@ -183,13 +183,13 @@ function apply(content: Content, { offset, data }: ContentChange): void {
   else content.truncate(offset);
 }
 
-/** Current names; {@link Disk} tracks which of them are durable. */
+/** A directory's current entries, and its durable entries, which {@link Disk} updates on a sync. */
 class Directory {
   readonly names = new Map<string, File | Directory>();
   readonly durable = new Map<string, File | Directory>();
 }
 
-/** Names that change atomically, as in a rename. */
+/** One atomic change of directory entries, such as a rename. */
 interface NameChange {
   readonly record: number;
   readonly steps: readonly { directory: Directory; name: string; node: File | Directory | undefined }[];
@@ -272,7 +272,7 @@ function setName(names: Map<string, File | Directory>, { name, node }: NameChang
   else names.delete(name);
 }
 
-/** Leaves a stale socket file as after a crash; Node removes a socket file only under its original name. */
+/** Leaves a stale socket file as after a crash. The rename keeps Node from deleting the file on close. */
 function leaveSocket(file: string): void {
   const server = net.createServer().listen(file);
   fs.renameSync(file, `${file}.left`);
@@ -354,8 +354,8 @@ export class Disks {
   }
 
   /**
-   * Writes one disk to a folder as a power cut at this moment would leave it, and syncs it, because the folder may be
-   * recorded too.
+   * Writes one disk to a folder as a power cut at this moment would leave it, and syncs the files, because the folder
+   * may itself be on a recorded mount.
    */
   save(name: string, folder: string, how: { readonly content: ContentLoss; readonly names: NameLoss }, random: Random) {
     (this.#disks.get(name) as Disk).save(folder, how, random);

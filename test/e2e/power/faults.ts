@@ -1,7 +1,7 @@
 /**
  * Makes one disk operation of a running member fail, or simulates a full disk. The member may exit with an error, or
- * continue without the failed operation, but must not hang. After a restart, also after a power cut, it must have all
- * acknowledged writes.
+ * continue without the failed operation, but must not hang. After a restart, even one that follows a power cut, it must
+ * have all acknowledged writes.
  */
 import fs from "node:fs";
 import os from "node:os";

@@ -61,7 +61,7 @@ process.on("exit", () => {
   for (const folder of folders) fs.rmSync(folder, { recursive: true, force: true });
 });
 
-/** Keeps a folder when this process exits. */
+/** Prevents the deletion of `folder` when this process exits. */
 export function keepFolder(folder: string): void {
   folders.delete(folder);
 }

@@ -19,7 +19,7 @@ export interface Recording {
   /** Power cuts are made between these moments. */
   readonly fromNs: number;
   readonly untilNs: number;
-  /** The tool that creates the data directory; after a cut before it has ended, it must be run again. */
+  /** The etcdutl command that creates the data directory; it may need a rerun if the cut comes before `doneNs`. */
   readonly made?: { readonly args: readonly string[]; readonly doneNs: number } | undefined;
 }
 
@@ -62,7 +62,7 @@ export class Session implements AsyncDisposable {
     this.flags = [...FLAGS, ...(options.flags ?? [])];
   }
 
-  /** `known`: members that ran before; their data contains their ports. */
+  /** Reuses the ports of the `known` members, because their existing data refers to those ports. */
   static async open(count: number, options: RecordingOptions, known: readonly MemberConfig[] = []): Promise<Session> {
     const folder = fs.mkdtempSync(path.join(fastFolder, "etcd-ts-power-"));
     const mount = await RecordedMount.open(folder);

@@ -49,8 +49,8 @@ async function runCuts(name: string, { cuts, seed, cut, flags, print, recording:
 }
 
 /**
- * For each kind of fault, fails the nth matching operation in one run after another. n grows by a tenth (at least 1)
- * until the member no longer reaches that operation.
+ * For each kind of fault, runs the members repeatedly and fails the nth matching operation. After each run n grows by a
+ * tenth (at least 1), until the member no longer reaches that operation.
  */
 async function runFaults(members: number, { seed, flags, print }: PowerOptions) {
   let done = 0;

@@ -30,7 +30,7 @@ export const HOSTILE_END = Buffer.from("hostile0");
 /** {@link STORED_KEYS} keys that exist from the start and that attackers cannot delete. */
 export const stored = { key: Buffer.from("stored/"), rangeEnd: Buffer.from("stored0") };
 export const STORED_KEYS = 25_600;
-/** The lease of these keys. Random requests do not name it, so that they cannot revoke it. */
+/** The lease of these keys. Random requests never use this ID, so they cannot revoke it. */
 export const STORED_LEASE = 7_654_321n;
 /** A key with a value of 60 kB. */
 export const BIG_KEY = `${stored.key}big`;
@@ -38,9 +38,9 @@ export const BIG_KEY = `${stored.key}big`;
 /**
  * A kind of attack. To add one, create a file in attacks/ and add a line to attacks/index.ts.
  *
- * Each case is determined by one seed. Network errors end a case without a finding; a {@link Finding} that it throws is
- * a violated guarantee. Checks that apply to all attacks (same process, honest clients served, resources released) are
- * made outside.
+ * Each case is determined by one seed. A case throws a {@link Finding} to report a violated guarantee; a network error
+ * ends it without a finding. The testbed makes the checks that apply to all attacks: the process still runs, honest
+ * clients are served, and resources are released.
  */
 export interface Attack {
   readonly about: string;

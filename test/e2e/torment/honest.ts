@@ -49,7 +49,7 @@ export interface HonestOptions {
 export class HonestClients implements Disposable {
   /** Problems in the order in which they occurred. */
   readonly problems: string[] = [];
-  /** Latencies since they were last read: of a put, of the get after it, and so on. */
+  /** Latencies since the caller last reset this array, alternating between a put and the get after it. */
   latenciesMs: number[] = [];
   readonly #options: HonestOptions;
   readonly #session: http2.ClientHttp2Session;

@@ -1,4 +1,4 @@
-/** The attacked cluster: three members, the leader of which listens on every kind of port, with honest clients. */
+/** The attacked cluster: three members and the honest clients. The leader listens on every kind of port. */
 import path from "node:path";
 import { connect, putOp } from "@etcd-ts/client";
 import { Lease, PermissionType } from "@etcd-ts/client/wire";
@@ -22,7 +22,7 @@ import { HONEST_PREFIX, HonestClients } from "./honest.ts";
 const PASSWORD = "correct";
 const OPERATIONS_PER_TRANSACTION = 128;
 const RELEASE_LIMIT_MS = 60_000;
-/** The sum of these two limits the log entries that the member keeps in memory. */
+/** The member keeps at most SNAPSHOT_COUNT + CATCH_UP_ENTRIES log entries in memory. */
 const SNAPSHOT_COUNT = 100;
 const CATCH_UP_ENTRIES = 10;
 
@@ -113,7 +113,7 @@ export class Testbed implements AsyncDisposable {
   async checkReleased(): Promise<ResourceUsage> {
     this.honest.isPaused = true;
     try {
-      // Replaces the attackers' large entries in the log, which must not look like a leak.
+      // Push the attackers' large entries out of the in-memory log, so that they do not look like a leak.
       for (let i = 0; i < SNAPSHOT_COUNT + CATCH_UP_ENTRIES; i++) await this.honest.writeAndRead();
       return await waitForRelease(this.#baseline, this.#member, this.#inspector, RELEASE_LIMIT_MS);
     } catch (error) {

@@ -111,7 +111,7 @@ export async function torment(options: TormentOptions): Promise<number> {
         print(`${kind}: FOUND: ${error.message}`);
         await testbed[Symbol.asyncDispose]();
         testbed = undefined;
-        // A concurrent case may be the cause, so the case that noticed the problem is only tried first.
+        // A concurrent case may be the cause, so try the seed that noticed the problem first, then all seeds.
         const suspects = error.seed === undefined ? seeds : [error.seed, ...seeds];
         const seed = await findFailingSeed(attack, suspects, responseTimeoutMs);
         print(seed === undefined ? replay(options.seed, seeds.length) : replay(seed, 1));

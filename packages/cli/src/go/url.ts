@@ -36,11 +36,11 @@ export function joinHostPort(host: string, port: number | string | undefined): s
 }
 
 /**
- * Parses the URL of a member. Throws an Error with etcd's text. `text` of the result is Go's form of the URL, which may
- * differ from the input: member IDs are hashes of these texts, so all members must use the same form.
+ * Parses the URL of a member. Throws an Error with etcd's text. The result's `text` is the URL as Go prints it and may
+ * differ from the input. Member IDs are hashes of these URLs, so all members must use the same form.
  */
 export function parseEtcdUrl(given: string): GoUrl {
-  // Go's TrimSpace removes other characters than JavaScript's trim(). The lookbehind avoids quadratic time.
+  // Go's TrimSpace and JavaScript's trim() remove different characters. The lookbehind avoids quadratic time.
   const text = given.replace(/^\p{White_Space}+|(?<!\p{White_Space})\p{White_Space}+$/gu, "");
   const url = parseGoUrl(text);
   switch (url.scheme) {

@@ -1,4 +1,4 @@
-// Splits an input line of txn or watch -i into words.
+// Splits an input line of `txn` or `watch -i` into words.
 import { unquoteInside } from "./quote.ts";
 
 /** Matches a word in double quotes, a word in single quotes, or a word without quotes and spaces. */

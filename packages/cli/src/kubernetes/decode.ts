@@ -1,5 +1,5 @@
 // Decodes the protobuf messages of Kubernetes to the JSON of its API. A generated table contains the names and types of
-// all fields; the names of unknown fields are their numbers. All functions throw for malformed bytes.
+// all fields; unknown fields are named by their numbers. All functions throw for malformed bytes.
 import { isUtf8 } from "node:buffer";
 import { Reader, WireError } from "@etcd-ts/client/wire";
 import { formatDuration } from "../index.ts";
@@ -54,7 +54,7 @@ export function decodeMessage(message: Uint8Array, name: string): Record<string,
   return Object.fromEntries(entries);
 }
 
-/** Returns the contents by field number; a list or map has one for each element. */
+/** Groups a message's contents by field number; a list or map field has one entry per element. */
 function fieldContents(message: Uint8Array): Map<number, Content[]> {
   const stored = new Map<number, Content[]>();
   for (const [number, content] of contentsOf(message)) {

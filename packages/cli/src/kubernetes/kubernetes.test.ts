@@ -5,7 +5,7 @@ import protobuf from "protobufjs";
 import { expect, test } from "vitest";
 import { readKubernetes } from "./index.ts";
 
-/** An excerpt of Kubernetes' .proto files, with fields that the table lacks. */
+/** An excerpt of Kubernetes' .proto files, including fields that the decoder's schema table lacks. */
 const { root } = protobuf.parse(`
   syntax = "proto2";
   message TypeMeta { optional string apiVersion = 1; optional string kind = 2; }
@@ -57,7 +57,7 @@ const stored = (apiVersion: string, kind: string, object: object, envelope: obje
 
 const metadata = { name: "web", namespace: "default" };
 
-test("readKubernetes() omits and adds empty fields as the JSON of the API does", () => {
+test("readKubernetes() omits or includes each empty field as the Kubernetes API's JSON does", () => {
   const ports = [
     { name: "http", port: 80, nodePort: 0, targetPort: { type: 1, intVal: 0, strVal: "http" } },
     { name: "", port: 0, targetPort: { type: 0, intVal: 8080, strVal: "" } },

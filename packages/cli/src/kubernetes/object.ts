@@ -10,7 +10,7 @@ export interface KubernetesObject {
 }
 
 export interface ReadOptions {
-  /** Includes `metadata.managedFields`, the fields that each client has set. Like kubectl, omits it by default. */
+  /** Includes `metadata.managedFields` (which client set which field). Off by default, as in kubectl. */
   readonly managedFields?: boolean;
 }
 
@@ -70,7 +70,7 @@ function fromProtobuf(envelope: Uint8Array): KubernetesObject | undefined {
   return { apiVersion, kind, ...(message === undefined ? unknownKind(raw) : decodeMessage(raw, message)) };
 }
 
-/** Nearly all kinds have their metadata in the first field. */
+/** Decodes an unknown kind. Tries field 1 as metadata, because nearly all kinds store it there. */
 function unknownKind(raw: Uint8Array): KubernetesObject {
   const first = new Map(contentsOf(raw)).get(1);
   const { 1: plain, ...rest } = decodeByNumber(raw);

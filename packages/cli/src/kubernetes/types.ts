@@ -2,9 +2,10 @@
 //
 //   Secret metadata=1ObjectMeta! immutable=5b data=2{}y stringData=4{}s type=3s?
 //
-// A field consists of its name in JSON, `=`, its number, [] for a list or {} for a map from strings, its type, and a
-// mark that says when the JSON contains it (see `presence`). Types: s string, i integer, b bool, y bytes in base64, or
-// the name of a message. A field without a name is embedded: its own fields belong to the outer object.
+// A field is written as `<JSON name>=<number><form><type><presence>`. The form is [] for a list, {} for a map with
+// string keys, and empty otherwise. For the last part, see `Field.presence`.
+// Types: s string, i integer, b bool, y bytes in base64, or the name of a message.
+// A field without a name is embedded: its own fields belong to the outer object.
 import { KINDS, MESSAGES } from "./types.gen.ts";
 
 export interface Field {
@@ -14,8 +15,11 @@ export interface Field {
   readonly form: "" | "[]" | "{}";
   readonly type: string;
   /**
-   * When the JSON contains the field: "" if it is stored, "?" if it is stored and not zero, "!" always, "~" always, as
-   * null if it is not stored.
+   * Controls when the field appears in the JSON output:
+   * - "": only if it is stored
+   * - "?": only if it is stored and not zero
+   * - "!": always; a missing field appears as its zero value
+   * - "~": always; a missing field appears as null
    */
   readonly presence: "" | "?" | "!" | "~";
 }
@@ -27,7 +31,7 @@ const kinds = linesOf(KINDS);
 const messages = linesOf(MESSAGES);
 const parsed = new Map<string, readonly Field[]>();
 
-/** Returns the message of a kind; undefined if the kind is not in the table. */
+/** Returns the protobuf message name for a Kubernetes kind; undefined if the kind is not in the table. */
 export function messageOfKind(apiVersion: string, kind: string): string | undefined {
   const entry = kinds
     .get(apiVersion)

@@ -11,7 +11,7 @@ export interface Rows {
 
 export interface TableOptions {
   readonly colors?: Colors;
-  /** Width of the terminal. A wider table becomes one block of lines for each row. */
+  /** Width of the terminal. If the table is wider, each row is printed as a block with one line per cell. */
   readonly columns?: number | undefined;
 }
 
@@ -84,8 +84,8 @@ function drawTable({ header, rows, toneOf }: Rows, colors: Colors): string {
 }
 
 /**
- * Splits text of more than 30 columns at spaces, so that the lines have similar lengths: the sum of the squares of the
- * free columns at their ends is minimal. A longer word makes its column wider.
+ * Splits text of more than 30 columns at spaces into lines of similar length. Minimizes the sum of the squares of the
+ * unused widths of all lines but the last. A word of more than 30 columns widens its table column.
  */
 export function wrapCell(text: string): readonly string[] {
   if (text.length <= CELL_COLUMNS_MAX) return [text];

@@ -4,7 +4,7 @@ import { fromBytes } from "../index.ts";
 import { type ReadOptions, readKubernetes } from "../kubernetes/index.ts";
 
 /**
- * Also quotes text that only YAML 1.1 (kubectl) treats as another type, such as `yes`.
+ * Formats a value as YAML. Also quotes strings such as `yes` that only YAML 1.1 (kubectl) reads as another type.
  * @param options.indentsLists indents lists within objects, which kubectl does not
  */
 export const yamlText = (value: unknown, { indentsLists = false } = {}): string =>
@@ -13,7 +13,7 @@ export const yamlText = (value: unknown, { indentsLists = false } = {}): string 
     indentSeq: indentsLists,
   });
 
-/** Returns a key or value for `yamlText`: an object of Kubernetes, text if it is printable, else bytes. */
+/** Converts a key or value for `yamlText`: to a Kubernetes object if it is one, to text if printable, else to bytes. */
 export function readableBytes(bytes: Uint8Array, options?: ReadOptions): unknown {
   const object = readKubernetes(bytes, options);
   if (object !== undefined) return object;

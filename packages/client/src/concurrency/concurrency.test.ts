@@ -281,7 +281,7 @@ describe("Mutex", () => {
     expect(mutex.key).toBeUndefined();
   });
 
-  it("is granted in the order of the requests, to one owner at a time", async () => {
+  it("is granted in request order, to one owner at a time", async () => {
     const store = new Model();
     const mutexes = await Promise.all([1, 2, 3].map(async () => new Mutex(await Session.open(store), "jobs")));
     const [first, second, third] = mutexes as [Mutex, Mutex, Mutex];
@@ -298,7 +298,7 @@ describe("Mutex", () => {
     await three.promise;
   });
 
-  it("passes to the next waiter whose lease is alive when the owner's lease expires", async () => {
+  it("when the owner's lease expires, the lock passes to the next waiter with a live lease", async () => {
     const store = new Model();
     const sessions = await Promise.all([1, 2, 3].map(() => Session.open(store)));
     const [a, b, c] = sessions.map((session) => new Mutex(session, "jobs")) as [Mutex, Mutex, Mutex];
@@ -399,7 +399,7 @@ describe("Mutex", () => {
 });
 
 describe("Election", () => {
-  it("elects one candidate, and the next when it resigns", async () => {
+  it("elects one candidate, and the next one when the leader resigns", async () => {
     const store = new Model();
     const [a, b] = [new Election(await Session.open(store), "e"), new Election(await Session.open(store), "e")];
     await a.campaign("A");

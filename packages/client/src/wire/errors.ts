@@ -172,7 +172,7 @@ export class EtcdError extends Error {
   }
 }
 
-/** Returns the table's error with the text of a gRPC status; undefined if the text is not in the table. */
+/** Looks up the text of a gRPC status in the error table; returns undefined if it is not there. */
 export function etcdErrorFromStatus(code: number, details: string): EtcdError | undefined {
   const kind = kindByText.get(details);
   return kind === undefined ? undefined : new EtcdError(kind, { code: code as Code });

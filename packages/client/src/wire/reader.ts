@@ -231,7 +231,7 @@ export class Reader {
     if (this.pos !== end) throw new WireError("a field extends beyond its message");
   }
 
-  /** Handles a tag without a case: rejects a known field with a wrong wire type, skips an unknown field. */
+  /** Handles an unmatched tag: rejects a known field with a wrong wire type, skips an unknown field. */
   unexpected(tag: number, isKnown: boolean, typeName: string): void {
     const number = tag >>> 3;
     if (isKnown) throw new WireError(`${typeName}: wrong wire type ${tag & 7} of field ${number}`);

@@ -6,7 +6,7 @@ import { Writer } from "./writer.ts";
 export { EMPTY_BYTES } from "./reader.ts";
 export type { Reader, Writer };
 
-/** How often a singular message field may be repeated in one decoding. Each repetition copies the fields before it. */
+/** Maximum repetitions of singular message fields per decode. Each one re-encodes the field's earlier value. */
 const REPEATS_MAX = 16;
 
 /** Input of `encode` and `create`: every field is optional, at every depth. */

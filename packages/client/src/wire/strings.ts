@@ -50,7 +50,7 @@ const isSurrogate = (code: number): boolean => code >= 0xd800 && code <= 0xdfff;
 /** Returns the code point of the UTF-8 sequence of two to four bytes at `at`; -1 if there is none. */
 function codePointAt(bytes: Uint8Array, at: number): number {
   const first = bytes[at] as number;
-  // The first byte starts with a one bit for each byte of the sequence.
+  // The number of leading 1 bits in the first byte is the length of the sequence.
   const size = Math.clz32(~first << 24);
   if (size < 2 || size > 4 || at + size > bytes.length) return -1;
   let code = first & (0x7f >> size);

@@ -1,4 +1,4 @@
-/** Parts of watch responses that clients parse, and that a member and the gRPC proxy must therefore write alike. */
+/** Parts of watch responses that clients parse. A member and the gRPC proxy must format them identically. */
 import { codeName } from "./errors.ts";
 import type { ResponseHeader, WatchResponse } from "./gen/rpc.gen.ts";
 

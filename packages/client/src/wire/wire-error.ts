@@ -3,7 +3,7 @@ export class WireError extends Error {
   override readonly name: string = "WireError";
 }
 
-/** The message has more length-delimited fields than `Reader.limitFields()` allows. */
+/** The message has more fields than `Reader.limitFields()` allows. */
 export class TooManyFieldsError extends WireError {
   override readonly name = "TooManyFieldsError";
 }

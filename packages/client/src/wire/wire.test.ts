@@ -159,7 +159,7 @@ describe("strict decoding", () => {
     expect(() => decodeWith(TxnRequest, bytes, 13)).toThrow(TooManyFieldsError);
   });
 
-  it("limits repetitions of a numeric field, and packed enum values", () => {
+  it("limits how often a numeric field is repeated and how many enum values are packed", () => {
     expect(() => decodeWith(PutRequest, hex("1801".repeat(40)), 10)).not.toThrow();
     expect(() => decodeWith(PutRequest, hex("1801".repeat(41)), 10)).toThrow(TooManyFieldsError);
     const filters = WatchCreateRequest.encode({ filters: Array(41).fill(1) });
@@ -187,7 +187,7 @@ describe("strict decoding", () => {
   });
 
   it("rejects a nested field that exceeds its message", () => {
-    // TxnRequest.compare with a length of two, whose key claims a length of five.
+    // A TxnRequest.compare of 2 bytes whose key field claims to be 5 bytes long.
     expect(() => TxnRequest.decode(hex("0a021a05" + "6161616161"))).toThrow(WireError);
   });
 
@@ -248,7 +248,7 @@ describe("strings", () => {
   });
 
   it("keeps the valid characters between invalid bytes", () => {
-    // Overlong forms, a surrogate, a code point above the last one, a cut sequence, and bytes that start nothing.
+    // Overlong forms, a surrogate, a code point above U+10FFFF, a truncated sequence, and invalid lead bytes.
     const invalid = fc.constantFrom("c080", "e09fbf", "f08fbfbf", "eda080", "f4908080", "e282", "80", "f8", "ff");
     const valid = fc.string({ unit: "binary" }).map((random) => `${random}\x7f\x80\u07ff\u0800\uffff\u{10080}`);
     fc.assert(

@@ -10,7 +10,7 @@ const TWO_32 = 2 ** 32;
 const scratch = new DataView(new ArrayBuffer(8));
 
 const FIRST_CAPACITY = 64 * 1024;
-/** A buffer that grew beyond this is released after the message. */
+/** A buffer that grew beyond this is released when the message is finished. */
 const KEPT_CAPACITY_MAX = 4 * 1024 * 1024;
 
 /** Writes a message backwards, from its last byte to its first. */

@@ -3,7 +3,7 @@ import { bytes, etcdctl, etcdError, header, type Recorded } from "../testing/har
 
 const done = () => ({ header: header(1) });
 
-test("auth enable grants root its role if that is missing", async () => {
+test("auth enable grants the root role to the root user if the user lacks it", async () => {
   let hasRole = false;
   const answers = {
     AuthEnable: () => {

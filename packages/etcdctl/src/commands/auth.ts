@@ -59,7 +59,7 @@ const authStatus = () =>
       printer.print("authStatus", await client.call(Auth.methods.authStatus, {}, { timeoutMs }));
     });
 
-/** Makes a call that changes a user or a role. The simple format prints `message`, the others the response. */
+/** Makes a call that changes a user or a role. The simple format prints `message`; others print the response. */
 export async function changeAuth<Request>(
   context: CommandContext,
   method: MethodOf<Request, HeaderOnly>,

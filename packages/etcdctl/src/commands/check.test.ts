@@ -6,7 +6,7 @@ import { etcdctl, header, kv } from "../testing/harness.ts";
 import { Report } from "./check/load.ts";
 import { evaluatePerf } from "./check/perf.ts";
 
-test("bar() shows the completed share", () => {
+test("bar() draws a progress bar with a percentage", () => {
   expect(bar(0, 60)).toBe(`[${" ".repeat(30)}]   0%`);
   expect(bar(30, 60)).toBe(`[${"=".repeat(14)}>${" ".repeat(15)}]  50%`);
   expect(bar(60, 60)).toBe(`[${"=".repeat(30)}] 100%`);
@@ -18,7 +18,7 @@ const judge = (perSecond: number, slowest: number, deviation: number) => {
   return { isGood, lines };
 };
 
-test("evaluatePerf() has etcdctl's texts and limits", () => {
+test("evaluatePerf() uses the messages and thresholds of Go's etcdctl", () => {
   expect(judge(149.6, 0.5, 0.1)).toEqual({
     isGood: true,
     lines: ["PASS: Throughput is 150 writes/s", "PASS: Slowest request took 0.500000s", "PASS: Stddev is 0.100000s"],

@@ -60,7 +60,7 @@ test("lease keep-alive prints renewals and the expiry", async () => {
   expect(asYaml.out.split("---\n")).toHaveLength(2);
 });
 
-test("member list reads from the contacted member alone with --consistency=s", async () => {
+test("member list --consistency=s sends a serializable request", async () => {
   const answers = { MemberList: () => ({ header: noRevision, members: [member] }) };
   const requests = async (...words: string[]) => (await etcdctl(["member", "list", ...words], { answers })).calls;
   expect(await requests()).toMatchObject([{ request: { linearizable: true } }]);
@@ -229,7 +229,7 @@ test("alarm disarm disarms and prints the active alarms", async () => {
   ]);
 });
 
-test("defrag continues after an endpoint that fails, and runs etcdutl for directories", async () => {
+test("defrag continues after an endpoint that fails, and runs etcdutl for --data-dir", async () => {
   const answers = {
     Defragment: (_: unknown, { endpoint }: { endpoint?: string | undefined }) => {
       if (endpoint === "a") throw rpcError(2, "auth: permission denied");

@@ -17,7 +17,7 @@ export const downgrade = () =>
         .summary("Start a downgrade of the cluster")
         .descriptionLines(
           "Wait until `endpoint status -w table` shows the target as the storage version",
-          "of all members; then replace them one by one by members of that version.",
+          "of all members; then replace them one at a time with members of that version.",
           "Members of 3.5 have no storage version, and do not restart before",
           "`downgrade cancel`.",
         )

@@ -65,7 +65,7 @@ const endpointStatus = () =>
   command("status")
     .summary("Print version, size, leader and indexes of endpoints")
     .description(
-      "Columns of the simple format: endpoint, member ID, version, database size, is leader, is learner, raft term,\nraft index, raft applied index, errors.\nThe table has more columns for members since 3.6.",
+      "Columns of the simple format: endpoint, member ID, version, database size, is leader, is learner, raft term,\nraft index, raft applied index, errors.\nThe table has more columns for members of version 3.6 or later.",
     )
     .examples("etcdctl endpoint status --cluster -w table")
     .run(async (context) => {

@@ -39,7 +39,7 @@ const stop = AbortSignal.abort("SIGINT");
 interface Row extends FakeOptions {
   /** The command's name, followed by its arguments. */
   readonly line: readonly [string, ...string[]];
-  /** Names of the expected calls in order; calls of sessions go through the client library's own classes. */
+  /** Names of the expected RPCs, in order. Sessions make theirs through the client library's real classes. */
   readonly calls?: readonly string[];
   readonly out: string;
   readonly err?: string;
@@ -53,7 +53,7 @@ const row = (
   rest: Omit<Row, "line" | "answers" | "out"> = {},
 ): Row => ({ line, answers, out, calls: Object.keys(answers), ...rest });
 
-/** For commands that succeed immediately and then wait for a signal. */
+/** Responses for lock and elect, which win immediately and then wait for a signal. */
 const contender: Answers = {
   LeaseGrant: () => ({ header: header(5), id: 0x1fn, ttl: 10 }),
   Txn: () => ({
@@ -292,7 +292,7 @@ test("snapshot restore runs etcdutl, with the bbolt backend by default", async (
     "--",
     "s.db",
   ]);
-  // The bbolt format, on which both servers start.
+  // Both this server and Go's etcd can start from the bbolt format.
   expect(children[0]?.env).toEqual({ ETCDUTL_BACKEND: "bbolt" });
   const chosen = await etcdctl(["snapshot", "restore", "s.db"], { ...etcdutl, env: { ETCDUTL_BACKEND: "lmdb" } });
   expect(chosen.children[0]?.env).toEqual({ ETCDUTL_BACKEND: "lmdb" });

@@ -53,7 +53,7 @@ export const exportKeys = () =>
       io.err.write(`Exported ${keyCountText(count)} of revision ${revision}.\n`);
     });
 
-/** Adds the granted times to live of the keys' leases to `ttls`; 0 for a lease that has ended. */
+/** Stores the granted TTL of each key's lease in `ttls`; 0 for an expired or revoked lease. */
 async function fetchTtls(
   { client, timeoutMs }: Connected,
   kvs: readonly KeyValue[],

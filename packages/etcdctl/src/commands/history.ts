@@ -1,14 +1,14 @@
-// Finds the changes of one key from the newest to the oldest. While the key existed, each state names the revision of
-// the next older one. A deletion leaves no such trace, so it is searched for in the events of a watch.
+// Finds the changes of one key from the newest to the oldest. Reading the key at `modRevision - 1` returns its
+// previous state. A read does not reveal the revision of a deletion, so deletions are found with a watch.
 import { ERROR, ExitError, flag, onlyArgument, quote, toBytes } from "@etcd-ts/cli";
 import { throwIfCanceled } from "@etcd-ts/client";
 import { Event, EventType, KV } from "@etcd-ts/client/wire";
 import { type CtlClient, command } from "../context.ts";
 
-/** Number of revisions searched first for a deletion; the server reads all of them. */
+/** Initial size of the revision window that is searched for a deletion; the server reads the whole window. */
 const SEARCH_REVISIONS = 10_000;
 const SEARCH_GROWTH = 8;
-/** Interval for asking the server whether it has sent all events. It answers only once it has. */
+/** Interval between progress requests. The server answers one only after it has sent all events. */
 const PROGRESS_INTERVAL_MS = 50;
 
 export const history = () =>
@@ -97,7 +97,7 @@ async function* statesOf(
   }
 }
 
-/** Returns the revision of a key's last deletion, up to a revision at which the key does not exist. */
+/** Returns the revision of a key's last deletion up to `before`. The key must not exist at `before`. */
 async function lastDeletion(client: CtlClient, key: Uint8Array, before: number): Promise<number | undefined> {
   let from = before + 1;
   for (let count = SEARCH_REVISIONS; from > 1; count *= SEARCH_GROWTH) {

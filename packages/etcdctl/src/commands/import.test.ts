@@ -56,7 +56,7 @@ test("import puts only what differs, and with --keep-existing only what is missi
   expect(filled.values).toEqual({ a: "1", b: "2", c: "1", other: "3" });
 });
 
-test("import skips, detaches or grants leases that do not exist", async () => {
+test("for a missing lease, import skips the key, puts it without a lease, or grants the lease", async () => {
   const store = new Store();
   store.leases.add(-2n);
   store.write({ a: "1" }, -2n);

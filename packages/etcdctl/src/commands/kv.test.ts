@@ -81,7 +81,7 @@ test.each([
   expect({ exit, err, out, calls }).toEqual({ exit: code, err: `Error: ${message}\n`, out: "", calls: [] });
 });
 
-test("get rejects incompatible format and flags only after the call, as scripts expect", async () => {
+test("get rejects an unusable output format only after sending the request, as scripts expect", async () => {
   const answers = { Range: () => got(kv("a", "1")) };
   const counted = await etcdctl(["get", "a", "--count-only"], { answers });
   expect(counted).toMatchObject({ exit: 128, err: "Error: --count-only is only for `--write-out=fields`\n", out: "" });
@@ -132,7 +132,7 @@ test("put preserves argument bytes that are not valid UTF-8", async () => {
   expect(calls[0]?.request.key).toEqual(Buffer.from([0xff]));
 });
 
-test("del prints the number and the previous pairs, and warns about a range without --range", async () => {
+test("del prints the deleted count and the previous pairs, and warns about a range without --range", async () => {
   const answers = { DeleteRange: () => ({ header: header(4), deleted: 2, prevKvs: [kv("a", "1"), kv("b", "2")] }) };
   const plain = await etcdctl(["del", "a", "c", "--prev-kv"], { answers });
   expect(plain.out).toBe("2\na\n1\nb\n2\n");

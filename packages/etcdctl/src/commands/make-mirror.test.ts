@@ -94,7 +94,7 @@ async function mirror(
 
 const contents = (store: Store) => Object.fromEntries([...store.keys].map(([key, { value }]) => [key, value]));
 
-test("make-mirror copies the existing keys, then follows from the next revision", async () => {
+test("make-mirror copies the existing keys, then watches from the next revision", async () => {
   const source = new Store();
   const destination = new Store();
   for (let i = 0; i < 2500; i++) source.put(`p/${i}`, String(i));
@@ -111,7 +111,7 @@ test("make-mirror copies the existing keys, then follows from the next revision"
   expect(contents(destination)).toMatchObject({ "copy/1": "1", "copy/2499": "2499", "copy/x": "1", "copy/y": "2" });
 });
 
-test("make-mirror splits a large source revision", async () => {
+test("make-mirror splits a large source revision into several transactions", async () => {
   const source = new Store();
   const destination = new Store();
   const events = Array.from({ length: 300 }, (_, i) => event(0, `k${i}`, "v", 5));

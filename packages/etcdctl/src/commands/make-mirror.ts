@@ -73,7 +73,7 @@ export interface MirrorOptions {
   readonly destination: Pick<CtlClient, "call">;
   readonly prefix: Uint8Array;
   readonly destPrefix: Uint8Array;
-  /** Copy only changes from this revision on; up to 1, copy the existing keys first. */
+  /** Copy only changes from this revision on. If it is 1 or less, copy the existing keys first. */
   readonly startRevision: number;
   readonly txnOperationsMax: number;
 }

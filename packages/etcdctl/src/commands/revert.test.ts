@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { etcdctl } from "../testing/harness.ts";
 import { Store } from "../testing/store.ts";
 
-/** At revision 2: a, b and c; since then b was changed, c deleted and d created. */
+/** Revision 2 has the keys a, b and c. Revision 3 changes b, deletes c and creates d. */
 function changedStore(): Store {
   const store = new Store();
   store.write({ a: "1", b: "1", c: "1" });
@@ -84,7 +84,7 @@ test("revert changes nothing without consent", async () => {
   expect(store.revision).toBe(3);
 });
 
-test("revert that fails at any write is completed by the next run", async () => {
+test("if revert fails at any write, running it again completes it", async () => {
   const keys = Array.from({ length: 300 }, (_, i) => [`k${i}`, `value ${i}`] as const);
   for (let cut = 0; cut < 3; cut++) {
     const store = new Store();

@@ -60,7 +60,7 @@ test.each([
   expect({ exit, err, calls }).toEqual({ exit: code, err: `Error: ${message}\n`, calls: [] });
 });
 
-test("txn prints a request's usage after a wrong flag", async () => {
+test("txn prints the usage of put if a put line has an unknown flag", async () => {
   const { exit, err } = await etcdctl(["txn"], { stdin: "\nput a b --nosuch\n" });
   expect(exit).toBe(3);
   expect(err).toMatch(

@@ -9,7 +9,7 @@ const put = (key: string, value: string, revision: number) => ({
   prevKv: undefined,
 });
 
-test("watch prints events until the server ends it", async () => {
+test("watch prints events until the server ends the watch", async () => {
   const watch = () => [
     watchResponse({ events: [put("a", "1", 2), { type: 1, kv: kv("a", "", 3), prevKv: kv("a", "1") }] }),
   ];
@@ -28,7 +28,7 @@ test("watch prints the reason of its cancellation", async () => {
   expect(out).toContain('"Events":[],"CompactRevision":5,"Canceled":true,"Created":false}');
 });
 
-test("watch prints an empty response if it is rejected", async () => {
+test("watch prints an empty response if the server rejects the watch", async () => {
   const cancelReason = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
   const watch = () => [watchResponse({ created: true, canceled: true, cancelReason })];
   const { err, out } = await etcdctl(["watch", "a", "-w", "json"], { watch });

@@ -190,7 +190,7 @@ function cancelText({ compactRevision, cancelReason }: WatchResponse): string {
 
 /**
  * Runs `watch -i`: each input line `watch ...` opens another watch; `progress` requests a progress notification from
- * all.
+ * all open watches.
  */
 async function runInteractive(context: CommandContext, environment: readonly string[]): Promise<void> {
   const { io } = context;
@@ -215,7 +215,7 @@ async function runInteractive(context: CommandContext, environment: readonly str
       else isProgressPending = true;
     });
     following.catch((error: unknown) => {
-      // A failed exec command ends the program; a broken watch ends only itself.
+      // A failed exec command ends the program; a broken watch does not affect the other watches.
       if (error instanceof ExitError) fail(error);
       else if (!isOver) io.err.write(`watch was canceled (${errorText(error)})\n`);
     });

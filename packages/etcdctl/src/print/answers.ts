@@ -19,7 +19,7 @@ export interface WatchAnswer extends HeaderOnly {
 export interface ChangedKeys {
   readonly put: number;
   readonly deleted: number;
-  /** Keys that were not changed, because others had written them since they were compared. */
+  /** Number of keys that were skipped because another client wrote them after the comparison. */
   readonly conflicts: number;
 }
 

@@ -21,7 +21,7 @@ test("diff() compares JSON by field, with all digits of its numbers", () => {
   ]);
 });
 
-test("diff() shows a changed layout of equal JSON as text", () => {
+test("diff() falls back to a text diff if two JSON values differ only in formatting", () => {
   expect(lines('{"a":1}', '{"a": 1}')).toEqual(['- {"a":1}', '+ {"a": 1}']);
 });
 

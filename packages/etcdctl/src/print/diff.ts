@@ -4,7 +4,7 @@ import { isUtf8 } from "node:buffer";
 /** Maximum size of the LCS table. Beyond it, the diff lists all lines between the first and the last difference. */
 const CELLS_MAX = 4_000_000;
 
-/** Decodes the object in a value. Returns a description (string) if it is encrypted, undefined if there is none. */
+/** Decodes a Kubernetes object. Returns a description (string) for an encrypted value, undefined for other data. */
 export type ReadObject = (value: Uint8Array) => unknown;
 
 /**
@@ -42,12 +42,12 @@ const linesOf = (text: string): readonly string[] => (text === "" ? [] : text.re
 const objectLines = (object: unknown): readonly string[] =>
   typeof object === "string" ? linesOf(object) : fieldLines(object);
 
-/** Returns the lines of a JSON object or array. */
+/** Returns one line per field if `text` is a JSON object or array. */
 function fieldsOf(text: string | undefined): readonly string[] | undefined {
   if (text === "") return [];
   if (!text || !/^\s*[{[]/.test(text)) return undefined;
   try {
-    // Numbers become marked strings, which keep all their digits.
+    // Turn numbers into strings prefixed with NUL, so that parsing loses no digits.
     return fieldLines(
       JSON.parse(text.replace(/("(?:[^"\\]|\\.)*")|-?\d[\d.eE+-]*/g, (all, string) => string ?? `"\\u0000${all}"`)),
     );

@@ -117,7 +117,7 @@ export const fields: Format = {
       field(target, "Leader", status.leader);
       field(target, "IsLearner", status.isLearner);
       field(target, "RaftIndex", status.raftIndex);
-      // Printed a second time, as by 3.5.16.
+      // etcdctl 3.5.16 also prints RaftTerm twice.
       field(target, "RaftTerm", status.raftTerm);
       field(target, "RaftAppliedIndex", status.raftAppliedIndex);
       field(target, "Errors", `[${status.errors.join(" ")}]`);

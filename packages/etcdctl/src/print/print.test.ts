@@ -1,5 +1,5 @@
 // Compares every kind of response in five formats with testdata/formats.txt (UPDATE_GOLDEN=1 rewrites it). If recorded
-// output of the real etcdctl is available, also parses its JSON and encodes it again.
+// output of the real etcdctl is available, also checks that parsing and re-encoding its JSON gives the same text.
 
 import fs from "node:fs";
 import path from "node:path";
@@ -194,7 +194,7 @@ test("wrapCell() breaks lines as evenly as possible", () => {
   expect(wrapCell(`${long} y`)).toEqual([long, "y"]);
 });
 
-test("renderTable() ends a table without rows with a second rule", () => {
+test("renderTable() ends a table without rows with a second border line", () => {
   expect(renderTable({ header: ["endpoint", "hash"], rows: [] })).toBe(
     "+----------+------+\n| ENDPOINT | HASH |\n+----------+------+\n+----------+------+\n",
   );

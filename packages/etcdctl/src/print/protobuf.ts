@@ -15,7 +15,7 @@ const responseOf =
     target.out(response.encode(message));
 
 export const protobuf: Format = {
-  // Concatenated protobuf messages merge into one; these pieces follow the order of its fields.
+  // Concatenated protobuf messages merge into one; the pieces are written in RangeResponse's field order.
   pagedRange: {
     first: (target, { header: h }) => target.out(RangeResponse.encode({ header: h })),
     keys: (target, kvs) => target.out(RangeResponse.encode({ kvs })),

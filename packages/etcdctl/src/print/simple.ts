@@ -19,7 +19,7 @@ import {
 import { diff } from "./diff.ts";
 import { alarmText, hashRows, memberRows, statusRows } from "./rows.ts";
 
-/** Differing lines printed for one change. */
+/** Maximum number of diff lines printed for one change. */
 const DIFF_LINES_MAX = 20;
 
 const pagedRange: PagedRange = {
@@ -127,7 +127,7 @@ export const simple: Format = {
 const memberLine = (target: PrintTarget, { id, header }: HeaderOnly & { id: bigint }, change: string): void =>
   target.out(`Member ${blankHex16(id)} ${change} cluster ${blankHex16(header?.clusterId ?? 0n)}\n`);
 
-/** Prints one line about a change, and the differences between the two values; `isFirst` compares with an empty one. */
+/** Prints a summary line and a diff of the old and new value. With `isFirst`, a missing old value counts as empty. */
 function printChange(target: PrintTarget, title: string, { type, kv, prevKv }: Event, isFirst: boolean): void {
   const { name, good, bad } = target.colors;
   if (type === EventType.Delete || !kv) {

@@ -18,7 +18,7 @@ const pagedRange: PagedRange = {
     if (header && !target.valueOnly) target.out(textOf({ header: headerJson(header) }, target));
   },
   keys(target, kvs, isFirst) {
-    // One by one, as the library needs many times the memory of the text.
+    // Convert one key at a time: the YAML library needs many times more memory than the text it produces.
     for (const [i, kv] of kvs.entries()) {
       const isFirstKey = isFirst && i === 0;
       if (target.valueOnly) target.out(`${isFirstKey ? "" : "---\n"}${valuesText([kv.value], target)}`);

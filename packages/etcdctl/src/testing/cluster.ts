@@ -1,11 +1,11 @@
-// A fake cluster of three members with their own sizes, for commands that work on all members.
+// A fake cluster of three members, each with its own database size, for commands that work on all members.
 import { type Answers, header, type Recorded } from "./harness.ts";
 
 /** Nothing listens on these ports, so the quota is estimated from the size before defragmentation. */
 export const urls = ["http://127.0.0.1:1", "http://127.0.0.1:2", "http://127.0.0.1:3"];
 const BEFORE_BYTES = 1_000_000;
 
-/** Answers of a cluster with a NOSPACE alarm, whose first member leads. */
+/** Returns the responses of a cluster with a NOSPACE alarm. The first member is the leader. */
 export function fakeCluster(answers: Answers = {}, afterBytes = 100_000): Answers {
   const sizes = new Map(urls.map((url) => [url, BEFORE_BYTES]));
   return {

@@ -13,7 +13,7 @@ export interface MemberChanges extends Partial<Omit<MemberMeasurements, "status"
   readonly metrics?: readonly [readonly string[], readonly string[]];
 }
 
-/** A cluster of `a`, `b` and `c` with the IDs 1, 2 and 3, of which `a` leads. */
+/** A cluster of `a`, `b` and `c` with the IDs 1, 2 and 3. `a` is the leader. */
 export function examined(
   changes: Readonly<Record<string, MemberChanges>> = {},
   rest: Partial<Omit<Examination, "members">> = {},

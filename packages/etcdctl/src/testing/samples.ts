@@ -4,7 +4,7 @@ import type { MemberMetrics, Sample } from "../commands/top/sample.ts";
 import type { Durations } from "../metrics.ts";
 import { header } from "./harness.ts";
 
-/** Returns a histogram with these numbers of durations below 1 ms, from 1 to 10 ms, and from 10 to 100 ms. */
+/** Returns a histogram with `small` durations below 1 ms, `medium` from 1 to 10 ms and `large` from 10 to 100 ms. */
 export const durations = (small: number, medium: number, large: number): Durations => {
   const count = small + medium + large;
   const buckets = [

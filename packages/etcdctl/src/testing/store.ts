@@ -21,7 +21,7 @@ interface Change {
 const idOf = (key: Uint8Array | undefined): string => Buffer.from(key ?? []).toString("latin1");
 
 export class Store {
-  /** The keys at each revision; the first is that of an empty store. */
+  /** The keys, indexed by revision. Revision 1 is the empty store. */
   readonly #states: State[] = [new Map(), new Map()];
   readonly leases = new Set<bigint>();
   /** Called before each transaction with writes. */
@@ -31,7 +31,7 @@ export class Store {
     return this.#states.length - 1;
   }
 
-  /** Puts values, and deletes the keys that are undefined, in one revision. */
+  /** Applies `changes` in one revision. An undefined value deletes its key. */
   write(changes: Readonly<Record<string, string | Uint8Array | undefined>>, lease = 0n): void {
     this.#change(
       Object.entries(changes).map(([key, value]) => ({

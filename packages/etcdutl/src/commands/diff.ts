@@ -6,8 +6,8 @@ import { KeyTable } from "../key-table.ts";
 import { isJson, printJson, requireFormat } from "../print.ts";
 
 /**
- * Offsets in a key's KeyTable numbers: its size (0 if it is missing) and fingerprint in the first database, then the
- * same for the second.
+ * Offsets into the numbers that KeyTable stores per key: the size (0 if the key is missing) and fingerprint in the
+ * first database, then the same for the second.
  */
 const BYTES = 0;
 const FINGERPRINT = 1;
@@ -50,7 +50,7 @@ export const diff = () =>
         if (oldBytes === newBytes && oldPrint === newPrint) return;
         const [added, removed] = [oldBytes === 0 ? 1 : 0, newBytes === 0 ? 1 : 0];
         const growth = newBytes - oldBytes;
-        // Add 1 to the weight, so that changed keys of the same size count too.
+        // Add 1 to the weight, so that a change that leaves the size the same still counts.
         sums.add(key, Math.abs(growth) + 1, growth, added, 1 - added - removed, removed);
         if (!flags.bool("keys")) return;
         const line = `${added ? "+" : removed ? "-" : "~"} ${keyText(key)}`;

@@ -61,7 +61,7 @@ function rowOf({ verified, committedIndex, problem, lacks }: Copy, i: number): r
 
 const entries = (count: number): string => (count === 1 ? "1 entry" : `${count} entries`);
 
-/** Names the directory of a row, and what is wrong with it. */
+/** Returns the legend line for a table row: its directory and its problem, if any. */
 function describe(copy: Copy, i: number): string {
   const { dataDir, name, problem, verified } = copy;
   const details: Readonly<Record<NonNullable<typeof problem>, string>> = {
@@ -102,7 +102,7 @@ function nextStep({ copies, clusterId, voters, quorum }: Inspected): { text: str
   };
 }
 
-/** Removes trailing slashes; otherwise the copy would be inside the directory. */
+/** Returns a `cp` command. Strips trailing slashes from the target, which would otherwise be inside `dir`. */
 const backupCommand = (dir: string): string => shellCommand(["cp", "-a", dir, `${dir.replace(/\/+$/, "")}.kept`]);
 
 const startCommand = (copy: Copy): string =>

@@ -13,12 +13,12 @@ import { readChanges } from "../database.ts";
 import { KeyTable } from "../key-table.ts";
 import { isJson, printJson, requireFormat } from "../print.ts";
 
-/** Offsets in a key's KeyTable numbers. */
+/** Offsets into the numbers that KeyTable stores per key. */
 const STORED = 0;
 const LIVE = 1;
 const REVISIONS = 2;
 
-/** Length of the list of keys with the most revisions. */
+/** How many of the keys with the most revisions are listed. */
 const BUSIEST = 5;
 
 interface BusyKey {

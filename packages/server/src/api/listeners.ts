@@ -31,8 +31,8 @@ const RESERVED_FILES = 150;
 /** Share of the remaining descriptors for all peer ports together; client and metrics ports get the rest. */
 const PEER_SHARE = 1 / 4;
 /**
- * Fields (messages, keys and values) that a request may contain per unit of `--max-txn-ops`; larger requests are
- * refused. An operation needs four, in each of a transaction's three lists; the rest is for nested transactions.
+ * A request with more than `--max-txn-ops` times this many fields (messages, keys and values) is refused. An operation
+ * needs four fields and a transaction has three lists of operations; the remainder allows for nested transactions.
  */
 const FIELDS_PER_OPERATION_MAX = 100;
 const FILES_CHECK_INTERVAL_MS = 10 * 60 * 1000;
@@ -92,7 +92,7 @@ export class BoundListeners {
     const peerTls = await resolveTlsSettings("peer", config.listenPeerUrls, config, this.#deps);
     checkSchemes("peer", config.listenPeerUrls, peerTls, config.peerTls, logger);
     this.#peerTls = peerTls;
-    // Report certificates that cannot be used for dialling before anything runs.
+    // Fail early if the certificates cannot be used for dialling.
     this.peerDialler("");
     const descriptors = (fileDescriptors()?.limit ?? Number.POSITIVE_INFINITY) - RESERVED_FILES;
     const acceptPeer = peerTls && acceptorOf("peer", peerTls, config, logger, true);
@@ -287,7 +287,7 @@ export class BoundListeners {
     this.#filesTimer = clock.after(FILES_CHECK_INTERVAL_MS, () => this.#watchFiles(), { unref: true });
   }
 
-  /** Refuses new calls, ends streams at once, and cuts calls that are still unanswered after `graceMs`. */
+  /** Refuses new calls, ends streams at once, and aborts calls that are still unanswered after `graceMs`. */
   async stopClients(graceMs: number): Promise<void> {
     for (const { listener } of this.#clients) listener.stopAccepting();
     await Promise.all([...this.#rpcServers, this.#gateway].map((calls) => calls?.stop(graceMs)));

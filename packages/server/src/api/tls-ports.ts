@@ -97,7 +97,7 @@ export function acceptorOf(
     settings: { ...tls, ...protocolSettings(config) },
     logger,
     side,
-    // As in etcd, whose peer ports serve only gRPC over HTTP/2.
+    // As in etcd, peer ports use HTTP/2 only for gRPC.
     prefersHttp2: side === "client",
     ...(checksAddress && !tls.skipClientSanVerification ? { refuse: verifyPeerAddress } : {}),
   });
@@ -158,7 +158,7 @@ function matchesSuffix(pattern: string, name: string): boolean {
 
 /**
  * Verifies the address of a peer whose certificate contains host names or addresses: the certificate must contain the
- * remote address, or a name that belongs to it. Returns the reason for refusing the connection, if any.
+ * remote address, or a name that DNS maps to or from it. Returns the reason for refusing the connection, if any.
  */
 async function verifyPeerAddress(certificate: PeerCertificate, socket: Socket): Promise<string | undefined> {
   const { dns, ip } = alternativeNames(certificate);

@@ -159,7 +159,7 @@ describe("changes", () => {
     expect(harness.apply({ authUserList: {} })).toEqual({ users: [] });
   });
 
-  it("granting a permission again replaces its type if it is the first one with its start key", async () => {
+  it("granting a range again changes its type only if it is the first permission with that start key", async () => {
     await using harness = await StoreHarness.open();
     const grant = (permission: ReturnType<typeof perm>) =>
       harness.apply({ authRoleGrantPermission: { name: "r", perm: permission } });
@@ -239,7 +239,7 @@ describe("checks", () => {
     expect(read()).toBe("PermissionDenied");
   });
 
-  it("the keys of a lease are looked up once per permitted interval and transaction", async () => {
+  it("checkTxn() looks up a lease's keys per permitted interval, not per key or per put", async () => {
     const keys = ["a1", "a2", "a3", "x1", "x2"].map(utf8Bytes);
     const keysOf = vi.fn(() => keys);
     await using harness = await StoreHarness.open({ leases: leasesWith(keysOf) });

@@ -93,7 +93,7 @@ export class AuthStore {
     this.#reader = reader;
     this.#isEnabled = readIsEnabled(reader);
     const revision = readRevision(reader);
-    // The entries that a snapshot replaces may have changed passwords or deleted users, which ends their tokens.
+    // Entries skipped by a snapshot may have changed passwords or deleted users, so drop all simple tokens.
     if (!this.#isEnabled || revision !== this.#revision) this.#tokens.disable();
     if (this.#isEnabled) this.#tokens.enable();
     this.#revision = revision;
@@ -419,7 +419,7 @@ export class AuthStore {
     if (!perm) throw new EtcdError("PermissionNotGiven");
     if (!isPermissionRange(perm.key, perm.rangeEnd)) throw new EtcdError("InvalidAuthManagement");
     const role = existingRole(tx, name);
-    // As in etcd: of several permissions that begin at one key, only the first is compared with the new range.
+    // As in etcd, if several permissions start at the same key, only the first is compared with the new range.
     const at = role.keyPermission.findIndex(({ key }) => compareBytes(key, perm.key) >= 0);
     const first = role.keyPermission[at];
     const keyPermission =
@@ -512,7 +512,7 @@ function requiresAdmin(request: InternalRaftRequest): boolean {
   );
 }
 
-/** Returns the error text for the server's log, which has auth's own prefix instead of the API's. */
+/** Returns the error text for the server's log, with the prefix "auth: " instead of "etcdserver: ". */
 export function logTextOf(error: EtcdError): string {
   if (error.kind === "AuthOldRevision") return "auth: revision in header is old";
   return error.message.replace(/^etcdserver: /, "auth: ");

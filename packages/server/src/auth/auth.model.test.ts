@@ -1,6 +1,6 @@
 /**
- * More than a million authorization decisions, compared with a model that keeps users as lists of grants and ranges as
- * lists of pieces of the key space. Between batches of decisions, users, roles and permissions change through the log.
+ * Compares more than a million authorization decisions with a model that stores users as lists of grants and ranges as
+ * lists of atoms (see testing/atoms.ts). After each batch, log entries change the users, roles and permissions.
  */
 import { EtcdError, type Permission, PermissionType, PutRequest, type TxnRequest } from "@etcd-ts/client/wire";
 import { describe, expect, it } from "vitest";
@@ -24,13 +24,13 @@ const atoms = new Atoms([...KEYS, Uint8Array.of(0xff)]);
 
 type Access = "read" | "write";
 
-/** State according to the log. */
+/** The auth state expected after the log entries applied so far. */
 class Model {
   revision = 1;
   readonly users = new Map<string, Set<string>>();
   readonly roles = new Map<string, Permission[]>();
   readonly leases = new Map<bigint, Uint8Array[]>();
-  /** Recomputed after each change: user -> access -> one flag per piece of the key space. */
+  /** Recomputed after each change: user -> access -> one flag per atom of the key space. */
   readonly #allowed = new Map<string, Record<Access, boolean[]>>();
 
   workOut(): void {

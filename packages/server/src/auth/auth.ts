@@ -78,7 +78,7 @@ export class Auth {
     if (!store.isEnabled) return undefined;
     if (credentials.asRoot) return this.root();
     if (credentials.token !== undefined) {
-      // As etcd does since 3.5.32: browsers can only send the token with this prefix.
+      // Strip the prefix, as etcd does since 3.5.32: browsers cannot send the token without it.
       const token = credentials.token.replace(/^Bearer /, "");
       const found = this.#tokens.callerOf(token, store.revision, credentials.signal);
       return found instanceof Promise

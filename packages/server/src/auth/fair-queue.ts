@@ -1,6 +1,6 @@
 /**
- * Queue that serves its groups round-robin: an item waits for at most one item of each other group at a time, however
- * many items that group has queued.
+ * Queue that serves its groups round-robin: the first item of a group waits for at most one item from each other group,
+ * however many items those groups have queued.
  */
 export class FairQueue<T> {
   /** Groups in the order in which they are served; none is empty. */

@@ -116,7 +116,7 @@ describe("JWTs", () => {
     const exp = 1_700_000_100;
     const good = { username: "ann", revision: 7, exp };
     expect(await tokens.callerOf(await forge(good), 9, undefined)).toEqual(ann);
-    // The revision is written to the log as a counter: one that is too large must not fail there.
+    // The revision is encoded as an integer in Raft entries, so a huge one is clamped to keep encoding from failing.
     expect(await tokens.callerOf(await forge({ ...good, revision: 1e300 }), 9, undefined)).toEqual({
       username: "ann",
       authRevision: Number.MAX_SAFE_INTEGER,

@@ -2,8 +2,8 @@
  * Set of keys, stored as sorted intervals that neither overlap nor touch: [a, c) and [c, e) become [a, e). A single key
  * is the interval up to its successor, which is the key followed by a zero byte. Built once, queried often.
  *
- * Ranges are written as in requests: an empty end means a single key, an end of one zero byte means all keys from the
- * start on.
+ * Ranges are written as in requests: an empty end means a single key, an end of one zero byte means that the range
+ * has no upper bound.
  */
 import { type KeyString, keyBytes, keyString } from "../lib/bytes.ts";
 

@@ -6,7 +6,7 @@ export const TOKEN_PREFIX_LETTERS = 16;
 export const TOKEN_TTL_DEFAULT_SECONDS = 300;
 /** Interval between sweeps for expired simple tokens. */
 export const TOKEN_SWEEP_MS = 1000;
-/** Simple tokens per user; one more invalidates the user's oldest. Each takes about 200 bytes. */
+/** Maximum simple tokens per user; issuing another invalidates the oldest. Each takes about 200 bytes. */
 export const TOKENS_PER_USER_MAX = 10_000;
 /** Cached verified JWTs, so that their signatures need not be checked again. */
 export const VERIFIED_TOKENS_MAX = 1024;
@@ -30,5 +30,5 @@ export const PASSWORD_THREADS_MAX = 4;
 /** Longest user or role name, which is used as a row key. etcd's limit is 32768 bytes; it panics above that. */
 export const NAME_BYTES_MAX = 1024;
 
-/** Longer tokens are refused without being parsed. One with the longest user name has less than 10,000 characters. */
+/** Longer tokens are refused without being parsed. Even the longest user name gives under 10,000 characters. */
 export const JWT_CHARS_MAX = 16 * 1024;

@@ -1,4 +1,4 @@
-/** The work of a password thread. */
+/** The bcrypt jobs that a password thread runs. */
 import bcrypt from "bcryptjs";
 
 export type PasswordJob =

@@ -103,7 +103,7 @@ describe("queued password checks", () => {
       expect(answered).toEqual({ count: 0, refused: 40 });
     }));
 
-  it("checks of the same password share one result", () =>
+  it("concurrent checks of the same password share one result", () =>
     withPasswords(async (passwords) => {
       const answered = flood(passwords, 40, () => "wrong");
       for (let i = 0; i < 5; i++) await passwords.compare(`other ${i}`, HASH, { group: "other" });

@@ -19,7 +19,7 @@ function open(options: { ttlSeconds?: number; waitForIndex?: WaitForIndex } = {}
 }
 
 describe("simple tokens", () => {
-  it("a token is 16 letters, a dot and the preceding index, and identifies its user at the current revision", () => {
+  it("a token is 16 letters, a dot and its log index minus 1; it identifies its user at the current revision", () => {
     const { login, who } = open();
     const token = login("ann", 42);
     expect(token).toMatch(/^[a-zA-Z]{16}\.41$/);
@@ -67,7 +67,7 @@ describe("simple tokens", () => {
     expect(who(bob)).toBeUndefined();
   });
 
-  it("more than 10,000 tokens of one user invalidate the user's oldest", () => {
+  it("a user's oldest token is invalidated when the user has more than 10,000", () => {
     const { login, who, tokens } = open();
     const bob = login("bob", 1);
     const first = login("ann", 2);

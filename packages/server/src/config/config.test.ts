@@ -89,7 +89,7 @@ describe("applyEnvironment()", () => {
     return lines;
   };
 
-  it("sets flags that the command line does not, and logs it", () => {
+  it("sets flags that are not on the command line, and logs each variable it uses", () => {
     const { flags } = parseArguments(["--name", "a"]);
     const notes = logOf(flags, { ETCD_DATA_DIR: "/d", ETCD_WAL_DIR: "", PATH: "/bin" });
     expect(flags.text("data-dir")).toBe("/d");
@@ -186,7 +186,7 @@ describe("config file", () => {
     });
   });
 
-  it("disables compaction if a retention has no mode, and rejects a duration without one", () => {
+  it("without a compaction mode, a numeric retention disables compaction and a duration is rejected", () => {
     expect(load("auto-compaction-retention: '1'").autoCompactionRetention).toBe(0);
     expect(problemOf(() => load("auto-compaction-retention: '5m'"))).toContain("unsupported compaction mode");
   });
@@ -323,7 +323,7 @@ describe("buildConfig()", () => {
     ]);
   });
 
-  it("lists the gateway's client certificate as having no effect, but not that for peers", () => {
+  it("lists the gateway's client certificate as having no effect, but not the peer client certificate", () => {
     const flags = ["client-cert-file", "client-key-file", "peer-client-cert-file", "peer-client-key-file"];
     const { withoutEffect } = fromArguments(...flags.map((flag) => `--${flag}=file.pem`));
     expect(withoutEffect.map(({ flag }) => flag)).toEqual(["client-cert-file", "client-key-file"]);

@@ -155,7 +155,8 @@ export function validate(flags: FlagSet, warn: (message: string) => void): void 
 }
 
 /**
- * Parses a retention. `periodic`: hours or a duration. `revision`: a number, or a duration that counts in nanoseconds.
+ * Parses `--auto-compaction-retention`. In mode `periodic`, it is a number of hours or a duration. In mode `revision`,
+ * it is a number of revisions; a duration counts as one revision per nanosecond.
  */
 function parseRetention(mode: string, text: string): number {
   if (text === "") return 0;
@@ -360,7 +361,7 @@ export function buildConfig(flags: FlagSet, isInitialized = false) {
       address: flags.text("experimental-distributed-tracing-address"),
       serviceName: flags.text("experimental-distributed-tracing-service-name"),
       instanceId: flags.text("experimental-distributed-tracing-instance-id"),
-      /** Sampled calls per million calls without a parent. */
+      /** Number of calls sampled per million, among calls without a parent span. */
       samplesPerMillion: flags.number("experimental-distributed-tracing-sampling-rate"),
     },
     /** Report NOT_SERVING during a defragmentation. */

@@ -111,7 +111,7 @@ describe("each flag is accepted", () => {
     "%s in a file",
     (key, spec) => {
       const sample = sampleOf(spec);
-      // The only list that is a string in a config file.
+      // A config file gives host-whitelist as a string, unlike the other string lists.
       const inFile = spec.name === "host-whitelist" ? sample.text : sample.inFile;
       const content = key.split(".").reduceRight((inner: unknown, step) => ({ [step]: inner }), inFile);
       expect(takenBy(flagsFromFile(content), spec)).toEqual(sample.value);

@@ -38,7 +38,7 @@ const REFUSED: Readonly<Record<string, string>> = {
   proxy: "`on` and `readonly` are refused for a member without data: there is no v2 proxy",
 };
 
-/** Names of the kinds that are not listed under their own name. */
+/** Text of the "type" column, where it differs from the flag's kind. */
 const typeNames: Partial<Record<FlagSpec["kind"], string>> = {
   string: "text",
   int64: "int",

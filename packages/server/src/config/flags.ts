@@ -36,7 +36,7 @@ export interface FlagSpec {
   /** Allowed values of an enum; the first is the default. */
   readonly choices?: readonly string[];
   /**
-   * Config file key: the flag's name if absent; null if there is none. A dot separates the levels of nested objects.
+   * Config file key; defaults to the flag's name. Null if a file cannot set the flag. Dots separate nested objects.
    */
   readonly fileKey?: string | null;
   /** Second name, without `experimental-`. */

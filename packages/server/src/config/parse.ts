@@ -148,7 +148,7 @@ export class FlagSet {
 
 /**
  * Parses like Go's flag package: one or two dashes, `-x v` or `-x=v`, booleans only with `=`. Stops at the first word
- * that is not a flag; `rest` has the arguments from there on.
+ * that is not a flag; `rest` holds that word and all later ones.
  */
 export function parseArguments(args: readonly string[]): { flags: FlagSet; isHelp: boolean; rest: string[] } {
   const flags = new FlagSet();
@@ -281,7 +281,7 @@ function parseFileText(spec: FlagSpec, text: string): FlagValue {
   }
 }
 
-/** Names that etcd's error messages use for these settings. The second is wrong, but scripts may match it. */
+/** Names that etcd's error messages use for these settings. The second is etcd's mistake; scripts may match it. */
 const settingNames: Readonly<Record<string, string>> = {
   proxy: "proxyFlag",
   "advertise-client-urls": "advertise-peer-urls",
@@ -311,7 +311,7 @@ export function flagsFromFile(content: unknown): FlagSet {
         typeof value === "object" && value !== null ? (value as Readonly<Record<string, unknown>>)[step] : undefined;
     }
     if (value === undefined || value === null) continue;
-    // An empty string keeps the default of such a list.
+    // An empty string keeps the default of a comma-separated list.
     if (value === "" && isStringList(spec)) continue;
     flags.set(spec.name, fileValue(spec, value));
   }

@@ -1,7 +1,7 @@
 /**
  * Bootstrap by DNS. The members of a new cluster are listed in the SRV records of a domain: `_etcd-server-ssl._tcp` for
  * https and `_etcd-server._tcp` for http. A member recognizes its own record because the target resolves to one of its
- * advertised addresses. The names given to the others do not matter, since member IDs are derived from URLs.
+ * advertised addresses. The other members get arbitrary names, since member IDs are derived from URLs.
  */
 import { type Config, initialClusterOf } from "../config/index.ts";
 import { type ResolveHost, resolveHost } from "../etcdserver/index.ts";

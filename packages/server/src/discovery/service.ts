@@ -25,7 +25,7 @@ interface Registry {
 
 const joinError = (reason: string) => new Error(`failed to join discovery cluster (discovery: ${reason})`);
 
-/** Registers this member and waits for the others. Repeats failed requests, but not a failed login. */
+/** Registers this member and waits for the others. Retries failed requests, but not a failed login. */
 export async function joinThroughService(config: Config, clock: Clock, logger: Logger): Promise<Config> {
   const { token, requestTimeoutMs: timeoutMs } = config.discoveryService;
   if (!config.isNewCluster) throw joinError("--initial-cluster-state must be new");

@@ -198,7 +198,7 @@ describe("lessor", () => {
 });
 
 describe("DeadlineQueue", () => {
-  it("always returns the earliest entry, compared with a plain list", () => {
+  it("always returns the earliest deadline, checked against a simple model", () => {
     fc.assert(
       fc.property(
         fc.array(fc.record({ id: fc.bigInt(0n, 20n), at: fc.integer({ min: 0, max: 50 }), remove: fc.boolean() })),

@@ -32,7 +32,7 @@ export interface LessorOptions {
   readonly clock: Clock;
   /** Minimum TTL: no lease may expire before an election could complete. */
   readonly minTtlSeconds: number;
-  /** Time after which an expired lease that still exists is returned again. */
+  /** Time after which takeExpired() returns an expired lease again if it still exists. */
   readonly expiredRetryMs: number;
   /** Whether the leader schedules checkpoints (`--experimental-enable-lease-checkpoint`). */
   readonly checkpoints: boolean;
@@ -67,8 +67,8 @@ interface Lease {
   /** Deadline on the monotonic clock; Infinity unless this member is primary. */
   expiresAtMs: number;
   /**
-   * When the queue returns the lease: no later than its deadline, and earlier by at most {@link QUEUE_LAG_FRACTION} of
-   * the TTL. After the lease was returned as expired, this is the time of the retry.
+   * Time at which the lease is due in the expiry queue: its deadline, or at most {@link QUEUE_LAG_FRACTION} of the TTL
+   * earlier. Once takeExpired() has returned the lease, this is the time of the retry.
    */
   queuedAtMs: number;
   expiry: Deadline | undefined;

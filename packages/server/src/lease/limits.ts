@@ -3,7 +3,7 @@
 /** Maximum TTL in seconds (about 285 years); larger grants are rejected. */
 export const LEASE_TTL_MAX_SECONDS = 9_000_000_000;
 
-/** Maximum number of leases revoked per second. A new leader also delays expiries so that no more end in one second. */
+/** Maximum number of leases revoked per second. A new leader also spreads the deadlines to stay below this rate. */
 export const LEASE_REVOKES_PER_SECOND = 1000;
 
 /** Interval between two scans for expired leases, which delays an expiry by at most this much. etcd: 500. */

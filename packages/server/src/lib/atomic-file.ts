@@ -1,7 +1,7 @@
 import fs from "node:fs";
 
 /**
- * Writes a small file so that a crash or a full disk never leaves a part of it under its name. The name itself is
+ * Writes a small file so that a crash or a full disk never leaves partial content at `file`. The rename is
  * durable only once the directory is synced. Blocks until the content is on disk, so use it only during startup.
  */
 export function writeFileAtomically(file: string, content: string | Uint8Array, mode: number): void {

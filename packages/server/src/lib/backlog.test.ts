@@ -3,7 +3,7 @@ import { BACKLOG_TURN_MS, Backlog, INPUT_TURN_MS, InputGate, SMALL_INPUT_BYTES }
 import type { Clock } from "./clock.ts";
 import { yieldToEventLoop } from "./wait.ts";
 
-it("the backlog resumes callers in rotation, and ends a turn when their async work has used its time", async () => {
+it("the backlog resumes callers in rotation, and ends a turn when their async work uses up the budget", async () => {
   let nowMs = 0;
   const backlog = new Backlog({ monotonicMs: () => nowMs } as Clock);
   let slices = "";

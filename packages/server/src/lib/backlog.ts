@@ -1,7 +1,7 @@
 /**
  * Shares the event loop among connections and streams that have many requests to handle. Each one handles requests for
- * one slice, and then waits in the backlog. So the length of a turn hardly depends on the number of clients that flood
- * the member. Occasional calls wait only if the turn is already full; see {@link InputGate}.
+ * one slice, and then waits in the backlog. This keeps the length of a turn almost independent of the number of clients
+ * that flood the member. Occasional calls wait only if the turn is already full; see {@link InputGate}.
  */
 import { type Clock, systemClock } from "./clock.ts";
 import { yieldToEventLoop } from "./wait.ts";
@@ -12,7 +12,7 @@ export const INPUT_SLICE_MS = 1;
 /** Time in ms that all waiting connections share per turn of the event loop. */
 export const BACKLOG_TURN_MS = 4;
 
-/** Time in ms per turn of the event loop in which input is handled as it arrives, counted from the first input. */
+/** In each turn of the event loop, input is handled immediately for this many ms after the turn's first input. */
 export const INPUT_TURN_MS = 10;
 
 /** Input of this size holds a few requests at most. */
@@ -57,7 +57,7 @@ export class Backlog {
         this.#waiting.delete(connection);
         this.#waiting.set(connection, callers);
         callers.values().next().value?.();
-        // A tick follows all pending microtasks, so the time of async handlers counts too.
+        // nextTick() fires after all pending microtasks, so time spent in async handlers is counted too.
         await new Promise((resolve) => process.nextTick(resolve));
         if (this.#clock.monotonicMs() >= untilMs) break;
       }

@@ -27,7 +27,7 @@ const COPY_BY_HAND_MAX = 24;
 
 /**
  * Above this length `fill` copies faster than `set`, which handles unaligned shared memory byte by byte: 10 kB take
- * 0.25 us instead of 3.2.
+ * 0.25 us instead of 3.2 us.
  */
 const COPY_BY_SET_MAX = 512;
 
@@ -39,7 +39,7 @@ export function copyInto(bytes: Uint8Array, at: number, source: Uint8Array): voi
   else for (let i = 0; i < length; i++) bytes[at + i] = source[i] as number;
 }
 
-/** What `Buffer.toString("latin1")` calls. It takes any Uint8Array, which saves creating a Buffer for each key. */
+/** The method behind `Buffer.toString("latin1")`. It accepts any Uint8Array, which avoids a Buffer for each key. */
 const latin1Slice: (this: Uint8Array, start: number, end: number) => KeyString = Buffer.prototype.latin1Slice;
 
 export function keyString(bytes: Uint8Array): KeyString {

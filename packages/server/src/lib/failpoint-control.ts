@@ -4,7 +4,7 @@
  *
  *     GET /            all names with their terms        PUT /NAME         sets the terms in the body
  *     GET /NAME        the terms                         PUT /failpoints   sets several, as in the environment
- *     GET /NAME/count  how often it acted                DELETE /NAME      disables it
+ *     GET /NAME/count  how often it was triggered        DELETE /NAME      disables it
  */
 import fs from "node:fs";
 import http from "node:http";

@@ -32,7 +32,7 @@ describe("failpoint()", () => {
     expect(ask("GET", "walBeforeSync/count")).toEqual({ status: 200, text: "5" });
   });
 
-  it("keeps its count while another failpoint is set, and restarts it when it is set itself", () => {
+  it("keeps its count when another failpoint is set, and resets the count when it is set again", () => {
     ask("PUT", "walBeforeSync", '1*return("once")');
     expect(outcome()).toBe("once");
     ask("PUT", "walAfterSync", "off");

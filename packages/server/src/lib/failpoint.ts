@@ -69,7 +69,7 @@ export type Failpoint = (typeof FAILPOINTS)[number];
 const MEMORY_KEY = "etcd-ts failpoints";
 /** Space for the settings of all failpoints as JSON. */
 const SETTINGS_BYTES_MAX = 16 * 1024;
-// Layout of the integers before the settings: version, length, and how often each failpoint has acted.
+// Layout of the integers before the settings: version, length, and how often each failpoint was triggered.
 const VERSION = 0;
 const LENGTH = 1;
 const COUNTS = 2;
@@ -156,7 +156,7 @@ export class FailpointSettings {
     return this.#settings[name]?.[0];
   }
 
-  /** Returns how often the failpoint has acted since it was set. */
+  /** Returns how often the failpoint was triggered since it was set. */
   count(name: Failpoint): number {
     return Atomics.load(this.#numbers, COUNTS + FAILPOINTS.indexOf(name));
   }

@@ -12,7 +12,7 @@ describe("goDuration()", () => {
     [60_000, "1m0s"],
     [7_200_000, "2h0m0s"],
     [-250, "-250ms"],
-  ])("%f ms is %s, and back", (ms, text) => {
+  ])("formats %f ms as %s, and parses it back", (ms, text) => {
     expect(goDuration(ms)).toBe(text);
     expect(parseGoDuration(text)).toBeCloseTo(ms, 9);
   });

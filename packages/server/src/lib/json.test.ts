@@ -10,7 +10,7 @@ describe("json", () => {
     expect(stringifyJson(value)).toBe(text);
   });
 
-  it("agrees with JSON.parse where that is exact", () => {
+  it("agrees with JSON.parse on documents without very long numbers", () => {
     fc.assert(
       fc.property(fc.json(), (text) => {
         const plain = JSON.parse(text);

@@ -4,7 +4,7 @@
  */
 import { getHeapStatistics } from "node:v8";
 
-/** Memory of a Buffer or a string besides its content. A client can send a request in pieces of one byte. */
+/** Memory overhead of one Buffer or string. It matters because a client can send a request in one-byte pieces. */
 export const PIECE_COST_BYTES = 128;
 
 /** State that the accounts of a budget share. */

@@ -9,12 +9,12 @@ import { yieldToEventLoop } from "./wait.ts";
 const BUSY_MS = 5;
 
 /**
- * Time after such a request during which slices are at least followed by a turn of the event loop. Otherwise the requests
+ * Time after a latency-sensitive request during which each slice at least yields to the event loop. Otherwise, requests
  * that arrive during a garbage collection or a slow sync would not be noticed until the long work ends.
  */
 const RECENT_MS = 100;
 
-/** Length of a pause in milliseconds. With slices of a quarter of that, other work gets four fifths of the time. */
+/** Length of a pause in milliseconds. With slices of 0.25 ms, other work gets four fifths of the time. */
 const PAUSE_MS = 1;
 
 export class Pace {

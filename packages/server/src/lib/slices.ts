@@ -28,7 +28,10 @@ export interface Client {
   readonly client?: string | undefined;
   /** Aborted when the result is no longer needed. */
   readonly signal?: AbortSignal | undefined;
-  /** Calls back when the request is over; much cheaper than a signal. Absent if nothing is kept for the client. */
+  /**
+   * Calls back when the request is over; much cheaper than a signal. If absent, the work releases its resources as soon
+   * as it returns.
+   */
   whenOver?(callback: () => void): void;
 }
 
@@ -38,7 +41,7 @@ export function* oneSlice<T>(work: () => T): Slices<T> {
   return work();
 }
 
-/** Lets work begin in a later turn of the event loop, so that none of it counts as short work. */
+/** Defers work to a later event-loop turn, so that the scheduler never treats it as short (single-slice) work. */
 export function* laterSlices<T>(work: Slices<T>): Slices<T> {
   yield;
   return yield* work;
@@ -48,8 +51,8 @@ export function* laterSlices<T>(work: Slices<T>): Slices<T> {
 const TURN_BUDGET_MS = 5;
 
 /**
- * Until this many short tasks have run, a turn may take twice its budget: on a busy machine, the elapsed time includes
- * that of other processes.
+ * A turn that has run fewer tasks than this gets twice the time budget, because on a busy machine the elapsed time
+ * includes time spent in other processes.
  */
 const TURN_TASKS_MIN = 8;
 
@@ -73,7 +76,7 @@ export interface SchedulerOptions {
   readonly clock: Clock;
   /** Lets other work run between two turns. */
   readonly pause: () => Promise<void>;
-  /** Returns a promise while no slice may run. */
+  /** Returns a promise to wait for if slices must not run now; otherwise undefined. */
   readonly blocked?: () => Promise<void> | undefined;
   /** Maximum number of queued tasks, per client and in total. */
   readonly waitingPerClientMax: number;
@@ -84,7 +87,7 @@ export interface SchedulerOptions {
 
 /**
  * Shares the event loop among clients. Short work (a single slice) runs immediately while the budget of the turn lasts.
- * Of longer work, one slice runs per event-loop turn, and the clients take turns.
+ * Longer work runs one slice per event-loop turn, round-robin across clients.
  */
 export class Scheduler {
   readonly #options: SchedulerOptions;
@@ -105,7 +108,7 @@ export class Scheduler {
 
   /**
    * Returns the result immediately if one slice suffices and the budget of this turn allows it; otherwise queues the
-   * work. Throws the error of that first slice. `name` describes the work in the log.
+   * work. If a slice that runs immediately throws, so does this method. `name` describes the work in the log.
    */
   run<T>(work: Slices<T>, client: Client, name: () => string): T | Promise<T> {
     const isNew = this.#unstarted > 0 || isTurnFull(this.#turnTasks, this.#turnMs) || !!this.#options.blocked?.();

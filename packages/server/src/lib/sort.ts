@@ -3,14 +3,14 @@ import type { Slices } from "./slices.ts";
 /** Items sorted, or comparisons made while merging, per slice. */
 export const SORT_SLICE = 2048;
 
-/** Bytes whose comparison costs as much as that of two numbers. */
+/** Comparing this many bytes costs as much as comparing two numbers. */
 const BYTES_PER_WEIGHT = 1024;
 
 export const weightOfBytes = (bytes: Uint8Array): number => 1 + bytes.length / BYTES_PER_WEIGHT;
 
 type Comparator<T> = (a: T, b: T) => number;
 
-/** Performs a stable merge sort. `weightOf` returns the cost of comparing an item, where two numbers cost 1. */
+/** Performs a stable merge sort. `weightOf` returns the cost of comparing an item, relative to a number. */
 export function* sortInSlices<T extends object>(
   items: readonly T[],
   compare: Comparator<T>,

@@ -3,8 +3,8 @@
  * the handshake and has no API for alerts, so the record is encrypted here (RFC 8446, sections 5.2, 6 and 7).
  *
  * Node emits "secure" while OpenSSL processes the other side's last handshake message, and sends OpenSSL's response
- * only afterwards. The alert takes the place of that response. In TLS 1.3 both have the same key and nonce, so the
- * connection is destroyed before the event returns, and the response is never sent.
+ * only afterwards. The alert takes the place of that response. In TLS 1.3 both have the same key and nonce, so they
+ * must not both be sent: the connection is destroyed before the event listener returns.
  */
 import { type CipherGCMTypes, createCipheriv, createHmac } from "node:crypto";
 import { writeSync } from "node:fs";
@@ -108,7 +108,7 @@ export function alertRefusedServer(secure: TLSSocket): void {
     secret.release();
   };
   secure.prependOnceListener("secureConnect", restore);
-  // Node emits no event between its verdict and closing the connection.
+  // Node emits no event between refusing the certificate and closing the connection.
   secure.destroy = (error) => {
     try {
       const record = secure.authorizationError ? secret.encrypt(alerts.badCertificate) : undefined;

@@ -1,4 +1,4 @@
-/** Promise helpers. Every wait ends with a value, an error or its signal. */
+/** Promise helpers. Every wait ends with a value, with an error, or when its signal is aborted. */
 import type { Readable } from "node:stream";
 import { assert } from "./assert.ts";
 import type { Clock } from "./clock.ts";

@@ -99,7 +99,7 @@ export class Cluster {
   #members = new Map<bigint, Member>();
   #removed = new Set<bigint>();
   #version: Version | undefined;
-  /** Describes the backend, so unlike `#version` it does not go back while a restart replays old entries. */
+  /** Whether the backend's storage version is 3.6. Unlike `#version`, it does not revert while old entries replay. */
   #isStorage36 = false;
   #forcedSnapshots = 0;
   #downgrade = NO_DOWNGRADE;
@@ -209,7 +209,7 @@ export class Cluster {
     return this.#forcedSnapshots;
   }
 
-  /** Records a v2 request. In a cluster of 3.6, it comes from a member that had not applied that version yet. */
+  /** Records a v2 request. In a 3.6 cluster, it comes from a member that had not yet applied the change to 3.6. */
   appliedV2Request(): void {
     if (isAtLeast36(this.version())) this.#forcedSnapshots++;
   }
@@ -232,7 +232,7 @@ export class Cluster {
 
   /**
    * Replaces the state with that of a raft snapshot. Without one (`undefined`), starts empty; the whole log is then
-   * applied. Reads the state of a downgrade from `backend`, because the snapshot does not contain it. Throws
+   * applied. Reads the downgrade state from `backend`, because the snapshot does not contain it. Throws
    * {@link InvalidDowngradeError}.
    */
   recover(v2Store: Uint8Array | undefined, backend: BackendReader | undefined): void {
@@ -497,7 +497,7 @@ function readVersion(text: string): Version {
   return version;
 }
 
-/** Returns whether the storage version is 3.6. It follows the cluster version, unless that is undecided. */
+/** Returns whether the storage version is 3.6. It equals the cluster version once that is decided. */
 function isStorage36(reader: BackendReader): boolean {
   const version = readClusterVersion(reader) ?? MIN_CLUSTER_VERSION;
   return isAtLeast36(version === MIN_CLUSTER_VERSION ? readStorageVersion(reader) : version);

@@ -1,7 +1,7 @@
 /**
  * Cluster membership: the members and their IDs, the rules for membership changes, the cluster version, and etcd's JSON
  * records of them. Changes are validated against applied state only, so that all members reach the same result.
- * Proposing changes is the job of etcdserver, and communication with peers that of transport.
+ * etcdserver proposes the changes, and transport communicates with peers.
  */
 // Pure record types; they live in storage, because etcdutl needs them too.
 export {

@@ -117,7 +117,7 @@ describe("IDs", () => {
     expect(GOLDEN_SNAP.metadata.confState.voters).toEqual([metadata.nodeId]);
   });
 
-  it("member IDs do not depend on the order of URLs, but on the time of adding", () => {
+  it("a member ID depends on when the member was added, but not on the order of its URLs", () => {
     const [a, b] = ["http://a:1", "http://b:2"];
     expect(computeMemberId([b, a], { token: "t" })).toBe(computeMemberId([a, b], { token: "t" }));
     expect(computeMemberId([a], { addedAtSeconds: 1 })).not.toBe(computeMemberId([a], { addedAtSeconds: 2 }));
@@ -125,7 +125,7 @@ describe("IDs", () => {
 });
 
 describe("the v2 store", () => {
-  it("decodes etcd 3.5.16's store, and its own encoding of it", () => {
+  it("decodes etcd 3.5.16's store, and round-trips it", () => {
     const content = decodeV2Store(GOLDEN_SNAP.data as Uint8Array);
     expect(content.version).toBe("3.5.0");
     expect([...content.members.values()]).toEqual([
@@ -260,7 +260,7 @@ describe("Cluster", () => {
     expect(cluster.member(42n)).toBeUndefined();
   });
 
-  it("refuses to run below the cluster version, or at another version than a downgrade's target", () => {
+  it("refuses a server version that is below the cluster version or differs from a downgrade's target", () => {
     const cluster = new Cluster(OPTIONS);
     expect(() => cluster.setVersion(undefined, "3.6.0")).toThrow(InvalidDowngradeError);
     const tx = new MapTxn();
@@ -291,7 +291,7 @@ describe("Cluster", () => {
     expect(cluster.isActingAs36).toBe(false);
   });
 
-  it("detects changes that would lose the quorum of started members", () => {
+  it("detects changes that would leave too few started members for a quorum", () => {
     const empty = new Cluster(OPTIONS);
     for (const id of [1n, 2n, 3n]) empty.addMember(undefined, member(id, id === 3n ? {} : { name: `m${id}` }));
     expect(empty.isReadyToAddVotingMember()).toBe(false);

@@ -7,7 +7,10 @@ export interface Version {
   readonly patch: number;
 }
 
-/** The oldest cluster version that this server can join. A new cluster has it until all members have been reached. */
+/**
+ * The oldest cluster version that this server can join. A new cluster runs at this version until the leader knows the
+ * versions of all members.
+ */
 export const MIN_CLUSTER_VERSION = "3.0.0";
 
 export const V3_5: Version = { major: 3, minor: 5, patch: 0 };

@@ -81,7 +81,7 @@ describe("checks of requests", () => {
     // As in etcd, this check compares the end "\0" (all keys from b on) like any other key, and so finds no overlap
     // with k.
     expect(check(txn([put("k"), del("b", "\0")]))).not.toThrow();
-    // But a put that keeps the deleted value or lease is refused. Such a put crashes etcd.
+    // But a put with ignoreValue or ignoreLease of the deleted key is refused. Such a put crashes etcd.
     for (const kept of [{ ignoreValue: true }, { ignoreLease: true }]) {
       const keep: RequestOp = {
         request: { kind: "requestPut", value: PutRequest.create({ key: bytes("k"), ...kept }) },

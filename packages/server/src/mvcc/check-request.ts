@@ -76,8 +76,8 @@ export function isTxnReadOnly(request: TxnRequest): boolean {
 }
 
 /**
- * Returns whether a read-only transaction needs no quorum: it has operations, and all are serializable ranges. One with
- * only comparisons, often used to check a lock, must see the newest state.
+ * Returns whether a read-only transaction needs no quorum: it has operations, and all are serializable ranges. A
+ * transaction with only comparisons, often used to check a lock, must see the newest state.
  */
 export function isTxnSerializable(request: TxnRequest): boolean {
   const operations = [...request.success, ...request.failure];

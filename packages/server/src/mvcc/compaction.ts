@@ -27,7 +27,7 @@ import type { IndexReader } from "./index-reader.ts";
 import { keyAfter } from "./key-range.ts";
 import { weightOfRow } from "./limits.ts";
 
-/** Rows scanned per row that a batch may remove, because history that is kept is scanned as well. */
+/** A batch scans at most this many times `batchRows` rows, because the scan also visits rows that are kept. */
 const WALKED_PER_REMOVED = 4;
 
 /** Removes about `batchRows` rows, scanning `past` from `start`. `next` is where the next batch starts, if any. */

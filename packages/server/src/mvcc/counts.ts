@@ -11,8 +11,8 @@
  * Groups of blocks have a sum, so a count adds a few numbers and scans at most the two blocks at its ends. Memory: one
  * fence per few hundred keys. Long keys are not counted here: their index rows are in memory (long-keys.ts).
  *
- * For listings, a block may also have cached key-value pairs (pair-cache.ts). They are valid for certain revisions, and
- * store which keys have changed since. After a call of `track`, a block also has the revision of its last change.
+ * For listings, a block may also have cached key-value pairs (pair-cache.ts). They are valid for a span of revisions,
+ * and record the keys changed later. After a call of `track`, a block also has the revision of its last change.
  *
  * Nothing is written to disk: after a start, the blocks are built by a scan in native code, in slices, which takes a
  * second per ten million keys. Until then, counts scan the range. Writes update the blocks.
@@ -163,7 +163,7 @@ export class Counts {
     return undefined;
   }
 
-  /** Splits the block at `start` before the key `fence`; `keys` is the number of rows before it. */
+  /** Splits the block that begins at `start` at the key `fence`; `keys` is the number of its rows before `fence`. */
   splitAt(start: KeyString, fence: Uint8Array, keys: number): void {
     const at = this.#find(start);
     const left = (this.#groups[at.group] as Group).counts[at.block] as number;
@@ -198,7 +198,7 @@ export class Counts {
     this.#cache?.drop(pairs);
   }
 
-  /** Records that a key of a block was changed at a revision; without a key, its cached pairs are dropped. */
+  /** Records that a key of a block was changed at a revision. Without `key`, drops the block's cached pairs. */
   #recordChange(group: Group, block: number, revision: number, key?: KeyString): void {
     if (this.#trackedFrom === undefined) return;
     group.changedAt[block] = revision;

@@ -3,8 +3,8 @@
  * etcd in Go. Rows are read from a snapshot in slices, between which other work runs.
  *
  * hashKv(revision) includes all rows of the `key` table up to the revision. But a running compaction may have deleted
- * only some of the rows up to the compact revision. So of these, the hash includes only those that no compaction
- * deletes: the values that keys have at the requested revision.
+ * only some of the rows up to the compact revision. So up to the compact revision, the hash includes only the
+ * rows that the compaction keeps: the values that are current at the requested revision.
  *
  * If no key exists at the requested revision, etcd includes all remaining rows instead, and so does this module.
  */

@@ -97,7 +97,7 @@ function isVisibleAt(reader: IndexReader, rowKey: Uint8Array, value: Uint8Array,
 
 /**
  * Visits the keys of a range that existed at a point in history and have been superseded since, in order. Returns the
- * number of rows scanned, and the key at which it stopped if they were too many.
+ * number of rows scanned and, if the scan reached PAST_ROWS_PER_SLICE, the key at which it stopped.
  */
 function walkPast(
   reader: IndexReader,
@@ -159,7 +159,7 @@ export interface FoundAt {
 
 /**
  * Returns the first part of a range as of a point in history, in key order, with the revisions of the values. Scans
- * about `keysMax` keys in each table; `next` is the start of the rest, `undefined` if there is none. `rows` is the
+ * about `keysMax` keys in each table; `next` is where the next part starts, `undefined` at the end. `rows` is the
  * number of rows scanned in both tables.
  */
 export function readAt(

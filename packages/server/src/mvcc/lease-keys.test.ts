@@ -24,7 +24,7 @@ it.for([5n, -1n, -2n, 2n ** 63n - 1n])("finds the short and long keys of lease %
   }
 });
 
-it("keysOfLease() lists one state of a lease in several turns, and stops when its caller has gone", async () => {
+it("keysOfLease() returns a consistent list over several turns, and stops when its caller cancels", async () => {
   await using harness = await Harness.open({ firstSliceKeys: 2 });
   const { store } = harness;
   const keys = [..."abcdefg"];

@@ -5,7 +5,7 @@ import type { IndexReader } from "./index-reader.ts";
 import { READ_SLICE_BYTES } from "./limits.ts";
 import type { Memory } from "./range/read.ts";
 
-/** Returns the end of a lease's rows. They are sorted by unsigned ID, so -1 is the last one. */
+/** Returns the end of a lease's rows. Leases are sorted by unsigned ID, so lease -1 comes last. */
 const endOfLease = (lease: bigint): Uint8Array | undefined =>
   lease === -1n ? undefined : leasedPrefix(BigInt.asIntN(64, lease + 1n));
 

@@ -19,17 +19,17 @@ export const READ_SLICE_BYTES = 1024 * 1024;
 /** Rows of older revisions scanned per slice, most of which may be irrelevant for the read. Ours. */
 export const PAST_ROWS_PER_SLICE = 2048;
 
-/** Returns the cost of scanning or removing an index row, in rows with short keys. Ours. */
+/** Returns the cost of scanning or removing an index row; a row with a short key costs 1. Ours. */
 export const weightOfRow = (rowKey: Uint8Array): number => Math.floor(weightOfBytes(rowKey));
 
-/** Keys that a write reads or changes per slice, in about 4 ms; and the bytes that count as one more key. Ours. */
+/** Keys that a write reads or changes per slice (about 4 ms). Every WRITE_BYTES_PER_KEY bytes add one key. Ours. */
 export const WRITE_SLICE_KEYS = 1000;
 export const WRITE_BYTES_PER_KEY = 2048;
 
 /** A write with this many changes is committed before reads resume, as buffered rows are slow to scan. Ours. */
 export const COMMIT_FIRST_CHANGES_MIN = 10_000;
 
-/** Attempts of a read whose revision is compacted in the meantime. Ours. */
+/** Maximum attempts of a read, which is retried if its revision is compacted while it runs. Ours. */
 export const READ_ATTEMPTS_MAX = 3;
 
 /** Bytes of a response that do not count towards `heldAnswersBytesMax`. Ours. */
@@ -57,10 +57,10 @@ export const PAIR_CACHE_BYTES_MAX = 48 * 1024 * 1024;
 /** Size in bytes above which a block is split. Ours. */
 export const PAIR_CACHE_BLOCK_BYTES_MAX = 256 * 1024;
 
-/** Time in ms after its last use during which a block is not evicted for another one. Ours. */
+/** Time in ms for which a block must be unused before it can be evicted for another one. Ours. */
 export const PAIR_CACHE_RESIDENT_MS = 10_000;
 
-/** Time in ms after its last use when a block is evicted; also the interval of the check. Ours. */
+/** Idle time in ms after which a block is evicted; also the interval of the check. Ours. */
 export const PAIR_CACHE_IDLE_MS = 60_000;
 
 /** Responses queued per watch stream; above it, the stream's watchers become victims. */
@@ -90,10 +90,10 @@ export const CATCH_UP_TURN_MS = 4;
 /** Bytes of history read per slice of catching up, rounded up to whole revisions. Ours. */
 export const CATCH_UP_SLICE_BYTES = 1024 * 1024;
 
-/** Bytes that a transaction's ranges read while it is applied; the others are read afterwards. Ours. */
+/** Bytes that a transaction's ranges read while it is applied; the remaining ranges are read afterwards. Ours. */
 export const TXN_AT_ONCE_BYTES = 64 * 1024;
 
-/** Keys that a transaction's interval comparisons may read (about 20 ms); and the cost of a key with a value. Ours. */
+/** Keys that a transaction's interval comparisons may read (about 20 ms), and the cost in keys of a value. Ours. */
 export const COMPARED_KEYS_MAX = 50_000;
 export const COMPARED_VALUE_COST = 10;
 /** Bytes of a large value that a transaction caches for its comparisons. Ours. */
@@ -103,9 +103,9 @@ export const COMPARED_LONG_VALUE_COST = 250;
 /** Cost of finding the bounds of an interval, in keys. Ours. */
 export const COMPARED_INTERVAL_COST = 50;
 
-/** Events for all watchers together that are collected at once; further watchers are served later. Ours. */
+/** Events collected in one step, summed over all watchers; further watchers are served later. Ours. */
 export const COLLECTED_EVENTS_MAX = 250_000;
-/** This many watchers are notified at once even of a huge write, as that costs less than the write itself. Ours. */
+/** Watchers notified immediately even if a write is huge, because that costs less than the write itself. Ours. */
 export const CHEAP_WATCHERS_MAX = 8;
 
 /** Maximum bytes of a buffer shared by a transaction's events; watchers that get only some receive copies. Ours. */
@@ -120,7 +120,7 @@ export const DEFAULT_LIMITS = {
   compactionBatchRows: 1000,
   /** Pause after each batch: `--experimental-compaction-sleep-interval`. */
   compactionPauseMs: 0,
-  /** Bytes of all responses held in memory until sent; one that does not fit is read again while it is sent. Ours. */
+  /** Total bytes of unsent responses in memory. A response that does not fit is read again while it is sent. Ours. */
   heldAnswersBytesMax: 64 * 1024 * 1024,
   /** Keys scanned by the first slice of a read, which is enough for most reads. Ours. */
   firstSliceKeys: 1000,

@@ -23,7 +23,7 @@ it("a range with a limit reads only the pairs that it returns, however many keys
   expect(peek).toHaveBeenCalledTimes(1);
 });
 
-it("a count over the history of huge keys limits each slice by bytes", async () => {
+it("counting huge keys at an old revision limits the bytes read per slice", async () => {
   await using harness = await Harness.open();
   putKeys(harness, 20, "\0".repeat(1_000_000));
   const all = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
@@ -65,7 +65,7 @@ it("a compaction removes the superseded revisions of long keys from the table `p
   harness.apply((tx) => harness.store.deleteRange(tx, DeleteRangeRequest.create({ key: keyOf(0) })));
   putKeys(harness, 1, "short");
   await harness.write((tx) => harness.store.compact(tx, harness.store.currentRevision)).done;
-  // The marker, and the newest revisions of two keys.
+  // Three rows remain: the index marker, and the newest revision of each of the two surviving long keys.
   expect(harness.backend.count("past", {})).toBe(3);
   await harness.restart();
   const { kvs } = await harness.range(RangeRequest.create(everything));

@@ -18,7 +18,7 @@ async function filled(): Promise<Harness> {
   return harness;
 }
 
-/** Runs the first slice of a deletion of all keys. Returns a function that runs the others. */
+/** Runs the first slice of a deletion of all keys. Returns a function that runs the remaining slices. */
 function beginDeletion(harness: Harness): () => void {
   const written = harness.write((tx) => harness.store.deleteRange(tx, deleteAll));
   expect(written.resume).toBeDefined();
@@ -32,7 +32,7 @@ async function passTurns(harness: Harness): Promise<void> {
   }
 }
 
-it("reads of keys not changed yet are served during a long write, and all others see its result", async () => {
+it("during a long write, reads of keys not yet changed are served, and other reads wait for its result", async () => {
   await using harness = await filled();
   const finish = beginDeletion(harness);
   const read = (request: Partial<RangeRequest>) => harness.range(RangeRequest.create(request));

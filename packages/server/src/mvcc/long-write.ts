@@ -3,7 +3,7 @@
  * heartbeats and serves connections, so it must hide the partial changes:
  *
  * - from the disk: the backend's batch is held, so after a crash the entry is applied again from its start;
- * - from reads: all but those of a single unchanged key wait for {@link StoreState.longWrite};
+ * - from reads: they wait for {@link StoreState.longWrite}, except for reads of a single unchanged key;
  * - from watchers: they get the whole revision after the last slice.
  */
 import { deferred } from "../lib/wait.ts";

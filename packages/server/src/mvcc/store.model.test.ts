@@ -23,7 +23,7 @@ import type { WatchStream } from "./watch/stream.ts";
 const LONG = "x".repeat(2000);
 const ZEROS = "\0".repeat(1000);
 
-/** Few keys, so that operations affect the same ones; includes every kind that the rows encode differently. */
+/** Few keys, so that operations collide; includes every kind of key that has its own encoding in the rows. */
 const keys = [
   "a",
   "a\0",
@@ -546,7 +546,7 @@ class Run {
       );
       for (const event of watched.got) this.checkPrevious(watched, event);
       if (watched.compactRevision === 0) continue;
-      // The first revision that it still needed was compacted.
+      // The first revision that the watcher still needed was compacted.
       expect(Math.max(watched.from, watched.lastRevision + 1)).toBeLessThan(watched.compactRevision);
     }
   }
@@ -609,7 +609,7 @@ function encodedRow(row: ModelRow): [Uint8Array, Uint8Array] {
   return [revisionKey(row.main, row.sub), stored];
 }
 
-/** Returns whether etcd's check has let a put of a deleted key pass, which the model does not cover. */
+/** Returns whether a put overlaps a delete. etcd's check misses some overlaps, and the model does not cover them. */
 function hasHiddenOverlap(request: TxnRequest): boolean {
   const operations = [...request.success, ...request.failure].flatMap(function flat(operation): RequestOp[] {
     if (operation.request?.kind !== "requestTxn") return [operation];

@@ -65,7 +65,7 @@ describe("range()", () => {
     expect(await get(harness, "a", "a")).toMatchObject({ kvs: [], count: 0 });
   });
 
-  it("treats a negative revision as the newest, and can read the compacted one", async () => {
+  it("treats a negative revision as the newest, and can read at the compact revision", async () => {
     await using harness = await Harness.open();
     put(harness, "a", "1");
     put(harness, "a", "2");
@@ -90,7 +90,7 @@ describe("range()", () => {
     });
   });
 
-  it("sorts only the first limit + 1 keys for a target without an order", async () => {
+  it("sorts only the first limit + 1 keys if a sort target has no sort order", async () => {
     await using harness = await Harness.open();
     for (const key of ["c", "b", "a"]) put(harness, key);
     const byMod = { sortTarget: SortTarget.Mod, limit: 1 };
@@ -156,7 +156,7 @@ describe("range()", () => {
 });
 
 describe("put()", () => {
-  it("refuses an unknown lease, and keeping the value of a missing key, before anything is written", async () => {
+  it("refuses an unknown lease, or ignoreValue or ignoreLease on a missing key, before it writes", async () => {
     await using harness = await Harness.open();
     expect(() => put(harness, "a", "", { lease: 5n })).toThrow(new EtcdError("LeaseNotFound"));
     expect(() => put(harness, "a", "", { ignoreValue: true })).toThrow(new EtcdError("KeyNotFound"));
@@ -314,7 +314,7 @@ describe("txn()", () => {
       value: new Uint8Array(bytes("2")),
       lease: 0n,
     });
-    // There is nothing left to keep at that point: 3.5.16 crashes here.
+    // After the delete, ignoreValue has no value to keep: 3.5.16 crashes here.
     txn(harness, [op.del("a", "\0"), op.put("k", "", { ignoreValue: true })]);
     expect((await get(harness, "k")).kvs[0]).toMatchObject({ version: 1, createRevision: 4, value: new Uint8Array() });
     // The recreated key survives a compaction at exactly that revision: 3.5.16 loses it.
@@ -331,7 +331,7 @@ describe("txn()", () => {
 });
 
 describe("compact()", () => {
-  it("accepts 0 once on a store that was never compacted", async () => {
+  it("accepts revision 0 once on a store that was never compacted", async () => {
     await using harness = await Harness.open();
     await harness.write((tx) => harness.store.compact(tx, 0)).done;
     expect(() => harness.write((tx) => harness.store.compact(tx, 0))).toThrow(new EtcdError("Compacted"));
@@ -399,7 +399,7 @@ describe("compact()", () => {
 });
 
 describe("the store's hash", () => {
-  it("of the current revision succeeds if a compaction overtakes it", async () => {
+  it("hashKv() of the current revision succeeds even if a compaction overtakes it", async () => {
     await using harness = await Harness.open();
     put(harness, "a", "1");
     const hash = harness.store.hashKv(0);
@@ -441,7 +441,7 @@ describe("watching", () => {
     }
   });
 
-  it("gives a transaction's events in one piece to a watcher that matches all, and separately to others", async () => {
+  it("gives a transaction's events in one buffer to a watcher that matches them all, else separately", async () => {
     await using harness = await Harness.open();
     put(harness, "b", "before");
     put(harness, "d", "before");
@@ -484,7 +484,7 @@ describe("watching", () => {
         [noDelete, { keys: "a b c d", pieces: 1 }],
       ]),
     );
-    // Events of different lengths, including a deletion, and one that is larger than the shared memory.
+    // Events of different lengths, including a deletion, and one that is larger than a shared buffer.
     const longer = told([putOf("a", ""), deleteOf("b"), putOf("c", "x".repeat(100_000)), putOf("d", "y".repeat(500))]);
     expect(longer.get(all)?.keys).toBe("a -b c d");
     expect(longer.get(some)?.keys).toBe("-b c");
@@ -527,7 +527,7 @@ describe("watching", () => {
     expect(TxnResponse.encode(await harness.finished(response)).length).toBeGreaterThan(1_000_000);
   });
 
-  it("charges streams their share of events from history until these are sent", async () => {
+  it("charges each stream its share of the memory of events from history until they are sent", async () => {
     await using harness = await Harness.open();
     const { watch } = harness.store;
     put(harness, "k", "v".repeat(100_000));

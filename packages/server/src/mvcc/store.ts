@@ -208,7 +208,7 @@ export class MvccStore {
     hashAtRevision: new Histogram(exponentialBounds(0.01, 2, 15)),
   };
 
-  /** Counters since the store was opened. `keys` is undefined after a start, while they are being counted. */
+  /** Counters since the store was opened. `keys` is undefined after a start, until the keys have been counted. */
   get stats() {
     const { counts, reader } = this.#state;
     const keys = counts.total === undefined ? undefined : counts.total + reader.longKeys.live.count({});
@@ -466,8 +466,8 @@ export class MvccStore {
   }
 
   /**
-   * Hashes the history up to `revision` (0: the current one). For the revision of a stored compaction hash, returns
-   * that one, which was computed before the compaction. Throws Compacted or FutureRevision.
+   * Hashes the history up to `revision` (0: the current one). If a compaction stored a hash for `revision`, returns
+   * that hash, computed before the rows were removed. Throws Compacted or FutureRevision.
    */
   async hashKv(revision: number, client: Client = {}): Promise<HashAt> {
     const { currentRevision } = this.#state;
@@ -503,7 +503,7 @@ export class MvccStore {
     return slots.run(client.signal, async () => {
       await using snapshot = await this.#state.backend.openSnapshot();
       while (this.longWrite) await orAborted(this.longWrite, client.signal);
-      // The long keys may be newer than the snapshot. They have their history, so this does not change a hash.
+      // The long keys may be newer than the snapshot. Their index includes history, so a hash is not affected.
       const longKeys = new LongKeys(this.#state.reader.longKeys);
       return await orAborted(read(new IndexReader(snapshot, longKeys)), client.signal);
     });

@@ -135,8 +135,8 @@ function keysLeftAfterOperations(state: StoreState, operations: readonly Request
 const NO_KEY: LiveRow = { main: 0, sub: 0, createRevision: 0, version: 0, lease: 0n };
 
 /**
- * Returns whether a condition holds for every key of its interval. If there is no key, its numbers count as 0, and a
- * condition on its value is false.
+ * Returns whether a condition holds for every key of its interval. If the interval has no key, revisions, version and
+ * lease count as 0, and a condition on the value is false.
  */
 function holds(view: CompareView, values: ComparedValues, compare: Compare): boolean {
   const { reader } = view;

@@ -129,7 +129,7 @@ export class WriteTxn {
     return this.#count > 0;
   }
 
-  /** Returns the newest revision that a range in this transaction may request: its own only after the first change. */
+  /** Returns the newest revision that a range in this transaction may request: `revision` only after a change. */
   get currentRevision(): number {
     return this.hasChanges ? this.revision : this.revision - 1;
   }
@@ -262,7 +262,7 @@ export class WriteTxn {
     }
   }
 
-  /** Returns the first living keys of a range, and the start of the rest. */
+  /** Returns the first living keys of a range, and the key at which the next batch starts. */
   #findBatch(range: KeyRange) {
     const found: { key: Uint8Array; row: LiveRow }[] = [];
     let next: Uint8Array | undefined;

@@ -27,7 +27,7 @@ export function separateData({ data }: Entry): Uint8Array | undefined {
   return data !== undefined && data.length >= SEPARATE_DATA_BYTES_MIN ? data : undefined;
 }
 
-/** Writes all of an entry that precedes the data's bytes. Returns the offset after it. */
+/** Writes an entry up to, but not including, its data bytes. Returns the offset for the data. */
 export function writeEntryStart(bytes: Uint8Array, entry: Entry, at: number): number {
   const { data } = entry;
   let position = at;
@@ -44,7 +44,7 @@ export function writeEntryStart(bytes: Uint8Array, entry: Entry, at: number): nu
   return position;
 }
 
-/** Writes the fields 1 type, 2 term and 3 index always, 4 data unless absent. Returns the offset after them. */
+/** Writes type, term and index (fields 1 to 3), and data (field 4) if present. Returns the offset after them. */
 export function writeEntry(bytes: Uint8Array, entry: Entry, at: number): number {
   const { data } = entry;
   const position = writeEntryStart(bytes, entry, at);

@@ -39,7 +39,7 @@ describe("internal records", () => {
     }
   });
 
-  it("a message without snapshot encodes an empty one as 3.5 does, and both forms decode as absent", () => {
+  it("a message without snapshot encodes an empty one as 3.5 does, and empty or missing ones decode as absent", () => {
     const old = raftpb.Message.encode({ type: raftpb.MessageType.MsgApp });
     expect(raftpb.Message.decode(old).snapshot).toBeUndefined();
     expect(raftpb.Message.decode(Buffer.from("0803", "hex")).snapshot).toBeUndefined();

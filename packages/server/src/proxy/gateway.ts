@@ -91,7 +91,7 @@ async function startGateway(flags: Flags, deps: GatewayDeps): Promise<{ stop(): 
   };
 }
 
-/** Parses an endpoint. Of a URL, only the host and port count. */
+/** Parses an endpoint. If it is a URL, only its host and port are used. */
 function targetOf(endpoint: string): Target {
   const address = /^[A-Za-z][A-Za-z0-9+.-]*:\/\/([^/?#]+)/.exec(endpoint)?.[1] ?? endpoint;
   const parts = splitHostPort(address);

@@ -1,6 +1,6 @@
 /**
  * TCP proxy in front of the members of a cluster, used by `etcd gateway`. It does not inspect the traffic. A member
- * that cannot be dialled is marked inactive and dialled again at a fixed interval until that succeeds. The others are
+ * that cannot be dialled is marked inactive and dialled again at a fixed interval until that succeeds. Active ones are
  * selected as RFC 2782 defines for SRV records: by priority, then by weight, or round-robin if there are no weights.
  *
  * When either side ends its half of a connection, both sides are closed.
@@ -89,7 +89,7 @@ export class TcpProxy {
     const others = preferred.filter(({ weight }) => weight === 0);
     if (weighted.length > 0) {
       const { random } = this.#options;
-      // Members without a weight get a very small share beside those that have one.
+      // If some members have a weight, those without one get about 1% of the connections.
       if (others.length > 0 && random.below(100) === 1) return others[this.#picks++ % others.length];
       let choice = random.below(weighted.reduce((sum, { weight }) => sum + weight, 0));
       for (const remote of weighted) {

@@ -118,7 +118,7 @@ function checkMajority(voters: ReadonlySet<bigint>, indexes: ReadonlyMap<bigint,
   for (const id of voters) {
     const index = indexes.get(id) ?? 0;
     if (index === 0 || index >= committed) continue;
-    // A voter behind the committed index cannot lower it further.
+    // Lowering the index of a voter that is already behind does not change the committed index.
     for (const lower of [index - 1, 0]) {
       expect(majorityCommittedIndex(voters, (one) => (one === id ? lower : ackedIndex(one)))).toBe(committed);
     }

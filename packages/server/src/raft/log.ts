@@ -98,7 +98,7 @@ export class RaftLog {
 
   /**
    * Appends a leader's entries that follow `previous`. Returns the index of the last one, or undefined if this log does
-   * not contain `previous`. Advances the commit index to the leader's, `committed`, as far as these entries reach.
+   * not contain `previous`. Advances the commit index to the leader's (`committed`), at most to the returned index.
    */
   maybeAppend(previous: EntryId, entries: readonly Entry[], committed: number): number | undefined {
     if (!this.matchesTerm(previous.index, previous.term)) return undefined;
@@ -145,8 +145,8 @@ export class RaftLog {
   }
 
   /**
-   * Returns where this log may agree with another one, of which only one entry is known: the highest index up to
-   * `index` whose term is at most `term`, and that term (0 if it was compacted).
+   * Given one entry of another log, finds the last entry at which both logs may agree. Returns the highest index up to
+   * `index` whose term is at most `term`, and the term at that index (0 if it was compacted).
    */
   findConflictByTerm(index: number, term: number): EntryId {
     for (let at = index; at > 0; at--) {

@@ -101,7 +101,7 @@ function texts(messages: readonly Message[]): string[] {
   });
 }
 
-/** Delivers messages until there are none left. Those from and to `deaf` members are lost. */
+/** Delivers messages until there are none left. Messages from and to `deaf` members are lost. */
 function converse(members: readonly Member[], deaf: readonly bigint[] = []): void {
   for (let isDone = false; !isDone; ) {
     isDone = true;
@@ -324,7 +324,7 @@ describe("5.3 Log replication", () => {
     }
   });
 
-  test("a follower deletes its own entry and all that follow it if it conflicts with the leader's", () => {
+  test("a follower deletes an entry that conflicts with the leader's, and all entries after it", () => {
     const cases: [logTerm: number, index: number, entries: Entry[], terms: number[]][] = [
       [2, 2, [entry(3, 3)], [1, 2, 3]],
       [1, 1, [entry(3, 2), entry(4, 3)], [1, 3, 4]],
@@ -454,8 +454,8 @@ describe("thesis 6.2 A leader without contact to a quorum steps down", () => {
     return members;
   };
   /**
-   * Cuts the leader off from all others `after` ticks into an election timeout, and returns the number of ticks until
-   * it steps down.
+   * Runs `after` ticks of an election timeout, then cuts the leader off from all others. Returns the number of ticks
+   * until it steps down.
    */
   const lasts = (members: readonly Member[], after: number): number => {
     const leader = members[0] as Member;
@@ -586,7 +586,7 @@ describe("8 Client interaction", () => {
     expect(leader.raw.ready().readStates).toEqual([]);
   });
 
-  // Members of etcd before 3.5.28, and ours, repeat a lost read with the same context.
+  // Both etcd before 3.5.28 and this server retry a lost read with the same context.
   test("a late heartbeat response does not confirm a read that is newer than the heartbeat", () => {
     const leader = new Member(1n, THREE).lead();
     leader.receive(MsgAppResp, 2n, 1, { index: 1 });

@@ -5,7 +5,7 @@ import type { ProgressState } from "./types.ts";
 
 /**
  * Creates a Progress with match 4. In probe and replicate, entries 5 to 7 may be in flight (next 8); in snapshot, a
- * snapshot at 9.
+ * snapshot at index 9 is pending.
  */
 function progressIn(state: ProgressState): Progress {
   const inflights = new Inflights(2);
@@ -95,7 +95,7 @@ describe("Progress", () => {
     }
   }
 
-  test("sends a new commit index only if it can advance that of the follower", () => {
+  test("sends a new commit index only if it can advance the follower's commit index", () => {
     const progress = progressIn("replicate");
     progress.sentCommit = 5;
     expect(progress.canBumpCommit(5)).toBe(false);

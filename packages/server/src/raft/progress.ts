@@ -106,7 +106,7 @@ export class Progress {
     return commit > this.sentCommit && this.sentCommit < this.next - 1;
   }
 
-  /** Records that the follower has acknowledged entries up to `index`. Returns false if that was known. */
+  /** Records that the follower has acknowledged entries up to `index`. Returns whether `match` advanced. */
   maybeUpdate(index: number): boolean {
     if (index <= this.match) return false;
     this.match = index;

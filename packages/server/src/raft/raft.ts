@@ -119,7 +119,7 @@ export class Raft {
 
   leadTransferee: NodeId = NONE;
   /**
-   * Index at or after the last configuration change that may not be applied yet. A leader accepts a new change only
+   * Upper bound on the index of any configuration change that is still unapplied. A leader accepts a new change only
    * after it has applied entries up to this index.
    */
   pendingConfIndex = 0;
@@ -846,8 +846,8 @@ export class Raft {
   }
 
   /**
-   * Returns whether a configuration change may be in progress. Only one is allowed, as majorities of configurations
-   * that are two changes apart need not overlap.
+   * Returns whether a configuration change may be in progress. Only one is allowed at a time, because configurations
+   * that are two changes apart can have disjoint majorities.
    */
   hasPendingConfChange(): boolean {
     return this.pendingConfIndex > this.log.applied;
@@ -876,7 +876,7 @@ export class Raft {
         progress.becomeReplicate();
         break;
       case "snapshot":
-        // The follower may have received any snapshot; it only matters that our log continues from there.
+        // It does not matter which snapshot the follower received, as long as our log has all entries after it.
         if (progress.match + 1 >= this.log.firstIndex()) {
           this.#debugLogger?.debug(
             `${this.#hex} recovered from needing snapshot, resumed sending replication messages to ` +
@@ -897,7 +897,7 @@ export class Raft {
       this.#releasePendingReads();
       this.#broadcastAppend();
     } else if (m.from !== this.id && progress.canBumpCommit(this.log.committed)) {
-      // Optional, since the next heartbeat would do it, but this is faster.
+      // Send the commit index now. This is optional: the next heartbeat would carry it too.
       this.#sendAppend(m.from, progress);
     }
     if (m.from !== this.id) {
@@ -913,8 +913,8 @@ export class Raft {
   #handleHeartbeatResponse(m: Message, progress: Progress): void {
     this.#markActive(progress);
     progress.isAppendPaused = false;
-    // Also send an empty append if the window is full, or to a probed follower that has all entries, so that it can
-    // acknowledge.
+    // The append is empty if the window is full or a probed follower has all entries. Send it anyway, so that the
+    // follower can acknowledge.
     if (progress.match < this.log.lastIndex() || progress.state === "probe") this.#sendAppend(m.from, progress);
 
     if (this.config.readOnlyOption === "leaseBased" || !m.context?.length) return;

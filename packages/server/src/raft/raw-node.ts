@@ -49,7 +49,7 @@ export interface BootstrapPeer {
 
 /** Work for `advance` after the last Ready was handled. */
 interface Pending {
-  /** Acknowledgements to itself, followed by the message that entries or a snapshot are durable. */
+  /** This node's self-addressed responses, then the MsgStorageAppendResp for written entries or a snapshot. */
   readonly steps: readonly Message[];
   readonly appliedIndex: number;
   readonly appliedBytes: number;
@@ -121,7 +121,7 @@ export class RawNode {
     return this.#raft.step(m);
   }
 
-  /** Proposes a configuration change; undefined leaves a joint configuration. */
+  /** Proposes a configuration change. Pass undefined to leave a joint configuration. */
   proposeConfChange(change: AnyConfChange | undefined): RaftError | undefined {
     return this.#raft.step(this.#raft.newConfChangeProposal(change));
   }
@@ -260,7 +260,8 @@ export class RawNode {
 
   /**
    * Creates the response that reports the whole log as durable, not only the entries of this Ready. The node ignores
-   * responses of earlier terms, because another leader may have replaced their entries; this one makes up for them.
+   * responses of earlier terms, because another leader may have replaced their entries. So this response must also
+   * cover the entries of ignored responses.
    */
   #storageAppendResponse(snapshot: Snapshot | undefined): Message {
     const { log, id, term } = this.#raft;

@@ -46,7 +46,7 @@ const textOf = (entries: readonly Entry[]): string =>
     })
     .join("\n");
 
-it("MemoryStorage returns the appended entries, whichever are packed, replaced or compacted", () => {
+it("MemoryStorage returns the appended entries after any mix of packing, replacement and compaction", () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 80, size: "max" }), (steps) => {
       const storage = new MemoryStorage(4);

@@ -1,7 +1,7 @@
 /**
  * The durable log as raft reads it, kept in memory.
  *
- * The application writes to its storage what Ready contains; raft only reads from it, synchronously. Besides its
+ * The application writes the contents of each Ready to the storage; raft only reads, synchronously. Besides its
  * entries, a storage keeps the term of the entry just before the first one, for log matching.
  */
 import { assert } from "../lib/assert.ts";
@@ -43,7 +43,7 @@ export function snapshotTerm(snapshot: Snapshot | undefined): number {
   return snapshot?.metadata?.term ?? 0;
 }
 
-/** Entries per packed run. The newest entries, between one and two runs, are not packed. */
+/** Entries per packed run. The newest entries (one to two runs' worth) stay unpacked. */
 const RUN_ENTRIES = 1024;
 
 /**
@@ -209,7 +209,7 @@ export class MemoryStorage {
     this.#entriesFirst += packed;
   }
 
-  /** Unpacks the run that contains an entry to be replaced, and keeps only the entries before it. */
+  /** Unpacks the run that contains `index`, and discards all entries from `index` on. */
   #unpack(index: number): void {
     const number = this.#runNumber(index);
     const run = this.#run(index);

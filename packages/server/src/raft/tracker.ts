@@ -1,4 +1,4 @@
-/** The current configuration, the leader's progress of each member, and the votes for a candidate. */
+/** The current configuration, each member's replication progress, and the votes for a candidate. */
 import type { ConfState } from "../pb/raftpb.ts";
 import { Inflights } from "./inflights.ts";
 import type { Progress } from "./progress.ts";
@@ -85,7 +85,7 @@ export class ProgressTracker {
 
   /**
    * Returns whether a quorum including `self` was heard from within `timeoutTicks` before `nowTick`. A member that has
-   * not been heard from yet counts as heard at its first check.
+   * not been heard from yet counts as heard at the tick when this method first sees it.
    */
   isQuorumHeard(self: NodeId, nowTick: number, timeoutTicks: number): boolean {
     const heard = new Map<NodeId, boolean>();

@@ -84,7 +84,7 @@ export interface RaftConfig {
   readonly newCore?: ((config: RaftConfig) => Raft) | undefined;
 }
 
-/** Volatile state, for logs and to inform the server of the leader. */
+/** Volatile state, used for logging and to notify the server of leader changes. */
 export interface SoftState {
   readonly lead: NodeId;
   readonly state: RaftState;

@@ -67,7 +67,7 @@ export class UnstableLog {
   }
 
   /**
-   * Removes the entries up to this one, because they are durable. Does nothing if the entry here has another term: it
+   * Removes the entries up to `index`, which are now durable. Does nothing if the entry at `index` has another term: it
    * was replaced while the old one was being written.
    */
   stableTo(index: number, term: number): void {

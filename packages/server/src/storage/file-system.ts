@@ -157,8 +157,8 @@ export const systemFiles: FileSystem = {
 };
 
 /**
- * Writes all bytes, with as many calls as needed. Fails if a call writes nothing. System errors get the path of the
- * file.
+ * Writes all bytes, with as many calls as needed. Fails if a call writes nothing. Adds the file's path to system
+ * errors.
  */
 export async function writeFully(file: OpenFile, bytes: Uint8Array, length: number, position: number): Promise<void> {
   for (let done = 0; done < length; ) {

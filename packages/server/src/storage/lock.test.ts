@@ -133,7 +133,7 @@ describe("lockDataDir()", () => {
     }
   });
 
-  it("detects a stopped holder", async () => {
+  it("detects a holder that is suspended by SIGSTOP", async () => {
     const child = await lockElsewhere();
     child.kill("SIGSTOP");
     await expect(lockDataDir(target())).rejects.toThrow(DataDirLockedError);

@@ -7,8 +7,8 @@
  *
  * Each process that wants the lock is a candidate with its own socket, `lock.<random>.sock`:
  *
- * 1. Listen under a temporary name, then rename. So a socket with a final name is listening, or its owner is dead.
- * 2. Only then list the directory and connect to every other socket. The candidate gets the lock if no owner is alive.
+ * 1. Listen under a temporary name, then rename. So a socket with a final name listens unless its owner is dead.
+ * 2. Only then list the directory and connect to every other socket. The candidate gets the lock if all are dead.
  *
  * Safety: of two processes that have completed step 1, the later one finds the socket of the earlier one in step 2, so
  * they cannot both get the lock. Removing dead sockets is safe because no name is used twice.
@@ -33,7 +33,7 @@ const socketName = (id: string) => `lock.${id}.sock`;
 const temporaryName = (id: string) => `lock.${id}.new`;
 /** Time for a live process to answer; one that does not, e.g. because it is stopped, counts as the holder. */
 const ANSWER_TIMEOUT_MS = 2_000;
-/** Attempts for a connection closed without an answer: its process is about to exit or to release the lock. */
+/** Probe attempts while a process closes the connection without answering: it is about to exit or release the lock. */
 const ATTEMPTS_MAX = 20;
 /** Number of polls while the other candidates have not given up yet; takes 10 s in total. */
 const CANDIDATE_POLLS_MAX = 500;

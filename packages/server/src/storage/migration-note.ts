@@ -15,7 +15,7 @@ interface NoteTarget {
   readonly walDir: string | undefined;
 }
 
-/** Omits the path of the data directory, which is wrong after a copy, a move, or outside of a container. */
+/** Omits the data directory's path, which would be wrong after a copy or a move, or outside of a container. */
 function noteText({ walDir }: NoteTarget): string {
   const walFlag = walDir ? ` --wal-dir '${path.resolve(walDir).replaceAll("'", "'\\''")}'` : "";
   return `etcd-ts keeps the data of this member in db.lmdb, which etcd (the Go server) does not read.

@@ -1,7 +1,7 @@
 /**
  * Reads a file of pages in tree order: large blocks while the pages are contiguous, single pages otherwise. The memory
- * is limited and reused: returned bytes are overwritten after a few more reads, so callers copy what they need for
- * longer. The memory belongs to the CRC module, which can compute checksums without a copy.
+ * is limited and reused: returned bytes are overwritten after a few more reads, so callers must copy any bytes they
+ * keep. The memory belongs to the CRC module, which can compute checksums without a copy.
  */
 import fs from "node:fs";
 import { assert } from "../lib/assert.ts";
@@ -196,7 +196,7 @@ export function compareRanges(
   return aLength - bLength;
 }
 
-/** Copies a byte range; short ones in a loop, because a call into the engine takes longer than copying a key. */
+/** Copies a byte range; uses a loop for short ranges, because a native call takes longer than copying a key. */
 export function copyRange(from: Uint8Array, at: number, end: number, to: Buffer, toAt: number): void {
   if (end - at >= 128) {
     if (from instanceof Buffer) from.copy(to, toAt, at, end);

@@ -1,6 +1,6 @@
 /**
- * Builds the branches of a tree bottom-up from sorted leaves. Keeps one unfinished branch per level in memory, and the
- * one before it, which can give up a child so that the last branch does not end up with only one.
+ * Builds the branches of a tree bottom-up from sorted leaves. Keeps one unfinished branch per level in memory, plus the
+ * previous branch, which can hand over a child so that the last branch does not end up with a single child.
  */
 export interface Child<Key extends { readonly length: number } = Uint8Array> {
   readonly key: Key;
@@ -75,7 +75,7 @@ export class TreeLevels<Key extends { readonly length: number } = Uint8Array> {
       const { open, previous } = level;
       if (!previous) {
         this.height = height;
-        // The only node of its level: it is the root, or, with a single child, unnecessary.
+        // The only node of its level: it is the root, unless it has a single child, which is then the root.
         if (open.children.length === 1 && !this.#levels[height + 1]) return (open.children[0] as Child<Key>).page;
         this.height = height + 1;
         if (!this.#levels[height + 1]) return this.#format.write(open.children);

@@ -1,6 +1,6 @@
 /**
- * Sends every prefix of every protocol's first bytes to every port, then waits, disconnects, or continues after a
- * moment.
+ * Sends every prefix of every protocol's first bytes to every port, then goes silent, disconnects, or sends the
+ * remaining bytes after a short pause.
  */
 import { once } from "node:events";
 import { Duplex } from "node:stream";

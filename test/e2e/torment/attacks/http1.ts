@@ -1,6 +1,6 @@
 /**
- * HTTP requests generated from a grammar: unusual methods, targets, headers and bodies. Over HTTP/1 in pieces, some
- * damaged.
+ * HTTP requests generated from a grammar: unusual methods, targets, headers and bodies. HTTP/1 requests are sent in
+ * pieces, and some are damaged.
  */
 import { FrameType, PREFACE } from "../../../../packages/server/src/rpc/http2/frames.ts";
 import { encodeStateless } from "../../../../packages/server/src/rpc/http2/hpack.ts";
@@ -104,7 +104,7 @@ export const http1: Attack = {
   run: overHttp1,
 };
 
-/** Encodes the request by hand, because Node's client rejects much of this input and crashes on some of the rest. */
+/** Encodes the request by hand, because Node's client rejects many of these inputs and crashes on some others. */
 async function overHttp2(attacker: Attacker): Promise<void> {
   const { random } = attacker;
   const socket = await attacker.open(attacker.port(), "h2");

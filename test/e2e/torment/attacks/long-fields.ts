@@ -12,7 +12,7 @@ const FILLINGS = ["\xff", "\xff\xc3\xa4", " ", "<", "%", '"', "9", "\0"];
 /** Streams do not end by themselves. */
 const REQUEST_LIMIT_MS = 300;
 
-/** Returns the field numbers that lead to each string and byte string of a message. */
+/** Returns the path of field numbers to each string or bytes field of a message. */
 function textFields({ fields }: Codec<unknown>, depth = 1): number[][] {
   return fields.flatMap(({ type, number, message }) => {
     if (type === "string" || type === "bytes") return [[number]];

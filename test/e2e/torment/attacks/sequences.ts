@@ -1,4 +1,4 @@
-/** Valid HTTP/1 requests in orders that no client uses: behind streams, around upgrades, with data that nobody reads. */
+/** Valid HTTP/1 requests in orders that no client uses: pipelined behind streams, around upgrades, with unread data. */
 import { type Attack, type Attacker, BIG_KEY, stored } from "../attacker.ts";
 
 const WEB_SOCKET = "Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";

@@ -96,7 +96,7 @@ export class LoadTest implements AsyncDisposable {
     }
   }
 
-  /** @param mark quotes the command in the error text. @throws ExitError 3 if the prefix has keys */
+  /** @param mark quote character for the command in the error text. @throws ExitError 3 if the prefix has keys */
   async requireNoKeys(mark: string): Promise<void> {
     const { kvs } = await this.connected.client.call(KV.methods.range, { ...prefixRange(this.#prefix), limit: 1 });
     if (kvs.length === 0) return;

@@ -54,7 +54,7 @@ export function evaluatePerf(
   return isThroughputOk && isSlowestOk && isDeviationOk;
 }
 
-/** Issues permits at an even rate for a minute; unused ones above `queueMax` are lost. */
+/** Issues permits at an even rate for a minute. At most `queueMax` unused permits are kept. */
 function startPace(
   { io }: CommandContext,
   perSecond: number,

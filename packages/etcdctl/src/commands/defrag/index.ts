@@ -13,11 +13,11 @@ export const defrag = () =>
     .summary("Defragment members and release disk space")
     .descriptionLines(
       "A member of etcd 3.5 does not answer while it is defragmented. With",
-      "--when, --pause, --move-leader or --dry-run, --cluster checks first that",
-      "all members answer, defragments the leader last, and continues only when a",
-      "member has caught up with the others.",
-      "A rule compares free, used or size with bytes (200MiB, 1GB) or with a",
-      "percentage: of the size or, for size, of the quota.",
+      "--when, --pause, --move-leader or --dry-run, the command first checks that",
+      "all members answer. It defragments the leader last, and waits for each",
+      "member to catch up with the others. These flags require --cluster.",
+      "A rule compares free, used or size with bytes (200MiB, 1GB) or a percentage.",
+      "Percentages refer to the size for free and used, and to the quota for size.",
     )
     .examples(
       "etcdctl defrag",

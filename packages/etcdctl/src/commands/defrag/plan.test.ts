@@ -4,7 +4,7 @@ import { type Answers, etcdctl } from "../../testing/harness.ts";
 
 const defrag = (...flags: readonly string[]) => ["defrag", "--cluster", ...flags];
 
-/** A cluster whose second member has nothing to release. */
+/** A cluster whose second member has no free space to reclaim. */
 function unevenCluster(): Answers {
   const cluster = fakeCluster({ MoveLeader: () => ({}) });
   return {
@@ -23,7 +23,7 @@ test("defrag --when defragments only members to which the rule applies, the lead
   expect(out).toMatch(/released 1\.8 MB on 2 of 3 members\n$/);
 });
 
-test("defrag --move-leader transfers leadership before the leader's turn", async () => {
+test("defrag --move-leader transfers leadership before it defragments the leader", async () => {
   const { calls } = await etcdctl(defrag("--move-leader"), {
     answers: unevenCluster(),
   });

@@ -4,7 +4,7 @@ import type { CommandContext } from "../../context.ts";
 import { allMembers, defragmentSequentially, type MemberStatus, quotaBytes } from "../../members.ts";
 import { parseRule } from "./rule.ts";
 
-/** A comparison in a rule that needs the quota. */
+/** Matches a comparison of `size` with a percentage, which requires the quota. */
 const QUOTA_SHARE = /size[^&|]*%/;
 
 /**

@@ -19,7 +19,7 @@ test.each([
   expect(parseRule(text)(sizes)).toBe(expected);
 });
 
-test("a share of an unknown quota selects nothing", () => {
+test("a comparison with a percentage of the quota is false if the quota is unknown", () => {
   expect(["size > 1%", "size < 1%"].map((text) => parseRule(text)({ ...sizes, quota: Number.NaN }))).toEqual([
     false,
     false,

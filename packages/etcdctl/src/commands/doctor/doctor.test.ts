@@ -7,7 +7,7 @@ import { examined, histogram } from "../../testing/examination.ts";
 import { type Answers, etcdctl, header } from "../../testing/harness.ts";
 import { pageText, withoutSecrets } from "./page.ts";
 
-/** Three members whose metrics pages are real; the clock of the last is a minute ahead, and its disk is slow. */
+/** Three members that serve metrics over HTTP. The last one has a slow disk and a clock that is a minute ahead. */
 const servers: http.Server[] = [];
 const urls: string[] = [];
 const samples = [0, 0, 0];
@@ -91,7 +91,7 @@ test("doctor reads the metrics pages given by --metrics-urls", async () => {
   expect(out).toMatch(/^1 problem: disk sync \(m3\)\n/);
 });
 
-test("pageText() shows the next command of each of several similar findings", () => {
+test("pageText() shows each finding's suggested command, even if the findings are similar", () => {
   const finding = { step: "lag", severity: "notice", text: "has caught up", source: "Status" } as const;
   const findings = ["a", "b"].map((member) => ({ ...finding, member, next: `promote ${member}` }));
   expect(pageText(examined(), findings, noColors).match(/promote ./g)).toEqual(["promote a", "promote b"]);

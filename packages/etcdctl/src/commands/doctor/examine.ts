@@ -139,7 +139,7 @@ async function readPage(url: string, { tls, timeoutMs }: Pick<Connected, "tls" |
   }
 }
 
-/** Maps member IDs to the given metrics URLs; each page names its member. */
+/** Fetches each metrics URL and maps the member ID found on that page to the URL. */
 async function metricsUrlsById(connected: Connected, urls: readonly string[]): Promise<ReadonlyMap<string, string>> {
   const found = await Promise.all(
     urls.map(async (given): Promise<[string, string]> => {
@@ -162,14 +162,14 @@ async function timeCalls(
   try {
     await client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint });
   } catch {
-    // The second sample reports it.
+    // If the member stays unreachable, the second sample reports the outage.
     return "";
   }
   const middleMs = io.now();
   try {
     await confirmRead(client, { timeoutMs, endpoint });
   } catch (error) {
-    // A read without a user is refused only after the leader was confirmed, so its duration is valid.
+    // The server rejects an anonymous read only after confirming the leader, so the timing is still valid.
     if (errorText(error) !== NO_USER) return errorText(error);
   }
   return { statusMs: middleMs - startMs, readMs: io.now() - middleMs };

@@ -1,4 +1,4 @@
-/** The steps of a request and the properties of a cluster that are checked, in the order in which they are reported. */
+/** What doctor checks (request steps and cluster properties), in report order. */
 export const steps = [
   "quorum",
   "connection",

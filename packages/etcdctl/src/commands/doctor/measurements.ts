@@ -50,7 +50,7 @@ export interface Range {
 }
 
 export interface CallTimes {
-  /** Time of a Status call, which a member answers alone. */
+  /** Time of a Status call, which a member answers without contacting other members. */
   readonly statusMs: number;
   /** Time of a linearizable read, for which a quorum must confirm the leader. */
   readonly readMs: number;

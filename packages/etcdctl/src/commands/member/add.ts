@@ -29,7 +29,7 @@ export const memberAdd = () =>
       await addMember(io, connected, { name, urls, isLearner: flags.bool("learner") });
     });
 
-/** Adds a member and prints the result; in the simple format also the environment variables with which it starts. */
+/** Adds a member and prints the result. The simple format also prints the environment variables to start it with. */
 export async function addMember(
   io: Io,
   { client, printer, timeoutMs }: Connected,

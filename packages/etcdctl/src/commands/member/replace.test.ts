@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { type Answers, etcdctl, header, rpcError } from "../../testing/harness.ts";
 
-/** A cluster with members 1, 2, ... of which some do not answer. Member 1 leads. */
+/** A cluster with members 1 to `size`. Those in `silent` do not answer. Member 1 is the leader. */
 function clusterOf(size: number, { silent = [] as readonly number[], learners = [] as readonly number[] } = {}) {
   let members = Array.from({ length: size }, (_, i) => ({
     id: BigInt(i + 1),
@@ -43,7 +43,7 @@ test("member replace removes a lost member before it adds the new one", async ()
   expect(outcome.out).toContain('ETCD_INITIAL_CLUSTER="m1=http://m1:2380,m2=http://m2:2380,m3=http://m3:2380"\n');
 });
 
-test("member replace moves the leadership away first", async () => {
+test("member replace transfers leadership before it removes the leader", async () => {
   const outcome = await replace(clusterOf(3), "1", "--name=new", "--peer-urls=http://new:2380");
   expect(changes(outcome)).toEqual([
     ["MoveLeader", { targetId: 2n }],
@@ -52,7 +52,7 @@ test("member replace moves the leadership away first", async () => {
   ]);
 });
 
-test("member replace adds a learner if a voter that has not started would stop the cluster", async () => {
+test("member replace adds the new member as a learner if an unstarted voter would break the quorum", async () => {
   const outcome = await replace(clusterOf(2), "2");
   expect(changes(outcome).at(-1)).toEqual(["MemberAdd", { peerUrls: ["http://m2:2380"], isLearner: true }]);
   expect(outcome.err).toContain("make it a voter with `etcdctl member promote`");

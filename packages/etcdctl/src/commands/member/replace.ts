@@ -60,7 +60,7 @@ export const memberReplace = () =>
         const silent = found.filter(({ member, endpoint }) => member !== old && endpoint === undefined);
         throw new ExitError(ERROR, refusal(left, others.length, silent));
       }
-      // A new voter raises the quorum before it has started. If the others cannot reach that quorum, add a learner.
+      // A new voter raises the quorum before it has started. If too few other voters answer, add a learner.
       const isLearner = old.isLearner || others.length < quorumOf(left + 1);
       const leader = found.find(({ member, isLeader }) => member === old && isLeader);
       const steps = [

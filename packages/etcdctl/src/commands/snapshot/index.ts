@@ -14,8 +14,8 @@ export const snapshot = () =>
 const OWN_FLAGS = ["data-dir", "help"];
 
 /**
- * Unlike in etcdutl, --data-dir has a default. Unless ETCDUTL_BACKEND is set, writes a bbolt database, which both this
- * server and the original etcd accept.
+ * Unlike in etcdutl, --data-dir has a default. The command writes a bbolt database, which both this server and the
+ * original etcd accept, unless ETCDUTL_BACKEND selects another format.
  */
 const snapshotRestore = () =>
   command("restore", "<filename> [options]")
@@ -34,9 +34,9 @@ const snapshotRestore = () =>
       }),
       flag.string("initial-advertise-peer-urls", "peer URLs of this member", { default: "http://localhost:2380" }),
       flag.string("name", "name of this member", { default: "default" }),
-      flag.bool("skip-hash-check", "do not check the hash at the end; files copied from a data directory have none"),
+      flag.bool("skip-hash-check", "skip the integrity check; files copied from a data directory have no hash"),
       flag.uint64("bump-revision", "increase the latest revision by this much"),
-      flag.bool("mark-compacted", "mark revisions before the increased one as compacted; requires --bump-revision"),
+      flag.bool("mark-compacted", "mark revisions before the bumped revision as compacted; requires --bump-revision"),
     )
     .run(async (context, args) => {
       warnDeprecated(context, "restore");

@@ -68,7 +68,7 @@ test.skipIf(process.platform === "win32")("snapshot save replaces only regular f
   fs.closeSync(output);
   expect(fs.lstatSync(pipe).isFIFO()).toBe(true);
   expect(fs.lstatSync(redirected).isSymbolicLink()).toBe(true);
-  // A link to a file is replaced, as etcd does.
+  // As in etcd, a symlink to a file is itself replaced; its target is unchanged.
   const link = path.join(folder, "latest.db");
   fs.symlinkSync("out", link);
   expect((await etcdctl(["snapshot", "save", link], { stream })).exit).toBe(0);

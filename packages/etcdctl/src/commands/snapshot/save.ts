@@ -83,7 +83,7 @@ function refuseSpecialFile(file: string): void {
     const isStream = fs.lstatSync(file).isSymbolicLink() && STREAM_LINK.test(fs.readlinkSync(file));
     if (target.isDirectory() || (target.isFile() && !isStream)) return;
   } catch {
-    // It does not exist; or it cannot be created, which open() reports.
+    // The file does not exist or is inaccessible. If it cannot be created, open() reports that.
     return;
   }
   throw badArgs(`${file} is not a regular file: specify a new file, or - for standard output`);
@@ -101,7 +101,7 @@ async function save(
   return check.size;
 }
 
-/** Compresses quickly rather than well: the member cannot reuse freed pages until the whole snapshot has been read. */
+/** Uses the fastest gzip level, because the member cannot reuse freed pages until the whole snapshot has been read. */
 function compressed(pieces: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
   const gzip = createGzip({ level: constants.Z_BEST_SPEED, chunkSize: 128 * 1024 });
   // If one of the streams fails, the other one is closed, and the error is thrown to the reader of the result.

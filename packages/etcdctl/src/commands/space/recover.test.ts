@@ -13,7 +13,7 @@ test("space recover compacts, defragments the leader last and disarms the alarm"
   });
 });
 
-test("only the full name selects space recover: any other word is a prefix of keys", async () => {
+test("space recover cannot be abbreviated: any other word after space is a key prefix", async () => {
   const answers = fakeCluster({ Range: () => ({ kvs: [] }) });
   for (const words of [["rec"], ["--", "recover"]]) {
     const { exit, calls } = await etcdctl(["space", ...words], { answers });
@@ -26,7 +26,7 @@ test("space recover --dry-run changes nothing", async () => {
   expect([exit, changes(calls)]).toEqual([0, []]);
 });
 
-test("space recover keeps the alarm if present keys fill the database", async () => {
+test("space recover keeps the alarm if live keys still fill the database", async () => {
   const answers = fakeCluster({}, 800_000);
   const { exit, err, calls } = await etcdctl(["space", "recover"], { answers });
   expect(exit).toBe(1);
@@ -59,7 +59,7 @@ test("space recover stops at the first member that cannot be defragmented", asyn
   expect(changes(calls)).toEqual(["Compact", "Defragment 1"]);
 });
 
-test("on a terminal, the error of a full database names the command", async () => {
+test("on a terminal, the 'database space exceeded' error suggests space recover", async () => {
   const Put = () => {
     throw Object.assign(new Error("etcdserver: mvcc: database space exceeded"), { name: "EtcdError", code: 8 });
   };

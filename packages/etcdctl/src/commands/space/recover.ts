@@ -42,7 +42,7 @@ export const spaceRecover = () =>
       const members = await allMembers(connected);
       const revision = Math.max(...members.map(({ status }) => status.header?.revision ?? 0));
       const share = flags.number("below");
-      // Without the metric, the size that has raised the alarm is the best estimate.
+      // If a member does not report its quota, the best estimate is the database size that raised the alarm.
       const largest = Math.max(...members.map(({ status }) => status.dbSize));
       const plan: { endpoint: string; isLeader: boolean; dbSize: number; dbSizeInUse: number; quota: number }[] = [];
       for (const { endpoint, status, isLeader } of members) {

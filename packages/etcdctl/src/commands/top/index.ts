@@ -17,10 +17,10 @@ export const top = () =>
   command("top", "[options] [prefix]")
     .summary("Show what a cluster is doing, live")
     .descriptionLines(
-      "Shows requests by method, writes by prefix, and for each member the lag",
-      "behind the log, the time of a read, database size, watchers, and 99th",
-      "percentiles of the last minute: fsync of the WAL, commit of the database,",
-      "round trip to other members. ~ marks values since the member's start.",
+      "Shows requests by method and writes by prefix. For each member, shows the",
+      "apply lag, read latency, database size and watchers, and the last minute's",
+      "99th percentiles of WAL fsync, database commit and peer round-trip time.",
+      "~ marks a percentile that covers the whole time since the member started.",
       "Keys: q quits; w, b and n sort by writes, bytes and name.",
       "Writes are counted by a watch of all keys or of a prefix, which also",
       "sends the values: about 1 MB for each refresh at most. --writes=false",
@@ -45,7 +45,7 @@ export const top = () =>
       printer.require("report");
       await using connected = await context.connectFully({ isProbe: true });
       const targets = await findMembers(connected);
-      // The watch continues on another member if its own goes away.
+      // Use all members as endpoints, so that the watch can fail over to another member.
       connected.client.setEndpoints(targets.flatMap(({ endpoint }) => endpoint ?? []));
       const root = toBytes(prefix);
       using sampler = flags.bool("writes") ? new WriteSampler(connected.client, prefixRange(root)) : undefined;

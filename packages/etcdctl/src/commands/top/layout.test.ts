@@ -90,7 +90,7 @@ test("screenLines() cuts lines and tables for a smaller screen", () => {
   expect(screenLines(view, { columns: 40, rows: 3 })).toHaveLength(3);
 });
 
-test("screenLines() marks what is wrong", () => {
+test("screenLines() highlights the lines that report a problem", () => {
   const bad = screenLines(view, { columns: 80, rows: 24 }).filter(({ tone }) => tone === "bad");
   expect(bad.map(({ text }) => text)).toEqual([
     "2 of 3 members answer, leader b, revision 123456, 1 lease",
@@ -99,7 +99,7 @@ test("screenLines() marks what is wrong", () => {
   ]);
 });
 
-test("reportLines() explains why writes are unknown", () => {
+test("reportLines() shows why writes cannot be watched", () => {
   const lines = reportLines({ ...view, prefixes: [], problem: "etcdserver: permission denied" });
   expect(lines.map(({ text }) => text)).toContain(
     "REQ/S  ERR/S  METHOD            cannot watch writes: etcdserver: permission denied",

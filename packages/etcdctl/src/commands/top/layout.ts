@@ -117,7 +117,7 @@ const known = <T>(value: T | undefined, text: (value: T) => string): string =>
 const rate = (perSecond: number): string =>
   String(perSecond < 10 ? Number(perSecond.toPrecision(2)) : Math.round(perSecond));
 
-/** For example `1.2ms` and `35s`: two digits, as more would only flicker. */
+/** For example `1.2ms` and `35s`: two significant digits, since further digits would only flicker. */
 const duration = (seconds: number): string =>
   formatDuration(BigInt(Math.round(Number(Math.max(seconds, 1e-6).toPrecision(2)) * 1e9)));
 

@@ -16,7 +16,7 @@ export interface LiveOptions {
   readonly viewOf: (state: State, order: Order) => View;
 }
 
-/** Redraws the screen after each refresh, each key and each change of its size. */
+/** Redraws the screen after each refresh, key press and terminal resize. */
 export async function showLive(
   { flags, io }: CommandContext,
   { intervalMs, refresh, viewOf }: LiveOptions,

@@ -1,4 +1,4 @@
-// Polls all members, with three requests to each: for its metrics page, its status and a read.
+// Polls all members. Sends three requests to each: a metrics fetch, a Status call and a linearizable read.
 import type { Io } from "@etcd-ts/cli";
 import { Cluster, Lease, Maintenance, type Member } from "@etcd-ts/client/wire";
 import type { Connected, CtlClient } from "../../context.ts";
@@ -14,8 +14,8 @@ const ANSWER_TIMEOUT_MS = 2_000;
 /** Time window for latencies. Longer than the 30 s interval at which members measure round-trip times. */
 const HISTORY_MS = 60_000;
 /**
- * Counting leases may be slow: the pause after a count is at least this long, and at least its duration times the
- * factor.
+ * Counting leases may be slow: the pause after a count is LEASES_PAUSE_MS or the count's duration times
+ * LEASES_PAUSE_FACTOR, whichever is longer.
  */
 const LEASES_PAUSE_MS = 10_000;
 const LEASES_PAUSE_FACTOR = 100;
@@ -94,7 +94,7 @@ export class Poller {
     return this.#endpoints.get(member.id) ?? member.clientUrls[0];
   }
 
-  /** Returns undefined if the member can be reached but serves no metrics there. */
+  /** Returns undefined if the member can be reached but serves no metrics at its endpoint. */
   async #metrics(each: PolledMember): Promise<MemberMetrics | "unreachable" | undefined> {
     const endpoint = this.#endpoint(each);
     if (endpoint === undefined) return "unreachable";

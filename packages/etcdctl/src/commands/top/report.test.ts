@@ -45,7 +45,7 @@ test("reportOf() computes recent latencies, or those since the member's start if
   expect(a?.roundTrip).toBeUndefined();
 });
 
-test("reportOf() takes the leader of the latest term, the lag behind the most advanced member, and each alarm once", () => {
+test("reportOf() lists the latest term's leader, the lag behind the most advanced member, and each alarm once", () => {
   const errors = ["memberID:2 alarm:NOSPACE ", "etcdserver: no leader"];
   const a = [sample(0, {}, { leader: 1n, raftTerm: 2, raftIndex: 90, raftAppliedIndex: 88, errors })];
   const b = [sample(0, {}, { leader: 2n, raftTerm: 3, raftIndex: 100, raftAppliedIndex: 100, errors })];
@@ -69,7 +69,7 @@ test("reportOf() omits the old values of a member that no longer answers", () =>
   });
 });
 
-test("percentile() returns the highest limit for values beyond it", () => {
+test("percentile() returns the highest finite bucket bound for a percentile in the +Inf bucket", () => {
   const { buckets } = durations(1, 0, 0);
   expect(
     percentile(

@@ -64,7 +64,7 @@ export function reportOf(members: readonly MemberSamples[]): Report {
   const present = members.filter(({ outage }) => !outage);
   const statuses = present.flatMap(({ samples }) => samples.at(-1)?.status ?? []);
   const committed = Math.max(0, ...statuses.map(({ raftIndex }) => raftIndex));
-  // A member that has lost the others may still report an old leader.
+  // A partitioned member may still report an old leader.
   const { leader = 0n } = statuses.toSorted((a, b) => b.raftTerm - a.raftTerm).find((status) => status.leader) ?? {};
   const nameOf = (id: bigint): string => members.find((member) => member.id === id)?.name ?? hexId(id);
   const steps = present.map(lastStep).filter((step) => step !== undefined);

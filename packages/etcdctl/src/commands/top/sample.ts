@@ -1,4 +1,4 @@
-// Values kept of each refresh: a whole metrics page would take hundreds of kilobytes.
+// The values that are kept from each refresh. Keeping a whole metrics page would take hundreds of kilobytes.
 import type { StatusResponse } from "@etcd-ts/client/wire";
 import type { Metrics } from "../../metrics.ts";
 
@@ -17,7 +17,7 @@ export function selectMetrics(metrics: Metrics) {
   const handled = metrics.valuesBy("grpc_method", "grpc_server_handled_total");
   const successful = metrics.valuesBy("grpc_method", "grpc_server_handled_total", { grpc_code: "OK" });
   return {
-    /** Start of the process. If it changes, all counters have started again. */
+    /** Start time of the process. If it changes, all counters have been reset. */
     startedAt: metrics.value("process_start_time_seconds"),
     /** Messages received, by gRPC method: unary requests and messages on streams. */
     received: nonZero(metrics.valuesBy("grpc_method", "grpc_server_msg_received_total")),

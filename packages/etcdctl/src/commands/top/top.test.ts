@@ -66,7 +66,7 @@ const watch = () => [
   watchResponse({ canceled: true, cancelReason: "etcdserver: permission denied" }),
 ];
 
-test("top prints one report without a terminal, also of members that do not answer", async () => {
+test("without a terminal, top prints one report, which includes members that do not answer", async () => {
   await using server = await metricsServer();
   const { out, err, exit } = await etcdctl(words(server), { answers: answers(server), watch });
   expect({ err, exit }).toEqual({ err: "", exit: 0 });

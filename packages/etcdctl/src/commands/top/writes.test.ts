@@ -46,7 +46,7 @@ const written = (revision: number, count: number, value = "v") =>
     })),
   });
 
-test("WriteSampler returns all writes since the last call while there are few", async () => {
+test("WriteSampler returns all writes since the last call if they fit in one sample", async () => {
   const { state, sampler } = sampling();
   await state.send(created(10));
   await state.send(written(11, 2));
@@ -77,7 +77,7 @@ test.each([
   },
 );
 
-test("WriteSampler ignores the unknown revision of a cluster that does not answer", async () => {
+test("WriteSampler ignores revision 0, which means that no member answered", async () => {
   const { state, sampler } = sampling();
   await state.send(created(100));
   sampler.take(100);

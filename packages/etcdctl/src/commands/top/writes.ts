@@ -1,6 +1,6 @@
-// Samples the writes of a key range with a watch. A watch always receives the values too, so to limit the traffic it
-// ends after a number of events or bytes, and the next refresh starts another one. The revisions show which share of
-// the writes was seen.
+// Samples the writes of a key range with a watch. A watch always receives the values too. To limit traffic, the watch
+// is closed after a fixed number of events or bytes, and the next refresh starts a new one. The share of writes that
+// was sampled is computed from the revisions.
 import { type Client, throwIfCanceled, type Watcher } from "@etcd-ts/client";
 import { errorText } from "../../errors.ts";
 import type { KeyRange } from "../../keys.ts";
@@ -31,7 +31,7 @@ export class WriteSampler implements Disposable {
   #problem: string | undefined;
   /** The sample covers the revisions after this one; undefined until the server has created the watch. */
   #from: number | undefined;
-  /** The last revision of a sample that is full. */
+  /** Last revision in the sample; set only once the sample has reached its size limit. */
   #to: number | undefined;
   /** The cluster's revision at the last `take`. */
   #taken: number | undefined;

@@ -19,7 +19,7 @@ function snapshot(keys = 100) {
 
 const restore = ["snapshot", "restore"];
 
-it("restore --all creates members of one new cluster whose revisions do not go back", async () => {
+it("restore --all creates all members of one new cluster, with a bumped revision", async () => {
   const { folder, file, dataDir, words } = snapshot();
   const dry = JSON.parse((await run([...restore, file, ...words, "--dry-run", "-w", "json"])).out);
   expect(dry).toMatchObject({ dryRun: true, revision: 1_000_000_101, bumpRevision: 1_000_000_000 });
@@ -88,7 +88,7 @@ it("restore --all refuses wrong arguments and damaged snapshots, and creates not
   fs.writeFileSync(file, bytes);
   expect((await run([...restore, file, ...words])).err).toMatch(/^Error: expected sha256 .*\n$/);
   writeSnapshot(file, 100);
-  // This folder is not from an interrupted run.
+  // A `new.restoring` folder that no interrupted restore left behind must not be deleted.
   fs.mkdirSync(path.join(folder, "new.restoring", "photos"), { recursive: true });
   expect((await run([...restore, file, ...words])).err).toMatch(
     /^Error: .*new\.restoring contains files that this restore did not create: move or remove it\n$/,

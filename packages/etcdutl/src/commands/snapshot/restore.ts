@@ -50,7 +50,8 @@ export const snapshotRestore = () =>
         "directory must be empty or missing. Use --bump-revision with --mark-compacted so that clients never see the\n" +
         "revision decrease.\n" +
         "--all restores a whole cluster. By default it generates a new cluster token, and increases the revision by one\n" +
-        "billion for each started week of the snapshot's age. Override these with --initial-cluster-token and --bump-revision.\n" +
+        "billion per week of the snapshot's age, rounded up to whole weeks. Override these with\n" +
+        "--initial-cluster-token and --bump-revision.\n" +
         "--initial-memory-map-size is accepted for compatibility and has no effect.",
     )
     .examples(

@@ -10,7 +10,7 @@ export const snapshotStatus = () =>
     .summary("Gets backend snapshot status of a given file")
     .description(
       "Reads a snapshot or a database of either format, and checks its structure first. The snapshot may be compressed with\n" +
-        "gzip, or come from standard input (-); then its sha256 is checked, too.",
+        "gzip, or come from standard input (-); in both cases its sha256 is also checked.",
     )
     .completes("file")
     .run(async (context, args) => {

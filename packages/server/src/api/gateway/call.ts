@@ -26,7 +26,7 @@ function metadataOf({ headers }: HttpRequest, token: string | undefined): CallMe
   const authorization = token ?? headers.authorization;
   // etcd accepts the `Bearer` scheme from 3.7 on.
   if (authorization !== undefined) metadata.set("authorization", authorization.replace(/^Bearer +/, ""));
-  // Marks the call as the gateway's: the API must not take the certificate of its connection for the caller's identity.
+  // Marks a gateway call, for which the API must not use the connection's certificate as the caller's identity.
   metadata.set("grpcgateway-accept", headers.accept ?? "*/*");
   return metadata;
 }

@@ -10,7 +10,7 @@ import { JSON_PART_BYTES } from "./json-stream.ts";
 export interface Carrier {
   /** The request text, in pieces. */
   readonly pieces: AsyncIterable<string>;
-  /** Sends the response of a unary call and ends it. `isSmall`: the response takes few parts. */
+  /** Sends the response of a unary call and ends it. `isSmall`: the parts may be joined and sent at once. */
   reply(parts: AsyncIterable<string>, isSmall: boolean): Promise<void>;
   /** Ends a unary call with an error. */
   refuse(status: StatusError): Promise<void>;
@@ -150,7 +150,7 @@ export class HttpCarrier implements Carrier {
     await orAborted(drained.promise, this.#signal);
   }
 
-  /** Reads the rest of the request: many clients read the response only after sending their whole request. */
+  /** Waits until the response is sent. Drains the request, as many clients read only after sending all of it. */
   async #finished(): Promise<void> {
     this.#request.resume();
     await finished(this.#response, { readable: false });

@@ -116,7 +116,7 @@ const gateway = createGateway({
 });
 const server = createServer({ IncomingMessage: UpgradableRequest }, gateway.handler);
 serveWebSocketRequests(server, gateway.handler);
-// As in the listener.
+// Allow half-open connections, as the real listener does.
 Object.assign(server, { httpAllowHalfOpen: true });
 beforeAll(() => new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve)));
 afterAll(() => {
@@ -154,7 +154,7 @@ describe("JSON encoding of messages", () => {
     expect(toJson(PutRequest, { lease: -1n })).toBe('{"lease":"-1"}');
   });
 
-  it("accepts both forms of names, integers and enums, and skips unknown fields", () => {
+  it("accepts camelCase and snake_case, quoted and bare integers and numeric enums, and skips unknown fields", () => {
     const json = '{"rangeEnd":"Yg==","limit":"7","sort_order":1,"min_mod_revision":9007199254740993,"nope":{"a":[1]}}';
     const request = RangeRequest.create(fromJson(RangeRequest, parseJson(json)));
     expect(request).toMatchObject({ limit: 7, sortOrder: 1, minModRevision: Number.MAX_SAFE_INTEGER });
@@ -224,7 +224,7 @@ describe("JsonSplitter", () => {
   it("scans each character only once", () => {
     const splitter = new JsonSplitter();
     splitter.push('{"value":"');
-    // If each piece cost as much as all before it, this would take minutes.
+    // If each push() rescanned the earlier input, this would take minutes.
     for (let i = 0; i < 500_000; i++) splitter.push("YWJjZGVmZ2hp");
     expect(splitter.push('"}')[0]?.length).toBe(12 * 500_000 + 12);
   });
@@ -379,7 +379,7 @@ describe("the JSON gateway", () => {
     const third = post("/v3/kv/put", '{"key":"YQ==","value":"YmJi"}').finally(() => {
       isAnswered = true;
     });
-    // By the time another connection is answered, the earlier request has arrived.
+    // Once a request on another connection is answered, the server has also received the third call.
     await expect(post("/v3/nowhere", "{}")).resolves.toMatchObject({ status: 404 });
     expect(isAnswered).toBe(false);
     one.destroy();
@@ -497,7 +497,7 @@ it("ends the call of a client that has closed its sending side", async () => {
   expect(await readText(socket)).toContain("context canceled");
 });
 
-it.each(["campaign", "observe"])("ends %s when a client that has sent too much disconnects", async (method) => {
+it.each(["campaign", "observe"])("ends %s when its client sends extra data and disconnects", async (method) => {
   const waiting = deferred<AbortSignal>();
   onWaiting = waiting.resolve;
   const socket = connect((server.address() as AddressInfo).port, "127.0.0.1").resume();
@@ -525,7 +525,7 @@ it("stop() ends streams and incomplete requests at once, and refuses new calls",
   const stream = open("/v3/watch", '{"create_request":{}}');
   const [response] = (await once(stream, "response")) as [IncomingMessage];
   const half = open("/v3/kv/put", '{"key":');
-  // By the time another connection is answered, the earlier requests have arrived.
+  // Once a request on another connection is answered, the server has also received the earlier ones.
   await post("/v3/nowhere", "{}");
   const refused = once(half, "response") as Promise<[IncomingMessage]>;
   await gateway.stop(60_000);

@@ -72,7 +72,7 @@ interface Route {
 
 /** Characters of a request that are scanned per slice; 3 ms if all of them are brackets. */
 const CHARS_PER_SLICE = 32 * 1024;
-/** Queued responses of one stream above which the handler is told to pause. */
+/** Backpressure threshold: a stream's handler should pause when more response bytes than this are queued. */
 const SINK_QUEUE_BYTES = 64 * 1024;
 
 async function* partsOf(message: StreamedMessage): AsyncGenerator<Uint8Array> {
@@ -322,7 +322,7 @@ export function createGateway(options: GatewayOptions): Gateway {
     });
     if (response instanceof ServerResponse) {
       if (!isShort(call)) reserveConnection(request.socket, response);
-      // As in etcd, this ends the call. A unary response that is already being sent is completed.
+      // As in etcd, EOF from the client ends the call. A unary response that is already being sent is completed.
       whenInputEnds(request.socket, response, () => {
         if (call.kind !== "unary" || !response.headersSent) call.end(canceledError());
       });

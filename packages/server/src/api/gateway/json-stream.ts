@@ -64,7 +64,7 @@ export async function* jsonParts(
     return text;
   };
 
-  /** Yields the JSON of the complete fields in `bytes`. Returns where the rest begins and how many bytes it needs. */
+  /** Yields the JSON of the complete fields in `bytes`. Returns the next field's offset and the bytes it needs. */
   async function* take(bytes: Buffer): AsyncGenerator<string, { readonly from: number; readonly needed: number }> {
     let from = 0;
     for (;;) {

@@ -102,7 +102,7 @@ function decodeValue(value: JsonValue, field: FieldInfo): unknown {
       if (typeof value !== "boolean") throw invalidValue(value, field);
       return value;
     case "enum": {
-      // Skip an unknown name, as an unknown field.
+      // An unknown enum name is ignored like an unknown field: the value stays 0.
       const number = typeof value === "string" ? (field.enum?.numberOf[value] ?? 0) : value;
       if (typeof number !== "number" || (number | 0) !== number) throw invalidValue(value, field);
       return number;

@@ -9,14 +9,14 @@ import { deferred } from "../../lib/wait.ts";
 import { canceledError, type HttpRequest, type HttpResponse, type StatusError } from "../../rpc/index.ts";
 import { type Carrier, joinParts, unaryErrorJson, streamErrorJson } from "./carrier.ts";
 
-/** Received characters that the call has not read yet; above it, reading from the socket is paused. */
+/** The socket is paused when more than this many received characters are waiting for the call to read them. */
 const UNREAD_CHARS = 64 * 1024;
 /** Unsent bytes above which a ping ends the connection instead of being answered. */
 const UNREAD_PONG_BYTES = 1024 * 1024;
 
 const CLOSE_NORMAL = 1000;
 
-/** Returns whether the request is a WebSocket handshake whose connection Node no longer parses as HTTP/1. */
+/** Returns whether the request is a WebSocket handshake. Node has then stopped parsing the connection as HTTP/1. */
 export function isWebSocketRequest(request: HttpRequest): boolean {
   return "upgrade" in request && request.upgrade === true;
 }

@@ -39,7 +39,7 @@ function countsOf(method: Pick<MethodDescriptor, "path" | "kind">): MethodCounts
   };
 }
 
-/** Services whose series appear with their first call; those of all others exist from the start. */
+/** Services whose metric series are created on the first call. Other services have theirs from startup. */
 const LAZY_SERVICES: ReadonlySet<string> = new Set(["v3lockpb.Lock", "v3electionpb.Election"]);
 
 export class ServerMetrics {
@@ -48,7 +48,7 @@ export class ServerMetrics {
   readonly #handling = new LabelledHistograms(HANDLING_BOUNDS);
   readonly #isExtensive: boolean;
   readonly #nowMs: () => number;
-  /** By the API version that clients report. */
+  /** Request counts, keyed by the API version that the client reports. */
   readonly #clientRequests = new Map<string, { unary: number; stream: number }>();
   readonly #checkResults = new LabelledValues();
   readonly #checkCounts = new LabelledValues();

@@ -13,7 +13,7 @@ const server = createServer((request, response) => {
     response.writeHead(500).end(String(error)),
   );
 });
-// As in the listener.
+// Allow half-open connections, as the real listener does.
 Object.assign(server, { httpAllowHalfOpen: true });
 const routes = pprofRoutes({ clock: systemClock, argv: [], traceBytesMax: TRACE_BYTES_MAX });
 
@@ -51,7 +51,7 @@ it("only one trace runs at a time, and a client that disconnects ends its trace"
     await response.arrayBuffer();
     return response.status;
   };
-  // The long trace is refused while a short one runs, so repeat until a short one is refused.
+  // A long trace is refused if a short one started first. Retry until a long one runs and a short one is refused.
   const long: Promise<unknown>[] = [];
   do long.push(fetch(`${url}/trace?seconds=600`, { signal: gone.signal }).catch(() => "gone"));
   while ((await statusOf()) !== 500);

@@ -96,8 +96,8 @@ function activeResources(): { readonly kind: string; readonly count: number }[] 
 }
 
 /**
- * Waits until the time is over or the client has disconnected, as nobody reads the result then. The caller can also end
- * it early through `end`.
+ * Waits for `seconds`. Returns early if the client disconnects, since nobody would read the result, or if the caller
+ * aborts `end`.
  */
 async function waitUntilDone(
   clock: Clock,

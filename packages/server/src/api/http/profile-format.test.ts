@@ -98,7 +98,7 @@ const frame = (functionName: string) => ({
   columnNumber: 0,
 });
 
-it("cpuSamples() adds up equal stacks by the time to the next sample, and omits idle time", () => {
+it("cpuSamples() merges equal stacks, weights each sample by the time until the next, and omits idle time", () => {
   const samples = cpuSamples({
     nodes: [
       { id: 1, callFrame: frame("(root)"), children: [2, 4] },

@@ -151,7 +151,7 @@ describe("/livez and /readyz", () => {
 });
 
 describe("other HTTP paths", () => {
-  it("/version reports the etcd release that it matches", async () => {
+  it("/version reports the etcd release that this server is compatible with", async () => {
     const answer = await ask("/version");
     expect(answer.body).toBe('{"etcdserver":"3.5.36","etcdcluster":"3.5.0"}');
     expect(answer.headers["content-type"]).toBe("application/json");

@@ -4,7 +4,7 @@ import type { EtcdServer } from "../../etcdserver/index.ts";
 import { StreamedMessage } from "../../rpc/index.ts";
 import { encodeList } from "./answers.ts";
 
-it("encodeList() encodes a long list in several turns, to the same bytes as in one step", async () => {
+it("encodeList() spreads a long list over event-loop turns, and produces the same bytes as encode()", async () => {
   const nextTurn = vi.fn(async () => {});
   const server = { reads: { nextTurn } } as unknown as EtcdServer;
   const head = { id: 7n, ttl: 3 };

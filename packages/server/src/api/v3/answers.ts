@@ -9,7 +9,7 @@ const WHOLE_BYTES_MAX = 64 * 1024;
 /** Size of the parts in which a response in memory is encoded or sent. Other clients' writes run between two parts. */
 const PART_BYTES = 256 * 1024;
 
-/** Cost of encoding an item of a list, in bytes, besides its content. */
+/** Fixed cost of encoding one list item, in bytes; added to the size of its content. */
 const ITEM_BYTES = 64;
 
 /** grpc-go's limit. */
@@ -64,7 +64,7 @@ export async function encodeList<T>(
   return messageOf(server, { pieces, count: items.length }, ctx);
 }
 
-/** Yields pieces that are in memory in groups, and pieces that are read on demand as they are produced. */
+/** Groups in-memory pieces into parts of about PART_BYTES. A piece that is read on demand yields its own parts. */
 function* partsOf(pieces: EncodedAnswer["pieces"]): Generator<readonly Uint8Array[]> {
   let group: Uint8Array[] = [];
   let bytes = 0;

@@ -38,7 +38,7 @@ function requireLeaderKey(leader: LeaderKey | undefined): LeaderKey {
   return leader;
 }
 
-/** Observers get the same object for an event, and so share its encoded form. */
+/** Cache of encoded key-value pairs. All observers get the same KeyValue for an event, so it is encoded once. */
 const encodedPairs = new WeakMap<KeyValue, Uint8Array>();
 
 function leaderMessage(header: ResponseHeader | undefined, kv: KeyValue): SharedMessage {

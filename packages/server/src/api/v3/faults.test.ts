@@ -31,7 +31,7 @@ const FAILURES: Readonly<Record<string, () => unknown>> = {
   "while an answer is read": () => brokenServer(rejection),
 };
 
-/** Returns a rejected promise, also for callers that expect a value and do not await it. */
+/** Returns a rejected promise that is marked as handled, because some callers expect a value and do not await it. */
 function rejection(): Promise<never> {
   const promise = Promise.reject(new TypeError("a mistake"));
   promise.catch(() => {});
@@ -143,7 +143,7 @@ describe.each([
   });
 });
 
-/** Calls whose handlers take the fake server's result for a valid one, so that no exception is thrown. */
+/** HTTP statuses of calls that do not throw, because their handlers accept the fake server's result as valid. */
 const OTHER_STATUSES: Readonly<Record<string, Readonly<Record<string, number>>>> = {
   // The pending callback is sent as an empty response.
   "in a callback, later": { "/v3/lease/keepalive": 200 },

@@ -1,7 +1,7 @@
 /**
- * Checks before every call, and the log of slow unary calls. A learner refuses most calls. A client that requires a
- * leader (metadata `hasleader`) is refused while there is none, and its open streams are cut when there has been none
- * for three election timeouts.
+ * Admission checks for every call, and logging of slow unary calls. A learner refuses most calls. A client that
+ * requires a leader (metadata `hasleader`) is refused while there is none, and its open streams are aborted after three
+ * election timeouts without a leader.
  */
 import { EtcdError } from "@etcd-ts/client/wire";
 import * as wire from "@etcd-ts/client/wire";

@@ -31,7 +31,7 @@ import { storeRangeEnd } from "./watch.ts";
 /** TTL of a lease that is granted for a caller without one. */
 const SESSION_TTL_SECONDS = 60;
 
-/** Maximum copies of the requested name and value that a waiting call holds: in request, keys, ranges and watcher. */
+/** A waiting call holds at most this many copies of its name and value: in the request, keys, ranges and watcher. */
 const COPIES_PER_CALL = 8;
 
 /** Counts the request of a call that may wait forever towards its client's memory budget. */
@@ -39,7 +39,7 @@ export function chargeWaitingCall(call: CallContext, requestBytes: number): void
   call.chargeMemory?.(COPIES_PER_CALL * requestBytes);
 }
 
-/** Wraps a service so that all its errors have the code Unknown, as those of these two services do in etcd. */
+/** Wraps a service so that all its errors have the code Unknown, as in etcd's lock and election services. */
 export function withUnknownErrors({ service, handlers }: ServiceRegistration): ServiceRegistration {
   const wrapped: Record<string, unknown> = {};
   for (const [name, handler] of Object.entries(handlers)) {

@@ -2,7 +2,7 @@ import { describe, expect, it } from "vitest";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import { OutputBudget } from "./output-budget.ts";
 
-/** Lets three workers do 12 pieces of work each. Returns who worked in each turn of the event loop. */
+/** Lets three workers do 12 pieces of work each. Returns the names of the workers that ran, per event-loop turn. */
 async function work(budget: OutputBudget, units: number): Promise<string[][]> {
   const perTurn: string[][] = [[]];
   let isOver = false;
@@ -44,7 +44,7 @@ describe("OutputBudget", () => {
     if (budget.isSpent) await budget.next();
   });
 
-  it("allows only one piece of work per turn if that exceeds the budget", async () => {
+  it("allows only one piece of work per turn if each piece exceeds the budget", async () => {
     for (const names of await work(new OutputBudget(9), 100)) expect(names).toHaveLength(1);
   });
 });

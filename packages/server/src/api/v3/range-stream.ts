@@ -1,5 +1,5 @@
 /**
- * KV.RangeStream of etcd 3.7: returns a range in chunks of a single revision, so that neither side holds the whole
+ * KV.RangeStream of etcd 3.7: returns a range in chunks, all at one revision, so that neither side holds the whole
  * response. Only the last chunk has the header, `more` and `count`; merging all chunks yields the response of Range.
  */
 import { Code, type RangeRequest, type RangeStreamResponse, SortOrder, SortTarget } from "@etcd-ts/client/wire";

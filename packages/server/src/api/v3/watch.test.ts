@@ -168,7 +168,7 @@ const create = (key: string, more = {}) => ({
 });
 
 describe("the watch handler", () => {
-  it("sends a create response with the store's revision, then events with their own", async () => {
+  it("puts the store's revision in a create response, and the events' revision in an event response", async () => {
     const watch = setup();
     await watch.request(create("a", { startRevision: 4 }));
     watch.stream.push({ watchId: 0n, revision: 5, compactRevision: 0, events: [event("a", "1"), event("b", "2")] });
@@ -186,7 +186,7 @@ describe("the watch handler", () => {
     expect(watch.stream.log).toEqual(['create "a" single from 4']);
   });
 
-  it("replaces an empty key by the smallest one, and treats \\0 as the end of the key space", async () => {
+  it("replaces an empty key with \\0, and treats a range end of \\0 as the end of the key space", async () => {
     const watch = setup();
     await watch.request(create(""));
     await watch.request(create("a", { rangeEnd: Buffer.alloc(1) }));

@@ -40,16 +40,16 @@ const PROGRESS_INTERVAL_MIN_MS = 100;
  */
 const UNITS_PER_TURN = 256;
 const EVENTS_PER_UNIT = 8;
-/** Units that one stream may send in a row. They share a system call, which costs more than ten small responses. */
+/** Units that one stream may send in a row. Batching saves system calls, each costlier than ten small responses. */
 const UNITS_PER_SHARE = 16;
 
 type Sink = ResponseSink<Partial<WatchResponse>>;
 
-/** Errors reported as they are when a create is refused; all others are reported as PermissionDenied. */
+/** Auth errors that a refused create request reports unchanged; all others are reported as PermissionDenied. */
 const REPORTED_AUTH_ERRORS: ReadonlySet<string> = new Set(["InvalidAuthToken", "AuthOldRevision", "UserEmpty"]);
 
 interface WatcherFlags {
-  /** Encoded field `watch_id` of its responses. */
+  /** Encoded `watch_id` field for this watcher's responses. */
   readonly idBytes: Uint8Array;
   /** True while no event was sent since the last progress tick. */
   isQuiet: boolean;
@@ -82,16 +82,18 @@ class Headers {
 }
 
 /**
- * Converts a range end to the store's form: undefined for a single key, empty for all keys from the start on ("\0" on
- * the wire).
+ * Converts a range end to the store's form: undefined for a single key, empty for a range without an upper bound ("\0"
+ * on the wire).
  */
 export function storeRangeEnd(rangeEnd: Uint8Array): Uint8Array | undefined {
   if (rangeEnd.length === 0) return undefined;
   return rangeEnd.length === 1 && rangeEnd[0] === 0 ? new Uint8Array(0) : rangeEnd;
 }
 
+type SessionDeps = Omit<ApiDeps, "logger">;
+
 class WatchSession {
-  readonly #deps: ApiDeps;
+  readonly #deps: SessionDeps;
   readonly #out: Sink;
   readonly #caller: RequestContext;
   readonly #signal: AbortSignal;
@@ -106,7 +108,7 @@ class WatchSession {
   /** Rejected by errors outside the send loop. */
   readonly #failed = deferred<never>();
 
-  constructor(deps: ApiDeps, shared: { budget: OutputBudget; headers: Headers }, out: Sink, call: CallContext) {
+  constructor(deps: SessionDeps, shared: { budget: OutputBudget; headers: Headers }, out: Sink, call: CallContext) {
     this.#deps = deps;
     this.#budget = shared.budget;
     this.#headers = shared.headers;
@@ -219,7 +221,7 @@ class WatchSession {
     }
   }
 
-  /** Sends responses until the outbox is empty, the connection is full, or other streams are next. */
+  /** Sends responses until the outbox is empty, the connection is full, or this stream has used its share. */
   #sendShare(): "empty" | "full" | "more" {
     for (let sent = 0; sent < UNITS_PER_SHARE; ) {
       const delivery = this.#stream.take();
@@ -250,7 +252,7 @@ class WatchSession {
     return flags?.fragment ? this.#writeFragments(whole, [header, idBytes], events) : this.#out.write(whole);
   }
 
-  /** Writes the response in fragments below the limit, all but the last marked. A single larger event is not split. */
+  /** Writes fragments below the size limit and sets `fragment` on all but the last. An oversized event is not split. */
   #writeFragments(whole: SharedMessage, head: readonly Uint8Array[], events: WatchDelivery["events"]): boolean {
     const limit = this.#deps.config.messageBytesMax;
     if (whole.byteLength < limit || events.length < 2) return this.#out.write(whole);

@@ -83,7 +83,7 @@ export class StoreHarness implements AsyncDisposable {
   apply(init: Init<InternalRaftRequest>): unknown {
     const request = InternalRaftRequest.create(init);
     return this.#backend.write((tx) => {
-      // Catch the error here, as apply does: an exception that leaves a write is fatal to the backend.
+      // Catch the error here, as apply does: an exception that escapes from write() is fatal to the backend.
       try {
         return this.#store.apply(tx, request, ++this.#index);
       } catch (error) {
@@ -93,7 +93,7 @@ export class StoreHarness implements AsyncDisposable {
     });
   }
 
-  /** Returns `READ k..l` for each permission of a role. */
+  /** Returns the permissions of a role, each formatted like `READ k..l`. */
   permissionsOf(role: string): string[] {
     const { perm } = this.apply({ authRoleGet: { role } }) as { perm: Permission[] };
     return perm.map(

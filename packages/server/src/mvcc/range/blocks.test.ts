@@ -37,7 +37,7 @@ const linesOf = ({ kvs }: RangeResponse): string[] =>
   kvs.map(({ key, value, modRevision }) => `${utf8Text(key)}=${utf8Text(value)}@${modRevision}`);
 
 describe("listings by blocks", () => {
-  it("a listing ends its slice after the history of many deleted keys", async () => {
+  it("a listing yields after scanning the history of many deleted keys", async () => {
     await using harness = await Harness.open();
     const { store } = harness;
     const put = (key: string) => harness.write((tx) => store.put(tx, PutRequest.create({ key: Buffer.from(key) })));

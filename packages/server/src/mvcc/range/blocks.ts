@@ -4,8 +4,8 @@
  *
  * The interval is read block by block (counts.ts). Cached pairs that are valid for the revision are referenced. If some
  * keys have changed since they were cached, the block is copied and only these keys are read again. A block without
- * cached pairs that has not changed since the revision is read from `live` and cached. Only the rest is read pair by
- * pair as of the older revision. So concurrent writes cost a listing one read per changed key.
+ * cached pairs that has not changed since the revision is read from `live` and cached. Only other blocks are read
+ * pair by pair as of that revision. So concurrent writes cost a listing one read per changed key.
  */
 import { assert, verifyAll } from "../../lib/assert.ts";
 import { compareBytes, equalBytes, keyBytes, keyString } from "../../lib/bytes.ts";
@@ -102,7 +102,7 @@ export function listBlocks(source: BlockSource, range: KeyRange, bounds: BlockBo
   }
 }
 
-/** Returns whether to cache a block: not if `keysMax` is below half of it, or the range starts and ends inside it. */
+/** Returns false if `keysMax` is less than half the block's keys, or if the range starts and ends inside the block. */
 function isWorthCaching(block: Block, range: KeyRange, part: KeyRange, isLast: boolean, keysMax: number): boolean {
   if (keysMax * 2 < block.keys) return false;
   const isFirst = compareBytes(part.start, range.start) === 0;
@@ -146,7 +146,7 @@ function readBlock({ reader, counts, nowMs }: BlockSource, block: Block): { isSp
   return { isSplit: next !== undefined, pairs };
 }
 
-/** Derives the pairs of a block at the revision from cached ones and the changed keys. Caches them if current. */
+/** Returns a block's pairs at the revision: `cached` with the changed keys read again. Caches the result if current. */
 function patchBlock({ reader, counts, revision, nowMs }: BlockSource, block: Block, cached: BlockPairs): BlockPairs {
   if (block.changedAt > revision) {
     const point = { revision, subEnd: Number.POSITIVE_INFINITY };

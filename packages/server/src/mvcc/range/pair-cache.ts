@@ -3,8 +3,8 @@
  * same keys again and again, and most have not changed in between. A response then references these bytes without
  * reading the database; if some keys of a block have changed, only those are read.
  *
- * Limited in bytes. Entries in use are kept: if the cache is full of them, new ones are not added, so that a listing
- * larger than the cache, repeated in a loop, still finds part of its pairs. Unused entries are evicted after a while.
+ * Limited in bytes. If the cache is full of entries in use, it keeps them and refuses new ones. So a repeated listing
+ * that is larger than the cache still finds some of its pairs. Unused entries are evicted after a while.
  */
 import { compareBytes, copyBytes, type KeyString, keyBytes } from "../../lib/bytes.ts";
 import { keyOfKeyValue } from "../../storage/index.ts";
@@ -48,7 +48,7 @@ export class BlockPairs {
     return this.#changedAt;
   }
 
-  /** Number of keys changed since. */
+  /** Number of keys changed since the pairs were read. */
   get changes(): number {
     return this.#changed.size;
   }
@@ -165,7 +165,7 @@ export class PairWriter {
   }
 }
 
-/** Returns the pairs of a block with the changed ones read again by `stored`, which has none for a deleted key. */
+/** Copies a block's pairs, reading each changed key again with `stored`, which returns undefined for a deleted key. */
 export function patchPairs(
   pairs: BlockPairs,
   writer: PairWriter,

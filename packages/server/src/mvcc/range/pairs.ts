@@ -26,7 +26,7 @@ export interface Bounds {
 
 export interface ListProgress {
   readonly keys: number;
-  /** Start of the rest; `undefined` if the end of the interval was reached. */
+  /** Key at which to continue; `undefined` if the end of the interval was reached. */
   readonly next: Uint8Array | undefined;
   /** Rows scanned for an older revision, including those of other revisions. */
   readonly rows?: number;
@@ -109,7 +109,7 @@ export function listOld(
 }
 
 /**
- * Visits the metadata of up to `keysMax` pairs in key order. If `visit` returns false, the rest starts with that pair.
+ * Visits the metadata of up to `keysMax` pairs in key order. If `visit` returns false, `next` is that pair's key.
  */
 export function visitPairs(
   view: ReadView,
@@ -175,7 +175,7 @@ export function passesFilter(request: RangeRequest, { main, createRevision }: Li
 export function* countKeys(view: ReadView, range: KeyRange): Slices<number> {
   let count = 0;
   for (let start = range.start; ; ) {
-    // Ask in every slice: after a start, the blocks become available much sooner than a scan would end.
+    // Try the block counts in every slice: after a start, they are ready long before this scan would end.
     const unchanged = view.countUnchanged({ ...range, start });
     count += unchanged.keys;
     if (!unchanged.next) return count;

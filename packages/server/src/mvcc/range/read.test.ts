@@ -30,7 +30,7 @@ async function filled(keys: number, limits: Parameters<typeof Harness.open>[0] =
   return harness;
 }
 
-/** A client whose request is over when `abort` is aborted. */
+/** Returns a client whose request ends when the controller is aborted. */
 const callerWith = ({ signal }: AbortController): Client => ({
   signal,
   whenOver: (callback) => signal.addEventListener("abort", callback),
@@ -183,7 +183,7 @@ it("a compaction does not wait for a complete response that only has to be sent"
   await harness.write((tx) => store.compact(tx, store.currentRevision)).done;
 });
 
-it("a read ends with its caller and releases its resources", async () => {
+it("a read stops and releases its resources when its caller cancels", async () => {
   await using harness = await filled(300, { heldAnswersBytesMax: 1_000_000 });
   const { reads } = harness.store;
   const abort = new AbortController();
@@ -218,7 +218,7 @@ it("a client with many reads does not delay other clients, and is refused above 
   await outcomes;
 });
 
-it("large ranges of a transaction are read after it, each as of its position in the transaction", async () => {
+it("large ranges are read after their transaction is applied, and each sees only the writes before it", async () => {
   await using harness = await filled(50);
   const { store } = harness;
   const range = (more: Partial<RangeRequest> = {}) => ({

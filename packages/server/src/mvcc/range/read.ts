@@ -28,9 +28,9 @@ import { sortPairs } from "./sort.ts";
 
 /** Memory accounting of a read. */
 export interface Memory {
-  /** Reserves memory for the response; negative: releases it. If it returns false, read the data again when sending. */
+  /** Reserves response memory (releases it if negative). Returns false if the data must be read again when sending. */
   holdAnswer(bytes: number): boolean;
-  /** Reserves memory for processing; negative: releases it. Throws TooManyRequests at the limit for all reads. */
+  /** Reserves working memory (releases it if negative). Throws TooManyRequests at the limit for all reads. */
   takeMemory(bytes: number): void;
 }
 

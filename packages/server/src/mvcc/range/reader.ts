@@ -33,7 +33,14 @@ export class RangeReader {
   /** Number of range requests. */
   ranges = 0;
 
-  constructor(state: StoreState, { clock, nextTurn = yieldToEventLoop, pauseIfBusy = () => undefined }: MvccOptions) {
+  constructor(
+    state: StoreState,
+    {
+      clock,
+      nextTurn = yieldToEventLoop,
+      pauseIfBusy = () => undefined,
+    }: Pick<MvccOptions, "clock" | "nextTurn" | "pauseIfBusy">,
+  ) {
     this.pauseIfBusy = pauseIfBusy;
     const { limits } = state;
     this.#state = state;
@@ -124,7 +131,7 @@ export class RangeReader {
     return this.#inSlices(work, client, TxnRequest, request);
   }
 
-  /** Reads the ranges that a transaction left, and encodes its response; `undefined` if it is complete and small. */
+  /** Reads a transaction's deferred ranges and encodes the response; `undefined` if that is complete and small. */
   finishTxn(response: TxnResponse, client: Client): Promise<{ readonly pieces: readonly AnswerPiece[] }> | undefined {
     const revision = lowestUnreadRevision(response);
     if (revision === undefined && !hasManyPreviousPairs(response)) return undefined;

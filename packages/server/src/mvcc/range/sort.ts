@@ -1,6 +1,6 @@
 /**
  * Sorted ranges. Collects the metadata of all pairs that pass the filter, sorts and limits them, and reads only the
- * remaining values. With a limit, it keeps up to about twice the limit, or SORT_SLICE more than a small limit.
+ * remaining values. With a limit, it keeps up to about limit + max(limit, SORT_SLICE) candidates.
  */
 import { type RangeRequest, SortOrder, SortTarget } from "@etcd-ts/client/wire";
 import { compareBytes, copyBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
@@ -98,8 +98,8 @@ function rankOf(target: number, row: LiveRow, position: number): number {
     case SortTarget.Mod:
       return row.main;
     default:
-      // Sort by value. For an unknown target, which only a log entry written by another server can have, returns the
-      // pairs in key order.
+      // Sort by value. An unknown target leaves the pairs in key order; only a log entry written by another server
+      // can have one.
       return 0;
   }
 }

@@ -68,7 +68,7 @@ export class TxnRanges {
     if (request.rangeEnd.length === 0) return true;
     this.#keysLeft -= INTERVAL_KEYS;
     if (request.countOnly) return true;
-    // The count is known except for older revisions, for which the first slice decides.
+    // For an older revision the count is unknown, so the range is read now if it fits into the first slice.
     return (view.count(keyRange(request.key, request.rangeEnd)) ?? 0) <= this.#keysLeft;
   }
 

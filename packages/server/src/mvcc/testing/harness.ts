@@ -57,7 +57,7 @@ export class Harness implements AsyncDisposable {
     });
   }
 
-  /** Applies one entry. An EtcdError is a valid result, so, like apply, throws it only after the backend's write. */
+  /** Applies one entry. As in apply, an EtcdError is a valid result: it is thrown only after the backend's write. */
   write<T>(fn: (tx: BackendTxn) => T): T {
     const outcome = this.backend.write((tx): { result: T } | { refusal: EtcdError } => {
       try {

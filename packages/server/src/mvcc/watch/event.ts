@@ -225,7 +225,7 @@ export class EventLog {
     this.events.push(event);
   }
 
-  /** Returns memory for an event. Sized for the remaining ones, assuming that they are of similar size. */
+  /** Returns memory for an event. A new buffer is sized for `others` more events of similar size. */
   #reserve(bytes: number, others: number): Buffer {
     if (this.#memory && this.#memory.length - this.#used >= bytes) return this.#memory;
     this.#memory = Buffer.allocUnsafe(Math.max(bytes, Math.min(bytes * (1 + others), EVENT_MEMORY_BYTES)));

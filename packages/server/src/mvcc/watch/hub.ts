@@ -10,8 +10,8 @@
  * passes; watchers behind the cursor are served by the next sweep. Thus all unsynced watchers need only one scan, and
  * none starves.
  *
- * A response that does not fit into the outbox is discarded: the watcher's position stays before it, and it is read
- * from history again. So memory use is limited by the outboxes.
+ * A response that does not fit into the outbox is discarded: the watcher's position does not advance, and the events
+ * are read from history later. So memory use is limited by the outboxes.
  */
 import { assert } from "../../lib/assert.ts";
 import { copyBytes, type KeyString, keyString } from "../../lib/bytes.ts";
@@ -190,7 +190,7 @@ export class WatchHub {
     this.#unreadCheck ??= this.#clock.after(UNREAD_CHECK_MS, check, { unref: true });
   }
 
-  /** `pendingEvents` are in outboxes now; `events` counts all that were put into one since the start. */
+  /** `pendingEvents` counts the events now in outboxes; `events` counts all events queued since the start. */
   get stats() {
     let pendingEvents = 0;
     for (const stream of this.#streams) pendingEvents += stream.pendingEvents;
@@ -252,7 +252,7 @@ export class WatchHub {
     this.#findRecipients(this.#longWrite.delivery);
   }
 
-  /** Notifies watchers of a long write. Those added after its start read it from history. */
+  /** Notifies watchers of a long write. Watchers added during the write read its events from history. */
   endLongWrite(): void {
     assert(this.#longWrite, "no long write has begun");
     const { added, delivery } = this.#longWrite;
@@ -402,7 +402,7 @@ export class WatchHub {
 
   /**
    * Runs one slice of the sweep. Called by the hub's timer, and by tests to proceed step by step. Stops reading at
-   * `untilMs`, but not in a short history, of which clients expect a single response.
+   * `untilMs`, unless the history is short: clients expect that in a single response.
    */
   catchUpSlice(untilMs = Number.POSITIVE_INFINITY): void {
     this.#untilMs = untilMs;
@@ -461,7 +461,7 @@ export class WatchHub {
     }
   }
 
-  /** Returns the lowest position at or after the cursor; after the last one, the sweep restarts at the first. */
+  /** Returns the lowest position at or after the cursor. If this sweep has none left, restarts at the lowest. */
   #nextPosition(): number | undefined {
     let first: number | undefined;
     let ahead: number | undefined;
@@ -475,7 +475,7 @@ export class WatchHub {
   }
 
   /**
-   * Reads whole revisions from `from` on, within the limits of a slice; one with many changes takes several slices.
+   * Reads whole revisions from `from` on, within the limits of a slice; a large revision takes several slices.
    * Returns the last revision covered, or undefined after a compaction, which may have removed some of them.
    */
   *#readHistory(from: number, visit: (change: PastChange) => void): Slices<number | undefined> {

@@ -29,7 +29,7 @@ export interface WatchCreate {
 export interface WatchDelivery {
   /** -1 for progress of the whole stream. */
   readonly watchId: bigint;
-  /** Revision for the header: that of the events for a synced watcher, else the store's; 0 with `compactRevision`. */
+  /** Header revision: the events' revision if the watcher is synced, else the store's; 0 with `compactRevision`. */
   readonly revision: number;
   /** Not 0: the watcher needed a compacted revision and has ended. */
   readonly compactRevision: number;
@@ -123,7 +123,7 @@ const ALL_WATCHERS = -1n;
 
 export class WatchStream {
   /**
-   * Called when {@link take} has a response after it had none. Runs within a write or a slice of catching up, so it may
+   * Called when the outbox becomes non-empty. Runs within a write or a slice of catching up, so it may
    * only schedule work, and must not call take() synchronously.
    */
   onReadable: (() => void) | undefined;
@@ -260,7 +260,7 @@ export class WatchStream {
     return true;
   }
 
-  /** Ends a watcher whose revision is compacted. Needs no limit, as there is one per watcher. Its ID remains in use. */
+  /** Queues a compacted watcher's final response, even if the outbox is full (one per watcher). Its ID stays in use. */
   pushCompacted(watcher: Watcher, compactRevision: number): void {
     this.#push({ watchId: watcher.id, revision: 0, compactRevision, events: [] });
   }

@@ -17,7 +17,7 @@ type WatcherEvent =
 
 /**
  * Next state of a watcher for each state and event. "-": impossible, or without effect and not tested. A compaction
- * ends only watchers behind it, which the next slice detects.
+ * ends only watchers behind the compact revision; the next slice detects them.
  */
 const transitions: Record<Exclude<WatcherState, "gone">, Record<WatcherEvent, WatcherState | "-">> = {
   synced: {
@@ -138,7 +138,7 @@ describe("a watcher's states", () => {
     }
   }
 
-  it("synced after an installed snapshot -> unsynced, and every event is delivered exactly once", async () => {
+  it("a synced watcher becomes unsynced if a snapshot skips events, and gets every event exactly once", async () => {
     await using leader = await Harness.open();
     await using follower = await Harness.open();
     const put = (harness: Harness, value: string): void => {

@@ -56,7 +56,7 @@ export class Watcher {
 /** V8 hashes longer strings by their length alone, so lookups in a Map of them would take linear time. */
 const HASHED_CHARS_MAX = 16_383;
 
-/** Returns a key for Maps. No KeyString contains the character that precedes a digest. */
+/** Returns a key for Maps. A digest cannot collide with a short key, because no KeyString contains U+0100. */
 const mapKey = (key: KeyString): string => (key.length > HASHED_CHARS_MAX ? `\u0100${hash("sha256", key)}` : key);
 
 export class WatcherGroup implements Iterable<Watcher> {

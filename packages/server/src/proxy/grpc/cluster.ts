@@ -27,7 +27,7 @@ interface RegistrationOptions extends TaskDeps {
   readonly address: string;
 }
 
-/** This proxy's registration, and those of all others. */
+/** Registrations under `--resolver-prefix`: keeps this proxy registered and tracks all registered proxies. */
 export class Registrations {
   #known: Cache | undefined;
 

@@ -168,7 +168,7 @@ describe("etcd grpc-proxy", () => {
     expect([await read(), await read(), reads]).toEqual(["2", "2", 2]);
   });
 
-  it("forwards the token, and the status of the member", async () => {
+  it("forwards the token to the member, and the member's gRPC status to the client", async () => {
     await using member = await FakeServer.start();
     const tokens: (string | undefined)[] = [];
     member.on(Maintenance.methods.status, (_request, { metadata }) => {
@@ -197,7 +197,7 @@ describe("etcd grpc-proxy", () => {
     expect(keys.map(toText)).toEqual(["a"]);
   });
 
-  it("shares one watch of the cluster between equal watches with different options", async () => {
+  it("shares one watch of the cluster between watches of the same key with different options", async () => {
     await using member = await FakeServer.start();
     const { creates, streams } = acceptWatches(member);
     using proxy = await openProxy(member);
@@ -220,7 +220,7 @@ describe("etcd grpc-proxy", () => {
     expect(creates[0]).toMatchObject({ startRevision: 11, prevKv: true });
   });
 
-  it("gives a watch of old revisions its own watch of the cluster, and joins them when it has caught up", async () => {
+  it("opens a separate watch of the cluster for old revisions, and merges it once it has caught up", async () => {
     await using member = await FakeServer.start();
     const { creates, streams } = acceptWatches(member);
     using proxy = await openProxy(member);
@@ -280,7 +280,7 @@ describe("etcd grpc-proxy", () => {
     expect(await next()).toBe("canceled 8");
   });
 
-  it("renews leases of all clients over one stream, also after it has broken", async () => {
+  it("renews leases of all clients over one stream, and reopens the stream if it breaks", async () => {
     await using member = await FakeServer.start();
     const streams: { end(error?: Error): void }[] = [];
     member.onStream(Lease.methods.leaseKeepAlive, (stream) => {

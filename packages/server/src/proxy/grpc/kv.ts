@@ -65,7 +65,7 @@ export function kvService(upstream: Upstream, cache: RangeCache, isOrdered: bool
     throw new StatusError(Code.Unknown, text);
   };
 
-  /** Forwards a write. A failed one may still have been applied, so the cache forgets its keys in any case. */
+  /** Forwards a write. Always invalidates its keys in the cache, as a failed write may still have been applied. */
   const write = async (answer: Promise<EncodedMessage>, keys: readonly Keys[]): Promise<EncodedMessage> => {
     try {
       return received(await answer);

@@ -8,8 +8,8 @@ export const PROXY_REQUEST_FIELDS_MAX = 100_000;
 export const WATCHED_KEY_COPIES = 4;
 
 /**
- * Reads and writes that are forwarded at a time, for one connection and for all. All clients share one connection to
- * each member, which the member closes if its responses use too much memory.
+ * Concurrent forwarded reads and writes, per client connection and in total. All clients share one connection to each
+ * member, and the member closes that connection if its responses use too much memory.
  */
 export const FORWARDED_PER_CONNECTION_MAX = 64;
 export const FORWARDED_CALLS_MAX = 1024;

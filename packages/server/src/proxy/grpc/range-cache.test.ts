@@ -10,7 +10,7 @@ const read = (key: string, rest: Init<RangeRequest> = {}) => RangeRequest.create
 const response = (text: string) => new EncodedMessage([bytes(text)]);
 
 describe("RangeCache", () => {
-  it("returns the response to the same request, linearizable or not, of the same user", () => {
+  it("returns a cached response only for the same request and token, ignoring the serializable flag", () => {
     const cache = new RangeCache(new VirtualClock());
     const one = response("one");
     cache.add(read("a"), "token", one, 5);
@@ -21,7 +21,7 @@ describe("RangeCache", () => {
     expect([cache.hits, cache.misses, cache.size]).toEqual([1, 3, 1]);
   });
 
-  it("keeps no long requests, and nothing after a write of very many keys", () => {
+  it("does not cache long requests, and is cleared by a write of very many keys", () => {
     const cache = new RangeCache(new VirtualClock());
     for (const key of ["a", "b", "c".repeat(10_000)]) cache.add(read(key), "", response("x"), 5);
     cache.invalidate([read("a"), read("z")]);
@@ -66,7 +66,7 @@ describe("RangeCache", () => {
     expect(cache.get(read("a"))).toBeUndefined();
   });
 
-  it("forgets everything instead of comparing all entries with long keys", () => {
+  it("is cleared by a write of long keys, instead of comparing them with every entry", () => {
     const cache = new RangeCache(new VirtualClock());
     cache.add(read("a"), "", response("x"), 5);
     cache.invalidate([{ key: bytes("b".repeat(3000)) }]);

@@ -15,7 +15,7 @@ const ENTRIES_MAX = 2048;
 const BYTES_MAX = 64 * 1024 * 1024;
 /** Longer requests (token included) are not cached, which bounds the memory of the cache keys. */
 const REQUEST_BYTES_MAX = 8192;
-/** Each key of a write is compared with all entries, so a write whose keys are longer in total empties the cache. */
+/** A write whose keys exceed this total size empties the cache, to avoid comparing each key with every entry. */
 const COMPARED_BYTES_MAX = 4096;
 /** Cost of comparing a key, apart from its bytes. */
 const KEY_COST_BYTES = 16;

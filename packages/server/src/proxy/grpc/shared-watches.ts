@@ -21,7 +21,7 @@ export interface Receiver {
   nextRevision: number;
   /** Whether events from {@link nextRevision} on may exist already. */
   isBehind: boolean;
-  /** Returns false if the client has to read before it is given more; see {@link drained}. Never throws. */
+  /** Returns false on backpressure: the caller must wait for {@link drained}. Never throws. */
   deliver(batch: Batch): boolean;
   /** Resolves when the client can take more or has gone; never rejects. */
   drained(): Promise<void>;
@@ -43,7 +43,7 @@ interface EncodedEvents {
   readonly starts: readonly { readonly revision: number; readonly at: number }[];
 }
 
-/** Response of the cluster. However many watchers receive its events, they are encoded once for equal options. */
+/** Response of the cluster. Its events are encoded once per set of options, however many watchers receive them. */
 export class Batch {
   readonly response: WatchResponse;
   /** Everything up to this revision has been delivered with this response. */

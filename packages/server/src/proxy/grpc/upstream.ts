@@ -16,7 +16,7 @@ export interface Upstream {
   readonly isNamespaced: boolean;
 }
 
-/** Returns the options of a call that ends with the client's call and carries its token. */
+/** Returns the options for an upstream call: it is aborted with the client's call and carries the client's token. */
 export function optionsOf({ signal, metadata }: CallContext): CallOptions {
   return { signal, token: tokenOf(metadata), requireLeader: metadata.get("hasleader") === "true" };
 }
@@ -25,7 +25,7 @@ export function tokenOf(metadata: CallContext["metadata"]): string | undefined {
   return metadata.get("token") ?? metadata.get("authorization");
 }
 
-/** Returns the method with responses that stay encoded. */
+/** Returns a variant of the method that does not decode its responses. */
 function undecoded<Request>({ path, request }: MethodOf<Request, unknown>): MethodOf<Request, EncodedMessage> {
   return { path, request, response: { decode: (bytes) => new EncodedMessage([bytes]) } };
 }

@@ -1,6 +1,6 @@
 /**
  * Simulated disk with the state of a raft log: hard state, snapshot and subsequent entries. Writes are buffered in
- * order; a crash loses all that were not synced, except for a random prefix.
+ * order; a crash loses all unsynced writes, except for a random prefix.
  */
 import type { Random } from "../../lib/random.ts";
 import type { Entry, HardState, Snapshot } from "../../pb/raftpb.ts";
@@ -38,8 +38,8 @@ export class SimDisk {
   }
 
   /**
-   * Simulates a power failure: a random prefix of the unsynced writes survives, and some entries of the next one. The
-   * hard state follows the entries of its write, as in a WAL.
+   * Simulates a power failure: a random prefix of the unsynced writes survives, plus some entries of the next write.
+   * As in a WAL, a write's hard state comes after its entries, so the torn write loses it.
    */
   crash(random: Random): void {
     const kept = random.below(this.#buffered.length + 1);

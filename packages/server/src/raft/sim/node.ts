@@ -68,7 +68,7 @@ export class SimNode {
   #storage!: MemoryStorage;
   /** Number of starts and crashes: callbacks scheduled before a crash must not run after it. */
   #incarnation = 0;
-  /** Without asynchronous writes: a Ready is being handled. */
+  /** Whether a Ready is being handled; used only without asynchronous writes. */
   #isBusy = false;
   /** With asynchronous writes: work of the local threads, in order. */
   #appendWork: { readonly m: Message; readonly write: DiskWrite; readonly written: number }[] = [];

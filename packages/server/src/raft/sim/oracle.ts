@@ -6,8 +6,8 @@
  *  - log matching: an index and a term identify one entry and its predecessor;
  *  - leader completeness: a leader has every entry committed in earlier terms;
  *  - state machine safety: all nodes apply the same entry at an index, with the same resulting state and configuration;
- *  - a leader commits only entries of its own term and their predecessors, which are durable on a quorum of its
- *    configuration;
+ *  - a leader commits only entries of its own term and their predecessors, and only once they are durable on a quorum
+ *    of its configuration;
  *  - terms never decrease; applied <= applying <= committed <= last; committed entries are never reverted;
  *  - a linearizable read returns everything that was committed when it was requested;
  *  - a leader appends a configuration change only after it has applied all earlier ones, and no node campaigns while it
@@ -226,7 +226,7 @@ export class Oracle {
           `${hexId(id)} leads in term ${term} without the entry ${committed.term}/${index}, committed in term ` +
           `${committed.inTerm}`,
       );
-      return; // By log matching, it also has all earlier ones.
+      return; // By log matching, the leader also has all earlier entries.
     }
   }
 

@@ -1,7 +1,7 @@
 /**
  * Simulates a whole cluster on virtual time: nodes whose disks lose unsynced writes, an unreliable network, and clients
- * that propose, read, change the configuration and transfer leadership. After a period with faults follows a quiet one,
- * at the end of which the members must agree and make progress. The oracle checks every step.
+ * that propose, read, change the configuration and transfer leadership. A quiet period follows the period with faults;
+ * at its end, the members must agree and make progress. The oracle checks every step.
  *
  * All random decisions derive from the seed, so a failure can be replayed.
  */
@@ -316,7 +316,7 @@ class Simulation {
   }
 
   /**
-   * Returns whether members with a later term than the leader's exist, none of which would ask for its vote. Only with
+   * Returns whether some members have a later term than the leader, and none would ask the leader for a vote. Only with
    * CheckQuorum or PreVote do nodes respond to messages of an earlier term, so that an outdated leader learns of the
    * later one. etcd always runs with CheckQuorum.
    */

@@ -299,7 +299,7 @@ export class Interaction {
   readonly #optionsOf = new Map<bigint, Options>();
 
   /**
-   * Restarts a node. The content of its storage survives, but not work that was handed out without being processed.
+   * Restarts a node. Its storage survives; append and apply work that is still queued is lost.
    * Uses the newest snapshot in `history` as the applied state.
    */
   #restart(node: Node): void {

@@ -7,8 +7,8 @@
  *   ----
  *   output, up to a blank line
  *
- * A trailing backslash joins a directive with the next line. Output with blank lines is enclosed by two lines `----` at
- * its start and two at its end. {@link runScript} replays a file and also returns it with the actual output.
+ * A trailing backslash joins a directive with the next line. Output with blank lines has two `----` lines before it
+ * and two after it. {@link runScript} replays a file and also returns a copy that contains the actual output.
  */
 
 export interface Argument {
@@ -126,7 +126,7 @@ export interface ScriptResult {
   readonly directives: number;
   /** Position, expected and actual output of directives that differ. */
   readonly differences: readonly { readonly position: string; readonly expected: string; readonly actual: string }[];
-  /** The script with the actual instead of the expected output. */
+  /** The script with each expected output replaced by the actual output. */
   readonly rewritten: string;
 }
 

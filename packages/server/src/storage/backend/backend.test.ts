@@ -394,7 +394,7 @@ describe("backend", () => {
     await backend.close();
   });
 
-  it("a failed commit is the reported cause, also if a write fails before its result arrives", async () => {
+  it("reports a failed commit as the cause, even if a write throws before the commit's result arrives", async () => {
     const commit = deferred<never>();
     const failures: Error[] = [];
     const opened = options(temporaryFolder(), { onFatal: (error) => failures.push(error) });
@@ -421,7 +421,7 @@ describe("backend", () => {
     await backend.close().catch(() => {});
   });
 
-  it("a failed commit calls onFatal once, keeps written rows readable, and flush() rejects", async () => {
+  it("a failed commit calls onFatal once, keeps written rows readable, and makes flush() reject", async () => {
     const folder = temporaryFolder();
     const failures: Error[] = [];
     const opened = options(folder, { onFatal: (error) => failures.push(error) });
@@ -443,12 +443,12 @@ describe("backend", () => {
     expect(backend.failure).toBe(failures[0]);
     expect(text(backend.get("meta", utf8Bytes("a")))).toBe("1");
     expect(text(backend.get("meta", utf8Bytes("b")))).toBe("2");
-    // A defragmentation started now would wait forever, and so would close().
+    // defragment() and close() must reject now instead of waiting forever.
     await expect(backend.defragment()).rejects.toThrow("No space left on device");
     await expect(backend.close()).rejects.toThrow("No space left on device");
   });
 
-  it("pressure() makes a fast writer wait, and ends after flush()", async () => {
+  it("pressure() makes a fast writer wait, and returns undefined after flush()", async () => {
     const folder = temporaryFolder();
     const backend = await openBackend(options(folder, { clock: new VirtualClock() }));
     const value = Buffer.alloc(1024 * 1024);

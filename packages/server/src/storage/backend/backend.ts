@@ -50,8 +50,8 @@ const BATCH_OPERATIONS_MAX = 10_000;
 const BUFFERED_OPERATIONS_MAX = 200_000;
 const BUFFERED_BYTES_MAX = 64 * 1024 * 1024;
 /**
- * The worker pauses between commits for this many intervals, and at least for the duration of the last commit, unless
- * the open layer reaches one of the two limits below; `flush()` and backpressure also end the pause. Fewer and larger
+ * The worker pauses between commits for this many intervals, and at least for the duration of the last commit. The
+ * pause ends early on `flush()`, on backpressure, or if the open layer reaches either limit below. Fewer and larger
  * commits cost much less: rows on the same page are written once, and each commit's sync delays those of the WAL.
  * Buffered data is safe in the WAL.
  */
@@ -278,7 +278,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     if (this.#hasCommitFailed) return;
     this.#hasCommitFailed = true;
     this.refuseCommits(error);
-    // Reads fail after a failed commit, so a write may have thrown before its result arrived. The commit is the cause.
+    // Reads fail after a failed commit, so a write may have thrown before this error arrived. Keep the root cause.
     this.#failure = error;
     this.#options.logger.error("failed to commit backend transaction", { path: this.path, error });
     this.#options.onFatal(error);
@@ -405,7 +405,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     try {
       // The lock file must be renamed together with its environment, because LMDB finds it by name.
       fs.renameSync(`${name}-lock`, `${this.path}-lock`);
-      // Until the rename is durable, no batch may be reported as durable: after a crash, its file could have no name.
+      // Until the rename is durable, no batch may be reported as durable: a crash could leave the new file unlinked.
       await systemFiles.syncDirectory(path.dirname(this.path));
     } catch (error) {
       this.#fail(error as Error);
@@ -504,7 +504,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   const settings = settingsOf(options.path, options);
   const environment = new Environment(settings);
   try {
-    // The file's name must be as durable as the data committed to it, even if a killed process has created it.
+    // Make the directory entry durable even if the file existed: its creator may have been killed before syncing.
     if (!settings.noSync) await systemFiles.syncDirectory(folder);
     const committer =
       options.commits === "inline"

@@ -1,20 +1,20 @@
 /**
- * Sorts the rows of a frozen layer for LMDB: by table, then by key, with only the last write of each key. So adjacent
- * rows share the pages that they touch.
+ * Sorts the rows of a frozen layer for LMDB: by table, then by key, keeping only the last write of each key. In this
+ * order, consecutive rows touch the same pages.
  *
  * No object is allocated per row. The layer is copied into one buffer, because lmdb needs the memory address of each
  * value, which is not available for shared memory. A row is a number; arrays store the positions of its key and value.
  *
- * Rows are sorted as 64-bit integers, which the engine sorts without callbacks: five key bytes after the common prefix
- * of all keys, then the row's position, so that equal keys stay in write order. Rows equal in these five bytes are
- * sorted recursively.
+ * Rows are sorted as 64-bit integers, which needs no comparison callback. Each integer holds the five key bytes after
+ * the common prefix of all keys, then the row's position, so that equal keys stay in write order. Rows that tie on
+ * these five bytes are sorted recursively.
  */
 import { copyInto } from "../../lib/bytes.ts";
 import { DEAD, DELETED, HEADER_BYTES } from "./layer.ts";
 import { SUM_BYTES } from "./sums.ts";
 
 const PREFIX_BYTES = 5;
-/** Limit for row positions, from the remaining bits of the integer. */
+/** Limit for row positions: the key bytes leave 24 bits of the integer. */
 const POSITIONS_MAX = 2 ** 24;
 /** Up to this many rows are sorted by comparison. */
 const FEW_ROWS = 12;
@@ -105,7 +105,7 @@ export class BatchRows {
     return rows.subarray(0, this.#dropOverwritten(rows));
   }
 
-  /** Moves the last of each run of equal keys to the front. Returns their number. */
+  /** Compacts `rows` in place, keeping the last row of each run of equal keys. Returns the number of rows kept. */
   #dropOverwritten(rows: Int32Array): number {
     let kept = 0;
     for (let i = 0; i < rows.length; i++) {
@@ -156,7 +156,7 @@ export class BatchRows {
     this.#reorder(rows, from, halves);
   }
 
-  /** Writes the integer of each row, with its key bytes at `from`. */
+  /** Builds each row's 64-bit sort key from the five key bytes at offset `from`. */
   #writeWords(rows: Int32Array, from: number, halves: Uint32Array): void {
     for (let i = 0; i < rows.length; i++) {
       const row = rows[i] as number;

@@ -4,7 +4,7 @@ import type { Environment, Store } from "./environment.ts";
 import { withSum } from "./sums.ts";
 import { TABLES } from "./types.ts";
 
-/** Rows and bytes per transaction, so that its size does not depend on the database. */
+/** Limits per transaction, so that transactions do not grow with the database. */
 const BATCH_ROWS_MAX = 50_000;
 const BATCH_BYTES_MAX = 32 * 1024 * 1024;
 

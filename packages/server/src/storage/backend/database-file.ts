@@ -12,7 +12,7 @@ const FULL_DISK_BYTES = 1024 * 1024;
 export class DatabaseFile {
   readonly environment: Environment;
   readonly committer: Committer;
-  /** The backend and each open snapshot. */
+  /** Reference count: one for the backend and one for each open snapshot. */
   #holders = 1;
 
   constructor(environment: Environment, committer: Committer) {
@@ -46,8 +46,8 @@ export class DatabaseFile {
   }
 
   /**
-   * Open snapshots remain readable. The worker closes the file after this thread, because the last close of a deleted
-   * file frees its disk space, which takes long for a large one.
+   * Open snapshots remain readable. This thread releases the file before the worker does: the last close of a deleted
+   * file frees its disk space, which is slow for a large file and should not block this thread.
    */
   async close(): Promise<void> {
     await this.#release();

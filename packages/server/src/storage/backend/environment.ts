@@ -12,7 +12,7 @@ import { type BatchRows, splitIntoParts, NO_VALUE } from "./batch-rows.ts";
 import { SUM_BYTES, SUMS_MARK, sumBytesOf } from "./sums.ts";
 import { TABLES, type Table } from "./types.ts";
 
-/** Table. Stored values are followed by `sumBytes` of checksum, which do not belong to the row. */
+/** One LMDB table. Stored values are followed by `sumBytes` of checksum, which do not belong to the row. */
 export type Store = Database<Uint8Array, Uint8Array> & {
   readonly sumBytes: number;
   /** The same table, for scans that need no checksums. */
@@ -25,8 +25,8 @@ interface UntypedRootMethods {
 }
 
 /**
- * Undocumented hooks of a store: `writeKey` copies a key into the buffer of a write instruction at `at` and returns its
- * end. A value may be part of a larger buffer, from `start` to `end`.
+ * Undocumented hooks of a store: `writeKey` copies a key into a write instruction's buffer at offset `at` and returns
+ * the end offset. A value may be part of a larger buffer, from `start` to `end`.
  */
 type WriteKey = (key: unknown, target: Uint8Array, at: number) => number;
 type PartOfBuffer = Buffer & { start?: number; end?: number };

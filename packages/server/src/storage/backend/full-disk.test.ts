@@ -11,7 +11,7 @@ const namespace = process.platform === "linux" ? commandInNamespace("mount") : u
 describe.skipIf(!namespace)("a full disk", () => {
   it("fails a defragmentation, and the backend remains usable", async () => {
     const folder = fs.mkdtempSync(path.join(os.tmpdir(), "full-disk-"));
-    // In node_modules, so that it finds lmdb.
+    // The bundle goes into node_modules, so that its import of lmdb resolves.
     const cache = path.resolve(import.meta.dirname, "../../../../../node_modules/.cache/etcd-ts-tests");
     const program = path.join(cache, `full-disk-${process.pid}.mjs`);
     try {

@@ -3,7 +3,7 @@ import { expect, it } from "vitest";
 import { EMPTY_BYTES, keyString } from "../../lib/bytes.ts";
 import { ChunkPool, Layer } from "./layer.ts";
 
-it("lists each key once and in order, however many were written between two scans", () => {
+it("lists each key once and in order, however many keys were written between two scans", () => {
   const keys = fc.array(fc.uint8Array({ minLength: 1, maxLength: 3 }), { maxLength: 120, size: "max" });
   fc.assert(
     fc.property(fc.array(keys), (batches) => {

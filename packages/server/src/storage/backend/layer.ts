@@ -6,9 +6,9 @@
  *
  *     table u8 | state u8 | key length u16 LE | value length u32 LE (all ones: a deletion) | key | value
  *
- * A write only appends a record and its position, which is all that mostly write-only tables such as `past` need. A
- * lookup first adds the records since the last lookup to a hash table over the key bytes, without creating strings. A
- * scan converts new keys to strings and sorts them.
+ * A write only appends a record and its position, so rarely read tables such as `past` pay for nothing else. A
+ * lookup first adds the records written since the last lookup to a hash table over the key bytes, without creating
+ * strings. A scan converts new keys to strings and sorts them.
  *
  * If a lookup or scan finds that a record was replaced by a later one, it marks the record as dead (state 1), but only
  * while the layer is open: the chunks of a frozen layer never change. Other replaced records remain; they have no
@@ -67,7 +67,7 @@ export class ChunkPool {
 export type LayerValue = Buffer | null | undefined;
 
 const FIRST_RECORDS = 64;
-/** Initial size of a table's hash table; a power of two, at most half full. */
+/** Initial number of hash slots per table; a power of two. At most half of the slots are ever in use. */
 const FIRST_SLOTS = 128;
 const NO_ENTRY = -1;
 
@@ -223,7 +223,7 @@ class LayerTable implements SortedKeys {
     return this;
   }
 
-  /** Inserts sorted entries, from the last to the first. Skips most of the old keys, because comparing them is slow. */
+  /** Inserts sorted entries, from the last to the first. Avoids comparing most old keys, because comparing is slow. */
   #merge(fresh: readonly number[]): void {
     const sorted = this.#sorted;
     const stride = Math.ceil(sorted.length / fresh.length);

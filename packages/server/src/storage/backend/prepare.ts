@@ -15,7 +15,7 @@ const PERMISSIONS = 0o600;
 
 /** Must be called before the first thread of the process opens the environment, and never while it is open. */
 export function prepareEnvironmentFiles(file: string): void {
-  // LMDB initializes a lock file without a holder, whatever its content.
+  // If no process holds the lock file, LMDB reinitializes it, whatever its content.
   write(`${file}-lock`, Buffer.alloc(LOCK_FILE_BYTES));
   if (isMissing(file)) write(file, emptyLmdbFile());
 }
@@ -27,7 +27,7 @@ export function createDatabaseAtomically(file: string): void {
 
 const isMissing = (file: string): boolean => !fs.existsSync(file) || fs.statSync(file).size === 0;
 
-/** Overwrites in place, so that existing blocks are sufficient on a full disk. */
+/** Overwrites in place, reusing the file's blocks, so that it also works on a full disk. */
 function write(file: string, content: Uint8Array): void {
   const descriptor = fs.openSync(file, fs.constants.O_RDWR | fs.constants.O_CREAT, PERMISSIONS);
   try {

@@ -109,7 +109,7 @@ class LayerCursor {
   }
 }
 
-/** Scans LMDB merged with the layers. `cursors` from newest to oldest. */
+/** Scans LMDB merged with the layers. `cursors` are ordered from the newest layer to the oldest. */
 function scanMerged(
   cursors: readonly LayerCursor[],
   store: Store,

@@ -6,7 +6,7 @@
  * them unverified.
  *
  * A file with checksums contains a database named {@link SUMS_MARK}. Files created before checksums were introduced
- * have neither, until a defragmentation or a migration rewrites them.
+ * have neither the mark nor checksums until a defragmentation or a migration rewrites them.
  */
 import { crc32c } from "../../lib/crc32c.ts";
 import { BUCKETS, type Table } from "./types.ts";

@@ -70,8 +70,8 @@ export interface BackendReader {
   count(table: Table, range: Pick<ScanOptions, "start" | "end">): number;
   /**
    * Finds a key about `rows` rows after `start`, and the exact number of rows from `start` up to it. Buffered writes
-   * are counted, but do not influence the choice of the key. `key` is undefined if the table ends before; `count` then
-   * covers the rest. The caller owns the key.
+   * are counted, but do not influence the choice of the key. If the table ends first, `key` is undefined and `count`
+   * covers all rows from `start`. The caller owns the key.
    */
   ahead(table: Table, start: Uint8Array | undefined, rows: number): { key: Uint8Array | undefined; count: number };
   /** Returns the first row at or after `start` (reverse: the last before `end`) within the range, or `undefined`. */
@@ -122,7 +122,7 @@ export interface Backend extends BackendReader, AsyncDisposable {
    * treat this as fatal, and no buffered write becomes durable any more.
    */
   write<T>(fn: (tx: BackendTxn) => T): T;
-  /** Keeps the open batch from ending until the result is called, so that several writes are committed atomically. */
+  /** Keeps the batch open until the returned function is called, so that several writes are committed atomically. */
   holdBatch(): () => void;
   /** Disables commits for good. A batch that has ended may still become durable, but nothing after it. */
   refuseCommits(cause: unknown): void;
@@ -141,14 +141,14 @@ export interface Backend extends BackendReader, AsyncDisposable {
   openSnapshot(): Promise<BackendSnapshot>;
   /**
    * Rewrites the file without free pages, while reads and writes continue. Crash-safe: the old file stays intact until
-   * the new one is durable and replaces it. A call during a defragmentation returns the running one.
+   * the new one is durable and replaces it. A call during a defragmentation returns that run's promise.
    */
   defragment(): Promise<void>;
   /**
-   * Replaces this file with another LMDB file, which `importBolt` created on the same disk, for installing a snapshot
-   * from the leader. Writers must have stopped; buffered writes are discarded. Reads see the old state until the
-   * promise resolves, and in the same turn the new one, which is then durable under `path`. Open snapshots keep the old
-   * state. Rejects, without any change, if the file cannot be opened or renamed.
+   * Installs a snapshot from the leader: replaces this file with an LMDB file that `importBolt` created on the same
+   * disk. Writers must have stopped; buffered writes are discarded. Reads switch to the new state in the event-loop
+   * turn in which the promise resolves; that state is then durable under `path`. Open snapshots keep the old state.
+   * Rejects, without any change, if the file cannot be opened or renamed.
    */
   replaceWith(file: string): Promise<void>;
   /** Returns the file size, including buffered writes; reported as `dbSize` in Status and compared with the quota. */

@@ -28,7 +28,7 @@ function open(file: string): Promise<Backend> {
   });
 }
 
-/** Creates a closed file with short and long values. */
+/** Writes a database with short and long values, closes it, and returns its path. */
 async function filled(): Promise<string> {
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "verify-"));
   folders.push(folder);
@@ -106,7 +106,7 @@ describe("verifyBackendFile()", () => {
     await expect(open(file)).rejects.toThrow(/db\.lmdb is not a regular file/);
   });
 
-  it("accepts a file without the free pages at its end", async () => {
+  it("accepts a file whose trailing free pages are missing", async () => {
     const file = await filled();
     // Pages beyond the end of the file, as if a commit had allocated and freed them; nothing refers to them.
     const bytes = fs.readFileSync(file);

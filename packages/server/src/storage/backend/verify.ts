@@ -109,7 +109,7 @@ function walk(fd: number, file: string, meta: Meta, fileBytes: number): void {
   }
 }
 
-/** Throws if LMDB could not open its lock file, and would crash. Does not open it: closing it would release locks. */
+/** Throws if LMDB could not open its lock file, and would crash. Only inspects it: a close() would release locks. */
 function verifyLockFile(file: string): void {
   try {
     if (!fs.statSync(file).isFile()) throw new Error("not a regular file");

@@ -201,7 +201,7 @@ describe("BoltWriter and BoltFile", () => {
       fc.property(fc.nat(image.length - 1), fc.nat(7), (at, bit) => {
         const damaged = Buffer.from(image);
         damaged[at] = (damaged[at] as number) ^ (1 << bit);
-        // A page whose count of rows is too small is still valid. The page of `meta` is stored inside another one.
+        // A page whose row count is too small is still valid. `meta` is an inline bucket, inside another page.
         const isCount = at % 1024 === 10 || at === image.indexOf("consistent_index") - 22;
         fc.pre(!isCount || (damaged[at] as number) > (image[at] as number));
         fs.writeFileSync(file, damaged);
@@ -336,7 +336,7 @@ describe.skipIf(!hasFixtures)("bbolt files of real etcd", () => {
 });
 
 describe("BoltImage", () => {
-  /** Rows in memory; with `lie`, the first pass sees other lengths than the second. */
+  /** Rows in memory; `lie` is added to the value lengths that the first pass sees. */
   class Rows implements ImageSource {
     readonly #rows: ReadonlyMap<string, readonly (readonly [Uint8Array, Uint8Array])[]>;
     readonly #lie: number;
@@ -539,7 +539,7 @@ describe("exportBolt() and importBolt()", () => {
     await backend.close();
   });
 
-  it("give a file whose first commit can change a thousand pages", async () => {
+  it("produce a file whose first commit can change a thousand pages", async () => {
     const folder = temporaryFolder();
     const paths = { boltPath: path.join(folder, "x.db"), backendPath: path.join(folder, "db.lmdb") };
     const keys = Array.from({ length: 30_000 }, (_, n) => revisionKey(n + 2, 0));
@@ -559,7 +559,7 @@ describe("exportBolt() and importBolt()", () => {
     const rows = Array.from({ length: 100 }, (_, n) => [utf8Bytes(`u${100 + n}`), utf8Bytes("")] as const);
     writeFile(boltPath, [["authUsers", rows]]);
     const image = fs.readFileSync(boltPath);
-    // The keys follow one element of 16 bytes per row, which ends with the length of the value.
+    // Before the keys comes one 16-byte element per row. Its last field is the length of the value.
     const keysAt = image.indexOf("u100u101");
     for (const n of rows.keys()) image.writeUInt32LE(2000, keysAt - 16 * n - 4);
     fs.writeFileSync(boltPath, image);
@@ -579,7 +579,7 @@ describe("exportBolt() and importBolt()", () => {
     expect(fs.readdirSync(folder)).toEqual(["x.db"]);
   });
 
-  it("give the same files in worker threads, even during writes", async () => {
+  it("produce the same files in worker threads, even during writes", async () => {
     const folder = temporaryFolder();
     const backendPath = path.join(folder, "db.lmdb");
     const backend = await openInline(backendPath);
@@ -708,7 +708,7 @@ describe("exportBolt() and importBolt()", () => {
       await closed.close();
       await expect(chunks.next()).rejects.toThrow("the image is closed");
     }
-    // Chunks built but not taken must not look like a complete image.
+    // If chunks are built but still unread, the iterator must throw rather than end as if the image were complete.
     for (const end of ["abort", "close"] as const) {
       const stopped = new AbortController();
       const image = await exportBolt(backend, { signal: stopped.signal, wantsHash: true });
@@ -726,7 +726,7 @@ describe("exportBolt() and importBolt()", () => {
     await expect(exportBolt(backend)).rejects.toThrow("after close");
   });
 
-  it("start one thread at a time, and none for callers that have gone meanwhile", async () => {
+  it("start one thread at a time, and none for callers that abort while queued", async () => {
     const backend = await openInline(path.join(temporaryFolder(), "db.lmdb"));
     const stop = new AbortController();
     const onWorker = vi.fn(() => stop.abort(new Error("hung up")));

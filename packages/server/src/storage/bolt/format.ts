@@ -50,7 +50,7 @@ export function pageNumber(value: bigint): number {
   return value > BigInt(Number.MAX_SAFE_INTEGER) ? Number.POSITIVE_INFINITY : Number(value);
 }
 
-/** Decodes the 64 bytes of a meta record. Refusals have bbolt's texts. */
+/** Decodes the 64 bytes of a meta record. For an invalid record, `refusal` is bbolt's error text. */
 export function decodeMeta(record: Buffer): Meta | { readonly refusal: string } {
   if (record.length < META_BYTES) return { refusal: "invalid database" };
   if (record.readUInt32LE(0) !== MAGIC) return { refusal: "invalid database" };

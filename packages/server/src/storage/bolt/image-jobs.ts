@@ -1,8 +1,8 @@
 /**
  * Exports the backend as a bbolt image in worker threads, so that the main thread keeps serving. Each worker reads the
  * pages of the LMDB file, builds those of the bbolt file and passes them on in chunks. It works a few chunks ahead of
- * the reader and then waits. A slow reader therefore costs the memory of those chunks, and a read transaction on the
- * backend for as long as it takes, as in etcd.
+ * the reader and then waits. A slow reader therefore holds the memory of those chunks and, as in etcd, a read
+ * transaction on the backend until it finishes.
  */
 import { createHash } from "node:crypto";
 import { Worker } from "node:worker_threads";
@@ -41,7 +41,7 @@ export interface ExportOptions {
   readonly signal?: AbortSignal | undefined;
   /** Whether {@link BoltExport.sha256} is needed. */
   readonly wantsHash?: boolean | undefined;
-  /** The worker runs at low priority and does not queue: for snapshots whose number is limited by the caller. */
+  /** Runs the worker at low priority and bypasses the export queue. The caller must limit concurrent exports. */
   readonly isBackground?: boolean | undefined;
   /** Runs on the calling thread, for tests. */
   readonly isInline?: boolean | undefined;
@@ -137,7 +137,7 @@ class InlineExport implements BoltExport {
   readonly #signal: AbortSignal | undefined;
   #isOpen = true;
 
-  constructor({ file }: BackendSnapshot, onClosed: () => void, { signal, wantsHash }: ExportOptions) {
+  constructor({ file }: Pick<BackendSnapshot, "file">, onClosed: () => void, { signal, wantsHash }: ExportOptions) {
     this.#onClosed = onClosed;
     this.#image = new BackendImage(file.path, file.descriptor);
     this.sizeBytes = this.#image.sizeBytes;

@@ -33,7 +33,7 @@ function exportImage(): void {
   };
   const file = image.writeTo({
     memory: () => {
-      // Wait until the slot's previous chunk has been taken. A reader that needs no more terminates this thread.
+      // Wait until the slot's previous chunk has been taken. A reader that stops early terminates this thread.
       for (;;) {
         const count = Atomics.load(taken, 0);
         if (filledChunks - count < slots) break;

@@ -19,7 +19,7 @@ import {
 } from "./format.ts";
 
 const DEFAULT_PAGE_BYTES = 4096;
-/** Levels of a tree; ends the descent if pages form a cycle. */
+/** Maximum depth of a tree; ends the descent if pages form a cycle. */
 export const DEPTH_MAX = 64;
 
 /** Copy of a page, including its overflow pages. */
@@ -53,7 +53,7 @@ function readMeta(fd: number): Meta {
   return { ...meta, pageSizeBytes };
 }
 
-/** Reads the size from the first meta page; if that is damaged, looks for the second at every possible page size. */
+/** Reads the page size from meta page 0. If that is damaged, looks for meta page 1 at every possible offset. */
 function findPageSize(fd: number): number {
   for (let position = 0; position <= 2 ** 24; position = Math.max(1024, 2 * position)) {
     const meta = metaAt(fd, position);

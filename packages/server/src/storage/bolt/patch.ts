@@ -1,6 +1,6 @@
 /**
- * Small changes to the `meta` bucket of a stopped etcd's file, made as bbolt commits: the changed page is appended, and
- * once it is durable, a meta page refers to it. A crash leaves either the old state or the new one.
+ * Makes small changes to the `meta` bucket of a stopped etcd's file. Like a bbolt commit, it appends the changed page,
+ * syncs it, then points a meta page at it. A crash leaves either the old state or the new one.
  */
 import { compareBytes } from "../../lib/bytes.ts";
 import { type FileSystem, writeFully } from "../file-system.ts";
@@ -53,7 +53,7 @@ export async function patchMeta(
   const head = encodeMetaPage(metaPage, {
     pageSizeBytes,
     root: highWater,
-    // No longer stored, because the old root is free now.
+    // Drop the stored freelist: it lacks the old root page, which is now free.
     freelist: undefined,
     highWater: highWater + rootPages,
     transactionId,

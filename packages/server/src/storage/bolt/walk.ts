@@ -14,7 +14,7 @@ interface Branch {
   readonly high: Bound;
 }
 
-/** Key that bounds others, by its location in a branch page; `page` undefined: unbounded. */
+/** Lower or upper key bound, given by the key's location in a branch page. Unbounded if `page` is undefined. */
 interface Bound {
   readonly page: Buffer | undefined;
   readonly at: number;

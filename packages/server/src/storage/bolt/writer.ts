@@ -18,7 +18,7 @@ import { compareRanges, copyRange } from "../page-file.ts";
 import type { RowCursor } from "../rows.ts";
 import { type Child, TreeLevels } from "../tree-levels.ts";
 
-/** Output buffer for consecutive pages: after `page`, the page's bytes start at `at` in `buffer`. */
+/** Output buffer for consecutive pages: after a call to `page()`, the new page starts at offset `at` in `buffer`. */
 export interface PageBuffer {
   page(length: number): void;
   readonly buffer: Buffer;
@@ -128,7 +128,7 @@ export class BoltWriter {
     this.#nodes = new NodeWriter(sink, options);
   }
 
-  /** Begins the next bucket; names must ascend. Put its rows, keys ascending, into the result, then call `finish()`. */
+  /** Begins the next bucket; names must ascend. Put rows into the returned writer in key order, then `finish()` it. */
   bucket(name: string): BucketWriter {
     const key = Buffer.from(name, "utf8");
     if (this.#lastBucket && this.#lastBucket.compare(key) >= 0) throw new BoltError("buckets out of order");

@@ -137,5 +137,5 @@ export function encodeLmdbMetaPage(number: number, pageBytes: number, meta: Lmdb
 export const pagesOfValue = (bytes: number, pageBytes: number): number =>
   Math.floor((PAGE_HEADER_BYTES - 1 + bytes) / pageBytes) + 1;
 
-/** Returns the size of the largest node that is stored in its leaf. */
+/** Returns the size of the largest node whose value is stored in the leaf instead of in overflow pages. */
 export const nodeBytesMax = (pageBytes: number): number => (((pageBytes - PAGE_HEADER_BYTES) >> 1) & -2) - 2;

@@ -104,7 +104,7 @@ export class LmdbFile implements RowStore {
     this.#ownsDescriptor = descriptor === undefined;
     const fd = descriptor ?? fs.openSync(path, "r");
     try {
-      // Read before the file length: the pages that a meta page refers to have been written by then.
+      // Read the meta pages before the file length, so that the length covers every page that they refer to.
       this.metas = readMetas(path, fd);
       this.pages = new PageFile(fd);
       this.meta = this.metas.newest;
@@ -139,7 +139,7 @@ export class LmdbFile implements RowStore {
     return Math.min(pages * this.pageBytes, this.sizeBytes);
   }
 
-  /** Makes a page of a tree the current one of `pages`. `depth` is the number of branches above it. */
+  /** Positions `this.pages` at a tree page. `depth` is the number of branches above that page. */
   locate(number: number, depth: number): void {
     const { pages, pageBytes, meta } = this;
     if (depth >= DEPTH_MAX) fail(number, "the tree is too deep");

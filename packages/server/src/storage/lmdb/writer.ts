@@ -43,7 +43,7 @@ const KEY_BYTES_MAX = NODE_BYTES_MAX - (NODE_HEADER_BYTES + 48);
  * lmdb searches that tree while it adds the first record, and crashes if that record lists more than about 250 pages.
  */
 const PAGE_TRANSACTION = 1;
-/** Block size for copies of first keys; holds those of several hundred leaves. */
+/** Size of the blocks that store a copy of each leaf's first key; one block covers several hundred leaves. */
 const KEY_BLOCK_BYTES = 16 * 1024;
 const MAP_SIZE = 2n ** 38n;
 /** Flags of the tree of free pages, whose record also holds the file's settings: a single file, integer keys. */
@@ -105,7 +105,7 @@ class TableWriter {
   readonly #view: DataView;
   #lower = 0;
   #upper = PAGE_BODY_BYTES;
-  // First and last key of the current leaf; those of the previous one until the next row is added.
+  // First and last key of the current leaf. After a leaf is closed, they keep its keys until the next row is added.
   #firstAt = 0;
   #firstEnd = 0;
   #lastAt = 0;

@@ -205,7 +205,7 @@ async function writeLog({ options, fresh, job, member }: Backup, content: WalCon
 
 const emptyEntry = (entry: Entry): Entry => Entry.create({ term: entry.term, index: entry.index });
 
-/** Replaces changes of members, and without `withV3` any v3 request, by an empty entry with the same index. */
+/** Replaces a membership change with an empty entry of the same index. Without `withV3`, also replaces v3 requests. */
 function withoutMembership(entry: Entry, withV3: boolean): Entry {
   if (entry.type !== EntryType.EntryNormal) return emptyEntry(entry);
   if (!entry.data || entry.data.length === 0) return entry;

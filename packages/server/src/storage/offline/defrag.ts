@@ -1,7 +1,7 @@
 /**
- * Defragments the database of a stopped member. All rows are copied to a new file beside the old one; once durable, it
- * replaces the old one. The old file is not modified before, so an interruption leaves it intact, plus at most a
- * temporary file, which the next run or the next server start removes.
+ * Defragments the database of a stopped member. All rows are copied to a new file beside the old one, which is replaced
+ * once the new file is durable. Until then the old file is not modified, so an interruption leaves it intact, plus at
+ * most a temporary file, which the next run or the next server start removes.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -23,7 +23,7 @@ import { damageAsError, openStore } from "./store.ts";
 export interface DefragOptions extends JobOptions {
   readonly dataDir: string;
   readonly logger: Logger;
-  /** Only checks whether it is possible, and how much space it would release. */
+  /** Only checks whether defragmentation is possible, and how much space it would release. */
   readonly isDryRun?: boolean | undefined;
 }
 

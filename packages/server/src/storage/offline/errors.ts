@@ -24,7 +24,7 @@ function isSystemError(error: unknown): error is NodeJS.ErrnoException {
   return error instanceof Error && typeof (error as NodeJS.ErrnoException).code === "string" && "syscall" in error;
 }
 
-/** Replaces the system call and the path that an error names. */
+/** Overrides for the system call and the path in an error's text. */
 interface Operation {
   readonly call?: string;
   readonly path?: string;

@@ -56,7 +56,7 @@ interface Trial {
  */
 async function atEveryStep(begin: () => Promise<Trial>, kinds: readonly Fault[] = faults): Promise<number> {
   const walks = await Promise.allSettled(kinds.map(async (fault) => withFaults(fault, await begin())));
-  // Wait for all of them before reporting a failure, because the folders are removed then.
+  // Wait for all of them before reporting a failure, because a failure ends the test and removes the folders.
   const totals = walks.map((walk) => {
     if (walk.status === "rejected") throw walk.reason;
     return walk.value;

@@ -1,9 +1,9 @@
 /**
  * Creates a new member directory for `snapshot restore` and `backup`. Everything is written to `<data-dir>/member.tmp`,
  * which is renamed to `member` once it is durable, so a member directory is either complete or absent. A separate log
- * directory gets its final name first; the unfinished directory contains a file with its path, so that the next run can
- * remove it after a crash. The unfinished directory is locked, so that concurrent runs do not remove each other's
- * files.
+ * directory gets its final name first; the unfinished directory contains a file with that path, so that the next run
+ * can remove the log after a crash. The unfinished directory is locked, so that concurrent runs do not remove each
+ * other's files.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -16,7 +16,7 @@ import type { BackendKind, MemberDirs } from "./member-dir.ts";
 export interface FreshNames {
   /** Name of the new directory in its parent. */
   readonly final: string;
-  /** Its name until it is complete. */
+  /** Name of the directory until it is complete. */
   readonly unfinished: string;
 }
 
@@ -37,7 +37,7 @@ export class FreshMember {
   #lock: DataDirLock | undefined;
   #isRenamed = false;
 
-  /** @param names replaced to create another directory in the same way, such as one with several members */
+  /** @param names overridden to create a directory other than `member`, such as one that holds several members */
   constructor(target: MemberDirs, files: FileSystem, names = MEMBER) {
     this.#target = target;
     this.#files = files;
@@ -139,7 +139,7 @@ export class FreshMember {
   /**
    * Runs `create`, which calls {@link begin} and {@link finish}, and then releases the lock. After a failure, removes
    * everything, including the data directory if it was created here. Once the member has its final name it is complete,
-   * and is kept whatever failed afterwards.
+   * and is kept even if a later step fails.
    */
   async withCleanup<T>(create: () => Promise<T>): Promise<T> {
     try {

@@ -30,8 +30,8 @@ export function snapshotHashKv(file: string, revision: number): KeyValueHash {
 }
 
 /**
- * Computes the hash of `key` at a revision (0: the newest), which is equal on all members with the same history: rows
- * that a compaction up to `compactRevision` removes, or will still remove, are skipped.
+ * Computes the hash of the `key` bucket at a revision (0: the newest). Skips the rows that a compaction up to
+ * `compactRevision` removes, even if it has not finished, so the hash is equal on all members with the same history.
  */
 export function hashKeyValues(source: RowStore, at: number, compactRevision: number): KeyValueHash {
   let newest = 1;
@@ -55,7 +55,7 @@ export function hashKeyValues(source: RowStore, at: number, compactRevision: num
   return { hash, hashRevision: revision, compactRevision };
 }
 
-/** Returns the row keys of the newest revision, up to `revision`, of every user key that exists there. */
+/** Returns the row keys of the newest revision, up to `revision`, of every user key that exists at `revision`. */
 function newestOfEachKey(source: RowStore, revision: number): ReadonlySet<string> {
   const newest = new Map<string, string>();
   for (const rows = source.cursor("key"); rows.next(); ) {

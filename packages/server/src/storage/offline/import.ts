@@ -8,7 +8,7 @@ import { convert } from "./convert.ts";
 import { jobOf } from "./job.ts";
 import { TaskThread } from "./tasks.ts";
 
-/** Bytes written between two syncs. Larger syncs would delay those of the WAL. */
+/** Bytes written between two syncs. Syncing more at once would delay the WAL's syncs. */
 const SYNC_INTERVAL_BYTES = 4 * 1024 * 1024;
 
 export interface ImportPaths {
@@ -18,13 +18,13 @@ export interface ImportPaths {
 }
 
 export interface Imported {
-  /** Main revision of the newest row of `key`; 1 if there is none. */
+  /** Main revision of the newest row in the `key` bucket; 1 if the bucket is empty. */
   readonly revision: number;
   /** Number of rows in etcd's buckets. */
   readonly rows: number;
 }
 
-/** Rejects if the source is damaged, and leaves no file behind then. */
+/** Rejects without leaving a file behind if the source is damaged. */
 export async function importBolt(paths: ImportPaths, files: FileSystem = systemFiles): Promise<Imported> {
   const { boltPath, backendPath } = paths;
   assert(!(await files.exists(backendPath)), () => `importBolt: ${backendPath} exists`);

@@ -3,8 +3,8 @@
  * sort, whereas the server's own rebuild looks up every key. The result equals that of `indexKeyRow` on all rows in
  * order.
  *
- * Each row becomes a record: the user key plus about twenty bytes. After sorting the records by user key, those of one
- * key are in chronological order. No objects are allocated per row or record.
+ * Each row becomes a record: the user key plus about twenty bytes. Once sorted by user key, the records of each key are
+ * in chronological order. No objects are allocated per row or record.
  */
 import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { writeVarint } from "../../pb/varint.ts";
@@ -91,8 +91,8 @@ export class IndexRecords {
   readonly #numbers = new KeyNumbers();
 
   /**
-   * Writes the record for the cursor's current row of `key` to `into` at `at`, where RECORD_BYTES_MAX must be free.
-   * Returns the end of the record; `at` if the row is not indexed.
+   * Writes the record for the cursor's current row of `key` to `into` at `at`, where RECORD_BYTES_MAX bytes must be
+   * free. Returns the end of the record, or `at` if the row is not indexed.
    */
   write(row: RowCursor, into: Buffer, at: number): number {
     const { keyIn, keyAt, keyEnd, valueIn, valueAt, valueEnd } = row;
@@ -193,7 +193,7 @@ export class IndexBuilder {
       else {
         const isSameKey = latest.hasKey(buffer, keyAt, keyEnd);
         if (!isSameKey) this.#writeLive(latest, live);
-        // A put followed by another change of its key is superseded by it.
+        // A put is superseded by the next change of the same key.
         const superseded = isSameKey && !latest.isTombstone ? latest.pastKey() : undefined;
         latest.copyFrom(rows, isSameKey);
         if (superseded) past.put(superseded, encodePastRow(latest.main));

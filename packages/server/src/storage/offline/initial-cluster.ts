@@ -60,7 +60,7 @@ export async function resolveInitialCluster(options: ClusterOptions): Promise<In
 
 /**
  * Returns undefined if the URLs are equal as text or after resolving their host names, otherwise the difference. Unlike
- * the server, does not wait for a name that DNS does not know.
+ * the server, does not wait for an unknown host name to become resolvable.
  */
 async function differenceOf(a: readonly string[], b: readonly string[]): Promise<string | undefined> {
   if (a.length !== b.length) return `len(${quoteList(a)}) != len(${quoteList(b)})`;

@@ -22,7 +22,7 @@ afterEach(removeFolders);
 const NAMES = ["a", "b", "c", "d", "e"];
 const urlOf = (name: string): string => `http://127.0.0.1:${1 + NAMES.indexOf(name)}`;
 
-/** Creates the stopped members of a cluster of five, whose log ends with entry 5 of term 1. */
+/** Creates the stopped members of a cluster of five. Each log ends with entry 5 of term 1. */
 async function cluster(folder: string, names: readonly string[], token = "one"): Promise<void> {
   const snapshotPath = path.join(folder, "s.db");
   if (!fs.existsSync(snapshotPath)) await writeSnapshotFile(snapshotPath);

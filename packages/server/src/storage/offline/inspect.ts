@@ -1,6 +1,6 @@
 /**
- * `inspect`: compares the remaining data directories of a cluster, to find the one from which it can continue. Reads
- * each completely, like `verify`, and modifies nothing.
+ * `inspect`: compares the remaining data directories of a cluster, to find the one to recover the cluster from. Reads
+ * each directory completely, like `verify`, and modifies nothing.
  */
 import { utf8Text } from "../../lib/bytes.ts";
 import { quorumOf } from "../../lib/quorum.ts";
@@ -21,7 +21,7 @@ export interface Copy extends MemberDirs {
   /** Empty if the database does not name the member. */
   readonly name: string;
   readonly problem: CopyProblem | undefined;
-  /** The copy has all entries up to this index that were committed; `--force-new-cluster` continues from here. */
+  /** The copy has all entries up to this index, and they are committed; `--force-new-cluster` continues from here. */
   readonly committedIndex: number;
   /** Number of committed entries that the newest copy has and this one lacks. */
   readonly lacks: number;
@@ -34,7 +34,7 @@ export interface Inspected {
   readonly clusterId: bigint | undefined;
   /** Voting members according to the newest copy. */
   readonly voters: readonly Member[];
-  /** One copy of each member, if they are a majority of the voters: the cluster then needs no recovery. */
+  /** One copy of each member, if these members are a majority of the voters: the cluster then needs no recovery. */
   readonly quorum: readonly Copy[] | undefined;
 }
 
@@ -43,7 +43,7 @@ interface Found extends MemberDirs {
   readonly members: readonly Member[];
 }
 
-/** Throws if a directory contains no member, or one that is running. */
+/** Throws if a directory contains no member, or if its member is running. */
 export async function inspectDataDirs(
   dirs: readonly MemberDirs[],
   options: Pick<JobOptions, "onProgress">,
@@ -105,7 +105,7 @@ function problemOf(
 ): CopyProblem | undefined {
   if (clusterId !== undefined && clusterId !== expected) return "other cluster";
   if (clusterId === undefined || verdict === "lost") return "damaged";
-  // Without a database, which the next start writes anew from the log, there is no list of members.
+  // Without a database there is no list of members; the next start rebuilds the database from the log.
   if (!self) return members.length > 0 ? "removed" : undefined;
   return self.isLearner ? "learner" : undefined;
 }

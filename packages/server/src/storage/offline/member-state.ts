@@ -19,7 +19,7 @@ export const appliedRows = (applied: { readonly index: number; readonly term: nu
 export const confStateOf = (voters: readonly Member[]): ConfState =>
   ConfState.create({ voters: voters.map(({ id }) => id) });
 
-/** Returns the options for a log or snapshot store that only logs warnings and errors. */
+/** Returns options for a WAL or snapshot store, with a logger that logs only warnings and errors. */
 export const quietOptions = (logger: Logger, { files }: Job) => ({
   clock: systemClock,
   logger: { ...logger, isDebugEnabled: false, debug: () => {}, info: () => {} },

@@ -9,7 +9,7 @@
  *     to bbolt  db.lmdb  ->  db.lmdb + db.tmp.migrate  ->  db.lmdb + db  ->  db
  *
  * At each step, the file in use is complete. An interrupted migration continues with the next run: temporary files are
- * overwritten, and of two files with equal hashes the old one is removed.
+ * overwritten, and if both databases exist with equal hashes, the old one is removed.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -221,7 +221,7 @@ export interface MigrateEngineOptions extends CommonOptions {
 }
 
 export interface EngineMigration {
-  /** Database now in use; with `isDryRun`, the future one. */
+  /** Database now in use; with `isDryRun`, the one that would be used. */
   readonly path: string;
   readonly from: BackendKind;
   readonly to: BackendKind;
@@ -284,7 +284,7 @@ function refuseUnknownBuckets(store: Store, to: BackendKind): void {
   );
 }
 
-/** Writes the new file, reads it back, compares the hashes and renames it. Does not modify the old one. */
+/** Writes the new file, reads it back, compares the hashes and renames the file. Does not modify the old file. */
 async function writeVerified(store: Store, fresh: string, to: BackendKind, job: Job): Promise<Converted> {
   const temporary = `${fresh}.tmp.migrate`;
   await removeWorkFiles(fresh, job.files);
@@ -320,9 +320,8 @@ function hashOf(file: string, kind: BackendKind, onProgress?: (bytesRead: number
 }
 
 /**
- * Handles a member that already uses the requested engine. A file of the other engine beside it is left from an
- * interrupted migration or a server start. Removes it if its content is the same; otherwise keeps it and logs a
- * warning.
+ * Handles a member that already uses the requested engine. An interrupted migration or a server start may have left a
+ * file of the other engine. Removes that file if its content is the same; otherwise keeps it and logs a warning.
  */
 async function removeLeftover(
   present: string,

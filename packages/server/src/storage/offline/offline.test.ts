@@ -350,7 +350,7 @@ describe("SortThread", () => {
       const thread = new SortThread(base);
       for (const cursor = new ListCursor(rows); cursor.next(); ) await thread.add(cursor);
       let count = (await thread.more()) ? 1 : 0;
-      // More records than fit into its memory.
+      // The records do not fit into the thread's memory, so it has spilled them to a file.
       expect(fs.statSync(`${base}.keys`).size).toBeGreaterThan(0);
       if (takesAll) {
         while (thread.next() || (await thread.more())) count++;
@@ -383,7 +383,7 @@ describe("migrateEngine()", () => {
     const { boltFile } = dataDirPaths(dataDir);
     fs.copyFileSync(path.join(folder, "s.db"), boltFile);
     const bytes = fs.readFileSync(boltFile);
-    // Another program has written to that one, so neither direction may overwrite it.
+    // Another program has written to the bbolt file, so neither direction may overwrite it.
     for (const to of ["lmdb", "bbolt"] as const) {
       await expect(migrateEngine({ dataDir, walDir: "", logger, to })).rejects.toThrow(/is at index 99, ahead of/);
     }
@@ -410,7 +410,7 @@ describe("migrateEngine()", () => {
     expect(fs.existsSync(backupDir)).toBe(false);
     const of = async () =>
       (await verifyDataDir({ dataDir, walDir: "" })).findings.filter(({ path: p }) => p === boltFile);
-    // The log ends before index 99, so a start cannot catch up.
+    // The log ends before index 99, so a starting member cannot catch up by replaying it.
     expect(await of()).toMatchObject([
       { severity: "lost", consequence: expect.stringMatching(/log ends at index 2,/) },
     ]);
@@ -431,7 +431,7 @@ describe("migrateEngine()", () => {
     expect(fs.existsSync(memberDir)).toBe(true);
   });
 
-  it("keeps unknown buckets, or refuses the migration", async () => {
+  it("refuses to migrate unknown buckets; defrag and save keep them, and restore warns", async () => {
     const folder = temporaryFolder();
     const dataDir = await writeMember(folder, "bbolt");
     const { boltFile, snapDir } = dataDirPaths(dataDir);
@@ -561,7 +561,7 @@ describe("verifyDataDir()", () => {
   it.each([
     [2, "repairable", /Move .*db\.lmdb away/],
     [1, "lost", /neither is complete.*restore a snapshot/],
-  ])("for an unused database at index %d and a snapshot at 2, the advice fits %s", async (index, verdict, advice) => {
+  ])("for an unused database at index %d and a snapshot at 2, the verdict is %s", async (index, verdict, advice) => {
     const dataDir = await writeMember(temporaryFolder(), "bbolt");
     const { boltFile } = dataDirPaths(dataDir);
     const setIndex = (to: number) =>

@@ -69,7 +69,7 @@ const changes: fc.Arbitrary<Change[]> = fc.array(
   { minLength: 1, maxLength: 60 },
 );
 
-/** Returns the rows of `key` that a server would have after these changes and a compaction. */
+/** Returns the rows of the `key` bucket that a server would have after these changes and a compaction. */
 function rowsOf(history: readonly Change[], compactAt: number): Row[] {
   const rows: { main: number; key: Uint8Array; row: Row; isTombstone: boolean }[] = [];
   const present = new Map<string, { create: number; version: number }>();
@@ -276,7 +276,7 @@ async function withFlippedBit<T>(file: string, bit: number, ask: () => Promise<T
   }
 }
 
-/** Number of flipped bits, for longer runs than the normal tests: ETCD_TS_FLIPS=5000. */
+/** Number of flipped bits, to override the default in longer runs, such as ETCD_TS_FLIPS=5000. */
 const FLIPS = process.env["ETCD_TS_FLIPS"] === undefined ? undefined : Number(process.env["ETCD_TS_FLIPS"]);
 const FLIPS_LIMIT_MS = 300_000 + (FLIPS ?? 0) * 2_000;
 
@@ -407,7 +407,7 @@ describe("a flipped bit", () => {
             try {
               found = content();
             } catch (error) {
-              // Reading the rows reports it.
+              // Reading the rows reports the damage.
               expect(error).toBeInstanceOf(BoltError);
               return;
             }

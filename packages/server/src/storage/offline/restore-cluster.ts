@@ -1,6 +1,6 @@
 /**
  * `snapshot restore --all`: creates the data directories of all members of a cluster in a new folder. The folder gets
- * its final name once all of them are complete, because only directories of the same run fit together.
+ * its final name once all of them are complete, because only directories from the same run belong together.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -73,7 +73,7 @@ function requireReplaceable(dataDir: string): void {
   throw new OfflineError(`data-dir "${dataDir}" is a mount point: use a new directory inside it`);
 }
 
-/** Throws if the folder of an interrupted run has entries that a restore did not create: it is about to be removed. */
+/** Throws if an interrupted run's folder, which is about to be removed, has entries that a restore did not create. */
 function requireOwnLeftovers(unfinished: string, names: ReadonlySet<string>): void {
   if (!fs.existsSync(unfinished)) return;
   const foreign = fs.readdirSync(unfinished).find((name) => !isLockFile(name) && !names.has(name));

@@ -38,7 +38,7 @@ export interface RestoreOptions extends JobOptions, MemberDirs, ClusterOptions {
   readonly initialMemoryMapSize: bigint;
   readonly backend: BackendKind;
   readonly logger: Logger;
-  /** Only checks whether it is possible, and returns the expected result. */
+  /** Only checks whether the restore is possible, and returns the expected result. */
   readonly isDryRun?: boolean | undefined;
 }
 

@@ -9,7 +9,7 @@ import { compareRanges, copyRange, viewOf } from "../page-file.ts";
 
 const RUN_BYTES = 32 * 1024 * 1024;
 const RUN_RECORDS = 600_000;
-/** Initial memory, so that a small member uses little; when it is full, the maximum is allocated. */
+/** Initial memory, so that a small member uses little; when it is full, it grows to the maximum at once. */
 const FIRST_BYTES = 256 * 1024;
 const FIRST_RECORDS = 4_096;
 /** Number of records sorted at a time as they arrive; the sorted blocks are merged at the end. */
@@ -34,7 +34,7 @@ export class RowSorter {
   #offsets = new Uint32Array(0);
   #count = 0;
   #used = 0;
-  /** Ends of the sorted blocks, as positions in the offsets. */
+  /** End of each sorted block, as an index into `#offsets`. */
   readonly #blocks: number[] = [];
   readonly #runs: Run[] = [];
   #file: OpenFile | undefined;
@@ -316,7 +316,7 @@ class RunReader {
   }
 }
 
-/** Reads four bytes, big endian; those from `end` on count as zeros. */
+/** Reads four bytes, big endian; bytes at or after `end` count as zeros. */
 function paddedUint32(bytes: Buffer, start: number, end: number): number {
   let value = 0;
   for (let at = start; at < start + 4; at++) value = value * 256 + (at < end ? (bytes[at] as number) : 0);
@@ -350,12 +350,12 @@ const INSERTION_SORT_MAX = 24;
 const INDEX_BITS = 20;
 const INDEX_COUNT = 2 ** INDEX_BITS;
 const IS_LITTLE_ENDIAN = new Uint8Array(Uint32Array.of(1).buffer)[0] === 1;
-/** Key bytes sorted per pass, plus the upper half of the next one. */
+/** Whole key bytes compared per pass; a pass also compares the upper 4 bits of the next byte. */
 const PREFIX_BYTES = 5;
 
 /**
- * Sorts by five and a half key bytes per pass: packs them with the record's index into 64-bit numbers, which the engine
- * sorts. Records equal in five bytes are sorted by the next bytes. Skips the bytes that all keys of the range share.
+ * Sorts by five and a half key bytes per pass: packs them with the record's index into 64-bit numbers, which V8 sorts
+ * natively. Ties are sorted again, starting five bytes later. Skips the bytes that all keys of the range share.
  */
 function sortRecords(arena: Buffer, offsets: Uint32Array, from: number, to: number, depth: number): void {
   const count = to - from;

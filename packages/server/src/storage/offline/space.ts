@@ -1,7 +1,7 @@
 /**
- * Estimates the disk space for rewriting a database, by computing what a sample of its pages would become. The exact
- * size is only known after writing; if the estimate is too low, the command fails on the full disk and removes what it
- * has written.
+ * Estimates the disk space for rewriting a database, by extrapolating from the rewritten size of a sample of its pages.
+ * The exact size is only known after writing; if the estimate is too low, the command fails on the full disk and
+ * removes what it has written.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -170,7 +170,7 @@ export interface Rewrite {
   readonly to: BackendKind;
   /** Fraction of each new bbolt page to fill. */
   readonly fill?: number | undefined;
-  /** Bytes in use in the old file, if known; otherwise all of them. */
+  /** Bytes in use in the old file, if known; otherwise the whole file counts. */
   readonly usedBytes?: number | undefined;
 }
 

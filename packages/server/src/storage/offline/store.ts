@@ -70,7 +70,7 @@ function openBoltStore(path: string): Store {
   }
 }
 
-/** Returns the rows of `authUsers` or `authRoles` as stored in LMDB: with shortened keys, in their order. */
+/** Returns the rows of `authUsers` or `authRoles` as stored in LMDB: with shortened keys, and sorted by those keys. */
 export function withBoundedNames(cursor: RowCursor): RowCursor {
   const rows: [Uint8Array, Buffer][] = [];
   while (cursor.next()) rows.push([Buffer.from(nameKey(cursor.key)), Buffer.from(cursor.value)]);

@@ -1,6 +1,6 @@
 /**
- * Tasks that run in another thread: the sha256 of a snapshot, the import of a received one, and sorting for the index
- * of a new LMDB file. Without worker threads, they run on the calling thread.
+ * Tasks that run in another thread: the sha256 of a snapshot, the import of a received snapshot, and sorting for the
+ * index of a new LMDB file. Without worker threads, they run on the calling thread.
  */
 import { createHash } from "node:crypto";
 import { on } from "node:events";
@@ -24,7 +24,10 @@ export type TaskRequest =
 
 /** Memory that is transferred between the threads of a sorting task; the worker returns each batch that it receives. */
 export interface Batch {
-  /** `add`: the batch has records to add. `fill`: all records were added, and the batch is for the next sorted ones. */
+  /**
+   * `add`: the batch has records to add. `fill`: all records were added, and the worker fills the batch with the next
+   * sorted records.
+   */
   readonly kind: "add" | "fill";
   readonly memory: ArrayBuffer;
   /** Size of the records in `memory`. */

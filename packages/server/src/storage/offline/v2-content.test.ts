@@ -15,7 +15,7 @@ afterEach(removeFolders);
 
 const confState = { voters: [1n], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false };
 
-/** Writes a data directory with these requests in its log and, with `foreign` nodes, a snapshot before them. */
+/** Writes a data directory with `requests` in its log. If `foreign` is set, a snapshot holds those v2 nodes. */
 async function write(requests: readonly Uint8Array[], foreign?: Record<string, unknown>): Promise<string> {
   const dataDir = temporaryFolder();
   const { snapDir, walDir } = dataDirPaths(dataDir);

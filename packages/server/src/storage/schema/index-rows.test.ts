@@ -32,7 +32,7 @@ import {
   writeCounter,
 } from "./revision.ts";
 
-/** Keys of every length around the limits, made of critical byte values, with long common prefixes. */
+/** Keys of every length around the limits, made of boundary byte values, with long common prefixes. */
 const userKey = fc
   .tuple(
     fc.constantFrom("", "a", "\0", "\xff", "x".repeat(900), "\0".repeat(900)),
@@ -60,7 +60,7 @@ describe("index rows", () => {
           expect(Math.sign(compareBytes(rowA, rowB))).toBe(Math.sign(mainA - mainB || subA - subB));
         } else {
           expect(Math.sign(compareBytes(rowA, rowB))).toBe(order);
-          // As an end, a bound excludes its key and everything above it; as a start, it includes them.
+          // pastPrefix(b) sorts after all rows of smaller keys, and before all rows of larger keys.
           if (order < 0) expect(compareBytes(rowA, pastPrefix(b))).toBeLessThan(0);
           else expect(compareBytes(pastPrefix(b), rowA)).toBeLessThan(0);
         }
@@ -126,7 +126,7 @@ describe("stored KeyValues and revisions", () => {
     );
   });
 
-  it("read rows of other writers: fields in another order, unknown or missing fields", () => {
+  it("are decoded even if another writer reordered, added or omitted fields", () => {
     const stored = Buffer.from([0x18, 5, 0x3a, 2, 9, 9, 0x0a, 1, 0x6b, 0x41, 0, 0, 0, 0, 0, 0, 0, 0, 0x4d, 0, 0, 0, 0]);
     expect(readKeyValue(stored)).toMatchObject({ modRevision: 5, version: 0 });
     expect(keyString(keyOfKeyValue(stored))).toBe("k");

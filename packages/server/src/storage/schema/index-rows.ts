@@ -146,8 +146,8 @@ export function decodeLiveRow(value: Uint8Array): LiveRow {
 // ---------------------------------------------------------------------------------------------------------- past
 
 /**
- * Returns the part of a `past` row key that stands for the user key: escaped, with end mark, without revision. As the
- * start of a scan it includes the key, as the end it excludes it.
+ * Returns the part of a `past` row key that stands for the user key: escaped, with end mark, without revision. A scan
+ * that starts at this prefix includes the key's rows; a scan that ends at it excludes them.
  */
 export function pastPrefix(userKey: Uint8Array): Buffer {
   const length = escapedLength(userKey);

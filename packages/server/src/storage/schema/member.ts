@@ -8,7 +8,7 @@ export interface RaftAttributes {
   readonly isLearner: boolean;
 }
 
-/** Attributes that a member publishes once it runs; empty until then. */
+/** Attributes that a member publishes once it has started; empty until then. */
 export interface Attributes {
   readonly name: string;
   readonly clientUrls: readonly string[];

@@ -26,7 +26,7 @@ function decodeCounter(bytes: Uint8Array | undefined): number {
 
 const textOf = (bytes: Uint8Array | undefined): string | undefined => bytes && utf8Text(bytes);
 
-/** Returns index and term of the last entry applied to the backend; zeros for a new one. */
+/** Returns index and term of the last entry applied to the backend; zeros for a new backend. */
 export function readConsistentIndex(reader: Pick<BackendReader, "peek">): { index: number; term: number } {
   return {
     index: decodeCounter(reader.peek("meta", CONSISTENT_INDEX)),
@@ -34,7 +34,7 @@ export function readConsistentIndex(reader: Pick<BackendReader, "peek">): { inde
   };
 }
 
-/** Zeros are never written, as in etcd: neither the index nor the term. */
+/** As in etcd, never writes an index or a term of 0. */
 export function writeConsistentIndex(tx: BackendTxn, at: { readonly index: number; readonly term: number }): void {
   if (at.index === 0) return;
   tx.put("meta", CONSISTENT_INDEX, encodeCounter(at.index));

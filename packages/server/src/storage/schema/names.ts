@@ -1,6 +1,6 @@
 /**
- * Keys of `authUsers` and `authRoles`. They are the names themselves, whose length is limited in LMDB but not in etcd.
- * A name too long for a key is stored under its prefix and SHA-256; the record in the value has the full name.
+ * Keys of `authUsers` and `authRoles`. They are the names themselves, but etcd allows longer names than LMDB allows as
+ * keys. A name too long for a key is stored under its prefix and SHA-256; the record in the value has the full name.
  */
 import { createHash } from "node:crypto";
 import { Role, User } from "../../pb/authpb.ts";
@@ -9,7 +9,7 @@ import { Role, User } from "../../pb/authpb.ts";
 const LONG_NAME_KEY_BYTES = 1978;
 const HASH_BYTES = 32;
 
-/** Maximum key length of bbolt, and thus of names in etcd: a longer one could not be exported. */
+/** Maximum key length of bbolt, and thus of names in etcd: a longer name could not be exported. */
 export const NAME_BYTES_MAX = 32_768;
 
 export function nameKey(name: Uint8Array): Uint8Array {

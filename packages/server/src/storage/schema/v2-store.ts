@@ -33,8 +33,8 @@ export function emptyV2Content(): V2Content {
 }
 
 /**
- * Returns whether there is data of the v2 API, which 3.6 refuses to start with. `/2` holds its users and roles; empty
- * directories and a flag remain there after their removal.
+ * Returns whether there is data of the v2 API, which 3.6 refuses to start with. `/2` holds the v2 users and roles;
+ * after they are deleted, empty directories and a flag remain, which do not count.
  */
 export function hasV2UserData(content: V2Content): boolean {
   const nodesOf = (node: JsonValue | undefined) => Object.values(children(node, "a v2 folder"));

@@ -37,7 +37,7 @@ export interface SnapStoreOptions {
 
 /** Other files expected in the directory, for which no warning is logged. */
 const KNOWN_FILES: ReadonlySet<string> = new Set(["db", "db.lmdb", "db.lmdb-lock", MIGRATION_NOTE]);
-/** Written bytes of a received database that may be unsynced; more would delay the WAL's syncs. */
+/** Maximum unsynced bytes while writing a received database; more would delay the WAL's syncs. */
 const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
 
 const TEMPORARY_PREFIX = "tmp";
@@ -93,7 +93,9 @@ export class SnapStore {
     return this.#options.dir;
   }
 
-  /** Saves a snapshot durably; ignores an empty one (index 0). The WAL record must be written after it, not before. */
+  /**
+   * Saves a snapshot durably; ignores an empty one (index 0). The WAL record must be written afterwards, not before.
+   */
   async save(snapshot: RaftSnapshot): Promise<void> {
     const { index, term } = snapshot.metadata;
     if (index === 0) return;
@@ -145,7 +147,7 @@ export class SnapStore {
     return undefined;
   }
 
-  /** Returns the snapshot with the newest name; undefined if there is none or it is damaged. Renames nothing. */
+  /** Returns the newest snapshot by file name; undefined if there is none or it is damaged. Renames nothing. */
   async newest(): Promise<RaftSnapshot | undefined> {
     const names = await this.#files.list(this.dir);
     const name = names.findLast((file) => file.endsWith(".snap") && !file.startsWith(TEMPORARY_PREFIX));
@@ -203,7 +205,7 @@ export class SnapStore {
     }
   }
 
-  /** Keeps the newest `keepFiles` `.snap` and `.snap.db` files each; 0 keeps all. Returns the deleted names. */
+  /** Keeps the newest `keepFiles` files of each kind (`.snap`, `.snap.db`); 0 keeps all. Returns the deleted names. */
   async purge(keepFiles: number): Promise<string[]> {
     if (keepFiles <= 0) return [];
     const purged: string[] = [];
@@ -245,8 +247,8 @@ export class SnapStore {
   }
 
   /**
-   * Saves a received database and returns its size. It is complete and durable on success, absent on failure.
-   * `check` gets the file before it is renamed, and rejects a damaged one.
+   * Saves a received database and returns its size. The file is complete and durable on success, absent on failure.
+   * `check` runs before the rename and rejects if the file is damaged.
    */
   async saveDatabase(
     source: AsyncIterable<Uint8Array>,

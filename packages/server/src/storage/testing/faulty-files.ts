@@ -52,7 +52,7 @@ export class FaultyFiles implements FileSystem {
         return file.write(buffer, offset, length, position);
       },
       writeNow: (buffer, offset, length, position) => {
-        // The WAL preallocates with zeros, and ignores a failure of that.
+        // The WAL preallocates by writing zeros, and ignores a failure of that write.
         const isZeros = buffer.subarray(offset, offset + length).every((byte) => byte === 0);
         const what = `write ${isZeros ? "zeros " : ""}${path}`;
         if (this.#step(what)) {

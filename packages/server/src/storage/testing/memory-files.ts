@@ -1,7 +1,7 @@
 /**
  * In-memory file system for tests, with injected errors, short writes and power failures. After a power failure, synced
- * data exists. Of the unsynced data, each sector of 512 bytes may exist or not. Of the files created, renamed and
- * deleted since the last sync, a random number of the first changes survives, as with a journal.
+ * data is intact, and each unsynced sector of 512 bytes may or may not survive. As with a journal, a random prefix of
+ * the file creations, renames and deletions since the last sync survives.
  */
 import path from "node:path";
 import type { FileSystem, OpenFile } from "../file-system.ts";

@@ -134,7 +134,7 @@ export function boltContent(file: string): string[] {
   }
 }
 
-/** File operations without faults. Passing them also avoids worker threads, whose start would dominate these tests. */
+/** File operations without faults. Passing them also avoids worker threads, whose startup would dominate test time. */
 export const plain = (): FaultyFiles => new FaultyFiles();
 
 export function restoreOptions(folder: string, more: Partial<RestoreOptions> = {}): RestoreOptions {

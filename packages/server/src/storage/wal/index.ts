@@ -1,8 +1,7 @@
 /**
- * wal: the write-ahead log in etcd's format, which makes acknowledged writes durable. Guarantees that everything for
- * which `save` has resolved can be read after any crash, that a torn write at the end is repaired and logged, and that
- * any other damage is reported and refused. Does not interpret entries, and does not decide when segments can be
- * deleted.
+ * wal: the write-ahead log in etcd's format, which makes acknowledged writes durable. Once `save` resolves, its data
+ * survives any crash. A torn write at the end is repaired and logged; any other damage raises an error. Does not
+ * interpret entries, and does not decide when segments can be deleted.
  */
 export {
   createWal,

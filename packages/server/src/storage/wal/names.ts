@@ -8,7 +8,7 @@ import { WalError } from "./types.ts";
 export interface SegmentName {
   readonly name: string;
   readonly sequence: number;
-  /** Next index when the segment began. Entries that replace those of an earlier leader may have lower ones. */
+  /** Next log index when the segment was created. Entries that overwrite an earlier leader's may have lower indexes. */
   readonly firstIndex: number;
 }
 

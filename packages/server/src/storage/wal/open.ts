@@ -21,7 +21,7 @@ export interface WalReadOptions {
   readonly fileSystem?: FileSystem | undefined;
 }
 
-/** Start of reading: the index and term of a snapshot; zeros for the beginning. */
+/** Position to read from: the index and term of a snapshot, or zeros to read the whole log. */
 export type WalStart = Pick<WalSnapshot, "index" | "term">;
 
 export async function walExists(dir: string, files: FileSystem = systemFiles): Promise<boolean> {
@@ -123,7 +123,7 @@ async function scan(segments: readonly SegmentFile[], start: WalStart, tolerateT
     if (record === undefined) break;
     switch (record.type) {
       case RecordType.entry: {
-        // Entries before the start only need their index.
+        // Skip decoding entries before the start: only their index is needed.
         const index = record.data && plainEntryIndex(record.data);
         if (index !== undefined && index < start.index) {
           lastIndex = index;
@@ -135,7 +135,7 @@ async function scan(segments: readonly SegmentFile[], start: WalStart, tolerateT
         lastIndex = entry.index;
         if (entry.index <= start.index) {
           termAtStart = entry.index === start.index ? entry.term : undefined;
-          // This entry replaces that of an earlier leader, and thus all entries after it.
+          // Any entries collected so far came from an earlier leader; this entry truncates them.
           entries.length = 0;
           break;
         }
@@ -171,8 +171,8 @@ async function scan(segments: readonly SegmentFile[], start: WalStart, tolerateT
         if (snapshot.index !== start.index) break;
         if (snapshot.term !== start.term) throw new WalError("snapshotMismatch", "wal: snapshot mismatch");
         hasStart = true;
-        // A snapshot from the leader replaced a log that had diverged from it. Without an entry at the start index, as
-        // in a log written by `etcdutl backup`, that cannot be detected.
+        // If the terms differ, the log had diverged and the leader's snapshot replaced it, so drop its entries. This
+        // check needs an entry at the start index, which a log written by `etcdutl backup` does not have.
         if (termAtStart !== undefined && termAtStart !== start.term) entries.length = 0;
         break;
       }

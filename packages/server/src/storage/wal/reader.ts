@@ -39,7 +39,7 @@ export class RecordReader {
     return this.#crc;
   }
 
-  /** Start of the next record in the current segment; at the end, in the last one. */
+  /** Offset of the next record in the current segment; at the end of the log, the offset in the last segment. */
   get offset(): number {
     return this.#validOffset;
   }
@@ -137,7 +137,7 @@ export class RecordReader {
     return record;
   }
 
-  /** Disks write whole sectors, so a record that was being written at a crash has some that are still zero. */
+  /** Disks write whole sectors, so a record that was being written at a crash has some all-zero sectors. */
   #hasZeroSector(frame: Uint8Array): boolean {
     if (this.#current !== this.#segments.length - 1) return false;
     const start = this.#validOffset + FRAME_HEADER_BYTES;

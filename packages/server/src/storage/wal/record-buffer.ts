@@ -1,6 +1,6 @@
 /**
  * Encodes WAL frames directly into one growing buffer, without intermediate copies. The data of large entries is not
- * copied at all: {@link RecordBuffer.pieces} contains it between parts of the buffer.
+ * copied at all: {@link RecordBuffer.pieces} interleaves it with slices of the buffer.
  *
  * ```
  * | length: u64 LE; top byte 0x80 + pad if padded | walpb.Record | 0..7 zero bytes, to a multiple of 8 |
@@ -8,8 +8,8 @@
  * ```
  *
  * The CRC of a record is the running CRC-32C over the data of all records up to and including it. It precedes the data,
- * as a varint of one to five bytes. The data is first written at its position for a CRC of five bytes, which is right
- * in 15 of 16 cases, and moved otherwise.
+ * as a varint of one to five bytes. The encoder writes the data first and leaves five bytes for the CRC. If the CRC
+ * turns out shorter (1 case in 16), it moves the data to close the gap.
  */
 import { crc32c } from "../../lib/crc32c.ts";
 import { entrySize, separateData, writeEntry, writeEntryStart } from "../../pb/entry-writer.ts";
@@ -31,7 +31,7 @@ export class RecordBuffer {
   #bytes: Buffer = Buffer.allocUnsafeSlow(FIRST_BYTES);
   /** Used bytes of the buffer. */
   #used = 0;
-  /** Data that belongs at an offset of the buffer, in order. */
+  /** Large entry data kept outside the buffer, with the buffer offset at which to insert it; sorted by offset. */
   #separate: { readonly at: number; readonly data: Uint8Array }[] = [];
   #separateBytes = 0;
 
@@ -78,8 +78,8 @@ export class RecordBuffer {
   }
 
   /**
-   * Returns the start of a record's data for a CRC of five bytes. Reserves space for the whole record, except for
-   * separate data.
+   * Returns the offset of the next record's data, assuming a five-byte CRC. Reserves space for the whole record, except
+   * for separate data.
    */
   #dataStart(dataBytes: number, separateBytes = 0): number {
     const copiedBytes = dataBytes - separateBytes;
@@ -88,8 +88,8 @@ export class RecordBuffer {
   }
 
   /**
-   * Adds frame, type, CRC and length around the `copiedBytes` of data at `start`, which `separate` data may follow.
-   * Returns the running CRC.
+   * Completes a record by writing its frame header, type, CRC, data length and padding. The record's data is the
+   * `copiedBytes` bytes already at `start`, followed by `separate` if given. Returns the running CRC.
    */
   #frame(type: number, start: number, copiedBytes: number, previousCrc: number, separate?: Uint8Array): number {
     const bytes = this.#bytes;

@@ -41,7 +41,7 @@ export interface WalContent {
   readonly entries: Entry[];
 }
 
-/** Append-only log, open for writing. Only one per directory and process. */
+/** Append-only log, open for writing. A process may have only one open per directory. */
 export interface Wal extends AsyncDisposable {
   readonly dir: string;
   /**

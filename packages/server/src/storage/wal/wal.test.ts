@@ -162,7 +162,7 @@ describe("the WAL format", () => {
 });
 
 describe("save()", () => {
-  it("entries for which it resolved are read back after a restart, across many segments", async () => {
+  it("acknowledged entries are read back after a restart, across many segments", async () => {
     const options: WalOptions = { clock: systemClock, logger: silentLogger, segmentBytes: 4096 };
     const wal = await createWal(path.join(dir, "wal"), METADATA, options);
     for (let i = 1; i <= 200; i++) await wal.save(state(i - 1), [entry(i, "x".repeat(i))]);
@@ -304,7 +304,7 @@ describe("save()", () => {
     expect((await readWal("/d/wal", START, { fileSystem: files })).entries[0]?.data?.length).toBe(5000);
   });
 
-  it("writes zeros ahead of small batches, after all records and within the segment", async () => {
+  it("preallocates zeros for small batches, after the last record and within the segment", async () => {
     const segmentBytes = 1024 * 1024;
     const files = new MemoryFiles();
     const wal = await createWal("/d/wal", METADATA, memoryOptions(files, segmentBytes));
@@ -332,7 +332,7 @@ describe("save()", () => {
     expect(entries.map(({ index }) => index)).toEqual(Array.from({ length: 59 }, (_, i) => i + 1));
   });
 
-  it("succeeds if there is no space for the zeros ahead", async () => {
+  it("succeeds if there is no space to preallocate zeros", async () => {
     const files = new MemoryFiles();
     const wal = await createWal("/d/wal", METADATA, memoryOptions(files, 4 * 1024 * 1024));
     let refused = 0;
@@ -378,7 +378,7 @@ describe("save()", () => {
 });
 
 describe("opening", () => {
-  it("refuses to create a log over an existing one, and replaces leftovers of a creation", async () => {
+  it("refuses to create a log over an existing one, and replaces leftovers of an interrupted creation", async () => {
     const files = new MemoryFiles();
     await files.makeDirectory("/d/wal.tmp");
     files.setBytes("/d/wal.tmp/rest", Buffer.from("x"));
@@ -437,7 +437,7 @@ describe("opening", () => {
     expect(await tailAfter({ index: 7, term: 1 }, entries(1, 9, 1))).toEqual([8, 9]);
     // A later leader replaced the entries from 5 on, and nothing follows the snapshot.
     expect(await tailAfter({ index: 6, term: 2 }, entries(1, 9, 1), entries(5, 6, 2))).toEqual([]);
-    // The snapshot came from a leader whose log has another entry at its index.
+    // The snapshot came from a leader whose log has a different entry at the snapshot's index.
     expect(await tailAfter({ index: 7, term: 2 }, entries(1, 9, 1))).toEqual([]);
     // `etcdutl backup` writes the entries first, and none at the snapshot's index.
     expect(await tailAfter({ index: 7, term: 1 }, entries(8, 9, 1))).toEqual([8, 9]);
@@ -580,12 +580,12 @@ describe("crashes", () => {
       [model.state.term, String(model.state.vote), model.state.commit],
     ]);
 
-  /** Simulates a process that dies at a random operation on a machine that loses unsynced data, three times. */
+  /** Crashes a writer three times, each at a random operation, on a machine that loses unsynced data. */
   async function crashOnce(seed: number): Promise<void> {
     const random = new SeededRandom(seed);
     const chance = (bound: number) => random.below(bound);
     const segmentBytes = 1024 + chance(3000);
-    // The clock is stopped, so that the calling thread may always block on the disk if its callers allow it.
+    // The clock is stopped, so no sync counts as slow, and the WAL may always block if its callers allow it.
     const options = () => ({ ...memoryOptions(files, segmentBytes), clock: new VirtualClock() });
     let files = new MemoryFiles();
     let model: Model = { entries: [], state: HardState.create() };
@@ -706,7 +706,7 @@ async function freePort(): Promise<number> {
 }
 
 describe.skipIf(!realBin)("a real etcd (ETCD_REAL_BIN)", () => {
-  it("starts on a log written here, and its log can be opened here afterwards", async () => {
+  it("starts on a log from createWal(), and openWal() reads the log afterwards", async () => {
     const peerUrl = `http://127.0.0.1:${await freePort()}`;
     const clientUrl = `http://127.0.0.1:${await freePort()}`;
     const nodeId = computeMemberId([peerUrl], { token: "etcd-cluster" });

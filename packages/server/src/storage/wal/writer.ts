@@ -6,9 +6,9 @@
  * ```
  *
  * `save` encodes immediately into the open batch. A single loop takes the batch, writes it, syncs once
- * and resolves all waiting callers; records saved in the meantime form the next batch. Segments end during encoding,
- * because the CRC chain continues in the next segment's header: the batch that exceeds the limit is sealed and is the
- * last one of its file, and the new open batch starts with CRC, metadata and state.
+ * and resolves all waiting callers; records saved in the meantime form the next batch. Segment boundaries are chosen
+ * during encoding, because the CRC chain continues in the next segment's header. The batch that exceeds the limit is
+ * sealed and is the last one of its file, and the new open batch starts with CRC, metadata and state.
  *
  * Small batches are written on the calling thread (a copy into the page cache), and only the fdatasync runs in another
  * thread, which costs two thread switches. If the calling thread has no other work and the disk is fast, it may block
@@ -21,8 +21,8 @@
  *
  * It does pay off to write some zeros ahead of small batches. Syncing data in a hole must allocate blocks, which
  * involves the file system's journal; syncing data over zeros only writes the data. With other load on the same disk,
- * for batches of 500, 3,500 and 20,000 bytes: 145, 200 and 300 us at the median in a hole, 133, 130 and 175 us on
- * zeros, with 58, 74 and 102 us of CPU against 48, 47 and 60. From 80,000 bytes on there is no difference.
+ * batches of 500, 3,500 and 20,000 bytes took a median of 145, 200 and 300 us in a hole (CPU: 58, 74 and 102 us), and
+ * 133, 130 and 175 us on zeros (CPU: 48, 47 and 60 us). From 80,000 bytes on there is no difference.
  */
 import path from "node:path";
 import { assert } from "../../lib/assert.ts";
@@ -363,8 +363,8 @@ export class WalWriter implements Wal {
 
   /**
    * Writes zeros after all records, where they do no harm. They need no sync of their own, because the next batch's
-   * covers them; of two concurrent syncs on one descriptor, only one would report an error. A failure here is ignored:
-   * writing the records will report it.
+   * sync covers them; besides, of two concurrent syncs on one descriptor, only one would report an error. A failure
+   * here is ignored: writing the records will report it.
    */
   #writeZerosAhead(isLast: boolean, length: number): void {
     const file = this.#file;
@@ -445,7 +445,7 @@ export class WalWriter implements Wal {
   /**
    * Truncates the file to its synced part. After a failed sync, the page cache still has data that the disk may lack
    * and that no later sync writes. A restarted member would rely on entries that disappear at the next power failure.
-   * None of them has been acknowledged.
+   * None of these entries has been acknowledged.
    */
   async #dropUnsynced(): Promise<void> {
     if (this.#options.unsafeNoFsync) return;

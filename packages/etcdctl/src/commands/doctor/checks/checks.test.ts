@@ -60,7 +60,7 @@ const rows: readonly (readonly [string, Readonly<Record<string, MemberChanges>>,
     "problem: apply (c): 300 ms on average (1 time in 5 s)",
   ],
   [
-    "a slow link, and names its ends",
+    "a slow link, and name the members at both ends",
     {
       a: {
         metrics: [
@@ -90,7 +90,7 @@ const rows: readonly (readonly [string, Readonly<Record<string, MemberChanges>>,
     "problem: reads (b): a linearizable read fails: etcdserver: request timed out",
   ],
   [
-    "large values, once",
+    "large values, and report them once for all members",
     Object.fromEntries(
       ["a", "b", "c"].map((name) => [
         name,
@@ -147,7 +147,7 @@ const rows: readonly (readonly [string, Readonly<Record<string, MemberChanges>>,
     "notice: lag (b): it lacks 2 entries that were committed 5 s ago, and has applied 6 since then",
   ],
   [
-    "a learner that could vote",
+    "a learner that is ready for promotion",
     { d: { isLearner: true } },
     "notice: lag (d): the learner has caught up, but does not vote yet",
   ],
@@ -167,7 +167,7 @@ const rows: readonly (readonly [string, Readonly<Record<string, MemberChanges>>,
     "notice: quota (b): 900 MB of the database are free, and could be returned to the disk",
   ],
   [
-    "an alarm, once",
+    "an alarm, and report it once although every member lists it",
     Object.fromEntries(["a", "b", "c"].map((name) => [name, { status: { errors: ["memberID:2 alarm:NOSPACE "] } }])),
     "problem: alarm (b): the alarm NOSPACE is raised: the cluster refuses writes",
   ],
@@ -212,7 +212,7 @@ test.each(rows)("the checks find %s", (_, changes, finding) => {
   expect(found(examined(changes))).toEqual([finding]);
 });
 
-test("checkConnections() distinguishes an unreachable member that the others still reach from a lost one", () => {
+test("checkConnections() distinguishes a lost member from one that only this machine cannot reach", () => {
   const outage = { step: "tcp", problem: "no route", advice: "check the address" } as const;
   const peers = [
     'etcd_network_active_peers{Local="1",Remote="2"} 1',
@@ -236,11 +236,11 @@ test("checkQuorum() finds a lost quorum, and the members that are missing", () =
 const DAY_MS = 86_400_000;
 
 test.each([
-  ["expired yesterday", -1, 365, "problem: certificate (a): the server certificate expired on 2026-01-01"],
+  ["that expired yesterday", -1, 365, "problem: certificate (a): the server certificate expired on 2026-01-01"],
   ["about to expire", 3.5, 365, "problem: certificate (a): the server certificate expires in 3 days, on 2026-01-05"],
-  ["to be renewed", 20, 365, "notice: certificate (a): the server certificate expires in 20 days, on 2026-01-22"],
+  ["due for renewal", 20, 365, "notice: certificate (a): the server certificate expires in 20 days, on 2026-01-22"],
   ["that is fresh", 200, 365, undefined],
-  ["that always lives for a few days", 3, 4, undefined],
+  ["that is short-lived by design", 3, 4, undefined],
 ] as const)("checkCertificates() judges a certificate %s", (_, daysLeft, daysInAll, finding) => {
   const { nowMs } = examined();
   const validToMs = nowMs + daysLeft * DAY_MS;

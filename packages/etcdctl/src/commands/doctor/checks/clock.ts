@@ -4,7 +4,7 @@ import { type Finding, formatMs } from "../finding.ts";
 /** Above this difference, etcd logs "prober found high clock drift". */
 const DIFFERENCE_MS = 1_000;
 
-/** Returns bounds on how far a member's clock is ahead of ours, from a Date header, which has whole seconds. */
+/** Returns bounds on how far a member's clock is ahead of ours, from a Date header (1 s resolution). */
 export function clockRange(answer: { sentMs: number; receivedMs: number; date: string }): Range | undefined {
   const dateMs = Date.parse(answer.date);
   if (Number.isNaN(dateMs)) return undefined;

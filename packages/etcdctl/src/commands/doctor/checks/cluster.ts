@@ -43,7 +43,7 @@ export const checkConnections = ({ members }: Examination): readonly Finding[] =
       return [{ ...finding, text, source: "member list", next: "etcdctl member list" }];
     }
     if (!outage) return [];
-    // Behind a proxy or a firewall only some members may be reached from here.
+    // A proxy or a firewall may make some members unreachable from this machine.
     const isUnreachable = outage.step === "dns" || outage.step === "tcp";
     const peer = members.find(({ metrics }) => id && metrics?.last.value(ACTIVE_PEERS, { Remote: hexId(id) }));
     if (isUnreachable && peer) {
@@ -65,10 +65,10 @@ function nextOf(step: Outage["step"], name: string, endpoint: string): Pick<Find
 
 const LEADER_CHANGES = "etcd_server_leader_changes_seen_total";
 const HOUR_SECONDS = 3_600;
-/** Number of changes that are normal, because starts and upgrades cause them. */
+/** Up to this many leader changes are normal, because starts and upgrades cause some. */
 const USUAL_CHANGES = 3;
 
-/** Finds elections between the two samples, and frequent ones since the start of a member. */
+/** Finds elections between the two samples, and frequent leader changes since a member started. */
 export function checkLeaderChanges({ members, intervalMs, nowMs }: Examination): readonly Finding[] {
   const finding = { step: "leader changes" } as const;
   const next = "journalctl -u etcd | grep -i leader | tail";

@@ -8,7 +8,7 @@ interface Limits {
   /** Thresholds for the average duration: for a notice, and for a problem. */
   readonly noticeMs: number;
   readonly problemMs: number;
-  /** A single longer duration is a problem, because other members may mistake it for a failure. */
+  /** Threshold for a single duration. Such a stall is a problem: other members may mistake it for a failure. */
   readonly stallMs: number;
 }
 
@@ -62,7 +62,7 @@ export const checkDurations = ({ members, intervalMs }: Examination): readonly F
     }),
   );
 
-/** Old durations are reported only if they were slow on average: the problem may be over. */
+/** Durations from before the first sample are reported only if their average is slow: the problem may be over. */
 function severityOf({ meanMs, slowestMs, isRecent }: Timing, limits: Limits): Finding["severity"] | undefined {
   const isSlow = meanMs >= limits.problemMs;
   if (isRecent)
@@ -79,8 +79,8 @@ function formatTiming({ count, meanMs, slowestMs, isRecent }: Timing, intervalMs
 
 export const ROUND_TRIP = "etcd_network_peer_round_trip_time_seconds";
 /**
- * etcd recommends a heartbeat interval of about one round trip, and an election timeout of ten. The default interval is
- * 100 ms.
+ * etcd recommends a heartbeat interval of about one round trip, and an election timeout of ten round trips. The default
+ * heartbeat interval is 100 ms.
  */
 const ROUND_TRIP_LIMITS = { noticeMs: 50, problemMs: 100, stallMs: 500 };
 

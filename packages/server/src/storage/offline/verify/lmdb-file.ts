@@ -280,7 +280,7 @@ class ComparedTable implements IndexTable {
     if (this.#isDone) return;
     const rows = this.#rows;
     if (rows.next() && rows.key.equals(key) && rows.value.equals(value)) return;
-    // After one difference, further ones mean nothing; one is enough for a rebuild.
+    // Report only the first difference: later ones may follow from it, and one is enough to require a rebuild.
     this.#isDone = true;
     this.#onDifference(`"${this.#name}" does not match the keys, starting at row ${Math.max(1, rows.entries)}`);
   }

@@ -17,10 +17,10 @@ export interface Finding {
   readonly consequence: string;
 }
 
-/** End of a consequence that names lost data. */
+/** Suffix for `consequence` texts that report lost data. */
 export const LOST = "lost on this member: restore a snapshot, or remove the member and add it again";
 
-/** Findings reported per file; a damaged file may have any number, so further ones are only counted. */
+/** Maximum number of findings listed per file; a damaged file may have any number, so further ones are only counted. */
 const FINDINGS_PER_FILE_MAX = 50;
 
 /** Adds findings about one file or directory. */

@@ -25,7 +25,7 @@ export function newRowFacts(): RowFacts {
 
 const text = (bytes: Uint8Array): string => JSON.stringify(keyString(bytes.subarray(0, 64)));
 
-/** Describes a row: `revision 12 of key "a"`; for a damaged one, as far as it can be read. */
+/** Describes a row: `revision 12 of key "a"`; a damaged row is described as far as it can be read. */
 export function describeRow(bucket: string, key: Uint8Array, value: Uint8Array): string {
   if (bucket !== "key" || key.length < REVISION_BYTES) return `row ${text(key)} of "${bucket}"`;
   try {
