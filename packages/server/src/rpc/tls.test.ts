@@ -281,7 +281,7 @@ describe("createTlsAcceptor()", () => {
     expect(await warned).toMatchObject({ error: "tls: client didn't provide a certificate" });
   });
 
-  it("refuses a certificate of another CA, and logs its names", async () => {
+  it("refuses a certificate of another CA", async () => {
     const { port, warned } = await serveWith({ trustedCaFile: file("ca.pem") });
     const mine = authority;
     const keys = authorityKeys;
@@ -292,9 +292,20 @@ describe("createTlsAcceptor()", () => {
     expect(await refusalOf(port, stranger)).toBe("remote error: tls: unknown certificate authority");
     expect(await warned).toMatchObject({
       error: "tls: failed to verify certificate: x509: certificate signed by unknown authority",
-      "dns-names": ["stranger.example"],
-      "ip-addresses": ["127.0.0.1"],
     });
+  });
+
+  it.each(["TLSv1.2", "TLSv1.3"] as const)("does not read an untrusted certificate in %s", async (maxVersion) => {
+    const { port } = await serveWith({ trustedCaFile: file("ca.pem") });
+    const der = Buffer.from(new x509.X509Certificate(alice.cert).rawData);
+    // Changes the type of the CN from a string to a sequence, which aborts Node 24 when it is read.
+    der[der.indexOf("alice") - 2] = 0x30;
+    const cert = x509.PemConverter.encode(der, "CERTIFICATE");
+    const read = vi.spyOn(tls.TLSSocket.prototype, "getPeerCertificate");
+    onTestFinished(() => read.mockRestore());
+    const options = { cert, key: alice.key, maxVersion, ca: [], rejectUnauthorized: false };
+    expect(await refusalOf(port, options)).toBe("remote error: tls: unknown certificate authority");
+    expect(read).not.toHaveBeenCalled();
   });
 
   it.each([
@@ -318,6 +329,7 @@ describe("createTlsAcceptor()", () => {
     expect(await warned).toMatchObject({
       "remote-addr": expect.stringMatching(/^127\.0\.0\.1:/),
       "dns-names": ["alice.example"],
+      "ip-addresses": ["127.0.0.1"],
       error: "client certificate authentication failed",
     });
   });

@@ -165,6 +165,23 @@ export function checkNames(
   }
 }
 
+/**
+ * Returns the client's certificate; throws if it is missing or not trusted. The handshake must be complete, or
+ * `verifyError()` crashes. An untrusted certificate is never read: a name in it that is not a string aborts Node 24.
+ */
+function trustedCertificateOf(secure: TLSSocket): PeerCertificate {
+  const verifyError = (
+    secure as unknown as { _handle: { verifyError(): (Error & { code?: string }) | null } }
+  )._handle.verifyError();
+  if (verifyError) {
+    const text = verifyErrorText(verifyError);
+    throw new CertificateError(text, verifyAlerts[text]);
+  }
+  const certificate = secure.getPeerCertificate();
+  if (certificate?.raw === undefined) throw new Error("tls: client didn't provide a certificate");
+  return certificate;
+}
+
 /** Translates OpenSSL's handshake errors to Go's texts. */
 function handshakeText(error: Error & { readonly code?: string }): string {
   if (/unknown protocol|wrong version number|http request/i.test(error.message)) {
@@ -227,9 +244,8 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
   };
   context();
 
-  const logRejection = (raw: Socket, secure: TLSSocket | undefined, error: string) => {
-    const certificate = secure?.getPeerCertificate();
-    const names = certificate?.raw ? alternativeNames(certificate) : undefined;
+  const logRejection = (raw: Socket, secure: TLSSocket | undefined, error: string, certificate?: PeerCertificate) => {
+    const names = certificate && alternativeNames(certificate);
     // Port scanners and load balancer health checks connect and disconnect (debug level in etcd since 3.5.24).
     logger[error === "EOF" ? "debug" : "warn"](`rejected connection on ${side} endpoint`, {
       "remote-addr": remoteAddressOf(raw),
@@ -245,16 +261,8 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
     (secure ?? raw).destroy();
   };
 
-  /** Throws if the client's certificate is missing or refused. */
-  const checkCertificate = (secure: TLSSocket, certificate: PeerCertificate): void => {
-    if (certificate?.raw === undefined) throw new Error("tls: client didn't provide a certificate");
-    const verifyError = (
-      secure as unknown as { _handle: { verifyError(): (Error & { code?: string }) | null } }
-    )._handle.verifyError();
-    if (verifyError) {
-      const text = verifyErrorText(verifyError);
-      throw new CertificateError(text, verifyAlerts[text]);
-    }
+  /** Throws if a trusted certificate is refused. */
+  const checkCertificate = (certificate: PeerCertificate): void => {
     checkNames(certificate, settings);
     if (settings.crlFile !== "" && isRevoked(readPem(settings.crlFile), certificate.serialNumber)) {
       const serial = certificate.serialNumber.toLowerCase().replace(/^0+/, "");
@@ -313,15 +321,16 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
         if (isDirect) setImmediate(() => closeIfReset(secure));
         // Reset this flag as a tls.Server would.
         (secure as unknown as { secureConnecting: boolean }).secureConnecting = false;
+        let certificate: PeerCertificate | undefined;
         try {
-          const certificate = wantsCertificate ? secure.getPeerCertificate() : undefined;
-          // No await before this check: an alert can only be sent during the "secure" event.
-          if (certificate !== undefined) checkCertificate(secure, certificate);
+          // No await before these checks: an alert can only be sent during the "secure" event.
+          certificate = wantsCertificate ? trustedCertificateOf(secure) : undefined;
+          if (certificate !== undefined) checkCertificate(certificate);
           const commonName = await (certificate && identify(certificate, raw));
           directHandshakes.delete(raw);
           if (!secure.destroyed) onSecure(secure, commonName);
         } catch (error) {
-          logRejection(raw, secure, (error as Error).message);
+          logRejection(raw, secure, (error as Error).message, certificate);
           if (error instanceof CertificateError) sendAlert?.(error.alert);
           secure.destroy();
         }
