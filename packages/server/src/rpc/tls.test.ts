@@ -445,6 +445,25 @@ describe("createTlsAcceptor()", () => {
     expect((await warned)["error"]).toBe("tls: first record does not look like a TLS handshake");
   });
 
+  it("closes a connection that half-closes between its handshake and its acceptance", async () => {
+    const files = { certFile: file("cert.pem"), keyFile: file("key.pem"), trustedCaFile: file("ca.pem") };
+    const acceptor = createTlsAcceptor({
+      settings: { ...base, ...files },
+      logger: silentLogger,
+      side: "peer",
+      prefersHttp2: false,
+      refuse: () => deferred<undefined>().promise,
+    });
+    const port = net.createServer({ allowHalfOpen: true }, (raw) => acceptor.accept(raw, () => {}));
+    onTestFinished(() => void port.close());
+    await once(port.listen(0, "127.0.0.1"), "listening");
+    const address = { host: "127.0.0.1", port: (port.address() as net.AddressInfo).port };
+    const socket = tls.connect({ ...address, rejectUnauthorized: false, ...alice }).resume();
+    onTestFinished(() => void socket.destroy());
+    await once(socket, "secureConnect");
+    await once(socket.end(), "close");
+  });
+
   it("uses a new certificate without a restart", async () => {
     const { port } = await serveWith({});
     const serialOf = () =>

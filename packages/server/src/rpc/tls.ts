@@ -316,7 +316,6 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
       secure.once("secure", async () => {
         secure.setTimeout(0, onTimeout);
         secure.off("error", onError);
-        secure.off("end", onEnd);
         secure.on("error", () => {});
         if (isDirect) setImmediate(() => closeIfReset(secure));
         // Reset this flag as a tls.Server would.
@@ -328,6 +327,8 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
           if (certificate !== undefined) checkCertificate(certificate);
           const commonName = await (certificate && identify(certificate, raw));
           directHandshakes.delete(raw);
+          // Not earlier: the next owner would miss an "end" during the wait, and never close the connection.
+          secure.off("end", onEnd);
           if (!secure.destroyed) onSecure(secure, commonName);
         } catch (error) {
           logRejection(raw, secure, (error as Error).message, certificate);
