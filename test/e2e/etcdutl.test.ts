@@ -1,6 +1,6 @@
 /**
- * Tests etcdutl with data of the real server and ours. Requires ETCD_REAL_BIN (a folder with etcd 3.5's programs);
- * ETCD_REAL_34_BIN adds tests with data of etcd 3.4.
+ * Tests etcdutl on data written by the real etcd and by our server. Requires ETCD_REAL_BIN (a folder with etcd 3.5's
+ * programs); ETCD_REAL_34_BIN adds tests with data of etcd 3.4.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -83,7 +83,7 @@ async function clean(dataDir: string): Promise<void> {
 
 describe("a member's data", () => {
   it.skipIf(!realBin)(
-    "migrates from the real server to ours with migrate and defrag, and back, unchanged",
+    "is unchanged by defrag and by migrating from the real etcd to our server and back",
     async () => {
       const real = realBin as string;
       using folder = temporaryFolder("utl-migrate");
@@ -209,7 +209,7 @@ describe("a member's data", () => {
     await atStop("3.5", ours, realBin as string, before);
   });
 
-  it.skipIf(!realBin)("written by a real etcd is not lost if an older database of ours exists beside it", async () => {
+  it.skipIf(!realBin)("is not lost if a stale db.lmdb exists next to a real etcd's newer database", async () => {
     const real = realBin as string;
     using folder = temporaryFolder("utl-overtaken");
     for (const [what, flags] of [

@@ -173,9 +173,9 @@ export class Client extends Keyspace implements AsyncDisposable {
 
   /**
    * Returns whether to repeat a call that the server rejected because of its token or auth revision. The server has not
-   * executed it. With a username, fetches a new token first. With a client certificate, the users or roles have changed
-   * during the call, so it can be repeated as it is. This may happen again, so there are at most 100 attempts, as in
-   * etcd.
+   * executed it. If the client uses a password or a token function, fetches a new token first. With a client
+   * certificate, the rejection means that users or roles changed during the call, so the call is retried unchanged. A
+   * retry can be rejected too, so attempts are limited to 100, as in etcd.
    */
   async #renewLoginIfStale(path: string, error: unknown, attempt: number, options: CallOptions): Promise<boolean> {
     if (attempt + 1 >= ATTEMPTS_MAX || path === Auth.methods.authenticate.path) return false;

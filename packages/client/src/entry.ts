@@ -74,7 +74,8 @@ export function decodeKey(key: Uint8Array): string {
 }
 
 /**
- * Resolves to the entry, or to null if the key does not exist. The methods return its converted value instead, or null.
+ * Resolves to the entry, or to null if the key does not exist. Each method resolves to the entry's value in the
+ * requested format, or to null if the key does not exist.
  */
 export interface PendingEntry extends Promise<Entry | null> {
   string(): Promise<string | null>;

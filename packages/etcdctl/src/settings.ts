@@ -37,7 +37,8 @@ export function applyEnvironment(flags: Flags, globalNames: readonly string[], i
     const value = io.env[key];
     if (!value) continue;
     flags.setFromEnvironment(name, value);
-    // etcdctl 3.5 sets the deadline of most commands before it reads this variable, so 0 does not time them out.
+    // Ignore ETCDCTL_COMMAND_TIMEOUT <= 0 instead of timing out immediately. This matches etcdctl 3.5, where most
+    // commands set their deadline before the variable is read.
     if (name === "command-timeout" && flags.milliseconds(name) <= 0) flags.reset(name);
   }
   for (const [key, value] of Object.entries(io.env)) {

@@ -32,7 +32,7 @@ export interface RecipeClient extends Pick<Keyspace, "call"> {
   };
 }
 
-/** A lease, and the client that its owner uses. */
+/** Owner of a lock or election key: the key's lease, and the client for its requests. */
 export interface Holder {
   readonly client: RecipeClient;
   readonly leaseId: bigint;

@@ -16,7 +16,7 @@ export interface MethodInfo<Request = never, Response = never> {
   readonly routes: readonly string[];
 }
 
-/** A codec of a possibly unspecified message type: `never` stands for "any", so that every codec is assignable. */
+/** Codec for messages of type `T`. `T = never` means any message type: every codec is assignable to that form. */
 export type MessageCodec<T> = [T] extends [never] ? Pick<Codec<never>, "typeName" | "fields"> : Codec<T>;
 
 /** Descriptor of a service; methods are keyed by their names in camelCase. */

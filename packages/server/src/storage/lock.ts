@@ -1,13 +1,13 @@
 /**
  * Exclusive lock on a member's directory.
  *
- * Node cannot lock files. But the kernel closes a listening socket when its process ends, for whatever reason; and a
- * Unix socket in the directory is reachable for every process on the machine that sees the directory, whatever its
- * network or PID namespace. So two containers that share a volume exclude each other.
+ * Node cannot lock files, so the lock is a listening Unix socket in the directory. The kernel closes the socket when
+ * its process ends, even after a crash. Any process on the machine that sees the directory can connect to the socket,
+ * regardless of its network or PID namespace. So two containers that share a volume exclude each other.
  *
  * Each process that wants the lock is a candidate with its own socket, `lock.<random>.sock`:
  *
- * 1. Listen under a temporary name, then rename. So a socket with a final name listens unless its owner is dead.
+ * 1. Listen under a temporary name, then rename. A `.sock` file thus refuses connections only if its owner is dead.
  * 2. Only then list the directory and connect to every other socket. The candidate gets the lock if all are dead.
  *
  * Safety: of two processes that have completed step 1, the later one finds the socket of the earlier one in step 2, so
@@ -15,7 +15,7 @@
  *
  * Progress: if candidates find each other, the one whose name sorts first waits for the others to give up.
  *
- * On Windows, a named pipe, which only one process can create, has the same effect within one machine.
+ * On Windows, the lock is a named pipe: only one process on the machine can create a pipe with a given name.
  */
 import { createHash, randomBytes } from "node:crypto";
 import fs from "node:fs/promises";
@@ -31,11 +31,11 @@ const SOCKET_PATH_BYTES_MAX = 103;
 const ID_BYTES = 8;
 const socketName = (id: string) => `lock.${id}.sock`;
 const temporaryName = (id: string) => `lock.${id}.new`;
-/** Time for a live process to answer; one that does not, e.g. because it is stopped, counts as the holder. */
+/** Timeout of a probe. A process that does not answer in time (e.g. it is suspended) counts as the lock holder. */
 const ANSWER_TIMEOUT_MS = 2_000;
-/** Probe attempts while a process closes the connection without answering: it is about to exit or release the lock. */
+/** Maximum probe attempts. A process that is exiting or releasing the lock may disconnect without answering. */
 const ATTEMPTS_MAX = 20;
-/** Number of polls while the other candidates have not given up yet; takes 10 s in total. */
+/** Maximum number of polls while waiting for the other candidates to give up (10 s in total). */
 const CANDIDATE_POLLS_MAX = 500;
 const POLL_INTERVAL_MS = 20;
 

@@ -1,9 +1,9 @@
 /**
  * Checksums of rows. LMDB has none, so a bit flipped by the disk would be served as data. Therefore, in the rows of
  * etcd's own buckets, the value is followed by the CRC-32C of key and value (four bytes, little endian). Rows of the
- * index tables have none: they are derived from `key`, and `etcdutl verify` compares them with it. Reads for requests
- * do not verify the checksums; exports, `etcdutl verify` and offline copies do. An online defragmentation copies
- * them unverified.
+ * index tables have no checksum: they are derived from the `key` bucket, and `etcdutl verify` checks them against that
+ * bucket. Reads that serve client requests do not verify the checksums; exports, `etcdutl verify` and offline copies
+ * do. An online defragmentation copies them unverified.
  *
  * A file with checksums contains a database named {@link SUMS_MARK}. Files created before checksums were introduced
  * have neither the mark nor checksums until a defragmentation or a migration rewrites them.

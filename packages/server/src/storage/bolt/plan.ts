@@ -1,6 +1,6 @@
 /**
- * Plans the layout of a bbolt file from the lengths of its rows alone. The file can then be sent from its first byte,
- * although the meta pages refer to pages at its end. The layout matches writer.ts exactly.
+ * Plans the layout of a bbolt file from the lengths of its rows alone. The file can then be streamed in order, although
+ * the meta pages at its start refer to pages at its end. The layout matches writer.ts exactly.
  */
 import { TreeLevels } from "../tree-levels.ts";
 import { BUCKET_HEADER_BYTES, ELEMENT_BYTES, PAGE_HEADER_BYTES } from "./format.ts";
@@ -31,7 +31,7 @@ interface KeyLength {
   readonly length: number;
 }
 
-/** Plans the file. Names must ascend. Uses two bytes of memory per leaf. */
+/** Plans the file. `buckets` must be sorted in ascending order. Uses two bytes of memory per leaf. */
 export function planBolt(
   source: RowSizes,
   buckets: readonly string[],
