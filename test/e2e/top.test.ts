@@ -22,7 +22,7 @@ test.skipIf(!hasScript)(
     const env = { NO_COLOR: "1" };
 
     const screen = new Terminal(["sh", "-c", `${top} && stty -a`], env);
-    await screen.waitFor("2 of 2 members answer, m");
+    await screen.waitFor("2 of 2 members answer, leader m");
     await until("the writes are on the screen", async () => {
       await ctl(first, "put", "/jobs/1", "x");
       return /\d +\d+ B +\/jobs\/\r?\n/.test(screen.shown);
@@ -30,7 +30,7 @@ test.skipIf(!hasScript)(
     await second.kill();
     await screen.waitFor(/1 of 2 members answer.*m1 does not answer \(for \d+s\): connection refused/s);
     await using _again = await launchAt(secondConfig, configs);
-    await screen.waitFor(/m1 does not answer.*2 of 2 members answer, m/s);
+    await screen.waitFor(/m1 does not answer.*2 of 2 members answer, leader m/s);
     await screen.answer(HELP_LINE, "q");
     expect(await screen.end()).toBe(0);
     expect(screen.shown.split(RESTORED)[1]).toMatch(/ icanon /);
