@@ -82,45 +82,42 @@ async function clean(dataDir: string): Promise<void> {
 }
 
 describe("a member's data", () => {
-  it.skipIf(!realBin)(
-    "is unchanged by defrag and by migrating from the real etcd to our server and back",
-    async () => {
-      const real = realBin as string;
-      using folder = temporaryFolder("utl-migrate");
-      const dataDir = path.join(folder.path, "m.etcd");
-      const snapDir = path.join(dataDir, "member", "snap");
-      let before: string;
-      {
-        await using member = await Member.start({
-          dataDir,
-          bin: real,
-          flags: ["--snapshot-count", "20", ...SMALL_QUOTA],
-        });
-        await writeHistory(member, real);
-        await raiseNoSpace(member, real);
-        before = await seen(member);
-        await member.stop();
-      }
-      await clean(dataDir);
-      await utl("defrag", "--data-dir", dataDir);
-      await atStop("defragmented bbolt", dataDir, real, before);
-      await utl("migrate", "--data-dir", dataDir, "--to", "lmdb");
-      expect(fs.existsSync(path.join(snapDir, "db"))).toBe(false);
-      await clean(dataDir);
-      await atStop("lmdb", dataDir, ourBin, before);
-      await utl("defrag", "--data-dir", dataDir);
-      await clean(dataDir);
-      await atStop("defragmented lmdb", dataDir, ourBin, before);
-      await utl("migrate", "--data-dir", dataDir, "--to", "bbolt");
-      expect(fs.readdirSync(snapDir).filter((name) => name.startsWith("db"))).toEqual(["db"]);
-      await clean(dataDir);
-      await atStop("back in bbolt", dataDir, real, before);
-      // Migrating to 3.6 and back adds and removes the version field of 3.6.
-      await utl("migrate", "--data-dir", dataDir, "--target-version", "3.6");
-      await utl("migrate", "--data-dir", dataDir, "--target-version", "3.5");
-      await atStop("after 3.6 and back", dataDir, real, before);
-    },
-  );
+  it.skipIf(!realBin)("is unchanged by defrag and by migrating from the real etcd to our server and back", async () => {
+    const real = realBin as string;
+    using folder = temporaryFolder("utl-migrate");
+    const dataDir = path.join(folder.path, "m.etcd");
+    const snapDir = path.join(dataDir, "member", "snap");
+    let before: string;
+    {
+      await using member = await Member.start({
+        dataDir,
+        bin: real,
+        flags: ["--snapshot-count", "20", ...SMALL_QUOTA],
+      });
+      await writeHistory(member, real);
+      await raiseNoSpace(member, real);
+      before = await seen(member);
+      await member.stop();
+    }
+    await clean(dataDir);
+    await utl("defrag", "--data-dir", dataDir);
+    await atStop("defragmented bbolt", dataDir, real, before);
+    await utl("migrate", "--data-dir", dataDir, "--to", "lmdb");
+    expect(fs.existsSync(path.join(snapDir, "db"))).toBe(false);
+    await clean(dataDir);
+    await atStop("lmdb", dataDir, ourBin, before);
+    await utl("defrag", "--data-dir", dataDir);
+    await clean(dataDir);
+    await atStop("defragmented lmdb", dataDir, ourBin, before);
+    await utl("migrate", "--data-dir", dataDir, "--to", "bbolt");
+    expect(fs.readdirSync(snapDir).filter((name) => name.startsWith("db"))).toEqual(["db"]);
+    await clean(dataDir);
+    await atStop("back in bbolt", dataDir, real, before);
+    // Migrating to 3.6 and back adds and removes the version field of 3.6.
+    await utl("migrate", "--data-dir", dataDir, "--target-version", "3.6");
+    await utl("migrate", "--data-dir", dataDir, "--target-version", "3.5");
+    await atStop("after 3.6 and back", dataDir, real, before);
+  });
 
   it.skipIf(!realBin)(
     "is restored from a snapshot on either server, and snapshot status matches the real tool's",
