@@ -67,6 +67,9 @@ export const APPLIED_INDEX_WAIT_MS = 5000;
 
 export const LEASE_REVOKES_IN_FLIGHT_MAX = 16;
 
+/** Time between checks whether another expired lease may be revoked, while at the limit above. Not from etcd. */
+export const LEASE_REVOKES_POLL_MS = 10;
+
 export const CLUSTER_VERSION_CHECK_MS = 4000;
 export const FILE_PURGE_INTERVAL_MS = 30_000;
 export const PUBLISH_RETRY_MS = 500;

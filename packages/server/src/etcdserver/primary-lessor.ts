@@ -4,7 +4,7 @@ import { EXPIRED_LEASE_SCAN_MS } from "../lease/index.ts";
 import { hex16, hexId } from "../lib/bytes.ts";
 import { orAborted } from "../lib/wait.ts";
 import type { RequestContext } from "./api-types.ts";
-import { LEASE_REVOKES_IN_FLIGHT_MAX, RENEWAL_WAIT_MS } from "./limits.ts";
+import { LEASE_REVOKES_IN_FLIGHT_MAX, LEASE_REVOKES_POLL_MS, RENEWAL_WAIT_MS } from "./limits.ts";
 import type { PendingRevocations } from "./pending-revocations.ts";
 import type { Components, Environment, StateMachine } from "./server-deps.ts";
 
@@ -132,7 +132,9 @@ export class PrimaryLessor {
         continue;
       }
       for (const id of expired) {
-        while (inFlight >= LEASE_REVOKES_IN_FLIGHT_MAX && !stop.aborted) await clock.sleep(10, stop).catch(() => {});
+        while (inFlight >= LEASE_REVOKES_IN_FLIGHT_MAX && !stop.aborted) {
+          await clock.sleep(LEASE_REVOKES_POLL_MS, stop).catch(() => {});
+        }
         inFlight++;
         void this.#revokeExpired(id, stop).finally(() => inFlight--);
       }

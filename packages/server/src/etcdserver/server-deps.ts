@@ -89,6 +89,7 @@ export interface Components {
 
 /** Callbacks for recording metrics. */
 export interface ServerObserver {
+  /** A request was proposed. Not a metric: boot.ts uses it to slow down background work while clients write. */
   proposed?(): void;
   proposalFailed?(): void;
   leaderChanged?(hasLeader: boolean): void;
