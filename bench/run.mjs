@@ -14,8 +14,8 @@
 //     --profile        write a CPU profile of our server for each row, next to the results
 //
 // Prints a table, and writes it to bench/results/ as Markdown, with all values as JSON and an SVG plot. Each row starts
-// from a new data dir or from a new copy of a filled one. Memory is read at the end of a row's load: `own` is anonymous
-// resident memory, `mapped` is file-backed. The last columns show the generator's own CPU time: on a machine with few
+// from a new data dir or from a new copy of a filled one. Resident memory is read at the end of a row's load, and split
+// into `anonymous` and `mapped` (file-backed). `CPU us/op` also shows the generator's CPU time: on a machine with few
 // cores, the generator competes with the server. `CPU ratio` compares the servers' CPU time per operation; it is the
 // value least affected by other load on the machine.
 import fs from "node:fs";

@@ -101,8 +101,8 @@ function keepChunksOf(previous, next) {
 }
 
 /**
- * Writes V8's bytecode next to each CommonJS file, for bin/etcdctl. Only for Node 20, which has no compile cache; it
- * saves about a fifth of a command's CPU time.
+ * Writes V8's bytecode next to each CommonJS file, for bin/etcdctl. Only for Node 20, which has no compile cache. The
+ * bytecode saves about a fifth of a command's CPU time.
  */
 function writeBytecode(folder) {
   for (const name of fs.readdirSync(folder, { recursive: true }).filter((each) => each.endsWith(".cjs"))) {

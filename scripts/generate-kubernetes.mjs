@@ -6,7 +6,7 @@
 //   node scripts/generate-kubernetes.mjs api apimachinery
 //
 // The Go types contain information that the .proto files lack: which fields JSON omits if they are zero, and which are
-// embedded. Objects that Kubernetes has encoded for its own tests become the test data.
+// embedded. The encoded objects from Kubernetes' own tests become our test data.
 import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
@@ -33,7 +33,7 @@ const SPECIAL = new Set([
 const SCALARS = { string: "s", bool: "b", int32: "i", int64: "i", "[]byte": "y" };
 
 /**
- * Parses the types of a Go file: structs as lists of fields, others as the text of their definition.
+ * Parses the types of a Go file. Returns each struct as a list of fields, and any other type as its definition text.
  * @param folder the package's path, which qualifies the names
  */
 export function parseGo(text, folder) {

@@ -5,8 +5,8 @@
 //   npm run torment -- --only http1,http2         only these kinds; --list prints all of them
 //   npm run torment -- --only http1 --seed 17 --cases 1    replays a case; findings print this command
 //   npm run torment -- --p99-ms 20                latency limit of well-behaved clients over the whole run (default 50;
-//                                                 0: none). The limit during one attack is 5 times as high, and is
-//                                                 the only one with --only or --cases
+//                                                 0: none). The limit during one attack is 5 times as high. With
+//                                                 --only or --cases, only that per-attack limit applies
 //   npm run torment -- --bin DIR                  another build: the folder that contains its etcd
 //
 // Starts three members on free ports of 127.0.0.1 and stops them at the end. After each kind of attack, the same

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the Dockerfile without Docker: each stage is a copy-on-write view of this machine, which replaces the base image.
+# Runs the Dockerfile without Docker: each stage uses a copy-on-write view of this machine instead of the base image.
 # Then starts the container's command in a network of its own, waits for the health check, and writes a key. Needs
 # Linux, root, Node and npm; everything disappears with the process.
 set -euo pipefail

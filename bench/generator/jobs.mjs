@@ -153,8 +153,8 @@ async function measured(job, setCounting) {
 }
 
 /**
- * Watches all keys with a prefix on each connection, as the API servers of Kubernetes do: with the previous values, and
- * regular progress requests. Counts the events in the same window as the concurrent loops.
+ * Watches all keys with a prefix on each connection, as the Kubernetes API server does: with prev_kv and regular
+ * progress requests. Counts events during the same measurement window as the job's ClosedLoops.
  */
 class Watchers {
   isCounting = false;

@@ -65,8 +65,8 @@ const CPU_SHARE_MIN = 0.6;
 
 /**
  * Waits for a measurement window. If other load on the machine takes CPU time from the servers, extends the window
- * until they have received enough for a valid measurement, up to a limit. If the servers run in turns, rounds the
- * window up to whole cycles instead, so that each server runs for the same time.
+ * until they have received enough for a valid measurement, up to a limit. If the servers take turns on the CPU
+ * (`cycleMs`), rounds the window up to whole cycles instead, so that each server runs for the same time.
  */
 export async function window(seconds, { pids, cycleMs }) {
   if (cycleMs > 0) return sleep(Math.ceil((seconds * 1000) / cycleMs) * cycleMs);

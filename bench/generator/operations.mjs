@@ -107,7 +107,7 @@ function pages({ prefix, keys, limit, revision }) {
   };
 }
 
-/** Compacts at the revision that was the latest at the previous call, so that watchers have time to catch up. */
+/** Compacts at the `latestRevision` saved by the previous call, so that watchers have time to catch up. */
 function compactions() {
   let revision = 1;
   return {

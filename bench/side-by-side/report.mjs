@@ -121,8 +121,8 @@ const PLOT_WIDTH = 520;
 const escaped = (text) => text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;");
 
 /**
- * Draws one bar per row: how many times better than the peer, on a logarithmic axis where 1 means equal. Goals that are
- * ratios are shown as a line across the bar.
+ * Draws one bar per row: the factor by which our server beats the peer, on a logarithmic axis where 1 means equal.
+ * Goals that are ratios are shown as a line across the bar.
  */
 export function svg(summaries, context) {
   const rows = Object.values(summaries)

@@ -20,7 +20,7 @@ const block = (head, lines, end = "}") => [`${head} {`, ...indented(lines), end]
 const text = (lines) => `${lines.join("\n")}\n`;
 
 /**
- * Returns the declarations of a message; other messages may generate some of the same ones.
+ * Returns the declarations of a message. Some of them may duplicate declarations returned for other messages.
  * @param isLocal whether a message is generated into the same file, so that its functions can be called directly
  */
 export function messageCode(type, { isRecursive, isLocal }) {
@@ -36,7 +36,7 @@ export function messageCode(type, { isRecursive, isLocal }) {
   ];
 }
 
-/** Returns the properties of the TypeScript object: one for each field, or for all `choices` of a oneof. */
+/** Returns the properties of the TypeScript object: one per plain field, and one per oneof with its `choices`. */
 function propertiesOf(fields) {
   const properties = new Map();
   for (const field of fields) {
@@ -192,7 +192,7 @@ function result(f) {
     : `${f.key}: ${f.key} ?? ${name}.create()`;
 }
 
-/** Returns a condition that is true for the tags of these fields, which are in order. */
+/** Returns a condition that is true for the tags of these field numbers, which must be sorted. */
 function knownTest(numbers) {
   const runs = [];
   for (const n of numbers) {

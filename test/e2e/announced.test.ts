@@ -44,7 +44,7 @@ describe("logs", () => {
     const rotated = () =>
       fs.readdirSync(folder.path).filter((name) => /^etcd-\d{4}-\d\d-\d\dT[\d.-]+\.log$/.test(name));
     const seen = new Set<string>();
-    // Use long keys, which are logged in full: each message is logged at most a hundred times per second.
+    // Each message is logged at most a hundred times per second, so fill the log with long keys, logged in full.
     await until("the log has been rotated three times", async () => {
       await Promise.all(Array.from({ length: 200 }, (_, i) => client.kv.put(`${i}${"x".repeat(20_000)}`, "v")));
       for (const name of rotated()) seen.add(name);

@@ -1,7 +1,8 @@
 /**
- * Packs the client library as for npm, and compiles and runs every TypeScript example of its pages with the packed
- * files: each code block, and each code span in the last column of a table headed `@etcd-ts/client`. An example may use
- * `client` and the library's exports without declaring them. `console.log(...); // text` must print that text.
+ * Packs the client library with npm, then compiles and runs every TypeScript example in its docs against that package.
+ * The examples are the code blocks, and the code spans in a table's last column if it is headed `@etcd-ts/client`. An
+ * example may use `client` and the library's exports without declaring them.
+ * `console.log(...); // text` must print that text.
  */
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";

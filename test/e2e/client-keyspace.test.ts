@@ -411,7 +411,7 @@ describe("lock()", () => {
   it("a holder that loses its connection notices before the next one gets the lock", async () => {
     using remote = await behindNetwork();
     const events: string[] = [];
-    // Long enough to get the lock on a busy machine.
+    // The TTL is long enough to get the lock on a busy machine.
     const lost = remote.client.lock("lock/c", { ttlSeconds: 5 }).do(async ({ signal }) => {
       signal.addEventListener("abort", () => events.push("lost"));
       remote.cut();

@@ -295,7 +295,7 @@ describe("a server that restarts", () => {
           if (seen.length >= wanted) return;
         }
       })();
-      // Longer than two restarts on a busy machine.
+      // The TTL is longer than two restarts take on a busy machine.
       await using session = await Session.open(c, { ttlSeconds: 60 });
       for (let i = 1; i < wanted; i++) {
         if (i % 20 === 0) {

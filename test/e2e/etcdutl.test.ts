@@ -263,7 +263,7 @@ describe("a member's data", () => {
       expect(stdout).toMatch(/do not remove it.*\n?.*Move .*db\.lmdb away/);
       await using refusing = await Member.launch({ dataDir });
       await refusing.ended();
-      expect(refusing.log).toMatch(/another etcd has used this data dir since; move the stale file away/);
+      expect(refusing.log).toMatch(/has used this data dir since this member last ran; move the stale file away/);
       expect(fs.existsSync(theirs)).toBe(true);
       fs.renameSync(ours, path.join(folder.path, "away"));
       await checked();

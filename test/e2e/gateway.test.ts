@@ -46,7 +46,7 @@ it("forwards to available members, and uses members again when they return", asy
     })();
     await client.kv.put("b", "x".repeat(1_000_000));
     // The watch may have started after the put.
-    await until("the watcher is told", async () => {
+    await until("the watcher receives the event", async () => {
       await client.kv.put("b", "x".repeat(1_000_000));
       return Promise.race([seen, new Promise<undefined>((resolve) => setTimeout(() => resolve(undefined), 100))]);
     });

@@ -151,7 +151,7 @@ it("requests that time out without a quorum cannot fill the heap", async () => {
   for (const slot of cluster.slots.slice(1)) await cluster.kill(slot);
   const member = cluster.slots[0]?.member as Member;
   const session = await connect(member.clientUrl);
-  // 25 kB, and 1 MB when decoded.
+  // The request takes 25 kB on the wire, and 1 MB when decoded.
   const gets = Array(60).fill({ request: { kind: "requestRange", value: { key: Buffer.from("a") } } });
   const request = TxnRequest.encode({
     success: Array(60).fill({ request: { kind: "requestTxn", value: { success: gets } } }),

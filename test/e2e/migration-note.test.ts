@@ -56,7 +56,7 @@ it("restore, backup and migrate leave the note only beside an LMDB database", as
     await utl("migrate", "--data-dir", dataDir, "--to", backend);
     for (const dir of [restored, copy, dataDir]) expect(hasNote(dir), dir).toBe(backend === "lmdb");
   }
-  // A migration that was interrupted just before it removed the note.
+  // Simulate a migration that was interrupted just before it removed the note.
   const migrated = at("restored-bbolt");
   fs.copyFileSync(noteIn(dataDir), noteIn(migrated));
   await utl("migrate", "--data-dir", migrated, "--to", "bbolt", "--dry-run");

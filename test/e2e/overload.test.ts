@@ -184,7 +184,7 @@ describe("a very large range response", () => {
       });
       await Promise.all(streams.map((stream) => once(stream, "response")));
       expect(await isServing()).toBe(true);
-      // Six responses of 100 MB.
+      // If buffered, the six responses would take 100 MB each.
       expect(anonymousMegabytes(member) - before).toBeLessThan(250);
       for (const session of sessions) session.destroy();
     },
@@ -223,7 +223,7 @@ describe("a very large range response", () => {
     session.destroy();
   });
 
-  it("is not streamed for an empty key, a sort order or a revision filter; countOnly and limit work", async () => {
+  it("is refused by RangeStream for an empty key, sorting or a revision filter; countOnly and limit work", async () => {
     const session = await connect(member.clientUrl);
     const ask = (init: object) =>
       call(session, KV.methods.rangeStream.path, RangeRequest.encode(RangeRequest.create({ ...all, ...init })));

@@ -80,10 +80,10 @@ describe("members with certificates", () => {
       await three.ready();
       expect((await get(three, "before")).trim()).toBe("1");
 
-      // The wrong name again: existing connections stay open, new ones are rejected.
+      // The third member gets the wrong name again: existing connections stay open, new ones are rejected.
       await authority.issue(third.name, "stranger");
       await one.kill();
-      // If the third member leads now, the first is not ready until it accepts the third again, so do not wait.
+      // Do not wait for readiness: if the third member leads now, the first is not ready while it rejects the third.
       one = await launch(first, all, firstFlags);
       await until("the stranger is refused again", () => refused.test(one.log));
 

@@ -5,7 +5,7 @@ import path from "node:path";
 import { expect, it } from "vitest";
 import { codeBlocks, runScript } from "./harness/doc-blocks.ts";
 import { freePort, repoRoot } from "./harness/processes.ts";
-// Imported so that its test and those below never run at once: both files pack the client library in the same folder.
+// Both files pack the client library in the same folder. The import keeps their tests from running at the same time.
 import "./client-examples.ts";
 
 /**

@@ -6,7 +6,7 @@ import { attacks, torment } from "./torment/torment.ts";
 
 const SHARE = 1 / 20;
 const CASES_MIN = 6;
-/** The first two have unit tests in rpc; long-writes.test.ts covers the third. */
+/** Attacks not run here. The first two have unit tests in rpc; long-writes.test.ts covers the third. */
 const LEFT_OUT: ReadonlySet<string> = new Set(["http2-in-process", "readers", "deletions"]);
 
 it("hostile clients of every kind affect neither a member nor its honest clients", { timeout: 600_000 }, async () => {

@@ -66,7 +66,7 @@ it("a cluster becomes 3.6 when its last member is upgraded, and returns to 3.5 b
     expect(status.downgradeInfo).toEqual({ enabled: true, targetVersion: "3.5.0" });
     for (const slot of [first, second]) await restartAs(cluster, load, slot, ourBin, "--emulated-version=3.5");
     await until("the downgrade has ended", () => downgrade(first, "validate", "3.4"));
-    // No entry that sets version 3.6 is replayed.
+    // The restart as 3.5 must not replay an entry that sets version 3.6.
     await restartAs(cluster, load, added, ourBin, "--emulated-version=3.5");
     await untilVersions(cluster.slots, "3.5 3.5");
   });

@@ -161,7 +161,7 @@ end
 complete -c ${program} -e
 complete -c ${program} -f -a '(__${program}_complete)'
 `,
-  // Without a result PowerShell completes file names by default.
+  // If there are no candidates, PowerShell completes file names by default.
   powershell: (program, request) => `Register-ArgumentCompleter -Native -CommandName ${program} -ScriptBlock {
   param($wordToComplete, $commandAst, $cursorPosition)
   $words = @($commandAst.CommandElements | Select-Object -Skip 1 | ForEach-Object { $_.ToString() })

@@ -42,7 +42,7 @@ export type ScreenEvent = { readonly kind: "key"; readonly key: string } | { rea
 export interface Screen extends Disposable {
   readonly columns: number;
   readonly rows: number;
-  /** Replaces the content. Longer lines are cut; there must not be more than `rows`. */
+  /** Replaces the content. Lines wider than `columns` are cut. Pass at most `rows` lines. */
   draw(lines: readonly string[]): void;
 }
 
@@ -57,7 +57,7 @@ export interface Io {
   sibling(name: string): readonly string[];
   /** Runs a command to its end; its output goes to this process's streams. */
   run(child: Child): Promise<ChildEnd>;
-  /** Makes SIGINT and SIGTERM abort the returned signal instead of ending the process; the reason is their name. */
+  /** Makes SIGINT and SIGTERM abort the result instead of ending the process. The abort reason is the signal name. */
   catchSignals(): AbortSignal;
   /** Takes over the terminal of standard output. The terminal is restored before a signal ends the process. */
   openScreen(onEvent: (event: ScreenEvent) => void): Screen;
@@ -67,7 +67,7 @@ export interface Io {
   timestamp(): string;
 }
 
-/** Returns whether a person reads both outputs. */
+/** Returns whether standard output and standard error are both terminals. */
 export const isPerson = ({ out, err }: Pick<Io, "out" | "err">): boolean => out.isTerminal && err.isTerminal;
 
 /**

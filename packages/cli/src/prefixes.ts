@@ -32,8 +32,8 @@ export interface PrefixOptions {
 }
 
 /**
- * Sums amounts by prefix. Keys must be added in byte order, so a prefix is complete when the first key without it is
- * added. Only the heaviest complete prefixes are kept, so memory does not depend on the number of prefixes.
+ * Sums amounts by prefix. Keys must be added in byte order, so a prefix's sums are final once a key no longer starts
+ * with it. Only the heaviest completed prefixes are kept, so memory does not depend on the number of prefixes.
  */
 export class PrefixSums {
   readonly #options: PrefixOptions;

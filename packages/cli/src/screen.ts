@@ -43,7 +43,7 @@ export function openScreen(out: Output, onEvent: (event: ScreenEvent) => void): 
     process.off("SIGTSTP", suspend);
     // Stops all processes of the job, as the terminal does for Ctrl-Z.
     process.kill(0, "SIGTSTP");
-    // The timer fires once the shell resumes the process. Without a shell, SIGTSTP has no effect and it fires soon.
+    // The timer fires when the shell resumes the process. Without a shell, nothing stops, and the timer fires soon.
     resuming = setTimeout(() => {
       process.on("SIGTSTP", suspend);
       show();

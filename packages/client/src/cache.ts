@@ -41,7 +41,7 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
   /** Keyed by {@link idOfKey}. */
   #entries = new Map<string, Entry>();
   #revision = 0;
-  /** Set once the cache is no longer kept up to date; has no `error` if close() ended it. */
+  /** Set once the cache is no longer kept up to date; `error` is absent after close(). */
   #end: { readonly error?: unknown } | undefined;
   readonly #waiting: (() => void)[] = [];
 

@@ -154,7 +154,7 @@ export class Channels {
     }
   }
 
-  /** Finds out why a channel has no connection; grpc reports the reason only to a call that does not wait for one. */
+  /** Finds out why a channel has no connection; grpc reports the reason only to calls without wait-for-ready. */
   #probeError({ endpoint, grpc }: Connection): Promise<ConnectionError | undefined> {
     return new Promise((resolve) => {
       const empty = () => Buffer.alloc(0);

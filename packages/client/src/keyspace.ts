@@ -147,7 +147,7 @@ export abstract class Keyspace {
 
   /**
    * Yields every change of a key until the caller leaves the loop or the signal is aborted. To include changes made
-   * before the first iteration, pass `startRevision`. Lost connections are replaced without losing or repeating a
+   * before the first iteration, pass `startRevision`. The watch survives reconnects without losing or repeating a
    * change. Throws Compacted if changes that were not delivered yet have been compacted.
    */
   watch(key: BytesLike, options: ChangeOptions = {}): AsyncGenerator<Change, void, void> {

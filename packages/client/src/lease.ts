@@ -88,7 +88,7 @@ class KeepAlive {
 export class LeaseClient {
   readonly #client: Client;
   readonly #keepAlives = new Set<KeepAlive>();
-  /** Stops the current run of the shared stream; undefined while none is running. */
+  /** Aborts the renewal loop of the shared stream; undefined while no loop is running. */
   #stop: AbortController | undefined;
 
   constructor(client: Client) {
@@ -179,7 +179,7 @@ export class LeaseClient {
   }
 
   /**
-   * Runs the shared stream while there are leases to renew. Each run has its own signal, so that runs do not interfere.
+   * Starts the renewal loop unless it is running. Each run has its own signal, so stopping one cannot abort the next.
    */
   #start(): void {
     if (this.#stop) return;

@@ -44,7 +44,7 @@ export class Lock {
       await orAborted(wait ? mutex.lock(options) : mutex.tryLock(options), options.signal);
       return new HeldLock(session, mutex);
     } catch (error) {
-      // Not awaited, as the cluster may be unreachable. If it fails, the lease expires.
+      // Not awaited, as the cluster may be unreachable. If the revoke fails, the lease expires.
       void session.close().catch(() => {});
       throw error;
     }

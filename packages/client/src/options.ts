@@ -44,7 +44,7 @@ export interface ClientOptions {
    * Default: 5,000 ms.
    */
   readonly dialTimeoutMs?: number | undefined;
-  /** Whether unary calls without a timeout keep trying although no server has ever been reached. Default: false. */
+  /** Whether unary calls without a timeout wait for the first connection beyond `dialTimeoutMs`. Default: false. */
   readonly keepsTrying?: boolean | undefined;
   /** Idle time before a keepalive ping; at least 10,000 ms, as in etcd's client. 0 or absent: no pings. */
   readonly keepAliveTimeMs?: number | undefined;
@@ -76,7 +76,7 @@ export interface CallOptions {
   readonly endpoint?: string | undefined;
   /** Fail with NoLeader if the contacted member has no leader, instead of waiting for one. */
   readonly requireLeader?: boolean | undefined;
-  /** Authenticate this call with this token instead of the client's own. It is not renewed. */
+  /** Authenticate this call with this token instead of the client's own. This token is not renewed. */
   readonly token?: string | undefined;
 }
 

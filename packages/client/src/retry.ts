@@ -93,6 +93,6 @@ export function removeListenerLimit(signal: AbortSignal | undefined): void {
   try {
     if (signal) setMaxListeners(0, signal);
   } catch {
-    // Not a signal of Node, for example one of jsdom: it has no limit.
+    // Other AbortSignal implementations, such as jsdom's, have no limit.
   }
 }

@@ -3,8 +3,8 @@
  *
  * A {@link Watcher} uses one gRPC stream for all its ranges. When the stream breaks, the watcher opens another one on
  * the next endpoint and resumes each range at the revision after the last one delivered, so that the consumer receives
- * every revision once and in order. It is an async iterable that reads ahead no further than the HTTP/2 flow-control
- * window: a slow consumer slows down its stream, and the server remembers the position.
+ * every revision once and in order. The watcher reads ahead no further than the HTTP/2 flow-control window, so a slow
+ * consumer applies backpressure to its stream, and the server remembers the position.
  *
  * ```
  *   open stream -> create request for each range -> created -> events ... -> broken -> wait -> open stream -> ...

@@ -2,8 +2,8 @@
  * The published packages `etcd-ts` and `@etcd-ts/client`, used in a project outside the repository: the programs, the
  * types, the examples of the README, and what is left behind by a killed test.
  *
- * With ETCD_TS_TARBALLS, `npm install` installs the tarballs in that folder, as `npm run release` does. Otherwise they
- * are packed here, and their dependencies come from the repository, so that no registry is needed.
+ * If ETCD_TS_TARBALLS names a folder, as in `npm run release`, `npm install` installs the tarballs from it. Otherwise
+ * they are packed here, and their dependencies come from the repository, so that no registry is needed.
  */
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";

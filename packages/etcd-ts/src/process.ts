@@ -23,7 +23,7 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
   [/permission denied|read-only|EACCES|EROFS|ENOTDIR/, "choose a writable dataDir, or set TMPDIR to a writable folder"],
 ];
 
-/** Starts member.mjs, without the variables that configure etcd or this Node process. */
+/** Starts member.mjs, without the environment variables that configure etcd or this Node process. */
 function run(args: readonly string[], stderr: "pipe" | "inherit" | "ignore"): ChildProcess {
   const env = Object.entries(process.env).filter(([name]) => !/^(ETCD_|NODE_OPTIONS$|NODE_V8_COVERAGE$)/.test(name));
   return spawn(process.execPath, [memberScript, ...args], {

@@ -10,7 +10,7 @@ import { disconnect, type Flags, ServerProcess, startWatchdog, unrefChild } from
 export interface TestEtcdOptions {
   /** Number of members, 1 to 7. Default: 1. */
   readonly members?: number | undefined;
-  /** Flags of `etcd` for each member without their dashes, such as `{ "max-txn-ops": 1000 }`. */
+  /** Flags of `etcd` for each member, named without leading dashes, such as `{ "max-txn-ops": 1000 }`. */
   readonly flags?: Readonly<Record<string, string | number | boolean>> | undefined;
 }
 

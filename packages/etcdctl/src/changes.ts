@@ -188,7 +188,7 @@ class Leases {
     return this.#choice === "detach" ? 0n : undefined;
   }
 
-  /** A line about the ended leases, or nothing. */
+  /** A warning line that lists the ended leases; empty if there are none. */
   get warning(): string {
     if (this.#ended.size === 0) return "";
     const count = [...this.#ended.values()].reduce((sum, keys) => sum + keys, 0);

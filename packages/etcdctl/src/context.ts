@@ -26,7 +26,7 @@ export interface ConnectOptions {
   readonly endpoints?: readonly string[];
   /** Failed attempts are expected and not logged. */
   readonly isProbe?: boolean;
-  /** Do not authenticate: that takes a write, and fails without a leader. */
+  /** Skips authentication, which needs a write and so fails without a leader. */
   readonly isAnonymous?: boolean;
 }
 

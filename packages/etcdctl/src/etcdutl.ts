@@ -1,5 +1,5 @@
 // Runs etcdctl 3.5's remaining offline commands through etcdutl, because etcdctl does not include the storage
-// code. Starts the etcdutl installed beside it and exits with the same code.
+// code. Starts the etcdutl that is installed next to etcdctl and exits with its exit code.
 import { ERROR, ExitError, exitSilently } from "@etcd-ts/cli";
 import type { CommandContext } from "./context.ts";
 

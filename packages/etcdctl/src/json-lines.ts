@@ -34,7 +34,7 @@ function decode(text: unknown): Uint8Array {
   const bytes = typeof given === "string" ? Buffer.from(given, encoding) : undefined;
   // Refuse text that does not round-trip, such as a lone surrogate: it would be stored as different bytes.
   if (bytes && bytes.toString(encoding) === given) return bytes;
-  throw new TypeError('keys and values are strings or {"base64": "..."}');
+  throw new TypeError('key and value must each be a valid string or {"base64": "..."}');
 }
 
 /** Parses the lines of a stream; blank lines are ignored. @throws ExitError 3 */

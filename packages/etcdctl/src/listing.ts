@@ -1,5 +1,6 @@
 // Lists ranges of any size at one revision. For each request etcd counts all keys up to the end of the range, even if
-// it returns only a few. So keys are listed in large pages without values; to read the values, request parts of a page.
+// it returns only a few. So keys are listed in large pages without values; callers then read the values of each page's
+// range in smaller requests.
 import { KV, type KeyValue } from "@etcd-ts/client/wire";
 import type { Connected } from "./context.ts";
 import { FIRST_KEY, type KeyRange } from "./keys.ts";

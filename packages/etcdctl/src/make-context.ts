@@ -58,7 +58,7 @@ export function makeContext(
     return openPrinter(flags.string("write-out"), { hex: flags.bool("hex"), out, err, colors, errColors });
   };
 
-  /** Called once, regardless of the number of clients. */
+  /** Gets the credentials. Called once, regardless of the number of clients. */
   const askLogin = async (): Promise<Credentials | undefined> => {
     const file = flags.string("password-file");
     const password = file === "" ? flags.string("password") : await passwordFromFile(file);
@@ -80,7 +80,7 @@ export function makeContext(
       if (isProbe || flags.string("errors") === "json") return;
       // On a terminal the command's own error explains the failure.
       if (io.err.isTerminal && !flags.bool("debug")) return;
-      // The call may time out before the full client has met the same connection error.
+      // If the call times out before the full client has a connection error, log the quick client's error.
       const connectionError = failed.connectionError ?? (isTimeout(failed) ? dialError : undefined);
       logAttempt(io, options.endpoints, { ...failed, connectionError }, logger);
     },

@@ -55,7 +55,7 @@ export async function memberStatuses(
 
 /**
  * Returns the status of all members, the leader last.
- * @throws ExitError if a member does not answer, because maintenance on a second member could then stop the cluster
+ * @throws ExitError if a member does not answer, because maintenance on another one could then break the quorum
  */
 export async function allMembers(connected: Connected): Promise<readonly MemberStatus[]> {
   const { client, timeoutMs } = connected;

@@ -1,6 +1,6 @@
 // A client for commands that make one or two calls and exit. Loading a gRPC library takes longer than the call itself,
-// so this client uses node:http2 directly. All unusual cases are handed over to the full client, which is loaded only
-// then: no endpoint responds, authentication fails, or a call that is safe to retry has lost its connection.
+// so this client uses node:http2 directly. It loads the full client and hands the call over only in unusual cases: no
+// endpoint responds, authentication fails, or a call that is safe to retry has lost its connection.
 import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders } from "node:http2";
 import type { CallOptions, Client, ClientOptions, FailedAttempt, MethodOf, TlsOptions } from "@etcd-ts/client";
 import { Auth, Code, etcdErrorFromStatus } from "@etcd-ts/client/wire";
@@ -32,7 +32,7 @@ const READS = new Set([
   "RoleList",
 ]);
 
-/** Returns whether this client can be used: it supports all endpoints, and no message size limit is set. */
+/** Returns whether this client can be used: all endpoints are TCP addresses, and no message size limit is set. */
 export const isQuick = ({ endpoints, tls, sendBytesMax, receiveBytesMax }: ClientOptions): boolean =>
   sendBytesMax === undefined &&
   receiveBytesMax === undefined &&
@@ -247,7 +247,7 @@ export class QuickClient implements CallClient {
   async [Symbol.asyncDispose](): Promise<void> {
     for (const opening of this.#sessions.values()) {
       const session = await opening.catch(() => undefined);
-      // Destroying a session takes longer than exiting, which usually follows immediately.
+      // Deferred, because destroying a session is slow and the process usually exits first.
       setImmediate(() => session?.destroy());
     }
     const full = await this.#full?.catch(() => undefined);

@@ -24,7 +24,7 @@ export async function findTargets(client: CallClient, timeoutMs: number): Promis
   let members: readonly Member[] = [];
   for (const [i, endpoint] of endpoints.entries()) {
     if (ids[i] === undefined) continue;
-    // This read may return an old list. It works without a leader, but learners refuse it.
+    // A serializable read may be stale, but works without a leader. Learners refuse it, so try the next endpoint.
     const list = client.call(Cluster.methods.memberList, { linearizable: false }, { timeoutMs, endpoint });
     members = (await list.catch(() => undefined))?.members ?? [];
     if (members.length > 0) break;

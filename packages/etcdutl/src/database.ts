@@ -1,4 +1,4 @@
-// Reads all stored changes of keys: from a snapshot, or from the database of a stopped member of either server.
+// Reads all stored key revisions from a snapshot or from a stopped member's database (LMDB or bbolt).
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";

@@ -1,4 +1,4 @@
-// Generates docs/etcdutl.md from the commands; a test compares the two.
+// Generates docs/etcdutl.md from the commands; a test checks that the file is up to date.
 import { commandReference } from "@etcd-ts/cli";
 import { etcdutl } from "./program.ts";
 
@@ -22,7 +22,7 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 | 130, 143 | interrupted by SIGINT or SIGTERM; partial output was removed |
 
 - If a command was interrupted, run it again: a file gets its final name only when it is complete.
-- A command refuses a data directory that a running server uses. For the original etcd, this works only on Linux.
+- A command refuses a data directory that a running server uses. It detects a running original etcd only on Linux.
 - Databases may be larger than memory. On a terminal, commands that take longer than a second show their progress.
 - With \`-w json\`, every command except \`version\`, \`check v2store\`, \`help\` and \`completion\` prints one object.
 - \`--backend\`, or the variable ETCDUTL_BACKEND, selects the format of the database to write: \`lmdb\` (default) or \`bbolt\`.

@@ -1,4 +1,4 @@
-// Prints help: on a terminal the commands in groups, else in cobra's layout.
+// Prints help. On a terminal, the commands are listed in groups. Otherwise the help has cobra's layout.
 import { type Command, type CommandGroup, openColors, terminalHelp, usageText, wantsColors } from "@etcd-ts/cli";
 import type { CommandContext, ToolIo } from "./context.ts";
 

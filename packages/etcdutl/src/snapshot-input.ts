@@ -72,7 +72,7 @@ interface Input {
   readonly sizeBytes: number;
 }
 
-/** Returns undefined if commands can read the source directly, or if they have to report that it does not exist. */
+/** Returns undefined if the command can read the source directly, or if it is missing (the command reports that). */
 function openInput({ io }: CommandContext, source: string): Input | undefined {
   if (source === "-") {
     if (io.input.isTerminal) throw badArgs("standard input is a terminal: pass a snapshot, as in `... - <backup.db`");

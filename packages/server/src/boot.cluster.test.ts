@@ -299,8 +299,8 @@ it("any member can be asked to add, promote, update and remove members", async (
   await Promise.all(three.map((place) => start(place, three)));
   await moveLeader(three, a);
   const asked = serverOf(b);
-  // A follower can apply a change before the leader does. Until the leader has applied it, the leader drops the next
-  // change, as in etcd, and a call without a deadline waits forever.
+  // A follower can apply a change before the leader does. As in etcd, the leader drops the next change until it has
+  // applied the previous one, so a call without a deadline would wait forever.
   const appliedEverywhere = () =>
     until(() => {
       const running = all.filter(({ member }) => member);
@@ -363,7 +363,7 @@ it("any member can be asked to add, promote, update and remove members", async (
   // The leader removes itself once it has been connected for long enough. It then stops; the others continue.
   let left: (string | undefined)[] = [];
   await until(async () => {
-    // Make d the leader: a follower may learn of its removal from its peers, and stop without answering.
+    // Make d the leader: as a follower, it might learn of its removal from its peers and stop without answering.
     await moveLeader(all, d);
     return serverOf(d)
       .members.remove({ id: dId }, {})

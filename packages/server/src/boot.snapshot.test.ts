@@ -98,7 +98,7 @@ it("a snapshot for a follower contains the database at exactly its index, also d
   const others = Array.from({ length: 8 }, async (_, writer) => {
     for (let i = 0; !stop.signal.aborted; i++) await put(server, `${writer}/${i}`);
   });
-  // While a commit is running, the snapshot is taken some writes after it was requested.
+  // Keep commits running: a commit delays the snapshot, so more writes are applied after it is requested.
   const flush = async () => {
     while (!stop.signal.aborted) {
       await server.maintenance.hash({});

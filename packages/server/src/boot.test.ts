@@ -252,7 +252,7 @@ describe("a member", () => {
     const { server } = await start(dataDir, { backendBatchIntervalMs: 3_600_000 });
     for (let round = 0; round < 3; round++) {
       await Promise.all(Array.from({ length: 50 }, (_, i) => put(server, `r${round}-${i}`, "v")));
-      if (round === 1) await server.maintenance.hash({}); // flushes the backend: the rest must come from the log
+      if (round === 1) await server.maintenance.hash({}); // flushes the backend; later writes must come from the log
     }
     const hash = await server.maintenance.hashKv(HashKVRequest.create({}), {});
     const copy = crashCopy(dataDir);

@@ -475,7 +475,7 @@ async function checkBackendIsCurrent(paths: DataDirPaths, snaps: SnapStore, snap
   if (index === undefined || index < snapshotIndex) return;
   throw new Error(
     `${boltFile} is at index ${index}, but ${backendFile} is behind the snapshot at index ${snapshotIndex}: ` +
-      "another etcd has used this data dir since; move the stale file away",
+      "another etcd has used this data dir since this member last ran; move the stale file away",
   );
 }
 

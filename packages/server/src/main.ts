@@ -273,7 +273,7 @@ async function run(argv: readonly string[]): Promise<void> {
   throw new Exit(0);
 }
 
-/** Logs why the member ends. An unsupported downgrade has its own message. */
+/** Logs why the member exits. An unsupported downgrade has its own message. */
 function logFailure(logger: ZapLogger, message: string, error: unknown): Exit {
   if (error instanceof Error && error.name === "InvalidDowngradeError" && "fields" in error) {
     logger.fatal(error.message, error.fields as Record<string, unknown>);

@@ -27,7 +27,7 @@ interface TriggerContext {
   /** Another member, if there is one. */
   readonly other: Slot;
   readonly leaseId: bigint;
-  /** Returns a revision that has not been compacted, from before the load. */
+  /** Returns the next revision to compact: one of those written before the load. */
   nextCompaction(): number;
 }
 
@@ -158,7 +158,7 @@ async function stalledWatch({ slot, load }: TriggerContext): Promise<void> {
 const STALLED_WRITES = 1_500;
 /** Revisions written before the load, to be compacted a few at a time. */
 const FILLER_REVISIONS = 6_000;
-/** Few enough to be applied within the request timeout of the members on a busy machine. */
+/** Concurrent filler puts; few enough to be applied within the members' request timeout on a busy machine. */
 const FILLER_BATCH_SIZE = 200;
 const REVISIONS_PER_COMPACTION = 4;
 const SNAPSHOT_COUNT = 50;
@@ -187,7 +187,7 @@ export async function failpointKills(options: FailpointOptions): Promise<readonl
   const inCluster = steps.filter(({ role }) => role !== "single");
   const outcomes: Outcome[] = [];
   if (inCluster.length > 0) outcomes.push(await killAll({ ...options, bins: [bin, bin, bin] }, inCluster));
-  // Only reached with few writers, when the member waits for its disk.
+  // The single-member failpoint is reached only with few writers, when the member waits for its disk.
   if (alone.length > 0) outcomes.push(await killAll({ ...options, bins: [bin], load: { workers: 1 } }, alone));
   return outcomes;
 }

@@ -130,7 +130,7 @@ describe("checkLinearizable()", () => {
             put: { kind: "put" },
             delete: { kind: "deleted", count },
           } as const;
-          // It takes effect at 10 * n, and starts and ends some time around that.
+          // Operation n takes effect at time 10 * n, between its call and its return.
           const times = [10 * n - before, 10 * n + after] as const;
           return operation(times, what, { revision, results: [result[what.kind]] }, n);
         });

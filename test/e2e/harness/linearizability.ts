@@ -10,8 +10,9 @@
  * ```
  *
  * The model is etcd's: a key-value store with one revision counter, where an operation is a transaction of conditions,
- * reads, puts and deletions. Answers contain the revision, so most steps of the search have only one possibility. Only
- * unanswered operations can branch, except those whose revision {@link settleUnanswered} found in a watch's history.
+ * reads, puts and deletions. Answers contain the revision, so most steps of the search have only one possibility. The
+ * search branches only at unanswered operations whose revision {@link settleUnanswered} did not find in a watch's
+ * history.
  */
 
 export interface StoredValue {
@@ -164,7 +165,7 @@ function relink(mark: Mark): void {
 
 export type Verdict =
   | { readonly kind: "linearizable"; readonly steps: number }
-  /** The first operation that fits nowhere in the longest valid order found. */
+  /** `operation` is the first one that fits nowhere in the longest valid order found. */
   | { readonly kind: "violated"; readonly placed: number; readonly operation: Operation; readonly reason: string }
   | { readonly kind: "undecided"; readonly steps: number };
 
@@ -210,7 +211,7 @@ export function checkLinearizable(operations: readonly Operation[], options: Che
       at = at.after;
       continue;
     }
-    // The return of an operation that has not been ordered: no later operation may precede it, so backtrack.
+    // The search reached the return of an operation not yet placed. No later operation may precede it, so backtrack.
     if (stack.length > best.placed) best = { placed: stack.length, mark: at, state };
     const last = stack.pop();
     if (!last) {

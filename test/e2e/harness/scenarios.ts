@@ -85,7 +85,7 @@ function summary({ acknowledged, unacknowledged, events, gapsMs, worstGap, error
   );
 }
 
-/** After a long gap in writes, prints the members' log lines about it, in order. */
+/** After a long gap in writes, prints the members' election and connection log lines, in time order. */
 function printElectionLog(cluster: TestCluster, print: Print | undefined, sinceMs: number): void {
   if (!print || performance.now() - sinceMs < SLOW_ELECTION_TIMEOUTS * cluster.electionMs) return;
   const from = Date.now() - (performance.now() - sinceMs) - 500;
@@ -301,8 +301,8 @@ async function compareHashes(cluster: TestCluster, load: WriteLoad, what: string
 }
 
 /**
- * Replaces the `from` members of a running cluster one by one with `to` members, and makes each new member leader in
- * turn. Then does the same in reverse. A round covers both directions.
+ * Replaces the members of a running cluster one by one, from the programs in `from` to those in `to`, and makes each
+ * new member leader in turn. Then does the same in reverse. A round covers both directions.
  */
 export function migration(options: ScenarioOptions & { readonly from: string; readonly to: string }): Promise<Outcome> {
   const { from, to, print } = options;

@@ -145,7 +145,7 @@ export class Traffic implements AsyncDisposable {
     });
   }
 
-  /** Repeatedly reads all keys: linearizable, serializable from this member, and at a past revision. */
+  /** Repeatedly reads all keys from one member. Each read is linearizable, serializable or at a past revision. */
   async #runLister(endpoint: string): Promise<void> {
     const { timeoutMs = 2_000 } = this.#options;
     while (!this.#stopClients.signal.aborted) {

@@ -101,7 +101,7 @@ export async function cutPower(
   return failures;
 }
 
-/** Writes the disks into the members' folders as one power cut leaves them; returns the time of the cut. */
+/** Chooses one power cut and writes the resulting disks into the members' folders; returns the time of the cut. */
 export function saveAfterCut(recording: Recording, seed: number, folder: string): number {
   const log = readLarge(path.join(recording.folder, "log"));
   const [cut] = chooseCuts(recording, log, seed, [0]) as [Cut];

@@ -5,7 +5,8 @@
  *
  * - File content: keeps none, all or a prefix of the writes since the last sync, or a separate prefix for each sector.
  * - Names (creations, renames, removals): "journal" keeps them in order, and any fsync makes all of them durable, as in
- *   ext4 and XFS. "posix" makes them durable only with a sync of their directory, and keeps any of the unsynced ones.
+ *   ext4 and XFS. "posix" makes them durable only with a sync of their directory, and keeps a random subset of
+ *   the unsynced ones.
  *
  * Each top-level directory of the mount is a separate disk, so that one member's syncs do not affect another's data.
  */

@@ -11,7 +11,7 @@ if (reason) process.stdout.write(`skipped power cuts and disk faults: ${reason}\
 
 const seed = 1;
 
-/** Returns how many of 8 power cuts the acknowledged writes of a member survive. */
+/** Cuts a member's power 8 times; returns the number of cuts that revealed no problem. */
 async function survivedCuts(flags: readonly string[]): Promise<number> {
   await using session = await Session.open(1, { seed, flags: ["--snapshot-count=20", ...flags] });
   await session.start(0);

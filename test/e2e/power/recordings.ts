@@ -165,7 +165,7 @@ async function oneMember(options: RecordingOptions): Promise<Recording> {
   return await session.finish();
 }
 
-/** Stops each member in turn until the log has been compacted past it, so that it needs a snapshot. */
+/** Keeps each member down in turn until the entries it lacks are compacted, so that it needs a snapshot. */
 async function cluster(options: RecordingOptions): Promise<Recording> {
   await using session = await Session.open(3, options);
   const all = [0, 1, 2];

@@ -24,7 +24,7 @@ interface Scenario {
   run(name: string, options: PowerOptions): Promise<{ readonly done: number; readonly failed: number }>;
 }
 
-/** Recordings differ, so a new one is made after this many cuts. */
+/** Number of cuts per recording. No two recordings are alike, so a long run makes several. */
 const CUTS_PER_RECORDING = 100;
 
 async function runCuts(name: string, { cuts, seed, cut, flags, print, recording: kept }: PowerOptions) {

@@ -1,4 +1,4 @@
-/** A hostile client: the choices determined by its seed, and its connections. */
+/** A hostile client. It makes random choices from a seed, and owns the connections that it opens. */
 import { once } from "node:events";
 import http2 from "node:http2";
 import net from "node:net";

@@ -39,7 +39,7 @@ export function randomRequest(method: Method, seed: number): unknown {
   return fc.sample(arbitrary, { seed, numRuns: 1 })[0];
 }
 
-/** Methods never called with the root token, which could overwrite all keys, change the cluster or block all writes. */
+/** Methods never called as root, because they could overwrite all keys, change the cluster or block all writes. */
 const NOT_AS_ROOT =
   /KV\/|Watch|Lock|Election|Member(Add|Remove|Update|Promote)|Alarm|MoveLeader|Downgrade|Defragment|AuthDisable/;
 

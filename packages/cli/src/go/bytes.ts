@@ -17,7 +17,7 @@ export function toBytes(text: string): Uint8Array {
   return Buffer.concat(parts);
 }
 
-/** The inverse of `toBytes`. Like Go, keeps the first byte of an invalid sequence and continues with the next. */
+/** The inverse of `toBytes`. Like Go, treats only the first byte of an invalid sequence as invalid. */
 export function fromBytes(bytes: Uint8Array): string {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   if (isUtf8(buffer)) return buffer.toString("utf8");

@@ -1,6 +1,6 @@
 /**
- * Parses and prints URLs like Go's net/url. Malformed input is never corrected, so every etcd member written in Go
- * accepts a URL that is accepted here. Where Go releases differ, this follows the newest and strictest one (1.26).
+ * Parses and prints URLs like Go's net/url. Malformed input is never corrected, so Go etcd members accept every
+ * URL that is accepted here. Where Go releases differ, this follows the newest and strictest one (1.26).
  */
 import { isIPv6 } from "node:net";
 import { quote } from "./quote.ts";
@@ -190,7 +190,7 @@ function encode(text: string, unescaped: Unescaped): string {
 }
 
 /**
- * Returns a path or fragment unchanged if all its characters are allowed there, as Go does; otherwise encodes it again.
+ * Returns a path or fragment unchanged if all its characters are allowed there, as Go does; otherwise re-encodes it.
  */
 function reprint(text: string, unescaped: Unescaped): string {
   const decoded = decode(text);

@@ -177,7 +177,7 @@ export function parseJson(text: string): KubernetesJson {
   ) as KubernetesJson;
 }
 
-/** Decodes a message of unknown type: the names in the result are the numbers of the fields. */
+/** Decodes a message of unknown type: the result uses field numbers as keys. */
 export function decodeByNumber(message: Uint8Array, depth = 0): Record<string, KubernetesJson> {
   const entries = Array.from(fieldContents(message), ([number, contents]) => [number, byNumber(contents, depth)]);
   return Object.fromEntries(entries) as Record<string, KubernetesJson>;

@@ -4,7 +4,7 @@ import { fromBytes } from "../index.ts";
 import { type ReadOptions, readKubernetes } from "../kubernetes/index.ts";
 
 /**
- * Formats a value as YAML. Also quotes strings such as `yes` that only YAML 1.1 (kubectl) reads as another type.
+ * Formats a value as YAML. Quotes strings such as `yes`, which YAML 1.1 (kubectl) would read as another type.
  * @param options.indentsLists indents lists within objects, which kubectl does not
  */
 export const yamlText = (value: unknown, { indentsLists = false } = {}): string =>

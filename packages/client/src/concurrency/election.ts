@@ -125,7 +125,7 @@ export class Election {
     this.#header = response.header;
   }
 
-  /** Deletes this candidate's key, if any, even during a campaign. If it was leader, the next one is elected. */
+  /** Deletes this candidate's key, if any, even during a campaign. If it was leader, the next candidate leads. */
   async resign(options: CallOptions = {}): Promise<void> {
     if (!this.#candidacy) return;
     const response = await this.#runIfValid(this.#candidacy, deleteOp(this.#candidacy.key), options);

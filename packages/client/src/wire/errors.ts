@@ -127,7 +127,7 @@ export const errorTable = {
   Canceled: [Code.Canceled, "etcdserver: request canceled"],
   /** In etcd's table, but never sent. */
   DeadlineExceeded: [Code.DeadlineExceeded, "etcdserver: context deadline exceeded"],
-  /** The client's deadline, or the server's own deadline before the proposal reached raft. */
+  /** The client's deadline passed, or the server's own deadline passed before the proposal reached raft. */
   ContextDeadlineExceeded: [Code.DeadlineExceeded, "context deadline exceeded"],
   ContextCanceled: [Code.Canceled, "context canceled"],
   /** The request was cancelled after its proposal had reached raft. */

@@ -39,7 +39,7 @@ const stop = AbortSignal.abort("SIGINT");
 interface Row extends FakeOptions {
   /** The command's name, followed by its arguments. */
   readonly line: readonly [string, ...string[]];
-  /** Names of the expected RPCs, in order. Sessions make theirs through the client library's real classes. */
+  /** Names of the expected RPCs, in order. Session RPCs come from the client library's real classes. */
   readonly calls?: readonly string[];
   readonly out: string;
   readonly err?: string;

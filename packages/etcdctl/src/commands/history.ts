@@ -33,7 +33,7 @@ export const history = () =>
     .run(async (context, args) => {
       const { flags, io } = context;
       const text = onlyArgument(args, "history takes one key");
-      // The search ends with an error where the history has been compacted.
+      // A Compacted error is the expected end of the search, so failed attempts are not logged.
       await using connected = await context.connectFully({ isProbe: true });
       const { client, printer, timeoutMs } = connected;
       const { readKubernetes: readObject } = await import("@etcd-ts/cli/kubernetes");

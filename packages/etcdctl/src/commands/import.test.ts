@@ -77,10 +77,10 @@ test("for a missing lease, import skips the key, puts it without a lease, or gra
 
 test.each([
   ['{"key":"a","value":"1"}\n{"key":"b","va', "line 2: "],
-  ['{"key":"a"}', 'line 1: keys and values are strings or {"base64": "..."}'],
+  ['{"key":"a"}', 'line 1: key and value must each be a valid string or {"base64": "..."}'],
   ['{"key":"","value":""}', "line 1: the key is empty"],
-  ['{"key":"a","value":{"base64":"?"}}', 'line 1: keys and values are strings or {"base64": "..."}'],
-  ['{"key":"a","value":"\\ud800"}', 'line 1: keys and values are strings or {"base64": "..."}'],
+  ['{"key":"a","value":{"base64":"?"}}', 'line 1: key and value must each be a valid string or {"base64": "..."}'],
+  ['{"key":"a","value":"\\ud800"}', 'line 1: key and value must each be a valid string or {"base64": "..."}'],
   ['{"key":"a","value":"","lease":"x"}', "line 1: "],
 ])("import refuses %s", async (text, message) => {
   const { exit, err } = await importInto(new Store(), text);

@@ -10,7 +10,7 @@ test("get prints key and value on separate lines", async () => {
   expect(calls[0]?.request).toMatchObject({ key: bytes("a"), rangeEnd: empty, revision: 0, serializable: false });
 });
 
-test("get passes all options on", async () => {
+test("get sends all its options in the request", async () => {
   const line = "get a z --limit=0x10 --rev=5 --order=descend --sort-by mod --consistency s --keys-only".replace(
     "mod",
     "modify",

@@ -3,8 +3,8 @@
 //
 // The watch survives a broken connection. If the source has compacted revisions that were not read yet, all keys are
 // copied again, and keys deleted at the source in the meantime are deleted at the destination. Only keys written at the
-// destination since the mirror started are deleted: older ones are not copies. With --rev above 1, such a compaction is
-// an error instead.
+// destination since the mirror started are deleted: the mirror did not write the older ones. With --rev above 1, such a
+// compaction is an error instead.
 import { badArgs, ERROR, ExitError, flag, onlyArgument, toBytes } from "@etcd-ts/cli";
 import { deleteOp, putOp, rangePages } from "@etcd-ts/client";
 import { EtcdError, type Event, EventType, KV } from "@etcd-ts/client/wire";

@@ -75,7 +75,7 @@ test("revert keeps a key that is written during the confirmation prompt", async 
   expect(store.values).toEqual({ a: "1", b: "3", c: "1" });
 });
 
-test("revert changes nothing without consent", async () => {
+test("revert changes nothing without confirmation", async () => {
   const store = changedStore();
   const options = { isTerminal: true, env: { TERM: "dumb" }, stdin: "n\n", answers: store.answers };
   const { exit, err } = await etcdctl(["revert", "--prefix", "", "--rev=2"], options);

@@ -10,7 +10,7 @@ export const revert = () =>
   command("revert", "[options] <key>")
     .summary("Restore keys to an earlier revision")
     .descriptionLines(
-      "Restores the values of that revision, also of deleted keys, and deletes",
+      "Restores changed and deleted keys to their values at --rev, and deletes",
       "keys that were created since. Does not overwrite keys that others change",
       "meanwhile. After an interruption, run the same command again. Revisions",
       "are available until they are compacted.",

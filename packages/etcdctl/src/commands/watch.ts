@@ -132,7 +132,7 @@ async function follow(
       continue;
     }
     show(context, printer, response, next);
-    // A response without events reports that there are none up to its revision.
+    // A response without events is a progress notification: all events up to its revision have been sent.
     if (!response.canceled) {
       const seen = response.events.at(-1)?.kv?.modRevision ?? response.header?.revision ?? 0;
       next = Math.max(next, seen + 1);

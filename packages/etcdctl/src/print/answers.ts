@@ -92,7 +92,7 @@ export interface PrintOptions {
   readonly readObject?: ReadObject;
 }
 
-/** Output of a format. */
+/** The output streams and settings that a format prints with. */
 export interface PrintTarget extends PrintOptions {
   /** Whether an earlier response was printed. */
   readonly hasPrinted: boolean;

@@ -6,8 +6,8 @@ import { KeyTable } from "../key-table.ts";
 import { isJson, printJson, requireFormat } from "../print.ts";
 
 /**
- * Offsets into the numbers that KeyTable stores per key: the size (0 if the key is missing) and fingerprint in the
- * first database, then the same for the second.
+ * Offsets into the numbers that KeyTable stores per key. Each database has a pair: the size (0 if the key is missing)
+ * and the fingerprint. The second database's pair starts at SECOND.
  */
 const BYTES = 0;
 const FINGERPRINT = 1;

@@ -1,6 +1,7 @@
 /**
  * The listening ports of a member. All are bound before the data directory is opened, so that a second server on the
- * same addresses fails first. Peers are served once raft runs, clients once the member has published its name and URLs.
+ * same addresses fails before it touches any data. Peers are served once raft runs, clients once the member has
+ * published its name and URLs.
  */
 import { type Config, hideSecretArguments, type TlsSettings } from "../config/index.ts";
 import type { EtcdServer } from "../etcdserver/index.ts";
@@ -151,8 +152,8 @@ export class BoundListeners {
   }
 
   /**
-   * Returns the TLS settings for dialling other members, which use the certificates of the peer ports. If not empty,
-   * `serverName` is the name that their certificates must match, instead of the dialled host.
+   * Returns the TLS settings for dialling other members with this member's peer certificates. If `serverName` is not
+   * empty, the remote certificate must match it instead of the dialled host.
    */
   peerDialler(serverName: string): TlsDialler {
     return diallerOf(this.#peerTls, serverName, this.#config, this.#deps.logger);
@@ -221,7 +222,7 @@ export class BoundListeners {
     return this.#services;
   }
 
-  /** Starts serving the peer ports: peers through `http`, and clients that use gRPC on a peer port. */
+  /** Starts serving the peer ports: `http` handles peer requests, and gRPC clients are served there too. */
   async servePeers(server: EtcdServer, http: NonNullable<PortServices["http"]>): Promise<void> {
     const { logger } = this.#deps;
     const { onAllPorts } = this.#servicesOf(server);
@@ -307,7 +308,7 @@ export class BoundListeners {
   }
 }
 
-/** Binds every address. If one fails, throws an Error with Go's text and closes the others. */
+/** Binds every address. If one fails, closes the other ports and throws an Error with Go's text. */
 export async function bindListeners(config: Config, deps: ListenersDeps): Promise<BoundListeners> {
   const bound = new BoundListeners(config, deps);
   try {

@@ -71,7 +71,7 @@ describe("rows", () => {
 });
 
 describe("changes", () => {
-  it("installing a snapshot invalidates all tokens only if its users or roles differ", async () => {
+  it("installing a snapshot invalidates all tokens, but only if its users or roles differ", async () => {
     const disable = vi.fn();
     await using follower = await StoreHarness.open({ tokens: { ...noTokenStore, disable } });
     await using leader = await StoreHarness.open();
@@ -216,7 +216,7 @@ describe("checks", () => {
     store.checkApply(InternalRaftRequest.create({ authUserList: {} }), undefined);
   });
 
-  it("a change of permissions takes effect at once and invalidates callers authenticated before it", async () => {
+  it("a change of permissions takes effect at once and invalidates callers with an older auth revision", async () => {
     await using harness = await StoreHarness.open();
     const { store } = harness;
     addRoot(harness);

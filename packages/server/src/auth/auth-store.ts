@@ -2,9 +2,9 @@
  * Users, roles and permissions: the replicated state of auth. It is a function of the log: only {@link AuthStore.apply}
  * changes rows, inside the open batch; all other methods read.
  *
- * The auth revision increases with every change of users or roles and when auth is disabled, but not when it is
- * enabled. Each proposal carries it beside the user name, so that a change of permissions between authorization and
- * apply is detected.
+ * Every change of users or roles increments the auth revision, and so does AuthDisable; AuthEnable does not. Each
+ * proposal carries the revision and the user name, so that a change of permissions between authorization and apply is
+ * detected.
  *
  * A user's permissions are merged from all its roles on first use and cached until the next change. Invariant: the
  * cache never holds permissions older than {@link AuthStore.revision}.

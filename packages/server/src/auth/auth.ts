@@ -78,7 +78,7 @@ export class Auth {
     if (!store.isEnabled) return undefined;
     if (credentials.asRoot) return this.root();
     if (credentials.token !== undefined) {
-      // Strip the prefix, as etcd does since 3.5.32: browsers cannot send the token without it.
+      // Strip `Bearer `, as etcd does since 3.5.32: browsers cannot send a token without that prefix.
       const token = credentials.token.replace(/^Bearer /, "");
       const found = this.#tokens.callerOf(token, store.revision, credentials.signal);
       return found instanceof Promise
@@ -109,7 +109,7 @@ export class Auth {
     return this.store.isEnabled ? { username: "root", authRevision: this.store.revision } : undefined;
   }
 
-  /** Checks the password, which can take long. The returned request does not contain it. */
+  /** Checks the password, which can be slow. The returned request does not contain the password. */
   async login({ name, password }: AuthenticateRequest, { remoteHost, signal }: Credentials): Promise<Login> {
     const { store } = this;
     if (!store.isEnabled) throw new EtcdError("AuthNotEnabled");

@@ -22,7 +22,7 @@ export const PASSWORD_BYTES_MAX = 72;
  * longer ones and ignored all bytes after the 72nd.
  */
 export const LOGIN_PASSWORD_CHARS_MAX = 4096;
-/** Password jobs waiting for a thread. When exceeded, the newest job of the caller with the most jobs is refused. */
+/** Maximum queued password jobs. Beyond that, the newest job of the caller with the most jobs is refused. */
 export const PASSWORD_JOBS_MAX = 1000;
 /** Maximum number of password hashing threads; another one is started only when all are busy. */
 export const PASSWORD_THREADS_MAX = 4;
@@ -30,5 +30,5 @@ export const PASSWORD_THREADS_MAX = 4;
 /** Longest user or role name, which is used as a row key. etcd's limit is 32768 bytes; it panics above that. */
 export const NAME_BYTES_MAX = 1024;
 
-/** Longer tokens are refused without being parsed. Even the longest user name gives under 10,000 characters. */
+/** Longer tokens are refused without being parsed. A token with the longest user name is under 10,000 characters. */
 export const JWT_CHARS_MAX = 16 * 1024;

@@ -3,8 +3,8 @@
  * writes the `$2a$` prefix, so these hashes do as well.
  *
  * A check costs about 60 ms of CPU by design, and any client may request one. Waiting checks are therefore scheduled
- * round-robin between callers, cancelled together with the calls that requested them, and answered together when they
- * compare the same password with the same hash.
+ * round-robin between callers, and a check is cancelled when its call is. Checks of the same password against the same
+ * hash share one result.
  */
 import { createHash } from "node:crypto";
 import { availableParallelism } from "node:os";

@@ -33,8 +33,8 @@ export function writeRevision(tx: BackendTxn, revision: number): void {
 }
 
 /**
- * Checks the name of a new user or role. Also called before proposing, because members running Go's etcd accept longer
- * names, or panic when they apply them.
+ * Checks the name of a new user or role. Also called before proposing, because members running Go's etcd would either
+ * accept a longer name or panic when applying it.
  */
 export function checkNewName(name: string): void {
   if (stringBytes(name).length > NAME_BYTES_MAX) throw new EtcdError("InvalidAuthManagement");

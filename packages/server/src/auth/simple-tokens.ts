@@ -1,8 +1,8 @@
 /**
- * Simple tokens: 16 random letters, a dot, and the index of the Authenticate log entry minus 1. That is etcd's applied
- * index while it applies the entry; members of both implementations must agree on it. Every member adds the token when
- * it applies the Authenticate entry, and keeps it in memory only. A member that has not applied the entry yet waits for
- * it before it validates the token. A token expires when it has not been used for its time to live.
+ * Simple tokens: 16 random letters, a dot, and the index of the Authenticate log entry minus 1. Go's etcd uses that
+ * number (its applied index while applying the entry), and all members must build the same token. Every member adds the
+ * token when it applies the entry, and keeps it in memory only. A member that is behind waits for the entry before
+ * validating the token. A token expires when it has not been used for its time to live.
  */
 import type { Clock, Timer } from "../lib/clock.ts";
 import type { Random } from "../lib/random.ts";

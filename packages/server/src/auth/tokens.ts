@@ -28,7 +28,7 @@ export interface TokenStore {
 export interface TokenProvider extends TokenStore {
   /**
    * Returns the user that the token identifies, or undefined if it is invalid. `authRevision` is the store's current
-   * one.
+   * revision.
    */
   callerOf(
     token: string,

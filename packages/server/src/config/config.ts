@@ -292,7 +292,7 @@ export function buildConfig(flags: FlagSet, isInitialized = false) {
     strictReconfigCheck: flags.bool("strict-reconfig-check"),
     /** Number of entries applied between two raft snapshots. */
     snapshotCount: positiveOr(flags.number("snapshot-count"), 100_000),
-    /** Number of entries kept in the log before a snapshot, for slow followers. */
+    /** Number of entries before the snapshot's index that stay in the log, for slow followers. */
     snapshotCatchupEntries: positiveOr(flags.number("experimental-snapshot-catchup-entries"), 5000),
     /** Number of files that the purge keeps; 0 keeps all. */
     maxSnapshotFiles: flags.number("max-snapshots"),
@@ -402,8 +402,8 @@ export function initialClusterOf(text: string, isInitialized = false): ReadonlyM
 }
 
 /**
- * Replaces the default advertise URLs with the machine's own address if the member listens on `0.0.0.0`, which other
- * members cannot use. Returns the address if it was used.
+ * If the member listens on `0.0.0.0`, replaces the default advertise URLs, which other machines cannot reach, with this
+ * machine's address. Returns the address if it was used.
  */
 export function adoptDefaultHost(flags: FlagSet, findHost: () => string | undefined): string | undefined {
   let host: string | undefined;

@@ -32,7 +32,7 @@ export function explicitGateValue(pairs: readonly string[], name: string): boole
   return pairs.findLast((pair) => pair.startsWith(`${name}=`))?.endsWith("=true");
 }
 
-/** Returns the value given for a gate or else for its stage, or undefined if the default applies. */
+/** Returns the value given for the gate, or else for `AllAlpha` or `AllBeta`; undefined if the default applies. */
 export function gateValue(pairs: readonly string[], { name, stage }: FeatureGate): boolean | undefined {
   return explicitGateValue(pairs, name) ?? explicitGateValue(pairs, `All${stage}`);
 }

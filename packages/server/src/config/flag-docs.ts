@@ -28,7 +28,7 @@ ${featureGates.map(({ name, stage, flag, help }) => `| \`${name}\` | ${stage} | 
 const PROXIES = `## Proxies
 
 \`etcd gateway start --help\` and \`etcd grpc-proxy start --help\` list the flags of the proxies. They have the names and defaults of etcd
-3.5. The gRPC proxy refuses to start with \`--experimental-leasing-prefix\`. These features of it are not tested yet:
+3.5. The gRPC proxy refuses to start with \`--experimental-leasing-prefix\`. These gRPC proxy features are untested:
 \`--discovery-srv\` with real DNS records, \`--endpoints-auto-sync-interval\` with changing members, and revoked certificates.
 `;
 

@@ -225,7 +225,7 @@ function isStringList({ kind, name }: FlagSpec): boolean {
   return kind === "urls" || kind === "cors" || name === "host-whitelist";
 }
 
-/** Returns the type of the Go field that etcd decodes the value in a config file into. */
+/** Returns the Go type that etcd uses to decode this flag from a config file. */
 function goTypeOf(spec: FlagSpec): string {
   const { kind } = spec;
   if (isStringList(spec) || kind === "enum" || kind === "gates") return "string";

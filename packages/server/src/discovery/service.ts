@@ -58,7 +58,7 @@ export async function joinThroughService(config: Config, clock: Clock, logger: L
 
 const isFull = ({ members, size }: Registry): boolean => members.size === size;
 
-/** Skips the entries that etcd skips: malformed ones, repeated ones, and those beyond the size. */
+/** Adds a member. Like etcd, skips malformed and duplicate entries, and those beyond the cluster size. */
 function addMember(registry: Registry, entry: { readonly key: Uint8Array; readonly value: Uint8Array }): void {
   const key = utf8Text(entry.key).trim();
   const value = utf8Text(entry.value).trim();

@@ -67,7 +67,7 @@ describe("periodic compaction", () => {
 });
 
 describe("revision compaction", () => {
-  it("compacts all but the last revisions every five minutes, and only if there are new ones", async () => {
+  it("compacts all but the last `retention` revisions every five minutes, and only if there are new ones", async () => {
     const { state, compacted, advance, stop, done } = setUp({ mode: "revision", retention: 10 });
     await advance(10, 3);
     expect(compacted).toEqual(["5min:6", "10min:21"]);

@@ -3,8 +3,8 @@
  * starts like a restarted one.
  *
  *   new      writes the initial configuration to the WAL: one committed entry in term 1 per `--initial-cluster` member
- *   restart  newest `.snap` confirmed by the WAL -> members; WAL after it -> log; the backend's consistent index tells
- *            which of its entries have been applied
+ *   restart  reads the members from the newest `.snap` that the WAL confirms, and the log from the WAL after that
+ *            snapshot; the backend's consistent index tells which entries have been applied
  */
 import { hexId } from "../lib/bytes.ts";
 import { humanBytes } from "../lib/go-format.ts";

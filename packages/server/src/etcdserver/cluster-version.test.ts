@@ -47,7 +47,7 @@ it.each([
   ["does not rise during a downgrade", "3.5.0", "3.6.0", "3.5.0", undefined],
   ["rises to the target of a downgrade after a restore", "3.0.0", "3.5.0", "3.5.0", "3.5.0"],
   ["rises no further than the target of a downgrade", "3.0.0", "3.6.0", "3.5.0", "3.5.0"],
-  ["does not fall to 3.4 without a member of 3.4", "3.5.0", "3.6.0", "3.4.0", undefined],
+  ["does not fall to 3.4 unless a member runs 3.4", "3.5.0", "3.6.0", "3.4.0", undefined],
 ])("nextClusterVersion() %s", (_name, current, lowest, targetVersion, expected) => {
   const downgrade = { enabled: targetVersion !== "", targetVersion };
   expect(nextClusterVersion(current, parseVersion(lowest), downgrade)).toBe(expected);

@@ -4,7 +4,7 @@
  *   initial    a restarting member compares its store with the others' before it serves, and does not start if they
  *              differ; skips members that are unreachable or were compacted at another revision
  *   periodic   the leader compares the whole history up to a revision; after fetching the peers' hashes, it does a
- *              linearizable read, so that no reported revision can be ahead of its own
+ *              linearizable read, so that no peer's reported revision can be ahead of the leader's
  *   compact    the leader compares the hashes stored by compactions, which is cheap
  *
  * If the leader finds a difference, it raises the CORRUPT alarm, which blocks key writes, compactions, and lease grants

@@ -42,7 +42,7 @@ function runFastForward(deps: JobDeps, stop: AbortSignal): Promise<void> {
       },
       activePeers: () => cluster.members().filter(({ id }) => transport.activeSinceMs(id) !== undefined).length,
       campaign: () => raft.call((node) => node.campaign()),
-      // Stop once a leader is known: extra ticks are useless then, and a leader would see its followers as inactive.
+      // Stop once a leader is known: extra ticks are useless then, and on a leader they make followers look inactive.
       advance: (ticks) =>
         raft.call((node) => {
           for (let i = 0; i < ticks && raft.leaderId === 0n; i++) node.tick();

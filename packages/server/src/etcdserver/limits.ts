@@ -3,7 +3,7 @@
 /** New proposals are refused while more than this many committed entries are unapplied. */
 export const APPLY_LAG_MAX = 5000;
 
-/** Time that the renewal of a known lease waits for earlier entries to be applied. Not from etcd. */
+/** How long the renewal of a known lease waits for earlier entries to be applied. Not from etcd. */
 export const RENEWAL_WAIT_MS = 200;
 
 /** Entries applied before other work gets a turn: about 5 ms at 10 µs per entry. Not from etcd. */
@@ -46,8 +46,8 @@ export const TERMS_AHEAD_MAX = 2 ** 32;
 export const LOG_INDEX_MAX = 2 ** 52;
 
 /**
- * Operations in a forwarded transaction. Its sender may have a higher `--max-txn-ops` than this member, but validation
- * takes quadratic time, so there must be a bound. Not from etcd.
+ * Maximum operations in a forwarded transaction. The sender may have a higher `--max-txn-ops` than this member, but
+ * validation takes quadratic time, so there must be a bound. Not from etcd.
  */
 export const FORWARDED_OPERATIONS_MAX = 10_000;
 
@@ -89,7 +89,7 @@ export const RAFT_INFLIGHT_MAX = 512;
 /** Time for which the leader keeps the log entries that a follower still needs after it received a snapshot. */
 export const SNAPSHOT_CATCH_UP_MS = 30_000;
 
-/** Reading a snapshot logs a warning once it exceeds both the time expected at this rate and SNAPSHOT_WARNING_MS. */
+/** A warning is logged when reading a snapshot takes longer than both size / this rate and SNAPSHOT_WARNING_MS. */
 export const SNAPSHOT_BYTES_PER_SECOND = 100 * 1024 * 1024;
 export const SNAPSHOT_WARNING_MS = 30_000;
 

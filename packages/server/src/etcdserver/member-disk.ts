@@ -16,8 +16,8 @@ export class MemberDisk {
   }
 
   /**
-   * Resolves when the data is as durable as raft requires. `mayBlock`: the call may block the main thread while the
-   * disk works, because there is no other work.
+   * Resolves when the data is as durable as raft requires. `mayBlock`: the call may block the main thread for the
+   * write and sync, because there is no other work.
    */
   save(hardState: HardState | undefined, entries: readonly Entry[], mayBlock: boolean): Promise<void> {
     if (mayBlock) failpoint("raftBeforeSaveWaitWalSync");

@@ -56,8 +56,8 @@ export class Members {
     const { clock, config } = this.#deps.env;
     await this.#deps.access.requireAdmin(ctx);
     const seconds = Math.floor(clock.nowMs() / 1000);
-    // A refused learner must not share its ID with a voter that is added in the same second: a restart would conclude
-    // from that ID that the learner had been accepted.
+    // A refused learner must not share its ID with a voter that is added in the same second: log replay after a
+    // restart would find that ID among the members and treat the learner as accepted.
     const id = computeMemberId(peerUrls, isLearner ? { token: `learner ${seconds}` } : { addedAtSeconds: seconds });
     if (config.strictReconfigCheck) this.#checkAddition(id, isLearner);
     const member: Member = { id, name: "", peerUrls, clientUrls: [], isLearner };

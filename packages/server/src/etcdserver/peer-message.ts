@@ -38,7 +38,7 @@ export class PeerMessageError extends Error {
   override readonly name = "PeerMessageError";
 }
 
-/** Followers forward these types with `from` unchanged, so the sender may be the receiving member itself. */
+/** Followers forward these types with `from` unchanged, so `from` may be the receiver's own ID. */
 const FORWARDED: ReadonlySet<MessageType> = new Set([
   MessageType.MsgProp,
   MessageType.MsgReadIndex,
@@ -98,7 +98,7 @@ function checkContext(name: string, context: Uint8Array | undefined): void {
 
 /**
  * Throws {@link PeerMessageError} if the message contradicts the current log; must be called right before it is
- * stepped. A correct member sends such a message only to one that has lost acknowledged entries.
+ * stepped. A correct member sends such a message only if the receiver has lost acknowledged entries.
  */
 export function checkAgainstLog(message: Message, node: Pick<RawNode, "term" | "lastIndex">): void {
   const { type, term, commit, index } = message;

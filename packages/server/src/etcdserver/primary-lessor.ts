@@ -1,4 +1,4 @@
-// The leader's lessor, which alone knows when leases expire: renews and revokes them. Followers forward to it.
+// Renews leases and revokes expired ones. Only the leader knows when leases expire, so followers forward requests.
 import { EtcdError, type LeaseTimeToLiveRequest, type LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
 import { EXPIRED_LEASE_SCAN_MS } from "../lease/index.ts";
 import { hex16, hexId } from "../lib/bytes.ts";

@@ -1,5 +1,5 @@
 /**
- * Requests of this member that go through raft, from the caller to the result of their apply.
+ * Proposes this member's requests to raft, and returns the result of apply to each caller.
  *
  *     api -> ask() -> raft loop: handOver() -> ... committed ... -> apply loop: takeOwn(), resolve() -> caller
  *

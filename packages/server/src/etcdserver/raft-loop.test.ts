@@ -156,7 +156,7 @@ describe("RaftLoop", () => {
     expect(set.loop.committedIndex).toBe(3);
   });
 
-  it("blocks on small saves when idle", async () => {
+  it("lets a small save block the main thread when the member is idle", async () => {
     const set = setUp();
     await elect(set);
     const blocksFor = async (text: string) => {

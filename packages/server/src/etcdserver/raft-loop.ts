@@ -46,7 +46,7 @@ export type RaftDisk = Pick<MemberDisk, "save" | "saveSnapshot">;
 /** Consumer of committed entries. Batches arrive in order, each entry once. */
 export type ApplySink = Pick<ApplyLoop, "apply" | "install">;
 
-/** With at least this many waiting callers, a batch is full once it holds proposals from half of them. */
+/** With at least this many waiting callers, a batch is full once half of the callers have a proposal in it. */
 const MANY_CALLERS = 64;
 const BATCHING_TURNS_MAX = 4;
 
@@ -96,7 +96,7 @@ export class RaftLoop {
   #calls: ((node: RawNode) => void)[] = [];
   /** Responses of finished saves and applies; never dropped. */
   #responses: Message[] = [];
-  /** Proposes the configuration change that waits for the apply of the previous one. */
+  /** Proposes the configuration change that is held until the previous one is applied. */
   #heldChange: (() => void) | undefined;
   /** Proposals are held back in this iteration, to build a larger batch. */
   #isBatching = false;
@@ -116,8 +116,8 @@ export class RaftLoop {
   #snapshotSave: Promise<void> | undefined;
   /**
    * Saves whose responses have not been sent, oldest first. A save may finish before an older one (one that only
-   * advances the commit index needs no sync), but its responses acknowledge all earlier entries, so they are sent in
-   * order.
+   * advances the commit index needs no sync). But its responses acknowledge all earlier entries, so they must wait for
+   * the older saves.
    */
   #appends: Append[] = [];
   #saved: Deferred | undefined;
@@ -432,7 +432,7 @@ export class RaftLoop {
       this.#finish(error);
     };
     if (entries.length === 0 && message.responses.length === 0 && !this.#snapshotSave) {
-      // Only the commit index: there are no responses to send.
+      // Only the commit index changed, so there are no responses to send.
       saving.catch(failed);
       return;
     }

@@ -67,7 +67,7 @@ export class ReadIndex {
   readonly #deps: ReadIndexDeps;
   /** Waiters of the next round; undefined if there are none. */
   #next: Readers | undefined;
-  /** Callers of the next round that do not wait for apply. */
+  /** Resolved when the next round confirms the leader, for callers that do not wait for apply. */
   #nextConfirmation: Deferred | undefined;
   /** Starts the next round early, while the readers of the last one still wait for apply. */
   #startNextRound: (() => void) | undefined;

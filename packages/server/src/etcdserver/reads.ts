@@ -1,6 +1,6 @@
 /**
  * Key reads for clients: checks when they may be served and who may read, and logs slow ones. The mvcc module performs
- * them and schedules clients.
+ * the reads and schedules them among clients.
  */
 import { EtcdError, RangeRequest, RangeResponse, type TxnRequest, TxnResponse } from "@etcd-ts/client/wire";
 import type { Caller } from "../auth/index.ts";
@@ -50,7 +50,7 @@ export class Reads {
     this.#deps = deps;
   }
 
-  /** Records a request that must not be delayed by a sync on this thread. */
+  /** Records the time of a request, so that the next WAL syncs do not block this thread and delay reads. */
   noteActivity(): void {
     this.lastMs = this.#deps.clock.monotonicMs();
   }

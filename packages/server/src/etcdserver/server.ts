@@ -47,7 +47,7 @@ export class Server {
   /** Resolves when the member's name and client URLs are committed, so that clients may be served. */
   readonly ready: Promise<void>;
 
-  /** Requests of clients and other members. */
+  /** Handlers for requests from clients and other members. */
   readonly reads: Reads;
   readonly keys: Keys;
   readonly leases: Leases;

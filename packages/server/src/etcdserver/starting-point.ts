@@ -69,7 +69,7 @@ async function openAtRecorded(
   for (const later of usable) {
     if (later.index <= index || opened.entries[later.index - index - 1]?.term === later.term) continue;
     // The log does not contain the last entry of this snapshot, so the leader has sent the snapshot in place of
-    // entries. Without its file, committed entries are missing.
+    // entries. Without the snapshot's file, committed entries are missing.
     await opened.wal.close();
     throw new BootstrapError(
       `the write-ahead log continues a snapshot whose file is missing or damaged: ${snapFileName(later)}`,

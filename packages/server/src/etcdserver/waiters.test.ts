@@ -57,7 +57,7 @@ describe("PendingRequests", () => {
     expect(pending.size).toBe(0);
   });
 
-  it("releases answered proposals on a follower, which gets copies of their bytes", async () => {
+  it("releases answered proposals on a follower, where entries are copies of the proposed bytes", async () => {
     const { pending } = setUp();
     const proposed = Array.from({ length: 10 }, (_, number) => {
       const data = Uint8Array.of(number);

@@ -1,6 +1,6 @@
 /**
- * Waiters: proposals wait for the result of their apply, reads for an applied index. A proposal's wait ends with the
- * result, with a timeout that is the same for all (so one timer for the oldest is enough), or when the server stops.
+ * Waiters: proposals wait for the result of their apply, reads for an applied index. A proposal's wait ends on a
+ * result, a timeout or a server stop. All proposals have the same timeout, so one timer for the oldest is enough.
  */
 import { EtcdError } from "@etcd-ts/client/wire";
 import { assert } from "../lib/assert.ts";
@@ -53,7 +53,7 @@ export class PendingRequests<R> {
   readonly #timedOut: (startMs: number, isHandedOver: boolean) => Error;
   /** Ring buffer, whose length is a power of two; the waiter with number n is at n modulo the length. */
   #slots: (Waiter<R, unknown> | undefined)[] = new Array(INITIAL_SLOTS).fill(undefined);
-  /** Invariant: all waiting numbers are among the #span numbers from #first on, and #span <= #slots.length. */
+  /** Invariant: every waiter's number is in [#first, #first + #span), with wraparound, and #span <= #slots.length. */
   #first = 0;
   #span = 0;
   #size = 0;

@@ -5,8 +5,8 @@
  *              revoke, checkpoint), and therefore the same on every member. mvcc stores which keys are attached to a
  *              lease.
  *   primary    deadlines. Only the leader has them; they follow its own clock and never change the applied state.
- *              promote() sets them all and adds an election timeout, because the old leader may have renewed a lease
- *              just before; demote() discards them.
+ *              promote() sets them all and adds an election timeout, because the old leader may have just renewed a
+ *              lease; demote() discards them.
  *
  * When a lease has expired, the server proposes its revocation; only the applied revocation removes it.
  */
@@ -76,7 +76,7 @@ interface Lease {
   revocation: Deferred | undefined;
 }
 
-/** Fraction of the TTL within which a repeated renewal does not move the lease in the queue. */
+/** A renewal moves the lease in the expiry queue only once its entry lags the deadline by this fraction of the TTL. */
 const QUEUE_LAG_FRACTION = 1 / 16;
 
 export class Lessor {

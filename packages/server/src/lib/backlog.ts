@@ -1,7 +1,7 @@
 /**
  * Shares the event loop among connections and streams that have many requests to handle. Each one handles requests for
- * one slice, and then waits in the backlog. This keeps the length of a turn almost independent of the number of clients
- * that flood the member. Occasional calls wait only if the turn is already full; see {@link InputGate}.
+ * one time slice, then waits in the backlog. So an event-loop turn takes about as long no matter how many clients
+ * flood the member. Occasional calls wait only if the turn is already full; see {@link InputGate}.
  */
 import { type Clock, systemClock } from "./clock.ts";
 import { yieldToEventLoop } from "./wait.ts";

@@ -172,7 +172,7 @@ function program(): Uint8Array<ArrayBuffer> {
     ...and,
     ...loadWord(table * 1024),
   ];
-  // The part that depends on the previous step comes last, so that the CPU can execute the rest in parallel.
+  // The word that depends on the previous CRC comes last, so that the CPU can process the other three in parallel.
   const step = [3, 2, 1, 0].flatMap((w) => [
     ...get(at),
     ...loadWord(4 * w),

@@ -1,6 +1,6 @@
 /**
- * Measures event-loop delays and logs their cause. Code that may run long reports its duration afterwards; the log line
- * names the longest section since the last check.
+ * Measures event-loop delays and logs their cause. Synchronous sections that may run long report their duration; the
+ * log line names the longest one since the last check.
  */
 import type { Clock } from "./clock.ts";
 import { goDuration } from "./go-format.ts";

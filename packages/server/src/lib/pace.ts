@@ -1,6 +1,6 @@
 /**
  * Pauses long work between two slices while clients send short requests. Without a pause, the event loop would serve
- * the requests that are already waiting, but the next ones would have to wait for a whole slice.
+ * the requests that are already waiting, but each request that arrives later would wait for a whole slice.
  */
 import type { Clock } from "./clock.ts";
 import { yieldToEventLoop } from "./wait.ts";

@@ -24,7 +24,7 @@ export async function runSlices<T>(work: Slices<T>, pause: () => Promise<void>, 
 
 /** The client on whose behalf work runs. */
 export interface Client {
-  /** Client whose share of the event loop the work uses; absent for work of the process itself. */
+  /** Key of the client that the work is charged to; absent for the server's own work. */
   readonly client?: string | undefined;
   /** Aborted when the result is no longer needed. */
   readonly signal?: AbortSignal | undefined;

@@ -56,7 +56,7 @@ function encrypt(alert: Alert, { cipher, keyBytes, hash }: Suite, secret: Uint8A
   return Buffer.concat([header, aead.update(content), aead.final(), aead.getAuthTag()]);
 }
 
-/** Keeps the secret with this label from the key log until `release` is called. `encrypt` needs TLS 1.3. */
+/** Captures the key log's secret with this label and keeps it until `release` is called. `encrypt` needs TLS 1.3. */
 function captureSecret(secure: TLSSocket, label: Buffer) {
   /** Has the form `label client-random secret`. */
   let kept: Buffer | undefined;

@@ -4,7 +4,7 @@ export const ETCD_VERSION = "3.5.36";
 /** The release that a member reports while it acts as etcd 3.6. */
 export const ETCD_3_6_VERSION = "3.6.14";
 
-/** Values of `--emulated-version`. With `auto`, a member acts as 3.6 in a cluster of 3.6, and otherwise as 3.5. */
+/** Values of `--emulated-version`. With `auto`, a member acts as 3.6 in a 3.6 cluster, and otherwise as 3.5. */
 export const EMULATED_VERSIONS = ["auto", "3.5", "3.6"] as const;
 export type EmulatedVersion = (typeof EMULATED_VERSIONS)[number];
 

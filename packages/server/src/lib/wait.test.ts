@@ -80,7 +80,7 @@ it("limitReadTime() destroys a stream still being read after the timeout, even i
   expect(await texts[0]).toBe("i/o timeout");
 });
 
-it.each([0, 1])("withEitherSignal() passes on the reason of signal %i, and leaves no listener", async (aborted) => {
+it.each([0, 1])("withEitherSignal() forwards the reason of signal %i, and leaves no listener", async (aborted) => {
   const sources = [new AbortController(), new AbortController()] as const;
   const reason = withEitherSignal(sources[0].signal, sources[1].signal, async (signal) => {
     await once(signal, "abort");

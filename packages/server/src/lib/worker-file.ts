@@ -1,4 +1,4 @@
-/** Worker threads: finds their code and the port to the thread that started them. */
+/** Helpers to find a worker thread's bundle and its port to the parent thread. */
 import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";

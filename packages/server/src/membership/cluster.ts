@@ -201,9 +201,9 @@ export class Cluster {
   }
 
   /**
-   * Number of applied entries that need a raft snapshot, so that the log before them is never replayed: changes to or
-   * from version 3.6, and v2 requests applied at version 3.6. etcd 3.5 stops at an entry that sets version 3.6, and
-   * etcd 3.7 at a v2 request.
+   * Number of applied entries that need a raft snapshot, so that the log before them is never replayed. These are
+   * changes to or from version 3.6, and v2 requests applied at version 3.6. etcd 3.5 exits if it replays an entry that
+   * sets version 3.6, and etcd 3.7 exits if it replays a v2 request.
    */
   get forcedSnapshots(): number {
     return this.#forcedSnapshots;
@@ -497,7 +497,7 @@ function readVersion(text: string): Version {
   return version;
 }
 
-/** Returns whether the storage version is 3.6. It equals the cluster version once that is decided. */
+/** Returns whether the storage version is 3.6. Once the cluster version is decided, the two versions are equal. */
 function isStorage36(reader: BackendReader): boolean {
   const version = readClusterVersion(reader) ?? MIN_CLUSTER_VERSION;
   return isAtLeast36(version === MIN_CLUSTER_VERSION ? readStorageVersion(reader) : version);

@@ -270,7 +270,7 @@ describe("Cluster", () => {
     expect(() => new Cluster(OPTIONS).recover(undefined, tx)).not.toThrow();
   });
 
-  it("needs a snapshot after a change to or from 3.6, and after a v2 request in a cluster of 3.6", () => {
+  it("needs a snapshot after a change to or from 3.6, and after a v2 request in a 3.6 cluster", () => {
     const cluster = new Cluster({ ...OPTIONS, emulatedVersion: "auto" });
     const counts = ["3.0.0", "3.5.0", "v2", "3.6.0", "v2", "3.5.0", "v2"].map((entry) => {
       if (entry === "v2") cluster.appliedV2Request();

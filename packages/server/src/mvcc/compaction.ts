@@ -2,9 +2,9 @@
  * Removes revisions that can no longer be read.
  *
  * Compacting at R removes every put superseded at or before R, and every tombstone before R. A tombstone exactly at R
- * is kept, so that a watch from R still receives it. All of these are in `past`, with the superseding revision, so a
- * compaction scans superseded rows and never living keys. The affected rows are fixed when the compaction is requested,
- * so concurrent writes do not interfere.
+ * is kept, so that a watch from R still receives it. The table `past` lists all tombstones and superseded puts, so a
+ * compaction never scans living keys. Later writes cannot change which rows a requested compaction removes, so they
+ * can run concurrently.
  *
  *   requested     meta: scheduledCompactRev = R, in the requesting transaction. Reads below R fail from here on.
  *   hash          of all rows up to R, for comparing members (same cost as in etcd: every row up to R)

@@ -2,7 +2,7 @@
  * Counts the living keys of an interval in O(log n + one block). Every range request with a limit returns this count,
  * and etcd spends much of its time on scanning all keys for it.
  *
- * The rows of `live` are divided into blocks of adjacent keys by fences, and the number of rows per block is stored:
+ * Boundary keys ("fences") divide the rows of `live` into blocks of adjacent keys. Each block stores its row count:
  *
  *   fences   ""        "b3"       "k"              "t41"
  *   blocks   [ 301 keys )[ 256 keys )[ 412 keys     )[ 87 keys ...
@@ -11,8 +11,8 @@
  * Groups of blocks have a sum, so a count adds a few numbers and scans at most the two blocks at its ends. Memory: one
  * fence per few hundred keys. Long keys are not counted here: their index rows are in memory (long-keys.ts).
  *
- * For listings, a block may also have cached key-value pairs (pair-cache.ts). They are valid for a span of revisions,
- * and record the keys changed later. After a call of `track`, a block also has the revision of its last change.
+ * For listings, a block may also have cached key-value pairs (pair-cache.ts). They are valid for a span of revisions
+ * and list the keys changed since. Once `track` is called, each block also records the revision of its last change.
  *
  * Nothing is written to disk: after a start, the blocks are built by a scan in native code, in slices, which takes a
  * second per ten million keys. Until then, counts scan the range. Writes update the blocks.
@@ -55,7 +55,7 @@ export interface Block {
   readonly start: KeyString;
   readonly end: KeyString | undefined;
   readonly keys: number;
-  /** The block is unchanged at all revisions from this one on. */
+  /** The block has not changed after this revision. */
   readonly changedAt: number;
   /** Cached pairs, valid for certain revisions: see {@link BlockPairs}. */
   readonly pairs: BlockPairs | undefined;
@@ -80,7 +80,7 @@ function newGroup(
   return { fences, counts, pairs, changedAt, sum };
 }
 
-/** Returns the last index whose entry is at most `key`; this always holds for the first entry. */
+/** Returns the last index whose entry is at most `key`. Assumes that the first entry is at most `key`. */
 function lastAtMost(length: number, at: (index: number) => KeyString, key: KeyString): number {
   let low = 0;
   let high = length - 1;
@@ -147,7 +147,7 @@ export class Counts {
     };
   }
 
-  /** Returns the first key of a range whose block may have changed after a revision; `undefined` if there is none. */
+  /** Returns the first key in `range` whose block may have changed after `revision`; `undefined` if there is none. */
   firstChangedAfter(revision: number, range: KeyRange): Uint8Array | undefined {
     if (this.#trackedFrom === undefined || this.#trackedFrom > revision) return range.start;
     const start = keyString(range.start);

@@ -32,7 +32,7 @@ export type LiveVisitor = (userKey: Uint8Array, row: Uint8Array) => boolean | vo
 // biome-ignore lint/suspicious/noConfusingVoidType: a visitor that returns nothing continues.
 type RevisionVisitor = (userKey: Uint8Array, revision: Revision) => boolean | void;
 
-/** Point in history: includes all changes before `revision`, and of that revision those with a sub below `subEnd`. */
+/** Point in history: all changes before `revision`, plus the changes in `revision` whose sub is below `subEnd`. */
 export interface PointInTime {
   readonly revision: number;
   readonly subEnd: number;
@@ -88,7 +88,7 @@ function isVisibleAt(reader: IndexReader, rowKey: Uint8Array, value: Uint8Array,
   const sub = subOfPastKey(rowKey);
   if (supersededBy === undefined || !isBefore(main, sub, at)) return false;
   if (supersededBy !== at.revision || at.subEnd === Number.POSITIVE_INFINITY) return supersededBy > at.revision;
-  // Superseded within that same revision, before or after the point: check the next row of the key.
+  // Superseded within `at.revision`. The key's next row shows whether that was before or after `at.subEnd`.
   const prefix = prefixOfPastKey(rowKey);
   if (reader.first("past", { start: keyAfter(rowKey), end: pastEndAt(prefix, at), keysOnly: true })) return false;
   const live = readLive(reader, userKeyOfPastPrefix(prefix));

@@ -10,7 +10,7 @@ export const SCAN_SLICE_BYTES = 1024 * 1024;
 /** Number of stored hashes of finished compactions. */
 export const COMPACTION_HASHES_MAX = 10;
 
-/** Keys per slice of a read after the first one. It delays other work by about 0.25 ms. Ours. */
+/** Keys per slice of a read, except for its first slice. A slice delays other work by about 0.25 ms. Ours. */
 export const READ_SLICE_KEYS = 192;
 
 /** Bytes after which a slice of a read ends; its last pair may exceed the limit. Ours. */
@@ -22,7 +22,7 @@ export const PAST_ROWS_PER_SLICE = 2048;
 /** Returns the cost of scanning or removing an index row; a row with a short key costs 1. Ours. */
 export const weightOfRow = (rowKey: Uint8Array): number => Math.floor(weightOfBytes(rowKey));
 
-/** Keys that a write reads or changes per slice (about 4 ms). Every WRITE_BYTES_PER_KEY bytes add one key. Ours. */
+/** Keys that a write reads or changes per slice (about 4 ms). WRITE_BYTES_PER_KEY bytes count as one key. Ours. */
 export const WRITE_SLICE_KEYS = 1000;
 export const WRITE_BYTES_PER_KEY = 2048;
 
@@ -54,7 +54,7 @@ export const COMPACTION_WAIT_MS = 60_000;
 /** Bytes of encoded pairs cached for later listings. Ours. */
 export const PAIR_CACHE_BYTES_MAX = 48 * 1024 * 1024;
 
-/** Size in bytes above which a block is split. Ours. */
+/** Size of a block's encoded pairs, in bytes, above which a listing splits the block. Ours. */
 export const PAIR_CACHE_BLOCK_BYTES_MAX = 256 * 1024;
 
 /** Time in ms for which a block must be unused before it can be evicted for another one. Ours. */
@@ -78,7 +78,7 @@ export const CATCH_UP_EVENTS_MIN = 500;
 /** Bytes of events queued per watch stream; the last response may exceed the limit. Ours. */
 export const OUTBOX_BYTES_MAX = 8 * 1024 * 1024;
 
-/** Interval in ms of the check for unread watch responses. The second check charges them to their client. Ours. */
+/** Interval in ms between checks for unread watch responses. One found twice is charged to its client. Ours. */
 export const UNREAD_CHECK_MS = 5000;
 
 /** Slices of catching up per turn of the event loop, within {@link CATCH_UP_TURN_MS}. Ours. */
@@ -90,10 +90,10 @@ export const CATCH_UP_TURN_MS = 4;
 /** Bytes of history read per slice of catching up, rounded up to whole revisions. Ours. */
 export const CATCH_UP_SLICE_BYTES = 1024 * 1024;
 
-/** Bytes that a transaction's ranges read while it is applied; the remaining ranges are read afterwards. Ours. */
+/** Bytes that a transaction's ranges may read during apply; the remaining ranges are read afterwards. Ours. */
 export const TXN_AT_ONCE_BYTES = 64 * 1024;
 
-/** Keys that a transaction's interval comparisons may read (about 20 ms), and the cost in keys of a value. Ours. */
+/** Keys that a transaction's interval comparisons may read (about 20 ms), and one value's cost in keys. Ours. */
 export const COMPARED_KEYS_MAX = 50_000;
 export const COMPARED_VALUE_COST = 10;
 /** Bytes of a large value that a transaction caches for its comparisons. Ours. */
@@ -105,7 +105,7 @@ export const COMPARED_INTERVAL_COST = 50;
 
 /** Events collected in one step, summed over all watchers; further watchers are served later. Ours. */
 export const COLLECTED_EVENTS_MAX = 250_000;
-/** Watchers notified immediately even if a write is huge, because that costs less than the write itself. Ours. */
+/** This many watchers are notified immediately even of a huge write: that costs less than the write itself. Ours. */
 export const CHEAP_WATCHERS_MAX = 8;
 
 /** Maximum bytes of a buffer shared by a transaction's events; watchers that get only some receive copies. Ours. */
@@ -124,7 +124,7 @@ export const DEFAULT_LIMITS = {
   heldAnswersBytesMax: 64 * 1024 * 1024,
   /** Keys scanned by the first slice of a read, which is enough for most reads. Ours. */
   firstSliceKeys: 1000,
-  /** Keys that a transaction's ranges read while it is applied. Ours. */
+  /** Keys that a transaction's ranges may read during apply. Ours. */
   txnRangeKeys: 100,
   readSliceKeys: READ_SLICE_KEYS,
   writeSliceKeys: WRITE_SLICE_KEYS,

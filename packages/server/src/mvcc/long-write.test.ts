@@ -77,7 +77,7 @@ it("skipping keys that the transaction has deleted already takes slices too", as
   expect(pauses).toBeGreaterThan(12);
 });
 
-it("watchers get a long write once and whole, even if they were added during it", async () => {
+it("watchers get all events of a long write once, even if they were added during the write", async () => {
   await using harness = await filled();
   const stream = harness.store.watch.newStream();
   const early = stream.create({ ...all, prevKv: true });

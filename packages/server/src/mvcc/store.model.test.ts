@@ -373,7 +373,7 @@ class Run {
     try {
       response = harness.apply((tx) => harness.store.txn(tx, request, true));
     } catch (error) {
-      // A put asked to keep the value or lease of a missing key, so the whole transaction is refused.
+      // A put has ignoreValue or ignoreLease for a missing key, so the whole transaction is refused.
       expect(error).toEqual(new EtcdError("KeyNotFound"));
       expect({ current: harness.store.currentRevision, keys: rows(harness, "key") }).toEqual(before);
       return;

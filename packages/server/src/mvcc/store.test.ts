@@ -441,7 +441,7 @@ describe("watching", () => {
     }
   });
 
-  it("gives a transaction's events in one buffer to a watcher that matches them all, else separately", async () => {
+  it("sends a transaction's events in one buffer only if the watcher matches them all", async () => {
     await using harness = await Harness.open();
     put(harness, "b", "before");
     put(harness, "d", "before");
@@ -600,7 +600,7 @@ describe("watching", () => {
     expect(stream.take()?.events).toHaveLength(10);
   });
 
-  it("serves a watcher behind the sweep while another one never catches up", async () => {
+  it("serves a watcher behind the sweep's cursor while another watcher never catches up", async () => {
     await using harness = await Harness.open();
     const { watch } = harness.store;
     const [first, late] = [watch.newStream(), watch.newStream()];

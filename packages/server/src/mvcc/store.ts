@@ -8,8 +8,8 @@
  *        \--- endWrite, when the backend's write has returned ------------> watchers
  *   readers - reads (range/reader.ts), hash ------------------------------> backend
  *
- * Reads, hashes, large writes (long-write.ts) and the removal of compacted rows run in slices. Each slice of a write must
- * run within a write of the backend.
+ * Reads, hashes, large writes (long-write.ts) and the removal of compacted rows run in slices. Each slice of a write
+ * must run inside `backend.write`.
  */
 import type {
   DeleteRangeRequest,
@@ -289,8 +289,8 @@ export class MvccStore {
 
   /**
    * Throws LeaseNotFound, or KeyNotFound for `ignoreValue` or `ignoreLease` on a missing key; nothing has been
-   * written then. Like all such errors, it must be caught within the backend's write, which treats an exception as a
-   * corrupted state.
+   * written then. The caller must catch these errors, like any EtcdError, inside `backend.write`, which treats an
+   * escaping exception as corrupted state.
    */
   put(tx: BackendTxn, request: PutRequest): PutResponse {
     this.#stats.puts++;
@@ -483,7 +483,7 @@ export class MvccStore {
         return { hash, revision: upTo, compactRevision, currentRevision };
       })();
     }).catch((error: unknown) => {
-      // A compaction has overtaken the revision that was current when the hash began to wait.
+      // Retry if the revision that was current at the call was compacted before the hash could start.
       if (revision === 0 && error instanceof EtcdError && error.kind === "Compacted") return this.hashKv(0, client);
       throw error;
     });

@@ -41,7 +41,7 @@ export interface TxnPath {
   readonly nested: readonly TxnPath[];
 }
 
-/** Size from which reading a pair again takes longer than keeping a prefix of its value. */
+/** Pair size above which caching a prefix of the value is cheaper than reading the pair again. */
 const LARGE_PAIR_BYTES = 8 * COMPARED_PREFIX_BYTES;
 
 const NONE_NESTED: readonly TxnPath[] = [];

@@ -19,7 +19,7 @@ export interface MvccOptions {
   readonly limits?: Partial<MvccLimits> | undefined;
   /** Called between two slices of reads to let other work run. Default: waits for the next turn of the event loop. */
   readonly nextTurn?: (() => Promise<void>) | undefined;
-  /** Called between two parts of a response in memory. Returns undefined if no pause is needed, which is the default. */
+  /** Called between sending two parts of an in-memory response. Returns undefined (the default) for no pause. */
   readonly pauseIfBusy?: (() => Promise<void> | undefined) | undefined;
 }
 

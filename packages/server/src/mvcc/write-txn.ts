@@ -152,7 +152,7 @@ export class WriteTxn {
     const header = ResponseHeader.create({ revision: this.currentRevision });
     const pair = this.#lastPair;
     if (pair && this.#lastKey && isSameKey(this.#lastKey, request.key) && isSinglePairRequest(request)) {
-      // A transaction can ask for a large pair thousands of times, and its response is encoded in one step.
+      // Limit cache hits: a transaction can read a large pair thousands of times, and its response is encoded at once.
       this.#cachedBytesLeft -= pair.key.length + pair.value.length;
       if (this.#cachedBytesLeft >= 0) return { header, kvs: [pair], more: false, count: 1 };
     }
@@ -240,7 +240,7 @@ export class WriteTxn {
     this.#state.counts.changedLongKey(key, this.revision);
   }
 
-  /** Reads the previous pairs, which may be the whole store, only if a caller waits for the response. */
+  /** Deletes a range. Reads the previous pairs (possibly the whole store) only if a caller waits for the response. */
   *deleteRange(request: DeleteRangeRequest, isAwaited: boolean): Slices<DeleteRangeResponse> {
     const countBefore = this.#count;
     const prevKvs: KeyValue[] = [];
@@ -262,7 +262,7 @@ export class WriteTxn {
     }
   }
 
-  /** Returns the first living keys of a range, and the key at which the next batch starts. */
+  /** Returns the first live keys of a range, and the key at which the next batch starts. */
   #findBatch(range: KeyRange) {
     const found: { key: Uint8Array; row: LiveRow }[] = [];
     let next: Uint8Array | undefined;

@@ -39,7 +39,7 @@ describe("internal records", () => {
     }
   });
 
-  it("a message without snapshot encodes an empty one as 3.5 does, and empty or missing ones decode as absent", () => {
+  it("an absent snapshot is encoded as empty, as in 3.5, and an empty or missing snapshot decodes as absent", () => {
     const old = raftpb.Message.encode({ type: raftpb.MessageType.MsgApp });
     expect(raftpb.Message.decode(old).snapshot).toBeUndefined();
     expect(raftpb.Message.decode(Buffer.from("0803", "hex")).snapshot).toBeUndefined();

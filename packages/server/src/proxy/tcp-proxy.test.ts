@@ -106,7 +106,7 @@ describe("TcpProxy", () => {
     await once(socket, "close");
   });
 
-  it("skips a member that cannot be dialled, and uses it again once it can", async () => {
+  it("skips a member that cannot be dialled, and uses it again once a dial succeeds", async () => {
     const a = await member("a");
     const gone = await listen(() => {});
     gone.server.close();

@@ -454,8 +454,8 @@ describe("thesis 6.2 A leader without contact to a quorum steps down", () => {
     return members;
   };
   /**
-   * Runs `after` ticks of an election timeout, then cuts the leader off from all others. Returns the number of ticks
-   * until it steps down.
+   * Runs `after` ticks, then cuts the leader off from all others. Returns the number of further ticks until the leader
+   * steps down.
    */
   const lasts = (members: readonly Member[], after: number): number => {
     const leader = members[0] as Member;

@@ -33,7 +33,7 @@ export class Progress {
   pendingSnapshot = 0;
   /** True if a message was received since the last CheckQuorum. Always true for the leader itself. */
   isRecentlyActive: boolean;
-  /** The leader's tick when it last received a message from this member; undefined until the first message or check. */
+  /** The leader's tick at the last message from this member; undefined until the first message or quorum check. */
   heardAtTick: number | undefined;
   /** Send no MsgApp until the next heartbeat response: a probe is in flight or the window is full. */
   isAppendPaused = false;

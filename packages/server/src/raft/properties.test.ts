@@ -18,7 +18,7 @@ const ids = fc.uniqueArray(fc.bigInt(1n, 9n), { maxLength: 9 });
 const entry = (term: number, index: number, data = new Uint8Array()): Entry => ({ term, index, type: 0, data });
 
 describe("quorums", () => {
-  test("the committed index is the highest that more than half of the voters have", () => {
+  test("the committed index is the highest index acknowledged by more than half of the voters", () => {
     fc.assert(
       fc.property(ids, fc.array(fc.nat(20), { minLength: 9, maxLength: 9 }), (voters, indexes) => {
         fc.pre(voters.length > 0);

@@ -9,7 +9,7 @@
  *        higher term; a leader of this term; lost vote; (leader) CheckQuorum, removal
  *
  * Outgoing messages go to `messages` and may be sent at once, except responses to appends and votes. Those go to
- * `messagesAfterAppend` and are sent when everything that is unstable now is durable (thesis 3.8). A leader
+ * `messagesAfterAppend` and are sent once all currently unstable state is durable (thesis 3.8). A leader
  * acknowledges its own entries, and a candidate its own vote, by sending such a message to itself.
  *
  * Internal class; use RawNode. Each rule that safety depends on is a separate method, so that the simulator's tests can
@@ -113,7 +113,7 @@ export class Raft {
 
   /** Messages that may be sent at once. */
   messages: Message[] = [];
-  /** Messages to send, or to step if addressed to this node, when everything that is unstable now is durable. */
+  /** Messages held until all currently unstable state is durable; then sent, or stepped if addressed to this node. */
   messagesAfterAppend: Message[] = [];
   readStates: ReadState[] = [];
 
@@ -614,7 +614,7 @@ export class Raft {
     return this.log.isUpToDate({ term: m.logTerm, index: m.index });
   }
 
-  /** Logs this node's state, the verb and the candidate's request: `6e [logterm: 1, index: 4, vote: 0] ...`. */
+  /** Logs this node's state, its decision (`verb`) and the request: `6e [logterm: 1, index: 4, vote: 0] ...`. */
   #logVote(verb: string, preposition: "from" | "for", m: Message, tail = ""): void {
     const last = this.log.lastEntryId();
     this.#logger.info(
@@ -981,7 +981,7 @@ export class Raft {
 
   /**
    * Handles a read request. Unlike in etcd/raft, a single voter also waits for its first commit in this term: after a
-   * restart, the durable commit index may be older than the one it has used to answer reads.
+   * restart, the durable commit index may be lower than a commit index that it used for earlier reads.
    */
   #handleReadIndex(m: Message): void {
     if (this.hasCommittedInTerm()) this.#startRead(m);

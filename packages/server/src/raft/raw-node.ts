@@ -261,7 +261,7 @@ export class RawNode {
   /**
    * Creates the response that reports the whole log as durable, not only the entries of this Ready. The node ignores
    * responses of earlier terms, because another leader may have replaced their entries. So this response must also
-   * cover the entries of ignored responses.
+   * cover the entries that the ignored responses reported.
    */
   #storageAppendResponse(snapshot: Snapshot | undefined): Message {
     const { log, id, term } = this.#raft;

@@ -1,6 +1,6 @@
 /**
- * Queue of linearizable reads that wait for confirmation of the leadership, in order of arrival and identified by a
- * context that the queue generates. Heartbeats carry the context of a read. When a quorum has returned it, this read
+ * FIFO queue of linearizable reads that wait for confirmation of the leadership. The queue generates a unique context
+ * for each read, and heartbeats carry that context. When a quorum has echoed the context of a read, this read
  * and all earlier ones can be answered with the commit index at their arrival (thesis 6.4).
  */
 import { EMPTY_BYTES, keyString } from "../lib/bytes.ts";

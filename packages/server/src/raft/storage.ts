@@ -116,7 +116,7 @@ export class MemoryStorage {
     return first ? Math.floor((index - first.firstIndex) / this.#runEntries) : 0;
   }
 
-  /** Returns the term for firstIndex() - 1 <= index <= lastIndex(). Throws `compacted` or `unavailable` outside. */
+  /** Returns the term for firstIndex() - 1 <= index <= lastIndex(). Otherwise throws `compacted` or `unavailable`. */
   term(index: number): number {
     if (index < this.#offset) throw new RaftStorageError("compacted");
     if (index === this.#offset) return this.#offsetTerm;

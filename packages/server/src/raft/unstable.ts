@@ -73,7 +73,7 @@ export class UnstableLog {
   stableTo(index: number, term: number): void {
     const ours = this.term(index);
     if (ours === UNKNOWN_TERM) {
-      // With asynchronous writes, every batch causes such redundant acknowledgements, so log them only when debugging.
+      // With asynchronous writes, every batch acknowledges already stable entries, so log this only when debugging.
       if (this.#logger.isDebugEnabled) {
         this.#logger.info(`entry at index ${index} missing from unstable log; ignoring`);
       }

@@ -138,7 +138,7 @@ export function startExchange(
   const response = new ExchangeResponse(stream, clock, request.method !== "HEAD");
   // The rest of the request is not needed. Do not reset the stream: curl 7 would then discard the response.
   response.once("finish", () => request.resume());
-  // Must precede the handler: no events follow if the request is already complete.
+  // End the body before calling the handler: no events follow if the request is already complete.
   if (stream.isRemoteEnded) request.endBody();
   const handled = Promise.resolve(handler(request, response));
   stream.events = {

@@ -142,7 +142,7 @@ export interface ResponseSink<T> {
   drained(): Promise<void>;
   /**
    * Resolves when everything written has been sent and the pieces may be modified again. Rejects like {@link drained}.
-   * A transport without this method copies messages that consist of several pieces.
+   * If a transport lacks this method, its `write` copies messages that consist of several pieces.
    */
   sent?(): Promise<void>;
   /** Sends the response headers now, without waiting for the first message. */

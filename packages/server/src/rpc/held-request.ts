@@ -13,7 +13,7 @@ import {
 } from "./limits.ts";
 import { statusOf } from "./status.ts";
 
-/** Memory of abandoned requests. Small ones are counted separately, so that a few large ones cannot block them. */
+/** Memory of abandoned requests. Counted by size class, so that a few large requests cannot block small ones. */
 export interface AbandonedRequests {
   smallBytes: number;
   largeBytes: number;
@@ -61,7 +61,7 @@ export class HeldRequest {
   #isRefused(costBytes: number): boolean {
     const { smallBytes, largeBytes, bytesMax } = this.#abandoned;
     if (costBytes > LARGE_REQUEST_COST_BYTES) return largeBytes > bytesMax || this.#owner.usesHalfOfBudget === true;
-    // An open stream continues, because it may keep a lease alive.
+    // Refuse only new calls, because an open stream may keep a lease alive.
     return smallBytes > bytesMax && this.#state === "new";
   }
 

@@ -2,7 +2,7 @@
  * rpc: HTTP/2, gRPC and HTTP/1 on one port. Calls the handlers that its user registers, and does not depend on etcd.
  *
  * `listener.ts` accepts connections and passes those with HTTP/2 to `grpc/`, which runs the handlers that `handlers.ts`
- * defines. Below it, `http2/` implements the protocol; `exchange.ts` adapts its streams for requests that are not gRPC.
+ * defines. `http2/` implements HTTP/2 itself; `exchange.ts` adapts HTTP/2 streams for requests that are not gRPC.
  */
 export { HeldRequest } from "./held-request.ts";
 export {

@@ -10,7 +10,7 @@ export const TCP_KEEP_ALIVE_MS = 15_000;
 /** Timeout for progress within a TLS handshake. */
 export const TLS_HANDSHAKE_TIMEOUT_MS = 30_000;
 /**
- * Maximum unfinished handshakes per port that TLS reads directly from the socket. They can all run in the same turn of
+ * Maximum unfinished TLS handshakes per port that read directly from their sockets. They can all run in one turn of
  * the event loop, at 1-2 ms each. Further connections are read through a PacedSocket.
  */
 export const DIRECT_HANDSHAKES_MAX = 128;
@@ -26,14 +26,14 @@ export const FULL_WARNING_INTERVAL_MS = 60_000;
 /** Time for a client to send its HTTP/1 request headers; stops clients that send them byte by byte. */
 export const HTTP_HEADERS_TIMEOUT_MS = 60_000;
 /**
- * Time for a client to send a request body that is not a stream, and to send the rest of it after the response. etcd
- * uses the same value for its peer ports.
+ * Time for a client to send a non-streaming request body. Also limits how long a client may keep sending a body after
+ * the response. etcd uses the same value for its peer ports.
  */
 export const HTTP_BODY_TIMEOUT_MS = 5 * 60_000;
 /** Interval at which Node checks open HTTP/1 connections against HTTP_HEADERS_TIMEOUT_MS. */
 export const HTTP_HEADERS_CHECK_MS = 10_000;
 
-/** Length of an error text, which may quote the request. Clients drop calls with very large headers. */
+/** Maximum length of an error text, which may quote the request. Clients drop calls with very large headers. */
 export const STATUS_TEXT_CHARS_MAX = 1024;
 
 /** Memory of a message, string or byte string in a decoded request, apart from its content. */

@@ -53,7 +53,7 @@ export interface ListenOptions {
   readonly alsoPlain?: boolean;
   /** Sets SO_REUSEPORT where Node supports it. */
   readonly reusePort?: boolean;
-  /** Maximum open connections. Above it, the oldest one whose protocol is unknown is closed. Default: unlimited. */
+  /** Maximum open connections. Above it, the oldest connection of unknown protocol is closed. Default: unlimited. */
   readonly connectionsMax?: number;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -193,7 +193,7 @@ export class OnePortListener {
       this.#http = createHttpServer(
         {
           IncomingMessage: UpgradableRequest,
-          // Requests that Node answers itself would not wait for earlier ones.
+          // requireHost() checks this instead: Node's own refusal would not wait for earlier requests.
           requireHostHeader: false,
           keepAliveTimeout: 0,
           headersTimeout: HTTP_HEADERS_TIMEOUT_MS,

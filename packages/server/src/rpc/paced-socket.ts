@@ -18,7 +18,7 @@ export type Splitter = (bytes: Buffer) => number;
 
 const LINE_END = Buffer.from("\r\n");
 
-/** Counts lines, because every HTTP/1 request, header and chunk of a body ends with one. */
+/** Splits by line count, because every HTTP/1 request, header and body chunk ends with a line break. */
 export const splitLines: Splitter = (bytes) => {
   let end = 0;
   for (let lines = 0; lines < PIECE_ITEMS_MAX; lines++) {
@@ -32,7 +32,7 @@ export const splitLines: Splitter = (bytes) => {
 /** Returns a splitter that counts the TLS records of one connection. */
 export function createRecordSplitter(): Splitter {
   let headerBytes = 0;
-  /** The last two bytes that were read of the current header. */
+  /** The last two header bytes read; once the header is complete, they are the record length. */
   let length = 0;
   let bodyBytesLeft = 0;
   return (bytes) => {
@@ -65,7 +65,7 @@ export class PacedSocket extends Duplex {
   #hasTurn = false;
   #isReaderPaused = false;
 
-  /** `onFault` reports an error that the reader has thrown; it closes the connection. */
+  /** If the reader throws, the error is passed to `onFault` and the connection is closed. */
   constructor(socket: Socket, split: Splitter, onFault: (error: unknown) => void) {
     // No read buffer: its pieces would all be parsed at once when the reader resumes.
     super({ readableHighWaterMark: 0, writableHighWaterMark: socket.writableHighWaterMark, decodeStrings: false });

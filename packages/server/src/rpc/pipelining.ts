@@ -1,6 +1,6 @@
 /**
  * Answers the pipelined HTTP/1 requests of a connection one after the other, as Go does. Node would start all at once,
- * and would not tell those that are still queued when the client disconnects.
+ * and would not notify the requests that are still queued when the client disconnects.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";

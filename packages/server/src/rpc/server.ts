@@ -10,7 +10,7 @@ export interface RpcLimits {
   /** Largest request message in bytes; a larger one ends the call with ResourceExhausted. */
   readonly requestBytesMax: number;
   /**
-   * Maximum number of messages, strings and byte strings in a request, which take about 1 µs each. Default: unlimited.
+   * Maximum number of messages, strings and byte strings per request; each decodes in about 1 µs. Default: unlimited.
    */
   readonly requestFieldsMax?: number;
   /** Maximum number of concurrent streams per connection; announced in SETTINGS. */

@@ -190,7 +190,7 @@ async function occupyDirectHandshakes(port: number): Promise<void> {
   }
 }
 
-/** Sends the end of a handshake, a request and a reset at once. Returns the local port. */
+/** Sends the end of a handshake, a request and a TCP reset together. Returns the local port. */
 async function resetAfterRequest(port: number): Promise<number | undefined> {
   const socket = net.connect(port, "127.0.0.1");
   const held: Buffer[] = [];
@@ -298,7 +298,7 @@ describe("createTlsAcceptor()", () => {
   it.each(["TLSv1.2", "TLSv1.3"] as const)("does not read an untrusted certificate in %s", async (maxVersion) => {
     const { port } = await serveWith({ trustedCaFile: file("ca.pem") });
     const der = Buffer.from(new x509.X509Certificate(alice.cert).rawData);
-    // Changes the type of the CN from a string to a sequence, which aborts Node 24 when it is read.
+    // Changes the type of the CN from a string to a sequence. Node 24 aborts when it reads such a CN.
     der[der.indexOf("alice") - 2] = 0x30;
     const cert = x509.PemConverter.encode(der, "CERTIFICATE");
     const read = vi.spyOn(tls.TLSSocket.prototype, "getPeerCertificate");

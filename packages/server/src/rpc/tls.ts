@@ -293,7 +293,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
           isServer: true,
           secureContext: context(),
           requestCert: wantsCertificate,
-          // Sends the reason to clients without a certificate. Node reports other failures only after the handshake.
+          // Sends an alert to clients without a certificate. Node reports other failures only after the handshake.
           rejectUnauthorized: true,
           ALPNProtocols: options.prefersHttp2 ? ["h2", "http/1.1"] : ["http/1.1", "h2"],
         });
@@ -301,7 +301,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
         reject(raw, undefined, (error as Error).message);
         return;
       }
-      // Node finds the address only if TLS runs directly on a socket.
+      // Node knows the remote address only if TLS runs directly on a net.Socket.
       Object.defineProperties(secure, {
         remoteAddress: { value: raw.remoteAddress },
         remotePort: { value: raw.remotePort },
@@ -327,7 +327,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
           if (certificate !== undefined) checkCertificate(certificate);
           const commonName = await (certificate && identify(certificate, raw));
           directHandshakes.delete(raw);
-          // Not earlier: the next owner would miss an "end" during the wait, and never close the connection.
+          // Keep onEnd until here: the next owner would miss an "end" during the await and never close the connection.
           secure.off("end", onEnd);
           if (!secure.destroyed) onSecure(secure, commonName);
         } catch (error) {

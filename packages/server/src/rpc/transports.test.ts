@@ -187,7 +187,7 @@ describe.each(TRANSPORTS)("transport %s", (name, create) => {
       });
     });
 
-    it("are retryable if a response fails halfway, unless the call has written or the error was unexpected", async () => {
+    it("are retryable if a response fails halfway, except after a write or an unexpected error", async () => {
       // grpc-js sends nothing before the whole response is encoded.
       const isWhole = name === "grpc-js";
       await expect(range("cut off")).rejects.toMatchObject({ code: isWhole ? Code.OutOfRange : Code.Unavailable });

@@ -104,7 +104,7 @@ export class PageOutput {
     if (this.#failure) throw this.#failure;
   }
 
-  /** Waits for pending writes and syncs, even if they fail. Call it before closing the file. */
+  /** Waits until no write or sync is pending; does not throw if one fails. Call it before closing the file. */
   async settle(): Promise<void> {
     await this.#writing;
     await this.#syncing;

@@ -2,9 +2,11 @@
  * The two stream formats between members, identical to etcd's. All numbers are big-endian.
  *
  * - `message`: a sequence of frames, each with u64 length and raftpb.Message.
- * - `msgapp` (msgAppV2): only MsgApp. The first byte is the frame type. 0: link heartbeat without content. 1: u64 count,
- *   that many entries (u64 length, raftpb.Entry), u64 commit; the entries directly follow those of the last message. 2:
- *   u64 length and a complete raftpb.Message. Both ends track term and index, starting at zero for each connection.
+ * - `msgapp` (msgAppV2): only MsgApp. Both ends track term and index, starting at zero for each connection. The first
+ *   byte is the frame type:
+ *   - 0: link heartbeat without content.
+ *   - 1: u64 count, that many entries (u64 length, raftpb.Entry), u64 commit. The entries continue the last message's.
+ *   - 2: u64 length and a complete raftpb.Message.
  */
 import { assert } from "../lib/assert.ts";
 import { asBuffer } from "../lib/bytes.ts";

@@ -26,8 +26,8 @@ export const MESSAGE_BYTES_MAX = 512 * 1024 * 1024;
 
 /**
  * Maximum size of a posted message; anyone with access to the port can send one. Not from etcd. Members send up to 1 MiB
- * of entries, or a single entry of at most `--max-request-bytes`, and this server's streams have the same limit for
- * unsent bytes.
+ * of entries, or a single entry of at most `--max-request-bytes`. The value equals the limit on a stream's unsent
+ * bytes.
  */
 export const POSTED_MESSAGE_BYTES_MAX = STREAM_WAITING_BYTES_MAX;
 
@@ -58,5 +58,5 @@ export const BODY_BYTES_MAX = 16 * 1024 * 1024;
 /** Time limit for receiving a request body, except for snapshots. */
 export const BODY_TIMEOUT_MS = 5 * 60_000;
 
-/** Maximum number of remotes, which are not (yet) members but must be answered. Not from etcd. */
+/** Maximum number of remotes: senders that are not (yet) known as members but must be answered. Not from etcd. */
 export const REMOTES_MAX = 128;

@@ -1,6 +1,6 @@
 /**
- * Client for requests to other members outside raft: member list, versions, and leases and promotions, which only the
- * leader can handle. Each call except `hashKv` tries the URLs of a peer in turn.
+ * Client for requests to other members outside raft: member list and versions, plus the lease and promotion requests
+ * that only the leader can handle. Each call except `hashKv` tries the URLs of a peer in turn.
  */
 import {
   EtcdError,
@@ -190,7 +190,7 @@ export class PeerClient {
     return response?.id === id ? response.ttl : undefined;
   }
 
-  /** Rejects with LeaseNotFound. Returns undefined if the leader did not respond or failed. */
+  /** Rejects with LeaseNotFound for an unknown lease. Returns undefined if the leader did not respond or failed. */
   async leaseTimeToLive(
     urls: readonly string[],
     leaseTimeToLiveRequest: LeaseTimeToLiveRequest,

@@ -2,10 +2,10 @@
  * Connection to one remote member.
  *
  * ```
- *   sending:    MsgApp   -> the msgapp stream that it has opened to us; without that stream, like the others
- *               others   -> the message stream that it has opened to us; without it, POST /raft, four at a time
+ *   sending:    MsgApp   -> the msgapp stream that the peer has opened to us; without it, sent like the others
+ *               others   -> the message stream that the peer has opened to us; without it, POST /raft, four at a time
  *               MsgSnap  -> POST /raft/snapshot, one at a time
- *   receiving:  both streams that we open to it, and its POST requests (peer-handler.ts)
+ *   receiving:  both streams that we open to the peer, and its POST requests (peer-handler.ts)
  * ```
  *
  * Nothing here blocks on the network. Messages that cannot be sent are dropped, and the peer is reported to raft as

@@ -16,7 +16,7 @@ type StreamWriterDeps = Pick<TransportDeps, "clock" | "identity" | "logger" | "o
 interface Connection {
   readonly response: ServerResponse;
   readonly encoder: StreamEncoder;
-  /** Number of bytes accepted by the socket when it last made progress, and when that was. */
+  /** Total bytes that the socket had accepted at its last progress, and the time of that progress. */
   acceptedBytes: number;
   progressAtMs: number;
 }

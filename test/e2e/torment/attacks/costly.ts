@@ -3,7 +3,7 @@ import { PutRequest, RangeRequest, TxnRequest, WatchRequest } from "@etcd-ts/cli
 import { framed } from "../../harness/raw-grpc.ts";
 import { answered, type Attack, type Attacker, endOf, HOSTILE_PREFIX, stored } from "../attacker.ts";
 
-/** Makes many calls on one connection, and ends them after a moment or when they are answered. */
+/** Makes many calls on one connection, then waits either for a moment or for their responses. */
 async function calls(attacker: Attacker, method: string, count: number, message: Uint8Array): Promise<void> {
   const session = await attacker.session(attacker.port("client"));
   const frame = framed(message);

@@ -15,7 +15,7 @@ interface Crowd {
 
 const CROWDS: readonly Crowd[] = [
   { isTls: false, connections: 500, writes: ["GET /health HTTP/1.1\r\nHost: a\r\n\r\n".repeat(200)] },
-  // Node answers these itself.
+  // These requests have no Host header, so Node's HTTP server answers them itself.
   { isTls: false, connections: 200, writes: ["GET / HTTP/1.1\r\n\r\n".repeat(3_000)] },
   {
     isTls: false,

@@ -17,7 +17,7 @@ export const defrag = () =>
       "all members answer. It defragments the leader last, and waits for each",
       "member to catch up with the others. These flags require --cluster.",
       "A rule compares free, used or size with bytes (200MiB, 1GB) or a percentage.",
-      "Percentages refer to the size for free and used, and to the quota for size.",
+      "For free and used, 100% is the database size; for size, it is the quota.",
     )
     .examples(
       "etcdctl defrag",

@@ -22,7 +22,7 @@ export interface Finding {
   readonly step: (typeof steps)[number];
   /** A notice does not need action yet. */
   readonly severity: "problem" | "notice";
-  /** The member that causes the problem; undefined if it is the cluster. */
+  /** The member that causes the problem; undefined for a cluster-wide problem. */
   readonly member?: string | undefined;
   /** What is wrong, with the measured value. */
   readonly text: string;

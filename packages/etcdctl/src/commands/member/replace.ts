@@ -78,7 +78,7 @@ export const memberReplace = () =>
         if (!(await isConfirmed(io, `Replace ${titleOf(old)}?`))) throw exitSilently(ERROR, "nothing was changed");
       }
 
-      // The given endpoints may be those of the old member.
+      // Connect to the remaining voters: --endpoints may point to the old member.
       await using remaining = await context.connect({ endpoints: others.flatMap(({ endpoint }) => endpoint ?? []) });
       if (leader?.endpoint !== undefined) {
         const request = { targetId: others[0]?.member.id ?? 0n };
@@ -109,7 +109,7 @@ function refusal(left: number, answering: number, silent: readonly Answer[]): st
 
 interface Answer {
   readonly member: Member;
-  /** The client URL at which the member answers and knows a leader. */
+  /** The first client URL at which the member answered and reported a leader. */
   readonly endpoint: string | undefined;
   readonly isLeader: boolean;
 }

@@ -10,7 +10,7 @@ export const snapshot = () =>
     .examples("etcdctl snapshot save backup.db")
     .subcommands(snapshotSave(), snapshotRestore(), snapshotStatus());
 
-/** Flags of `restore` that are not passed on to etcdutl as they are. */
+/** Flags of `restore` that are not forwarded to etcdutl unchanged. */
 const OWN_FLAGS = ["data-dir", "help"];
 
 /**

@@ -22,9 +22,9 @@ export const top = () =>
       "99th percentiles of WAL fsync, database commit and peer round-trip time.",
       "~ marks a percentile that covers the whole time since the member started.",
       "Keys: q quits; w, b and n sort by writes, bytes and name.",
-      "Writes are counted by a watch of all keys or of a prefix, which also",
-      "sends the values: about 1 MB for each refresh at most. --writes=false",
-      "avoids that. Without a terminal, prints one report.",
+      "Writes are counted with a watch on all keys or on a prefix. The watch also",
+      "transfers the values, up to about 1 MB per refresh; --writes=false",
+      "disables it. Without a terminal, prints one report.",
     )
     .examples("etcdctl top", "etcdctl top /registry/ --depth=2", "etcdctl top --once --interval=10s -w json")
     .completes("key")

@@ -144,8 +144,8 @@ function latency(
 }
 
 /**
- * Estimates a percentile as Prometheus does: values are spread evenly over a bucket, and the last bucket has no upper
- * bound.
+ * Estimates a percentile as Prometheus does, by linear interpolation within a bucket. In the +Inf bucket, the result is
+ * the highest finite bound.
  */
 export function percentile({ count, buckets }: Durations, part: number): number {
   const rank = count * part;

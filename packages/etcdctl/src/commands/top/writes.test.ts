@@ -70,7 +70,7 @@ test.each([
     const { writes, share } = sampler.take(50);
     expect({ writes: writes.length, share }).toEqual({ writes: count, share: 0.25 });
     expect(state.opened).toBe(2);
-    // The revisions between the two watches were not seen either.
+    // The sampler also missed the revisions between the two watches.
     await state.send(created(60));
     await state.send(written(61, 1));
     expect(sampler.take(70)).toMatchObject({ writes: [{}], share: 0.5 });

@@ -88,7 +88,7 @@ it("restore --all refuses wrong arguments and damaged snapshots, and creates not
   fs.writeFileSync(file, bytes);
   expect((await run([...restore, file, ...words])).err).toMatch(/^Error: expected sha256 .*\n$/);
   writeSnapshot(file, 100);
-  // A `new.restoring` folder that no interrupted restore left behind must not be deleted.
+  // A `new.restoring` folder must not be deleted unless an interrupted restore created it.
   fs.mkdirSync(path.join(folder, "new.restoring", "photos"), { recursive: true });
   expect((await run([...restore, file, ...words])).err).toMatch(
     /^Error: .*new\.restoring contains files that this restore did not create: move or remove it\n$/,

@@ -10,7 +10,7 @@ import { JSON_PART_BYTES } from "./json-stream.ts";
 export interface Carrier {
   /** The request text, in pieces. */
   readonly pieces: AsyncIterable<string>;
-  /** Sends the response of a unary call and ends it. `isSmall`: the parts may be joined and sent at once. */
+  /** Sends the response of a unary call and ends it. If `isSmall`, the parts may be joined and sent at once. */
   reply(parts: AsyncIterable<string>, isSmall: boolean): Promise<void>;
   /** Ends a unary call with an error. */
   refuse(status: StatusError): Promise<void>;
@@ -86,7 +86,7 @@ export class HttpCarrier implements Carrier {
     try {
       yield* this.#request.iterator({ destroyOnReturn: false });
     } finally {
-      // Discard the rest: a paused connection would not notice when the client disconnects.
+      // Discard the rest of the body: a paused connection would not notice when the client disconnects.
       this.#request.resume();
     }
   }
@@ -129,7 +129,7 @@ export class HttpCarrier implements Carrier {
     this.#response.destroy();
   }
 
-  /** Writes a message of usual size in one chunk, because some clients treat each chunk as a message. */
+  /** Writes a message below JSON_PART_BYTES as one chunk, because some clients treat each chunk as a message. */
   async #write(head: string, parts: AsyncIterable<string>, tail: string): Promise<void> {
     let text = head;
     for await (const part of parts) {

@@ -70,7 +70,7 @@ interface Route {
   readonly handler: unknown;
 }
 
-/** Characters of a request that are scanned per slice; 3 ms if all of them are brackets. */
+/** Request characters scanned before yielding to the event loop. A slice of only brackets takes 3 ms. */
 const CHARS_PER_SLICE = 32 * 1024;
 /** Backpressure threshold: a stream's handler should pause when more response bytes than this are queued. */
 const SINK_QUEUE_BYTES = 64 * 1024;
@@ -146,7 +146,7 @@ export function createGateway(options: GatewayOptions): Gateway {
       }
     }
   }
-  // Base64 needs a third more than the bytes it encodes; the rest is for names and numbers.
+  // Twice the message limit: base64 adds a third, and the remainder allows for field names and numbers.
   const bodyBytesMax = options.messageBytesMax * 2;
   const webSockets = new WebSocketAcceptor(bodyBytesMax);
 

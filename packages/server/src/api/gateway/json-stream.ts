@@ -1,6 +1,6 @@
 /**
- * Converts encoded messages to JSON one part at a time, so that a response of any size neither blocks other requests
- * nor exists as one string.
+ * Converts encoded messages to JSON one part at a time, so that a large response does not block other requests and
+ * need not be held in memory as one string.
  */
 import type { Codec, FieldInfo } from "@etcd-ts/client/wire";
 import { toJson } from "./json.ts";
@@ -64,7 +64,7 @@ export async function* jsonParts(
     return text;
   };
 
-  /** Yields the JSON of the complete fields in `bytes`. Returns the next field's offset and the bytes it needs. */
+  /** Yields the JSON of the complete fields in `bytes`. Returns the next field's offset and required size. */
   async function* take(bytes: Buffer): AsyncGenerator<string, { readonly from: number; readonly needed: number }> {
     let from = 0;
     for (;;) {

@@ -121,7 +121,7 @@ it("cpuSamples() merges equal stacks, weights each sample by the time until the 
   expect(samples[1]?.stack[0]).toEqual({ name: "a", file: "/x.js", line: 5 });
 });
 
-it("heapSamples() returns the bytes allocated by each stack itself", () => {
+it("heapSamples() returns the self size of each allocation stack", () => {
   const leaf = { callFrame: frame("b"), selfSize: 5, id: 3, children: [] };
   const a = { callFrame: frame("a"), selfSize: 7, id: 2, children: [leaf] };
   const root = { callFrame: frame("(root)"), selfSize: 0, id: 1, children: [a] };

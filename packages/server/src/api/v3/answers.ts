@@ -3,7 +3,7 @@ import { Code } from "@etcd-ts/client/wire";
 import type { EncodedAnswer, EtcdServer, RequestContext } from "../../etcdserver/index.ts";
 import { EncodedMessage, StatusError, StreamedMessage } from "../../rpc/index.ts";
 
-/** Responses in memory up to this size are sent as a whole; all others are streamed as fast as the client reads. */
+/** In-memory responses up to this size are sent in one piece; all others are streamed as fast as the client reads. */
 const WHOLE_BYTES_MAX = 64 * 1024;
 
 /** Size of the parts in which a response in memory is encoded or sent. Other clients' writes run between two parts. */

@@ -27,7 +27,7 @@ export function clusterService({ server }: ApiDeps): ServiceRegistration {
     memberAdd: (request, call) =>
       server.members.add({ ...request, peerUrls: parsePeerUrls(request.peerUrls).sort() }, callerOf(call)),
     memberRemove: (request, call) => server.members.remove(request, callerOf(call)),
-    // Validates the URLs, which etcd 3.5 does not do here, but stores them as sent, as etcd does.
+    // Unlike etcd 3.5, validates the URLs. Like etcd, stores them as sent.
     memberUpdate(request, call) {
       parsePeerUrls(request.peerUrls);
       return server.members.update(request, callerOf(call));

@@ -54,7 +54,7 @@ export class LeaderMonitor {
     this.#deps = deps;
   }
 
-  /** Calls `cut` once when the leader has been lost for too long. Returns a function that cancels this. */
+  /** Calls `cut` once when the leader has been lost for too long. Returns a function that unregisters `cut`. */
   watch(cut: (reason: EtcdError) => void): () => void {
     this.#streams.add(cut);
     if (!this.#isRunning) this.#scheduleCheck(0);

@@ -34,7 +34,7 @@ const SESSION_TTL_SECONDS = 60;
 /** A waiting call holds at most this many copies of its name and value: in the request, keys, ranges and watcher. */
 const COPIES_PER_CALL = 8;
 
-/** Counts the request of a call that may wait forever towards its client's memory budget. */
+/** Charges the request to the client's memory budget. For calls that may wait forever. */
 export function chargeWaitingCall(call: CallContext, requestBytes: number): void {
   call.chargeMemory?.(COPIES_PER_CALL * requestBytes);
 }

@@ -1,7 +1,7 @@
 /**
  * Limits watch output per turn of the event loop, so that other requests are not starved. Each turn has a budget of
  * units; callers that exceed it wait for a later turn in FIFO order. A thousand watchers thus delay a write by a few
- * milliseconds at a time instead of by their whole output.
+ * milliseconds at a time, not until all their output has been sent.
  */
 import { type Deferred, deferred, yieldToEventLoop } from "../../lib/wait.ts";
 

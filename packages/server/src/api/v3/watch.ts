@@ -40,7 +40,7 @@ const PROGRESS_INTERVAL_MIN_MS = 100;
  */
 const UNITS_PER_TURN = 256;
 const EVENTS_PER_UNIT = 8;
-/** Units that one stream may send in a row. Batching saves system calls, each costlier than ten small responses. */
+/** Units that one stream may send in a row. Batching saves system calls; one costs more than ten small responses. */
 const UNITS_PER_SHARE = 16;
 
 type Sink = ResponseSink<Partial<WatchResponse>>;

@@ -77,7 +77,7 @@ it("cluster requests of later releases are applied", () => {
   expect(apply({ put: PutRequest.create({ key: utf8Bytes("a") }) })).toBe(false);
 });
 
-it("a transaction with a refused range is refused on every member, whether a caller waits or not", async () => {
+it("a transaction that reads a future revision is refused, whether a caller waits or not", async () => {
   for (const isAwaited of [true, false]) {
     expect(await applied(putThenRange(99), isAwaited)).toEqual({ revision: 1, kind: "FutureRevision" });
     expect(await applied(putThenRange(0), isAwaited)).toEqual({ revision: 2, kind: undefined });

@@ -1,12 +1,12 @@
 /**
  * Applies committed entries in order, one chunk at a time. A large write takes several slices (mvcc/long-write.ts).
  *
- * A group of entries shares one `backend.write`, which is never split across batches, and one write of the consistent
- * index after their rows. So after a crash, the backend contains the effects of exactly the entries up to its
- * consistent index. Watchers are notified and callers answered after the group.
+ * A group of entries is applied in one `backend.write`, which ends by writing the consistent index and is never split
+ * across batches. So after a crash, the backend contains the effects of exactly the entries up to its consistent
+ * index. Watchers are notified and callers answered after the group.
  *
- * Invariant: appliedIndex >= consistentIndex, except while a restart replays entries that the backend already contains;
- * of these, only the membership changes, which are kept in memory, are applied again.
+ * Invariant: appliedIndex >= consistentIndex, except while a restart replays entries that the backend already contains.
+ * Such a replay applies only the membership changes, and only in memory.
  */
 import { AlarmType, EtcdError, type LeaseGrantResponse } from "@etcd-ts/client/wire";
 import { assert } from "../../lib/assert.ts";
@@ -33,7 +33,7 @@ import { applyV2Request, asV2Request } from "./v2-request.ts";
 /** Applied request, with the store's revision right after it. */
 export interface Applied extends ApplyResult {
   readonly revision: number;
-  /** Start of its apply on the monotonic clock; 0 for configuration changes, v2 requests and delayed answers. */
+  /** Monotonic time at which apply started; 0 for configuration changes, v2 requests and delayed answers. */
   readonly appliedAtMs: number;
 }
 
@@ -420,7 +420,7 @@ export class ApplyLoop {
       // Raft refuses to remove its last voter. (etcd crashes here, and again at each start.)
       const error = thrown instanceof ConfChangeError ? new EtcdError("MemberNotEnoughStarted") : thrown;
       if (!(error instanceof EtcdError)) throw error;
-      // Raft must still be notified, because it accepts no other change until then.
+      // Raft must still be notified, or it would accept no further configuration change.
       this.#confState = deps.node.applyConfChange({ ...change, nodeId: 0n });
       logger.error("Validation on configuration change failed", { shouldApplyV3: tx !== undefined, error });
       if (tx) writeConfStateJson(tx, confStateToJson(this.#confState));

@@ -36,8 +36,8 @@ export type V2Change =
   | { readonly kind: "attributes"; readonly memberId: bigint; readonly attributes: Attributes };
 
 /**
- * Returns the change that a v2 request makes to the cluster's records; undefined for all others, because the v2 key
- * space is not served. Throws if the attributes are malformed.
+ * Returns the change that a v2 request makes to the cluster's records, or undefined for any other v2 request,
+ * because the v2 key space is not served. Throws if the attributes are malformed.
  */
 export function v2ChangeOf(request: Request): V2Change | undefined {
   if (request.method !== "PUT") return undefined;

@@ -158,7 +158,7 @@ it("a block is derived from a cached one, with changes before and after the requ
   while (store.stats.keys === undefined) await new Promise(setImmediate);
   const request = RangeRequest.create({ key: Buffer.from("k"), rangeEnd: Buffer.from("l") });
   expect(linesOf(await harness.range(request))).toEqual(lines());
-  // Two blocks fill the first slice; those with the last keys follow in the second one.
+  // Two blocks fill the first slice; the blocks with the last keys are read in the second slice.
   put("k02", "second");
   put("k11", "second");
   put("k30", "second");
@@ -206,7 +206,7 @@ it("splits a block of large pairs, and then serves all of it from the cache", as
 });
 
 describe("PairCache", () => {
-  it("keeps entries in use, and adds nothing if they fill it", () => {
+  it("keeps entries that are in use, and refuses new ones when those fill the cache", () => {
     const cache = new PairCache(2500);
     const [first, second, third] = [pairsOf(1000), pairsOf(1000), pairsOf(1000)];
     expect([cache.offer(first, 0), cache.offer(second, 0), cache.offer(third, 5_000)]).toEqual([true, true, false]);

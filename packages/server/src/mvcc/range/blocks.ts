@@ -4,8 +4,8 @@
  *
  * The interval is read block by block (counts.ts). Cached pairs that are valid for the revision are referenced. If some
  * keys have changed since they were cached, the block is copied and only these keys are read again. A block without
- * cached pairs that has not changed since the revision is read from `live` and cached. Only other blocks are read
- * pair by pair as of that revision. So concurrent writes cost a listing one read per changed key.
+ * cached pairs that has not changed since the revision is read from `live` and cached. Only the remaining blocks are
+ * read pair by pair as of that revision. So concurrent writes cost a listing one read per changed key.
  */
 import { assert, verifyAll } from "../../lib/assert.ts";
 import { compareBytes, equalBytes, keyBytes, keyString } from "../../lib/bytes.ts";
@@ -20,7 +20,7 @@ import { type Bounds, type ListProgress, listLive, listOld, loadAt, peekStored }
 /** Copying this many pairs from a cached block costs as much as one read. */
 const COPIED_PAIRS_PER_READ = 16;
 
-/** Number of index rows whose scan costs as much as one read. */
+/** Scanning this many index rows costs as much as one read. */
 const SCANNED_ROWS_PER_READ = 4;
 
 export interface BlockSource {

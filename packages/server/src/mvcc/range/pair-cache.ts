@@ -11,7 +11,7 @@ import { keyOfKeyValue } from "../../storage/index.ts";
 import { PAIR_CACHE_BLOCK_BYTES_MAX, PAIR_CACHE_RESIDENT_MS } from "../limits.ts";
 import { PAIR_FRAME_BYTES_MAX, writePairFrame } from "./body.ts";
 
-/** Pairs are read again completely if more than 1/N of their keys have changed. */
+/** A cached block is read again in full if more than 1/N of its keys have changed. */
 const CHANGED_PART_MAX = 2;
 
 const WRITER_BYTES_FIRST = 64 * 1024;

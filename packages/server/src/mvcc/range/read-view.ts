@@ -1,6 +1,6 @@
 /**
- * Consistent state of the store for one read, whatever is written in the meantime. Until the next write, this is the
- * newest state, which is faster to read; afterwards, rows are looked up as of this revision.
+ * Consistent state of the store for one read, whatever is written in the meantime. Until the next write, the view
+ * reads the newest rows directly, which is faster; afterwards, it looks them up as of its revision.
  */
 import { EtcdError } from "@etcd-ts/client/wire";
 import type { IndexReader } from "../index-reader.ts";
@@ -70,7 +70,7 @@ export class ReadView implements PointInTime {
     return this.#count;
   }
 
-  /** Counts the keys of a range without a scan, up to `next`: the first block that may have changed since. */
+  /** Counts the keys of a range without a scan, up to `next`: the first block that may be newer than this view. */
   countUnchanged(range: KeyRange): { readonly keys: number; readonly next: Uint8Array | undefined } {
     const { counts } = this.#state;
     if (this.isNewest && counts.isCounted(range)) return { keys: this.#state.count(range), next: undefined };

@@ -131,7 +131,7 @@ export class RangeReader {
     return this.#inSlices(work, client, TxnRequest, request);
   }
 
-  /** Reads a transaction's deferred ranges and encodes the response; `undefined` if that is complete and small. */
+  /** Reads the deferred ranges and encodes the response; `undefined` if none were deferred and it is small. */
   finishTxn(response: TxnResponse, client: Client): Promise<{ readonly pieces: readonly AnswerPiece[] }> | undefined {
     const revision = lowestUnreadRevision(response);
     if (revision === undefined && !hasManyPreviousPairs(response)) return undefined;

@@ -1,6 +1,6 @@
 /**
- * Sorted ranges. Collects the metadata of all pairs that pass the filter, sorts and limits them, and reads only the
- * remaining values. With a limit, it keeps up to about limit + max(limit, SORT_SLICE) candidates.
+ * Sorted ranges. Collects the metadata of all pairs that pass the filter, sorts and limits them, and then reads the
+ * pairs within the limit. With a limit, it keeps up to about limit + max(limit, SORT_SLICE) candidates.
  */
 import { type RangeRequest, SortOrder, SortTarget } from "@etcd-ts/client/wire";
 import { compareBytes, copyBytes, EMPTY_BYTES } from "../../lib/bytes.ts";

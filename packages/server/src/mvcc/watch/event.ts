@@ -1,5 +1,5 @@
 /**
- * Change as sent to watchers. An event is created once and shared by all its watchers: the encoded form contains the
+ * Watch events. Each event is created once and shared by all its watchers: the encoded form contains the
  * stored KeyValue, and the decoded form is only created on demand.
  *
  * The events of one transaction lie next to each other in shared buffers ({@link EventLog}), so a watcher that gets all

@@ -127,7 +127,7 @@ interface Delivery {
   readonly recipients: Map<Watcher, number[]>;
   /** The first event whose recipients are not known yet. */
   index: number;
-  /** Work so far, in pairs of an event and a watcher. */
+  /** Work so far: the number of (event, watcher) matches. */
   matches: number;
 }
 
@@ -402,7 +402,7 @@ export class WatchHub {
 
   /**
    * Runs one slice of the sweep. Called by the hub's timer, and by tests to proceed step by step. Stops reading at
-   * `untilMs`, unless the history is short: clients expect that in a single response.
+   * `untilMs`, unless the history is short, because clients expect a short history in a single response.
    */
   catchUpSlice(untilMs = Number.POSITIVE_INFINITY): void {
     this.#untilMs = untilMs;
@@ -523,14 +523,14 @@ export class WatchHub {
   // ----------------------------------------------------------------------------------------------- lifecycle
 
   /**
-   * Continues after the state was replaced with a received snapshot: all watchers read on from history. `notifiedRevision`
-   * is the previous current revision, up to which synced watchers have received everything.
+   * Continues after the state was replaced with a received snapshot: all watchers catch up from history.
+   * `notifiedRevision` is the previous current revision, up to which synced watchers have received everything.
    */
   restart(notifiedRevision: number): void {
     this.#cursor = 0;
     this.#sweep = undefined;
     for (const watcher of [...this.#synced]) {
-      // Keep positions in the future.
+      // A watcher that starts at a future revision keeps its position.
       watcher.position = Math.max(watcher.position, notifiedRevision + 1);
       if (watcher.position <= this.currentRevision) this.#move(watcher, "unsynced");
     }

@@ -34,7 +34,7 @@ export interface WatchDelivery {
   /** Not 0: the watcher needed a compacted revision and has ended. */
   readonly compactRevision: number;
   readonly events: readonly WatchEvent[];
-  /** Bytes charged to the client: its share of the events read from history, or the full size from UNREAD_AGE on. */
+  /** Bytes charged to the client: its share of the events read from history, or their full size at UNREAD_AGE. */
   chargedBytes?: number;
   /** Number of periodic checks (UNREAD_CHECK_MS) at which the response was still unsent. */
   age?: number;
@@ -265,7 +265,7 @@ export class WatchStream {
     this.#push({ watchId: watcher.id, revision: 0, compactRevision, events: [] });
   }
 
-  /** Charges the client for responses that it has not read since the previous call. */
+  /** Ages the unsent responses, and charges the client in full for those that reach UNREAD_AGE. */
   chargeUnread(): void {
     this.#outbox.increaseAge();
     if (this.#taken) increaseAge(this.#taken);

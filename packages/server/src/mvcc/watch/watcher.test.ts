@@ -193,7 +193,7 @@ describe("a watcher's states", () => {
     expect(setting.stateOf(setting.id)).toBe("synced");
   });
 
-  it("reads a revision with many changes in several slices, and delivers them at once", async () => {
+  it("reads a revision with many changes in several slices, and delivers the changes together", async () => {
     await using harness = await Harness.open();
     const { store } = harness;
     const setting = new Setting(harness);

@@ -95,7 +95,7 @@ async function startWatch(client: Client, request: WatchInit) {
 }
 
 describe("etcd grpc-proxy", () => {
-  it("refuses flags that contradict each other, and what it does not support", async () => {
+  it("refuses contradictory and unsupported flags", async () => {
     for (const [flag, text] of [
       ["--resolver-prefix=p", "invalid resolver-ttl 0\n"],
       ["--resolver-ttl=5", 'invalid resolver-prefix ""\n'],

@@ -1,2 +1,2 @@
-/** `etcd grpc-proxy`: a caching gRPC proxy. A client of the cluster; uses no module that holds a member's state. */
+/** `etcd grpc-proxy`: a caching gRPC proxy. It is a client of the cluster and uses no module with member state. */
 export { runGrpcProxy } from "./start.ts";

@@ -20,7 +20,7 @@ class SharedRenewals {
   readonly #waiting = new Map<bigint, Deferred<LeaseKeepAliveResponse>>();
   #stream: Duplex<Init<LeaseKeepAliveRequest>, LeaseKeepAliveResponse> | undefined;
   #isRunning = false;
-  /** Number of clients' streams that use this one. */
+  /** Number of client streams that share this stream to the cluster. */
   users = 0;
 
   constructor(client: Client, clock: Clock, token: string | undefined) {

@@ -2,7 +2,7 @@
 
 /** Largest request, the default of grpc-go. */
 export const PROXY_REQUEST_BYTES_MAX = 4 * 1024 * 1024;
-/** Messages and byte strings in a request, each of which takes about 1 µs to decode. */
+/** Maximum number of messages and byte strings in a request. Each takes about 1 µs to decode. */
 export const PROXY_REQUEST_FIELDS_MAX = 100_000;
 /** Copies of a watched key that the proxy and its client library hold at most. */
 export const WATCHED_KEY_COPIES = 4;

@@ -1,7 +1,7 @@
 /**
- * Cache of Range responses, for serializable reads. A write through this proxy evicts the responses for its keys; after
- * a compaction through it, reads of compacted revisions fail. Changes by other clients of the cluster are not noticed,
- * as in etcd's proxy: a response may be stale, but is served for at most {@link CACHE_LIFETIME_MS}.
+ * Cache of Range responses, for serializable reads. A write through this proxy evicts the responses for the written
+ * keys. After a compaction through this proxy, reads of compacted revisions fail. As in etcd, changes that bypass the
+ * proxy are not noticed: a response may be stale, but is served for at most {@link CACHE_LIFETIME_MS}.
  */
 import { EtcdError, RangeRequest } from "@etcd-ts/client/wire";
 import { type KeyString, keyString } from "../../lib/bytes.ts";

@@ -71,7 +71,7 @@ it("encodes events once for watchers with the same filters, whatever revision th
   expect(batch.encodedBytes).toBe(encodedBytes);
 });
 
-it("charges one of its clients for a watch of the cluster", () => {
+it("charges only one client for a shared watch of the cluster", () => {
   const { watches } = setUp();
   const [first, second] = [slowReceiver().receiver, slowReceiver().receiver];
   const payers = () => [first, second].map(({ chargedBytes }) => Math.floor(chargedBytes / CLUSTER_WATCH_COST_BYTES));

@@ -122,7 +122,7 @@ export class SharedWatches {
   readonly #groups = new Map<string, Set<SharedWatch>>();
   /** The watch of each watcher; undefined while it waits for its client to read. */
   readonly #watchOf = new Map<Receiver, SharedWatch | undefined>();
-  /** Number of times that a watcher received events from the watch of another one. */
+  /** Number of times that a watcher received events from a watch opened for another watcher. */
   sharedEvents = 0;
 
   constructor(keys: Keyspace, clock: Clock) {

@@ -59,7 +59,7 @@ export function memberTls(flags: Flags, logger: Logger): TlsOptions | undefined 
   const skipVerify = flags.bool("insecure-skip-tls-verify");
   if (caFile === "" && certFile === "" && keyFile === "" && !skipVerify) return undefined;
   const options = readClientTls({ caFile, certFile, keyFile });
-  // Members would authenticate the proxy's clients as the user in the certificate's common name.
+  // Refuse a common name in the certificate: members would authenticate the proxy's clients as that user.
   const name = options.cert && /^CN=(.+)$/m.exec(new X509Certificate(options.cert).subject)?.[1];
   if (name) throw new Error(`cert has non empty Common Name (${name}): ${certFile}`);
   if (skipVerify) {

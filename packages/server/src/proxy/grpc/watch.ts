@@ -1,6 +1,6 @@
 /**
- * Watch service of the proxy. A create request is answered after a read that checks the client's permission and, for a
- * watch without a start revision, supplies the current one. The events come from {@link SharedWatches}.
+ * Watch service of the proxy. Before it answers a create request, it reads the range to check the client's permission
+ * and to get the current revision, for watches without a start revision. The events come from {@link SharedWatches}.
  */
 import { codeOf } from "@etcd-ts/client";
 import {

@@ -29,8 +29,8 @@ export function asV2(change: AnyConfChange): ConfChangeV2 {
 }
 
 /**
- * Encodes a change as an entry. Undefined is the empty change that leaves a joint configuration; it has no bytes, so it
- * is never refused because of its size.
+ * Encodes a change as an entry. `undefined` stands for the empty change that leaves a joint configuration. Its entry
+ * has no data, so the size limit never refuses it.
  */
 export function confChangeEntry(change: AnyConfChange | undefined): { type: number; data: Uint8Array | undefined } {
   if (!change) return { type: EntryType.EntryConfChangeV2, data: undefined };

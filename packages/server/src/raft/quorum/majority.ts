@@ -31,7 +31,7 @@ export function majorityCommittedIndex(
 
 export type VoteResult = "pending" | "lost" | "won";
 
-/** Returns the state of a vote. Voters without an entry have not voted yet; votes of others are ignored. */
+/** Returns the state of a vote. Voters without an entry have not voted yet; votes of non-voters are ignored. */
 export function majorityVoteResult(voters: ReadonlySet<bigint>, votes: ReadonlyMap<bigint, boolean>): VoteResult {
   if (voters.size === 0) return "won";
   let yes = 0;

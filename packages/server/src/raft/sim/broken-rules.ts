@@ -55,7 +55,7 @@ export const brokenRules: readonly BrokenRule[] = [
       const mustFollowAppend = core.mustFollowAppend.bind(core);
       const send = core.send.bind(core);
       core.send = (m: Message) => {
-        // Messages to itself must still be delayed.
+        // The node's messages to itself must still be delayed.
         core.mustFollowAppend = (type) =>
           type === MessageType.MsgVoteResp && m.to !== core.id ? false : mustFollowAppend(type);
         send(m);

@@ -39,7 +39,7 @@ export class SimDisk {
 
   /**
    * Simulates a power failure: a random prefix of the unsynced writes survives, plus some entries of the next write.
-   * As in a WAL, a write's hard state comes after its entries, so the torn write loses it.
+   * As in a WAL, a write's hard state comes after its entries, so the torn write loses its hard state.
    */
   crash(random: Random): void {
     const kept = random.below(this.#buffered.length + 1);

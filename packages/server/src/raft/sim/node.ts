@@ -154,7 +154,7 @@ export class SimNode {
     return [voters, votersOutgoing, learners].some((ids) => ids.includes(this.id));
   }
 
-  /** Returns a snapshot of the current state and configuration, which the server sends instead of raft's own one. */
+  /** Returns a snapshot of the current state and configuration, which the server sends instead of raft's snapshot. */
   freshSnapshot(): Snapshot {
     const { appliedIndex: index, confState } = this;
     return { data: encodeDigest(this.digest), metadata: { index, term: this.core.log.term(index), confState } };

@@ -59,7 +59,7 @@ export class Oracle {
   readonly #votes = new Map<string, NodeId>();
   /** By `term/index`. */
   readonly #entries = new Map<string, { readonly entry: Entry; readonly previousTerm: number }>();
-  /** By index: the term of the committed entry, and the term in which it was first seen as committed. */
+  /** By index: the term of the committed entry, and the term in which that entry was first seen as committed. */
   readonly #committed: { readonly term: number; readonly inTerm: number }[] = [];
   readonly #applied: (Entry | undefined)[] = [];
   readonly #digests: (number | undefined)[] = [];

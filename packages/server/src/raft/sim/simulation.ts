@@ -35,10 +35,11 @@ export interface SimulationResult {
   /** The highest index that any node has committed. */
   readonly committed: number;
   /**
-   * The cluster cannot make progress, and Raft provides no way out. Either no leader can be elected: a removed node's
-   * vote is needed, because some member does not know of the removal yet. This happens when a leader stops right after
-   * it has removed itself or demoted a quorum. Or, without CheckQuorum and PreVote, a member that campaigned with an
-   * old configuration has a later term than the leader, which never learns of it; see #missesLaterTerm.
+   * The cluster cannot make progress, and Raft provides no way out. There are two cases:
+   *  - No leader can be elected: some member does not know of a removal yet and needs the removed node's vote. This
+   *    happens when a leader stops right after it has removed itself or demoted a quorum.
+   *  - Without CheckQuorum and PreVote, a member that campaigned with an old configuration has a later term than the
+   *    leader, and the leader never learns of that term; see #missesLaterTerm.
    */
   readonly isStuck: boolean;
   readonly violation: Error | undefined;

@@ -57,7 +57,7 @@ export interface RequestHead {
   readonly timeoutMs: number | undefined;
 }
 
-/** End reason of calls that were answered or whose stream is gone. Its stack is irrelevant, so it is shared. */
+/** End reason of calls that were answered or whose stream is gone. One shared instance, as its stack is irrelevant. */
 const CANCELED = canceledError();
 
 const NO_MORE_MESSAGES: IteratorResult<unknown> = { value: undefined, done: true };
@@ -351,14 +351,14 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
     for (const pieces of message.pieces()) {
       for (const piece of pieces) left -= piece.length;
       const hasSpace = stream.write(pieces);
-      // A held response is not charged here: it counts towards the memory limit for reads.
+      // A response that is already encoded (`isHeld`) is not charged here: it counts towards the read memory limit.
       if (!message.isHeld) stream.chargeQueue();
       if (this.over) throw this.over;
       if (!hasSpace) {
         this.#drain ??= deferred();
         await this.#drain.promise;
       }
-      // Without a pause after the last part, the trailers are sent together with it.
+      // Do not pause after the last part of a held response, so that the trailers are sent together with that part.
       const pause = left > 0 || !message.isHeld ? message.nextTurn?.() : undefined;
       if (pause) await pause;
       if (this.over) throw this.over;
@@ -503,7 +503,7 @@ export class GrpcCall implements CallContext, StreamEvents, ResultListener<unkno
       this.#fail(stoppedError());
       return;
     }
-    // Trailers would have to wait for a client that reads slowly.
+    // Reset the stream, because trailers would wait behind the data queued for a slow client.
     this.#end(stoppedError());
     this.#stream.reset(ErrorCode.RefusedStream);
     this.#reportEnd(this.over);

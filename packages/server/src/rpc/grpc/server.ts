@@ -152,7 +152,7 @@ class GrpcServer implements RpcServer {
       finishWithError(stream, Code.Unimplemented, this.#unknownMethodText(path));
       return undefined;
     }
-    // Object spread is too slow here: calls with a deadline never repeat their headers, so each one gets this far.
+    // Object spread is too slow here: calls with a deadline never repeat their headers, so this runs for each one.
     return { method: route.method, handler: route.handler, metadata: new HeaderMetadata(headers), encoding, timeoutMs };
   }
 

@@ -69,7 +69,7 @@ export interface ConnectionOptions {
   readonly onFault: (error: unknown) => void;
 }
 
-/** Frame bytes handled between two clock checks, and the cost of a frame in addition to its payload. */
+/** The clock is checked after every CLOCK_CHECK_BYTES; each frame counts as its payload plus FRAME_COST_BYTES. */
 const CLOCK_CHECK_BYTES = 4096;
 const FRAME_COST_BYTES = 256;
 

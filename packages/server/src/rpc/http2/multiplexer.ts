@@ -83,7 +83,7 @@ export class Multiplexer {
     this.returnable += 2 * bytes;
   }
 
-  /** Queues the stream if it can send. Leaves out streams without a window: there may be thousands. */
+  /** Queues the stream if it can send. Streams with no send window are not queued, as there may be thousands. */
   waitIfReady(stream: ServerStream): void {
     if (stream.queuedBytes > 0 && stream.sendWindow > 0) this.#waiting.add(stream);
     // The client may reduce the window, even below zero, while the stream waits.

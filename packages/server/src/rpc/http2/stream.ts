@@ -21,7 +21,7 @@ export interface StreamEvents {
 /** Shared by all streams with an empty queue; never modified. */
 const NO_PIECES: Uint8Array[] = [];
 
-/** Methods do nothing once the stream is closed. */
+/** One HTTP/2 stream. Its methods do nothing once it is closed. */
 export class ServerStream {
   readonly id: number;
   /** Time at which the request arrived, on the monotonic clock. */
@@ -216,8 +216,8 @@ export class ServerStream {
   }
 
   /**
-   * Counts `bytes` in the connection's limit for buffered request bytes; a negative value releases them. Returns false if
-   * the stream is closed, for instance because this exceeded a limit.
+   * Counts `bytes` in the connection's limit for buffered request bytes; a negative value releases them. Returns false
+   * if the stream is closed, for instance because these bytes exceeded a limit.
    */
   hold(bytes: number): boolean {
     if (this.isGone) return false;

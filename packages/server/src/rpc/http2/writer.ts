@@ -11,7 +11,7 @@ const SLAB_BYTES = 64 * 1024;
 /** Payloads up to this size are copied, which is cheaper; larger ones are passed on by reference. */
 const COPY_BYTES_MAX = 4 * 1024;
 
-/** Payloads must not be modified until they have been written. */
+/** Buffered frame writer. Payloads must not be modified until they have been written. */
 export class FrameWriter {
   readonly #socket: Duplex;
   #slab = Buffer.allocUnsafeSlow(SLAB_BYTES);

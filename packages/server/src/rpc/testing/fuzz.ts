@@ -260,7 +260,7 @@ function checkSent(wire: Wire): void {
   while (at + FRAME_HEADER_BYTES <= sent.length) {
     const length = sent.readUIntBE(at, 3);
     const type = sent[at + 3] as number;
-    assert(length <= FRAME_BYTES_LIMIT, "a frame longer than any may be");
+    assert(length <= FRAME_BYTES_LIMIT, "the server sent a frame over the size limit");
     assert(type <= FrameType.Continuation && type !== FrameType.PushPromise, () => `the server sent a frame ${type}`);
     at += FRAME_HEADER_BYTES + length;
   }
@@ -327,9 +327,9 @@ export async function fuzzConnection(seed: number, framesPerConnection = 100): P
     await yieldToEventLoop();
     clock.advance(100);
   }
-  assert(fatal === undefined, () => `onFatal was told ${fatal}`);
+  assert(fatal === undefined, () => `onFatal was called with ${fatal}`);
   assert(isStopped, "the server cannot be stopped");
-  assert(counts.handlers === 0, () => `${counts.handlers} handlers run on after their connection`);
+  assert(counts.handlers === 0, () => `${counts.handlers} handlers outlived their connection`);
   assert(counts.started === counts.ended, () => `${counts.started} calls began and ${counts.ended} ended`);
   checkSent(wire);
   return { frames: frames.length, calls: counts.started };

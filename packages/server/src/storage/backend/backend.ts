@@ -6,8 +6,8 @@
  *
  * The raft log makes writes durable, so the backend may lag behind it. Writes go into a layer in memory. After
  * `batchIntervalMs` or `batchOperationsMax`, the layer is frozen and passed to a worker thread, which writes it in one
- * durable LMDB transaction. In the meantime, a new layer accepts writes. There are never more than these two. After
- * each commit the worker pauses for 30 intervals (3 s by default), which delays the next one: see PAUSE_INTERVALS.
+ * durable LMDB transaction. In the meantime, a new layer accepts writes. There are never more than two layers. After
+ * each commit the worker pauses for 30 intervals (3 s by default) before the next commit: see PAUSE_INTERVALS.
  *
  * Guarantees:
  * - A batch ends between two calls of `write`, never inside one, so the changes of one call (an entry's effects and its
@@ -216,7 +216,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     );
   }
 
-  /** Freezes the open layer and commits it, unless a commit is running; in that case, its end triggers the next one. */
+  /** Freezes the open layer and commits it, unless a commit is running; that commit triggers the next when it ends. */
   #startCommit(): void {
     if (this.#committing || this.#isPaused || this.#isHeld || this.#failure || this.#open.operations === 0) return;
     this.#timer?.cancel();

@@ -31,7 +31,7 @@ function grown(array: Int32Array<ArrayBuffer>): Int32Array<ArrayBuffer> {
   return larger;
 }
 
-/** Size at which a part ends. Positions in a part have 31 bits, but a single deletion can fill gigabytes. */
+/** Size at which a layer is split. Offsets in a part have 31 bits, but one range deletion can buffer gigabytes. */
 const PART_BYTES = 128 * 1024 * 1024;
 
 /** Splits a layer into parts that must be written in order. All but very large layers are a single part. */

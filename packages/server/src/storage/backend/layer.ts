@@ -6,7 +6,7 @@
  *
  *     table u8 | state u8 | key length u16 LE | value length u32 LE (all ones: a deletion) | key | value
  *
- * A write only appends a record and its position, so rarely read tables such as `past` pay for nothing else. A
+ * A write only appends a record and its position, so rarely read tables such as `past` avoid indexing costs. A
  * lookup first adds the records written since the last lookup to a hash table over the key bytes, without creating
  * strings. A scan converts new keys to strings and sorts them.
  *
@@ -223,7 +223,7 @@ class LayerTable implements SortedKeys {
     return this;
   }
 
-  /** Inserts sorted entries, from the last to the first. Avoids comparing most old keys, because comparing is slow. */
+  /** Merges sorted new entries into #sorted, last to first. Skips most old keys, because comparisons are slow. */
   #merge(fresh: readonly number[]): void {
     const sorted = this.#sorted;
     const stride = Math.ceil(sorted.length / fresh.length);

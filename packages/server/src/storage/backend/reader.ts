@@ -27,7 +27,7 @@ function storeRows(
   const { reverse = false, keysOnly = false } = options;
   const low = options.start && options.start.length > 0 ? options.start : undefined;
   const high = options.end;
-  // In reverse, a missing `end` must be passed explicitly; otherwise lmdb stops before the key of one zero byte.
+  // In reverse, a missing `end` must be passed explicitly; otherwise lmdb stops before the one-byte key 0x00.
   // List the fields one by one: spreading `options` takes as long as a short scan.
   const request = {
     start: reverse ? high : low,

@@ -50,7 +50,7 @@ export interface ScanOptions {
   readonly limit?: number | undefined;
   /** Does not read values; `visit` gets empty ones. */
   readonly keysOnly?: boolean | undefined;
-  /** Also visits buffered deletions, with empty values. This lets `visit` bound the time spent on them. */
+  /** Also visits buffered deletions, with empty values, so that `visit` can stop the scan in a long run of them. */
   readonly withDeleted?: boolean | undefined;
 }
 
@@ -105,8 +105,8 @@ export interface BackendSnapshot extends BackendReader, AsyncDisposable {
   /** Size of the file, as {@link Backend.sizeBytes} at that time. */
   readonly sizeBytes: number;
   /**
-   * The LMDB file, open for reading. While the snapshot is open, all pages reachable from its state, or from any later
-   * one in the meta pages, remain unchanged.
+   * The LMDB file, open for reading. While the snapshot is open, all pages reachable from the snapshot's root, or from
+   * any later root in the meta pages, remain unchanged.
    */
   readonly file: { readonly path: string; readonly descriptor: number };
   /** Idempotent. */

@@ -109,7 +109,7 @@ function walk(fd: number, file: string, meta: Meta, fileBytes: number): void {
   }
 }
 
-/** Throws if LMDB could not open its lock file, and would crash. Only inspects it: a close() would release locks. */
+/** Throws if the lock file is unusable, which would crash LMDB. Does not open it: close() would release its locks. */
 function verifyLockFile(file: string): void {
   try {
     if (!fs.statSync(file).isFile()) throw new Error("not a regular file");

@@ -336,7 +336,7 @@ describe.skipIf(!hasFixtures)("bbolt files of real etcd", () => {
 });
 
 describe("BoltImage", () => {
-  /** Rows in memory; `lie` is added to the value lengths that the first pass sees. */
+  /** In-memory rows. The first pass reports each value as `lie` bytes longer than it is. */
   class Rows implements ImageSource {
     readonly #rows: ReadonlyMap<string, readonly (readonly [Uint8Array, Uint8Array])[]>;
     readonly #lie: number;

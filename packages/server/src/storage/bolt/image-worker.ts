@@ -8,7 +8,7 @@ import { BackendImage } from "./image.ts";
 import type { ImageJob, ImageMessage } from "./image-jobs.ts";
 import { lowerPriority } from "../../lib/low-priority.ts";
 
-/** Chunks announced per message: waking the other thread costs more than a chunk does. */
+/** Chunks announced per message: waking the main thread costs more than building a chunk. */
 const CHUNKS_PER_MESSAGE = 4;
 
 const port = ownPort("image-worker");

@@ -162,7 +162,7 @@ export class BoltCursor extends RowCursor {
   /** View of the current leaf's buffer. */
   #view: DataView = NO_VIEW;
   #next = 0;
-  /** Size of the rows so far. In a crafted file they may overlap, and a copy of them could fill memory or disk. */
+  /** Size of the rows so far. Rows of a crafted file may overlap, so copying them could fill memory or disk. */
   #rowBytes = 0;
 
   constructor(pages: BoltPages, root: Root, { start, allowsNested = false }: CursorOptions = {}) {

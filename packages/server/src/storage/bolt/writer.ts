@@ -43,7 +43,7 @@ export const NODE_ELEMENTS_MAX = 0xfffe;
 /** Even, so that etcd's first commit overwrites the older of the two meta pages. */
 const TRANSACTION_ID = 2n;
 
-/** Returns the size up to which a bucket is stored inline, in the page with its name. */
+/** Returns the size up to which a bucket is stored inline, in its parent's leaf page. */
 export const inlineBytesMax = (pageSizeBytes: number): number => Math.floor(pageSizeBytes / 4);
 
 /** Returns the number of pages for a node of `bytes`. */
@@ -200,7 +200,7 @@ class NodeWriter {
       }
       data += keyLength + valueLength;
     }
-    // Call the engine's fill: Buffer's version spends more time on checking arguments than on filling.
+    // Use Uint8Array's fill: Buffer's version spends more time on checking arguments than on filling.
     Uint8Array.prototype.fill.call(page, 0, data, end);
     return this.#commit(allocation);
   }

@@ -1,5 +1,5 @@
 /**
- * Reads LMDB files by page, without mapping them. For a damaged file, this gives an error that names the page, whereas
+ * Reads LMDB files by page, without mapping them. A damaged file thus causes an error that names the page, whereas
  * LMDB would follow an invalid pointer and crash the process. Nothing in the file is trusted.
  *
  * The file may be written to during the read if a read transaction that began earlier stays open: LMDB does not reuse
@@ -69,7 +69,7 @@ function validMeta(page: Buffer, number: number): LmdbMeta | undefined {
 /** Reads both meta pages. */
 function readHead(fd: number): readonly [Buffer, Buffer] {
   const first = readPage(fd, 0);
-  // The first meta page holds the page size; if it is invalid, use the size of all files written here.
+  // The first meta page holds the page size; if that page is invalid, assume 4096, as in all files that we write.
   return [first, readPage(fd, validMeta(first, 0)?.free.pad ?? 4096)];
 }
 

@@ -71,7 +71,7 @@ export class LmdbWriter {
   }
 
   /**
-   * Begins a table. `source` is the file that most rows come from; building pages in its memory makes copies faster.
+   * Begins a table. `source` is the file that most rows come from; leaves are built in its buffer for faster copies.
    * Only one unfinished table can use a given `source`.
    */
   table(name: Table, source?: PageFile): TableWriter {
@@ -105,7 +105,7 @@ class TableWriter {
   readonly #view: DataView;
   #lower = 0;
   #upper = PAGE_BODY_BYTES;
-  // First and last key of the current leaf. After a leaf is closed, they keep its keys until the next row is added.
+  // Offsets of the current leaf's first and last key. They stay valid after the leaf is closed, until the next row.
   #firstAt = 0;
   #firstEnd = 0;
   #lastAt = 0;

@@ -66,7 +66,7 @@ async function step<T>(message: string, run: () => Promise<T>): Promise<T> {
   }
 }
 
-/** Copies the member. If this fails, there is no incomplete copy. */
+/** Copies the member. A failure leaves no incomplete copy behind. */
 export async function backupDataDir(options: BackupOptions): Promise<void> {
   const job = jobOf(options);
   const { files } = job;

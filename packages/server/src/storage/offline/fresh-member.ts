@@ -1,7 +1,7 @@
 /**
  * Creates a new member directory for `snapshot restore` and `backup`. Everything is written to `<data-dir>/member.tmp`,
  * which is renamed to `member` once it is durable, so a member directory is either complete or absent. A separate log
- * directory gets its final name first; the unfinished directory contains a file with that path, so that the next run
+ * directory is created before that rename. Its path is recorded in the unfinished directory, so that the next run
  * can remove the log after a crash. The unfinished directory is locked, so that concurrent runs do not remove each
  * other's files.
  */

@@ -34,7 +34,7 @@ export interface Inspected {
   readonly clusterId: bigint | undefined;
   /** Voting members according to the newest copy. */
   readonly voters: readonly Member[];
-  /** One copy of each member, if these members are a majority of the voters: the cluster then needs no recovery. */
+  /** The newest usable copy of each voter, if these form a majority; the cluster then needs no recovery. */
   readonly quorum: readonly Copy[] | undefined;
 }
 

@@ -21,7 +21,7 @@ export interface JobOptions {
 
 export interface Job {
   readonly files: FileSystem;
-  /** Whether worker threads may be used; not in tests that inject faults into `files`, which workers would bypass. */
+  /** Whether worker threads may be used. False if a test injects faults into `files`, which workers would bypass. */
   readonly hasThreads: boolean;
   readonly signal: AbortSignal | undefined;
   /** Reports at most `totalBytes` as done: pages can be read more than once. */

@@ -27,7 +27,7 @@ function exists(file: string): boolean {
 }
 
 /**
- * Returns the database in use: the LMDB file, if it exists. A `db` beside it is then the source of the LMDB file; for
+ * Returns the database in use: the LMDB file, if it exists. A `db` beside it is the file it was converted from; for
  * an exception see {@link newerUnusedDatabase}.
  */
 export function backendKind(paths: DataDirPaths): BackendKind {
@@ -53,8 +53,8 @@ export function indexOfDatabase(file: string, kind: BackendKind): number | undef
 }
 
 /**
- * The unused one of two databases, if it has a higher index than the one in use: another program has written to it
- * since, as a real etcd does when started in a member directory that still contains its `db`.
+ * An unused database whose index is higher than that of the active one, because another program has written to it.
+ * A real etcd does this when it is started in a member directory that still contains its `db`.
  */
 export interface UnusedDatabase {
   readonly path: string;

@@ -328,7 +328,7 @@ describe("inspectFile()", () => {
       const parent = (number: number) => {
         const reference = Buffer.alloc(8);
         reference.writeBigUInt64LE(BigInt(number));
-        // Skip the leaf, whose header has the same page number; branches follow their children.
+        // Search after the leaf: its own header also contains the number, and its parent comes later in the file.
         return image.indexOf(reference, leaf + 4_096);
       };
       const twice = (bytes: Buffer) => void bytes.writeBigUInt64LE(BigInt(other), parent(leaf / 4_096));

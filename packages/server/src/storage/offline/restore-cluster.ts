@@ -1,6 +1,6 @@
 /**
  * `snapshot restore --all`: creates the data directories of all members of a cluster in a new folder. The folder gets
- * its final name once all of them are complete, because only directories from the same run belong together.
+ * its final name once all of them are complete, so that directories of different runs are never mixed.
  */
 import fs from "node:fs";
 import path from "node:path";

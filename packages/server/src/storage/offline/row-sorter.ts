@@ -9,7 +9,7 @@ import { compareRanges, copyRange, viewOf } from "../page-file.ts";
 
 const RUN_BYTES = 32 * 1024 * 1024;
 const RUN_RECORDS = 600_000;
-/** Initial memory, so that a small member uses little; when it is full, it grows to the maximum at once. */
+/** Initial arena size, kept small for small databases. A full arena grows to RUN_BYTES in one step. */
 const FIRST_BYTES = 256 * 1024;
 const FIRST_RECORDS = 4_096;
 /** Number of records sorted at a time as they arrive; the sorted blocks are merged at the end. */

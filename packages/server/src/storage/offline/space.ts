@@ -108,8 +108,8 @@ class SizeEstimate {
 }
 
 /**
- * Returns the rows of `key` on a page. Undefined: the page has none and counts with its current size. "skip": the page
- * is left out of the sample.
+ * Returns the rows of `key` on a page. Returns undefined if it has none; the page is then assumed to keep its size.
+ * Returns "skip" to leave the page out of the sample.
  */
 type PageReader = (page: Buffer, number: number) => RowLengths[] | "skip" | undefined;
 

@@ -193,7 +193,7 @@ export class SortThread implements IndexRows {
     const answered = new Promise<void>((resolve) => {
       this.#onAnswer = resolve;
     });
-    // The result settles if the worker fails; then no more memory is returned.
+    // A failed worker returns no more batches, so also wait for its result, which then rejects.
     await Promise.race([answered, this.#thread.result]);
   }
 

@@ -65,7 +65,7 @@ export function isLongKey(userKey: Uint8Array): boolean {
 /** Rows of `past` that list the revisions of long keys. The rows of user keys follow them. */
 export const LONG_KEY_REVISIONS = { start: Uint8Array.of(0, 0), end: Uint8Array.of(0, 1) } as const;
 
-/** Returns the key of the row in `past` that lists a row of `key`. */
+/** Returns the row key in `past` that lists one revision of a long key. */
 export function longKeyRow(revisionRowKey: Uint8Array): Buffer {
   return Buffer.concat([LONG_KEY_REVISIONS.start, revisionRowKey]);
 }
@@ -178,7 +178,7 @@ export function appendPastRevision(prefix: Uint8Array, main: number, sub: number
   return key;
 }
 
-/** Returns the end (exclusive) of a user key's rows in `past`: revisions start with a zero byte. */
+/** Returns the end (exclusive) of a user key's rows in `past`. The appended 0xff sorts after every revision. */
 export function pastPrefixEnd(prefix: Uint8Array): Buffer {
   const end = Buffer.allocUnsafe(prefix.length + 1);
   end.set(prefix);

@@ -24,7 +24,7 @@ export function isLongNameKey(rowKey: Uint8Array): boolean {
   return rowKey.length === LONG_NAME_KEY_BYTES;
 }
 
-/** Returns the full name of a row: its key in etcd's own file. */
+/** Returns the full user or role name of a row. etcd's own file uses this name as the row key. */
 export function nameOfRow(table: "authUsers" | "authRoles", rowKey: Uint8Array, value: Uint8Array): Uint8Array {
   if (!isLongNameKey(rowKey)) return rowKey;
   return (table === "authUsers" ? User.decode(value).name : Role.decode(value).name) ?? new Uint8Array(0);

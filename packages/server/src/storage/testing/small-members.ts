@@ -156,7 +156,7 @@ export function restoreOptions(folder: string, more: Partial<RestoreOptions> = {
   };
 }
 
-/** Reads a restored directory like a starting member, and checks its content. */
+/** Reads a restored directory as a member does at startup, and checks its content. */
 export async function checkRestored(
   dataDir: string,
   walDir: string | undefined,

@@ -171,7 +171,7 @@ async function scan(segments: readonly SegmentFile[], start: WalStart, tolerateT
         if (snapshot.index !== start.index) break;
         if (snapshot.term !== start.term) throw new WalError("snapshotMismatch", "wal: snapshot mismatch");
         hasStart = true;
-        // If the terms differ, the log had diverged and the leader's snapshot replaced it, so drop its entries. This
+        // If the terms differ, the leader's snapshot replaced a diverged log, so drop that log's entries. This
         // check needs an entry at the start index, which a log written by `etcdutl backup` does not have.
         if (termAtStart !== undefined && termAtStart !== start.term) entries.length = 0;
         break;

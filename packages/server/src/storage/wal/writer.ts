@@ -7,8 +7,8 @@
  *
  * `save` encodes immediately into the open batch. A single loop takes the batch, writes it, syncs once
  * and resolves all waiting callers; records saved in the meantime form the next batch. Segment boundaries are chosen
- * during encoding, because the CRC chain continues in the next segment's header. The batch that exceeds the limit is
- * sealed and is the last one of its file, and the new open batch starts with CRC, metadata and state.
+ * during encoding, because the CRC chain continues in the next segment's header. A batch that fills the segment is
+ * sealed and is the last one of its file. The new open batch starts with CRC, metadata and state.
  *
  * Small batches are written on the calling thread (a copy into the page cache), and only the fdatasync runs in another
  * thread, which costs two thread switches. If the calling thread has no other work and the disk is fast, it may block
@@ -56,7 +56,7 @@ interface Batch {
   readonly buffer: RecordBuffer;
   /** Set for the first batch of a new segment: its file is a `.tmp` and gets this name once the batch is durable. */
   readonly newSegment: SegmentName | undefined;
-  /** Set when the batch exceeded the limit: it is the last one of its file. */
+  /** Set when the batch has filled the segment: it is the last one of its file. */
   isLast: boolean;
   /** A caller waits for the batch. */
   mustSync: boolean;
@@ -106,7 +106,7 @@ export class WalWriter implements Wal {
   /** Index of the last saved entry, or of a later snapshot. The next segment is named after the following index. */
   #lastIndex: number;
   #sequence: number;
-  /** Bytes of the current segment in batches that have already been taken. */
+  /** Bytes of the current segment that precede the open batch. */
   #takenBytes: number;
   #open: Batch;
   #sealed: Batch[] = [];
@@ -340,7 +340,7 @@ export class WalWriter implements Wal {
     if (length > 0) this.#options.observer?.wrote?.(length);
   }
 
-  /** Writes a batch in the middle of a segment on this thread. */
+  /** Writes and syncs a batch on this thread. The batch must neither start nor end a segment. */
   #writeBlocking({ buffer }: Batch): void {
     const file = this.#file;
     assert(file, "no WAL segment is open");

@@ -11,7 +11,7 @@ export function clockRange(answer: { sentMs: number; receivedMs: number; date: s
   return { fromMs: dateMs - answer.receivedMs, toMs: dateMs + 1_000 - answer.sentMs };
 }
 
-/** Combines two measurements of the same clock. Returns only the last one if the clock was set in between. */
+/** Combines two measurements of the same clock. Returns `last` if they do not overlap (the clock was adjusted). */
 export function commonRange(first: Range | undefined, last: Range | undefined): Range | undefined {
   if (!first || !last) return first ?? last;
   const range = { fromMs: Math.max(first.fromMs, last.fromMs), toMs: Math.min(first.toMs, last.toMs) };
@@ -20,7 +20,7 @@ export function commonRange(first: Range | undefined, last: Range | undefined): 
 
 const middleOf = ({ fromMs, toMs }: Range): number => (fromMs + toMs) / 2;
 
-/** Finds members whose clocks certainly differ from that of the median member. */
+/** Finds members whose clocks differ from the median clock, even allowing for measurement error. */
 export function checkClocks({ members }: Examination): readonly Finding[] {
   const known = members.flatMap(({ name, clock }) => (clock ? [{ name, clock }] : []));
   const ordered = known.toSorted((a, b) => middleOf(a.clock) - middleOf(b.clock));

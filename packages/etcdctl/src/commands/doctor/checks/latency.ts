@@ -100,7 +100,7 @@ export const checkNetwork = ({ members, intervalMs }: Examination): readonly Fin
     }),
   );
 
-/** etcd logs reads that take longer. */
+/** etcd logs reads that take longer than this. */
 const SLOW_READ_MS = 100;
 
 /** Finds members that answer slowly, and reads that wait for the leader. */

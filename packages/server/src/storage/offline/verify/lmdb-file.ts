@@ -1,7 +1,7 @@
 /**
  * Verifies `db.lmdb`: both meta pages, every page of every tree, the free pages, the checksum of each row, and the
- * index tables against `key`. Any bit not covered by this is in a free page, in unused space of a page, or in a field
- * that is never read.
+ * index tables against `key`. The only unchecked bits are in free pages, in unused space of a page, or in fields that
+ * are never read.
  */
 import path from "node:path";
 import os from "node:os";

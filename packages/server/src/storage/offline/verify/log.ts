@@ -159,7 +159,7 @@ async function verifyTail(file: OpenFile, size: number, from: number, state: Sta
   }
 }
 
-/** Checks a record against what the writer would have written: the CRC covers only the data, not the type. */
+/** Checks that a record's position and data fit its type. The CRC covers only the data, not the type. */
 function checkRecord(record: Record, count: number, state: State, isFirstSegment: boolean): string | undefined {
   const data = record.data ?? new Uint8Array(0);
   if (count === 0 && record.type !== RecordType.crc) return "the segment does not start with a checksum record";
