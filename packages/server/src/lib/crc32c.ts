@@ -4,7 +4,7 @@
  *
  * Short inputs are processed in JavaScript, eight bytes per step. Longer ones are copied into the memory of a
  * WebAssembly function of about 300 bytes, which processes sixteen bytes per step. This is four to five times as fast,
- * including the copy.
+ * including the copy. Inputs of several kilobytes are first shortened with XORs alone: see {@link foldedCrc}.
  */
 
 const POLYNOMIAL = 0x82f63b78;
@@ -50,19 +50,43 @@ const SHORT_BYTES = 64;
 export function crc32c(bytes: Uint8Array, previous = 0): number {
   const { length } = bytes;
   if (length < SHORT_BYTES) return shortCrc(bytes, previous);
-  common ??= crcMemory(COMMON_BYTES);
-  const { bytes: scratch, crc } = common;
-  if (length <= COMMON_BYTES) {
-    scratch.set(bytes, 0);
-    return crc(0, length, previous);
+  common ??= crcMemory(REST_BYTES + PIECE_BYTES + REST_BYTES);
+  if (length < FOLDED_BYTES_MIN) {
+    common.bytes.set(bytes, REST_BYTES);
+    return common.crc(REST_BYTES, length, previous);
   }
+  if (length <= PIECE_BYTES) return foldedCrc(common, bytes, previous);
   let sum = previous;
-  for (let at = 0; at < length; at += COMMON_BYTES) {
-    const piece = bytes.subarray(at, at + COMMON_BYTES);
-    scratch.set(piece, 0);
-    sum = crc(0, piece.length, sum);
-  }
+  for (let at = 0; at < length; at += PIECE_BYTES) sum = crc32c(bytes.subarray(at, at + PIECE_BYTES), sum);
   return sum;
+}
+
+/**
+ * x^209 + x^144 + x^54 + x^39 + x^14 + 1 is a multiple of the CRC's polynomial, and so are its powers. Its 32nd power
+ * says that the checksum stays the same if a byte is cleared and XORed into the bytes at these five distances after it.
+ */
+const FOLD_DISTANCES = [144, 54, 39, 14, 0].map((exponent) => 4 * (209 - exponent));
+/** Bytes that remain after folding: at least the largest distance, and a multiple of 16. */
+const REST_BYTES = 848;
+const FOLDED_BYTES_MIN = 2 * REST_BYTES;
+
+/**
+ * Folds all but the end of the input into that end, and computes only the checksum of the end with tables. The memory
+ * contains: REST_BYTES zeros (never overwritten) | the part to fold | REST_BYTES zeros | the end.
+ */
+function foldedCrc({ bytes: memory, copy, crc, fold }: CrcMemory, bytes: Uint8Array, previous: number): number {
+  const foldedBytes = (bytes.length - REST_BYTES) & ~15;
+  const restBytes = bytes.length - foldedBytes;
+  const gapAt = REST_BYTES + foldedBytes;
+  const restAt = gapAt + REST_BYTES;
+  memory.set(bytes, REST_BYTES);
+  // Continuing a checksum is the same as XORing it into the first four bytes and starting with an empty register.
+  for (let i = 0; i < 4; i++) memory[REST_BYTES + i] = (bytes[i] as number) ^ (~previous >>> (8 * i));
+  copy(restAt, gapAt, restBytes);
+  copy(gapAt, 0, REST_BYTES);
+  fold(REST_BYTES, 0, foldedBytes);
+  fold(restAt, foldedBytes, REST_BYTES);
+  return crc(restAt, restBytes, ~0);
 }
 
 function shortCrc(bytes: Uint8Array, previous: number): number {
@@ -98,6 +122,8 @@ export interface CrcMemory {
   readonly crc: (offset: number, length: number, previous: number) => number;
   /** Moves `length` bytes within `bytes`; cheaper than a Buffer's `copy`. */
   readonly copy: (to: number, from: number, length: number) => void;
+  /** XORs into each of `length` bytes at `to` the bytes that lie FOLD_DISTANCES before `from + REST_BYTES`. */
+  readonly fold: (to: number, from: number, length: number) => void;
 }
 
 /** The part of the WebAssembly API used here; TypeScript declares it only in the DOM library. */
@@ -115,7 +141,7 @@ declare namespace WebAssembly {
   }
 }
 
-const COMMON_BYTES = 48 * 1024;
+const PIECE_BYTES = 48 * 1024;
 const WASM_PAGE_BYTES = 65_536;
 const TABLES_BYTES = SLICES * 1024;
 let common: CrcMemory | undefined;
@@ -128,17 +154,19 @@ export function crcMemory(bytes: number): CrcMemory {
   const { exports } = new WebAssembly.Instance(module, { m: { m: memory } });
   const update = exports["c"] as (at: number, length: number, previous: number) => number;
   const move = exports["m"] as (to: number, from: number, length: number) => void;
+  const fold = exports["f"] as typeof move;
   const words = new Uint32Array(memory.buffer, 0, TABLES_BYTES / 4);
   for (let t = 0; t < SLICES; t++) words.set(TABLES[t] as Uint32Array, t * 256);
   return {
     bytes: new Uint8Array(memory.buffer, TABLES_BYTES, bytes),
     crc: (offset, length, previous) => update(TABLES_BYTES + offset, length, previous) >>> 0,
     copy: (to, from, length) => move(TABLES_BYTES + to, TABLES_BYTES + from, length),
+    fold: (to, from, length) => fold(TABLES_BYTES + to, TABLES_BYTES + from, length),
   };
 }
 
 /**
- * Returns a WebAssembly module with two functions. "c": (at, length, crc) -> crc, on imported memory that begins with
+ * Returns a WebAssembly module with three functions. "c": (at, length, crc) -> crc, on imported memory that begins with
  * the sixteen tables.
  *
  *     crc = ~crc
@@ -147,6 +175,8 @@ export function crcMemory(bytes: number): CrcMemory {
  *     return ~crc
  *
  * "m": (to, from, length) moves bytes with a single instruction.
+ *
+ * "f": (to, from, length) is {@link CrcMemory.fold}, for a positive multiple of 16 bytes.
  */
 function program(): Uint8Array<ArrayBuffer> {
   const [at, length, crc, word, sum] = [0, 1, 2, 3, 4];
@@ -206,14 +236,27 @@ function program(): Uint8Array<ArrayBuffer> {
     ...[...get(crc), ...constant(-1), ...xor, ...end],
   ];
   const move = [0, ...get(0), ...get(1), ...get(2), ...[0xfc, 10, 0, 0], ...end];
+  const [to, from, left] = [0, 1, 2];
+  const [loadLong, storeLong] = [(n: number) => [0x29, 0, ...unsigned(n)], (n: number) => [0x37, 0, n]];
+  const xorLong = [0x85];
+  const foldLong = (offset: number): number[] => [
+    ...[...get(to), ...get(to), ...loadLong(offset)],
+    ...FOLD_DISTANCES.flatMap((distance) => [...get(from), ...loadLong(REST_BYTES - distance + offset), ...xorLong]),
+    ...storeLong(offset),
+  ];
+  const fold = [
+    ...[0, ...loop, ...foldLong(0), ...foldLong(8)],
+    ...[to, from].flatMap((local) => [...get(local), ...constant(16), ...add, ...set(local)]),
+    ...[...get(left), ...constant(16), ...subtract, ...tee(left), ...branchIf, 0, ...end, ...end],
+  ];
   const section = (id: number, bytes: readonly number[]): number[] => [id, ...unsigned(bytes.length), ...bytes];
   return Uint8Array.of(
     ...[0x00, 0x61, 0x73, 0x6d, 1, 0, 0, 0],
     ...section(1, [2, ...[0x60, 3, 0x7f, 0x7f, 0x7f, 1, 0x7f], ...[0x60, 3, 0x7f, 0x7f, 0x7f, 0]]),
     // Imports "m"."m": a memory of at least one page.
     ...section(2, [1, 1, 0x6d, 1, 0x6d, 2, 0, 1]),
-    ...section(3, [2, 0, 1]),
-    ...section(7, [2, ...[1, 0x63, 0, 0], ...[1, 0x6d, 0, 1]]),
-    ...section(10, [2, ...unsigned(body.length), ...body, ...unsigned(move.length), ...move]),
+    ...section(3, [3, 0, 1, 1]),
+    ...section(7, [3, ...[1, 0x63, 0, 0], ...[1, 0x6d, 0, 1], ...[1, 0x66, 0, 2]]),
+    ...section(10, [3, ...[body, move, fold].flatMap((code) => [...unsigned(code.length), ...code])]),
   );
 }

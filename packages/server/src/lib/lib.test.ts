@@ -32,6 +32,22 @@ describe("crc32c", () => {
       expect(crc32c(utf8Bytes(text.slice(cut)), crc32c(utf8Bytes(text.slice(0, cut))))).toBe(0xe3069283);
     }
   });
+
+  it("equals a bit-by-bit computation for short, folded and split inputs", () => {
+    const random = new SeededRandom(1);
+    const bytes = Uint8Array.from({ length: 150_000 }, () => random.below(256));
+    const previous = 0x9abcdef0;
+    let register = ~previous;
+    const wrongLengths: number[] = [];
+    bytes.forEach((byte, index) => {
+      register ^= byte;
+      for (let bit = 0; bit < 8; bit++) register = (register >>> 1) ^ (register & 1 ? 0x82f63b78 : 0);
+      const length = index + 1;
+      const isChecked = (length + 50) % (48 * 1024) < 2000 || length % 101 === 0;
+      if (isChecked && crc32c(bytes.subarray(0, length), previous) !== ~register >>> 0) wrongLengths.push(length);
+    });
+    expect(wrongLengths).toEqual([]);
+  });
 });
 
 describe("VirtualClock", () => {
