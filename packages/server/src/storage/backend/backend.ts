@@ -210,6 +210,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
       durationMs,
       () => {
         this.#commitDelay = undefined;
+        this.#pool.shrink();
         if (this.#isDue || this.#open.operations >= this.#batchOperationsMax) this.#startCommit();
       },
       { unref: true },

@@ -42,8 +42,19 @@ export function* splitIntoParts(chunks: readonly Uint8Array[], used: readonly nu
   }
 }
 
+/** Buffer of the previous batch. Reusing it avoids a page fault for every 4 kB. */
+let spare: WeakRef<Buffer> | undefined;
+
+function bufferFor(bytes: number): Buffer {
+  let buffer = spare?.deref();
+  // Leave some headroom, because batches differ in size. Pages that are never written use no memory.
+  if (!buffer || buffer.length < bytes) buffer = Buffer.allocUnsafeSlow(Math.ceil(1.5 * bytes));
+  spare = new WeakRef(buffer);
+  return buffer;
+}
+
 export class BatchRows {
-  /** Has space for a checksum after the last value. */
+  /** Has space for a checksum after the last value. Valid until the next batch is created. */
   readonly bytes: Buffer;
   /** By row: position and length of the key, and length of the value after it (NO_VALUE: the row is deleted). */
   keyAt = new Int32Array(FIRST_ROWS);
@@ -54,7 +65,7 @@ export class BatchRows {
 
   /** `chunks` and `used` as in {@link Layer}. */
   constructor(chunks: readonly Uint8Array[], used: readonly number[]) {
-    this.bytes = Buffer.allocUnsafeSlow(used.reduce((sum, end) => sum + end, 0) + SUM_BYTES);
+    this.bytes = bufferFor(used.reduce((sum, end) => sum + end, 0) + SUM_BYTES);
     let start = 0;
     chunks.forEach((chunk, index) => {
       const length = used[index] as number;

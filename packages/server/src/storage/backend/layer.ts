@@ -39,14 +39,14 @@ const CHUNK_SPAN = CHUNK_BYTES;
 const chunkOf = (position: number): number => Math.floor(position / CHUNK_SPAN);
 const offsetOf = (position: number): number => position & (CHUNK_SPAN - 1);
 
+/** Number of free chunks that are kept while there are few writes. */
+const IDLE_CHUNKS_MAX = 32;
+/** Number of free chunks that are kept under load: enough for the largest layer that backpressure allows. */
+const FREE_CHUNKS_MAX = 256;
+
 /** Pool of reusable chunks, so that a steady load allocates none. */
 export class ChunkPool {
   readonly #free: Buffer[] = [];
-  readonly #keepMax: number;
-
-  constructor(keepMax = 32) {
-    this.#keepMax = keepMax;
-  }
 
   take(bytes: number): Buffer {
     if (bytes <= CHUNK_BYTES) {
@@ -58,8 +58,12 @@ export class ChunkPool {
 
   recycle(chunks: readonly Buffer[]): void {
     for (const chunk of chunks) {
-      if (chunk.length === CHUNK_BYTES && this.#free.length < this.#keepMax) this.#free.push(chunk);
+      if (chunk.length === CHUNK_BYTES && this.#free.length < FREE_CHUNKS_MAX) this.#free.push(chunk);
     }
+  }
+
+  shrink(): void {
+    this.#free.splice(IDLE_CHUNKS_MAX);
   }
 }
 
