@@ -86,6 +86,12 @@ export const RECOMMENDED_QUOTA_BYTES_MAX = 8 * 1024 * 1024 * 1024;
 export const RAFT_MESSAGE_BYTES_MAX = 1024 * 1024;
 export const RAFT_INFLIGHT_MAX = 512;
 
+/**
+ * Bytes of applied entries after which a snapshot is taken before `--snapshot-count` is reached. Otherwise 100,000
+ * entries of 10 kB would occupy a gigabyte of memory. Not from etcd.
+ */
+export const SNAPSHOT_BYTES = 64 * 1024 * 1024;
+
 /** Time for which the leader keeps the log entries that a follower still needs after it received a snapshot. */
 export const SNAPSHOT_CATCH_UP_MS = 30_000;
 

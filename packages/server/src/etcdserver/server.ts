@@ -140,7 +140,7 @@ export class Server {
         installSnapshot(snapshot, { env, state, applied, apply, received, snapshotter, transport }),
       listener: {
         firstCommitInTerm: () => this.#firstCommitInTerm(),
-        appliedTo: (index, confState) => this.#appliedTo(index, confState),
+        appliedTo: (index, confState, bytes) => this.#appliedTo(index, confState, bytes),
         removed: () => this.#removed(),
         failed,
       },
@@ -296,9 +296,9 @@ export class Server {
     this.versions.firstCommitInTerm();
   }
 
-  #appliedTo(index: number, confState: ConfState): void {
+  #appliedTo(index: number, confState: ConfState, bytes: number): void {
     this.#deps.applied.reach(index);
-    this.#snapshotter.appliedTo(index, confState);
+    this.#snapshotter.appliedTo(index, confState, bytes);
   }
 
   // ------------------------------------------------------------------------------------------- for the transport

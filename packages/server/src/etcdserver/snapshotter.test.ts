@@ -1,7 +1,7 @@
 import { expect, it } from "vitest";
 import { VirtualClock } from "../lib/clock.ts";
 import { silentLogger } from "../lib/log.ts";
-import { SNAPSHOT_CATCH_UP_MS } from "./limits.ts";
+import { SNAPSHOT_BYTES, SNAPSHOT_CATCH_UP_MS } from "./limits.ts";
 import { Snapshotter, type SnapshotterDeps } from "./snapshotter.ts";
 
 const FOLLOWER = 2n;
@@ -29,8 +29,8 @@ function setUp() {
     snapshotIndex: 0,
     transport: { snapshotsInFlight: 0, activeSinceMs: () => (connection.isActive ? 0 : undefined) },
   } as unknown as SnapshotterDeps);
-  const appliedTo = async (index: number) => {
-    snapshotter.appliedTo(index, {} as never);
+  const appliedTo = async (index: number, bytes = 0) => {
+    snapshotter.appliedTo(index, {} as never, bytes);
     await snapshotter.idle();
     return compacted.at(-1);
   };
@@ -53,7 +53,7 @@ it("keeps the log for a follower that has just received a snapshot, for a limite
 
 it("takes one snapshot for a new cluster version, even while another one is being saved", async () => {
   const { appliedTo, cluster, compacted, snapshotter } = setUp();
-  snapshotter.appliedTo(20, {} as never);
+  snapshotter.appliedTo(20, {} as never, 0);
   cluster.forcedSnapshots++;
   await appliedTo(21);
   await appliedTo(22);
@@ -66,4 +66,19 @@ it("keeps no log for a receiver that has disconnected", async () => {
   expect(await appliedTo(20)).toBeUndefined();
   connection.isActive = false;
   expect(await appliedTo(40)).toBe(35);
+});
+
+it("takes a snapshot early if the entries are large", async () => {
+  const { appliedTo, progress } = setUp();
+  progress.clear();
+  expect(await appliedTo(7, SNAPSHOT_BYTES)).toBeUndefined();
+  expect(await appliedTo(8, 1)).toBe(3);
+  expect(await appliedTo(9, SNAPSHOT_BYTES)).toBe(3);
+});
+
+it("keeps up to --snapshot-count entries for a slow follower after an early snapshot", async () => {
+  const { appliedTo, progress } = setUp();
+  progress.set(FOLLOWER, { match: 2 });
+  expect(await appliedTo(9, SNAPSHOT_BYTES + 1)).toBe(2);
+  expect(await appliedTo(18, SNAPSHOT_BYTES + 1)).toBe(8);
 });

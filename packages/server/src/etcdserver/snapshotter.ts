@@ -1,5 +1,6 @@
 /**
- * Takes a raft snapshot every `snapshotCount` entries and truncates the log. The order of steps makes this crash-safe:
+ * Takes a raft snapshot after `snapshotCount` entries or SNAPSHOT_BYTES, whichever comes first, and truncates the log.
+ * The order of steps makes this crash-safe:
  *
  *   1. flush the backend: everything written by the entries so far is durable in LMDB;
  *   2. write and sync the `.snap` file (members and cluster version, as etcd's v2 store);
@@ -11,7 +12,7 @@
 import { hexId } from "../lib/bytes.ts";
 import { goDuration } from "../lib/go-format.ts";
 import type { ConfState } from "../pb/raftpb.ts";
-import { FILE_PURGE_INTERVAL_MS, SNAPSHOT_CATCH_UP_MS } from "./limits.ts";
+import { FILE_PURGE_INTERVAL_MS, SNAPSHOT_BYTES, SNAPSHOT_CATCH_UP_MS } from "./limits.ts";
 import type { Environment, LocalRaft, StateMachine } from "./server-deps.ts";
 import type { Transport } from "./transport.ts";
 
@@ -27,6 +28,7 @@ export interface SnapshotterDeps {
 export class Snapshotter {
   readonly #deps: SnapshotterDeps;
   #snapshotIndex: number;
+  #bytesSinceSnapshot = 0;
   /** `Cluster.forcedSnapshots` at the last snapshot. */
   #forcedSnapshots = 0;
   #running: Promise<void> | undefined;
@@ -47,11 +49,14 @@ export class Snapshotter {
    * Starts a snapshot if enough entries have been applied since the last one, or if a new cluster version needs one.
    * Must be called between two entries.
    */
-  appliedTo(index: number, confState: ConfState): void {
+  appliedTo(index: number, confState: ConfState, bytes: number): void {
     const { config, logger } = this.#deps.env;
     const { cluster } = this.#deps.state;
     const { snapshotCount } = config;
-    const isDue = !this.#running && index - this.#snapshotIndex > snapshotCount;
+    this.#bytesSinceSnapshot += bytes;
+    const isCountReached = index - this.#snapshotIndex > snapshotCount;
+    const isEarly = !isCountReached && this.#bytesSinceSnapshot > SNAPSHOT_BYTES;
+    const isDue = !this.#running && (isCountReached || isEarly);
     if (!isDue && cluster.forcedSnapshots === this.#forcedSnapshots) return;
     logger.info("triggering snapshot", {
       "local-member-id": hexId(cluster.localId),
@@ -60,8 +65,9 @@ export class Snapshotter {
       "local-member-snapshot-count": snapshotCount,
     });
     this.#snapshotIndex = index;
+    this.#bytesSinceSnapshot = 0;
     this.#forcedSnapshots = cluster.forcedSnapshots;
-    const running = this.#snapshot(index, confState, cluster.v2StoreBytes())
+    const running = this.#snapshot(index, confState, cluster.v2StoreBytes(), isEarly)
       .catch((error) => this.#deps.failed(error))
       .finally(() => {
         if (this.#running === running) this.#running = undefined;
@@ -95,8 +101,20 @@ export class Snapshotter {
     return lowest;
   }
 
-  async #snapshot(index: number, confState: ConfState, data: Uint8Array): Promise<void> {
-    const { config, logger } = this.#deps.env;
+  /**
+   * Returns the last entry that may be dropped. After an early snapshot, the leader keeps up to `snapshotCount` entries
+   * that a follower still needs, as etcd would.
+   */
+  #compactIndex(index: number, isEarly: boolean): number {
+    const { snapshotCatchupEntries, snapshotCount } = this.#deps.env.config;
+    const last = Math.min(Math.max(1, index - snapshotCatchupEntries), this.#lowestReceiverIndex());
+    if (!isEarly) return last;
+    const matches = [...this.#deps.raft.node.status().progress.values()].map(({ match }) => match);
+    return Math.min(last, Math.max(index - snapshotCount, Math.min(...matches)));
+  }
+
+  async #snapshot(index: number, confState: ConfState, data: Uint8Array, isEarly: boolean): Promise<void> {
+    const { logger } = this.#deps.env;
     const { storage, disk } = this.#deps.raft;
     if (this.#running) await this.#running; // the previous snapshot
     await this.#deps.state.backend.flush();
@@ -112,8 +130,7 @@ export class Snapshotter {
       logger.info("skip compaction since there is an inflight snapshot");
       return;
     }
-    const catchupEntries = config.snapshotCatchupEntries;
-    const compactIndex = Math.min(index > catchupEntries ? index - catchupEntries : 1, this.#lowestReceiverIndex());
+    const compactIndex = this.#compactIndex(index, isEarly);
     if (compactIndex < storage.firstIndex()) return;
     storage.compact(compactIndex);
     logger.info("compacted Raft logs", { "compact-index": compactIndex });

@@ -46,8 +46,8 @@ export interface OwnRequest {
 interface ApplyListener {
   /** The first entry of a new leader was applied, and thus everything from earlier terms. */
   firstCommitInTerm(): void;
-  /** Called after each batch of committed entries from raft has been applied completely. */
-  appliedTo(index: number, confState: ConfState): void;
+  /** Called after each batch of committed entries from raft has been applied completely; `bytes` is its size. */
+  appliedTo(index: number, confState: ConfState, bytes: number): void;
   /** This member was removed from the cluster. */
   removed(): void;
   failed(error: unknown): void;
@@ -208,7 +208,8 @@ export class ApplyLoop {
       work.at = next;
       if (next === work.entries.length) {
         this.#queue.shift();
-        deps.listener.appliedTo(this.#appliedIndex, this.#confState);
+        const bytes = work.entries.reduce((sum, { data }) => sum + (data?.length ?? 0), 0);
+        deps.listener.appliedTo(this.#appliedIndex, this.#confState, bytes);
         work.done();
       }
       // Give the waiting reads a turn between two long writes.
