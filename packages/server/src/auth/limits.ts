@@ -24,6 +24,8 @@ export const PASSWORD_BYTES_MAX = 72;
 export const LOGIN_PASSWORD_CHARS_MAX = 4096;
 /** Maximum queued password jobs. Beyond that, the newest job of the caller with the most jobs is refused. */
 export const PASSWORD_JOBS_MAX = 1000;
+/** Time for which a correct password is accepted again without running bcrypt. */
+export const RECENT_LOGINS_MS = 60_000;
 /** Maximum number of password hashing threads; another one is started only when all are busy. */
 export const PASSWORD_THREADS_MAX = 4;
 
