@@ -76,7 +76,9 @@ async function bundle(input, folder) {
     // Code that is loaded from bytecode cannot use import().
     dynamicImportInCjs: false,
     // Smaller files compile faster, and etcdctl never shows stack traces.
-    minify: isCommonJs,
+    minify: isCommonJs || { compress: false, mangle: false, codegen: { removeWhitespace: false, asciiOnly: true } },
+    // V8 keeps the source text in memory, with two bytes per character unless all of it is ASCII.
+    comments: { jsdoc: false, annotation: false },
   });
   await build.close();
   return output.flatMap(({ moduleIds = [] }) => moduleIds);

@@ -68,7 +68,7 @@ function printVersion(): void {
  * Collects flags by etcd's precedence. Messages about the environment are logged at once, as the configured logger does
  * not exist yet. `file` is the path of the config file, or empty.
  */
-function collectFlags(args: readonly string[], logger: ZapLogger): { flags: FlagSet; file: string } {
+async function collectFlags(args: readonly string[], logger: ZapLogger): Promise<{ flags: FlagSet; file: string }> {
   const { flags, isHelp, rest } = parseArguments(args);
   if (isHelp) {
     process.stderr.write(USAGE);
@@ -81,7 +81,7 @@ function collectFlags(args: readonly string[], logger: ZapLogger): { flags: Flag
     throw new Exit(0);
   }
   const file = flags.text("config-file") || process.env[envName("config-file")] || "";
-  if (file !== "") return { flags: readConfigFile(file), file };
+  if (file !== "") return { flags: await readConfigFile(file), file };
   applyEnvironment(flags, process.env, (level, message, fields) => {
     logger[level](message, fields);
     if (level === "fatal") throw new Exit(1);
@@ -122,10 +122,10 @@ function ownAddress(): string | undefined {
 }
 
 /** Returns the validated flags and the configured logger. */
-function configure(argv: readonly string[]): { flags: FlagSet; logger: ZapLogger } {
+async function configure(argv: readonly string[]): Promise<{ flags: FlagSet; logger: ZapLogger }> {
   let logger = stderrLogger("info", systemClock);
   try {
-    const { flags, file } = collectFlags(argv.slice(1), logger);
+    const { flags, file } = await collectFlags(argv.slice(1), logger);
     resolveFlags(flags);
     logger = openLogger(flags, systemClock);
     validate(flags, (message) => logger.warn(message));
@@ -206,7 +206,7 @@ async function runProxyCommand(argv: readonly string[]): Promise<void> {
 async function run(argv: readonly string[]): Promise<void> {
   ignoreHangupWithoutTerminal();
   if (argv[1] === "gateway" || argv[1] === "grpc-proxy") return runProxyCommand(argv);
-  const { flags, logger } = configure(argv);
+  const { flags, logger } = await configure(argv);
   const host = adoptDefaultHost(flags, ownAddress);
   if (host !== undefined) logger.info("detected default host for advertise", { host });
   const dataDir = dataDirOf(flags);

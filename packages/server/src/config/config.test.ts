@@ -142,17 +142,17 @@ describe("config file", () => {
   });
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-  const load = (text: string): Config => {
+  const load = async (text: string): Promise<Config> => {
     const file = path.join(folder, "etcd.yml");
     writeFileSync(file, text);
-    const flags = readConfigFile(file);
+    const flags = await readConfigFile(file);
     resolveFlags(flags);
     validate(flags, () => {});
     return buildConfig(flags);
   };
 
-  it("reads durations in nanoseconds, nested security settings and lists", () => {
-    const config = load(
+  it("reads durations in nanoseconds, nested security settings and lists", async () => {
+    const config = await load(
       [
         "name: 1a",
         "initial-cluster: 1a=http://localhost:2380",
@@ -178,17 +178,17 @@ describe("config file", () => {
     });
   });
 
-  it("keeps the default of a comma-separated list that is an empty string", () => {
-    expect(load('{cors: "", host-whitelist: "", listen-peer-urls: ""}')).toMatchObject({
+  it("keeps the default of a comma-separated list that is an empty string", async () => {
+    expect(await load('{cors: "", host-whitelist: "", listen-peer-urls: ""}')).toMatchObject({
       cors: ["*"],
       hostWhitelist: ["*"],
       listenPeerUrls: ["http://localhost:2380"],
     });
   });
 
-  it("without a compaction mode, a numeric retention disables compaction and a duration is rejected", () => {
-    expect(load("auto-compaction-retention: '1'").autoCompactionRetention).toBe(0);
-    expect(problemOf(() => load("auto-compaction-retention: '5m'"))).toContain("unsupported compaction mode");
+  it("without a compaction mode, a numeric retention disables compaction and a duration is rejected", async () => {
+    expect((await load("auto-compaction-retention: '1'")).autoCompactionRetention).toBe(0);
+    await expect(load("auto-compaction-retention: '5m'")).rejects.toThrow("unsupported compaction mode");
   });
 
   it.each([
@@ -206,17 +206,17 @@ describe("config file", () => {
       "unexpected error setting up advertise-peer-urls: URL scheme must be http, https, unix, or unixs: foo",
     ],
     ["proxy: maybe", "unexpected error setting up proxyFlag: invalid value"],
-  ])("refuses %j", (text, message) => {
-    expect(problemOf(() => load(text))).toBe(message);
+  ])("refuses %j", async (text, message) => {
+    await expect(load(text)).rejects.toMatchObject({ message });
   });
 
-  it("reports a missing file with Go's text", () => {
-    expect(problemOf(() => readConfigFile("nofile.yml"))).toBe("open nofile.yml: no such file or directory");
+  it("reports a missing file with Go's text", async () => {
+    await expect(readConfigFile("nofile.yml")).rejects.toThrow("open nofile.yml: no such file or directory");
   });
 
-  it("ignores unknown keys, and accepts JSON", () => {
+  it("ignores unknown keys, and accepts JSON", async () => {
     expect(flagsFromFile({ nope: 1, name: "x" }).text("name")).toBe("x");
-    expect(load('{"name": "default", "max-txn-ops": 7}').maxTxnOps).toBe(7);
+    expect((await load('{"name": "default", "max-txn-ops": 7}')).maxTxnOps).toBe(7);
   });
 });
 

@@ -6,7 +6,6 @@
 import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { isDeepStrictEqual } from "node:util";
-import { parse as parseYaml } from "yaml";
 import { featureStates, isSetByGate, resolveAliases } from "./aliases.ts";
 import { gateValue, SET_MEMBER_LOCAL_ADDR } from "./feature-gates.ts";
 import { flagsAndAliases } from "./flags.ts";
@@ -30,7 +29,9 @@ const ELECTION_MS_MAX = 50_000;
 export const UNSET_ADVERTISE = "--advertise-client-urls is required when --listen-client-urls is set explicitly";
 
 /** Reads a config file as flags. Throws ConfigError, with etcd's text if the file cannot be read. */
-export function readConfigFile(path: string): FlagSet {
+export async function readConfigFile(path: string): Promise<FlagSet> {
+  // Loaded only here, because most members have no config file.
+  const { parse: parseYaml } = await import("yaml");
   let text: string;
   try {
     text = readFileSync(path, "utf8");
