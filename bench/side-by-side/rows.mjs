@@ -101,12 +101,12 @@ export const rows = {
     goal: 2,
   }),
   "limit-500": closedLoop(TEN, [{ name: "list", limit: 500 }], {
-    title: "500 of 100,000 keys with count, 10 clients",
+    title: "first 500 of 100,000 keys, with their total count, 10 clients",
     fixture: "100k",
     goal: 20,
   }),
   "limit-10": closedLoop(TEN, [{ name: "list", limit: 10 }], {
-    title: "10 of 1 million keys with count, 10 clients",
+    title: "first 10 of 1 million keys, with their total count, 10 clients",
     fixture: "1m",
     goal: 100,
   }),
@@ -143,7 +143,7 @@ export const rows = {
   "lease-grant": closedLoop(MANY, [{ name: "leaseGrant" }], { title: "lease grant, 100 x 10", goal: 1.5 }),
   "watch-1": watching(
     { connections: 1, watchers: 1, watchAll: true, keys: 100_000, writerConnections: 4, writerStreams: 4, perTxn: 100 },
-    { title: "watch: 1 watcher of all, txns of 100 puts", goal: 1.5 },
+    { title: "watch: 1 watcher of all keys, transactions of 100 puts", goal: 1.5 },
   ),
   "watch-history": watching(
     { connections: 1, watchers: 1, watchAll: true, backlog: 100_000 },
@@ -155,7 +155,7 @@ export const rows = {
   ),
   "watch-10000": watching(
     { connections: 100, watchers: 10_000, keys: 10_000, writerConnections: 10, writerStreams: 10 },
-    { title: "watch: 10,000 watchers of a key each, 10 x 10 writers", goal: 1.5 },
+    { title: "watch: 10,000 watchers with one key each, 10 x 10 writers", goal: 1.5 },
   ),
   "put-beside-list": closedLoop(TEN, [], {
     title: "put p99 while another client lists 100,000 keys, 10 clients",
@@ -266,7 +266,7 @@ export const rows = {
     goal: 1.5,
   }),
   "apiserver-mix": closedLoop(TEN, [], {
-    title: "API server's mix with 3 watchers of all, leases and compaction, 10 x 10",
+    title: "API server's mix with 3 watchers of all keys, leases and compaction, 10 x 10",
     fixture: "5k-2kb",
     run: ({ generate, seconds }) =>
       generate({
@@ -299,6 +299,25 @@ export const rows = {
     goal: 4,
   }),
   "tls-get-1000": closedLoop(MANY, [get], { title: "TLS: get, 100 x 10", fixture: "10k", hasTls: true, goal: 4 }),
+  "tls-put-2kb": closedLoop(MANY, [{ ...put, valueBytes: OBJECT_BYTES }], {
+    title: "TLS: put of 2 kB, 100 x 10",
+    hasTls: true,
+    goal: 4,
+  }),
+  "tls-get-2kb": closedLoop(MANY, [{ ...get, keys: OBJECTS }], {
+    title: "TLS: get of 2 kB, 100 x 10",
+    fixture: "5k-2kb",
+    hasTls: true,
+    goal: 4,
+  }),
+  "tls-etcdctl": {
+    title: "TLS: one `etcdctl get`, each server with its own etcdctl",
+    unit: " ms",
+    better: "less",
+    hasTls: true,
+    run: ({ cluster, seconds }) => cluster.timeEtcdctl(["get", "key"], seconds),
+    figure: (found) => found.ms,
+  },
   "tls-connect": closedLoop({ ...TEN, reconnects: true }, [{ name: "range" }], {
     title: "TLS: new connections with one get each, 10 clients",
     hasTls: true,

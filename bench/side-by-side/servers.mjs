@@ -6,6 +6,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { freePorts } from "../../scripts/free-ports.mjs";
 import { outputOf, start } from "./processes.mjs";
+import { median } from "./report.mjs";
 
 const generatorFile = path.join(import.meta.dirname, "../generator/main.mjs");
 const START_LIMIT_MS = 180_000;
@@ -109,6 +110,20 @@ export class Cluster {
       }),
     );
     await Promise.race([ready, ...exits]);
+  }
+
+  /** Runs this kind's etcdctl against the first member repeatedly for `seconds`; returns the median time of a run. */
+  async timeEtcdctl(args, seconds) {
+    const { certFile, keyFile } = this.tls;
+    const endpoint = `--endpoints=https://127.0.0.1:${this.members[0].port}`;
+    const flags = [endpoint, `--cacert=${certFile}`, `--cert=${certFile}`, `--key=${keyFile}`];
+    const times = [];
+    for (const endMs = performance.now() + seconds * 1000; performance.now() < endMs; ) {
+      const startMs = performance.now();
+      await outputOf(this.kind, path.join(this.kind.bin, "etcdctl"), [...flags, ...args]);
+      times.push(performance.now() - startMs);
+    }
+    return { ms: median(times) };
   }
 
   async stop(signal = "SIGTERM") {
