@@ -106,6 +106,16 @@ describe("TcpProxy", () => {
     await once(socket, "close");
   });
 
+  it("closes both connections if the client ends before the member is dialled", async () => {
+    let ended = 0;
+    const silent = await listen((socket) => socket.resume().once("end", () => ended++));
+    // Looking up the name delays the dial.
+    const { port } = await setUp([target(silent.port, { host: "localhost" })]);
+    const clients = Array.from({ length: 20 }, () => net.connect({ port, host: "127.0.0.1" }).end().resume());
+    await Promise.all(clients.map((client) => once(client, "close")));
+    await until(() => ended === clients.length);
+  });
+
   it("skips a member that cannot be dialled, and uses it again once a dial succeeds", async () => {
     const a = await member("a");
     const gone = await listen(() => {});

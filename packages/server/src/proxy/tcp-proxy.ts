@@ -24,6 +24,8 @@ export interface Target {
 
 /** etcd's default interval. */
 const MONITOR_INTERVAL_DEFAULT_MS = 5 * 60 * 1000;
+/** Idle time before TCP probes whether the other side still exists, as in Go. */
+const KEEP_ALIVE_MS = 15_000;
 const PRIORITY_MAX = 65_535;
 /**
  * Dial errors caused by a local shortage. They must not mark a member as failed: after a burst of clients it would stay
@@ -130,6 +132,7 @@ export class TcpProxy {
   #track(socket: net.Socket): void {
     this.#sockets.add(socket);
     socket.setNoDelay(true);
+    socket.setKeepAlive(true, KEEP_ALIVE_MS);
     socket.on("error", () => {});
     socket.once("close", () => this.#sockets.delete(socket));
   }
@@ -175,10 +178,12 @@ export class TcpProxy {
 /** Copies data from one socket to the other with backpressure. When `from` ends, both are closed. */
 function join(from: net.Socket, to: net.Socket): void {
   from.pipe(to, { end: false });
-  from.once("end", () => {
-    to.end();
-    to.once("finish", () => to.destroy());
+  const close = () => {
+    to.destroySoon();
     from.destroySoon();
-  });
+  };
+  // A client that sends nothing, such as a health check, may have ended while the member was dialled.
+  if (from.readableEnded) close();
+  else from.once("end", close);
   from.once("close", () => to.destroySoon());
 }
