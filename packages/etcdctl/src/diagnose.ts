@@ -5,6 +5,7 @@ import dns from "node:dns/promises";
 import { once } from "node:events";
 import net from "node:net";
 import tls from "node:tls";
+import { quote } from "@etcd-ts/cli";
 import type { MethodOf, TlsOptions } from "@etcd-ts/client";
 import { Cluster, Maintenance } from "@etcd-ts/client/wire";
 import { quorumOf } from "./members.ts";
@@ -198,7 +199,8 @@ const reasons: Readonly<Record<string, string>> = {
 
 function reason(error: unknown): string {
   const { code = "", message } = error as NodeJS.ErrnoException;
-  return reasons[code] ?? message;
+  // The message may contain a name from the server's certificate, which must not control the terminal.
+  return reasons[code] ?? message.trimEnd().replace(/\p{Cc}/gu, (character) => quote(character).slice(1, -1));
 }
 
 function tcpAdvice(error: unknown): string {

@@ -1,7 +1,9 @@
 // Tests of additions to etcdctl 3.5 for terminals, and for programs that request JSON errors.
 import net from "node:net";
+import tls from "node:tls";
 import { noColors, terminalHelp, terminalOptions } from "@etcd-ts/cli";
 import { expect, test } from "vitest";
+import { makeAuthority } from "../../client/src/testing/certificates.ts";
 import { keyCandidates } from "./complete.ts";
 import { diagnose, quorumText } from "./diagnose.ts";
 import { etcdctl as program } from "./program.ts";
@@ -303,4 +305,14 @@ test("diagnose() returns the step that fails", async () => {
   expect(await diagnose(`https://${endpoint}`, options)).toMatchObject({ step: "tls" });
   await using closing = await listening((socket) => socket.destroy());
   expect(await diagnose(`127.0.0.1:${portOf(closing)}`, options)).toMatchObject({ step: "tls" });
+});
+
+test("diagnose() escapes control characters in the name of a certificate", async () => {
+  const authority = await makeAuthority("ca");
+  const secure = tls.createServer(await authority.issue("a\x1b[2Jb"), (socket) => socket.on("error", () => {}));
+  await using server = await listening((socket) => secure.emit("connection", socket));
+  const unused = () => expect.unreachable();
+  const options = { tls: { ca: authority.cert }, hasLeader: unused, explainQuorum: unused };
+  const finding = await diagnose(`https://localhost:${portOf(server)}`, options);
+  expect(finding?.problem).toContain("a\\x1b[2Jb");
 });
