@@ -4,12 +4,13 @@ import { silentLogger } from "../lib/log.ts";
 import { SNAPSHOT_BYTES, SNAPSHOT_CATCH_UP_MS } from "./limits.ts";
 import { Snapshotter, type SnapshotterDeps } from "./snapshotter.ts";
 
+const LEADER = 1n;
 const FOLLOWER = 2n;
 
 /** Creates a snapshotter that takes a snapshot every 10 entries and keeps 5. Records the indexes it compacts to. */
 function setUp() {
   const clock = new VirtualClock();
-  const progress = new Map([[FOLLOWER, { match: 0 }]]);
+  const progress = new Map([[FOLLOWER, { match: 0 }]]).set(LEADER, { match: Number.POSITIVE_INFINITY });
   const connection = { isActive: true };
   const compacted: number[] = [];
   const done = async () => {};
@@ -20,7 +21,7 @@ function setUp() {
     firstIndex: () => (compacted.at(-1) ?? 0) + 1,
     compact: (index: number) => void compacted.push(index),
   };
-  const cluster = { forcedSnapshots: 0, localId: 1n, v2StoreBytes: () => new Uint8Array() };
+  const cluster = { forcedSnapshots: 0, localId: LEADER, v2StoreBytes: () => new Uint8Array() };
   const snapshotter = new Snapshotter({
     state: { backend: { flush: done }, cluster },
     env: { clock, config: { snapshotCount: 10, snapshotCatchupEntries: 5 }, logger: silentLogger },
@@ -70,7 +71,7 @@ it("keeps no log for a receiver that has disconnected", async () => {
 
 it("takes a snapshot early if the entries are large", async () => {
   const { appliedTo, progress } = setUp();
-  progress.clear();
+  progress.clear(); // as on a follower
   expect(await appliedTo(7, SNAPSHOT_BYTES)).toBeUndefined();
   expect(await appliedTo(8, 1)).toBe(3);
   expect(await appliedTo(9, SNAPSHOT_BYTES)).toBe(3);
@@ -81,4 +82,10 @@ it("keeps up to --snapshot-count entries for a slow follower after an early snap
   progress.set(FOLLOWER, { match: 2 });
   expect(await appliedTo(9, SNAPSHOT_BYTES + 1)).toBe(2);
   expect(await appliedTo(18, SNAPSHOT_BYTES + 1)).toBe(8);
+});
+
+it("keeps no entries after an early snapshot if the cluster has no other member", async () => {
+  const { appliedTo, progress } = setUp();
+  progress.delete(FOLLOWER);
+  expect(await appliedTo(3, SNAPSHOT_BYTES + 1)).toBe(3);
 });

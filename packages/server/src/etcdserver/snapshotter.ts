@@ -103,13 +103,14 @@ export class Snapshotter {
 
   /**
    * Returns the last entry that may be dropped. After an early snapshot, the leader keeps up to `snapshotCount` entries
-   * that a follower still needs, as etcd would.
+   * that a follower still needs, as etcd would. A leader without followers keeps none.
    */
   #compactIndex(index: number, isEarly: boolean): number {
     const { snapshotCatchupEntries, snapshotCount } = this.#deps.env.config;
     const last = Math.min(Math.max(1, index - snapshotCatchupEntries), this.#lowestReceiverIndex());
     if (!isEarly) return last;
     const matches = [...this.#deps.raft.node.status().progress.values()].map(({ match }) => match);
+    if (matches.length === 1) return index;
     return Math.min(last, Math.max(index - snapshotCount, Math.min(...matches)));
   }
 
