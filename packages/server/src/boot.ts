@@ -28,7 +28,7 @@ import {
 import type { Clock } from "./lib/clock.ts";
 import { goDuration, humanBytes } from "./lib/go-format.ts";
 import type { LogFields, Logger } from "./lib/log.ts";
-import { LoopWatch } from "./lib/loop-watch.ts";
+import { watchLoop } from "./lib/loop-watch.ts";
 import { Pace } from "./lib/pace.ts";
 import type { Random } from "./lib/random.ts";
 import { ETCD_VERSION, OWN_VERSION } from "./lib/version.ts";
@@ -298,11 +298,10 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
       leaseTimeToLive: (request, signal) => server.primaryLessor.timeToLiveAsLeader(request, { signal }),
     });
     for (const { id, peerUrls } of booted.remotes) transport.addRemote(id, peerUrls);
-    const loopWatch = new LoopWatch(clock, logger);
     const watching = new AbortController();
-    void loopWatch.run(watching.signal);
+    void watchLoop(clock, logger, metrics, watching.signal);
     closers.push(() => watching.abort());
-    metrics.collect(() => [loopWatch.family(), ...serverGauges(server), ...storeFamilies(store)]);
+    metrics.collect(() => [...serverGauges(server), ...storeFamilies(store)]);
     fail = (error) => server.abort(error);
     server.start();
     closers.push(() => server.stop());

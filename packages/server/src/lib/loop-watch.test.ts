@@ -1,16 +1,17 @@
 import { expect, it } from "vitest";
 import { VirtualClock } from "./clock.ts";
 import type { Logger } from "./log.ts";
-import { LoopWatch, sectionEnded } from "./loop-watch.ts";
+import { sectionEnded, watchLoop } from "./loop-watch.ts";
+import { Registry } from "./metrics.ts";
 import { yieldToEventLoop } from "./wait.ts";
 
-it("LoopWatch counts delays and logs the longest section, at a limited rate", async () => {
+it("watchLoop() counts delays and logs the longest section, at a limited rate", async () => {
   const clock = new VirtualClock();
   const lines: object[] = [];
   const logger = { warn: (_message: string, fields: object) => lines.push(fields) } as unknown as Logger;
-  const watch = new LoopWatch(clock, logger);
+  const metrics = new Registry();
   const jobs = new AbortController();
-  const running = watch.run(jobs.signal);
+  const running = watchLoop(clock, logger, metrics, jobs.signal);
   const pass = async (ms: number): Promise<void> => {
     clock.advance(ms);
     await yieldToEventLoop();
@@ -28,6 +29,6 @@ it("LoopWatch counts delays and logs the longest section, at a limited rate", as
     { delay: "500ms", "longest-section": "Range of 12 bytes", "section-took": "300ms" },
     { delay: "9.9s", "longest-section": "unknown" },
   ]);
-  const counts = watch.delays.samples().filter(({ suffix }) => suffix === "_count");
+  const counts = metrics.families()[0]?.samples.filter(({ suffix }) => suffix === "_count");
   expect(counts).toMatchObject([{ value: 4 }]);
 });

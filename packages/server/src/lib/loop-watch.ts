@@ -5,7 +5,7 @@
 import type { Clock } from "./clock.ts";
 import { goDuration } from "./go-format.ts";
 import type { Logger } from "./log.ts";
-import { DURATION_BOUNDS, type Family, Histogram } from "./metrics.ts";
+import type { Registry } from "./metrics.ts";
 
 /** Milliseconds between two checks. */
 const PROBE_MS = 100;
@@ -26,48 +26,34 @@ export function sectionEnded(tookMs: number, name: () => string): void {
   longest = { tookMs, name: name() };
 }
 
-export class LoopWatch {
-  /** Timer delays in seconds. */
-  readonly delays = new Histogram(DURATION_BOUNDS);
-  readonly #clock: Clock;
-  readonly #logger: Logger;
-  #loggedMs = Number.NEGATIVE_INFINITY;
-
-  constructor(clock: Clock, logger: Logger) {
-    this.#clock = clock;
-    this.#logger = logger;
+/** Checks until the signal is aborted. */
+export async function watchLoop(clock: Clock, logger: Logger, metrics: Registry, signal: AbortSignal): Promise<void> {
+  const observeDelay = metrics.duration(
+    "etcd_ts_event_loop_delay_seconds",
+    "Event loop delay in seconds: how long new requests wait for the main thread.",
+  );
+  let loggedMs = Number.NEGATIVE_INFINITY;
+  for (;;) {
+    const dueMs = clock.monotonicMs() + PROBE_MS;
+    const cpuBefore = process.cpuUsage();
+    longest = undefined;
+    await clock.sleep(PROBE_MS, signal).catch(() => {});
+    if (signal.aborted) return;
+    const nowMs = clock.monotonicMs();
+    const delayMs = nowMs - dueMs;
+    observeDelay(Math.max(0, delayMs));
+    if (delayMs < LOGGED_MS || nowMs - loggedMs < LOG_INTERVAL_MS) continue;
+    loggedMs = nowMs;
+    logDelay(logger, delayMs, process.cpuUsage(cpuBefore));
   }
+}
 
-  family(): Family {
-    return this.delays.family(
-      "etcd_ts_event_loop_delay_seconds",
-      "Event loop delay in seconds: how long new requests wait for the main thread.",
-    );
-  }
-
-  /** Checks until the signal is aborted. */
-  async run(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted) {
-      const dueMs = this.#clock.monotonicMs() + PROBE_MS;
-      const cpu = process.cpuUsage();
-      longest = undefined;
-      await this.#clock.sleep(PROBE_MS, signal).catch(() => {});
-      if (!signal.aborted) this.#record(this.#clock.monotonicMs() - dueMs, cpu);
-    }
-  }
-
-  #record(delayMs: number, cpuBefore: NodeJS.CpuUsage): void {
-    this.delays.observe(Math.max(0, delayMs) / 1000);
-    const nowMs = this.#clock.monotonicMs();
-    if (delayMs < LOGGED_MS || nowMs - this.#loggedMs < LOG_INTERVAL_MS) return;
-    this.#loggedMs = nowMs;
-    const { user, system } = process.cpuUsage(cpuBefore);
-    this.#logger.warn("the event loop was blocked", {
-      delay: goDuration(delayMs),
-      // If this is much lower than the delay, other processes used the CPU.
-      "process-cpu-time": goDuration((user + system) / 1000),
-      "longest-section": longest?.name ?? "unknown",
-      ...(longest && { "section-took": goDuration(longest.tookMs) }),
-    });
-  }
+function logDelay(logger: Logger, delayMs: number, cpu: NodeJS.CpuUsage): void {
+  logger.warn("the event loop was blocked", {
+    delay: goDuration(delayMs),
+    // If this is much lower than the delay, other processes used the CPU.
+    "process-cpu-time": goDuration((cpu.user + cpu.system) / 1000),
+    "longest-section": longest?.name ?? "unknown",
+    ...(longest && { "section-took": goDuration(longest.tookMs) }),
+  });
 }

@@ -7,57 +7,54 @@ import { getHeapStatistics } from "node:v8";
 /** Memory overhead of one Buffer or string. It matters because a client can send a request in one-byte pieces. */
 export const PIECE_COST_BYTES = 128;
 
-/** State that the accounts of a budget share. */
-interface Pool {
-  readonly bytesMax: number;
-  bytesLeft: number;
-  readonly accounts: Set<MemoryAccount>;
-}
-
 export class MemoryAccount {
-  readonly #pool: Pool;
+  readonly #budget: MemoryBudget;
   readonly #onEvicted: () => void;
   #bytes = 0;
   #isOpen = true;
 
-  constructor(pool: Pool, onEvicted: () => void) {
-    this.#pool = pool;
+  constructor(budget: MemoryBudget, onEvicted: () => void) {
+    this.#budget = budget;
     this.#onEvicted = onEvicted;
-    pool.accounts.add(this);
+    budget.accounts.add(this);
   }
 
   get usesHalfOfBudget(): boolean {
-    return this.#bytes > this.#pool.bytesMax / 2;
+    return this.#bytes > this.#budget.bytesMax / 2;
   }
 
   /** A negative value releases memory. May evict any account, including this one. */
   charge(bytes: number): void {
     if (!this.#isOpen) return;
     this.#bytes += bytes;
-    this.#pool.bytesLeft -= bytes;
-    if (this.#pool.bytesLeft >= 0) return;
+    this.#budget.bytesLeft -= bytes;
+    if (this.#budget.bytesLeft >= 0) return;
     let largest: MemoryAccount = this;
-    for (const other of this.#pool.accounts) if (other.#bytes > largest.#bytes) largest = other;
+    for (const other of this.#budget.accounts) if (other.#bytes > largest.#bytes) largest = other;
     largest.close();
     largest.#onEvicted();
   }
 
   /** Releases everything, and ignores later charges. */
   close(): void {
-    if (this.#pool.accounts.delete(this)) this.#pool.bytesLeft += this.#bytes;
+    if (this.#budget.accounts.delete(this)) this.#budget.bytesLeft += this.#bytes;
     this.#isOpen = false;
   }
 }
 
 export class MemoryBudget {
-  readonly #pool: Pool;
+  readonly bytesMax: number;
+  /** Changed only by the accounts. */
+  bytesLeft: number;
+  readonly accounts = new Set<MemoryAccount>();
 
   constructor(bytesMax: number) {
-    this.#pool = { bytesMax, bytesLeft: bytesMax, accounts: new Set() };
+    this.bytesMax = bytesMax;
+    this.bytesLeft = bytesMax;
   }
 
   open(onEvicted: () => void): MemoryAccount {
-    return new MemoryAccount(this.#pool, onEvicted);
+    return new MemoryAccount(this, onEvicted);
   }
 }
 

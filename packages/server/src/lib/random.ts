@@ -1,5 +1,5 @@
 /** Random numbers. Modules receive a {@link Random}; one created from a seed is reproducible. */
-import { randomFillSync } from "node:crypto";
+import { randomInt } from "node:crypto";
 
 export abstract class Random {
   /** Returns 32 random bits as an unsigned integer. */
@@ -22,15 +22,8 @@ export abstract class Random {
 }
 
 class SystemRandom extends Random {
-  readonly #pool = new Uint32Array(256);
-  #used = this.#pool.length;
-
   protected next(): number {
-    if (this.#used === this.#pool.length) {
-      randomFillSync(this.#pool);
-      this.#used = 0;
-    }
-    return this.#pool[this.#used++] as number;
+    return randomInt(2 ** 32);
   }
 }
 

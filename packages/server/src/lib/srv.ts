@@ -1,13 +1,9 @@
 /** Lookup of DNS SRV records. */
+import type { SrvRecord } from "node:dns";
 import { Resolver } from "node:dns/promises";
 import { dialErrorText } from "./go-errors.ts";
 
-export interface SrvRecord {
-  readonly name: string;
-  readonly port: number;
-  readonly priority: number;
-  readonly weight: number;
-}
+export type { SrvRecord };
 
 export interface SrvNames {
   resolveSrv(name: string): Promise<readonly SrvRecord[]>;

@@ -1,7 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { Inflights } from "./inflights.ts";
-import { Progress, progressText } from "./progress.ts";
-import type { ProgressState } from "./types.ts";
+import { Progress, type ProgressState, progressText } from "./progress.ts";
 
 /**
  * Creates a Progress with match 4. In probe and replicate, entries 5 to 7 may be in flight (next 8); in snapshot, a

@@ -13,9 +13,13 @@
  * waiting for acknowledgements, limited by the inflights. `snapshot` sends nothing.
  * Invariant: match < next.
  */
-import { assertNever, InvariantError } from "../lib/assert.ts";
+import { assert } from "../lib/assert.ts";
 import type { Inflights } from "./inflights.ts";
-import type { ProgressState, ProgressStatus } from "./types.ts";
+
+export type ProgressState = "probe" | "replicate" | "snapshot";
+
+/** Copy of a leader's progress for one member, which may be the leader itself. */
+export type ProgressStatus = Readonly<ReturnType<Progress["status"]>>;
 
 const STATE_NAMES: Readonly<Record<ProgressState, string>> = {
   probe: "StateProbe",
@@ -24,7 +28,9 @@ const STATE_NAMES: Readonly<Record<ProgressState, string>> = {
 };
 
 export class Progress {
+  /** The member's log is known to match the leader's up to this index. */
   match: number;
+  /** Index of the next entry to send. */
   next: number;
   state: ProgressState = "probe";
   /** Highest commit index sent to the follower. In `snapshot`, the snapshot's index. */
@@ -82,23 +88,15 @@ export class Progress {
 
   /** Records an append with this number of entries. */
   sentEntries(count: number): void {
-    switch (this.state) {
-      case "replicate":
-        if (count > 0) {
-          this.next += count;
-          this.inflights.add(this.next - 1);
-        }
-        // The message that fills the window also serves as a probe.
-        this.isAppendPaused = this.inflights.isFull;
-        return;
-      case "probe":
-        if (count > 0) this.isAppendPaused = true;
-        return;
-      case "snapshot":
-        throw new InvariantError(`sending append in unhandled state ${STATE_NAMES[this.state]}`);
-      default:
-        assertNever(this.state);
-    }
+    assert(this.state !== "snapshot", "sending append in unhandled state StateSnapshot");
+    if (this.state === "replicate") {
+      if (count > 0) {
+        this.next += count;
+        this.inflights.add(this.next - 1);
+      }
+      // The message that fills the window also serves as a probe.
+      this.isAppendPaused = this.inflights.isFull;
+    } else if (count > 0) this.isAppendPaused = true;
   }
 
   /** Returns whether sending `commit` could advance the follower's commit index beyond what was already sent. */
@@ -138,7 +136,7 @@ export class Progress {
     return this.state === "snapshot" || this.isAppendPaused;
   }
 
-  status(): ProgressStatus {
+  status() {
     return {
       match: this.match,
       next: this.next,

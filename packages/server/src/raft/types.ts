@@ -2,6 +2,7 @@
 import type { Logger } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import type { ConfState, Entry, HardState, Message, Snapshot } from "../pb/raftpb.ts";
+import type { ProgressStatus } from "./progress.ts";
 import type { Raft } from "./raft.ts";
 import type { MemoryStorage } from "./storage.ts";
 
@@ -123,25 +124,6 @@ export interface Ready {
   readonly messagesAfterAppend: readonly Message[];
   /** Whether `hardState` and `entries` must be durable before `messagesAfterAppend` are sent. */
   readonly mustSync: boolean;
-}
-
-/** Replication state of one follower. */
-export type ProgressState = "probe" | "replicate" | "snapshot";
-
-/** Copy of a leader's progress for one member, which may be the leader itself. */
-export interface ProgressStatus {
-  /** The member's log is known to match the leader's up to this index. */
-  readonly match: number;
-  /** Index of the next entry to send. */
-  readonly next: number;
-  readonly state: ProgressState;
-  readonly isLearner: boolean;
-  readonly isRecentlyActive: boolean;
-  readonly isPaused: boolean;
-  /** Index of the snapshot in flight; 0 if there is none. */
-  readonly pendingSnapshot: number;
-  readonly inflightMessages: number;
-  readonly isInflightFull: boolean;
 }
 
 export interface BasicStatus {

@@ -2,7 +2,7 @@
  * Self-signed certificates for `--auto-tls` and `--peer-auto-tls`: generated once, stored as files and reused at the
  * next start. The key is ECDSA P-521 with SHA-512; the certificate covers the hosts of the listen URLs.
  */
-import { generateKeyPairSync, webcrypto } from "node:crypto";
+import { KeyObject, webcrypto } from "node:crypto";
 import { existsSync, mkdirSync, rmSync } from "node:fs";
 import { isIP } from "node:net";
 import path from "node:path";
@@ -37,15 +37,7 @@ export async function selfSignedFiles(options: SelfSignedOptions): Promise<{ cer
   logger.warn("automatically generate certificates", { "certificate-validity-bound-not-after": formatLogTime(endMs) });
 
   const x509 = await import("@peculiar/x509");
-  const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-521" });
-  const algorithm = { name: "ECDSA", namedCurve: "P-521" };
-  const { subtle } = webcrypto;
-  const pkcs8 = privateKey.export({ type: "pkcs8", format: "der" });
-  const spki = publicKey.export({ type: "spki", format: "der" });
-  const keys = {
-    privateKey: await subtle.importKey("pkcs8", pkcs8, algorithm, false, ["sign"]),
-    publicKey: await subtle.importKey("spki", spki, algorithm, true, ["verify"]),
-  };
+  const keys = await webcrypto.subtle.generateKey({ name: "ECDSA", namedCurve: "P-521" }, true, ["sign", "verify"]);
   const names = options.hosts.map((host) => splitHostPort(host)?.host ?? host).filter((host) => host !== "");
   const certificate = await x509.X509CertificateGenerator.createSelfSigned(
     {
@@ -70,7 +62,7 @@ export async function selfSignedFiles(options: SelfSignedOptions): Promise<{ cer
   rmSync(keyFile, { force: true });
   writeFileAtomically(certFile, `${certificate.toString("pem")}\n`, 0o644);
   logger.info("created cert file", { path: certFile });
-  writeFileAtomically(keyFile, privateKey.export({ type: "sec1", format: "pem" }), 0o600);
+  writeFileAtomically(keyFile, KeyObject.from(keys.privateKey).export({ type: "sec1", format: "pem" }), 0o600);
   logger.info("created key file", { path: keyFile });
   return { certFile, keyFile };
 }

@@ -81,7 +81,7 @@ export function cipherList(names: readonly string[]): string | undefined {
 }
 
 /** Maps the version names of the flags to Node's. */
-export const tlsVersions: Readonly<Record<string, NonNullable<SecureContextOptions["minVersion"]>>> = {
+const tlsVersions: Readonly<Record<string, NonNullable<SecureContextOptions["minVersion"]>>> = {
   "TLS1.2": "TLSv1.2",
   "TLS1.3": "TLSv1.3",
 };
@@ -96,6 +96,21 @@ export function readPem(file: string): Buffer {
       code === "ENOENT" ? "no such file or directory" : code === "EACCES" ? "permission denied" : String(code);
     throw new Error(`open ${file}: ${reason}`, { cause: error });
   }
+}
+
+/** Returns the TLS options that are the same for all connections. Reads the CA file. */
+export function fixedOptions(
+  settings: Pick<TlsListenSettings, "trustedCaFile" | "cipherSuites" | "minVersion" | "maxVersion">,
+): SecureContextOptions {
+  const ca = settings.trustedCaFile === "" ? undefined : readPem(settings.trustedCaFile);
+  const ciphers = cipherList(settings.cipherSuites);
+  const maxVersion = tlsVersions[settings.maxVersion];
+  return {
+    ...(ca ? { ca } : {}),
+    ...(ciphers ? { ciphers } : {}),
+    minVersion: tlsVersions[settings.minVersion] ?? "TLSv1.2",
+    ...(maxVersion ? { maxVersion } : {}),
+  };
 }
 
 /** Matches a host name against a certificate name as Go does: exactly, or with a leading `*.` for one label. */
@@ -215,9 +230,8 @@ export interface TlsAcceptorOptions {
 /** Throws if certificate, key or CA cannot be read: a server for which every handshake would fail should not start. */
 export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
   const { settings, logger, side } = options;
-  const ca = settings.trustedCaFile === "" ? undefined : readPem(settings.trustedCaFile);
-  const ciphers = cipherList(settings.cipherSuites);
-  const wantsCertificate = settings.clientCertAuth || ca !== undefined;
+  const fixed = fixedOptions(settings);
+  const wantsCertificate = settings.clientCertAuth || fixed.ca !== undefined;
   /** Connections that TLS reads without pacing, and whose client has not been accepted yet. */
   const directHandshakes = new Set<Socket>();
   let made: { readonly cert: Buffer; readonly key: Buffer; readonly context: SecureContext } | undefined;
@@ -227,14 +241,10 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
     const cert = readPem(settings.certFile);
     const key = readPem(settings.keyFile);
     if (made?.cert.equals(cert) && made.key.equals(key)) return made.context;
-    const maxVersion = tlsVersions[settings.maxVersion];
     const fresh = createSecureContext({
+      ...fixed,
       cert,
       key,
-      ...(ca ? { ca } : {}),
-      ...(ciphers ? { ciphers } : {}),
-      minVersion: tlsVersions[settings.minVersion] ?? "TLSv1.2",
-      ...(maxVersion ? { maxVersion } : {}),
       // Without a session ID context, OpenSSL refuses to resume sessions that carry a client certificate.
       sessionIdContext: side,
       sessionTimeout: TLS_SESSION_SECONDS,

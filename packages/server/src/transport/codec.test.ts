@@ -10,7 +10,6 @@ import {
   MsgAppDecoder,
   MsgAppEncoder,
   messageEncoder,
-  type StreamDecoder,
   type StreamEncoder,
 } from "./codec.ts";
 
@@ -32,7 +31,11 @@ function encodeAll(encoder: StreamEncoder, messages: readonly Message[]): Buffer
 }
 
 /** Passes the bytes to a decoder in pieces, cycling through `sizes`. */
-function decodeAll(decoder: StreamDecoder, bytes: Buffer, sizes: readonly number[] = [bytes.length || 1]): Message[] {
+function decodeAll(
+  decoder: MessageDecoder | MsgAppDecoder,
+  bytes: Buffer,
+  sizes: readonly number[] = [bytes.length || 1],
+): Message[] {
   const messages: Message[] = [];
   for (let at = 0, i = 0; at < bytes.length; i++) {
     const size = sizes[i % sizes.length] as number;

@@ -168,21 +168,17 @@ class ReceiveBuffer {
   }
 }
 
-export interface StreamDecoder {
-  /** Calls `emit` for each complete message, except link heartbeats. Throws on malformed input. */
-  push(chunk: Uint8Array, emit: (message: Message, bytes: number) => void): void;
-}
-
 function checkedLength(length: number, max: number): number {
   if (length > max) throw new CodecError(`error limit exceeded: message of ${length} bytes, at most ${max}`);
   return length;
 }
 
 /** Stateful; use one per connection. */
-export class MessageDecoder implements StreamDecoder {
+export class MessageDecoder {
   readonly #received = new ReceiveBuffer();
   #expected = LENGTH_BYTES;
 
+  /** Calls `emit` for each complete message, except link heartbeats. Throws on malformed input. */
   push(chunk: Uint8Array, emit: (message: Message, bytes: number) => void): void {
     const received = this.#received;
     received.append(chunk, this.#expected);
@@ -203,7 +199,7 @@ export class MessageDecoder implements StreamDecoder {
  * Stateful; use one per connection. Frames of type 1 lack the IDs of the receiver (`local`) and the sender (`remote`),
  * so the decoder adds them.
  */
-export class MsgAppDecoder implements StreamDecoder {
+export class MsgAppDecoder {
   readonly #local: bigint;
   readonly #remote: bigint;
   readonly #received = new ReceiveBuffer();

@@ -44,29 +44,18 @@ export function parseHexId(text: string): bigint | undefined {
   return /^[0-9a-fA-F]{1,16}$/.test(text) ? BigInt(`0x${text}`) : undefined;
 }
 
-export type Incompatibility =
-  | { readonly text: typeof TEXT_INCOMPATIBLE_VERSION; readonly reason: string }
-  | { readonly text: typeof TEXT_CLUSTER_ID_MISMATCH; readonly remoteClusterId: string };
-
-/** Checks the sender's version and cluster ID. Returns undefined if it is compatible. */
-export function checkCompatibility(headers: IncomingHttpHeaders, identity: Identity): Incompatibility | undefined {
+/** Returns why the sender's version is incompatible, or undefined if it is compatible. */
+export function versionProblem(headers: IncomingHttpHeaders, identity: Identity): string | undefined {
   const name = headerText(headers, "x-server-from");
   const serverText = headerText(headers, "x-server-version") || DEFAULT_VERSION;
   const minText = headerText(headers, "x-min-cluster-version") || DEFAULT_VERSION;
   const server = parseVersion(serverText);
   const minCluster = parseVersion(minText);
   const remote = `remote[${name}]=${serverText}, local=${identity.serverVersion}`;
-  if (!server || !minCluster) return { text: TEXT_INCOMPATIBLE_VERSION, reason: `malformed version: ${remote}` };
-  const own = parseVersion(identity.serverVersion) as Version;
-  if (isOlder(server, parseVersion(MIN_CLUSTER_VERSION) as Version)) {
-    return { text: TEXT_INCOMPATIBLE_VERSION, reason: `remote version is too low: ${remote}` };
-  }
-  if (isOlder(own, minCluster))
-    return { text: TEXT_INCOMPATIBLE_VERSION, reason: `local version is too low: ${remote}` };
-  const clusterId = headerText(headers, "x-etcd-cluster-id");
-  if (clusterId !== hexId(identity.clusterId)) {
-    return { text: TEXT_CLUSTER_ID_MISMATCH, remoteClusterId: clusterId };
-  }
+  if (!server || !minCluster) return `malformed version: ${remote}`;
+  if (isOlder(server, parseVersion(MIN_CLUSTER_VERSION) as Version)) return `remote version is too low: ${remote}`;
+  if (isOlder(parseVersion(identity.serverVersion) as Version, minCluster))
+    return `local version is too low: ${remote}`;
   return undefined;
 }
 

@@ -1,7 +1,7 @@
 /** Requests to peers with node:http, over plain connections, TLS or Unix sockets. */
 import http from "node:http";
 import https from "node:https";
-import { TLSSocket } from "node:tls";
+import { type ConnectionOptions, TLSSocket } from "node:tls";
 import { type MemoryAccount, PIECE_COST_BYTES } from "../lib/memory-budget.ts";
 import { isTlsScheme, isUnixScheme, parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
 import { alertRefusedServer } from "../lib/tls-alert.ts";
@@ -11,18 +11,7 @@ import { BODY_BYTES_MAX } from "./limits.ts";
  * Returns the current TLS settings. Called for each request to a peer, because certificates may have changed. Throws if
  * the settings cannot be read.
  */
-export type PeerTls = () => Pick<
-  https.RequestOptions,
-  | "ca"
-  | "cert"
-  | "key"
-  | "rejectUnauthorized"
-  | "servername"
-  | "ciphers"
-  | "minVersion"
-  | "maxVersion"
-  | "checkServerIdentity"
->;
+export type PeerTls = () => ConnectionOptions;
 
 export interface PeerRequest {
   /** Base URL of the peer; its path is replaced. */
@@ -46,11 +35,6 @@ export interface PeerResponse {
   readonly status: number;
   readonly headers: http.IncomingHttpHeaders;
   readonly body: Buffer;
-}
-
-/** The request failed or was refused, or its response was incomplete. */
-export class PeerRequestError extends Error {
-  override readonly name = "PeerRequestError";
 }
 
 /**
@@ -80,7 +64,7 @@ export function startRequest(request: PeerRequest): http.ClientRequest {
   };
   const started = isTls ? https.request(options) : http.request(options);
   started.setNoDelay(true);
-  started.on("timeout", () => started.destroy(new PeerRequestError("i/o timeout")));
+  started.on("timeout", () => started.destroy(new Error("i/o timeout")));
   started.once("socket", (socket) => {
     if (socket instanceof TLSSocket && socket.connecting) alertRefusedServer(socket);
     const connected = () => socket.setTimeout(request.idleTimeoutMs);
@@ -93,7 +77,7 @@ export function startRequest(request: PeerRequest): http.ClientRequest {
 /** Writes a chunk of the body. Resolves when the operating system has accepted it, so that the buffer can be reused. */
 export function writeBody(request: http.ClientRequest, bytes: Uint8Array): Promise<void> {
   return new Promise((resolve, reject) => {
-    const onClose = () => reject(request.errored ?? new PeerRequestError("connection closed while writing"));
+    const onClose = () => reject(request.errored ?? new Error("connection closed while writing"));
     request.once("close", onClose);
     request.write(bytes, (error) => {
       request.off("close", onClose);
@@ -108,7 +92,7 @@ export function responseOf(request: http.ClientRequest): Promise<http.IncomingMe
   return new Promise((resolve, reject) => {
     request.once("response", resolve);
     request.on("error", reject);
-    request.once("close", () => reject(new PeerRequestError("connection closed before the response arrived")));
+    request.once("close", () => reject(new Error("connection closed before the response arrived")));
   });
 }
 
@@ -118,7 +102,7 @@ export async function readBody(stream: AsyncIterable<Buffer>, bytesMax: number, 
   let size = 0;
   for await (const piece of stream) {
     size += piece.length;
-    if (size > bytesMax) throw new PeerRequestError(`body exceeds ${bytesMax} bytes`);
+    if (size > bytesMax) throw new Error(`body exceeds ${bytesMax} bytes`);
     held?.charge(piece.length + PIECE_COST_BYTES);
     pieces.push(piece);
   }

@@ -2,8 +2,6 @@
 import { hexId } from "../lib/bytes.ts";
 import { exponentialBounds, type Registry } from "../lib/metrics.ts";
 
-type Direction = "send" | "receive";
-
 export function transportMetrics(registry: Registry, localId: bigint) {
   const counters = (name: string, help: string) => registry.labelled("counter", name, help);
   const roundTrip = registry.histograms(
@@ -27,7 +25,6 @@ export function transportMetrics(registry: Registry, localId: bigint) {
     "etcd_network_peer_received_failures_total",
     "The total number of receive failures from peers.",
   );
-  const snapshots = { send: snapshotMetrics(registry, "send"), receive: snapshotMetrics(registry, "receive") };
   return {
     sentBytes: (to: bigint, bytes: number) => sent.add({ To: hexId(to) }, bytes),
     receivedBytes: (from: bigint, bytes: number) => received.add({ From: hexId(from) }, bytes),
@@ -39,13 +36,12 @@ export function transportMetrics(registry: Registry, localId: bigint) {
       active.set(labels, isActive ? 1 : 0);
       if (!isActive) disconnected.add(labels);
     },
-    snapshotStarted: (direction: Direction, peer: bigint) => snapshots[direction].started(peer),
-    snapshotEnded: (direction: Direction, peer: bigint, isOk: boolean, durationMs: number) =>
-      snapshots[direction].ended(peer, isOk, durationMs),
+    snapshotSend: snapshotMetrics(registry, "send"),
+    snapshotReceive: snapshotMetrics(registry, "receive"),
   };
 }
 
-function snapshotMetrics(registry: Registry, verb: Direction) {
+function snapshotMetrics(registry: Registry, verb: "send" | "receive") {
   const name = `etcd_network_snapshot_${verb}`;
   const inflight = registry.labelled("gauge", `${name}_inflights_total`, `Total number of inflight snapshot ${verb}s`);
   const successes = registry.labelled("counter", `${name}_success`, `Total number of successful snapshot ${verb}s`);

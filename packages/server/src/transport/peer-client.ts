@@ -89,14 +89,10 @@ export class PeerClient {
   ): Promise<{ readonly clusterId: bigint; readonly members: readonly Member[] } | undefined> {
     for (const url of urls) {
       const address = `${url}/members`;
-      let answer: PeerResponse;
-      try {
-        answer = await this.#requestUrl(url, { path: "/members", method: "GET" });
-      } catch (error) {
-        const reason = `Get ${JSON.stringify(address)}: ${dialErrorText(error)}`;
-        onFailure("failed to get cluster response", { address, error: reason });
-        continue;
-      }
+      const answer = await this.#requestAny([url], { path: "/members", method: "GET" }, (_address, error) =>
+        onFailure("failed to get cluster response", { address, error }),
+      );
+      if (!answer) continue;
       let members: readonly Member[];
       try {
         members = membersFromJson(answer.body.toString("utf8"));

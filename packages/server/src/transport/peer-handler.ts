@@ -26,7 +26,13 @@ import { type Member, membersToJson, MIN_CLUSTER_VERSION, type VersionReport } f
 import { LeaseInternalRequest, LeaseInternalResponse } from "../pb/leasepb.ts";
 import { Message, MessageType, MessageTypeInfo } from "../pb/raftpb.ts";
 import type { StreamType } from "./codec.ts";
-import { checkCompatibility, headerText, parseHexId } from "./headers.ts";
+import {
+  headerText,
+  parseHexId,
+  TEXT_CLUSTER_ID_MISMATCH,
+  TEXT_INCOMPATIBLE_VERSION,
+  versionProblem,
+} from "./headers.ts";
 import { readBody } from "./http-client.ts";
 import {
   BODY_TIMEOUT_MS,
@@ -137,8 +143,9 @@ export class PeerHandler {
   /** Returns whether the sender is compatible; otherwise responds with an error. */
   #requireCompatible(request: IncomingMessage, response: ServerResponse): boolean {
     const { identity, logger } = this.#deps;
-    const refusal = checkCompatibility(request.headers, identity);
-    if (!refusal) return true;
+    const error = versionProblem(request.headers, identity);
+    const clusterId = headerText(request.headers, "x-etcd-cluster-id");
+    if (!error && clusterId === hexId(identity.clusterId)) return true;
     const fields = {
       ...this.#ids(),
       "local-member-cluster-id": hexId(identity.clusterId),
@@ -148,9 +155,9 @@ export class PeerHandler {
       "remote-peer-server-version": headerText(request.headers, "x-server-version"),
       "remote-peer-server-minimum-cluster-version": headerText(request.headers, "x-min-cluster-version"),
     };
-    if ("reason" in refusal) logger.warn("failed to check version compatibility", { ...fields, error: refusal.reason });
-    else logger.warn("request cluster ID mismatch", { ...fields, "remote-peer-cluster-id": refusal.remoteClusterId });
-    sendText(response, 412, refusal.text);
+    if (error) logger.warn("failed to check version compatibility", { ...fields, error });
+    else logger.warn("request cluster ID mismatch", { ...fields, "remote-peer-cluster-id": clusterId });
+    sendText(response, 412, error ? TEXT_INCOMPATIBLE_VERSION : TEXT_CLUSTER_ID_MISMATCH);
     return false;
   }
 
@@ -202,7 +209,7 @@ export class PeerHandler {
       logger.warn("failed to unmarshal Raft message", { ...this.#ids(), error });
       return sendText(response, 400, "error unmarshalling raft message");
     }
-    observer?.receivedBytes?.(message.from, body.length);
+    observer?.receivedBytes(message.from, body.length);
     const logFailure = (fields: LogFields) =>
       logger.warn("failed to process Raft message", { ...this.#ids(), ...fields });
     if (sink.isRemoved(message.from)) {
@@ -306,7 +313,7 @@ export class PeerHandler {
     }
     const index = message.snapshot?.metadata.index ?? 0;
     const fields = { ...this.#ids(), "remote-snapshot-sender-id": hexId(message.from) };
-    observer?.receivedBytes?.(message.from, messageBytes);
+    observer?.receivedBytes(message.from, messageBytes);
     if (message.type !== MessageType.MsgSnap) {
       logger.warn("unexpected Raft message type", {
         ...fields,
@@ -332,11 +339,11 @@ export class PeerHandler {
       "incoming-snapshot-message-size-bytes": messageBytes,
       "incoming-snapshot-message-size": humanBytes(messageBytes),
     });
-    observer?.snapshotStarted?.("receive", message.from);
+    observer?.snapshotReceive.started(message.from);
     let ok = false;
     try {
       const size = await this.#deps.saveDatabase(body.rest(), index);
-      observer?.receivedBytes?.(message.from, size);
+      observer?.receivedBytes(message.from, size);
       logger.info("received and saved database snapshot", {
         ...fields,
         "incoming-snapshot-index": index,
@@ -350,7 +357,7 @@ export class PeerHandler {
       logger.warn("failed to save incoming database snapshot", { ...fields, "incoming-snapshot-index": index, error });
       return refuse(500, `failed to save KV snapshot (${errorText(error)})`);
     } finally {
-      observer?.snapshotEnded?.("receive", message.from, ok, clock.monotonicMs() - startMs);
+      observer?.snapshotReceive.ended(message.from, ok, clock.monotonicMs() - startMs);
     }
     response.writeHead(204).end();
   }
@@ -390,7 +397,7 @@ export class PeerHandler {
     if (!requireMethod(request, response, "GET")) return;
     const clusterId = headerText(request.headers, "x-etcd-cluster-id");
     if (clusterId !== "" && clusterId !== hexId(identity.clusterId)) {
-      return sendText(response, 412, "cluster ID mismatch");
+      return sendText(response, 412, TEXT_CLUSTER_ID_MISMATCH);
     }
     let revision: number;
     try {

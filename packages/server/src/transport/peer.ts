@@ -26,19 +26,10 @@ import {
   MsgAppEncoder,
   messageEncoder,
   STREAM_LABELS,
-  type StreamDecoder,
   type StreamType,
 } from "./codec.ts";
 import { headerText, requestHeaders, TEXT_CLUSTER_ID_MISMATCH, TEXT_INCOMPATIBLE_VERSION } from "./headers.ts";
-import {
-  type PeerRequest,
-  PeerRequestError,
-  readBody,
-  request,
-  responseOf,
-  startRequest,
-  writeBody,
-} from "./http-client.ts";
+import { type PeerRequest, readBody, request, responseOf, startRequest, writeBody } from "./http-client.ts";
 import {
   BODY_BYTES_MAX,
   CLOCK_DRIFT_MS,
@@ -48,14 +39,13 @@ import {
   PROBE_INTERVAL_MS,
   SNAPSHOT_ANSWER_TIMEOUT_MS,
   SNAPSHOT_WRITE_TIMEOUT_MS,
+  SNAPSHOTS_IN_FLIGHT_MAX,
 } from "./limits.ts";
-import type { OutgoingSnapshots } from "./outgoing-snapshots.ts";
 import { StreamWriter } from "./stream-writer.ts";
 import type { TransportDeps } from "./types.ts";
 import { UrlPicker } from "./url-picker.ts";
 
-type PeerStatusDeps = Pick<TransportDeps, "clock" | "logger" | "observer">;
-type PeerDeps = Omit<TransportDeps, "openSnapshot" | "saveDatabase">;
+type PeerDeps = Omit<TransportDeps, "saveDatabase">;
 
 interface PeerTarget {
   readonly id: bigint;
@@ -64,55 +54,11 @@ interface PeerTarget {
   readonly hasStreams: boolean;
 }
 
-/** Tracks whether the last attempt to reach the peer was successful. */
-class PeerStatus {
-  readonly #deps: PeerStatusDeps;
-  readonly #id: bigint;
-  #sinceMs: number | undefined;
-
-  constructor(deps: PeerStatusDeps, id: bigint) {
-    this.#deps = deps;
-    this.#id = id;
-  }
-
-  get activeSinceMs(): number | undefined {
-    return this.#sinceMs;
-  }
-
-  get isActive(): boolean {
-    return this.#sinceMs !== undefined;
-  }
-
-  activate(): void {
-    if (this.#sinceMs !== undefined) return;
-    this.#sinceMs = this.#deps.clock.monotonicMs();
-    this.#deps.logger.info("peer became active", { "peer-id": hexId(this.#id) });
-    this.#deps.observer?.peerActive?.(this.#id, true);
-  }
-
-  deactivate(action: string, source: string, reason: string): void {
-    const error = `failed to ${action} ${hexId(this.#id)} on ${source} (${reason})`;
-    const fields = { "peer-id": hexId(this.#id), error };
-    if (this.#sinceMs === undefined) {
-      if (this.#deps.logger.isDebugEnabled) this.#deps.logger.debug("peer deactivated again", fields);
-      return;
-    }
-    this.#sinceMs = undefined;
-    this.#deps.logger.warn("peer became inactive (message send to peer failed)", fields);
-    this.#deps.observer?.peerActive?.(this.#id, false);
-  }
-
-  markRemoved(): void {
-    if (this.#sinceMs === undefined) return;
-    this.#sinceMs = undefined;
-    this.#deps.observer?.peerActive?.(this.#id, false);
-  }
-}
-
 export class Peer {
   readonly id: bigint;
-  readonly status: PeerStatus;
-  readonly picker: UrlPicker;
+  picker: UrlPicker;
+  /** Undefined while the peer is inactive. */
+  activeSinceMs: number | undefined;
   readonly #deps: PeerDeps;
   readonly #hasStreams: boolean;
   readonly #writers: Readonly<Record<StreamType, StreamWriter>>;
@@ -124,14 +70,14 @@ export class Peer {
   #snapshot: Promise<void> | undefined;
   readonly #stopping = new AbortController();
   readonly #loops: Promise<void>[] = [];
-  readonly #snapshots: OutgoingSnapshots;
+  /** The peers to which a snapshot is being sent; shared by all peers. */
+  readonly #snapshotTargets: Set<Peer>;
 
-  constructor(deps: PeerDeps, { id, urls, hasStreams }: PeerTarget, snapshots: OutgoingSnapshots) {
+  constructor(deps: PeerDeps, { id, urls, hasStreams }: PeerTarget, snapshotTargets: Set<Peer>) {
     this.#deps = deps;
     this.id = id;
     this.#hasStreams = hasStreams;
-    this.#snapshots = snapshots;
-    this.status = new PeerStatus(deps, id);
+    this.#snapshotTargets = snapshotTargets;
     this.picker = new UrlPicker(urls);
     const agent = { keepAlive: true, maxSockets: PIPELINE_REQUESTS_MAX };
     // Do not resume TLS sessions, which would keep replaced or revoked certificates in use.
@@ -169,6 +115,27 @@ export class Peer {
       signal: this.#stopping.signal,
       tls,
     };
+  }
+
+  activate(): void {
+    if (this.activeSinceMs !== undefined) return;
+    this.activeSinceMs = this.#deps.clock.monotonicMs();
+    this.#deps.logger.info("peer became active", { "peer-id": hexId(this.id) });
+    this.#deps.observer?.peerActive(this.id, true);
+  }
+
+  deactivate(action: string, source: string, reason: string): void {
+    const { logger } = this.#deps;
+    const error = `failed to ${action} ${hexId(this.id)} on ${source} (${reason})`;
+    const fields = { "peer-id": hexId(this.id), error };
+    if (this.activeSinceMs === undefined) logger.debug("peer deactivated again", fields);
+    else logger.warn("peer became inactive (message send to peer failed)", fields);
+    this.#markInactive();
+  }
+
+  #markInactive(): void {
+    if (this.activeSinceMs !== undefined) this.#deps.observer?.peerActive(this.id, false);
+    this.activeSinceMs = undefined;
   }
 
   // Sending
@@ -213,9 +180,9 @@ export class Peer {
       from: hexId(message.from),
       "remote-peer-id": hexId(this.id),
       "remote-peer-name": where,
-      "remote-peer-active": this.status.isActive,
+      "remote-peer-active": this.activeSinceMs !== undefined,
     });
-    observer?.sendFailed?.(this.id);
+    observer?.sendFailed(this.id);
   }
 
   #post(message: Message): void {
@@ -233,12 +200,12 @@ export class Peer {
       if (this.#stopping.signal.aborted) break;
       try {
         await this.#postOne(message);
-        this.status.activate();
+        this.activate();
       } catch (error) {
         if (this.#stopping.signal.aborted) break;
-        this.status.deactivate("write", "pipeline", dialErrorText(error));
+        this.deactivate("write", "pipeline", dialErrorText(error));
         this.#deps.sink.reportUnreachable(this.id);
-        this.#deps.observer?.sendFailed?.(this.id);
+        this.#deps.observer?.sendFailed(this.id);
       }
     }
     this.#requests--;
@@ -258,7 +225,7 @@ export class Peer {
       this.picker.unreachable(url);
       throw error;
     }
-    this.#deps.observer?.sentBytes?.(this.id, body.length);
+    this.#deps.observer?.sentBytes(this.id, body.length);
   }
 
   #checkPostResponse(status: number, headers: http.IncomingHttpHeaders, body: Buffer): void {
@@ -275,28 +242,29 @@ export class Peer {
       });
     } else if (status === 403) {
       sink.onRemoved();
-      throw new PeerRequestError("the member has been permanently removed from the cluster");
+      throw new Error("the member has been permanently removed from the cluster");
     }
-    throw new PeerRequestError(status === 412 ? text : `unexpected http status ${status}`);
+    throw new Error(status === 412 ? text : `unexpected http status ${status}`);
   }
 
   // Snapshots
 
   #sendSnapshot(message: Message): void {
-    if (this.#snapshot || !this.#snapshots.tryAcquire()) {
+    if (this.#snapshot || this.#snapshotTargets.size >= SNAPSHOTS_IN_FLIGHT_MAX) {
       this.#dropped(message, "snapshot");
       return;
     }
+    this.#snapshotTargets.add(this);
     this.#snapshot = this.#runSnapshot(message).finally(() => {
       this.#snapshot = undefined;
-      this.#snapshots.release();
+      this.#snapshotTargets.delete(this);
     });
   }
 
   async #runSnapshot(raftMessage: Message): Promise<void> {
     const { sink, logger, observer, clock, identity } = this.#deps;
     const startMs = clock.monotonicMs();
-    observer?.snapshotStarted?.("send", this.id);
+    observer?.snapshotSend.started(this.id);
     const url = this.picker.pick();
     let fields: LogFields = {
       "snapshot-index": raftMessage.snapshot?.metadata.index ?? 0,
@@ -304,7 +272,7 @@ export class Peer {
     };
     let ok = false;
     try {
-      const snapshot = await this.#snapshots.open(raftMessage);
+      const snapshot = await this.#deps.openSnapshot(raftMessage);
       let merged: LogFields;
       try {
         const pieces: Uint8Array[] = [];
@@ -315,12 +283,12 @@ export class Peer {
         logger.info("sending merged snapshot", merged);
         logger.info("sending database snapshot", fields);
         await this.#postSnapshot(url, pieces, snapshot.chunks());
-        observer?.sentBytes?.(this.id, size);
+        observer?.sentBytes(this.id, size);
       } finally {
         await snapshot.close();
       }
       ok = true;
-      this.status.activate();
+      this.activate();
       sink.reportSnapshot(this.id, true);
       logger.info("sent database snapshot", fields);
       logger.info("sent merged snapshot", { ...merged, took: goDuration(clock.monotonicMs() - startMs) });
@@ -328,13 +296,13 @@ export class Peer {
       if (!this.#stopping.signal.aborted) {
         logger.warn("failed to send database snapshot", { ...fields, error: dialErrorText(error) });
         this.picker.unreachable(url);
-        this.status.deactivate("post", "snapshot", dialErrorText(error));
+        this.deactivate("post", "snapshot", dialErrorText(error));
         sink.reportUnreachable(this.id);
         sink.reportSnapshot(this.id, false);
-        observer?.sendFailed?.(this.id);
+        observer?.sendFailed(this.id);
       }
     } finally {
-      observer?.snapshotEnded?.("send", this.id, ok, clock.monotonicMs() - startMs);
+      observer?.snapshotSend.ended(this.id, ok, clock.monotonicMs() - startMs);
     }
   }
 
@@ -379,7 +347,7 @@ export class Peer {
       try {
         const stream = await this.#dial(type);
         stage = "read";
-        this.status.activate();
+        this.activate();
         logger.info("established TCP streaming connection with remote peer", fields);
         await this.#receive(type, stream);
       } catch (error) {
@@ -387,7 +355,7 @@ export class Peer {
         const reason = dialErrorText(error);
         if (stage === "read")
           logger.warn("lost TCP streaming connection with remote peer", { ...fields, error: reason });
-        this.status.deactivate(stage, STREAM_LABELS[type], reason);
+        this.deactivate(stage, STREAM_LABELS[type], reason);
       }
       const waitMs = DIAL_INTERVAL_MS - (clock.monotonicMs() - dialledAtMs);
       await clock.sleep(Math.max(0, waitMs), signal).catch(() => {});
@@ -409,9 +377,9 @@ export class Peer {
       switch (response.statusCode) {
         case 410:
           sink.onRemoved();
-          throw new PeerRequestError("the member has been permanently removed from the cluster");
+          throw new Error("the member has been permanently removed from the cluster");
         case 404:
-          throw new PeerRequestError(`peer ${hexId(this.id)} failed to find local node ${hexId(identity.memberId)}`);
+          throw new Error(`peer ${hexId(this.id)} failed to find local node ${hexId(identity.memberId)}`);
         case 412:
           if (text === TEXT_INCOMPATIBLE_VERSION) {
             logger.warn("request sent was ignored by remote peer due to server version incompatibility", {
@@ -427,9 +395,9 @@ export class Peer {
               error: text,
             });
           }
-          throw new PeerRequestError(text);
+          throw new Error(text);
         default:
-          throw new PeerRequestError(`unhandled stream type or http status ${response.statusCode}`);
+          throw new Error(`unhandled stream type or http status ${response.statusCode}`);
       }
     } catch (error) {
       this.picker.unreachable(url);
@@ -440,10 +408,9 @@ export class Peer {
   /** Receives messages until the stream ends, which always counts as an error. */
   async #receive(type: StreamType, stream: http.IncomingMessage): Promise<void> {
     const { identity, observer } = this.#deps;
-    const decoder: StreamDecoder =
-      type === "msgapp" ? new MsgAppDecoder(identity.memberId, this.id) : new MessageDecoder();
+    const decoder = type === "msgapp" ? new MsgAppDecoder(identity.memberId, this.id) : new MessageDecoder();
     const emit = (message: Message, bytes: number) => {
-      observer?.receivedBytes?.(message.from, bytes);
+      observer?.receivedBytes(message.from, bytes);
       this.#deliver(message);
     };
     try {
@@ -455,9 +422,9 @@ export class Peer {
             reject(error);
           }
         });
-        stream.once("end", () => reject(new PeerRequestError("EOF")));
+        stream.once("end", () => reject(new Error("EOF")));
         stream.once("error", reject);
-        stream.once("close", () => reject(new PeerRequestError("EOF")));
+        stream.once("close", () => reject(new Error("EOF")));
       });
     } finally {
       stream.destroy();
@@ -475,7 +442,7 @@ export class Peer {
       sink.process(message, "stream");
       return;
     }
-    observer?.receiveFailed?.(message.from);
+    observer?.receiveFailed(message.from);
     logger.warn("failed to process Raft message", {
       "local-member-id": hexId(identity.memberId),
       error: `cannot process message ${isAddressedHere ? "from removed" : "to mismatch"} member`,
@@ -494,9 +461,9 @@ export class Peer {
       const sentAtMs = clock.nowMs();
       try {
         const response = await request(this.#request("GET", this.picker.pick(), "/raft/probing"));
-        if (response.status !== 200) throw new PeerRequestError(`unexpected http status ${response.status}`);
+        if (response.status !== 200) throw new Error(`unexpected http status ${response.status}`);
         const rttMs = clock.monotonicMs() - startMs;
-        observer?.roundTrip?.(this.id, rttMs);
+        observer?.roundTrip(this.id, rttMs);
         isWarned = false;
         const remoteMs = remoteTimeMs(response.body);
         const driftMs = remoteMs === undefined ? 0 : sentAtMs + rttMs / 2 - remoteMs;
@@ -520,12 +487,12 @@ export class Peer {
   async stop(): Promise<void> {
     const { logger } = this.#deps;
     if (this.#hasStreams) logger.info("stopping remote peer", { "remote-peer-id": hexId(this.id) });
-    this.#stopping.abort(new PeerRequestError("peer stopped"));
+    this.#stopping.abort(new Error("peer stopped"));
     this.#waiting.length = 0;
     this.#writers.message.close();
     this.#writers.msgapp.close();
     for (const agent of this.#agents) agent.destroy();
-    this.status.markRemoved();
+    this.#markInactive();
     await Promise.all([...this.#loops, this.#snapshot]);
     if (!this.#hasStreams) return;
     logger.info("stopped HTTP pipelining with remote peer", this.#ids());

@@ -66,7 +66,7 @@ export class StreamWriter {
       this.#onLost(connection, "connection closed");
     });
     response.on("error", () => {});
-    this.#peer.status.activate();
+    this.#peer.activate();
     const [from, to] = [hexId(identity.memberId), hexId(this.#peer.id)];
     logger.info("set message encoder", { from, to, "stream-type": STREAM_LABELS[this.#type] });
     logger.info("established TCP streaming connection with remote peer", fields);
@@ -76,7 +76,7 @@ export class StreamWriter {
     const { logger, sink } = this.#deps;
     this.#connection = undefined;
     connection.response.destroy();
-    this.#peer.status.deactivate("write", STREAM_LABELS[this.#type], reason);
+    this.#peer.deactivate("write", STREAM_LABELS[this.#type], reason);
     // Messages in flight may be lost.
     sink.reportUnreachable(this.#peer.id);
     logger.warn("lost TCP streaming connection with remote peer", this.#logFields());
@@ -101,7 +101,7 @@ export class StreamWriter {
     }
     if (!connection || bytes === 0) return;
     writePieces(connection.response, pieces, bytes);
-    this.#deps.observer?.sentBytes?.(this.#peer.id, bytes);
+    this.#deps.observer?.sentBytes(this.#peer.id, bytes);
   }
 
   /**

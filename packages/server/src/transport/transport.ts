@@ -1,7 +1,7 @@
 /** Transport between members: peers by ID, heartbeats on their streams, and the handler of the peer port. */
 import { setMaxListeners } from "node:events";
 import type { IncomingMessage, ServerResponse } from "node:http";
-import { EtcdError, type LeaseTimeToLiveRequest, type LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
+import type { LeaseTimeToLiveRequest, LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
 import type { PeerHash, Transport } from "../etcdserver/index.ts";
 import { hexId } from "../lib/bytes.ts";
 import { isEtcdUrl } from "../lib/listen-url.ts";
@@ -10,11 +10,11 @@ import type { Member } from "../membership/index.ts";
 import { type Message, MessageType, MessageTypeInfo } from "../pb/raftpb.ts";
 import type { StreamType } from "./codec.ts";
 import { LINK_HEARTBEATS, REMOTES_MAX } from "./limits.ts";
-import { OutgoingSnapshots } from "./outgoing-snapshots.ts";
 import { Peer } from "./peer.ts";
 import { PeerClient, type PeerVersions } from "./peer-client.ts";
 import { PeerHandler, type PeerServices } from "./peer-handler.ts";
 import type { TransportDeps } from "./types.ts";
+import { UrlPicker } from "./url-picker.ts";
 
 export class HttpTransport implements Transport {
   readonly #deps: TransportDeps;
@@ -27,14 +27,13 @@ export class HttpTransport implements Transport {
   readonly #closing = new Set<Promise<void>>();
   readonly #client: PeerClient;
   readonly #handler: PeerHandler;
-  readonly #snapshots: OutgoingSnapshots;
+  readonly #snapshotTargets = new Set<Peer>();
 
   /** Handler for all requests on the peer port that are not gRPC. */
   readonly handler = (request: IncomingMessage, response: ServerResponse) => this.#handler.serve(request, response);
 
   constructor(deps: TransportDeps) {
     this.#deps = deps;
-    this.#snapshots = new OutgoingSnapshots(deps.openSnapshot);
     // Each running request to a peer adds a listener to this signal.
     setMaxListeners(0, this.#stopping.signal);
     this.#client = new PeerClient({ tls: deps.tls, localAddress: deps.localAddress, timeoutMs: deps.readTimeoutMs });
@@ -48,7 +47,7 @@ export class HttpTransport implements Transport {
   }
 
   get snapshotsInFlight(): number {
-    return this.#snapshots.inFlight;
+    return this.#snapshotTargets.size;
   }
 
   // Messages
@@ -95,7 +94,7 @@ export class HttpTransport implements Transport {
     if (this.#stopping.signal.aborted || this.#peers.has(id) || id === this.#deps.identity.memberId) return;
     const remote = this.#remotes.get(id);
     if (remote) this.#close(remote);
-    this.#peers.set(id, new Peer(this.#deps, { id, urls: peerUrls, hasStreams: true }, this.#snapshots));
+    this.#peers.set(id, new Peer(this.#deps, { id, urls: peerUrls, hasStreams: true }, this.#snapshotTargets));
     this.#logAdded("added remote peer", id, peerUrls);
   }
 
@@ -109,7 +108,7 @@ export class HttpTransport implements Transport {
     if (!peerUrls.every(isEtcdUrl)) return;
     const [oldest] = this.#remotes.values();
     if (oldest && this.#remotes.size >= REMOTES_MAX) this.#close(oldest);
-    this.#remotes.set(id, new Peer(this.#deps, { id, urls: peerUrls, hasStreams: false }, this.#snapshots));
+    this.#remotes.set(id, new Peer(this.#deps, { id, urls: peerUrls, hasStreams: false }, this.#snapshotTargets));
     this.#logAdded("added new remote peer", id, peerUrls);
   }
 
@@ -120,7 +119,7 @@ export class HttpTransport implements Transport {
   updatePeer(id: bigint, peerUrls: readonly string[]): void {
     const peer = this.#peers.get(id);
     if (!peer) return;
-    peer.picker.update(peerUrls);
+    peer.picker = new UrlPicker(peerUrls);
     this.#deps.logger.info("updated remote peer", {
       ...this.#localId(),
       "updated-remote-peer-id": hexId(id),
@@ -155,13 +154,13 @@ export class HttpTransport implements Transport {
   }
 
   activeSinceMs(id: bigint): number | undefined {
-    return this.#peers.get(id)?.status.activeSinceMs;
+    return this.#peers.get(id)?.activeSinceMs;
   }
 
   // Requests to peers
 
   #urls(id: bigint): readonly string[] {
-    return (this.#peers.get(id) ?? this.#remotes.get(id))?.picker.all ?? [];
+    return (this.#peers.get(id) ?? this.#remotes.get(id))?.picker.urls ?? [];
   }
 
   memberVersion(id: bigint, failed?: (address: string, error: string) => void): Promise<PeerVersions | undefined> {
@@ -191,7 +190,6 @@ export class HttpTransport implements Transport {
     { signal, token }: { readonly signal?: AbortSignal | undefined; readonly token?: string | undefined },
   ): Promise<readonly Member[]> {
     const urls = this.#urls(leaderId);
-    if (urls.length === 0) return Promise.reject(new EtcdError("NoLeader"));
     return this.#untilStopped(signal, (end) => this.#client.promoteMember(urls, memberId, { signal: end, token }));
   }
 

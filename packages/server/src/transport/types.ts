@@ -17,7 +17,7 @@ export interface TransportDeps {
   readonly sink: TransportSink;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly observer?: Partial<ReturnType<typeof transportMetrics>> | undefined;
+  readonly observer?: ReturnType<typeof transportMetrics> | undefined;
   readonly tls?: PeerTls | undefined;
   /** Source address of new TCP connections. */
   readonly localAddress?: string | undefined;

@@ -41,12 +41,8 @@ export function finishOk(stream: ServerStream): void {
 
 /** Ends the call with an error. `headers` are sent if the response has not begun. */
 export function finishWithError(stream: ServerStream, code: number, text: string, headers = HEADERS): void {
-  const status = [
-    "grpc-status",
-    String(code),
-    "grpc-message",
-    percentEncoded(text.substring(0, STATUS_TEXT_CHARS_MAX)),
-  ];
+  const message = percentEncoded(text.substring(0, STATUS_TEXT_CHARS_MAX));
+  const status = ["grpc-status", String(code), "grpc-message", message];
   stream.finishEarly(stream.hasHeaders ? status : [...headers, ...status]);
 }
 

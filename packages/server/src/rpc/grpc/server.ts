@@ -21,6 +21,11 @@ const TIMEOUT_UNIT_MS: Readonly<Record<string, number>> = {
   n: 1 / 1_000_000,
 };
 
+function headerValue(headers: HeaderList, name: string): string | undefined {
+  for (let i = 0; i < headers.length; i += 2) if (headers[i] === name) return headers[i + 1];
+  return undefined;
+}
+
 class HeaderMetadata implements CallMetadata {
   readonly #headers: HeaderList;
   /** The last lookup, which the next call with the same headers usually repeats. */
@@ -33,11 +38,8 @@ class HeaderMetadata implements CallMetadata {
 
   get(name: string): string | undefined {
     if (name === this.#name) return this.#value;
-    const headers = this.#headers;
-    let at = 0;
-    while (at < headers.length && headers[at] !== name) at += 2;
     this.#name = name;
-    this.#value = at < headers.length ? headers[at + 1] : undefined;
+    this.#value = headerValue(this.#headers, name);
     return this.#value;
   }
 }
@@ -187,10 +189,7 @@ class GrpcServer implements RpcServer {
 
 /** Returns whether a request goes to the gRPC server, by the same rule as etcd. */
 function isGrpc(fields: HeaderList): boolean {
-  for (let i = 0; i < fields.length; i += 2) {
-    if (fields[i] === "content-type") return (fields[i + 1] as string).includes("application/grpc");
-  }
-  return false;
+  return headerValue(fields, "content-type")?.includes("application/grpc") === true;
 }
 
 export function createRpcServer(options: RpcServerOptions): RpcServer {

@@ -464,14 +464,8 @@ export class ServerConnection {
       }
       this.#writer.ping(Buffer.alloc(8), false);
       const pingedMs = clock.monotonicMs();
-      this.#timer = clock.after(
-        timeoutMs,
-        () => {
-          if (this.#lastReadMs < pingedMs) this.destroy();
-          else checkIdle();
-        },
-        { unref: true },
-      );
+      const checkAnswered = () => (this.#lastReadMs < pingedMs ? this.destroy() : checkIdle());
+      this.#timer = clock.after(timeoutMs, checkAnswered, { unref: true });
     };
     this.#timer = clock.after(intervalMs, checkIdle, { unref: true });
   }

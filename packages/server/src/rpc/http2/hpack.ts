@@ -111,10 +111,9 @@ export class HpackDecoder {
   readonly #cachedBlocks: DecodedBlock[] = [];
   readonly #tableBytesMax: number;
   readonly #listBytesMax: number;
-  /** Dynamic table, newest entry last. Entries before #first are evicted and removed later in bulk. */
-  #names: string[] = [];
-  #values: string[] = [];
-  #first = 0;
+  /** Dynamic table, newest entry last. A table of 4 KiB has at most 128 entries. */
+  readonly #names: string[] = [];
+  readonly #values: string[] = [];
   #tableBytes = 0;
   #tableLimit: number;
   #bytes: Buffer = Buffer.alloc(0);
@@ -228,7 +227,7 @@ export class HpackDecoder {
   /** Converts an HPACK index into a position in #names and #values. */
   #slot(index: number): number {
     const slot = this.#names.length - (index - STATIC_COUNT);
-    if (slot < this.#first) throw new HpackError("table index out of range");
+    if (slot < 0) throw new HpackError("table index out of range");
     return slot;
   }
 
@@ -244,16 +243,10 @@ export class HpackDecoder {
 
   /** Evicts the oldest entries until `extraBytes` more fit. */
   #evict(extraBytes: number): void {
-    while (this.#tableBytes + extraBytes > this.#tableLimit && this.#first < this.#names.length) {
-      const name = this.#names[this.#first] as string;
-      const value = this.#values[this.#first] as string;
+    while (this.#tableBytes + extraBytes > this.#tableLimit && this.#names.length > 0) {
+      const name = this.#names.shift() as string;
+      const value = this.#values.shift() as string;
       this.#tableBytes -= name.length + value.length + ENTRY_OVERHEAD_BYTES;
-      this.#first++;
-    }
-    if (this.#first > 256 && this.#first * 2 > this.#names.length) {
-      this.#names = this.#names.splice(this.#first);
-      this.#values = this.#values.splice(this.#first);
-      this.#first = 0;
     }
   }
 }
