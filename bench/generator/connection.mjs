@@ -51,6 +51,18 @@ export function framed(message) {
   return bytes;
 }
 
+/** Passes the complete messages in `bytes[start..end)` to the call. Returns the offset after them. */
+function emitMessages(call, bytes, start, end) {
+  let at = start;
+  while (end - at >= PREFIX_BYTES) {
+    const next = at + PREFIX_BYTES + bytes.readUInt32BE(at + 1);
+    if (next > end) break;
+    call.onMessage(bytes, at + PREFIX_BYTES, next);
+    at = next;
+  }
+  return at;
+}
+
 /**
  * A gRPC connection. Each call has a listener: `onMessage(bytes, start, end)` receives each message, and
  * `onEnd(status, text)` is called once. If the listener has no `onMessage`, messages are not reassembled.
@@ -313,32 +325,13 @@ export class Connection {
     if (!call) return;
     if (call.onData) call.onData(bytes, start, end);
     if (!call.onMessage) return;
-    let at = start;
-    while (at < end) {
-      if (!call.part) {
-        if (end - at >= PREFIX_BYTES) {
-          const length = bytes.readUInt32BE(at + 1);
-          if (end - at >= PREFIX_BYTES + length) {
-            at += PREFIX_BYTES;
-            call.onMessage(bytes, at, at + length);
-            at += length;
-            continue;
-          }
-        }
-        call.part = Buffer.from(bytes.subarray(at, end));
-        return;
-      }
-      call.part = Buffer.concat([call.part, bytes.subarray(at, end)]);
-      at = end;
-      let from = 0;
-      const { part } = call;
-      while (part.length - from >= PREFIX_BYTES) {
-        const length = part.readUInt32BE(from + 1);
-        if (part.length - from < PREFIX_BYTES + length) break;
-        call.onMessage(part, from + PREFIX_BYTES, from + PREFIX_BYTES + length);
-        from += PREFIX_BYTES + length;
-      }
-      call.part = from === part.length ? undefined : from > 0 ? Buffer.from(part.subarray(from)) : part;
+    if (call.part) {
+      const joined = Buffer.concat([call.part, bytes.subarray(start, end)]);
+      const at = emitMessages(call, joined, 0, joined.length);
+      call.part = at < joined.length ? joined.subarray(at) : undefined;
+    } else {
+      const at = emitMessages(call, bytes, start, end);
+      if (at < end) call.part = Buffer.from(bytes.subarray(at, end));
     }
   }
 

@@ -12,7 +12,7 @@ import { randomInt } from "node:crypto";
 import { closeSync, fsyncSync, openSync, writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Connection, framed } from "./connection.mjs";
-import { CostWindow, Latencies, window } from "./measure.mjs";
+import { Latencies, startCostWindow, window } from "./measure.mjs";
 import {
   fields,
   leaseGrant,
@@ -146,10 +146,10 @@ async function measured(job, setCounting) {
   const { warmUpSeconds = WARM_UP_SECONDS, seconds, pids, cycleMs } = job;
   await window(cycleMs > 0 ? 2 * warmUpSeconds : warmUpSeconds, job);
   setCounting(true);
-  const cost = new CostWindow(pids);
+  const endCostWindow = startCostWindow(pids);
   await window(seconds, job);
   setCounting(false);
-  return cost.end();
+  return endCostWindow();
 }
 
 /**
@@ -213,34 +213,34 @@ async function unary(job) {
   return { ...own, ...spent, beside };
 }
 
+/** Calls `send(call)` again after each response, until `isDone()`. Rejects with `failureText` if a call fails. */
+function repeatCalls(failureText, isDone, send) {
+  return new Promise((resolve, reject) => {
+    const again = () => (isDone() ? resolve() : send(call));
+    const call = {
+      onEnd: (status, text) => (status === 0 ? again() : reject(new Error(`${failureText}: ${status} ${text}`))),
+    };
+    again();
+  });
+}
+
 async function fill(job) {
   const { prefix = "k/", keys, valueBytes = 300, perTxn = 1 } = job;
   const links = await connections(job);
   const value = filler(valueBytes);
   const single = new Template((key) => put({ key, value }), prefix);
   let next = 0;
-  const cost = new CostWindow(job.pids);
+  const endCostWindow = startCostWindow(job.pids);
+  const isFull = () => next >= keys;
   const lane = (link) =>
-    new Promise((resolve, reject) => {
-      const call = {
-        onEnd: (status, text) => {
-          if (status !== 0) reject(new Error(`the server cannot be filled: ${status} ${text}`));
-          else again();
-        },
-      };
-      const again = () => {
-        if (next >= keys) resolve();
-        else if (perTxn === 1) link.unary(paths.put, single.with(next++), call);
-        else {
-          const puts = [];
-          while (puts.length < perTxn && next < keys) puts.push({ key: keyName(prefix, next++), value });
-          link.unary(paths.txn, framed(txnOfPuts(puts)), call);
-        }
-      };
-      again();
+    repeatCalls("the server cannot be filled", isFull, (call) => {
+      if (perTxn === 1) return link.unary(paths.put, single.with(next++), call);
+      const puts = [];
+      while (puts.length < perTxn && next < keys) puts.push({ key: keyName(prefix, next++), value });
+      link.unary(paths.txn, framed(txnOfPuts(puts)), call);
     });
   await Promise.all(links.flatMap((link) => Array.from({ length: job.streams }, () => lane(link))));
-  const spent = cost.end();
+  const spent = endCostWindow();
   for (const link of links) link.close();
   return { count: keys, perSecond: (keys / spent.tookMs) * 1000, ...spent };
 }
@@ -345,10 +345,10 @@ async function watch(job) {
   };
   if (backlog > 0) {
     // Watch from the start of history: delivers all events that were written, at full speed.
-    const cost = new CostWindow(job.pids);
+    const endCostWindow = startCostWindow(job.pids);
     await openWatchers(1);
     while (events < backlog * watchers && !failure) await sleep(1);
-    const spent = cost.end();
+    const spent = endCostWindow();
     if (failure) throw new Error(`a watch ended: ${failure}`);
     for (const link of links) link.close();
     return { count: events, perSecond: (events / spent.tookMs) * 1000, responses, ...spent };
@@ -361,33 +361,20 @@ async function watch(job) {
   let puts = 0;
   const writing = writerLinks.flatMap((link, index) =>
     Array.from({ length: job.writerStreams }, (_, stream) => {
-      let number = (index * job.writerStreams + stream) * perTxn;
-      const stamp = () => {
+      const first = (index * job.writerStreams + stream) * perTxn;
+      const send = (call) => {
         const digits = String(Math.round(performance.now() * 1000)).padStart(TIME_BYTES, "0");
         value.latin1Write(digits, valueBytes - TIME_BYTES, TIME_BYTES);
+        puts += perTxn;
+        if (perTxn === 1) {
+          const number = keys > 1 ? Math.floor(Math.random() * keys) : 0;
+          return link.unary(paths.put, framed(put({ key: keyName(prefix, number), value })), call);
+        }
+        const some = [];
+        for (let i = 0; i < perTxn; i++) some.push({ key: keyName(prefix, (first + i) % keys), value });
+        link.unary(paths.txn, framed(txnOfPuts(some)), call);
       };
-      return new Promise((resolve, reject) => {
-        const call = {
-          onEnd: (status, text) => {
-            if (status !== 0) reject(new Error(`a put failed: ${status} ${text}`));
-            else if (isStopping) resolve();
-            else again();
-          },
-        };
-        const again = () => {
-          stamp();
-          puts += perTxn;
-          if (perTxn === 1) {
-            number = keys > 1 ? Math.floor(Math.random() * keys) : 0;
-            link.unary(paths.put, framed(put({ key: keyName(prefix, number), value })), call);
-            return;
-          }
-          const some = [];
-          for (let i = 0; i < perTxn; i++) some.push({ key: keyName(prefix, (number + i) % keys), value });
-          link.unary(paths.txn, framed(txnOfPuts(some)), call);
-        };
-        again();
-      });
+      return repeatCalls("a put failed", () => isStopping, send);
     }),
   );
   let before;
@@ -418,14 +405,14 @@ async function stall(job) {
   const loop = new ClosedLoop([reader], { streams: 1 }, mixed(job.operations));
   await sleep(500);
   loop.isCounting = true;
-  const cost = new CostWindow(job.pids);
+  const endCostWindow = startCostWindow(job.pids);
   await sleep(500);
   const begun = performance.now();
   await actor.call(paths[job.action], Buffer.alloc(0));
   const actionMs = performance.now() - begun;
   await sleep(500);
   loop.isCounting = false;
-  const spent = cost.end();
+  const spent = endCostWindow();
   await loop.stop();
   reader.close();
   actor.close();
@@ -458,7 +445,7 @@ async function firstRead(job) {
 async function snapshot(job) {
   const [link] = await connections({ ...job, connections: 1 });
   const file = openSync(job.path, "w");
-  const cost = new CostWindow(job.pids);
+  const endCostWindow = startCostWindow(job.pids);
   let bytes = 0;
   await new Promise((resolve, reject) => {
     const stream = link.stream(paths.snapshot, {
@@ -473,7 +460,7 @@ async function snapshot(job) {
     link.send(stream, framed(message()), true);
   });
   fsyncSync(file);
-  const spent = cost.end();
+  const spent = endCostWindow();
   closeSync(file);
   link.close();
   return { bytes, perSecond: (bytes / spent.tookMs) * 1000, ...spent };

@@ -38,24 +38,17 @@ export function cpuOf(pids, { ofChildren = false } = {}) {
   return (ticks / TICKS_PER_SECOND) * 1000;
 }
 
-/** Measures the CPU time of the servers and the generator between two moments. */
-export class CostWindow {
-  #pids;
-  #start;
-
-  constructor(pids) {
-    this.#pids = pids;
-    this.#start = { time: performance.now(), own: process.cpuUsage(), servers: cpuOf(pids) };
-  }
-
-  end() {
-    const { user, system } = process.cpuUsage(this.#start.own);
+/** Measures the CPU time of the servers and the generator until the returned function is called. */
+export function startCostWindow(pids) {
+  const start = { time: performance.now(), own: process.cpuUsage(), servers: cpuOf(pids) };
+  return () => {
+    const { user, system } = process.cpuUsage(start.own);
     return {
-      tookMs: performance.now() - this.#start.time,
+      tookMs: performance.now() - start.time,
       generatorCpuMs: (user + system) / 1000,
-      serverCpuMs: cpuOf(this.#pids) - this.#start.servers,
+      serverCpuMs: cpuOf(pids) - start.servers,
     };
-  }
+  };
 }
 
 /** On a busy machine, a window may grow to this multiple of its length. */

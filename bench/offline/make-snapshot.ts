@@ -3,6 +3,7 @@ import { createHash, randomFillSync } from "node:crypto";
 import fs from "node:fs";
 import { BoltWriter } from "../../packages/server/src/storage/bolt/writer.ts";
 import { encodeKeyValue } from "../../packages/server/src/storage/schema/key-value.ts";
+import { encodeCounter } from "../../packages/server/src/storage/schema/meta.ts";
 import { revisionKey } from "../../packages/server/src/storage/schema/revision.ts";
 
 const [file = "", keys = "1000000", valueBytes = "650"] = process.argv.slice(2);
@@ -11,11 +12,6 @@ const writer = new BoltWriter(
   { write: (bytes, position) => void fs.writeSync(fd, bytes, 0, bytes.length, position) },
   { fill: 0.9 },
 );
-const counter = (value: number): Buffer => {
-  const bytes = Buffer.alloc(8);
-  bytes.writeBigUInt64BE(BigInt(value));
-  return bytes;
-};
 const count = Number(keys);
 for (const name of ["alarm", "auth", "authRoles", "authUsers", "cluster"]) writer.bucket(name).finish();
 const bucket = writer.bucket("key");
@@ -33,8 +29,8 @@ for (let i = 0; i < count; i++) {
 bucket.finish();
 for (const name of ["lease", "members", "members_removed"]) writer.bucket(name).finish();
 const meta = writer.bucket("meta");
-meta.put(Buffer.from("consistent_index"), counter(count + 5));
-meta.put(Buffer.from("term"), counter(2));
+meta.put(Buffer.from("consistent_index"), encodeCounter(count + 5));
+meta.put(Buffer.from("term"), encodeCounter(2));
 meta.finish();
 const size = writer.finish();
 const hash = createHash("sha256");
