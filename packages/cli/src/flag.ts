@@ -91,33 +91,18 @@ export const flag = {
 function parseCsv(text: string): readonly string[] {
   if (text === "") return [];
   const bytesBefore = (index: number): number => toBytes(text.slice(0, index)).length;
+  // Matches a quoted field, whose closing quote may be missing, or a plain field up to a comma or a quote.
+  const field = /"((?:[^"]|"")*)("?)|[^",]*/y;
   const fields: string[] = [];
-  let i = 0;
   for (;;) {
-    let field = "";
-    if (text[i] === '"') {
-      i++;
-      for (;;) {
-        const end = text.indexOf('"', i);
-        if (end < 0) throw csvError(bytesBefore(text.length) + 1, 'extraneous or missing " in quoted-field');
-        field += text.slice(i, end);
-        i = end + 1;
-        if (text[i] !== '"') break;
-        field += '"';
-        i++;
-      }
-      if (i < text.length && text[i] !== ",") throw csvError(bytesBefore(i), 'extraneous or missing " in quoted-field');
-    } else {
-      const comma = text.indexOf(",", i);
-      const end = comma < 0 ? text.length : comma;
-      field = text.slice(i, end);
-      const bare = field.indexOf('"');
-      if (bare >= 0) throw csvError(bytesBefore(i + bare) + 1, 'bare " in non-quoted-field');
-      i = end;
-    }
-    fields.push(field);
-    if (i >= text.length) return fields;
-    i++;
+    const [plain, quoted, closing] = field.exec(text) as RegExpExecArray;
+    const end = field.lastIndex;
+    if (closing === "") throw csvError(bytesBefore(end) + 1, 'extraneous or missing " in quoted-field');
+    fields.push(quoted?.replaceAll('""', '"') ?? plain);
+    if (end === text.length) return fields;
+    if (text[end] === ",") field.lastIndex++;
+    else if (quoted === undefined) throw csvError(bytesBefore(end) + 1, 'bare " in non-quoted-field');
+    else throw csvError(bytesBefore(end), 'extraneous or missing " in quoted-field');
   }
 }
 

@@ -12,8 +12,7 @@ export class Flags {
 
   /** Returns whether the flag was set on the command line or in the environment. */
   changed(name: string): boolean {
-    const { owner } = this.#find(name);
-    return owner.getOptionValueSource(name) !== "default";
+    return this.#find(name).owner.getOptionValueSource(name) !== "default";
   }
 
   bool(name: string): boolean {

@@ -49,16 +49,9 @@ export function saturate(value: bigint): number {
 function parseDigits(text: string, base: 0 | 10 | 16): bigint | undefined {
   if (base === 10) return /^[0-9]+$/.test(text) ? BigInt(text) : undefined;
   if (base === 16) return /^[0-9a-fA-F]+$/.test(text) ? BigInt(`0x${text}`) : undefined;
-  const match = /^(0[xX]|0[bB]|0[oO]|0(?=[0-9_]))?(_?[0-9a-fA-F]+(?:_[0-9a-fA-F]+)*)$/.exec(text);
-  if (!match) return undefined;
-  const prefix = (match[1] ?? "").toLowerCase();
-  const digits = match[2] as string;
-  if (prefix === "" && digits.startsWith("_")) return undefined;
-  const plain = digits.replaceAll("_", "");
-  const allowed =
-    prefix === "0x" ? /^[0-9a-fA-F]+$/ : prefix === "0b" ? /^[01]+$/ : prefix === "" ? /^[0-9]+$/ : /^[0-7]+$/;
-  if (!allowed.test(plain)) return undefined;
-  return BigInt(`${prefix === "0" ? "0o" : prefix}${plain}`);
+  if (!/^(?:0x(?:_?[0-9a-f])+|0b(?:_?[01])+|0o?(?:_?[0-7])+|[1-9](?:_?[0-9])*|0)$/i.test(text)) return undefined;
+  // A leading 0 means octal.
+  return BigInt(text.replaceAll("_", "").replace(/^0(?=[0-7])/, "0o"));
 }
 
 /** strconv.ParseBool. @throws ParseError with Go's text */
@@ -83,21 +76,16 @@ const UNIT_NANOSECONDS: Readonly<Record<string, bigint>> = {
 export function parseDuration(text: string): bigint {
   const invalid = () => new ParseError(`time: invalid duration ${quote(text)}`);
   const sign = /^[+-]/.exec(text)?.[0] ?? "";
-  let rest = text.slice(sign.length);
+  const rest = text.slice(sign.length);
   if (rest === "0") return 0n;
   if (rest === "") throw invalid();
   let total = 0n;
-  while (rest !== "") {
-    const number = /^([0-9]*)(?:\.([0-9]*))?/.exec(rest) as RegExpExecArray;
-    const whole = number[1] ?? "";
-    const fraction = number[2] ?? "";
+  for (const [part, whole = "", fraction = "", unit = ""] of rest.matchAll(/(\d*)(?:\.(\d*))?([^.\d]*)/g)) {
+    if (part === "") break;
     if (whole === "" && fraction === "") throw invalid();
-    rest = rest.slice(number[0].length);
-    const unit = (/^[^.0-9]*/.exec(rest) as RegExpExecArray)[0];
     if (unit === "") throw new ParseError(`time: missing unit in duration ${quote(text)}`);
     const scale = Object.hasOwn(UNIT_NANOSECONDS, unit) ? UNIT_NANOSECONDS[unit] : undefined;
     if (scale === undefined) throw new ParseError(`time: unknown unit ${quote(unit)} in duration ${quote(text)}`);
-    rest = rest.slice(unit.length);
     total += BigInt(whole || "0") * scale;
     if (fraction !== "") total += (BigInt(fraction) * scale) / 10n ** BigInt(fraction.length);
     if (total > (sign === "-" ? INT64_MAX + 1n : INT64_MAX)) throw invalid();
