@@ -12,26 +12,8 @@
 import { type BytesLike, type KeyRange, keyAndEnd } from "./bytes.ts";
 import type { Client } from "./client.ts";
 import type { CallOptions } from "./options.ts";
-import {
-  Auth,
-  type AuthDisableResponse,
-  type AuthEnableResponse,
-  type AuthenticateResponse,
-  type AuthRoleAddResponse,
-  type AuthRoleDeleteResponse,
-  type AuthRoleGetResponse,
-  type AuthRoleGrantPermissionResponse,
-  type AuthRoleListResponse,
-  type AuthRoleRevokePermissionResponse,
-  type AuthStatusResponse,
-  type AuthUserAddResponse,
-  type AuthUserChangePasswordResponse,
-  type AuthUserDeleteResponse,
-  type AuthUserGetResponse,
-  type AuthUserGrantRoleResponse,
-  type AuthUserListResponse,
-  type AuthUserRevokeRoleResponse,
-} from "./wire/index.ts";
+import type * as wire from "./wire/index.ts";
+import { Auth } from "./wire/index.ts";
 
 /** Client for etcd's Auth service. */
 export class AuthClient {
@@ -42,22 +24,22 @@ export class AuthClient {
   }
 
   /** Enables authentication. Requires a user `root` that has the role `root`. */
-  enable(options: CallOptions = {}): Promise<AuthEnableResponse> {
+  enable(options: CallOptions = {}): Promise<wire.AuthEnableResponse> {
     return this.#client.call(Auth.methods.authEnable, {}, options);
   }
 
   /** Disables authentication. */
-  disable(options: CallOptions = {}): Promise<AuthDisableResponse> {
+  disable(options: CallOptions = {}): Promise<wire.AuthDisableResponse> {
     return this.#client.call(Auth.methods.authDisable, {}, options);
   }
 
   /** Returns whether authentication is enabled, and the revision of the auth store. */
-  status(options: CallOptions = {}): Promise<AuthStatusResponse> {
+  status(options: CallOptions = {}): Promise<wire.AuthStatusResponse> {
     return this.#client.call(Auth.methods.authStatus, {}, options);
   }
 
   /** Requests a token for these credentials. The client's own token does not change. */
-  authenticate(name: string, password: string, options: CallOptions = {}): Promise<AuthenticateResponse> {
+  authenticate(name: string, password: string, options: CallOptions = {}): Promise<wire.AuthenticateResponse> {
     return this.#client.call(Auth.methods.authenticate, { name, password }, options);
   }
 
@@ -66,22 +48,22 @@ export class AuthClient {
     name: string,
     password: string,
     options: CallOptions & { noPassword?: boolean | undefined } = {},
-  ): Promise<AuthUserAddResponse> {
+  ): Promise<wire.AuthUserAddResponse> {
     const request = { name, password, options: { noPassword: options.noPassword ?? false } };
     return this.#client.call(Auth.methods.userAdd, request, options);
   }
 
   /** Returns the roles of a user. */
-  userGet(name: string, options: CallOptions = {}): Promise<AuthUserGetResponse> {
+  userGet(name: string, options: CallOptions = {}): Promise<wire.AuthUserGetResponse> {
     return this.#client.call(Auth.methods.userGet, { name }, options);
   }
 
   /** Returns the names of all users. */
-  userList(options: CallOptions = {}): Promise<AuthUserListResponse> {
+  userList(options: CallOptions = {}): Promise<wire.AuthUserListResponse> {
     return this.#client.call(Auth.methods.userList, {}, options);
   }
 
-  userDelete(name: string, options: CallOptions = {}): Promise<AuthUserDeleteResponse> {
+  userDelete(name: string, options: CallOptions = {}): Promise<wire.AuthUserDeleteResponse> {
     return this.#client.call(Auth.methods.userDelete, { name }, options);
   }
 
@@ -90,37 +72,37 @@ export class AuthClient {
     name: string,
     password: string,
     options: CallOptions = {},
-  ): Promise<AuthUserChangePasswordResponse> {
+  ): Promise<wire.AuthUserChangePasswordResponse> {
     return this.#client.call(Auth.methods.userChangePassword, { name, password }, options);
   }
 
   /** Grants a role to a user. */
-  userGrantRole(user: string, role: string, options: CallOptions = {}): Promise<AuthUserGrantRoleResponse> {
+  userGrantRole(user: string, role: string, options: CallOptions = {}): Promise<wire.AuthUserGrantRoleResponse> {
     return this.#client.call(Auth.methods.userGrantRole, { user, role }, options);
   }
 
   /** Revokes a role from a user. */
-  userRevokeRole(name: string, role: string, options: CallOptions = {}): Promise<AuthUserRevokeRoleResponse> {
+  userRevokeRole(name: string, role: string, options: CallOptions = {}): Promise<wire.AuthUserRevokeRoleResponse> {
     return this.#client.call(Auth.methods.userRevokeRole, { name, role }, options);
   }
 
   /** Adds a role without permissions. */
-  roleAdd(name: string, options: CallOptions = {}): Promise<AuthRoleAddResponse> {
+  roleAdd(name: string, options: CallOptions = {}): Promise<wire.AuthRoleAddResponse> {
     return this.#client.call(Auth.methods.roleAdd, { name }, options);
   }
 
   /** Returns the permissions of a role. */
-  roleGet(role: string, options: CallOptions = {}): Promise<AuthRoleGetResponse> {
+  roleGet(role: string, options: CallOptions = {}): Promise<wire.AuthRoleGetResponse> {
     return this.#client.call(Auth.methods.roleGet, { role }, options);
   }
 
   /** Returns the names of all roles. */
-  roleList(options: CallOptions = {}): Promise<AuthRoleListResponse> {
+  roleList(options: CallOptions = {}): Promise<wire.AuthRoleListResponse> {
     return this.#client.call(Auth.methods.roleList, {}, options);
   }
 
   /** Deletes a role and revokes it from all users. */
-  roleDelete(role: string, options: CallOptions = {}): Promise<AuthRoleDeleteResponse> {
+  roleDelete(role: string, options: CallOptions = {}): Promise<wire.AuthRoleDeleteResponse> {
     return this.#client.call(Auth.methods.roleDelete, { role }, options);
   }
 
@@ -130,7 +112,7 @@ export class AuthClient {
     permType: number,
     key: BytesLike,
     options: CallOptions & KeyRange = {},
-  ): Promise<AuthRoleGrantPermissionResponse> {
+  ): Promise<wire.AuthRoleGrantPermissionResponse> {
     const request = { name: role, perm: { permType, ...keyAndEnd(key, options) } };
     return this.#client.call(Auth.methods.roleGrantPermission, request, options);
   }
@@ -140,7 +122,7 @@ export class AuthClient {
     role: string,
     key: BytesLike,
     options: CallOptions & KeyRange = {},
-  ): Promise<AuthRoleRevokePermissionResponse> {
+  ): Promise<wire.AuthRoleRevokePermissionResponse> {
     return this.#client.call(Auth.methods.roleRevokePermission, { role, ...keyAndEnd(key, options) }, options);
   }
 }

@@ -61,17 +61,17 @@ export class Writer {
 
   uint32(value: number): void {
     if (value >>> 0 !== value) throw new WireError(`${value} is not a uint32`);
-    this.#varint32(value);
+    this.varint(value);
   }
 
   int32(value: number): void {
     if ((value | 0) !== value) throw new WireError(`${value} is not an int32`);
-    if (value >= 0) this.#varint32(value);
+    if (value >= 0) this.varint(value);
     else this.#varint64(value >>> 0, 0xffffffff);
   }
 
-  /** Writes a varint below 2^32. */
-  #varint32(value: number): void {
+  /** Writes a varint below 2^32, such as a length or a tag. */
+  varint(value: number): void {
     if (this.#pos < 5) this.#grow(5);
     if (value < 0x80) {
       this.#buf[--this.#pos] = value;
@@ -91,7 +91,7 @@ export class Writer {
 
   #varint64(lo: number, hi: number): void {
     if (hi === 0) {
-      this.#varint32(lo);
+      this.varint(lo);
       return;
     }
     if (this.#pos < 10) this.#grow(10);
@@ -109,14 +109,9 @@ export class Writer {
     buf[at] = low;
   }
 
-  /** Writes a length or a tag. */
-  varint(value: number): void {
-    this.#varint32(value);
-  }
-
   int64(value: number): void {
     if (value >>> 0 === value) {
-      this.#varint32(value);
+      this.varint(value);
       return;
     }
     if (!Number.isSafeInteger(value)) throw new WireError(`${value} is not a safe integer`);
@@ -147,7 +142,7 @@ export class Writer {
       for (let i = 0; i < length; i++) buf[at + i] = value[i] as number;
     } else buf.set(value, at);
     this.#pos = at;
-    this.#varint32(length);
+    this.varint(length);
   }
 
   string(value: string): void {
@@ -164,7 +159,7 @@ export class Writer {
       }
       if (i === length) {
         this.#pos = at;
-        this.#varint32(length);
+        this.varint(length);
         return;
       }
     }
@@ -176,6 +171,6 @@ export class Writer {
     if (this.#pos < size + 5) this.#grow(size + 5);
     this.#pos -= size;
     this.#buf.write(value, this.#pos, size, "utf8");
-    this.#varint32(size);
+    this.varint(size);
   }
 }
