@@ -1,6 +1,6 @@
 import { badArgs, type Flag, type Flags, flag, fromBytes, onlyArgument, toBytes } from "@etcd-ts/cli";
 import { prefixRangeEnd } from "@etcd-ts/client";
-import { Auth } from "@etcd-ts/client/wire";
+import { Auth, PermissionTypeInfo } from "@etcd-ts/client/wire";
 import { command } from "../context.ts";
 import { changeAuth } from "./auth.ts";
 
@@ -52,8 +52,6 @@ const roleDelete = () =>
       await changeAuth(context, Auth.methods.roleDelete, { role }, `Role ${role} deleted`);
     });
 
-const permissionTypes: Readonly<Record<string, number>> = { READ: 0, WRITE: 1, READWRITE: 2 };
-
 const roleGrantPermission = () =>
   command("grant-permission", "[options] <role name> <permission type> <key> [endkey]")
     .summary("Grant a permission on keys to a role")
@@ -68,7 +66,7 @@ const roleGrantPermission = () =>
       if (role === undefined || type === undefined || range.length === 0) {
         throw badArgs("role grant command requires role name, permission type, and key [endkey] as its argument");
       }
-      const permType = permissionTypes[type.toUpperCase()];
+      const permType = PermissionTypeInfo.numberOf[type.toUpperCase()];
       if (permType === undefined) throw badArgs(`invalid permission type: ${type}`);
       const { key, rangeEnd } = permissionRange(context.flags, range);
       const perm = { permType, key: toBytes(key), rangeEnd: toBytes(rangeEnd) };

@@ -14,13 +14,13 @@ import {
   writeLog,
 } from "@etcd-ts/cli";
 import type { Watcher } from "@etcd-ts/client";
-import type { Init, WatchCreateRequest, WatchResponse } from "@etcd-ts/client/wire";
+import { EventTypeInfo, type Init, type WatchCreateRequest, type WatchResponse } from "@etcd-ts/client/wire";
 import { childErrorText } from "../child-error.ts";
 import { type CommandContext, type Connected, type CtlClient, command } from "../context.ts";
 import { errorText } from "../errors.ts";
 import { INTERRUPTED, INVALID_INPUT } from "../exit.ts";
 import { keyRange } from "../keys.ts";
-import { enumName, eventNames } from "../print/answers.ts";
+import { enumName } from "../print/answers.ts";
 
 export const watch = () =>
   command("watch", "[options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]")
@@ -62,7 +62,7 @@ const CONFLICTING_KEY = `${BAD_COUNT} (found conflicting environment key)`;
 const NO_COMMAND = `${BAD_COUNT} (found separator --, but no commands)`;
 
 /** Keys from ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END. @throws ExitError if only the latter is set */
-function keysFromEnvironment(env: Readonly<Record<string, string | undefined>>): readonly string[] {
+function keysFromEnvironment(env: Io["env"]): readonly string[] {
   const key = env.ETCDCTL_WATCH_KEY ?? "";
   const end = env.ETCDCTL_WATCH_RANGE_END ?? "";
   if (key === "" && end !== "") {
@@ -140,7 +140,7 @@ async function follow(
     for (const event of command.length > 0 ? response.events : []) {
       const env = {
         ETCD_WATCH_REVISION: String(response.header?.revision ?? 0),
-        ETCD_WATCH_EVENT_TYPE: quote(enumName(eventNames, event.type)),
+        ETCD_WATCH_EVENT_TYPE: quote(enumName(EventTypeInfo, event.type)),
         ETCD_WATCH_KEY: quote(event.kv?.key ?? ""),
         ETCD_WATCH_VALUE: quote(event.kv?.value ?? ""),
       };

@@ -134,9 +134,5 @@ export function printOperation(format: Format, target: PrintTarget, { response }
   else if (response?.kind === "responseTxn") format.txn?.(target, response.value);
 }
 
-/** Go's names of alarm types, event types and permission types. */
-export const alarmNames: readonly string[] = ["NONE", "NOSPACE", "CORRUPT"];
-export const eventNames: readonly string[] = ["PUT", "DELETE"];
-export const permissionNames: readonly string[] = ["READ", "WRITE", "READWRITE"];
-
-export const enumName = (names: readonly string[], value: number): string => names[value] ?? String(value);
+/** Returns the name of an enum value as Go prints it. */
+export const enumName = ({ nameOf }: wire.EnumInfo, value: number): string => nameOf[value] ?? String(value);

@@ -1,15 +1,18 @@
 // The fields format: one `"Name" : value` per line, with strings quoted as in Go.
 import { quote } from "@etcd-ts/cli";
-import type { KeyValue, ResponseHeader } from "@etcd-ts/client/wire";
 import {
-  alarmNames,
+  AlarmTypeInfo,
+  EventTypeInfo,
+  type KeyValue,
+  PermissionTypeInfo,
+  type ResponseHeader,
+} from "@etcd-ts/client/wire";
+import {
   enumName,
-  eventNames,
   type Format,
   type HeaderOnly,
   type PagedRange,
   type PrintTarget,
-  permissionNames,
   printOperation,
   printRange,
 } from "./answers.ts";
@@ -72,7 +75,7 @@ export const fields: Format = {
   watch(target, { header, events }) {
     headerBlock(target, header);
     for (const event of events ?? []) {
-      field(target, "Type", enumName(eventNames, event.type));
+      field(target, "Type", enumName(EventTypeInfo, event.type));
       if (event.prevKv) kvBlock(target, "Prev", event.prevKv);
       if (event.kv) kvBlock(target, "", event.kv);
     }
@@ -137,7 +140,7 @@ export const fields: Format = {
     headerBlock(target, header);
     for (const { memberId, alarm } of alarms) {
       field(target, "MemberID", memberId);
-      field(target, "AlarmType", enumName(alarmNames, alarm));
+      field(target, "AlarmType", enumName(AlarmTypeInfo, alarm));
       target.out("\n");
     }
   },
@@ -145,7 +148,7 @@ export const fields: Format = {
   roleGet(target, { header, perm }) {
     headerBlock(target, header);
     for (const { permType, key, rangeEnd } of perm) {
-      field(target, "PermType", ` ${enumName(permissionNames, permType)}`);
+      field(target, "PermType", ` ${enumName(PermissionTypeInfo, permType)}`);
       field(target, "Key", quote(key));
       field(target, "RangeEnd", quote(rangeEnd));
     }

@@ -1,19 +1,41 @@
 // Go's JSON encoding of the responses: field names and order of the .proto files, zero values omitted, bytes in base64.
 import { hexId } from "@etcd-ts/cli";
-import type * as wire from "@etcd-ts/client/wire";
+import * as wire from "@etcd-ts/client/wire";
 import { encodeJson, type Json, type JsonObject, omitEmpty } from "../go/json.ts";
-import type { Answers, Format, HeaderOnly, PagedRange, PrintTarget } from "./answers.ts";
+import type { Answers, Format, PagedRange, PrintTarget } from "./answers.ts";
 
-const headerFields = (header: wire.ResponseHeader | undefined) => ({
-  cluster_id: omitEmpty(header?.clusterId ?? 0n),
-  member_id: omitEmpty(header?.memberId ?? 0n),
-  revision: omitEmpty(header?.revision ?? 0),
-  raft_term: omitEmpty(header?.raftTerm ?? 0),
-});
+/** Returns the fields of a message that are not empty. */
+function messageJson(codec: Pick<wire.Codec<unknown>, "fields">, message: object): JsonObject {
+  if (codec === wire.KeyValue) return kvJson(message as wire.KeyValue);
+  if (codec === wire.ResponseOp) return operationJson(message as wire.ResponseOp);
+  const json: Record<string, Json | undefined> = {};
+  for (const field of codec.fields) {
+    const value = (message as Record<string, unknown>)[field.key];
+    if (value !== undefined) json[field.name] = omitEmpty(fieldJson(field, value));
+  }
+  return json;
+}
 
-export const headerJson = (header: wire.ResponseHeader | undefined): Json | undefined => header && headerFields(header);
+function fieldJson({ message, isRepeated }: wire.FieldInfo, value: unknown): Json {
+  if (!message) return value as Json;
+  const convert = (each: object): Json => messageJson(message(), each);
+  return isRepeated ? (value as object[]).map(convert) : convert(value as object);
+}
 
-export const kvJson = (kv: wire.KeyValue): Json => ({
+/** Go wraps the chosen field of a oneof in an object. */
+function operationJson({ response }: wire.ResponseOp): JsonObject {
+  const field = wire.ResponseOp.fields.find(({ key }) => key === response?.kind);
+  return { Response: field ? { [field.name]: fieldJson(field, response?.value) } : null };
+}
+
+/** Returns the converter for one type of message. */
+const jsonBy =
+  <T extends object>(codec: wire.Codec<T>) =>
+  (message: T): JsonObject =>
+    messageJson(codec, message);
+
+/** Faster than `messageJson`: a range may have millions of keys. */
+export const kvJson = (kv: wire.KeyValue): JsonObject => ({
   key: omitEmpty(kv.key),
   create_revision: omitEmpty(kv.createRevision),
   mod_revision: omitEmpty(kv.modRevision),
@@ -22,82 +44,19 @@ export const kvJson = (kv: wire.KeyValue): Json => ({
   lease: omitEmpty(kv.lease),
 });
 
-/** Returns the fields of a message without the empty ones. */
-const message = (fields: JsonObject): JsonObject =>
-  Object.fromEntries(Object.entries(fields).map(([name, value]) => [name, omitEmpty(value ?? null)]));
-
-/** Returns a message whose first field is the header of a response. */
-const withHeader = ({ header }: HeaderOnly, fields?: JsonObject): Json =>
-  message({ header: headerJson(header), ...fields });
-
-const rangeJson = (r: wire.RangeResponse): Json =>
-  withHeader(r, { kvs: r.kvs.map(kvJson), more: r.more, count: r.count });
-
-const putJson = (r: wire.PutResponse): Json => withHeader(r, { prev_kv: r.prevKv && kvJson(r.prevKv) });
-
-const deleteJson = (r: wire.DeleteRangeResponse): Json =>
-  withHeader(r, { deleted: r.deleted, prev_kvs: r.prevKvs.map(kvJson) });
-
-const txnJson = (r: wire.TxnResponse): Json =>
-  withHeader(r, { succeeded: r.succeeded, responses: r.responses.map(responseOpJson) });
-
-function responseOpJson({ response }: wire.ResponseOp): Json {
-  switch (response?.kind) {
-    case "responseRange":
-      return { Response: { response_range: rangeJson(response.value) } };
-    case "responsePut":
-      return { Response: { response_put: putJson(response.value) } };
-    case "responseDeleteRange":
-      return { Response: { response_delete_range: deleteJson(response.value) } };
-    case "responseTxn":
-      return { Response: { response_txn: txnJson(response.value) } };
-    case undefined:
-      return { Response: null };
-  }
-}
-
-export const eventJson = (event: wire.Event): Json => ({
-  type: omitEmpty(event.type),
-  kv: event.kv && kvJson(event.kv),
-  prev_kv: event.prevKv && kvJson(event.prevKv),
-});
-
-export const memberJson = ({ id, name, peerUrls, clientUrls, isLearner }: wire.Member): Json =>
-  message({ ID: id, name, peerURLs: peerUrls, clientURLs: clientUrls, isLearner });
-
-const statusJson = (r: wire.StatusResponse): Json =>
-  withHeader(r, {
-    version: r.version,
-    dbSize: r.dbSize,
-    leader: r.leader,
-    raftIndex: r.raftIndex,
-    raftTerm: r.raftTerm,
-    raftAppliedIndex: r.raftAppliedIndex,
-    errors: r.errors,
-    dbSizeInUse: r.dbSizeInUse,
-    isLearner: r.isLearner,
-    // Only members since 3.6 send the following fields.
-    storageVersion: r.storageVersion,
-    dbSizeQuota: r.dbSizeQuota,
-    downgradeInfo:
-      r.downgradeInfo && message({ enabled: r.downgradeInfo.enabled, targetVersion: r.downgradeInfo.targetVersion }),
-  });
-
-/** Only members since 3.6 send `hash_revision`. */
-const hashJson = (r: wire.HashKVResponse): Json =>
-  withHeader(r, { hash: r.hash, compact_revision: r.compactRevision, hash_revision: r.hashRevision });
-
-const permissionJson = ({ permType, key, rangeEnd }: wire.Permission): Json =>
-  message({ permType, key, range_end: rangeEnd });
-
-const members = (r: wire.MemberListResponse): Json => withHeader(r, { members: r.members.map(memberJson) });
+export const eventJson = jsonBy(wire.Event);
+export const memberJson = jsonBy(wire.Member);
+const statusJson = jsonBy(wire.StatusResponse);
+const hashJson = jsonBy(wire.HashKVResponse);
+export const headerJson = (header: wire.ResponseHeader | undefined): JsonObject | undefined =>
+  header && messageJson(wire.ResponseHeader, header);
 
 /** Converts responses to JSON values; `hex` prints the IDs of a member list as hexadecimal strings. */
 export const jsonOf: { readonly [K in keyof Answers]: (answer: Answers[K], hex: boolean) => Json } = {
-  get: rangeJson,
-  put: putJson,
-  del: deleteJson,
-  txn: txnJson,
+  get: jsonBy(wire.RangeResponse),
+  put: jsonBy(wire.PutResponse),
+  del: jsonBy(wire.DeleteRangeResponse),
+  txn: jsonBy(wire.TxnResponse),
   watch: (r) => ({
     Header: headerJson(r.header) ?? {},
     Events: r.events ? r.events.map(eventJson) : null,
@@ -108,36 +67,35 @@ export const jsonOf: { readonly [K in keyof Answers]: (answer: Answers[K], hex: 
   history: eventJson,
   preview: eventJson,
   changed: ({ put, deleted, conflicts }) => ({ put, deleted, conflicts }),
-  leaseGrant: (r) => ({ ...headerFields(r.header), ID: r.id, TTL: r.ttl, Error: r.error }),
-  leaseRevoke: (r) => withHeader(r),
-  leaseKeepAlive: (r) => ({ ...headerFields(r.header), ID: r.id, TTL: r.ttl }),
+  leaseGrant: (r) => ({ ...headerJson(r.header), ID: r.id, TTL: r.ttl, Error: r.error }),
+  leaseRevoke: jsonBy(wire.LeaseRevokeResponse),
+  leaseKeepAlive: (r) => ({ ...headerJson(r.header), ID: r.id, TTL: r.ttl }),
   leaseTimeToLive: (r) => ({
-    ...headerFields(r.header),
+    ...headerJson(r.header),
     id: r.id,
     ttl: r.ttl,
     "granted-ttl": r.grantedTtl,
     keys: r.keys.length === 0 ? null : r.keys,
   }),
-  leaseList: (r) => ({ ...headerFields(r.header), leases: r.leases.map(({ id }) => ({ id })) }),
-  memberAdd: (r) => withHeader(r, { member: r.member && memberJson(r.member), members: r.members.map(memberJson) }),
-  memberUpdate: members,
-  memberRemove: members,
-  memberPromote: members,
-  memberList: (r, hex) => (hex ? hexMemberList(r) : members(r)),
+  leaseList: (r) => ({ ...headerJson(r.header), leases: r.leases.map(({ id }) => ({ id })) }),
+  memberAdd: jsonBy(wire.MemberAddResponse),
+  memberUpdate: jsonBy(wire.MemberUpdateResponse),
+  memberRemove: jsonBy(wire.MemberRemoveResponse),
+  memberPromote: jsonBy(wire.MemberPromoteResponse),
+  memberList: (r, hex) => (hex ? hexMemberList(r) : messageJson(wire.MemberListResponse, r)),
   endpointHealth: (all) =>
     all.map(({ endpoint, health, took, error }) => ({ endpoint, health, took, error: omitEmpty(error) })),
   endpointStatus: (all) => all.map(({ endpoint, status }) => ({ Endpoint: endpoint, Status: statusJson(status) })),
   endpointHash: (all) => all.map(({ endpoint, hash }) => ({ Endpoint: endpoint, HashKV: hashJson(hash) })),
-  alarm: (r) =>
-    withHeader(r, { alarms: r.alarms.map(({ memberId, alarm }) => message({ memberID: memberId, alarm })) }),
-  moveLeader: (r) => withHeader(r),
-  downgrade: (r) => withHeader(r, { version: r.version }),
-  authStatus: (r) => withHeader(r, { enabled: r.enabled, authRevision: r.authRevision }),
-  authChange: (r) => withHeader(r),
-  userGet: (r) => withHeader(r, { roles: r.roles }),
-  userList: (r) => withHeader(r, { users: r.users }),
-  roleGet: (r) => withHeader(r, { perm: r.perm.map(permissionJson) }),
-  roleList: (r) => withHeader(r, { roles: r.roles }),
+  alarm: jsonBy(wire.AlarmResponse),
+  moveLeader: jsonBy(wire.MoveLeaderResponse),
+  downgrade: jsonBy(wire.DowngradeResponse),
+  authStatus: jsonBy(wire.AuthStatusResponse),
+  authChange: (r) => ({ header: headerJson(r.header) }),
+  userGet: jsonBy(wire.AuthUserGetResponse),
+  userList: jsonBy(wire.AuthUserListResponse),
+  roleGet: jsonBy(wire.AuthRoleGetResponse),
+  roleList: jsonBy(wire.AuthRoleListResponse),
   report: ({ json }) => json,
 };
 

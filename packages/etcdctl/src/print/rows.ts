@@ -1,7 +1,8 @@
 // Rows for the table format, which draws them, and for the simple format, which joins their columns with commas.
 import { hexId, humanBytes } from "@etcd-ts/cli";
 import type { Rows } from "@etcd-ts/cli/table";
-import { type Answers, alarmNames, type EndpointStatus, enumName } from "./answers.ts";
+import { AlarmTypeInfo } from "@etcd-ts/client/wire";
+import { type Answers, type EndpointStatus, enumName } from "./answers.ts";
 
 export const memberRows = ({ members }: Answers["memberList"]): Rows => ({
   header: ["ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner"],
@@ -71,5 +72,5 @@ export const hashRows = (list: Answers["endpointHash"]): Rows => ({
 /** Formats an alarm as Go prints the message, including the trailing blank. */
 export const alarmText = (alarm: { readonly memberId: bigint; readonly alarm: number }): string => {
   const member = alarm.memberId === 0n ? "" : `memberID:${alarm.memberId} `;
-  return alarm.alarm === 0 ? member : `${member}alarm:${enumName(alarmNames, alarm.alarm)} `;
+  return alarm.alarm === 0 ? member : `${member}alarm:${enumName(AlarmTypeInfo, alarm.alarm)} `;
 };

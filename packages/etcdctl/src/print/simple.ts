@@ -3,12 +3,18 @@
 import { blankHex16, fromBytes, hex16, hexId, noColors } from "@etcd-ts/cli";
 import type { Rows } from "@etcd-ts/cli/table";
 import { prefixRangeEnd } from "@etcd-ts/client";
-import { type Event, EventType, type KeyValue, type Permission, PermissionType } from "@etcd-ts/client/wire";
+import {
+  type Event,
+  EventType,
+  EventTypeInfo,
+  type KeyValue,
+  type Permission,
+  PermissionType,
+} from "@etcd-ts/client/wire";
 import { keyCountText } from "../keys.ts";
 import {
   type Answers,
   enumName,
-  eventNames,
   type Format,
   type HeaderOnly,
   type PagedRange,
@@ -48,7 +54,7 @@ export const simple: Format = {
   },
   watch(target, { events }) {
     for (const event of events ?? []) {
-      const name = enumName(eventNames, event.type);
+      const name = enumName(EventTypeInfo, event.type);
       target.out(`${event.type === EventType.Delete ? target.colors.bad(name) : target.colors.good(name)}\n`);
       if (event.prevKv) keyValue(target, event.prevKv);
       if (event.kv) keyValue(target, event.kv);
