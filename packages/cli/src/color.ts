@@ -15,13 +15,9 @@ export interface Colors {
 const same = (text: string): string => text;
 export const noColors: Colors = { name: same, good: same, bad: same, faint: same };
 
-/** Decides from --color, NO_COLOR and TERM whether to colour a stream's output. */
-export function wantsColors(choice: string, isTerminal: boolean, env: Io["env"]): boolean {
-  if (choice === "always") return true;
-  return choice === "auto" && isTerminal && !env.NO_COLOR && env.TERM !== "dumb";
-}
-
-export async function openColors(isWanted: boolean): Promise<Colors> {
+/** Returns the colours for a stream, as chosen by --color, NO_COLOR and TERM. */
+export async function openColors(choice: string, isTerminal: boolean, env: Io["env"]): Promise<Colors> {
+  const isWanted = choice === "always" || (choice === "auto" && isTerminal && !env.NO_COLOR && env.TERM !== "dumb");
   if (!isWanted) return noColors;
   const { Chalk } = await import("chalk");
   const chalk = new Chalk({ level: 1 });

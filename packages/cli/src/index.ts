@@ -1,5 +1,5 @@
 export { onlyArgument, parseArgument } from "./arguments.ts";
-export { type Colors, noColors, openColors, wantsColors } from "./color.ts";
+export { type Colors, noColors, openColors } from "./color.ts";
 export { type AnyCommand, Command, FlagError, type Program, UnknownCommandError } from "./command.ts";
 export {
   type Candidates,

@@ -1,10 +1,11 @@
 // Discovers endpoints from the DNS SRV records `_etcd-client-ssl[-NAME]._tcp.DOMAIN` (https) and
 // `_etcd-client[-NAME]._tcp.DOMAIN`.
 import dns from "node:dns/promises";
+import { ERROR, ExitError } from "@etcd-ts/cli";
 
 /**
  * Returns the endpoints. Host names keep their trailing dot, as in the Go tool's output.
- * @throws Error if there are no records of either kind
+ * @throws ExitError if there are no records of either kind
  */
 export async function discoverEndpoints(
   domain: string,
@@ -33,6 +34,6 @@ export async function discoverEndpoints(
       problems.push(`lookup ${record}${where}: ${reason}`);
     }
   }
-  if (problems.length === kinds.length) throw new Error(`dns lookup errors: ${problems.join(" and ")}`);
+  if (problems.length === kinds.length) throw new ExitError(ERROR, `dns lookup errors: ${problems.join(" and ")}`);
   return endpoints;
 }

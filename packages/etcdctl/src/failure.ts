@@ -14,7 +14,6 @@ import {
   plainText,
   shortUsage,
   UnknownCommandError,
-  wantsColors,
 } from "@etcd-ts/cli";
 import { Code, codeName } from "@etcd-ts/client/wire";
 import type { Finding } from "./diagnose.ts";
@@ -64,7 +63,7 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
     io.err.write(`${JSON.stringify(object)}\n`);
     return exitCode;
   }
-  const colors = await openColors(wantsColors(flags?.string("color") ?? "auto", io.err.isTerminal, io.env));
+  const colors = await openColors(flags?.string("color") ?? "auto", io.err.isTerminal, io.env);
   const label = colors.bad("Error:");
   const isUsageError = error instanceof UnknownCommandError || error instanceof FlagError;
   if (isUsageError && isPerson(io)) {
@@ -104,7 +103,7 @@ export async function explainOutage(io: Io, color: string, trace: Trace): Promis
   const found = await findings(trace);
   if (found.length === 0 || found.includes(undefined)) return;
   trace.isExplained = true;
-  const colors = await openColors(wantsColors(color, io.err.isTerminal, io.env));
+  const colors = await openColors(color, io.err.isTerminal, io.env);
   io.err.write("Waiting for a usable endpoint:\n");
   writeFindings(io, colors, found);
 }

@@ -10,7 +10,6 @@ import {
   sortedByName,
   type TerminalHelpOptions,
   terminalHelp,
-  wantsColors,
 } from "@etcd-ts/cli";
 import type { CommandContext } from "./context.ts";
 import { version } from "./version.ts";
@@ -48,7 +47,7 @@ export async function printHelp(io: Io, command: EtcdctlCommand): Promise<void> 
 }
 
 export async function helpOptions({ env, out }: Io, command: EtcdctlCommand): Promise<TerminalHelpOptions> {
-  const colors = await openColors(wantsColors(new Flags(command).string("color"), out.isTerminal, env));
+  const colors = await openColors(new Flags(command).string("color"), out.isTerminal, env);
   return { columns: out.columns ?? 80, colors, groups };
 }
 

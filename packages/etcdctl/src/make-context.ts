@@ -1,6 +1,6 @@
 // Creates a command's context: clients and printers, configured by the global flags when the command requests them.
 
-import { type Command, type Flags, type Io, type Output, openColors, wantsColors } from "@etcd-ts/cli";
+import { type Command, type Flags, type Io, type Output, openColors } from "@etcd-ts/cli";
 import type { Client, ClientOptions, TlsOptions } from "@etcd-ts/client";
 import { logAttempt } from "./attempt-log.ts";
 import type { CallClient, CommandContext, Connected, ConnectOptions } from "./context.ts";
@@ -53,7 +53,7 @@ export function makeContext(
   let login: Promise<Credentials | undefined> | undefined;
   const printer = async (): Promise<Printer> => {
     const { out, err } = io;
-    const colorsOf = ({ isTerminal }: Output) => openColors(wantsColors(flags.string("color"), isTerminal, io.env));
+    const colorsOf = ({ isTerminal }: Output) => openColors(flags.string("color"), isTerminal, io.env);
     const [colors, errColors] = [await colorsOf(out), await colorsOf(err)];
     return openPrinter(flags.string("write-out"), { hex: flags.bool("hex"), out, err, colors, errColors });
   };

@@ -65,7 +65,7 @@ export class Metrics {
 
   /** Returns the values that a label has, in the page's order. */
   labelsOf(name: string, label: string): readonly string[] {
-    return [...new Set((this.#series.get(name) ?? []).flatMap(({ labels }) => labels[label] ?? []))];
+    return [...this.valuesBy(label, name).keys()];
   }
 
   /** Returns the sum of the histograms that have all of these labels; undefined if there are none. */

@@ -142,9 +142,7 @@ export async function endpointsFromFlags(flags: Flags, io: Io): Promise<readonly
   const domain = flags.string("discovery-srv");
   if (domain === "") return flags.list("endpoints");
   const { discoverEndpoints } = await import("./discovery.ts");
-  const found = await discoverEndpoints(domain, flags.string("discovery-srv-name")).catch((error: unknown) => {
-    throw new ExitError(ERROR, error instanceof Error ? error.message : String(error), { cause: error });
-  });
+  const found = await discoverEndpoints(domain, flags.string("discovery-srv-name"));
   const kept = found.filter((endpoint) => {
     const isIgnored = !flags.bool("insecure-discovery") && endpoint.startsWith("http://");
     if (isIgnored) io.err.write(`ignoring discovered insecure endpoint "${endpoint}"\n`);

@@ -1,5 +1,5 @@
 // Prints help. On a terminal, the commands are listed in groups. Otherwise the help has cobra's layout.
-import { type Command, type CommandGroup, openColors, terminalHelp, usageText, wantsColors } from "@etcd-ts/cli";
+import { type Command, type CommandGroup, openColors, terminalHelp, usageText } from "@etcd-ts/cli";
 import type { CommandContext, ToolIo } from "./context.ts";
 
 const groups: readonly CommandGroup[] = [
@@ -12,6 +12,6 @@ export async function printHelp({ env, out }: ToolIo, command: Command<CommandCo
     out.write(usageText(command));
     return;
   }
-  const colors = await openColors(wantsColors("auto", true, env));
+  const colors = await openColors("auto", true, env);
   out.write(terminalHelp(command, { columns: out.columns ?? 80, colors, groups }));
 }

@@ -15,7 +15,6 @@ import {
   shortUsage,
   UnknownCommandError,
   usageText,
-  wantsColors,
   writeCandidates,
 } from "@etcd-ts/cli";
 import { OfflineFatal, offlineErrorText } from "@etcd-ts/server/storage";
@@ -54,7 +53,7 @@ export async function runCli(io: ToolIo): Promise<number> {
 }
 
 async function reportFailure(io: ToolIo, error: unknown, command: Command<CommandContext>): Promise<number> {
-  const colors = await openColors(wantsColors("auto", io.err.isTerminal, io.env));
+  const colors = await openColors("auto", io.err.isTerminal, io.env);
   const label = colors.bad("Error:");
   if (error instanceof ExitError) {
     if (!error.isReported) io.err.write(`${label} ${io.err.isTerminal ? plainText(error.message) : error.message}\n`);

@@ -27,7 +27,7 @@ ERROR     no answer for some
 });
 
 test("renderTable() colours good and bad cells without changing the layout", async () => {
-  const colors = await openColors(true);
+  const colors = await openColors("always", true, {});
   for (const columns of [undefined, 30]) {
     const text = renderTable(table, { colors, columns });
     expect(text).toContain("\x1b[32mtrue\x1b[39m");

@@ -1,8 +1,11 @@
-import { badArgs, ERROR, exitSilently, type Flags, flag } from "@etcd-ts/cli";
+import { badArgs, ERROR, exitSilently, type Flags, flag, type Output } from "@etcd-ts/cli";
 import { type DeleteRangeRequest, type Init, KV } from "@etcd-ts/client/wire";
 import { isConfirmed, shouldConfirm } from "../confirm.ts";
 import { type CommandContext, type Connected, command } from "../context.ts";
 import { keyCountText, type KeyRange, keyRange, rangeText, requireNotBoth, requireNoRangeFlag } from "../keys.ts";
+
+const RANGE_WARNING =
+  "In etcd v3.6, the operation will be suspended for a few seconds to provide the user time to verify range.\n";
 
 export const del = () =>
   command("del", "[options] <key> [range_end]")
@@ -18,7 +21,7 @@ export const del = () =>
     )
     .run(async (context, args) => {
       const { flags, io } = context;
-      const request = deleteRequest(flags, args, (line) => io.err.write(`${line}\n`));
+      const request = deleteRequest(flags, args, io.err);
       await using connected = await context.connect();
       const { client, printer, timeoutMs } = connected;
       const isRange = request.rangeEnd.length > 0;
@@ -28,14 +31,10 @@ export const del = () =>
 
 /**
  * Returns the request for the arguments and flags of `del`.
- * @param warn called with a warning if a range is deleted without --range
+ * @param err receives a warning if a range is deleted without --range
  * @throws ExitError
  */
-export function deleteRequest(
-  flags: Flags,
-  args: readonly string[],
-  warn: (line: string) => void,
-): KeyRange & Init<DeleteRangeRequest> {
+export function deleteRequest(flags: Flags, args: readonly string[], err: Output): KeyRange & Init<DeleteRangeRequest> {
   const [key, end] = args;
   if (key === undefined || args.length > 2) {
     throw badArgs("del command needs one argument as key and an optional argument as range_end");
@@ -45,9 +44,7 @@ export function deleteRequest(
   requireNotBoth(prefix, fromKey, "`--prefix` and `--from-key`");
   if (end !== undefined) {
     requireNoRangeFlag(prefix || fromKey);
-    if (!flags.bool("range")) {
-      warn("In etcd v3.6, the operation will be suspended for a few seconds to provide the user time to verify range.");
-    }
+    if (!flags.bool("range")) err.write(RANGE_WARNING);
   }
   return { ...keyRange(key, end, prefix, fromKey), prevKv: flags.bool("prev-kv") };
 }

@@ -102,9 +102,8 @@ async function lastDeletion(client: CtlClient, key: Uint8Array, before: number):
   let from = before + 1;
   for (let count = SEARCH_REVISIONS; from > 1; count *= SEARCH_GROWTH) {
     from = Math.max(1, from - count);
-    const found = await searchFrom(from);
-    if (found.deletion !== undefined) return found.deletion;
-    if (found.isOldest) return undefined;
+    const { deletion, isOldest } = await searchFrom(from);
+    if (deletion !== undefined || isOldest) return deletion;
   }
   return undefined;
 

@@ -5,11 +5,12 @@
 // copied again, and keys deleted at the source in the meantime are deleted at the destination. Only keys written at the
 // destination since the mirror started are deleted: the mirror did not write the older ones. With --rev above 1, such a
 // compaction is an error instead.
-import { badArgs, ERROR, ExitError, flag, onlyArgument, toBytes } from "@etcd-ts/cli";
+import { ERROR, ExitError, flag, onlyArgument, toBytes } from "@etcd-ts/cli";
 import { deleteOp, putOp, rangePages } from "@etcd-ts/client";
 import { EtcdError, type Event, EventType, KV } from "@etcd-ts/client/wire";
 import { type CtlClient, command } from "../context.ts";
-import { prefixRange } from "../keys.ts";
+import { groupConsecutive } from "../group.ts";
+import { prefixRange, requireNotBoth } from "../keys.ts";
 
 /** How often the number of copied keys is printed. */
 const REPORT_INTERVAL_MS = 30_000;
@@ -47,9 +48,7 @@ export const makeMirror = () =>
       await using destination = await context.connectToDestination(endpoint);
       await using connected = await context.connectFully();
       const destPrefix = flags.string("dest-prefix");
-      if (flags.bool("no-dest-prefix") && destPrefix !== "") {
-        throw badArgs("`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one");
-      }
+      requireNotBoth(destPrefix !== "", flags.bool("no-dest-prefix"), "`--dest-prefix` and `--no-dest-prefix`");
       const prefix = flags.string("prefix");
       const mirror = new Mirror({
         source: connected.client,
@@ -130,7 +129,7 @@ export class Mirror {
     for await (const { events, canceled, compactRevision, cancelReason } of watcher) {
       if (compactRevision > 0) return true;
       if (canceled) throw new ExitError(ERROR, cancelReason === "" ? "watch is canceled by the server" : cancelReason);
-      for (const same of byRevision(events)) await this.#write(same);
+      for (const same of groupConsecutive(events, isSameRevision)) await this.#write(same);
     }
     return false;
   }
@@ -171,15 +170,4 @@ export class Mirror {
   }
 }
 
-/** Groups consecutive events of the same revision. */
-function byRevision(events: readonly Event[]): Event[][] {
-  const groups: Event[][] = [];
-  let revision: number | undefined;
-  for (const event of events) {
-    const at = event.kv?.modRevision ?? 0;
-    if (at !== revision) groups.push([]);
-    revision = at;
-    groups.at(-1)?.push(event);
-  }
-  return groups;
-}
+const isSameRevision = (a: Event, b: Event): boolean => a.kv?.modRevision === b.kv?.modRevision;

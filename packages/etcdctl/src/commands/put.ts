@@ -42,7 +42,7 @@ export const put = () =>
 export async function putRequest(
   flags: Flags,
   args: readonly string[],
-  readValue: () => Promise<Uint8Array | undefined>,
+  readValue?: () => Promise<Uint8Array>,
 ): Promise<Init<PutRequest>> {
   const [key, argument] = args;
   const missing = badArgs("put command needs 1 argument and input from stdin or 2 arguments");
@@ -54,7 +54,7 @@ export async function putRequest(
   let value: Uint8Array = new Uint8Array(0);
   if (argument !== undefined) value = toBytes(argument);
   else if (!ignoreValue) {
-    value = (await readValue()) ?? value;
+    value = (await readValue?.()) ?? value;
     if (value.length === 0) throw missing;
   }
   return {

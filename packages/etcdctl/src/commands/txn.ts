@@ -4,6 +4,7 @@ import {
   FlagError,
   Flags,
   flag,
+  type Output,
   ParseError,
   parseInt64,
   quote,
@@ -51,13 +52,12 @@ export const txn = () =>
           items.push(await parse(line));
         }
       };
-      const writeError = (text: string): void => io.err.write(text);
       prompt("compares:");
       const compare = await readPart(parseCompare);
       prompt("success requests (get, put, del):");
-      const success = await readPart((line) => parseRequest(line, writeError));
+      const success = await readPart((line) => parseRequest(line, io.err));
       prompt("failure requests (get, put, del):");
-      const failure = await readPart((line) => parseRequest(line, writeError));
+      const failure = await readPart((line) => parseRequest(line, io.err));
       printer.print("txn", await client.call(KV.methods.txn, { compare, success, failure }));
     });
 
@@ -126,10 +126,10 @@ const requestCommands = { put, get, del };
 
 /**
  * Parses a get, put or del with its flags.
- * @param writeError receives warnings, and the usage if the flags are wrong
+ * @param err receives warnings, and the usage if the flags are wrong
  * @throws ExitError
  */
-async function parseRequest(line: string, writeError: (text: string) => void): Promise<Init<RequestOp>> {
+async function parseRequest(line: string, err: Output): Promise<Init<RequestOp>> {
   const words = splitWords(line);
   if (words === undefined) throw invalid("invalid syntax");
   if (words.length < 2) throw invalid(`invalid txn compare request: ${line}`);
@@ -145,19 +145,15 @@ async function parseRequest(line: string, writeError: (text: string) => void): P
     args = request.readFlags(rest);
   } catch (error) {
     if (!(error instanceof FlagError)) throw error;
-    writeError(`${usageText(request)}\n`);
+    err.write(`${usageText(request)}\n`);
     throw invalid(`invalid txn request: ${line}`);
   }
   switch (name) {
     case "get":
       return { request: { kind: "requestRange", value: rangeRequest(flags, args) } };
-    case "put": {
-      const value = await putRequest(flags, args, () => Promise.resolve(undefined));
-      return { request: { kind: "requestPut", value } };
-    }
-    case "del": {
-      const value = deleteRequest(flags, args, (warning) => writeError(`${warning}\n`));
-      return { request: { kind: "requestDeleteRange", value } };
-    }
+    case "put":
+      return { request: { kind: "requestPut", value: await putRequest(flags, args) } };
+    case "del":
+      return { request: { kind: "requestDeleteRange", value: deleteRequest(flags, args, err) } };
   }
 }

@@ -1,4 +1,4 @@
-import { exitSilently, flag, openColors, wantsColors } from "@etcd-ts/cli";
+import { exitSilently, flag, openColors } from "@etcd-ts/cli";
 import { verifyDataDir } from "@etcd-ts/server/storage";
 import { command } from "../context.ts";
 import { LOST, REPAIRABLE } from "../exit.ts";
@@ -24,7 +24,7 @@ export const verify = () =>
         verifyDataDir({ dataDir: flags.string("data-dir"), walDir: flags.string("wal-dir"), onProgress }),
       );
       const { verdict, findings, omitted, hash, memberId, clusterId, ...rest } = found;
-      const colors = await openColors(wantsColors("auto", io.out.isTerminal, io.env));
+      const colors = await openColors("auto", io.out.isTerminal, io.env);
       const tone = verdict === "clean" ? "good" : "bad";
       const hashText = hash === undefined ? "" : hash.toString(16);
       const lines = findings.map(

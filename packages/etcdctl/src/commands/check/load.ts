@@ -5,14 +5,9 @@ import { errorText } from "../../errors.ts";
 import { INVALID_INPUT } from "../../exit.ts";
 import { prefixRange } from "../../keys.ts";
 
-const sizes = [
-  ["s", "small"],
-  ["m", "medium"],
-  ["l", "large"],
-  ["xl", "xLarge"],
-] as const;
-
-type Size = (typeof sizes)[number][0];
+const longNames = { s: "small", m: "medium", l: "large", xl: "xLarge" };
+type Size = keyof typeof longNames;
+const sizes = Object.keys(longNames) as Size[];
 
 /**
  * A load: `limit` is puts per second for `perf` and total puts for `datascale`; `clients` is the number of concurrent
@@ -32,7 +27,7 @@ const CLEAN_UP_TIMEOUT_MS = 30_000;
 export const loadFlags = (prefix: string): Flag[] => [
   flag.string("load", "size of the load: s(small), m(medium), l(large) or xl(xLarge)", {
     default: "s",
-    values: ["s", "m", "l", "xl"],
+    values: sizes,
   }),
   flag.string("prefix", "prefix of the keys that the check writes", { default: prefix }),
   flag.bool("auto-compact", "compact the revisions of the check afterwards"),
@@ -77,7 +72,7 @@ export class LoadTest implements AsyncDisposable {
   /** @throws ExitError 4 for an unknown --load */
   constructor(context: CommandContext, loads: Loads) {
     const given = context.flags.string("load");
-    const size = sizes.find(([short, long]) => given === short || given === long)?.[0];
+    const size = sizes.find((short) => given === short || given === longNames[short]);
     if (!size) throw new ExitError(BAD_FEATURE, `unknown load option ${given}`);
     this.load = loads[size];
     this.#context = context;

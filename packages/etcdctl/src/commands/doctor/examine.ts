@@ -123,19 +123,17 @@ async function takeSample(
 type PageSample = Pick<Sample, "metrics" | "metricsProblem" | "clock">;
 
 async function readPage(url: string, { tls, timeoutMs }: Pick<Connected, "tls" | "timeoutMs">): Promise<PageSample> {
-  const failed = (reason: string): PageSample => {
-    return { metrics: undefined, metricsProblem: `${url}: ${reason}`, clock: undefined };
-  };
   const sentMs = Date.now();
+  let clock: Range | undefined;
   try {
     const { status, text, date } = await fetchPage(url, tls, timeoutMs);
-    const clock = date === undefined ? undefined : clockRange({ sentMs, receivedMs: Date.now(), date });
+    if (date !== undefined) clock = clockRange({ sentMs, receivedMs: Date.now(), date });
+    if (status !== 200) throw new Error(`HTTP status ${status}`);
     const metrics = new Metrics(text);
-    if (status !== 200) return { ...failed(`HTTP status ${status}`), clock };
-    if (metrics.labelsOf(SERVER_ID, "server_id").length === 0) return { ...failed("not an etcd metrics page"), clock };
+    if (metrics.labelsOf(SERVER_ID, "server_id").length === 0) throw new Error("not an etcd metrics page");
     return { metrics, metricsProblem: "", clock };
   } catch (error) {
-    return failed((error as Error).message);
+    return { metrics: undefined, metricsProblem: `${url}: ${(error as Error).message}`, clock };
   }
 }
 

@@ -1,4 +1,4 @@
-import { badArgs, ERROR, exitSilently, flag, openColors, startProgress, wantsColors } from "@etcd-ts/cli";
+import { badArgs, ERROR, exitSilently, flag, openColors, startProgress } from "@etcd-ts/cli";
 import { command } from "../../context.ts";
 import { checks } from "./checks/index.ts";
 import { examine } from "./examine.ts";
@@ -30,7 +30,7 @@ export const doctor = () =>
       const progress = await startProgress(io, "measuring the members");
       const examination = await examine(context, intervalMs).finally(() => progress.stop());
       const findings = bySeverity(checks.flatMap((check) => check(examination)));
-      const colors = await openColors(wantsColors(flags.string("color"), io.out.isTerminal, io.env));
+      const colors = await openColors(flags.string("color"), io.out.isTerminal, io.env);
       const text = pageText(examination, findings, colors);
       printer.print("report", { text, json: pageJson(examination, findings) });
       if (findings.some(({ severity }) => severity === "problem"))

@@ -1,6 +1,7 @@
 // Prints the result on one page of 80 columns, or as JSON for a ticket.
 import { alignColumns, type Colors, hexId, percent, wrap } from "@etcd-ts/cli";
 import { type Json, mapLeaves } from "../../go/json.ts";
+import { groupConsecutive } from "../../group.ts";
 import { measuredSteps, medianReadMs, ROUND_TRIP } from "./checks/latency.ts";
 import { type Examination, isLeader, type MemberMeasurements, quotaOf, type Timing, timing } from "./measurements.ts";
 import { type Finding, formatMs } from "./finding.ts";
@@ -14,28 +15,15 @@ export function pageText(examination: Examination, findings: readonly Finding[],
   return withoutSecrets(
     [
       `${problems.length > 0 ? colors.bad(verdict) : colors.good(verdict)}\n`,
-      ...groupSimilar(findings).map((similar) => paragraph(similar, colors)),
+      ...groupConsecutive(findings, isSimilar).map((similar) => paragraph(similar, colors)),
       `\n${measurementsTable(examination)}`,
       ...(unchecked.length > 0 ? ["\nNot checked:\n", ...unchecked] : []),
     ].join(""),
   );
 }
 
-/** Groups consecutive findings with the same step, severity, source and next command. */
-function groupSimilar(findings: readonly Finding[]): readonly (readonly Finding[])[] {
-  const groups: Finding[][] = [];
-  for (const finding of findings) {
-    const [other] = groups.at(-1) ?? [];
-    const isSimilar =
-      other?.step === finding.step &&
-      other.severity === finding.severity &&
-      other.source === finding.source &&
-      other.next === finding.next;
-    if (isSimilar) groups.at(-1)?.push(finding);
-    else groups.push([finding]);
-  }
-  return groups;
-}
+const isSimilar = (a: Finding, b: Finding): boolean =>
+  a.step === b.step && a.severity === b.severity && a.source === b.source && a.next === b.next;
 
 function paragraph(similar: readonly Finding[], colors: Colors): string {
   const [{ step, severity, source, next }] = similar as [Finding];

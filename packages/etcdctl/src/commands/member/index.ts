@@ -1,7 +1,7 @@
 import { badArgs, flag } from "@etcd-ts/cli";
 import { Cluster } from "@etcd-ts/client/wire";
 import { consistencyFlag, isSerializable } from "../../consistency.ts";
-import { command } from "../../context.ts";
+import { type CommandContext, command } from "../../context.ts";
 import { memberAdd } from "./add.ts";
 import { checkedUrls, memberId } from "./arguments.ts";
 import { memberReplace } from "./replace.ts";
@@ -17,13 +17,7 @@ const memberRemove = () =>
     .summary("Remove a member")
     .examples("etcdctl member remove c89feb932daef420")
     .completes("member")
-    .run(async (context, args) => {
-      const id = memberId(args);
-      await using connected = await context.connect();
-      const { client, printer, timeoutMs } = connected;
-      const response = await client.call(Cluster.methods.memberRemove, { id }, { timeoutMs });
-      printer.print("memberRemove", { ...response, id });
-    });
+    .run((context, args) => changeMember(context, "memberRemove", memberId(args)));
 
 const memberUpdate = () =>
   command("update", "<memberID> [options]")
@@ -60,10 +54,10 @@ const memberPromote = () =>
     .summary("Promote a learner to a voting member")
     .examples("etcdctl member promote c89feb932daef420")
     .completes("member")
-    .run(async (context, args) => {
-      const id = memberId(args);
-      await using connected = await context.connect();
-      const { client, printer, timeoutMs } = connected;
-      const response = await client.call(Cluster.methods.memberPromote, { id }, { timeoutMs });
-      printer.print("memberPromote", { ...response, id });
-    });
+    .run((context, args) => changeMember(context, "memberPromote", memberId(args)));
+
+async function changeMember(context: CommandContext, kind: "memberRemove" | "memberPromote", id: bigint) {
+  await using connected = await context.connect();
+  const { client, printer, timeoutMs } = connected;
+  printer.print(kind, { ...(await client.call(Cluster.methods[kind], { id }, { timeoutMs })), id });
+}

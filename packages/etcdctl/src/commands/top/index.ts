@@ -52,7 +52,7 @@ export const top = () =>
       const refresh = refresher(io, new Poller(io, connected, targets), sampler);
       const viewBy = (state: State, order: Order): View => viewOf(state, { flags, root, order });
       if (printer.format === "simple" && io.out.isTerminal && io.env["TERM"] !== "dumb" && !flags.bool("once")) {
-        return await showLive(context, { intervalMs, refresh, viewOf: viewBy });
+        return await showLive(context, intervalMs, refresh, viewBy);
       }
       await refresh();
       await delay(intervalMs);

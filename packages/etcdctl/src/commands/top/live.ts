@@ -1,6 +1,6 @@
 // Shows the state on the whole terminal until the user quits.
 import { setTimeout as delay } from "node:timers/promises";
-import { type Colors, openColors, wantsColors } from "@etcd-ts/cli";
+import { type Colors, openColors } from "@etcd-ts/cli";
 import { aborted } from "../../aborted.ts";
 import type { CommandContext } from "../../context.ts";
 import { type Line, screenLines, type View } from "./layout.ts";
@@ -10,18 +10,14 @@ const orders: Readonly<Record<string, Order>> = { w: "writes", b: "bytes", n: "n
 const CTRL_C = "\x03";
 const QUIT_KEYS: readonly string[] = ["q", CTRL_C];
 
-export interface LiveOptions {
-  readonly intervalMs: number;
-  readonly refresh: () => Promise<State>;
-  readonly viewOf: (state: State, order: Order) => View;
-}
-
 /** Redraws the screen after each refresh, key press and terminal resize. */
 export async function showLive(
   { flags, io }: CommandContext,
-  { intervalMs, refresh, viewOf }: LiveOptions,
+  intervalMs: number,
+  refresh: () => Promise<State>,
+  viewOf: (state: State, order: Order) => View,
 ): Promise<void> {
-  const colors = await openColors(wantsColors(flags.string("color"), true, io.env));
+  const colors = await openColors(flags.string("color"), true, io.env);
   const stop = new AbortController();
   let order: Order = "writes";
   let state: State | undefined;
