@@ -38,16 +38,6 @@ import { systemRandom } from "./lib/random.ts";
 import { ETCD_VERSION, OWN_VERSION } from "./lib/version.ts";
 import { openLogger, stderrLogger, type ZapLogger } from "./log-output.ts";
 
-/** Ends the process with an exit code. The reason has already been reported. */
-class Exit extends Error {
-  readonly code: number;
-
-  constructor(code: number) {
-    super(`exit ${code}`);
-    this.code = code;
-  }
-}
-
 /** etcd refuses to start if the open-file limit is at or below this value. */
 const RESERVED_FILES = 150;
 
@@ -73,18 +63,18 @@ async function collectFlags(args: readonly string[], logger: ZapLogger): Promise
   if (isHelp) {
     process.stderr.write(USAGE);
     process.stdout.write(flagsText());
-    throw new Exit(0);
+    process.exit(0);
   }
   if (rest.length > 0) throw new ConfigError(`'${rest[0]}' is not a valid flag`);
   if (flags.bool("version")) {
     printVersion();
-    throw new Exit(0);
+    process.exit(0);
   }
   const file = flags.text("config-file") || process.env[envName("config-file")] || "";
   if (file !== "") return { flags: await readConfigFile(file), file };
   applyEnvironment(flags, process.env, (level, message, fields) => {
     logger[level](message, fields);
-    if (level === "fatal") throw new Exit(1);
+    if (level === "fatal") process.exit(1);
   });
   for (const side of ["read", "write"]) {
     if (flags.number(`raft-${side}-timeout`) < 5000) logger.info(`raft-${side}-timeout increased to minimum value: 5s`);
@@ -101,7 +91,7 @@ function identifyDataDir(dataDir: string, logger: ZapLogger): "member" | "proxy"
     if ((error as NodeJS.ErrnoException).code === "ENOENT") return "empty";
     const operation = statSync(dataDir, { throwIfNoEntry: false })?.isFile() ? "readdirent" : "open";
     logger.fatal("failed to list data directory", { dir: dataDir, error: fileErrorText(operation, dataDir, error) });
-    throw new Exit(1);
+    process.exit(1);
   }
   for (const name of names) {
     if (name !== "member" && name !== "proxy") {
@@ -110,7 +100,7 @@ function identifyDataDir(dataDir: string, logger: ZapLogger): "member" | "proxy"
   }
   if (names.includes("member") && names.includes("proxy")) {
     logger.fatal("invalid datadir; both member and proxy directories exist");
-    throw new Exit(1);
+    process.exit(1);
   }
   return names.includes("member") ? "member" : names.includes("proxy") ? "proxy" : "empty";
 }
@@ -138,19 +128,18 @@ async function configure(argv: readonly string[]): Promise<{ flags: FlagSet; log
     logger.info("Running: ", { args: hideSecretArguments(argv) });
     return { flags, logger };
   } catch (error) {
-    if (error instanceof Exit) throw error;
     if (error instanceof UsageError) {
       process.stderr.write(`${error.message}\n${USAGE}`);
-      throw new Exit(2);
+      process.exit(2);
     }
     if (error instanceof SetupError) {
       process.stderr.write(`${error.message}\n`);
-      throw new Exit(error.exitCode);
+      process.exit(error.exitCode);
     }
     logger.info("Running: ", { args: hideSecretArguments(argv) });
     logger.warn("failed to verify flags", { error });
     if ((error as Error).message === UNSET_ADVERTISE) logger.warn("advertise client URLs are not set", { error });
-    throw new Exit(1);
+    process.exit(1);
   }
 }
 
@@ -200,7 +189,7 @@ async function runProxyCommand(argv: readonly string[]): Promise<void> {
     argv[1] === "gateway"
       ? await runGateway(args, deps)
       : await (await import("./proxy/grpc/index.ts")).runGrpcProxy(args, deps);
-  if ("code" in outcome) throw new Exit(outcome.code);
+  if ("code" in outcome) process.exit(outcome.code);
 }
 
 async function run(argv: readonly string[]): Promise<void> {
@@ -239,9 +228,9 @@ async function run(argv: readonly string[]): Promise<void> {
     running = await startEtcd(config, { logger, clock: systemClock, random: systemRandom, onFatal });
   } catch (error) {
     // The member was removed from the cluster while it was down. This has been logged, and there is nothing left to do.
-    if (isRemoval(error)) throw new Exit(0);
+    if (isRemoval(error)) process.exit(0);
     if (dirType === "empty") logger.warn("failed to start etcd", { error });
-    throw logFailure(logger, "discovery failed", error);
+    exitWithFailure(logger, "discovery failed", error);
   }
 
   let isStopping = false;
@@ -267,20 +256,18 @@ async function run(argv: readonly string[]): Promise<void> {
   if (isStopping) return;
   // The member stopped by itself, which is expected after its removal from the cluster.
   await running.stop();
-  if (stopError && !isRemoval(stopError)) {
-    throw logFailure(logger, "listener failed", stopError);
-  }
-  throw new Exit(0);
+  if (stopError && !isRemoval(stopError)) exitWithFailure(logger, "listener failed", stopError);
+  process.exit(0);
 }
 
 /** Logs why the member exits. An unsupported downgrade has its own message. */
-function logFailure(logger: ZapLogger, message: string, error: unknown): Exit {
+function exitWithFailure(logger: ZapLogger, message: string, error: unknown): never {
   if (error instanceof Error && error.name === "InvalidDowngradeError" && "fields" in error) {
     logger.fatal(error.message, error.fields as Record<string, unknown>);
   } else {
     logger.fatal(message, { error });
   }
-  return new Exit(1);
+  process.exit(1);
 }
 
 function isRemoval(error: unknown): boolean {
@@ -310,13 +297,12 @@ function checkFileLimit(logger: ZapLogger): void {
       limit,
       "recommended-limit": RESERVED_FILES,
     });
-    throw new Exit(1);
+    process.exit(1);
   }
 }
 
 serveFailpoints();
 run([process.argv[1] ?? "etcd", ...process.argv.slice(2)]).catch((error: unknown) => {
-  if (error instanceof Exit) process.exit(error.code);
   process.stderr.write(`etcd: ${(error as Error).message}\n`);
   process.exit(1);
 });

@@ -11,7 +11,6 @@ import { W3CTraceContextPropagator } from "@opentelemetry/core";
 import { OTLPTraceExporter } from "@opentelemetry/exporter-trace-otlp-grpc";
 import { resourceFromAttributes } from "@opentelemetry/resources";
 import {
-  AlwaysOffSampler,
   BasicTracerProvider,
   BatchSpanProcessor,
   ParentBasedSampler,
@@ -84,9 +83,7 @@ export function startTracing(settings: Config["tracing"], clock: Clock, logger: 
       "service.name": settings.serviceName,
       ...(settings.instanceId === "" ? {} : { "service.instance.id": settings.instanceId }),
     }),
-    sampler: new ParentBasedSampler({
-      root: rate === 0 ? new AlwaysOffSampler() : new TraceIdRatioBasedSampler(rate),
-    }),
+    sampler: new ParentBasedSampler({ root: new TraceIdRatioBasedSampler(rate) }),
     spanProcessors: [
       new BatchSpanProcessor(
         new OTLPTraceExporter({ url: `http://${settings.address}`, timeoutMillis: EXPORT_TIMEOUT_MS }),
