@@ -152,6 +152,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
     });
 
     const booted = await bootstrap({
+      clock,
       config,
       logger,
       backend,
@@ -164,15 +165,8 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
         await backend.replaceWith(await new ReceivedDatabases(snaps, isInline).take(snapshotIndex));
       },
       discover: async () => (await discover(config, deps)).config,
-      remote: {
-        members: (urls, { isQuiet }) =>
-          peers.members(urls, isQuiet ? undefined : (line, fields) => logger.warn(line, fields)),
-        version: (urls) => peers.versions(urls),
-        isDowngradeEnabled: (urls) => peers.isDowngradeEnabled(urls),
-      },
+      remote: peers,
       resolveHost: (deps.names ?? systemNames).resolveHost,
-      onVersion: (version) =>
-        logger.info("enabled capabilities for version", { "cluster-version": version.replace(/\.0$/, "") }),
     });
     closers.push(() => booted.wal.close());
     const { cluster, storage } = booted;

@@ -8,8 +8,7 @@
  */
 import { hexId } from "../lib/bytes.ts";
 import { humanBytes } from "../lib/go-format.ts";
-import type { Logger } from "../lib/log.ts";
-import { Cluster, type ClusterOptions, encodeConfChangeContext, type Member } from "../membership/index.ts";
+import { Cluster, encodeConfChangeContext, type Member } from "../membership/index.ts";
 import { Metadata } from "../pb/etcdserverpb.ts";
 import { ConfChange, ConfChangeType, type ConfState, Entry, EntryType, type HardState } from "../pb/raftpb.ts";
 import { emptyConfState, MemoryStorage } from "../raft/index.ts";
@@ -24,29 +23,22 @@ import {
   walExists,
 } from "../storage/index.ts";
 import { BootstrapError } from "./bootstrap-error.ts";
-import { joinRunningCluster, type RemoteMembers, verifyInitialCluster, verifyLearnerCount } from "./join.ts";
+import { type JoinDeps, joinRunningCluster, verifyInitialCluster, verifyLearnerCount } from "./join.ts";
 import { MemberDisk } from "./member-disk.ts";
-import type { PeerUrlDeps, ResolveHost } from "./peer-urls.ts";
 import type { Config } from "../config/index.ts";
 import { openStartingPoint, stateAt } from "./starting-point.ts";
 import { replaceLog, standAlone } from "./stand-alone.ts";
 
-export interface BootstrapDeps {
-  readonly config: Config;
-  readonly logger: Logger;
+export interface BootstrapDeps extends JoinDeps {
   readonly backend: Backend;
   readonly walDir: string;
   readonly snapDir: string;
   readonly walOptions: WalOptions;
   readonly snapObserver?: SnapObserver | undefined;
-  readonly onVersion: NonNullable<ClusterOptions["onVersion"]>;
   /** Replaces the backend's content with the database received with the leader's snapshot at this index. */
   adoptDatabase(snaps: SnapStore, snapshotIndex: number): Promise<void>;
   /** Returns the configuration with the discovered cluster, for repeating an interrupted first start. */
   discover(): Promise<Config>;
-  /** Requests to members that may be running already. */
-  readonly remote: RemoteMembers;
-  readonly resolveHost: ResolveHost;
 }
 
 /** Initial state of a member. The WAL is open; the caller must close it. */
@@ -66,9 +58,8 @@ export interface Bootstrapped {
 }
 
 export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
-  const { config, logger, backend, walDir } = deps;
-  const clusterOptions: ClusterOptions = { logger, emulatedVersion: config.emulatedVersion, onVersion: deps.onVersion };
-  const snaps = new SnapStore({ dir: deps.snapDir, clock: deps.walOptions.clock, logger, observer: deps.snapObserver });
+  const { clock, config, logger, backend, walDir } = deps;
+  const snaps = new SnapStore({ dir: deps.snapDir, clock, logger, observer: deps.snapObserver });
   await snaps.removeTemporaries();
   const isNew = !(await walExists(walDir));
   let remotes: readonly Member[] = [];
@@ -78,7 +69,7 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
     });
   }
   if (isNew) {
-    if (config.isNewCluster) await createFirstWal(deps, clusterOptions);
+    if (config.isNewCluster) await createFirstWal(deps);
     else remotes = await joinCluster(deps);
   }
 
@@ -123,14 +114,14 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
       entries = [];
     }
     const { nodeId, clusterId } = Metadata.decode(opened.metadata);
-    const cluster = new Cluster(clusterOptions);
+    const cluster = new Cluster({ logger, emulatedVersion: config.emulatedVersion });
     cluster.setId(nodeId, clusterId);
     cluster.recover(snapshot?.data, backend);
     if (!standsAlone) verifyLearnerCount(config, cluster.members());
     if (snapshotIndex === 0 && hardState.term === 0 && config.isNewCluster) {
       // The member stopped before it had saved the first entries and the hard state.
       const discovered = { ...deps, config: await deps.discover() };
-      ({ hardState, entries } = await writeFirstEntries(discovered, clusterOptions, opened.wal, nodeId));
+      ({ hardState, entries } = await writeFirstEntries(discovered, opened.wal, nodeId));
     }
     if (standsAlone) {
       ({ hardState, entries } = await standAlone(deps, opened.wal, {
@@ -186,14 +177,13 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
   }
 }
 
-async function createFirstWal(deps: BootstrapDeps, clusterOptions: ClusterOptions): Promise<void> {
-  const { config } = deps;
-  await verifyInitialCluster(config, urlDeps(deps));
-  const { cluster, localId } = initialCluster(config, clusterOptions);
+async function createFirstWal(deps: BootstrapDeps): Promise<void> {
+  await verifyInitialCluster(deps);
+  const { cluster, localId } = initialCluster(deps);
   const others = cluster.members().filter((member) => member.id !== localId);
   if (others.length > 0) {
     const urls = others.flatMap((member) => member.peerUrls).sort();
-    const existing = await deps.remote.members(urls, { isQuiet: true });
+    const existing = await deps.remote.members(urls);
     if (existing?.members.some((member) => member.id === localId && member.clientUrls.length > 0)) {
       throw new BootstrapError(`member ${hexId(localId)} has already been bootstrapped`);
     }
@@ -201,19 +191,15 @@ async function createFirstWal(deps: BootstrapDeps, clusterOptions: ClusterOption
   const metadata = Metadata.encode({ nodeId: localId, clusterId: cluster.id });
   const wal = await createWal(deps.walDir, metadata, deps.walOptions);
   try {
-    await writeFirstEntries(deps, clusterOptions, wal, localId);
+    await writeFirstEntries(deps, wal, localId);
   } finally {
     await wal.close();
   }
 }
 
-function urlDeps({ walOptions, logger, resolveHost }: BootstrapDeps): PeerUrlDeps {
-  return { clock: walOptions.clock, logger, resolveHost };
-}
-
-function initialCluster(config: Config, clusterOptions: ClusterOptions): { cluster: Cluster; localId: bigint } {
-  const urls = config.initialCluster;
-  const cluster = Cluster.fromInitial({ urls, token: config.initialClusterToken }, clusterOptions);
+function initialCluster({ config, logger }: BootstrapDeps): { cluster: Cluster; localId: bigint } {
+  const { initialCluster: urls, initialClusterToken: token, emulatedVersion } = config;
+  const cluster = Cluster.fromInitial({ urls, token }, { logger, emulatedVersion });
   const local = cluster.memberByName(config.name);
   if (!local) {
     throw new BootstrapError(
@@ -228,7 +214,7 @@ function initialCluster(config: Config, clusterOptions: ClusterOptions): { clust
  * its peer URLs. The log starts empty; the leader sends the entries. Returns the other members.
  */
 async function joinCluster(deps: BootstrapDeps): Promise<readonly Member[]> {
-  const { localId, clusterId, others } = await joinRunningCluster(deps.config, deps.remote, urlDeps(deps));
+  const { localId, clusterId, others } = await joinRunningCluster(deps);
   const wal = await createWal(deps.walDir, Metadata.encode({ nodeId: localId, clusterId }), deps.walOptions);
   await wal.close();
   return others;
@@ -237,11 +223,10 @@ async function joinCluster(deps: BootstrapDeps): Promise<readonly Member[]> {
 /** Writes one entry per member, ordered by ID, exactly as all other members of the new cluster do. */
 async function writeFirstEntries(
   deps: BootstrapDeps,
-  clusterOptions: ClusterOptions,
   wal: Wal,
   localId: bigint,
 ): Promise<{ hardState: HardState; entries: Entry[] }> {
-  const { cluster, localId: expectedId } = initialCluster(deps.config, clusterOptions);
+  const { cluster, localId: expectedId } = initialCluster(deps);
   if (localId !== expectedId) {
     throw new BootstrapError(
       `the write-ahead log belongs to member ${hexId(localId)}, but the configuration is for member ${hexId(expectedId)}`,

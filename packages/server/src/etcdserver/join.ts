@@ -4,35 +4,40 @@
  */
 import { hexId } from "../lib/bytes.ts";
 import { initialClusterProblem } from "../lib/initial-cluster.ts";
-import type { Logger } from "../lib/log.ts";
+import type { LogFields } from "../lib/log.ts";
 import {
   compareVersions,
   highestClusterVersion,
   type Member,
   MIN_CLUSTER_VERSION,
   parseVersion,
-  type Version,
 } from "../membership/index.ts";
 import { BootstrapError } from "./bootstrap-error.ts";
 import { type PeerUrlDeps, describeDifference } from "./peer-urls.ts";
 import type { Config } from "../config/index.ts";
 
 /** Requests to running members, sent before this one joins. Each resolves with undefined if no member answers. */
-export interface RemoteMembers {
-  /** Returns the first response from these peer URLs. `isQuiet`: do not log if there is none. */
+interface RemoteMembers {
+  /** Returns the first response from these peer URLs. `onFailure` gets a log line for each URL that fails. */
   members(
     peerUrls: readonly string[],
-    options: { readonly isQuiet: boolean },
+    onFailure?: (message: string, fields: LogFields) => void,
   ): Promise<{ readonly clusterId: bigint; readonly members: readonly Member[] } | undefined>;
-  version(peerUrls: readonly string[]): Promise<{ readonly server: string; readonly cluster: string } | undefined>;
+  versions(peerUrls: readonly string[]): Promise<{ readonly server: string; readonly cluster: string } | undefined>;
   isDowngradeEnabled(peerUrls: readonly string[]): Promise<boolean | undefined>;
+}
+
+export interface JoinDeps extends PeerUrlDeps {
+  readonly config: Config;
+  readonly remote: RemoteMembers;
 }
 
 /**
  * Throws if `--initial-cluster` does not list this member or lists a URL twice. For a new cluster, it must also contain
  * the advertised URLs of this member.
  */
-export async function verifyInitialCluster(config: Config, deps: PeerUrlDeps): Promise<void> {
+export async function verifyInitialCluster(deps: JoinDeps): Promise<void> {
+  const { config } = deps;
   // A joining member's URLs are already known to the cluster.
   const local = { name: config.name, advertised: config.isNewCluster ? config.advertisePeerUrls : undefined };
   const problem = await initialClusterProblem(config.initialCluster, local, (a, b) => describeDifference(a, b, deps));
@@ -54,14 +59,13 @@ function describeCluster(clusterId: bigint, members: readonly Member[]): string 
  * members, or if the cluster's version is incompatible.
  */
 export async function joinRunningCluster(
-  config: Config,
-  remote: RemoteMembers,
-  deps: PeerUrlDeps,
+  deps: JoinDeps,
 ): Promise<{ readonly localId: bigint; readonly clusterId: bigint; readonly others: readonly Member[] }> {
-  await verifyInitialCluster(config, deps);
+  const { config, logger, remote } = deps;
+  await verifyInitialCluster(deps);
   const expected = [...config.initialCluster].map(([name, urls]) => ({ name, urls }));
   const remoteUrls = expected.filter(({ name }) => name !== config.name).flatMap(({ urls }) => urls);
-  const existing = await remote.members(remoteUrls.sort(), { isQuiet: false });
+  const existing = await remote.members(remoteUrls.sort(), (message, fields) => logger.warn(message, fields));
   if (!existing) {
     throw new BootstrapError(
       "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs",
@@ -92,9 +96,7 @@ export async function joinRunningCluster(
     else others.push(member);
   }
   if (localId === undefined) throw refuse("no existing member has the peer URLs of the local member");
-  if (!(await isCompatible(highestClusterVersion(config.emulatedVersion), others, remote, deps.logger))) {
-    throw new BootstrapError("incompatible with current running cluster");
-  }
+  if (!(await isCompatible(others, deps))) throw new BootstrapError("incompatible with current running cluster");
   verifyLearnerCount(config, members);
   return { localId, clusterId, others };
 }
@@ -109,17 +111,12 @@ export function verifyLearnerCount(config: Config, members: readonly Member[]): 
 /**
  * Returns whether this release can join. At least one of the other members must report a supported cluster version, and
  * none an unsupported one; some may be down. During a downgrade, the cluster version may be one minor version above
- * `own`, which is the highest cluster version that this member supports.
+ * the highest one that this member supports.
  */
-async function isCompatible(
-  own: Version,
-  others: readonly Member[],
-  remote: RemoteMembers,
-  logger: Logger,
-): Promise<boolean> {
+async function isCompatible(others: readonly Member[], { config, logger, remote }: JoinDeps): Promise<boolean> {
   const versions = await Promise.all(
     others.map(async ({ id, peerUrls }) => {
-      const version = await remote.version(peerUrls);
+      const version = await remote.versions(peerUrls);
       if (!version) logger.warn("failed to get version", { "remote-member-id": hexId(id) });
       return { id, cluster: version?.cluster };
     }),
@@ -134,6 +131,7 @@ async function isCompatible(
     isDowngrading = answer;
     break;
   }
+  const own = highestClusterVersion(config.emulatedVersion);
   const highest = isDowngrading ? { ...own, minor: own.minor + 1 } : own;
   const lowest = parseVersion(MIN_CLUSTER_VERSION);
   let hasCompatibleMember = false;

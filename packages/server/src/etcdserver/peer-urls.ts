@@ -4,11 +4,10 @@
  * not know a new name yet.
  */
 import { lookup } from "node:dns/promises";
-import type { Clock } from "../lib/clock.ts";
 import { dialErrorText } from "../lib/go-errors.ts";
 import { quoteList } from "../lib/go-format.ts";
 import { isUnixScheme, joinHostPort, parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
-import type { Logger } from "../lib/log.ts";
+import type { Environment } from "./server-deps.ts";
 
 /** Returns the IP address of a host name. */
 export type ResolveHost = (host: string) => Promise<string>;
@@ -23,9 +22,7 @@ export const resolveHost: ResolveHost = async (host) => {
 const RESOLVE_BUDGET_MS = 30_000;
 const RETRY_INTERVAL_MS = 1000;
 
-export interface PeerUrlDeps {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export interface PeerUrlDeps extends Pick<Environment, "clock" | "logger"> {
   readonly resolveHost: ResolveHost;
 }
 

@@ -1,16 +1,9 @@
 /** `--force-new-cluster`: continues with one member and its data after the other members were lost. */
 import { hexId } from "../lib/bytes.ts";
 import { encodeConfChangeContext, storedMembers, storedV2Store } from "../membership/index.ts";
-import {
-  ConfChange,
-  ConfChangeType,
-  Entry,
-  EntryType,
-  type HardState,
-  type Snapshot as RaftSnapshot,
-} from "../pb/raftpb.ts";
+import { ConfChange, ConfChangeType, Entry, EntryType, type HardState, type Snapshot } from "../pb/raftpb.ts";
 import { emptyConfState } from "../raft/index.ts";
-import { readConsistentIndex, type Wal } from "../storage/index.ts";
+import { compareIds, readConsistentIndex, type Wal } from "../storage/index.ts";
 import type { BootstrapDeps } from "./bootstrap.ts";
 import type { RaftDisk } from "./raft-loop.ts";
 
@@ -23,7 +16,7 @@ export type StandAloneDeps = Pick<BootstrapDeps, "backend" | "config" | "logger"
 export async function replaceLog(
   { backend, logger }: StandAloneDeps,
   { disk, hardState }: { readonly disk: RaftDisk; readonly hardState: HardState },
-): Promise<{ readonly snapshot: RaftSnapshot; readonly hardState: HardState }> {
+): Promise<{ readonly snapshot: Snapshot; readonly hardState: HardState }> {
   const { index, term } = readConsistentIndex(backend);
   const members = storedMembers(backend);
   const idsOf = (isLearner: boolean) => members.filter((member) => member.isLearner === isLearner).map(({ id }) => id);
@@ -48,7 +41,7 @@ export async function standAlone(
   from: {
     readonly hardState: HardState;
     readonly entries: Entry[];
-    readonly snapshot: RaftSnapshot | undefined;
+    readonly snapshot: Snapshot | undefined;
     readonly nodeId: bigint;
     readonly clusterId: bigint;
     readonly consistentIndex: number;
@@ -97,7 +90,7 @@ export async function standAlone(
     const context = encodeConfChangeContext({ member, isPromote });
     append({ id: 0n, type: ConfChangeType.ConfChangeAddNode, nodeId, context });
   }
-  for (const id of [...ids].sort((a, b) => (a < b ? -1 : 1))) {
+  for (const id of [...ids].sort(compareIds)) {
     if (id !== nodeId) append({ id: 0n, type: ConfChangeType.ConfChangeRemoveNode, nodeId: id });
   }
   const newHardState = { ...hardState, commit: index };

@@ -70,8 +70,6 @@ export interface VersionReport {
 export interface ClusterOptions {
   readonly logger: Logger;
   readonly emulatedVersion: EmulatedVersion;
-  /** Called with each new cluster version. */
-  readonly onVersion?: ((version: string) => void) | undefined;
 }
 
 /** The server must stop: its version is incompatible with the cluster version or with a downgrade in progress. */
@@ -92,7 +90,6 @@ const memberKey = (id: bigint): Uint8Array => utf8Bytes(hexId(id));
 export class Cluster {
   readonly #logger: Logger;
   readonly #emulatedVersion: EmulatedVersion;
-  readonly #onVersion: ClusterOptions["onVersion"];
   #id = 0n;
   #localId = 0n;
   /** No ID is in both `#members` and `#removed`. A removed ID can never be used again. */
@@ -108,7 +105,6 @@ export class Cluster {
   constructor(options: ClusterOptions) {
     this.#logger = options.logger;
     this.#emulatedVersion = options.emulatedVersion;
-    this.#onVersion = options.onVersion;
   }
 
   /**
@@ -247,15 +243,14 @@ export class Cluster {
     this.#checkVersion();
     for (const member of this.members()) {
       this.#logger.info("recovered/added member from store", {
-        "cluster-id": hexId(this.#id),
-        "local-member-id": hexId(this.#localId),
+        ...this.#ids(),
         "recovered-remote-peer-id": hexId(member.id),
         "recovered-remote-peer-urls": member.peerUrls,
       });
     }
     if (this.#version) {
       this.#logger.info("set cluster version from store", { "cluster-version": shortVersion(this.#version) });
-      this.#onVersion?.(formatVersion(this.#version));
+      this.#logCapabilities(this.#version);
     }
   }
 
@@ -412,7 +407,12 @@ export class Cluster {
       writeClusterVersion(tx, formatVersion(next));
       this.#updateStorageVersion(tx);
     }
-    this.#onVersion?.(formatVersion(next));
+    this.#logCapabilities(next);
+  }
+
+  #logCapabilities(version: Version): void {
+    const text = formatVersion(version).replace(/\.0$/, "");
+    this.#logger.info("enabled capabilities for version", { "cluster-version": text });
   }
 
   setDowngradeInfo(tx: BackendTxn | undefined, info: DowngradeInfo): void {

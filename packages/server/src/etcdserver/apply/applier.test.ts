@@ -62,7 +62,7 @@ it("cluster requests of later releases are applied", () => {
   const url = "http://127.0.0.1:2380";
   const cluster = Cluster.fromInitial(
     { urls: new Map([["a", [url]]]), token: "t" },
-    { logger: silentLogger, emulatedVersion: "3.5" as const, onVersion: () => {} },
+    { logger: silentLogger, emulatedVersion: "3.5" as const },
   );
   const id = cluster.members()[0]?.id ?? 0n;
   const apply = (request: Partial<InternalRaftRequest>) =>
