@@ -38,12 +38,6 @@ export interface SnapshotStream {
 /** Result of a proposed request. Some refusals are thrown synchronously. */
 export type Answer<T> = Promise<T> | Outcome<T>;
 
-export interface LocalMember {
-  readonly id: bigint;
-  readonly clusterId: bigint;
-  readonly name: string;
-}
-
 /** An encoded response, header included, as consecutive pieces; stored values are not decoded. */
 export interface EncodedAnswer {
   readonly pieces: readonly AnswerPiece[];

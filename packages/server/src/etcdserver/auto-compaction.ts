@@ -4,17 +4,14 @@
  * so that a new leader knows the history.
  */
 import { EtcdError } from "@etcd-ts/client/wire";
-import type { Clock } from "../lib/clock.ts";
 import { goDuration } from "../lib/go-format.ts";
-import type { Logger } from "../lib/log.ts";
+import type { Environment } from "./server-deps.ts";
 
 const HOUR_MS = 3_600_000;
 const REVISION_INTERVAL_MS = 300_000;
 const SAMPLES_PER_INTERVAL = 10;
 
-export interface AutoCompactionDeps {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export interface AutoCompactionDeps extends Pick<Environment, "clock" | "logger"> {
   readonly mode: "periodic" | "revision";
   /** Milliseconds, or revisions. */
   readonly retention: number;

@@ -7,11 +7,11 @@ describe("isDowngraded()", () => {
   const ask = (own: string | undefined, others: readonly (string | undefined)[], server = "3.5.9") =>
     isDowngraded({
       cluster: {
+        localId: 1n,
         members: () => [1n, ...others.map((_other, i) => BigInt(i + 2))].map((id) => ({ id }) as Member),
         serverVersion: () => "3.5.36",
         version: () => own,
       },
-      memberId: 1n,
       targetVersion: "3.5.0",
       transport: {
         memberVersion: async (id) => {

@@ -20,19 +20,18 @@ import {
 import type { Transport } from "./transport.ts";
 
 interface VersionQuery {
-  readonly cluster: Pick<Cluster, "members" | "serverVersion" | "version">;
-  readonly memberId: bigint;
+  readonly cluster: Pick<Cluster, "localId" | "members" | "serverVersion" | "version">;
   readonly transport: Pick<Transport, "memberVersion">;
   readonly logger: Logger;
 }
 
 /** Returns the lowest version among the members; undefined if one does not answer. */
 export async function decideClusterVersion(query: VersionQuery): Promise<Version | undefined> {
-  const { cluster, memberId, transport, logger } = query;
+  const { cluster, transport, logger } = query;
   const own = parseVersion(cluster.serverVersion());
   const versions = await Promise.all(
     cluster.members().map(async (member) => {
-      if (member.id === memberId) return own;
+      if (member.id === cluster.localId) return own;
       const id = { "remote-member-id": hexId(member.id) };
       let reason = "the member has no peer URL";
       const answer = await transport.memberVersion(member.id, (address, error) => {
@@ -62,13 +61,13 @@ export async function decideClusterVersion(query: VersionQuery): Promise<Version
 
 /** Returns whether every member reports the downgrade target as server and cluster version. Logs the first mismatch. */
 export async function isDowngraded(query: VersionQuery & { readonly targetVersion: string }): Promise<boolean> {
-  const { cluster, memberId, targetVersion, transport, logger } = query;
+  const { cluster, targetVersion, transport, logger } = query;
   const target = parseVersion(targetVersion);
   if (!target) return false;
   const own = { server: cluster.serverVersion(), cluster: cluster.version() };
   const answers = await Promise.all(
     cluster.members().map(async ({ id }) => {
-      const answer = id === memberId ? own : await transport.memberVersion(id);
+      const answer = id === cluster.localId ? own : await transport.memberVersion(id);
       return [answer?.cluster, answer?.server].map((text) => ({ id, text }));
     }),
   );

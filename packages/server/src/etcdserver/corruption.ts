@@ -13,11 +13,10 @@
 import { type ErrorKind, EtcdError } from "@etcd-ts/client/wire";
 import type { Config } from "../config/index.ts";
 import { hexId } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
 import { goDuration } from "../lib/go-format.ts";
-import type { Logger } from "../lib/log.ts";
 import { withEitherSignal } from "../lib/wait.ts";
 import type { Member } from "../membership/index.ts";
+import type { Environment } from "./server-deps.ts";
 
 /** Hash of a member's history up to a revision, with the member's revisions. */
 export interface HistoryHash {
@@ -32,9 +31,7 @@ export interface HistoryHash {
 /** Hash as reported by a peer. */
 export type PeerHash = Omit<HistoryHash, "revision">;
 
-export interface CorruptionDeps {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export interface CorruptionDeps extends Pick<Environment, "clock" | "logger"> {
   readonly memberId: bigint;
   readonly requestTimeoutMs: number;
   /** Computes the hash up to `revision`; 0 for the newest. */

@@ -4,17 +4,14 @@
  * ticks of the election timeout once it is connected to at least two peers.
  */
 import { hexId } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
 import { goDuration } from "../lib/go-format.ts";
-import type { Logger } from "../lib/log.ts";
+import type { Environment } from "./server-deps.ts";
 
 /** Time to wait for connections; without them, an election cannot succeed. Same value as in etcd. */
 const CONNECT_TIMEOUT_MS = 5000;
 const POLL_INTERVAL_MS = 50;
 
-export interface FastForwardDeps {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export interface FastForwardDeps extends Pick<Environment, "clock" | "logger"> {
   readonly memberId: bigint;
   readonly electionTicks: number;
   readonly tickMs: number;

@@ -10,8 +10,6 @@ import {
   TxnResponse,
 } from "@etcd-ts/client/wire";
 import type { Caller } from "../auth/index.ts";
-import type { Clock } from "../lib/clock.ts";
-import type { Logger } from "../lib/log.ts";
 import { runSlices } from "../lib/slices.ts";
 import { orAborted, yieldToEventLoop } from "../lib/wait.ts";
 import {
@@ -20,28 +18,19 @@ import {
   hasManyPreviousPairs,
   isTxnReadOnly,
   isTxnSerializable,
-  type MvccStore,
   readsPastRevision,
 } from "../mvcc/index.ts";
-import type { Backend } from "../storage/index.ts";
-import type { Access } from "./access.ts";
 import type { Answer, EncodedAnswer, RequestContext } from "./api-types.ts";
 import type { Applied } from "./apply/apply-loop.ts";
-import { costOfPut, costOfTxn, type Quota } from "./apply/quota.ts";
-import type { Finish, Proposals } from "./proposals.ts";
-import { decodeAnswer, type Reads } from "./reads.ts";
+import { costOfPut, costOfTxn } from "./apply/quota.ts";
+import type { Finish } from "./proposals.ts";
+import { decodeAnswer } from "./reads.ts";
+import type { Components, Environment, StateMachine } from "./server-deps.ts";
 import { type TraceStep, traceIfLong } from "./trace.ts";
 
-export interface KeysDeps {
-  readonly access: Access;
-  readonly backend: Pick<Backend, "flush">;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly proposals: Proposals;
-  readonly quota: Quota;
-  readonly reads: Reads;
-  readonly store: MvccStore;
-}
+export type KeysDeps = Pick<Environment, "clock" | "logger"> &
+  Pick<StateMachine, "backend" | "quota" | "store"> &
+  Pick<Components, "access" | "proposals" | "reads">;
 
 export class Keys {
   readonly #deps: KeysDeps;

@@ -9,22 +9,18 @@
 import { AlarmAction, AlarmType, EtcdError, type ResponseHeader, type TxnResponse } from "@etcd-ts/client/wire";
 import type { Caller } from "../auth/index.ts";
 import { utf8Text } from "../lib/bytes.ts";
-import type { Clock } from "../lib/clock.ts";
-import type { Logger } from "../lib/log.ts";
 import { type CallbackResult, orAborted } from "../lib/wait.ts";
 import { InternalRaftRequest, Request } from "../pb/etcdserverpb.ts";
 import type { ConfChange } from "../pb/raftpb.ts";
 import { putSize } from "../pb/text.ts";
 import { RaftError } from "../raft/index.ts";
-import type { Access } from "./access.ts";
 import type { Answer, RequestContext } from "./api-types.ts";
-import type { Applied, OwnRequest } from "./apply/apply-loop.ts";
-import type { Headers } from "./headers.ts";
+import type { Applied } from "./apply/apply-loop.ts";
 import { APPLY_LAG_MAX, WAITING_PROPOSAL_BYTES_MAX, WAITING_PROPOSALS_MAX } from "./limits.ts";
 import type { RaftLoop } from "./raft-loop.ts";
-import type { RequestIds } from "./request-ids.ts";
+import type { Components, Environment } from "./server-deps.ts";
 import { TRACE_THRESHOLD_MS, traceIfLong } from "./trace.ts";
-import { PendingRequests } from "./waiters.ts";
+import { type OwnRequest, PendingRequests } from "./waiters.ts";
 
 /** Body of an InternalRaftRequest: exactly one of its fields. */
 export type Body = Partial<Omit<InternalRaftRequest, "header" | "id">>;
@@ -52,18 +48,14 @@ class LocalRequest {
 }
 Object.assign(LocalRequest.prototype, InternalRaftRequest.create());
 
-export interface ProposalsDeps {
+export interface ProposalsDeps
+  extends Pick<Environment, "clock" | "logger" | "observer">,
+    Pick<Components, "access" | "headers" | "ids"> {
   readonly memberId: bigint;
-  readonly access: Access;
-  readonly headers: Headers;
-  readonly ids: RequestIds;
-  readonly clock: Clock;
-  readonly logger: Logger;
   readonly timeoutMs: number;
   readonly requestBytesMax: number;
   /** Returns the error for a request that raft received, but that was not applied in time. */
   timeoutError(startMs: number): Error;
-  observer?: { proposed?(): void; proposalFailed?(): void } | undefined;
 }
 
 /** Components that a proposal passes through. */

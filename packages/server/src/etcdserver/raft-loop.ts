@@ -43,9 +43,6 @@ export type Proposal =
 
 export type RaftDisk = Pick<MemberDisk, "save" | "saveSnapshot">;
 
-/** Consumer of committed entries. Batches arrive in order, each entry once. */
-export type ApplySink = Pick<ApplyLoop, "apply" | "install">;
-
 /** With at least this many waiting callers, a batch is full once half of the callers have a proposal in it. */
 const MANY_CALLERS = 64;
 const BATCHING_TURNS_MAX = 4;
@@ -68,7 +65,8 @@ export interface RaftLoopDeps {
   readonly env: Pick<Environment, "clock" | "logger">;
   readonly raft: Omit<LocalRaft, "disk"> & { readonly disk: RaftDisk };
   readonly transport: Pick<Transport, "send">;
-  readonly sink: ApplySink;
+  /** Consumer of committed entries. Batches arrive in order, each entry once. */
+  readonly sink: Pick<ApplyLoop, "apply" | "install">;
   readonly memberId: bigint;
   readonly tickMs: number;
   readonly proposals: Pick<Proposals, "isAwaited" | "handOver" | "reject">;
@@ -300,7 +298,11 @@ export class RaftLoop {
 
   #takeInputs(): void {
     for (const message of take(this.#responses)) this.#node.step(message);
-    if (this.#heldChange) this.#releaseChange(this.#heldChange);
+    if (this.#heldChange && !this.#node.isApplyingConfChange) {
+      const propose = this.#heldChange;
+      this.#heldChange = undefined;
+      propose();
+    }
     for (const call of take(this.#calls)) call(this.#node);
     for (const message of take(this.#messages)) this.#stepFromPeer(message);
     if (this.#hasTick) {
@@ -345,12 +347,6 @@ export class RaftLoop {
   #holdChange(propose: () => void): void {
     if (this.#node.isApplyingConfChange && !this.#heldChange) this.#heldChange = propose;
     else propose();
-  }
-
-  #releaseChange(propose: () => void): void {
-    if (this.#node.isApplyingConfChange) return;
-    this.#heldChange = undefined;
-    propose();
   }
 
   #logRefusal(message: Message, error: PeerMessageError): void {
@@ -474,8 +470,8 @@ export class RaftLoop {
   #apply(message: Message): void {
     this.#deps.sink.apply(message.entries, () => {
       this.#respond(message.responses);
-      // If called from within the pump, its next round handles the responses.
-      if (!this.#isPumping) this.#pump();
+      // Does nothing within the pump, whose next round handles the responses.
+      this.#pump();
     });
   }
 

@@ -7,27 +7,21 @@
  */
 import { EtcdError } from "@etcd-ts/client/wire";
 import { backlog } from "../lib/backlog.ts";
-import type { Clock } from "../lib/clock.ts";
 import { goDuration } from "../lib/go-format.ts";
-import type { Logger } from "../lib/log.ts";
 import { type Deferred, deferred } from "../lib/wait.ts";
 import type { ReadState } from "../raft/index.ts";
 import { READ_INDEX_RETRY_MS, READS_PER_ROUND_MAX, READS_RELEASED_AT_ONCE } from "./limits.ts";
 import { traceIfLong } from "./trace.ts";
 import type { IndexWaiters } from "./waiters.ts";
+import type { Environment } from "./server-deps.ts";
 
-export interface ReadIndexDeps {
-  readonly clock: Clock;
-  readonly logger: Logger;
+export interface ReadIndexDeps extends Pick<Environment, "clock" | "logger" | "observer"> {
   readonly timeoutMs: number;
   readonly applied: IndexWaiters;
   /** Returns a new ID for a round's context. */
   nextId(): bigint;
   /** Sends the request to raft; the response arrives in {@link ReadIndex.receive}. */
   request(context: Uint8Array): void;
-  /** Callbacks for metrics: a round was retried, or failed. */
-  retried?(): void;
-  failed?(): void;
 }
 
 interface Round {
@@ -183,7 +177,7 @@ export class ReadIndex {
   }
 
   async #confirmedIndex(): Promise<number> {
-    const { clock, logger, timeoutMs } = this.#deps;
+    const { clock, logger, observer, timeoutMs } = this.#deps;
     const id = this.#deps.nextId();
     const context = Buffer.allocUnsafe(8);
     context.writeBigUInt64BE(BigInt.asUintN(64, id));
@@ -192,7 +186,7 @@ export class ReadIndex {
     this.#deps.request(context);
 
     const retry = (): void => {
-      this.#deps.retried?.();
+      observer?.slowRead?.();
       logger.warn("waiting for ReadIndex response took too long, retrying", {
         "sent-request-id": id,
         "retry-timeout": goDuration(READ_INDEX_RETRY_MS),
@@ -204,7 +198,7 @@ export class ReadIndex {
     const timeoutTimer = clock.after(
       timeoutMs,
       () => {
-        this.#deps.failed?.();
+        observer?.readFailed?.();
         logger.warn("timed out waiting for read index response (local node might have slow network)", {
           timeout: goDuration(timeoutMs),
         });

@@ -4,9 +4,7 @@
  */
 import { EtcdError, RangeRequest, RangeResponse, type TxnRequest, TxnResponse } from "@etcd-ts/client/wire";
 import type { Caller } from "../auth/index.ts";
-import type { Config } from "../config/index.ts";
 import { utf8Text } from "../lib/bytes.ts";
-import { goDuration } from "../lib/go-format.ts";
 import { orAborted } from "../lib/wait.ts";
 import { type AnswerPiece, isTxnSerializable, type RangeAnswer, READ_ATTEMPTS_MAX } from "../mvcc/index.ts";
 import { textOf, txnText } from "../pb/text.ts";
@@ -15,13 +13,10 @@ import type { EncodedAnswer, RequestContext } from "./api-types.ts";
 import type { Headers } from "./headers.ts";
 import type { ReadIndex } from "./read-index.ts";
 import type { Environment, StateMachine } from "./server-deps.ts";
-import { TRACE_THRESHOLD_MS, type TraceStep, traceIfLong } from "./trace.ts";
+import { TRACE_THRESHOLD_MS, type TraceStep, traceIfLong, warnSlowRequest } from "./trace.ts";
 
-export interface ReadsDeps
-  extends Pick<Environment, "clock" | "logger" | "observer">,
-    Pick<StateMachine, "auth" | "store"> {
+export interface ReadsDeps extends Environment, Pick<StateMachine, "auth" | "store"> {
   readonly readIndex: Pick<ReadIndex, "wait">;
-  readonly config: Pick<Config, "warningApplyDurationMs">;
   readonly headers: Headers;
 }
 
@@ -138,7 +133,8 @@ export class Reads {
     this.#deps.observer?.rangeRead?.(true, endMs - readyMs);
     if (endMs - readyMs > this.#deps.config.warningApplyDurationMs) {
       const response = `range_response_count:${found.pairs} size:${sizeOf(pieces)}`;
-      this.#warnSlow(endMs - readyMs, "read-only range ", textOf(RangeRequest, request), response);
+      const fields = { prefix: "read-only range ", request: textOf(RangeRequest, request), response };
+      warnSlowRequest(this.#deps, endMs - readyMs, fields);
     }
     if (endMs - startMs > TRACE_THRESHOLD_MS) {
       const detail = {
@@ -193,7 +189,12 @@ export class Reads {
     const endMs = clock.monotonicMs();
     if (endMs - readyMs > this.#deps.config.warningApplyDurationMs) {
       const bytes = answer ? sizeOf(answer.pieces) : TxnResponse.encode(response).length;
-      this.#warnSlow(endMs - readyMs, "read-only txn ", txnText(request), txnResponseText(response, bytes));
+      const fields = {
+        prefix: "read-only txn ",
+        request: txnText(request),
+        response: txnResponseText(response, bytes),
+      };
+      warnSlowRequest(this.#deps, endMs - readyMs, fields);
     }
     const detail = {
       read_only: true,
@@ -229,17 +230,6 @@ export class Reads {
   finishTxn(response: TxnResponse, ctx: RequestContext): Promise<EncodedAnswer> | undefined {
     return this.#deps.store.reads.finishTxn(response, ctx)?.catch((error: unknown) => {
       throw error instanceof EtcdError ? new EtcdError("Timeout", { cause: error }) : error;
-    });
-  }
-
-  #warnSlow(tookMs: number, prefix: string, request: string, response: string): void {
-    this.#deps.observer?.slowApply?.();
-    this.#deps.logger.warn("apply request took too long", {
-      took: goDuration(tookMs),
-      "expected-duration": goDuration(this.#deps.config.warningApplyDurationMs),
-      prefix,
-      request,
-      response,
     });
   }
 }

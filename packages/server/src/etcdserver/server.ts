@@ -6,10 +6,10 @@ import { type AlarmMember, AlarmType, EtcdError, type ResponseHeader } from "@et
 import { hexId } from "../lib/bytes.ts";
 import { deferred, withEitherSignal } from "../lib/wait.ts";
 import type { WatchHub } from "../mvcc/index.ts";
-import type { ConfState, Message } from "../pb/raftpb.ts";
+import type { Message } from "../pb/raftpb.ts";
 import type { Status as RaftStatus } from "../raft/index.ts";
 import { Access } from "./access.ts";
-import type { LocalMember, RaftView, SnapshotStream } from "./api-types.ts";
+import type { RaftView, SnapshotStream } from "./api-types.ts";
 import { AlarmStore } from "./apply/alarms.ts";
 import { ApplyLoop } from "./apply/apply-loop.ts";
 import { createQuota } from "./apply/quota.ts";
@@ -41,7 +41,7 @@ import { shortClusterVersion, VersionMonitor } from "./version-monitor.ts";
 import { IndexWaiters } from "./waiters.ts";
 
 export class Server {
-  readonly member: LocalMember;
+  readonly member: { readonly id: bigint; readonly clusterId: bigint; readonly name: string };
   /** Settles when the member has stopped: with undefined after `stop()`, else with the error that ended it. */
   readonly stopped: Promise<Error | undefined>;
   /** Resolves when the member's name and client URLs are committed, so that clients may be served. */
@@ -71,7 +71,7 @@ export class Server {
 
   constructor(deps: ServerDeps) {
     const { env, exportImage, raft, received, start, transport } = deps;
-    const { clock, config, logger, observer } = env;
+    const { clock, config, logger } = env;
     const { auth, backend, cluster, store } = deps.state;
     const memberId = cluster.localId;
     const timeoutMs = requestTimeoutMs(config);
@@ -90,21 +90,14 @@ export class Server {
       raftTerm: () => this.#loop.term,
     });
     const alarms = new AlarmStore(backend);
-    const quota = createQuota({
-      configuredBytes: config.quotaBackendBytes,
-      sizeBytes: () => backend.sizeBytes(),
-      logger,
-    });
+    const quota = createQuota(config.quotaBackendBytes, () => backend.sizeBytes(), logger);
     const state = { ...deps.state, alarms, quota };
     const readIndex = new ReadIndex({
-      clock,
-      logger,
+      ...env,
       timeoutMs,
       applied,
       nextId: () => ids.idOf(ids.next()),
       request: (context) => this.#loop.readIndex(context),
-      retried: () => observer?.slowRead?.(),
-      failed: () => observer?.readFailed?.(),
     });
     const leadership = new Leadership(
       { env, cluster, applied, readIndex, stop: this.#stop.signal, transport },
@@ -112,9 +105,7 @@ export class Server {
     );
     const proposals = new Proposals(
       {
-        clock,
-        logger,
-        observer,
+        ...env,
         access,
         headers,
         ids,
@@ -125,7 +116,7 @@ export class Server {
       },
       () => ({ raft: this.#loop, apply: this.#apply }),
     );
-    const reads = new Reads({ auth, clock, config, headers, logger, observer, readIndex, store });
+    const reads = new Reads({ ...env, auth, headers, readIndex, store });
     this.#deps = { ...deps, state, access, applied, headers, ids, leadership, proposals, readIndex, reads };
     const failed = (error: unknown) => this.#fail(error);
     const snapshotter = new Snapshotter({ env, state, raft, transport, snapshotIndex: start.snapshotIndex, failed });
@@ -140,7 +131,10 @@ export class Server {
         installSnapshot(snapshot, { env, state, applied, apply, received, snapshotter, transport }),
       listener: {
         firstCommitInTerm: () => this.#firstCommitInTerm(),
-        appliedTo: (index, confState, bytes) => this.#appliedTo(index, confState, bytes),
+        appliedTo: (index, confState, bytes) => {
+          applied.reach(index);
+          snapshotter.appliedTo(index, confState, bytes);
+        },
         removed: () => this.#removed(),
         failed,
       },
@@ -294,11 +288,6 @@ export class Server {
     readIndex.firstCommitInTerm();
     if (this.#loop.isLeader) state.lessor.promote(electionTimeoutMs(env.config));
     this.versions.firstCommitInTerm();
-  }
-
-  #appliedTo(index: number, confState: ConfState, bytes: number): void {
-    this.#deps.applied.reach(index);
-    this.#snapshotter.appliedTo(index, confState, bytes);
   }
 
   // ------------------------------------------------------------------------------------------- for the transport

@@ -2,11 +2,11 @@
  * Trace lines: operations slower than 100 ms are logged with their steps, using etcd's names. Callers keep their
  * own timestamps and call this module once at the end, so fast operations need no trace state.
  */
-import type { Clock } from "../lib/clock.ts";
 import { formatLogTime, goDuration } from "../lib/go-format.ts";
-import type { Logger } from "../lib/log.ts";
+import type { LogFields, Logger } from "../lib/log.ts";
 import { systemRandom } from "../lib/random.ts";
 import { TRACES_PER_SECOND_MAX } from "./limits.ts";
+import type { Environment } from "./server-deps.ts";
 
 /** Operations slower than this are logged. Same value as in etcd; not configurable. */
 export const TRACE_THRESHOLD_MS = 100;
@@ -29,11 +29,6 @@ export interface TracedOperation {
   readonly hasAllSteps?: boolean;
 }
 
-export interface TraceDeps {
-  readonly clock: Clock;
-  readonly logger: Logger;
-}
-
 function braces(fields: TraceFields): string {
   const parts = Object.entries(fields).map(([key, value]) => `${key}:${value}; `);
   return parts.length === 0 ? "" : `{${parts.join("")}}`;
@@ -51,7 +46,7 @@ function mayWrite(logger: Logger, nowMs: number): boolean {
 }
 
 /** Logs an operation that has just ended, if it was slow. */
-export function traceIfLong({ clock, logger }: TraceDeps, traced: TracedOperation): void {
+export function traceIfLong({ clock, logger }: Pick<Environment, "clock" | "logger">, traced: TracedOperation): void {
   if (logger.isInfoEnabled === false) return;
   const endMs = clock.monotonicMs();
   const { operation, startMs, steps } = traced;
@@ -75,4 +70,11 @@ export function traceIfLong({ clock, logger }: TraceDeps, traced: TracedOperatio
     steps: stepTexts,
     step_count: stepTexts.length,
   });
+}
+
+/** Counts and logs a read or an apply that took longer than `--experimental-warning-apply-duration`. */
+export function warnSlowRequest({ config, logger, observer }: Environment, tookMs: number, fields: LogFields): void {
+  observer?.slowApply?.();
+  const expected = goDuration(config.warningApplyDurationMs);
+  logger.warn("apply request took too long", { took: goDuration(tookMs), "expected-duration": expected, ...fields });
 }

@@ -88,7 +88,7 @@ export class VersionMonitor {
     for await (const _tick of clock.every(intervalMs, stop)) {
       const { enabled, targetVersion } = cluster.downgradeInfo();
       if (!enabled || !leadership.isLocal) continue;
-      const isDone = await isDowngraded({ cluster, logger, transport, memberId: cluster.localId, targetVersion });
+      const isDone = await isDowngraded({ cluster, logger, transport, targetVersion });
       if (!isDone || !leadership.isLocal) continue;
       logger.info("the cluster has been downgraded", { "cluster-version": targetVersion });
       try {
@@ -106,7 +106,7 @@ export class VersionMonitor {
     while (!stop.aborted) {
       await Promise.race([this.#wake.promise, clock.sleep(CLUSTER_VERSION_CHECK_MS, stop).catch(() => {})]);
       if (stop.aborted || !leadership.isLocal) continue;
-      const found = await decideClusterVersion({ cluster, logger, transport, memberId: cluster.localId });
+      const found = await decideClusterVersion({ cluster, logger, transport });
       const decide = () => nextClusterVersion(cluster.version(), found, cluster.downgradeInfo());
       const next = decide();
       if (next === undefined) continue;

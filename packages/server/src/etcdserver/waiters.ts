@@ -9,9 +9,15 @@ import { CallbackResult, type Deferred, deferred, orAborted, withEitherSignal } 
 import type { InternalRaftRequest } from "../pb/etcdserverpb.ts";
 import { NUMBER_END } from "./request-ids.ts";
 
+/** Request as it was proposed, kept in decoded form so that apply need not decode it. */
+type Proposed = { readonly data: Uint8Array; readonly request: InternalRaftRequest };
+
+export type OwnRequest = Pick<Waiter<unknown, unknown>, "requestNumber" | "startMs" | "request">;
+
 /** Proposal of this member with its waiting caller. `R` is the result of apply; the caller receives a `T`. */
 class Waiter<R, T> extends CallbackResult<T> {
   readonly requestNumber: number;
+  /** On the monotonic clock. */
   readonly startMs: number;
   /** Proposed bytes; raft returns the same object when they are committed. */
   readonly data: Uint8Array | undefined;
@@ -22,7 +28,7 @@ class Waiter<R, T> extends CallbackResult<T> {
   constructor(
     requestNumber: number,
     startMs: number,
-    proposed: { readonly data: Uint8Array; readonly request: InternalRaftRequest } | undefined,
+    proposed: Proposed | undefined,
     finish: (result: R) => T | Promise<T>,
   ) {
     super();
@@ -39,6 +45,13 @@ const INITIAL_SLOTS = 64;
 /** Empty entries allowed at the head of the queue before it is compacted. */
 const EMPTY_HEAD_ENTRIES_MAX = 1024;
 
+interface PendingOptions {
+  readonly clock: Clock;
+  readonly timeoutMs: number;
+  /** Creates the error for a request that got no result; `isHandedOver`: it was passed to raft. */
+  timedOut(startMs: number, isHandedOver: boolean): Error;
+}
+
 /**
  * Proposals of this member that wait for their results, all with the same timeout.
  *
@@ -48,9 +61,7 @@ const EMPTY_HEAD_ENTRIES_MAX = 1024;
  * the leader; these are found by ID.)
  */
 export class PendingRequests<R> {
-  readonly #clock: Clock;
-  readonly #timeoutMs: number;
-  readonly #timedOut: (startMs: number, isHandedOver: boolean) => Error;
+  readonly #options: PendingOptions;
   /** Ring buffer, whose length is a power of two; the waiter with number n is at n modulo the length. */
   #slots: (Waiter<R, unknown> | undefined)[] = new Array(INITIAL_SLOTS).fill(undefined);
   /** Invariant: every waiter's number is in [#first, #first + #span), with wraparound, and #span <= #slots.length. */
@@ -62,15 +73,8 @@ export class PendingRequests<R> {
   #nextOwn = 0;
   #timer: Timer | undefined;
 
-  constructor(options: {
-    clock: Clock;
-    timeoutMs: number;
-    /** Creates the error for a request that got no result; `isHandedOver`: it was passed to raft. */
-    timedOut: (startMs: number, isHandedOver: boolean) => Error;
-  }) {
-    this.#clock = options.clock;
-    this.#timeoutMs = options.timeoutMs;
-    this.#timedOut = options.timedOut;
+  constructor(options: PendingOptions) {
+    this.#options = options;
   }
 
   get size(): number {
@@ -89,10 +93,10 @@ export class PendingRequests<R> {
   /** `requestNumber` must be above all registered so far. `finish` converts the result of apply for the caller. */
   register<T>(
     requestNumber: number,
-    proposed: { readonly data: Uint8Array; readonly request: InternalRaftRequest } | undefined,
+    proposed: Proposed | undefined,
     finish: (result: R) => T | Promise<T>,
   ): CallbackResult<T> {
-    const waiter = new Waiter<R, T>(requestNumber, this.#clock.monotonicMs(), proposed, finish);
+    const waiter = new Waiter<R, T>(requestNumber, this.#options.clock.monotonicMs(), proposed, finish);
     if (this.#size === 0) {
       this.#first = requestNumber;
       this.#span = 0;
@@ -104,7 +108,7 @@ export class PendingRequests<R> {
     this.#slots[requestNumber & (this.#slots.length - 1)] = waiter as Waiter<R, unknown>;
     this.#span = offset + 1;
     this.#size++;
-    if (!this.#timer) this.#arm(this.#timeoutMs);
+    if (!this.#timer) this.#arm(this.#options.timeoutMs);
     return waiter;
   }
 
@@ -125,9 +129,7 @@ export class PendingRequests<R> {
   }
 
   /** Returns the proposal for a committed entry's bytes, if it is the oldest one passed to raft. */
-  takeOwn(
-    data: Uint8Array,
-  ): { readonly requestNumber: number; readonly request: InternalRaftRequest | undefined } | undefined {
+  takeOwn(data: Uint8Array): OwnRequest | undefined {
     const waiter = this.#oldestHandedOver();
     if (waiter?.data !== data) return undefined;
     this.#dropOldestHandedOver();
@@ -147,10 +149,7 @@ export class PendingRequests<R> {
     this.#nextOwn = 0;
   }
 
-  /** Returns the start time (monotonic clock) and request of a waiting proposal. */
-  waiting(
-    requestNumber: number,
-  ): { readonly startMs: number; readonly request: InternalRaftRequest | undefined } | undefined {
+  waiting(requestNumber: number): OwnRequest | undefined {
     return this.#at(requestNumber);
   }
 
@@ -204,20 +203,20 @@ export class PendingRequests<R> {
   }
 
   #arm(delayMs: number): void {
-    this.#timer = this.#clock.after(delayMs, () => this.#expire(), { unref: true });
+    this.#timer = this.#options.clock.after(delayMs, () => this.#expire(), { unref: true });
   }
 
   #expire(): void {
     this.#timer = undefined;
-    const now = this.#clock.monotonicMs();
+    const now = this.#options.clock.monotonicMs();
     for (const waiter of this.#inOrder()) {
-      const leftMs = waiter.startMs + this.#timeoutMs - now;
+      const leftMs = waiter.startMs + this.#options.timeoutMs - now;
       if (leftMs > 0) {
         this.#arm(leftMs);
         return;
       }
       this.#take(waiter.requestNumber);
-      waiter.reject(this.#timedOut(waiter.startMs, waiter.isHandedOver));
+      waiter.reject(this.#options.timedOut(waiter.startMs, waiter.isHandedOver));
     }
   }
 }

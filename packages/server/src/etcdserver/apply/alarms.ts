@@ -1,7 +1,7 @@
 /** Active alarms of all members, stored in table `alarm` and equal on every member. */
 import { AlarmMember, AlarmType } from "@etcd-ts/client/wire";
 import { EMPTY_BYTES } from "../../lib/bytes.ts";
-import type { BackendReader, BackendTxn } from "../../storage/index.ts";
+import { type BackendReader, type BackendTxn, compareIds } from "../../storage/index.ts";
 
 export class AlarmStore {
   #alarms: AlarmMember[] = [];
@@ -50,7 +50,7 @@ export class AlarmStore {
   }
 
   #sort(): void {
-    this.#alarms.sort((a, b) => a.alarm - b.alarm || (a.memberId < b.memberId ? -1 : a.memberId > b.memberId ? 1 : 0));
+    this.#alarms.sort((a, b) => a.alarm - b.alarm || compareIds(a.memberId, b.memberId));
   }
 }
 

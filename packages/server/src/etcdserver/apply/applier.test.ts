@@ -35,7 +35,7 @@ async function applied(request: InternalRaftRequest, isAwaited: boolean) {
       store,
       cluster: {},
       alarms: { has: () => false },
-      quota: createQuota({ configuredBytes: 0, sizeBytes: () => 0, logger: silentLogger }),
+      quota: createQuota(0, () => 0, silentLogger),
       auth: { isEnabled: false },
       logger: silentLogger,
     } as unknown as ApplyDeps;

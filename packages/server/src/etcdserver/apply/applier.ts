@@ -11,19 +11,13 @@ import type { AuthStore } from "../../auth/index.ts";
 import { hexId } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Lessor } from "../../lease/index.ts";
-import type { Cluster } from "../../membership/index.ts";
-import type { MvccStore } from "../../mvcc/index.ts";
 import type { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import type { BackendTxn } from "../../storage/index.ts";
+import type { StateMachine } from "../server-deps.ts";
 import { type AlarmStore, alarmName } from "./alarms.ts";
-import { costOfPut, costOfTxn, LEASE_OVERHEAD_BYTES, type Quota } from "./quota.ts";
+import { costOfPut, costOfTxn, LEASE_OVERHEAD_BYTES } from "./quota.ts";
 
-export interface ApplyDeps {
-  readonly store: MvccStore;
-  readonly lessor: Lessor;
-  readonly cluster: Cluster;
-  readonly alarms: AlarmStore;
-  readonly quota: Quota;
+export interface ApplyDeps extends Omit<StateMachine, "auth" | "backend"> {
   readonly auth: AuthStore;
   readonly logger: Logger;
 }

@@ -12,7 +12,7 @@ import { AlarmType, EtcdError, type LeaseGrantResponse } from "@etcd-ts/client/w
 import { assert } from "../../lib/assert.ts";
 import { hexId } from "../../lib/bytes.ts";
 import { failpoint } from "../../lib/failpoint.ts";
-import { goDuration } from "../../lib/go-format.ts";
+import { goDuration, humanBytes } from "../../lib/go-format.ts";
 import { SECTION_MS, sectionEnded } from "../../lib/loop-watch.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import { decodeConfChangeContext, wasEverMember } from "../../membership/index.ts";
@@ -23,6 +23,7 @@ import { type BackendTxn, writeConfStateJson, writeConsistentIndex } from "../..
 import { APPLY_CHUNK_ENTRIES, APPLY_CHUNK_MS, APPLY_GROUP_ENTRIES } from "../limits.ts";
 import type { Proposals } from "../proposals.ts";
 import type { ApplyStart, Environment, ServerObserver, StateMachine } from "../server-deps.ts";
+import { warnSlowRequest } from "../trace.ts";
 import type { Transport } from "../transport.ts";
 import { type ApplyDeps, type ApplyResult, applyMembership, applyRequest } from "./applier.ts";
 import { confStateToJson } from "./conf-state.ts";
@@ -35,12 +36,6 @@ export interface Applied extends ApplyResult {
   readonly revision: number;
   /** Monotonic time at which apply started; 0 for configuration changes, v2 requests and delayed answers. */
   readonly appliedAtMs: number;
-}
-
-/** Request proposed by this member, kept in decoded form so that apply need not decode it. */
-export interface OwnRequest {
-  readonly requestNumber: number;
-  readonly request: InternalRaftRequest | undefined;
 }
 
 interface ApplyListener {
@@ -367,7 +362,7 @@ export class ApplyLoop {
     const { quota } = this.#deps.state;
     this.#deps.env.logger.warn("message exceeded backend quota; raising alarm", {
       "quota-size-bytes": quota.limitBytes,
-      "quota-size": quota.limitText,
+      "quota-size": humanBytes(quota.limitBytes),
       error: applyErrorText(error),
     });
     this.#answerLater(requestNumber, result, () => this.#deps.proposals.raiseNoSpace());
@@ -381,16 +376,9 @@ export class ApplyLoop {
     this.#after.push(() => void work().then(answer, listener.failed));
   }
 
-  #warnSlow(request: InternalRaftRequest, result: ApplyResult, tookMs: number): void {
-    this.#deps.env.observer?.slowApply?.();
-    this.#deps.env.logger.warn("apply request took too long", {
-      took: goDuration(tookMs),
-      "expected-duration": goDuration(this.#deps.env.config.warningApplyDurationMs),
-      prefix: "",
-      request: raftRequestText(request),
-      response: "",
-      ...(result.error ? { error: applyErrorText(result.error) } : {}),
-    });
+  #warnSlow(request: InternalRaftRequest, { error }: ApplyResult, tookMs: number): void {
+    const fields = { prefix: "", request: raftRequestText(request), response: "" };
+    warnSlowRequest(this.#deps.env, tookMs, error ? { ...fields, error: applyErrorText(error) } : fields);
   }
 
   #warnFailed(request: InternalRaftRequest, error: Error, tookMs: number): void {

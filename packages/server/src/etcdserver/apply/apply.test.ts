@@ -78,7 +78,7 @@ describe("quota", () => {
 
   it("does not count the space that an empty LMDB database needs beyond bbolt", () => {
     let size = LAYOUT_ALLOWANCE_BYTES;
-    const quota = createQuota({ configuredBytes: 1000, sizeBytes: () => size, logger: silentLogger });
+    const quota = createQuota(1000, () => size, silentLogger);
     expect(quota.allows(999)).toBe(true);
     size += 1;
     expect(quota.allows(999)).toBe(false);
@@ -86,13 +86,13 @@ describe("quota", () => {
 
   it("allows zero-cost requests over quota", () => {
     let size = 0;
-    const quota = createQuota({ configuredBytes: 1000, sizeBytes: () => size, logger: silentLogger });
+    const quota = createQuota(1000, () => size, silentLogger);
     expect(quota.allows(999)).toBe(true);
     expect(quota.allows(1000)).toBe(false);
     size = LAYOUT_ALLOWANCE_BYTES + 5000;
     expect(quota.allows(0)).toBe(true);
     expect(quota.allows(1)).toBe(false);
-    expect(createQuota({ configuredBytes: -1, sizeBytes: () => size, logger: silentLogger }).allows(1)).toBe(true);
+    expect(createQuota(-1, () => size, silentLogger).allows(1)).toBe(true);
   });
 });
 

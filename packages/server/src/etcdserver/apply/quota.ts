@@ -20,41 +20,29 @@ export const LAYOUT_ALLOWANCE_BYTES = 48 * 1024;
 export interface Quota {
   /** Quota in bytes; 0: no quota. */
   readonly limitBytes: number;
-  /** Quota in readable form: `2.1 GB`. */
-  readonly limitText: string;
   allows(costBytes: number): boolean;
 }
 
 /** `configuredBytes`: 0 for the default, negative for no quota. Logs the resulting quota. */
-export function createQuota(options: {
-  readonly configuredBytes: number;
-  readonly sizeBytes: () => number;
-  readonly logger: Logger;
-}): Quota {
-  const { configuredBytes, sizeBytes, logger } = options;
+export function createQuota(configuredBytes: number, sizeBytes: () => number, logger: Logger): Quota {
   const name = { "quota-name": "v3-applier" };
   if (configuredBytes < 0) {
     logger.info("disabled backend quota", { ...name, "quota-size-bytes": configuredBytes });
-    return { limitBytes: 0, limitText: humanBytes(0), allows: () => true };
+    return { limitBytes: 0, allows: () => true };
   }
   const limitBytes = configuredBytes === 0 ? DEFAULT_QUOTA_BYTES : configuredBytes;
   const size = { "quota-size-bytes": limitBytes, "quota-size": humanBytes(limitBytes) };
-  if (configuredBytes === 0) {
-    logger.info("enabled backend quota with default value", { ...name, ...size });
-  } else {
-    if (limitBytes > RECOMMENDED_QUOTA_BYTES_MAX) {
-      logger.warn("quota exceeds the maximum value", {
-        ...name,
-        ...size,
-        "quota-maximum-size-bytes": RECOMMENDED_QUOTA_BYTES_MAX,
-        "quota-maximum-size": humanBytes(RECOMMENDED_QUOTA_BYTES_MAX),
-      });
-    }
-    logger.info("enabled backend quota", { ...name, ...size });
+  if (limitBytes > RECOMMENDED_QUOTA_BYTES_MAX) {
+    logger.warn("quota exceeds the maximum value", {
+      ...name,
+      ...size,
+      "quota-maximum-size-bytes": RECOMMENDED_QUOTA_BYTES_MAX,
+      "quota-maximum-size": humanBytes(RECOMMENDED_QUOTA_BYTES_MAX),
+    });
   }
+  logger.info(`enabled backend quota${configuredBytes === 0 ? " with default value" : ""}`, { ...name, ...size });
   return {
     limitBytes,
-    limitText: humanBytes(limitBytes),
     allows: (costBytes) =>
       costBytes === 0 || Math.max(0, sizeBytes() - LAYOUT_ALLOWANCE_BYTES) + costBytes < limitBytes,
   };
