@@ -1,7 +1,15 @@
 import { setTimeout as delay } from "node:timers/promises";
-import { afterEach, describe, expect, it } from "vitest";
+import { afterEach, describe, expect, it, vi } from "vitest";
 import { keepAliveOptions } from "./channels.ts";
-import { type Client, type ClientOptions, codeOf, connect, type FailedAttempt, RpcError } from "./index.ts";
+import {
+  type CallOptions,
+  type Client,
+  type ClientOptions,
+  codeOf,
+  connect,
+  type FailedAttempt,
+  RpcError,
+} from "./index.ts";
 import { FakeServer, Status } from "./testing/fake-server.ts";
 import { Auth, Code, EtcdError, KV, Lease, Maintenance } from "./wire/index.ts";
 
@@ -324,6 +332,50 @@ describe("authentication", () => {
     expect(logins).toBe(4);
     const error = await fails(c.kv.get("k", { timeoutMs: 100 }));
     expect(codeOf(error)).toBe(Code.DeadlineExceeded);
+  });
+
+  describe.each<[string, (c: Client, options: CallOptions) => Promise<unknown>]>([
+    ["call()", (c, options) => c.kv.get("k", options)],
+    ["serverStream()", (c, options) => c.serverStream(Maintenance.methods.snapshot, {}, options).next()],
+    ["keepAliveOnce()", (c, options) => c.lease.keepAliveOnce(1n, options)],
+  ])("slow login", (name, call) => {
+    /** Returns a client whose token is rejected, and whose further logins last until the test settles them. */
+    async function staleClient() {
+      const fake = await server();
+      const stale = new EtcdError("InvalidAuthToken");
+      fake.on(KV.methods.range, () => Promise.reject(stale));
+      fake.onStream(Maintenance.methods.snapshot, (stream) => stream.end(stale));
+      fake.onStream(Lease.methods.leaseKeepAlive, (stream) => stream.end(stale));
+      fake.on(KV.methods.put, (_request, { metadata }) =>
+        metadata.get("token") === "new" ? {} : Promise.reject(stale),
+      );
+      const logins: { resolve(token: string): void; reject(error: Error): void }[] = [];
+      const token = vi.fn(() => new Promise<string>((resolve, reject) => logins.push({ resolve, reject })));
+      const c = await client([fake], { token: token.mockResolvedValueOnce("old") });
+      return { c, logins, untilLogin: () => vi.waitUntil(() => logins[0], { timeout: 30_000 }) };
+    }
+
+    it(`${name} times out during a login, which continues for other calls`, async () => {
+      const { c, logins, untilLogin } = await staleClient();
+      const other = c.kv.put("k", "v");
+      const pending = await untilLogin();
+      const error = await fails(call(c, { timeoutMs: 200 }));
+      expect(error).toMatchObject({ code: Code.DeadlineExceeded, details: "context deadline exceeded" });
+      pending.resolve("new");
+      await other;
+      expect(logins).toHaveLength(1);
+    });
+
+    it(`${name} can be aborted during a login, which may fail later`, async () => {
+      const { c, untilLogin } = await staleClient();
+      const abort = new AbortController();
+      const error = fails(call(c, { signal: abort.signal, timeoutMs: 2 ** 32 }));
+      const pending = await untilLogin();
+      abort.abort(new Error("no longer needed"));
+      expect(await error).toBe(abort.signal.reason);
+      // Vitest fails the run if this rejection is unhandled.
+      pending.reject(new Error("login failed"));
+    });
   });
 
   it("with a client certificate, retries without a token when the auth revision has changed", async () => {

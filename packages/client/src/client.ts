@@ -23,7 +23,7 @@ import { Keyspace } from "./keyspace.ts";
 import { LeaseClient } from "./lease.ts";
 import { MaintenanceClient } from "./maintenance.ts";
 import type { CallOptions, ClientOptions, ConnectOptions } from "./options.ts";
-import { ATTEMPTS_MAX, isRepeatable, pauseMs, sleep, wasNeverSent } from "./retry.ts";
+import { ATTEMPTS_MAX, isRepeatable, pauseMs, sleep, waitWithin, wasNeverSent } from "./retry.ts";
 import { Auth, Code, type ErrorKind, EtcdError } from "./wire/index.ts";
 
 const DEFAULT_ENDPOINT = "127.0.0.1:2379";
@@ -139,7 +139,7 @@ export class Client extends Keyspace implements AsyncDisposable {
         const { cause } = error as Error;
         const connectionError = cause instanceof ConnectionError ? cause.message : undefined;
         this.#options.onAttemptFailed?.({ target, attempt, code, details, connectionError });
-        if (await this.#renewLoginIfStale(method.path, error, attempt, options)) continue;
+        if (await this.#renewLoginIfStale(method.path, error, attempt, deadlineMs, options)) continue;
         if (Date.now() >= deadlineMs) {
           if (error instanceof RpcError && details === DEADLINE_TEXT) throw error;
           throw new RpcError(Code.DeadlineExceeded, DEADLINE_TEXT, { cause: error });
@@ -177,11 +177,17 @@ export class Client extends Keyspace implements AsyncDisposable {
    * certificate, the rejection means that users or roles changed during the call, so the call is retried unchanged. A
    * retry can be rejected too, so attempts are limited to 100, as in etcd.
    */
-  async #renewLoginIfStale(path: string, error: unknown, attempt: number, options: CallOptions): Promise<boolean> {
+  async #renewLoginIfStale(
+    path: string,
+    error: unknown,
+    attempt: number,
+    deadlineMs: number,
+    options: CallOptions,
+  ): Promise<boolean> {
     if (attempt + 1 >= ATTEMPTS_MAX || path === Auth.methods.authenticate.path) return false;
     if (!this.isStaleLogin(error, options)) return false;
     if (attempt > 0) await sleep(pauseMs(), options.signal);
-    await this.renewLogin();
+    await waitWithin({ timeoutMs: deadlineMs - Date.now(), signal: options.signal }, () => this.renewLogin());
     return true;
   }
 
@@ -280,7 +286,8 @@ export class Client extends Keyspace implements AsyncDisposable {
         }
         return;
       } catch (error) {
-        if (hasResponse || !(await this.#renewLoginIfStale(method.path, error, attempt, options))) throw error;
+        if (hasResponse || !(await this.#renewLoginIfStale(method.path, error, attempt, deadlineMs, options)))
+          throw error;
       }
     }
   }

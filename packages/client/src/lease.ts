@@ -13,7 +13,7 @@
 import type { Client, Duplex } from "./client.ts";
 import { isBrokenConnection } from "./errors.ts";
 import { type CallOptions, withDeadline } from "./options.ts";
-import { ATTEMPTS_MAX, removeListenerLimit, sleep } from "./retry.ts";
+import { ATTEMPTS_MAX, removeListenerLimit, sleep, waitWithin } from "./retry.ts";
 import {
   EtcdError,
   type Init,
@@ -128,8 +128,9 @@ export class LeaseClient {
         }
         throw new EtcdError("LeaseNotFound");
       } catch (error) {
-        if (this.#client.isStaleLogin(error) && attempt < ATTEMPTS_MAX) await this.#client.renewLogin();
-        else if (!isBrokenConnection(error)) throw error;
+        if (this.#client.isStaleLogin(error) && attempt < ATTEMPTS_MAX) {
+          await waitWithin(remaining(), () => this.#client.renewLogin());
+        } else if (!isBrokenConnection(error)) throw error;
         const { timeoutMs: leftMs = Number.POSITIVE_INFINITY } = remaining();
         await sleep(Math.max(0, Math.min(KEEP_ALIVE_TICK_MS, leftMs)), options.signal);
       }

@@ -5,12 +5,26 @@
  * sent, which is always safe.
  */
 import { setMaxListeners } from "node:events";
-import { Auth, Cluster, type Init, KV, Lease, Maintenance, type RequestOp, type TxnRequest } from "./wire/index.ts";
+import { DEADLINE_TEXT, RpcError } from "./errors.ts";
+import type { CallOptions } from "./options.ts";
+import {
+  Auth,
+  Cluster,
+  Code,
+  type Init,
+  KV,
+  Lease,
+  Maintenance,
+  type RequestOp,
+  type TxnRequest,
+} from "./wire/index.ts";
 
 /** Maximum attempts of a retryable call, from etcd's `retry.go`. */
 export const ATTEMPTS_MAX = 100;
 /** Pause between two attempts; also from `retry.go`. */
 const RETRY_PAUSE_MS = 25;
+/** Longest delay of `setTimeout` (25 days); with a longer one it fires at once. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
 
 const REPEATABLE_PATHS: ReadonlySet<string> = new Set(
   [
@@ -86,6 +100,20 @@ export function orAborted<T>(promise: Promise<T>, signal: AbortSignal | undefine
     signal?.addEventListener("abort", onAbort, { once: true });
     void promise.then(resolve, reject).finally(() => signal?.removeEventListener("abort", onAbort));
   });
+}
+
+/** Waits for `work` until a call times out or is aborted. The work itself continues, as other calls may share it. */
+export async function waitWithin(
+  { timeoutMs = Number.POSITIVE_INFINITY, signal }: CallOptions,
+  work: () => Promise<void>,
+): Promise<void> {
+  signal?.throwIfAborted();
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  const timeout = new Promise<never>((_resolve, reject) => {
+    const expire = () => reject(new RpcError(Code.DeadlineExceeded, DEADLINE_TEXT));
+    if (timeoutMs <= TIMER_MS_MAX) timer = setTimeout(expire, Math.max(0, timeoutMs));
+  });
+  await orAborted(Promise.race([work(), timeout]), signal).finally(() => clearTimeout(timer));
 }
 
 /** Prevents Node's warning about more than ten listeners: any number of calls may share one signal. */
