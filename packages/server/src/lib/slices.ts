@@ -59,7 +59,11 @@ const TURN_TASKS_MIN = 8;
 const isTurnFull = (tasks: number, ms: number): boolean =>
   ms >= (tasks < TURN_TASKS_MIN ? 2 * TURN_BUDGET_MS : TURN_BUDGET_MS);
 
-/** Maximum number of started tasks per client. Further ones wait unstarted, so that they hold no memory. */
+/**
+ * Number of tasks per client that take turns. Further ones wait, but may hold the memory of their first slice: only
+ * running that slice shows whether a task is short, and short tasks must not wait for their client's long ones.
+ * `waitingPerClientMax` and `waitingMax` bound their number.
+ */
 const PER_CLIENT_MAX = 4;
 
 interface Job {
