@@ -5,15 +5,15 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { root } from "../ensure.mjs";
 import { freePorts } from "../free-ports.mjs";
+import { writeCertificates } from "./certificates.mjs";
 import { normalize } from "./normalize.mjs";
 import { splitWords } from "./scenario.mjs";
 
 const TIMEOUT_MS = 60_000;
 /** Matches the ID of a new lease or member in the output of a command. */
 const NEW_ID = /(?:lease|Member) ([0-9a-f]+) (?:granted|added)/;
-const CERTS = path.join(root, "../shared/conformance/certs");
+const CERTS = await writeCertificates();
 const tlsFlags = (name) => `--cacert=${CERTS}/ca.crt --cert=${CERTS}/${name}.crt --key=${CERTS}/${name}.key`;
 
 const usedPorts = new Set();
