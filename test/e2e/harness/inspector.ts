@@ -1,22 +1,28 @@
 /** Talks to the inspector of a running Node process. */
 import { WebSocket } from "ws";
-import { deferred } from "../../../packages/server/src/lib/wait.ts";
+import { type Deferred, deferred } from "../../../packages/server/src/lib/wait.ts";
 import { type Member, until } from "./processes.ts";
 
 /** Environment that makes a process open its inspector on a free port when it receives SIGUSR1. */
 export const inspectable = { NODE_OPTIONS: `${process.env["NODE_OPTIONS"] ?? ""} --inspect-port=127.0.0.1:0` };
 
+const closedError = () => new Error("the connection to the inspector is closed");
+
 export class Inspector implements Disposable {
   readonly #socket: WebSocket;
-  readonly #pending = new Map<number, (result: never) => void>();
+  readonly #pending = new Map<number, Deferred<unknown>>();
   #lastId = 0;
 
   private constructor(socket: WebSocket) {
     this.#socket = socket;
     socket.on("message", (text: Buffer) => {
       const { id, result } = JSON.parse(text.toString());
-      this.#pending.get(id)?.(result as never);
+      this.#pending.get(id)?.resolve(result);
       this.#pending.delete(id);
+    });
+    socket.on("close", () => {
+      for (const answer of this.#pending.values()) answer.reject(closedError());
+      this.#pending.clear();
     });
   }
 
@@ -33,9 +39,10 @@ export class Inspector implements Disposable {
   }
 
   #request<T>(method: string, params: object = {}): Promise<T> {
+    if (this.#socket.readyState !== WebSocket.OPEN) return Promise.reject(closedError());
     const id = ++this.#lastId;
     const answer = deferred<T>();
-    this.#pending.set(id, answer.resolve);
+    this.#pending.set(id, answer);
     this.#socket.send(JSON.stringify({ id, method, params }));
     return answer.promise;
   }
