@@ -150,6 +150,12 @@ export function readFully(fd: number, into: Buffer, at: number, length: number, 
   return filled;
 }
 
+/** Reads a page number or count. Valid ones are far below 2^53; larger ones become infinite and fail bounds checks. */
+export function readUint64(bytes: Buffer, at: number): number {
+  const value = bytes.readBigUInt64LE(at);
+  return value > BigInt(Number.MAX_SAFE_INTEGER) ? Number.POSITIVE_INFINITY : Number(value);
+}
+
 const VIEWS = 8;
 /** Minimum size of a buffer whose view is cached: smaller ones do not hold pages and are rarely used again. */
 const VIEWED_BYTES_MIN = 4096;

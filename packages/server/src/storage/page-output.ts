@@ -23,10 +23,9 @@ export class PageOutput {
   /** File position of the next page. */
   position: number;
   // Location of the last requested page.
-  buffer: Buffer;
+  buffer: Buffer = Buffer.allocUnsafeSlow(BUFFER_BYTES);
   at = 0;
   #used = 0;
-  #bufferFrom: number;
   readonly #full: { readonly bytes: Buffer; readonly length: number; readonly position: number }[] = [];
   readonly #free: Buffer[] = [];
   #writing: Promise<void> | undefined;
@@ -34,13 +33,14 @@ export class PageOutput {
   readonly #syncIntervalBytes: number;
   #bytesSinceSync = 0;
   #failure: unknown;
+  readonly #onFailure = (error: unknown): void => {
+    this.#failure ??= error;
+  };
 
   constructor(file: OpenFile, position: number, syncIntervalBytes = SYNC_INTERVAL_BYTES) {
     this.#syncIntervalBytes = syncIntervalBytes;
     this.file = file;
     this.position = position;
-    this.#bufferFrom = position;
-    this.buffer = Buffer.allocUnsafeSlow(BUFFER_BYTES);
   }
 
   /** Reserves the next `length` bytes of the file: at `at` in `buffer`, not cleared. */
@@ -55,11 +55,10 @@ export class PageOutput {
 
   #nextBuffer(bytes: number): void {
     if (this.#used > 0) {
-      this.#full.push({ bytes: this.buffer, length: this.#used, position: this.#bufferFrom });
+      this.#full.push({ bytes: this.buffer, length: this.#used, position: this.position - this.#used });
     }
     this.buffer = (bytes === BUFFER_BYTES ? this.#free.pop() : undefined) ?? Buffer.allocUnsafeSlow(bytes);
     this.#used = 0;
-    this.#bufferFrom = this.position;
   }
 
   /** Whether `drain` should be called. */
@@ -72,9 +71,7 @@ export class PageOutput {
     for (let next = this.#full.shift(); next; next = this.#full.shift()) {
       await this.#writing;
       if (this.#failure) throw this.#failure;
-      this.#writing = this.#write(next).catch((error: unknown) => {
-        this.#failure ??= error;
-      });
+      this.#writing = this.#write(next).catch(this.#onFailure);
     }
   }
 
@@ -86,14 +83,7 @@ export class PageOutput {
     // Waiting for the previous sync limits the unsynced data to two intervals.
     await this.#syncing;
     this.#bytesSinceSync = 0;
-    this.#syncing = this.file
-      .datasync()
-      .catch((error: unknown) => {
-        this.#failure ??= error;
-      })
-      .finally(() => {
-        this.#syncing = undefined;
-      });
+    this.#syncing = this.file.datasync().catch(this.#onFailure);
   }
 
   /** Writes everything; does not sync. */

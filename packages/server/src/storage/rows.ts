@@ -2,11 +2,13 @@
  * Row cursors over database files. A cursor exposes the offsets of key and value, so that no object is allocated per
  * row. The bytes are valid until the next step.
  */
-import { asBuffer, EMPTY_BYTES } from "../lib/bytes.ts";
+import { asBuffer, compareBytes, EMPTY_BYTES } from "../lib/bytes.ts";
 
 const EMPTY_BUFFER: Buffer = Buffer.from(EMPTY_BYTES);
 
 export type Row = readonly [key: Uint8Array, value: Uint8Array];
+
+export type SizeVisitor = (keyBytes: number, valueBytes: number) => void;
 
 export abstract class RowCursor {
   keyIn: Buffer = EMPTY_BUFFER;
@@ -27,15 +29,6 @@ export abstract class RowCursor {
   get value(): Buffer {
     return this.valueIn.subarray(this.valueAt, this.valueEnd);
   }
-
-  protected pointAt(key: Buffer, value: Buffer): void {
-    this.keyIn = key;
-    this.keyAt = 0;
-    this.keyEnd = key.length;
-    this.valueIn = value;
-    this.valueAt = 0;
-    this.valueEnd = value.length;
-  }
 }
 
 /** Cursor over rows in memory. */
@@ -51,9 +44,22 @@ export class ListCursor extends RowCursor {
   next(): boolean {
     const row = this.#rows[this.#at++];
     if (!row) return false;
-    this.pointAt(asBuffer(row[0]), asBuffer(row[1]));
+    this.keyIn = asBuffer(row[0]);
+    this.keyEnd = this.keyIn.length;
+    this.valueIn = asBuffer(row[1]);
+    this.valueEnd = this.valueIn.length;
     return true;
   }
+}
+
+export const sortedCursor = (rows: readonly Row[]): RowCursor =>
+  new ListCursor(rows.toSorted((a, b) => compareBytes(a[0], b[0])));
+
+/** Copies the remaining rows of a cursor; for small buckets. */
+export function copyRows(cursor: RowCursor): Row[] {
+  const rows: Row[] = [];
+  while (cursor.next()) rows.push([Buffer.from(cursor.key), Buffer.from(cursor.value)]);
+  return rows;
 }
 
 /** Concatenates several cursors. */

@@ -2,13 +2,13 @@
  * Builds the branches of a tree bottom-up from sorted leaves. Keeps one unfinished branch per level in memory, plus the
  * previous branch, which can hand over a child so that the last branch does not end up with a single child.
  */
-export interface Child<Key extends { readonly length: number } = Uint8Array> {
+export interface Child<Key = Uint8Array> {
   readonly key: Key;
   readonly page: number;
 }
 
 /** `Key`: the keys, or only their lengths if just the layout is needed. */
-export interface BranchFormat<Key extends { readonly length: number } = Uint8Array> {
+interface BranchFormat<Key> {
   /** Space for children in a page in bytes, and their maximum number. */
   readonly bytesMax: number;
   readonly childrenMax: number;
@@ -17,76 +17,59 @@ export interface BranchFormat<Key extends { readonly length: number } = Uint8Arr
   write(children: readonly Child<Key>[]): number;
 }
 
-interface Node<Key extends { readonly length: number }> {
-  children: Child<Key>[];
-  bytes: number;
+interface Level<Key> {
+  open: Child<Key>[];
+  openBytes: number;
+  previous?: Child<Key>[];
 }
 
-interface Level<Key extends { readonly length: number }> {
-  open: Node<Key>;
-  previous: Node<Key> | undefined;
-}
-
-export class TreeLevels<Key extends { readonly length: number } = Uint8Array> {
+export class TreeLevels<Key = Uint8Array> {
   readonly #format: BranchFormat<Key>;
   readonly #levels: Level<Key>[] = [];
+  /** Number of branch levels; valid after close(). */
+  height = 0;
 
   constructor(format: BranchFormat<Key>) {
     this.#format = format;
   }
-
-  /** Number of branch levels; valid after close(). */
-  height = 0;
 
   addLeaf(child: Child<Key>): void {
     this.#add(0, child);
   }
 
   #add(height: number, child: Child<Key>): void {
-    let level = this.#levels[height];
-    if (!level) {
-      level = { open: { children: [], bytes: 0 }, previous: undefined };
-      this.#levels[height] = level;
-    }
-    const { open } = level;
-    const bytes = this.#format.childBytes(child, open.children.length === 0);
+    const { bytesMax, childrenMax, childBytes } = this.#format;
+    this.#levels[height] ??= { open: [], openBytes: 0 };
+    const level = this.#levels[height];
+    const count = level.open.length;
     // At least two children per branch, however long their keys: with one, the tree would never get narrower.
-    if (
-      open.children.length >= 2 &&
-      (open.bytes + bytes > this.#format.bytesMax || open.children.length === this.#format.childrenMax)
-    ) {
+    if (count >= 2 && (level.openBytes + childBytes(child, false) > bytesMax || count === childrenMax)) {
       if (level.previous) this.#writeBranch(height, level.previous);
-      level.previous = open;
-      level.open = { children: [], bytes: 0 };
+      level.previous = level.open;
+      level.open = [];
+      level.openBytes = 0;
     }
-    level.open.bytes += this.#format.childBytes(child, level.open.children.length === 0);
-    level.open.children.push(child);
+    level.openBytes += childBytes(child, level.open.length === 0);
+    level.open.push(child);
   }
 
-  #writeBranch(height: number, node: Node<Key>): void {
-    const page = this.#format.write(node.children);
-    this.#add(height + 1, { key: (node.children[0] as Child<Key>).key, page });
+  #writeBranch(height: number, children: readonly Child<Key>[]): void {
+    this.#add(height + 1, { key: (children[0] as Child<Key>).key, page: this.#format.write(children) });
   }
 
   /** Writes all levels; returns the page number of the root. Requires at least one leaf. */
   close(): number {
-    for (let height = 0; ; height++) {
-      const level = this.#levels[height] as Level<Key>;
-      const { open, previous } = level;
+    for (; ; this.height++) {
+      const { open, previous } = this.#levels[this.height] as Level<Key>;
       if (!previous) {
-        this.height = height;
         // The only node of its level: it is the root, unless it has a single child, which is then the root.
-        if (open.children.length === 1 && !this.#levels[height + 1]) return (open.children[0] as Child<Key>).page;
-        this.height = height + 1;
-        if (!this.#levels[height + 1]) return this.#format.write(open.children);
-      } else {
-        if (open.children.length < 2 && previous.children.length > 2) {
-          open.children.unshift(previous.children.pop() as Child<Key>);
-        }
-        this.#writeBranch(height, previous);
-        level.previous = undefined;
+        if (open.length === 1) return (open[0] as Child<Key>).page;
+        this.height++;
+        return this.#format.write(open);
       }
-      this.#writeBranch(height, open);
+      if (open.length < 2 && previous.length > 2) open.unshift(previous.pop() as Child<Key>);
+      this.#writeBranch(this.height, previous);
+      this.#writeBranch(this.height, open);
     }
   }
 }

@@ -1,7 +1,7 @@
 /** Integrity checks of a bbolt file: a fast one that stops at the first problem, and a slow one that lists them. */
 import { compareBytes, keyString, utf8Bytes, utf8Text } from "../../lib/bytes.ts";
 import { crc32c } from "../../lib/crc32c.ts";
-import { compareRanges, viewOf } from "../page-file.ts";
+import { compareRanges, readUint64, viewOf } from "../page-file.ts";
 import {
   BoltError,
   ELEMENT_BYTES,
@@ -10,7 +10,6 @@ import {
   FLAG_LEAF,
   FREELIST_COUNT_OVERFLOW,
   PAGE_HEADER_BYTES,
-  pageNumber,
 } from "./format.ts";
 import type { DatabaseSummary } from "./hash.ts";
 import { BoltPages, branchElement, bucketRoot, DEPTH_MAX, leafElement, type Page, PageSet } from "./pages.ts";
@@ -125,14 +124,14 @@ export function listProblems(pages: BoltPages): string[] {
     }
     for (let n = page.number; n < endOf(page); n++) reached.add(n);
     const isLong = page.count === FREELIST_COUNT_OVERFLOW;
-    const count = isLong ? pageNumber(page.bytes.readBigUInt64LE(PAGE_HEADER_BYTES)) : page.count;
+    const count = isLong ? readUint64(page.bytes, PAGE_HEADER_BYTES) : page.count;
     const start = PAGE_HEADER_BYTES + (isLong ? 8 : 0);
     if (count > (page.bytes.length - start) / 8) {
       report(`page ${page.number}: a freelist of ${count} pages does not fit in it`);
       return;
     }
     for (let i = 0; i < count; i++) {
-      const n = pageNumber(page.bytes.readBigUInt64LE(start + 8 * i));
+      const n = readUint64(page.bytes, start + 8 * i);
       if (!isInFile(n)) report(`page ${n}: out of bounds: ${meta.highWater} (freelist)`);
       else if (!free.add(n)) report(`page ${n}: already freed`);
     }

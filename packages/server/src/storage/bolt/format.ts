@@ -3,6 +3,8 @@
  * 0 and 1 hold the two meta records, every other page is a branch, a leaf, the freelist, or the continuation of the
  * previous one.
  */
+import { readUint64 } from "../page-file.ts";
+
 export const PAGE_HEADER_BYTES = 16;
 export const ELEMENT_BYTES = 16;
 export const META_BYTES = 64;
@@ -45,28 +47,20 @@ function fnv1a64(bytes: Uint8Array): bigint {
   return hash;
 }
 
-/** Converts a page number. Valid numbers are far below 2^53; larger ones become infinite and fail the bounds checks. */
-export function pageNumber(value: bigint): number {
-  return value > BigInt(Number.MAX_SAFE_INTEGER) ? Number.POSITIVE_INFINITY : Number(value);
-}
-
 /** Decodes the 64 bytes of a meta record. For an invalid record, `refusal` is bbolt's error text. */
 export function decodeMeta(record: Buffer): Meta | { readonly refusal: string } {
-  if (record.length < META_BYTES) return { refusal: "invalid database" };
-  if (record.readUInt32LE(0) !== MAGIC) return { refusal: "invalid database" };
+  if (record.length < META_BYTES || record.readUInt32LE(0) !== MAGIC) return { refusal: "invalid database" };
   if (record.readUInt32LE(4) !== VERSION) return { refusal: "version mismatch" };
   if (record.readBigUInt64LE(56) !== fnv1a64(record.subarray(0, 56))) return { refusal: "checksum error" };
-  const freelist = record.readBigUInt64LE(32);
   return {
     pageSizeBytes: record.readUInt32LE(8),
-    root: pageNumber(record.readBigUInt64LE(16)),
-    freelist: freelist === NO_FREELIST ? undefined : pageNumber(freelist),
-    highWater: pageNumber(record.readBigUInt64LE(40)),
+    root: readUint64(record, 16),
+    freelist: record.readBigUInt64LE(32) === NO_FREELIST ? undefined : readUint64(record, 32),
+    highWater: readUint64(record, 40),
     transactionId: record.readBigUInt64LE(48),
   };
 }
 
-/** Encodes a complete meta page. */
 export function encodeMetaPage(page: number, meta: Meta): Buffer {
   const bytes = Buffer.alloc(meta.pageSizeBytes);
   bytes.writeBigUInt64LE(BigInt(page), 0);

@@ -7,7 +7,7 @@
 import { createHash } from "node:crypto";
 import { Worker } from "node:worker_threads";
 import { assert } from "../../lib/assert.ts";
-import { deferred } from "../../lib/wait.ts";
+import { deferred, Slots, yieldToEventLoop } from "../../lib/wait.ts";
 import { workerFile } from "../../lib/worker-file.ts";
 import { TABLE_LIST, type Backend, type BackendSnapshot } from "../backend/types.ts";
 import { BackendImage } from "./image.ts";
@@ -67,34 +67,7 @@ export type ImageMessage =
   | { readonly kind: "end"; readonly sha256: Uint8Array | undefined }
   | { readonly kind: "failed"; readonly error: unknown };
 
-let running = 0;
-const waiting: (() => void)[] = [];
-
-async function acquireSlot(signal: AbortSignal | undefined): Promise<void> {
-  if (running < IMAGES_MAX) {
-    running++;
-    return;
-  }
-  await new Promise<void>((resolve, reject) => {
-    const onSlot = () => {
-      signal?.removeEventListener("abort", onAbort);
-      resolve();
-    };
-    const onAbort = () => {
-      waiting.splice(waiting.indexOf(onSlot), 1);
-      reject(signal?.reason);
-    };
-    waiting.push(onSlot);
-    signal?.addEventListener("abort", onAbort, { once: true });
-  });
-}
-
-/** Passes the slot to the export that has waited longest. */
-function releaseSlot(): void {
-  const next = waiting.shift();
-  if (next) next();
-  else running--;
-}
+const exportSlots = new Slots(IMAGES_MAX);
 
 /**
  * Exports the backend as an etcd `.db` file. The content is a durable state no older than the moment the export leaves
@@ -107,23 +80,20 @@ export async function exportBolt(
   const { signal, isBackground = false, isInline = false } = options;
   signal?.throwIfAborted();
   const needsSlot = !isBackground && !isInline;
-  if (needsSlot) await acquireSlot(signal);
-  const done = () => {
-    if (needsSlot) releaseSlot();
-  };
+  if (needsSlot) await exportSlots.enter(signal);
   let snapshot: BackendSnapshot | undefined;
-  try {
-    const pinned = await backend.openSnapshot();
-    snapshot = pinned;
-    signal?.throwIfAborted();
-    const onClosed = () => {
-      pinned.close();
-      done();
-    };
-    return isInline ? new InlineExport(pinned, onClosed, options) : await WorkerExport.begin(pinned, onClosed, options);
-  } catch (error) {
+  const release = () => {
     snapshot?.close();
-    done();
+    if (needsSlot) exportSlots.leave();
+  };
+  try {
+    snapshot = await backend.openSnapshot();
+    signal?.throwIfAborted();
+    return isInline
+      ? new InlineExport(snapshot, release, options)
+      : await WorkerExport.begin(snapshot, release, options);
+  } catch (error) {
+    release();
     throw error;
   }
 }
@@ -157,7 +127,7 @@ class InlineExport implements BoltExport {
       if (!this.#isOpen) throw new Error("the image is closed");
       isDone = file.next().done ?? false;
       if (full.length === 0) continue;
-      await new Promise((resolve) => setImmediate(resolve));
+      await yieldToEventLoop();
       for (const chunk of full.splice(0)) {
         this.#hash?.update(chunk);
         yield chunk;
@@ -181,7 +151,7 @@ class InlineExport implements BoltExport {
 }
 
 /** Workers start one at a time: each start needs about 50 ms of CPU time, and many at once would delay requests. */
-let lastStart = Promise.resolve();
+const startSlot = new Slots(1);
 
 class WorkerExport implements BoltExport {
   sizeBytes = 0;
@@ -229,18 +199,12 @@ class WorkerExport implements BoltExport {
 
   /** Resolves when the size is known. `onClosed` is called when the thread has ended, unless this rejects. */
   static async begin({ file }: BackendSnapshot, onClosed: () => void, options: ExportOptions): Promise<WorkerExport> {
-    const previous = lastStart;
-    const started = deferred();
-    lastStart = started.promise;
-    await previous;
-    let image: WorkerExport;
-    try {
+    const image = await startSlot.run(undefined, async () => {
       options.signal?.throwIfAborted();
-      image = new WorkerExport(file, options);
-      await Promise.race([image.#loaded.promise, image.#ended]);
-    } finally {
-      started.resolve();
-    }
+      const started = new WorkerExport(file, options);
+      await Promise.race([started.#loaded.promise, started.#ended]);
+      return started;
+    });
     try {
       while (image.sizeBytes === 0) await image.#nextMessage();
       image.#onClosed = onClosed;

@@ -3,7 +3,7 @@
  * offsets and lengths are checked before use, and errors name the page.
  */
 import fs from "node:fs";
-import { PageFile, readFully } from "../page-file.ts";
+import { PageFile, readFully, readUint64 } from "../page-file.ts";
 import {
   BoltError,
   BUCKET_HEADER_BYTES,
@@ -15,7 +15,6 @@ import {
   META_BYTES,
   type Meta,
   PAGE_HEADER_BYTES,
-  pageNumber,
 } from "./format.ts";
 
 const DEFAULT_PAGE_BYTES = 4096;
@@ -114,7 +113,7 @@ export class BoltPages {
       buffer.readUInt32LE(at) !== number % 0x1_0000_0000 ||
       buffer.readUInt32LE(at + 4) !== Math.floor(number / 0x1_0000_0000)
     ) {
-      throw new BoltError(`page ${number}: its header has page number ${pageNumber(buffer.readBigUInt64LE(at))}`);
+      throw new BoltError(`page ${number}: its header has page number ${readUint64(buffer, at)}`);
     }
     this.buffer = buffer;
     this.at = at;
@@ -183,13 +182,13 @@ export function branchElement(page: Page, index: number): { key: Buffer; child: 
   const element = part(page, at, ELEMENT_BYTES);
   return {
     key: part(page, at + element.readUInt32LE(0), element.readUInt32LE(4)),
-    child: pageNumber(element.readBigUInt64LE(8)),
+    child: readUint64(element, 8),
   };
 }
 
 export function bucketRoot(value: Buffer, name: string): Root {
   if (value.length < BUCKET_HEADER_BYTES) throw new BoltError(`bucket "${name}": its header is truncated`);
-  const root = pageNumber(value.readBigUInt64LE(0));
+  const root = readUint64(value, 0);
   if (root !== 0) return root;
   const bytes = value.subarray(BUCKET_HEADER_BYTES);
   if (bytes.length < PAGE_HEADER_BYTES || bytes.readUInt16LE(8) !== FLAG_LEAF) {

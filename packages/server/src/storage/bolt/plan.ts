@@ -2,13 +2,14 @@
  * Plans the layout of a bbolt file from the lengths of its rows alone. The file can then be streamed in order, although
  * the meta pages at its start refer to pages at its end. The layout matches writer.ts exactly.
  */
+import type { SizeVisitor } from "../rows.ts";
 import { TreeLevels } from "../tree-levels.ts";
 import { BUCKET_HEADER_BYTES, ELEMENT_BYTES, PAGE_HEADER_BYTES } from "./format.ts";
 import { type BoltWriterOptions, encodeMetaPages, inlineBytesMax, NODE_ELEMENTS_MAX, pagesOf } from "./writer.ts";
 
 export interface RowSizes {
   /** Visits the lengths of a bucket's rows, in order. */
-  eachSize(bucket: string, visit: (keyBytes: number, valueBytes: number) => void): void;
+  eachSize(bucket: string, visit: SizeVisitor): void;
 }
 
 interface BucketPlan {

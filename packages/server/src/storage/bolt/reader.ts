@@ -1,6 +1,6 @@
 /** Reads the buckets of a bbolt file synchronously, page by page: memory use does not grow with the file. */
 import type { PageFile } from "../page-file.ts";
-import { ListCursor, type Row, type RowCursor, type RowStore } from "../rows.ts";
+import { copyRows, ListCursor, type Row, type RowCursor, type RowStore } from "../rows.ts";
 import { listProblems } from "./check.ts";
 import { BoltError, FLAG_BRANCH, type Meta } from "./format.ts";
 import { BoltPages, branchElement, DEPTH_MAX, leafElement, type Root } from "./pages.ts";
@@ -50,10 +50,7 @@ export class BoltFile implements RowStore {
 
   /** Returns copies of all rows from `start`; for small buckets. */
   rows(bucket: string, start?: Uint8Array): Row[] {
-    const rows: Row[] = [];
-    const cursor = this.cursor(bucket, { start, allowsNested: true });
-    while (cursor.next()) rows.push([Buffer.from(cursor.key), Buffer.from(cursor.value)]);
-    return rows;
+    return copyRows(this.cursor(bucket, { start, allowsNested: true }));
   }
 
   /** Returns a copy of the value. */

@@ -14,7 +14,7 @@ import {
   PAGE_HEADER_BYTES,
   writePageNumber,
 } from "./format.ts";
-import { compareRanges, copyRange } from "../page-file.ts";
+import { compareRanges, copyRange, viewOf } from "../page-file.ts";
 import type { RowCursor } from "../rows.ts";
 import { type Child, TreeLevels } from "../tree-levels.ts";
 
@@ -176,6 +176,7 @@ class NodeWriter {
     let data = PAGE_HEADER_BYTES + count * ELEMENT_BYTES;
     const allocation = this.#allocate(data + rowBytes(rows), false);
     const { page, at } = allocation;
+    const view = viewOf(page);
     const end = at + allocation.length;
     page.writeUInt16LE(FLAG_LEAF, at + 8);
     page.writeUInt16LE(count, at + 10);
@@ -188,10 +189,10 @@ class NodeWriter {
       const valueLength = valueEnd - valueAt;
       checkKeyLength(keyLength);
       if (data + keyLength + valueLength > end) throw new BoltError("the rows are longer than planned");
-      writeUint32(page, element, 0);
-      writeUint32(page, element + 4, data - element);
-      writeUint32(page, element + 8, keyLength);
-      writeUint32(page, element + 12, valueLength);
+      view.setUint32(element, 0, true);
+      view.setUint32(element + 4, data - element, true);
+      view.setUint32(element + 8, keyLength, true);
+      view.setUint32(element + 12, valueLength, true);
       // In LMDB leaves, too, the value directly follows the key.
       if (keyIn === valueIn && keyEnd === valueAt) copyRange(keyIn, keyAt, valueEnd, page, data);
       else {
@@ -257,13 +258,6 @@ const rowBytes = ({ keyAt, keyEnd, valueAt, valueEnd }: RowCursor): number => ke
 
 function checkKeyLength(bytes: number): void {
   if (bytes === 0 || bytes > KEY_BYTES_MAX) throw new BoltError(`invalid key length of ${bytes} bytes`);
-}
-
-function writeUint32(page: Buffer, at: number, value: number): void {
-  page[at] = value;
-  page[at + 1] = value >>> 8;
-  page[at + 2] = value >>> 16;
-  page[at + 3] = value >>> 24;
 }
 
 class BucketWriter {

@@ -1,8 +1,7 @@
 /** Reads etcd's buckets from an LMDB file, with the keys and the order that they have in a bbolt file. */
-import { compareBytes } from "../../lib/bytes.ts";
 import { BUCKETS } from "../backend/types.ts";
 import type { PageFile } from "../page-file.ts";
-import { ListCursor, type RowCursor, type RowStore } from "../rows.ts";
+import { copyRows, type RowCursor, type RowStore, type SizeVisitor, sortedCursor } from "../rows.ts";
 import { nameOfRow } from "../schema/names.ts";
 import { LmdbFile } from "./walk.ts";
 
@@ -35,15 +34,11 @@ export class LmdbBuckets implements RowStore {
     const cursor = this.file.cursor(bucket);
     if (!isKeyedByName(bucket)) return cursor;
     // Names too long for LMDB are stored in the order of their hashes.
-    const rows: [Buffer, Buffer][] = [];
-    while (cursor.next()) {
-      rows.push([Buffer.from(nameOfRow(bucket, cursor.key, cursor.value)), Buffer.from(cursor.value)]);
-    }
-    return new ListCursor(rows.sort((a, b) => compareBytes(a[0], b[0])));
+    return sortedCursor(copyRows(cursor).map(([key, value]) => [nameOfRow(bucket, key, value), value]));
   }
 
   /** Visits the lengths of all rows, which is cheaper than reading them. */
-  eachSize(bucket: string, visit: (keyBytes: number, valueBytes: number) => void): void {
+  eachSize(bucket: string, visit: SizeVisitor): void {
     if (!isKeyedByName(bucket)) this.file.eachSize(bucket, visit);
     else for (const rows = this.cursor(bucket); rows.next(); ) visit(rows.key.length, rows.value.length);
   }

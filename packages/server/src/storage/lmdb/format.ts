@@ -9,6 +9,8 @@
  *     meta   magic u32 | version u32 | address u64 | map size u64 | tree of free pages | tree of names |
  *            last page u64 | transaction u64 | boot id u64
  */
+import { readUint64 } from "../page-file.ts";
+
 export const PAGE_HEADER_BYTES = 24;
 export const META_BYTES = 144;
 export const NODE_HEADER_BYTES = 8;
@@ -59,22 +61,16 @@ export interface LmdbMeta {
   readonly transaction: number;
 }
 
-/** Valid numbers are far below 2^53; larger ones become infinite and fail every bounds check. */
-function counter(bytes: Buffer, at: number): number {
-  const value = bytes.readBigUInt64LE(at);
-  return value > BigInt(Number.MAX_SAFE_INTEGER) ? Number.POSITIVE_INFINITY : Number(value);
-}
-
 export function decodeTree(bytes: Buffer, at: number): TreeRecord {
   return {
     pad: bytes.readUInt32LE(at),
     flags: bytes.readUInt16LE(at + 4),
     depth: bytes.readUInt16LE(at + 6),
-    branchPages: counter(bytes, at + 8),
-    leafPages: counter(bytes, at + 16),
-    overflowPages: counter(bytes, at + 24),
-    entries: counter(bytes, at + 32),
-    root: bytes.readBigUInt64LE(at + 40) === NO_PAGE ? undefined : counter(bytes, at + 40),
+    branchPages: readUint64(bytes, at + 8),
+    leafPages: readUint64(bytes, at + 16),
+    overflowPages: readUint64(bytes, at + 24),
+    entries: readUint64(bytes, at + 32),
+    root: bytes.readBigUInt64LE(at + 40) === NO_PAGE ? undefined : readUint64(bytes, at + 40),
   };
 }
 
@@ -112,8 +108,8 @@ export function decodeLmdbMeta(page: Buffer): LmdbMeta {
     mapSize: page.readBigUInt64LE(at + 16),
     free: decodeTree(page, at + 24),
     names: decodeTree(page, at + 24 + TREE_BYTES),
-    lastPage: counter(page, at + 120),
-    transaction: counter(page, at + 128),
+    lastPage: readUint64(page, at + 120),
+    transaction: readUint64(page, at + 128),
   };
 }
 

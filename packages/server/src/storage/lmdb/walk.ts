@@ -10,8 +10,8 @@ import fs from "node:fs";
 import { SUM_BYTES, SUMS_MARK, sumBytesOf } from "../backend/sums.ts";
 import { TABLES, type Table } from "../backend/types.ts";
 import { crc32c } from "../../lib/crc32c.ts";
-import { compareRanges, copyRange, PageFile } from "../page-file.ts";
-import { RowCursor, type RowStore } from "../rows.ts";
+import { compareRanges, copyRange, PageFile, viewOf } from "../page-file.ts";
+import { RowCursor, type RowStore, type SizeVisitor } from "../rows.ts";
 import {
   decodeLmdbMeta,
   decodeTree,
@@ -66,7 +66,6 @@ function validMeta(page: Buffer, number: number): LmdbMeta | undefined {
   return bytes < PAGE_BYTES_MIN || bytes > PAGE_BYTES_MAX || (bytes & (bytes - 1)) !== 0 ? undefined : meta;
 }
 
-/** Reads both meta pages. */
 function readHead(fd: number): readonly [Buffer, Buffer] {
   const first = readPage(fd, 0);
   // The first meta page holds the page size; if that page is invalid, assume 4096, as in all files that we write.
@@ -95,7 +94,7 @@ export class LmdbFile implements RowStore {
   readonly pageBytes: number;
   readonly pages: PageFile;
   /** Root records of the tables by name. */
-  readonly tables: ReadonlyMap<string, TreeRecord>;
+  readonly tables = new Map<string, TreeRecord>();
   readonly hasSums: boolean;
   readonly #ownsDescriptor: boolean;
 
@@ -109,17 +108,15 @@ export class LmdbFile implements RowStore {
       this.pages = new PageFile(fd);
       this.meta = this.metas.newest;
       this.pageBytes = this.metas.pageBytes;
-      const tables = new Map<string, TreeRecord>();
       const names = new TreeCursor(this, this.meta.names, 0, "names");
       while (names.next()) {
         const name = names.key.toString("latin1").replace(/\0$/, "");
         if (!names.isTree || names.value.length !== TREE_BYTES) {
-          throw new LmdbFileError(`page ${names.page}: ${JSON.stringify(name)} is not a table`);
+          fail(names.page, `${JSON.stringify(name)} is not a table`);
         }
-        tables.set(name, decodeTree(names.value, 0));
+        this.tables.set(name, decodeTree(names.value, 0));
       }
-      this.tables = tables;
-      this.hasSums = tables.size === 0 || tables.has(SUMS_MARK);
+      this.hasSums = this.tables.size === 0 || this.tables.has(SUMS_MARK);
     } catch (error) {
       if (this.#ownsDescriptor) fs.closeSync(fd);
       throw error;
@@ -161,17 +158,12 @@ export class LmdbFile implements RowStore {
    * Visits the key and value lengths of all rows in order. Does not read the rows or long values; damage in them is
    * detected when they are read.
    */
-  eachSize(table: string, visit: (keyBytes: number, valueBytes: number) => void): void {
+  eachSize(table: string, visit: SizeVisitor): void {
     const root = this.tables.get(table)?.root;
     if (root !== undefined) this.#sizesBelow(root, 0, this.sumBytes(table), visit);
   }
 
-  #sizesBelow(
-    number: number,
-    depth: number,
-    sumBytes: number,
-    visit: (keyBytes: number, valueBytes: number) => void,
-  ): void {
+  #sizesBelow(number: number, depth: number, sumBytes: number, visit: SizeVisitor): void {
     const { pages, pageBytes } = this;
     this.locate(number, depth);
     const { buffer, at } = pages;
@@ -181,19 +173,15 @@ export class LmdbFile implements RowStore {
     if (lower > pageBytes - PAGE_HEADER_BYTES) fail(number, `its bound ${lower} is invalid`);
     const count = lower >> 1;
     const last = pageBytes - NODE_HEADER_BYTES;
+    const view = viewOf(buffer);
     const children: number[] = [];
     for (let i = 0; i < count; i++) {
-      const slot = at + PAGE_HEADER_BYTES + 2 * i;
-      const offset = PAGE_HEADER_BYTES + ((buffer[slot] as number) | ((buffer[slot + 1] as number) << 8));
+      const offset = PAGE_HEADER_BYTES + view.getUint16(at + PAGE_HEADER_BYTES + 2 * i, true);
       if (offset > last) fail(number, `node ${i} reaches beyond the page`);
       const node = at + offset;
-      const low =
-        (buffer[node] as number) |
-        ((buffer[node + 1] as number) << 8) |
-        ((buffer[node + 2] as number) << 16) |
-        ((buffer[node + 3] as number) << 24);
-      if (isLeaf) visit((buffer[node + 6] as number) | ((buffer[node + 7] as number) << 8), (low >>> 0) - sumBytes);
-      else children.push((low >>> 0) + buffer.readUInt16LE(node + 4) * 0x1_0000_0000);
+      const low = view.getUint32(node, true);
+      if (isLeaf) visit(view.getUint16(node + 6, true), low - sumBytes);
+      else children.push(low + view.getUint16(node + 4, true) * 0x1_0000_0000);
     }
     // Descend only after reading the whole page, because the recursion reuses its memory.
     for (const child of children) this.#sizesBelow(child, depth + 1, sumBytes, visit);
@@ -293,17 +281,13 @@ export class TreeCursor extends RowCursor {
     return true;
   }
 
-  #fail(problem: string, page = this.page): never {
-    fail(page, problem);
-  }
-
   #child(branch: Branch): void {
     const i = branch.next++;
     const node = nodeAt(branch.page, 0, i, branch.number);
     const key = i === 0 ? branch.low : branchKey(branch, i);
     const high = i + 1 < branch.count ? branchKey(branch, i + 1) : branch.high;
     if (key && high && compareRanges(key, 0, key.length, high, 0, high.length) >= 0) {
-      this.#fail("its keys are out of order", branch.number);
+      fail(branch.number, "its keys are out of order");
     }
     const child = branch.page.readUInt32LE(node) + branch.page.readUInt16LE(node + 4) * 0x1_0000_0000;
     this.#descend(child, key, high);
@@ -314,9 +298,9 @@ export class TreeCursor extends RowCursor {
     this.#file.locate(number, this.#branches.length);
     const { buffer, at } = pages;
     if (buffer.readUInt32LE(at) + buffer.readUInt32LE(at + 4) * 0x1_0000_0000 !== number) {
-      this.#fail(`its header has page number ${buffer.readBigUInt64LE(at)}`, number);
+      fail(number, `its header has page number ${buffer.readBigUInt64LE(at)}`);
     }
-    if (buffer.readBigUInt64LE(at + 8) > BigInt(meta.transaction)) this.#fail("written by a later transaction", number);
+    if (buffer.readBigUInt64LE(at + 8) > BigInt(meta.transaction)) fail(number, "written by a later transaction");
     const flags = buffer.readUInt16LE(at + 18);
     const lower = buffer.readUInt16LE(at + 20);
     const upper = buffer.readUInt16LE(at + 22);
@@ -326,7 +310,7 @@ export class TreeCursor extends RowCursor {
       upper > pageBytes - PAGE_HEADER_BYTES ||
       buffer.readUInt16LE(at + 16) !== 0
     ) {
-      this.#fail(`its bounds ${lower} and ${upper} are invalid`, number);
+      fail(number, `its bounds ${lower} and ${upper} are invalid`);
     }
     const count = lower / 2;
     if (flags === PAGE_LEAF) {
@@ -340,17 +324,17 @@ export class TreeCursor extends RowCursor {
       this.#high = high;
       this.page = number;
       this.depth = Math.max(this.depth, this.#branches.length + 1);
-      if (count === 0) this.#fail("the leaf has no rows");
+      if (count === 0) fail(this.page, "the leaf has no rows");
       return;
     }
-    if (flags !== PAGE_BRANCH) this.#fail(`neither branch nor leaf (${flags})`, number);
-    if (count === 0) this.#fail("the branch has no children", number);
+    if (flags !== PAGE_BRANCH) fail(number, `neither branch nor leaf (${flags})`);
+    if (count === 0) fail(number, "the branch has no children");
     this.#visit?.(number, 1);
     this.branchPages++;
     const page = Buffer.from(buffer.subarray(at, at + pageBytes));
     for (let i = 0; i < count; i++) {
       const node = nodeAt(page, 0, i, number);
-      if (node < PAGE_HEADER_BYTES + upper) this.#fail("a node lies in its free space", number);
+      if (node < PAGE_HEADER_BYTES + upper) fail(number, "a node lies in its free space");
     }
     this.#branches.push({ page, number, count, next: 0, low, high });
     this.#child(this.#branches.at(-1) as Branch);
@@ -366,11 +350,11 @@ export class TreeCursor extends RowCursor {
     this.keyIn = buffer;
     this.keyAt = node + NODE_HEADER_BYTES;
     this.keyEnd = this.keyAt + buffer.readUInt16LE(node + 6);
-    if (flags > NODE_TREE) this.#fail(`row ${this.#next} has invalid flags ${flags}`);
+    if (flags > NODE_TREE) fail(this.page, `row ${this.#next} has invalid flags ${flags}`);
     const isLong = flags === NODE_LONG;
     const end = this.keyEnd + (isLong ? LONG_VALUE_BYTES : size);
     if (end > page + pageBytes || node < page + PAGE_HEADER_BYTES + buffer.readUInt16LE(page + 22)) {
-      this.#fail(`row ${this.#next} reaches beyond the page`);
+      fail(this.page, `row ${this.#next} reaches beyond the page`);
     }
     this.#checkOrder();
     this.isTree = flags === NODE_TREE;
@@ -390,14 +374,14 @@ export class TreeCursor extends RowCursor {
     const { keyIn, keyAt, keyEnd } = this;
     const isFirstOfTree = this.#previousLength < 0;
     if (!isFirstOfTree && compareRanges(this.#previous, 0, this.#previousLength, keyIn, keyAt, keyEnd) >= 0) {
-      this.#fail(`row ${this.#next} is out of order`);
+      fail(this.page, `row ${this.#next} is out of order`);
     }
     if (this.#next === 0 && this.#low && compareRanges(keyIn, keyAt, keyEnd, this.#low, 0, this.#low.length) < 0) {
-      this.#fail("its first row is below its parent's key");
+      fail(this.page, "its first row is below its parent's key");
     }
     const isLast = this.#next === this.#count - 1;
     if (isLast && this.#high && compareRanges(keyIn, keyAt, keyEnd, this.#high, 0, this.#high.length) >= 0) {
-      this.#fail("its last row is above its parent's next key");
+      fail(this.page, "its last row is above its parent's next key");
     }
     const length = keyEnd - keyAt;
     if (length > this.#previous.length) this.#previous = Buffer.alloc(2 * length);
@@ -411,33 +395,31 @@ export class TreeCursor extends RowCursor {
     const number = Number(this.#buffer.readBigUInt64LE(at));
     const count = Number(this.#buffer.readBigUInt64LE(at + 16));
     const wanted = pagesOfValue(size, pageBytes);
-    if (count !== wanted) this.#fail(`the value of row ${this.#next} has ${count} pages instead of ${wanted}`);
+    if (count !== wanted) fail(this.page, `the value of row ${this.#next} has ${count} pages instead of ${wanted}`);
     if (this.#buffer.readBigUInt64LE(at + 8) > BigInt(meta.transaction)) {
-      this.#fail(`the value of row ${this.#next} was written by a later transaction`);
+      fail(this.page, `the value of row ${this.#next} was written by a later transaction`);
     }
     if (NODE_HEADER_BYTES + this.keyEnd - this.keyAt + size <= nodeBytesMax(pageBytes)) {
-      this.#fail(`the value of row ${this.#next} is too small for overflow pages (${size} bytes)`);
+      fail(this.page, `the value of row ${this.#next} is too small for overflow pages (${size} bytes)`);
     }
-    if (!(number >= 2 && number + count - 1 <= meta.lastPage))
-      this.#fail("the overflow pages are out of bounds", number);
+    if (!(number >= 2 && number + count - 1 <= meta.lastPage)) fail(number, "the overflow pages are out of bounds");
     // Reading the value's pages may reuse the leaf's memory, so copy the leaf first.
     const key = Buffer.from(this.key);
-    const leaf = Buffer.from(this.#buffer.subarray(this.#at, this.#at + pageBytes));
-    this.#buffer = leaf;
+    this.#buffer = Buffer.from(this.#buffer.subarray(this.#at, this.#at + pageBytes));
     this.#at = 0;
     this.keyIn = key;
     this.keyAt = 0;
     this.keyEnd = key.length;
-    if (!pages.locate(number * pageBytes, PAGE_HEADER_BYTES + size)) this.#fail("the file ends inside a value", number);
+    if (!pages.locate(number * pageBytes, PAGE_HEADER_BYTES + size)) fail(number, "the file ends inside a value");
     const { buffer, at: from } = pages;
     if (buffer.readBigUInt64LE(from) !== BigInt(number)) {
-      this.#fail(`its header has page number ${buffer.readBigUInt64LE(from)}`, number);
+      fail(number, `its header has page number ${buffer.readBigUInt64LE(from)}`);
     }
     if (buffer.readUInt16LE(from + 18) !== PAGE_OVERFLOW || buffer.readUInt32LE(from + 20) !== count) {
-      this.#fail("not the overflow page that its row expects", number);
+      fail(number, "not the overflow page that its row expects");
     }
     if (buffer.readBigUInt64LE(from + 8) > BigInt(meta.transaction) || buffer.readUInt16LE(from + 16) !== 0) {
-      this.#fail("its header is invalid", number);
+      fail(number, "its header is invalid");
     }
     this.#visit?.(number, count);
     this.overflowPages += count;
@@ -449,7 +431,7 @@ export class TreeCursor extends RowCursor {
 
   #verifySum(): void {
     const length = this.valueEnd - this.valueAt - SUM_BYTES;
-    if (length < 0) this.#fail(`row ${this.#next - 1} of "${this.#name}" has no checksum`);
+    if (length < 0) fail(this.page, `row ${this.#next - 1} of "${this.#name}" has no checksum`);
     const { pages } = this.#file;
     let sum: number;
     if (this.valueIn === this.keyIn && this.valueAt === this.keyEnd) {
@@ -458,10 +440,7 @@ export class TreeCursor extends RowCursor {
       sum = pages.crc(this.valueIn, this.valueAt, length, crc32c(this.key));
     }
     if (this.valueIn.readUInt32LE(this.valueEnd - SUM_BYTES) !== sum) {
-      this.#fail(
-        `row ${this.#next - 1} of "${this.#name}" is damaged: its checksum is wrong`,
-        this.longPage ?? this.page,
-      );
+      fail(this.longPage ?? this.page, `row ${this.#next - 1} of "${this.#name}" is damaged: its checksum is wrong`);
     }
     this.valueEnd -= SUM_BYTES;
   }

@@ -4,7 +4,7 @@
  * come last. Several tables may be open at once. Uses ordinary file operations, no memory map.
  */
 import { assert } from "../../lib/assert.ts";
-import { asBuffer } from "../../lib/bytes.ts";
+import { asBuffer, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { SUMS_MARK, sumBytesOf } from "../backend/sums.ts";
 import { TABLES, type Table } from "../backend/types.ts";
@@ -30,7 +30,6 @@ import {
   PAGE_LEAF,
   PAGE_OVERFLOW,
   pagesOfValue,
-  type TreeRecord,
   VERSION,
 } from "./format.ts";
 
@@ -43,8 +42,6 @@ const KEY_BYTES_MAX = NODE_BYTES_MAX - (NODE_HEADER_BYTES + 48);
  * lmdb searches that tree while it adds the first record, and crashes if that record lists more than about 250 pages.
  */
 const PAGE_TRANSACTION = 1;
-/** Size of the blocks that store a copy of each leaf's first key; one block covers several hundred leaves. */
-const KEY_BLOCK_BYTES = 16 * 1024;
 const MAP_SIZE = 2n ** 38n;
 /** Flags of the tree of free pages, whose record also holds the file's settings: a single file, integer keys. */
 const FREE_TREE_FLAGS = 0x4008;
@@ -63,7 +60,7 @@ const even = (bytes: number): number => (bytes + 1) & -2;
 export class LmdbWriter {
   readonly #file: OpenFile;
   readonly output: PageOutput;
-  readonly #trees = new Map<string, TreeRecord>();
+  readonly #tables = new Map<string, TableWriter>();
 
   constructor(file: OpenFile, syncIntervalBytes?: number) {
     this.#file = file;
@@ -75,60 +72,51 @@ export class LmdbWriter {
    * Only one unfinished table can use a given `source`.
    */
   table(name: Table, source?: PageFile): TableWriter {
-    return new TableWriter(this.output, sumBytesOf(name, true), 0, (tree) => this.#trees.set(name, tree), source);
+    const table = new TableWriter(this.output, sumBytesOf(name, true), 0, source);
+    this.#tables.set(name, table);
+    return table;
   }
 
   /** Writes the remaining pages. Returns the file size. */
   async finish(): Promise<number> {
-    const root = new TableWriter(this.output, 0, NODE_TREE, (tree) => this.#trees.set("", tree));
+    const root = new TableWriter(this.output, 0, NODE_TREE);
     for (const name of [...TABLES, SUMS_MARK].sort()) {
-      root.put(Buffer.from(`${name}\0`, "latin1"), encodeTree(this.#trees.get(name) ?? EMPTY_TREE));
+      root.put(Buffer.from(`${name}\0`, "latin1"), encodeTree(this.#tables.get(name)?.tree ?? EMPTY_TREE));
     }
     root.finish();
     const lastPage = this.output.position / PAGE_BYTES - 1;
     await this.output.finish();
-    const names = this.#trees.get("") as TreeRecord;
-    const pages = metaPages({ names, lastPage, transaction: PAGE_TRANSACTION });
+    const pages = metaPages({ names: root.tree, lastPage, transaction: PAGE_TRANSACTION });
     await writeFully(this.#file, pages, pages.length, 0);
     return (lastPage + 1) * PAGE_BYTES;
   }
 }
 
 class TableWriter {
+  /** Root record; set by `finish`. */
+  tree = EMPTY_TREE;
   readonly #output: PageOutput;
   readonly #sumBytes: number;
   readonly #nodeFlags: number;
-  readonly #done: (tree: TreeRecord) => void;
   readonly #levels: TreeLevels;
   readonly #source: PageFile | undefined;
   readonly #page: Buffer;
   readonly #view: DataView;
   #lower = 0;
   #upper = PAGE_BODY_BYTES;
-  // Offsets of the current leaf's first and last key. They stay valid after the leaf is closed, until the next row.
-  #firstAt = 0;
-  #firstEnd = 0;
+  #firstKey = EMPTY_BYTES;
+  // Offsets of the current leaf's last key. They stay valid after the leaf is closed, until the next row.
   #lastAt = 0;
   #lastEnd = 0;
-  // First keys of leaves that have no parent yet.
-  #keys = Buffer.alloc(0);
-  #keysUsed = 0;
   readonly #counts = { branchPages: 0, leafPages: 0, overflowPages: 0, entries: 0 };
 
-  constructor(
-    output: PageOutput,
-    sumBytes: number,
-    nodeFlags: number,
-    done: (tree: TreeRecord) => void,
-    source?: PageFile,
-  ) {
+  constructor(output: PageOutput, sumBytes: number, nodeFlags: number, source?: PageFile) {
     this.#source = source;
     this.#page = source?.takePage() ?? Buffer.from(new ArrayBuffer(PAGE_BYTES));
     this.#view = new DataView(this.#page.buffer, this.#page.byteOffset, PAGE_BYTES);
     this.#output = output;
     this.#sumBytes = sumBytes;
     this.#nodeFlags = nodeFlags;
-    this.#done = done;
     this.#levels = new TreeLevels({
       bytesMax: PAGE_BODY_BYTES,
       childrenMax: PAGE_BODY_BYTES,
@@ -187,10 +175,7 @@ class TableWriter {
     else if (!this.#source?.copyToPage(keyIn, keyAt, valueEnd, at)) copyRange(keyIn, keyAt, valueEnd, page, at);
     this.#lastAt = at;
     this.#lastEnd = data;
-    if (isFirst) {
-      this.#firstAt = at;
-      this.#firstEnd = data;
-    }
+    if (isFirst) this.#firstKey = Buffer.from(page.subarray(at, data));
     this.#counts.entries++;
     if (!isLong) {
       if (!isContiguous) copyRange(valueIn, valueAt, valueEnd, page, data);
@@ -231,21 +216,7 @@ class TableWriter {
     this.#counts.leafPages++;
     this.#lower = 0;
     this.#upper = PAGE_BODY_BYTES;
-    this.#levels.addLeaf({ key: this.#copyKey(this.#firstAt, this.#firstEnd), page: number });
-  }
-
-  /** Copies a key of the page into a block shared with other keys. */
-  #copyKey(at: number, end: number): Uint8Array {
-    const from = this.#keysUsed;
-    const to = from + end - at;
-    if (to > this.#keys.length) {
-      this.#keys = Buffer.allocUnsafeSlow(KEY_BLOCK_BYTES);
-      this.#keysUsed = 0;
-      return this.#copyKey(at, end);
-    }
-    copyRange(this.#page, at, end, this.#keys, from);
-    this.#keysUsed = to;
-    return this.#keys.subarray(from, to);
+    this.#levels.addLeaf({ key: this.#firstKey, page: number });
   }
 
   #writeBranch(children: readonly Child[]): number {
@@ -275,14 +246,12 @@ class TableWriter {
   }
 
   finish(): void {
-    if (this.#counts.entries > 0) this.#closeLeaf();
-    this.#source?.releasePage();
-    if (this.#counts.entries === 0) {
-      this.#done(EMPTY_TREE);
-      return;
+    if (this.#counts.entries > 0) {
+      this.#closeLeaf();
+      const root = this.#levels.close();
+      this.tree = { ...EMPTY_TREE, ...this.#counts, depth: this.#levels.height + 1, root };
     }
-    const root = this.#levels.close();
-    this.#done({ ...EMPTY_TREE, ...this.#counts, depth: this.#levels.height + 1, root });
+    this.#source?.releasePage();
   }
 }
 
