@@ -2,6 +2,7 @@
 import type { Logger } from "@etcd-ts/server/storage";
 import type { ToolIo } from "./context.ts";
 
+type Level = "info" | "warn" | "error" | "fatal";
 type LogFields = Readonly<Record<string, unknown>>;
 
 /** The caller column that etcd's tool prints for each message. */
@@ -40,28 +41,19 @@ function line(level: string, message: string, fields: LogFields): string {
   return `${columns.join("\t")}\n`;
 }
 
+function plainLine(label: string, message: string, { error, ...fields }: LogFields): string {
+  const details = Object.entries(fields).map(([name, value]) => `${name} ${jsonText(value)}`);
+  const reason = error === undefined ? "" : `: ${error instanceof Error ? error.message : String(error)}`;
+  return `${label}: ${message}${reason}${details.length > 0 ? ` (${details.join(", ")})` : ""}\n`;
+}
+
 /** On a terminal only warnings and errors are printed, as plain text. */
-function plainLogger({ err }: ToolIo): Logger {
-  const at =
-    (label: string) =>
-    (message: string, { error, ...fields }: LogFields = {}): void => {
-      const details = Object.entries(fields).map(([name, value]) => `${name} ${jsonText(value)}`);
-      const reason = error === undefined ? "" : `: ${error instanceof Error ? error.message : String(error)}`;
-      err.write(`${label}: ${message}${reason}${details.length > 0 ? ` (${details.join(", ")})` : ""}\n`);
-    };
-  return { debug: () => {}, info: () => {}, warn: at("Warning"), error: at("Error"), isDebugEnabled: false };
+export function log({ err }: ToolIo, level: Level, message: string, fields: LogFields = {}): void {
+  if (!err.isTerminal) err.write(line(level, message, fields));
+  else if (level !== "info") err.write(plainLine(level === "warn" ? "Warning" : "Error", message, fields));
 }
 
 export function consoleLogger(io: ToolIo): Logger {
-  if (io.err.isTerminal) return plainLogger(io);
-  const at =
-    (level: string) =>
-    (message: string, fields: LogFields = {}): void =>
-      io.err.write(line(level, message, fields));
+  const at = (level: Level) => (message: string, fields?: LogFields) => log(io, level, message, fields);
   return { debug: () => {}, info: at("info"), warn: at("warn"), error: at("error"), isDebugEnabled: false };
-}
-
-export function logFatal(io: ToolIo, message: string, fields: LogFields): void {
-  if (io.err.isTerminal) plainLogger(io).error(message, fields);
-  else io.err.write(line("fatal", message, fields));
 }

@@ -20,7 +20,7 @@ import {
 import { OfflineFatal, offlineErrorText } from "@etcd-ts/server/storage";
 import type { CommandContext, ToolIo } from "./context.ts";
 import { printHelp } from "./help.ts";
-import { consoleLogger, logFatal } from "./log.ts";
+import { consoleLogger, log } from "./log.ts";
 import { etcdutl } from "./program.ts";
 
 /** Runs one command line. Never throws: failures are written to `io.err` and reported by the exit code. */
@@ -67,7 +67,7 @@ async function reportFailure(io: ToolIo, error: unknown, command: Command<Comman
   } else if (error instanceof FlagError) {
     io.err.write(`Error: ${error.message}\n${usageText(error.command)}\nError: ${error.message}\n`);
   } else if (error instanceof OfflineFatal) {
-    logFatal(io, error.message, { error: offlineErrorText(error.cause) });
+    log(io, "fatal", error.message, { error: offlineErrorText(error.cause) });
   } else {
     io.err.write(`${label} ${offlineErrorText(error)}\n`);
   }

@@ -58,7 +58,7 @@ async function migrateToVersion(context: CommandContext): Promise<void> {
   }
   const options = { ...commonOptions(context), target, force: flags.bool("force") };
   const result = await runJob(context, (job) => migrateVersion({ ...job, ...options }));
-  printDoneOrPlan(context, { ...result }, [
+  printDoneOrPlan(context, result, [
     ["would migrate", changeText(result)],
     ["in", result.path],
   ]);

@@ -41,14 +41,9 @@ export function systemErrorText(error: unknown): string {
   return match ? `${match[2]} ${match[3]}: ${match[1]}` : message;
 }
 
-function modeText(mode: number, kind: "d" | "-"): string {
-  let text: string = kind;
-  for (const shift of [6, 3, 0]) {
-    const bits = (mode >> shift) & 7;
-    text += `${bits & 4 ? "r" : "-"}${bits & 2 ? "w" : "-"}${bits & 1 ? "x" : "-"}`;
-  }
-  return text;
-}
+/** Formats permission bits as `ls -l` does. */
+const modeText = (mode: number): string =>
+  [..."rwxrwxrwx"].map((letter, i) => (mode & (0o400 >> i) ? letter : "-")).join("");
 
 /**
  * Creates the directory if needed and checks that it is writable. A new one is accessible to its owner only; warns if
@@ -60,8 +55,8 @@ async function touchDirectory(dir: string, logger: Logger, noSync = false): Prom
     if (process.platform !== "win32" && (mode & 0o777) !== 0o700) {
       logger.warn("check file permission", {
         error:
-          `directory ${JSON.stringify(dir)} exist, but the permission is "${modeText(mode, "d")}". ` +
-          `The recommended permission is "${modeText(0o700, "-")}" to prevent possible unprivileged access to the data`,
+          `directory ${JSON.stringify(dir)} exist, but the permission is "d${modeText(mode)}". ` +
+          'The recommended permission is "-rwx------" to prevent possible unprivileged access to the data',
       });
     }
   } catch (error) {

@@ -19,5 +19,5 @@ export const snapshotSave = () =>
       if (dataDir === "") throw badArgs("In order to download snapshot use: `etcdctl snapshot save ...`");
       const snapshotPath = onlyArgument(args, "snapshot save requires exactly one argument");
       const saved = await runJob(context, (job) => saveSnapshot({ ...job, dataDir, snapshotPath, logger }));
-      printDone(context, { ...saved });
+      printDone(context, saved);
     });

@@ -35,7 +35,6 @@ export interface BackupOptions extends JobOptions, MemberDirs {
   readonly logger: Logger;
 }
 
-/** State of a backup in progress. */
 interface Backup {
   readonly options: BackupOptions;
   readonly source: DataDirPaths;

@@ -1,6 +1,5 @@
 /** `.db` files as input of the tools: a bbolt image, followed by its sha256 if `snapshot save` wrote it. */
 import fs from "node:fs";
-import { utf8Bytes } from "../../lib/bytes.ts";
 import { humanBytes } from "../../lib/go-format.ts";
 import { inspectFile } from "../bolt/check.ts";
 import { type DatabaseSummary, summarize } from "../bolt/hash.ts";
@@ -12,17 +11,8 @@ import { startSha256 } from "./tasks.ts";
 
 const HASH_BYTES = 32;
 
-export interface SnapshotStatus {
-  readonly hash: number;
-  readonly revision: number;
-  readonly totalKey: number;
-  readonly totalSize: number;
-  /** Formatted size, e.g. `20 kB`. */
-  readonly totalSizeText: string;
-}
-
 /** Returns the data of `snapshot status`, after bbolt's integrity check. Also accepts an LMDB file. */
-export function snapshotStatus(file: string, options: JobOptions = {}): SnapshotStatus {
+export function snapshotStatus(file: string, options: JobOptions = {}) {
   const size = sizeOfFile(file);
   const { progress } = jobOf(options);
   const onProgress = (doneBytes: number) => progress("reading", doneBytes, size);
@@ -33,7 +23,7 @@ export function snapshotStatus(file: string, options: JobOptions = {}): Snapshot
   return statusOf(inspectFile(file, onProgress) ?? inspectSlowly(bolt), bolt.sizeBytes);
 }
 
-function statusOf({ hash, revision, totalKeys }: DatabaseSummary, sizeBytes: number): SnapshotStatus {
+function statusOf({ hash, revision, totalKeys }: DatabaseSummary, sizeBytes: number) {
   return { hash, revision, totalKey: totalKeys, totalSize: sizeBytes, totalSizeText: humanBytes(sizeBytes) };
 }
 
@@ -48,7 +38,7 @@ function inspectSlowly(bolt: BoltFile): DatabaseSummary {
   return summarize(bolt);
 }
 
-function lmdbStatus(file: string, onProgress: (doneBytes: number) => void): SnapshotStatus {
+function lmdbStatus(file: string, onProgress: (doneBytes: number) => void) {
   using store = openStore(file, "lmdb");
   try {
     return statusOf(summarize(store, store.buckets, onProgress), store.sizeBytes);
@@ -106,10 +96,3 @@ export function startHashCheck(
   };
   return { bytes, verified, stop };
 }
-
-export const metaKeys = {
-  consistentIndex: utf8Bytes("consistent_index"),
-  term: utf8Bytes("term"),
-  scheduledCompactRevision: utf8Bytes("scheduledCompactRev"),
-  finishedCompactRevision: utf8Bytes("finishedCompactRev"),
-} as const;

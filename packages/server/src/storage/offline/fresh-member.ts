@@ -99,8 +99,7 @@ export class FreshMember {
       await this.#files.makeDirectory(this.#unfinished, 0o700);
       this.#lock = await lockDataDir(this.#lockTarget);
     } catch (error) {
-      if (this.#lock) await this.#removeUnfinished();
-      else this.#removeEmpty();
+      this.#removeEmpty();
       throw error;
     }
   }

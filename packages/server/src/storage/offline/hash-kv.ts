@@ -4,7 +4,8 @@ import { crc32c } from "../../lib/crc32c.ts";
 import type { RowStore } from "../rows.ts";
 import { keyOfKeyValue } from "../schema/key-value.ts";
 import { isTombstoneKey, mainOfRevisionKey } from "../schema/revision.ts";
-import { metaKeys, sizeOfFile } from "./database-file.ts";
+import { metaKeys } from "../schema/meta.ts";
+import { sizeOfFile } from "./database-file.ts";
 import { OfflineError } from "./errors.ts";
 import { kindOfFile, openStore } from "./store.ts";
 

@@ -7,7 +7,7 @@
  * in chronological order. No objects are allocated per row or record.
  */
 import { EMPTY_BYTES } from "../../lib/bytes.ts";
-import { writeVarint } from "../../pb/varint.ts";
+import { VarintCursor, writeVarint } from "../../pb/varint.ts";
 import type { FileSystem } from "../file-system.ts";
 import { copyRange, viewOf } from "../page-file.ts";
 import type { RowCursor } from "../rows.ts";
@@ -239,6 +239,7 @@ export class IndexBuilder {
 /** Copy of the newest record so far of the current key: user key, then payload. */
 class LatestRecord {
   readonly bytes = Buffer.alloc(RECORD_BYTES_MAX);
+  readonly #varints = new VarintCursor(this.bytes);
   keyLength = 0;
   #flags = 0;
   main = 0;
@@ -271,25 +272,13 @@ class LatestRecord {
     else copyRange(buffer, keyAt, payloadEnd, bytes, 0);
     this.keyLength = length;
     this.#flags = bytes[length] as number;
-    this.main = this.#varint(length + 1);
-    this.sub = this.#varint(this.#at);
-    this.leaseAt = this.#at;
+    const varints = this.#varints;
+    varints.at = length + 1;
+    this.main = varints.next();
+    this.sub = varints.next();
+    this.leaseAt = varints.at;
     this.rowAt = this.leaseAt + (this.hasLease ? 8 : 0);
     this.end = payloadEnd - keyAt;
-  }
-
-  #at = 0;
-
-  #varint(from: number): number {
-    let at = from;
-    let value = 0;
-    for (let scale = 1; ; scale *= 128) {
-      const byte = this.bytes[at++] as number;
-      value += (byte & 0x7f) * scale;
-      if (byte < 128) break;
-    }
-    this.#at = at;
-    return value;
   }
 
   /** Returns the row key of this record in `past`. */

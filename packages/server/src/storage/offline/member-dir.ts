@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import type { DataDirPaths } from "../data-dir.ts";
 import { type FileSystem, hasCode } from "../file-system.ts";
-import { metaKeys } from "./database-file.ts";
+import { metaKeys } from "../schema/meta.ts";
 import { NoDatabaseError, OfflineError, offlineErrorText } from "./errors.ts";
 import { openStore } from "./store.ts";
 

@@ -5,7 +5,7 @@ import type { Logger } from "../../lib/log.ts";
 import { ConfState } from "../../pb/raftpb.ts";
 import type { Row } from "../rows.ts";
 import { encodeCounter, type Member, memberToJson } from "../schema/index.ts";
-import { metaKeys } from "./database-file.ts";
+import { metaKeys } from "../schema/meta.ts";
 import type { Job } from "./job.ts";
 
 export const memberRow = (member: Member): Row => [utf8Bytes(hexId(member.id)), utf8Bytes(memberToJson(member))];

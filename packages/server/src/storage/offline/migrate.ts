@@ -29,7 +29,7 @@ import { lockDataDir, lockForReading } from "../lock.ts";
 import { removeMigrationNote, writeMigrationNote } from "../migration-note.ts";
 import { readWal, validSnapshots, type WalContent } from "../wal/index.ts";
 import { type Converted, convert } from "./convert.ts";
-import { metaKeys } from "./database-file.ts";
+import { metaKeys } from "../schema/meta.ts";
 import { OfflineError } from "./errors.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "./job.ts";
 import {
@@ -84,15 +84,6 @@ export interface MigrateVersionOptions extends CommonOptions {
   readonly force: boolean;
 }
 
-export interface VersionMigration {
-  readonly path: string;
-  readonly from: string;
-  readonly to: string;
-  readonly isChanged: boolean;
-}
-
-const STORAGE_VERSION = utf8Bytes("storageVersion");
-
 function readVersion(file: string, kind: BackendKind, logger: Logger): Version {
   using store = openStore(file, kind);
   try {
@@ -104,7 +95,7 @@ function readVersion(file: string, kind: BackendKind, logger: Logger): Version {
 }
 
 function detectVersion(store: Store): Version {
-  const stored = store.get("meta", STORAGE_VERSION);
+  const stored = store.get("meta", metaKeys.storageVersion);
   if (stored) {
     const match = /^(\d+)\.(\d+)\.\d+/.exec(utf8Text(stored));
     if (!match) throw new OfflineError(`the storage version ${JSON.stringify(utf8Text(stored))} is invalid`);
@@ -159,7 +150,7 @@ function migrationError(current: Version, target: Version, wal: Version | undefi
   return undefined;
 }
 
-export async function migrateVersion(options: MigrateVersionOptions): Promise<VersionMigration> {
+export async function migrateVersion(options: MigrateVersionOptions) {
   const { logger, target } = options;
   const job = jobOf(options);
   const paths = dataDirPaths(options.dataDir, options.walDir);
@@ -195,15 +186,15 @@ async function setStorageVersion(file: string, kind: BackendKind, value: Uint8Ar
     try {
       const meta = environment.stores[TABLES.indexOf("meta")] as Table;
       environment.root.transactionSync(() => {
-        if (value === null) meta.removeSync(STORAGE_VERSION);
-        else meta.putSync(STORAGE_VERSION, meta.sumBytes > 0 ? withSum(STORAGE_VERSION, value) : value);
+        if (value === null) meta.removeSync(metaKeys.storageVersion);
+        else meta.putSync(metaKeys.storageVersion, meta.sumBytes > 0 ? withSum(metaKeys.storageVersion, value) : value);
       }, 2);
     } finally {
       await environment.close();
     }
     return;
   }
-  const set = [[STORAGE_VERSION, value]] as const;
+  const set = [[metaKeys.storageVersion, value]] as const;
   if (await patchMeta(file, set, job.files)) return;
   using store = openStore(file, kind);
   const temporary = `${file}.tmp.migrate`;

@@ -5,23 +5,18 @@
 import fs from "node:fs";
 import path from "node:path";
 import { isLockFile } from "../lock.ts";
-import type { Member } from "../schema/index.ts";
 import { OfflineError } from "./errors.ts";
 import { FreshMember } from "./fresh-member.ts";
 import { parseInitialCluster } from "./initial-cluster.ts";
 import { jobOf } from "./job.ts";
-import { requireEmpty, type Restored, type RestoreOptions, restoreSnapshot } from "./restore.ts";
+import { requireEmpty, type RestoreOptions, restoreSnapshot } from "./restore.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { kindOfFile } from "./store.ts";
 
 /** `dataDir` is the new folder. */
 export type ClusterRestoreOptions = Omit<RestoreOptions, "name" | "initialAdvertisePeerUrls" | "walDir">;
 
-export interface RestoredCluster extends Pick<Restored, "clusterId" | "revision" | "backend"> {
-  readonly members: readonly (Member & { readonly dataDir: string })[];
-}
-
-export async function restoreCluster(options: ClusterRestoreOptions): Promise<RestoredCluster> {
+export async function restoreCluster(options: ClusterRestoreOptions) {
   const { snapshotPath, backend, isDryRun = false } = options;
   const dataDir = path.resolve(options.dataDir);
   const cluster = [...parseInitialCluster(options.initialCluster)];

@@ -12,11 +12,12 @@ import { latestRevision } from "../bolt/hash.ts";
 import type { Row } from "../rows.ts";
 import { dataDirPaths } from "../data-dir.ts";
 import { writeMigrationNote } from "../migration-note.ts";
-import { encodeConfChangeContext, encodeV2Store, type Member, revisionKey } from "../schema/index.ts";
+import { emptyV2Content, encodeConfChangeContext, encodeV2Store, type Member, revisionKey } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
 import { createWal } from "../wal/index.ts";
 import { convert, warnSkippedBuckets } from "./convert.ts";
-import { metaKeys, type SnapshotFile, startHashCheck } from "./database-file.ts";
+import { metaKeys } from "../schema/meta.ts";
+import { type SnapshotFile, startHashCheck } from "./database-file.ts";
 import { OfflineError } from "./errors.ts";
 import { FreshMember } from "./fresh-member.ts";
 import { type ClusterOptions, type InitialCluster, resolveInitialCluster } from "./initial-cluster.ts";
@@ -56,7 +57,6 @@ export interface Restored {
   readonly sizeBytes: number;
 }
 
-/** State of a restore in progress. */
 interface Restore {
   readonly options: RestoreOptions;
   readonly cluster: InitialCluster;
@@ -239,12 +239,8 @@ async function writeRaftState({ options, cluster, fresh, job }: Restore): Promis
     );
     const first = members[0] as Member;
     await wal.save({ term: TERM, vote: first.id, commit: index }, entries);
-    const data = encodeV2Store({
-      members: new Map(members.map((member) => [member.id, { ...member, name: "", clientUrls: [] }])),
-      removed: new Set(),
-      version: undefined,
-      foreign: {},
-    });
+    const unstarted = new Map(members.map((member) => [member.id, { ...member, name: "", clientUrls: [] }]));
+    const data = encodeV2Store({ ...emptyV2Content(), members: unstarted });
     const snap = new SnapStore({ ...quiet, dir: fresh.snapDir });
     await snap.save({ data, metadata: { confState, index, term: TERM } });
     await wal.saveSnapshot({ index, term: TERM, confState });

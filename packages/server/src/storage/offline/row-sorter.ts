@@ -5,7 +5,7 @@
 import fs from "node:fs";
 import { assert } from "../../lib/assert.ts";
 import { type FileSystem, type OpenFile, writeFully } from "../file-system.ts";
-import { compareRanges, copyRange, viewOf } from "../page-file.ts";
+import { compareRanges, copyRange, readFully, viewOf } from "../page-file.ts";
 
 const RUN_BYTES = 32 * 1024 * 1024;
 const RUN_RECORDS = 600_000;
@@ -30,10 +30,11 @@ interface Run {
 export class RowSorter {
   readonly #path: string;
   readonly #files: FileSystem;
-  #arena: Buffer | undefined;
+  /** To add a record, write it at `used`, within the space that `tryReserve` confirmed; then call `commit`. */
+  arena: Buffer = Buffer.allocUnsafeSlow(FIRST_BYTES);
+  used = 0;
   #offsets = new Uint32Array(0);
   #count = 0;
-  #used = 0;
   /** End of each sorted block, as an index into `#offsets`. */
   readonly #blocks: number[] = [];
   readonly #runs: Run[] = [];
@@ -47,16 +48,6 @@ export class RowSorter {
     this.#files = files;
   }
 
-  /** To add a record, write it at `used`, within the space that `tryReserve` confirmed; then call `commit`. */
-  get arena(): Buffer {
-    this.#arena ??= Buffer.allocUnsafeSlow(FIRST_BYTES);
-    return this.#arena;
-  }
-
-  get used(): number {
-    return this.#used;
-  }
-
   /** Adds the record between `used` and `end`. */
   commit(end: number): void {
     assert(end <= this.arena.length && this.#count < RUN_RECORDS, "the sorter is full");
@@ -66,8 +57,8 @@ export class RowSorter {
       offsets.set(this.#offsets);
       this.#offsets = offsets;
     }
-    offsets[this.#count++] = this.#used;
-    this.#used = end;
+    offsets[this.#count++] = this.used;
+    this.used = end;
     if (this.#count % BLOCK_RECORDS === 0) this.#sortBlock();
   }
 
@@ -92,7 +83,7 @@ export class RowSorter {
   addAll(records: Buffer): void {
     const { arena } = this;
     const view = viewOf(arena);
-    let at = this.#used;
+    let at = this.used;
     const end = at + records.length;
     arena.set(records, at);
     while (at < end) {
@@ -103,12 +94,12 @@ export class RowSorter {
 
   /** Returns whether records of `bytes` fit, growing the memory if needed; if not, call `spill` first. */
   tryReserve(bytes: number): boolean {
-    const end = this.#used + bytes;
+    const end = this.used + bytes;
     if (end > RUN_BYTES || this.#count + Math.ceil(bytes / HEADER_BYTES) > RUN_RECORDS) return false;
     const { arena } = this;
     if (end <= arena.length) return true;
-    this.#arena = Buffer.allocUnsafeSlow(RUN_BYTES);
-    arena.copy(this.#arena, 0, 0, this.#used);
+    this.arena = Buffer.allocUnsafeSlow(RUN_BYTES);
+    arena.copy(this.arena, 0, 0, this.used);
     return true;
   }
 
@@ -135,7 +126,7 @@ export class RowSorter {
     await this.#write(out, filled);
     this.#runs.push({ position: start, bytes: this.#position - start, shared });
     this.#count = 0;
-    this.#used = 0;
+    this.used = 0;
     this.#blocks.length = 0;
   }
 
@@ -155,7 +146,6 @@ export class RowSorter {
   }
 
   async close(): Promise<void> {
-    this.#arena = undefined;
     if (this.#readFd !== undefined) fs.closeSync(this.#readFd);
     this.#readFd = undefined;
     if (!this.#file) return;
@@ -174,46 +164,38 @@ export class SortedRows {
   keyAt = 0;
   keyEnd = 0;
   payloadEnd = 0;
-  readonly #readers: readonly RunReader[];
   /** Heap of readers: the first has the smallest key; equal keys are ordered by run, oldest first. */
-  #heap: RunReader[] | undefined;
+  readonly #heap: RunReader[];
+  #isStarted = false;
 
   constructor(readers: readonly RunReader[]) {
-    this.#readers = readers;
     const { length } = commonPrefix(readers.map((reader) => reader.shared));
     for (const reader of readers) reader.skip = length;
+    this.#heap = readers.filter((reader) => reader.next());
+    for (let i = (this.#heap.length >> 1) - 1; i >= 0; i--) siftDown(this.#heap, i);
   }
 
   /** Moves to the next record, initially to the first; returns false after the last. */
   next(): boolean {
-    const heap = this.#advance();
-    const first = heap[0];
+    if (this.#isStarted) this.#advance();
+    this.#isStarted = true;
+    const first = this.#heap[0];
     if (!first) return false;
-    const { buffer, at } = first;
-    this.buffer = buffer;
-    this.keyAt = at + HEADER_BYTES;
+    this.buffer = first.buffer;
+    this.keyAt = first.at + HEADER_BYTES;
     this.keyEnd = first.keyEnd;
     this.payloadEnd = first.end;
     return true;
   }
 
-  #advance(): RunReader[] {
-    if (!this.#heap) {
-      const heap = this.#readers.filter((reader) => reader.next());
-      for (let i = (heap.length >> 1) - 1; i >= 0; i--) siftDown(heap, i);
-      this.#heap = heap;
-      return heap;
-    }
+  /** Advances the first reader; the last one replaces it when it has no more records. */
+  #advance(): void {
     const heap = this.#heap;
-    const first = heap[0];
-    if (!first) return heap;
-    if (!first.next()) {
+    if (heap[0] && !heap[0].next()) {
       const last = heap.pop() as RunReader;
-      if (heap.length === 0) return heap;
-      if (last !== first) heap[0] = last;
+      if (heap.length > 0) heap[0] = last;
     }
     if (heap.length > 1) siftDown(heap, 0);
-    return heap;
   }
 
   /** Returns false: `next` has returned all records. */
@@ -304,14 +286,11 @@ class RunReader {
     buffer.copy(buffer, 0, this.at, this.#filled);
     this.#filled -= this.at;
     this.at = 0;
-    while (this.#filled < wanted && this.#left > 0) {
-      const length = Math.min(buffer.length - this.#filled, this.#left);
-      const count = fs.readSync(this.#fd as number, buffer, this.#filled, length, this.#position);
-      if (count === 0) return false;
-      this.#position += count;
-      this.#left -= count;
-      this.#filled += count;
-    }
+    const length = Math.min(buffer.length - this.#filled, this.#left);
+    const count = readFully(this.#fd as number, buffer, this.#filled, length, this.#position);
+    this.#position += count;
+    this.#left -= count;
+    this.#filled += count;
     return this.#filled >= wanted;
   }
 }

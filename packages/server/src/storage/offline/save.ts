@@ -21,15 +21,8 @@ export interface SaveOptions extends JobOptions {
   readonly logger: Logger;
 }
 
-export interface Saved {
-  readonly path: string;
-  readonly sizeBytes: number;
-  readonly hash: number;
-  readonly revision: number;
-}
-
 /** Writes the snapshot; the file is complete and durable on success, absent on failure. Replaces an existing file. */
-export async function saveSnapshot(options: SaveOptions): Promise<Saved> {
+export async function saveSnapshot(options: SaveOptions) {
   const { snapshotPath, logger } = options;
   const job = jobOf(options);
   const paths = dataDirPaths(options.dataDir);
@@ -74,7 +67,7 @@ function isWithin(dir: string, file: string): boolean {
     return false;
   }
   const relative = path.relative(fs.realpathSync(dir), folder);
-  return relative === "" || !(relative.startsWith("..") || path.isAbsolute(relative));
+  return !(relative.startsWith("..") || path.isAbsolute(relative));
 }
 
 async function appendHash(file: string, sizeBytes: number, job: Job): Promise<void> {

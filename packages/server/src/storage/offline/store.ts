@@ -1,6 +1,6 @@
 /** Access to etcd's buckets in either database format, reading the file by page. */
 import fs from "node:fs";
-import { compareBytes, utf8Bytes } from "../../lib/bytes.ts";
+import { compareBytes, keyString, utf8Bytes } from "../../lib/bytes.ts";
 import { BUCKETS } from "../backend/types.ts";
 import { openBolt } from "../bolt/reader.ts";
 import { BoltError } from "../bolt/format.ts";
@@ -8,7 +8,7 @@ import type { BucketReader } from "../bolt/hash.ts";
 import { LmdbFileError, MAGIC } from "../lmdb/format.ts";
 import { LmdbBuckets } from "../lmdb/buckets.ts";
 import type { PageFile } from "../page-file.ts";
-import { ChainCursor, ListCursor, type Row, type RowCursor } from "../rows.ts";
+import { ChainCursor, copyRows, ListCursor, type Row, type RowCursor, sortedCursor } from "../rows.ts";
 import { nameKey } from "../schema/names.ts";
 import { OfflineError, offlineErrorText } from "./errors.ts";
 import type { BackendKind } from "./member-dir.ts";
@@ -45,7 +45,6 @@ export function openStore(path: string, kind: BackendKind): Store {
   }
 }
 
-/** Returns whether an error reports a damaged file. */
 export function isDamage(error: unknown): error is Error {
   return error instanceof BoltError || error instanceof LmdbFileError || error instanceof RangeError;
 }
@@ -72,9 +71,7 @@ function openBoltStore(path: string): Store {
 
 /** Returns the rows of `authUsers` or `authRoles` as stored in LMDB: with shortened keys, and sorted by those keys. */
 export function withBoundedNames(cursor: RowCursor): RowCursor {
-  const rows: [Uint8Array, Buffer][] = [];
-  while (cursor.next()) rows.push([Buffer.from(nameKey(cursor.key)), Buffer.from(cursor.value)]);
-  return new ListCursor(rows.sort((a, b) => compareBytes(a[0], b[0])));
+  return sortedCursor(copyRows(cursor).map(([name, value]) => [nameKey(name), value]));
 }
 
 /** Changes applied to a database while it is copied. */
@@ -90,20 +87,18 @@ export interface Changes {
 /** Returns the rows of a bucket with the changes applied. */
 export function changedCursor(store: Pick<Store, "cursor">, bucket: string, changes: Changes): RowCursor {
   const replaced = changes.replaced?.get(bucket);
-  if (replaced) return new ListCursor(replaced.toSorted((a, b) => compareBytes(a[0], b[0])));
+  if (replaced) return sortedCursor(replaced);
   const set = changes.set?.get(bucket);
   const appended = changes.appended?.get(bucket);
   const rows = store.cursor(bucket);
   if (appended) return new ChainCursor(rows, new ListCursor(appended));
   if (!set) return rows;
-  const all = new Map<string, Row>();
-  while (rows.next()) all.set(rows.key.toString("latin1"), [Buffer.from(rows.key), Buffer.from(rows.value)]);
+  const all = new Map(copyRows(rows).map((row) => [keyString(row[0]), row]));
   for (const [key, value] of set) {
-    const name = Buffer.from(key).toString("latin1");
-    if (value === null) all.delete(name);
-    else all.set(name, [key, value]);
+    if (value === null) all.delete(keyString(key));
+    else all.set(keyString(key), [key, value]);
   }
-  return new ListCursor([...all.values()].sort((a, b) => compareBytes(a[0], b[0])));
+  return sortedCursor([...all.values()]);
 }
 
 /** Returns the buckets that etcd does not use and an LMDB backend cannot store. Only bbolt files can contain any. */

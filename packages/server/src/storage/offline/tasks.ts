@@ -52,13 +52,8 @@ export function sha256OfFile(path: string, bytes: number): Uint8Array {
   }
 }
 
-export interface HashTask {
-  result(): Promise<Uint8Array>;
-  stop(): Promise<void>;
-}
-
 /** Starts {@link sha256OfFile} in another thread; without threads, it runs when the result is requested. */
-export function startSha256(path: string, bytes: number, { hasThreads }: Job): HashTask {
+export function startSha256(path: string, bytes: number, { hasThreads }: Job) {
   const thread = hasThreads ? new TaskThread<Uint8Array>({ kind: "sha256", path, bytes }) : undefined;
   return { result: async () => thread?.result ?? sha256OfFile(path, bytes), stop: async () => thread?.stop() };
 }

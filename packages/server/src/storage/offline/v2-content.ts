@@ -11,13 +11,8 @@ import { decodeV2Request, isMemberAttribute } from "./backup.ts";
 import { OfflineError, offlineErrorText } from "./errors.ts";
 import type { MemberDirs } from "./member-dir.ts";
 
-export interface V2Content {
-  readonly isInStore: boolean;
-  readonly isInLog: boolean;
-}
-
 /** Checks the newest snapshot and the log entries after it. */
-export async function findV2Content(options: MemberDirs & { readonly logger: Logger }): Promise<V2Content> {
+export async function findV2Content(options: MemberDirs & { readonly logger: Logger }) {
   const { snapDir, walDir } = dataDirPaths(options.dataDir, options.walDir);
   try {
     const recorded = await validSnapshots(walDir);

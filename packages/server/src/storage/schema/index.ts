@@ -56,7 +56,7 @@ export {
   readKeyValue,
   writeKeyValue,
 } from "./key-value.ts";
-export { isLongNameKey, NAME_BYTES_MAX, nameKey, nameOfRow } from "./names.ts";
+export { nameKey } from "./names.ts";
 export {
   isTombstoneKey,
   mainOfRevisionKey,
@@ -65,7 +65,6 @@ export {
   readCounter,
   revisionKey,
   subOfRevisionKey,
-  TOMBSTONE_REVISION_BYTES,
   tombstoneKey,
   writeCounter,
   writeRevisionKey,

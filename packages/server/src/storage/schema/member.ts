@@ -93,30 +93,31 @@ export function decodeConfChangeContext(context: Uint8Array): ConfChangeContext 
   return { member: memberFromJson(value), isPromote: isJsonObject(value) && value["isPromote"] === true };
 }
 
-class MemberRecordError extends Error {
-  override readonly name = "MemberRecordError";
+function parseObject(value: JsonValue | string, what: string): JsonObject {
+  const record = typeof value === "string" ? parseJson(value) : value;
+  if (!isJsonObject(record)) throw new Error(`${what}: not an object`);
+  return record;
 }
 
 function stringList(value: JsonValue | undefined, what: string): readonly string[] {
   if (value === undefined || value === null) return [];
   if (!Array.isArray(value) || !value.every((item) => typeof item === "string")) {
-    throw new MemberRecordError(`member record: ${what} is not a list of strings`);
+    throw new Error(`member record: ${what} is not a list of strings`);
   }
   return value as readonly string[];
 }
 
 /** Parses the JSON of {@link memberToJson}; ignores unknown fields, and treats missing ones as empty. */
 export function memberFromJson(value: JsonValue | string): Member {
-  const record = typeof value === "string" ? parseJson(value) : value;
-  if (!isJsonObject(record)) throw new MemberRecordError("member record: not an object");
+  const record = parseObject(value, "member record");
   const id = jsonId(record["id"] ?? 0);
-  if (id === undefined) throw new MemberRecordError("member record: id is not a 64-bit number");
+  if (id === undefined) throw new Error("member record: id is not a 64-bit number");
   return { id, ...raftAttributesFromJson(record), ...attributesFromJson(record) };
 }
 
 export function membersFromJson(text: string): Member[] {
   const value = parseJson(text);
-  if (!Array.isArray(value)) throw new MemberRecordError("member records: not a list");
+  if (!Array.isArray(value)) throw new Error("member records: not a list");
   return (value as readonly JsonValue[]).map((record) => memberFromJson(record));
 }
 
@@ -128,8 +129,7 @@ export function raftAttributesToJson(attributes: RaftAttributes): string {
 }
 
 export function raftAttributesFromJson(value: JsonValue | string): RaftAttributes {
-  const record = typeof value === "string" ? parseJson(value) : value;
-  if (!isJsonObject(record)) throw new MemberRecordError("raftAttributes: not an object");
+  const record = parseObject(value, "raftAttributes");
   return { peerUrls: stringList(record["peerURLs"], "peerURLs"), isLearner: record["isLearner"] === true };
 }
 
@@ -139,9 +139,8 @@ export function attributesToJson(attributes: Attributes): string {
 }
 
 export function attributesFromJson(value: JsonValue | string): Attributes {
-  const record = typeof value === "string" ? parseJson(value) : value;
-  if (!isJsonObject(record)) throw new MemberRecordError("attributes: not an object");
+  const record = parseObject(value, "attributes");
   const name = record["name"] ?? "";
-  if (typeof name !== "string") throw new MemberRecordError("attributes: name is not a string");
+  if (typeof name !== "string") throw new Error("attributes: name is not a string");
   return { name, clientUrls: stringList(record["clientURLs"], "clientURLs") };
 }

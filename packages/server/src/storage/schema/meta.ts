@@ -3,12 +3,15 @@ import { equalBytes, utf8Bytes, utf8Text } from "../../lib/bytes.ts";
 import type { BackendReader, BackendTxn } from "../backend/index.ts";
 import { revisionKey } from "./revision.ts";
 
-const CONSISTENT_INDEX = utf8Bytes("consistent_index");
-const TERM = utf8Bytes("term");
-const CONF_STATE = utf8Bytes("confState");
-const SCHEDULED_COMPACT_REVISION = utf8Bytes("scheduledCompactRev");
-const FINISHED_COMPACT_REVISION = utf8Bytes("finishedCompactRev");
-const STORAGE_VERSION = utf8Bytes("storageVersion");
+export const metaKeys = {
+  consistentIndex: utf8Bytes("consistent_index"),
+  term: utf8Bytes("term"),
+  confState: utf8Bytes("confState"),
+  scheduledCompactRevision: utf8Bytes("scheduledCompactRev"),
+  finishedCompactRevision: utf8Bytes("finishedCompactRev"),
+  storageVersion: utf8Bytes("storageVersion"),
+} as const;
+
 const CLUSTER_VERSION = utf8Bytes("clusterVersion");
 const DOWNGRADE = utf8Bytes("downgrade");
 
@@ -29,16 +32,16 @@ const textOf = (bytes: Uint8Array | undefined): string | undefined => bytes && u
 /** Returns index and term of the last entry applied to the backend; zeros for a new backend. */
 export function readConsistentIndex(reader: Pick<BackendReader, "peek">): { index: number; term: number } {
   return {
-    index: decodeCounter(reader.peek("meta", CONSISTENT_INDEX)),
-    term: decodeCounter(reader.peek("meta", TERM)),
+    index: decodeCounter(reader.peek("meta", metaKeys.consistentIndex)),
+    term: decodeCounter(reader.peek("meta", metaKeys.term)),
   };
 }
 
 /** As in etcd, never writes an index or a term of 0. */
 export function writeConsistentIndex(tx: BackendTxn, at: { readonly index: number; readonly term: number }): void {
   if (at.index === 0) return;
-  tx.put("meta", CONSISTENT_INDEX, encodeCounter(at.index));
-  if (at.term > 0) tx.put("meta", TERM, encodeCounter(at.term));
+  tx.put("meta", metaKeys.consistentIndex, encodeCounter(at.index));
+  if (at.term > 0) tx.put("meta", metaKeys.term, encodeCounter(at.term));
 }
 
 function readRevision(reader: BackendReader, key: Uint8Array): number | undefined {
@@ -49,34 +52,34 @@ function readRevision(reader: BackendReader, key: Uint8Array): number | undefine
 /** Returns the revisions of the last requested and the last completed compaction; undefined if there was none. */
 export function readCompactRevisions(reader: BackendReader) {
   return {
-    scheduled: readRevision(reader, SCHEDULED_COMPACT_REVISION),
-    finished: readRevision(reader, FINISHED_COMPACT_REVISION),
+    scheduled: readRevision(reader, metaKeys.scheduledCompactRevision),
+    finished: readRevision(reader, metaKeys.finishedCompactRevision),
   };
 }
 
 export function writeScheduledCompactRevision(tx: BackendTxn, revision: number): void {
-  tx.put("meta", SCHEDULED_COMPACT_REVISION, revisionKey(revision, 0));
+  tx.put("meta", metaKeys.scheduledCompactRevision, revisionKey(revision, 0));
 }
 
 export function writeFinishedCompactRevision(tx: BackendTxn, revision: number): void {
-  tx.put("meta", FINISHED_COMPACT_REVISION, revisionKey(revision, 0));
+  tx.put("meta", metaKeys.finishedCompactRevision, revisionKey(revision, 0));
 }
 
 /** Stores the conf state as JSON, with IDs as plain numbers: `{"voters":[7101852577860610209],"auto_leave":false}`. */
 export function writeConfStateJson(tx: BackendTxn, json: string): void {
-  tx.put("meta", CONF_STATE, utf8Bytes(json));
+  tx.put("meta", metaKeys.confState, utf8Bytes(json));
 }
 
 /** Returns the storage version, e.g. `3.6.0`; only 3.6 and later write it. */
 export function readStorageVersion(reader: BackendReader): string | undefined {
-  return textOf(reader.peek("meta", STORAGE_VERSION));
+  return textOf(reader.peek("meta", metaKeys.storageVersion));
 }
 
 /** Sets the storage version, or removes it if `version` is undefined. */
 export function writeStorageVersion(tx: BackendTxn, version: string | undefined): void {
   if (version === readStorageVersion(tx)) return;
-  if (version === undefined) tx.delete("meta", STORAGE_VERSION);
-  else tx.put("meta", STORAGE_VERSION, utf8Bytes(version));
+  if (version === undefined) tx.delete("meta", metaKeys.storageVersion);
+  else tx.put("meta", metaKeys.storageVersion, utf8Bytes(version));
 }
 
 export function readClusterVersion(reader: BackendReader): string | undefined {
@@ -98,5 +101,5 @@ export function writeDowngradeJson(tx: BackendTxn, json: string): void {
 
 /** Returns whether Maintenance.Hash skips this row of `meta`. */
 export function isExcludedFromHash(metaKey: Uint8Array): boolean {
-  return [CONSISTENT_INDEX, TERM, STORAGE_VERSION].some((key) => equalBytes(metaKey, key));
+  return [metaKeys.consistentIndex, metaKeys.term, metaKeys.storageVersion].some((key) => equalBytes(metaKey, key));
 }

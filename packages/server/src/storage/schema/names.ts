@@ -9,9 +9,6 @@ import { Role, User } from "../../pb/authpb.ts";
 const LONG_NAME_KEY_BYTES = 1978;
 const HASH_BYTES = 32;
 
-/** Maximum key length of bbolt, and thus of names in etcd: a longer name could not be exported. */
-export const NAME_BYTES_MAX = 32_768;
-
 export function nameKey(name: Uint8Array): Uint8Array {
   if (name.length < LONG_NAME_KEY_BYTES) return name;
   return Buffer.concat([
@@ -20,12 +17,8 @@ export function nameKey(name: Uint8Array): Uint8Array {
   ]);
 }
 
-export function isLongNameKey(rowKey: Uint8Array): boolean {
-  return rowKey.length === LONG_NAME_KEY_BYTES;
-}
-
 /** Returns the full user or role name of a row. etcd's own file uses this name as the row key. */
 export function nameOfRow(table: "authUsers" | "authRoles", rowKey: Uint8Array, value: Uint8Array): Uint8Array {
-  if (!isLongNameKey(rowKey)) return rowKey;
+  if (rowKey.length !== LONG_NAME_KEY_BYTES) return rowKey;
   return (table === "authUsers" ? User.decode(value).name : Role.decode(value).name) ?? new Uint8Array(0);
 }

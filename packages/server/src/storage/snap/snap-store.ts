@@ -62,7 +62,6 @@ export function encodeSnapFile(snapshot: RaftSnapshot): Uint8Array {
 
 /** Throws {@link SnapFileError}. The result may refer to `bytes`, which must not be modified. */
 export function decodeSnapFile(bytes: Uint8Array): RaftSnapshot {
-  if (bytes.length === 0) throw new SnapFileError("snap: empty snapshot");
   let file: SnapFile;
   try {
     file = SnapFile.decode(bytes);

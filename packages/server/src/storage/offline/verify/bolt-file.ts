@@ -3,7 +3,7 @@ import { openBolt } from "../../bolt/index.ts";
 import { isDamage } from "../store.ts";
 import { inspectFile } from "../../bolt/check.ts";
 import { type FileReport, LOST } from "./report.ts";
-import { describeRow, newRowFacts, type RowFacts, checkRow, verifyFacts } from "./rows.ts";
+import { describeRow, RowFacts, checkRow, verifyFacts } from "./rows.ts";
 
 export interface DatabaseContent {
   readonly facts: RowFacts;
@@ -19,7 +19,7 @@ export function verifyBoltFile(
   report: FileReport,
   onProgress: (bytesRead: number) => void,
 ): DatabaseContent | undefined {
-  const facts = newRowFacts();
+  const facts = new RowFacts();
   try {
     using bolt = openBolt(file);
     const inspection = inspectFile(file);

@@ -14,12 +14,12 @@ import { systemFiles } from "../../file-system.ts";
 import { LmdbFileError, type TreeRecord } from "../../lmdb/format.ts";
 import { LmdbFile, TreeCursor } from "../../lmdb/walk.ts";
 import { hasIndexMarker } from "../../schema/index-rows.ts";
-import { isLongNameKey, nameOfRow } from "../../schema/names.ts";
+import { nameOfRow } from "../../schema/names.ts";
 import { IndexBuilder, type IndexTable, type IndexTarget } from "../index-build.ts";
 import { isDamage } from "../store.ts";
 import type { DatabaseContent } from "./bolt-file.ts";
 import { type FileReport, LOST } from "./report.ts";
-import { describeRow, newRowFacts, type RowFacts, checkRow, verifyFacts } from "./rows.ts";
+import { describeRow, RowFacts, checkRow, verifyFacts } from "./rows.ts";
 
 const REBUILD = "rebuild the index from the keys: run `etcdutl migrate --to bbolt`, then `--to lmdb`";
 const DEFRAG = "run `etcdutl defrag` to rewrite the file";
@@ -52,7 +52,7 @@ class LmdbCheck {
   readonly #onProgress: (bytesRead: number) => void;
   readonly #used: PageSet;
   readonly #free: number[] = [];
-  readonly facts: RowFacts = newRowFacts();
+  readonly facts = new RowFacts();
   hash: number | undefined = 0;
   #areKeysIntact = true;
 
@@ -203,8 +203,7 @@ class LmdbCheck {
       return;
     }
     if (this.hash !== undefined) this.hash = crc32c(value, crc32c(key, this.hash));
-    const isName = table === "authUsers" || table === "authRoles";
-    const name = isName && isLongNameKey(key) ? nameOfRow(table as "authUsers", key, value) : key;
+    const name = table === "authUsers" || table === "authRoles" ? nameOfRow(table, key, value) : key;
     const problem = checkRow(table, asBuffer(name), value, this.facts);
     if (problem !== undefined)
       this.#report.lost(`${describeRow(table, key, value)}: ${problem}`, `this row is ${LOST}`);

@@ -22,17 +22,17 @@ interface ConfEntry {
 }
 
 /** What has been read of the log so far. */
-interface State {
+class State {
   metadata: Uint8Array | undefined;
-  firstIndex: number;
-  lastIndex: number;
-  lastTerm: number;
-  hardState: HardState;
-  entries: number;
-  crc: number;
-  snapshots: { readonly index: number; readonly term: number }[];
+  firstIndex = 0;
+  lastIndex = 0;
+  lastTerm = 0;
+  hardState = HardState.create();
+  entries = 0;
+  crc = 0;
+  snapshots: { readonly index: number; readonly term: number }[] = [];
   /** Membership changes, in order. */
-  confEntries: ConfEntry[];
+  confEntries: ConfEntry[] = [];
 }
 
 /** The whole log. Lists only the snapshots and membership changes that are committed. */
@@ -53,17 +53,7 @@ export async function verifyLog(walDir: string, report: Report): Promise<LogCont
     onLog.lost((error as Error).message, "the member has no log, so its member and cluster IDs are unknown");
     return undefined;
   }
-  const state: State = {
-    metadata: undefined,
-    firstIndex: 0,
-    lastIndex: 0,
-    lastTerm: 0,
-    hardState: HardState.create(),
-    entries: 0,
-    crc: 0,
-    snapshots: [],
-    confEntries: [],
-  };
+  const state = new State();
   for (const [i, segment] of segments.entries()) {
     const file = path.join(walDir, segment.name);
     const before = segments[i - 1];

@@ -9,7 +9,6 @@ export type Verdict = "clean" | "repairable" | "lost";
 
 export interface Finding {
   readonly severity: Severity;
-  /** Path of the file. */
   readonly path: string;
   /** Description of the problem, with its location in the file. */
   readonly problem: string;

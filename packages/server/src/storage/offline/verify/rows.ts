@@ -9,36 +9,29 @@ import { readKeyValue } from "../../schema/key-value.ts";
 import { isTombstoneKey, mainOfRevisionKey, REVISION_BYTES, subOfRevisionKey } from "../../schema/revision.ts";
 import type { FileReport } from "./report.ts";
 
-export interface RowFacts {
-  rows: number;
-  revision: number;
-  consistentIndex: number;
-  readonly leases: Set<bigint>;
+export class RowFacts {
+  rows = 0;
+  revision = 1;
+  consistentIndex = 0;
+  readonly leases = new Set<bigint>();
   /** Leases that keys refer to, each with one of the keys. */
-  readonly usedLeases: Map<bigint, string>;
-  readonly memberIds: Set<bigint>;
-}
-
-export function newRowFacts(): RowFacts {
-  return { rows: 0, revision: 1, consistentIndex: 0, leases: new Set(), usedLeases: new Map(), memberIds: new Set() };
+  readonly usedLeases = new Map<bigint, string>();
+  readonly memberIds = new Set<bigint>();
 }
 
 const text = (bytes: Uint8Array): string => JSON.stringify(keyString(bytes.subarray(0, 64)));
 
 /** Describes a row: `revision 12 of key "a"`; a damaged row is described as far as it can be read. */
 export function describeRow(bucket: string, key: Uint8Array, value: Uint8Array): string {
-  if (bucket !== "key" || key.length < REVISION_BYTES) return `row ${text(key)} of "${bucket}"`;
+  let description = `row ${text(key)} of "${bucket}"`;
+  if (bucket !== "key" || key.length < REVISION_BYTES) return description;
   try {
     const main = mainOfRevisionKey(key);
     const sub = subOfRevisionKey(key);
-    const revision = sub === 0 ? `revision ${main}` : `revision ${main}.${sub}`;
-    try {
-      return `${revision} of key ${text(readKeyValue(value).key)}`;
-    } catch {
-      return revision;
-    }
+    description = sub === 0 ? `revision ${main}` : `revision ${main}.${sub}`;
+    return `${description} of key ${text(readKeyValue(value).key)}`;
   } catch {
-    return `row ${text(key)} of "${bucket}"`;
+    return description;
   }
 }
 
