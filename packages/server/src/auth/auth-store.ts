@@ -12,6 +12,7 @@
 import {
   type AuthUserAddRequest,
   type AuthUserChangePasswordRequest,
+  type DeleteRangeRequest,
   EtcdError,
   type Permission,
   PermissionType,
@@ -108,26 +109,21 @@ export class AuthStore {
 
   /** Throws unless the caller may read every key of the range. */
   checkRange(caller: Caller | undefined, key: Uint8Array, rangeEnd: Uint8Array): void {
-    this.#checkKeys(caller ?? ANONYMOUS, key, rangeEnd, "read");
+    this.#checkKeys(caller, key, rangeEnd, "read");
   }
 
   checkPut(caller: Caller | undefined, request: PutRequest, checkedLeases?: Set<bigint>): void {
     if (!this.#isEnabled) return;
-    const user = caller ?? ANONYMOUS;
-    this.#checkKeys(user, request.key, EMPTY_BYTES, "write");
+    this.#checkKeys(caller, request.key, EMPTY_BYTES, "write");
     // Attaching a key to a lease requires permission to revoke the lease.
-    if (request.lease !== 0n && !checkedLeases?.has(request.lease)) this.checkLeaseWrite(user, request.lease);
+    if (request.lease !== 0n && !checkedLeases?.has(request.lease)) this.checkLease(caller, request.lease, "write");
     checkedLeases?.add(request.lease);
-    if (request.prevKv) this.#checkKeys(user, request.key, EMPTY_BYTES, "read");
+    if (request.prevKv) this.#checkKeys(caller, request.key, EMPTY_BYTES, "read");
   }
 
-  checkDeleteRange(
-    caller: Caller | undefined,
-    request: { readonly key: Uint8Array; readonly rangeEnd: Uint8Array; readonly prevKv: boolean },
-  ): void {
-    const user = caller ?? ANONYMOUS;
-    this.#checkKeys(user, request.key, request.rangeEnd, "write");
-    if (request.prevKv) this.#checkKeys(user, request.key, request.rangeEnd, "read");
+  checkDeleteRange(caller: Caller | undefined, request: DeleteRangeRequest): void {
+    this.#checkKeys(caller, request.key, request.rangeEnd, "write");
+    if (request.prevKv) this.#checkKeys(caller, request.key, request.rangeEnd, "read");
   }
 
   /** Checks every operation of both branches, at every level of nesting. */
@@ -154,23 +150,14 @@ export class AuthStore {
     }
   }
 
-  /** Throws unless the caller may write every key attached to the lease. */
-  checkLeaseWrite(caller: Caller | undefined, leaseId: bigint): void {
-    this.#checkLease(caller, leaseId, "write");
-  }
-
-  /** Throws unless the caller may read every key attached to the lease. */
-  checkLeaseRead(caller: Caller | undefined, leaseId: bigint): void {
-    this.#checkLease(caller, leaseId, "read");
-  }
-
   /** Throws unless the caller may read these keys, which are attached to a lease. */
   checkLeaseKeys(caller: Caller | undefined, keys: readonly Uint8Array[]): void {
     if (!this.#isEnabled || this.#isRoot(caller)) return;
-    for (const key of keys) this.#checkKeys(caller ?? ANONYMOUS, key, EMPTY_BYTES, "read");
+    for (const key of keys) this.#checkKeys(caller, key, EMPTY_BYTES, "read");
   }
 
-  #checkLease(caller: Caller | undefined, id: bigint, access: Access): void {
+  /** Throws unless the caller may read, or write, every key attached to the lease. */
+  checkLease(caller: Caller | undefined, id: bigint, access: Access): void {
     if (!this.#isEnabled || this.#isRoot(caller)) return;
     const user = caller ?? ANONYMOUS;
     // A lease can have millions of keys, so check only the first one in each permitted interval.
@@ -199,9 +186,9 @@ export class AuthStore {
     if (!permissions.isRoot) throw new EtcdError("PermissionDenied");
   }
 
-  #checkKeys(caller: Caller, key: Uint8Array, rangeEnd: Uint8Array, access: Access): void {
+  #checkKeys(caller: Caller | undefined, key: Uint8Array, rangeEnd: Uint8Array, access: Access): void {
     if (!this.#isEnabled) return;
-    if (caller.authRevision === 0) throw new EtcdError("UserEmpty");
+    if (!caller || caller.authRevision === 0) throw new EtcdError("UserEmpty");
     if (caller.authRevision < this.#revision) {
       const error = new EtcdError("AuthOldRevision");
       this.#logger.warn("request auth revision is less than current node auth revision", {
@@ -245,7 +232,7 @@ export class AuthStore {
     else if (request.range) this.checkRange(caller, request.range.key, request.range.rangeEnd);
     else if (request.deleteRange) this.checkDeleteRange(caller, request.deleteRange);
     else if (request.txn) this.checkTxn(caller, request.txn);
-    else if (request.leaseRevoke) this.checkLeaseWrite(caller, request.leaseRevoke.id);
+    else if (request.leaseRevoke) this.checkLease(caller, request.leaseRevoke.id, "write");
     else if (request.authUserGet) {
       if (request.authUserGet.name !== caller.username) this.checkAdmin(caller);
     } else if (request.authRoleGet) {

@@ -311,7 +311,7 @@ describe("permissions", () => {
         case 11: {
           const ids = list(() => pick(LEASES));
           const expected = first(ids.map((id) => () => model.leaseKeys(who, "read", id)));
-          return [expected, () => ids.map((id) => store.checkLeaseRead(who, id))];
+          return [expected, () => ids.map((id) => store.checkLease(who, id, "read"))];
         }
         case 12:
           return [who ? "ok" : "UserEmpty", () => store.checkNamed(who)];

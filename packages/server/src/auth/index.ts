@@ -9,4 +9,4 @@
 export { Auth } from "./auth.ts";
 export type { AuthStore } from "./auth-store.ts";
 export { checkNewName } from "./rows.ts";
-export type { Caller } from "./types.ts";
+export type { Caller, Credentials } from "./types.ts";

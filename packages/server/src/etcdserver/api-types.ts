@@ -1,4 +1,5 @@
 // Types of the requests that api, gateway and transport make to a running member.
+import type { Credentials } from "../auth/index.ts";
 import type { Outcome } from "../lib/wait.ts";
 import type { AnswerPiece } from "../mvcc/index.ts";
 
@@ -6,22 +7,11 @@ import type { AnswerPiece } from "../mvcc/index.ts";
  * Identity and lifetime of a request. The rpc layer answers cancelled and timed-out calls; the signal only ends the
  * server's wait for the result.
  */
-export interface RequestContext {
-  readonly signal?: AbortSignal | undefined;
+export interface RequestContext extends Credentials {
   /** Calls back when the request is over. */
   whenOver?(callback: () => void): void;
-  /** Address of the client, without its port. */
-  readonly remoteHost?: string | undefined;
   /** Identifies the connection; long reads are scheduled fairly among connections. */
   readonly client?: string | undefined;
-  /** Value of the metadata `token` (or `authorization`). */
-  readonly token?: string | undefined;
-  /** Subject CN of a verified client certificate. */
-  readonly certCommonName?: string | undefined;
-  /** The call came through the JSON gateway, whose certificate does not identify the user. */
-  readonly isFromGateway?: boolean | undefined;
-  /** A request of the member itself, with all permissions. Never set for a call from a connection. */
-  readonly asRoot?: true | undefined;
 }
 
 /** The backend as a `.db` file of etcd. The receiver closes it. */

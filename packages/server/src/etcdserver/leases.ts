@@ -58,7 +58,7 @@ export class Leases {
     const { access, primary } = this.#deps;
     if (access.isEnabled) {
       if (primary.isLocal) await primary.waitBeforeRenewal(leaseId);
-      access.auth.store.checkLeaseWrite(await access.requireUser(ctx), leaseId);
+      access.auth.store.checkLease(await access.requireUser(ctx), leaseId, "write");
     }
     return { header, id: leaseId, ttl: await primary.renew(leaseId, ctx) };
   }
@@ -70,7 +70,7 @@ export class Leases {
     if (!access.isEnabled) return primary.timeToLive(request, ctx);
     const caller = await access.requireUser(ctx);
     const { revision } = store;
-    if (request.keys) store.checkLeaseRead(caller, request.id);
+    if (request.keys) store.checkLease(caller, request.id, "read");
     const response = await primary.timeToLive(request, ctx);
     if (!request.keys) return response;
     // The leader may know of keys that this member had not applied when it checked.
@@ -90,7 +90,7 @@ export class Leases {
       memory.takeMemory(lessor.size * LISTED_LEASE_BYTES);
       const leases: LeaseStatus[] = [];
       for (const id of yield* lessor.ids()) {
-        access.auth.store.checkLeaseRead(caller, id);
+        access.auth.store.checkLease(caller, id, "read");
         if (leases.push({ id }) % LISTED_LEASES_PER_SLICE === 0) yield;
       }
       return leases;
