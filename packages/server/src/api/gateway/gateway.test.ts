@@ -25,7 +25,7 @@ import {
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { WebSocket } from "ws";
 import { VirtualClock } from "../../lib/clock.ts";
-import { parseJson } from "../../lib/json.ts";
+import { JsonError, parseJson } from "../../lib/json.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { deferred } from "../../lib/wait.ts";
 import {
@@ -37,7 +37,7 @@ import {
   UpgradableRequest,
 } from "../../rpc/index.ts";
 import { createGateway } from "./gateway.ts";
-import { fromJson, GatewayInputError, toJson } from "./json.ts";
+import { fromJson, toJson } from "./json.ts";
 import { JsonSplitter } from "./json-splitter.ts";
 import { JSON_PART_BYTES, jsonParts } from "./json-stream.ts";
 
@@ -182,7 +182,7 @@ describe("JSON encoding of messages", () => {
     ...['{"serializable":3}', '{"serializable":"true"}', '{"key":97}', '{"key":["YQ=="]}', "[]", "7"],
   ];
   it.each(refused)("refuses %s", (json) => {
-    expect(() => fromJson(RangeRequest, parseJson(json))).toThrow(GatewayInputError);
+    expect(() => fromJson(RangeRequest, parseJson(json))).toThrow(JsonError);
   });
 
   // The expected results are those of etcd 3.5.16.

@@ -35,7 +35,7 @@ import {
 import { httpError } from "../http/routes.ts";
 import { GatewayCall } from "./call.ts";
 import { type Carrier, HttpCarrier } from "./carrier.ts";
-import { fromJson, GatewayInputError } from "./json.ts";
+import { fromJson } from "./json.ts";
 import { JsonSplitter } from "./json-splitter.ts";
 import { JSON_PART_BYTES, jsonParts } from "./json-stream.ts";
 import { isWebSocketRequest, WebSocketAcceptor, WebSocketCarrier, webSocketToken } from "./websocket.ts";
@@ -151,7 +151,7 @@ export function createGateway(options: GatewayOptions): Gateway {
   const webSockets = new WebSocketAcceptor(bodyBytesMax);
 
   const asStatus = (error: unknown, call: GatewayCall): StatusError =>
-    error instanceof GatewayInputError || error instanceof JsonError
+    error instanceof JsonError
       ? new StatusError(Code.InvalidArgument, error.message)
       : endingStatus(error, call.path, options);
 

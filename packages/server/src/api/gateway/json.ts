@@ -5,24 +5,14 @@
  */
 import type { Codec, FieldInfo, Init } from "@etcd-ts/client/wire";
 import { asBuffer } from "../../lib/bytes.ts";
-import { type JsonValue, stringifyJson } from "../../lib/json.ts";
-
-/** Invalid input for the message type. The text is sent to the client. */
-export class GatewayInputError extends Error {
-  override readonly name = "GatewayInputError";
-}
+import { JsonError, type JsonValue, stringifyJson } from "../../lib/json.ts";
 
 /** Integers that protojson accepts as strings: `1.0` and `1e3` are valid, `007` is not. */
 const NUMBER = /^-?(?:0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?$/;
 /** Digits of the longest 64-bit integer, including its sign. */
 const INTEGER_CHARS_MAX = 20;
 
-interface Bounds {
-  readonly low: bigint;
-  readonly high: bigint;
-}
-
-const bounds: Readonly<Record<string, Bounds>> = {
+const bounds = {
   int32: { low: -(1n << 31n), high: (1n << 31n) - 1n },
   uint32: { low: 0n, high: (1n << 32n) - 1n },
   int64: { low: -(1n << 63n), high: (1n << 63n) - 1n },
@@ -34,11 +24,11 @@ const SAFE = BigInt(Number.MAX_SAFE_INTEGER);
 /** Characters of a refused value that the error text includes. */
 const SHOWN_CHARS_MAX = 100;
 
-function invalidValue(value: JsonValue, field: FieldInfo): GatewayInputError {
+function invalidValue(value: JsonValue, field: FieldInfo): JsonError {
   const short = typeof value === "string" ? value.substring(0, SHOWN_CHARS_MAX) : value;
   const text = Array.isArray(value) ? "[" : typeof value === "object" && value !== null ? "{" : stringifyJson(short);
   const shown = text.length > SHOWN_CHARS_MAX ? `${text.substring(0, SHOWN_CHARS_MAX)}...` : text;
-  return new GatewayInputError(`proto: invalid value for ${field.type} field ${field.jsonName}: ${shown}`);
+  return new JsonError(`proto: invalid value for ${field.type} field ${field.jsonName}: ${shown}`);
 }
 
 function parseInteger(text: string): bigint | undefined {
@@ -56,7 +46,7 @@ function decodeInteger(value: JsonValue, field: FieldInfo): bigint | number {
   if (typeof value === "bigint") parsed = value;
   else if (typeof value === "number" && Number.isInteger(value)) parsed = BigInt(value);
   else if (typeof value === "string") parsed = parseInteger(value);
-  const { low, high } = bounds[field.type] as Bounds;
+  const { low, high } = bounds[field.type as keyof typeof bounds];
   if (parsed === undefined || parsed < low || parsed > high) throw invalidValue(value, field);
   if (field.isBigint) return parsed;
   return Number(parsed > SAFE ? SAFE : parsed < -SAFE ? -SAFE : parsed);
@@ -112,10 +102,10 @@ function decodeValue(value: JsonValue, field: FieldInfo): unknown {
   }
 }
 
-/** Decodes a JSON value. Throws {@link GatewayInputError} if it does not match the message type. */
+/** Decodes a JSON value. Throws {@link JsonError} if it does not match the message type. */
 export function fromJson<T>(codec: Codec<T>, value: JsonValue): Init<T> {
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
-    throw new GatewayInputError(`json: cannot unmarshal into ${codec.typeName}`);
+    throw new JsonError(`json: cannot unmarshal into ${codec.typeName}`);
   }
   const object = value as Readonly<Record<string, JsonValue | undefined>>;
   const message: Record<string, unknown> = {};

@@ -13,11 +13,12 @@
  * Nothing is loaded or sampled unless these paths are enabled.
  */
 import { ServerResponse } from "node:http";
-import type { HeapProfiler, Profiler, Session } from "node:inspector";
+import type { HeapProfiler, Profiler, Runtime } from "node:inspector";
+import type { Session } from "node:inspector/promises";
 import type { Clock } from "../../lib/clock.ts";
 import { deferred } from "../../lib/wait.ts";
 import { type HttpRequest, type HttpResponse, reserveConnection, whenInputEnds } from "../../rpc/index.ts";
-import { encodeProfile, type ProfileFunction, type ProfileSample } from "./profile-format.ts";
+import { encodeProfile, type ProfileContent, type ProfileFunction, type ProfileSample } from "./profile-format.ts";
 import { answer, httpError, type Route, redirect, sendText } from "./routes.ts";
 
 const PREFIX = "/debug/pprof/";
@@ -34,9 +35,7 @@ const SECONDS_MAX = 600;
  */
 const TRACE_BYTES_MAX = 64 * 1024 * 1024;
 
-type Frame = { readonly functionName: string; readonly url: string; readonly lineNumber: number };
-
-function functionOf({ functionName, url, lineNumber }: Frame): ProfileFunction {
+function functionOf({ functionName, url, lineNumber }: Runtime.CallFrame): ProfileFunction {
   return {
     name: functionName === "" ? "(anonymous)" : functionName,
     file: url.replace(/^file:\/\//, ""),
@@ -112,13 +111,8 @@ async function waitUntilDone(
     reserveConnection(socket, response);
     whenInputEnds(socket, response, onClose);
   }
-  try {
-    await clock.sleep(seconds * 1000, end.signal);
-  } catch {
-    // The profile ends early.
-  } finally {
-    response.off("close", onClose);
-  }
+  await clock.sleep(seconds * 1000, end.signal).catch(() => {});
+  response.off("close", onClose);
 }
 
 function secondsOf(query: URLSearchParams, fallback: number): number {
@@ -127,13 +121,13 @@ function secondsOf(query: URLSearchParams, fallback: number): number {
 }
 
 function sendAttachment(response: HttpResponse, name: string, type: string, body: Buffer): void {
-  response.writeHead(200, {
-    "Content-Type": type,
-    "Content-Disposition": `attachment; filename="${name}"`,
-    "X-Content-Type-Options": "nosniff",
-    "Content-Length": String(body.length),
-  });
-  response.end(body);
+  const disposition = `attachment; filename="${name}"`;
+  const headers = { "Content-Type": type, "Content-Disposition": disposition, "X-Content-Type-Options": "nosniff" };
+  answer(response, 200, headers, body);
+}
+
+function sendProfile(response: HttpResponse, name: string, content: ProfileContent): void {
+  sendAttachment(response, name, "application/octet-stream", encodeProfile(content));
 }
 
 /** Sends an error as Go does: the header tells pprof tools that the body is the error text. */
@@ -149,24 +143,20 @@ export interface PprofDeps {
   readonly argv: readonly string[];
 }
 
+async function openSession(): Promise<Session> {
+  const inspector = await import("node:inspector/promises");
+  const session = new inspector.Session();
+  session.connect();
+  await session.post("HeapProfiler.enable");
+  await session.post("HeapProfiler.startSampling", { samplingInterval: HEAP_SAMPLE_BYTES });
+  return session;
+}
+
 /** Returns the routes below {@link PREFIX} and starts heap sampling. */
 export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: PprofDeps): ReadonlyMap<string, Route> {
-  let opening: Promise<Session> | undefined;
-  const open = () =>
-    (opening ??= (async () => {
-      const inspector = await import("node:inspector");
-      const session = new inspector.Session();
-      session.connect();
-      await post(session, "HeapProfiler.enable");
-      await post(session, "HeapProfiler.startSampling", { samplingInterval: HEAP_SAMPLE_BYTES });
-      return session;
-    })());
-  const post = <T>(session: Session, method: string, params: object = {}): Promise<T> =>
-    new Promise((resolve, reject) => {
-      session.post(method, params, (error, result) => (error ? reject(error) : resolve(result as T)));
-    });
+  const opening = openSession();
   // If Node was built without an inspector, the requests report the error.
-  open().catch(() => {});
+  opening.catch(() => {});
   let isProfiling = false;
   let isTracing = false;
 
@@ -174,15 +164,15 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
     if (isProfiling) return refuse(response, 500, "Could not enable CPU profiling: cpu profiling already in use");
     isProfiling = true;
     try {
-      const session = await open();
-      await post(session, "Profiler.enable");
-      await post(session, "Profiler.setSamplingInterval", { interval: CPU_SAMPLE_MICROSECONDS });
+      const session = await opening;
+      await session.post("Profiler.enable");
+      await session.post("Profiler.setSamplingInterval", { interval: CPU_SAMPLE_MICROSECONDS });
       const startedMs = clock.nowMs();
-      await post(session, "Profiler.start");
+      await session.post("Profiler.start");
       await waitUntilDone(clock, secondsOf(query, PROFILE_SECONDS), response);
-      const result = await post<Profiler.StopReturnType>(session, "Profiler.stop");
-      await post(session, "Profiler.disable");
-      const body = encodeProfile({
+      const result = await session.post("Profiler.stop");
+      await session.post("Profiler.disable");
+      sendProfile(response, "profile", {
         types: [
           { type: "samples", unit: "count" },
           { type: "cpu", unit: "nanoseconds" },
@@ -192,15 +182,14 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
         startedMs,
         durationMs: (result.profile.endTime - result.profile.startTime) / 1000,
       });
-      sendAttachment(response, "profile", "application/octet-stream", body);
     } finally {
       isProfiling = false;
     }
   };
 
   const heap: Route = async (_request, response, { query }) => {
-    const session = await open();
-    const result = await post<HeapProfiler.GetSamplingProfileReturnType>(session, "HeapProfiler.getSamplingProfile");
+    const session = await opening;
+    const result = await session.post("HeapProfiler.getSamplingProfile");
     const samples = heapSamples(result.profile);
     if (Number(query.get("debug")) > 0) {
       const total = samples.reduce((sum, { values }) => sum + (values[0] as number), 0);
@@ -212,13 +201,12 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
         });
       return sendText(response, 200, `heap profile: ${total} bytes @ heap/${HEAP_SAMPLE_BYTES}\n${lines.join("\n")}`);
     }
-    const body = encodeProfile({
+    sendProfile(response, "heap", {
       types: [{ type: "inuse_space", unit: "bytes" }],
       samples,
       period: HEAP_SAMPLE_BYTES,
       startedMs: clock.nowMs(),
     });
-    sendAttachment(response, "heap", "application/octet-stream", body);
   };
 
   const goroutine: Route = (_request, response, { query }) => {
@@ -228,13 +216,12 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
       const lines = resources.map(({ kind, count }) => `${count} @ ${kind}\n`);
       return sendText(response, 200, `goroutine profile: total ${total}\n${lines.join("")}`);
     }
-    const body = encodeProfile({
+    sendProfile(response, "goroutine", {
       types: [{ type: "goroutine", unit: "count" }],
       samples: resources.map(({ kind, count }) => ({ stack: [{ name: kind, file: "", line: 0 }], values: [count] })),
       period: 1,
       startedMs: clock.nowMs(),
     });
-    sendAttachment(response, "goroutine", "application/octet-stream", body);
   };
 
   const trace: Route = async (_request, response, { query }) => {
@@ -256,13 +243,13 @@ export function pprofRoutes({ clock, argv, traceBytesMax = TRACE_BYTES_MAX }: Pp
     };
     let session: Session | undefined;
     try {
-      session = await open();
+      session = await opening;
       session.on("NodeTracing.tracingComplete", complete.resolve);
       session.on("NodeTracing.dataCollected", onData as never);
       const traceConfig = { includedCategories: ["node", "node.async_hooks", "v8"] };
-      await post(session, "NodeTracing.start", { traceConfig });
+      await session.post("NodeTracing.start", { traceConfig });
       await waitUntilDone(clock, secondsOf(query, TRACE_SECONDS), response, full);
-      await post(session, "NodeTracing.stop");
+      await session.post("NodeTracing.stop");
       await complete.promise;
       sendAttachment(response, "trace", "application/json", Buffer.from(`{"traceEvents":[${events.join(",")}]}`));
     } finally {

@@ -46,7 +46,7 @@ export function answer(
   response: HttpResponse,
   status: number,
   headers: Readonly<Record<string, string>>,
-  body: string,
+  body: string | Uint8Array,
 ): void {
   response.writeHead(status, { ...headers, "Content-Length": String(Buffer.byteLength(body)) });
   response.end(body);

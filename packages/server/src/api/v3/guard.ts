@@ -108,14 +108,6 @@ export function withLeaderWatch(registration: ServiceRegistration, monitor: Lead
   return { service: registration.service, handlers };
 }
 
-interface RequestStats {
-  readonly requestCount: number;
-  readonly requestBytes: number;
-  readonly responseCount: number;
-  readonly responseBytes: number;
-  readonly content: string;
-}
-
 const NO_STATS = { requestCount: -1, requestBytes: -1, responseCount: -1, responseBytes: -1, content: "" };
 
 function isEncoded(response: unknown): response is EncodedMessage | StreamedMessage {
@@ -128,7 +120,7 @@ function sizeOf(method: MethodDescriptor, response: unknown): number {
 }
 
 /** Returns the sizes to log. As in etcd, most methods have none (-1), and a failed call has no response. */
-function statsOf(method: MethodDescriptor, request: unknown, response: unknown): RequestStats {
+function statsOf(method: MethodDescriptor, request: unknown, response: unknown): typeof NO_STATS {
   const responseBytes = sizeOf(method, response);
   const defaults = { requestCount: 0, requestBytes: 0, responseCount: 0, responseBytes, content: "" };
   switch (method.path) {

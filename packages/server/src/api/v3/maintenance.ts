@@ -1,7 +1,8 @@
 /** Maintenance service: the state of this member, and snapshots of its store. */
 import { Maintenance, SnapshotResponse } from "@etcd-ts/client/wire";
+import { concatBytes } from "../../lib/bytes.ts";
 import { goDuration, humanBytes } from "../../lib/go-format.ts";
-import { writeVarint } from "../../pb/varint.ts";
+import { fieldHead } from "../../pb/varint.ts";
 import { EncodedMessage, type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
 import type { ServingState } from "./health.ts";
@@ -9,17 +10,10 @@ import type { ServingState } from "./health.ts";
 /** Size of a piece of a snapshot stream, as in etcd. Chunks of the image are multiples of it, except for the last. */
 const SNAPSHOT_PIECE_BYTES = 32 * 1024;
 
-/** Tag of the field `blob` of a SnapshotResponse. */
-const BLOB_TAG = 0x1a;
-
-/** Encodes a SnapshotResponse without copying the blob. */
+/** Encodes a SnapshotResponse without copying the blob (field 3). */
 function pieceOf(remainingBytes: number, version: string, blob: Uint8Array): EncodedMessage {
-  const start = SnapshotResponse.encode({ remainingBytes, version });
-  const head = Buffer.allocUnsafe(start.length + 6);
-  head.set(start);
-  head[start.length] = BLOB_TAG;
-  const end = writeVarint(head, start.length + 1, blob.length);
-  return new EncodedMessage([head.subarray(0, end), blob]);
+  const head = concatBytes(SnapshotResponse.encode({ remainingBytes, version }), fieldHead(3, blob.length));
+  return new EncodedMessage([head, blob]);
 }
 
 export function maintenanceService(
