@@ -8,6 +8,18 @@ const BYTES_PER_WEIGHT = 1024;
 
 export const weightOfBytes = (bytes: Uint8Array): number => 1 + bytes.length / BYTES_PER_WEIGHT;
 
+/** Binary search: returns the first index in [from, to) for which `isBefore` is false; `to` if there is none. */
+export function lowerBound(from: number, to: number, isBefore: (index: number) => boolean): number {
+  let low = from;
+  let high = to;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (isBefore(middle)) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
 type Comparator<T> = (a: T, b: T) => number;
 
 /** Performs a stable merge sort. `weightOf` returns the cost of comparing an item, relative to a number. */

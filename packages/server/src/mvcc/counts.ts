@@ -19,6 +19,7 @@
  */
 import { assert, verifyAll } from "../lib/assert.ts";
 import { type KeyString, keyBytes, keyString } from "../lib/bytes.ts";
+import { lowerBound } from "../lib/sort.ts";
 import { yieldToEventLoop } from "../lib/wait.ts";
 import type { BackendReader } from "../storage/index.ts";
 import { storedBounds } from "./index-reader.ts";
@@ -38,63 +39,52 @@ const COUNT_GROUP_BLOCKS = 512;
 /** Blocks built per slice of the initial scan. */
 const SCAN_SLICE_BLOCKS = 8;
 
+interface StoredBlock {
+  /** The block contains the row keys from here to the next block's `start`. */
+  readonly start: KeyString;
+  keys: number;
+  /** Revision of the last change since tracking began; 0: none. */
+  changedAt: number;
+  /** Cached pairs, valid for certain revisions: see {@link BlockPairs}. */
+  pairs: BlockPairs | undefined;
+}
+
+/** Block as seen by a listing; valid until the next write. It has not changed after `changedAt`. */
+export interface Block extends Readonly<StoredBlock> {
+  /** First row key of the next block; `undefined` for the last one. */
+  readonly end: KeyString | undefined;
+}
+
 interface Group {
-  /** Ascending; block i contains the row keys from `fences[i]` to the next fence. Never empty. */
-  readonly fences: KeyString[];
-  readonly counts: number[];
-  /** Cached pairs of each block, for listings. */
-  readonly pairs: (BlockPairs | undefined)[];
-  /** Revision of each block's last change since tracking began; 0: none. */
-  readonly changedAt: number[];
+  /** Ascending; never empty. */
+  readonly blocks: StoredBlock[];
   sum: number;
 }
 
-/** Block as seen by a listing; valid until the next write. */
-export interface Block {
-  /** First row key of the block, and of the next block; `undefined` for the last one. */
-  readonly start: KeyString;
-  readonly end: KeyString | undefined;
-  readonly keys: number;
-  /** The block has not changed after this revision. */
-  readonly changedAt: number;
-  /** Cached pairs, valid for certain revisions: see {@link BlockPairs}. */
-  readonly pairs: BlockPairs | undefined;
-}
-
 interface Position {
-  readonly group: number;
-  readonly block: number;
+  readonly group: Group;
+  readonly groupIndex: number;
+  readonly block: StoredBlock;
+  readonly index: number;
 }
 
 const FIRST = "" as KeyString;
 
 const countLive = (reader: BackendReader, range: KeyRange): number => reader.count("live", range);
 
-function newGroup(
-  fences: KeyString[],
-  counts: number[],
-  changedAt = counts.map(() => 0),
-  pairs: Group["pairs"] = counts.map(() => undefined),
-): Group {
-  const sum = counts.reduce((all, count) => all + count, 0);
-  return { fences, counts, pairs, changedAt, sum };
+const startOf = ({ blocks }: Group): KeyString => (blocks[0] as StoredBlock).start;
+
+function newBlock(start: KeyString, keys: number, changedAt = 0): StoredBlock {
+  return { start, keys, changedAt, pairs: undefined };
 }
 
-/** Returns the last index whose entry is at most `key`. Assumes that the first entry is at most `key`. */
-function lastAtMost(length: number, at: (index: number) => KeyString, key: KeyString): number {
-  let low = 0;
-  let high = length - 1;
-  while (low < high) {
-    const middle = (low + high + 1) >>> 1;
-    if (at(middle) <= key) low = middle;
-    else high = middle - 1;
-  }
-  return low;
+function newGroup(blocks: StoredBlock[]): Group {
+  return { blocks, sum: blocks.reduce((sum, { keys }) => sum + keys, 0) };
 }
 
 export class Counts {
   /** Invariant: the counts of the blocks before {@link #scannedTo} match the rows of `live`. */
-  #groups: Group[] = [newGroup([FIRST], [0])];
+  readonly #groups = [newGroup([newBlock(FIRST, 0)])];
   /** Row keys from here on are not counted yet; `undefined` when all are. */
   #scannedTo: KeyString | undefined = FIRST;
   #building: Promise<void> = Promise.resolve();
@@ -125,9 +115,9 @@ export class Counts {
     assert(!this.#cache || this.#cache.isEmpty, "pairs are cached although changes are no longer tracked");
     if (this.#trackedFrom === undefined) return;
     this.#trackedFrom = undefined;
-    for (const group of this.#groups) {
-      group.pairs.fill(undefined);
-      group.changedAt.fill(0);
+    for (const block of this.#groups.flatMap(({ blocks }) => blocks)) {
+      block.pairs = undefined;
+      block.changedAt = 0;
     }
   }
 
@@ -136,13 +126,12 @@ export class Counts {
     const trackedFrom = this.#trackedFrom;
     if (trackedFrom === undefined || this.#scannedTo !== undefined) return undefined;
     const at = this.#find(key);
-    const group = this.#groups[at.group] as Group;
-    const pairs = group.pairs[at.block];
+    const { start, keys, changedAt, pairs } = at.block;
     return {
-      start: group.fences[at.block] as KeyString,
+      start,
       end: this.#fenceAfter(at),
-      keys: group.counts[at.block] as number,
-      changedAt: Math.max(trackedFrom, group.changedAt[at.block] as number),
+      keys,
+      changedAt: Math.max(trackedFrom, changedAt),
       pairs: pairs?.isDropped ? undefined : pairs,
     };
   }
@@ -152,12 +141,12 @@ export class Counts {
     if (this.#trackedFrom === undefined || this.#trackedFrom > revision) return range.start;
     const start = keyString(range.start);
     const end = range.end && keyString(range.end);
-    for (let { group, block } = this.#find(start); group < this.#groups.length; group++, block = 0) {
-      const { fences, changedAt } = this.#groups[group] as Group;
-      for (; block < fences.length; block++) {
-        const fence = fences[block] as KeyString;
+    for (let { groupIndex, index } = this.#find(start); groupIndex < this.#groups.length; groupIndex++, index = 0) {
+      const { blocks } = this.#groups[groupIndex] as Group;
+      for (; index < blocks.length; index++) {
+        const { start: fence, changedAt } = blocks[index] as StoredBlock;
         if (end !== undefined && fence >= end) return undefined;
-        if ((changedAt[block] as number) > revision) return fence > start ? keyBytes(fence) : range.start;
+        if (changedAt > revision) return fence > start ? keyBytes(fence) : range.start;
       }
     }
     return undefined;
@@ -166,61 +155,51 @@ export class Counts {
   /** Splits the block that begins at `start` at the key `fence`; `keys` is the number of its rows before `fence`. */
   splitAt(start: KeyString, fence: Uint8Array, keys: number): void {
     const at = this.#find(start);
-    const left = (this.#groups[at.group] as Group).counts[at.block] as number;
-    this.#insertFences(at, [keyString(fence)], [keys, left - keys]);
+    this.#insertFences(at, [keyString(fence)], [keys, at.block.keys - keys]);
   }
 
   /** Splits the block of a key if it has grown, to limit what a listing reads and caches at a time. */
   splitIfLarge(reader: BackendReader, key: KeyString): boolean {
     const at = this.#find(key);
-    const count = (this.#groups[at.group] as Group).counts[at.block] as number;
-    if (count < 2 * this.#blockKeys) return false;
+    if (at.block.keys < 2 * this.#blockKeys) return false;
     this.#split(reader, at);
     return true;
   }
 
   /** Caches the current pairs of the block at `start`, replacing older ones, if the cache has space. */
   cachePairs(start: KeyString, pairs: BlockPairs, nowMs: number): void {
-    const { group: index, block } = this.#find(start);
-    const group = this.#groups[index] as Group;
-    assert(
-      group.fences[block] === start && group.counts[block] === pairs.keys,
-      "the pairs to cache do not match their block",
-    );
-    this.#dropPairs(group, block);
-    if (this.#cache?.offer(pairs, nowMs)) group.pairs[block] = pairs;
+    const { block } = this.#find(start);
+    assert(block.start === start && block.keys === pairs.keys, "the pairs to cache do not match their block");
+    this.#dropPairs(block);
+    if (this.#cache?.offer(pairs, nowMs)) block.pairs = pairs;
   }
 
-  #dropPairs(group: Group, block: number): void {
-    const pairs = group.pairs[block];
-    if (!pairs) return;
-    group.pairs[block] = undefined;
-    this.#cache?.drop(pairs);
+  #dropPairs(block: StoredBlock): void {
+    if (block.pairs) this.#cache?.drop(block.pairs);
+    block.pairs = undefined;
   }
 
   /** Records that a key of a block was changed at a revision. Without `key`, drops the block's cached pairs. */
-  #recordChange(group: Group, block: number, revision: number, key?: KeyString): void {
+  #recordChange(block: StoredBlock, revision: number, key?: KeyString): void {
     if (this.#trackedFrom === undefined) return;
-    group.changedAt[block] = revision;
-    const pairs = group.pairs[block];
+    block.changedAt = revision;
+    const { pairs } = block;
     if (!pairs) return;
     const isRecorded = key !== undefined && pairs.recordChange(key, revision);
-    if (!isRecorded || pairs.isDropped) this.#dropPairs(group, block);
+    if (!isRecorded || pairs.isDropped) this.#dropPairs(block);
   }
 
   /** Records a change to the row of an existing key. */
   changed(rowKey: Uint8Array, revision: number): void {
     if (this.#trackedFrom === undefined) return;
     const key = keyString(rowKey);
-    const { group, block } = this.#find(key);
-    this.#recordChange(this.#groups[group] as Group, block, revision, key);
+    this.#recordChange(this.#find(key).block, revision, key);
   }
 
   /** Records the put or deletion of a long key. A block that has such keys is never cached. */
   changedLongKey(key: Uint8Array, revision: number): void {
     if (this.#trackedFrom === undefined) return;
-    const { group, block } = this.#find(keyString(key));
-    this.#recordChange(this.#groups[group] as Group, block, revision);
+    this.#recordChange(this.#find(keyString(key)).block, revision);
   }
 
   /** Starts counting the existing keys in the background. Writes may continue; ranges not counted yet are scanned. */
@@ -269,29 +248,25 @@ export class Counts {
         return true;
       });
     }
-    let group = this.#groups.at(-1) as Group;
-    if (from === FIRST) {
-      group.counts[0] = count;
-      group.sum = count;
-    } else {
-      if (group.counts.length >= this.#groupBlocks) {
-        group = newGroup([], []);
-        this.#groups.push(group);
-      }
-      group.fences.push(from);
-      group.counts.push(count);
-      group.pairs.push(undefined);
-      group.changedAt.push(0);
-      group.sum += count;
+    const block = newBlock(from, count);
+    const last = this.#groups.at(-1) as Group;
+    if (from === FIRST) this.#groups[0] = newGroup([block]);
+    else if (last.blocks.length >= this.#groupBlocks) this.#groups.push(newGroup([block]));
+    else {
+      last.blocks.push(block);
+      last.sum += count;
     }
     this.#scannedTo = end && keyString(end);
   }
 
+  /** Returns the last block that starts at or before `key`. */
   #find(key: KeyString): Position {
     const groups = this.#groups;
-    const group = lastAtMost(groups.length, (index) => (groups[index] as Group).fences[0] as KeyString, key);
-    const { fences } = groups[group] as Group;
-    return { group, block: lastAtMost(fences.length, (index) => fences[index] as KeyString, key) };
+    const groupIndex = lowerBound(1, groups.length, (at) => startOf(groups[at] as Group) <= key) - 1;
+    const group = groups[groupIndex] as Group;
+    const { blocks } = group;
+    const index = lowerBound(1, blocks.length, (at) => (blocks[at] as StoredBlock).start <= key) - 1;
+    return { group, groupIndex, block: blocks[index] as StoredBlock, index };
   }
 
   /** Records a row added to `live` at a revision; `reader` must include it. */
@@ -299,11 +274,9 @@ export class Counts {
     const key = keyString(rowKey);
     if (this.#scannedTo !== undefined && key >= this.#scannedTo) return;
     const at = this.#find(key);
-    const group = this.#groups[at.group] as Group;
-    const count = (group.counts[at.block] as number) + 1;
-    group.counts[at.block] = count;
-    group.sum++;
-    this.#recordChange(group, at.block, revision, key);
+    const count = ++at.block.keys;
+    at.group.sum++;
+    this.#recordChange(at.block, revision, key);
     if (count >= SPLIT_AT_BLOCKS * this.#blockKeys && count % this.#blockKeys === 0) this.#split(reader, at);
   }
 
@@ -311,44 +284,37 @@ export class Counts {
   removed(rowKey: Uint8Array, revision: number): void {
     const key = keyString(rowKey);
     if (this.#scannedTo !== undefined && key >= this.#scannedTo) return;
-    const { group: index, block } = this.#find(key);
-    const group = this.#groups[index] as Group;
-    const count = (group.counts[block] as number) - 1;
-    assert(count >= 0, "the key count of a block is negative");
-    group.counts[block] = count;
+    const { group, groupIndex, block, index } = this.#find(key);
+    assert(block.keys > 0, "the key count of a block is negative");
+    const count = --block.keys;
     group.sum--;
-    this.#recordChange(group, block, revision, key);
+    this.#recordChange(block, revision, key);
     // Merge a small block with the previous one if both fit.
     if (count >= this.#blockKeys / 4) return;
-    if (block > 0) {
-      const before = group.counts[block - 1] as number;
-      if (before + count > this.#blockKeys) return;
-      group.counts[block - 1] = before + count;
-      this.#recordChange(group, block - 1, revision);
-    } else if (count > 0 || index === 0) {
+    if (index > 0) {
+      const before = group.blocks[index - 1] as StoredBlock;
+      if (before.keys + count > this.#blockKeys) return;
+      before.keys += count;
+      this.#recordChange(before, revision);
+    } else if (count > 0 || groupIndex === 0) {
       return;
     } else {
       // The block is empty; its key range moves to the last block of the previous group.
-      const previous = this.#groups[index - 1] as Group;
-      this.#recordChange(previous, previous.counts.length - 1, revision);
+      this.#recordChange(this.#groups[groupIndex - 1]?.blocks.at(-1) as StoredBlock, revision);
     }
-    this.#dropPairs(group, block);
-    group.fences.splice(block, 1);
-    group.counts.splice(block, 1);
-    group.pairs.splice(block, 1);
-    group.changedAt.splice(block, 1);
-    if (group.fences.length === 0) this.#groups.splice(index, 1);
+    this.#dropPairs(block);
+    group.blocks.splice(index, 1);
+    if (group.blocks.length === 0) this.#groups.splice(groupIndex, 1);
   }
 
   /** Splits a block into blocks of normal size. */
-  #split(reader: BackendReader, { group: index, block }: Position): void {
-    const group = this.#groups[index] as Group;
-    const end = this.#fenceAfter({ group: index, block });
+  #split(reader: BackendReader, at: Position): void {
+    const end = this.#fenceAfter(at);
     const fences: KeyString[] = [];
     const counts: number[] = [];
-    let left = group.counts[block] as number;
+    let left = at.block.keys;
     let inBlock = 0;
-    const start = keyBytes(group.fences[block] as KeyString);
+    const start = keyBytes(at.block.start);
     reader.scan("live", { start, end: end === undefined ? undefined : keyBytes(end), keysOnly: true }, (rowKey) => {
       if (inBlock >= this.#blockKeys) {
         fences.push(keyString(rowKey));
@@ -360,34 +326,25 @@ export class Counts {
       inBlock++;
       return true;
     });
-    this.#insertFences({ group: index, block }, fences, [...counts, left]);
+    this.#insertFences(at, fences, [...counts, left]);
   }
 
   /** Inserts fences into a block; `counts` are the key counts of the resulting blocks. */
-  #insertFences({ group: index, block }: Position, fences: readonly KeyString[], counts: readonly number[]): void {
+  #insertFences(at: Position, fences: readonly KeyString[], counts: readonly number[]): void {
     assert((counts.at(-1) as number) > 0, "a block of keys has more rows than were counted");
-    const group = this.#groups[index] as Group;
-    this.#dropPairs(group, block);
-    const changedAt = group.changedAt[block] as number;
-    group.fences.splice(block + 1, 0, ...fences);
-    group.counts.splice(block, 1, ...counts);
-    group.pairs.splice(block + 1, 0, ...fences.map(() => undefined));
-    group.changedAt.splice(block + 1, 0, ...fences.map(() => changedAt));
-    if (group.fences.length < 2 * this.#groupBlocks) return;
-    const second = newGroup(
-      group.fences.splice(this.#groupBlocks),
-      group.counts.splice(this.#groupBlocks),
-      group.changedAt.splice(this.#groupBlocks),
-      group.pairs.splice(this.#groupBlocks),
-    );
+    const { group, groupIndex, block, index } = at;
+    this.#dropPairs(block);
+    const parts = [block.start, ...fences].map((start, i) => newBlock(start, counts[i] as number, block.changedAt));
+    group.blocks.splice(index, 1, ...parts);
+    if (group.blocks.length < 2 * this.#groupBlocks) return;
+    const second = newGroup(group.blocks.splice(this.#groupBlocks));
     group.sum -= second.sum;
-    this.#groups.splice(index + 1, 0, second);
+    this.#groups.splice(groupIndex + 1, 0, second);
   }
 
   /** Returns the end of a block. For the last one: how far the initial scan has got, or `undefined` once it is done. */
-  #fenceAfter({ group, block }: Position): KeyString | undefined {
-    const fences = (this.#groups[group] as Group).fences;
-    return fences[block + 1] ?? this.#groups[group + 1]?.fences[0] ?? this.#scannedTo;
+  #fenceAfter({ group, groupIndex, index }: Position): KeyString | undefined {
+    return (group.blocks[index + 1] ?? this.#groups[groupIndex + 1]?.blocks[0])?.start ?? this.#scannedTo;
   }
 
   /** Returns the number of short living keys in an interval; `reader` must match the changes recorded so far. */
@@ -405,32 +362,31 @@ export class Counts {
     const end = range.end && keyString(range.end);
     if (this.#scannedTo !== undefined && (end === undefined || end > this.#scannedTo)) return countLive(reader, range);
     const from = this.#find(start);
-    const to = end === undefined ? { group: this.#groups.length, block: 0 } : this.#find(end);
-    if (from.group === to.group && from.block === to.block) return countLive(reader, range);
+    const to = end === undefined ? undefined : this.#find(end);
+    if (from.block === to?.block) return countLive(reader, range);
     let count = 0;
-    let { group, block } = from;
+    let { groupIndex, index } = from;
     if (!this.#isWholeFrom(reader, from, start)) {
       const fence = this.#fenceAfter(from);
       count += countLive(reader, { ...range, end: fence && keyBytes(fence) });
-      block++;
+      index++;
     }
-    for (; group < to.group; group++, block = 0) {
-      const { counts, sum } = this.#groups[group] as Group;
-      if (block === 0) count += sum;
-      else for (; block < counts.length; block++) count += counts[block] as number;
+    for (; groupIndex < (to?.groupIndex ?? this.#groups.length); groupIndex++, index = 0) {
+      const { blocks, sum } = this.#groups[groupIndex] as Group;
+      if (index === 0) count += sum;
+      else for (; index < blocks.length; index++) count += (blocks[index] as StoredBlock).keys;
     }
-    const last = this.#groups[to.group];
-    if (!last || end === undefined) return count;
-    for (; block < to.block; block++) count += last.counts[block] as number;
-    const fence = last.fences[to.block] as KeyString;
+    if (!to || end === undefined) return count;
+    for (; index < to.index; index++) count += (to.group.blocks[index] as StoredBlock).keys;
+    const fence = to.block.start;
     if (fence === end) return count;
-    if (this.#isWholeTo(reader, to, end)) return count + (last.counts[to.block] as number);
+    if (this.#isWholeTo(reader, to, end)) return count + to.block.keys;
     return count + countLive(reader, { ...range, start: keyBytes(fence) });
   }
 
   /** Returns whether a block has no row before `start`, which is inside it. One lookup, to avoid a scan. */
   #isWholeFrom(reader: BackendReader, at: Position, start: KeyString): boolean {
-    const fence = (this.#groups[at.group] as Group).fences[at.block] as KeyString;
+    const fence = at.block.start;
     if (fence === start) return true;
     return !reader.first("live", { start: keyBytes(fence), end: keyBytes(start), keysOnly: true });
   }

@@ -1,5 +1,6 @@
 /** Table in memory, sorted by keys of any length. Its chunks never change, so a copy can share them. */
 import { compareBytes, copyBytes } from "../lib/bytes.ts";
+import { lowerBound } from "../lib/sort.ts";
 import type { ScanOptions } from "../storage/index.ts";
 
 export interface Row {
@@ -18,20 +19,7 @@ interface Position {
   readonly row: number;
 }
 
-/** Returns the index of the first item whose key is not below `key`. */
-function lowerBound<T>(items: readonly T[], keyOf: (item: T) => Uint8Array, key: Uint8Array): number {
-  let low = 0;
-  let high = items.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (compareBytes(keyOf(items[middle] as T), key) < 0) low = middle + 1;
-    else high = middle;
-  }
-  return low;
-}
-
-const keyOfRow = (row: Row): Uint8Array => row.key;
-const lastKeyOf = (chunk: Chunk): Uint8Array => (chunk.at(-1) as Row).key;
+const isBelow = (row: Row | undefined, key: Uint8Array): boolean => compareBytes((row as Row).key, key) < 0;
 
 export class SortedRows {
   /** No chunk is empty. */
@@ -50,9 +38,11 @@ export class SortedRows {
 
   /** Returns the position of the first row that is not below `key`; without a key, the end. */
   #find(key: Uint8Array | undefined): Position {
-    const chunk = key ? lowerBound(this.#chunks, lastKeyOf, key) : this.#chunks.length;
-    const rows = this.#chunks[chunk];
-    return { chunk, row: key && rows ? lowerBound(rows, keyOfRow, key) : 0 };
+    const chunks = this.#chunks;
+    if (!key) return { chunk: chunks.length, row: 0 };
+    const chunk = lowerBound(0, chunks.length, (at) => isBelow(chunks[at]?.at(-1), key));
+    const rows = chunks[chunk] ?? [];
+    return { chunk, row: lowerBound(0, rows.length, (at) => isBelow(rows[at], key)) };
   }
 
   #rowAt({ chunk, row }: Position, key: Uint8Array): Row | undefined {
