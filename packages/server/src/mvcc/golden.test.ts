@@ -142,7 +142,7 @@ class Script {
       case "watch": {
         const watchId = this.#stream.create({
           key: bytes(options["key"]),
-          rangeEnd: options["end"] === "\\0" ? new Uint8Array() : options["end"] ? bytes(options["end"]) : undefined,
+          rangeEnd: bytes(options["end"]),
           startRevision: Number(options["from"] ?? 0),
           watchId: BigInt(options["id"] ?? 0),
           noPut: words.includes("noput"),

@@ -462,7 +462,7 @@ class Run {
         const startRevision = this.revisionAt(one.at);
         const request = {
           key: keyBytes(one.key),
-          rangeEnd: one.rangeEnd === "" ? undefined : one.rangeEnd === "\0" ? new Uint8Array() : keyBytes(one.rangeEnd),
+          rangeEnd: keyBytes(one.rangeEnd),
           startRevision,
           noPut: one.noPut,
           noDelete: one.noDelete,

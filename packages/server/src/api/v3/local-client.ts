@@ -26,7 +26,6 @@ import { concatBytes, EMPTY_BYTES, prefixEnd, utf8Bytes } from "../../lib/bytes.
 import { deferred } from "../../lib/wait.ts";
 import { checkTxnRequest } from "../../mvcc/index.ts";
 import { type CallContext, type ServiceRegistration, StatusError, statusOf } from "../../rpc/index.ts";
-import { storeRangeEnd } from "./watch.ts";
 
 /** TTL of a lease that is granted for a caller without one. */
 const SESSION_TTL_SECONDS = 60;
@@ -113,8 +112,7 @@ export class LocalClient {
     stream.onReadable = onWake;
     signal?.addEventListener("abort", onWake, { once: true });
     try {
-      const options = { noPut: false, noDelete: false, prevKv: false };
-      stream.create({ watchId: 0n, key, rangeEnd: storeRangeEnd(rangeEnd), startRevision, ...options });
+      stream.create({ key, rangeEnd, startRevision });
       for (;;) {
         signal?.throwIfAborted();
         const delivery = stream.take();

@@ -21,6 +21,7 @@ import {
   type ResponseSink,
   type StreamHandler,
 } from "../../rpc/index.ts";
+import { keyRange } from "../../mvcc/index.ts";
 import { watchService } from "./watch.ts";
 
 const text = (bytes: Uint8Array) => Buffer.from(bytes).toString("latin1");
@@ -43,7 +44,8 @@ class FakeStream {
     noDelete: boolean;
     prevKv: boolean;
   }): bigint {
-    const end = spec.rangeEnd === undefined ? "single" : `"${text(spec.rangeEnd)}"`;
+    const range = keyRange(spec.key, spec.rangeEnd);
+    const end = range.isSingle ? "single" : `"${range.end ? text(range.end) : ""}"`;
     this.log.push(`create ${JSON.stringify(text(spec.key))} ${end} from ${spec.startRevision}`);
     if (text(spec.key) === "bad") throw new Error("mvcc: watcher range is empty");
     const id = spec.watchId || this.nextId++;

@@ -81,15 +81,6 @@ class Headers {
   }
 }
 
-/**
- * Converts a range end to the store's form: undefined for a single key, empty for a range without an upper bound ("\0"
- * on the wire).
- */
-export function storeRangeEnd(rangeEnd: Uint8Array): Uint8Array | undefined {
-  if (rangeEnd.length === 0) return undefined;
-  return rangeEnd.length === 1 && rangeEnd[0] === 0 ? new Uint8Array(0) : rangeEnd;
-}
-
 type SessionDeps = Omit<ApiDeps, "logger">;
 
 class WatchSession {
@@ -190,7 +181,7 @@ class WatchSession {
       watchId = this.#stream.create({
         watchId: request.watchId,
         key,
-        rangeEnd: storeRangeEnd(request.rangeEnd),
+        rangeEnd: request.rangeEnd,
         startRevision: request.startRevision,
         noPut: request.filters.includes(FilterType.NoPut),
         noDelete: request.filters.includes(FilterType.NoDelete),

@@ -4,8 +4,8 @@
  */
 import { EtcdError } from "@etcd-ts/client/wire";
 import { assert } from "../../lib/assert.ts";
-import { compareBytes } from "../../lib/bytes.ts";
 import { failpoint } from "../../lib/failpoint.ts";
+import { isEmptyRange, keyRange } from "../key-range.ts";
 import { OUTBOX_BYTES_MAX } from "../limits.ts";
 import { sizeOfEvents, type WatchEvent } from "./event.ts";
 import type { WatchHub } from "./hub.ts";
@@ -16,7 +16,7 @@ export interface WatchCreate {
   readonly watchId?: bigint | undefined;
   /** Must not be empty. */
   readonly key: Uint8Array;
-  /** `undefined`: only this key; empty: everything from the key on. */
+  /** As in requests: see {@link keyRange}. */
   readonly rangeEnd: Uint8Array | undefined;
   /** 0: changes after the current revision. */
   readonly startRevision?: number | undefined;
@@ -56,20 +56,16 @@ function increaseAge(delivery: WatchDelivery): number {
 class Outbox {
   #queue: WatchDelivery[] = [];
   #head = 0;
-  #bytes = 0;
+  bytes = 0;
   chargedBytes = 0;
 
   get size(): number {
     return this.#queue.length - this.#head;
   }
 
-  get bytes(): number {
-    return this.#bytes;
-  }
-
   push(delivery: WatchDelivery): void {
     this.#queue.push(delivery);
-    this.#bytes += sizeOfEvents(delivery.events);
+    this.bytes += sizeOfEvents(delivery.events);
     this.chargedBytes += delivery.chargedBytes ?? 0;
   }
 
@@ -77,7 +73,7 @@ class Outbox {
     const delivery = this.#queue[this.#head];
     if (!delivery) return undefined;
     this.#head++;
-    this.#bytes -= sizeOfEvents(delivery.events);
+    this.bytes -= sizeOfEvents(delivery.events);
     this.chargedBytes -= delivery.chargedBytes ?? 0;
     if (this.#head === this.#queue.length) {
       this.#queue = [];
@@ -101,7 +97,7 @@ class Outbox {
     const { size } = this;
     this.#queue = this.#queue.filter((delivery, index) => index >= this.#head && delivery.watchId !== watchId);
     this.#head = 0;
-    this.#bytes = this.#queue.reduce((sum, delivery) => sum + sizeOfEvents(delivery.events), 0);
+    this.bytes = this.#queue.reduce((sum, delivery) => sum + sizeOfEvents(delivery.events), 0);
     this.chargedBytes = this.#queue.reduce((sum, { chargedBytes = 0 }) => sum + chargedBytes, 0);
     return this.size < size;
   }
@@ -146,11 +142,6 @@ export class WatchStream {
     this.#responsesMax = responsesMax;
   }
 
-  /** Number of watchers, including those ended by a compaction. */
-  get size(): number {
-    return this.#watchers.size;
-  }
-
   get pendingEvents(): number {
     return this.#outbox.pendingEvents;
   }
@@ -166,14 +157,14 @@ export class WatchStream {
    */
   create(request: WatchCreate): bigint {
     assert(!this.#isClosed, "the watch stream is closed");
-    const { key, rangeEnd } = request;
-    if (rangeEnd?.length && compareBytes(key, rangeEnd) >= 0) throw new Error("mvcc: watcher range is empty");
+    const range = keyRange(request.key, request.rangeEnd);
+    if (isEmptyRange(range)) throw new Error("mvcc: watcher range is empty");
     const startRevision = request.startRevision ?? 0;
     // 3.5.16 treats a negative revision as a very old one; etcd refuses it since 3.5.24.
     if (startRevision < 0) throw new EtcdError("Compacted");
     const id = this.#chooseId(request.watchId ?? 0n);
     const position = startRevision === 0 ? this.#hub.currentRevision + 1 : startRevision;
-    const watcher = new Watcher(this, id, position, request);
+    const watcher = new Watcher(this, id, position, range, request);
     this.#watchers.set(id, watcher);
     this.#hub.add(watcher);
     this.chargeMemory?.(costOf(watcher));

@@ -13,6 +13,7 @@
 import { hash } from "node:crypto";
 import { assert } from "../../lib/assert.ts";
 import { type KeyString, keyString } from "../../lib/bytes.ts";
+import type { KeyRange } from "../key-range.ts";
 import { IntervalTree } from "./interval-tree.ts";
 import type { WatchCreate, WatchStream } from "./stream.ts";
 
@@ -36,13 +37,13 @@ export class Watcher {
    */
   position: number;
 
-  constructor(stream: WatchStream, id: bigint, position: number, request: WatchCreate) {
+  constructor(stream: WatchStream, id: bigint, position: number, range: KeyRange, request: WatchCreate) {
     this.stream = stream;
     this.id = id;
     this.position = position;
-    this.start = keyString(request.key);
-    this.end = request.rangeEnd?.length ? keyString(request.rangeEnd) : undefined;
-    this.isSingle = request.rangeEnd === undefined;
+    this.start = keyString(range.start);
+    this.end = range.end && keyString(range.end);
+    this.isSingle = range.isSingle;
     this.noPut = request.noPut ?? false;
     this.noDelete = request.noDelete ?? false;
     this.prevKv = request.prevKv ?? false;
