@@ -21,4 +21,5 @@ export { storeFamilies } from "./metrics.ts";
 export { READ_ATTEMPTS_MAX } from "./limits.ts";
 export { countsKeys } from "./txn.ts";
 export { encodeDeletion, hasManyPreviousPairs } from "./previous-pairs.ts";
+export { isFiltered } from "./range/pairs.ts";
 export type { Memory } from "./range/read.ts";

@@ -29,9 +29,6 @@ const PAST_ROWS_BEFORE_SEEK = 32;
 // biome-ignore lint/suspicious/noConfusingVoidType: a visitor that returns nothing continues.
 export type LiveVisitor = (userKey: Uint8Array, row: Uint8Array) => boolean | void;
 
-// biome-ignore lint/suspicious/noConfusingVoidType: a visitor that returns nothing continues.
-type RevisionVisitor = (userKey: Uint8Array, revision: Revision) => boolean | void;
-
 /** Point in history: all changes before `revision`, plus the changes in `revision` whose sub is below `subEnd`. */
 export interface PointInTime {
   readonly revision: number;
@@ -95,26 +92,38 @@ function isVisibleAt(reader: IndexReader, rowKey: Uint8Array, value: Uint8Array,
   return !live || !isBefore(live.main, live.sub, at);
 }
 
+export interface FoundAt {
+  readonly userKey: Uint8Array;
+  readonly revision: Revision;
+}
+
+/** First part of a range as of a point in history. */
+interface PartAt {
+  /** In key order, with the revisions of the values. */
+  readonly found: readonly FoundAt[];
+  /** Where the next part starts; `undefined` at the end. */
+  readonly next: Uint8Array | undefined;
+  /** Number of rows scanned. */
+  readonly rows: number;
+}
+
 /**
- * Visits the keys of a range that existed at a point in history and have been superseded since, in order. Returns the
- * number of rows scanned and, if the scan reached PAST_ROWS_PER_SLICE, the key at which it stopped.
+ * Returns up to `keysMax` keys of a range that existed at a point in history and have been superseded since. Stops
+ * early after PAST_ROWS_PER_SLICE rows.
  */
-function walkPast(
-  reader: IndexReader,
-  range: KeyRange,
-  at: PointInTime,
-  visit: RevisionVisitor,
-): { readonly rows: number; readonly stoppedAt: Uint8Array | undefined } {
+function readPast(reader: IndexReader, range: KeyRange, at: PointInTime, keysMax: number): PartAt {
   const end = range.end && pastPrefix(range.end);
   let start: Uint8Array | undefined = pastPrefix(range.start);
-  let isStopped = false;
-  let stoppedAt: Uint8Array | undefined;
+  const found: FoundAt[] = [];
+  let next: Uint8Array | undefined;
   let rowsLeft = PAST_ROWS_PER_SLICE;
-  const found = (prefix: Uint8Array, revision: Revision): void => {
-    isStopped = visit(userKeyOfPastPrefix(prefix), revision) === false;
+  const add = (prefix: Uint8Array, revision: Revision): void => {
+    const userKey = userKeyOfPastPrefix(prefix);
+    found.push({ userKey, revision });
+    if (found.length >= keysMax) next = keyAfter(userKey);
   };
 
-  while (start && !isStopped) {
+  while (start && !next) {
     let prefix: Uint8Array | undefined;
     let rows = 0;
     let isFound = false;
@@ -123,8 +132,7 @@ function walkPast(
       const rowPrefix = prefixOfPastKey(rowKey);
       if (!prefix || compareBytes(prefix, rowPrefix) !== 0) {
         if (rowsLeft <= 0) {
-          stoppedAt = copyBytes(userKeyOfPastPrefix(rowPrefix));
-          isStopped = true;
+          next = copyBytes(userKeyOfPastPrefix(rowPrefix));
           return false;
         }
         prefix = rowPrefix;
@@ -134,40 +142,26 @@ function walkPast(
       rowsLeft -= weightOfRow(rowKey);
       if (isVisibleAt(reader, rowKey, value, at)) {
         isFound = true;
-        found(rowPrefix, { main: mainOfPastKey(rowKey), sub: subOfPastKey(rowKey) });
+        add(rowPrefix, { main: mainOfPastKey(rowKey), sub: subOfPastKey(rowKey) });
       } else if (++rows >= PAST_ROWS_BEFORE_SEEK) {
         seekAfter = rowPrefix;
         return false;
       }
-      return !isStopped;
+      return !next;
     });
     start = undefined;
-    if (seekAfter && !isStopped) {
+    if (seekAfter && !next) {
       // This key has a long history. At most one of its rows is visible, so seek to that one.
       const revision = isFound ? undefined : findPast(reader, seekAfter, at);
-      if (revision) found(seekAfter, revision);
+      if (revision) add(seekAfter, revision);
       start = pastPrefixEnd(seekAfter);
     }
   }
-  return { rows: PAST_ROWS_PER_SLICE - rowsLeft, stoppedAt };
+  return { found, next, rows: PAST_ROWS_PER_SLICE - rowsLeft };
 }
 
-export interface FoundAt {
-  readonly userKey: Uint8Array;
-  readonly revision: Revision;
-}
-
-/**
- * Returns the first part of a range as of a point in history, in key order, with the revisions of the values. Scans
- * about `keysMax` keys in each table; `next` is where the next part starts, `undefined` at the end. `rows` is the
- * number of rows scanned in both tables.
- */
-export function readAt(
-  reader: IndexReader,
-  range: KeyRange,
-  at: PointInTime,
-  keysMax: number,
-): { readonly found: readonly FoundAt[]; readonly next: Uint8Array | undefined; readonly rows: number } {
+/** Returns the first part of a range as of a point in history. Scans about `keysMax` keys in each table. */
+export function readAt(reader: IndexReader, range: KeyRange, at: PointInTime, keysMax: number): PartAt {
   if (range.isSingle) {
     const revision = findAt(reader, range.start, at);
     return { found: revision ? [{ userKey: range.start, revision }] : [], next: undefined, rows: 1 };
@@ -184,24 +178,13 @@ export function readAt(
     next = keyAfter(userKey);
     return false;
   });
-  const past: FoundAt[] = [];
-  const { rows: pastRows, stoppedAt } = walkPast(
-    reader,
-    { ...range, end: next ?? range.end },
-    at,
-    (userKey, revision) => {
-      past.push({ userKey, revision });
-      if (past.length < keysMax) return true;
-      next = keyAfter(userKey);
-      return false;
-    },
-  );
-  next = stoppedAt ?? next;
-  const rows = seen + pastRows;
-  if (past.length === 0 && !stoppedAt) return { found: living, next, rows };
+  const past = readPast(reader, { ...range, end: next ?? range.end }, at, keysMax);
+  next = past.next ?? next;
+  const rows = seen + past.rows;
+  if (past.found.length === 0 && !past.next) return { found: living, next, rows };
   const found: FoundAt[] = [];
   let i = 0;
-  for (const entry of past) {
+  for (const entry of past.found) {
     for (; i < living.length; i++) {
       const other = living[i] as FoundAt;
       if (compareBytes(other.userKey, entry.userKey) > 0) break;

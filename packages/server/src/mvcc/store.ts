@@ -98,11 +98,7 @@ export class MvccStore {
     this.#leases = options.leases;
     this.#clock = options.clock;
     this.#logger = options.logger;
-    this.#onFatal =
-      options.onFatal ??
-      ((error) => {
-        throw error;
-      });
+    this.#onFatal = options.onFatal;
     const state = new StoreState(options.backend, options.clock, { ...DEFAULT_LIMITS, ...options.limits });
     this.#state = state;
     this.reads = new RangeReader(state, options);
@@ -265,11 +261,8 @@ export class MvccStore {
       this.#end(txn);
       return { response: first.value };
     }
-    this.#longWrite = new LongWrite(this.#state, this.watch, txn);
-    return this.#unfinished(txn, work, this.#longWrite);
-  }
-
-  #unfinished<T>(txn: WriteTxn, work: Slices<T>, longWrite: LongWrite): Written<T> {
+    const longWrite = new LongWrite(this.#state, this.watch, txn);
+    this.#longWrite = longWrite;
     const resume = (): Written<T> => {
       const step = work.next();
       if (!step.done) return { resume };

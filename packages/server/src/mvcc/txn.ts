@@ -28,7 +28,7 @@ import {
   COMPARED_LONG_VALUE_COST,
 } from "./limits.ts";
 import { checkRevision, ReadView } from "./range/read-view.ts";
-import { loadLive } from "./range/pairs.ts";
+import { loadKeyValue } from "./range/pairs.ts";
 import { TxnRanges } from "./range/txn-ranges.ts";
 import type { StoreState } from "./state.ts";
 import type { LeaseAttacher } from "./types.ts";
@@ -67,7 +67,7 @@ class ComparedValues {
   read(row: LiveRow, wanted: Uint8Array): Uint8Array {
     const known = wanted.length < COMPARED_PREFIX_BYTES && this.#prefixes?.get(`${row.main}.${row.sub}`);
     if (known) return known;
-    const stored = loadLive(this.#reader, row);
+    const stored = loadKeyValue(this.#reader, row);
     const { value } = readKeyValue(stored);
     if (stored.length > LARGE_PAIR_BYTES) {
       this.#prefixes ??= new Map();
@@ -139,22 +139,18 @@ const NO_KEY: LiveRow = { main: 0, sub: 0, createRevision: 0, version: 0, lease:
  * lease count as 0, and a condition on the value is false.
  */
 function holds(view: CompareView, values: ComparedValues, compare: Compare): boolean {
-  const { reader } = view;
-  let isFound = false;
-  let result = true;
+  let result: boolean | undefined;
   const range = keyRange(compare.key, compare.rangeEnd);
   if (range.isSingle) {
     const live = view.live(compare.key);
     if (live) return holdsFor(values, compare, live);
   } else {
-    walkLive(reader, range, (_key, row) => {
-      isFound = true;
+    walkLive(view.reader, range, (_key, row) => {
       result = holdsFor(values, compare, decodeLiveRow(row));
       return result;
     });
   }
-  if (isFound) return result;
-  return compare.target !== CompareTarget.Value && holdsFor(values, compare, NO_KEY);
+  return result ?? (compare.target !== CompareTarget.Value && holdsFor(values, compare, NO_KEY));
 }
 
 function holdsFor(values: ComparedValues, compare: Compare, row: LiveRow): boolean {

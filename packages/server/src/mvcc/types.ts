@@ -14,8 +14,8 @@ export interface MvccOptions {
   readonly leases: LeaseAttacher;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** A background job (compaction, catching up) failed, so the state may be corrupted. Default: unhandled exception. */
-  readonly onFatal?: ((error: unknown) => void) | undefined;
+  /** A background job (compaction, catching up) failed, so the state may be corrupted. */
+  readonly onFatal: (error: unknown) => void;
   readonly limits?: Partial<MvccLimits> | undefined;
   /** Called between two slices of reads to let other work run. Default: waits for the next turn of the event loop. */
   readonly nextTurn?: (() => Promise<void>) | undefined;

@@ -41,7 +41,7 @@ import { type KeyRange, keyRange } from "./key-range.ts";
 import { readLeaseKeys } from "./lease-keys.ts";
 import { TXN_AT_ONCE_BYTES, WRITE_BYTES_PER_KEY, weightOfRow } from "./limits.ts";
 import { ReadView } from "./range/read-view.ts";
-import { isFiltered, loadLive } from "./range/pairs.ts";
+import { isFiltered, loadKeyValue } from "./range/pairs.ts";
 import { TxnRanges } from "./range/txn-ranges.ts";
 import type { StoreState } from "./state.ts";
 import type { LeaseAttacher } from "./types.ts";
@@ -75,7 +75,7 @@ export class WriteTxn {
   /** Number of operations that follow in the same transaction, if known. */
   operationsLeft = 0;
   /** Number of changes so far, which is the sub revision of the next one. */
-  #count = 0;
+  changes = 0;
   /** Work in this slice, in keys. */
   #spent = 0;
   /** Bytes of keys and values put, for the metric. */
@@ -121,12 +121,8 @@ export class WriteTxn {
     return true;
   }
 
-  get changes(): number {
-    return this.#count;
-  }
-
   get hasChanges(): boolean {
-    return this.#count > 0;
+    return this.changes > 0;
   }
 
   /** Returns the newest revision that a range in this transaction may request: `revision` only after a change. */
@@ -156,8 +152,7 @@ export class WriteTxn {
       this.#cachedBytesLeft -= pair.key.length + pair.value.length;
       if (this.#cachedBytesLeft >= 0) return { header, kvs: [pair], more: false, count: 1 };
     }
-    const { limits } = this.#state;
-    this.#ranges ??= new TxnRanges(limits.txnRangeKeys);
+    this.#ranges ??= new TxnRanges(this.#state.limits.txnRangeKeys);
     return this.#ranges.read(this.#viewOf(request), request, header);
   }
 
@@ -166,7 +161,7 @@ export class WriteTxn {
     const state = this.#state;
     if (revision > 0)
       return new ReadView(state, revision, { isNewest: !this.hasChanges && revision === state.currentRevision });
-    return new ReadView(state, this.currentRevision, this.hasChanges ? { subEnd: this.#count } : {});
+    return new ReadView(state, this.currentRevision, this.hasChanges ? { subEnd: this.changes } : {});
   }
 
   /**
@@ -197,7 +192,7 @@ export class WriteTxn {
   #nextSub(): number {
     this.#state.changes++;
     this.#state.changedRevision = this.revision;
-    return this.#count++;
+    return this.changes++;
   }
 
   #write(key: Uint8Array, value: Uint8Array, lease: bigint, before: LiveRow | undefined): void {
@@ -242,7 +237,7 @@ export class WriteTxn {
 
   /** Deletes a range. Reads the previous pairs (possibly the whole store) only if a caller waits for the response. */
   *deleteRange(request: DeleteRangeRequest, isAwaited: boolean): Slices<DeleteRangeResponse> {
-    const countBefore = this.#count;
+    const countBefore = this.changes;
     const prevKvs: KeyValue[] = [];
     for (let range = keyRange(request.key, request.rangeEnd); ; ) {
       const { found, next } = this.#findBatch(range);
@@ -251,15 +246,12 @@ export class WriteTxn {
         this.#remove(key, row);
         if (this.spend(1)) yield;
       }
-      if (!next)
-        return {
-          header: ResponseHeader.create({ revision: this.currentRevision }),
-          deleted: this.#count - countBefore,
-          prevKvs,
-        };
+      if (!next) break;
       if (this.spend(0)) yield;
       range = { ...range, start: next };
     }
+    const header = ResponseHeader.create({ revision: this.currentRevision });
+    return { header, deleted: this.changes - countBefore, prevKvs };
   }
 
   /** Returns the first live keys of a range, and the key at which the next batch starts. */
@@ -278,7 +270,7 @@ export class WriteTxn {
   }
 
   #pairOf(row: LiveRow): KeyValue {
-    const stored = loadLive(this.reader, row);
+    const stored = loadKeyValue(this.reader, row);
     this.#spent += Math.floor(stored.length / WRITE_BYTES_PER_KEY);
     return readKeyValue(Buffer.from(stored)) as KeyValue;
   }

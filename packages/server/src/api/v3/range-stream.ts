@@ -5,7 +5,7 @@
 import { Code, type RangeRequest, type RangeStreamResponse, SortOrder, SortTarget } from "@etcd-ts/client/wire";
 import type { EtcdServer, RequestContext } from "../../etcdserver/index.ts";
 import { failpoint } from "../../lib/failpoint.ts";
-import { checkRangeRequest } from "../../mvcc/index.ts";
+import { checkRangeRequest, isFiltered } from "../../mvcc/index.ts";
 import { fieldHead } from "../../pb/varint.ts";
 import { EncodedMessage, type ResponseSink, StatusError } from "../../rpc/index.ts";
 
@@ -26,14 +26,7 @@ export async function streamRange(
     request.sortOrder === SortOrder.None ||
     (request.sortOrder === SortOrder.Ascend && request.sortTarget === SortTarget.Key);
   if (!isKeyOrder) throw new StatusError(Code.Unimplemented, "RangeStream does not support custom sort orders");
-  if (
-    request.minModRevision !== 0 ||
-    request.maxModRevision !== 0 ||
-    request.minCreateRevision !== 0 ||
-    request.maxCreateRevision !== 0
-  ) {
-    throw new StatusError(Code.Unimplemented, "RangeStream does not support revision filters");
-  }
+  if (isFiltered(request)) throw new StatusError(Code.Unimplemented, "RangeStream does not support revision filters");
   const answer = await server.reads.range({ ...request, sortOrder: SortOrder.None, sortTarget: SortTarget.Key }, ctx);
   // The header comes first, then pieces with whole key-value pairs, then `more` and `count`.
   const [header, ...pieces] = answer.pieces as [Uint8Array, ...typeof answer.pieces];

@@ -14,7 +14,7 @@ import type { IndexReader } from "../index-reader.ts";
 import { type KeyRange, keyAfter } from "../key-range.ts";
 import { PAIR_CACHE_BLOCK_BYTES_MAX } from "../limits.ts";
 import type { PairBody } from "./body.ts";
-import { type BlockPairs, cutPairs, PairWriter, patchPairs } from "./pair-cache.ts";
+import { type BlockPairs, PairWriter, patchPairs } from "./pair-cache.ts";
 import { type Bounds, type ListProgress, listLive, listOld, loadAt, peekStored } from "./pairs.ts";
 
 /** Copying this many pairs from a cached block costs as much as one read. */
@@ -110,6 +110,7 @@ function isWorthCaching(block: Block, range: KeyRange, part: KeyRange, isLast: b
   return !isLast || keyString(range.start) === block.start;
 }
 
+/** Adds those of a block's pairs that are in `part`, up to `keysMax`. */
 function addPairs(
   source: BlockSource,
   pairs: BlockPairs,
@@ -118,9 +119,12 @@ function addPairs(
   body: PairBody,
 ): ListProgress {
   pairs.usedMs = source.nowMs;
-  const { bytes, keys, cutAfter } = cutPairs(pairs, part, keysMax);
-  body.addEncoded(bytes, keys);
-  return { keys, next: cutAfter && keyAfter(cutAfter) };
+  const from = pairs.indexOf(part.start);
+  const end = part.end ? pairs.indexOf(part.end, from) : pairs.keys;
+  const keys = Math.min(end - from, keysMax);
+  const to = from + keys;
+  body.addEncoded(pairs.bytes.subarray(pairs.offset(from), pairs.offset(to)), keys);
+  return { keys, next: to < end && keys > 0 ? keyAfter(pairs.key(to - 1)) : undefined };
 }
 
 /** Shared by all calls, because a block is built without any await. */

@@ -2,7 +2,6 @@
 import { varintLength, writeVarint } from "../../pb/varint.ts";
 
 const TAG_KVS = 0x12;
-const TAG_MORE = 0x18;
 const TAG_COUNT = 0x20;
 const PIECE_BYTES_FIRST = 16 * 1024;
 const PIECE_BYTES_MAX = 256 * 1024;
@@ -15,21 +14,6 @@ export const PAIR_FRAME_BYTES_MAX = 6;
 export function writePairFrame(bytes: Uint8Array, at: number, length: number): number {
   bytes[at] = TAG_KVS;
   return writeVarint(bytes, at + 1, length);
-}
-
-/** Encodes the fields `more` and `count`, which follow the pairs. */
-export function rangeTail({ more, count }: { readonly more: boolean; readonly count: number }): Uint8Array {
-  const tail = Buffer.allocUnsafe(3 + varintLength(count));
-  let at = 0;
-  if (more) {
-    tail[at++] = TAG_MORE;
-    tail[at++] = 1;
-  }
-  if (count > 0) {
-    tail[at++] = TAG_COUNT;
-    at = writeVarint(tail, at, count);
-  }
-  return tail.subarray(0, at);
 }
 
 /** Encodes the response to a request for one existing key, without its header. */

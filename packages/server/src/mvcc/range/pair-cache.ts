@@ -7,6 +7,7 @@
  * that is larger than the cache still finds some of its pairs. Unused entries are evicted after a while.
  */
 import { compareBytes, copyBytes, type KeyString, keyBytes } from "../../lib/bytes.ts";
+import { lowerBound } from "../../lib/sort.ts";
 import { keyOfKeyValue } from "../../storage/index.ts";
 import { PAIR_CACHE_BLOCK_BYTES_MAX, PAIR_CACHE_RESIDENT_MS } from "../limits.ts";
 import { PAIR_FRAME_BYTES_MAX, writePairFrame } from "./body.ts";
@@ -27,7 +28,8 @@ export class BlockPairs {
   /** Start of each pair, ascending, followed by the end of the last one. */
   readonly #offsets: Uint32Array;
   readonly since: number;
-  #changedAt = Number.POSITIVE_INFINITY;
+  /** Revision of the first change that is not in the bytes. */
+  changedAt = Number.POSITIVE_INFINITY;
   readonly #changed = new Set<KeyString>();
   usedMs = 0;
   /** Evicted from the cache; holders of a reference must drop it. */
@@ -43,11 +45,6 @@ export class BlockPairs {
     return this.#offsets.length - 1;
   }
 
-  /** Revision of the first change that is not in the bytes. */
-  get changedAt(): number {
-    return this.#changedAt;
-  }
-
   /** Number of keys changed since the pairs were read. */
   get changes(): number {
     return this.#changed.size;
@@ -60,7 +57,7 @@ export class BlockPairs {
 
   /** Records a change of a short key. Returns false if too many keys have changed for these pairs to be useful. */
   recordChange(key: KeyString, revision: number): boolean {
-    if (this.#changedAt > revision) this.#changedAt = revision;
+    if (this.changedAt > revision) this.changedAt = revision;
     this.#changed.add(key);
     return this.#changed.size * CHANGED_PART_MAX <= this.keys;
   }
@@ -80,17 +77,11 @@ export class BlockPairs {
 
   /** Returns the index of the first pair whose key is not below this one; {@link keys} if there is none. */
   indexOf(key: Uint8Array, from = 0): number {
-    let low = from;
-    let high = this.keys;
+    const { keys } = this;
     // Most blocks of a listing lie completely inside its range.
-    if (low >= high || compareBytes(this.key(high - 1), key) < 0) return high;
-    if (compareBytes(this.key(low), key) >= 0) return low;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (compareBytes(this.key(middle), key) < 0) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    if (from >= keys || compareBytes(this.key(keys - 1), key) < 0) return keys;
+    if (compareBytes(this.key(from), key) >= 0) return from;
+    return lowerBound(from, keys, (index) => compareBytes(this.key(index), key) < 0);
   }
 }
 
@@ -183,23 +174,6 @@ export function patchPairs(
   }
   writer.addPairs(pairs, from, pairs.keys);
   return writer.finish(since);
-}
-
-/** Returns the pairs of a range. If `keysMax` excludes some, `cutAfter` is the key of the last one returned. */
-export function cutPairs(
-  pairs: BlockPairs,
-  range: { readonly start: Uint8Array; readonly end: Uint8Array | undefined },
-  keysMax: number,
-): { bytes: Uint8Array; keys: number; cutAfter: Uint8Array | undefined } {
-  const from = pairs.indexOf(range.start);
-  let to = range.end ? pairs.indexOf(range.end, from) : pairs.keys;
-  const isCut = to - from > keysMax;
-  if (isCut) to = from + keysMax;
-  return {
-    bytes: pairs.bytes.subarray(pairs.offset(from), pairs.offset(to)),
-    keys: to - from,
-    cutAfter: isCut && to > from ? pairs.key(to - 1) : undefined,
-  };
 }
 
 export class PairCache {

@@ -7,6 +7,7 @@ import {
   encodeKeyValue,
   type LiveRow,
   REVISION_BYTES,
+  type Revision,
   readKeyValue,
   readLiveRevision,
   writeRevisionKey,
@@ -41,29 +42,24 @@ interface PairSink {
 const revisionRowKey = Buffer.alloc(REVISION_BYTES);
 
 /** Returns the stored KeyValue of a put, valid until the next read. */
-export function loadKeyValue(reader: IndexReader, main: number, sub: number): Uint8Array {
+export function loadKeyValue(reader: IndexReader, { main, sub }: Revision): Uint8Array {
   writeRevisionKey(revisionRowKey, main, sub);
   const stored = reader.peek("key", revisionRowKey);
   assert(stored, () => `revision ${main}.${sub} is in the index but not in the key table`);
   return stored;
 }
 
-/** Returns the stored KeyValue of an existing key, valid until the next read. */
-export function loadLive(reader: IndexReader, row: LiveRow): Uint8Array {
-  return loadKeyValue(reader, row.main, row.sub);
-}
-
 /** Returns the stored KeyValue of a key at a point in history, valid until the next read; `undefined` if missing. */
 export function loadAt(reader: IndexReader, userKey: Uint8Array, at: PointInTime): Uint8Array | undefined {
   const revision = findAt(reader, userKey, at);
-  return revision && loadKeyValue(reader, revision.main, revision.sub);
+  return revision && loadKeyValue(reader, revision);
 }
 
 const liveRevision = { main: 0, sub: 0 };
 
 function storedOf(reader: IndexReader, row: Uint8Array): Uint8Array {
   readLiveRevision(row, liveRevision);
-  return loadKeyValue(reader, liveRevision.main, liveRevision.sub);
+  return loadKeyValue(reader, liveRevision);
 }
 
 /** Returns the current KeyValue of a key, valid until the next read; `undefined` if it does not exist. */
@@ -103,7 +99,7 @@ export function listOld(
   for (const { userKey, revision } of found) {
     if (keys === bounds.keysMax || sink.byteLength >= endBytes) return { keys, next: userKey, rows };
     keys++;
-    sink.add(loadKeyValue(reader, revision.main, revision.sub));
+    sink.add(loadKeyValue(reader, revision));
   }
   return { keys, next, rows };
 }
@@ -136,7 +132,7 @@ export function visitPairs(
   for (const { userKey, revision } of found) {
     if (readBytes >= READ_SLICE_BYTES) return { keys, next: userKey };
     const { main, sub } = revision;
-    const stored = loadKeyValue(reader, main, sub);
+    const stored = loadKeyValue(reader, revision);
     readBytes += stored.length;
     const { createRevision, version, lease } = readKeyValue(stored);
     if (!visit(userKey, { main, sub, createRevision, version, lease })) {

@@ -4,13 +4,13 @@
  * requests may write, compact and read. If the response is too large to be held in memory, only its length is computed,
  * and the data is read again while it is sent.
  */
-import { type RangeRequest, SortOrder, SortTarget } from "@etcd-ts/client/wire";
+import { type RangeRequest, RangeResponse, SortOrder, SortTarget } from "@etcd-ts/client/wire";
 import type { Slices } from "../../lib/slices.ts";
 import { type KeyRange, keyRange } from "../key-range.ts";
 import { SENT_PART_BYTES } from "../limits.ts";
 import type { RangeAnswer } from "../types.ts";
 import { listBlocks } from "./blocks.ts";
-import { PairBody, rangeTail } from "./body.ts";
+import { PairBody } from "./body.ts";
 import type { ReadView } from "./read-view.ts";
 import {
   type Bounds,
@@ -19,7 +19,7 @@ import {
   type ListProgress,
   listLive,
   listOld,
-  loadLive,
+  loadKeyValue,
   passesFilter,
   visitPairs,
   withoutValue,
@@ -67,7 +67,7 @@ export function* readRange(
   const range = keyRange(request.key, request.rangeEnd);
   if (request.countOnly) {
     const count = view.count(range) ?? (yield* countKeys(view, range));
-    return { pieces: [rangeTail({ more: false, count })], pairs: 0, more: false, count };
+    return { pieces: [RangeResponse.encode({ count })], pairs: 0, more: false, count };
   }
   const isInKeyOrder = request.sortTarget === SortTarget.Key && request.sortOrder !== SortOrder.Descend;
   const selection = isInKeyOrder
@@ -79,7 +79,7 @@ export function* readRange(
   const pairs = body.isHeld
     ? body.take()
     : [{ byteLength: body.byteLength, parts: () => readParts(selection, bounds.keysMax) }];
-  return { pieces: [...pairs, rangeTail(result)], pairs: body.pairs, ...result };
+  return { pieces: [...pairs, RangeResponse.encode(result)], pairs: body.pairs, ...result };
 }
 
 function* readParts(selection: Selection, keysMax: number): Generator<readonly Uint8Array[]> {
@@ -159,7 +159,7 @@ class InKeyOrder implements Selection {
       this.#isTruncated = this.#added === this.#limit;
       if (this.#isTruncated || body.byteLength >= endBytes) return false;
       this.#added++;
-      body.add(this.#request.keysOnly ? withoutValue(userKey, row) : loadLive(this.#view.reader, row));
+      body.add(this.#request.keysOnly ? withoutValue(userKey, row) : loadKeyValue(this.#view.reader, row));
       return true;
     });
   }

@@ -6,21 +6,19 @@ import { type RangeRequest, SortOrder, SortTarget } from "@etcd-ts/client/wire";
 import { compareBytes, copyBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { oneSlice, type Slices } from "../../lib/slices.ts";
 import { SORT_SLICE, sortInSlices, weightOfBytes } from "../../lib/sort.ts";
-import { encodeKeyValue, type LiveRow, readKeyValue } from "../../storage/index.ts";
+import { encodeKeyValue, type LiveRow, type Revision, readKeyValue } from "../../storage/index.ts";
 import type { KeyRange } from "../key-range.ts";
 import { READ_SLICE_BYTES } from "../limits.ts";
 import type { PairBody } from "./body.ts";
 import type { ReadView } from "./read-view.ts";
-import { type Bounds, countKeys, isFiltered, loadKeyValue, loadLive, passesFilter, visitPairs } from "./pairs.ts";
+import { type Bounds, countKeys, isFiltered, loadKeyValue, passesFilter, visitPairs } from "./pairs.ts";
 import type { Memory, PartBounds, Selection } from "./read.ts";
 
 /** Memory of a candidate, without its value. */
 const CANDIDATE_BYTES = 80;
 
 /** Pair with its revision and its sort key. */
-interface Candidate {
-  readonly main: number;
-  readonly sub: number;
+interface Candidate extends Revision {
   readonly rank: number;
   readonly value: Uint8Array;
 }
@@ -55,7 +53,7 @@ export function* sortPairs(
     const slice = visitPairs(view, { ...range, start: next }, keysMax, (_userKey, row) => {
       if (sliceBytes >= READ_SLICE_BYTES) return false;
       if (!passesFilter(request, row)) return true;
-      const value = isByValue ? copyBytes(readKeyValue(loadLive(view.reader, row)).value) : EMPTY_BYTES;
+      const value = isByValue ? copyBytes(readKeyValue(loadKeyValue(view.reader, row)).value) : EMPTY_BYTES;
       const candidate = { main: row.main, sub: row.sub, rank: rankOf(request.sortTarget, row, passed++), value };
       kept.push(candidate);
       weight += weightOf(candidate);
@@ -113,14 +111,14 @@ function* addSorted(
 ): Slices<void> {
   let keys = 0;
   let bytes = 0;
-  for (const { main, sub } of pairs) {
+  for (const pair of pairs) {
     if (keys >= keysMax || bytes >= bytesMax) {
       yield;
       view.check();
       keys = 0;
       bytes = 0;
     }
-    const stored = loadKeyValue(view.reader, main, sub);
+    const stored = loadKeyValue(view.reader, pair);
     keys++;
     bytes += stored.length;
     body.add(keysOnly ? encodeKeyValue({ ...readKeyValue(stored), value: EMPTY_BYTES }) : stored);
