@@ -355,6 +355,18 @@ describe("watch()", () => {
     expect(tokens).toEqual(["token.0", "token.1"]);
   });
 
+  it("can be closed while it waits for a new token", async () => {
+    const cancelReason = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
+    const refuse = (stream: Stream) => stream.send({ watchId: -1n, created: true, canceled: true, cancelReason });
+    const { client, fake } = await scripted([refuse], { username: "u", password: "p" });
+    const watcher = watchK(client);
+    fake.on(Auth.methods.authenticate, () => {
+      watcher.close();
+      return new Promise(() => {});
+    });
+    expect(await take(watcher, 1)).toEqual([]);
+  });
+
   it("ends with Canceled when the client is closed", async () => {
     const { client } = await scripted([(stream) => created(stream)]);
     const run = (async () => {

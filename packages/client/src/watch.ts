@@ -19,7 +19,7 @@ import type { Duplex } from "./client.ts";
 import { codeOf, isBrokenConnection } from "./errors.ts";
 import type { Keyspace } from "./keyspace.ts";
 import type { CallOptions } from "./options.ts";
-import { sleep } from "./retry.ts";
+import { orAborted, sleep } from "./retry.ts";
 import {
   Code,
   EtcdError,
@@ -119,6 +119,7 @@ export class Watcher implements AsyncIterable<WatchResponse> {
     let pauseMs = RECONNECT_FIRST_MS;
     let broken: { error: unknown } | undefined;
     while (this.#ranges.some((range) => !range.isDone)) {
+      let needsLogin = false;
       try {
         const stream = await this.#client.duplex<Init<WatchRequest>, WatchResponse>(Watch.methods.watch, {
           ...this.#options,
@@ -140,16 +141,19 @@ export class Watcher implements AsyncIterable<WatchResponse> {
       } catch (error) {
         if (this.#stop.signal.aborted) return;
         outer?.throwIfAborted();
-        if (this.#client.isStaleLogin(error, this.#options)) await this.#client.renewLogin();
-        else if (!isBrokenConnection(error) && (requireLeader || codeOf(error) !== Code.Unavailable)) throw error;
+        needsLogin = this.#client.isStaleLogin(error, this.#options);
+        const isRetryable = isBrokenConnection(error) || (!requireLeader && codeOf(error) === Code.Unavailable);
+        if (!needsLogin && !isRetryable) throw error;
         broken = { error };
       } finally {
         this.#stream?.cancel();
         this.#stream = undefined;
       }
       try {
+        if (needsLogin) await orAborted(this.#client.renewLogin(), signal);
         await sleep(pauseMs, signal);
-      } catch {
+      } catch (error) {
+        if (!signal.aborted) throw error;
         outer?.throwIfAborted();
         return;
       }
