@@ -10,7 +10,7 @@ import { ConfChange, ConfChangeType, Entry, EntryType, type HardState, Message, 
 import { LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD, MemoryStorage, RawNode } from "../raft/index.ts";
 import { BLOCKING_SAVE_BYTES_MAX } from "./limits.ts";
 import { PeerMessageError } from "./peer-message.ts";
-import { RaftLoop } from "./raft-loop.ts";
+import { FULL_BATCH_BYTES, RaftLoop, UNFINISHED_SAVES_MAX } from "./raft-loop.ts";
 
 /** Creates a newly bootstrapped single voter; with `manualDisk`, the test completes the saves. */
 function setUp(options: { manualDisk?: boolean } = {}) {
@@ -300,7 +300,7 @@ describe("RaftLoop", () => {
     for (const [requestNumber, text] of ["a", "b", "c"].entries()) propose(set.loop, requestNumber + 20, text);
     await settle();
     expect(groups()).toEqual([["a", "b", "c"]]);
-    // During a save, all proposals are held back, however many there are.
+    // During a save, small proposals are held back, however many there are.
     for (const [requestNumber, text] of ["d", "e", "f", "g"].entries()) propose(set.loop, requestNumber + 30, text);
     await settle();
     expect(groups().length).toBe(1);
@@ -340,6 +340,23 @@ describe("RaftLoop", () => {
     propose(set.loop, 21, "y");
     await settle();
     expect(set.saves.map(({ entries }) => entries).filter((entries) => entries.length > 0)).toEqual(expected);
+  });
+
+  it("passes full batches to the disk during a save, but only a limited number", async () => {
+    const set = setUp();
+    await elect(set);
+    set.state.isManual = true;
+    set.state.callers = 100;
+    for (let i = 0; i < UNFINISHED_SAVES_MAX + 2; i++) {
+      propose(set.loop, 20 + i, "x".repeat(FULL_BATCH_BYTES));
+      await settle();
+    }
+    expect(set.loop.waitingProposals).toBe(2);
+    for (const save of set.saves) save.done.resolve();
+    await settle();
+    expect(set.loop.waitingProposals).toBe(0);
+    set.state.isManual = false;
+    for (const save of set.saves) save.done.resolve();
   });
 
   it("holds the responses of a save until all earlier saves have finished", async () => {

@@ -46,6 +46,10 @@ export type RaftDisk = Pick<MemberDisk, "save" | "saveSnapshot">;
 /** With at least this many waiting callers, a batch is full once half of the callers have a proposal in it. */
 const MANY_CALLERS = 64;
 const BATCHING_TURNS_MAX = 4;
+/** A batch of this size is not held back: the WAL encodes it while the disk is still busy with earlier ones. */
+export const FULL_BATCH_BYTES = 512 * 1024;
+/** Full batches do wait if this many saves are unfinished, so that a stalled disk leads to TooManyRequests. */
+export const UNFINISHED_SAVES_MAX = 8;
 
 /** Current load of the member, which decides how proposals are batched and saved. */
 interface Load {
@@ -262,6 +266,7 @@ export class RaftLoop {
   #shouldBatch(): boolean {
     const callers = this.#deps.load.callersToBatch();
     if (callers === 0) return false;
+    if (this.#proposalBytes >= FULL_BATCH_BYTES) return this.#appends.length >= UNFINISHED_SAVES_MAX;
     if (this.#isSaving()) return true;
     const { length } = this.#proposals;
     if (length === 0) return false;
