@@ -28,8 +28,8 @@ export class Writer {
     return this.#capacity - this.#pos;
   }
 
-  finish(): Uint8Array {
-    const result = Buffer.allocUnsafe(this.#capacity - this.#pos);
+  /** Copies the message to `result`, which must have its size, and starts the next one. */
+  finish(result: Uint8Array = Buffer.allocUnsafe(this.size())): Uint8Array {
     result.set(this.#buf.subarray(this.#pos), 0);
     if (this.#capacity > KEPT_CAPACITY_MAX) {
       this.#buf = Buffer.allocUnsafeSlow(FIRST_CAPACITY);

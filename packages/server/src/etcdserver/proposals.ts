@@ -16,6 +16,7 @@ import { putSize } from "../pb/text.ts";
 import { RaftError } from "../raft/index.ts";
 import type { Answer, RequestContext } from "./api-types.ts";
 import type { Applied } from "./apply/apply-loop.ts";
+import { EntryEncoder } from "./entry-encoder.ts";
 import { APPLY_LAG_MAX, WAITING_PROPOSAL_BYTES_MAX, WAITING_PROPOSALS_MAX } from "./limits.ts";
 import type { RaftLoop } from "./raft-loop.ts";
 import type { Components, Environment } from "./server-deps.ts";
@@ -67,6 +68,7 @@ export interface ProposalPath {
 export class Proposals {
   readonly #deps: ProposalsDeps;
   readonly #path: () => ProposalPath;
+  readonly #encoder = new EntryEncoder();
   readonly #pending: PendingRequests<Applied>;
   #isStopped = false;
 
@@ -132,7 +134,7 @@ export class Proposals {
       authRevision: caller?.authRevision ?? 0,
     };
     const request = LocalRequest.of(header, body);
-    const data = InternalRaftRequest.encode(request);
+    const data = this.#encoder.encode(request);
     if (data.length > requestBytesMax) throw new EtcdError("RequestTooLarge");
     const applied = this.#pending.register(number, { data, request }, finish);
     observer?.proposed?.();
