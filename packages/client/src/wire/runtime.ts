@@ -6,7 +6,10 @@ import { Writer } from "./writer.ts";
 export { EMPTY_BYTES } from "./reader.ts";
 export type { Reader, Writer };
 
-/** Maximum repetitions of singular message fields per decode. Each one re-encodes the field's earlier value. */
+/**
+ * A non-repeated message field may still occur more than once on the wire. This limits the extra occurrences in one
+ * decode, because each of them re-encodes the field's earlier value.
+ */
 const REPEATS_MAX = 16;
 
 /** Input of `encode` and `create`: every field is optional, at every depth. */

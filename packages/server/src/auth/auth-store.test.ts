@@ -159,7 +159,7 @@ describe("changes", () => {
     expect(harness.apply({ authUserList: {} })).toEqual({ users: [] });
   });
 
-  it("granting a range again changes its type only if it is the first permission with that start key", async () => {
+  it("a repeated grant updates the first permission with that start key, but duplicates a later one", async () => {
     await using harness = await StoreHarness.open();
     const grant = (permission: ReturnType<typeof perm>) =>
       harness.apply({ authRoleGrantPermission: { name: "r", perm: permission } });
@@ -239,7 +239,7 @@ describe("checks", () => {
     expect(read()).toBe("PermissionDenied");
   });
 
-  it("checkTxn() looks up a lease's keys per permitted interval, not per key or per put", async () => {
+  it("checkTxn() checks each lease once, and only its first key in each range that the user may write", async () => {
     const keys = ["a1", "a2", "a3", "x1", "x2"].map(utf8Bytes);
     const keysOf = vi.fn(() => keys);
     await using harness = await StoreHarness.open({ leases: leasesWith(keysOf) });

@@ -226,7 +226,7 @@ describe("the watch handler", () => {
     ]);
   });
 
-  it("reports compaction with revision 0 and no reason", async () => {
+  it("cancels a watcher at a compacted revision; the header revision is 0 and cancelReason is empty", async () => {
     const watch = setup();
     await watch.request(create("a", { startRevision: 2 }));
     watch.stream.push({ watchId: 0n, revision: 0, compactRevision: 6, events: [] });

@@ -87,7 +87,7 @@ function fuzzService(counts: Counts, clock: VirtualClock): ServiceRegistration {
       }),
     fail: (request: Buffer) => {
       if (request.length % 2 === 0) throw new StatusError(9, `no: \u00e9 ${request.length}`);
-      throw new Error("of no table");
+      throw new Error("a handler error that is not a StatusError");
     },
     big: () => Buffer.alloc(BIG_ANSWER_BYTES, 7),
     stream: (requests: AsyncIterable<Buffer>, out: ResponseSink<Uint8Array>) =>

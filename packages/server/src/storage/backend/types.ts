@@ -89,8 +89,8 @@ export interface RowSpace {
 export interface BackendTxn extends BackendReader {
   put(table: Table, key: Uint8Array, value: Uint8Array): void;
   /**
-   * Reserves a row whose key and value the caller writes in place. Both must be complete before any other call on the
-   * transaction, which also invalidates the result.
+   * Reserves a row whose key and value the caller writes in place. Write both before the next call on the transaction;
+   * the returned RowSpace is valid only until then.
    */
   reserve(table: Table, keyBytes: number, valueBytes: number): RowSpace;
   /** Deletes a row, if it exists. */
