@@ -1,7 +1,7 @@
 # docker build --tag etcd-ts .
 # docker run --publish 2379:2379 --volume etcd:/data etcd-ts
 #
-# Other flags replace those of CMD: docker run ... etcd-ts etcd --data-dir /data --name a ...
+# To use other flags, replace the whole CMD: docker run ... etcd-ts etcd --data-dir /data --name a ...
 FROM node:24-slim AS build
 WORKDIR /src
 COPY . .

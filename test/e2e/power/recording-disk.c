@@ -10,8 +10,8 @@
  *
  *     fail OPERATIONS ERRNO FIRST COUNT PATH-PART
  *
- * Counting the operations whose letter is in OPERATIONS and whose path contains PATH-PART, numbers FIRST to
- * FIRST + COUNT - 1 fail with ERRNO. The program exits at the end of its standard input.
+ * An operation matches if its letter is in OPERATIONS and its path contains PATH-PART. Matches are numbered from 1;
+ * matches FIRST to FIRST + COUNT - 1 fail with ERRNO. The program exits at the end of its standard input.
  */
 #define FUSE_USE_VERSION 31
 #define _GNU_SOURCE
@@ -31,7 +31,7 @@
 #include <time.h>
 #include <unistd.h>
 
-/* Operations by their letters in the log and in faults. */
+/* The letter that identifies each operation in the log and in faults. */
 enum operation {
   CREATE = 'c',
   MKDIR = 'm',
@@ -49,7 +49,7 @@ enum operation {
 struct record {
   uint64_t nanoseconds; /* CLOCK_MONOTONIC, as process.hrtime() */
   uint64_t inode;
-  uint64_t position; /* WRITE: offset; TRUNCATE: new size; CREATE: mode; syncs: number of records when it started */
+  uint64_t position; /* WRITE: offset; TRUNCATE: new size; CREATE: mode; sync: record count when the sync started */
   uint32_t operation;
   uint32_t path_bytes;
   uint32_t target_bytes;
@@ -62,7 +62,7 @@ struct record {
 static char root[PATH_MAX];
 static FILE *recording;
 static uint64_t records;
-/* Held while a change is made and logged, so that the log has the order of the changes. */
+/* Held while a change is made and logged, so that changes are logged in the order they happen. */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 
 static struct {
@@ -233,8 +233,8 @@ static int disk_truncate(const char *path, off_t size, struct fuse_file_info *fi
   return -error;
 }
 
-/* Data written before a sync starts is durable when it ends. After a failed sync the data is lost, and no later sync
- * writes it: the kernel has marked its pages clean. */
+/* Data written before a sync starts is durable when the sync ends. After a failed sync the data is lost, and no later
+ * sync writes it: the kernel has marked its pages clean. */
 static int synced(enum operation operation, int fd) {
   char current[PATH_MAX];
   path_of(fd, current);

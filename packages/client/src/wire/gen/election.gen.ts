@@ -21,9 +21,9 @@ import {
 
 /** Starts a candidacy. */
 export interface CampaignRequest {
-  /** Name of the election; the candidates' keys are below this name and a slash. */
+  /** Name of the election; the candidates' keys have the prefix `<name>/`. */
   name: Uint8Array;
-  /** The candidacy ends with this lease. 0: the server grants a lease of 60 seconds without keeping it alive. */
+  /** The candidacy ends when this lease ends. 0: the server grants a lease of 60 seconds without keeping it alive. */
   lease: bigint;
   /** The value that observers see. */
   value: Uint8Array;
@@ -280,7 +280,7 @@ export const LeaderRequest: Codec<LeaderRequest> = {
 /** The current leader. */
 export interface LeaderResponse {
   header: ResponseHeader | undefined;
-  /** The oldest key of the election; its value is the leader's. */
+  /** The oldest key of the election; it holds the leader's value. */
   kv: KeyValue | undefined;
 }
 

@@ -12,9 +12,9 @@ import {
   type ServiceInfo,
 } from "../services.ts";
 
-/** Asks for the state of a service. */
+/** Requests the serving status of a service. */
 export interface HealthCheckRequest {
-  /** etcd knows only the empty name: the server as a whole. */
+  /** etcd supports only the empty name, which means the server as a whole. */
   service: string;
 }
 
@@ -73,7 +73,7 @@ export const ServingStatusInfo: EnumInfo = {
   nameOf: { 0: "UNKNOWN", 1: "SERVING", 2: "NOT_SERVING", 3: "SERVICE_UNKNOWN" },
 };
 
-/** The state. */
+/** The serving status. */
 export interface HealthCheckResponse {
   status: ServingStatus;
 }
@@ -117,11 +117,11 @@ export const HealthCheckResponse: Codec<HealthCheckResponse> = {
   read: readHealthCheckResponse,
 };
 
-/** Whether the server takes requests, as gRPC defines it. */
+/** The standard gRPC health check: reports whether the server accepts requests. */
 export const Health = {
   typeName: "grpc.health.v1.Health",
   methods: {
-    /** The state now. */
+    /** Returns the current serving status. */
     check: {
       name: "Check",
       path: "/grpc.health.v1.Health/Check",
@@ -130,7 +130,7 @@ export const Health = {
       response: HealthCheckResponse,
       routes: [],
     },
-    /** The state now and after each change. */
+    /** Streams the current serving status and every change. */
     watch: {
       name: "Watch",
       path: "/grpc.health.v1.Health/Watch",

@@ -18,9 +18,9 @@ import {
 
 /** Requests a lock. */
 export interface LockRequest {
-  /** Name of the lock; the waiters' keys are below this name and a slash. */
+  /** Name of the lock; the waiters' keys have the prefix `<name>/`. */
   name: Uint8Array;
-  /** The lock is released with this lease. 0: the server grants a lease of 60 seconds without keeping it alive. */
+  /** The lock is released when this lease ends. 0: the server grants a lease of 60 seconds without keeping it alive. */
   lease: bigint;
 }
 
@@ -77,7 +77,7 @@ export const LockRequest: Codec<LockRequest> = {
 /** The lock has been acquired. */
 export interface LockResponse {
   header: ResponseHeader | undefined;
-  /** Name, slash, and the lease ID in lower-case hex; the key exists while the lock is held. */
+  /** `<name>/<lease ID in lower-case hex>`; the key exists while the lock is held. */
   key: Uint8Array;
 }
 

@@ -1239,7 +1239,7 @@ export const TxnRequest: Codec<TxnRequest> = {
   read: readTxnRequest,
 };
 
-/** Tells which list was executed, with its responses in order. */
+/** Whether `success` or `failure` ran, and the responses to its operations in order. */
 export interface TxnResponse {
   header: ResponseHeader | undefined;
   succeeded: boolean;
@@ -2086,7 +2086,7 @@ export interface WatchResponse {
   created: boolean;
   /** The watch has ended; no more responses follow. */
   canceled: boolean;
-  /** Set if the watch was cancelled because its start revision is compacted: the oldest available revision. */
+  /** The oldest available revision; set if the watch was cancelled because its start revision is compacted. */
   compactRevision: number;
   cancelReason: string;
   /** More parts of this response follow. */
@@ -2860,7 +2860,7 @@ export const LeaseLeasesResponse: Codec<LeaseLeasesResponse> = {
 /** A member of the cluster. */
 export interface Member {
   id: bigint;
-  /** Empty until the member has started for the first time, like its client URLs. */
+  /** The name and client URLs are empty until the member has started for the first time. */
   name: string;
   peerUrls: string[];
   clientUrls: string[];
@@ -3841,7 +3841,7 @@ export const AlarmMember: Codec<AlarmMember> = {
   read: readAlarmMember,
 };
 
-/** The alarms concerned. */
+/** The alarms that were listed, raised or disarmed. */
 export interface AlarmResponse {
   header: ResponseHeader | undefined;
   alarms: AlarmMember[];
@@ -4429,7 +4429,7 @@ export interface AuthUserAddRequest {
   name: string;
   password: string;
   options: UserAddOptions | undefined;
-  /** Set by the server before it logs the request. */
+  /** Set by the server before it proposes the request to raft. */
   hashedPassword: string;
 }
 
@@ -6046,7 +6046,7 @@ export const DowngradeInfo: Codec<DowngradeInfo> = {
   read: readDowngradeInfo,
 };
 
-/** Since 3.7. A part of the response; all parts merged form one RangeResponse. */
+/** Since 3.7. A part of the response; merging all parts gives one RangeResponse. */
 export interface RangeStreamResponse {
   /** Since 3.7. */
   rangeResponse: RangeResponse | undefined;
@@ -6315,7 +6315,7 @@ export const Maintenance = {
       response: HashResponse,
       routes: ["/v3/maintenance/hash"],
     },
-    /** Returns a hash of the keys up to a revision, which is equal on all members. */
+    /** Returns a hash of the keys up to a revision. The hash is equal on all members. */
     hashKv: {
       name: "HashKV",
       path: "/etcdserverpb.Maintenance/HashKV",

@@ -252,7 +252,7 @@ export const Request: Codec<Request> = {
   read: readRequest,
 };
 
-/** The first record of each log file: identifies the node and the cluster. */
+/** Identifies the node and the cluster. Follows the checksum record at the start of each WAL file. */
 export interface Metadata {
   nodeId: bigint;
   clusterId: bigint;
@@ -461,7 +461,7 @@ export interface RequestHeader {
   id: bigint;
   /** The authenticated user; empty if authentication is disabled. */
   username: string;
-  /** Auth revision at which the token was checked; if it is outdated when the entry is applied, the request fails. */
+  /** Auth revision at which the token was checked. The request fails if this revision is outdated at apply time. */
   authRevision: number;
 }
 
@@ -528,11 +528,11 @@ export const RequestHeader: Codec<RequestHeader> = {
 
 /** A normal log entry. Exactly one of the bodies is set, although they are not a oneof. */
 export interface InternalRaftRequest {
-  /** Field number 100, so on the wire it stands between the bodies with lower and those with higher numbers. */
+  /** Fields are encoded in numeric order, so the header follows bodies numbered below 100 and precedes the others. */
   header: RequestHeader | undefined;
   /** Replaces the ID in the header if it is not 0; 3.5 never sets it. */
   id: bigint;
-  /** Decoded but never written: 3.5 logs the v2 Request itself. */
+  /** Decoded but never written: 3.5 puts a v2 Request in the raft log without this wrapper. */
   v2: Request | undefined;
   range: RangeRequest | undefined;
   put: PutRequest | undefined;
@@ -1091,7 +1091,7 @@ export interface InternalAuthenticateRequest {
   name: string;
   /** Always empty. */
   password: string;
-  /** Random letters. The token consists of these, a dot, and the index of the preceding entry. */
+  /** Random letters. The token is these letters, a dot, and the index of the preceding log entry. */
   simpleToken: string;
 }
 

@@ -80,7 +80,7 @@ export const Record: Codec<Record> = {
 export interface Snapshot {
   index: number;
   term: number;
-  /** Since 3.5; absent in the first record of a log. */
+  /** Since 3.5; absent in the first snapshot record of a log. */
   confState: ConfState | undefined;
 }
 
