@@ -46,8 +46,8 @@ export class Snapshotter {
   }
 
   /**
-   * Starts a snapshot if enough entries have been applied since the last one, or if a new cluster version needs one.
-   * Must be called between two entries.
+   * Starts a snapshot if enough has been applied since the last one, or if a new cluster version needs one. `bytes` is
+   * the size of the entries applied since the previous call. Must be called between two entries.
    */
   appliedTo(index: number, confState: ConfState, bytes: number): void {
     const { config, logger } = this.#deps.env;

@@ -3,7 +3,7 @@
  * check value of "123456789" is 0xe3069283.
  *
  * Short inputs are processed in JavaScript, eight bytes per step. Longer ones are copied into the memory of a
- * WebAssembly function of about 300 bytes, which processes sixteen bytes per step. This is four to five times as fast,
+ * small WebAssembly function, which processes sixteen bytes per step. This is four to five times as fast,
  * including the copy. Inputs of several kilobytes are first shortened with XORs alone: see {@link foldedCrc}.
  */
 
