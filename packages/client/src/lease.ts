@@ -13,7 +13,7 @@
 import type { Client, Duplex } from "./client.ts";
 import { isBrokenConnection } from "./errors.ts";
 import { type CallOptions, withDeadline } from "./options.ts";
-import { ATTEMPTS_MAX, removeListenerLimit, sleep, waitWithin } from "./retry.ts";
+import { ATTEMPTS_MAX, removeListenerLimit, sleep, TIMER_MS_MAX, waitWithin } from "./retry.ts";
 import {
   EtcdError,
   type Init,
@@ -30,8 +30,6 @@ import {
 const KEEP_ALIVE_TICK_MS = 500;
 /** TTL assumed until the first response reports the real one. */
 const FIRST_TTL_MS = 5_000;
-/** The longest time that setTimeout() supports. */
-const TIMEOUT_MAX_MS = 2 ** 31 - 1;
 /** Maximum number of responses buffered for a slow consumer; the oldest are dropped. */
 const RESPONSES_MAX = 16;
 
@@ -50,7 +48,7 @@ class KeepAlive {
 
   constructor(id: bigint, aliveMs: number) {
     this.id = id;
-    this.#expiry = setTimeout(() => this.finish({}), Math.min(aliveMs, TIMEOUT_MAX_MS));
+    this.#expiry = setTimeout(() => this.finish({}), Math.min(aliveMs, TIMER_MS_MAX));
   }
 
   onResponse(response: LeaseKeepAliveResponse, nowMs: number): void {
@@ -63,7 +61,7 @@ class KeepAlive {
     if (this.sentMs !== undefined) {
       // Count the TTL from the request. The server starts counting later, so this client gives up the lease first.
       clearTimeout(this.#expiry);
-      this.#expiry = setTimeout(() => this.finish({}), Math.min(this.sentMs + ttlMs - nowMs, TIMEOUT_MAX_MS));
+      this.#expiry = setTimeout(() => this.finish({}), Math.min(this.sentMs + ttlMs - nowMs, TIMER_MS_MAX));
       this.sentMs = undefined;
     }
     this.responses.push(response);

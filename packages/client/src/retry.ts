@@ -24,7 +24,7 @@ export const ATTEMPTS_MAX = 100;
 /** Pause between two attempts; also from `retry.go`. */
 const RETRY_PAUSE_MS = 25;
 /** Longest delay of `setTimeout` (25 days); with a longer one it fires at once. */
-const TIMER_MS_MAX = 2 ** 31 - 1;
+export const TIMER_MS_MAX = 2 ** 31 - 1;
 
 const REPEATABLE_PATHS: ReadonlySet<string> = new Set(
   [
