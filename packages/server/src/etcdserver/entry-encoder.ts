@@ -7,6 +7,8 @@ import { Writer } from "@etcd-ts/client/wire";
 import { InternalRaftRequest } from "../pb/etcdserverpb.ts";
 
 export const ENTRY_BLOCK_BYTES = 256 * 1024;
+/** Larger entries get memory of their own, so that little space stays unused at the end of a block. */
+const SHARED_ENTRY_BYTES_MAX = ENTRY_BLOCK_BYTES / 8;
 
 export class EntryEncoder {
   readonly #writer = new Writer();
@@ -20,7 +22,7 @@ export class EntryEncoder {
   }
 
   #allocate(bytes: number): Buffer {
-    if (bytes > ENTRY_BLOCK_BYTES / 8) return Buffer.allocUnsafeSlow(bytes);
+    if (bytes > SHARED_ENTRY_BYTES_MAX) return Buffer.allocUnsafeSlow(bytes);
     if (this.#used + bytes > this.#block.length) {
       this.#block = Buffer.allocUnsafeSlow(ENTRY_BLOCK_BYTES);
       this.#used = 0;

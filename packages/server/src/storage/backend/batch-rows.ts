@@ -42,13 +42,15 @@ export function* splitIntoParts(chunks: readonly Uint8Array[], used: readonly nu
   }
 }
 
+/** A new buffer is this much larger than needed, as batches differ in size. Unwritten pages use no memory. */
+const BUFFER_HEADROOM = 1.5;
+
 /** Buffer of the previous batch. Reusing it avoids a page fault for every 4 kB. */
 let spare: WeakRef<Buffer> | undefined;
 
 function bufferFor(bytes: number): Buffer {
   let buffer = spare?.deref();
-  // Leave some headroom, because batches differ in size. Pages that are never written use no memory.
-  if (!buffer || buffer.length < bytes) buffer = Buffer.allocUnsafeSlow(Math.ceil(1.5 * bytes));
+  if (!buffer || buffer.length < bytes) buffer = Buffer.allocUnsafeSlow(Math.ceil(BUFFER_HEADROOM * bytes));
   spare = new WeakRef(buffer);
   return buffer;
 }
