@@ -11,8 +11,12 @@ export interface OpenFile {
   readonly path: string;
   /** Returns the number of bytes written, which may be fewer than requested. */
   write(buffer: Uint8Array, offset: number, length: number, position: number): Promise<number>;
-  /** Like `write`, but synchronous: a small write into the page cache costs less than a switch to another thread. */
-  writeNow(buffer: Uint8Array, offset: number, length: number, position: number): number;
+  /** Like `write`, for pieces that follow one another in the file. */
+  writePieces(pieces: readonly Uint8Array[], position: number): Promise<number>;
+  /** Like `writePieces`, but synchronous: a small write into the page cache costs less than a switch of threads. */
+  writeNow(pieces: readonly Uint8Array[], position: number): number;
+  /** Like `writePieces`, and makes the written bytes durable. Earlier writes may remain unsynced. */
+  writeDurably(pieces: readonly Uint8Array[], position: number): Promise<number>;
   /** Returns the number of bytes read; 0 at the end of the file. */
   read(buffer: Uint8Array, offset: number, length: number, position: number): Promise<number>;
   size(): Promise<number>;
@@ -44,6 +48,7 @@ export interface FileSystem {
 
 const open = promisify(fs.open);
 const write = promisify(fs.write);
+const writev = promisify(fs.writev);
 const read = promisify(fs.read);
 const fstat = promisify(fs.fstat);
 const ftruncate = promisify(fs.ftruncate);
@@ -54,6 +59,8 @@ const close = promisify(fs.close);
 class SystemFile implements OpenFile {
   readonly path: string;
   readonly #fd: number;
+  /** Second descriptor of the file, with O_DSYNC; opened on first use. */
+  #syncingFd: number | undefined;
 
   constructor(file: string, fd: number) {
     this.path = file;
@@ -64,8 +71,23 @@ class SystemFile implements OpenFile {
     return (await write(this.#fd, buffer, offset, length, position)).bytesWritten;
   }
 
-  writeNow(buffer: Uint8Array, offset: number, length: number, position: number): number {
-    return fs.writeSync(this.#fd, buffer, offset, length, position);
+  async writePieces(pieces: readonly Uint8Array[], position: number): Promise<number> {
+    return (await writev(this.#fd, pieces, position)).bytesWritten;
+  }
+
+  writeNow(pieces: readonly Uint8Array[], position: number): number {
+    return fs.writevSync(this.#fd, pieces, position);
+  }
+
+  /** Uses one system call if possible, so that the disk does not wait for a busy event loop between write and sync. */
+  async writeDurably(pieces: readonly Uint8Array[], position: number): Promise<number> {
+    this.#syncingFd ??= reopenSyncing(this.#fd);
+    const { bytesWritten } = await writev(this.#syncingFd ?? this.#fd, pieces, position);
+    // Node reports a short write instead of an error that follows a successful part. If a sync has failed, the first
+    // descriptor still reports that.
+    const isShort = bytesWritten < pieces.reduce((sum, piece) => sum + piece.length, 0);
+    if (this.#syncingFd === undefined || isShort) await this.datasync();
+    return bytesWritten;
   }
 
   async read(buffer: Uint8Array, offset: number, length: number, position: number): Promise<number> {
@@ -94,8 +116,23 @@ class SystemFile implements OpenFile {
     return fsync(this.#fd);
   }
 
-  close(): Promise<void> {
-    return close(this.#fd);
+  async close(): Promise<void> {
+    const syncingFd = this.#syncingFd;
+    this.#syncingFd = undefined;
+    await Promise.all([close(this.#fd), syncingFd === undefined ? undefined : close(syncingFd)]);
+  }
+}
+
+/**
+ * Opens a file again with O_DSYNC, even if it has been renamed. Returns undefined if that fails, and on other systems
+ * than Linux: on macOS, O_DSYNC leaves the data in the disk's cache.
+ */
+function reopenSyncing(fd: number): number | undefined {
+  if (process.platform !== "linux") return undefined;
+  try {
+    return fs.openSync(`/proc/self/fd/${fd}`, fs.constants.O_WRONLY | fs.constants.O_DSYNC);
+  } catch {
+    return undefined;
   }
 }
 

@@ -42,6 +42,20 @@ export class FaultyFiles implements FileSystem {
   async open(path: string, mode: "read" | "write" | "create", permissions?: number): Promise<OpenFile> {
     if (mode === "create") this.#step(`create ${path}`);
     const file = await systemFiles.open(path, mode, permissions);
+    const writeNow = (pieces: readonly Uint8Array[], position: number): number => {
+      const bytes = Buffer.concat(pieces);
+      // The WAL preallocates by writing zeros, and ignores a failure of that write.
+      const what = `write ${bytes.every((byte) => byte === 0) ? "zeros " : ""}${path}`;
+      if (this.#step(what)) {
+        file.writeNow([bytes.subarray(0, bytes.length >>> 1)], position);
+        this.#fail(what);
+      }
+      return file.writeNow(pieces, position);
+    };
+    const datasync = async () => {
+      this.#step(`datasync ${path}`);
+      await file.datasync();
+    };
     return {
       path,
       write: async (buffer, offset, length, position) => {
@@ -51,15 +65,12 @@ export class FaultyFiles implements FileSystem {
         }
         return file.write(buffer, offset, length, position);
       },
-      writeNow: (buffer, offset, length, position) => {
-        // The WAL preallocates by writing zeros, and ignores a failure of that write.
-        const isZeros = buffer.subarray(offset, offset + length).every((byte) => byte === 0);
-        const what = `write ${isZeros ? "zeros " : ""}${path}`;
-        if (this.#step(what)) {
-          file.writeNow(buffer, offset, length >>> 1, position);
-          this.#fail(what);
-        }
-        return file.writeNow(buffer, offset, length, position);
+      writeNow,
+      writePieces: async (pieces, position) => writeNow(pieces, position),
+      writeDurably: async (pieces, position) => {
+        const count = writeNow(pieces, position);
+        await datasync();
+        return count;
       },
       read: (buffer, offset, length, position) => file.read(buffer, offset, length, position),
       size: () => file.size(),
@@ -67,10 +78,7 @@ export class FaultyFiles implements FileSystem {
         this.#step(`truncate ${path}`);
         await file.truncate(length);
       },
-      datasync: async () => {
-        this.#step(`datasync ${path}`);
-        await file.datasync();
-      },
+      datasync,
       datasyncNow: () => {
         this.#step(`datasyncNow ${path}`);
         file.datasyncNow();

@@ -127,9 +127,22 @@ export class MemoryFiles implements FileSystem {
       this.#operate(`${what} ${full}`);
       inode.durable = Buffer.from(inode.live);
     };
+    const writeNow = (pieces: readonly Uint8Array[], position: number): number => {
+      const bytes = Buffer.concat(pieces);
+      return write(bytes, 0, bytes.length, position);
+    };
     return {
       path: full,
-      writeNow: write,
+      writeNow,
+      writePieces: async (pieces, position) => writeNow(pieces, position),
+      writeDurably: async (pieces, position) => {
+        const count = writeNow(pieces, position);
+        this.#operate(`datasync ${full}`);
+        // Only the written range becomes durable.
+        inode.durable = Buffer.concat([inode.durable], Math.max(inode.durable.length, position + count));
+        inode.live.copy(inode.durable, position, position, position + count);
+        return count;
+      },
       write: async (buffer, offset, length, position) => write(buffer, offset, length, position),
       read: async (buffer, offset, length, position) => inode.live.copy(buffer, offset, position, position + length),
       size: async () => inode.live.length,

@@ -51,7 +51,7 @@ export async function createWal(dir: string, metadata: Uint8Array, options: WalO
   const created = await files.open(path.join(temporary, first.name), "create", 0o600);
   try {
     await created.truncate(options.segmentBytes ?? SEGMENT_BYTES);
-    await header.writeTo(created, 0);
+    await header.writeWith((pieces, at) => created.writePieces(pieces, at), 0);
     if (!options.unsafeNoFsync) await created.sync();
   } finally {
     await created.close();
@@ -238,9 +238,9 @@ async function startWriting(
   const file = await files.open(path.join(dir, last.name), "write");
   try {
     // Remove parts of an incomplete write after the last record, so that they never follow new records.
-    const size = Math.max(await file.size(), options.segmentBytes ?? SEGMENT_BYTES);
     await file.truncate(found.offset);
-    await file.truncate(size);
+    // Preallocate no more than a segment's size, so that a full segment ends with its last record.
+    await file.truncate(Math.max(found.offset, options.segmentBytes ?? SEGMENT_BYTES));
     if (!options.unsafeNoFsync) {
       await file.sync();
       // The process may have ended between renaming a segment and syncing the directory.

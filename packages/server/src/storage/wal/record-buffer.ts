@@ -1,6 +1,6 @@
 /**
  * Encodes WAL frames directly into one growing buffer, without intermediate copies. The data of large entries is not
- * copied at all: {@link RecordBuffer.pieces} interleaves it with slices of the buffer.
+ * copied at all: it is written together with slices of the buffer in one vectored write.
  *
  * ```
  * | length: u64 LE; top byte 0x80 + pad if padded | walpb.Record | 0..7 zero bytes, to a multiple of 8 |
@@ -12,10 +12,9 @@
  * turns out shorter (1 case in 16), it moves the data to close the gap.
  */
 import { crc32c } from "../../lib/crc32c.ts";
-import { entrySize, separateData, writeEntry, writeEntryStart } from "../../pb/entry-writer.ts";
+import { entrySize, writeEntry, writeEntryStart } from "../../pb/entry-writer.ts";
 import type { Entry, HardState } from "../../pb/raftpb.ts";
 import { varintLength, writeInt64, writeVarint } from "../../pb/varint.ts";
-import { type OpenFile, writeFully } from "../file-system.ts";
 
 export const RecordType = { metadata: 1, entry: 2, state: 3, crc: 4, snapshot: 5 } as const;
 
@@ -25,7 +24,18 @@ export const FRAME_HEADER_BYTES = 8;
 const KEPT_BYTES_MAX = 4 * 1024 * 1024;
 const FIRST_BYTES = 64 * 1024;
 
+/** Entry data of at least this size is not copied, because another piece of a vectored write costs less. */
+const SEPARATE_BYTES_MIN = 4096;
+
 const CRC_VARINT_BYTES_MAX = 5;
+
+/** Writes pieces at a position of a file, and returns the number of bytes written. */
+type WritePieces<Count> = (pieces: readonly Uint8Array[], position: number) => Count;
+
+function checkProgress(writtenBytes: number): number {
+  if (writtenBytes <= 0) throw new Error("no bytes were written");
+  return writtenBytes;
+}
 
 export class RecordBuffer {
   #bytes: Buffer = Buffer.allocUnsafeSlow(FIRST_BYTES);
@@ -40,25 +50,32 @@ export class RecordBuffer {
     return this.#used + this.#separateBytes;
   }
 
-  /** The records in order. Valid until the next call of another method. */
-  pieces(): readonly Uint8Array[] {
-    if (this.#separate.length === 0) return [this.#bytes.subarray(0, this.#used)];
-    const pieces: Uint8Array[] = [];
-    let from = 0;
-    for (const { at, data } of this.#separate) {
-      pieces.push(this.#bytes.subarray(from, at), data);
-      from = at;
-    }
-    pieces.push(this.#bytes.subarray(from, this.#used));
-    return pieces;
+  /** Passes the records to `write` until it has accepted all bytes. */
+  async writeWith(write: WritePieces<Promise<number>>, position: number): Promise<void> {
+    for (let done = 0; done < this.length; ) done += checkProgress(await write(this.pieces(done), position + done));
   }
 
-  async writeTo(file: OpenFile, position: number): Promise<void> {
-    let at = position;
-    for (const piece of this.pieces()) {
-      await writeFully(file, piece, piece.length, at);
-      at += piece.length;
+  /** Like {@link writeWith}, but synchronous. */
+  writeNowWith(write: WritePieces<number>, position: number): void {
+    for (let done = 0; done < this.length; ) done += checkProgress(write(this.pieces(done), position + done));
+  }
+
+  /** Returns the records in order, without the first `skippedBytes`. Valid until the buffer changes. */
+  pieces(skippedBytes = 0): Uint8Array[] {
+    const pieces: Uint8Array[] = [];
+    let toSkip = skippedBytes;
+    const add = (piece: Uint8Array) => {
+      if (toSkip < piece.length) pieces.push(toSkip > 0 ? piece.subarray(toSkip) : piece);
+      toSkip = Math.max(0, toSkip - piece.length);
+    };
+    let from = 0;
+    for (const { at, data } of this.#separate) {
+      add(this.#bytes.subarray(from, at));
+      add(data);
+      from = at;
     }
+    add(this.#bytes.subarray(from, this.#used));
+    return pieces;
   }
 
   clear(): void {
@@ -139,7 +156,7 @@ export class RecordBuffer {
 
   entry(entry: Entry, previousCrc: number): number {
     const dataBytes = entrySize(entry);
-    const separate = separateData(entry);
+    const separate = entry.data && entry.data.length >= SEPARATE_BYTES_MIN ? entry.data : undefined;
     const start = this.#dataStart(dataBytes, separate?.length);
     const end = (separate ? writeEntryStart : writeEntry)(this.#bytes, entry, start);
     return this.#frame(RecordType.entry, start, end - start, previousCrc, separate);

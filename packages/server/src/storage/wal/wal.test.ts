@@ -49,6 +49,10 @@ const entry = (index: number, text = `value ${index}`, term = 1): Entry => ({
   data: Buffer.from(text),
 });
 const state = (commit: number, term = 1): HardState => ({ term, vote: 0x8e9e05c52164694dn, commit });
+/** Returns entries that are together too large to be written on the calling thread. */
+const largeBatch = (from: number): Entry[] =>
+  Array.from({ length: 30 }, (_, i) => entry(from + i, `value ${from + i} `.padEnd(10_000, "v")));
+const LARGE_SEGMENT_BYTES = 1024 * 1024;
 const START = { index: 0, term: 0 };
 const CONF_STATE = { voters: [1n], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false };
 
@@ -105,9 +109,7 @@ describe("the WAL format", () => {
 
   it("encodes entries and states like the generated codecs, for any length of the CRC's varint", () => {
     const lengths = new Set<number>();
-    const largeData = fc
-      .integer({ min: 32 * 1024 - 2, max: 32 * 1024 + 10 })
-      .map((length) => Buffer.alloc(length, "d"));
+    const largeData = fc.integer({ min: 4096 - 2, max: 4096 + 10 }).map((length) => Buffer.alloc(length, "d"));
     fc.assert(
       fc.property(
         fc.record({
@@ -288,7 +290,8 @@ describe("save()", () => {
     files.hooks = { before: (_, what) => void (what.includes("sync") && synced.push(what)) };
     const options = { ...memoryOptions(files, 4096), unsafeNoFsync: true };
     const wal = await createWal("/d/wal", METADATA, options);
-    for (let i = 1; i < 100; i++) await wal.save(state(i), [entry(i, "y".repeat(100))]);
+    await wal.save(undefined, largeBatch(1));
+    for (let i = 31; i < 100; i++) await wal.save(state(i), [entry(i, "y".repeat(100))]);
     await wal.close();
     expect(synced).toEqual([]);
     expect((await readWal("/d/wal", START, { fileSystem: files })).entries.length).toBe(99);
@@ -302,6 +305,61 @@ describe("save()", () => {
     files.hooks = {};
     await wal.close();
     expect((await readWal("/d/wal", START, { fileSystem: files })).entries[0]?.data?.length).toBe(5000);
+  });
+
+  it("makes large batches durable across segments, even if writes are partial", async () => {
+    const files = new MemoryFiles();
+    const wal = await createWal("/d/wal", METADATA, memoryOptions(files, LARGE_SEGMENT_BYTES));
+    files.hooks = { shorten: (length) => Math.min(length, 77_777) };
+    const dataOf = (entries: readonly Entry[]) => Buffer.concat(entries.flatMap(({ data }) => data ?? []));
+    const saved: Entry[] = [];
+    for (let batch = 0; batch < 9; batch++) {
+      const entries = largeBatch(saved.length + 1);
+      await wal.save(undefined, entries);
+      saved.push(...entries);
+      const found = await readWal("/d/wal", START, { fileSystem: files.crash(() => 0) });
+      expect(dataOf(found.entries).equals(dataOf(saved)), `batch ${batch}`).toBe(true);
+    }
+    expect(wal.neededSegments().length).toBe(3);
+    await wal.close();
+  });
+
+  it("syncs earlier unsynced records together with a large batch", async () => {
+    const files = new MemoryFiles();
+    const wal = await createWal("/d/wal", METADATA, memoryOptions(files, LARGE_SEGMENT_BYTES));
+    await wal.save(state(0), largeBatch(1));
+    let isWritten = false;
+    files.hooks = { before: (_, what) => void (isWritten ||= what.startsWith("write")) };
+    // Commit indexes need no sync, but are written once enough of them are buffered.
+    while (!isWritten) await wal.save(state(30), []);
+    await wal.save(undefined, largeBatch(31));
+    expect((await readWal("/d/wal", START, { fileSystem: files.crash(() => 0) })).entries.length).toBe(60);
+    await wal.close();
+  });
+
+  it("ends a full segment with its last record, even if an incomplete write had made the file longer", async () => {
+    const files = new MemoryFiles();
+    await (await createWal("/d/wal", METADATA, memoryOptions(files, 4096))).close();
+    const name = `/d/wal/${FIRST}`;
+    files.setBytes(name, Buffer.concat([files.bytes(name)], 20_000));
+    const { wal } = await openWal("/d/wal", START, memoryOptions(files, 4096));
+    await wal.save(undefined, [entry(1, "z".repeat(5000))]);
+    await wal.close();
+    expect((await recordsOf(files, name)).at(-1)?.end).toBe(files.bytes(name).length);
+  });
+
+  it("drops a large batch whose sync fails", async () => {
+    const files = new MemoryFiles();
+    const wal = await createWal("/d/wal", METADATA, memoryOptions(files, LARGE_SEGMENT_BYTES));
+    await wal.save(undefined, largeBatch(1));
+    files.hooks = {
+      before: (_, what) => {
+        if (what.startsWith("datasync")) throw new InjectedError("EIO");
+      },
+    };
+    await expect(wal.save(undefined, largeBatch(31))).rejects.toThrow(WalWriteError);
+    await expect(wal.close()).rejects.toThrow(WalWriteError);
+    expect((await readWal("/d/wal", START, { fileSystem: files })).entries.length).toBe(30);
   });
 
   it("preallocates zeros for small batches, after the last record and within the segment", async () => {

@@ -12,7 +12,7 @@
  *
  * Small batches are written on the calling thread (a copy into the page cache), and only the fdatasync runs in another
  * thread, which costs two thread switches. If the calling thread has no other work and the disk is fast, it may block
- * on the sync instead.
+ * on the sync instead. Large batches are written and synced in another thread, with one call.
  *
  * Segments get their full size with ftruncate: a hole is read as zeros, which mark the end for a reader. Measured with
  * 400-byte records (write and fdatasync, 2 vCPU, ext4): growing file 180 us, hole 130 us, file of written zeros 125 us;
@@ -302,19 +302,12 @@ export class WalWriter implements Wal {
     }
     const file = this.#file;
     assert(file, "no WAL segment is open");
-    if (buffer.length > WRITE_NOW_BYTES_MAX) {
-      await buffer.writeTo(file, this.#offset);
-      this.#written(buffer.length);
-    } else {
-      this.#writeNow(file, buffer);
-    }
-    if (batch.isLast) {
-      await file.truncate(this.#offset);
-      await this.#timedSync(() => file.sync());
-    } else if (batch.mustSync) {
+    if (buffer.length > WRITE_NOW_BYTES_MAX) await this.#writeLarge(file, buffer);
+    else this.#writeNow(file, buffer);
+    if ((batch.isLast || batch.mustSync) && this.#syncedTo < this.#offset) {
       await this.#timedSync(() => file.datasync());
+      this.#syncedTo = this.#offset;
     }
-    if (batch.isLast || batch.mustSync) this.#syncedTo = this.#offset;
     if (newSegment) await this.#install(file, newSegment);
     if (batch.isLast) {
       this.#file = undefined;
@@ -322,16 +315,20 @@ export class WalWriter implements Wal {
     }
   }
 
-  #writeNow(file: OpenFile, buffer: RecordBuffer): void {
-    let offset = this.#offset;
-    for (const piece of buffer.pieces()) {
-      for (let done = 0; done < piece.length; ) {
-        const written = file.writeNow(piece, done, piece.length - done, offset + done);
-        if (written <= 0) throw new Error("no bytes were written");
-        done += written;
-      }
-      offset += piece.length;
+  /** Writes in another thread. Syncs in the same call, unless earlier records need a sync of the whole file anyway. */
+  async #writeLarge(file: OpenFile, buffer: RecordBuffer): Promise<void> {
+    const offset = this.#offset;
+    if (this.#syncedTo === offset && !this.#options.unsafeNoFsync) {
+      await this.#timedSync(() => buffer.writeWith((pieces, at) => file.writeDurably(pieces, at), offset));
+      this.#syncedTo += buffer.length;
+    } else {
+      await buffer.writeWith((pieces, at) => file.writePieces(pieces, at), offset);
     }
+    this.#written(buffer.length);
+  }
+
+  #writeNow(file: OpenFile, buffer: RecordBuffer): void {
+    buffer.writeNowWith((pieces, at) => file.writeNow(pieces, at), this.#offset);
     this.#written(buffer.length);
   }
 
@@ -375,7 +372,7 @@ export class WalWriter implements Wal {
     if (count <= 0) return;
     zeros ??= new Uint8Array(ZEROS_AHEAD_BYTES);
     try {
-      this.#zeroedTo = from + file.writeNow(zeros, 0, count, from);
+      this.#zeroedTo = from + file.writeNow([zeros.subarray(0, count)], from);
     } catch {
       // Do not retry before the next segment.
       this.#zeroedTo = Number.POSITIVE_INFINITY;
