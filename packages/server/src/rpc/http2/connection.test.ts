@@ -299,6 +299,22 @@ describe("a connection", () => {
     expect(faults).toEqual([new TypeError("a mistake")]);
   });
 
+  it("receives the same data wherever the input is split into three chunks", async () => {
+    const body = (text: string) => frame(FrameType.Data, 0, 1, Buffer.from(text));
+    const input = Buffer.concat([body("first, "), body("second, "), body("third")]);
+    for (let first = 1; first < input.length; first++) {
+      for (let second = first + 1; second < input.length; second++) {
+        const streams: ServerStream[] = [];
+        const { wire } = open({ onRequest: (stream) => streams.push(stream) });
+        await send(wire, PREFACE, SETTINGS, headers(1, 4));
+        let received = "";
+        for (const { events } of streams) Object.assign(events ?? {}, { onData: (data: Buffer) => (received += data) });
+        await send(wire, input.subarray(0, first), input.subarray(first, second), input.subarray(second));
+        expect(received, `split at ${first} and ${second}`).toBe("first, second, third");
+      }
+    }
+  });
+
   it("refuses streams over the limit and keeps serving", async () => {
     const { wire, connection } = open({ concurrentStreamsMax: 2 });
     await send(wire, PREFACE, SETTINGS, headers(1, 4), headers(3, 4), headers(5, 4));

@@ -140,11 +140,25 @@ export class ServerConnection {
 
   #receive(chunk: Buffer): void {
     if (this.#isClosed) return;
+    // Complete a partial frame separately, so that the rest of the chunk need not be copied.
+    const missingBytes = this.#missingBytes();
+    if (missingBytes > 0 && missingBytes < chunk.length) {
+      this.#receive(chunk.subarray(0, missingBytes));
+      this.#receive(chunk.subarray(missingBytes));
+      return;
+    }
     this.#lastReadMs = this.#options.clock.monotonicMs();
     this.#pending = this.#pending ? Buffer.concat([this.#pending, chunk]) : chunk;
     if (this.#isInBacklog) this.#socket.pause();
     else if (inputGate.isTurnFull()) this.#readAfter(inputGate.next(this, this.#pending.length));
     else this.#read();
+  }
+
+  /** Returns the number of bytes that the first pending frame lacks; not positive if none, or if unknown. */
+  #missingBytes(): number {
+    const pending = this.#pending;
+    if (!pending || !this.#hasPreface || pending.length < FRAME_HEADER_BYTES) return 0;
+    return FRAME_HEADER_BYTES + pending.readUIntBE(0, 3) - pending.length;
   }
 
   /** Handles pending frames for at most one time slice. */
