@@ -128,7 +128,7 @@ async function scan(segments: readonly SegmentFile[], start: WalStart, tolerateT
         if (index !== undefined && index < start.index) {
           lastIndex = index;
           termAtStart = undefined;
-          entries.length = 0;
+          if (entries.length > 0) entries.length = 0;
           break;
         }
         const entry = decodeRecord(Entry, record);
@@ -148,7 +148,7 @@ async function scan(segments: readonly SegmentFile[], start: WalStart, tolerateT
           );
         }
         // An entry of a later leader replaces the previous one at its index, and all entries after it.
-        entries.length = at;
+        if (at < entries.length) entries.length = at;
         entries.push(entry);
         break;
       }

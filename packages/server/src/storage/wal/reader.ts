@@ -5,7 +5,7 @@
  *
  * A length of zero marks the end of a segment: the rest of the file is preallocated, or belongs to an incomplete write.
  */
-import { asBuffer } from "../../lib/bytes.ts";
+import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { Record } from "../../pb/walpb.ts";
 import type { OpenFile } from "../file-system.ts";
@@ -27,7 +27,7 @@ export class RecordReader {
   #validOffset = 0;
   #crc = 0;
   /** The file's bytes from #validOffset on are at #chunk[#at...]. Chunks are immutable, because records are views. */
-  #chunk: Buffer = Buffer.alloc(0);
+  #chunk: Uint8Array = EMPTY_BYTES;
   #at = 0;
 
   constructor(segments: readonly SegmentFile[]) {
@@ -55,8 +55,8 @@ export class RecordReader {
   #frameLength(): number | undefined {
     const at = this.#at;
     if (this.#chunk.length - at < FRAME_HEADER_BYTES) return undefined;
-    const low = this.#chunk.readUInt32LE(at);
-    const high = this.#chunk.readUInt32LE(at + 4);
+    const low = uint32At(this.#chunk, at);
+    const high = uint32At(this.#chunk, at + 4);
     if ((low === 0 && high === 0) || (high & 0x00ff_ffff) !== 0) return undefined;
     return FRAME_HEADER_BYTES + low + padOf(high);
   }
@@ -68,13 +68,13 @@ export class RecordReader {
       const rest = segment.size - this.#validOffset;
       const available = await this.#fill(segment, FRAME_HEADER_BYTES);
       if (rest > 0 && available < FRAME_HEADER_BYTES) throw this.#tornWriteError("the file ends inside a frame header");
-      const low = rest > 0 ? this.#chunk.readUInt32LE(this.#at) : 0;
-      const high = rest > 0 ? this.#chunk.readUInt32LE(this.#at + 4) : 0;
+      const low = rest > 0 ? uint32At(this.#chunk, this.#at) : 0;
+      const high = rest > 0 ? uint32At(this.#chunk, this.#at + 4) : 0;
       if (low === 0 && high === 0) {
         this.#current++;
         if (this.#current < this.#segments.length) {
           this.#validOffset = 0;
-          this.#chunk = Buffer.alloc(0);
+          this.#chunk = EMPTY_BYTES;
           this.#at = 0;
         }
         continue;
@@ -106,14 +106,15 @@ export class RecordReader {
       if (count === 0) break;
       filled += count;
     }
-    this.#chunk = chunk.subarray(0, filled);
+    // A view of a plain Uint8Array is much cheaper to create than one of a Buffer.
+    this.#chunk = new Uint8Array(chunk.buffer, chunk.byteOffset, filled);
     this.#at = 0;
     return filled;
   }
 
   #take(length: number): Record {
     const frame = this.#chunk.subarray(this.#at + FRAME_HEADER_BYTES, this.#at + length);
-    const recordBytes = length - FRAME_HEADER_BYTES - padOf(this.#chunk.readUInt32LE(this.#at + 4));
+    const recordBytes = length - FRAME_HEADER_BYTES - padOf(uint32At(this.#chunk, this.#at + 4));
     let record: Record;
     try {
       record = plainRecord(frame, recordBytes) ?? Record.decode(frame.subarray(0, recordBytes));
@@ -141,10 +142,9 @@ export class RecordReader {
   #hasZeroSector(frame: Uint8Array): boolean {
     if (this.#current !== this.#segments.length - 1) return false;
     const start = this.#validOffset + FRAME_HEADER_BYTES;
-    const bytes = asBuffer(frame);
-    for (let from = 0; from < bytes.length; ) {
-      const to = Math.min(bytes.length, from + SECTOR_BYTES - ((start + from) % SECTOR_BYTES));
-      if (bytes.subarray(from, to).every((byte) => byte === 0)) return true;
+    for (let from = 0; from < frame.length; ) {
+      const to = Math.min(frame.length, from + SECTOR_BYTES - ((start + from) % SECTOR_BYTES));
+      if (frame.subarray(from, to).every((byte) => byte === 0)) return true;
       from = to;
     }
     return false;
@@ -186,6 +186,12 @@ function plainRecord(frame: Uint8Array, length: number): Record | undefined {
     if (byte < 0x80) break;
   }
   return at + bytes === length ? ({ type, crc, data: frame.subarray(at, length) } as Record) : undefined;
+}
+
+/** Reads a little-endian integer. The caller has checked the bounds. */
+function uint32At(bytes: Uint8Array, at: number): number {
+  const low = (bytes[at] as number) | ((bytes[at + 1] as number) << 8);
+  return (low | ((bytes[at + 2] as number) << 16) | ((bytes[at + 3] as number) << 24)) >>> 0;
 }
 
 function padOf(high: number): number {
