@@ -42,12 +42,15 @@ export function isIndexUsable(reader: BackendReader): boolean {
 }
 
 async function clear(backend: Backend, table: "live" | "past" | "leased"): Promise<void> {
-  for (;;) {
+  // Continue after the last key: a scan from the beginning would pass all buffered deletions again.
+  for (let start: Uint8Array | undefined; ; ) {
     const keys: Uint8Array[] = [];
-    backend.scan(table, { limit: SCAN_SLICE_ROWS, keysOnly: true }, (key) => {
+    backend.scan(table, { start, limit: SCAN_SLICE_ROWS, keysOnly: true }, (key) => {
       keys.push(copyBytes(key));
     });
-    if (keys.length === 0) return;
+    const last = keys.at(-1);
+    if (!last) return;
+    start = keyAfter(last);
     backend.write((tx) => {
       for (const key of keys) tx.delete(table, key);
     });
