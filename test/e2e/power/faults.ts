@@ -8,7 +8,7 @@ import os from "node:os";
 import { Code, codeOf } from "@etcd-ts/client";
 import { cutPowerAtEnd } from "./cuts.ts";
 import type { Fault } from "./mount.ts";
-import { type RecordingOptions, Session } from "./recordings.ts";
+import { LARGE_BATCH_VALUE_BYTES, type RecordingOptions, Session } from "./recordings.ts";
 
 const { EIO, ENOSPC } = os.constants.errno;
 
@@ -63,7 +63,8 @@ export async function runWithFault(
   let hasEnded = false;
   const [member] = session.members;
   try {
-    await session.write(40);
+    await session.write(10, LARGE_BATCH_VALUE_BYTES);
+    await session.write(30);
     if (member?.isRunning) {
       await session.compactAndDefragment(0).catch((error: unknown) => {
         // A disk error may be returned to the caller, but the request must not remain unanswered.

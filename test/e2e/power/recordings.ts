@@ -34,6 +34,9 @@ const FLAGS = [
   ...["--snapshot-count=100", "--experimental-snapshot-catchup-entries=5", "--max-wals=2", "--max-snapshots=2"],
   ...["--backend-batch-interval=10ms", "--heartbeat-interval=50", "--election-timeout=500"],
 ];
+/** Value sizes that make the WAL write and sync some batches with a single call. */
+export const LARGE_BATCH_VALUE_BYTES = [5_000, 300_000];
+
 const WRITERS = 6;
 const STALL_LIMIT_MS = 60_000;
 
@@ -161,6 +164,7 @@ export function readRecording(folder: string): Recording {
 async function oneMember(options: RecordingOptions): Promise<Recording> {
   await using session = await Session.open(1, options);
   await session.start(0);
+  await session.write(30, LARGE_BATCH_VALUE_BYTES);
   for (let round = 0; round < 3; round++) await Promise.all([session.write(500), session.compactAndDefragment(0)]);
   return await session.finish();
 }
