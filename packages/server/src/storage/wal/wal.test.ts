@@ -328,10 +328,10 @@ describe("save()", () => {
     const files = new MemoryFiles();
     const wal = await createWal("/d/wal", METADATA, memoryOptions(files, LARGE_SEGMENT_BYTES));
     await wal.save(state(0), largeBatch(1));
-    let isWritten = false;
-    files.hooks = { before: (_, what) => void (isWritten ||= what.startsWith("write")) };
+    const writes: string[] = [];
+    files.hooks = { before: (_, what) => void (what.startsWith("write") && writes.push(what)) };
     // Commit indexes need no sync, but are written once enough of them are buffered.
-    while (!isWritten) await wal.save(state(30), []);
+    while (writes.length === 0) await wal.save(state(30), []);
     await wal.save(undefined, largeBatch(31));
     expect((await readWal("/d/wal", START, { fileSystem: files.crash(() => 0) })).entries.length).toBe(60);
     await wal.close();
