@@ -17,14 +17,14 @@ export function entrySize(entry: Entry): number {
 }
 
 /**
- * Entries with at least this much data are written in two pieces, the second of which is the data itself, because
+ * By default, entries with at least this much data are written in two pieces, the second of which is the data itself:
  * copying large data into new memory takes longer than another system call.
  */
 const SEPARATE_DATA_BYTES_MIN = 32 * 1024;
 
 /** Returns the entry's data if it is to be written separately; see {@link writeEntryStart}. */
-export function separateData({ data }: Entry): Uint8Array | undefined {
-  return data !== undefined && data.length >= SEPARATE_DATA_BYTES_MIN ? data : undefined;
+export function separateData({ data }: Entry, bytesMin = SEPARATE_DATA_BYTES_MIN): Uint8Array | undefined {
+  return data !== undefined && data.length >= bytesMin ? data : undefined;
 }
 
 /** Writes an entry up to, but not including, its data bytes. Returns the offset for the data. */

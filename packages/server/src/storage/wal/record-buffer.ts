@@ -12,7 +12,7 @@
  * turns out shorter (1 case in 16), it moves the data to close the gap.
  */
 import { crc32c } from "../../lib/crc32c.ts";
-import { entrySize, writeEntry, writeEntryStart } from "../../pb/entry-writer.ts";
+import { entrySize, separateData, writeEntry, writeEntryStart } from "../../pb/entry-writer.ts";
 import type { Entry, HardState } from "../../pb/raftpb.ts";
 import { varintLength, writeInt64, writeVarint } from "../../pb/varint.ts";
 
@@ -156,7 +156,7 @@ export class RecordBuffer {
 
   entry(entry: Entry, previousCrc: number): number {
     const dataBytes = entrySize(entry);
-    const separate = entry.data && entry.data.length >= SEPARATE_BYTES_MIN ? entry.data : undefined;
+    const separate = separateData(entry, SEPARATE_BYTES_MIN);
     const start = this.#dataStart(dataBytes, separate?.length);
     const end = (separate ? writeEntryStart : writeEntry)(this.#bytes, entry, start);
     return this.#frame(RecordType.entry, start, end - start, previousCrc, separate);
