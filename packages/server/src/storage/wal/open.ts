@@ -51,7 +51,7 @@ export async function createWal(dir: string, metadata: Uint8Array, options: WalO
   const created = await files.open(path.join(temporary, first.name), "create", 0o600);
   try {
     await created.truncate(options.segmentBytes ?? SEGMENT_BYTES);
-    await header.writeWith((pieces, at) => created.writePieces(pieces, at), 0);
+    await writeFully(created, Buffer.concat(header.pieces()), header.length, 0);
     if (!options.unsafeNoFsync) await created.sync();
   } finally {
     await created.close();
