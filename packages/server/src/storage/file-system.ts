@@ -83,8 +83,8 @@ class SystemFile implements OpenFile {
   async writeDurably(pieces: readonly Uint8Array[], position: number): Promise<number> {
     this.#syncingFd ??= reopenSyncing(this.#fd);
     const { bytesWritten } = await writev(this.#syncingFd ?? this.#fd, pieces, position);
-    // Node reports a short write instead of an error that follows a successful part. If a sync has failed, the first
-    // descriptor still reports that.
+    // If a write fails after some bytes, Node returns their count and drops the error. If that error came from the
+    // sync, fdatasync on the first descriptor reports it again.
     const isShort = bytesWritten < pieces.reduce((sum, piece) => sum + piece.length, 0);
     if (this.#syncingFd === undefined || isShort) await this.datasync();
     return bytesWritten;
@@ -117,9 +117,7 @@ class SystemFile implements OpenFile {
   }
 
   async close(): Promise<void> {
-    const syncingFd = this.#syncingFd;
-    this.#syncingFd = undefined;
-    await Promise.all([close(this.#fd), syncingFd === undefined ? undefined : close(syncingFd)]);
+    await Promise.all([close(this.#fd), this.#syncingFd === undefined ? undefined : close(this.#syncingFd)]);
   }
 }
 

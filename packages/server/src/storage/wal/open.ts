@@ -128,6 +128,7 @@ async function scan(segments: readonly SegmentFile[], start: WalStart, tolerateT
         if (index !== undefined && index < start.index) {
           lastIndex = index;
           termAtStart = undefined;
+          // Setting the length is slow even if it does not change.
           if (entries.length > 0) entries.length = 0;
           break;
         }
