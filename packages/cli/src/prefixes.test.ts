@@ -38,3 +38,24 @@ test("PrefixSums returns only the heaviest prefixes, however many there are", ()
 test("PrefixSums respects depth and separator", () => {
   expect(sumsOf(["a:b:1", "a:c:1", "d:1"], { separator: ":", depth: 1 })).toEqual(["(all keys) 3", "  a: 2", "  d: 1"]);
 });
+
+test("PrefixSums handles keys with hundreds of thousands of separators", () => {
+  const deep = "/a".repeat(300_000);
+  expect(sumsOf([`${deep}/x/1`, `${deep}/y/1`, "/b"]).map((line) => line.replace(deep, "DEEP"))).toEqual([
+    "(all keys) 3",
+    "  DEEP/ 2",
+    "    DEEP/x/ 1",
+    "    DEEP/y/ 1",
+  ]);
+});
+
+test("PrefixSums counts the keys of each prefix at which keys branch or end", () => {
+  const keys = Array.from({ length: 400 }, (_, i) => ((i * 7919) % 2187).toString(3).replaceAll("0", "/"));
+  const prefixes = new Set(keys.flatMap((key) => [...key.matchAll(/(?<=.)\//g)].map((m) => key.slice(0, m.index + 1))));
+  const count = (prefix: string) => keys.filter((key) => key.startsWith(prefix)).length;
+  const expected = [...prefixes]
+    .filter((p) => ![...prefixes].some((q) => q !== p && q.startsWith(p) && count(q) === count(p)))
+    .map((prefix) => `${prefix} ${count(prefix)}`);
+  const listed = sumsOf(keys, { top: 10_000 }).slice(1);
+  expect(listed.map((line) => line.trim()).sort()).toEqual(expected.sort());
+});

@@ -33,11 +33,12 @@ export interface PrefixOptions {
 
 /**
  * Sums amounts by prefix. Keys must be added in byte order, so a prefix's sums are final once a key no longer starts
- * with it. Only the heaviest completed prefixes are kept, so memory does not depend on the number of prefixes.
+ * with it. Only the heaviest completed prefixes are kept, so memory does not depend on the number of prefixes. Only a
+ * prefix at which keys branch or end gets a node, so a key costs time in proportion to its length, however deep it is.
  */
 export class PrefixSums {
   readonly #options: PrefixOptions;
-  /** The prefixes of the last key, shortest first. */
+  /** The root, then the prefixes of the last key that have a node, shortest first. */
   readonly #path: PrefixNode[];
   #kept: PrefixNode[] = [];
 
@@ -48,49 +49,59 @@ export class PrefixSums {
   }
 
   add(key: Uint8Array, ...amounts: readonly number[]): void {
-    const { separator, depth } = this.#options;
-    let last = this.#path.at(-1) as PrefixNode;
-    while (this.#path.length > 1 && !startsWith(key, last.prefix)) last = this.#close();
-    while (this.#path.length <= depth) {
+    const { separator, depth, root } = this.#options;
+    const bytes = Buffer.from(key.buffer, key.byteOffset, key.length);
+    const common = commonLength(key, this.#last.prefix);
+    // Lengths of the key's longest prefix, and of the longest one that it shares with the last key.
+    let longest = root?.length ?? 0;
+    let shared = longest;
+    for (let level = 0; level < depth; level++) {
       // Ignore a separator at the start of the key.
-      const at = Buffer.from(key.buffer, key.byteOffset, key.length).indexOf(separator, last.prefix.length || 1);
+      const at = bytes.indexOf(separator, longest || 1);
       if (at < 0) break;
-      last = newNode(Uint8Array.from(key.subarray(0, at + separator.length)), amounts.length);
-      this.#path.push(last);
+      longest = at + separator.length;
+      if (longest <= common) shared = longest;
     }
-    addTo(last.sums, amounts);
+    this.#closeBeyond(shared);
+    if (longest > shared) this.#path.push(newNode(new Uint8Array(key.subarray(0, longest)), amounts.length));
+    addTo(this.#last.sums, amounts);
   }
 
   /** Returns the sums of all keys, then the heaviest prefixes as a tree in preorder, heavier ones first. */
   finish(): readonly PrefixSum[] {
-    while (this.#path.length > 1) this.#close();
+    const root = this.#path[0] as PrefixNode;
+    this.#closeBeyond(root.prefix.length);
     this.#prune();
-    const rest = this.#kept.toSorted((a, b) => weight(b) - weight(a));
+    const children = childrenOf(root, this.#kept);
     const list: PrefixSum[] = [];
-    const visit = (node: PrefixNode, level: number): void => {
+    const pending = [{ node: root, level: 0 }];
+    for (let next = pending.pop(); next; next = pending.pop()) {
+      const { node, level } = next;
       list.push({ prefix: node.prefix, level, sums: node.sums });
-      for (let next = take(node); next; next = take(node)) visit(next, level + 1);
-    };
-    // Removes and returns the heaviest remaining prefix below `node`. It is a direct child of `node`, because any
-    // prefix between the two would be heavier.
-    const take = (node: PrefixNode): PrefixNode | undefined => {
-      const at = rest.findIndex(({ prefix }) => startsWith(prefix, node.prefix));
-      return at < 0 ? undefined : rest.splice(at, 1)[0];
-    };
-    visit(this.#path[0] as PrefixNode, 0);
+      const heaviestFirst = (children.get(node) ?? []).sort((a, b) => weight(b) - weight(a));
+      for (const child of heaviestFirst.reverse()) pending.push({ node: child, level: level + 1 });
+    }
     return list;
   }
 
-  /** Completes the longest prefix of the last key, and returns the next shorter one. */
-  #close(): PrefixNode {
-    const closed = this.#path.pop() as PrefixNode;
-    const parent = this.#path.at(-1) as PrefixNode;
-    addTo(parent.sums, closed.sums);
-    parent.childWeightMax = Math.max(parent.childWeightMax, weight(closed));
-    // Omit this prefix if a longer one has the same keys.
-    if (closed.childWeightMax < weight(closed)) this.#kept.push(closed);
-    if (this.#kept.length > 2 * this.#options.top + 100) this.#prune();
-    return parent;
+  get #last(): PrefixNode {
+    return this.#path.at(-1) as PrefixNode;
+  }
+
+  /** Completes the prefixes of the last key that are longer than `length`, which must be the length of one of them. */
+  #closeBeyond(length: number): void {
+    while (this.#last.prefix.length > length) {
+      const closed = this.#path.pop() as PrefixNode;
+      if (this.#last.prefix.length < length) {
+        this.#path.push(newNode(new Uint8Array(closed.prefix.subarray(0, length)), closed.sums.length));
+      }
+      const parent = this.#last;
+      addTo(parent.sums, closed.sums);
+      parent.childWeightMax = Math.max(parent.childWeightMax, weight(closed));
+      // Omit this prefix if a longer one has the same keys.
+      if (closed.childWeightMax < weight(closed)) this.#kept.push(closed);
+      if (this.#kept.length > 2 * this.#options.top + 10) this.#prune();
+    }
   }
 
   #prune(): void {
@@ -110,9 +121,24 @@ function addTo(sums: number[], amounts: readonly number[]): void {
   for (let i = 0; i < amounts.length; i++) sums[i] = (sums[i] as number) + (amounts[i] as number);
 }
 
-function startsWith(key: Uint8Array, prefix: Uint8Array): boolean {
-  for (let i = 0; i < prefix.length; i++) if (key[i] !== prefix[i]) return false;
-  return true;
+function commonLength(a: Uint8Array, b: Uint8Array): number {
+  let length = 0;
+  while (length < b.length && a[length] === b[length]) length++;
+  return length;
+}
+
+/** Assigns each node to the longest other one that it starts with. Children are in byte order. */
+function childrenOf(root: PrefixNode, nodes: readonly PrefixNode[]): Map<PrefixNode, PrefixNode[]> {
+  const children = new Map<PrefixNode, PrefixNode[]>([[root, []]]);
+  const ancestors: PrefixNode[] = [];
+  for (const node of nodes.toSorted((a, b) => Buffer.compare(a.prefix, b.prefix))) {
+    const common = commonLength(node.prefix, (ancestors.at(-1) ?? root).prefix);
+    while ((ancestors.at(-1)?.prefix.length ?? 0) > common) ancestors.pop();
+    children.get(ancestors.at(-1) ?? root)?.push(node);
+    children.set(node, []);
+    ancestors.push(node);
+  }
+  return children;
 }
 
 /** The flags that {@link prefixSums} reads. */
@@ -138,7 +164,9 @@ export const keyText = (key: Uint8Array): string => quote(key).slice(1, -1);
  * last.
  */
 export function alignColumns(rows: readonly (readonly string[])[]): string {
-  const widths = (rows[0] ?? []).map((_, column) => Math.max(...rows.map((row) => (row[column] ?? "").length)));
+  const widths = (rows[0] ?? []).map((_, column) =>
+    rows.reduce((width, row) => Math.max(width, (row[column] ?? "").length), 0),
+  );
   return rows
     .map((row) => `${row.map((cell, i) => (i === row.length - 1 ? cell : cell.padStart(widths[i] ?? 0))).join("  ")}\n`)
     .join("");
