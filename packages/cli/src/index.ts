@@ -49,4 +49,5 @@ export {
   terminalOptions,
   wrap,
 } from "./terminal-help.ts";
+export { terminalJson, terminalText } from "./terminal-text.ts";
 export { sortedByName, usageText } from "./usage.ts";

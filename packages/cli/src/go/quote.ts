@@ -29,7 +29,8 @@ export function quote(value: string | Uint8Array): string {
 /** Returns one character in single quotes, as Go's %q prints a rune. */
 export const quoteRune = (character: string): string => `'${escapeRune(character, "'")}'`;
 
-function escapeRune(character: string, delimiter: string): string {
+/** Returns one character as it stands between two `delimiter`s in Go. */
+export function escapeRune(character: string, delimiter: string): string {
   if (character === delimiter) return `\\${delimiter}`;
   const named = NAMED[character];
   if (named !== undefined) return named;

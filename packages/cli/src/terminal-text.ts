@@ -1,0 +1,30 @@
+// Makes text from users safe to print: no character of the result moves the cursor, starts an escape sequence or
+// changes the direction of the text around it.
+import { fromBytes } from "./go/bytes.ts";
+import { escapeRune } from "./go/quote.ts";
+
+/** Control characters, Unicode's line ends and direction marks, and bytes that are not UTF-8 (see go/bytes.ts). */
+export const UNSAFE_CHARACTERS = /[\p{Cc}\p{Cs}\p{Bidi_Control}\u2028\u2029]/gu;
+
+export interface TerminalTextOptions {
+  /** Keeps tabs and line ends (LF and CRLF), for text that may span lines. */
+  readonly keepsLines?: boolean;
+}
+
+/**
+ * Replaces unsafe characters with Go's escapes, such as `\n` and `\x1b`. Keeps quotes and backslashes, so a second
+ * call changes nothing.
+ */
+export function terminalText(value: string | Uint8Array, { keepsLines = false }: TerminalTextOptions = {}): string {
+  const text = typeof value === "string" ? value : fromBytes(value);
+  return text.replace(UNSAFE_CHARACTERS, (character: string, at: number) => {
+    const isLayout = character === "\n" || character === "\t" || (character === "\r" && text[at + 1] === "\n");
+    return keepsLines && isLayout ? character : escapeRune(character, '"');
+  });
+}
+
+/** Escapes the unsafe characters that JSON allows in strings. The result parses to the same value. */
+export const terminalJson = (json: string): string =>
+  json.replace(UNSAFE_CHARACTERS, (character) =>
+    character < " " ? character : `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
+  );
