@@ -16,6 +16,8 @@ const STORES = ["server/src/mvcc", "server/src/lease", "server/src/auth", "serve
  */
 const MAY_IMPORT = {
   "client/src/wire": [],
+  "client/src/text": [],
+  "client/src/net": ["client/src/text"],
   "client/src/concurrency": ["client/src", "client/src/wire"],
   "client/src": ["client/src/wire", "client/src/concurrency"],
   // Go's formats and error texts, which the server and the tools have in common.
@@ -72,6 +74,9 @@ const MAY_IMPORT = {
   "server/src": "all of server/src",
 };
 
+/** Modules that every module may import, except these two themselves and raft. */
+const EVERYWHERE = ["client/src/text", "client/src/net"];
+
 /** Small modules without an index.ts, whose files may be imported directly. */
 const WITHOUT_INDEX = new Set(["cli/src/go", "server/src/lib", "server/src/pb", "server/src/api/http"]);
 
@@ -125,7 +130,8 @@ for (const name of fs.readdirSync(packages)) {
         typeof allowed === "string"
           ? target.startsWith(path.join(packages, "server/src")) || targetModule.startsWith("client/src")
           : allowed.includes(targetModule);
-      if (!ok) problems.push(`${where}: ${module} must not import ${targetModule}`);
+      const isCommon = EVERYWHERE.includes(targetModule) && ![...EVERYWHERE, "server/src/raft"].includes(module);
+      if (!ok && !isCommon) problems.push(`${where}: ${module} must not import ${targetModule}`);
       else if (!WITHOUT_INDEX.has(targetModule) && path.basename(target) !== "index.ts" && !isTest) {
         problems.push(`${where}: import ${targetModule} through its index.ts`);
       }

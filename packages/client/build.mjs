@@ -15,7 +15,12 @@ const { status } = spawnSync(process.execPath, [tsc, "-p", "tsconfig.build.json"
 if (status !== 0) process.exit(1);
 
 const build = await rolldown({
-  input: { index: "src/index.ts", "wire/index": "src/wire/index.ts" },
+  input: {
+    index: "src/index.ts",
+    "wire/index": "src/wire/index.ts",
+    "net/index": "src/net/index.ts",
+    "text/index": "src/text/index.ts",
+  },
   cwd: root,
   platform: "node",
   // Loaded only for gRPC's own diagnostics, which the library does not use.

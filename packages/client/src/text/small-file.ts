@@ -1,0 +1,33 @@
+import { closeSync, fstatSync, openSync, readSync } from "node:fs";
+
+/** The file is larger than its reader accepts. */
+export class FileTooLargeError extends Error {
+  override readonly name = "FileTooLargeError";
+
+  constructor(bytesMax: number) {
+    super(`larger than the limit of ${bytesMax % 2 ** 20 === 0 ? `${bytesMax / 2 ** 20} MiB` : `${bytesMax} bytes`}`);
+  }
+}
+
+const PIPE_READ_BYTES = 4096;
+
+/**
+ * Reads a whole file, pipe or device, but never more than `bytesMax` and one byte.
+ * @throws FileTooLargeError, or the error of `node:fs`
+ */
+export function readSmallFile(path: string, bytesMax: number): Buffer {
+  const fd = openSync(path, "r");
+  try {
+    let buffer = Buffer.allocUnsafe(Math.min(fstatSync(fd).size || PIPE_READ_BYTES, bytesMax) + 1);
+    let length = 0;
+    for (;;) {
+      const count = readSync(fd, buffer, length, buffer.length - length, null);
+      if (count === 0) return buffer.subarray(0, length);
+      length += count;
+      if (length > bytesMax) throw new FileTooLargeError(bytesMax);
+      if (length === buffer.length) buffer = Buffer.concat([buffer], Math.min(2 * length, bytesMax + 1));
+    }
+  } finally {
+    closeSync(fd);
+  }
+}
