@@ -37,6 +37,7 @@ import type {
   BackendOptions,
   BackendSnapshot,
   BackendTxn,
+  Defragmented,
   RowSpace,
   ScanOptions,
   ScanVisitor,
@@ -104,7 +105,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   #closing: Promise<void> | undefined;
   #isClosed = false;
   #sizes: FileSizes;
-  #defragmenting: Promise<void> | undefined;
+  #defragmenting: Promise<Defragmented> | undefined;
   #defragmentations = 0;
   /** Resolves when the last queued replacement of the file has succeeded or failed. */
   #replacing: Promise<void> = Promise.resolve();
@@ -347,7 +348,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
 
   // ---- defragmentation
 
-  defragment(): Promise<void> {
+  defragment(): Promise<Defragmented> {
     assert(!this.#closing, "backend.defragment after close");
     this.#defragmenting ??= this.#replace(() => defragment(this, this.#options, ++this.#defragmentations)).finally(
       () => {
@@ -494,12 +495,12 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
 
 /** Opens the backend, creating file and tables if needed; removes the files of an interrupted defragmentation. */
 export async function openBackend(options: BackendOptions): Promise<Backend> {
+  verifyBackendFile(options.path);
   const folder = path.dirname(options.path);
   const leftover = `${path.basename(options.path)}.tmp`;
   for (const name of fs.readdirSync(folder)) {
     if (name.startsWith(leftover)) fs.rmSync(path.join(folder, name), { recursive: true, force: true });
   }
-  verifyBackendFile(options.path);
   createDatabaseAtomically(options.path);
   prepareEnvironmentFiles(options.path);
   const settings = settingsOf(options.path, options);

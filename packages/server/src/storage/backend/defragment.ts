@@ -11,7 +11,7 @@ import type { Committer } from "./committer.ts";
 import { type DatabaseFile, openDatabaseFile, writeFailureReason } from "./database-file.ts";
 import type { Layer } from "./layer.ts";
 import { prepareEnvironmentFiles } from "./prepare.ts";
-import type { BackendOptions } from "./types.ts";
+import type { BackendOptions, Defragmented } from "./types.ts";
 
 /** Writes each frozen layer to the new file. */
 export class Replay {
@@ -53,10 +53,11 @@ export class Replay {
 }
 
 /** `number` distinguishes the temporary files of one process. */
-export async function defragment(backend: LmdbBackend, options: BackendOptions, number: number): Promise<void> {
+export async function defragment(backend: LmdbBackend, options: BackendOptions, number: number): Promise<Defragmented> {
   const { clock, observer } = options;
   const start = clock.monotonicMs();
   const sizes = () => ({ fileBytes: backend.sizeBytes(), inUseBytes: backend.sizeInUseBytes() });
+  const beforeBytes = backend.sizeBytes();
   const finished = logDefragmentation(backend.path, sizes(), options);
   const temporary = `${backend.path}.tmp.${number}`;
   removeEnvironmentFiles(temporary);
@@ -85,6 +86,7 @@ export async function defragment(backend: LmdbBackend, options: BackendOptions, 
   await oldClosed;
   observer?.defragmented?.(clock.monotonicMs() - start);
   finished(sizes());
+  return { beforeBytes, afterBytes: backend.sizeBytes() };
 }
 
 /** Fills the new file while commits continue. Afterwards, commits are paused and both files have the same content. */

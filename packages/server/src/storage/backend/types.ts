@@ -113,6 +113,12 @@ export interface BackendSnapshot extends BackendReader, AsyncDisposable {
   close(): void;
 }
 
+/** Sizes of the file before and after a defragmentation. */
+export interface Defragmented {
+  readonly beforeBytes: number;
+  readonly afterBytes: number;
+}
+
 export interface Backend extends BackendReader, AsyncDisposable {
   /** Path of the LMDB file. */
   readonly path: string;
@@ -143,7 +149,7 @@ export interface Backend extends BackendReader, AsyncDisposable {
    * Rewrites the file without free pages, while reads and writes continue. Crash-safe: the old file stays intact until
    * the new one is durable and replaces it. A call during a defragmentation returns that run's promise.
    */
-  defragment(): Promise<void>;
+  defragment(): Promise<Defragmented>;
   /**
    * Installs a snapshot from the leader: replaces this file with an LMDB file that `importBolt` created on the same
    * disk. Writers must have stopped; buffered writes are discarded. Reads switch to the new state in the event-loop

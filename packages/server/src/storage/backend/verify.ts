@@ -24,6 +24,8 @@ import {
   TREE_BYTES,
   VERSION,
 } from "../lmdb/format.ts";
+import { requireKnownFormat } from "../lmdb/format-version.ts";
+import { LmdbFile } from "../lmdb/walk.ts";
 import { readFully } from "../page-file.ts";
 
 /** Offset within the root record of a tree. */
@@ -120,7 +122,7 @@ function verifyLockFile(file: string): void {
   }
 }
 
-/** Throws if the file exists, is not empty, and LMDB could crash on it. */
+/** Throws if the file exists, is not empty, and LMDB could crash on it or this release does not know its format. */
 export function verifyBackendFile(file: string): void {
   verifyLockFile(`${file}-lock`);
   let fd: number;
@@ -140,6 +142,7 @@ export function verifyBackendFile(file: string): void {
     if (!first || !second) throw new Error(`backend file ${file} is not an LMDB file, or its head is damaged`);
     const newest = second.transaction > first.transaction ? second : first;
     if ((Number(newest.lastPage) + 1) * newest.pageBytes > fileBytes) walk(fd, file, newest, fileBytes);
+    requireKnownFormat(file, new LmdbFile(file, fd));
   } finally {
     fs.closeSync(fd);
   }

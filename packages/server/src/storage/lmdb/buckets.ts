@@ -3,6 +3,7 @@ import { BUCKETS } from "../backend/types.ts";
 import type { PageFile } from "../page-file.ts";
 import { copyRows, type RowCursor, type RowStore, type SizeVisitor, sortedCursor } from "../rows.ts";
 import { nameOfRow } from "../schema/names.ts";
+import { requireKnownFormat } from "./format-version.ts";
 import { LmdbFile } from "./walk.ts";
 
 const isKeyedByName = (bucket: string) => bucket === "authUsers" || bucket === "authRoles";
@@ -16,6 +17,12 @@ export class LmdbBuckets implements RowStore {
   constructor(path: string, descriptor?: number) {
     this.path = path;
     this.file = new LmdbFile(path, descriptor);
+    try {
+      requireKnownFormat(path, this.file);
+    } catch (error) {
+      this.file[Symbol.dispose]();
+      throw error;
+    }
   }
 
   get sizeBytes(): number {

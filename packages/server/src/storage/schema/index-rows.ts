@@ -83,6 +83,8 @@ export interface LiveRow {
   readonly createRevision: number;
   readonly version: number;
   readonly lease: bigint;
+  /** @deprecated Never set. */
+  readonly inline?: Uint8Array | undefined;
 }
 
 const FLAG_LEASE = 1;
@@ -246,14 +248,19 @@ export function userKeyOfLeasedKey(rowKey: Uint8Array): Uint8Array {
 // --------------------------------------------------------------------------------------------- writing in place
 
 /** Writes the row of `live` for a put. */
-export function putLiveRow(tx: BackendTxn, userKey: Uint8Array, row: LiveRow): void {
+export function putLiveRow(tx: Pick<BackendTxn, "reserve">, userKey: Uint8Array, row: LiveRow): void {
   const { bytes, keyAt, valueAt } = tx.reserve("live", userKey.length, liveRowLength(row));
   copyInto(bytes, keyAt, userKey);
   writeLiveRow(bytes, valueAt, row);
 }
 
 /** Writes the row of `past` for a superseded put. */
-export function putPastRow(tx: BackendTxn, userKey: Uint8Array, at: Revision, supersededBy: number): void {
+export function putPastRow(
+  tx: Pick<BackendTxn, "reserve"> & Pick<IndexRows, "put">,
+  userKey: Uint8Array,
+  at: Revision,
+  supersededBy: number,
+): void {
   const { length } = userKey;
   if (userKey.includes(0)) {
     tx.put("past", pastKey(userKey, at.main, at.sub), encodePastRow(supersededBy));
@@ -313,9 +320,11 @@ export function indexKeyRow(rows: IndexRows, revisionRowKey: Uint8Array, stored:
 
 /** Sorts before every other row of `past`. */
 export const INDEX_MARKER_KEY: Uint8Array = Uint8Array.of(0);
-const INDEX_FORMAT = Uint8Array.of(2);
+/** Version of the database's format, and the value of the marker; see lmdb/format-version.ts. */
+export const FORMAT_VERSION = 2;
+const INDEX_FORMAT = Uint8Array.of(FORMAT_VERSION);
 
-/** Marks the index as complete. Without the marker, or with another format, the index is rebuilt at the next start. */
+/** Marks the index as complete. Without the marker, or with an older format, the index is rebuilt at the next start. */
 export function writeIndexMarker(rows: Pick<IndexRows, "put">): void {
   rows.put("past", INDEX_MARKER_KEY, INDEX_FORMAT);
 }

@@ -12,6 +12,7 @@ import { BUCKETS, TABLES } from "../../backend/types.ts";
 import { PageSet } from "../../bolt/pages.ts";
 import { systemFiles } from "../../file-system.ts";
 import { LmdbFileError, type TreeRecord } from "../../lmdb/format.ts";
+import { laterFormatError } from "../../lmdb/format-version.ts";
 import { LmdbFile, TreeCursor } from "../../lmdb/walk.ts";
 import { hasIndexMarker } from "../../schema/index-rows.ts";
 import { nameOfRow } from "../../schema/names.ts";
@@ -37,6 +38,8 @@ export async function verifyLmdbFile(
     return undefined;
   }
   using _file = lmdb;
+  const later = laterFormatError(file, lmdb);
+  if (later) throw later;
   const check = new LmdbCheck(file, lmdb, report, onProgress);
   check.metas();
   check.pages();
