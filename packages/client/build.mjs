@@ -18,6 +18,7 @@ const build = await rolldown({
   input: {
     index: "src/index.ts",
     "wire/index": "src/wire/index.ts",
+    "concurrency/index": "src/concurrency/index.ts",
     "net/index": "src/net/index.ts",
     "text/index": "src/text/index.ts",
   },

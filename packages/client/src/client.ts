@@ -19,7 +19,7 @@ import {
   RpcError,
   statusError,
 } from "./errors.ts";
-import { Keyspace } from "./keyspace.ts";
+import { DeprecatedCalls } from "./deprecated.ts";
 import { LeaseClient } from "./lease.ts";
 import { MaintenanceClient } from "./maintenance.ts";
 import type { CallOptions, ClientOptions, ConnectOptions } from "./options.ts";
@@ -60,7 +60,7 @@ export function connect(options: ConnectOptions = {}): Promise<Client> {
 }
 
 /** A client of one cluster. */
-export class Client extends Keyspace implements AsyncDisposable {
+export class Client extends DeprecatedCalls implements AsyncDisposable {
   override readonly lease: LeaseClient = new LeaseClient(this);
   readonly cluster: ClusterClient = new ClusterClient(this);
   readonly maintenance: MaintenanceClient = new MaintenanceClient(this);
@@ -319,7 +319,7 @@ export class Client extends Keyspace implements AsyncDisposable {
     };
   }
 
-  /** Fetches a token if the client needs one; concurrent callers share one request. @internal */
+  /** Fetches a token if the client needs one; concurrent callers share one request. */
   login(): Promise<void> {
     const { token } = this.#options;
     if (token === undefined && !this.#usesPassword) return Promise.resolve();

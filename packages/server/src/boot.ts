@@ -11,17 +11,16 @@ import { EtcdError } from "@etcd-ts/client/wire";
 import { type BoundListeners, bindListeners } from "./api/index.ts";
 import { Auth } from "./auth/index.ts";
 import { type Config, electionTimeoutMs, minLeaseTtlSeconds, requestTimeoutMs } from "./config/index.ts";
+import { defaultServerConfig, EmbeddedServer, type ServerConfig } from "./deprecated.ts";
 import { type Discovered, discover, type Names, systemNames } from "./discovery/index.ts";
 import {
   ReceivedDatabases,
   bootstrap,
   checkInitially,
-  type EtcdServer,
   MemberDisk,
   MemberRemovedError,
   RAFT_INFLIGHT_MAX,
   RAFT_MESSAGE_BYTES_MAX,
-  Server,
   serverGauges,
   serverMetrics,
 } from "./etcdserver/index.ts";
@@ -78,13 +77,12 @@ export interface BootDeps {
 }
 
 export interface RunningEtcd {
-  readonly server: EtcdServer;
+  readonly server: EmbeddedServer;
   /** Resolves when everything is closed. */
   stop(): Promise<void>;
 }
 
 export interface RunningMember extends RunningEtcd {
-  readonly server: Server;
   readonly metrics: Registry;
   /** Handles the requests of other members. */
   readonly peerHandler: HttpTransport["handler"];
@@ -93,7 +91,8 @@ export interface RunningMember extends RunningEtcd {
 const RECOMMENDED_REQUEST_BYTES_MAX = 10 * 1024 * 1024;
 
 /** Starts a member without ports, for tests and for embedding with another transport. */
-export async function startMember(config: Config, deps: BootDeps): Promise<RunningMember> {
+export async function startMember(given: Config | ServerConfig, deps: BootDeps): Promise<RunningMember> {
+  const config: Config = { ...defaultServerConfig(given.dataDir), ...given };
   const { logger, clock, random } = deps;
   if (config.maxRequestBytes > RECOMMENDED_REQUEST_BYTES_MAX) {
     logger.warn("exceeded recommended request limit", {
@@ -265,7 +264,7 @@ export async function startMember(config: Config, deps: BootDeps): Promise<Runni
     });
     closers.push(() => auth.stop());
     const observer = { ...serverMetrics(metrics, cluster, config), proposed: () => pace.recordRequest() };
-    const server: Server = new Server({
+    const server: EmbeddedServer = new EmbeddedServer({
       env: { clock, logger, config, observer },
       state: { backend, store, lessor, auth, cluster },
       raft: { node, storage, disk: new MemberDisk(booted.wal, booted.snaps, config) },

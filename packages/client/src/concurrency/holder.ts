@@ -80,7 +80,9 @@ export async function* watchEvents(
   request: Init<WatchCreateRequest>,
   options: WaitOptions,
 ): AsyncGenerator<Event & Pick<WatchResponse, "header">, void, void> {
-  for await (const response of client.kv.watch(request, options)) {
+  // A client written for an earlier release has `watch` in place of `kv.watch`.
+  const watches = client.kv ?? (client as unknown as RecipeClient["kv"]);
+  for await (const response of watches.watch(request, options)) {
     for (const event of response.events) yield { ...event, header: response.header };
     throwIfCanceled(response);
   }

@@ -7,7 +7,7 @@ import { EtcdError, Lease } from "../wire/index.ts";
 import type { Holder, RecipeClient } from "./holder.ts";
 
 /** The default of etcd's client. */
-const DEFAULT_SESSION_TTL_SECONDS = 60;
+export const DEFAULT_SESSION_TTL_SECONDS = 60;
 
 /** A client that can also keep leases alive; `Client` satisfies it. */
 export interface SessionClient extends RecipeClient {

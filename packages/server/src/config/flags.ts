@@ -462,6 +462,11 @@ const experimental = section("Experimental", [
     "experimental-stop-grpc-service-on-defrag",
     "Report NOT_SERVING to gRPC health checks during a defragmentation.",
   ),
+  flag("enum", "experimental-grpc-transport", "Implementation of gRPC: native or grpc-js.", {
+    choices: ["native", "grpc-js"],
+    since: "etcd-ts",
+    withoutEffect: "the server has one implementation of gRPC",
+  }),
 ]);
 
 const unsafe = section("Unsafe", [

@@ -49,7 +49,7 @@ const modeText = (mode: number): string =>
  * Creates the directory if needed and checks that it is writable. A new one is accessible to its owner only; warns if
  * an existing one has other permissions. Rejects with the system's error.
  */
-async function touchDirectory(dir: string, logger: Logger, noSync = false): Promise<void> {
+export async function touchDirectory(dir: string, logger: Logger, noSync = false): Promise<void> {
   try {
     const { mode } = await fs.stat(dir);
     if (process.platform !== "win32" && (mode & 0o777) !== 0o700) {

@@ -13,3 +13,5 @@ export * from "./offline/index.ts";
 export * from "./snap/index.ts";
 export * from "./wal/index.ts";
 export { backendMetrics, snapMetrics, walMetrics } from "./metrics.ts";
+export * from "./deprecated.ts";
+export { summarize } from "./deprecated.ts";

@@ -101,7 +101,7 @@ export async function refuseIfInUse(target: LockTarget): Promise<void> {
   await refuseIfFilesAreLocked(target);
 }
 
-async function refuseIfFilesAreLocked(target: LockTarget): Promise<void> {
+export async function refuseIfFilesAreLocked(target: LockTarget): Promise<void> {
   const problem = await findLockedFile(target);
   if (problem !== undefined) throw new DataDirLockedError(problem);
 }

@@ -260,7 +260,7 @@ function checkKeyLength(bytes: number): void {
   if (bytes === 0 || bytes > KEY_BYTES_MAX) throw new BoltError(`invalid key length of ${bytes} bytes`);
 }
 
-class BucketWriter {
+export class BucketWriter {
   readonly #nodes: NodeWriter;
   readonly #done: (header: Buffer) => void;
   readonly #leaf = new Leaf();
@@ -281,15 +281,22 @@ class BucketWriter {
   }
 
   put(key: Uint8Array, value: Uint8Array): void {
-    this.#put(key, 0, key.length, value, 0, value.length);
+    this.putRange(key, 0, key.length, value, 0, value.length);
   }
 
   /** Puts the cursor's current row; key and value are copied. */
   putRow({ keyIn, keyAt, keyEnd, valueIn, valueAt, valueEnd }: RowCursor): void {
-    this.#put(keyIn, keyAt, keyEnd, valueIn, valueAt, valueEnd);
+    this.putRange(keyIn, keyAt, keyEnd, valueIn, valueAt, valueEnd);
   }
 
-  #put(keyIn: Uint8Array, keyAt: number, keyEnd: number, valueIn: Uint8Array, valueAt: number, valueEnd: number): void {
+  putRange(
+    keyIn: Uint8Array,
+    keyAt: number,
+    keyEnd: number,
+    valueIn: Uint8Array,
+    valueAt: number,
+    valueEnd: number,
+  ): void {
     const keyLength = keyEnd - keyAt;
     checkKeyLength(keyLength);
     if (compareRanges(this.#lastKey, 0, this.#lastKeyLength, keyIn, keyAt, keyEnd) >= 0) {

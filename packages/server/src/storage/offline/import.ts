@@ -6,6 +6,7 @@ import { openBolt } from "../bolt/reader.ts";
 import { type FileSystem, systemFiles } from "../file-system.ts";
 import { convert } from "./convert.ts";
 import { jobOf } from "./job.ts";
+import type { Store } from "./store.ts";
 import { TaskThread } from "./tasks.ts";
 
 /** Bytes written between two syncs. Syncing more at once would delay the WAL's syncs. */
@@ -15,6 +16,9 @@ export interface ImportPaths {
   readonly boltPath: string;
   /** Must not exist. The file gets this name only when it is complete and durable. */
   readonly backendPath: string;
+  readonly signal?: AbortSignal | undefined;
+  /** @deprecated Has no effect: the file is written without a memory map. */
+  readonly mapSizeBytes?: number | undefined;
 }
 
 export interface Imported {
@@ -28,14 +32,24 @@ export interface Imported {
 export async function importBolt(paths: ImportPaths, files: FileSystem = systemFiles): Promise<Imported> {
   const { boltPath, backendPath } = paths;
   assert(!(await files.exists(backendPath)), () => `importBolt: ${backendPath} exists`);
-  const temporary = `${backendPath}.tmp.load`;
   using source = openBolt(boltPath);
+  return await importStore(source, paths, files);
+}
+
+/** Writes the rows of `source` to a new backend, which replaces a file at `backendPath`. */
+export async function importStore(
+  source: Store,
+  { backendPath, signal }: Omit<ImportPaths, "boltPath">,
+  files: FileSystem = systemFiles,
+): Promise<Imported> {
+  signal?.throwIfAborted();
+  const temporary = `${backendPath}.tmp.load`;
   try {
     const { rows } = await convert(source, {
       to: "lmdb",
       path: temporary,
       // A second thread for sorting would take CPU time from requests.
-      job: { ...jobOf({ files }), hasThreads: false },
+      job: { ...jobOf({ files, signal }), hasThreads: false },
       what: "importing",
       syncIntervalBytes: SYNC_INTERVAL_BYTES,
     });
@@ -50,6 +64,8 @@ export async function importBolt(paths: ImportPaths, files: FileSystem = systemF
 }
 
 /** Runs {@link importBolt} in a thread of low priority, so that the main thread keeps serving. */
-export function importBoltInWorker(paths: ImportPaths): Promise<Imported> {
+export function importBoltInWorker({ signal, ...paths }: ImportPaths): Promise<Imported> {
+  // A signal cannot be passed to a thread.
+  if (signal) return importBolt({ ...paths, signal });
   return new TaskThread<Imported>({ kind: "import", ...paths }).result;
 }

@@ -301,7 +301,7 @@ export async function recordedSnapshots(
  * is of another kind, or if reading fails; rejects if writing fails. A torn record was never synced, so no synced data
  * is lost, unless other damage looks like a torn write (see reader.ts).
  */
-async function repairWal(dir: string, options: WalOptions): Promise<boolean> {
+export async function repairWal(dir: string, options: WalOptions): Promise<boolean> {
   const files = options.fileSystem ?? systemFiles;
   const { logger } = options;
   const segments = await listSegments(files, dir, logger);

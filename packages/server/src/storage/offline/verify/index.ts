@@ -28,6 +28,8 @@ export interface Verified {
   readonly findings: readonly Finding[];
   /** Number of further problems per file that are not in `findings`. */
   readonly omitted: ReadonlyMap<string, number>;
+  /** @deprecated Use `omitted`. */
+  readonly untold: ReadonlyMap<string, number>;
   readonly database: string;
   /** `none`: the database is missing. */
   readonly backend: BackendKind | "none";
@@ -173,6 +175,7 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
     verdict: report.verdict,
     findings: report.findings,
     omitted: report.omitted,
+    untold: report.omitted,
     database,
     backend: backend ?? "none",
     sizeBytes: content?.sizeBytes ?? size,
