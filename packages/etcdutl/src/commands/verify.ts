@@ -23,7 +23,7 @@ export const verify = () =>
       const found = await withProgress(io, (onProgress) =>
         verifyDataDir({ dataDir: flags.string("data-dir"), walDir: flags.string("wal-dir"), onProgress }),
       );
-      const { verdict, findings, omitted, hash, memberId, clusterId, ...rest } = found;
+      const { verdict, findings, omitted, untold: _, hash, memberId, clusterId, ...rest } = found;
       const colors = await openColors("auto", io.out.isTerminal, io.env);
       const tone = verdict === "clean" ? "good" : "bad";
       const hashText = hash === undefined ? "" : hash.toString(16);

@@ -356,7 +356,11 @@ describe("a flipped bit", () => {
       await fc.assert(
         fc.asyncProperty(places, async ({ file, bit }) => {
           await withFlippedBit(file, bit, async () => {
-            const { verdict, findings } = await verifyDataDir({ dataDir, walDir: "" });
+            const { verdict, findings } = await verifyDataDir({ dataDir, walDir: "" }).catch((error) => {
+              // A flipped bit may raise the format version.
+              if (error.name !== "LaterFormatError") throw error;
+              return { verdict: "refused", findings: [] };
+            });
             if (verdict !== "clean") return;
             // The marker of a complete index is damaged, so a server rebuilds the index before serving.
             if (findings.some(({ problem }) => problem === "the index is not complete")) return;
