@@ -41,6 +41,7 @@ import {
   SNAPSHOT_WRITE_TIMEOUT_MS,
   SNAPSHOTS_IN_FLIGHT_MAX,
 } from "./limits.ts";
+import { Prober } from "./probe.ts";
 import { StreamWriter } from "./stream-writer.ts";
 import type { TransportDeps } from "./types.ts";
 import { UrlPicker } from "./url-picker.ts";
@@ -455,17 +456,16 @@ export class Peer {
     const { clock, logger, observer } = this.#deps;
     const { signal } = this.#stopping;
     const fields = { "round-tripper-name": "ROUND_TRIPPER_RAFT_MESSAGE", "remote-peer-id": hexId(this.id) };
+    using prober = new Prober(clock);
     let isWarned = false;
     for await (const _tick of clock.every(PROBE_INTERVAL_MS, signal)) {
-      const startMs = clock.monotonicMs();
-      const sentAtMs = clock.nowMs();
       try {
-        const response = await request(this.#request("GET", this.picker.pick(), "/raft/probing"));
-        if (response.status !== 200) throw new Error(`unexpected http status ${response.status}`);
-        const rttMs = clock.monotonicMs() - startMs;
+        const { rttMs, sentAtMs, body } = await prober.measure(
+          this.#request("GET", this.picker.pick(), "/raft/probing"),
+        );
         observer?.roundTrip(this.id, rttMs);
         isWarned = false;
-        const remoteMs = remoteTimeMs(response.body);
+        const remoteMs = remoteTimeMs(body);
         const driftMs = remoteMs === undefined ? 0 : sentAtMs + rttMs / 2 - remoteMs;
         if (Math.abs(driftMs) > CLOCK_DRIFT_MS) {
           logger.warn("prober found high clock drift", {
