@@ -6,6 +6,7 @@ import { type Flag, flag } from "./flag.ts";
 import type { Flags } from "./flags.ts";
 import { quote } from "./go/quote.ts";
 import type { Io } from "./io.ts";
+import { terminalText } from "./terminal-text.ts";
 
 export interface Candidates {
   readonly words: readonly (readonly [word: string, description: string])[];
@@ -68,8 +69,8 @@ export function writeCandidates(io: Pick<Io, "argv" | "out">, { words, next = "d
   const hasDescriptions = io.argv[0] === "__complete";
   for (const [word, description] of words) {
     // Control characters would break the line format and could control the terminal.
-    if (!word.startsWith(typed) || /\p{Cc}/u.test(word)) continue;
-    io.out.write(hasDescriptions && description !== "" ? `${word}\t${description}\n` : `${word}\n`);
+    if (!word.startsWith(typed) || terminalText(word) !== word) continue;
+    io.out.write(hasDescriptions && description !== "" ? `${word}\t${terminalText(description)}\n` : `${word}\n`);
   }
   io.out.write(`:${next}\n`);
 }

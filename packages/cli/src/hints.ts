@@ -2,6 +2,7 @@
 import { type AnyCommand, FlagError, UnknownCommandError } from "./command.ts";
 import { editDistance } from "./edit-distance.ts";
 import { type Io, isPerson } from "./io.ts";
+import { terminalText } from "./terminal-text.ts";
 
 /** Replaces Go's error texts for malformed values with plain ones. */
 export const plainText = (message: string): string =>
@@ -17,13 +18,13 @@ export function mistakeText(error: FlagError | UnknownCommandError, program: Any
   const [, typed] = /^unknown flag: --(.+)$/.exec(message) ?? [];
   const names = [...command.options, ...command.inheritedFlags].map((flag) => flag.name());
   const near = typed === undefined ? [] : nearest(names, typed).map((name) => `--${name}`);
-  return `${plainText(message)}\n${advice(near, command)}\n`;
+  return `${terminalText(plainText(message))}\n${advice(near, command)}\n`;
 }
 
 /** Explains that a program or a group has no such command. */
 export function unknownCommandText(group: AnyCommand, typed: string): string {
   const names = group.commands.map((command) => command.name());
-  return `${group.fullName} has no command "${typed}"\n${advice(nearest(names, typed), group)}\n`;
+  return `${group.fullName} has no command "${terminalText(typed)}"\n${advice(nearest(names, typed), group)}\n`;
 }
 
 /**

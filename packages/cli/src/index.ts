@@ -25,9 +25,20 @@ export {
   parseUint64,
   saturate,
 } from "./go/strconv.ts";
-export { splitWords } from "./go/words.ts";
+export { closingQuote, splitWords } from "./go/words.ts";
 export { explainUnknownCommand, helpTopic, mistakeText, nearest, plainText } from "./hints.ts";
-export { type Child, type ChildEnd, type Input, type Io, isPerson, type Output, writeLog } from "./io.ts";
+export {
+  type Child,
+  type ChildEnd,
+  type Input,
+  type Io,
+  isPerson,
+  isTty,
+  type Output,
+  textFor,
+  writeLine,
+  writeLog,
+} from "./io.ts";
 export {
   alignColumns,
   keyText,

@@ -1,16 +1,20 @@
 // The interface between a command and its process: streams, environment, terminal, child processes and signals.
 // process-io.ts implements it; tests use their own implementation.
+import { terminalText } from "./terminal-text.ts";
 
 export interface Output {
   write(piece: string | Uint8Array): void;
   /** Whether a person reads the output. False for a terminal without a size: assume that a program reads it. */
   readonly isTerminal: boolean;
+  /** Whether it is any terminal, with or without a size. Read it with {@link isTty}. */
+  readonly isTty?: boolean;
   /** Width of the terminal. */
   readonly columns?: number | undefined;
 }
 
 export interface Input {
   readonly isTerminal: boolean;
+  /** @throws ExitError beyond the limits in limits.ts, like `lines` and `readLine` */
   readAll(): Promise<Uint8Array>;
   pieces(): AsyncIterable<Uint8Array>;
   /** Yields lines without their newline; text after the last newline is dropped. */
@@ -67,6 +71,15 @@ export interface Io {
   timestamp(): string;
 }
 
+/** Returns whether control characters in the output could act on a terminal. */
+export const isTty = (output: Output): boolean => output.isTty ?? output.isTerminal;
+
+/** Escapes users' text for a terminal, and leaves it unchanged for a pipe: for output that etcd's tools have too. */
+export const textFor = (output: Output, text: string): string => (isTty(output) ? terminalText(text) : text);
+
+/** Writes a line as {@link textFor} returns it. */
+export const writeLine = (output: Output, line: string): void => output.write(`${textFor(output, line)}\n`);
+
 /** Returns whether standard output and standard error are both terminals. */
 export const isPerson = ({ out, err }: Pick<Io, "out" | "err">): boolean => out.isTerminal && err.isTerminal;
 
@@ -86,7 +99,7 @@ export function writeLog(
     if (level === "info") return;
     const label = level === "warn" ? "Warning" : "Error";
     const reason = fields["error"] === undefined ? "" : `: ${fields["error"]}`;
-    io.err.write(`${label}: ${message}${reason}\n`);
+    io.err.write(`${label}: ${terminalText(message + reason)}\n`);
     return;
   }
   const line = { level, ts: io.timestamp(), ...(logger ? { logger } : {}), caller, msg: message, ...fields };

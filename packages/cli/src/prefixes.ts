@@ -4,6 +4,7 @@ import { type Flag, flag } from "./flag.ts";
 import type { Flags } from "./flags.ts";
 import { toBytes } from "./go/bytes.ts";
 import { quote } from "./go/quote.ts";
+import { terminalText } from "./terminal-text.ts";
 
 export interface PrefixSum {
   readonly prefix: Uint8Array;
@@ -161,9 +162,10 @@ export const keyText = (key: Uint8Array): string => quote(key).slice(1, -1);
 
 /**
  * Formats rows such as `[["KEYS", "PREFIX"], ["12", "/a/"]]` as lines. Aligns all columns to the right, except the
- * last.
+ * last. Escapes the cells for a terminal.
  */
-export function alignColumns(rows: readonly (readonly string[])[]): string {
+export function alignColumns(cells: readonly (readonly string[])[]): string {
+  const rows = cells.map((row) => row.map((cell) => terminalText(cell)));
   const widths = (rows[0] ?? []).map((_, column) =>
     rows.reduce((width, row) => Math.max(width, (row[column] ?? "").length), 0),
   );

@@ -6,6 +6,8 @@ import tty from "node:tty";
 import { fileURLToPath } from "node:url";
 import { fromBytes, toBytes } from "./go/bytes.ts";
 import type { Child, ChildEnd, Input, Io, Output } from "./io.ts";
+import { ANSWER_BYTES_MAX, INPUT_BYTES_MAX } from "./limits.ts";
+import { inputLines, inputTooLong } from "./lines.ts";
 import { openScreen } from "./screen.ts";
 
 export function processIo(argv: readonly string[]): Io {
@@ -59,6 +61,9 @@ function output(fd: 1 | 2): Output {
   return {
     get isTerminal() {
       return hasScreen(fd);
+    },
+    get isTty() {
+      return tty.isatty(fd);
     },
     get columns() {
       return columnsOf(fd) || undefined;
@@ -117,29 +122,25 @@ const input: Input = {
   },
   readAll() {
     const chunks: Uint8Array[] = [];
-    for (;;) {
-      const chunk = new Uint8Array(64 * 1024);
+    const chunk = new Uint8Array(64 * 1024);
+    for (let total = 0; ; ) {
       const length = readSome(chunk, chunk.length);
+      total += length;
+      if (total > INPUT_BYTES_MAX) throw inputTooLong("standard input", INPUT_BYTES_MAX);
       if (length === 0) return Promise.resolve(Buffer.concat(chunks));
-      chunks.push(chunk.subarray(0, length));
+      chunks.push(new Uint8Array(chunk.subarray(0, length)));
     }
   },
   pieces: () => process.stdin as AsyncIterable<Uint8Array>,
-  async *lines() {
-    let rest: Uint8Array = new Uint8Array(0);
-    for await (const chunk of input.pieces()) {
-      rest = Buffer.concat([rest, chunk]);
-      for (let end = rest.indexOf(10); end >= 0; end = rest.indexOf(10)) {
-        yield fromBytes(rest.subarray(0, end));
-        rest = rest.subarray(end + 1);
-      }
-    }
-  },
+  lines: () => inputLines(input.pieces()),
   readLine(isSecret) {
     if (isSecret && tty.isatty(0)) return readHidden();
     const bytes: number[] = [];
     const one = new Uint8Array(1);
-    while (readSome(one, 1) === 1 && one[0] !== 10) bytes.push(one[0] as number);
+    while (readSome(one, 1) === 1 && one[0] !== 10) {
+      if (bytes.push(one[0] as number) > ANSWER_BYTES_MAX)
+        throw inputTooLong("the line on standard input", ANSWER_BYTES_MAX);
+    }
     if (bytes.at(-1) === 13) bytes.pop();
     return Promise.resolve(fromBytes(Uint8Array.from(bytes)));
   },

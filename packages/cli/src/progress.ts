@@ -1,5 +1,6 @@
 // Progress of long operations: a spinner with a line of text on standard error, only on terminals.
 import type { Io } from "./io.ts";
+import { terminalText } from "./terminal-text.ts";
 
 export interface Progress {
   update(text: string): void;
@@ -26,12 +27,12 @@ export async function startProgress(io: Pick<Io, "err" | "env">, text: string): 
   const { default: ora } = await import("ora");
   const color = io.env["NO_COLOR"] ? {} : ({ color: "cyan" } as const);
   // Standard input may contain data that the command is about to read.
-  const spinner = ora({ text, stream: process.stderr, discardStdin: false, ...color });
+  const spinner = ora({ text: terminalText(text), stream: process.stderr, discardStdin: false, ...color });
   const start = performance.now();
   const show = setTimeout(() => spinner.start(), SHOW_AFTER_MS);
   return {
     update(next) {
-      spinner.text = next;
+      spinner.text = terminalText(next);
       // During synchronous work, the timers of the spinner do not fire.
       if (spinner.isSpinning) spinner.render();
       else if (performance.now() - start >= SHOW_AFTER_MS) spinner.start();

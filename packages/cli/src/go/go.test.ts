@@ -168,3 +168,9 @@ test.each([
   ["an overlong sequence", "c080", "\udcc0\udc80"],
   ["an encoded surrogate", "eda080f09f9880", "\udced\udca0\udc80😀"],
 ])("fromBytes() keeps %s", (_, hex, text) => expect(fromBytes(Buffer.from(hex, "hex"))).toBe(text));
+
+test("splitWords() handles long words and many quotes that are not closed", () => {
+  const long = "x".repeat(5_000_000);
+  expect(splitWords(`put k "${long}"`)).toEqual(["put", "k", long]);
+  expect(splitWords(`"${' \\"'.repeat(200_000)}`)).toHaveLength(200_000);
+});

@@ -50,36 +50,30 @@ export const quoteList = (values: readonly string[]): string => `[${values.map((
  * for a malformed escape, which strconv.Unquote rejects. `inside` excludes the surrounding quotes.
  */
 export function unquoteInside(inside: string): string | undefined {
-  let out = "";
-  for (let i = 0; i < inside.length; i++) {
-    const c = inside[i] as string;
-    if (c === "\n" || c === '"') return undefined;
-    if (c !== "\\") {
-      out += c;
-      continue;
-    }
-    const kind = inside[++i];
-    if (kind === undefined) return undefined;
-    const simple = kind === '"' ? kind : Object.keys(NAMED).find((character) => NAMED[character] === c + kind);
-    if (simple !== undefined) {
-      out += simple;
-      continue;
-    }
-    const digits = kind === "x" ? 2 : kind === "u" ? 4 : kind === "U" ? 8 : /[0-7]/.test(kind) ? 3 : 0;
-    const start = digits === 3 ? i : i + 1;
-    const text = inside.slice(start, start + digits);
-    const valid = digits === 3 ? /^[0-7]{3}$/ : new RegExp(`^[0-9a-fA-F]{${digits}}$`);
-    if (digits === 0 || !valid.test(text)) return undefined;
-    const value = Number.parseInt(text, digits === 3 ? 8 : 16);
-    i = start + digits - 1;
-    if (digits === 2 || digits === 3) {
-      if (value > 0xff) return undefined;
-      out += value < 0x80 ? String.fromCharCode(value) : String.fromCharCode(0xdc00 + value);
-    } else {
-      if (value > 0x10ffff || (value >= 0xd800 && value < 0xe000)) return undefined;
-      out += String.fromCodePoint(value);
-    }
+  const bytes = Buffer.allocUnsafe(Buffer.byteLength(inside));
+  let length = 0;
+  const append = (text: string): void => {
+    const encoded = toBytes(text);
+    bytes.set(encoded, length);
+    length += encoded.length;
+  };
+  let from = 0;
+  for (const { 0: found, index } of inside.matchAll(ESCAPE_OR_END)) {
+    if (index > from) append(inside.slice(from, index));
+    from = index + found.length;
+    const kind = found[1] ?? "";
+    const isOctal = found.length === 4 && kind !== "x";
+    const value = UNESCAPED.get(found) ?? Number.parseInt(found.slice(isOctal ? 1 : 2), isOctal ? 8 : 16);
+    if (kind !== "u" && kind !== "U" && value <= 0xff) bytes[length++] = value;
+    else if (isOctal || !(value <= 0x10ffff) || (value >= 0xd800 && value < 0xe000)) return undefined;
+    else append(String.fromCodePoint(value));
   }
-  // Combine single bytes ("\xc3\xa9") that form a valid UTF-8 sequence into their character.
-  return fromBytes(toBytes(out));
+  append(inside.slice(from));
+  return fromBytes(bytes.subarray(0, length));
 }
+
+/** Matches an escape, a backslash that starts none, or a character that ends a string. */
+const ESCAPE_OR_END = /\\(?:[abfnrtv\\"]|x[\da-fA-F]{2}|u[\da-fA-F]{4}|U[\da-fA-F]{8}|[0-7]{3})?|["\n]/g;
+const UNESCAPED: ReadonlyMap<string, number> = new Map(
+  Object.entries({ ...NAMED, '"': '\\"' }).map(([character, escaped]) => [escaped, character.charCodeAt(0)]),
+);

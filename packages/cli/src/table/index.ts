@@ -1,6 +1,6 @@
 // Draws tables in the layout of etcd's tools with cli-table3. Wraps text itself, because cli-table3 splits words.
 import Table from "cli-table3";
-import { type Colors, noColors, wrap } from "../index.ts";
+import { type Colors, noColors, terminalText, wrap } from "../index.ts";
 
 export interface Rows {
   readonly header: readonly string[];
@@ -13,9 +13,13 @@ export interface TableOptions {
   readonly colors?: Colors;
   /** Width of the terminal. If the table is wider, each row is printed as a block with one line per cell. */
   readonly columns?: number | undefined;
+  /** Whether to escape the cells for a terminal; by default, if `columns` is set. */
+  readonly isTty?: boolean;
 }
 
 const CELL_COLUMNS_MAX = 30;
+/** The search for the best line breaks takes quadratic time, so a cell with more words stays on one line. */
+const WRAPPED_WORDS_MAX = 200;
 
 const chars = {
   top: "-",
@@ -36,7 +40,9 @@ const chars = {
 };
 
 /** Returns the whole table, ending with a newline. */
-export function renderTable(table: Rows, { colors = noColors, columns }: TableOptions = {}): string {
+export function renderTable(given: Rows, options: TableOptions = {}): string {
+  const { colors = noColors, columns, isTty = columns !== undefined } = options;
+  const table = isTty ? { ...given, rows: given.rows.map((row) => row.map((cell) => terminalText(cell))) } : given;
   const text = drawTable(table, colors);
   const isTooWide = columns !== undefined && text.indexOf("\n") > columns && table.rows.length > 0;
   return isTooWide ? blocks(table, columns, colors) : text;
@@ -90,6 +96,7 @@ function drawTable({ header, rows, toneOf }: Rows, colors: Colors): string {
 export function wrapCell(text: string): readonly string[] {
   if (text.length <= CELL_COLUMNS_MAX) return [text];
   const words = text.split(" ");
+  if (words.length > WRAPPED_WORDS_MAX) return [text];
   const limit = Math.max(CELL_COLUMNS_MAX, ...words.map((word) => word.length));
   const width = (from: number, to: number): number => words.slice(from, to).join(" ").length;
   // best[i]: the lowest cost of the lines from word i on, and the first word of the next line.

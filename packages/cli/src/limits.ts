@@ -1,0 +1,8 @@
+// Limits on standard input; docs/limits.md lists them.
+
+/** A line of `txn` or `watch -i`. */
+export const INPUT_LINE_BYTES_MAX = 16 * 2 ** 20;
+/** A password or an answer, which is read byte by byte. */
+export const ANSWER_BYTES_MAX = 64 * 2 ** 10;
+/** Input that is read as a whole, such as the value of `put`. */
+export const INPUT_BYTES_MAX = 256 * 2 ** 20;
