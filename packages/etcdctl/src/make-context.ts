@@ -6,15 +6,12 @@ import { logAttempt } from "./attempt-log.ts";
 import type { CallClient, CommandContext, Connected, ConnectOptions } from "./context.ts";
 import { exitWith, isTimeout } from "./errors.ts";
 import { BAD_CONNECTION } from "./exit.ts";
+import { askPassword, type Credentials, credentials, credentialsFromFlags } from "./passwords.ts";
 import { openPrinter, type Printer } from "./print/printer.ts";
 import {
   applyEnvironment,
-  askPassword,
-  type Credentials,
-  credentials,
   endpointsFromFlags,
   messageLimits,
-  passwordFromFile,
   tlsFilesFromFlags,
   tlsOptions,
   writeSettings,
@@ -59,11 +56,9 @@ export function makeContext(
   };
 
   /** Gets the credentials. Called once, regardless of the number of clients. */
-  const askLogin = async (): Promise<Credentials | undefined> => {
-    const file = flags.string("password-file");
-    const password = file === "" ? flags.string("password") : await passwordFromFile(file);
-    return credentials(flags.string("user"), password, () => askPassword(io, "Password: "));
-  };
+  const askLogin = (): Promise<Credentials | undefined> =>
+    // etcdctl prompts on standard output, where it would end up in the file of a command such as export.
+    credentialsFromFlags(flags, command.isExtra ? { ...io, out: io.err } : io);
 
   /** Why the quick client failed to connect. */
   let dialError: string | undefined;

@@ -6,7 +6,8 @@ import { Flags, type Io } from "@etcd-ts/cli";
 import { afterAll, expect, test } from "vitest";
 import { discoverEndpoints } from "./discovery.ts";
 import { etcdctl as etcdctlProgram } from "./program.ts";
-import { applyEnvironment, credentials, passwordFromFile } from "./settings.ts";
+import { credentials, passwordFromFile } from "./passwords.ts";
+import { applyEnvironment } from "./settings.ts";
 import { etcdctl } from "./testing/harness.ts";
 import { readTlsFiles } from "./tls.ts";
 

@@ -3,7 +3,6 @@
 // files' contents.
 
 import {
-  BAD_ARGS,
   badArgs,
   ERROR,
   ExitError,
@@ -11,9 +10,9 @@ import {
   type Flags,
   type Io,
   nearest,
+  terminalText,
   writeLog,
 } from "@etcd-ts/cli";
-import { errnoText } from "@etcd-ts/cli/go/errno";
 import type { ClientOptions, TlsOptions } from "@etcd-ts/client";
 import { BAD_CONNECTION } from "./exit.ts";
 
@@ -56,7 +55,7 @@ export function applyEnvironment(flags: Flags, globalNames: readonly string[], i
     }
     if (io.err.isTerminal) {
       const [near] = nearest(globalNames, flagName(key));
-      io.err.write(`Warning: ${key} has no effect${near ? `; did you mean ${envName(near)}?` : ""}\n`);
+      io.err.write(`Warning: ${terminalText(key)} has no effect${near ? `; did you mean ${envName(near)}?` : ""}\n`);
       continue;
     }
     writeLog(io, "warn", "flags/flag.go:93", "unrecognized environment variable", {
@@ -68,32 +67,6 @@ export function applyEnvironment(flags: Flags, globalNames: readonly string[], i
 /** For --debug: writes every global flag as an environment variable. */
 export function writeSettings(flags: Flags, globalNames: readonly string[], io: Io): void {
   for (const name of globalNames.toSorted()) io.err.write(`${envName(name)}=${flags.text(name)}\n`);
-}
-
-/** Prompts for a password on the terminal, or reads a line from standard input. */
-export async function askPassword(io: Io, prompt: string): Promise<string> {
-  io.out.write(prompt);
-  const line = await io.input.readLine(true);
-  io.out.write("\n");
-  return line;
-}
-
-export interface Credentials {
-  readonly username: string;
-  readonly password: string;
-}
-
-/** Splits NAME[:PASSWORD]; `ask` supplies a missing password. */
-export async function credentials(
-  user: string,
-  password: string,
-  ask: () => Promise<string>,
-): Promise<Credentials | undefined> {
-  if (user === "") return undefined;
-  if (password !== "") return { username: user, password };
-  const colon = user.indexOf(":");
-  if (colon >= 0) return { username: user.slice(0, colon), password: user.slice(colon + 1) };
-  return { username: user, password: await ask() };
 }
 
 export interface TlsFiles {
@@ -149,14 +122,4 @@ export async function endpointsFromFlags(flags: Flags, io: Io): Promise<readonly
     return !isIgnored;
   });
   return kept.length > 0 ? kept : flags.list("endpoints");
-}
-
-/** Reads a password from the first line of a file. @throws ExitError 128 */
-export async function passwordFromFile(path: string): Promise<string> {
-  const { readFileSync } = await import("node:fs");
-  try {
-    return readFileSync(path, "utf8").split(/\r?\n/, 1)[0] ?? "";
-  } catch (error) {
-    throw new ExitError(BAD_ARGS, `open ${path}: ${errnoText(error)}`, { cause: error });
-  }
 }

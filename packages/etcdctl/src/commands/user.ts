@@ -1,7 +1,7 @@
-import { badArgs, type Flag, flag, type Io, onlyArgument } from "@etcd-ts/cli";
+import { badArgs, type Flag, flag, type Io, onlyArgument, textFor } from "@etcd-ts/cli";
 import { Auth } from "@etcd-ts/client/wire";
 import { type CommandContext, command } from "../context.ts";
-import { askPassword } from "../settings.ts";
+import { askPassword, readPassword } from "../passwords.ts";
 import { changeAuth } from "./auth.ts";
 
 export const user = () =>
@@ -51,7 +51,7 @@ const userGet = () =>
         printer.print("userGet", { ...response, user: name });
         return;
       }
-      context.io.out.write(`User: ${name}\n`);
+      context.io.out.write(`User: ${textFor(context.io.out, name)}\n`);
       for (const role of response.roles) {
         context.io.out.write("\n");
         printer.print("roleGet", { ...(await client.call(Auth.methods.roleGet, { role })), role });
@@ -123,10 +123,10 @@ const interactiveFlag = (): Flag =>
 
 /** Prompts for a new password twice, or reads the first word of standard input, which may be empty. */
 async function newPassword(io: Io, isInteractive: boolean, user: string): Promise<string> {
-  if (!isInteractive) return /^[ \t]*([^ \t]*)/.exec(await io.input.readLine(false))?.[1] ?? "";
-  const password = await askPassword(io, `Password of ${user}: `);
+  if (!isInteractive) return /^[ \t]*([^ \t]*)/.exec(await readPassword(io, false))?.[1] ?? "";
+  const password = await askPassword(io, `Password of ${textFor(io.out, user)}: `);
   if (password === "") throw badArgs("empty password");
-  const again = await askPassword(io, `Type password of ${user} again for confirmation: `);
+  const again = await askPassword(io, `Type password of ${textFor(io.out, user)} again for confirmation: `);
   if (again !== password) throw badArgs("given passwords are different");
   return password;
 }

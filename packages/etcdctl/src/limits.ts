@@ -1,0 +1,13 @@
+// Limits on what etcdctl reads; docs/limits.md lists them.
+
+/** One object of a JSON file. A value of 10 MiB, the largest that etcd recommends, fits even if every byte is escaped. */
+export const JSON_OBJECT_BYTES_MAX = 64 * 2 ** 20;
+/** Objects and arrays inside each other in one such object. */
+export const JSON_DEPTH_MAX = 32;
+/** Fields and array items in one such object. */
+export const JSON_FIELDS_MAX = 1_000;
+export const PASSWORD_FILE_BYTES_MAX = 2 ** 20;
+/** Nesting of a value that is compared field by field. */
+export const DIFF_DEPTH_MAX = 500;
+/** Total length of the paths of its fields, which repeat the names of their parents. */
+export const DIFF_PATH_CHARS_MAX = 16_000_000;
