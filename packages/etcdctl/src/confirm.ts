@@ -1,4 +1,4 @@
-import type { Flags, Io } from "@etcd-ts/cli";
+import { type Flags, type Io, terminalText } from "@etcd-ts/cli";
 
 /** Returns whether a person can answer a question. */
 export const canAsk = ({ input, err }: Io): boolean => input.isTerminal && err.isTerminal;
@@ -7,6 +7,6 @@ export const shouldConfirm = ({ flags, io }: { flags: Flags; io: Io }): boolean 
 
 /** Asks a question, which must end in `?`; returns true only for the answers `y` and `yes`. */
 export async function isConfirmed(io: Io, question: string): Promise<boolean> {
-  io.err.write(`${question} [y/N] `);
+  io.err.write(`${terminalText(question)} [y/N] `);
   return /^y(?:es)?$/i.test((await io.input.readLine(false)).trim());
 }

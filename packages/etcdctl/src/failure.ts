@@ -13,11 +13,14 @@ import {
   openColors,
   plainText,
   shortUsage,
+  terminalJson,
+  terminalText,
+  textFor,
   UnknownCommandError,
 } from "@etcd-ts/cli";
-import { Code, codeName } from "@etcd-ts/client/wire";
+import { codeName } from "@etcd-ts/client/wire";
 import type { Finding } from "./diagnose.ts";
-import { errorText, rpcCodeOf } from "./errors.ts";
+import { errorText, isTransient, rpcCodeOf } from "./errors.ts";
 import { helpText } from "./help.ts";
 import type { Trace } from "./make-context.ts";
 
@@ -55,12 +58,12 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
   const { command, trace, flags } = context;
   const { exitCode, isReported } = error instanceof ExitError ? error : { exitCode: ERROR, isReported: false };
   if (errorsFormat(io, flags) === "json") {
-    const finding = isConnectionError(error) ? (await findings(trace)).find((found) => found !== undefined) : undefined;
+    const finding = isTransient(error) ? (await findings(trace)).find((found) => found !== undefined) : undefined;
     const rpcCode = rpcCodeOf(error);
     const code = rpcCode === undefined ? (exitNames[exitCode] ?? "Error") : codeName(rpcCode);
     const endpoint = finding?.endpoint ?? trace.endpoint;
     const object = { code, message: errorText(error), step: finding?.step ?? trace.step, endpoint, exitCode };
-    io.err.write(`${JSON.stringify(object)}\n`);
+    io.err.write(`${terminalJson(JSON.stringify(object))}\n`);
     return exitCode;
   }
   const colors = await openColors(flags?.string("color") ?? "auto", io.err.isTerminal, io.env);
@@ -81,7 +84,8 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
     io.err.write(`\n${label} ${error.message}\n`);
     return exitCode;
   }
-  const text = errorText(error);
+  // Only the errors of commands that etcd has too stay unescaped, and only for a pipe.
+  const text = command.isExtra ? terminalText(errorText(error)) : textFor(io.err, errorText(error));
   if (!isReported) io.err.write(`${label} ${io.err.isTerminal ? plainText(text) : text}\n`);
   if (!io.err.isTerminal) return exitCode;
   const [, advice] = ADVICE.find(([part]) => text.includes(part)) ?? [];
@@ -89,7 +93,7 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
     io.err.write(`Usage: ${shortUsage(command)}\n`);
   } else if (advice !== undefined) {
     io.err.write(`  ${colors.faint(`try: ${advice}`)}\n`);
-  } else if (isConnectionError(error) && !trace.isExplained) {
+  } else if (isTransient(error) && !trace.isExplained) {
     writeFindings(io, colors, await findings(trace));
   } else if (trace.step === "authentication") {
     const hint = "auth: check --user, and the password (--password-file, ETCDCTL_PASSWORD or the prompt)";
@@ -117,8 +121,8 @@ function writeFindings(io: Io, colors: Colors, findings: readonly (Finding | und
   const first = found.find(({ step }) => step === "no leader");
   const shown = found.filter((each) => each.step !== "no leader" || each === first);
   for (const { advice, endpoint, problem, step } of shown) {
-    io.err.write(`  ${colors.name(endpoint)}: ${step}: ${problem}\n`);
-    io.err.write(`    ${colors.faint(`try: ${advice}`)}\n`);
+    io.err.write(`  ${colors.name(terminalText(endpoint))}: ${step}: ${terminalText(problem)}\n`);
+    io.err.write(`    ${colors.faint(`try: ${terminalText(advice)}`)}\n`);
   }
 }
 
@@ -129,11 +133,6 @@ function errorsFormat(io: Io, flags: Flags | undefined): string {
   const word = at < 0 ? undefined : io.argv[at];
   if (word === "--errors") return io.argv[at + 1] ?? "text";
   return word?.slice("--errors=".length) ?? io.env.ETCDCTL_ERRORS ?? "text";
-}
-
-function isConnectionError(error: unknown): boolean {
-  const code = rpcCodeOf(error);
-  return code === Code.DeadlineExceeded || code === Code.Unavailable;
 }
 
 async function findings({ target }: Trace) {

@@ -1,4 +1,4 @@
-import { ERROR, ExitError, flag, formatDuration } from "@etcd-ts/cli";
+import { ERROR, ExitError, flag, formatDuration, writeLine } from "@etcd-ts/cli";
 import { Cluster, Maintenance } from "@etcd-ts/client/wire";
 import { listAlarms } from "../alarms.ts";
 import { type CommandContext, command } from "../context.ts";
@@ -80,7 +80,7 @@ const endpointStatus = () =>
           list.push({ endpoint, status });
         } catch (error) {
           cause = error;
-          context.io.err.write(`Failed to get the status of endpoint ${endpoint} (${errorText(error)})\n`);
+          writeLine(context.io.err, `Failed to get the status of endpoint ${endpoint} (${errorText(error)})`);
         }
       }
       printer.print("endpointStatus", list);
@@ -107,7 +107,7 @@ const endpointHashKv = () =>
           list.push({ endpoint, hash: await client.call(Maintenance.methods.hashKv, request, options) });
         } catch (error) {
           cause = error;
-          context.io.err.write(`Failed to get the hash of endpoint ${endpoint} (${errorText(error)})\n`);
+          writeLine(context.io.err, `Failed to get the hash of endpoint ${endpoint} (${errorText(error)})`);
         }
       }
       printer.print("endpointHash", list);

@@ -7,6 +7,7 @@ import {
   type Output,
   ParseError,
   parseInt64,
+  closingQuote,
   quote,
   saturate,
   splitWords,
@@ -117,9 +118,9 @@ function scanQuoted(text: string): readonly [string | undefined, string] {
   const start = text.replace(/^[ \t]+/, "");
   const raw = /^`([^`]*)`/.exec(start);
   if (raw) return [raw[1], start.slice(raw[0].length)];
-  const match = /^"((?:[^"\\]|\\.)*)"/.exec(start);
-  if (!match) return [undefined, start];
-  return [unquoteInside(match[1] as string), start.slice(match[0].length)];
+  const end = start.startsWith('"') ? closingQuote(start, 0) : start.length;
+  if (end >= start.length) return [undefined, start];
+  return [unquoteInside(start.slice(1, end)), start.slice(end + 1)];
 }
 
 const requestCommands = { put, get, del };

@@ -12,6 +12,7 @@ import {
   quoteList,
   splitWords,
   writeLog,
+  writeLine,
 } from "@etcd-ts/cli";
 import type { Watcher } from "@etcd-ts/client";
 import { EventTypeInfo, type Init, type WatchCreateRequest, type WatchResponse } from "@etcd-ts/client/wire";
@@ -163,7 +164,7 @@ function show(context: CommandContext, printer: Connected["printer"], response: 
   const { io } = context;
   const { header, events, canceled, created, compactRevision } = response;
   if (canceled) {
-    io.err.write(`watch was canceled (${cancelText(response)})\n`);
+    writeLine(io.err, `watch was canceled (${cancelText(response)})`);
     if (compactRevision > 0 && io.err.isTerminal) {
       const last = compactRevision - 1;
       const missed = next === last ? `revision ${last} is` : `revisions ${next} to ${last} are`;
@@ -217,7 +218,7 @@ async function runInteractive(context: CommandContext, environment: readonly str
     following.catch((error: unknown) => {
       // A failed exec command ends the program; a broken watch does not affect the other watches.
       if (error instanceof ExitError) fail(error);
-      else if (!isOver) io.err.write(`watch was canceled (${errorText(error)})\n`);
+      else if (!isOver) writeLine(io.err, `watch was canceled (${errorText(error)})`);
     });
   };
   const readLines = async (): Promise<void> => {
@@ -225,18 +226,18 @@ async function runInteractive(context: CommandContext, environment: readonly str
       const words = splitWords(line);
       if (words === undefined) throw new ExitError(INVALID_INPUT, "invalid syntax");
       const [first, ...rest] = words;
-      if (first === undefined) io.err.write(`Invalid command: ${line} (watch and progress supported)\n`);
+      if (first === undefined) writeLine(io.err, `Invalid command: ${line} (watch and progress supported)`);
       else if (first === "progress") for (const request of progress) request();
-      else if (first !== "watch") io.err.write(`Invalid command ${line} (only support watch)\n`);
+      else if (first !== "watch") writeLine(io.err, `Invalid command ${line} (only support watch)`);
       else if (rest.length === 0 && environment.length === 0) {
-        io.err.write(`Invalid command ${line} (command type or key is not provided)\n`);
+        writeLine(io.err, `Invalid command ${line} (command type or key is not provided)`);
       } else {
         const request = watch();
         const { keys, command } = interactiveWords(request, rest, environment);
         try {
           open(createRequest(new Flags(request), keys), command);
         } catch (error) {
-          io.err.write(`Invalid command ${line} (${errorText(error)})\n`);
+          writeLine(io.err, `Invalid command ${line} (${errorText(error)})`);
         }
       }
     }

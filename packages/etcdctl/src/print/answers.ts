@@ -17,6 +17,11 @@ export interface WatchAnswer extends HeaderOnly {
 }
 
 export interface ChangedKeys {
+  /** The revision before the changes; only if something was written. */
+  readonly undoRevision?: number;
+  /** Only if the command has stopped early: keys that are left, and how many of them may have been written. */
+  readonly left?: number;
+  readonly unconfirmed?: number;
   readonly put: number;
   readonly deleted: number;
   /** Number of keys that were skipped because another client wrote them after the comparison. */
@@ -103,6 +108,12 @@ export interface PrintTarget extends PrintOptions {
   readonly hex: boolean;
   readonly colors: Colors;
   readonly errColors: Colors;
+  /** Whether standard output is a terminal, so that users' text must be escaped. */
+  readonly isTty: boolean;
+  /** Escapes a key, name or address for a terminal; unchanged for a pipe. */
+  text(text: string): string;
+  /** The same for standard error. */
+  errText(text: string): string;
   /** Width of the terminal that standard output goes to. */
   readonly columns: number | undefined;
 }

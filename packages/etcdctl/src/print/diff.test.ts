@@ -29,3 +29,16 @@ test("diff() does not compare binary values", () => {
   expect(diff(Uint8Array.of(255), Buffer.from("a"))).toBeUndefined();
   expect(lines("a\0", "b")).toBeUndefined();
 });
+
+test("diff() escapes the names of fields, and strings that look like its own marks", () => {
+  const value = Buffer.from(JSON.stringify({ "a\x1b\nb": "\0\x1b" }));
+  expect(diff(Buffer.alloc(0), value)).toEqual(['+ a\\x1b\\nb: "\\u0000\\u001b"']);
+});
+
+test.each([
+  ["nested too deeply", `${"[".repeat(100_000)}${"]".repeat(100_000)}`],
+  ["with too many long paths", JSON.stringify({ ["n".repeat(100_000)]: Array(100_000).fill(0) })],
+  ["with an open string", `["${'\\"'.repeat(200_000)}`],
+])("diff() compares JSON %s as text", (_, text) => {
+  expect(diff(Buffer.alloc(0), Buffer.from(text))).toEqual([`+ ${text}`]);
+});

@@ -1,5 +1,7 @@
 // Compares two values: JSON and Kubernetes objects by field, regardless of layout and order, and text line by line.
 import { isUtf8 } from "node:buffer";
+import { terminalText } from "@etcd-ts/cli";
+import { DIFF_DEPTH_MAX, DIFF_PATH_CHARS_MAX } from "../limits.ts";
 
 /** Maximum size of the LCS table. Beyond it, the diff lists all lines between the first and the last difference. */
 const CELLS_MAX = 4_000_000;
@@ -18,7 +20,8 @@ export function diff(
 ): readonly string[] | undefined {
   const [oldObject, nextObject] = [before, after].map((value) => (value.length === 0 ? "" : readObject(value)));
   if (oldObject !== undefined && nextObject !== undefined) {
-    return changedLines(objectLines(oldObject), objectLines(nextObject));
+    const [oldLines, nextLines] = [oldObject, nextObject].map(objectLines);
+    if (oldLines && nextLines) return changedLines(oldLines, nextLines);
   }
   const texts = [before, after].map(textOf);
   const [old, next] = texts;
@@ -39,7 +42,7 @@ function textOf(value: Uint8Array): string | undefined {
 
 const linesOf = (text: string): readonly string[] => (text === "" ? [] : text.replace(/\n$/, "").split("\n"));
 
-const objectLines = (object: unknown): readonly string[] =>
+const objectLines = (object: unknown): readonly string[] | undefined =>
   typeof object === "string" ? linesOf(object) : fieldLines(object);
 
 /** Returns one line per field if `text` is a JSON object or array. */
@@ -47,32 +50,41 @@ function fieldsOf(text: string | undefined): readonly string[] | undefined {
   if (text === "") return [];
   if (!text || !/^\s*[{[]/.test(text)) return undefined;
   try {
-    // Turn numbers into strings prefixed with NUL, so that parsing loses no digits.
-    return fieldLines(
-      JSON.parse(text.replace(/("(?:[^"\\]|\\.)*")|-?\d[\d.eE+-]*/g, (all, string) => string ?? `"\\u0000${all}"`)),
-    );
+    return fieldLines(JSON.parse(withMarkedNumbers(text)));
   } catch {
     return undefined;
   }
 }
 
-/** Returns one line for each field, such as `spec.ports[0].name: "http"`. */
-function fieldLines(object: unknown): readonly string[] {
+/** Turns numbers into strings prefixed with NUL, so that parsing loses no digits. */
+function withMarkedNumbers(json: string): string {
+  let isInString = false;
+  return json.replace(/\\.|"|-?\d[\d.eE+-]*/g, (token) => {
+    if (token === '"') isInString = !isInString;
+    return isInString || token === '"' ? token : `"\\u0000${token}"`;
+  });
+}
+
+/** Returns one line for each field, such as `spec.ports[0].name: "http"`; undefined beyond the limits. */
+function fieldLines(object: unknown): readonly string[] | undefined {
   const lines: string[] = [];
-  const visit = (path: string, value: unknown): void => {
-    const isArray = Array.isArray(value);
+  let pathChars = 0;
+  const visit = (path: string, value: unknown, depth: number): boolean => {
+    pathChars += path.length;
+    if (depth > DIFF_DEPTH_MAX || pathChars > DIFF_PATH_CHARS_MAX) return false;
+    if (Array.isArray(value) && value.length > 0) {
+      return value.every((item, i) => visit(`${path}[${i}]`, item, depth + 1));
+    }
     const fields = typeof value === "object" && value !== null ? Object.entries(value) : [];
-    if (!isArray) fields.sort(([a], [b]) => (a < b ? -1 : 1));
     if (fields.length === 0) {
-      const isMarked = typeof value === "string" && value.startsWith("\0");
+      const isMarked = typeof value === "string" && value[0] === "\0" && /^-?\d[\d.eE+-]*$/.test(value.slice(1));
       lines.push(`${path}: ${isMarked ? value.slice(1) : typeof value === "bigint" ? value : JSON.stringify(value)}`);
     }
-    for (const [name, field] of fields) {
-      visit(isArray ? `${path}[${name}]` : path === "" ? name : `${path}.${name}`, field);
-    }
+    return fields
+      .sort(([a], [b]) => (a < b ? -1 : 1))
+      .every(([name, field]) => visit(`${path}${path === "" ? "" : "."}${terminalText(name)}`, field, depth + 1));
   };
-  visit("", object);
-  return lines;
+  return visit("", object, 0) ? lines : undefined;
 }
 
 function changedLines(before: readonly string[], after: readonly string[]): readonly string[] {

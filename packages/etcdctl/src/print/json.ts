@@ -1,5 +1,5 @@
 // Go's JSON encoding of the responses: field names and order of the .proto files, zero values omitted, bytes in base64.
-import { hexId } from "@etcd-ts/cli";
+import { hexId, terminalJson } from "@etcd-ts/cli";
 import * as wire from "@etcd-ts/client/wire";
 import { encodeJson, type Json, type JsonObject, omitEmpty } from "../go/json.ts";
 import type { Answers, Format, PagedRange, PrintTarget } from "./answers.ts";
@@ -66,7 +66,7 @@ export const jsonOf: { readonly [K in keyof Answers]: (answer: Answers[K], hex: 
   }),
   history: eventJson,
   preview: eventJson,
-  changed: ({ put, deleted, conflicts }) => ({ put, deleted, conflicts }),
+  changed: (counts) => ({ ...counts }),
   leaseGrant: (r) => ({ ...headerJson(r.header), ID: r.id, TTL: r.ttl, Error: r.error }),
   leaseRevoke: jsonBy(wire.LeaseRevokeResponse),
   leaseKeepAlive: (r) => ({ ...headerJson(r.header), ID: r.id, TTL: r.ttl }),
@@ -144,4 +144,9 @@ export const formatOf = (print: (target: PrintTarget, value: Json, kind: string)
 
 export const printLine = (target: PrintTarget, value: Json): void => target.out(`${encodeJson(value)}\n`);
 
-export const json: Format = { ...formatOf(printLine), pagedRange };
+export const json: Format = {
+  ...formatOf(printLine),
+  pagedRange,
+  // etcd has no such output, so it is escaped even for a pipe, which often ends at a terminal.
+  report: (target, report) => target.out(`${terminalJson(encodeJson(report.json))}\n`),
+};

@@ -1,5 +1,16 @@
 // Selects an output format by name and prints responses with it.
-import { BAD_FEATURE, type Colors, ExitError, noColors, type Output, toBytes } from "@etcd-ts/cli";
+import {
+  BAD_FEATURE,
+  type Colors,
+  ExitError,
+  isTty,
+  noColors,
+  type Output,
+  terminalJson,
+  terminalText,
+  textFor,
+  toBytes,
+} from "@etcd-ts/cli";
 import type { RangeResponse } from "@etcd-ts/client/wire";
 import type { AnswerKind, Answers, Format, PagedRange, PrintOptions, PrintTarget } from "./answers.ts";
 import { simple } from "./simple.ts";
@@ -12,6 +23,17 @@ const formats: Readonly<Record<string, () => Format | Promise<Format>>> = {
   table: async () => (await import("./table.ts")).table,
   jsonl: async () => (await import("./jsonl.ts")).jsonl,
   yaml: async () => (await import("./yaml.ts")).yaml,
+};
+
+type Piece = string | Uint8Array;
+const jsonEscapes = (piece: Piece): Piece => (typeof piece === "string" ? terminalJson(piece) : piece);
+
+/** How a format's whole output is escaped for a terminal. The other formats escape each key and name. */
+const escapes: Readonly<Record<string, (piece: Piece) => Piece>> = {
+  json: jsonEscapes,
+  jsonl: jsonEscapes,
+  yaml: jsonEscapes,
+  protobuf: (piece) => terminalText(piece, { keepsLines: true }),
 };
 
 export interface PrinterOptions {
@@ -37,12 +59,14 @@ export async function openPrinter(
   const open = Object.hasOwn(formats, name) ? formats[name] : undefined;
   if (!open) throw new ExitError(BAD_FEATURE, "unsupported output format");
   const format = await open();
+  const isToTty = isTty(out);
+  const escaped = (isToTty && escapes[name]) || ((piece: Piece) => piece);
   let hasPrinted = false;
   const collect = (write: (target: PrintTarget) => void, options?: PrintOptions): void => {
     // Small pieces are joined, so that a response with many keys needs few writes.
     const pieces: (string | Uint8Array)[] = [];
     const flush = (): void => {
-      if (pieces.length > 0) out.write(joinPieces(pieces.splice(0)));
+      if (pieces.length > 0) out.write(escaped(joinPieces(pieces.splice(0))));
     };
     const target: PrintTarget = {
       ...options,
@@ -55,6 +79,9 @@ export async function openPrinter(
       hex,
       colors,
       errColors,
+      isTty: isToTty,
+      text: (text) => (isToTty ? terminalText(text) : text),
+      errText: (text) => textFor(err, text),
       columns: out.columns,
     };
     hasPrinted = true;

@@ -1,6 +1,6 @@
 // The default format, for people and shell scripts.
 
-import { blankHex16, fromBytes, hex16, hexId, noColors } from "@etcd-ts/cli";
+import { blankHex16, fromBytes, hex16, hexId, keyText, noColors, terminalText } from "@etcd-ts/cli";
 import type { Rows } from "@etcd-ts/cli/table";
 import { prefixRangeEnd } from "@etcd-ts/client";
 import {
@@ -65,7 +65,7 @@ export const simple: Format = {
   },
   preview(target, event) {
     const key = event.kv?.key ?? new Uint8Array(0);
-    printChange(target, target.hex ? escaped(key) : fromBytes(key), event, false);
+    printChange(target, target.hex ? escaped(key) : keyText(key), event, false);
   },
   changed: (target, { put, deleted }) => target.out(`${keyCountText(put)} put, ${keyCountText(deleted)} deleted\n`),
 
@@ -81,7 +81,7 @@ export const simple: Format = {
       return;
     }
     target.out(`lease ${hex16(id)} granted with TTL(${grantedTtl}s), remaining(${ttl}s)`);
-    if (withKeys) target.out(`, attached keys([${keys.map(fromBytes).join(" ")}])`);
+    if (withKeys) target.out(`, attached keys([${target.text(keys.map(fromBytes).join(" "))}])`);
     target.out("\n");
   },
   leaseList(target, { leases }) {
@@ -99,9 +99,13 @@ export const simple: Format = {
     for (const { endpoint, took, error } of list) {
       const { colors, errColors } = target;
       if (error === "") {
-        target.out(`${endpoint} is ${colors.good("healthy")}: successfully committed proposal: took = ${took}\n`);
+        target.out(
+          `${target.text(endpoint)} is ${colors.good("healthy")}: successfully committed proposal: took = ${took}\n`,
+        );
       } else {
-        target.errLine(`${endpoint} is ${errColors.bad("unhealthy")}: failed to commit proposal: ${error}`);
+        target.errLine(
+          `${target.errText(endpoint)} is ${errColors.bad("unhealthy")}: failed to commit proposal: ${target.errText(error)}`,
+        );
       }
     }
   },
@@ -111,21 +115,22 @@ export const simple: Format = {
     for (const alarm of alarms) target.out(`${alarmText(alarm)}\n`);
   },
   moveLeader: (target, { from, to }) => target.out(`Leadership transferred from ${hexId(from)} to ${hexId(to)}\n`),
-  downgrade: (target, { action, version }) => target.out(`Downgrade ${action} success, cluster version ${version}\n`),
+  downgrade: (target, { action, version }) =>
+    target.out(`Downgrade ${action} success, cluster version ${target.text(version)}\n`),
 
   authStatus(target, { enabled, authRevision }) {
     target.out(`Authentication Status: ${enabled}\nAuthRevision: ${authRevision}\n`);
   },
-  authChange: (target, { message }) => target.out(`${message}\n`),
+  authChange: (target, { message }) => target.out(`${target.text(message)}\n`),
   userGet(target, { user, roles }) {
-    target.out(`User: ${user}\nRoles:${roles.map((role) => ` ${role}`).join("")}\n`);
+    target.out(`User: ${target.text(user)}\nRoles:${roles.map((role) => ` ${target.text(role)}`).join("")}\n`);
   },
   userList(target, { users }) {
-    for (const user of users) target.out(`${user}\n`);
+    for (const user of users) target.out(`${target.text(user)}\n`);
   },
   roleGet,
   roleList(target, { roles }) {
-    for (const role of roles) target.out(`${role}\n`);
+    for (const role of roles) target.out(`${target.text(role)}\n`);
   },
   report: (target, { text }) => target.out(text),
 };
@@ -145,7 +150,8 @@ function printChange(target: PrintTarget, title: string, { type, kv, prevKv }: E
   target.out(`${name(title)}: ${good("PUT")} ${size}${lease}\n`);
   const before = prevKv?.value ?? (isFirst ? new Uint8Array(0) : undefined);
   const lines = (before && diff(before, kv.value, target.readObject)) ?? [];
-  for (const line of lines.slice(0, DIFF_LINES_MAX)) {
+  for (const text of lines.slice(0, DIFF_LINES_MAX)) {
+    const line = terminalText(text, { keepsLines: true });
     target.out(`  ${line.startsWith("-") ? bad(line) : good(line)}\n`);
   }
   if (lines.length > DIFF_LINES_MAX) target.out(`  (${lines.length - DIFF_LINES_MAX} more lines differ)\n`);
@@ -153,10 +159,11 @@ function printChange(target: PrintTarget, title: string, { type, kv, prevKv }: E
 
 function keyValue(target: PrintTarget, { key, value }: KeyValue): void {
   if (!target.valueOnly) {
-    if (target.colors === noColors) line(target, key);
-    else target.out(`${target.colors.name(target.hex ? escaped(key) : fromBytes(key))}\n`);
+    if (target.colors === noColors && !target.isTty) line(target, key);
+    else target.out(`${target.colors.name(target.hex ? escaped(key) : target.text(fromBytes(key)))}\n`);
   }
-  line(target, value);
+  if (target.isTty && !target.hex) target.out(`${terminalText(value, { keepsLines: true })}\n`);
+  else line(target, value);
 }
 
 const NEWLINE = Uint8Array.of(10);
@@ -170,13 +177,13 @@ const escaped = (bytes: Uint8Array): string =>
   Array.from(bytes, (byte) => `\\x${byte.toString(16).padStart(2, "0")}`).join("");
 
 function printRows(target: PrintTarget, { rows }: Rows): void {
-  for (const row of rows) target.out(`${row.join(", ")}\n`);
+  for (const row of rows) target.out(`${target.text(row.join(", "))}\n`);
 }
 
 function roleGet(target: PrintTarget, { role, perm }: Answers["roleGet"]): void {
   const rangesExcept = (type: PermissionType): string =>
-    perm.map((each) => (each.permType === type ? "" : `\t${rangeText(each)}\n`)).join("");
-  target.out(`Role ${role}\n`);
+    perm.map((each) => (each.permType === type ? "" : `\t${target.text(rangeText(each))}\n`)).join("");
+  target.out(`Role ${target.text(role)}\n`);
   target.out(`KV Read:\n${rangesExcept(PermissionType.Write)}`);
   target.out(`KV Write:\n${rangesExcept(PermissionType.Read)}`);
 }

@@ -1,4 +1,4 @@
-import { BAD_FEATURE, ExitError, type Flag, flag, quote, toBytes } from "@etcd-ts/cli";
+import { BAD_FEATURE, ExitError, type Flag, flag, isTty, quote, shellCommand, toBytes } from "@etcd-ts/cli";
 import { KV, Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext, Connected } from "../../context.ts";
 import { errorText } from "../../errors.ts";
@@ -96,7 +96,8 @@ export class LoadTest implements AsyncDisposable {
     const { kvs } = await this.connected.client.call(KV.methods.range, { ...prefixRange(this.#prefix), limit: 1 });
     if (kvs.length === 0) return;
     const prefix = this.#context.flags.string("prefix");
-    const text = `prefix ${quote(prefix)} has keys. Delete with ${mark}etcdctl del --prefix ${prefix}${mark} first`;
+    const word = isTty(this.#context.io.err) ? shellCommand([prefix]) : prefix;
+    const text = `prefix ${quote(prefix)} has keys. Delete with ${mark}etcdctl del --prefix ${word}${mark} first`;
     throw new ExitError(INVALID_INPUT, text);
   }
 
