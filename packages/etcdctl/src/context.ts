@@ -53,7 +53,8 @@ const BULK_TIMEOUT_MS = 60_000;
 
 /** Like `connect`, for commands that make many requests; --command-timeout applies to each. */
 export async function connectForBulk(context: CommandContext): Promise<Connected> {
-  const connected = await context.connect();
+  // Failed attempts are not logged: these commands expect some, such as when they find the server's limits.
+  const connected = await context.connect({ isProbe: true });
   return context.flags.changed("command-timeout") ? connected : { ...connected, timeoutMs: BULK_TIMEOUT_MS };
 }
 

@@ -5,7 +5,7 @@ import dns from "node:dns/promises";
 import { once } from "node:events";
 import net from "node:net";
 import tls from "node:tls";
-import { quote } from "@etcd-ts/cli";
+import { terminalText } from "@etcd-ts/cli";
 import type { MethodOf, TlsOptions } from "@etcd-ts/client";
 import { Cluster, Maintenance } from "@etcd-ts/client/wire";
 import { quorumOf } from "./members.ts";
@@ -51,26 +51,36 @@ export async function diagnoseAll(
     endpoint: string,
     method: MethodOf<Request, Response>,
     request: Request,
+    requireLeader = false,
   ): Promise<Response> => {
     const noAnswer = () => Promise.reject(new Error("no answer"));
     await using client = new QuickClient({ endpoints: [endpoint], tls: options }, noAnswer);
-    return await client.call(method, request, { timeoutMs: STEP_TIMEOUT_MS });
+    return await client.call(method, request, { timeoutMs: STEP_TIMEOUT_MS, requireLeader });
   };
   const hasLeader = async (endpoint: string): Promise<boolean> => {
     try {
       return (await ask(endpoint, Maintenance.methods.status, {})).leader !== 0n;
     } catch (error) {
-      // Any error from etcd itself, such as a missing token, shows that the member works.
-      if (error instanceof Error && error.name === "EtcdError") return true;
-      throw error;
+      if (!isAnswer(error)) throw error;
+      // The member refuses an anonymous call. If asked to, it checks for a leader before it checks the user.
+      return ask(endpoint, Maintenance.methods.status, {}, true).then(() => true, isAnswer);
     }
   };
   const explainQuorum = async (endpoint: string): Promise<Explanation> => {
-    const { members } = await ask(endpoint, Cluster.methods.memberList, { linearizable: false });
-    const voters = members.filter(({ isLearner }) => !isLearner);
+    const list = await ask(endpoint, Cluster.methods.memberList, { linearizable: false }).catch((error: unknown) => {
+      if (!isAnswer(error)) throw error;
+    });
+    if (!list) return { problem: "nobody can log in without one", advice: "start the members that are down" };
+    const voters = list.members.filter(({ isLearner }) => !isLearner);
     const probes = voters.map(async ({ name, clientUrls }) => {
       const status = Promise.any(clientUrls.map((url) => ask(url, Maintenance.methods.status, {})));
-      return { name: name || clientUrls[0] || "a member that never started", answers: await succeeds(status) };
+      return {
+        name: name || clientUrls[0] || "a member that never started",
+        answers: await status.then(
+          () => true,
+          (error: AggregateError) => error.errors.some(isAnswer),
+        ),
+      };
     });
     return quorumText(await Promise.all(probes));
   };
@@ -78,6 +88,9 @@ export async function diagnoseAll(
     endpoints.map((endpoint) => diagnose(endpoint.trim(), { tls: options, hasLeader, explainQuorum })),
   );
 }
+
+/** Any error from etcd itself, such as a missing token, shows that the member works. */
+const isAnswer = (error: unknown): boolean => error instanceof Error && error.name === "EtcdError";
 
 const succeeds = async (promise: Promise<unknown>): Promise<boolean> =>
   (await Promise.allSettled([promise]))[0].status === "fulfilled";
@@ -200,7 +213,7 @@ const reasons: Readonly<Record<string, string>> = {
 function reason(error: unknown): string {
   const { code = "", message } = error as NodeJS.ErrnoException;
   // The message may contain a name from the server's certificate, which must not control the terminal.
-  return reasons[code] ?? message.trimEnd().replace(/\p{Cc}/gu, (character) => quote(character).slice(1, -1));
+  return reasons[code] ?? terminalText(message.trimEnd());
 }
 
 function tcpAdvice(error: unknown): string {

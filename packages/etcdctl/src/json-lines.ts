@@ -1,10 +1,11 @@
 // The format of `etcdctl export`: one JSON object per line for each key. Keys and values are strings if they are UTF-8,
-// else {"base64": "..."}, so that all bytes survive.
+// else {"base64": "..."}, so that all bytes survive. `import` also reads the keys that `get -w json` and
+// `-w jsonl` print, which are always in base64.
 import { isUtf8 } from "node:buffer";
-import { ExitError, hex16, parseInt64 } from "@etcd-ts/cli";
+import { hex16, parseInt64 } from "@etcd-ts/cli";
+import { TextError } from "@etcd-ts/client/text";
 import type { KeyValue } from "@etcd-ts/client/wire";
-import type { DesiredKey } from "./changes.ts";
-import { INVALID_INPUT } from "./exit.ts";
+import type { JsonRecord } from "./json-objects.ts";
 
 type Text = string | { readonly base64: string };
 
@@ -28,42 +29,72 @@ export function lineOf({ key, value, lease }: KeyValue, ttl: number | undefined)
   return `${JSON.stringify(line)}\n`;
 }
 
-function decode(text: unknown): Uint8Array {
-  const { base64 } = (text ?? {}) as { base64?: unknown };
-  const [given, encoding] = typeof text === "string" ? [text, "utf8" as const] : [base64, "base64" as const];
-  const bytes = typeof given === "string" ? Buffer.from(given, encoding) : undefined;
-  // Refuse text that does not round-trip, such as a lone surrogate: it would be stored as different bytes.
-  if (bytes && bytes.toString(encoding) === given) return bytes;
-  throw new TypeError('key and value must each be a valid string or {"base64": "..."}');
+export interface ImportedKey {
+  readonly key: Uint8Array;
+  /** Undefined if `get` has omitted it. */
+  readonly value: Uint8Array | undefined;
+  readonly lease: bigint;
+  readonly ttl: number | undefined;
 }
 
-/** Parses the lines of a stream; blank lines are ignored. @throws ExitError 3 */
-export async function* parseLines(stream: AsyncIterable<Uint8Array>): AsyncGenerator<DesiredKey> {
-  let number = 0;
-  for await (const text of linesOf(stream)) {
-    number++;
-    if (text.trim() === "") continue;
-    try {
-      const { key, value, lease = "0", ttl } = JSON.parse(text) as Line;
-      const bytes = decode(key);
-      if (bytes.length === 0) throw new TypeError("the key is empty");
-      yield { key: bytes, state: { value: decode(value), lease: parseInt64(lease, 16), grantedTtl: ttl } };
-    } catch (error) {
-      throw new ExitError(INVALID_INPUT, `line ${number}: ${(error as Error).message}`);
-    }
+/** etcd's limit. */
+const TTL_SECONDS_MAX = 9_000_000_000;
+/** Fields that `get` prints and `export` does not. */
+const REVISION_FIELDS = ["create_revision", "mod_revision", "createRevision", "modRevision"];
+
+/** Returns whether this is what `get -w json` prints around its keys. */
+export const isGetResponse = ({ fields, isListed }: JsonRecord): boolean =>
+  !isListed &&
+  Object.keys(fields).length > 0 &&
+  Object.entries(fields).every(([name, value]) =>
+    name === "kvs" ? Array.isArray(value) && value.length === 0 : ["header", "more", "count"].includes(name),
+  );
+
+/** @throws TextError */
+export function keyOfRecord(record: JsonRecord): ImportedKey {
+  const { fields, isListed, line } = record;
+  try {
+    if (fields["key"] === undefined) throw new TypeError('no field "key": this is not the output of export or get');
+    const imported = isListed || REVISION_FIELDS.some((name) => name in fields) ? fromGet(record) : fromExport(record);
+    if (imported.key.length === 0) throw new TypeError("the key is empty");
+    return imported;
+  } catch (error) {
+    throw new TextError(line, (error as Error).message);
   }
 }
 
-async function* linesOf(stream: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
-  let pieces: Uint8Array[] = [];
-  for await (const chunk of stream) {
-    let start = 0;
-    for (let end = chunk.indexOf(10); end >= 0; end = chunk.indexOf(10, start)) {
-      yield Buffer.concat([...pieces, chunk.subarray(start, end)]).toString();
-      pieces = [];
-      start = end + 1;
-    }
-    pieces.push(chunk.subarray(start));
+/** Refuses text that does not round-trip, such as a lone surrogate: it would be stored as different bytes. */
+function bytesOf(text: unknown, encoding: "utf8" | "base64"): Uint8Array | undefined {
+  const bytes = typeof text === "string" ? Buffer.from(text, encoding) : undefined;
+  return bytes?.toString(encoding) === text ? bytes : undefined;
+}
+
+function fromExport({ fields: { key, value, lease, ttl } }: JsonRecord): ImportedKey {
+  const decode = (text: unknown): Uint8Array => {
+    const bytes = bytesOf(text, "utf8") ?? bytesOf((text as { base64?: unknown } | null)?.base64, "base64");
+    if (!bytes) throw new TypeError('key and value must each be a valid string or {"base64": "..."}');
+    return bytes;
+  };
+  const seconds = Number(ttl ?? 0);
+  if (!Number.isInteger(seconds) || seconds > TTL_SECONDS_MAX) {
+    throw new TypeError(`ttl must be a whole number of seconds up to ${TTL_SECONDS_MAX}`);
   }
-  yield Buffer.concat(pieces).toString();
+  const id = lease || "0";
+  if (typeof id !== "string" || !/^[+-]?[\da-f]{1,32}$/i.test(id)) {
+    throw new TypeError('lease must be a string with a hexadecimal ID, such as "694d8f3c5a1b2e07"');
+  }
+  return { key: decode(key), value: decode(value), lease: parseInt64(id, 16), ttl: seconds > 0 ? seconds : undefined };
+}
+
+function fromGet({ fields: { key, value, lease }, text }: JsonRecord): ImportedKey {
+  const decode = (field: unknown): Uint8Array => {
+    const bytes = bytesOf(field, "base64");
+    if (!bytes) throw new TypeError("this has the revisions that get prints, but its key or value is not in base64");
+    return bytes;
+  };
+  // Take the digits from the text: a lease's ID has more than a JavaScript number keeps.
+  const [, digits] = lease ? (/"lease"\s*:\s*"?(-?\d{1,19})"?\s*[,}]/.exec(text) ?? []) : ["", "0"];
+  if (digits === undefined) throw new TypeError("lease must be a decimal ID in the output of get");
+  const imported = { key: decode(key), value: value === undefined ? undefined : decode(value) };
+  return { ...imported, lease: parseInt64(digits, 10), ttl: undefined };
 }

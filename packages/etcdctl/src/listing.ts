@@ -1,9 +1,9 @@
 // Lists ranges of any size at one revision. For each request etcd counts all keys up to the end of the range, even if
 // it returns only a few. So keys are listed in large pages without values; callers then read the values of each page's
 // range in smaller requests.
-import { KV, type KeyValue } from "@etcd-ts/client/wire";
+import { KV, type KeyValue, ResponseHeader } from "@etcd-ts/client/wire";
 import type { Connected } from "./context.ts";
-import { FIRST_KEY, type KeyRange } from "./keys.ts";
+import type { KeyRange } from "./keys.ts";
 
 /** The first page is small, so that the first output follows soon. */
 const FIRST_PAGE_KEYS = 1_000;
@@ -17,7 +17,7 @@ export interface KeyPage {
 }
 
 /** Returns the key that follows `key` immediately. */
-const keyAfter = (key: Uint8Array): Uint8Array => Buffer.concat([key, Uint8Array.of(0)]);
+export const keyAfter = (key: Uint8Array): Uint8Array => Buffer.concat([key, Uint8Array.of(0)]);
 
 /** Converts a single key to a one-key range, so that it can be listed. Returns a range unchanged. */
 export const listableRange = ({ key, rangeEnd }: KeyRange): KeyRange => ({
@@ -25,9 +25,10 @@ export const listableRange = ({ key, rangeEnd }: KeyRange): KeyRange => ({
   rangeEnd: rangeEnd.length > 0 ? rangeEnd : keyAfter(key),
 });
 
-export async function currentRevision({ client, timeoutMs }: Connected): Promise<number> {
-  const { header } = await client.call(KV.methods.range, { key: FIRST_KEY, keysOnly: true }, { timeoutMs });
-  return header?.revision ?? 0;
+/** Returns the current revision and the cluster's ID. @param key any key that the user may read */
+export async function currentHeader({ client, timeoutMs }: Connected, key: Uint8Array): Promise<ResponseHeader> {
+  const { header } = await client.call(KV.methods.range, { key, keysOnly: true }, { timeoutMs });
+  return header ?? ResponseHeader.create({});
 }
 
 /** Yields the keys of a range in order; at least one page. */

@@ -2,9 +2,12 @@ import { badArgs, flag, startProgress } from "@etcd-ts/cli";
 import { rangePages } from "@etcd-ts/client";
 import { type KeyValue, Lease } from "@etcd-ts/client/wire";
 import { type Connected, command, connectForBulk } from "../context.ts";
+import { kindOf, withConsequence } from "../errors.ts";
 import { lineOf } from "../json-lines.ts";
 import { keyCountText, keyRange } from "../keys.ts";
-import { currentRevision, listKeys, listableRange } from "../listing.ts";
+import { currentHeader, listKeys, listableRange } from "../listing.ts";
+import { explainedFailure } from "../outage.ts";
+import { Rate } from "../rate.ts";
 import { throttled } from "../throttle.ts";
 
 export const exportKeys = () =>
@@ -23,6 +26,7 @@ export const exportKeys = () =>
     .flags(
       flag.bool("prefix", "select all keys that start with KEY"),
       flag.int64("rev", "export the keys of this revision"),
+      flag.uint("rate", "keys to read per second, 0 for no limit, instead of pausing while others write"),
     )
     .completes("key")
     .extra()
@@ -32,21 +36,29 @@ export const exportKeys = () =>
       if (surplus.length > 0) throw badArgs("export takes at most one key or, with --prefix, one prefix");
       const range = listableRange(keyRange(key, undefined, flags.bool("prefix") || key === "", false));
       await using connected = await connectForBulk(context);
-      const client = throttled(connected.client, io.now);
+      const client = flags.changed("rate") ? connected.client : throttled(connected.client, io.now);
+      const rate = new Rate(flags.number("rate"));
       const { timeoutMs } = connected;
-      const revision = flags.number("rev") || (await currentRevision(connected));
+      let revision = flags.number("rev");
       const ttls = new Map<bigint, number>();
       const progress = await startProgress(io, "Exporting");
       let count = 0;
       try {
+        revision ||= (await currentHeader(connected, range.key)).revision;
         for await (const { part } of listKeys({ ...connected, client }, range, revision)) {
           for await (const { kvs } of rangePages(client, { ...part, revision }, { timeoutMs })) {
+            await rate.wait(kvs.length);
             await fetchTtls(connected, kvs, ttls);
             io.out.write(kvs.map((kv) => lineOf(kv, ttls.get(kv.lease) || undefined)).join(""));
             count += kvs.length;
             progress.update(`Exported ${keyCountText(count)}`);
           }
         }
+      } catch (error) {
+        const failure = await explainedFailure(connected, error);
+        if (count === 0) throw failure;
+        const advice = kindOf(error) === "Compacted" ? "; --rate=0 is faster" : "";
+        throw withConsequence(failure, `the output is incomplete, with ${keyCountText(count)}${advice}`);
       } finally {
         progress.stop();
       }

@@ -14,7 +14,7 @@ export { exportKeys } from "./export.ts";
 export { get } from "./get.ts";
 export { help } from "./help.ts";
 export { history } from "./history.ts";
-export { importKeys } from "./import.ts";
+export { importKeys } from "./import/index.ts";
 export { lease } from "./lease.ts";
 export { lock } from "./lock.ts";
 export { makeMirror } from "./make-mirror.ts";

@@ -15,7 +15,8 @@ const revert = (store: Store, ...flags: string[]) =>
 
 test("revert restores changed and deleted keys, and deletes those created since", async () => {
   const store = changedStore();
-  expect(await revert(store)).toMatchObject({ exit: 0, out: "2 keys put, 1 key deleted\n", err: "" });
+  const err = "To undo, go back to revision 3: etcdctl revert --rev=3 --unchanged-since=4 --prefix ''\n";
+  expect(await revert(store)).toMatchObject({ exit: 0, out: "2 keys put, 1 key deleted\n", err });
   expect(store.values).toEqual({ a: "1", b: "1", c: "1" });
 });
 
@@ -47,9 +48,8 @@ test("revert does not overwrite keys that other clients change meanwhile", async
   };
   const { exit, out, err } = await revert(store);
   expect({ exit, out }).toEqual({ exit: 1, out: "1 key put, 1 key deleted\n" });
-  expect(err).toBe(
-    "c: skipped, because another client has changed it\nError: skipped 1 key that other clients have changed\n",
-  );
+  expect(err).toContain("c: skipped, because another client has changed it\n");
+  expect(err).toContain("Error: skipped 1 key that other clients have changed; to keep them, add --unchanged-since=3");
   expect(store.values).toEqual({ a: "1", b: "1", c: "new" });
 });
 
@@ -113,7 +113,7 @@ test("revert attaches keys to their lease, and names leases that have ended", as
   const store = make();
   const words = ["revert", "--prefix", "", "--rev=3"];
   const { err } = await etcdctl(words, { answers: store.answers });
-  expect(err).toBe("Expired or revoked leases: 0000000000000008; 1 key skipped (see --ended-leases).\n");
+  expect(err).toContain("Expired or revoked leases: 0000000000000008; 1 key skipped (see --ended-leases).\n");
   expect([store.leaseOf("live"), store.leaseOf("gone")]).toEqual([7n, undefined]);
   await etcdctl([...words, "--ended-leases=detach"], { answers: store.answers });
   expect([store.leaseOf("live"), store.leaseOf("gone")]).toEqual([7n, 0n]);

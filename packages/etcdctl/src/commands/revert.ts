@@ -1,10 +1,17 @@
-import { badArgs, flag, onlyArgument } from "@etcd-ts/cli";
+import { badArgs, flag, keyText, onlyArgument } from "@etcd-ts/cli";
 import type { KeyValue } from "@etcd-ts/client/wire";
-import { changeFlags, makeChanges, READ_KEYS, readKeys, type DesiredKey } from "../changes.ts";
+import {
+  changeFlags,
+  checkChangeFlags,
+  GROUP_KEYS,
+  makeChanges,
+  Transactions,
+  type WantedKey,
+  type WantedState,
+} from "../changes/index.ts";
 import { type Connected, command, connectForBulk } from "../context.ts";
 import { isOpen, type KeyRange, keyRange } from "../keys.ts";
 import { listableRange, listKeys } from "../listing.ts";
-import { throttled } from "../throttle.ts";
 
 export const revert = () =>
   command("revert", "[options] <key>")
@@ -13,7 +20,8 @@ export const revert = () =>
       "Restores changed and deleted keys to their values at --rev, and deletes",
       "keys that were created since. Does not overwrite keys that others change",
       "meanwhile. After an interruption, run the same command again. Revisions",
-      "are available until they are compacted.",
+      "are available until they are compacted; all values are read before the",
+      "first write.",
     )
     .examples(
       "etcdctl history /config/app",
@@ -28,15 +36,22 @@ export const revert = () =>
     .completes("key")
     .extra()
     .run(async (context, args) => {
-      const { flags, io } = context;
+      const { flags } = context;
       const key = onlyArgument(args, "revert takes one key or, with --prefix, one prefix");
       const wantedRevision = flags.number("rev");
       if (wantedRevision <= 0) throw badArgs("--rev must be a positive revision number");
       const range = listableRange(keyRange(key, undefined, flags.bool("prefix"), false));
-      await using bulk = await connectForBulk(context);
-      const connected = { ...bulk, client: throttled(bulk.client, io.now) };
-      await makeChanges(context, connected, (revision) => changedKeys(connected, range, wantedRevision, revision));
+      await using connected = await connectForBulk(context);
+      checkChangeFlags(context, connected);
+      await makeChanges(context, connected, earlierState(connected, range, wantedRevision));
     });
+
+/** Returns a range as the cluster's history has it at a revision. */
+const earlierState = (connected: Connected, range: KeyRange, revision: number): WantedState => ({
+  id: `revert ${revision} "${keyText(range.key)}" "${keyText(range.rangeEnd)}"`,
+  readableKey: range.key,
+  groups: (current) => changedKeys(connected, range, revision, current),
+});
 
 /** Yields the earlier states of the keys that have changed between two revisions, in groups. */
 async function* changedKeys(
@@ -44,7 +59,8 @@ async function* changedKeys(
   range: KeyRange,
   earlier: number,
   later: number,
-): AsyncGenerator<readonly DesiredKey[]> {
+): AsyncGenerator<readonly WantedKey[]> {
+  const transactions = new Transactions(connected);
   for await (const { kvs, part } of listKeys(connected, range, later)) {
     let current = kvs;
     for await (const page of listKeys(connected, part, earlier)) {
@@ -54,9 +70,9 @@ async function* changedKeys(
       const covered = end < 0 ? current : current.slice(0, end);
       current = current.slice(covered.length);
       const changed = differingKeys(page.kvs, covered);
-      for (let i = 0; i < changed.length; i += READ_KEYS) {
-        const keys = changed.slice(i, i + READ_KEYS);
-        const states = await readKeys(connected, keys, earlier);
+      for (let i = 0; i < changed.length; i += GROUP_KEYS) {
+        const keys = changed.slice(i, i + GROUP_KEYS);
+        const states = await transactions.read(keys, earlier);
         yield keys.map((key, at) => ({ key, state: states[at] }));
       }
     }

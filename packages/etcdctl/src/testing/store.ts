@@ -1,11 +1,15 @@
 // A store with revisions, for tests of commands that read old revisions and write conditionally.
+import { prefixRangeEnd } from "@etcd-ts/client";
 import {
   type Compare,
+  CompareResult,
+  type ErrorKind,
+  EtcdError,
   type Init,
   KeyValue,
   type RangeRequest,
   type RequestOp,
-  type TxnRequest,
+  TxnRequest,
 } from "@etcd-ts/client/wire";
 import { type Answers, header } from "./harness.ts";
 
@@ -20,12 +24,29 @@ interface Change {
 
 const idOf = (key: Uint8Array | undefined): string => Buffer.from(key ?? []).toString("latin1");
 
+const failure = (kind: ErrorKind): Error => new EtcdError(kind);
+
+function requirePermission(prefixes: readonly string[], { key, rangeEnd }: Init<RangeRequest>): void {
+  const [start, end] = [idOf(key), idOf(rangeEnd)];
+  const covers = (prefix: string): boolean =>
+    prefix === "" || (start.startsWith(prefix) && end !== "\0" && end <= idOf(prefixRangeEnd(Buffer.from(prefix))));
+  if (!prefixes.some(covers)) throw failure("PermissionDenied");
+}
+
 export class Store {
   /** The keys, indexed by revision. Revision 1 is the empty store. */
   readonly #states: State[] = [new Map(), new Map()];
   readonly leases = new Set<bigint>();
   /** Called before each transaction with writes. */
   beforeWrite: () => void = () => {};
+  /** Called after each successful one; throwing loses the response. */
+  afterWrite: () => void = () => {};
+  compactRevision = 0;
+  operationsMax = 128;
+  requestBytesMax = 1.5 * 2 ** 20;
+  /** The user's permissions, as key prefixes. */
+  readable = [""];
+  writable = [""];
 
   get revision(): number {
     return this.#states.length - 1;
@@ -47,6 +68,13 @@ export class Store {
     return Object.fromEntries([...this.#at(0)].map(([key, { value }]) => [key, Buffer.from(value).toString("latin1")]));
   }
 
+  /** Ends a lease, and deletes its keys. */
+  revoke(id: bigint): void {
+    this.leases.delete(id);
+    const attached = [...this.#at(0).values()].filter(({ lease }) => lease === id);
+    if (attached.length > 0) this.#change(attached.map(({ key }) => ({ key, value: undefined, lease: 0n })));
+  }
+
   leaseOf(key: string): bigint | undefined {
     return this.#at(0).get(key)?.lease;
   }
@@ -54,7 +82,7 @@ export class Store {
   readonly answers: Answers = {
     Range: (request: Init<RangeRequest>) => this.#range(request),
     Txn: (request: Init<TxnRequest>) => this.#txn(request),
-    LeaseLeases: () => ({ leases: [...this.leases].map((id) => ({ id })) }),
+    Alarm: () => ({ alarms: [] }),
     LeaseTimeToLive: ({ id = 0n }: { id?: bigint }) => {
       const grantedTtl = this.leases.has(id) ? 60 : 0;
       return { id, ttl: grantedTtl || -1, grantedTtl, keys: [] };
@@ -84,6 +112,8 @@ export class Store {
   }
 
   #range({ key, rangeEnd, revision = 0, limit = 0, keysOnly }: Init<RangeRequest>) {
+    requirePermission(this.readable, { key, rangeEnd });
+    if (revision > 0 && revision < this.compactRevision) throw failure("Compacted");
     const [start, end] = [idOf(key), idOf(rangeEnd)];
     const found = [...this.#at(revision)]
       .filter(([id]) => (end === "" ? id === start : id >= start && (end === "\0" || id < end)))
@@ -93,18 +123,26 @@ export class Store {
     return { header: header(this.revision), kvs, more: kvs.length < found.length, count: found.length };
   }
 
-  #txn({ compare = [], success = [] }: Init<TxnRequest>) {
+  #txn(txn: Init<TxnRequest>) {
+    const { compare = [], success = [] } = txn;
+    if (success.length > this.operationsMax) throw failure("TooManyOps");
+    if (TxnRequest.encode(txn).length > this.requestBytesMax) throw failure("RequestTooLarge");
     const operations = success.map(({ request }: Init<RequestOp>) => request);
     const reads = operations.flatMap((each) => (each?.kind === "requestRange" ? [each.value] : []));
     if (reads.length > 0) {
       const responses = reads.map((read) => ({ response: { kind: "responseRange", value: this.#range(read) } }));
       return { header: header(this.revision), succeeded: true, responses };
     }
+    for (const each of operations) requirePermission(this.writable, each?.value as Init<RangeRequest>);
+    // No revision is less than 0.
+    if (compare.some(({ result }) => result === CompareResult.Less)) return { header: header(this.revision) };
     this.beforeWrite();
     const isTrue = ({ key, targetUnion }: Init<Compare>): boolean =>
       targetUnion?.kind === "modRevision" && (this.#at(0).get(idOf(key))?.modRevision ?? 0) === targetUnion.value;
     const succeeded = compare.every(isTrue);
     if (succeeded) {
+      const leases = operations.map((each) => (each?.kind === "requestPut" && each.value.lease) || 0n);
+      if (leases.some((id) => id !== 0n && !this.leases.has(id))) throw failure("LeaseNotFound");
       this.#change(
         operations.flatMap((each): Change[] => {
           if (each?.kind !== "requestPut" && each?.kind !== "requestDeleteRange") return [];
@@ -113,6 +151,7 @@ export class Store {
           return [{ key, value: each.value.value ?? new Uint8Array(0), lease: each.value.lease ?? 0n }];
         }),
       );
+      this.afterWrite();
     }
     return { header: header(this.revision), succeeded, responses: [] };
   }

@@ -1,4 +1,3 @@
-import fs from "node:fs";
 import {
   alignColumns,
   badArgs,
@@ -12,6 +11,7 @@ import {
   type PrefixSum,
   prefixSums,
   startProgress,
+  terminalText,
   toBytes,
 } from "@etcd-ts/cli";
 import { type Client, rangePages } from "@etcd-ts/client";
@@ -53,7 +53,7 @@ export const space = () =>
       const root = toBytes(prefix);
       const sums = prefixSums(flags, 2, root);
       const since = flags.string("since");
-      const before = since === "" ? undefined : earlierSizes(since);
+      const before = since === "" ? undefined : await (await import("./earlier-sizes.ts")).earlierSizes(since);
       await using connected = await context.connect();
       const { client, printer } = connected;
       printer.require("report");
@@ -62,7 +62,7 @@ export const space = () =>
       const { dbSize, dbSizeInUse } = status;
       if (printer.format === "simple") {
         const parts = `${humanBytes(dbSizeInUse)} in use, ${humanBytes(dbSize - dbSizeInUse)} free`;
-        io.out.write(`database of ${endpoint}: ${humanBytes(dbSize)}, ${parts}\n`);
+        io.out.write(`database of ${terminalText(endpoint)}: ${humanBytes(dbSize)}, ${parts}\n`);
       }
       // Each page is read at the latest revision, not at that of the first page, which could be compacted meanwhile.
       await using reader = await context.connect({ endpoints: [endpoint] });
@@ -107,16 +107,6 @@ function asLeaf(group: Command<CommandContext>): Command<CommandContext> {
 }
 
 const sizeJson = ({ prefix, sums: [bytes = 0, keys = 0] }: PrefixSum) => ({ prefix: keyText(prefix), keys, bytes });
-
-/** Returns the bytes by prefix. @throws ExitError */
-function earlierSizes(file: string): ReadonlyMap<string, number> {
-  try {
-    const { prefixes } = JSON.parse(fs.readFileSync(file, "utf8")) as { prefixes: ReturnType<typeof sizeJson>[] };
-    return new Map(prefixes.map(({ prefix, bytes }) => [prefix, bytes]));
-  } catch (error) {
-    throw badArgs(`--since ${file}: ${(error as Error).message}`);
-  }
-}
 
 function sizesText(list: readonly PrefixSum[], before: ReadonlyMap<string, number> | undefined): string {
   const total = list[0]?.sums[0] ?? 0;

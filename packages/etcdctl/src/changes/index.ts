@@ -1,0 +1,228 @@
+// Brings keys to a wanted state, wherever that comes from. First reads and checks everything and makes a plan; then
+// prints the plan or, after confirmation, writes it. A run either finishes or says what it has done.
+import { setTimeout as delay } from "node:timers/promises";
+import { badArgs, ERROR, ExitError, exitSilently, type Flag, flag, keyText, startProgress } from "@etcd-ts/cli";
+import { aborted } from "../aborted.ts";
+import { isConfirmed, shouldConfirm } from "../confirm.ts";
+import type { CommandContext, Connected } from "../context.ts";
+import { errorText, withConsequence } from "../errors.ts";
+import { INTERRUPTED } from "../exit.ts";
+import { keyCountText, requireNotBoth } from "../keys.ts";
+import { currentHeader } from "../listing.ts";
+import { explainedFailure } from "../outage.ts";
+import { Rate } from "../rate.ts";
+import { Journal } from "./journal.ts";
+import { Leases } from "./leases.ts";
+import { differences, Plan, type Span, widened } from "./plan.ts";
+import { rehearse } from "./rehearse.ts";
+import { Transactions } from "./transactions.ts";
+import { undoText } from "./undo.ts";
+import type { WantedState } from "./wanted.ts";
+import { Writer } from "./writer.ts";
+
+export { Transactions } from "./transactions.ts";
+export { GROUP_KEYS, type WantedKey, type WantedState } from "./wanted.ts";
+
+/** After a signal, the answer to the last request is awaited for this long. */
+const LAST_ANSWER_MS = 2_000;
+/** A plan of this size announces its revision, in case the process is killed. */
+const LONG_PLAN_KEYS = 1_000;
+
+/** @param leaseChoices what can be done with keys whose lease has ended, in addition to skipping them */
+export const changeFlags = (...leaseChoices: readonly string[]): readonly Flag[] => [
+  flag.bool("dry-run", "print the changes without making them"),
+  flag.bool("keep-existing", "only restore missing keys; leave existing keys unchanged"),
+  flag.string("ended-leases", `what to do with a key whose lease no longer exists: skip, ${leaseChoices.join(", ")}`, {
+    default: "skip",
+    values: ["skip", ...leaseChoices],
+  }),
+  flag.uint("rate", "maximum number of keys to write per second; 0 means no limit"),
+  flag.uint("unchanged-since", "skip keys that have changed after this revision"),
+  flag.bool("overwrite", "also write the keys that have changed since an earlier run of the same command"),
+  flag.bool("yes", "do not ask for confirmation on a terminal"),
+];
+
+/** Checks {@link changeFlags} and the output format. Call it before reading a source. @throws ExitError */
+export function checkChangeFlags({ command, flags }: CommandContext, { printer }: Connected): void {
+  const choice = flags.string("ended-leases");
+  if (!command.findFlag("--ended-leases")?.flag.values.includes(choice)) {
+    throw badArgs(`unknown value for --ended-leases: ${choice}`);
+  }
+  requireNotBoth(flags.bool("overwrite"), flags.changed("unchanged-since"), "--overwrite and --unchanged-since");
+  printer.require(flags.bool("dry-run") ? "preview" : "changed");
+}
+
+/**
+ * Makes the changes or, with --dry-run, prints them.
+ * @param options.mayAsk false if standard input was the source, and so cannot answer a question
+ * @throws ExitError if the run stops early, or skips keys that other clients have changed
+ */
+export async function makeChanges(
+  context: CommandContext,
+  connected: Connected,
+  wanted: WantedState,
+  { mayAsk = true }: { readonly mayAsk?: boolean } = {},
+): Promise<void> {
+  const { flags, io } = context;
+  using plan = new Plan();
+  let run: Run;
+  try {
+    run = await startRun(context, connected, wanted, plan);
+    await fillPlan(run, wanted);
+    await rehearse(connected, run.transactions, plan);
+  } catch (error) {
+    throw withConsequence(await explainedFailure(connected, error), "nothing was changed");
+  }
+  io.err.write(run.leases.takeWarning());
+  if (plan.counts.kubernetes > 0) {
+    io.err.write(
+      `Warning: this changes ${keyCountText(plan.counts.kubernetes)} of Kubernetes behind its API server, without ` +
+        "its checks. Each key gets its own revision, so that no watcher misses one.\n",
+    );
+  }
+  const summary = `put ${keyCountText(plan.counts.put)} and delete ${keyCountText(plan.counts.deleted)}`;
+  if (flags.bool("dry-run")) {
+    io.err.write(`This would ${summary}.\n`);
+    return;
+  }
+  if (plan.size > 0 && mayAsk && shouldConfirm(context) && !(await isConfirmed(io, `Do you want to ${summary}?`))) {
+    io.err.write("Nothing was changed.\n");
+    throw exitSilently(ERROR, "nothing was changed");
+  }
+  await carryOut(run);
+}
+
+interface Run {
+  readonly context: CommandContext;
+  readonly connected: Connected;
+  readonly transactions: Transactions;
+  readonly leases: Leases;
+  readonly journal: Journal;
+  readonly plan: Plan;
+  /** The revision at which this run began. */
+  readonly revision: number;
+  /** Keys that have changed after this revision are skipped. */
+  readonly unchangedSince: number;
+  conflicts: number;
+  /** The keys that an earlier run may have written; undefined if there was none. */
+  earlierSpan?: Span;
+}
+
+async function startRun(context: CommandContext, connected: Connected, wanted: WantedState, plan: Plan): Promise<Run> {
+  const { flags, io } = context;
+  const { clusterId, revision } = await currentHeader(connected, wanted.readableKey);
+  const given = flags.number("unchanged-since");
+  if (given > revision) throw badArgs(`--unchanged-since=${given} is after the current revision, ${revision}`);
+  const journal = new Journal(io.env, { id: `${clusterId} ${wanted.id}`, revision, isNew: flags.bool("overwrite") });
+  const { earlierRevision } = journal;
+  if (earlierRevision !== undefined) {
+    io.err.write(`Continuing the run that began at revision ${earlierRevision}; --overwrite starts anew.\n`);
+  }
+  const transactions = new Transactions(connected);
+  const leases = new Leases(connected, flags.string("ended-leases"));
+  const unchangedSince = given || (earlierRevision ?? revision);
+  return { context, connected, transactions, leases, journal, plan, revision, unchangedSince, conflicts: 0 };
+}
+
+function skip(run: Run, key: Uint8Array): void {
+  run.conflicts++;
+  run.context.io.err.write(`${keyText(key)}: skipped, because another client has changed it\n`);
+}
+
+async function fillPlan(run: Run, wanted: WantedState): Promise<void> {
+  const { context, connected, plan, journal, revision, unchangedSince } = run;
+  const { flags, io } = context;
+  const isDryRun = flags.bool("dry-run");
+  const preview = isDryRun && { readObject: (await import("@etcd-ts/cli/kubernetes")).readKubernetes };
+  const wasSkipped = (key: Uint8Array): boolean => journal.wasSkipped(key);
+  const onKey = (key: Uint8Array): void => {
+    if (journal.earlierRevision !== undefined) run.earlierSpan = widened(run.earlierSpan, key);
+  };
+  const options = { revision, unchangedSince, wasSkipped, onKey, keepsExisting: flags.bool("keep-existing") };
+  // On a terminal, the printed changes would mix with the progress line.
+  const progress = isDryRun && io.out.isTerminal ? undefined : await startProgress(io, "Comparing keys");
+  try {
+    for await (const { change, isProtected } of differences(wanted, run, options)) {
+      if (isProtected) {
+        skip(run, change.kv.key);
+        continue;
+      }
+      plan.add(change);
+      if (preview) connected.printer.print("preview", change, preview);
+      if (plan.size % 100 === 0) progress?.update(`Comparing keys: ${plan.size} to change`);
+    }
+  } finally {
+    progress?.stop();
+  }
+}
+
+async function carryOut(run: Run): Promise<void> {
+  const { context, connected, transactions, leases, journal, plan } = run;
+  const { flags, io } = context;
+  const before = journal.earlierRevision ?? run.revision;
+  if (plan.size + run.conflicts > 0) journal.begin(Math.min(before, run.unchangedSince));
+  if (plan.size >= LONG_PLAN_KEYS) io.err.write(`Changing ${keyCountText(plan.size)} of revision ${before}.\n`);
+  const signal = io.catchSignals();
+  const progress = await startProgress(io, "Changing keys");
+  const writer = new Writer({
+    transactions,
+    leases,
+    signal,
+    rate: new Rate(flags.number("rate")),
+    patienceMs: connected.timeoutMs,
+    onProgress: (changed) => progress.update(`Changed ${changed} of ${keyCountText(plan.size)}`),
+    onConflict(key) {
+      skip(run, key);
+      journal.addSkipped(key);
+    },
+  });
+  const givenUp = aborted(signal).then(() => delay(LAST_ANSWER_MS, { error: signal.reason }, { ref: false }));
+  const written = writer.write(plan).then(
+    () => undefined,
+    (error: unknown) => ({ error }),
+  );
+  const failure = await Promise.race([written, givenUp]);
+  progress.stop();
+
+  const { counts, unconfirmed } = writer;
+  const hasWritten = counts.put + counts.deleted + unconfirmed > 0;
+  const isFinished = !failure || (!hasWritten && journal.earlierRevision === undefined);
+  if (isFinished && run.conflicts === 0) journal.remove();
+  io.err.write(leases.takeWarning());
+  const left = plan.size - writer.settled;
+  connected.printer.print("changed", {
+    ...counts,
+    conflicts: run.conflicts,
+    ...(hasWritten ? { undoRevision: before } : {}),
+    ...(failure ? { left, unconfirmed } : {}),
+  });
+  if (hasWritten) io.err.write(await undoAdvice(run, writer, { before, isReachable: !failure }));
+
+  const guard = `--unchanged-since=${Math.min(before, run.unchangedSince)}`;
+  const again = journal.isSaved ? `the same command again (elsewhere, with ${guard})` : `it again with ${guard}`;
+  if (failure) {
+    const unknown = unconfirmed > 0 ? `, of which ${unconfirmed} may have been written` : "";
+    const reason = signal.aborted ? "interrupted" : errorText(await explainedFailure(connected, failure.error));
+    const text = `${reason}; stopped with ${keyCountText(left)} left${unknown}; to finish, run ${again}`;
+    throw new ExitError(signal.aborted ? INTERRUPTED : ERROR, text, { cause: failure.error });
+  }
+  if (run.conflicts === 0) return;
+  const advice = flags.changed("unchanged-since")
+    ? ""
+    : journal.isSaved
+      ? "; to write them too, add --overwrite"
+      : `; to keep them, add ${guard} to any further run`;
+  throw new ExitError(ERROR, `skipped ${keyCountText(run.conflicts)} that other clients have changed${advice}`);
+}
+
+async function undoAdvice(
+  { plan, earlierSpan, transactions }: Run,
+  { lastRevision, revisions, unconfirmed }: Writer,
+  { before, isReachable }: { readonly before: number; readonly isReachable: boolean },
+): Promise<string> {
+  const { first, last } = earlierSpan ?? (plan.span as Span);
+  const isKept = !isReachable || (await transactions.readUnlessCompacted([first], before).catch(() => true));
+  if (!isKept) return `This cannot be undone with revert: revision ${before} has been compacted.\n`;
+  const after = unconfirmed > 0 ? undefined : lastRevision;
+  return undoText({ first, last, before, after, isShared: lastRevision - before > revisions });
+}

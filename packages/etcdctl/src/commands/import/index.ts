@@ -1,0 +1,50 @@
+import fs from "node:fs";
+import { ERROR, ExitError, onlyArgument, terminalText } from "@etcd-ts/cli";
+import { errnoText } from "@etcd-ts/cli/go/errno";
+import { changeFlags, checkChangeFlags, makeChanges } from "../../changes/index.ts";
+import { command, connectForBulk } from "../../context.ts";
+import { withConsequence } from "../../errors.ts";
+import { INVALID_INPUT } from "../../exit.ts";
+
+export const importKeys = () =>
+  command("import", "[options] <file>")
+    .summary("Import keys from the output of export")
+    .descriptionLines(
+      "Reads the output of export, get -w json or get -w jsonl from a file, or from",
+      "standard input if FILE is -. Checks all of it before the first write.",
+      "Deletes nothing, and does not overwrite keys that others change meanwhile.",
+      "After an interruption, run the same command again.",
+    )
+    .examples(
+      "etcdctl import all.jsonl --dry-run",
+      "etcdctl import all.jsonl --keep-existing --ended-leases=grant",
+      "gunzip < config.jsonl.gz | etcdctl import - --rate=1000",
+    )
+    .flags(...changeFlags("detach", "grant"))
+    .completes("file")
+    .extra()
+    .run(async (context, args) => {
+      const { io } = context;
+      const file = onlyArgument(args, "import takes one file, or - for standard input");
+      const name = file === "-" ? "standard input" : terminalText(file);
+      // Connect first: a password may precede the keys on standard input.
+      await using connected = await connectForBulk(context);
+      checkChangeFlags(context, connected);
+      const { KeyFile } = await import("./key-file.ts");
+      using keys = new KeyFile();
+      const warn = (line: string): void => io.err.write(`Warning: ${name}: ${line}\n`);
+      try {
+        await keys.read(file === "-" ? io.input.pieces() : fs.createReadStream(file), warn);
+      } catch (error) {
+        throw withConsequence(readError(name, error), "nothing was changed");
+      }
+      if (keys.count > 0) return await makeChanges(context, connected, keys, { mayAsk: file !== "-" });
+      warn("it has no keys");
+      if (!context.flags.bool("dry-run")) connected.printer.print("changed", { put: 0, deleted: 0, conflicts: 0 });
+    });
+
+function readError(name: string, error: unknown): unknown {
+  if (!(error instanceof Error) || error instanceof ExitError) return error;
+  if (error.name === "TextError") return new ExitError(INVALID_INPUT, `${name}: ${error.message}`);
+  return new ExitError(ERROR, `${name}: ${errnoText(error)}`, { cause: error });
+}
