@@ -15,10 +15,10 @@ export const disarm = ({ client, timeoutMs }: Connection, { memberId, alarm }: A
 
 /** Returns the alarms in status responses, without duplicates: every member reports all alarms of the cluster. */
 export function alarmsIn(statuses: readonly StatusResponse[]): readonly { memberId: bigint; alarm: string }[] {
-  const errors = new Set(statuses.flatMap((status) => status.errors));
+  const errors = new Set(statuses.flatMap((status) => status.errors.map((text) => text.trim().replace(/\s+/g, " "))));
   return [...errors].flatMap((error) => {
-    // An alarm looks like `memberID:1 alarm:NOSPACE `; other errors do not match.
-    const [, id, alarm] = /^memberID:(\d+) alarm:(\w+)/.exec(error) ?? [];
-    return id === undefined || alarm === undefined ? [] : [{ memberId: BigInt(id), alarm }];
+    // An alarm looks like `memberID:1 alarm:NOSPACE `. Go omits an ID of 0, and varies the spaces between builds.
+    const [, id = "0", alarm] = /^(?:memberID: ?(\d+) )?alarm: ?(\w+)/.exec(error) ?? [];
+    return alarm === undefined ? [] : [{ memberId: BigInt(id), alarm }];
   });
 }

@@ -1,10 +1,9 @@
-// Reads the state of members, and defragments them one after the other.
-import { setTimeout as delay } from "node:timers/promises";
-import { ERROR, ExitError, humanBytes, startProgress } from "@etcd-ts/cli";
+// Reads the state of members.
+import { ERROR } from "@etcd-ts/cli";
 import type { CallOptions } from "@etcd-ts/client";
-import { Cluster, KV, Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
+import { KV, Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
 import type { CallClient, CommandContext, Connected } from "./context.ts";
-import { errorText, exitWith } from "./errors.ts";
+import { errorText, exitWith, isRefused } from "./errors.ts";
 import { readMetric } from "./metrics.ts";
 
 export interface MemberStatus {
@@ -15,10 +14,6 @@ export interface MemberStatus {
 
 const READ_KEY = Buffer.from("health");
 const QUOTA_METRIC = "etcd_server_quota_backend_bytes";
-/** Timeout for operations that rewrite a database. */
-export const REWRITE_TIMEOUT_MS = 3_600_000;
-const CATCH_UP_TIMEOUT_MS = 60_000;
-const POLL_INTERVAL_MS = 200;
 
 export const quorumOf = (voters: number): number => Math.floor(voters / 2) + 1;
 
@@ -53,106 +48,15 @@ export async function memberStatuses(
   return leaderLast(found);
 }
 
-/**
- * Returns the status of all members, the leader last.
- * @throws ExitError if a member does not answer, because maintenance on another one could then break the quorum
- */
-export async function allMembers(connected: Connected): Promise<readonly MemberStatus[]> {
-  const { client, timeoutMs } = connected;
-  const { members } = await client.call(Cluster.methods.memberList, { linearizable: true }, { timeoutMs });
-  const found: MemberStatus[] = [];
-  for (const { id, name, clientUrls } of members) {
-    const title = `member ${id.toString(16)} (${name || "not started"})`;
-    const [url] = clientUrls;
-    if (url === undefined) throw new ExitError(ERROR, `${title} has no client URL: nothing was changed`);
-    found.push(
-      await statusOf(connected, url).catch((error: unknown) => {
-        throw exitWith(ERROR, error, (reason) => `${title} does not answer at ${url}: ${reason}; nothing was changed`);
-      }),
-    );
-  }
-  return leaderLast(found);
-}
-
-/** Makes a linearizable read. "Permission denied" counts as success: the leader has confirmed the read by then. */
+/** Makes a linearizable read. A refused user counts as success: the leader has confirmed the read by then. */
 export async function confirmRead(client: CallClient, options: CallOptions): Promise<void> {
   try {
     await client.call(KV.methods.range, { key: READ_KEY }, options);
   } catch (error) {
-    if (errorText(error) !== "etcdserver: permission denied") throw error;
+    if (!isRefused(error)) throw error;
   }
 }
 
-/** Returns a member's quota; undefined if it does not serve metrics at this endpoint. */
-export const quotaBytes = ({ tls }: Connected, endpoint: string): Promise<number | undefined> =>
-  readMetric(QUOTA_METRIC, endpoint, tls).catch(() => undefined);
-
-export type Defragmented = {
-  readonly endpoint: string;
-  readonly beforeBytes: number;
-  readonly afterBytes: number;
-};
-
-export interface DefragmentOptions {
-  /** The members to defragment, in this order. */
-  readonly chosen: readonly MemberStatus[];
-  /** All members of the cluster. */
-  readonly members: readonly MemberStatus[];
-  /** Called with a line about each member. */
-  readonly log: (line: string) => void;
-  /** Pause between two members. */
-  readonly pauseMs?: number;
-  /** Called before a member's turn. */
-  readonly prepare?: (member: MemberStatus) => Promise<void>;
-}
-
-/**
- * Defragments members one after the other, each after the previous one has caught up with the cluster.
- * @throws ExitError if a member fails or does not catch up; the remaining ones are not defragmented
- */
-export async function defragmentSequentially(
-  { io }: CommandContext,
-  connected: Connected,
-  { chosen, members, log, pauseMs = 0, prepare }: DefragmentOptions,
-): Promise<readonly Defragmented[]> {
-  const done: Defragmented[] = [];
-  for (const member of chosen) {
-    const { endpoint, status } = member;
-    if (done.length > 0) await delay(pauseMs);
-    const progress = await startProgress(io, `defragmenting ${endpoint}`);
-    try {
-      await prepare?.(member);
-      await connected.client.call(Maintenance.methods.defragment, {}, { timeoutMs: REWRITE_TIMEOUT_MS, endpoint });
-      progress.update(`waiting until ${endpoint} has caught up`);
-      const { dbSize } = await waitUntilCaughtUp(connected, endpoint, members);
-      done.push({ endpoint, beforeBytes: status.dbSize, afterBytes: dbSize });
-      log(`${endpoint}: defragmented from ${humanBytes(status.dbSize)} to ${humanBytes(dbSize)}`);
-    } catch (error) {
-      const left = chosen.length - done.length - 1;
-      const consequence = `stopped, with ${left} members not yet defragmented`;
-      throw exitWith(ERROR, error, (reason) => `${endpoint}: ${reason}; ${consequence}`);
-    } finally {
-      progress.stop();
-    }
-  }
-  return done;
-}
-
-/** Waits until a member has applied what the cluster has committed by now. */
-async function waitUntilCaughtUp(
-  connected: Connected,
-  endpoint: string,
-  members: readonly MemberStatus[],
-): Promise<StatusResponse> {
-  const now = await Promise.all(members.map((member) => statusOf(connected, member.endpoint)));
-  const committed = Math.max(...now.map(({ status }) => status.raftIndex));
-  const deadline = performance.now() + CATCH_UP_TIMEOUT_MS;
-  for (;;) {
-    const { status } = await statusOf(connected, endpoint);
-    if (status.leader !== 0n && status.raftAppliedIndex >= committed) return status;
-    if (performance.now() > deadline) {
-      throw new Error(`has not caught up after a minute: index ${status.raftAppliedIndex} of ${committed}`);
-    }
-    await delay(POLL_INTERVAL_MS);
-  }
-}
+/** Returns a member's quota: from its status since etcd 3.6, else from its metrics, if it serves them there. */
+export const quotaBytes = async ({ tls }: Connected, { endpoint, status }: MemberStatus): Promise<number | undefined> =>
+  status.dbSizeQuota || (await readMetric(QUOTA_METRIC, endpoint, tls).catch(() => undefined));

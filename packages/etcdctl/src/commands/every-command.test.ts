@@ -202,9 +202,9 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
     { MemberPromote: members },
     "Member               1f promoted in cluster cdf818194e3a8c32\n",
   ),
-  row(["member replace", "8e9e05c52164694d"], { MemberList: members, Status: status }, "", {
+  row(["member replace", "8e9e05c52164694d"], { MemberList: members, Status: status, RoleList: done }, "", {
     exit: 1,
-    err: "Error: it is the only voter: add another member first\n",
+    err: "Error: it is the only voter: add another member first; nothing was changed\n",
   }),
   row(["snapshot save", path.join(folder, "s.db")], {}, `Snapshot saved at ${path.join(folder, "s.db")}\n`, {
     stream: () => [{ header: undefined, remainingBytes: 0, blob: createHash("sha256").digest() }],

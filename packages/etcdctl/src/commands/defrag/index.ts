@@ -1,4 +1,4 @@
-import { badArgs, ERROR, exitSilently, flag } from "@etcd-ts/cli";
+import { badArgs, ERROR, exitSilently, flag, writeLine } from "@etcd-ts/cli";
 import { Maintenance } from "@etcd-ts/client/wire";
 import { command } from "../../context.ts";
 import { errorText } from "../../errors.ts";
@@ -14,8 +14,9 @@ export const defrag = () =>
     .descriptionLines(
       "A member of etcd 3.5 does not answer while it is defragmented. With",
       "--when, --pause, --move-leader or --dry-run, the command first checks that",
-      "all members answer. It defragments the leader last, and waits for each",
-      "member to catch up with the others. These flags require --cluster.",
+      "all voters answer, and checks again before each one. It defragments the",
+      "leader last, waits for each member to catch up with the others, and skips",
+      "learners. These flags require --cluster.",
       "A rule compares free, used or size with bytes (200MiB, 1GB) or a percentage.",
       "For free and used, 100% is the database size; for size, it is the quota.",
     )
@@ -52,9 +53,9 @@ export const defrag = () =>
       for (const endpoint of endpoints) {
         try {
           await client.call(Maintenance.methods.defragment, {}, { timeoutMs, endpoint: endpoint.trim() });
-          io.out.write(`Finished defragmenting etcd member[${endpoint}]\n`);
+          writeLine(io.out, `Finished defragmenting etcd member[${endpoint}]`);
         } catch (error) {
-          io.err.write(`Failed to defragment etcd member[${endpoint}] (${errorText(error)})\n`);
+          writeLine(io.err, `Failed to defragment etcd member[${endpoint}] (${errorText(error)})`);
           hasFailed = true;
         }
       }

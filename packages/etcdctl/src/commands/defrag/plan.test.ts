@@ -52,7 +52,9 @@ test("defrag --when stops if a member does not come back", async () => {
   };
   const { exit, err, calls } = await etcdctl(defrag("--when", "size > 0"), { answers: gone });
   expect([exit, changes(calls)]).toEqual([1, ["Defragment 1"]]);
-  expect(err).toBe("Error: http://127.0.0.1:2: connection refused; stopped, with 2 members not yet defragmented\n");
+  expect(err).toBe(
+    "Error: member 2 (m1) does not answer at http://127.0.0.1:2: connection refused; stopped, with 2 members not yet defragmented\n",
+  );
 });
 
 test("defrag refuses rules without --cluster, and percentages of an unknown quota", async () => {

@@ -1,7 +1,10 @@
-import { alignColumns, ERROR, ExitError, humanBytes, percent } from "@etcd-ts/cli";
+import { alignColumns, ERROR, ExitError, humanBytes, percent, terminalText } from "@etcd-ts/cli";
 import { Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext } from "../../context.ts";
-import { allMembers, defragmentSequentially, type MemberStatus, quotaBytes } from "../../members.ts";
+import { defragmentSteps, learnerNotes } from "../../maintenance/defragment.ts";
+import { allVotersAnswer, MaintainedCluster } from "../../maintenance/plan.ts";
+import type { Answering, Survey } from "../../maintenance/survey.ts";
+import { quotaBytes } from "../../members.ts";
 import { parseRule } from "./rule.ts";
 
 /** Matches a comparison of `size` with a percentage, which requires the quota. */
@@ -14,33 +17,38 @@ const QUOTA_SHARE = /size[^&|]*%/;
 export async function defragmentByPlan(context: CommandContext): Promise<void> {
   const { flags, io } = context;
   const rule = flags.changed("when") ? parseRule(flags.string("when")) : () => true;
-  await using connected = await context.connect();
-  const { client, printer, timeoutMs } = connected;
+  context.prepare();
+  const printer = await context.printer();
   printer.require("report");
-  const members = await allMembers(connected);
+  await using cluster = await MaintainedCluster.open(context);
+  const { client, timeoutMs } = cluster.connected;
+  const found = await cluster.validate(allVotersAnswer);
+  const needsQuota = QUOTA_SHARE.test(flags.string("when"));
   const plan = await Promise.all(
-    members.map(async (member) => {
-      const { dbSize: size, dbSizeInUse: used } = member.status;
-      const quota = await quotaBytes(connected, member.endpoint);
-      if (quota === undefined && QUOTA_SHARE.test(flags.string("when"))) {
-        throw new ExitError(ERROR, `${member.endpoint} does not report its quota: compare the size with bytes instead`);
+    found.voters.map(async (voter) => {
+      const { dbSize: size, dbSizeInUse: used } = voter.status;
+      const quota = needsQuota ? await quotaBytes(cluster.connected, voter) : Number.NaN;
+      if (quota === undefined) {
+        const text = `${terminalText(voter.endpoint)} does not report its quota: compare the size with bytes instead`;
+        throw new ExitError(ERROR, text);
       }
       const free = size - used;
-      return { member, size, free, isChosen: rule({ size, used, free, quota: quota ?? Number.NaN }) };
+      return { voter, size, free, isChosen: rule({ size, used, free, quota }) };
     }),
   );
   const chosen = plan.filter(({ isChosen }) => isChosen);
   const expected = chosen.reduce((sum, { free }) => sum + free, 0);
-  const rows = plan.map(({ member, size, free, isChosen }) => [
+  const rows = plan.map(({ voter, size, free, isChosen }) => [
     ...[humanBytes(size), humanBytes(free), percent(free, size), isChosen ? "yes" : "no"],
-    `${member.endpoint}${member.isLeader ? " (leader)" : ""}`,
+    `${voter.endpoint}${voter.isLeader ? " (leader)" : ""}`,
   ]);
   const log = (text: string): void => {
     if (printer.format === "simple") io.out.write(text);
   };
   log(alignColumns([["SIZE", "FREE", "SHARE", "DEFRAGMENT", "MEMBER"], ...rows]));
+  io.err.write(learnerNotes(found).join(""));
   const json = {
-    members: plan.map(({ member: { endpoint, isLeader, status }, isChosen }) => {
+    members: plan.map(({ voter: { endpoint, isLeader, status }, isChosen }) => {
       return { endpoint, isLeader, dbSize: status.dbSize, dbSizeInUse: status.dbSizeInUse, isChosen };
     }),
     expectedBytes: expected,
@@ -50,21 +58,22 @@ export async function defragmentByPlan(context: CommandContext): Promise<void> {
     return;
   }
   /** With --move-leader, transfers leadership to a voter that is already defragmented or was not chosen. */
-  const moveLeader = async ({ endpoint, isLeader }: MemberStatus): Promise<void> => {
-    const successor = members.find((member) => !member.isLeader && !member.status.isLearner);
+  const moveLeader = async ({ endpoint, isLeader }: Answering, { voters }: Survey): Promise<void> => {
+    const successor = voters.find((voter) => !voter.isLeader);
     if (!isLeader || !successor || !flags.bool("move-leader")) return;
-    const targetId = successor.status.header?.memberId ?? 0n;
-    await client.call(Maintenance.methods.moveLeader, { targetId }, { timeoutMs, endpoint });
-    log(`${successor.endpoint}: is now the leader\n`);
+    await client.call(Maintenance.methods.moveLeader, { targetId: successor.member.id }, { timeoutMs, endpoint });
+    log(`${terminalText(successor.endpoint)}: is now the leader\n`);
+    await cluster.healthy(allVotersAnswer);
   };
-  const defragmented = await defragmentSequentially(context, connected, {
-    chosen: chosen.map(({ member }) => member),
-    members,
+  const { steps, done } = defragmentSteps(cluster, {
+    chosen: chosen.map(({ voter }) => voter),
     log: (line) => log(`${line}\n`),
     pauseMs: flags.milliseconds("pause"),
     prepare: moveLeader,
   });
+  await cluster.carryOut(steps, allVotersAnswer);
+  const defragmented = [...done.values()];
   const released = defragmented.reduce((sum, { beforeBytes, afterBytes }) => sum + beforeBytes - afterBytes, 0);
-  const text = `released ${humanBytes(Math.max(0, released))} on ${defragmented.length} of ${members.length} members\n`;
+  const text = `released ${humanBytes(Math.max(0, released))} on ${done.size} of ${found.members.length} members\n`;
   printer.print("report", { text, json: { ...json, defragmented, releasedBytes: released } });
 }

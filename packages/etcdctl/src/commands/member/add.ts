@@ -1,4 +1,4 @@
-import { badArgs, flag, type Io, quote } from "@etcd-ts/cli";
+import { badArgs, flag, type Io, isTty, quote, shellCommand } from "@etcd-ts/cli";
 import { Cluster } from "@etcd-ts/client/wire";
 import { type Connected, command } from "../../context.ts";
 import { checkedUrls } from "./arguments.ts";
@@ -26,14 +26,22 @@ export const memberAdd = () =>
       const urls = flags.string("peer-urls");
       if (urls === "") throw badArgs("member peer urls not provided");
       await using connected = await context.connect();
-      await addMember(io, connected, { name, urls, isLearner: flags.bool("learner") });
+      await addMember(io, connected, { name, urls, isLearner: flags.bool("learner"), isForShell: isTty(io.out) });
     });
+
+interface NewMember {
+  readonly name: string;
+  readonly urls: string;
+  readonly isLearner: boolean;
+  /** Departs from etcd's double quotes where a shell would expand or misread what is in them. */
+  readonly isForShell: boolean;
+}
 
 /** Adds a member and prints the result. The simple format also prints the environment variables to start it with. */
 export async function addMember(
   io: Io,
   { client, printer, timeoutMs }: Connected,
-  { name, urls, isLearner }: { readonly name: string; readonly urls: string; readonly isLearner: boolean },
+  { name, urls, isLearner, isForShell }: NewMember,
 ): Promise<void> {
   const request = { peerUrls: checkedUrls(urls), isLearner };
   const response = await client.call(Cluster.methods.memberAdd, request, { timeoutMs });
@@ -42,10 +50,12 @@ export async function addMember(
   const cluster = response.members.flatMap((member) =>
     member.peerUrls.map((url) => `${member.id === response.member?.id ? name : member.name}=${url}`),
   );
+  const quoted = (text: string): string =>
+    isForShell && /[$`!\\]/.test(quote(text)) ? shellCommand([text]) : quote(text);
   io.out.write(
-    `\nETCD_NAME=${quote(name)}\n` +
-      `ETCD_INITIAL_CLUSTER=${quote(cluster.join(","))}\n` +
-      `ETCD_INITIAL_ADVERTISE_PEER_URLS=${quote(urls)}\n` +
+    `\nETCD_NAME=${quoted(name)}\n` +
+      `ETCD_INITIAL_CLUSTER=${quoted(cluster.join(","))}\n` +
+      `ETCD_INITIAL_ADVERTISE_PEER_URLS=${quoted(urls)}\n` +
       `ETCD_INITIAL_CLUSTER_STATE="existing"\n`,
   );
 }

@@ -1,8 +1,14 @@
-import { expect, test } from "vitest";
+import { EtcdError } from "@etcd-ts/client/wire";
+import { expect, test, vi } from "vitest";
 import { type Answers, etcdctl, header, rpcError } from "../../testing/harness.ts";
 
+vi.mock("../../metrics.ts", () => ({ metricsUrl: () => "", fetchPage: () => Promise.reject(new Error("no page")) }));
+
 /** A cluster with members 1 to `size`. Those in `silent` do not answer. Member 1 is the leader. */
-function clusterOf(size: number, { silent = [] as readonly number[], learners = [] as readonly number[] } = {}) {
+function clusterOf(
+  size: number,
+  { silent = [] as readonly number[], learners = [] as readonly number[], version = "3.5.30" } = {},
+) {
   let members = Array.from({ length: size }, (_, i) => ({
     id: BigInt(i + 1),
     name: `m${i + 1}`,
@@ -14,7 +20,7 @@ function clusterOf(size: number, { silent = [] as readonly number[], learners = 
     MemberList: () => ({ header: header(0), members }),
     Status: (_, { endpoint = "" }) => {
       if (silent.some((number) => endpoint === `http://m${number}:2379`)) throw rpcError(14, "no connection");
-      return { header: header(1), leader: 1n };
+      return { header: { ...header(1), memberId: BigInt(/\d/.exec(endpoint)?.[0] ?? 1) }, leader: 1n, version };
     },
     MoveLeader: () => ({ header: header(1) }),
     MemberRemove: ({ id }: { id: bigint }) => {
@@ -32,7 +38,9 @@ function clusterOf(size: number, { silent = [] as readonly number[], learners = 
 const replace = (answers: Answers, ...words: string[]) => etcdctl(["member", "replace", ...words], { answers });
 
 const changes = ({ calls }: Awaited<ReturnType<typeof replace>>) =>
-  calls.filter(({ method }) => !/^(MemberList|Status)$/.test(method)).map(({ method, request }) => [method, request]);
+  calls
+    .filter(({ method }) => !/^(MemberList|Status|RoleList)$/.test(method))
+    .map(({ method, request }) => [method, request]);
 
 test("member replace removes a lost member before it adds the new one", async () => {
   const outcome = await replace(clusterOf(3, { silent: [3] }), "3");
@@ -62,6 +70,8 @@ test.each([
   ["the others have no quorum", clusterOf(3, { silent: [3] }), "2", "without it, 1 of 2 voters answer, 2 are needed"],
   ["only a learner is left", clusterOf(2, { learners: [2] }), "1", "it is the only voter"],
   ["two of five are lost", clusterOf(5, { silent: [4, 5] }), "3", "without it, 2 of 4 voters answer, 3 are needed"],
+  ["etcd would refuse to add a voter", clusterOf(4, { silent: [3, 4] }), "4", "etcd would refuse the new member"],
+  ["the place for a learner is taken", clusterOf(3, { learners: [3] }), "2", "member 3 (m3) is one"],
   ["there is no such member", clusterOf(3), "7", "there is no member 7"],
 ])("member replace changes nothing if %s", async (_, answers, id, message) => {
   const outcome = await replace(answers, id);
@@ -77,4 +87,41 @@ test("member replace --dry-run prints the steps without taking them", async () =
       "2. add m5 at http://m5:2380: 4 of 5 voters answer, 3 are needed until it has started\n",
   );
   expect(changes(outcome)).toEqual([]);
+});
+
+test.each([
+  ["--peer-urls=http://new:2380,https://M2:2380", 'member 2 (m2) already has the peer URL "https://M2:2380"'],
+  ["--peer-urls=http://new:2380,http://new:2380", "the same address twice"],
+  ["--name=m2", "member 2 (m2) already has this name"],
+  ["--name=a,b", "cannot hold the name"],
+])("member replace %s is refused, also in a dry run", async (flag, message) => {
+  for (const more of [[], ["--dry-run"]]) {
+    const outcome = await replace(clusterOf(3), "3", flag, ...more);
+    expect([outcome.out, changes(outcome)]).toEqual(["", []]);
+    expect(outcome.err).toContain(message);
+  }
+});
+
+test.each([
+  ["3.5.16", 1, 0],
+  ["3.5.30", 0, 2],
+])(
+  "with a second voter down, member replace goes on only if etcd %s accepts the new one",
+  async (version, exit, count) => {
+    const outcome = await replace(clusterOf(5, { silent: [4, 5], version }), "5");
+    expect([outcome.exit, changes(outcome).length]).toEqual([exit, count]);
+  },
+);
+
+test("member replace waits until etcd counts the members as connected", async () => {
+  const answers = clusterOf(3);
+  const MemberAdd = vi.fn(answers["MemberAdd"]).mockRejectedValueOnce(new EtcdError("Unhealthy"));
+  expect((await replace({ ...answers, MemberAdd }, "3")).exit).toBe(0);
+});
+
+test("member replace quotes the new member's name for a shell", async () => {
+  expect((await replace(clusterOf(3), "3", "--name=$(id)")).out).toContain("ETCD_NAME='$(id)'\n");
+  const MemberAdd = () => Promise.reject(new Error("refused"));
+  const { err } = await replace({ ...clusterOf(3), MemberAdd }, "3", "--name=$(id)");
+  expect(err).toContain("is removed, add the new one: etcdctl member add '$(id)' --peer-urls=http://m3:2380\n");
 });

@@ -1,24 +1,36 @@
 // Replaces a member in the order that keeps a quorum at each step: move the leadership away, remove the old member, add
 // the new one. Adding first would raise the quorum while the old member is still missing.
-import { badArgs, ERROR, ExitError, exitSilently, flag, hexId } from "@etcd-ts/cli";
+import { setTimeout as delay } from "node:timers/promises";
+import { ERROR, ExitError, flag, hexId, shellCommand, terminalText } from "@etcd-ts/cli";
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
-import { isConfirmed, shouldConfirm } from "../../confirm.ts";
+import { shouldConfirm } from "../../confirm.ts";
 import { type CommandContext, command } from "../../context.ts";
-import { errorText, exitWith } from "../../errors.ts";
-import { BAD_CONNECTION } from "../../exit.ts";
-import { quorumOf } from "../../members.ts";
+import { isTransient, kindOf } from "../../errors.ts";
+import { MaintainedCluster, NOTHING_CHANGED, type Requirement, type Step } from "../../maintenance/plan.ts";
+import type { Answering, Survey } from "../../maintenance/survey.ts";
 import { addMember } from "./add.ts";
-import { checkedUrls, memberId } from "./arguments.ts";
+import { memberId } from "./arguments.ts";
+import {
+  checkNewMember,
+  checkReplacement,
+  needsAllVoters,
+  type Replacement,
+  remainingVoters,
+  votersText,
+} from "./replacement.ts";
 
-const PROBE_TIMEOUT_MS = 2_000;
+/** etcd counts a member as connected only after five seconds. */
+const UNHEALTHY_TIMEOUT_MS = 12_000;
+const RETRY_PAUSE_MS = 500;
 
 export const memberReplace = () =>
   command("replace", "<memberID> [options]")
     .summary("Replace a failed member")
     .descriptionLines(
       "Removes the member and adds a new one, by default with the same name and",
-      "peer URLs. Refuses if the other members would have no quorum. Start",
-      "the new member with the printed settings and an empty data directory.",
+      "peer URLs. Refuses if the other members would have no quorum, or if etcd",
+      "would refuse the new member. Start the new member with the printed",
+      "settings and an empty data directory.",
     )
     .examples(
       "etcdctl member list",
@@ -33,98 +45,108 @@ export const memberReplace = () =>
       flag.bool("dry-run", "print the steps without executing them"),
       flag.bool("yes", "do not ask for confirmation on a terminal"),
     )
-    .run(async (context, args) => {
-      const { flags, io } = context;
-      const id = memberId(args);
-      await using connected = await context.connect();
-      const { client, printer, timeoutMs } = connected;
-      printer.require("memberAdd");
-      const { members } = await client.call(Cluster.methods.memberList, { linearizable: true }, { timeoutMs });
-      const old = members.find((member) => member.id === id);
-      if (!old) {
-        const advice = "if an earlier replacement was interrupted, finish it with `etcdctl member add`";
-        throw new ExitError(ERROR, `there is no member ${hexId(id)}; ${advice}`);
-      }
-      const name = flags.string("name") || old.name;
-      const urls = flags.string("peer-urls") || old.peerUrls.join(",");
-      if (name === "") throw badArgs("the old member has no name, because it never started: set --name");
-      checkedUrls(urls);
+    .run((context, args) => replace(context, memberId(args)));
 
-      const found = await Promise.all(members.map((member) => answerOf(context, member)));
-      const others = found.filter(
-        ({ member, endpoint }) => member !== old && !member.isLearner && endpoint !== undefined,
-      );
-      const voters = members.filter((member) => !member.isLearner).length;
-      const left = old.isLearner ? voters : voters - 1;
-      if (others.length < quorumOf(left) || left === 0) {
-        const silent = found.filter(({ member, endpoint }) => member !== old && endpoint === undefined);
-        throw new ExitError(ERROR, refusal(left, others.length, silent));
-      }
-      // A new voter raises the quorum before it has started. If too few other voters answer, add a learner.
-      const isLearner = old.isLearner || others.length < quorumOf(left + 1);
-      const leader = found.find(({ member, isLeader }) => member === old && isLeader);
-      const steps = [
-        ...(leader ? [`move the leadership to ${titleOf(others[0]?.member)}`] : []),
-        `remove ${titleOf(old)}: ${votersText(left, others.length)}`,
-        `add ${name} at ${urls}${isLearner ? " as a learner" : `: ${votersText(left + 1, others.length)} until it has started`}`,
-      ];
-      const plan = steps.map((step, i) => `${i + 1}. ${step}\n`).join("");
-      if (flags.bool("dry-run")) {
-        printer.print("report", { text: plan, json: { steps } });
-        return;
-      }
-      if (shouldConfirm(context)) {
-        io.err.write(plan);
-        if (!(await isConfirmed(io, `Replace ${titleOf(old)}?`))) throw exitSilently(ERROR, "nothing was changed");
-      }
-
-      // Connect to the remaining voters: --endpoints may point to the old member.
-      await using remaining = await context.connect({ endpoints: others.flatMap(({ endpoint }) => endpoint ?? []) });
-      if (leader?.endpoint !== undefined) {
-        const request = { targetId: others[0]?.member.id ?? 0n };
-        await client.call(Maintenance.methods.moveLeader, request, { timeoutMs, endpoint: leader.endpoint });
-      }
-      const removed = await remaining.client.call(Cluster.methods.memberRemove, { id }, { timeoutMs });
-      printer.print("memberRemove", { ...removed, id });
-      try {
-        await addMember(io, remaining, { name, urls, isLearner });
-      } catch (error) {
-        const words = `etcdctl member add ${name} --peer-urls=${urls}${isLearner ? " --learner" : ""}`;
-        throw exitWith(ERROR, error, (reason) => `${reason}; the old member is removed, add the new one: ${words}`);
-      }
-      if (isLearner && !old.isLearner)
-        io.err.write("When it has started, make it a voter with `etcdctl member promote`.\n");
-    });
-
-const titleOf = (member: Member | undefined): string => `${member?.name || "the member"} (${hexId(member?.id ?? 0n)})`;
-
-const votersText = (voters: number, answering: number): string =>
-  `${answering} of ${voters} voters answer, ${quorumOf(voters)} are needed`;
-
-function refusal(left: number, answering: number, silent: readonly Answer[]): string {
-  if (left === 0) return "it is the only voter: add another member first";
-  const where = silent.map(({ member }) => `${titleOf(member)} at ${member.clientUrls.join(",") || "no client URL"}`);
-  return `this would stop the cluster: without it, ${votersText(left, answering)}; no answer from ${where.join(", ")}`;
-}
-
-interface Answer {
-  readonly member: Member;
-  /** The first client URL at which the member answered and reported a leader. */
-  readonly endpoint: string | undefined;
-  readonly isLeader: boolean;
-}
-
-async function answerOf(context: CommandContext, member: Member): Promise<Answer> {
-  for (const endpoint of member.clientUrls) {
-    try {
-      await using connected = await context.connect({ endpoints: [endpoint], isProbe: true });
-      const options = { timeoutMs: Math.min(connected.timeoutMs, PROBE_TIMEOUT_MS), endpoint };
-      const { leader } = await connected.client.call(Maintenance.methods.status, {}, options);
-      if (leader !== 0n) return { member, endpoint, isLeader: leader === member.id };
-    } catch (error) {
-      if (error instanceof ExitError && error.exitCode !== BAD_CONNECTION) throw error;
-      context.io.err.write(`No answer from ${titleOf(member)} at ${endpoint}: ${errorText(error)}\n`);
-    }
+async function replace(context: CommandContext, id: bigint): Promise<void> {
+  const { flags, io } = context;
+  context.prepare();
+  const printer = await context.printer();
+  printer.require(flags.bool("dry-run") ? "report" : "memberAdd");
+  await using cluster = await MaintainedCluster.open(context, id);
+  const old = cluster.initial.members.find((member) => member.id === id);
+  if (!old) {
+    const advice = "if an earlier replacement was interrupted, finish it with `etcdctl member add`";
+    throw new ExitError(ERROR, `there is no member ${hexId(id)}; ${advice}`);
   }
-  return { member, endpoint: undefined, isLeader: false };
+  const { count, answering } = remainingVoters(cluster.initial, old);
+  const name = flags.string("name") || old.name;
+  const urls = flags.string("peer-urls") || old.peerUrls.join(",");
+  // A second voter raises the quorum to two before it has started.
+  const isLearner = old.isLearner || count === 1;
+  const replacement = { old, name, urls, isLearner };
+  checkNewMember(replacement);
+  const areAllNeeded =
+    answering.length === count ||
+    (await Promise.all(answering.map((voter) => needsAllVoters(cluster.connected, voter)))).includes(true);
+  const requirement: Requirement = (found) => checkReplacement(found, replacement, areAllNeeded);
+  const found = await cluster.validate(requirement);
+
+  const newRole = isLearner ? " as a learner" : `: ${votersText(count + 1, answering.length)} until it has started`;
+  const steps = [
+    ...(leaderOf(found, old) ? [`move the leadership to ${shortTitle(successorOf(found, old).member)}`] : []),
+    `remove ${shortTitle(old)}: ${votersText(count, answering.length)}`,
+    `add ${name} at ${urls}${newRole}`,
+  ];
+  const text = steps.map((step, i) => `${i + 1}. ${terminalText(step)}\n`).join("");
+  if (flags.bool("dry-run")) {
+    printer.print("report", { text, json: { steps } });
+    return;
+  }
+  if (shouldConfirm(context)) io.err.write(text);
+  await cluster.confirm(`Replace ${terminalText(shortTitle(old))}?`);
+  await cluster.carryOut(replaceSteps(context, cluster, replacement), requirement);
+  if (isLearner && !old.isLearner)
+    io.err.write("When it has started, make it a voter with `etcdctl member promote`.\n");
+}
+
+const shortTitle = ({ name, id }: Member): string => `${name || "the member"} (${hexId(id)})`;
+
+/** Returns the old member if it is the leader. */
+const leaderOf = ({ voters }: Survey, old: Member): Answering | undefined =>
+  voters.find(({ member, isLeader }) => isLeader && member.id === old.id);
+
+/** The requirement guarantees a remaining voter. */
+const successorOf = (cluster: Survey, old: Member): Answering =>
+  remainingVoters(cluster, old).answering[0] as Answering;
+
+function replaceSteps({ io }: CommandContext, cluster: MaintainedCluster, replacement: Replacement): readonly Step[] {
+  const { old, name, urls, isLearner } = replacement;
+  const { client, printer, timeoutMs } = cluster.connected;
+  const words = ["etcdctl", "member", "add", `--peer-urls=${urls}`, ...(isLearner ? ["--learner"] : [])];
+  const addCommand = shellCommand(name.startsWith("-") ? [...words, "--", name] : words.toSpliced(3, 0, name));
+  let isUnconfirmed = false;
+  const change = async (request: () => Promise<unknown>): Promise<void> => {
+    const deadlineMs = performance.now() + UNHEALTHY_TIMEOUT_MS;
+    for (;;) {
+      try {
+        await request();
+        return;
+      } catch (error) {
+        const isUnhealthy = kindOf(error) === "Unhealthy";
+        isUnconfirmed = !isUnhealthy && isTransient(error);
+        if (!isUnhealthy || performance.now() > deadlineMs) throw error;
+        await delay(RETRY_PAUSE_MS);
+      }
+    }
+  };
+  const moveLeader: Step = {
+    title: "checking the leader",
+    ifStopped: () => "no member was removed or added",
+    async run(found) {
+      const endpoint = leaderOf(found, old)?.endpoint;
+      if (endpoint === undefined) return;
+      const targetId = successorOf(found, old).member.id;
+      await client.call(Maintenance.methods.moveLeader, { targetId }, { timeoutMs, endpoint });
+    },
+  };
+  const remove: Step = {
+    title: "removing the old member",
+    ifStopped: () =>
+      isUnconfirmed
+        ? `if \`etcdctl member list\` lacks the old member, add the new one: ${addCommand}`
+        : NOTHING_CHANGED,
+    run: () =>
+      change(async () => {
+        const removed = await client.call(Cluster.methods.memberRemove, { id: old.id }, { timeoutMs });
+        printer.print("memberRemove", { ...removed, id: old.id });
+      }),
+  };
+  const add: Step = {
+    title: "adding the new member",
+    ifStopped: () =>
+      `the old member is removed${isUnconfirmed ? "; unless `etcdctl member list` has it," : ","} add the new one: ${addCommand}`,
+    run: () => change(() => addMember(io, cluster.connected, { name, urls, isLearner, isForShell: true })),
+  };
+  const isLeading = leaderOf(cluster.initial, old) !== undefined;
+  return [...(isLeading ? [moveLeader] : []), remove, add];
 }

@@ -5,7 +5,11 @@ import { etcdctl } from "../../testing/harness.ts";
 test("space recover compacts, defragments the leader last and disarms the alarm", async () => {
   const { exit, out, calls } = await etcdctl(["space", "recover", "-w", "json"], { answers: fakeCluster() });
   expect(exit).toBe(0);
-  expect(changes(calls)).toEqual(["Compact", "Defragment 1", "Defragment 2", "Defragment 0", "Alarm"]);
+  expect(changes(calls)).toEqual([
+    "Compact",
+    ...[1, 2, 0].flatMap((i) => [`Compact ${i}`, `Defragment ${i}`]),
+    "Alarm",
+  ]);
   expect(calls.find(({ method }) => method === "Compact")?.request).toEqual({ revision: 7, physical: true });
   expect(JSON.parse(out)).toMatchObject({
     disarmed: 1,
@@ -55,8 +59,10 @@ test("space recover stops at the first member that cannot be defragmented", asyn
   });
   const { exit, err, calls } = await etcdctl(["space", "recover"], { answers });
   expect(exit).toBe(1);
-  expect(err).toBe("Error: http://127.0.0.1:2: disk full; stopped, with 2 members not yet defragmented\n");
-  expect(changes(calls)).toEqual(["Compact", "Defragment 1"]);
+  expect(err).toBe(
+    "Error: member 2 (m1) at http://127.0.0.1:2: disk full; stopped, with 3 members not yet defragmented\n",
+  );
+  expect(changes(calls)).toEqual(["Compact", "Compact 1", "Defragment 1"]);
 });
 
 test("on a terminal, the 'database space exceeded' error suggests space recover", async () => {

@@ -1,20 +1,27 @@
-import { badArgs, ERROR, ExitError, exitSilently, flag, humanBytes } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, flag, humanBytes, terminalText } from "@etcd-ts/cli";
 import { AlarmType, KV } from "@etcd-ts/client/wire";
-import { disarm, listAlarms } from "../../alarms.ts";
-import { isConfirmed, shouldConfirm } from "../../confirm.ts";
-import { type Connected, command } from "../../context.ts";
-import { errorText } from "../../errors.ts";
-import { allMembers, defragmentSequentially, quotaBytes, REWRITE_TIMEOUT_MS } from "../../members.ts";
-
-const COMPACTED = "etcdserver: mvcc: required revision has been compacted";
+import { alarmsIn, disarm, listAlarms } from "../../alarms.ts";
+import { type CommandContext, type Connected, command } from "../../context.ts";
+import { isRefused, kindOf, withConsequence } from "../../errors.ts";
+import { defragmentSteps, learnerNotes, REWRITE_TIMEOUT_MS } from "../../maintenance/defragment.ts";
+import {
+  allVotersAnswer,
+  MaintainedCluster,
+  NOTHING_CHANGED,
+  type Requirement,
+  type Step,
+} from "../../maintenance/plan.ts";
+import { rootNeeded, type Survey, titleOf } from "../../maintenance/survey.ts";
+import { quotaBytes } from "../../members.ts";
+import { explainedFailure } from "../../outage.ts";
 
 export const spaceRecover = () =>
   command("recover")
     .summary("Free space and disarm the NOSPACE alarm")
     .descriptionLines(
-      "Compacts the history up to the latest revision, defragments all members,",
+      "Compacts the history up to the latest revision, defragments all voters,",
       "the leader last, and disarms the alarm if enough space is free. Current",
-      "keys and values are not changed. All members must answer.",
+      "keys and values are not changed. All voters must answer.",
     )
     .examples("etcdctl space recover --dry-run", "etcdctl space recover")
     .flags(
@@ -26,65 +33,130 @@ export const spaceRecover = () =>
     )
     .run(async (context, args) => {
       if (args.length > 0) throw badArgs("space recover accepts no arguments");
-      const { flags, io } = context;
-      await using connected = await context.connect();
-      const { printer } = connected;
-      printer.require("report");
-      const log = (line: string): void => {
-        if (printer.format === "simple") io.out.write(`${line}\n`);
-      };
-      const { alarms } = await listAlarms(connected);
-      const raised = alarms.filter(({ alarm }) => alarm === AlarmType.NoSpace);
-      if (raised.length === 0) {
-        printer.print("report", { text: "There is no NOSPACE alarm: nothing to do.\n", json: { alarms: 0 } });
-        return;
-      }
-      const members = await allMembers(connected);
-      const revision = Math.max(...members.map(({ status }) => status.header?.revision ?? 0));
-      const share = flags.number("below");
-      // If a member does not report its quota, the best estimate is the database size that raised the alarm.
-      const largest = Math.max(...members.map(({ status }) => status.dbSize));
-      const plan: { endpoint: string; isLeader: boolean; dbSize: number; dbSizeInUse: number; quota: number }[] = [];
-      for (const { endpoint, status, isLeader } of members) {
-        const { dbSize, dbSizeInUse } = status;
-        const quota = (await quotaBytes(connected, endpoint)) ?? largest;
-        plan.push({ endpoint, isLeader, dbSize, dbSizeInUse, quota });
-        const sizes = `${humanBytes(dbSize)} of ${humanBytes(quota)}, ${humanBytes(dbSizeInUse)} in use`;
-        log(`${endpoint}: ${sizes}${isLeader ? ", leader" : ""}`);
-      }
-      log(`1. Compact up to revision ${revision}: earlier values can no longer be read or restored.`);
-      log("2. Defragment the members in this order.");
-      log(`3. Disarm the alarm if each database then takes less than ${share}% of its quota.`);
-      if (flags.bool("dry-run")) {
-        printer.print("report", { text: "", json: { dryRun: true, revision, members: plan } });
-        return;
-      }
-      if (shouldConfirm(context) && !(await isConfirmed(io, "Continue?"))) {
-        throw exitSilently(ERROR, "nothing was changed");
-      }
+      if (context.flags.number("below") === 0) throw badArgs("--below must be a percentage above 0");
+      await recover(context);
+    });
+
+const canRecover: Requirement = (cluster) => {
+  allVotersAnswer(cluster);
+  if (alarmsIn(cluster.voters.map(({ status }) => status)).some(({ alarm }) => alarm === "CORRUPT")) {
+    throw new ExitError(ERROR, "the CORRUPT alarm is raised too, and prevents a compaction: see `etcdctl doctor`");
+  }
+};
+
+async function recover(context: CommandContext): Promise<void> {
+  const { flags, io } = context;
+  context.prepare();
+  const printer = await context.printer();
+  printer.require("report");
+  const log = (line: string): void => {
+    if (printer.format === "simple") io.out.write(`${terminalText(line)}\n`);
+  };
+  if (!(await hasSpaceAlarm(context))) {
+    printer.print("report", { text: "There is no NOSPACE alarm: nothing to do.\n", json: { alarms: 0 } });
+    return;
+  }
+  await using cluster = await MaintainedCluster.open(context);
+  const { connected } = cluster;
+  const found = await cluster.validate(canRecover);
+  const revision = Math.max(...found.voters.map(({ status }) => status.header?.revision ?? 0));
+  const share = flags.number("below");
+  // If a member does not report its quota, the best estimate is the database size that raised the alarm.
+  const largest = Math.max(...found.voters.map(({ status }) => status.dbSize));
+  const quotas = new Map<bigint, number>();
+  for (const each of [...found.voters, ...found.learners]) {
+    quotas.set(each.member.id, (await quotaBytes(connected, each)) ?? largest);
+  }
+  const members = found.voters.map(({ member, endpoint, isLeader, status: { dbSize, dbSizeInUse } }) => {
+    return { endpoint, isLeader, dbSize, dbSizeInUse, quota: quotas.get(member.id) ?? largest };
+  });
+  for (const { endpoint, isLeader, dbSize, dbSizeInUse, quota } of members) {
+    const sizes = `${humanBytes(dbSize)} of ${humanBytes(quota)}, ${humanBytes(dbSizeInUse)} in use`;
+    log(`${endpoint}: ${sizes}${isLeader ? ", leader" : ""}`);
+  }
+  log(`1. Compact up to revision ${revision}: earlier values can no longer be read or restored.`);
+  log("2. Defragment the members in this order.");
+  log(`3. Disarm the alarm if each database then takes less than ${share}% of its quota.`);
+  io.err.write([...learnerNotes(found), ...fullLearnerWarnings(found, quotas)].join(""));
+  if (flags.bool("dry-run")) {
+    printer.print("report", { text: "", json: { dryRun: true, revision, members } });
+    return;
+  }
+  await cluster.confirm("Continue?");
+
+  let isCompactionSent = false;
+  const compaction: Step = {
+    title: "compacting",
+    ifStopped: () => (isCompactionSent ? "the history may be compacted, and the alarm remains" : NOTHING_CHANGED),
+    async run() {
+      isCompactionSent = true;
       await compact(connected, revision);
       log(`compacted up to revision ${revision}`);
-      const defragmented = await defragmentSequentially(context, connected, { chosen: members, members, log });
-      for (const { endpoint, afterBytes } of defragmented) {
-        const quota = plan.find((member) => member.endpoint === endpoint)?.quota ?? 0;
-        if (afterBytes * 100 < share * quota) continue;
+    },
+  };
+  // Each member compacts at its own pace. Repeating the request waits until this one has finished.
+  const prepare = ({ endpoint }: { readonly endpoint: string }) => compact(connected, revision, endpoint);
+  const { steps, done } = defragmentSteps(cluster, { chosen: found.voters, log, prepare });
+  let disarmed = 0;
+  const disarming: Step = {
+    title: "disarming the alarm",
+    ifStopped: () => "the history is compacted and the members are defragmented",
+    async run({ voters }) {
+      for (const { member, endpoint, status } of voters) {
+        const quota = quotas.get(member.id) ?? largest;
+        if (status.dbSize * 100 < share * quota) continue;
         throw new ExitError(
           ERROR,
-          `${endpoint} still takes ${humanBytes(afterBytes)} of ${humanBytes(quota)}: the alarm ` +
+          `${terminalText(endpoint)} still takes ${humanBytes(status.dbSize)} of ${humanBytes(quota)}: the alarm ` +
             "remains. Delete keys (`etcdctl space` shows where they are) or raise --quota-backend-bytes, and run this again",
         );
       }
-      for (const alarm of raised) await disarm(connected, alarm);
-      printer.print("report", {
-        text: "disarmed the alarm: writes are accepted again\n",
-        json: { revision, members: plan, defragmented, disarmed: raised.length },
-      });
-    });
+      // Other members may have raised the alarm in the meantime.
+      for (const alarm of await spaceAlarms(connected)) {
+        await disarm(connected, alarm);
+        disarmed++;
+      }
+    },
+  };
+  await cluster.carryOut([compaction, ...steps, disarming], canRecover);
+  printer.print("report", {
+    text: "disarmed the alarm: writes are accepted again\n",
+    json: { revision, members, defragmented: [...done.values()], disarmed },
+  });
+}
 
-async function compact({ client }: Connected, revision: number): Promise<void> {
+const spaceAlarms = async (connected: Connected) =>
+  (await listAlarms(connected)).alarms.filter(({ alarm }) => alarm === AlarmType.NoSpace);
+
+async function hasSpaceAlarm(context: CommandContext): Promise<boolean> {
+  await using connected = await context.connect({ isProbe: true });
   try {
-    await client.call(KV.methods.compact, { revision, physical: true }, { timeoutMs: REWRITE_TIMEOUT_MS });
+    return (await spaceAlarms(connected)).length > 0;
   } catch (error) {
-    if (errorText(error) !== COMPACTED) throw error;
+    throw withConsequence(
+      isRefused(error) ? rootNeeded(error) : await explainedFailure(connected, error),
+      NOTHING_CHANGED,
+    );
+  }
+}
+
+/** etcd's default for --max-request-bytes. */
+const WRITE_BYTES_MAX = 1.5 * 2 ** 20;
+
+/** A learner compares its own file with its quota at each write, and raises the alarm for the whole cluster. */
+const fullLearnerWarnings = ({ learners }: Survey, quotas: ReadonlyMap<bigint, number>): readonly string[] =>
+  learners.flatMap(({ member, status }) => {
+    const room = (quotas.get(member.id) ?? 0) - status.dbSize;
+    if (room > WRITE_BYTES_MAX) return [];
+    const write = room > 0 ? `a write of more than ${humanBytes(room)}` : "the next write";
+    return `Warning: until ${titleOf(member)} is defragmented or removed, it raises the alarm again at ${write}.\n`;
+  });
+
+async function compact({ client }: Connected, revision: number, endpoint?: string): Promise<void> {
+  const options = { timeoutMs: REWRITE_TIMEOUT_MS, ...(endpoint === undefined ? {} : { endpoint }) };
+  try {
+    await client.call(KV.methods.compact, { revision, physical: true }, options);
+  } catch (error) {
+    if (kindOf(error) !== "Compacted") throw error;
   }
 }

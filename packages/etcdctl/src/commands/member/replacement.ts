@@ -1,0 +1,82 @@
+// Decides whether a member can be replaced. etcd checks the new member only when it is added, which is after the old one
+// is gone, so its rules are repeated here.
+import { badArgs, ERROR, ExitError, quote } from "@etcd-ts/cli";
+import { parseEtcdUrl } from "@etcd-ts/cli/go/url";
+import type { Member } from "@etcd-ts/client/wire";
+import type { Connected } from "../../context.ts";
+import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";
+import { quorumOf } from "../../members.ts";
+import { fetchPage, metricsUrl } from "../../metrics.ts";
+import { checkedUrls } from "./arguments.ts";
+
+export interface Replacement {
+  readonly old: Member;
+  readonly name: string;
+  /** Peer URLs, comma separated. */
+  readonly urls: string;
+  readonly isLearner: boolean;
+}
+
+export const votersText = (voters: number, answering: number): string =>
+  `${answering} of ${voters} voters answer, ${quorumOf(voters)} are needed`;
+
+/** Returns the number of voters without the old member, and those of them that answer. */
+export const remainingVoters = ({ members, voters }: Survey, old: Member) => ({
+  count: members.filter(({ id, isLearner }) => id !== old.id && !isLearner).length,
+  answering: voters.filter(({ member }) => member.id !== old.id),
+});
+
+/** @throws ExitError if no member could start with this name and these URLs */
+export function checkNewMember({ name, urls }: Replacement): void {
+  if (name === "") throw badArgs("the old member has no name, because it never started: set --name");
+  if (/[,=]/.test(name)) throw badArgs(`--initial-cluster cannot hold the name ${quote(name)}: set another --name`);
+  const addresses = checkedUrls(urls).map(addressOf);
+  if (new Set(addresses).size < addresses.length) throw badArgs("--peer-urls has the same address twice");
+}
+
+/** Two members cannot listen at one address, whatever their schemes. */
+function addressOf(url: string): string {
+  const { host, path } = parseEtcdUrl(url);
+  return `${host.toLowerCase()}${path}`;
+}
+
+/**
+ * @param needsAllVoters whether etcd adds a member only while all voters are connected
+ * @throws ExitError if the removal would break the quorum, or etcd would refuse the new member
+ */
+export function checkReplacement(cluster: Survey, replacement: Replacement, needsAllVoters: boolean): void {
+  const { old, name, urls, isLearner } = replacement;
+  const refuse = (text: string): never => {
+    throw new ExitError(ERROR, text);
+  };
+  for (const member of cluster.members.filter(({ id }) => id !== old.id)) {
+    const taken = urls.split(",").find((url) => member.peerUrls.map(addressOf).includes(addressOf(url)));
+    if (taken !== undefined) refuse(`${titleOf(member)} already has the peer URL ${quote(taken)}`);
+    if (member.name === name) refuse(`${titleOf(member)} already has this name`);
+    if (member.isLearner && isLearner && !old.isLearner) {
+      refuse(`the new member must join as a learner, but ${titleOf(member)} is one: promote or remove it first`);
+    }
+  }
+  const { count, answering } = remainingVoters(cluster, old);
+  if (count === 0) refuse("it is the only voter: add another member first");
+  const silent = cluster.silent.filter(({ member }) => member.id !== old.id && !member.isLearner);
+  const where = silent.map(({ member, problem }) => `${titleOf(member)} ${problem}`).join("; ");
+  if (answering.length < quorumOf(count)) {
+    refuse(`this would stop the cluster: without it, ${votersText(count, answering.length)}; ${where}`);
+  }
+  if (silent.length > 0 && (needsAllVoters || answering.length < quorumOf(count + 1))) {
+    refuse(`etcd would refuse the new member while ${where}; start that member, or remove it first`);
+  }
+}
+
+/** By minor version: a patch release that is known to add a member while a minority of the voters is down. */
+const TOLERANT_SINCE: Readonly<Record<number, number>> = { 5: 30, 6: 11 };
+
+/** Returns whether this member refuses a new one unless it is connected to all voters. */
+export async function needsAllVoters({ tls, timeoutMs }: Connected, { endpoint, status }: Answering): Promise<boolean> {
+  const [, minor = 0, patch = 0] = status.version.split(".").map((part) => Number.parseInt(part, 10));
+  if (minor > 6 || patch >= (TOLERANT_SINCE[minor] ?? Number.POSITIVE_INFINITY)) return false;
+  // This server does not either, whichever version it reports.
+  const page = await fetchPage(metricsUrl(endpoint, tls), tls, timeoutMs).catch(() => undefined);
+  return !page?.text.includes("\netcd_ts_");
+}

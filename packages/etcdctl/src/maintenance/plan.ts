@@ -1,0 +1,157 @@
+// The course of every command that changes a cluster: check the user and the cluster, show the plan, then take one step
+// after the other, each only if the cluster is healthy at that moment. A failure says how far the command has come.
+import { setTimeout as delay } from "node:timers/promises";
+import { ERROR, ExitError, exitSilently, startProgress } from "@etcd-ts/cli";
+import { Auth } from "@etcd-ts/client/wire";
+import { isConfirmed, shouldConfirm } from "../confirm.ts";
+import type { CommandContext, Connected } from "../context.ts";
+import { isRefused, withConsequence } from "../errors.ts";
+import { rootNeeded, type Survey, survey, titleOf } from "./survey.ts";
+
+/** How long a member may take to find a leader, and to catch up with it. */
+const ELECTION_TIMEOUT_MS = 15_000;
+const CATCH_UP_TIMEOUT_MS = 60_000;
+const POLL_INTERVAL_MS = 200;
+export const NOTHING_CHANGED = "nothing was changed";
+
+/** Throws if a command must not go on in this cluster. */
+export type Requirement = (cluster: Survey) => void;
+
+export interface Step {
+  /** Shown while the step runs. */
+  readonly title: string;
+  /** Time to wait before the health check. */
+  readonly pauseMs?: number;
+  /** Ends the error message if the cluster is not healthy before the step, or the step fails. */
+  readonly ifStopped: () => string;
+  /** @param cluster the result of the health check */
+  run(cluster: Survey): Promise<void>;
+}
+
+/** A cluster that a command is about to change. */
+export class MaintainedCluster implements AsyncDisposable {
+  readonly #context: CommandContext;
+  /** --endpoints. */
+  readonly #endpoints: readonly string[];
+  readonly #avoidedId: bigint | undefined;
+  /** Reaches the voters themselves: --endpoints may name only a learner, or a member that is about to go. */
+  readonly connected: Connected;
+  /** The state in which the command has found the cluster. */
+  readonly initial: Survey;
+
+  private constructor(
+    context: CommandContext,
+    connected: Connected,
+    found: { readonly given: readonly string[]; readonly initial: Survey; readonly avoidedId: bigint | undefined },
+  ) {
+    this.#context = context;
+    this.connected = connected;
+    this.#endpoints = found.given;
+    this.#avoidedId = found.avoidedId;
+    this.initial = found.initial;
+  }
+
+  /**
+   * @param avoidedId a member that must not be relied on for requests
+   * @throws ExitError if the cluster has no quorum, or the user may not maintain it
+   */
+  static async open(context: CommandContext, avoidedId?: bigint): Promise<MaintainedCluster> {
+    await using first = await context.connect({ isProbe: true });
+    const given = first.client.endpoints.map((endpoint) => endpoint.trim());
+    const initial = await unchangedOnFailure(async () => {
+      const found = await survey(first, given);
+      await requireRoot(first);
+      return found;
+    });
+    const voters = initial.voters.filter(({ member }) => member.id !== avoidedId).map(({ endpoint }) => endpoint);
+    const connected = await context.connect({ endpoints: voters.length > 0 ? voters : given, isProbe: true });
+    return new MaintainedCluster(context, connected, { given, initial, avoidedId });
+  }
+
+  /** Checks the cluster as before a step, so that a dry run fails where the first step would. @throws ExitError */
+  validate(requirement: Requirement): Promise<Survey> {
+    return unchangedOnFailure(() => this.healthy(requirement, this.initial));
+  }
+
+  /** On a terminal, asks unless --yes is set. @throws ExitError if the answer is no */
+  async confirm(question: string): Promise<void> {
+    if (shouldConfirm(this.#context) && !(await isConfirmed(this.#context.io, question))) {
+      throw exitSilently(ERROR, NOTHING_CHANGED);
+    }
+  }
+
+  /** @throws ExitError at the first failure; the remaining steps are not taken */
+  async carryOut(steps: readonly Step[], requirement: Requirement): Promise<void> {
+    for (const step of steps) {
+      if (step.pauseMs) await delay(step.pauseMs);
+      const progress = await startProgress(this.#context.io, step.title);
+      try {
+        await step.run(await this.healthy(requirement));
+      } catch (error) {
+        throw withConsequence(error, step.ifStopped());
+      } finally {
+        progress.stop();
+      }
+    }
+  }
+
+  /** Waits until each voter that answers has a leader, and has applied what the cluster has committed by now. */
+  async healthy(requirement: Requirement, known?: Survey): Promise<Survey> {
+    const startMs = performance.now();
+    let cluster = known ?? (await this.#survey());
+    const committed = Math.max(...cluster.voters.map(({ status }) => status.raftIndex));
+    for (;;) {
+      requirement(cluster);
+      const waitedMs = performance.now() - startMs;
+      const leaderless = cluster.voters.find(({ status }) => status.leader === 0n);
+      const behind = cluster.voters.find(({ status }) => status.raftAppliedIndex < committed);
+      if (!leaderless && !behind) return cluster;
+      if (leaderless && waitedMs > ELECTION_TIMEOUT_MS) {
+        throw new ExitError(ERROR, `${titleOf(leaderless.member)} has no leader`);
+      }
+      if (behind && waitedMs > CATCH_UP_TIMEOUT_MS) {
+        const indexes = `index ${behind.status.raftAppliedIndex} of ${committed}`;
+        throw new ExitError(ERROR, `${titleOf(behind.member)} has not caught up after a minute: ${indexes}`);
+      }
+      await delay(POLL_INTERVAL_MS);
+      cluster = await this.#survey();
+    }
+  }
+
+  /** Does not wait again for a learner or the avoided member if it was silent at the start. */
+  #survey(): Promise<Survey> {
+    const givenUp = this.initial.silent.filter(({ member }) => member.isLearner || member.id === this.#avoidedId);
+    return survey(this.connected, this.#endpoints, givenUp);
+  }
+
+  [Symbol.asyncDispose](): PromiseLike<void> {
+    return this.connected[Symbol.asyncDispose]();
+  }
+}
+
+/** Requires that all voters answer: taking another one out of service could otherwise break the quorum. */
+export const allVotersAnswer: Requirement = ({ silent }) => {
+  const missing = silent.filter(({ member }) => !member.isLearner);
+  if (missing.length === 0) return;
+  throw new ExitError(ERROR, missing.map(({ member, problem }) => `${titleOf(member)} ${problem}`).join("; "));
+};
+
+async function unchangedOnFailure<T>(check: () => Promise<T>): Promise<T> {
+  try {
+    return await check();
+  } catch (error) {
+    throw withConsequence(error, NOTHING_CHANGED);
+  }
+}
+
+/**
+ * Some versions of etcd let any user compact and read a status, and refuse only a later step. All let only root list the
+ * roles, unless authentication is disabled.
+ */
+async function requireRoot({ client, timeoutMs }: Connected): Promise<void> {
+  try {
+    await client.call(Auth.methods.roleList, {}, { timeoutMs });
+  } catch (error) {
+    if (isRefused(error)) throw rootNeeded(error);
+  }
+}

@@ -1,0 +1,99 @@
+// Finds out which members a cluster has, where each one answers, and how it is doing.
+import { ERROR, ExitError, hexId, terminalText } from "@etcd-ts/cli";
+import { Cluster, Maintenance, type Member, type StatusResponse } from "@etcd-ts/client/wire";
+import type { Connected } from "../context.ts";
+import { errorText, isRefused } from "../errors.ts";
+import { explainedFailure } from "../outage.ts";
+
+export interface Answering {
+  readonly member: Member;
+  readonly endpoint: string;
+  readonly status: StatusResponse;
+  readonly isLeader: boolean;
+}
+
+export interface Silent {
+  readonly member: Member;
+  /** Continues a sentence that starts with the member, as in "does not answer at ...". */
+  readonly problem: string;
+}
+
+export interface Survey {
+  readonly members: readonly Member[];
+  /** The voters that answer, the leader last. */
+  readonly voters: readonly Answering[];
+  readonly learners: readonly Answering[];
+  /** Voters and learners that do not answer. */
+  readonly silent: readonly Silent[];
+}
+
+export const titleOf = ({ id, name }: Member): string => `member ${hexId(id)} (${terminalText(name) || "not started"})`;
+
+/** Returns the error for a user whom the cluster does not allow to maintain it. */
+export const rootNeeded = (error: unknown): ExitError =>
+  new ExitError(ERROR, `${errorText(error)}: this command needs a --user with the root role`, { cause: error });
+
+/**
+ * @param endpoints where a member may answer if its client URLs lead nowhere, or to another member
+ * @param givenUp members that are not asked again
+ * @throws if the cluster has no quorum, or refuses the user
+ */
+export async function survey(
+  connected: Connected,
+  endpoints: readonly string[],
+  givenUp: readonly Silent[] = [],
+): Promise<Survey> {
+  const { client, timeoutMs } = connected;
+  const { members } = await client
+    .call(Cluster.methods.memberList, { linearizable: true }, { timeoutMs })
+    .catch(async (error: unknown) => {
+      throw isRefused(error) ? rootNeeded(error) : await explainedFailure(connected, error);
+    });
+  const asked = new Map<string, Promise<StatusResponse>>();
+  const statusAt = (endpoint: string): Promise<StatusResponse> => {
+    const status = asked.get(endpoint) ?? client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint });
+    asked.set(endpoint, status);
+    return status;
+  };
+  const found = await Promise.all(
+    members.map(
+      (member) => givenUp.find((each) => each.member.id === member.id) ?? locate(member, endpoints, statusAt),
+    ),
+  );
+  const answering = found.filter((each) => "status" in each);
+  return {
+    members,
+    voters: answering.filter(({ member }) => !member.isLearner).sort((a, b) => Number(a.isLeader) - Number(b.isLeader)),
+    learners: answering.filter(({ member }) => member.isLearner),
+    silent: found.filter((each) => "problem" in each),
+  };
+}
+
+/** Trusts only the ID in an answer: members may advertise a load balancer, or all the same loopback address. */
+async function locate(
+  member: Member,
+  endpoints: readonly string[],
+  statusAt: (endpoint: string) => Promise<StatusResponse>,
+): Promise<Answering | Silent> {
+  const { id, clientUrls } = member;
+  if (clientUrls.length === 0) return { member, problem: "has no client URL" };
+  const answerAt = async (endpoint: string): Promise<Answering> => {
+    const status = await statusAt(endpoint);
+    const answeringId = status.header?.memberId ?? 0n;
+    if (answeringId !== id) throw new Error(`member ${hexId(answeringId)} answers there`);
+    return { member, endpoint, status, isLeader: status.leader === id };
+  };
+  const address = (url: string): string => url.replace(/^[a-z]+:\/\//, "");
+  const others = endpoints.filter((endpoint) => !clientUrls.some((url) => address(url) === address(endpoint)));
+  // Ask all at once, but prefer the advertised URLs, which stay with their member.
+  const elsewhere = Promise.any(others.map(answerAt)).catch(() => undefined);
+  try {
+    return await Promise.any(clientUrls.map(answerAt));
+  } catch (failure) {
+    const errors = (failure as AggregateError).errors as unknown[];
+    const refusal = errors.find(isRefused);
+    if (refusal) throw rootNeeded(refusal);
+    const problem = terminalText(`does not answer at ${clientUrls[0]}: ${errorText(errors[0])}`);
+    return (await elsewhere) ?? { member, problem };
+  }
+}
