@@ -2,6 +2,7 @@
 import { hexId } from "@etcd-ts/cli";
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
 import type { CallClient } from "./context.ts";
+import { isRefused } from "./errors.ts";
 
 /** A member, or an endpoint that belongs to no known member. */
 export interface Target {
@@ -13,22 +14,26 @@ export interface Target {
 /** Returns all members, followed by the client's endpoints that belong to no member. */
 export async function findTargets(client: CallClient, timeoutMs: number): Promise<readonly Target[]> {
   const endpoints = client.endpoints.map((endpoint) => endpoint.trim());
-  const ids = await Promise.all(
+  const answers = await Promise.all(
     endpoints.map((endpoint) =>
       client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint }).then(
-        ({ header }) => header?.memberId,
-        () => undefined,
+        ({ header, isLearner }) => ({ id: header?.memberId, canList: !isLearner }),
+        (error: unknown) => ({ id: undefined, canList: isRefused(error) }),
       ),
     ),
   );
-  let members: readonly Member[] = [];
-  for (const [i, endpoint] of endpoints.entries()) {
-    if (ids[i] === undefined) continue;
-    // A serializable read may be stale, but works without a leader. Learners refuse it, so try the next endpoint.
-    const list = client.call(Cluster.methods.memberList, { linearizable: false }, { timeoutMs, endpoint });
-    members = (await list.catch(() => undefined))?.members ?? [];
-    if (members.length > 0) break;
-  }
+  // A serializable read may be stale, but works without a leader. It also tells the ID if the status is refused.
+  const lists = await Promise.all(
+    endpoints.map((endpoint, i) =>
+      answers[i]?.canList
+        ? client
+            .call(Cluster.methods.memberList, { linearizable: false }, { timeoutMs, endpoint })
+            .catch(() => undefined)
+        : undefined,
+    ),
+  );
+  const ids = answers.map(({ id }, i) => id ?? lists[i]?.header?.memberId);
+  const members = lists.find((list) => list?.members.length)?.members ?? [];
   const address = (url: string): string => url.replace(/^[a-z]+:\/\/|\/+$/g, "");
   const known = new Set(members.flatMap(({ clientUrls }) => clientUrls.map(address)));
   const targets = members.map((member): Target => {

@@ -4,7 +4,7 @@ import type { AddressInfo } from "node:net";
 import { noColors } from "@etcd-ts/cli";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { examined, histogram } from "../../testing/examination.ts";
-import { type Answers, etcdctl, header } from "../../testing/harness.ts";
+import { type Answers, etcdctl, etcdError, header } from "../../testing/harness.ts";
 import { pageText, withoutSecrets } from "./page.ts";
 
 /** Three members that serve metrics over HTTP. The last one has a slow disk and a clock that is a minute ahead. */
@@ -108,4 +108,35 @@ test.each([
   ["http://[::1]:2379: refused, at 12:30", "http://[::1]:2379: refused, at 12:30"],
 ])("withoutSecrets(%j)", (text, cleaned) => {
   expect(withoutSecrets(text)).toBe(cleaned);
+});
+
+test("doctor tells a refused user from a dead member, and still reads the metrics", async () => {
+  const { out } = await doctor([], {
+    ...answers,
+    Status: () => Promise.reject(etcdError("etcdserver: permission denied")),
+  });
+  expect(out).toMatch(/^5 problems: permission \(m1\), permission \(m2\), permission \(m3\), disk sync/);
+  expect(out).toContain("m1: it answers, but refuses to tell its status: etcdserver: permission denied");
+  expect(out).not.toMatch(/no answer|quorum/);
+});
+
+test("doctor fails with a wrong password, instead of blaming the members", async () => {
+  const MemberList = () => Promise.reject(etcdError("etcdserver: authentication failed", "AuthFailed"));
+  const outcome = await doctor(["--user=root:wrong"], { ...answers, MemberList });
+  expect(outcome).toMatchObject({ out: "", err: "Error: etcdserver: authentication failed\n" });
+});
+
+test("pageText() escapes the names of members", () => {
+  const name = "a\x1b[2J\nb";
+  const finding = {
+    step: "lag",
+    severity: "problem",
+    member: name,
+    text: "",
+    source: "",
+    next: "",
+    nextOn: name,
+  } as const;
+  const text = pageText(examined({ [name]: {} }), [finding], noColors);
+  expect(text.split("a\\x1b[2J\\nb")).toHaveLength(5);
 });

@@ -1,13 +1,14 @@
 // Measures a cluster without changing it: status, metrics, certificates, and the duration of reads.
 import { X509Certificate } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
-import { hexId } from "@etcd-ts/cli";
+import { hexId, shellCommand } from "@etcd-ts/cli";
 import { Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
 import type { CommandContext, Connected } from "../../context.ts";
 import { addressOf, diagnoseAll, serverCertificate } from "../../diagnose.ts";
-import { errorText } from "../../errors.ts";
+import { errorText, isRefused } from "../../errors.ts";
 import { confirmRead } from "../../members.ts";
 import { fetchPage, Metrics, metricsUrl } from "../../metrics.ts";
+import { openObserver, refusalAdvice } from "../../observer.ts";
 import { findTargets, type Target } from "../../targets.ts";
 import { clockRange, commonRange } from "./checks/clock.ts";
 import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Outage } from "./measurements.ts";
@@ -15,19 +16,21 @@ import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Ou
 /** Number of timed reads between the two samples. */
 const READS = 5;
 const SERVER_ID = "etcd_server_id";
-const NO_USER = "etcdserver: user name is empty";
 
 /** State of a member at one time. */
 interface Sample {
   readonly status: StatusResponse | undefined;
   readonly error: string;
+  /** Whether the error is the member's answer to this user. */
+  readonly isRefused?: boolean;
   readonly metrics: Metrics | undefined;
   readonly metricsProblem: string;
   readonly clock: Range | undefined;
 }
 
 export async function examine(context: CommandContext, durationMs: number): Promise<Examination> {
-  await using connected = await openClient(context);
+  const observer = await openObserver(context, context.connect);
+  await using connected = observer.connected;
   const { tls } = connected;
   const targets = await findTargets(connected.client, connected.timeoutMs);
   const urlsById = await metricsUrlsById(connected, context.flags.list("metrics-urls"));
@@ -58,7 +61,9 @@ export async function examine(context: CommandContext, durationMs: number): Prom
   const members = targets.map(({ name, member, endpoint }, i): MemberMeasurements => {
     const [before, after] = [first[i] as Sample, last[i] as Sample];
     if (endpoint !== undefined && !after.metrics) {
-      unchecked.push(`metrics of ${name}: ${after.status ? after.metricsProblem : "it does not answer"}`);
+      unchecked.push(
+        `metrics of ${name}: ${after.status || after.isRefused ? after.metricsProblem : "it does not answer"}`,
+      );
     }
     return {
       name,
@@ -67,7 +72,7 @@ export async function examine(context: CommandContext, durationMs: number): Prom
       endpoint,
       peerUrls: member?.peerUrls ?? [],
       status: after.status && { first: before.status ?? after.status, last: after.status },
-      outage: after.status ? undefined : (causes.get(endpoint) ?? outageOf(after.error)),
+      outage: after.status ? undefined : outageOf(after, causes.get(endpoint), observer.loginError),
       metrics: after.metrics && { first: before.metrics ?? after.metrics, last: after.metrics },
       calls: times[i] ?? [],
       readError: readErrors[i] || undefined,
@@ -81,24 +86,12 @@ export async function examine(context: CommandContext, durationMs: number): Prom
   return { members, intervalMs, nowMs: Date.now(), certificates, unchecked };
 }
 
-const outageOf = (error: string): Outage =>
-  error === NO_USER
-    ? { step: "login", problem: error, advice: "set --user; any user is sufficient" }
+function outageOf(sample: Sample, cause: Outage | undefined, loginError: unknown): Outage {
+  const { error } = sample;
+  if (cause && (!sample.isRefused || cause.step === "no leader")) return cause;
+  return sample.isRefused
+    ? { step: "login", problem: error, advice: refusalAdvice(error, loginError) }
     : { step: "etcd", problem: error, advice: "see the log of the member" };
-
-/** Returns a client that logs in only if the cluster requires it, because a login is a write. */
-async function openClient(context: CommandContext): Promise<Connected> {
-  const anonymous = await context.connect({ isProbe: true, isAnonymous: true });
-  if (context.flags.string("user") === "") return anonymous;
-  const { client, timeoutMs } = anonymous;
-  const errors = await Promise.all(
-    client.endpoints.map((endpoint) =>
-      client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint: endpoint.trim() }).then(() => "", errorText),
-    ),
-  );
-  if (!errors.includes(NO_USER)) return anonymous;
-  await anonymous[Symbol.asyncDispose]();
-  return context.connect({ isProbe: true });
 }
 
 async function takeSample(
@@ -113,7 +106,7 @@ async function takeSample(
   const [answer, page] = await Promise.all([
     client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint }).then(
       (status) => ({ status, error: "" }),
-      (error: unknown) => ({ status: undefined, error: errorText(error) }),
+      (error: unknown) => ({ status: undefined, error: errorText(error), isRefused: isRefused(error) }),
     ),
     readPage(url, { tls, timeoutMs }),
   ]);
@@ -167,8 +160,7 @@ async function timeCalls(
   try {
     await confirmRead(client, { timeoutMs, endpoint });
   } catch (error) {
-    // The server rejects an anonymous read only after confirming the leader, so the timing is still valid.
-    if (errorText(error) !== NO_USER) return errorText(error);
+    return errorText(error);
   }
   return { statusMs: middleMs - startMs, readMs: io.now() - middleMs };
 }
@@ -179,7 +171,7 @@ const datesOf = ({ validFrom, validTo }: X509Certificate) => {
 
 function clientCertificate({ flags }: CommandContext, { tls }: Connected): readonly Certificate[] {
   if (!tls?.cert) return [];
-  const command = `openssl x509 -noout -subject -dates -in ${flags.string("cert")}`;
+  const command = shellCommand(["openssl", "x509", "-noout", "-subject", "-dates", "-in", flags.string("cert")]);
   return [{ title: "client certificate", ...datesOf(new X509Certificate(tls.cert)), member: undefined, command }];
 }
 
@@ -200,7 +192,7 @@ async function serverCertificates(
     shown.map(async ({ name, url, title }): Promise<readonly Certificate[]> => {
       try {
         const dates = datesOf(await serverCertificate(url, tls));
-        const command = `curl -vk https://${url.replace(/^[a-z]+:\/\//, "")}/health 2>&1 | grep "expire date"`;
+        const command = `${shellCommand(["curl", "-vk", `https://${url.replace(/^[a-z]+:\/\//, "")}/health`])} 2>&1 | grep "expire date"`;
         return [{ title: `${title} certificate`, ...dates, member: name, command }];
       } catch (error) {
         unchecked.push(`${title} certificate of ${name}: ${(error as Error).message}`);

@@ -2,6 +2,7 @@
 export const steps = [
   "quorum",
   "connection",
+  "permission",
   "alarm",
   "certificate",
   "quota",

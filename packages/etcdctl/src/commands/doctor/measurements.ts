@@ -67,7 +67,12 @@ export interface Certificate {
   readonly command: string;
 }
 
-export const isLeader = ({ id, status }: MemberMeasurements): boolean => id !== undefined && status?.last.leader === id;
+/** Returns whether a member has answered, if only to refuse the user. */
+export const answers = ({ status, outage }: MemberMeasurements): boolean =>
+  status !== undefined || outage?.step === "login" || outage?.step === "no leader";
+
+export const isLeader = ({ id, status, metrics }: MemberMeasurements): boolean =>
+  status ? id !== undefined && status.last.leader === id : metrics?.last.value("etcd_server_is_leader") === 1;
 
 /** Returns how much a counter has grown between the two samples. */
 export function increase({ metrics }: MemberMeasurements, name: string): number | undefined {

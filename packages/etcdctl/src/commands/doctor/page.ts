@@ -1,9 +1,17 @@
 // Prints the result on one page of 80 columns, or as JSON for a ticket.
-import { alignColumns, type Colors, hexId, percent, wrap } from "@etcd-ts/cli";
+import { alignColumns, type Colors, hexId, percent, terminalText, wrap } from "@etcd-ts/cli";
 import { type Json, mapLeaves } from "../../go/json.ts";
 import { groupConsecutive } from "../../group.ts";
 import { measuredSteps, medianReadMs, ROUND_TRIP } from "./checks/latency.ts";
-import { type Examination, isLeader, type MemberMeasurements, quotaOf, type Timing, timing } from "./measurements.ts";
+import {
+  answers,
+  type Examination,
+  isLeader,
+  type MemberMeasurements,
+  quotaOf,
+  type Timing,
+  timing,
+} from "./measurements.ts";
 import { type Finding, formatMs } from "./finding.ts";
 
 const COLUMNS = 80;
@@ -30,7 +38,7 @@ function paragraph(similar: readonly Finding[], colors: Colors): string {
   const title = severity === "problem" ? colors.bad(`Problem: ${step}`) : `Notice: ${step}`;
   const texts = similar.map(({ member, text }) => wrapped(member === undefined ? text : `${member}: ${text}`, "  "));
   const machines = [...new Set(similar.flatMap(({ nextOn }) => nextOn ?? []))];
-  const where = machines.length > 0 ? `  # on ${machines.join(", ")}` : "";
+  const where = machines.length > 0 ? `  # on ${terminalText(machines.join(", "))}` : "";
   return `\n${title}\n${texts.join("")}${wrapped(`(${source})`, "  ")}  ${colors.name(`$ ${next}`)}${where}\n`;
 }
 
@@ -68,7 +76,7 @@ function measurementsTable({ members, intervalMs }: Examination): string {
 }
 
 const wrapped = (text: string, indent = ""): string =>
-  `${indent}${wrap(withoutSecrets(text).split(" "), COLUMNS - indent.length, `\n${indent}`)}\n`;
+  `${indent}${wrap(terminalText(withoutSecrets(text)).split(" "), COLUMNS - indent.length, `\n${indent}`)}\n`;
 
 export function pageJson(examination: Examination, findings: readonly Finding[]): Json {
   const { members, intervalMs, nowMs, certificates, unchecked } = examination;
@@ -98,7 +106,7 @@ function memberJson(member: MemberMeasurements): Json {
     name,
     id: id === undefined ? undefined : hexId(id),
     endpoint,
-    answers: status !== undefined,
+    answers: answers(member),
     version: status?.last.version,
     isLeader: isLeader(member),
     isLearner,

@@ -2,7 +2,10 @@ import { setTimeout as delay } from "node:timers/promises";
 import { badArgs, flag, keyText, prefixFlags, toBytes } from "@etcd-ts/cli";
 import { Cluster } from "@etcd-ts/client/wire";
 import { type Connected, command } from "../../context.ts";
+import { isRefused } from "../../errors.ts";
 import { prefixRange } from "../../keys.ts";
+import { type Observer, openObserver } from "../../observer.ts";
+import { explainedFailure } from "../../outage.ts";
 import { findTargets, type Target } from "../../targets.ts";
 import { reportLines, type View } from "./layout.ts";
 import { showLive } from "./live.ts";
@@ -43,10 +46,13 @@ export const top = () =>
       context.prepare();
       const printer = await context.printer();
       printer.require("report");
-      await using connected = await context.connectFully({ isProbe: true });
-      const targets = await findMembers(connected);
-      // Use all members as endpoints, so that the watch can fail over to another member.
-      connected.client.setEndpoints(targets.flatMap(({ endpoint }) => endpoint ?? []));
+      const observer = await openObserver(context, context.connectFully);
+      await using connected = observer.connected;
+      const targets = await findMembers(observer);
+      // Use all voters as endpoints, so that the watch can fail over to another one.
+      connected.client.setEndpoints(
+        targets.flatMap(({ member, endpoint }) => (member?.isLearner ? [] : (endpoint ?? []))),
+      );
       const root = toBytes(prefix);
       using sampler = flags.bool("writes") ? new WriteSampler(connected.client, prefixRange(root)) : undefined;
       const refresh = refresher(io, new Poller(io, connected, targets), sampler);
@@ -62,8 +68,13 @@ export const top = () =>
     });
 
 /** @throws an error of the client if no endpoint answers */
-async function findMembers({ client, timeoutMs }: Connected): Promise<readonly Target[]> {
-  await client.call(Cluster.methods.memberList, { linearizable: false }, { timeoutMs });
+async function findMembers({ connected, loginError }: Observer<Connected>): Promise<readonly Target[]> {
+  const { client, timeoutMs } = connected;
+  await client
+    .call(Cluster.methods.memberList, { linearizable: false }, { timeoutMs })
+    .catch(async (error: unknown) => {
+      throw await explainedFailure(connected, isRefused(error) ? (loginError ?? error) : error);
+    });
   const targets = await findTargets(client, STATUS_TIMEOUT_MS);
   return targets.filter(({ member }) => member);
 }
@@ -71,6 +82,7 @@ async function findMembers({ client, timeoutMs }: Connected): Promise<readonly T
 /** Returns the report without the data that only the screen shows. */
 const reportJson = ({ report, leases, prefixes, problem }: View) => ({
   leader: report.leader,
+  quorumProblem: report.quorumProblem,
   revision: report.revision,
   leases,
   alarms: report.alarms,

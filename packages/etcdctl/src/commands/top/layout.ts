@@ -1,5 +1,14 @@
 // Lays out a report for a terminal of a given size.
-import { alignColumns, formatDuration, humanBytes, type PrefixSum, percent, prefixCell } from "@etcd-ts/cli";
+import {
+  alignColumns,
+  formatDuration,
+  humanBytes,
+  type PrefixSum,
+  percent,
+  prefixCell,
+  terminalText,
+} from "@etcd-ts/cli";
+import { refusalAdvice } from "../../observer.ts";
 import type { Latency, MemberReport, Report } from "./report.ts";
 
 export interface View {
@@ -42,34 +51,45 @@ export function screenLines(view: View, { columns, rows }: Size): readonly Line[
   return [...lines, ...blanks, heading(KEYS_HELP)].map(({ text, tone }) => ({ text: cut(text, columns), tone }));
 }
 
-const plain = (text: string): Line => ({ text, tone: "plain" });
-const heading = (text: string): Line => ({ text, tone: "heading" });
-const bad = (text: string): Line => ({ text, tone: "bad" });
+const plain = (text: string): Line => ({ text: terminalText(text), tone: "plain" });
+const heading = (text: string): Line => ({ text: terminalText(text), tone: "heading" });
+const bad = (text: string): Line => ({ text: terminalText(text), tone: "bad" });
 
 /** Cuts between characters, not within one. */
 const cut = (text: string, columns: number): string =>
   text.length <= columns ? text : [...text.slice(0, 2 * columns)].slice(0, columns).join("");
 
 function clusterLines(view: View, columns: number): readonly Line[] {
-  const { members, leader, revision, alarms } = view.report;
+  const { members, leader, quorumProblem, revision, alarms } = view.report;
   const present = members.filter(({ outage }) => !outage);
+  const refusing = members.filter(({ outage }) => outage?.isRefused);
+  const refusal = refusing[0]?.outage?.problem;
+  const isKnown = present.length > 0 || refusal === undefined;
   const summary = [
-    `${present.length} of ${members.length} members answer`,
-    leader === undefined ? "no leader" : `leader ${leader}`,
-    `revision ${revision}`,
+    `${present.length + refusing.length} of ${members.length} members answer`,
+    ...(isKnown ? [leader === undefined ? "no leader" : `leader ${leader}`, `revision ${revision}`] : []),
     ...(view.leases === undefined ? [] : [`${view.leases} ${view.leases === 1 ? "lease" : "leases"}`]),
   ].join(", ");
   const isHealthy = present.length === members.length && leader !== undefined;
   const [first = "", ...rest] = fitColumns([memberTitles, ...present.map(memberCells)], columns);
   return [
     isHealthy ? plain(summary) : bad(summary),
+    ...(quorumProblem === undefined ? [] : [bad(quorumProblem)]),
     ...(alarms.length === 0 ? [] : [bad(`alarm: ${alarms.join(", ")}`)]),
     plain(""),
     heading(first),
     ...rest.map(plain),
     ...members.flatMap(({ name, outage }) =>
-      outage ? [bad(`${name} does not answer (for ${wholeSeconds(outage.forMs)}): ${outage.problem}`)] : [],
+      outage && !outage.isRefused
+        ? [bad(`${name} does not answer (for ${wholeSeconds(outage.forMs)}): ${outage.problem}`)]
+        : [],
     ),
+    ...(refusal === undefined
+      ? []
+      : [
+          bad(`no status of ${refusing.map(({ name }) => name).join(", ")}: ${refusal}`),
+          plain(refusalAdvice(refusal)),
+        ]),
     plain(""),
   ];
 }

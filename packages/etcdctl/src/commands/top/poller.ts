@@ -3,6 +3,7 @@ import type { Io } from "@etcd-ts/cli";
 import { Cluster, Lease, Maintenance, type Member } from "@etcd-ts/client/wire";
 import type { Connected, CtlClient } from "../../context.ts";
 import { diagnoseAll } from "../../diagnose.ts";
+import { errorText, isRefused } from "../../errors.ts";
 import { confirmRead } from "../../members.ts";
 import { fetchPage, Metrics, metricsUrl } from "../../metrics.ts";
 import type { Target } from "../../targets.ts";
@@ -23,7 +24,7 @@ const LEASES_PAUSE_FACTOR = 100;
 interface PolledMember {
   readonly member: Member;
   samples: readonly Sample[];
-  outage: { readonly problem: string; readonly sinceMs: number } | undefined;
+  outage: { readonly problem: string; readonly isRefused: boolean; readonly sinceMs: number } | undefined;
 }
 
 export class Poller {
@@ -49,17 +50,23 @@ export class Poller {
     // Each step runs on all members concurrently, so that their log indexes are read at about the same time.
     const metrics = await Promise.all(this.#members.map((each) => this.#metrics(each)));
     const atMs = this.#io.now();
-    const statuses = await Promise.all(
+    const answers = await Promise.all(
       this.#members.map((each, i) => (metrics[i] === "unreachable" ? undefined : this.#status(each))),
     );
+    const statuses = answers.map((answer) => (typeof answer === "string" ? undefined : answer));
     const reads = await Promise.all(this.#members.map((each, i) => statuses[i] && this.#timeRead(each)));
     const problems = await Promise.all(
-      this.#members.map((each, i) => (statuses[i] || each.outage ? undefined : this.#problem(each))),
+      this.#members.map((each, i) =>
+        answers[i] || each.outage?.isRefused === false ? undefined : this.#problem(each),
+      ),
     );
     for (const [i, each] of this.#members.entries()) {
       const [status, page] = [statuses[i], metrics[i]];
       if (!status) {
-        each.outage ??= { problem: problems[i] ?? "", sinceMs: atMs };
+        const answer = answers[i];
+        if (typeof answer === "string") each.outage = { problem: answer, isRefused: true, sinceMs: atMs };
+        else if (each.outage?.isRefused !== false)
+          each.outage = { problem: problems[i] ?? "", isRefused: false, sinceMs: atMs };
         continue;
       }
       each.outage = undefined;
@@ -73,7 +80,7 @@ export class Poller {
       name: member.name || "(not started)",
       isLearner: member.isLearner,
       samples,
-      outage: outage && { problem: outage.problem, forMs: atMs - outage.sinceMs },
+      outage: outage && { problem: outage.problem, isRefused: outage.isRefused, forMs: atMs - outage.sinceMs },
     }));
   }
 
@@ -108,9 +115,12 @@ export class Poller {
     }
   }
 
+  /** Returns the error's text if the member refuses the user, and undefined if it does not answer. */
   #status(each: PolledMember) {
     const options = { timeoutMs: ANSWER_TIMEOUT_MS, endpoint: this.#endpoint(each) };
-    return this.#connected.client.call(Maintenance.methods.status, {}, options).catch(() => undefined);
+    return this.#connected.client
+      .call(Maintenance.methods.status, {}, options)
+      .catch((error: unknown) => (isRefused(error) ? errorText(error) : undefined));
   }
 
   async #problem(each: PolledMember): Promise<string> {
@@ -120,7 +130,9 @@ export class Poller {
     return finding?.problem ?? "no answer in time";
   }
 
-  #timeRead(each: PolledMember): Promise<number | undefined> {
+  #timeRead(each: PolledMember): Promise<number | undefined> | undefined {
+    // A learner serves no linearizable reads.
+    if (each.member.isLearner) return undefined;
     const options = { timeoutMs: ANSWER_TIMEOUT_MS, endpoint: this.#endpoint(each) };
     const startMs = this.#io.now();
     return confirmRead(this.#connected.client, options).then(

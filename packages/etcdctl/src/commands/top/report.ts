@@ -1,6 +1,7 @@
 // Computes rates and latencies from the samples of each member.
 import { hexId } from "@etcd-ts/cli";
 import { alarmsIn } from "../../alarms.ts";
+import { quorumOf } from "../../members.ts";
 import { type Durations, durationsSince } from "../../metrics.ts";
 import type { MemberMetrics, Sample } from "./sample.ts";
 
@@ -11,13 +12,15 @@ export interface MemberSamples {
   readonly isLearner: boolean;
   /** Samples of the last minute, oldest first. */
   readonly samples: readonly Sample[];
-  /** Set while the member does not answer. */
-  readonly outage: { readonly problem: string; readonly forMs: number } | undefined;
+  /** Set while the member does not answer, or answers that it refuses the user. */
+  readonly outage: { readonly problem: string; readonly forMs: number; readonly isRefused?: boolean } | undefined;
 }
 
 export interface Report {
   /** Name of the leader; undefined if no member knows one. */
   readonly leader: string | undefined;
+  /** Says why there is no leader, if too few voters answer. */
+  readonly quorumProblem?: string | undefined;
   readonly revision: number;
   readonly alarms: readonly string[];
   readonly members: readonly MemberReport[];
@@ -64,12 +67,20 @@ export function reportOf(members: readonly MemberSamples[]): Report {
   const present = members.filter(({ outage }) => !outage);
   const statuses = present.flatMap(({ samples }) => samples.at(-1)?.status ?? []);
   const committed = Math.max(0, ...statuses.map(({ raftIndex }) => raftIndex));
-  // A partitioned member may still report an old leader.
-  const { leader = 0n } = statuses.toSorted((a, b) => b.raftTerm - a.raftTerm).find((status) => status.leader) ?? {};
+  // A partitioned member may still report an old leader; a learner does so until there is a new one.
+  const newestFirst = statuses.filter(({ isLearner }) => !isLearner).sort((a, b) => b.raftTerm - a.raftTerm);
+  const { leader = 0n } = newestFirst.find((status) => status.leader) ?? {};
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  const answering = voters.filter(({ outage }) => !outage || outage.isRefused).length;
+  const needed = quorumOf(voters.length);
   const nameOf = (id: bigint): string => members.find((member) => member.id === id)?.name ?? hexId(id);
   const steps = present.map(lastStep).filter((step) => step !== undefined);
   return {
     leader: leader === 0n ? undefined : nameOf(leader),
+    quorumProblem:
+      leader === 0n && answering > 0 && answering < needed
+        ? `the quorum is lost: ${answering} of ${voters.length} voters answer, ${needed} are needed`
+        : undefined,
     revision: Math.max(0, ...statuses.map(({ header }) => header?.revision ?? 0)),
     alarms: alarmsIn(statuses).map(({ memberId, alarm }) => `${alarm} of ${nameOf(memberId)}`),
     members: members.map((member) => memberReport(member, { leader, committed })),
@@ -97,7 +108,7 @@ function memberReport(
     readSeconds: readMs === undefined ? undefined : readMs / 1000,
     dbSize: status.dbSize,
     dbSizeInUse: status.dbSizeInUse,
-    quotaBytes: metrics?.quotaBytes,
+    quotaBytes: status.dbSizeQuota || metrics?.quotaBytes,
     watchers: metrics?.watchers,
   };
 }

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import http from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, test } from "vitest";
-import { etcdctl, header, kv, watchResponse } from "../../testing/harness.ts";
+import { etcdctl, etcdError, header, kv, watchResponse } from "../../testing/harness.ts";
 
 /** Serves a metrics page with counters that grow with each request. */
 async function metricsServer() {
@@ -102,4 +102,19 @@ test("top --writes=false opens no watch", async () => {
   const { out, calls } = await etcdctl(words(server, "--writes=false"), { answers: answers(server) });
   expect(out).not.toContain("PREFIX");
   expect(calls.map(({ method }) => method)).not.toContain("Watch");
+});
+
+test("top tells a refused user from a dead member", async () => {
+  await using server = await metricsServer();
+  const Status = () => Promise.reject(etcdError("etcdserver: permission denied"));
+  const { out } = await etcdctl(words(server), { answers: { ...answers(server), Status } });
+  expect(out).toMatch(/^1 of 2 members answer, 1 lease\n/);
+  expect(out).toContain("no status of a: etcdserver: permission denied\n");
+});
+
+test("top names a lost quorum", async () => {
+  await using server = await metricsServer();
+  const Status = () => ({ header: header(9), leader: 0n });
+  const { out } = await etcdctl(words(server), { answers: { ...answers(server), Status } });
+  expect(out).toContain("the quorum is lost: 1 of 2 voters answer, 2 are needed\n");
 });

@@ -2,6 +2,8 @@ import { expect, test } from "vitest";
 import { examined, histogram, type MemberChanges } from "../../../testing/examination.ts";
 import type { Certificate, Examination } from "../measurements.ts";
 import { checks } from "./index.ts";
+import { checkQuorum } from "./cluster.ts";
+import { checkAlarms } from "./storage.ts";
 
 /** Runs all checks, so that each test also shows that the other checks find nothing. */
 const found = (examination: Examination): readonly string[] =>
@@ -227,7 +229,7 @@ test("checkConnections() distinguishes a lost member from one that only this mac
 test("checkQuorum() finds a lost quorum, and the members that are missing", () => {
   const outage = { step: "tcp", problem: "connection refused", advice: "is etcd running there?" } as const;
   expect(found(examined({ a: { status: { leader: 0n } }, b: { outage }, c: { outage } }))).toEqual([
-    "problem: quorum: no leader: 1 of 3 voters answer, 2 are needed",
+    "problem: quorum: no leader: 1 of 3 voters answer, 2 are needed: the quorum is lost",
     "problem: connection (b): no answer: tcp: connection refused; is etcd running there?",
     "problem: connection (c): no answer: tcp: connection refused; is etcd running there?",
   ]);
@@ -250,3 +252,23 @@ test.each([
   };
   expect(found(examined({}, { certificates: [certificate] }))).toEqual(finding === undefined ? [] : [finding]);
 });
+
+test("checkQuorum() does not trust the leader that a learner remembers", () => {
+  const outage = { step: "tcp", problem: "connection refused", advice: "" } as const;
+  const cluster = examined({ a: { outage }, b: { outage }, c: { status: { leader: 0n } }, d: { isLearner: true } });
+  expect(checkQuorum(cluster).map(({ text }) => text)).toEqual([expect.stringContaining("the quorum is lost")]);
+});
+
+test("checkQuorum() names a lost quorum that keeps the user from logging in", () => {
+  const unknown = (step: "tcp" | "no leader") => ({ id: undefined, outage: { step, problem: "", advice: "" } });
+  const [finding] = checkQuorum(examined({ a: unknown("no leader"), b: unknown("tcp"), c: unknown("tcp") }));
+  expect(finding?.text).toContain("the quorum is lost: a can be reached");
+});
+
+test.each(["memberID:2 alarm:NOSPACE ", "memberID:2  alarm:NOSPACE", "alarm:NOSPACE"])(
+  "checkAlarms() reads %j",
+  (text) => {
+    const status = { errors: [text] };
+    expect(checkAlarms(examined({ a: { status }, b: { status } }))).toMatchObject([{ step: "alarm" }]);
+  },
+);

@@ -1,26 +1,31 @@
 // Checks that the members answer, agree on a leader and keep up with it.
-import { hexId } from "@etcd-ts/cli";
+import { hexId, shellCommand, terminalText } from "@etcd-ts/cli";
 import { quorumOf } from "../../../members.ts";
 import { type Finding, formatMs } from "../finding.ts";
-import { type Examination, increase, type Outage } from "../measurements.ts";
+import { answers, type Examination, increase, type Outage } from "../measurements.ts";
 
 /** Finds a lost quorum, and members without a leader. */
 export function checkQuorum({ members }: Examination): readonly Finding[] {
   const findings: Finding[] = [];
   const voters = members.filter(({ isLearner, id }) => !isLearner && id !== undefined);
-  const answering = voters.filter(({ status }) => status !== undefined);
+  const answering = voters.filter(answers);
   const needed = quorumOf(voters.length);
-  const silent = members.filter(({ status }) => status === undefined);
-  const withLeader = members.filter(({ status }) => status !== undefined && status.last.leader !== 0n);
-  const leaderless = members.filter(({ status }) => status?.last.leader === 0n);
+  const silent = members.filter((member) => !answers(member));
+  const leaderless = members.filter(({ status, outage }) => status?.last.leader === 0n || outage?.step === "no leader");
+  // A learner holds no elections, so it keeps the last leader that it knew.
+  const withLeader = voters.filter((member) => answers(member) && !leaderless.includes(member));
   if (withLeader.length === 0 && leaderless.length > 0) {
     const isLost = answering.length < needed;
-    const text = isLost
-      ? `no leader: ${answering.length} of ${voters.length} voters answer, ${needed} are needed`
-      : `no leader, although ${answering.length} of ${voters.length} voters answer: they cannot reach each other, or cannot agree on a leader`;
+    // Without a leader nobody can log in, and some versions of etcd then do not list the members.
+    const text =
+      voters.length === 0
+        ? `the quorum is lost: ${leaderless.map(({ name }) => name).join(", ")} can be reached, but no leader is known there; start the members that are down`
+        : isLost
+          ? `no leader: ${answering.length} of ${voters.length} voters answer, ${needed} are needed: the quorum is lost`
+          : `no leader, although ${answering.length} of ${voters.length} voters answer: they cannot reach each other, or cannot agree on a leader`;
     const [first] = isLost ? silent : leaderless;
     const command = isLost ? "systemctl status etcd" : "journalctl -u etcd -n 50";
-    const next = { next: command, nextOn: first?.name ?? "a member" };
+    const next = { next: command, nextOn: first?.name ?? "each member" };
     findings.push({ step: "quorum", severity: "problem", text, source: "Status: leader", ...next });
   } else {
     for (const { name } of leaderless) {
@@ -42,13 +47,17 @@ export const checkConnections = ({ members }: Examination): readonly Finding[] =
       const text = "added, but never started: start it with --initial-cluster-state existing, or remove it";
       return [{ ...finding, text, source: "member list", next: "etcdctl member list" }];
     }
-    if (!outage) return [];
+    if (!outage || outage.step === "no leader") return [];
+    if (outage.step === "login") {
+      const text = `it answers, but refuses to tell its status: ${outage.problem}`;
+      return [{ ...finding, step: "permission", text, source: outage.advice, next: "etcdctl doctor --user root" }];
+    }
     // A proxy or a firewall may make some members unreachable from this machine.
     const isUnreachable = outage.step === "dns" || outage.step === "tcp";
     const peer = members.find(({ metrics }) => id && metrics?.last.value(ACTIVE_PEERS, { Remote: hexId(id) }));
     if (isUnreachable && peer) {
       const text = `unreachable from this machine, but ${peer.name} is connected to it: ${outage.step}: ${outage.problem}`;
-      const next = `etcdctl member list  # does this machine reach ${endpoint}?`;
+      const next = `etcdctl member list  # does this machine reach ${terminalText(endpoint)}?`;
       return [{ ...finding, severity: "notice", text, source: `metrics page: ${ACTIVE_PEERS}`, next }];
     }
     const text = `no answer: ${outage.step}: ${outage.problem}; ${outage.advice}`;
@@ -57,9 +66,8 @@ export const checkConnections = ({ members }: Examination): readonly Finding[] =
 
 function nextOf(step: Outage["step"], name: string, endpoint: string): Pick<Finding, "next" | "nextOn"> {
   const host = endpoint.replace(/^([a-z]+:\/\/)?([^/]*@)?/, "");
-  if (step === "dns") return { next: `getent hosts ${host.replace(/:\d+$/, "")}` };
-  if (step === "login") return { next: "etcdctl doctor --user root" };
-  if (step === "tls") return { next: `curl -v https://${host}/health` };
+  if (step === "dns") return { next: shellCommand(["getent", "hosts", host.replace(/:\d+$/, "")]) };
+  if (step === "tls") return { next: shellCommand(["curl", "-v", `https://${host}/health`]) };
   return { next: "systemctl status etcd", nextOn: name };
 }
 

@@ -1,5 +1,5 @@
 // Checks for slow disks, requests, links and reads.
-import { hexId } from "@etcd-ts/cli";
+import { hexId, shellCommand } from "@etcd-ts/cli";
 import { addressOf } from "../../../diagnose.ts";
 import { type Finding, formatMs } from "../finding.ts";
 import { type CallTimes, type Examination, isLeader, type Timing, timing } from "../measurements.ts";
@@ -94,7 +94,10 @@ export const checkNetwork = ({ members, intervalMs }: Examination): readonly Fin
       const text = `round trip to ${to.name} takes ${formatTiming(time, intervalMs)}`;
       // etcd 3.5 measures round trips every 30 s, so a short interval may contain no measurement.
       const next = time.isRecent
-        ? { next: `ping -c 10 ${addressOf(to.peerUrls[0] ?? to.name, undefined).host}`, nextOn: from.name }
+        ? {
+            next: shellCommand(["ping", "-c", "10", addressOf(to.peerUrls[0] ?? to.name, undefined).host]),
+            nextOn: from.name,
+          }
         : { next: "etcdctl doctor --interval 35s" };
       return [{ step: "network", severity, member: from.name, text, source: `metrics page: ${ROUND_TRIP}`, ...next }];
     }),
