@@ -5,7 +5,9 @@ export class FileTooLargeError extends Error {
   override readonly name = "FileTooLargeError";
 
   constructor(bytesMax: number) {
-    super(`larger than the limit of ${bytesMax % 2 ** 20 === 0 ? `${bytesMax / 2 ** 20} MiB` : `${bytesMax} bytes`}`);
+    const [unit, size] =
+      bytesMax % 2 ** 20 === 0 ? ["MiB", 2 ** 20] : bytesMax % 1024 === 0 ? ["KiB", 1024] : ["bytes", 1];
+    super(`larger than the limit of ${bytesMax / size} ${unit}`);
   }
 }
 

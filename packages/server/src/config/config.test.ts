@@ -207,7 +207,9 @@ describe("config file", () => {
     ],
     ["proxy: maybe", "unexpected error setting up proxyFlag: invalid value"],
   ])("refuses %j", async (text, message) => {
-    await expect(load(text)).rejects.toMatchObject({ message });
+    await expect(load(text)).rejects.toMatchObject({
+      message: `${message} (${path.join(folder, "etcd.yml")}, line 1)`,
+    });
   });
 
   it("reports a missing file with Go's text", async () => {

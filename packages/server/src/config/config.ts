@@ -3,16 +3,15 @@
  * order of checks. Errors that can only be detected during startup (a port in use, a member name missing from the
  * cluster) are reported then.
  */
-import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
 import { isDeepStrictEqual } from "node:util";
 import { featureStates, isSetByGate, resolveAliases } from "./aliases.ts";
 import { gateValue, SET_MEMBER_LOCAL_ADDR } from "./feature-gates.ts";
 import { flagsAndAliases } from "./flags.ts";
-import { ConfigError, type FlagSet, flagsFromFile, parseArguments } from "./parse.ts";
+import { ConfigError, type FlagSet, parseArguments } from "./parse.ts";
 import type { EmulatedVersion } from "../lib/version.ts";
 import { checkBindUrls, checkHostUrls, parseEtcdUrl, parseInitialCluster, splitHostPort } from "../lib/listen-url.ts";
-import { fileErrorText } from "../lib/go-errors.ts";
+import type { LogFields } from "../lib/log.ts";
 import { goDuration, parseGoDuration } from "../lib/go-format.ts";
 import { checkTlsVersion, checkTlsVersions } from "../lib/tls-versions.ts";
 
@@ -28,26 +27,14 @@ const DEFAULT_CLIENT_URL = "http://localhost:2379";
 const ELECTION_MS_MAX = 50_000;
 export const UNSET_ADVERTISE = "--advertise-client-urls is required when --listen-client-urls is set explicitly";
 
-/** Reads a config file as flags. Throws ConfigError, with etcd's text if the file cannot be read. */
-export async function readConfigFile(path: string): Promise<FlagSet> {
+/** Reads a config file as flags. `warn` receives what the file sets in vain. Throws ConfigError or SetupError. */
+export async function readConfigFile(
+  path: string,
+  warn: (message: string, fields: LogFields) => void = () => {},
+): Promise<FlagSet> {
   // Loaded only here, because most members have no config file.
-  const { parse: parseYaml } = await import("yaml");
-  let text: string;
-  try {
-    text = readFileSync(path, "utf8");
-  } catch (error) {
-    const operation = (error as NodeJS.ErrnoException).code === "EISDIR" ? "read" : "open";
-    throw new ConfigError(fileErrorText(operation, path, error));
-  }
-  let content: unknown;
-  try {
-    // If a key occurs more than once, the last one wins.
-    content = parseYaml(text, { uniqueKeys: false });
-  } catch (error) {
-    const [reason] = (error as Error).message.split("\n");
-    throw new ConfigError(`error converting YAML to JSON: yaml: ${reason}`);
-  }
-  return flagsFromFile(content);
+  const { loadConfigFile } = await import("./config-file.ts");
+  return loadConfigFile(path, warn);
 }
 
 function failIf(condition: boolean, message: string): void {

@@ -233,18 +233,21 @@ function goTypeOf(spec: FlagSpec): string {
   return kind === "duration" ? "time.Duration" : kind;
 }
 
-function jsonTypeName(value: unknown): string {
-  if (Array.isArray(value)) return "array";
-  return typeof value === "boolean" ? "bool" : typeof value;
+/** Returns whether a config file gives this flag as text, or as a list of texts. */
+export const isTextInFile = (spec: FlagSpec): boolean => goTypeOf(spec).endsWith("string");
+
+/** Returns Go's error for a value of the wrong type. `target` names the Go field or value. */
+export function unmarshalError(value: unknown, target: string): ConfigError {
+  const type = Array.isArray(value) ? "array" : typeof value === "boolean" ? "bool" : typeof value;
+  const shown = type === "number" && /(?:int\d*|Duration)$/.test(target) ? `number ${value}` : type;
+  return new ConfigError(
+    `error unmarshaling JSON: while decoding JSON: json: cannot unmarshal ${shown} into Go ${target}`,
+  );
 }
 
-function typeError(value: unknown, spec: FlagSpec): ConfigError {
-  const goType = goTypeOf(spec);
-  const shown = typeof value === "number" && goType !== "string" ? `number ${value}` : jsonTypeName(value);
+function typeError(value: unknown, spec: FlagSpec, goType = goTypeOf(spec)): ConfigError {
   const field = `${isStringList(spec) ? "configJSON" : "Config"}.${spec.fileKey ?? spec.name}`;
-  return new ConfigError(
-    `error unmarshaling JSON: while decoding JSON: json: cannot unmarshal ${shown} into Go struct field configYAML.${field} of type ${goType}`,
-  );
+  return unmarshalError(value, `struct field configYAML.${field} of type ${goType}`);
 }
 
 function fileValue(spec: FlagSpec, value: unknown): FlagValue {
@@ -254,7 +257,10 @@ function fileValue(spec: FlagSpec, value: unknown): FlagValue {
       return value;
     case "[]string":
       if (!Array.isArray(value)) throw typeError(value, spec);
-      return value.map(String);
+      return value.map((item: unknown) => {
+        if (typeof item === "object" && item !== null) throw typeError(item, spec, "string");
+        return String(item ?? "");
+      });
     case "string":
       if (typeof value === "object") throw typeError(value, spec);
       return parseFileText(spec, String(value));
@@ -292,17 +298,12 @@ const EMPTY_IN_FILE = ["auto-compaction-mode", "auto-compaction-retention", "tls
 
 /**
  * Converts the parsed content of a config file; other flags keep their defaults. Throws ConfigError for values that
- * cannot be decoded, and SetupError for errors that etcd reports outside its log.
+ * cannot be decoded, and SetupError for errors that etcd reports outside its log. `where` returns the
+ * position of a key, which is appended to these errors.
  */
-export function flagsFromFile(content: unknown): FlagSet {
+export function flagsFromFile(content: unknown, where: (key: string) => string = () => ""): FlagSet {
   const flags = new FlagSet({ isFromFile: true });
   for (const name of EMPTY_IN_FILE) flags.setImplicitly(name, "");
-  if (content === null || content === undefined) return flags;
-  if (typeof content !== "object" || Array.isArray(content)) {
-    throw new ConfigError(
-      `error unmarshaling JSON: while decoding JSON: json: cannot unmarshal ${jsonTypeName(content)} into Go value of type embed.configYAML`,
-    );
-  }
   for (const spec of flagsAndAliases) {
     if (spec.fileKey === null) continue;
     let value: unknown = content;
@@ -313,7 +314,12 @@ export function flagsFromFile(content: unknown): FlagSet {
     if (value === undefined || value === null) continue;
     // An empty string keeps the default of a comma-separated list.
     if (value === "" && isStringList(spec)) continue;
-    flags.set(spec.name, fileValue(spec, value));
+    try {
+      flags.set(spec.name, fileValue(spec, value));
+    } catch (error) {
+      (error as Error).message += where(spec.fileKey ?? spec.name);
+      throw error;
+    }
   }
   return flags;
 }
