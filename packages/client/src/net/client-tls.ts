@@ -1,0 +1,127 @@
+/** The client side of TLS, for all connections that the programs open. */
+import { constants } from "node:crypto";
+import { isIP } from "node:net";
+import tls, { type ConnectionOptions, type PeerCertificate, type SecureContextOptions, type TLSSocket } from "node:tls";
+import { isCertificateFor } from "./address.ts";
+import type { VerifyError } from "./chain.ts";
+import { parseAuthorities, parseKeyPair } from "./credentials.ts";
+import { cacheLast } from "./tls-files.ts";
+import { Trust } from "./trust.ts";
+
+/** Certificates and key, in PEM. */
+export interface TlsCredentials {
+  /** Certificates of the trusted CAs, each of which may be an intermediate one; default: the system's CAs. */
+  readonly ca?: Uint8Array;
+  /** Client certificate, followed by its intermediates, and its key; set both or neither. */
+  readonly cert?: Uint8Array;
+  readonly key?: Uint8Array;
+}
+
+/** TLS settings of the client. */
+export interface TlsOptions extends TlsCredentials {
+  /** Accept any server certificate. For tests and emergencies only. */
+  readonly skipVerify?: boolean;
+  /** Expected name in the server's certificate, if it differs from the endpoint's host. */
+  readonly serverName?: string;
+  /**
+   * Called for each new connection, so that certificates can be renewed. What it returns replaces `ca`, `cert` and
+   * `key`; return the same arrays as long as they are unchanged. If it throws, that connection attempt fails.
+   */
+  readonly reload?: () => TlsCredentials;
+}
+
+export interface ClientTlsSettings extends TlsOptions {
+  readonly protocol?: Pick<SecureContextOptions, "ciphers" | "minVersion" | "maxVersion">;
+  /** Further checks of a verified certificate; throws to refuse it. */
+  readonly checkCertificate?: (certificate: PeerCertificate) => void;
+  /** Called with each socket before its handshake. */
+  readonly prepare?: (socket: TLSSocket) => void;
+}
+
+function checkHost(certificate: PeerCertificate, host: string): void {
+  if (isCertificateFor(certificate, host)) return;
+  // Node also accepts the common name of a certificate that has no DNS names.
+  const mismatch = tls.checkServerIdentity(host, certificate);
+  if (mismatch) throw mismatch;
+}
+
+export class ClientTls {
+  readonly #settings: ClientTlsSettings;
+  readonly #trustOf = cacheLast(
+    (bytes: Uint8Array | undefined) => new Trust(bytes && parseAuthorities({ name: "tls.ca", bytes })),
+  );
+  readonly #contextOf = cacheLast(
+    (trust: Trust | undefined, cert: Uint8Array | undefined, key: Uint8Array | undefined) => {
+      if (!cert !== !key) throw new Error("tls.cert and tls.key must both be present");
+      return tls.createSecureContext({
+        ...this.#settings.protocol,
+        ...(trust?.contextOptions ?? { ca: [] }),
+        ...(cert && key ? parseKeyPair({ name: "tls.cert", bytes: cert }, { name: "tls.key", bytes: key }) : {}),
+        // The server is verified once, so it must not change its certificate later.
+        secureOptions: constants.SSL_OP_NO_RENEGOTIATION,
+      });
+    },
+  );
+
+  constructor(settings: ClientTlsSettings = {}) {
+    this.#settings = settings;
+  }
+
+  /** Returns what a new connection uses; `trust` is undefined with `skipVerify`. Throws if the credentials are unusable. */
+  current(): { readonly secureContext: tls.SecureContext; readonly trust: Trust | undefined } {
+    const { ca, cert, key } = { ...this.#settings, ...this.#settings.reload?.() };
+    const trust = this.#settings.skipVerify === true ? undefined : this.#trustOf(ca);
+    return { secureContext: this.#contextOf(trust, cert, key), trust };
+  }
+
+  /**
+   * Like `tls.connect()`, where `host` is the expected name even if `socket` or `path` is set. A refused server gets no
+   * data: the socket is destroyed in the callback of the handshake, where Node destroys it too, and emits "error".
+   */
+  connect(
+    options: ConnectionOptions & { readonly host: string; readonly localAddress?: string | undefined },
+  ): TLSSocket {
+    const { secureContext, trust } = this.current();
+    const { serverName, checkCertificate, prepare } = this.#settings;
+    const name = (serverName || options.host).replace(/\.$/, "");
+    const socket = tls.connect({
+      ...options,
+      secureContext,
+      // SNI allows host names only.
+      servername: isIP(name) === 0 ? name : "",
+      // Both checks are made below.
+      rejectUnauthorized: false,
+      checkServerIdentity: () => undefined,
+    });
+    prepare?.(socket);
+    if (!trust) return socket;
+    // Replacing emit() keeps "secureConnect" from all listeners, whenever they were added.
+    const { emit } = socket;
+    socket.emit = (event: string | symbol, ...args: unknown[]): boolean => {
+      if (event !== "secureConnect") return Reflect.apply(emit, socket, [event, ...args]) as boolean;
+      socket.emit = emit;
+      try {
+        const certificate = trust.verify(socket, "serverAuth");
+        checkHost(certificate, name);
+        checkCertificate?.(certificate);
+      } catch (error) {
+        Object.assign(socket, { authorized: false, authorizationError: (error as VerifyError).code ?? error });
+        socket.destroy(error as Error);
+        return false;
+      }
+      Object.assign(socket, { authorized: true, authorizationError: null });
+      return socket.emit(event);
+    };
+    return socket;
+  }
+}
+
+const shared = new WeakMap<TlsOptions, ClientTls>();
+const DEFAULTS: TlsOptions = {};
+
+/** Returns the one ClientTls for these options, so that their certificates are parsed once. */
+export function clientTlsOf(options: TlsOptions = DEFAULTS): ClientTls {
+  const made = shared.get(options) ?? new ClientTls(options);
+  shared.set(options, made);
+  return made;
+}

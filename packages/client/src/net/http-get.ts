@@ -1,0 +1,26 @@
+/** Requests a page from an endpoint, by the same route and with the same trust as its gRPC calls. */
+import { get, type IncomingMessage } from "node:http";
+import { clientTlsOf, type TlsOptions } from "./client-tls.ts";
+import { dial } from "./dial.ts";
+import type { Endpoint } from "./endpoint.ts";
+
+/** Resolves when the headers have arrived. `timeoutMs` limits the dial, and each wait for data. */
+export async function httpGet(
+  endpoint: Endpoint,
+  path: string,
+  {
+    tls,
+    timeoutMs,
+    signal,
+  }: { readonly tls: TlsOptions | undefined; readonly timeoutMs: number; readonly signal?: AbortSignal },
+): Promise<IncomingMessage> {
+  const socket = await dial(endpoint, {
+    tls: endpoint.isTls ? clientTlsOf(tls) : undefined,
+    signal: AbortSignal.timeout(timeoutMs),
+  });
+  socket.setTimeout(timeoutMs, () => socket.destroy(new Error("timeout")));
+  return new Promise((resolve, reject) => {
+    const options = { path, headers: { Host: endpoint.authority }, createConnection: () => socket, signal };
+    get(options, resolve).on("error", reject);
+  });
+}
