@@ -6,7 +6,6 @@
  * signal once everything is closed (as PID 1, it exits with 0 instead, or with 2 during startup).
  * SIGHUP only ends a process that is attached to a terminal.
  */
-import { execFile } from "node:child_process";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { isatty } from "node:tty";
@@ -71,7 +70,7 @@ async function collectFlags(args: readonly string[], logger: ZapLogger): Promise
     process.exit(0);
   }
   const file = flags.text("config-file") || process.env[envName("config-file")] || "";
-  if (file !== "") return { flags: await readConfigFile(file), file };
+  if (file !== "") return { flags: await readConfigFile(file, (...line) => logger.warn(...line)), file };
   applyEnvironment(flags, process.env, (level, message, fields) => {
     logger[level](message, fields);
     if (level === "fatal") process.exit(1);
@@ -146,14 +145,17 @@ async function configure(argv: readonly string[]): Promise<{ flags: FlagSet; log
 /** Notifies systemd that the service is ready, if `NOTIFY_SOCKET` is set. */
 function notifyInitDaemon(logger: Logger): void {
   logger.info("notifying init daemon");
-  if (!process.env["NOTIFY_SOCKET"]) {
+  const address = process.env["NOTIFY_SOCKET"];
+  if (!address) {
     logger.info("successfully notified init daemon");
     return;
   }
-  execFile("systemd-notify", ["--ready", `--pid=${process.pid}`], (error) => {
-    if (error) logger.error("failed to notify systemd for readiness", { error });
-    else logger.info("successfully notified init daemon");
-  });
+  import("./notify.ts")
+    .then(({ notifyReady }) => notifyReady(address, logger))
+    .then(
+      () => logger.info("successfully notified init daemon"),
+      (error: unknown) => logger.error("failed to notify systemd for readiness", { error }),
+    );
 }
 
 const signalNames = { SIGTERM: "terminated", SIGINT: "interrupt" } as const;
