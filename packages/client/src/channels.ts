@@ -3,11 +3,12 @@
  * the connected endpoints. If none is connected, a call waits until one connects or its deadline passes. Unreachable
  * endpoints are skipped without an error, as in etcd's client.
  */
-import { isIP } from "node:net";
-import type { ChannelCredentials, Client as GrpcClient, ChannelOptions as GrpcOptions } from "@grpc/grpc-js";
+import type { Client as GrpcClient, ChannelOptions as GrpcOptions } from "@grpc/grpc-js";
 import { ConnectionError, closedError, DEADLINE_TEXT, noEndpointsError, RpcError } from "./errors.ts";
-import { type ClientOptions, parseEndpoint } from "./options.ts";
+import { CLIENT_WINDOW_BYTES } from "./net/index.ts";
+import type { ClientOptions } from "./options.ts";
 import { orAborted, removeListenerLimit } from "./retry.ts";
+import { routeTo } from "./route.ts";
 import { Code } from "./wire/index.ts";
 
 export type Grpc = typeof import("@grpc/grpc-js");
@@ -86,36 +87,20 @@ export class Channels {
   #connection(endpoint: string): Connection {
     const cached = this.#connections.get(endpoint);
     if (cached) return cached;
-    const { tls } = this.#options;
-    const { target, isTls, authority } = parseEndpoint(endpoint, tls);
-    const { credentials } = this.#grpc;
-    const pem = (bytes: Uint8Array | undefined) => (bytes ? Buffer.from(bytes) : null);
+    const route = routeTo(this.#grpc, endpoint, this.#options.tls);
     const options: GrpcOptions = {
       "grpc.max_receive_message_length": this.#options.receiveBytesMax ?? RECEIVE_BYTES_MAX,
       "grpc.max_send_message_length": -1, // checked earlier, with etcd's error text
       "grpc.initial_reconnect_backoff_ms": RECONNECT_FIRST_MS,
       "grpc.min_reconnect_backoff_ms": RECONNECT_FIRST_MS,
       "grpc.max_reconnect_backoff_ms": RECONNECT_MAX_MS,
-      "grpc.service_config_disable_resolution": 1,
       "grpc.enable_retries": 0,
-      "grpc.enable_http_proxy": 0,
+      "grpc-node.flow_control_window": CLIENT_WINDOW_BYTES,
       "grpc.use_local_subchannel_pool": 1,
       ...keepAliveOptions(this.#options),
+      ...route.options,
     };
-    if (authority) {
-      options["grpc.default_authority"] = authority;
-      options["grpc.ssl_target_name_override"] = authority.replace(/:\d+$/, "");
-    }
-    if (tls?.serverName !== undefined) options["grpc.ssl_target_name_override"] = tls.serverName;
-    const channelCredentials = isTls
-      ? withoutIpInSni(
-          credentials.createSsl(pem(tls?.ca), pem(tls?.key), pem(tls?.cert), {
-            rejectUnauthorized: tls?.skipVerify !== true,
-            ...(tls?.skipVerify === true ? { checkServerIdentity: () => undefined } : {}),
-          }),
-        )
-      : credentials.createInsecure();
-    const connection = { endpoint, grpc: new this.#grpc.Client(target, channelCredentials, options) };
+    const connection = { endpoint, grpc: new this.#grpc.Client(route.target, route.credentials, options) };
     this.#connections.set(endpoint, connection);
     return connection;
   }
@@ -185,27 +170,4 @@ export class Channels {
     for (const connection of this.#connections.values()) connection.grpc.close();
     this.#connections.clear();
   }
-}
-
-/**
- * Prevents an IP address from being sent as TLS server name (SNI). SNI allows host names only, and Node prints a
- * warning to standard error, in the middle of a tool's output. Also removes the trailing dot of a fully qualified DNS
- * name. grpc-js has no option for this, so the code patches an internal method; if a grpc-js version lacks that method,
- * the only consequence is the warning.
- */
-function withoutIpInSni(credentials: ChannelCredentials): ChannelCredentials {
-  interface Connector {
-    readonly connectionOptions?: { servername?: string };
-  }
-  const internals = credentials as unknown as { _createSecureConnector?: (...args: unknown[]) => Connector };
-  const create = internals._createSecureConnector;
-  if (!create) return credentials;
-  internals._createSecureConnector = (...args) => {
-    const connector = create.apply(credentials, args);
-    const options = connector.connectionOptions;
-    const { servername } = options ?? {};
-    if (options && servername !== undefined) options.servername = isIP(servername) ? "" : servername.replace(/\.$/, "");
-    return connector;
-  };
-  return credentials;
 }

@@ -1,17 +1,7 @@
-/** Client options and endpoint parsing. */
+/** Client options. */
+import type { TlsOptions } from "./net/index.ts";
 
-/** TLS settings of the client. */
-export interface TlsOptions {
-  /** PEM certificates of the trusted CAs; default: the CAs that Node trusts. */
-  readonly ca?: Uint8Array;
-  /** Client certificate and its key, both PEM; set both or neither. */
-  readonly cert?: Uint8Array;
-  readonly key?: Uint8Array;
-  /** Accept any server certificate. For tests and emergencies only. */
-  readonly skipVerify?: boolean;
-  /** Expected name in the server's certificate, if it differs from the endpoint's host. */
-  readonly serverName?: string;
-}
+export type { TlsOptions };
 
 /** A failed attempt of a unary call; the call may be retried. */
 export interface FailedAttempt {
@@ -86,30 +76,4 @@ export function withDeadline(options: CallOptions): () => CallOptions {
   if (timeoutMs === undefined) return () => options;
   const deadlineMs = Date.now() + timeoutMs;
   return () => ({ ...options, timeoutMs: deadlineMs - Date.now() });
-}
-
-/** A parsed endpoint. */
-export interface ParsedEndpoint {
-  /** The target in grpc's syntax. */
-  readonly target: string;
-  readonly isTls: boolean;
-  /** Value of the `:authority` header, if it differs from grpc's default. */
-  readonly authority?: string;
-}
-
-/**
- * Parses an endpoint as etcd's client does (client/v3/internal/endpoint). The scheme decides whether TLS is used;
- * without a scheme, and for `unix`, TLS is used if `tls` is set. For a Unix socket, the last path element serves as
- * authority and server name.
- */
-export function parseEndpoint(endpoint: string, tls: TlsOptions | undefined): ParsedEndpoint {
-  const [, socket, path] = /^(unixs?):(?:\/\/)?(.*)$/.exec(endpoint) ?? [];
-  if (path !== undefined) {
-    const authority = path.replace(/\/+$/, "").replace(/^.*\//, "");
-    // grpc-js would parse the text after two leading slashes as a host name.
-    return { target: `unix:${path.replace(/^\/+/, "/")}`, isTls: socket === "unixs" || tls !== undefined, authority };
-  }
-  const [, scheme, host] = /^([a-z]+):\/\/([^/]*)/.exec(endpoint) ?? [];
-  if (scheme === "http" || scheme === "https") return { target: `dns:${host}`, isTls: scheme === "https" };
-  return { target: scheme === undefined ? `dns:${endpoint}` : endpoint, isTls: tls !== undefined };
 }

@@ -13,7 +13,6 @@ import {
   toText,
   txnOp,
 } from "./index.ts";
-import { parseEndpoint } from "./options.ts";
 import { FakeServer } from "./testing/fake-server.ts";
 import {
   AlarmAction,
@@ -202,26 +201,6 @@ describe("key ranges", () => {
 
   it("strings are encoded as UTF-8", () => {
     expect(toText(keyAndEnd("ключ", {}).key)).toBe("ключ");
-  });
-});
-
-describe("endpoints", () => {
-  it.each([
-    ["127.0.0.1:2379", false, "dns:127.0.0.1:2379", false],
-    ["127.0.0.1:2379", true, "dns:127.0.0.1:2379", true],
-    ["http://h:1/", true, "dns:h:1", false],
-    ["https://h:1", false, "dns:h:1", true],
-    ["[::1]:2379", false, "dns:[::1]:2379", false],
-    ["unix:////tmp/s", false, "unix:/tmp/s", false, "s"],
-    ["unix:///tmp/s", false, "unix:/tmp/s", false, "s"],
-    ["unix:///tmp/s:2379", true, "unix:/tmp/s:2379", true, "s:2379"],
-    ["unix:localhost:2379", false, "unix:localhost:2379", false, "localhost:2379"],
-    ["unix://localhost:2379", false, "unix:localhost:2379", false, "localhost:2379"],
-    ["unixs:localhost:2379", false, "unix:localhost:2379", true, "localhost:2379"],
-    ["unixs:///tmp/s", false, "unix:/tmp/s", true, "s"],
-  ])("%s (tls %s) dials %s", (endpoint, hasTls, target, isTls, authority?: string) => {
-    const parsed = parseEndpoint(endpoint, hasTls ? {} : undefined);
-    expect(parsed).toEqual({ target, isTls, ...(authority === undefined ? {} : { authority }) });
   });
 });
 

@@ -1,15 +1,15 @@
 // Explains why an endpoint does not respond: repeats the steps of a call (DNS, TCP, TLS, etcd itself) and reports the
 // first one that fails, with advice.
 import type { X509Certificate } from "node:crypto";
-import dns from "node:dns/promises";
 import { once } from "node:events";
-import net from "node:net";
-import tls from "node:tls";
+import type net from "node:net";
+import type { TLSSocket } from "node:tls";
 import { terminalText } from "@etcd-ts/cli";
 import type { MethodOf, TlsOptions } from "@etcd-ts/client";
+import { ClientTls, clientTlsOf, dial, type Endpoint, machineNames, parseEndpoint, proxyOf } from "@etcd-ts/client/net";
 import { Cluster, Maintenance } from "@etcd-ts/client/wire";
 import { quorumOf } from "./members.ts";
-import { QuickClient, socketOptions } from "./quick-client.ts";
+import { QuickClient } from "./quick-client.ts";
 
 export type Step = "dns" | "tcp" | "tls" | "no leader" | "time-out";
 
@@ -23,15 +23,8 @@ export interface Finding {
 const STEP_TIMEOUT_MS = 1_000;
 const PORT_ADVICE = "is it etcd's client port? see the server's log";
 
-export function addressOf(endpoint: string, options: TlsOptions | undefined) {
-  const [, scheme = "", rest = endpoint] = /^([a-z]+):\/\/(.*)$/.exec(endpoint) ?? [];
-  const isUnix = scheme.startsWith("unix");
-  const isTls = scheme === "https" || scheme === "unixs" || (options !== undefined && scheme !== "http");
-  const [, bracketed, plain, digits = "2379"] = /^(?:[^/]*@)?(?:\[([^\]]*)\]|([^:/]*))(?::(\d+))?/.exec(rest) ?? [];
-  const host = bracketed ?? plain ?? rest;
-  const port = Math.min(Number(digits), 65535);
-  return { host, connect: isUnix ? { path: rest } : { host, port }, isUnix, isTls };
-}
+export const addressOf = (endpoint: string, options: TlsOptions | undefined): Endpoint =>
+  parseEndpoint(endpoint, options !== undefined);
 
 export interface DiagnoseOptions {
   readonly tls: TlsOptions | undefined;
@@ -109,33 +102,32 @@ export function quorumText(voters: readonly { readonly name: string; readonly an
 /** The first step that fails for an endpoint; undefined if all succeed now. */
 export async function diagnose(endpoint: string, options: DiagnoseOptions): Promise<Finding | undefined> {
   const found = (step: Step, problem: string, advice: string): Finding => ({ endpoint, step, problem, advice });
-  const { host, connect: where, isUnix, isTls } = addressOf(endpoint, options.tls);
-  if (!isUnix && net.isIP(host) === 0) {
-    try {
-      await dns.lookup(host);
-    } catch (error) {
-      return found("dns", `${host}: ${reason(error)}`, "check the name in --endpoints, or use an IP address");
-    }
-  }
+  const where = addressOf(endpoint, options.tls);
+  const { host, path, isTls } = where;
   let socket: net.Socket;
+  let isProxied = true;
   try {
-    socket = await opened(net.connect(where), "connect");
+    isProxied = proxyOf(where) !== undefined;
+    if (path === undefined && !isProxied) {
+      const problem = await nameProblem(host);
+      if (problem) return found("dns", `${host}: ${problem}`, "check the name in --endpoints, or use an IP address");
+    }
+    socket = await connectTo(where);
   } catch (error) {
-    return found("tcp", reason(error), tcpAdvice(error));
+    return found("tcp", reason(error), isProxied ? `check HTTPS_PROXY, or add ${host} to NO_PROXY` : tcpAdvice(error));
   }
   try {
     if (isTls) {
-      const secure = tls.connect(handshake(socket, host, options.tls));
       try {
-        await opened(secure, "secureConnect");
+        await handshake(socket, host, clientTlsOf(options.tls));
       } catch (error) {
-        return (await protocolOf(net.connect(where))) === "plain"
+        return (await connectTo(where).then(protocolOf, () => "unknown")) === "plain"
           ? found("tls", "the server does not use TLS", "use http:// and no TLS files")
           : found("tls", reason(error), tlsAdvice(error));
       }
     } else if ((await protocolOf(socket)) === "tls") {
       return (await succeeds(serverCertificate(endpoint, undefined)))
-        ? found("tls", "the server requires TLS", `use https://${endpoint.replace(/^[a-z]+:\/\//, "")} and --cacert`)
+        ? found("tls", "the server requires TLS", `use https://${endpoint.replace(/^[a-z]+:\/\//i, "")} and --cacert`)
         : found("tls", "the server closed the connection immediately", PORT_ADVICE);
     }
   } finally {
@@ -150,20 +142,25 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
   }
 }
 
-const handshake = (socket: net.Socket, host: string, options: TlsOptions | undefined): tls.ConnectionOptions => ({
-  socket,
-  ALPNProtocols: ["h2"],
-  ...(net.isIP(host) === 0 ? { servername: options?.serverName ?? host } : {}),
-  ...socketOptions(options),
-});
+/** Returns why a name has no address; undefined if it has one. */
+async function nameProblem(host: string): Promise<string | undefined> {
+  const silence = once(AbortSignal.timeout(2 * STEP_TIMEOUT_MS), "abort").then(() => reasons["EAI_AGAIN"]);
+  return Promise.race([machineNames.addressesOf(host).then(() => undefined, reason), silence]);
+}
+
+const connectTo = (where: Endpoint): Promise<net.Socket> =>
+  dial(where, { signal: AbortSignal.timeout(STEP_TIMEOUT_MS) });
+
+const handshake = (socket: net.Socket, host: string, tls: ClientTls): Promise<TLSSocket> =>
+  opened(tls.connect({ socket, host, ALPNProtocols: ["h2"] }), "secureConnect");
 
 /** Returns the certificate that the server of an endpoint presents, valid or not. @throws Error if there is none */
 export async function serverCertificate(endpoint: string, options: TlsOptions | undefined): Promise<X509Certificate> {
-  const { host, connect } = addressOf(endpoint, options);
-  const socket = await opened(net.connect(connect), "connect");
+  const where = addressOf(endpoint, options);
+  const socket = await connectTo(where);
   try {
-    const secure = tls.connect(handshake(socket, host, { ...options, skipVerify: true }));
-    const certificate = (await opened(secure, "secureConnect")).getPeerX509Certificate();
+    const secure = await handshake(socket, where.host, new ClientTls({ ...options, skipVerify: true }));
+    const certificate = secure.getPeerX509Certificate();
     if (!certificate) throw new Error("the server presented no certificate");
     return certificate;
   } finally {
@@ -211,7 +208,8 @@ const reasons: Readonly<Record<string, string>> = {
 };
 
 function reason(error: unknown): string {
-  const { code = "", message } = error as NodeJS.ErrnoException;
+  const { code = "", name, message } = error as NodeJS.ErrnoException;
+  if (name === "TimeoutError") return "no answer";
   // The message may contain a name from the server's certificate, which must not control the terminal.
   return reasons[code] ?? terminalText(message.trimEnd());
 }
@@ -226,6 +224,7 @@ function tcpAdvice(error: unknown): string {
 function tlsAdvice(error: unknown): string {
   const { code = "", message } = error as NodeJS.ErrnoException;
   if (/CERT_HAS_EXPIRED|expired/i.test(code + message)) return "the certificate has expired";
+  if (/CERT_REJECTED|EXTENSION/.test(code)) return "issue the server's certificate again, without this defect";
   if (/ALTNAME/i.test(code)) return "the certificate is for a different host name: use that name in --endpoints";
   if (/SELF_SIGNED|UNABLE_TO|VERIFY/i.test(code)) return "pass the CA that signed the certificate with --cacert";
   return "the server may require a client certificate: --cert and --key";

@@ -2,6 +2,7 @@
 // `_etcd-client[-NAME]._tcp.DOMAIN`.
 import dns from "node:dns/promises";
 import { ERROR, ExitError } from "@etcd-ts/cli";
+import { machineNames } from "@etcd-ts/client/net";
 
 /**
  * Returns the endpoints. Host names keep their trailing dot, as in the Go tool's output.
@@ -10,7 +11,8 @@ import { ERROR, ExitError } from "@etcd-ts/cli";
 export async function discoverEndpoints(
   domain: string,
   serviceName: string,
-  resolveSrv: (name: string) => Promise<{ name: string; port: number; priority: number }[]> = dns.resolveSrv,
+  resolveSrv: (name: string) => Promise<{ name: string; port: number; priority: number }[]> = (name) =>
+    machineNames.resolveSrv(name),
   servers: readonly string[] = dns.getServers(),
 ): Promise<string[]> {
   const suffix = serviceName === "" ? "" : `-${serviceName}`;

@@ -1,8 +1,6 @@
 // Reads a server's /metrics page.
-import http from "node:http";
-import https from "node:https";
 import type { TlsOptions } from "@etcd-ts/client";
-import { socketOptions } from "./quick-client.ts";
+import { httpGet, parseEndpoint } from "@etcd-ts/client/net";
 
 /** Measured durations, from a histogram. */
 export interface Durations {
@@ -84,9 +82,8 @@ export class Metrics {
 
 /** Returns the URL of the metrics page at a client endpoint. */
 export function metricsUrl(endpoint: string, tls: TlsOptions | undefined): string {
-  const host = endpoint.replace(/^[a-z]+:\/\//, "");
-  const isTls = endpoint.startsWith("https://") || (tls !== undefined && !endpoint.startsWith("http://"));
-  return `${isTls ? "https" : "http"}://${host}/metrics`;
+  const { path, isTls, authority } = parseEndpoint(endpoint, tls !== undefined);
+  return `${path === undefined ? `${isTls ? "https" : "http"}://${authority}` : endpoint}/metrics`;
 }
 
 /** Returns the value of a metric, which must be positive. @throws Error whose message is one line for the user */
@@ -108,15 +105,9 @@ export interface Page {
   readonly date: string | undefined;
 }
 
-export function fetchPage(url: string, tls: TlsOptions | undefined, timeoutMs = 30_000): Promise<Page> {
-  const options: https.RequestOptions = { ...socketOptions(tls), timeout: timeoutMs };
-  return new Promise((resolve, reject) => {
-    const request = (url.startsWith("https:") ? https : http).get(url, options, (response) => {
-      const { statusCode: status = 0, headers } = response;
-      const chunks = response.setEncoding("utf8").toArray();
-      chunks.then((all) => resolve({ status, text: all.join(""), date: headers.date }), reject);
-    });
-    request.on("timeout", () => request.destroy(new Error("timeout")));
-    request.on("error", reject);
-  });
+export async function fetchPage(url: string, tls: TlsOptions | undefined, timeoutMs = 30_000): Promise<Page> {
+  const [, endpoint = url, path = "/"] = /^(.*)(\/[^/]*)$/.exec(url) ?? [];
+  const response = await httpGet(parseEndpoint(endpoint, tls !== undefined), path, { tls, timeoutMs });
+  const chunks = await response.setEncoding("utf8").toArray();
+  return { status: response.statusCode ?? 0, text: chunks.join(""), date: response.headers.date };
 }

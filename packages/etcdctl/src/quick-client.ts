@@ -1,8 +1,10 @@
 // A client for commands that make one or two calls and exit. Loading a gRPC library takes longer than the call itself,
 // so this client uses node:http2 directly. It loads the full client and hands the call over only in unusual cases: no
 // endpoint responds, authentication fails, or a call that is safe to retry has lost its connection.
+import { once } from "node:events";
 import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders } from "node:http2";
-import type { CallOptions, Client, ClientOptions, FailedAttempt, MethodOf, TlsOptions } from "@etcd-ts/client";
+import type { CallOptions, Client, ClientOptions, FailedAttempt, MethodOf } from "@etcd-ts/client";
+import { CLIENT_WINDOW_BYTES, clientTlsOf, dial, parseEndpoint } from "@etcd-ts/client/net";
 import { Auth, Code, etcdErrorFromStatus } from "@etcd-ts/client/wire";
 import type { CallClient } from "./context.ts";
 import { DEADLINE_TEXT } from "./errors.ts";
@@ -15,6 +17,7 @@ const NO_LEADER_TEXT = "etcdserver: no leader";
 /** Users or roles changed during the call, so the server did not execute it. The full client repeats it. */
 const AUTH_CHANGED_TEXT = "etcdserver: revision of auth store is old";
 const LENGTH_PREFIX_BYTES = 5;
+const PORT_MAX = 65_535;
 
 /** Calls without side effects, which the full client may retry. */
 const READS = new Set([
@@ -33,27 +36,13 @@ const READS = new Set([
 ]);
 
 /** Returns whether this client can be used: all endpoints are TCP addresses, and no message size limit is set. */
-export const isQuick = ({ endpoints, tls, sendBytesMax, receiveBytesMax }: ClientOptions): boolean =>
-  sendBytesMax === undefined &&
-  receiveBytesMax === undefined &&
-  endpoints.length > 0 &&
-  endpoints.every((endpoint) => urlOf(endpoint, tls !== undefined) !== undefined);
+export const isQuick = ({ endpoints, sendBytesMax, receiveBytesMax }: ClientOptions): boolean =>
+  sendBytesMax === undefined && receiveBytesMax === undefined && endpoints.length > 0 && endpoints.every(isTcp);
 
-/** Converts the client's TLS options to Node's socket options. */
-export const socketOptions = (tls: TlsOptions | undefined) => ({
-  ...(tls?.ca ? { ca: Buffer.from(tls.ca) } : {}),
-  ...(tls?.cert ? { cert: Buffer.from(tls.cert) } : {}),
-  ...(tls?.key ? { key: Buffer.from(tls.key) } : {}),
-  ...(tls?.skipVerify ? { rejectUnauthorized: false } : {}),
-});
-
-/** Returns `http://host:port` or `https://host:port`; undefined for Unix sockets and malformed endpoints. */
-function urlOf(endpoint: string, isTlsByDefault: boolean): string | undefined {
-  const [, scheme = isTlsByDefault ? "https" : "http", rest = ""] =
-    /^(?:([a-z]+):\/\/)?([^/]+)\/?$/.exec(endpoint) ?? [];
-  if (!/^https?$/.test(scheme) || rest.startsWith("unix") || !/:\d+$/.test(rest)) return undefined;
-  const text = `${scheme}://${rest}`;
-  return URL.canParse(text) ? text : undefined;
+/** Returns false for Unix sockets and malformed endpoints. */
+function isTcp(endpoint: string): boolean {
+  const { path, host, port } = parseEndpoint(endpoint, false);
+  return path === undefined && /^[\w.:%-]+$/.test(host) && port <= PORT_MAX && /:\d+\/?$/.test(endpoint);
 }
 
 /** Thrown when the full client has to make the call. */
@@ -215,33 +204,47 @@ export class QuickClient implements CallClient {
   #session(endpoint: string): Promise<ClientHttp2Session> {
     const known = this.#sessions.get(endpoint);
     if (known) return known;
-    const { tls } = this.#options;
-    const opening = new Promise<ClientHttp2Session>((resolve, reject) => {
-      const url = urlOf(endpoint, tls !== undefined);
-      if (url === undefined) return reject(new TryNext());
-      const session = connect(url, {
-        settings: { enablePush: false, initialWindowSize: 1 << 20 },
-        ...socketOptions(tls),
-        ...(tls?.serverName ? { servername: tls.serverName } : {}),
-      });
-      const fail = (error?: Error): void => {
-        if (error) this.#options.onDialFailed?.(error.message);
-        clearTimeout(timer);
-        this.#sessions.delete(endpoint);
-        session.destroy();
-        reject(new TryNext());
-      };
-      const timer = setTimeout(() => fail(), CONNECT_TIMEOUT_MS);
-      session.on("error", fail);
-      session.on("goaway", () => this.#sessions.delete(endpoint));
-      // Only the settings frame proves that the server speaks HTTP/2.
-      session.once("remoteSettings", () => {
-        clearTimeout(timer);
-        resolve(session);
-      });
-    });
+    const opening = Promise.resolve(endpoint).then((text) => this.#open(text));
     this.#sessions.set(endpoint, opening);
     return opening;
+  }
+
+  async #open(text: string): Promise<ClientHttp2Session> {
+    const { tls: tlsOptions, onDialFailed } = this.#options;
+    const endpoint = parseEndpoint(text, tlsOptions !== undefined);
+    const timeout = new AbortController();
+    const { signal } = timeout;
+    let timer: NodeJS.Timeout | undefined;
+    let session: ClientHttp2Session | undefined;
+    const fail = (error: unknown): void => {
+      if (!signal.aborted) onDialFailed?.((error as Error).message);
+      this.#sessions.delete(text);
+      session?.destroy();
+    };
+    try {
+      const tls = endpoint.isTls ? clientTlsOf(tlsOptions) : undefined;
+      // Loading the system's CAs takes time that is not the endpoint's.
+      tls?.current();
+      timer = setTimeout(() => timeout.abort(), CONNECT_TIMEOUT_MS);
+      const socket = await dial(endpoint, { tls, alpn: ["h2"], signal });
+      session = connect(`${tls ? "https" : "http"}://${endpoint.authority}`, {
+        createConnection: () => socket,
+        settings: { enablePush: false, initialWindowSize: CLIENT_WINDOW_BYTES },
+        // In megabytes. The default of 10 is less than the window.
+        maxSessionMemory: 2 ** 12,
+      });
+      session.on("error", fail);
+      session.on("goaway", () => this.#sessions.delete(text));
+      // Only the settings frame proves that the server speaks HTTP/2.
+      await once(session, "remoteSettings", { signal });
+      session.setLocalWindowSize(CLIENT_WINDOW_BYTES);
+      return session;
+    } catch (error) {
+      fail(error);
+      throw new TryNext();
+    } finally {
+      clearTimeout(timer);
+    }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -161,7 +161,12 @@ export class BoundListeners {
 
   #bind(url: string, options: Pick<ListenOptions, "tls" | "alsoPlain" | "connectionsMax">): Promise<OnePortListener> {
     const { clock, logger } = this.#deps;
-    return OnePortListener.bind({ url, clock, logger, reusePort: this.#config.socketReusePort, ...options });
+    const { listenPeerUrls, listenClientUrls, listenClientHttpUrls, listenMetricsUrls, socketReusePort } = this.#config;
+    // An IPv6 address with the same port could not be bound beside a socket for both versions.
+    const port = /\/\/0\.0\.0\.0(:[1-9]\d*)$/.exec(url)?.[1];
+    const all = [...listenPeerUrls, ...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls];
+    const isIpv4Only = port !== undefined && all.some((other) => other.endsWith(`]${port}`));
+    return OnePortListener.bind({ url, clock, logger, reusePort: socketReusePort, isIpv4Only, ...options });
   }
 
   #rpcServer(services: readonly ServiceRegistration[], server: EtcdServer): RpcServer {

@@ -1,17 +1,17 @@
 /**
  * TLS of the client and peer ports: which ports use it, with which certificates, and how peer addresses are verified.
  */
-import { lookup, reverse } from "node:dns/promises";
+import { reverse } from "node:dns/promises";
 import type { Socket } from "node:net";
 import path from "node:path";
 import type { PeerCertificate } from "node:tls";
+import { alternativeNames, canonicalIp, machineNames } from "@etcd-ts/client/net";
 import type { Config, TlsSettings } from "../config/index.ts";
 import type { Clock } from "../lib/clock.ts";
 import { isTlsScheme, parseEtcdUrl } from "../lib/listen-url.ts";
 import type { Logger } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import {
-  alternativeNames,
   cipherList,
   createTlsAcceptor,
   createTlsDialler,
@@ -163,16 +163,15 @@ function matchesSuffix(pattern: string, name: string): boolean {
 async function verifyPeerAddress(certificate: PeerCertificate, socket: Socket): Promise<string | undefined> {
   const { dns, ip } = alternativeNames(certificate);
   if (dns.length === 0 && ip.length === 0) return undefined;
-  const remote = (socket.remoteAddress ?? "").replace(/^::ffff:/, "");
+  const remote = canonicalIp(socket.remoteAddress ?? "") ?? "";
   if (ip.includes(remote)) return undefined;
-  if (dns.length > 0) {
-    const names = await reverse(remote).catch(() => [] as string[]);
-    if (names.some((name) => dns.some((pattern) => matchesSuffix(pattern, name)))) return undefined;
-    for (const name of dns) {
-      if (name.startsWith("*.")) continue;
-      const found = await lookup(name, { all: true }).catch(() => []);
-      if (found.some(({ address }) => address === remote)) return undefined;
-    }
-  }
-  return `tls: ${JSON.stringify(remote)} does not match any of DNSNames ${JSON.stringify(dns)}`;
+  const isMappedFrom = async () =>
+    (await reverse(remote)).some((name) => dns.some((pattern) => matchesSuffix(pattern, name)));
+  const isMappedTo = async (name: string) => (await machineNames.addressesOf(name)).map(canonicalIp).includes(remote);
+  // All at once: a certificate often names every member, and one of them may get no answer.
+  const checks =
+    dns.length === 0 ? [] : [isMappedFrom(), ...dns.filter((name) => !name.startsWith("*.")).map(isMappedTo)];
+  return Promise.any(checks.map(async (check) => ((await check) ? undefined : Promise.reject()))).catch(
+    () => `tls: ${JSON.stringify(remote)} does not match any of DNSNames ${JSON.stringify(dns)}`,
+  );
 }

@@ -31,6 +31,7 @@ writePair("p521", generateKeyPairSync("ec", { namedCurve: "P-521" }), "pkcs8");
 writePair("ed", generateKeyPairSync("ed25519"), "pkcs8");
 fs.writeFileSync(file("secret"), "a secret that is shared by all members of the cluster, long enough for each");
 fs.writeFileSync(file("empty"), "");
+fs.writeFileSync(file("utf-16.pem"), `\ufeff${fs.readFileSync(file("rsa.pem"))}`, "utf16le");
 
 class Lines {
   readonly lines: string[] = [];
@@ -176,14 +177,37 @@ describe("--auth-token", () => {
     ["jwt,sign-method=HS256", "auth: missing key data"],
     ["jwt,sign-method=RS256", "auth: missing key data"],
     ["jwt,sign-method=ES256,priv-key=@empty", "auth: missing key data"],
-    ["jwt,sign-method=RS256,priv-key=@secret", "invalid key: Key must be a PEM encoded PKCS1 or PKCS8 key"],
-    ["jwt,sign-method=RS256,priv-key=@p256.pem", "key is not a valid RSA private key"],
-    ["jwt,sign-method=PS256,pub-key=@p256.pub", "key is not a valid RSA public key"],
-    ["jwt,sign-method=ES256,priv-key=@rsa.pem", "key is not a valid ECDSA private key"],
-    ["jwt,sign-method=ES256,pub-key=@rsa.pub", "key is not a valid ECDSA public key"],
-    ["jwt,sign-method=EdDSA,priv-key=@rsa.pem", "key is not a valid Ed25519 private key"],
+    [
+      "jwt,sign-method=RS256,priv-key=@secret",
+      "invalid key: Key must be a PEM encoded PKCS1 or PKCS8 key (/secret: no line starts with -----BEGIN)",
+    ],
+    [
+      "jwt,sign-method=RS256,priv-key=@p256.pem",
+      "key is not a valid RSA private key (/p256.pem, line 1: the key's type is ec)",
+    ],
+    [
+      "jwt,sign-method=PS256,pub-key=@p256.pub",
+      "key is not a valid RSA public key (/p256.pub, line 1: the key's type is ec)",
+    ],
+    [
+      "jwt,sign-method=ES256,priv-key=@rsa.pem",
+      "key is not a valid ECDSA private key (/rsa.pem, line 1: the key's type is rsa)",
+    ],
+    [
+      "jwt,sign-method=ES256,pub-key=@rsa.pub",
+      "key is not a valid ECDSA public key (/rsa.pub, line 1: the key's type is rsa)",
+    ],
+    [
+      "jwt,sign-method=EdDSA,priv-key=@rsa.pem",
+      "key is not a valid Ed25519 private key (/rsa.pem, line 1: the key's type is rsa)",
+    ],
     ["jwt,sign-method=RS256,priv-key=@rsa.pem,pub-key=@rsa2.pub", "auth: public and private keys don't match"],
     ["jwt,sign-method=ES256,priv-key=@p256.pem,pub-key=@p384.pub", "auth: public and private keys don't match"],
+    ["jwt,sign-method=RS256,priv-key=@utf-16.pem,pub-key=@rsa.pub", "ok"],
+    [
+      "jwt,sign-method=RS256,priv-key=@rsa.pub",
+      "key is not a valid RSA private key (/rsa.pub, line 1: it holds PUBLIC KEY)",
+    ],
     ["simple", "ok"],
     ["simple,ignored=1", "ok"],
     ["", "ok"],

@@ -3,12 +3,19 @@
  * state: any member with the public key can verify them, also after a restart. A change of users or roles makes older
  * tokens useless for key requests. The member that received the request signs the token; apply never uses a key.
  */
-import { createPrivateKey, createPublicKey, createSecretKey, type KeyObject } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { createPublicKey, createSecretKey, type KeyObject } from "node:crypto";
+import {
+  describeContent,
+  fileError,
+  pemBlocks,
+  privateKeyOf,
+  readTlsFile,
+  type TlsFile,
+  toPem,
+} from "@etcd-ts/client/net";
 import { EtcdError } from "@etcd-ts/client/wire";
 import type { JWTPayload } from "jose";
 import { dateAt } from "../lib/clock.ts";
-import { fileErrorText } from "../lib/go-errors.ts";
 import { parseGoDuration } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 import { JWT_CHARS_MAX, JWT_TTL_DEFAULT_MS, VERIFIED_TOKENS_MAX } from "./limits.ts";
@@ -42,8 +49,8 @@ function parseSettings(settings: ReadonlyMap<string, string>, logger: Logger) {
     throw new Error(INVALID_OPTIONS);
   };
   let ttlMs = JWT_TTL_DEFAULT_MS;
-  let publicPem: Buffer | undefined;
-  let privatePem: Buffer | undefined;
+  let publicPem: TlsFile | undefined;
+  let privatePem: TlsFile | undefined;
   try {
     const ttl = settings.get("ttl");
     if (ttl) ttlMs = parseGoDuration(ttl);
@@ -58,20 +65,13 @@ function parseSettings(settings: ReadonlyMap<string, string>, logger: Logger) {
   if (!family) return fail(new Error("auth: invalid auth signature method"));
   const unknown = [...settings.keys()].filter((name) => !knownOptions.has(name));
   if (unknown.length > 0) logger.warn("unknown JWT options", { keys: unknown });
-  const keys = family === "HMAC" ? secretKeys(privatePem) : pairedKeys(family, { publicPem, privatePem });
+  const keys = family === "HMAC" ? secretKeys(privatePem?.bytes) : pairedKeys(family, { publicPem, privatePem });
   return { method, keys, ttlMs };
 }
 
-function readKeyFile(path: string | undefined): Buffer | undefined {
-  if (!path) return undefined;
-  try {
-    return readFileSync(path);
-  } catch (error) {
-    throw new Error(fileErrorText("open", path, error));
-  }
-}
+const readKeyFile = (path: string | undefined): TlsFile | undefined => (path ? readTlsFile(path) : undefined);
 
-function secretKeys(secret: Buffer | undefined): Keys {
+function secretKeys(secret: Uint8Array | undefined): Keys {
   if (!secret || secret.length === 0) throw new Error("auth: missing key data");
   const key = createSecretKey(secret);
   return { sign: key, verify: key };
@@ -81,24 +81,31 @@ const keyTypes: Readonly<Record<Exclude<Family, "HMAC">, string>> = { RSA: "rsa"
 
 function pairedKeys(
   family: Exclude<Family, "HMAC">,
-  pems: { readonly publicPem: Buffer | undefined; readonly privatePem: Buffer | undefined },
+  pems: { readonly publicPem: TlsFile | undefined; readonly privatePem: TlsFile | undefined },
 ): Keys {
-  const parse = (pem: Buffer | undefined, create: (pem: Buffer) => KeyObject, kind: "private" | "public") => {
-    if (!pem || pem.length === 0) return undefined;
-    if (!/-----BEGIN [^-]+-----/.test(pem.toString("latin1"))) {
-      throw new Error("invalid key: Key must be a PEM encoded PKCS1 or PKCS8 key");
+  const parse = (file: TlsFile | undefined, kind: "private" | "public") => {
+    if (!file || file.bytes.length === 0) return undefined;
+    const blocks = pemBlocks(file);
+    if (blocks.length === 0) {
+      const goText = "invalid key: Key must be a PEM encoded PKCS1 or PKCS8 key";
+      throw fileError(goText, file, undefined, describeContent(file, blocks));
     }
-    let key: KeyObject | undefined;
+    const invalid = (line: number | undefined, cause: string) =>
+      fileError(`key is not a valid ${family} ${kind} key`, file, line, cause);
+    const block = blocks.find(({ type }) => (kind === "private" ? /PRIVATE KEY$/ : /KEY$|CERTIFICATE$/).test(type));
+    if (!block) throw invalid(blocks[0]?.line, describeContent(file, blocks));
+    let key = block.type.endsWith("PRIVATE KEY") ? privateKeyOf(file, block) : undefined;
     try {
-      key = create(pem);
+      if (kind === "public" || !key) key = createPublicKey(key ?? toPem(block));
     } catch {
-      // Not a key, or a key of the other kind: the error below names the kind that was expected.
+      throw invalid(block.line, "the block is damaged or lacks lines");
     }
-    if (key?.asymmetricKeyType !== keyTypes[family]) throw new Error(`key is not a valid ${family} ${kind} key`);
+    if (key.asymmetricKeyType !== keyTypes[family])
+      throw invalid(block.line, `the key's type is ${key.asymmetricKeyType}`);
     return key;
   };
-  const sign = parse(pems.privatePem, createPrivateKey, "private");
-  const given = parse(pems.publicPem, createPublicKey, "public");
+  const sign = parse(pems.privatePem, "private");
+  const given = parse(pems.publicPem, "public");
   if (!sign && !given) throw new Error("auth: missing key data");
   if (sign && given && isMismatch(createPublicKey(sign), given)) {
     throw new Error("auth: public and private keys don't match");

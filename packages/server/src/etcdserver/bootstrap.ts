@@ -177,13 +177,16 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
   }
 }
 
+/** Wait for the other members of a new cluster, as in etcd. Those that start at the same time never answer. */
+const BOOTSTRAPPED_CHECK_MS = 1000;
+
 async function createFirstWal(deps: BootstrapDeps): Promise<void> {
   await verifyInitialCluster(deps);
   const { cluster, localId } = initialCluster(deps);
   const others = cluster.members().filter((member) => member.id !== localId);
   if (others.length > 0) {
     const urls = others.flatMap((member) => member.peerUrls).sort();
-    const existing = await deps.remote.members(urls);
+    const existing = await deps.remote.members(urls, undefined, BOOTSTRAPPED_CHECK_MS);
     if (existing?.members.some((member) => member.id === localId && member.clientUrls.length > 0)) {
       throw new BootstrapError(`member ${hexId(localId)} has already been bootstrapped`);
     }

@@ -22,6 +22,7 @@ interface RemoteMembers {
   members(
     peerUrls: readonly string[],
     onFailure?: (message: string, fields: LogFields) => void,
+    timeoutMs?: number,
   ): Promise<{ readonly clusterId: bigint; readonly members: readonly Member[] } | undefined>;
   versions(peerUrls: readonly string[]): Promise<{ readonly server: string; readonly cluster: string } | undefined>;
   isDowngradeEnabled(peerUrls: readonly string[]): Promise<boolean | undefined>;

@@ -3,7 +3,7 @@
  * are compared again after resolving the hosts. Failed lookups are retried for up to 30 s (as in etcd), because DNS may
  * not know a new name yet.
  */
-import { lookup } from "node:dns/promises";
+import { machineNames } from "@etcd-ts/client/net";
 import { dialErrorText } from "../lib/go-errors.ts";
 import { quoteList } from "../lib/go-format.ts";
 import { isUnixScheme, joinHostPort, parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
@@ -12,12 +12,8 @@ import type { Environment } from "./server-deps.ts";
 /** Returns the IP address of a host name. */
 export type ResolveHost = (host: string) => Promise<string>;
 
-/** Resolves with the system's resolver, IPv4 first. */
-export const resolveHost: ResolveHost = async (host) => {
-  const [first] = await lookup(host, { all: true, order: "ipv4first" });
-  if (!first) throw new Error(`lookup ${host}: no such host`);
-  return first.address;
-};
+/** Resolves with the machine's names, IPv4 first. All spellings of an address give the same text. */
+export const resolveHost: ResolveHost = (host) => machineNames.comparableAddressOf(host);
 
 const RESOLVE_BUDGET_MS = 30_000;
 const RETRY_INTERVAL_MS = 1000;

@@ -1,6 +1,6 @@
 /** Lookup of DNS SRV records. */
 import type { SrvRecord } from "node:dns";
-import { Resolver } from "node:dns/promises";
+import { machineNames } from "@etcd-ts/client/net";
 import { dialErrorText } from "./go-errors.ts";
 
 export type { SrvRecord };
@@ -9,7 +9,7 @@ export interface SrvNames {
   resolveSrv(name: string): Promise<readonly SrvRecord[]>;
 }
 
-export const systemSrvNames: SrvNames = { resolveSrv: (name) => new Resolver().resolveSrv(name) };
+export const systemSrvNames: SrvNames = { resolveSrv: (name) => machineNames.resolveSrv(name) };
 
 /** Returns Go's text for a failed lookup of `name`. */
 export function srvErrorText(name: string, error: unknown): string {

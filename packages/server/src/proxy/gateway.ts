@@ -2,10 +2,10 @@
  * `etcd gateway start`: takes the members from a list or from the SRV records of a domain, listens, and forwards
  * connections. Flags, texts and exit codes match etcd.
  */
-import dns from "node:dns/promises";
 import { once } from "node:events";
 import net from "node:net";
 import { type Flags, flag } from "@etcd-ts/cli";
+import { canonicalIp, listenHost, machineNames } from "@etcd-ts/client/net";
 import { splitHostPort } from "../lib/listen-url.ts";
 import { type SrvNames, systemSrvNames } from "../lib/srv.ts";
 import { listenErrorText } from "../rpc/index.ts";
@@ -22,7 +22,7 @@ export interface GatewayNames extends SrvNames {
 
 export const systemGatewayNames: GatewayNames = {
   ...systemSrvNames,
-  lookup: async (host) => (await dns.lookup(host, { all: true })).map(({ address }) => address),
+  lookup: async (host) => (host === "" ? [] : machineNames.addressesOf(host)),
 };
 
 export interface GatewayDeps extends ProxyDeps {
@@ -74,7 +74,7 @@ async function startGateway(flags: Flags, deps: GatewayDeps): Promise<{ stop(): 
   // Allow half-open connections, so that remaining data still reaches the other side before both are closed.
   const server = net.createServer({ allowHalfOpen: true });
   try {
-    server.listen({ host: listen.host, port: listenPort });
+    server.listen({ host: listenHost(listen.host), port: listenPort });
     await once(server, "listening");
   } catch (error) {
     throw new StartError(`${listenErrorText("tcp", listenAddress, error)}\n`, true);
@@ -111,7 +111,7 @@ function listenPortOf(text: string): number {
 
 async function lookup(names: GatewayNames, host: string, errorPrefix: string): Promise<readonly string[]> {
   try {
-    return await names.lookup(host);
+    return (await names.lookup(host)).map((address) => canonicalIp(address) ?? address);
   } catch {
     throw new StartError(`${errorPrefix} ${host}\n`);
   }

@@ -1,6 +1,6 @@
 /** Finds the members of a cluster through the SRV records of a domain, for `etcd gateway` and `etcd grpc-proxy`. */
-import tls from "node:tls";
 import type { Flags } from "@etcd-ts/cli";
+import { dial } from "@etcd-ts/client/net";
 import { dialErrorText, verifyErrorText } from "../lib/go-errors.ts";
 import type { Logger } from "../lib/log.ts";
 import { type SrvNames, srvErrorText } from "../lib/srv.ts";
@@ -69,11 +69,9 @@ async function validate(
   trustedCaFile: string,
   logger: Logger,
 ): Promise<{ readonly valid: readonly SrvTarget[]; readonly error: string | undefined }> {
-  const valid: SrvTarget[] = [];
-  const errors: string[] = [];
-  let dial: TlsDialler;
+  let tls: TlsDialler;
   try {
-    dial = createTlsDialler(
+    tls = createTlsDialler(
       {
         ...{ certFile: "", keyFile: "", clientCertFile: "", clientKeyFile: "", trustedCaFile, serverName },
         ...{ allowedCns: [], allowedHostnames: [], cipherSuites: [], minVersion: "", maxVersion: "" },
@@ -82,38 +80,26 @@ async function validate(
       logger,
     );
   } catch (error) {
-    return { valid, error: (error as Error).message };
+    return { valid: [], error: (error as Error).message };
   }
-  for (const target of found) {
-    if (!target.url.startsWith("https://")) {
-      errors.push(`${JSON.stringify(target.url)} is insecure`);
-      continue;
-    }
-    try {
-      await awaitHandshake(tls.connect({ ...dial(), host: target.host, port: target.port }));
-      valid.push(target);
-    } catch (error) {
-      errors.push(`${JSON.stringify(target.url)} failed to dial (${failureText(error)})`);
-    }
-  }
+  const problems = await Promise.all(
+    found.map(async (target) => {
+      if (!target.url.startsWith("https://")) return `${JSON.stringify(target.url)} is insecure`;
+      try {
+        (await dial(target, { tls, signal: AbortSignal.timeout(DIAL_TIMEOUT_MS) })).destroy();
+        return undefined;
+      } catch (error) {
+        return `${JSON.stringify(target.url)} failed to dial (${failureText(error)})`;
+      }
+    }),
+  );
+  const valid = found.filter((_, i) => problems[i] === undefined);
+  const errors = problems.filter((problem) => problem !== undefined);
   return { valid, error: errors.length === 0 ? undefined : errors.join(",") };
 }
 
 function failureText(error: unknown): string {
-  const { syscall, message, code } = error as NodeJS.ErrnoException;
+  const { syscall, message, code, name } = error as NodeJS.ErrnoException;
+  if (name === "TimeoutError") return "i/o timeout";
   return syscall === undefined ? verifyErrorText({ code, message }) : dialErrorText(error);
-}
-
-async function awaitHandshake(socket: tls.TLSSocket): Promise<void> {
-  try {
-    await new Promise<void>((resolve, reject) => {
-      socket.setTimeout(DIAL_TIMEOUT_MS, () => reject(new Error("i/o timeout")));
-      socket.once("secureConnect", resolve);
-      socket.once("error", reject);
-      socket.once("close", () => reject(new Error("EOF")));
-    });
-  } finally {
-    socket.on("error", () => {});
-    socket.destroy();
-  }
 }

@@ -5,7 +5,8 @@
  *
  * When either side ends its half of a connection, both sides are closed.
  */
-import net from "node:net";
+import type net from "node:net";
+import { connectDirectly } from "@etcd-ts/client/net";
 import type { Clock } from "../lib/clock.ts";
 import { dialErrorText } from "../lib/go-errors.ts";
 import { goDuration } from "../lib/go-format.ts";
@@ -139,7 +140,7 @@ export class TcpProxy {
 
   #dial({ host, port }: Remote): Promise<net.Socket> {
     return new Promise((resolve, reject) => {
-      const socket = net.connect({ host, port, allowHalfOpen: true });
+      const socket = Object.assign(connectDirectly({ host: host || "localhost", port }), { allowHalfOpen: true });
       this.#track(socket);
       socket.once("error", reject);
       // stop() closed the socket before it was connected.

@@ -1,34 +1,40 @@
-import { describe, expect, it } from "vitest";
-import { isRevoked, revokedSerials } from "./crl.ts";
+import { Certificate, pemBlocks } from "@etcd-ts/client/net";
+import { expect, test } from "vitest";
+import { CA, type Issued, issue, revocationList } from "../../../client/src/net/testing/pki.ts";
+import { Revocations } from "./crl.ts";
 
-/** Generated with `openssl ca -gencrl`; revokes serial number 0x0abc. */
-const pem = `-----BEGIN X509 CRL-----
-MIIBezBlAgEBMA0GCSqGSIb3DQEBCwUAMAwxCjAIBgNVBAMMAXgXDTI2MTEyMzE3
-MzIzN1oXDTI2MTEyNTE3MzIzN1owFTATAgIKvBcNMjYwMTAxMDAwMDAwWqAOMAww
-CgYDVR0UBAMCAQEwDQYJKoZIhvcNAQELBQADggEBAAaS2j2MX0W17eqRtn6rDQXL
-q4eyq8yT7cl7qanJRE/6AGDZZKRX02ncnccS2k84gyEkyOYHUorwT9HizQUZsg43
-X65VDRjZMso/Fnsx+f0mU1TPRyaVrbURIZxYe3/KVVRjHMbDW3FuLe+Eih3j++3v
-PoDhLCg7iHqvzzpUsVB7mgdt2YtNVO+GSOmsFSL3MEKF4MGMFDTTwfCIvTf8fEJA
-du02GoKs1ICxvj3BE0XiM8HxLMyhelNeEZkmdiUl6nNHZlK1t6PwVoNA4V8oTn8r
-LPfnUBYyjB4YbQtTeAgyQwh6p4fJJ1b5WmM0o3gfXH7uBBvDlzJ6pnqZwjZ4tqk=
------END X509 CRL-----`;
+const [one, two] = [await issue("one", { extensions: CA }), await issue("two", { extensions: CA })];
+const lists = (await revocationList(one, "0abc")) + (await revocationList(two, "0def"));
+const file = (content: string | Buffer) => ({ name: "crl", bytes: Buffer.from(content) });
+const dersOf = (content: string | Buffer) => pemBlocks(file(content)).map(({ der }) => der);
+const chainOf = async (by: Issued, serialNumber: string) =>
+  dersOf((await issue("leaf", { by, serialNumber })).cert).map((der) => new Certificate(der));
 
-describe("revokedSerials()", () => {
-  it("parses PEM and DER", () => {
-    expect([...revokedSerials(Buffer.from(pem))]).toEqual(["abc"]);
-    const der = Buffer.from(pem.replace(/-----[^-]+-----/g, ""), "base64");
-    expect([...revokedSerials(der)]).toEqual(["abc"]);
-  });
+test.each([
+  ["PEM", lists],
+  ["DER", Buffer.concat(dersOf(lists))],
+  ["UTF-16 with CRLF", Buffer.from(`\ufeff${lists.replaceAll("\n", "\r\n")}`, "utf16le")],
+  ["PEM after a certificate", one.cert + lists],
+])("every list of a file in %s counts", async (_, content) => {
+  const revocations = new Revocations(file(content));
+  expect(revocations.revokedIn(await chainOf(one, "0abc"))).toBe("abc");
+  expect(revocations.revokedIn(await chainOf(two, "0def"))).toBe("def");
+  expect(revocations.revokedIn(await chainOf(two, "0abd"))).toBeUndefined();
+});
 
-  it("isRevoked() ignores case and leading zeros of a serial number", () => {
-    expect(isRevoked(Buffer.from(pem), "0ABC")).toBe(true);
-    expect(isRevoked(Buffer.from(pem), "abd")).toBe(false);
-  });
+test("only the first list applies to leaves of other issuers, as in etcd", async () => {
+  const revocations = new Revocations(file(lists));
+  expect(revocations.revokedIn(await chainOf(two, "0abc"))).toBe("abc");
+  expect(revocations.revokedIn(await chainOf(one, "0def"))).toBeUndefined();
+});
 
-  it("rejects a truncated list", () => {
-    const der = Buffer.from(pem.replace(/-----[^-]+-----/g, ""), "base64");
-    for (let length = 0; length < der.length; length++) {
-      expect(() => revokedSerials(der.subarray(0, length))).toThrow(/^asn1: /);
-    }
-  });
+test("a file that is cut off or holds no list is refused by name", () => {
+  const [der = Buffer.alloc(0)] = dersOf(lists);
+  for (let length = 0; length < der.length; length++) {
+    expect(() => new Revocations(file(der.subarray(0, length)))).toThrow(/^x509: found no CRL \(crl: /);
+  }
+  expect(() => new Revocations(file(lists.slice(0, -40)))).toThrow(
+    /\(crl, line \d+: BEGIN X509 CRL has no matching END/,
+  );
+  expect(() => new Revocations(file(one.cert))).toThrow("x509: found no CRL (crl, line 1: it holds CERTIFICATE)");
 });

@@ -1,85 +1,81 @@
 /**
- * Reads serial numbers from certificate revocation lists in PEM or DER (RFC 5280, section 5). Like etcd, it trusts the
- * file and does not verify the list's signature. Every TLS connection reads the list, so this must be fast: `X509Crl`
- * of `@peculiar/x509` takes about 80 times as long, which would delay other clients if the list has 1,000 entries.
+ * Reads certificate revocation lists in PEM or DER (RFC 5280, section 5). Like etcd, it trusts the file and does not
+ * verify a list's signature. `X509Crl` of `@peculiar/x509` takes about 80 times as long, which would delay other
+ * clients if a list has 1,000 entries.
  */
+import {
+  type Certificate,
+  DerReader,
+  derBlocks,
+  describeContent,
+  fileError,
+  pemBlocks,
+  Tag,
+  type TlsFile,
+} from "@etcd-ts/client/net";
 
-const SEQUENCE = 0x30;
-const INTEGER = 0x02;
-const UTC_TIME = 0x17;
-const GENERALIZED_TIME = 0x18;
-
-interface Element {
-  readonly tag: number;
-  readonly content: Buffer;
+interface RevocationList {
+  readonly issuer: string;
+  readonly serials: ReadonlySet<string>;
 }
 
-class DerReader {
-  readonly #bytes: Buffer;
-  #at = 0;
+const isTime = (tag: number | undefined) => tag === Tag.utcTime || tag === Tag.time;
 
-  constructor(bytes: Buffer) {
-    this.#bytes = bytes;
-  }
+/** Returns a serial number as lower-case hex without leading zeros. */
+const plainHex = (serial: Buffer): string => serial.toString("hex").replace(/^0+(?=.)/, "");
 
-  get tag(): number | undefined {
-    return this.#bytes[this.#at];
+/** Returns the values of a name, without the string types, in which a CA's lists and certificates may differ. */
+function nameText(name: Buffer): string {
+  const values: string[] = [];
+  for (const sets = new DerReader(name); sets.tag !== undefined; ) {
+    const attribute = new DerReader(sets.next().content).sequence();
+    values.push(`${attribute.oid()}=${attribute.next().content.toString("latin1")}`);
   }
-
-  #byte(): number {
-    const byte = this.#bytes[this.#at++];
-    if (byte === undefined) throw new Error("asn1: syntax error: data truncated");
-    return byte;
-  }
-
-  next(): Element {
-    const tag = this.#byte();
-    let length = this.#byte();
-    if (length >= 0x80) {
-      let bytes = length & 0x7f;
-      if (bytes === 0 || bytes > 4) throw new Error("asn1: syntax error: length too large");
-      for (length = 0; bytes > 0; bytes--) length = length * 256 + this.#byte();
-    }
-    const end = this.#at + length;
-    if (end > this.#bytes.length) throw new Error("asn1: syntax error: data truncated");
-    const content = this.#bytes.subarray(this.#at, end);
-    this.#at = end;
-    return { tag, content };
-  }
-
-  sequence(): DerReader {
-    const { tag, content } = this.next();
-    if (tag !== SEQUENCE) throw new Error("asn1: structure error: tags don't match");
-    return new DerReader(content);
-  }
+  return values.join().toLowerCase();
 }
 
-const isTime = (tag: number | undefined) => tag === UTC_TIME || tag === GENERALIZED_TIME;
-
-/** Returns the revoked serial numbers as lower-case hex without leading zeros. Throws if the input is not a CRL. */
-export function revokedSerials(list: Buffer): ReadonlySet<string> {
-  const pem = /-----BEGIN X509 CRL-----([^-]+)-----END X509 CRL-----/.exec(list.toString("latin1"))?.[1];
-  const fields = new DerReader(pem === undefined ? list : Buffer.from(pem, "base64")).sequence().sequence();
-  if (fields.tag === INTEGER) fields.next(); // version
+function parseList(der: Buffer): RevocationList {
+  const fields = new DerReader(der).sequence().sequence();
+  fields.optional(Tag.integer); // version
   fields.next(); // signature algorithm
-  fields.next(); // issuer
+  const issuer = nameText(fields.next(Tag.sequence).content);
   if (!isTime(fields.next().tag)) throw new Error("asn1: structure error: a time is missing");
   if (isTime(fields.tag)) fields.next(); // next update
   const serials = new Set<string>();
-  if (fields.tag !== SEQUENCE) return serials;
-  const entries = fields.sequence();
-  while (entries.tag !== undefined) {
-    const { tag, content } = entries.sequence().next();
-    if (tag !== INTEGER) throw new Error("asn1: structure error: a serial number is missing");
-    serials.add(plainHex(content.toString("hex")));
+  for (const entries = fields.tag === Tag.sequence ? fields.sequence() : undefined; entries?.tag !== undefined; ) {
+    serials.add(plainHex(entries.sequence().next(Tag.integer).content));
   }
-  return serials;
+  return { issuer, serials };
 }
 
-function plainHex(hex: string): string {
-  return hex.toLowerCase().replace(/^0+(?=.)/, "");
-}
+/** All lists of one file. */
+export class Revocations {
+  readonly #lists: readonly RevocationList[];
 
-export function isRevoked(list: Buffer, serialNumber: string): boolean {
-  return revokedSerials(list).has(plainHex(serialNumber));
+  /** Throws if the file holds no list, or a damaged one. */
+  constructor(file: TlsFile) {
+    const blocks = derBlocks(file.bytes) ?? pemBlocks(file);
+    const lists = blocks.filter(({ type }) => type.endsWith("CRL"));
+    if (lists.length === 0) throw fileError("x509: found no CRL", file, blocks[0]?.line, describeContent(file, blocks));
+    this.#lists = lists.map(({ der, line }) => {
+      try {
+        return parseList(der);
+      } catch (error) {
+        throw fileError("x509: malformed crl", file, line, (error as Error).message);
+      }
+    });
+  }
+
+  /**
+   * Returns the serial number of a revoked certificate in the chain, if there is one. A list applies to the certificates
+   * of its issuer. The first, which is the only one that etcd reads, also applies to every leaf, as it does there.
+   */
+  revokedIn(chain: readonly Pick<Certificate, "serial" | "issuer">[]): string | undefined {
+    for (const [depth, { serial, issuer }] of chain.entries()) {
+      const hex = plainHex(serial);
+      const applies = (list: RevocationList, i: number) => (i === 0 && depth === 0) || list.issuer === nameText(issuer);
+      if (this.#lists.some((list, i) => list.serials.has(hex) && applies(list, i))) return hex;
+    }
+    return undefined;
+  }
 }

@@ -42,6 +42,6 @@ export type { RpcServer, RpcServerOptions } from "./server.ts";
 export { canceledError, endingStatus, StatusError, statusOf, stoppedError, tooLargeMessage } from "./status.ts";
 export { serveWebSocketRequests, UpgradableRequest } from "./upgrade.ts";
 export { selfSignedFiles } from "./self-signed.ts";
-export { alternativeNames, cipherList, createTlsAcceptor } from "./tls.ts";
+export { cipherList, createTlsAcceptor } from "./tls.ts";
 export { createTlsDialler, type TlsDialler } from "./tls-dial.ts";
 export { readClientTls } from "./client-tls.ts";

@@ -10,6 +10,7 @@ import { rmSync, statSync } from "node:fs";
 import type { Server as HttpServer } from "node:http";
 import { createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
+import { listenHost } from "@etcd-ts/client/net";
 import { backlog } from "../lib/backlog.ts";
 import type { Clock } from "../lib/clock.ts";
 import { errnoText } from "../lib/go-errors.ts";
@@ -51,6 +52,8 @@ export interface ListenOptions {
   readonly tls?: TlsAcceptor | undefined;
   /** Whether plain-text connections are also accepted when TLS is configured. Default: false. */
   readonly alsoPlain?: boolean;
+  /** Keeps `0.0.0.0` from serving IPv6 too. */
+  readonly isIpv4Only?: boolean;
   /** Sets SO_REUSEPORT where Node supports it. */
   readonly reusePort?: boolean;
   /** Maximum open connections. Above it, the oldest connection of unknown protocol is closed. Default: unlimited. */
@@ -160,7 +163,7 @@ export class OnePortListener {
       server.listen({ path: socketFile });
     } else {
       server.listen({
-        host: address?.host === "localhost" ? "127.0.0.1" : address?.host,
+        host: options.isIpv4Only ? address?.host : listenHost(address?.host ?? ""),
         port: Number(address?.port),
         backlog: 4096,
         ...(options.reusePort && canReusePort() ? { reusePort: true } : {}),

@@ -1,13 +1,15 @@
 /**
- * TLS for outgoing connections, with etcd's rules: the certificate is read again for every connection, so it can be
- * renewed by replacing the files. The server's certificate must be signed by the CA, match the dialled host and, if
+ * TLS for outgoing connections, with etcd's rules: the files are read again for every connection, so they can be
+ * renewed by replacing them. The server's certificate must be signed by the CA, match the dialled host and, if
  * names are configured, contain one of them. `skipsVerification` turns these checks off.
  */
-import { type ConnectionOptions, checkServerIdentity } from "node:tls";
+import { ClientTls } from "@etcd-ts/client/net";
 import type { Logger } from "../lib/log.ts";
-import { checkNames, fixedOptions, readPem, type TlsListenSettings } from "./tls.ts";
+import { alertRefusedServer } from "../lib/tls-alert.ts";
+import { followWithLog } from "./client-tls.ts";
+import { checkNames, protocolOptions, type TlsListenSettings } from "./tls.ts";
 
-/** Without `certFile`, no client certificate is presented; without `trustedCaFile`, Node's default CAs are used. */
+/** Without `certFile`, no client certificate is presented; without `trustedCaFile`, the system's CAs are used. */
 export interface TlsDialSettings extends Omit<TlsListenSettings, "clientCertAuth" | "crlFile"> {
   /** Takes precedence over `certFile` if set. */
   readonly clientCertFile: string;
@@ -18,38 +20,29 @@ export interface TlsDialSettings extends Omit<TlsListenSettings, "clientCertAuth
   readonly skipsVerification: boolean;
 }
 
-/** Returns the TLS options for one connection. Logs and throws if the files cannot be read. */
-export type TlsDialler = () => ConnectionOptions;
+/** Opens TLS connections. Logs and throws if the files cannot be read. */
+export type TlsDialler = ClientTls;
 
-/** Throws if the files are unreadable: a member that cannot dial others should not start. Does not parse them. */
+/** Throws if the files are unusable: a member that cannot dial others should not start. */
 export function createTlsDialler(settings: TlsDialSettings, logger: Logger): TlsDialler {
   const hasOwn = settings.clientCertFile !== "";
   const certFile = hasOwn ? settings.clientCertFile : settings.certFile;
-  const keyFile = hasOwn ? settings.clientKeyFile : settings.keyFile;
-  const fixed: ConnectionOptions = {
-    ...fixedOptions(settings),
-    ...(settings.serverName === "" ? {} : { servername: settings.serverName }),
-    ...(settings.skipsVerification ? { rejectUnauthorized: false } : {}),
-    checkServerIdentity: (host, certificate) => {
-      const mismatch = checkServerIdentity(host, certificate);
-      if (mismatch) return mismatch;
+  const keyFile = certFile === "" ? "" : hasOwn ? settings.clientKeyFile : settings.keyFile;
+  const files = followWithLog({ caFile: settings.trustedCaFile, certFile, keyFile }, logger);
+  files();
+  return new ClientTls({
+    protocol: protocolOptions(settings),
+    serverName: settings.serverName,
+    skipVerify: settings.skipsVerification,
+    checkCertificate: (certificate) => checkNames(certificate, settings),
+    prepare: alertRefusedServer,
+    reload() {
       try {
-        checkNames(certificate, settings);
-        return undefined;
+        return files();
       } catch (error) {
-        return error as Error;
+        logger.warn("failed to find client cert files", { "cert-file": certFile, "key-file": keyFile, error });
+        throw error;
       }
     },
-  };
-  const dial = (): ConnectionOptions => {
-    if (certFile === "") return fixed;
-    try {
-      return { ...fixed, cert: readPem(certFile), key: readPem(keyFile) };
-    } catch (error) {
-      logger.warn("failed to find client cert files", { "cert-file": certFile, "key-file": keyFile, error });
-      throw error;
-    }
-  };
-  dial();
-  return dial;
+  });
 }

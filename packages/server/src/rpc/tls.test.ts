@@ -7,8 +7,10 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { Duplex } from "node:stream";
 import tls from "node:tls";
+import { alternativeNames } from "@etcd-ts/client/net";
 import * as x509 from "@peculiar/x509";
 import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
+import * as pki from "../../../client/src/net/testing/pki.ts";
 import { systemClock, VirtualClock } from "../lib/clock.ts";
 import { dialErrorText } from "../lib/go-errors.ts";
 import { type LogFields, type Logger, silentLogger } from "../lib/log.ts";
@@ -19,7 +21,7 @@ import { DIRECT_HANDSHAKES_MAX } from "./limits.ts";
 import { OnePortListener } from "./listener.ts";
 import { PacedSocket } from "./paced-socket.ts";
 import { selfSignedFiles } from "./self-signed.ts";
-import { alternativeNames, cipherList, createTlsAcceptor, type TlsListenSettings } from "./tls.ts";
+import { cipherList, createTlsAcceptor, type TlsListenSettings } from "./tls.ts";
 
 x509.cryptoProvider.set(webcrypto as unknown as Parameters<typeof x509.cryptoProvider.set>[0]);
 const algorithm = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" };
@@ -172,6 +174,14 @@ function http2(port: number, options: tls.ConnectionOptions = {}): Promise<strin
     socket.on("end", () => resolve(text));
     socket.on("error", reject);
   });
+}
+
+/** Returns a session that can be resumed. */
+async function sessionOf(port: number, options: tls.ConnectionOptions): Promise<Buffer> {
+  const socket = tls.connect({ host: "127.0.0.1", port, ca: authority.toString("pem"), ...options }).resume();
+  const [session] = await once(socket, "session");
+  socket.destroy();
+  return session;
 }
 
 /** Returns the error that a refused client gets, as a member would log it. */
@@ -478,6 +488,58 @@ describe("createTlsAcceptor()", () => {
     writeFileSync(file("cert.pem"), next.cert);
     writeFileSync(file("key.pem"), next.key);
     expect(await serialOf()).toBe("11");
+  });
+
+  it("closes a connection whose client left before its handshake began", async () => {
+    const files = { certFile: file("cert.pem"), keyFile: file("key.pem"), trustedCaFile: file("ca.pem") };
+    const settings = { ...base, ...files };
+    const acceptor = createTlsAcceptor({ settings, logger: silentLogger, side: "client", prefersHttp2: true });
+    const port = net.createServer({ allowHalfOpen: true }, async (raw) => {
+      // Reading nothing makes the socket buffer the hello, and then the end.
+      raw.read(0);
+      await vi.waitUntil(() => (raw as unknown as { _readableState: { ended: boolean } })._readableState.ended);
+      acceptor.accept(raw, () => {});
+    });
+    onTestFinished(() => void port.close());
+    await once(port.listen(0, "127.0.0.1"), "listening");
+    const socket = net.connect((port.address() as net.AddressInfo).port, "127.0.0.1").resume();
+    tls.connect({ socket: new Duplex({ read() {}, write: (hello) => void socket.end(hello) }) });
+    await once(socket, "close");
+  });
+
+  it("follows the CA file, and resumes no session of a removed CA", async () => {
+    const next = await pki.issue("next", { extensions: pki.CA });
+    const { cert, key } = await pki.issue("bob", { by: next });
+    writeFileSync(file("rotated.pem"), authority.toString("pem"));
+    const { port } = await serveWith({ trustedCaFile: file("rotated.pem") });
+    const session = await sessionOf(port, alice);
+    expect(await get(port, { cert, key })).toBe("failed");
+    writeFileSync(file("rotated.pem"), next.cert);
+    expect([await get(port, { cert, key }), await get(port, { ...alice, session })]).toEqual(["secure", "failed"]);
+    rmSync(file("rotated.pem"));
+    expect(await get(port, { cert, key })).toBe("secure");
+  });
+
+  it.each([
+    ["OpenSSL", []],
+    ["only Go", [new x509.ExtendedKeyUsageExtension(["2.5.29.37.0"])]],
+  ])("resumes the session of a chain that %s accepts, until its intermediate is revoked", async (_, extensions) => {
+    const root = await pki.issue("root", { extensions: pki.CA, serialNumber: "07" });
+    const mid = await pki.issue("mid", { by: root, extensions: pki.CA, serialNumber: "08" });
+    const bob = await pki.issue("bob", { by: mid, extensions });
+    const own = { cert: pki.bundle(bob, mid), key: bob.key };
+    writeFileSync(file("root.pem"), root.cert);
+    writeFileSync(file("root.crl"), await pki.revocationList(root, "07"));
+    const { port, warned } = await serveWith({ trustedCaFile: file("root.pem"), crlFile: file("root.crl") });
+    const session = await sessionOf(port, own);
+    expect(await http2(port, { session })).toBe("h2 true bob");
+    writeFileSync(file("root.crl"), await pki.revocationList(root, "08"));
+    expect([await get(port, own), await get(port, { session })]).toEqual(["failed", "failed"]);
+    expect(await warned).toMatchObject({ error: "transport: certificate serial 8 revoked" });
+  });
+
+  it("throws if the CRL is unusable", async () => {
+    await expect(serveWith({ trustedCaFile: file("ca.pem"), crlFile: file("ca.pem") })).rejects.toThrow("found no CRL");
   });
 
   it("throws if the files do not exist", () => {

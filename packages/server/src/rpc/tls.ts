@@ -1,21 +1,25 @@
 /**
- * Server side of TLS, with etcd's rules: certificate and key are read again for every handshake, so they can be renewed
- * by replacing the files. A client certificate is required if a CA is configured; a listener may require certain names
+ * Server side of TLS, with etcd's rules: certificate, key, CAs and CRL are read again for every handshake, so they can
+ * be renewed by replacing the files. A client certificate is required if a CA is configured; a listener may require certain names
  * in it and refuse certificates on a CRL. A resumed session passes the same checks as a new one.
  */
-import { readFileSync } from "node:fs";
 import type { Socket } from "node:net";
+import { createSecureContext, type PeerCertificate, type SecureContextOptions, TLSSocket } from "node:tls";
 import {
-  createSecureContext,
-  type PeerCertificate,
-  type SecureContext,
-  type SecureContextOptions,
-  TLSSocket,
-} from "node:tls";
+  alternativeNames,
+  Certificate,
+  CRL_FILE_BYTES_MAX,
+  cacheLast,
+  followFile,
+  isCertificateFor,
+  type TlsFile,
+  Trust,
+} from "@etcd-ts/client/net";
 import { alertText, EXPIRED, UNKNOWN_AUTHORITY, verifyErrorText } from "../lib/go-errors.ts";
 import type { Logger } from "../lib/log.ts";
 import { type Alert, alerts, prepareClientRefusal } from "../lib/tls-alert.ts";
-import { isRevoked } from "./crl.ts";
+import { followWithLog } from "./client-tls.ts";
+import { Revocations } from "./crl.ts";
 import { DIRECT_HANDSHAKES_MAX, TLS_HANDSHAKE_TIMEOUT_MS, TLS_SESSION_SECONDS } from "./limits.ts";
 import { remoteAddressOf, type TlsAcceptor } from "./listener.ts";
 import { createRecordSplitter, PacedSocket } from "./paced-socket.ts";
@@ -86,56 +90,17 @@ const tlsVersions: Readonly<Record<string, NonNullable<SecureContextOptions["min
   "TLS1.3": "TLSv1.3",
 };
 
-/** Reads a file. Throws an error with Go's text. */
-export function readPem(file: string): Buffer {
-  try {
-    return readFileSync(file);
-  } catch (error) {
-    const code = (error as NodeJS.ErrnoException).code;
-    const reason =
-      code === "ENOENT" ? "no such file or directory" : code === "EACCES" ? "permission denied" : String(code);
-    throw new Error(`open ${file}: ${reason}`, { cause: error });
-  }
-}
-
-/** Returns the TLS options that are the same for all connections. Reads the CA file. */
-export function fixedOptions(
-  settings: Pick<TlsListenSettings, "trustedCaFile" | "cipherSuites" | "minVersion" | "maxVersion">,
+/** Returns the versions and cipher suites in Node's terms. */
+export function protocolOptions(
+  settings: Pick<TlsListenSettings, "cipherSuites" | "minVersion" | "maxVersion">,
 ): SecureContextOptions {
-  const ca = settings.trustedCaFile === "" ? undefined : readPem(settings.trustedCaFile);
   const ciphers = cipherList(settings.cipherSuites);
   const maxVersion = tlsVersions[settings.maxVersion];
   return {
-    ...(ca ? { ca } : {}),
     ...(ciphers ? { ciphers } : {}),
     minVersion: tlsVersions[settings.minVersion] ?? "TLSv1.2",
     ...(maxVersion ? { maxVersion } : {}),
   };
-}
-
-/** Matches a host name against a certificate name as Go does: exactly, or with a leading `*.` for one label. */
-function matchesHost(pattern: string, host: string): boolean {
-  const wanted = host.toLowerCase().replace(/\.$/, "");
-  const name = pattern.toLowerCase().replace(/\.$/, "");
-  if (name === wanted) return true;
-  if (!name.startsWith("*.")) return false;
-  const dot = wanted.indexOf(".");
-  return dot > 0 && wanted.substring(dot) === name.substring(1);
-}
-
-/** Parses a certificate's subjectAltName in Node's format, which puts unusual values in JSON quotes. */
-export function alternativeNames(certificate: Pick<PeerCertificate, "subjectaltname">): {
-  readonly dns: readonly string[];
-  readonly ip: readonly string[];
-} {
-  const dns: string[] = [];
-  const ip: string[] = [];
-  const names = /([^:,]+):("(?:[^"\\]|\\.)*"|[^,]*)(?:, |$)/g;
-  for (const [, kind, value = ""] of (certificate.subjectaltname ?? "").matchAll(names)) {
-    if (kind === "DNS") dns.push(value.startsWith('"') ? (JSON.parse(value) as string) : value);
-    else if (kind === "IP Address") ip.push(value);
-  }
-  return { dns, ip };
 }
 
 /**
@@ -173,28 +138,19 @@ export function checkNames(
   const { allowedCns, allowedHostnames } = settings;
   const cn = commonNameOf(certificate);
   if (allowedCns.length > 0 && !allowedCns.some((allowed) => allowed === cn)) throw new CertificateError(NOT_ALLOWED);
-  if (allowedHostnames.length > 0) {
-    const { dns, ip } = alternativeNames(certificate);
-    const isAllowed = allowedHostnames.some((host) => ip.includes(host) || dns.some((name) => matchesHost(name, host)));
-    if (!isAllowed) throw new CertificateError(NOT_ALLOWED);
+  if (allowedHostnames.length > 0 && !allowedHostnames.some((host) => isCertificateFor(certificate, host))) {
+    throw new CertificateError(NOT_ALLOWED);
   }
 }
 
-/**
- * Returns the client's certificate; throws if it is missing or not trusted. The handshake must be complete, or
- * `verifyError()` crashes. An untrusted certificate is never read: a name in it that is not a string aborts Node 24.
- */
-function trustedCertificateOf(secure: TLSSocket): PeerCertificate {
-  const verifyError = (
-    secure as unknown as { _handle: { verifyError(): (Error & { code?: string }) | null } }
-  )._handle.verifyError();
-  if (verifyError) {
-    const text = verifyErrorText(verifyError);
+/** Returns the client's certificate; throws if it is missing or not trusted. The handshake must be complete. */
+function trustedCertificateOf(secure: TLSSocket, trust: Trust): PeerCertificate {
+  try {
+    return trust.verify(secure, "clientAuth");
+  } catch (error) {
+    const text = verifyErrorText(error as Error);
     throw new CertificateError(text, verifyAlerts[text]);
   }
-  const certificate = secure.getPeerCertificate();
-  if (certificate?.raw === undefined) throw new Error("tls: client didn't provide a certificate");
-  return certificate;
 }
 
 /** Translates OpenSSL's handshake errors to Go's texts. */
@@ -227,32 +183,38 @@ export interface TlsAcceptorOptions {
   readonly refuse?: (certificate: PeerCertificate, socket: Socket) => Promise<string | undefined>;
 }
 
-/** Throws if certificate, key or CA cannot be read: a server for which every handshake would fail should not start. */
+/** Throws if one of the files is unusable: a server for which every handshake would fail should not start. */
 export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
   const { settings, logger, side } = options;
-  const fixed = fixedOptions(settings);
-  const wantsCertificate = settings.clientCertAuth || fixed.ca !== undefined;
+  const protocol = protocolOptions(settings);
+  const wantsCertificate = settings.clientCertAuth || settings.trustedCaFile !== "";
   /** Connections that TLS reads without pacing, and whose client has not been accepted yet. */
   const directHandshakes = new Set<Socket>();
-  let made: { readonly cert: Buffer; readonly key: Buffer; readonly context: SecureContext } | undefined;
-
-  /** Returns the TLS context for the current files; creates a new one only if they have changed. */
-  const context = (): SecureContext => {
-    const cert = readPem(settings.certFile);
-    const key = readPem(settings.keyFile);
-    if (made?.cert.equals(cert) && made.key.equals(key)) return made.context;
-    const fresh = createSecureContext({
-      ...fixed,
+  const files = followWithLog({ ...settings, caFile: settings.trustedCaFile }, logger);
+  const trustOf = cacheLast((ca: Buffer | undefined) => (wantsCertificate ? new Trust(ca) : undefined));
+  // A new context has new ticket keys, so no session outlives the CA that it was verified with.
+  const contextOf = cacheLast((trust: Trust | undefined, cert: Buffer | undefined, key: Buffer | undefined) =>
+    createSecureContext({
+      ...protocol,
+      ...trust?.contextOptions,
       cert,
       key,
       // Without a session ID context, OpenSSL refuses to resume sessions that carry a client certificate.
       sessionIdContext: side,
       sessionTimeout: TLS_SESSION_SECONDS,
-    });
-    made = { cert, key, context: fresh };
-    return fresh;
+    }),
+  );
+  /** Returns what a handshake uses with the current files. */
+  const current = () => {
+    const { ca, cert, key } = files();
+    const trust = trustOf(ca);
+    return { trust, secureContext: contextOf(trust, cert, key) };
   };
-  context();
+  const readCrl = followFile(settings.crlFile, CRL_FILE_BYTES_MAX);
+  const revocationsOf = cacheLast((file: TlsFile) => new Revocations(file));
+  const hasCrl = wantsCertificate && settings.crlFile !== "";
+  current();
+  if (hasCrl) revocationsOf(readCrl());
 
   const logRejection = (raw: Socket, secure: TLSSocket | undefined, error: string, certificate?: PeerCertificate) => {
     const names = certificate && alternativeNames(certificate);
@@ -272,12 +234,13 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
   };
 
   /** Throws if a trusted certificate is refused. */
-  const checkCertificate = (certificate: PeerCertificate): void => {
+  const checkCertificate = (certificate: PeerCertificate, secure: TLSSocket, trust: Trust): void => {
     checkNames(certificate, settings);
-    if (settings.crlFile !== "" && isRevoked(readPem(settings.crlFile), certificate.serialNumber)) {
-      const serial = certificate.serialNumber.toLowerCase().replace(/^0+/, "");
-      throw new CertificateError(`transport: certificate serial ${serial} revoked`, alerts.certificateRevoked);
-    }
+    if (!hasCrl) return;
+    const chain = [new Certificate(certificate.raw), ...trust.intermediatesOf(secure, certificate)];
+    const serial = revocationsOf(readCrl()).revokedIn(chain);
+    if (serial === undefined) return;
+    throw new CertificateError(`transport: certificate serial ${serial} revoked`, alerts.certificateRevoked);
   };
 
   /** Runs the asynchronous checks. Throws if the client is refused; otherwise returns its CN. */
@@ -298,10 +261,13 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
       }
       const onFault = (error: unknown) => reject(raw, undefined, String(error));
       let secure: TLSSocket;
+      let trust: Trust | undefined;
       try {
+        const used = current();
+        trust = used.trust;
         secure = new TLSSocket(isDirect ? raw : new PacedSocket(raw, createRecordSplitter(), onFault), {
           isServer: true,
-          secureContext: context(),
+          secureContext: used.secureContext,
           requestCert: wantsCertificate,
           // Sends an alert to clients without a certificate. Node reports other failures only after the handshake.
           rejectUnauthorized: true,
@@ -322,6 +288,8 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
       const onTimeout = () => reject(raw, secure, "tls: handshake took too long");
       secure.once("error", onError);
       secure.once("end", onEnd);
+      // If the client left while the handshake was queued, only the TCP socket has seen the end.
+      if (isDirect) raw.once("end", onEnd);
       secure.setTimeout(TLS_HANDSHAKE_TIMEOUT_MS, onTimeout);
       secure.once("secure", async () => {
         secure.setTimeout(0, onTimeout);
@@ -333,12 +301,15 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
         let certificate: PeerCertificate | undefined;
         try {
           // No await before these checks: an alert can only be sent during the "secure" event.
-          certificate = wantsCertificate ? trustedCertificateOf(secure) : undefined;
-          if (certificate !== undefined) checkCertificate(certificate);
+          if (trust) {
+            certificate = trustedCertificateOf(secure, trust);
+            checkCertificate(certificate, secure, trust);
+          }
           const commonName = await (certificate && identify(certificate, raw));
           directHandshakes.delete(raw);
           // Keep onEnd until here: the next owner would miss an "end" during the await and never close the connection.
           secure.off("end", onEnd);
+          raw.off("end", onEnd);
           if (!secure.destroyed) onSecure(secure, commonName);
         } catch (error) {
           logRejection(raw, secure, (error as Error).message, certificate);

@@ -1,17 +1,16 @@
 /** Requests to peers with node:http, over plain connections, TLS or Unix sockets. */
 import http from "node:http";
-import https from "node:https";
-import { type ConnectionOptions, TLSSocket } from "node:tls";
+import type { Socket } from "node:net";
+import { ClientTls, connectDirectly, dial, proxyOf } from "@etcd-ts/client/net";
+import { systemClock } from "../lib/clock.ts";
 import { type MemoryAccount, PIECE_COST_BYTES } from "../lib/memory-budget.ts";
 import { isTlsScheme, isUnixScheme, parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
-import { alertRefusedServer } from "../lib/tls-alert.ts";
 import { BODY_BYTES_MAX } from "./limits.ts";
 
-/**
- * Returns the current TLS settings. Called for each request to a peer, because certificates may have changed. Throws if
- * the settings cannot be read.
- */
-export type PeerTls = () => ConnectionOptions;
+/** Opens the TLS connections to peers. */
+export type PeerTls = ClientTls;
+
+const DEFAULT_TLS = new ClientTls();
 
 export interface PeerRequest {
   /** Base URL of the peer; its path is replaced. */
@@ -27,7 +26,7 @@ export interface PeerRequest {
   readonly idleTimeoutMs: number;
   readonly signal?: AbortSignal | undefined;
   /** Pool of reusable connections; without it, each request opens its own. */
-  readonly agent?: http.Agent | undefined;
+  readonly agent?: PeerAgent | undefined;
   readonly tls: PeerTls | undefined;
 }
 
@@ -37,40 +36,70 @@ export interface PeerResponse {
   readonly body: Buffer;
 }
 
-/**
- * Starts a request; the caller writes the body, if any, and ends it. Errors are emitted as events of the request.
- * Throws if the TLS settings cannot be read.
- */
-export function startRequest(request: PeerRequest): http.ClientRequest {
+type OnSocket = (error: Error | null, socket?: Socket) => void;
+
+/** Returns the socket at once, or passes it to `done` when the tunnel through a proxy is open. */
+function openSocket(request: PeerRequest, done: OnSocket): Socket | undefined {
   const { scheme, host, path } = parseEtcdUrl(request.url);
-  const isTls = isTlsScheme(scheme);
+  const { localAddress, dialTimeoutMs } = request;
+  const tls = isTlsScheme(scheme) ? (request.tls ?? DEFAULT_TLS) : undefined;
   const address = splitHostPort(host);
-  const target: http.RequestOptions = isUnixScheme(scheme)
-    ? { socketPath: host + path, headers: { Host: host, ...request.headers } }
-    : {
-        hostname: address?.host,
-        port: address?.port || (isTls ? 443 : 80),
-        localAddress: request.localAddress,
-        headers: { ...request.headers },
-      };
-  const options: https.RequestOptions = {
-    ...target,
-    ...(isTls ? request.tls?.() : {}),
+  const target = {
+    host: address?.host || (isUnixScheme(scheme) && host) || "localhost",
+    port: Number(address?.port) || (tls ? 443 : 80),
+    ...(isUnixScheme(scheme) ? { path: host + path } : {}),
+  };
+  if (tls && proxyOf(target)) {
+    const isOver = new AbortController();
+    const abort = () => isOver.abort(new Error("i/o timeout"));
+    const timer = systemClock.after(dialTimeoutMs, abort);
+    request.signal?.addEventListener("abort", abort);
+    void dial(target, { tls, localAddress, signal: isOver.signal })
+      .finally(() => {
+        timer.cancel();
+        request.signal?.removeEventListener("abort", abort);
+      })
+      .then((socket) => done(null, socket), done);
+    return undefined;
+  }
+  const socket = connectDirectly(target, { tls, localAddress });
+  // A socket's own timeout takes twice as long if a write is waiting for the TLS handshake.
+  const timer = systemClock.after(dialTimeoutMs, () => socket.destroy(new Error("i/o timeout")));
+  for (const event of [tls ? "secureConnect" : "connect", "close"]) socket.once(event, () => timer.cancel());
+  return socket;
+}
+
+/** A pool of connections to peers; plain and TLS connections need one each. */
+export class PeerAgent extends http.Agent {
+  constructor(options?: http.AgentOptions) {
+    super(options);
+    const createConnection = ({ peerRequest }: { readonly peerRequest: PeerRequest }, done: OnSocket) => {
+      try {
+        return openSocket(peerRequest, done);
+      } catch (error) {
+        return void done(error as Error);
+      }
+    };
+    Object.assign(this, { createConnection });
+  }
+}
+
+/** Starts a request; the caller writes the body, if any, and ends it. Errors are emitted as events of the request. */
+export function startRequest(request: PeerRequest): http.ClientRequest {
+  const { host, path } = parseEtcdUrl(request.url);
+  const options: http.RequestOptions & { readonly peerRequest: PeerRequest } = {
+    peerRequest: request,
+    // Only the key of the pool.
+    host: host + path,
+    headers: { Host: host, ...request.headers },
     path: request.path,
     method: request.method,
-    timeout: request.dialTimeoutMs,
-    agent: request.agent ?? false,
+    agent: request.agent ?? new PeerAgent(),
     ...(request.signal ? { signal: request.signal } : {}),
   };
-  const started = isTls ? https.request(options) : http.request(options);
-  started.setNoDelay(true);
-  started.on("timeout", () => started.destroy(new Error("i/o timeout")));
-  started.once("socket", (socket) => {
-    if (socket instanceof TLSSocket && socket.connecting) alertRefusedServer(socket);
-    const connected = () => socket.setTimeout(request.idleTimeoutMs);
-    if (socket.connecting) socket.once(isTls ? "secureConnect" : "connect", connected);
-    else connected();
-  });
+  const started = http.request(options);
+  // Takes effect when the socket is connected.
+  started.setTimeout(request.idleTimeoutMs, () => started.destroy(new Error("i/o timeout")));
   return started;
 }
 

@@ -2,6 +2,7 @@
  * Client for requests to other members outside raft: member list and versions, plus the lease and promotion requests
  * that only the leader can handle. Each call except `hashKv` tries the URLs of a peer in turn.
  */
+import { setMaxListeners } from "node:events";
 import {
   EtcdError,
   LeaseKeepAliveRequest,
@@ -10,6 +11,7 @@ import {
   type LeaseTimeToLiveResponse,
 } from "@etcd-ts/client/wire";
 import type { PeerHash } from "../etcdserver/index.ts";
+import { systemClock } from "../lib/clock.ts";
 import { dialErrorText } from "../lib/go-errors.ts";
 import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
 import { type Member, membersFromJson } from "../membership/index.ts";
@@ -32,6 +34,16 @@ interface RequestSpec {
   /** Overrides the client's timeout; with 0, only the signal limits the idle time. */
   readonly idleTimeoutMs?: number;
 }
+
+type OnFailure = (line: string, fields: Readonly<Record<string, unknown>>) => void;
+
+interface MemberList {
+  readonly clusterId: bigint;
+  readonly members: readonly Member[];
+}
+
+/** Wait for a member list before the next URL is asked too. */
+const NEXT_URL_MS = 100;
 
 export interface PeerVersions {
   readonly server: string;
@@ -80,36 +92,55 @@ export class PeerClient {
   }
 
   /**
-   * Returns the cluster ID and members from the first URL that returns a non-empty list. Calls `onFailure`, with
-   * etcd's log message, for each URL that fails or sends a malformed response.
+   * Returns the cluster ID and members from the first URL that returns a non-empty list. A URL that is slow does not
+   * hold up the next. Calls `onFailure`, with etcd's log message, for each URL that fails or sends a malformed response.
    */
   async members(
     urls: readonly string[],
-    onFailure: (line: string, fields: Readonly<Record<string, unknown>>) => void = () => {},
-  ): Promise<{ readonly clusterId: bigint; readonly members: readonly Member[] } | undefined> {
+    onFailure: OnFailure = () => {},
+    timeoutMs?: number,
+  ): Promise<MemberList | undefined> {
+    const isOver = new AbortController();
+    const { signal } = isOver;
+    setMaxListeners(0, signal);
+    const deadline = timeoutMs === undefined ? undefined : systemClock.after(timeoutMs, () => isOver.abort());
+    let found: MemberList | undefined;
+    const asked: Promise<void>[] = [];
     for (const url of urls) {
-      const address = `${url}/members`;
-      const answer = await this.#requestAny([url], { path: "/members", method: "GET" }, (_address, error) =>
-        onFailure("failed to get cluster response", { address, error }),
-      );
-      if (!answer) continue;
-      let members: readonly Member[];
-      try {
-        members = membersFromJson(answer.body.toString("utf8"));
-      } catch (error) {
-        onFailure("failed to unmarshal cluster response", { address, error });
-        continue;
-      }
-      const header = String(answer.headers["x-etcd-cluster-id"] ?? "");
-      const clusterId = parseHexId(header);
-      if (clusterId === undefined) {
-        onFailure("failed to parse cluster ID", { address, header, error: "not a hexadecimal number" });
-        continue;
-      }
-      // A member that is starting may not know any members yet.
-      if (members.length > 0) return { clusterId, members };
+      if (signal.aborted) break;
+      const answered = this.#membersAt(url, signal, onFailure).then((list) => {
+        found ??= list;
+        if (found) isOver.abort();
+      });
+      asked.push(answered);
+      await Promise.race([answered, systemClock.sleep(NEXT_URL_MS)]);
     }
-    return undefined;
+    await Promise.all(asked);
+    deadline?.cancel();
+    return found;
+  }
+
+  async #membersAt(url: string, signal: AbortSignal, onFailure: OnFailure): Promise<MemberList | undefined> {
+    const address = `${url}/members`;
+    const answer = await this.#requestAny([url], { path: "/members", method: "GET", signal }, (_address, error) =>
+      onFailure("failed to get cluster response", { address, error }),
+    );
+    if (!answer) return undefined;
+    let members: readonly Member[];
+    try {
+      members = membersFromJson(answer.body.toString("utf8"));
+    } catch (error) {
+      onFailure("failed to unmarshal cluster response", { address, error });
+      return undefined;
+    }
+    const header = String(answer.headers["x-etcd-cluster-id"] ?? "");
+    const clusterId = parseHexId(header);
+    if (clusterId === undefined) {
+      onFailure("failed to parse cluster ID", { address, header, error: "not a hexadecimal number" });
+      return undefined;
+    }
+    // A member that is starting may not know any members yet.
+    return members.length > 0 ? { clusterId, members } : undefined;
   }
 
   /** Calls `onFailure` for each URL that does not respond. */

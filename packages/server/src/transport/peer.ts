@@ -11,8 +11,7 @@
  * Nothing here blocks on the network. Messages that cannot be sent are dropped, and the peer is reported to raft as
  * unreachable, so that raft probes it before it sends more. A peer is active from its first success to its next failure.
  */
-import http from "node:http";
-import https from "node:https";
+import type http from "node:http";
 import { hexId } from "../lib/bytes.ts";
 import { parseTimeMs } from "../lib/clock.ts";
 import { dialErrorText } from "../lib/go-errors.ts";
@@ -29,7 +28,7 @@ import {
   type StreamType,
 } from "./codec.ts";
 import { headerText, requestHeaders, TEXT_CLUSTER_ID_MISMATCH, TEXT_INCOMPATIBLE_VERSION } from "./headers.ts";
-import { type PeerRequest, readBody, request, responseOf, startRequest, writeBody } from "./http-client.ts";
+import { PeerAgent, type PeerRequest, readBody, request, responseOf, startRequest, writeBody } from "./http-client.ts";
 import {
   BODY_BYTES_MAX,
   CLOCK_DRIFT_MS,
@@ -67,7 +66,7 @@ export class Peer {
   readonly #outgoing: Record<StreamType, Message[]> = { message: [], msgapp: [] };
   readonly #waiting: Message[] = [];
   #requests = 0;
-  readonly #agents: readonly [http.Agent, https.Agent];
+  readonly #agents: readonly [PeerAgent, PeerAgent];
   #snapshot: Promise<void> | undefined;
   readonly #stopping = new AbortController();
   readonly #loops: Promise<void>[] = [];
@@ -81,8 +80,7 @@ export class Peer {
     this.#snapshotTargets = snapshotTargets;
     this.picker = new UrlPicker(urls);
     const agent = { keepAlive: true, maxSockets: PIPELINE_REQUESTS_MAX };
-    // Do not resume TLS sessions, which would keep replaced or revoked certificates in use.
-    this.#agents = [new http.Agent(agent), new https.Agent({ ...agent, maxCachedSessions: 0 })];
+    this.#agents = [new PeerAgent(agent), new PeerAgent(agent)];
     this.#writers = {
       message: new StreamWriter(deps, this, "message"),
       msgapp: new StreamWriter(deps, this, "msgapp"),

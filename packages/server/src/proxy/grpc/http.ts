@@ -1,7 +1,7 @@
 /** HTTP paths of the proxy: health and metrics of the cluster and of the proxy itself, and profiles. */
-import http from "node:http";
-import https from "node:https";
+import { pipeline } from "node:stream/promises";
 import { type Client, codeOf, type Keyspace, type TlsOptions } from "@etcd-ts/client";
+import { httpGet, parseEndpoint } from "@etcd-ts/client/net";
 import { Code } from "@etcd-ts/client/wire";
 import type { ServerMetrics } from "../../api/http/metrics.ts";
 import { unknownProfile } from "../../api/http/pprof.ts";
@@ -68,32 +68,19 @@ function healthRoute(path: string, check: () => Promise<string | undefined>, log
 }
 
 /** Forwards the metrics of a member. */
-function forwardMetrics(endpoint: string, tls: TlsOptions | undefined, response: HttpResponse): Promise<void> {
-  const url = new URL("/metrics", endpoint.includes("://") ? endpoint : `${tls ? "https" : "http"}://${endpoint}`);
-  const isTls = url.protocol === "https:";
-  const { ca, cert, key, skipVerify = false } = tls ?? {};
-  const options = {
-    timeout: METRICS_TIMEOUT_MS,
-    ...(isTls ? { ca: pem(ca), cert: pem(cert), key: pem(key), rejectUnauthorized: !skipVerify } : {}),
-  };
-  return new Promise((resolve) => {
-    const fail = () => {
-      if (response.headersSent) response.destroy();
-      else httpError(response, 500, "Internal server error");
-      resolve();
-    };
-    const request = (isTls ? https : http).get(url, options, (incoming) => {
-      response.writeHead(200, { "Content-Type": "text/plain; version=0.0.4" });
-      incoming.on("error", fail);
-      incoming.pipe(response).on("close", resolve);
-    });
-    request.on("timeout", () => request.destroy(new Error("i/o timeout")));
-    request.on("error", fail);
-    response.on("close", () => request.destroy());
-  });
+async function forwardMetrics(endpoint: string, tls: TlsOptions | undefined, response: HttpResponse): Promise<void> {
+  const gone = new AbortController();
+  response.on("close", () => gone.abort());
+  try {
+    const options = { tls, timeoutMs: METRICS_TIMEOUT_MS, signal: gone.signal };
+    const incoming = await httpGet(parseEndpoint(endpoint, tls !== undefined), "/metrics", options);
+    response.writeHead(200, { "Content-Type": "text/plain; version=0.0.4" });
+    await pipeline(incoming, response);
+  } catch {
+    if (response.headersSent) response.destroy();
+    else httpError(response, 500, "Internal server error");
+  }
 }
-
-const pem = (bytes: Uint8Array | undefined): Buffer | undefined => (bytes ? Buffer.from(bytes) : undefined);
 
 export function proxyHandler(deps: ProxyHttpDeps): HttpHandler {
   const { keys, self, endpoint, tls, metrics, profiles, clock, logger } = deps;

@@ -58,13 +58,18 @@ export function memberTls(flags: Flags, logger: Logger): TlsOptions | undefined 
   const [caFile, certFile, keyFile] = [flags.string("cacert"), flags.string("cert"), flags.string("key")];
   const skipVerify = flags.bool("insecure-skip-tls-verify");
   if (caFile === "" && certFile === "" && keyFile === "" && !skipVerify) return undefined;
-  const options = readClientTls({ caFile, certFile, keyFile });
-  // Refuse a common name in the certificate: members would authenticate the proxy's clients as that user.
-  const name = options.cert && /^CN=(.+)$/m.exec(new X509Certificate(options.cert).subject)?.[1];
-  if (name) throw new Error(`cert has non empty Common Name (${name}): ${certFile}`);
+  const options = readClientTls({ caFile, certFile, keyFile }, logger);
+  // Refuse a common name, also in a renewed certificate: members would authenticate the proxy's clients as that user.
+  const reload = () => {
+    const current = options.reload();
+    const name = current.cert && /^CN=(.+)$/m.exec(new X509Certificate(current.cert).subject)?.[1];
+    if (name) throw new Error(`cert has non empty Common Name (${name}): ${certFile}`);
+    return current;
+  };
+  reload();
   if (skipVerify) {
     logger.warn("--insecure-skip-tls-verify was given, the certificates of the members are not verified");
   }
   logger.info("gRPC proxy client TLS", { "tls-info": `cert = ${certFile}, key = ${keyFile}, trusted-ca = ${caFile}` });
-  return { ...options, skipVerify };
+  return { ...options, reload, skipVerify };
 }
