@@ -1,4 +1,4 @@
-import { badArgs, ERROR, ExitError, flag, humanBytes, terminalText } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, flag, hexId, humanBytes, terminalText } from "@etcd-ts/cli";
 import { AlarmType, KV } from "@etcd-ts/client/wire";
 import { alarmsIn, disarm, listAlarms } from "../../alarms.ts";
 import { type CommandContext, type Connected, command } from "../../context.ts";
@@ -77,9 +77,10 @@ async function recover(context: CommandContext): Promise<void> {
   log(`1. Compact up to revision ${revision}: earlier values can no longer be read or restored.`);
   log("2. Defragment the members in this order.");
   log(`3. Disarm the alarm if each database then takes less than ${share}% of its quota.`);
-  io.err.write([...learnerNotes(found), ...fullLearnerWarnings(found, quotas)].join(""));
+  const warnings = fullLearnerWarnings(found, quotas);
+  io.err.write([...learnerNotes(found), ...warnings.map((text) => `Warning: ${text}\n`)].join(""));
   if (flags.bool("dry-run")) {
-    printer.print("report", { text: "", json: { dryRun: true, revision, members } });
+    printer.print("report", { text: "", json: { dryRun: true, revision, members, warnings } });
     return;
   }
   await cluster.confirm("Continue?");
@@ -120,8 +121,8 @@ async function recover(context: CommandContext): Promise<void> {
   };
   await cluster.carryOut([compaction, ...steps, disarming], canRecover);
   printer.print("report", {
-    text: "disarmed the alarm: writes are accepted again\n",
-    json: { revision, members, defragmented: [...done.values()], disarmed },
+    text: `disarmed the alarm${warnings.length > 0 ? ", but the learner will raise it again: see the warning" : ": writes are accepted again"}\n`,
+    json: { revision, members, defragmented: [...done.values()], disarmed, warnings },
   });
 }
 
@@ -149,7 +150,10 @@ const fullLearnerWarnings = ({ learners }: Survey, quotas: ReadonlyMap<bigint, n
     const room = (quotas.get(member.id) ?? 0) - status.dbSize;
     if (room > WRITE_BYTES_MAX) return [];
     const write = room > 0 ? `a write of more than ${humanBytes(room)}` : "the next write";
-    return `Warning: until ${titleOf(member)} is defragmented or removed, it raises the alarm again at ${write}.\n`;
+    return (
+      `${titleOf(member)} is full too, so it raises the alarm again at ${write}. Stop it, run \`etcdutl defrag\` and ` +
+      `start it, or run \`etcdctl member remove ${hexId(member.id)}\`; then disarm the alarm if it is back.`
+    );
   });
 
 async function compact({ client }: Connected, revision: number, endpoint?: string): Promise<void> {
