@@ -144,7 +144,10 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
           if (error instanceof RpcError && details === DEADLINE_TEXT) throw error;
           throw new RpcError(Code.DeadlineExceeded, DEADLINE_TEXT, { cause: error });
         }
-        const canRetry = code === Code.Unavailable && (repeatable || wasNeverSent(details));
+        // A learner has not executed the call, and another endpoint may be a voter.
+        const isLearner = error instanceof EtcdError && error.kind === "NotSupportedForLearner";
+        const mayFindVoter = isLearner && options.endpoint === undefined && this.endpoints.length > 1;
+        const canRetry = mayFindVoter || (code === Code.Unavailable && (repeatable || wasNeverSent(details)));
         if (!canRetry || attempt + 1 >= ATTEMPTS_MAX) throw error;
         await sleep(pauseMs(), options.signal);
       }

@@ -1,5 +1,6 @@
 import http2 from "node:http2";
-import type { AddressInfo } from "node:net";
+import { once } from "node:events";
+import net, { type AddressInfo } from "node:net";
 import type { Client, FailedAttempt } from "@etcd-ts/client";
 import {
   Auth,
@@ -10,7 +11,7 @@ import {
   RangeRequest,
   RangeResponse,
 } from "@etcd-ts/client/wire";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { isQuick, QuickClient, type QuickOptions } from "./quick-client.ts";
 import { bytes, header, kv } from "./testing/harness.ts";
 
@@ -233,4 +234,31 @@ test("isQuick() accepts host:port with http, https or no scheme", () => {
     expect(plain(endpoint), endpoint).toBe(false);
   }
   expect(isQuick({ endpoints: [] })).toBe(false);
+});
+
+test("QuickClient sends a write that a learner refuses to the next endpoint", async () => {
+  await using learner = await serve((_, __, stream) => refuse(stream, 14, "etcdserver: rpc not supported for learner"));
+  await using voter = await serve((_, __, stream) => answer(stream, new Uint8Array(0)));
+  using random = vi.spyOn(Math, "random");
+  random.mockReturnValue(0);
+  const { quick, attempts, handed } = client([learner.endpoint, voter.endpoint]);
+  await quick.call(KV.methods.put, { key: bytes("k") });
+  expect([attempts, handed]).toEqual([[], []]);
+});
+
+test("QuickClient connects again after a member has closed its connection without a word", async () => {
+  const sockets: net.Socket[] = [];
+  await using server = await serve((_, __, stream) => answer(stream, new Uint8Array(0)));
+  const relay = net.createServer((socket) => {
+    sockets.push(socket.on("error", () => {}));
+    socket.pipe(net.connect(Number(server.endpoint.split(":")[1]), "127.0.0.1").on("error", () => {})).pipe(socket);
+  });
+  await once(relay.listen(0, "127.0.0.1"), "listening");
+  const { quick } = client(`127.0.0.1:${(relay.address() as AddressInfo).port}`);
+  const put = () => quick.call(KV.methods.put, { key: bytes("k") });
+  await put();
+  await once(sockets[0]?.end() as net.Socket, "close");
+  await vi.waitFor(put);
+  expect(sockets).toHaveLength(2);
+  relay.close();
 });

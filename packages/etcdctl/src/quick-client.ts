@@ -14,6 +14,7 @@ const CONNECT_TIMEOUT_MS = 500;
 /** Larger requests go to the full client, which enforces etcd's size limit. */
 const QUICK_REQUEST_BYTES_MAX = 1 << 20;
 const NO_LEADER_TEXT = "etcdserver: no leader";
+const LEARNER_TEXT = "etcdserver: rpc not supported for learner";
 /** Users or roles changed during the call, so the server did not execute it. The full client repeats it. */
 const AUTH_CHANGED_TEXT = "etcdserver: revision of auth store is old";
 const LENGTH_PREFIX_BYTES = 5;
@@ -47,7 +48,7 @@ function isTcp(endpoint: string): boolean {
 
 /** Thrown when the full client has to make the call. */
 class Handover extends Error {}
-/** Thrown if the endpoint did not respond or has no leader; the request had no effect. */
+/** Thrown if the endpoint did not respond, has no leader or is a learner; the request had no effect. */
 class TryNext extends Error {}
 
 export interface QuickOptions extends ClientOptions {
@@ -144,7 +145,7 @@ export class QuickClient implements CallClient {
   ): Promise<Uint8Array> {
     const mayRepeat = READS.has(path.slice(path.lastIndexOf("/") + 1));
     const failure = (code: number, details: string): Error => {
-      if (requireLeader && details === NO_LEADER_TEXT) return new TryNext();
+      if (requireLeader && (details === NO_LEADER_TEXT || details === LEARNER_TEXT)) return new TryNext();
       if (code === Code.Unavailable && mayRepeat) return new Handover();
       if (details === AUTH_CHANGED_TEXT || (this.#token !== undefined && code === Code.Unauthenticated))
         return new Handover();
@@ -234,7 +235,7 @@ export class QuickClient implements CallClient {
         maxSessionMemory: 2 ** 12,
       });
       session.on("error", fail);
-      session.on("goaway", () => this.#sessions.delete(text));
+      for (const event of ["goaway", "close"]) session.on(event, () => this.#sessions.delete(text));
       // Only the settings frame proves that the server speaks HTTP/2.
       await once(session, "remoteSettings", { signal });
       session.setLocalWindowSize(CLIENT_WINDOW_BYTES);
