@@ -13,13 +13,15 @@ import {
   writeLog,
 } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/cli/go/errno";
-import { Maintenance } from "@etcd-ts/client/wire";
+import { Code, Maintenance } from "@etcd-ts/client/wire";
 import { attemptText } from "../../attempt-log.ts";
 import { type CommandContext, type Connected, type CtlClient, command } from "../../context.ts";
 import { errorText, exitWith, isRpcError } from "../../errors.ts";
 import { BAD_CONNECTION, INTERRUPTED } from "../../exit.ts";
 
 const PROGRESS_INTERVAL_MS = 100;
+/** Time without any data after which the command checks that the member answers at all. */
+const PROBE_AFTER_MS = 1_000;
 
 /** Writes to FILE.part, checks the SHA-256 at the end, syncs and renames; a failure leaves no file behind. */
 export const snapshotSave = () =>
@@ -123,8 +125,19 @@ async function* download(
   };
   const progress = await startProgress(io, "Saving");
   let shownMs = 0;
+  const unreachable = new AbortController();
+  const hasLimit = flags.changed("command-timeout");
+  // The download may take any time, but the wait for a member that does not answer ends like that of other commands.
+  const probe = async (): Promise<void> => {
+    const error = await client.call(Maintenance.methods.status, {}, { timeoutMs, signal: unreachable.signal }).then(
+      () => undefined,
+      (reason: unknown) => reason,
+    );
+    if (check.size === 0 && isRpcError(error) && error.code === Code.DeadlineExceeded) unreachable.abort(error);
+  };
+  const timer = setTimeout(() => hasLimit || check.size > 0 || void probe(), PROBE_AFTER_MS);
   try {
-    const options = flags.changed("command-timeout") ? { timeoutMs } : {};
+    const options = hasLimit ? { timeoutMs } : { signal: unreachable.signal };
     for await (const { blob, remainingBytes } of client.serverStream(Maintenance.methods.snapshot, {}, options)) {
       if (check.size === 0) reportOpened();
       check.update(blob);
@@ -148,6 +161,8 @@ async function* download(
     }
     throw exitWith(INTERRUPTED, error);
   } finally {
+    clearTimeout(timer);
+    unreachable.abort();
     progress.stop();
   }
   logAsClient("info", "maintenance.go:220", "completed snapshot read; closing");
