@@ -2,7 +2,7 @@
 import fs from "node:fs/promises";
 import path from "node:path";
 import type { Logger } from "../lib/log.ts";
-import { hasCode, systemFiles } from "./file-system.ts";
+import { hasCode, LOST_AND_FOUND, systemFiles } from "./file-system.ts";
 
 export interface DataDirPaths {
   readonly dataDir: string;
@@ -14,6 +14,9 @@ export interface DataDirPaths {
   /** etcd's own database; present if a real etcd has used this directory. */
   readonly boltFile: string;
 }
+
+/** Name of etcd's database once the server has imported it. A number follows if the name is taken. */
+export const IMPORTED_DATABASE = "db.imported";
 
 /** `walDir`: the value of `--wal-dir`, which only moves the log. */
 export function dataDirPaths(dataDir: string, walDir?: string | undefined): DataDirPaths {
@@ -64,7 +67,12 @@ export async function touchDirectory(dir: string, logger: Logger, noSync = false
     await systemFiles.makeDirectory(dir, 0o700, noSync);
   }
   const probe = path.join(path.resolve(dir), ".touch");
-  await fs.writeFile(probe, "", { mode: 0o600 });
+  try {
+    await fs.writeFile(probe, "", { mode: 0o600, flag: "wx" });
+  } catch (error) {
+    if (!hasCode(error, "EEXIST")) throw error;
+    return fs.access(dir, fs.constants.W_OK);
+  }
   await fs.rm(probe, { force: true });
 }
 
@@ -95,7 +103,7 @@ export async function inspectDataDir(dataDir: string, logger: Logger): Promise<"
     throw new DataDirError(`failed to list data directory: ${systemErrorText(error)}`, { cause: error });
   }
   for (const name of names.sort()) {
-    if (name !== "member" && name !== "proxy") {
+    if (name !== "member" && name !== "proxy" && name !== LOST_AND_FOUND) {
       logger.warn("found invalid file under data directory", { filename: name, "data-dir": dataDir });
     }
   }

@@ -7,6 +7,9 @@ import fsPromises from "node:fs/promises";
 import path from "node:path";
 import { promisify } from "node:util";
 
+/** The directory that a freshly formatted disk has. */
+export const LOST_AND_FOUND = "lost+found";
+
 export interface OpenFile {
   readonly path: string;
   /** Returns the number of bytes written, which may be fewer than requested. */
@@ -148,12 +151,15 @@ async function makeDirectories(dir: string, permissions: number, noSync = false)
     await makeDirectories(parent, permissions, noSync);
     await fsPromises.mkdir(dir, permissions);
   }
-  if (noSync) return;
+  if (!noSync) await syncParent(dir, systemFiles);
+}
+
+/** Makes the name of `file` durable, unless its parent is unreadable or on a read-only file system. */
+export async function syncParent(file: string, files: FileSystem): Promise<void> {
   try {
-    await syncDirectory(parent);
+    await files.syncDirectory(path.dirname(path.resolve(file)));
   } catch (error) {
-    // The parent may be writable but not readable.
-    if (!hasCode(error, "EACCES")) throw error;
+    if (!["EACCES", "EROFS", "EINVAL"].some((code) => hasCode(error, code))) throw error;
   }
 }
 
@@ -212,4 +218,30 @@ export async function writeFully(file: OpenFile, bytes: Uint8Array, length: numb
 /** Returns whether a system error has this code, e.g. ENOENT. */
 export function hasCode(error: unknown, code: string): boolean {
   return error instanceof Error && (error as NodeJS.ErrnoException).code === code;
+}
+
+/** Returns the absolute path without links; the path need not exist. */
+export function realPath(file: string): string {
+  const absolute = path.resolve(file);
+  try {
+    return fs.realpathSync(absolute);
+  } catch {
+    const parent = path.dirname(absolute);
+    return parent === absolute ? absolute : path.join(realPath(parent), path.basename(absolute));
+  }
+}
+
+/** Returns the path of `file` relative to `dir` if it is `dir` or lies below it, following links. */
+export function pathWithin(dir: string, file: string): string | undefined {
+  const relative = path.relative(realPath(dir), realPath(file));
+  return relative.split(path.sep)[0] === ".." || path.isAbsolute(relative) ? undefined : relative;
+}
+
+/** Returns whether a path is a symbolic link, whether its target exists or not. */
+export function isLink(file: string): boolean {
+  try {
+    return fs.lstatSync(file).isSymbolicLink();
+  } catch {
+    return false;
+  }
 }

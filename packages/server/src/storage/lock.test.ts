@@ -174,3 +174,10 @@ describe("lockDataDir()", () => {
     },
   );
 });
+
+it.skipIf(process.platform === "win32")("any user can probe the socket of a killed process", async () => {
+  const other = await contender();
+  expect(await other.lock()).toBe("locked");
+  await kill(other.child);
+  expect(fs.readdirSync(dir).map((name) => fs.statSync(path.join(dir, name)).mode & 0o777)).toEqual([0o666]);
+});

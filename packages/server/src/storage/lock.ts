@@ -96,6 +96,7 @@ export async function refuseIfInUse(target: LockTarget): Promise<void> {
     process.platform === "win32" ? [pipeName(dir)] : (await lockSockets(dir)).map((name) => ({ dir, name }));
   for (const socket of sockets) {
     const answer = await probe(socket);
+    if (answer.state === "forbidden" && typeof socket !== "string") throw forbiddenError(socket);
     if (answer.state !== "dead") throw inUseError(dir, answer.pid);
   }
   await refuseIfFilesAreLocked(target);
@@ -127,6 +128,9 @@ class LockSocket implements DataDirLock {
     if (errorCode)
       throw new DataDirLockedError(`cannot lock data directory ${this.#dir}: creating a socket failed: ${errorCode}`);
     try {
+      // Connecting needs write permission, and other users must be able to find out that this process has died. The
+      // directory's permissions decide who can reach the socket.
+      await fs.chmod(path.join(this.#dir, temporary.name), 0o666);
       await fs.rename(path.join(this.#dir, temporary.name), path.join(this.#dir, socketName(this.#id)));
     } catch (error) {
       // Only a process that has just got the lock removes the temporary names of others.
@@ -149,6 +153,7 @@ class LockSocket implements DataDirLock {
       if (name === own) continue;
       const answer = await probe({ dir: this.#dir, name });
       if (answer.state === "dead") await fs.rm(path.join(this.#dir, name), { force: true });
+      else if (answer.state === "forbidden") throw forbiddenError({ dir: this.#dir, name });
       else if (answer.state === "holder" || name < own || isLastPoll) throw inUseError(this.#dir, answer.pid);
       else hasOthers = true;
     }
@@ -202,6 +207,12 @@ function inUseError(dir: string, pid = ""): DataDirLockedError {
   return new DataDirLockedError(`data directory ${dir} is in use by another process${pid ? ` (pid ${pid})` : ""}`);
 }
 
+const forbiddenError = ({ dir, name }: SocketFile): DataDirLockedError =>
+  new DataDirLockedError(
+    `data directory ${dir} is in use by another user, or was until that process was killed: ` +
+      `if no etcd or etcdutl uses it, remove ${path.join(dir, name)}`,
+  );
+
 /** Calls `use` with a path of the socket that fits into a socket address; creates a symbolic link if needed. */
 async function withSocketPath<T>({ dir, name }: SocketFile, use: (address: string) => Promise<T>): Promise<T> {
   const direct = path.join(dir, name);
@@ -221,7 +232,8 @@ async function withSocketPath<T>({ dir, name }: SocketFile, use: (address: strin
 }
 
 interface ProbeResult {
-  readonly state: "dead" | "candidate" | "holder";
+  /** `forbidden`: this user may not connect, so the process may be alive or not. */
+  readonly state: "dead" | "candidate" | "holder" | "forbidden";
   readonly pid: string;
 }
 
@@ -254,6 +266,7 @@ function probeOnce(address: string): Promise<ProbeResult | undefined> {
     connection.on("error", (error) => {
       if (hasCode(error, "ECONNREFUSED") || hasCode(error, "ENOENT")) finish({ state: "dead", pid: "" });
       else if (hasCode(error, "ECONNRESET") || hasCode(error, "EPIPE")) finish(undefined);
+      else if (hasCode(error, "EACCES")) finish({ state: "forbidden", pid: "" });
       else finish({ state: "holder", pid: "" });
     });
     connection.on("close", () => finish(undefined));

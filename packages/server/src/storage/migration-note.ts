@@ -27,7 +27,7 @@ in the data directory (the one that contains "member"):
 
 This also removes this note. To continue with etcd-ts, do nothing.
 
-If etcd has already failed with "snapshot file doesn't exist", nothing is lost: run the command now.
+If etcd has already failed with "snapshot file doesn't exist" or "invalid database", nothing is lost: run the command now.
 If etcd has already run here, see "If you forgot migrate" in docs/moving.md of etcd-ts.
 `;
 }
@@ -41,6 +41,7 @@ export async function writeMigrationNote(target: NoteTarget, logger: Logger): Pr
     // etcdutl may run as root, and the member's user must still be able to read and replace the note.
     await fs.rm(file, { force: true });
     await fs.writeFile(file, text, { flag: "wx", mode: 0o644 });
+    await fs.chmod(file, 0o644);
   } catch (error) {
     logger.warn("failed to write migration note", { path: file, error: systemErrorText(error) });
   }

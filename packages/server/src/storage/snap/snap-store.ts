@@ -12,6 +12,7 @@ import { humanBytes } from "../../lib/go-format.ts";
 import type { Logger } from "../../lib/log.ts";
 import { Snapshot as RaftSnapshot } from "../../pb/raftpb.ts";
 import { Snapshot as SnapFile } from "../../pb/snappb.ts";
+import { IMPORTED_DATABASE } from "../data-dir.ts";
 import { type FileSystem, hasCode, systemFiles, writeFully } from "../file-system.ts";
 import { MIGRATION_NOTE } from "../migration-note.ts";
 import type { WalSnapshot } from "../wal/index.ts";
@@ -33,14 +34,24 @@ export interface SnapStoreOptions {
   readonly observer?: SnapObserver | undefined;
   /** For tests that inject faults. */
   readonly fileSystem?: FileSystem | undefined;
+  /** For tools: reading snapshots renames and deletes nothing. */
+  readonly isReadOnly?: boolean | undefined;
 }
 
 /** Other files expected in the directory, for which no warning is logged. */
-const KNOWN_FILES: ReadonlySet<string> = new Set(["db", "db.lmdb", "db.lmdb-lock", MIGRATION_NOTE]);
+const KNOWN_FILES: ReadonlySet<string> = new Set(["db", "db.lmdb", "db.lmdb-lock", IMPORTED_DATABASE, MIGRATION_NOTE]);
 /** Maximum unsynced bytes while writing a received database; more would delay the WAL's syncs. */
 const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
 
 const TEMPORARY_PREFIX = "tmp";
+
+// Names that this server and etcd write. Any other file is the operator's, and is never renamed or deleted.
+const SNAP_FILE = /^[0-9a-f]{16}-[0-9a-f]{16}\.snap$/;
+const RECEIVED_DATABASE = /^([0-9a-f]{16})\.snap\.db$/;
+const TEMPORARY_FILE = /^tmp(?:\d+|[0-9a-f]{12}|-[0-9a-f]{16}-[0-9a-f]{16}\.snap|-incoming-\d+\.lmdb.*)$/;
+const DEFRAGMENTATION_FILE = /^db\.tmp(?:\.(?:\d+|defrag|migrate))?$/;
+
+export const isSnapFile = (name: string): boolean => SNAP_FILE.test(name);
 
 export function snapFileName(at: { readonly term: number; readonly index: number }): string {
   return `${hex16(at.term)}-${hex16(at.index)}.snap`;
@@ -158,7 +169,7 @@ export class SnapStore {
   /** Returns the newest snapshot by file name; undefined if there is none or it is damaged. Renames nothing. */
   async newest(): Promise<RaftSnapshot | undefined> {
     const names = await this.#files.list(this.dir);
-    const name = names.findLast((file) => file.endsWith(".snap") && !file.startsWith(TEMPORARY_PREFIX));
+    const name = names.findLast(isSnapFile);
     if (name === undefined) return undefined;
     try {
       return decodeSnapFile(await this.#files.readFile(path.join(this.dir, name)));
@@ -172,6 +183,7 @@ export class SnapStore {
     const { logger } = this.#options;
     const broken = `${file}.broken`;
     logger.warn("failed to read a snap file", { path: file, error });
+    if (this.#options.isReadOnly) return;
     try {
       await this.#files.rename(file, broken);
       logger.warn("renamed to a broken snap file", { path: file, "broken-path": broken });
@@ -184,12 +196,13 @@ export class SnapStore {
     const { logger } = this.#options;
     const names: string[] = [];
     for (const name of await this.#files.list(this.dir)) {
-      if (name.startsWith("db.tmp")) {
+      if (DEFRAGMENTATION_FILE.test(name)) {
+        if (this.#options.isReadOnly) continue;
         logger.info("found orphaned defragmentation file; deleting", { path: name });
         await this.#removeIfExists(name);
-      } else if (name.endsWith(".snap")) {
-        if (!name.startsWith(TEMPORARY_PREFIX)) names.push(name);
-      } else if (!KNOWN_FILES.has(name) && !name.endsWith(".snap.db")) {
+      } else if (isSnapFile(name)) {
+        names.push(name);
+      } else if (!KNOWN_FILES.has(name) && !RECEIVED_DATABASE.test(name) && !TEMPORARY_FILE.test(name)) {
         logger.warn("found unexpected non-snap file; skipping", { path: name });
       }
     }
@@ -207,7 +220,7 @@ export class SnapStore {
   /** Removes partly written files that a crash left behind. Must be called before any write to this directory. */
   async removeTemporaries(): Promise<void> {
     for (const name of await this.#files.list(this.dir)) {
-      if (!name.startsWith(TEMPORARY_PREFIX)) continue;
+      if (!TEMPORARY_FILE.test(name)) continue;
       await this.#removeIfExists(name);
       this.#options.logger.info("removed temporary file in snapshot directory", { path: name });
     }
@@ -218,8 +231,8 @@ export class SnapStore {
     if (keepFiles <= 0) return [];
     const purged: string[] = [];
     const all = await this.#files.list(this.dir);
-    for (const suffix of [".snap.db", ".snap"]) {
-      const names = all.filter((name) => name.endsWith(suffix) && !name.startsWith(TEMPORARY_PREFIX)).sort();
+    for (const kind of [RECEIVED_DATABASE, SNAP_FILE]) {
+      const names = all.filter((name) => kind.test(name)).sort();
       for (const name of names.slice(0, Math.max(0, names.length - keepFiles))) {
         await this.#removeIfExists(name);
         this.#options.logger.info("purged", { path: path.join(this.dir, name) });
@@ -301,7 +314,7 @@ export class SnapStore {
   /** Deletes received databases older than the snapshot at `index`, which the backend no longer needs. */
   async releaseDatabases(index: number, { isOrphaned = false } = {}): Promise<void> {
     for (const name of await this.#files.list(this.dir)) {
-      const match = /^([0-9a-f]{16})\.snap\.db$/.exec(name);
+      const match = RECEIVED_DATABASE.exec(name);
       if (!match || Number.parseInt(match[1] as string, 16) >= index) continue;
       if (isOrphaned) this.#options.logger.info("found orphaned .snap.db file; deleting", { path: name });
       await this.#removeIfExists(name);

@@ -2,7 +2,7 @@
 import path from "node:path";
 import { hex16 } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
-import { type FileSystem, hasCode } from "../file-system.ts";
+import { type FileSystem, hasCode, LOST_AND_FOUND } from "../file-system.ts";
 import { WalError } from "./types.ts";
 
 export interface SegmentName {
@@ -26,6 +26,10 @@ export function parseSegmentName(name: string): SegmentName | undefined {
     : undefined;
 }
 
+/** Returns whether a name is that of a segment, or of a file that becomes one. */
+export const isLogFile = (name: string): boolean =>
+  /^(?:[0-9a-f]{16}-[0-9a-f]{16}\.wal(?:\.tmp)?|[01]\.tmp)$/.test(name);
+
 /** Returns all segments of a directory in order. Throws WalError "notFound" if there are none. */
 export async function listSegments(files: FileSystem, dir: string, logger: Logger): Promise<SegmentName[]> {
   let names: string[];
@@ -39,7 +43,9 @@ export async function listSegments(files: FileSystem, dir: string, logger: Logge
   for (const name of names) {
     const segment = parseSegmentName(name);
     if (segment) segments.push(segment);
-    else if (!name.endsWith(".tmp")) logger.warn("ignored file in WAL directory", { path: path.join(dir, name) });
+    else if (!name.endsWith(".tmp") && name !== LOST_AND_FOUND) {
+      logger.warn("ignored file in WAL directory", { path: path.join(dir, name) });
+    }
   }
   if (segments.length === 0) throw new WalError("notFound", `wal: file not found: ${dir}`);
   return segments;

@@ -4,7 +4,7 @@ import { equalBytes } from "../../lib/bytes.ts";
 import { type Logger, silentLogger } from "../../lib/log.ts";
 import { Entry, HardState } from "../../pb/raftpb.ts";
 import { type Record, Snapshot } from "../../pb/walpb.ts";
-import { type FileSystem, hasCode, type OpenFile, systemFiles, writeFully } from "../file-system.ts";
+import { type FileSystem, hasCode, type OpenFile, syncParent, systemFiles, writeFully } from "../file-system.ts";
 import { listSegments, type SegmentName, segmentName, selectSegments } from "./names.ts";
 import { RecordReader, type SegmentFile } from "./reader.ts";
 import { RecordBuffer, RecordType } from "./record-buffer.ts";
@@ -34,21 +34,21 @@ export async function walExists(dir: string, files: FileSystem = systemFiles): P
 }
 
 /**
- * Creates a new log in `dir`, with `metadata` (encoded etcdserverpb.Metadata) at the start of every segment. The log is
- * created in a temporary directory, which is then renamed, so a crash leaves a complete log or none.
+ * Creates a new log in `dir`, with `metadata` (encoded etcdserverpb.Metadata) at the start of every segment. The first
+ * segment is written under a temporary name, so a crash leaves a complete log or none. The directory belongs to the
+ * operator: it may be a mount point or a link, and its other files stay.
  */
 export async function createWal(dir: string, metadata: Uint8Array, options: WalOptions): Promise<Wal> {
   const files = options.fileSystem ?? systemFiles;
   if (await walExists(dir, files)) throw new WalError("exists", `wal: ${dir} already contains a log`);
-  const temporary = `${path.resolve(dir)}.tmp`;
-  await files.removeTree(temporary);
-  await files.makeDirectory(temporary, 0o700, options.unsafeNoFsync);
+  await files.makeDirectory(dir, 0o700, options.unsafeNoFsync);
   const first = segmentName(0, 0);
+  const temporary = path.join(dir, `${first.name}.tmp`);
   const header = new RecordBuffer();
   header.crc(0);
   let crc = header.data(RecordType.metadata, metadata, 0);
   crc = header.data(RecordType.snapshot, Snapshot.encode({ index: 0, term: 0 }), crc);
-  const created = await files.open(path.join(temporary, first.name), "create", 0o600);
+  const created = await files.open(temporary, "create", 0o600);
   try {
     await created.truncate(options.segmentBytes ?? SEGMENT_BYTES);
     await writeFully(created, Buffer.concat(header.pieces()), header.length, 0);
@@ -56,11 +56,10 @@ export async function createWal(dir: string, metadata: Uint8Array, options: WalO
   } finally {
     await created.close();
   }
-  if (!options.unsafeNoFsync) await files.syncDirectory(temporary);
-  // An existing directory without segments is left from an interrupted creation.
-  await files.removeTree(dir);
-  await files.rename(temporary, dir);
-  if (!options.unsafeNoFsync) await files.syncDirectory(path.dirname(path.resolve(dir)));
+  // Whoever created the directory may not have synced its name.
+  if (!options.unsafeNoFsync) await syncParent(dir, files);
+  await files.rename(temporary, path.join(dir, first.name));
+  if (!options.unsafeNoFsync) await files.syncDirectory(dir);
   const file = await files.open(path.join(dir, first.name), "write");
   const empty = { hardState: HardState.create(), lastIndex: 0 };
   return new WalWriter({ ...empty, dir, metadata, segments: [first], file, offset: header.length, crc }, options);
