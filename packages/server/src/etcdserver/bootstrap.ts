@@ -68,12 +68,17 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
       "wal-dir": walDir,
     });
   }
+  let applied = readConsistentIndex(backend);
+  const standsAlone = config.forceNewCluster && (!isNew || applied.index > 0);
   if (isNew) {
-    if (config.isNewCluster) await createFirstWal(deps);
+    const firstEntries = config.isNewCluster ? config.initialCluster.size : 0;
+    if (standsAlone) await createEmptyWal(deps);
+    else if (applied.index > firstEntries)
+      throw logBehindError(applied.index, `there is no write-ahead log in ${walDir}`);
+    else if (config.isNewCluster) await createFirstWal(deps);
     else remotes = await joinCluster(deps);
   }
 
-  let applied = readConsistentIndex(backend);
   const startingPoint = await openStartingPoint(deps, snaps, applied.index);
   const { opened } = startingPoint;
   let { snapshot } = startingPoint;
@@ -104,16 +109,16 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
       logger.info("No snapshot found. Recovering WAL from scratch!");
     }
     let { hardState, entries } = opened;
-    const standsAlone = config.forceNewCluster && !isNew;
+    const { nodeId, clusterId } = Metadata.decode(opened.metadata);
     if (standsAlone && applied.index > (entries.at(-1)?.index ?? snapshotIndex)) {
       ({ snapshot, hardState } = await replaceLog(deps, {
         disk: new MemberDisk(opened.wal, snaps, config),
         hardState,
+        nodeId,
       }));
       snapshotIndex = snapshot.metadata.index;
       entries = [];
     }
-    const { nodeId, clusterId } = Metadata.decode(opened.metadata);
     const cluster = new Cluster({ logger, emulatedVersion: config.emulatedVersion });
     cluster.setId(nodeId, clusterId);
     cluster.recover(snapshot?.data, backend);
@@ -134,14 +139,7 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
       }));
     }
     const lastIndex = entries.at(-1)?.index ?? snapshotIndex;
-    if (applied.index > lastIndex) {
-      throw new BootstrapError(
-        `the backend has applied index ${applied.index}, but the write-ahead log ends at ${lastIndex}: ` +
-          "they come from different data directories, or part of the log is missing. " +
-          "If other members are running, remove this member from the cluster and add it again with an empty data " +
-          "directory. If it is the last member, start it once with --force-new-cluster",
-      );
-    }
+    if (applied.index > lastIndex) throw logBehindError(applied.index, `the write-ahead log ends at ${lastIndex}`);
     // A hard state that only advances the commit index may not have been synced. Whatever the backend has applied was
     // committed. But if the log entry at the applied index has another term, it is uncommitted and will be replaced.
     const lastApplied = entries[applied.index - snapshotIndex - 1];
@@ -175,6 +173,25 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
     await opened.wal.close();
     throw error;
   }
+}
+
+const logBehindError = (appliedIndex: number, log: string): BootstrapError =>
+  new BootstrapError(
+    `the backend has applied index ${appliedIndex}, but ${log}: ` +
+      "they come from different data directories, or part of the log is missing. " +
+      "If other members are running, remove this member from the cluster and add it again with an empty data " +
+      "directory. If it is the last member, start it once with --force-new-cluster",
+  );
+
+/** Creates the log of a member that has only its database left. Its IDs come from the flags. */
+async function createEmptyWal(deps: BootstrapDeps): Promise<void> {
+  const { cluster, localId } = initialCluster(deps);
+  const wal = await createWal(
+    deps.walDir,
+    Metadata.encode({ nodeId: localId, clusterId: cluster.id }),
+    deps.walOptions,
+  );
+  await wal.close();
 }
 
 /** Wait for the other members of a new cluster, as in etcd. Those that start at the same time never answer. */

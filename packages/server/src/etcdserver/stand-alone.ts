@@ -3,7 +3,7 @@ import { hexId } from "../lib/bytes.ts";
 import { encodeConfChangeContext, storedMembers, storedV2Store } from "../membership/index.ts";
 import { ConfChange, ConfChangeType, Entry, EntryType, type HardState, type Snapshot } from "../pb/raftpb.ts";
 import { emptyConfState } from "../raft/index.ts";
-import { compareIds, readConsistentIndex, type Wal } from "../storage/index.ts";
+import { compareIds, decodeV2Store, encodeV2Store, readConsistentIndex, type Wal } from "../storage/index.ts";
 import type { BootstrapDeps } from "./bootstrap.ts";
 import type { RaftDisk } from "./raft-loop.ts";
 
@@ -14,14 +14,33 @@ export type StandAloneDeps = Pick<BootstrapDeps, "backend" | "config" | "logger"
  * last remaining member, because other members might rely on the missing entries.
  */
 export async function replaceLog(
-  { backend, logger }: StandAloneDeps,
-  { disk, hardState }: { readonly disk: RaftDisk; readonly hardState: HardState },
+  { backend, config, logger }: StandAloneDeps,
+  from: { readonly disk: RaftDisk; readonly hardState: HardState; readonly nodeId: bigint },
 ): Promise<{ readonly snapshot: Snapshot; readonly hardState: HardState }> {
-  const { index, term } = readConsistentIndex(backend);
-  const members = storedMembers(backend);
+  const { disk, hardState, nodeId } = from;
+  const applied = readConsistentIndex(backend);
+  const { index } = applied;
+  // etcd 3.4 does not store the term.
+  const term = applied.term || Math.max(1, hardState.term);
+  let members = storedMembers(backend);
+  let data = storedV2Store(backend);
+  if (!members.some(({ id }) => id === nodeId)) {
+    // The database is another member's. Adding this one beside it would be refused if both have the same peer URL.
+    const content = decodeV2Store(data);
+    const removed = new Set([...content.removed, ...members.map(({ id }) => id)].filter((id) => id !== nodeId));
+    const self = {
+      id: nodeId,
+      name: config.name,
+      peerUrls: config.advertisePeerUrls,
+      clientUrls: [],
+      isLearner: false,
+    };
+    members = [self];
+    data = encodeV2Store({ ...content, members: new Map([[nodeId, self]]), removed });
+  }
   const idsOf = (isLearner: boolean) => members.filter((member) => member.isLearner === isLearner).map(({ id }) => id);
   const confState = { ...emptyConfState(), voters: idsOf(false), learners: idsOf(true) };
-  const snapshot = { data: storedV2Store(backend), metadata: { index, term, confState } };
+  const snapshot = { data, metadata: { index, term, confState } };
   const state = { term: Math.max(term, hardState.term), vote: 0n, commit: index };
   await disk.saveSnapshot(snapshot, state, []);
   logger.warn("replaced a write-ahead log that ends before the backend's index", {
