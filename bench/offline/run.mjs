@@ -80,7 +80,7 @@ const status = ["snapshot", "status", snapshot];
  */
 const rows = {
   status: () => [status, status],
-  "restore (lmdb)": () => [restore("ours"), restore("real")],
+  "restore (lmdb)": () => [restore("ours", "--backend", "lmdb"), restore("real")],
   "restore (bbolt)": () => [restore("ours-bbolt", "--backend", "bbolt"), restore("real")],
   "defrag (lmdb)": () => [defrag("ours"), defrag("real")],
   "defrag (bbolt)": () => [defrag("ours-bbolt"), defrag("real")],

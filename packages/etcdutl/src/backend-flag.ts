@@ -4,14 +4,14 @@ import type { BackendKind } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
 
 export const backendFlag = (): Flag =>
-  flag.string("backend", "Database format to write: lmdb for this server, bbolt for the original etcd", {
+  flag.string("backend", "Database format to write: bbolt (default) for any etcd, lmdb for this server only", {
     isExtra: true,
     values: ["lmdb", "bbolt"],
   });
 
-/** Returns `--backend`, else ETCDUTL_BACKEND, else lmdb. @throws ExitError 128 */
+/** Returns `--backend`, else ETCDUTL_BACKEND, else bbolt. @throws ExitError 128 */
 export const chosenBackend = ({ flags, io }: CommandContext): BackendKind =>
-  parseBackend(flags.string("backend") || io.env["ETCDUTL_BACKEND"] || "lmdb");
+  parseBackend(flags.string("backend") || io.env["ETCDUTL_BACKEND"] || "bbolt");
 
 /** @throws ExitError 128 */
 export function parseBackend(kind: string): BackendKind {

@@ -1,28 +1,22 @@
 // Reads all stored key revisions from a snapshot or from a stopped member's database (LMDB or bbolt).
-import fs from "node:fs";
-import os from "node:os";
-import path from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import {
-  dataDirPaths,
-  defragDataDir,
+  currentRevision,
+  damageAsError,
+  databaseSizes,
+  identifyDatabase,
   isTombstoneKey,
   type JobOptions,
-  lockDataDir,
   mainOfRevisionKey,
-  OfflineError,
-  offlineErrorText,
-  openBolt,
   openStore,
   readKeyValue,
   type Store,
-  withPathInError,
 } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
 import { runJob } from "./run-job.ts";
-import { withSnapshot } from "./snapshot-input.ts";
+import { withDatabase } from "./snapshot-input.ts";
 
 export interface Change {
   /** `key` and `value` are views, valid only during the call of `visit`. */
@@ -60,60 +54,36 @@ function openCollector(): () => void {
 
 /**
  * Visits the changes in the order in which they were made. Refuses a member that is running. Changes nothing.
- * @param source a snapshot, `-` for one from standard input, a database file or a data directory
+ * @param source anything that {@link withDatabase} opens
  */
 export const readChanges = (
   context: CommandContext,
   source: string,
   visit: (change: Change) => void,
 ): Promise<DatabaseFacts> =>
-  withSnapshot(context, source, (readable) => runJob(context, (job) => readDatabase(context, readable, job, visit)));
+  withDatabase(context, source, { takesDataDir: true, wrongHash: "warn" }, (file) =>
+    runJob(context, (job) => readDatabase(file, job, visit)),
+  );
 
-async function readDatabase(
-  { logger }: CommandContext,
-  source: string,
-  job: JobOptions,
-  visit: (change: Change) => void,
-): Promise<DatabaseFacts> {
-  const links = fs.mkdtempSync(path.join(os.tmpdir(), "etcdutl-"));
+async function readDatabase(file: string, job: JobOptions, visit: (change: Change) => void): Promise<DatabaseFacts> {
+  const { kind } = identifyDatabase(file, { acceptsDamagedHash: true });
+  const { fileBytes, inUseBytes } = databaseSizes(file, kind);
+  using store = openStore(file, kind);
   try {
-    const stat = withPathInError({ call: "open", path: source }, () => fs.statSync(source));
-    const dataDir = stat.isDirectory() ? source : dataDirWith(links, source);
-    // Use a defrag dry run to find the database file and its size.
-    const noLimit = { freeBytes: () => Number.POSITIVE_INFINITY };
-    const found = await defragDataDir({ dataDir, logger, isDryRun: true, ...noLimit });
-    await using _lock = await lockDataDir(dataDirPaths(dataDir));
-    using store = openStore(found.path, found.backend);
-    const revision = await readRows(store, found.beforeInUseBytes, job, visit);
-    return { sizeBytes: found.beforeBytes, inUseBytes: found.beforeInUseBytes, revision };
-  } finally {
-    fs.rmSync(links, { recursive: true, force: true });
-  }
-}
-
-/** Makes `folder` a data directory whose database is a link to the file, and returns it. */
-function dataDirWith(folder: string, file: string): string {
-  const { snapDir, boltFile, backendFile } = dataDirPaths(folder);
-  const isLmdb = file.endsWith(".lmdb");
-  try {
-    if (!isLmdb) openBolt(file).close();
+    await readRows(store, inUseBytes, job, visit);
+    return { sizeBytes: fileBytes, inUseBytes, revision: currentRevision(store) };
   } catch (error) {
-    throw new OfflineError(`${file}: ${offlineErrorText(error)}`, { cause: error });
+    throw damageAsError(file, error);
   }
-  fs.mkdirSync(snapDir, { recursive: true });
-  fs.symlinkSync(path.resolve(file), isLmdb ? backendFile : boltFile);
-  return folder;
 }
 
-/** Returns the last revision. */
 async function readRows(
   store: Store,
   totalBytes: number,
   { signal, onProgress }: JobOptions,
   visit: (change: Change) => void,
-): Promise<number> {
+): Promise<void> {
   const rows = store.cursor("key");
-  let revision = 0;
   let doneBytes = 0;
   let collectedBytes = 0;
   const collectGarbage = openCollector();
@@ -124,7 +94,7 @@ async function readRows(
       const { key, value } = readKeyValue(stored);
       const rowBytes = revisionKey.length + stored.length;
       doneBytes += rowBytes;
-      revision = mainOfRevisionKey(revisionKey);
+      const revision = mainOfRevisionKey(revisionKey);
       // A restore with --bump-revision writes a row without a key.
       if (key.length > 0) visit({ key, value, isDeletion: isTombstoneKey(revisionKey), revision, rowBytes });
     }
@@ -135,5 +105,4 @@ async function readRows(
     }
     await nextTurn();
   }
-  return revision;
 }

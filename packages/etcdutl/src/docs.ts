@@ -17,7 +17,7 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 | 2 | \`defrag\`: there is no database |
 | 4 | unknown output format |
 | 10 | \`verify\`: damaged, but can be repaired without loss |
-| 20 | \`verify\`: data of this member is lost; \`inspect\`: no directory is usable |
+| 20 | \`verify\`: data of this member is lost, or the snapshot is damaged; \`inspect\`: no directory is usable |
 | 128 | wrong arguments |
 | 130, 143 | interrupted by SIGINT or SIGTERM; partial output was removed |
 
@@ -25,7 +25,30 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 - A command refuses a data directory that a running server uses. It detects a running original etcd only on Linux.
 - Databases may be larger than memory. On a terminal, commands that take longer than a second show their progress.
 - With \`-w json\`, every command except \`version\`, \`check v2store\`, \`help\` and \`completion\` prints one object.
-- \`--backend\`, or the variable ETCDUTL_BACKEND, selects the format of the database to write: \`lmdb\` (default) or \`bbolt\`.
+- \`--backend\`, or the variable ETCDUTL_BACKEND, selects the format of the database to write. Every etcd starts on \`bbolt\`,
+  the default. \`lmdb\` is for this server only, and saves it the conversion at its first start.
+- After a command that root ran, the files belong to the owner of the data directory: see
+  [directories and owners](disaster-recovery.md#directories-and-owners).
+
+## Input
+
+\`snapshot restore\`, \`snapshot status\`, \`verify\`, \`hashkv\`, \`get\`, \`diff\` and \`space\` tell a file by its content,
+whatever its name. \`-\` is standard input. All but the first two also take the data directory of a stopped member.
+
+| content | notes |
+| --- | --- |
+| bbolt | a snapshot, or etcd's \`db\` |
+| LMDB | this server's \`db.lmdb\` |
+| gzip, zip (k3s, RKE), tar, tar.gz | must hold one database; other files are skipped. Of a member's \`db\` and \`db.lmdb\`, the newer one is read |
+| zstd, xz, bzip2, lz4 | refused, with the command that decompresses it |
+| an empty or incomplete file, line ends converted to CRLF, an HTML page, base64 | refused, and named as such |
+
+Packed and piped input is unpacked to a temporary file, within [limits](limits.md#files-of-etcdutl): in TMPDIR or, for
+\`snapshot restore\`, on the disk of the data directory. On Linux, this file has no name and disappears with the process.
+\`get\` keeps the selected keys in memory, and their values in such a file.
+
+A wrong sha256 is an error, except that \`hashkv\`, \`get\`, \`diff\` and \`space\` read a plain file with a warning. The older
+of a member's \`db\` and \`db.lmdb\` is refused. A database that lacks writes of the log in \`member/wal\` gets a warning.
 `;
 
 export const docsText = (): string => `${INTRODUCTION}\n${commandReference(etcdutl())}`;

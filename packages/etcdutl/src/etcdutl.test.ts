@@ -48,7 +48,7 @@ describe("etcdutl", () => {
     expect((await person("hashkv", file, "-w", "json")).err).toBe("");
     const dataDir = path.join(folder, "restored");
     const restored = await person("snapshot", "restore", file, "--data-dir", dataDir, "--skip-hash-check");
-    expect(restored).toEqual({ code: 0, out: "", err: "Done.\n" });
+    expect(restored).toEqual({ code: 0, out: "", err: expect.stringMatching(/^Done\.\n(?:.* chown .*\n)?$/) });
     const verified = await person("verify", "--data-dir", dataDir);
     expect(verified.out.endsWith("\n\x1b[32mclean\x1b[39m\n")).toBe(true);
     expect(verified.err).toMatch(/^The hash covers all data of this member/);
@@ -202,8 +202,9 @@ describe("etcdutl", () => {
       `Error: data-dir "${dataDir}" not empty or could not be read\n`,
     );
     const other = path.join(folder, "other");
-    await run(["snapshot", "restore", file, "--data-dir", other], { ETCDUTL_BACKEND: "bbolt" });
-    expect(fs.readdirSync(path.join(other, "member", "snap")).sort()).toEqual([
+    await run(["snapshot", "restore", file, "--data-dir", other], { ETCDUTL_BACKEND: "lmdb" });
+    expect(fs.readdirSync(path.join(other, "member", "snap"))).toContain("db.lmdb");
+    expect(fs.readdirSync(path.join(dataDir, "member", "snap")).sort()).toEqual([
       "0000000000000001-0000000000000001.snap",
       "db",
     ]);
@@ -220,7 +221,7 @@ describe("etcdutl", () => {
       expect(`${code} ${err}`).toMatch(/^0/);
       return JSON.parse(out);
     };
-    const restore = ["snapshot", "restore", file, "--data-dir", dataDir];
+    const restore = ["snapshot", "restore", file, "--data-dir", dataDir, "--backend", "lmdb"];
     expect(await json(...restore, "--dry-run")).toMatchObject({
       dryRun: true,
       revision: 101,
@@ -259,7 +260,7 @@ describe("etcdutl", () => {
     const file = path.join(folder, "s.db");
     writeSnapshot(file, 100);
     const dataDir = path.join(folder, "data");
-    await run(["snapshot", "restore", file, "--data-dir", dataDir]);
+    await run(["snapshot", "restore", file, "--data-dir", dataDir, "--backend", "lmdb"]);
     const database = path.join(dataDir, "member", "snap", "db.lmdb");
     const whole = fs.readFileSync(database);
     const flip = (at: number): void => {
@@ -345,7 +346,7 @@ describe.skipIf(!fs.existsSync(bundle))("etcdutl killed at any moment", () => {
     writeSnapshot(file, 60_000);
     const dataDir = path.join(folder, "data");
     const child = start(["snapshot", "restore", file, "--data-dir", dataDir]);
-    while (child.exitCode === null && !fs.existsSync(path.join(dataDir, "member.tmp", "snap", "db.lmdb"))) {
+    while (child.exitCode === null && !fs.existsSync(path.join(dataDir, "member.tmp", "snap", "db"))) {
       await new Promise((resolve) => setImmediate(resolve));
     }
     child.kill("SIGINT");

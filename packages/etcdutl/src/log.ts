@@ -1,4 +1,5 @@
 // Log lines on standard error in zap's console format: tab-separated columns, then the fields as one JSON object.
+import { terminalText } from "@etcd-ts/cli";
 import type { Logger } from "@etcd-ts/server/storage";
 import type { ToolIo } from "./context.ts";
 
@@ -44,7 +45,8 @@ function line(level: string, message: string, fields: LogFields): string {
 function plainLine(label: string, message: string, { error, ...fields }: LogFields): string {
   const details = Object.entries(fields).map(([name, value]) => `${name} ${jsonText(value)}`);
   const reason = error === undefined ? "" : `: ${error instanceof Error ? error.message : String(error)}`;
-  return `${label}: ${message}${reason}${details.length > 0 ? ` (${details.join(", ")})` : ""}\n`;
+  const text = `${label}: ${message}${reason}${details.length > 0 ? ` (${details.join(", ")})` : ""}`;
+  return `${terminalText(text)}\n`;
 }
 
 /** On a terminal only warnings and errors are printed, as plain text. */

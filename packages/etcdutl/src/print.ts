@@ -1,5 +1,15 @@
 // Prints a result in the format that `-w` selects.
-import { BAD_FEATURE, type Colors, ExitError, humanBytes, isPerson, noColors, wrap } from "@etcd-ts/cli";
+import {
+  BAD_FEATURE,
+  type Colors,
+  ExitError,
+  humanBytes,
+  isPerson,
+  noColors,
+  terminalJson,
+  terminalText,
+  wrap,
+} from "@etcd-ts/cli";
 import { type Rows, renderTable } from "@etcd-ts/cli/table";
 import type { CommandContext } from "./context.ts";
 
@@ -31,7 +41,7 @@ export function requireFormat({ flags }: CommandContext, supported: ReadonlySet<
 export const isJson = ({ flags }: CommandContext): boolean => flags.string("write-out") === "json";
 
 export function printJson({ io }: CommandContext, value: object): void {
-  io.out.write(`${JSON.stringify(value)}\n`);
+  io.out.write(`${terminalJson(JSON.stringify(value))}\n`);
 }
 
 export function printAnswer(context: CommandContext, answer: Answer): void {
@@ -42,7 +52,7 @@ export function printAnswer(context: CommandContext, answer: Answer): void {
       printJson(context, answer.json);
       return;
     case "fields":
-      for (const [name, value] of answer.fields) io.out.write(`"${name}" : ${value}\n`);
+      for (const [name, value] of answer.fields) io.out.write(`"${name}" : ${terminalText(String(value))}\n`);
       break;
     case "table":
       io.out.write(renderTable({ ...table, rows: [table.row] }, { colors, columns: io.out.columns }));
@@ -75,8 +85,11 @@ export function printDoneOrPlan(context: CommandContext, result: Answer["json"],
   else if (isJson(context)) printJson(context, { dryRun: true, ...result });
   else {
     const width = Math.max(...plan.map(([label]) => label.length));
-    for (const [label, value] of plan) context.io.out.write(`${label.padEnd(width)}  ${value}\n`);
+    for (const [label, value] of plan) context.io.out.write(`${label.padEnd(width)}  ${terminalText(value)}\n`);
   }
 }
 
 export const hex = (id: bigint): string => id.toString(16);
+
+/** Returns a path in a form that no command takes for a flag. */
+export const asOperand = (file: string): string => (file.startsWith("-") ? `./${file}` : file);

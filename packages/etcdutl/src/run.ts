@@ -13,6 +13,7 @@ import {
   plainText,
   SUCCESS,
   shortUsage,
+  terminalText,
   UnknownCommandError,
   usageText,
   writeCandidates,
@@ -55,8 +56,10 @@ export async function runCli(io: ToolIo): Promise<number> {
 async function reportFailure(io: ToolIo, error: unknown, command: Command<CommandContext>): Promise<number> {
   const colors = await openColors("auto", io.err.isTerminal, io.env);
   const label = colors.bad("Error:");
+  const shown = (text: string): string => (io.err.isTerminal ? terminalText(text, { keepsLines: true }) : text);
   if (error instanceof ExitError) {
-    if (!error.isReported) io.err.write(`${label} ${io.err.isTerminal ? plainText(error.message) : error.message}\n`);
+    if (!error.isReported)
+      io.err.write(`${label} ${io.err.isTerminal ? shown(plainText(error.message)) : error.message}\n`);
     if (error.exitCode === BAD_ARGS && io.err.isTerminal) io.err.write(`Usage: ${shortUsage(command)}\n`);
     return error.exitCode;
   }
@@ -69,7 +72,7 @@ async function reportFailure(io: ToolIo, error: unknown, command: Command<Comman
   } else if (error instanceof OfflineFatal) {
     log(io, "fatal", error.message, { error: offlineErrorText(error.cause) });
   } else {
-    io.err.write(`${label} ${offlineErrorText(error)}\n`);
+    io.err.write(`${label} ${shown(offlineErrorText(error))}\n`);
   }
   return ERROR;
 }

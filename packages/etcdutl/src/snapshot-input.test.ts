@@ -64,13 +64,13 @@ it("a damaged or incomplete snapshot is reported in one line, and nothing is res
   const dataDir = path.join(folder, "data");
   const restore = ["snapshot", "restore", "--data-dir", dataDir, "-"];
   const status = ["snapshot", "status", "-"];
-  const cases: [stdin: Buffer, onStatus: RegExp, onRestore?: RegExp][] = [
+  const cases: [stdin: Buffer, error: RegExp][] = [
     [Buffer.alloc(0), /^Error: standard input is empty\n$/],
     [damaged, /^Error: standard input is damaged: its sha256 does not match its content\n$/],
     [gzipSync(damaged), /sha256 does not match/],
-    [bytes.subarray(0, -1), /^Error: standard input is incomplete: it ends within a page\n$/],
+    [bytes.subarray(0, -1), /^Error: standard input is incomplete: it ends within its sha256\n$/],
     // Truncated input from a pipe usually ends at a page boundary.
-    [bytes.subarray(0, 40_960), /^Error: .+\n$/, /\nError: snapshot missing hash/],
+    [bytes.subarray(0, 40_960), /^Error: standard input is incomplete: it is truncated to 40960 bytes of \d+\n$/],
     [
       packed.subarray(0, packed.length >> 1),
       /^Error: standard input is damaged or incomplete: unexpected end of file\n$/,
@@ -79,10 +79,10 @@ it("a damaged or incomplete snapshot is reported in one line, and nothing is res
     [Buffer.from("28b52ffd0000", "hex"), /^Error: .* compressed with zstd: use `zstd -dc \| etcdutl ... -`\n$/],
   ];
   expect((await run([...restore, "--skip-hash-check", "--dry-run"], {}, [damaged])).code).toBe(0);
-  for (const [stdin, onStatus, onRestore = onStatus] of cases) {
+  for (const [stdin, error] of cases) {
     const refused = await run(status, {}, [stdin]);
-    expect(refused).toMatchObject({ code: 1, out: "", err: expect.stringMatching(onStatus) });
-    expect(await run(restore, {}, [stdin])).toMatchObject({ code: 1, out: "", err: expect.stringMatching(onRestore) });
+    expect(refused).toMatchObject({ code: 1, out: "", err: expect.stringMatching(error) });
+    expect(await run(restore, {}, [stdin])).toMatchObject({ code: 1, out: "", err: expect.stringMatching(error) });
     expect(fs.readdirSync(folder).sort()).toEqual(["s.db", "s.db.gz"]);
   }
 }, 120_000);
@@ -103,7 +103,7 @@ it("get reads an LMDB data directory and its database file, and leaves them unch
   const [file, dataDir] = [path.join(folder, "s.db"), path.join(folder, "data")];
   // Enough rows that the scan has to yield to the event loop.
   writeSnapshot(file, 10_001);
-  expect((await run(["snapshot", "restore", file, "--data-dir", dataDir])).code).toBe(0);
+  expect((await run(["snapshot", "restore", file, "--data-dir", dataDir, "--backend", "lmdb"])).code).toBe(0);
   const before = fs.readdirSync(dataDir, { recursive: true });
   const keysOf = (source: string) => run(["get", source, "--prefix", "key", "--keys-only"]);
   const expected = await keysOf(file);

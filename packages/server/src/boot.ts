@@ -51,6 +51,8 @@ import {
   lockDataDir,
   openBackend,
   prepareDataDir,
+  prepareMemberFiles,
+  retireBoltFile,
   type SnapStore,
   snapMetrics,
   systemFiles,
@@ -126,6 +128,7 @@ export async function startMember(given: Config | ServerConfig, deps: BootDeps):
     await prepareDataDir(paths, logger, config.unsafeNoFsync);
     const lock = await lockDataDir(paths);
     closers.push(() => lock.release());
+    await prepareMemberFiles(paths);
     await importBoltFileOnce(paths, logger);
     const openedAtMs = clock.monotonicMs();
     const backend = await openBackend({
@@ -169,6 +172,7 @@ export async function startMember(given: Config | ServerConfig, deps: BootDeps):
     });
     closers.push(() => booted.wal.close());
     const { cluster, storage } = booted;
+    await retireBoltFile(paths, storage.lastIndex(), logger);
     const received = new ReceivedDatabases(booted.snaps, isInline);
 
     const lessor = new Lessor(backend, {
@@ -471,7 +475,7 @@ async function checkBackendIsCurrent(paths: DataDirPaths, snaps: SnapStore, snap
   );
 }
 
-/** Imports the database of a stopped etcd into a new backend, once. The original file is not changed. */
+/** Imports the database of a stopped etcd into a new backend, once. */
 async function importBoltFileOnce(paths: DataDirPaths, logger: Logger): Promise<void> {
   const { boltFile, backendFile } = paths;
   if ((await systemFiles.exists(backendFile)) || !(await systemFiles.exists(boltFile))) return;

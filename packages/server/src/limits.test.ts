@@ -42,7 +42,10 @@ function shown(value: unknown, name: string): string {
 }
 
 test("docs/limits.md lists the values in the code", () => {
-  const page = fs.readFileSync(new URL("../../../docs/limits.md", import.meta.url), "utf8");
+  // etcdutl has a test for its own section.
+  const page = fs
+    .readFileSync(new URL("../../../docs/limits.md", import.meta.url), "utf8")
+    .replace(/^## Files of etcdutl\n(?:(?!## ).*\n)*/m, "");
   const rows = [...page.matchAll(/^\| [^|]+ \| ([^|]+) \| (`--[a-z-]+`|[A-Z][A-Z0-9_]+) \|/gm)];
   const written = rows.map(([, value, setBy]) => `${setBy}: ${value}`);
   expect(written).toEqual(rows.map(([, , setBy = ""]) => `${setBy}: ${shown(valueSetBy(setBy), setBy)}`));

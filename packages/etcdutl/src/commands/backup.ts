@@ -1,6 +1,7 @@
 import { flag } from "@etcd-ts/cli";
-import { backupDataDir } from "@etcd-ts/server/storage";
+import { backupDataDir, type PendingChown } from "@etcd-ts/server/storage";
 import { backendFlag, chosenBackend } from "../backend-flag.ts";
+import { chownText } from "../chown-advice.ts";
 import { command } from "../context.ts";
 import { printDone } from "../print.ts";
 import { runJob } from "../run-job.ts";
@@ -26,6 +27,8 @@ export const backup = () =>
         withV3: flags.bool("with-v3"),
         backend: chosenBackend(context),
       };
-      await runJob(context, (job) => backupDataDir({ ...job, ...options, logger }));
+      // A copy of root's files belongs to root, as the original does.
+      const onPendingChown = (pending: PendingChown) => pending.owner && context.io.err.write(chownText(pending));
+      await runJob(context, (job) => backupDataDir({ ...job, ...options, logger, onPendingChown }));
       printDone(context, options);
     });

@@ -1,5 +1,15 @@
 import { hash } from "node:crypto";
-import { alignColumns, badArgs, flag, humanBytes, keyText, prefixCell, prefixFlags, prefixSums } from "@etcd-ts/cli";
+import {
+  alignColumns,
+  badArgs,
+  flag,
+  humanBytes,
+  keyText,
+  prefixCell,
+  prefixFlags,
+  prefixSums,
+  terminalText,
+} from "@etcd-ts/cli";
 import { command } from "../context.ts";
 import { type DatabaseFacts, readChanges } from "../database.ts";
 import { KeyTable } from "../key-table.ts";
@@ -77,6 +87,6 @@ export const diff = () =>
     });
 
 const describe = (name: string, { sizeBytes, revision }: DatabaseFacts): string =>
-  `${name}: ${humanBytes(sizeBytes)}, revision ${revision}\n`;
+  `${terminalText(name)}: ${humanBytes(sizeBytes)}, revision ${revision}\n`;
 
 const fingerprint = (value: Uint8Array): number => hash("sha256", value, "buffer").readUIntBE(0, FINGERPRINT_BYTES);

@@ -1,9 +1,19 @@
-import { badArgs, ERROR, ExitError, flag, fromBytes, quote, toBytes } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, flag, quote, terminalText, toBytes } from "@etcd-ts/cli";
 import { type CommandContext, command } from "../context.ts";
 import { readChanges } from "../database.ts";
+import { KeyTable } from "../key-table.ts";
 import { requireFormat } from "../print.ts";
+import { ValueSpool } from "../value-spool.ts";
 
 const FORMATS = new Set(["json", "simple", "yaml"]);
+
+/** Offsets into the numbers that KeyTable stores per key. The revision of a deleted key is 0. */
+const REVISION = 0;
+const POSITION = 1;
+const LENGTH = 2;
+
+/** Output is written in pieces of about this size. */
+const OUTPUT_BYTES = 64 * 1024;
 
 interface Found {
   readonly key: Buffer;
@@ -41,42 +51,84 @@ export const get = () =>
       const wanted = Buffer.from(toBytes(name));
       const isPrefix = flags.bool("prefix");
       const isKeysOnly = flags.bool("keys-only");
-      const byKey = new Map<string, Found>();
-      const { revision } = await readChanges(context, source, (change) => {
-        const { key, value, revision } = change;
+      const table = new KeyTable(3);
+      using values = new ValueSpool();
+      const { revision } = await readChanges(context, source, ({ key, value, revision, isDeletion }) => {
         if (!wanted.equals(isPrefix ? key.subarray(0, wanted.length) : key)) return;
-        const id = fromBytes(key);
-        if (change.isDeletion) byKey.delete(id);
-        else byKey.set(id, { key: Buffer.from(key), value: Buffer.from(isKeysOnly ? "" : value), revision });
+        const at = table.at(key);
+        table.numbers[at + REVISION] = isDeletion ? 0 : revision;
+        if (isKeysOnly) return;
+        table.numbers[at + POSITION] = values.add(value);
+        table.numbers[at + LENGTH] = value.length;
       });
-      if (byKey.size === 0 && !isPrefix)
+      if (!isPrefix && table.numbers[REVISION] === 0) {
         throw new ExitError(ERROR, `${quote(name)} does not exist at revision ${revision}`);
-      const sorted = [...byKey.values()].sort((a, b) => a.key.compare(b.key));
-      await print(context, revision, sorted);
+      }
+      const layout = await layoutOf(context, revision);
+      let pieces: Uint8Array[] = [];
+      let bytes = 0;
+      let count = 0;
+      table.forEach((key, at) => {
+        const [revision = 0, position = 0, length = 0] = table.numbers.subarray(at, at + 3);
+        if (revision === 0) return;
+        const entry = layout.entry(
+          { key: Buffer.from(key), value: values.read(position, length), revision },
+          count++ === 0,
+        );
+        const piece = typeof entry === "string" ? toBytes(entry) : entry;
+        pieces.push(piece);
+        bytes += piece.length;
+        if (bytes < OUTPUT_BYTES) return;
+        context.io.out.write(Buffer.concat(pieces));
+        pieces = [];
+        bytes = 0;
+      });
+      context.io.out.write(Buffer.concat([...pieces, toBytes(layout.end(count === 0))]));
     });
 
-async function print({ flags, io }: CommandContext, revision: number, list: readonly Found[]): Promise<void> {
+/** An output format, printed one key at a time. */
+interface Layout {
+  entry(found: Found, isFirst: boolean): string | Uint8Array;
+  end(isEmpty: boolean): string;
+}
+
+async function layoutOf({ flags, io }: CommandContext, revision: number): Promise<Layout> {
   const isValueOnly = flags.bool("print-value-only");
+  const isKeysOnly = flags.bool("keys-only");
   const format = flags.string("write-out");
-  const encoded = <T>(encode: (bytes: Buffer) => T) =>
-    list.map(({ key, value, revision }) => ({
-      key: encode(key),
-      mod_revision: revision,
-      ...(flags.bool("keys-only") ? {} : { value: encode(value) }),
-    }));
+  const encoded = <T>({ key, value, revision }: Found, encode: (bytes: Buffer) => T) => ({
+    key: encode(key),
+    mod_revision: revision,
+    ...(isKeysOnly ? {} : { value: encode(value) }),
+  });
+  const { isTerminal } = io.out;
   if (format === "yaml") {
     const { readableBytes, valuesText, yamlText } = await import("@etcd-ts/cli/yaml");
-    const kvs = encoded(readableBytes);
-    io.out.write(
-      isValueOnly ? valuesText(list.map(({ value }) => value)) : yamlText({ revision, kvs }, { indentsLists: true }),
-    );
-  } else if (format === "json") {
-    const kvs = encoded((bytes) => bytes.toString("base64"));
-    io.out.write(`${JSON.stringify({ revision, kvs })}\n`);
-  } else {
-    const newline = Buffer.from("\n");
-    for (const { key, value } of list) {
-      io.out.write(Buffer.concat([...(isValueOnly ? [] : [key, newline]), value, newline]));
+    const shown = (text: string) => (isTerminal ? terminalText(text, { keepsLines: true }) : text);
+    if (isValueOnly) {
+      return { entry: ({ value }, isFirst) => `${isFirst ? "" : "---\n"}${shown(valuesText([value]))}`, end: () => "" };
     }
+    const document = (kvs: readonly unknown[]) => shown(yamlText({ revision, kvs }, { indentsLists: true }));
+    const startLength = `revision: ${revision}\nkvs:\n`.length;
+    return {
+      entry: (found, isFirst) => document([encoded(found, readableBytes)]).substring(isFirst ? 0 : startLength),
+      end: (isEmpty) => (isEmpty ? document([]) : ""),
+    };
   }
+  if (format === "json") {
+    const start = `{"revision":${revision},"kvs":[`;
+    return {
+      entry: (found, isFirst) =>
+        (isFirst ? start : ",") + JSON.stringify(encoded(found, (bytes) => bytes.toString("base64"))),
+      end: (isEmpty) => `${isEmpty ? start : ""}]}\n`,
+    };
+  }
+  const newline = Buffer.from("\n");
+  return {
+    entry: ({ key, value }) =>
+      isTerminal
+        ? `${isValueOnly ? "" : `${terminalText(key)}\n`}${terminalText(value, { keepsLines: true })}\n`
+        : Buffer.concat([...(isValueOnly ? [] : [key, newline]), value, newline]),
+    end: () => "",
+  };
 }

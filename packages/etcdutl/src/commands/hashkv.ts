@@ -2,22 +2,26 @@ import { flag, onlyArgument } from "@etcd-ts/cli";
 import { snapshotHashKv } from "@etcd-ts/server/storage";
 import { command } from "../context.ts";
 import { printAnswer, requireFormat } from "../print.ts";
-import { withSnapshot } from "../snapshot-input.ts";
+import { withDatabase } from "../snapshot-input.ts";
 
 export const hashKv = () =>
   command("hashkv", "<filename>")
     .summary("Prints the KV history hash of a given file")
     .flags(flag.uint("rev", "maximum revision to hash (default: latest revision)"))
     .description(
-      "Reads a snapshot (- for standard input) or a database of either format. The hash equals that of `etcdctl endpoint hashkv`.",
+      "Reads a snapshot (- for standard input), a database of either format, or the data directory of a stopped member.\n" +
+        "The hash equals that of `etcdctl endpoint hashkv`.",
     )
     .completes("file")
     .extra()
     .run(async (context, args) => {
       const file = onlyArgument(args, "hashkv requires exactly one argument");
       requireFormat(context);
-      const { hash, hashRevision, compactRevision } = await withSnapshot(context, file, (readable) =>
-        snapshotHashKv(readable, context.flags.number("rev")),
+      const { hash, hashRevision, compactRevision } = await withDatabase(
+        context,
+        file,
+        { takesDataDir: true, wrongHash: "warn" },
+        (readable) => snapshotHashKv(readable, context.flags.number("rev")),
       );
       const row = [String(hash), String(hashRevision), String(compactRevision)];
       printAnswer(context, {

@@ -58,14 +58,14 @@ it("inspect includes a separate WAL directory in the commands that it prints", a
     `cp -a '${walDir}/' '${walDir}.kept'`,
     `etcd --name a ${dirFlags} --force-new-cluster`,
   ]);
-  fs.truncateSync(path.join(dataDir, "member", "snap", "db.lmdb"), 4_096);
+  fs.truncateSync(path.join(dataDir, "member", "snap", "db"), 4_096);
   expect((await run(words)).out).toContain(`etcdutl verify ${dirFlags}\n`);
 }, 120_000);
 
 it("inspect exits with 20 if no directory is usable", async () => {
   const folder = await cluster();
   const dataDir = path.join(folder, "a");
-  fs.truncateSync(path.join(dataDir, "member", "snap", "db.lmdb"), 4_096);
+  fs.truncateSync(path.join(dataDir, "member", "snap", "db"), 4_096);
   const { code, out } = await run(["inspect", dataDir]);
   expect(code).toBe(20);
   expect(out).toContain(`1: ${dataDir}: it is damaged; for details, run: etcdutl verify --data-dir '${dataDir}'\n`);

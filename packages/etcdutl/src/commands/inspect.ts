@@ -1,9 +1,10 @@
-import { alignColumns, badArgs, exitSilently, flag, shellCommand } from "@etcd-ts/cli";
+import fs from "node:fs";
+import { alignColumns, badArgs, exitSilently, flag, shellCommand, terminalText } from "@etcd-ts/cli";
 import { renderTable } from "@etcd-ts/cli/table";
 import { type Copy, type Inspected, inspectDataDirs } from "@etcd-ts/server/storage";
 import { command } from "../context.ts";
 import { LOST } from "../exit.ts";
-import { hex, printJson, requireFormat } from "../print.ts";
+import { asOperand, hex, printJson, requireFormat } from "../print.ts";
 import { withProgress } from "../progress.ts";
 
 const HEADER = ["", "MEMBER", "TERM", "COMMITTED", "APPLIED", "REVISION", "STATE"];
@@ -70,7 +71,7 @@ function describe(copy: Copy, i: number): string {
     removed: "its member was removed from the cluster",
     learner: "its member is a learner and cannot start a cluster alone",
   };
-  return `${i + 1}: ${dataDir}${name === "" ? "" : ` (${name})`}${problem ? `: ${details[problem]}` : ""}\n`;
+  return `${i + 1}: ${terminalText(name === "" ? dataDir : `${dataDir} (${name})`)}${problem ? `: ${details[problem]}` : ""}\n`;
 }
 
 function nextStep({ copies, clusterId, voters, quorum }: Inspected): { text: string; commands: string[] } {
@@ -103,7 +104,10 @@ function nextStep({ copies, clusterId, voters, quorum }: Inspected): { text: str
 }
 
 /** Returns a `cp` command. Strips trailing slashes from the target, which would otherwise be inside `dir`. */
-const backupCommand = (dir: string): string => shellCommand(["cp", "-a", dir, `${dir.replace(/\/+$/, "")}.kept`]);
+const backupCommand = (dir: string): string =>
+  shellCommand(["cp", isLink(dir) ? "-aH" : "-a", asOperand(dir), `${asOperand(dir).replace(/\/+$/, "")}.kept`]);
+
+const isLink = (dir: string): boolean => fs.lstatSync(dir, { throwIfNoEntry: false })?.isSymbolicLink() ?? false;
 
 const startCommand = (copy: Copy): string =>
   shellCommand(["etcd", ...(copy.name === "" ? [] : ["--name", copy.name]), ...dirFlags(copy)]);

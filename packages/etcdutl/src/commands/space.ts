@@ -7,6 +7,7 @@ import {
   prefixCell,
   prefixFlags,
   prefixSums,
+  terminalText,
 } from "@etcd-ts/cli";
 import { command } from "../context.ts";
 import { readChanges } from "../database.ts";
@@ -81,7 +82,7 @@ export const space = () =>
       const all = prefixes[0] as (typeof prefixes)[0];
       const free = humanBytes(facts.sizeBytes - facts.inUseBytes);
       io.out.write(
-        `${source}: ${humanBytes(facts.sizeBytes)}, of which ${free} are free pages; revision ${facts.revision}\n` +
+        `${terminalText(source)}: ${humanBytes(facts.sizeBytes)}, of which ${free} are free pages; revision ${facts.revision}\n` +
           `${keys} keys with ${all.revisions} revisions, ${tombstones} of them deletions\n\n`,
       );
       const rows = prefixes.map(({ cell, keys, revisions, bytes, historyBytes }) => [

@@ -1,37 +1,65 @@
-import { exitSilently, flag, openColors } from "@etcd-ts/cli";
-import { verifyDataDir } from "@etcd-ts/server/storage";
-import { command } from "../context.ts";
+import fs from "node:fs";
+import { badArgs, ExitError, exitSilently, flag, openColors, terminalText } from "@etcd-ts/cli";
+import { DamagedFileError, type Verified, verifyDatabaseFile, verifyDataDir } from "@etcd-ts/server/storage";
+import { type CommandContext, command } from "../context.ts";
 import { LOST, REPAIRABLE } from "../exit.ts";
 import { printAnswer, requireFormat } from "../print.ts";
 import { withProgress } from "../progress.ts";
+import { sourceName, withDatabase } from "../snapshot-input.ts";
+
+async function verifySource(context: CommandContext, args: readonly string[]): Promise<Verified> {
+  const { flags, io } = context;
+  const [source, ...surplus] = flags.changed("data-dir") ? [flags.string("data-dir"), ...args] : args;
+  if (source === undefined || surplus.length > 0) throw badArgs("verify requires one snapshot or data directory");
+  const stat = source === "-" ? undefined : fs.statSync(source, { throwIfNoEntry: false });
+  if (source !== "-" && (stat ? stat.isDirectory() : flags.changed("data-dir"))) {
+    const dirs = { dataDir: source, walDir: flags.string("wal-dir") };
+    return withProgress(io, (onProgress) => verifyDataDir({ ...dirs, onProgress }));
+  }
+  try {
+    const found = await withDatabase(context, source, { wrongHash: "ignore" }, (file) =>
+      withProgress(io, (onProgress) => verifyDatabaseFile(file, { onProgress })),
+    );
+    const path = sourceName(source);
+    return {
+      ...found,
+      database: path,
+      findings: found.findings.map((finding) => ({ ...finding, path })),
+      omitted: new Map([...found.omitted.values()].map((count) => [path, count])),
+    };
+  } catch (error) {
+    throw error instanceof DamagedFileError ? new ExitError(LOST, error.message, { cause: error }) : error;
+  }
+}
 
 export const verify = () =>
-  command("verify")
-    .summary("Checks all files of a stopped member for damage")
+  command("verify", "[<filename or data dir>]")
+    .summary("Checks a snapshot, or all files of a stopped member, for damage")
     .flags(
-      flag.string("data-dir", "Path to the etcd data dir", { isPath: true, isRequired: true }),
+      flag.string("data-dir", "Path to the etcd data dir, in place of the argument", { isPath: true }),
       flag.string("wal-dir", "Path to the WAL directory (use --data-dir if none given)", { isPath: true }),
     )
     .description(
       "Reads the log, the snapshots, and the pages, rows, checksums and index of the database, and compares them. Reports\n" +
-        "each damaged record with its consequence. Changes nothing.",
+        "each damaged record with its consequence. Of a snapshot, it checks the sha256, pages and rows. Changes nothing.",
     )
+    .examples("etcdutl verify backup.db.gz", "etcdutl verify --data-dir /var/lib/etcd")
+    .completes("file")
     .extra()
-    .run(async (context) => {
+    .run(async (context, args) => {
       requireFormat(context);
-      const { flags, io } = context;
-      const found = await withProgress(io, (onProgress) =>
-        verifyDataDir({ dataDir: flags.string("data-dir"), walDir: flags.string("wal-dir"), onProgress }),
-      );
+      const { io } = context;
+      const found = await verifySource(context, args);
       const { verdict, findings, omitted, untold: _, hash, memberId, clusterId, ...rest } = found;
       const colors = await openColors("auto", io.out.isTerminal, io.env);
       const tone = verdict === "clean" ? "good" : "bad";
       const hashText = hash === undefined ? "" : hash.toString(16);
       const lines = findings.map(
-        ({ severity, path, problem, consequence }) => `${severity}: ${path}: ${problem}\n  ${consequence}`,
+        ({ severity, path, problem, consequence }) =>
+          `${terminalText(`${severity}: ${path}: ${problem}`)}\n  ${terminalText(consequence)}`,
       );
-      for (const [path, count] of omitted) lines.push(`${count} more findings in ${path}`);
-      const facts = `${rest.database} (${rest.backend}): ${rest.rows} rows, revision ${rest.revision}, index ${rest.consistentIndex}, hash ${hashText || "unreadable"}`;
+      for (const [path, count] of omitted) lines.push(`${count} more findings in ${terminalText(path)}`);
+      const facts = `${terminalText(rest.database)} (${rest.backend}): ${rest.rows} rows, revision ${rest.revision}, index ${rest.consistentIndex}, hash ${hashText || "unreadable"}`;
       printAnswer(context, {
         simple: [...lines, facts, colors[tone](verdict)].join("\n"),
         json: {

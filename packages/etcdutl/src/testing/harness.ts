@@ -42,7 +42,7 @@ export async function run(
     input: { pieces: () => Readable.from(stdin), isTerminal: false },
     out: {
       write: (text) => {
-        out += text;
+        out += typeof text === "string" ? text : Buffer.from(text).toString();
       },
       isTerminal,
     },
@@ -57,7 +57,7 @@ export async function run(
 }
 
 /** Writes a `.db` file with `count` keys, as `snapshot save` does. */
-export function writeSnapshot(file: string, count: number): void {
+export function writeSnapshot(file: string, count: number, compactRevision?: number): void {
   const fields = (main: number) => ({ createRevision: main, modRevision: main, version: 1, lease: 0n });
   const rows = Array.from({ length: count }, (_, i) => i + 2).map(
     (main): Row => [
@@ -65,7 +65,7 @@ export function writeSnapshot(file: string, count: number): void {
       encodeKeyValue({ ...fields(main), value: Buffer.alloc(100, main), key: Buffer.from(`key${main}`) }),
     ],
   );
-  writeRows(file, rows);
+  writeRows(file, rows, compactRevision);
 }
 
 type Row = readonly [key: Uint8Array, value: Uint8Array];
@@ -82,7 +82,7 @@ export function writeChanges(file: string, changes: readonly (readonly [key: str
   writeRows(file, rows);
 }
 
-function writeRows(file: string, rows: readonly Row[]): void {
+function writeRows(file: string, rows: readonly Row[], compactRevision?: number): void {
   const descriptor = fs.openSync(file, "w+");
   const writer = new BoltWriter({
     write: (bytes, position) => {
@@ -92,7 +92,9 @@ function writeRows(file: string, rows: readonly Row[]): void {
   const bucket = writer.bucket("key");
   for (const row of rows) bucket.put(...row);
   bucket.finish();
-  writer.bucket("meta").finish();
+  const meta = writer.bucket("meta");
+  if (compactRevision) meta.put(Buffer.from("finishedCompactRev"), revisionKey(compactRevision, 0));
+  meta.finish();
   const size = writer.finish();
   const image = Buffer.alloc(size);
   fs.readSync(descriptor, image, 0, size, 0);

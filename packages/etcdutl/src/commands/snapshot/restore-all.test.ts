@@ -119,7 +119,8 @@ describe.skipIf(!fs.existsSync(bundle))("restore --all stopped at any moment", (
       await until(killed, moment);
       killed.kill("SIGKILL");
       if (killed.exitCode === null && killed.signalCode === null) await once(killed, "exit");
-      if (!fs.existsSync(dataDir)) expect((await run([...restore, packed, ...words])).code).toBe(0);
+      if (!fs.existsSync(dataDir))
+        expect(await run([...restore, packed, ...words])).toMatchObject({ err: "", code: 0 });
       expect(fs.readdirSync(folder).sort()).toEqual(["new", "s.db", "s.db.gz"]);
       expect((await run(["inspect", ...["a", "b", "c"].map((name) => path.join(dataDir, name))])).out).toContain(
         "These are 3 of the 3 voting members",

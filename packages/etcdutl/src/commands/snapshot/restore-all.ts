@@ -1,12 +1,13 @@
 // `snapshot restore --all`: restores a whole cluster, or prints the command for each machine.
 import fs from "node:fs";
-import { alignColumns, badArgs, shellCommand } from "@etcd-ts/cli";
+import { alignColumns, badArgs, shellCommand, terminalText } from "@etcd-ts/cli";
 import { parseInitialCluster, restoreCluster } from "@etcd-ts/server/storage";
 import { chosenBackend } from "../../backend-flag.ts";
+import { chownCommand, chownText } from "../../chown-advice.ts";
 import type { CommandContext } from "../../context.ts";
-import { hex, isJson, printJson } from "../../print.ts";
+import { asOperand, hex, isJson, printJson } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
-import { withSnapshot } from "../../snapshot-input.ts";
+import { withDatabase } from "../../snapshot-input.ts";
 
 /** Flags that describe a single member. */
 const MEMBER_FLAGS = ["name", "initial-advertise-peer-urls"];
@@ -41,11 +42,11 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
     logger: { ...logger, info: () => {} },
     isDryRun: flags.bool("dry-run"),
   };
-  const { clusterId, revision, backend, members } = await withSnapshot(
+  const { clusterId, revision, backend, members, pendingChown } = await withDatabase(
     context,
     snapshotName,
+    { dataDir: options.dataDir, wrongHash: options.skipHashCheck ? "ignore" : "caller" },
     (snapshotPath) => runJob(context, (job) => restoreCluster({ ...job, ...options, snapshotPath, snapshotName })),
-    options,
   );
   if (isJson(context)) {
     printJson(context, {
@@ -56,15 +57,17 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
       revision,
       bumpRevision: Number(bump.amount),
       members: members.map(({ id, name, peerUrls, dataDir }) => ({ id: hex(id), name, peerURLs: peerUrls, dataDir })),
+      ...(pendingChown && { chown: chownCommand(pendingChown) }),
     });
     return;
   }
   const done = options.isDryRun ? "would restore" : "restored";
   io.out.write(`${done} ${members.length} members of the new cluster ${hex(clusterId)}:\n`);
-  const rows = members.map(({ id, dataDir, peerUrls }) => [hex(id), `${dataDir}  ${peerUrls.join(",")}`]);
+  const rows = members.map(({ id, dataDir, peerUrls }) => [hex(id), terminalText(`${dataDir}  ${peerUrls.join(",")}`)]);
   io.out.write(`${alignColumns(rows)}revision ${revision}: ${bump.reason}\n`);
   if (options.isDryRun) return;
   io.out.write("Move each directory to its machine, and start etcd on it with the name and URLs of the member.\n");
+  if (pendingChown) io.out.write(chownText(pendingChown));
 }
 
 interface Bump {
@@ -107,7 +110,7 @@ function printCommands(
   const commands = [...parseInitialCluster(initialCluster)].map(([name, peerUrls]) => ({
     name,
     command: shellCommand([
-      ...["etcdutl", "snapshot", "restore", snapshotName, "--data-dir", flags.string("data-dir")],
+      ...["etcdutl", "snapshot", "restore", asOperand(snapshotName), "--data-dir", flags.string("data-dir")],
       ...["--name", name, "--initial-advertise-peer-urls", peerUrls.join(",")],
       ...["--initial-cluster", initialCluster, "--initial-cluster-token", initialClusterToken],
       ...(bump.amount > 0n ? ["--bump-revision", String(bump.amount), "--mark-compacted"] : []),
@@ -119,5 +122,5 @@ function printCommands(
     return;
   }
   io.out.write(`# The new revision is ${bump.reason.replace("\n", "\n# ")}\n`);
-  for (const { name, command } of commands) io.out.write(`\n# on the machine of ${name}:\n${command}\n`);
+  for (const { name, command } of commands) io.out.write(`\n# on the machine of ${terminalText(name)}:\n${command}\n`);
 }

@@ -1,10 +1,11 @@
 import { badArgs, flag, onlyArgument } from "@etcd-ts/cli";
 import { restoreSnapshot } from "@etcd-ts/server/storage";
 import { backendFlag, chosenBackend } from "../../backend-flag.ts";
+import { chownFields, printChown } from "../../chown-advice.ts";
 import { command } from "../../context.ts";
 import { hex, printDoneOrPlan } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
-import { withSnapshot } from "../../snapshot-input.ts";
+import { withDatabase } from "../../snapshot-input.ts";
 import { restoreAll } from "./restore-all.ts";
 
 export const snapshotRestore = () =>
@@ -46,9 +47,9 @@ export const snapshotRestore = () =>
       }),
     )
     .description(
-      "The snapshot may be compressed with gzip, or come from standard input (-). Its sha256 must match, and the data\n" +
-        "directory must be empty or missing. Use --bump-revision with --mark-compacted so that clients never see the\n" +
-        "revision decrease.\n" +
+      "The snapshot may be packed with gzip, zip or tar, or come from standard input (-). Its sha256 must match. The data\n" +
+        "directory must be missing or empty, except for lost+found, and --wal-dir must have no log. Use --bump-revision\n" +
+        "with --mark-compacted so that clients never see the revision decrease.\n" +
         "--all restores a whole cluster. By default it generates a new cluster token, and increases the revision by one\n" +
         "billion per week of the snapshot's age, rounded up to whole weeks. Override these with\n" +
         "--initial-cluster-token and --bump-revision.\n" +
@@ -85,14 +86,14 @@ export const snapshotRestore = () =>
         backend: chosenBackend(context),
         logger,
         isDryRun,
+        chownFields,
       };
-      const restored = await withSnapshot(
+      const { pendingChown, clusterId, memberId, members, ...rest } = await withDatabase(
         context,
         snapshotName,
+        { dataDir: options.dataDir, wrongHash: options.skipHashCheck ? "ignore" : "caller" },
         (snapshotPath) => runJob(context, (job) => restoreSnapshot({ ...job, ...options, snapshotPath, snapshotName })),
-        options,
       );
-      const { clusterId, memberId, members, ...rest } = restored;
       const json = {
         ...rest,
         clusterId: hex(clusterId),
@@ -106,4 +107,5 @@ export const snapshotRestore = () =>
         ["member", `${json.memberId} of cluster ${json.clusterId}`],
         ...members.map(({ id, name, peerUrls }) => ["  with", `${hex(id)} ${name} ${peerUrls.join(",")}`] as const),
       ]);
+      printChown(context, pendingChown);
     });

@@ -1,24 +1,27 @@
 import { onlyArgument } from "@etcd-ts/cli";
-import { snapshotStatus as readStatus } from "@etcd-ts/server/storage";
-import { command } from "../../context.ts";
+import {
+  identifyDatabase,
+  OfflineError,
+  snapshotStatus as readStatus,
+  UnknownFormatError,
+} from "@etcd-ts/server/storage";
+import { type CommandContext, command } from "../../context.ts";
 import { printAnswer, requireFormat } from "../../print.ts";
 import { withProgress } from "../../progress.ts";
-import { withSnapshot } from "../../snapshot-input.ts";
+import { withDatabase } from "../../snapshot-input.ts";
 
 export const snapshotStatus = () =>
   command("status", "<filename>")
     .summary("Gets backend snapshot status of a given file")
     .description(
-      "Reads a snapshot or a database of either format, and checks its structure first. The snapshot may be compressed with\n" +
-        "gzip, or come from standard input (-); in both cases its sha256 is also checked.",
+      "Reads a snapshot or a database of either format, and checks its sha256 and its structure first. It warns about a\n" +
+        "file without a sha256, which `restore` takes only with --skip-hash-check.",
     )
     .completes("file")
     .run(async (context, args) => {
       const file = onlyArgument(args, "snapshot status requires exactly one argument");
       requireFormat(context);
-      const { hash, revision, totalKey, totalSize, totalSizeText } = await withSnapshot(context, file, (readable) =>
-        withProgress(context.io, (onProgress) => readStatus(readable, { onProgress })),
-      );
+      const { hash, revision, totalKey, totalSize, totalSizeText } = await statusOf(context, file);
       const row = [hash.toString(16), String(revision), String(totalKey), totalSizeText];
       printAnswer(context, {
         simple: row.join(", "),
@@ -33,3 +36,22 @@ export const snapshotStatus = () =>
         note: "The first number is the hash of all data in the file: it matches only copies of this file. To compare with a member, use `etcdutl hashkv`.",
       });
     });
+
+async function statusOf(context: CommandContext, source: string) {
+  const { io } = context;
+  try {
+    return await withDatabase(context, source, { wrongHash: "refuse" }, async (file) => {
+      const status = await withProgress(io, (onProgress) => readStatus(file, { onProgress }));
+      if (!identifyDatabase(file).hasHash) {
+        io.err.write(
+          "Warning: the file has no sha256. It is a copied database or was cut off; `snapshot restore` needs --skip-hash-check.\n",
+        );
+      }
+      return status;
+    });
+  } catch (error) {
+    // Scripts get etcd's text.
+    if (error instanceof UnknownFormatError && !io.err.isTerminal) throw new OfflineError("invalid database");
+    throw error;
+  }
+}

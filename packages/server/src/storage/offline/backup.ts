@@ -11,6 +11,7 @@ import type { Logger } from "../../lib/log.ts";
 import { InternalRaftRequest, Request } from "../../pb/etcdserverpb.ts";
 import { Entry, EntryType } from "../../pb/raftpb.ts";
 import { type DataDirPaths, dataDirPaths } from "../data-dir.ts";
+import { LOST_AND_FOUND } from "../file-system.ts";
 import { lockForReading } from "../lock.ts";
 import { writeMigrationNote } from "../migration-note.ts";
 import { decodeV2Store, encodeV2Store, type Member } from "../schema/index.ts";
@@ -19,10 +20,11 @@ import { createWal, readWal, validSnapshots, type WalContent, type WalStart } fr
 import { ListCursor, type Row } from "../rows.ts";
 import { convert, warnSkippedBuckets } from "./convert.ts";
 import { OfflineFatal } from "./errors.ts";
-import { FreshMember } from "./fresh-member.ts";
+import { FreshMember, UNFINISHED } from "./fresh-member.ts";
 import { type Job, type JobOptions, jobOf } from "./job.ts";
 import { type BackendKind, backendKind, databaseFile, type MemberDirs, refuseIfUnusedIsNewer } from "./member-dir.ts";
 import { appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
+import type { PendingChown } from "./ownership.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { damageAsError, openStore, type Store } from "./store.ts";
 
@@ -33,6 +35,7 @@ export interface BackupOptions extends JobOptions, MemberDirs {
   readonly withV3: boolean;
   readonly backend: BackendKind;
   readonly logger: Logger;
+  readonly onPendingChown?: ((pending: PendingChown) => void) | undefined;
 }
 
 interface Backup {
@@ -71,11 +74,17 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
   const { files } = job;
   const source = dataDirPaths(options.dataDir, options.walDir);
   const target = dataDirPaths(options.backupDir, options.backupWalDir);
-  const fresh = new FreshMember({ dataDir: options.backupDir, walDir: options.backupWalDir }, files);
+  const fresh = new FreshMember(
+    { dataDir: options.backupDir, walDir: options.backupWalDir, ownedLike: source.memberDir },
+    files,
+  );
   const backup: Backup = { options, source, fresh, job, member: placeholderMember() };
-  await step("failed creating backup snapshot dir", async () => requireNoMember(target));
+  await step("failed creating backup snapshot dir", async () => {
+    requireNoMember(target);
+    fresh.requireWritable();
+  });
   await step("failed creating backup snapshot dir", () => fresh.removeLeftovers());
-  if (fs.existsSync(target.walDir)) {
+  if (fresh.isWalDirTaken()) {
     throw new OfflineFatal("wal.Create failed", new Error(`mkdir ${target.walDir}: file exists`));
   }
   if (!fs.existsSync(source.snapDir)) {
@@ -89,7 +98,7 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
     await step("failed creating backup snapshot dir", async () => {
       requireBackupSpace(options, source);
       await fresh.begin();
-      await files.makeDirectory(fresh.snapDir, 0o700);
+      await fresh.makeDirectory(fresh.snapDir);
     });
     // A killed member may have left a snapshot file that its WAL does not record.
     const recorded = await step("unable to read WAL", () => validSnapshots(source.walDir, { fileSystem: files }));
@@ -103,25 +112,22 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
         await writeMigrationNote({ snapDir: fresh.snapDir, walDir: options.backupWalDir }, options.logger);
       }
       job.signal?.throwIfAborted();
-      removeEmptyMember(target);
       await files.syncDirectory(fresh.snapDir);
       await fresh.finish();
     });
   });
+  const pending = fresh.pendingChown();
+  if (pending) options.onPendingChown?.(pending);
 }
 
-/** Accepts an existing directory if it is empty. */
+/** Accepts an existing directory without a database. The caller checks the log directory. */
 function requireNoMember({ memberDir, snapDir }: DataDirPaths): void {
+  const accepted = ["snap", "wal", UNFINISHED, LOST_AND_FOUND];
   for (const dir of [snapDir, memberDir]) {
     if (!fs.existsSync(dir)) continue;
-    const names = fs.readdirSync(dir).filter((name) => dir !== memberDir || name !== "snap");
+    const names = fs.readdirSync(dir).filter((name) => dir !== memberDir || !accepted.includes(name));
     if (names.length > 0) throw new Error(`expected ${JSON.stringify(dir)} to be empty`);
   }
-}
-
-/** Removes the empty directories that {@link requireNoMember} accepted. */
-function removeEmptyMember({ memberDir, snapDir }: DataDirPaths): void {
-  for (const dir of [snapDir, memberDir]) if (fs.existsSync(dir)) fs.rmdirSync(dir);
 }
 
 function requireBackupSpace(options: BackupOptions, source: DataDirPaths): void {
@@ -140,7 +146,9 @@ function requireBackupSpace(options: BackupOptions, source: DataDirPaths): void 
 async function copySnapFile(backup: Backup, recorded: readonly WalStart[]): Promise<WalStart> {
   const { options, source, fresh, job, member } = backup;
   const quiet = quietOptions(options.logger, job);
-  const snapshot = await new SnapStore({ ...quiet, dir: source.snapDir }).loadNewestAvailable(recorded);
+  const snapshot = await new SnapStore({ ...quiet, dir: source.snapDir, isReadOnly: true }).loadNewestAvailable(
+    recorded,
+  );
   if (!snapshot) return { index: 0, term: 0 };
   const { index, term } = snapshot.metadata;
   const data = encodeV2Store({

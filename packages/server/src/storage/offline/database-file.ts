@@ -5,20 +5,20 @@ import { inspectFile } from "../bolt/check.ts";
 import { type DatabaseSummary, summarize } from "../bolt/hash.ts";
 import { type BoltFile, openBolt } from "../bolt/reader.ts";
 import { OfflineError, withPathInError } from "./errors.ts";
+import { identifyDatabase } from "./identify.ts";
 import { type Job, type JobOptions, jobOf } from "./job.ts";
-import { isDamage, kindOfFile, openStore } from "./store.ts";
-import { startSha256 } from "./tasks.ts";
+import { isDamage, openStore } from "./store.ts";
+import { sha256OfFile, startSha256 } from "./tasks.ts";
 
 const HASH_BYTES = 32;
 
 /** Returns the data of `snapshot status`, after bbolt's integrity check. Also accepts an LMDB file. */
 export function snapshotStatus(file: string, options: JobOptions = {}) {
-  const size = sizeOfFile(file);
+  const { kind } = identifyDatabase(file, { call: "stat" });
+  const { size } = fs.statSync(file);
   const { progress } = jobOf(options);
   const onProgress = (doneBytes: number) => progress("reading", doneBytes, size);
-  // bbolt tries to initialize an empty file, which fails because it is open for reading only.
-  if (size === 0) throw new OfflineError(`write ${file}: bad file descriptor`);
-  if (kindOfFile(file) === "lmdb") return lmdbStatus(file, onProgress);
+  if (kind === "lmdb") return lmdbStatus(file, onProgress);
   using bolt = withPathInError({ path: file }, () => openBolt(file));
   return statusOf(inspectFile(file, onProgress) ?? inspectSlowly(bolt), bolt.sizeBytes);
 }
@@ -35,7 +35,10 @@ function inspectSlowly(bolt: BoltFile): DatabaseSummary {
       `snapshot file integrity check failed. ${problems.length} errors found.\n${problems.join("\n")}`,
     );
   }
-  return summarize(bolt);
+  const summary = summarize(bolt);
+  // A restore refuses nested buckets, which etcd never writes.
+  for (const bucket of bolt.buckets) for (const rows = bolt.cursor(bucket); rows.next(); );
+  return summary;
 }
 
 function lmdbStatus(file: string, onProgress: (doneBytes: number) => void) {
@@ -46,13 +49,6 @@ function lmdbStatus(file: string, onProgress: (doneBytes: number) => void) {
     if (!isDamage(error)) throw error;
     throw new OfflineError(`${file} is damaged: ${error.message}`, { cause: error });
   }
-}
-
-/** Throws with etcd's text if the file does not exist or is a directory. */
-export function sizeOfFile(file: string): number {
-  const stat = withPathInError({ call: "stat", path: file }, () => fs.statSync(file));
-  if (stat.isDirectory()) throw new OfflineError(`open ${file}: is a directory`);
-  return stat.size;
 }
 
 /** Formats bytes as Go prints a byte slice. */
@@ -95,4 +91,17 @@ export function startHashCheck(
     throw new OfflineError(`expected sha256 ${decimalBytes(stored)}, got ${decimalBytes(computed)}`);
   };
   return { bytes, verified, stop };
+}
+
+/** Returns whether the sha256 at the end of a snapshot is that of the bytes before it. */
+export function hasRightHash(file: string): boolean {
+  const stored = Buffer.alloc(HASH_BYTES);
+  const descriptor = fs.openSync(file, "r");
+  try {
+    const bytes = fs.fstatSync(descriptor).size - HASH_BYTES;
+    fs.readSync(descriptor, stored, 0, HASH_BYTES, bytes);
+    return stored.equals(sha256OfFile(file, bytes));
+  } finally {
+    fs.closeSync(descriptor);
+  }
 }

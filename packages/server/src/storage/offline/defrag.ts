@@ -12,6 +12,7 @@ import { BoltPages } from "../bolt/pages.ts";
 import { bucketRoots, LeafWalk } from "../bolt/walk.ts";
 import { dataDirPaths } from "../data-dir.ts";
 import { logDefragmentation } from "../defrag-log.ts";
+import { isLink, realPath } from "../file-system.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
 import { lockDataDir, lockForReading } from "../lock.ts";
 import { convert, DEFRAG_FILL, rewriteLmdb } from "./convert.ts";
@@ -42,7 +43,9 @@ export async function defragDataDir(options: DefragOptions): Promise<DefragResul
   const job = jobOf(options);
   const paths = dataDirPaths(options.dataDir);
   const backend = backendKind(paths);
-  const file = databaseFile(paths, backend);
+  const named = databaseFile(paths, backend);
+  // A link stays, and the database remains on the disk that it points to.
+  const file = isLink(named) ? realPath(named) : named;
   await using _lock = await (options.isDryRun ? lockForReading : lockDataDir)(paths);
   refuseIfUnusedIsNewer(paths, backend);
   const before = sizesOf(file, backend);
@@ -61,7 +64,7 @@ export async function defragDataDir(options: DefragOptions): Promise<DefragResul
   return { ...result, afterBytes };
 }
 
-function sizesOf(file: string, backend: BackendKind): FileSizes {
+export function sizesOf(file: string, backend: BackendKind): FileSizes {
   try {
     if (backend === "bbolt") return boltSizes(file);
     using lmdb = new LmdbFile(file);

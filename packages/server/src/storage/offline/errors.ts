@@ -11,6 +11,16 @@ export class NoDatabaseError extends OfflineError {
   override readonly name = "NoDatabaseError";
 }
 
+/** A file that was given as a snapshot is damaged, incomplete, or something else. */
+export class DamagedFileError extends OfflineError {
+  override readonly name: string = "DamagedFileError";
+}
+
+/** The content of a file is nothing that can be named. */
+export class UnknownFormatError extends DamagedFileError {
+  override readonly name = "UnknownFormatError";
+}
+
 /** Ends a command with a log line at level fatal. */
 export class OfflineFatal extends Error {
   override readonly name = "OfflineFatal";

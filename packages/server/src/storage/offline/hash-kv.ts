@@ -5,9 +5,9 @@ import type { RowStore } from "../rows.ts";
 import { keyOfKeyValue } from "../schema/key-value.ts";
 import { isTombstoneKey, mainOfRevisionKey } from "../schema/revision.ts";
 import { metaKeys } from "../schema/meta.ts";
-import { sizeOfFile } from "./database-file.ts";
 import { OfflineError } from "./errors.ts";
-import { kindOfFile, openStore } from "./store.ts";
+import { identifyDatabase } from "./identify.ts";
+import { openStore } from "./store.ts";
 
 export interface KeyValueHash {
   readonly hash: number;
@@ -18,9 +18,7 @@ export interface KeyValueHash {
 
 /** `revision` 0: the newest. */
 export function snapshotHashKv(file: string, revision: number): KeyValueHash {
-  // Reports a missing file or a directory with etcd's text.
-  sizeOfFile(file);
-  using store = openStore(file, kindOfFile(file));
+  using store = openStore(file, identifyDatabase(file, { call: "stat", acceptsDamagedHash: true }).kind);
   const finished = store.get("meta", metaKeys.finishedCompactRevision);
   const scheduled = store.get("meta", metaKeys.scheduledCompactRevision);
   const compactRevision = Math.max(

@@ -2,20 +2,32 @@
 export type { Logger } from "../../lib/log.ts";
 export { ETCD_VERSION } from "../../lib/version.ts";
 export { backupDataDir } from "./backup.ts";
-export { snapshotStatus } from "./database-file.ts";
-export { defragDataDir } from "./defrag.ts";
-export { NoDatabaseError, OfflineError, OfflineFatal, offlineErrorText, withPathInError } from "./errors.ts";
+export { warnIfBehindLog } from "./behind-log.ts";
+export { hasRightHash, snapshotStatus } from "./database-file.ts";
+export { defragDataDir, sizesOf as databaseSizes } from "./defrag.ts";
+export {
+  DamagedFileError,
+  NoDatabaseError,
+  OfflineError,
+  OfflineFatal,
+  offlineErrorText,
+  UnknownFormatError,
+  withPathInError,
+} from "./errors.ts";
 export { snapshotHashKv } from "./hash-kv.ts";
+export { DATABASE_HEAD_BYTES, databaseHead, type Identified, identifyDatabase, notADatabase } from "./identify.ts";
 export { importBolt, importBoltInWorker } from "./import.ts";
 export { parseInitialCluster } from "./initial-cluster.ts";
 export { type Copy, type Inspected, inspectDataDirs } from "./inspect.ts";
 export type { JobOptions, Progress } from "./job.ts";
-export { type BackendKind, indexOfDatabase } from "./member-dir.ts";
+export { type BackendKind, indexOfDatabase, lockMemberDatabase } from "./member-dir.ts";
 export { migrateEngine, migrateVersion, parseTargetVersion } from "./migrate.ts";
+export type { PendingChown } from "./ownership.ts";
 export { type RestoreOptions, restoreSnapshot } from "./restore.ts";
 export { restoreCluster } from "./restore-cluster.ts";
 export { saveSnapshot } from "./save.ts";
-export { nearestExisting } from "./space.ts";
-export { openStore, type Store } from "./store.ts";
+export { nearestExisting, requireSpace } from "./space.ts";
+export { prepareMemberFiles, retireBoltFile } from "./start-checks.ts";
+export { currentRevision, damageAsError, openStore, type Store } from "./store.ts";
 export { findV2Content } from "./v2-content.ts";
-export { verifyDataDir } from "./verify/index.ts";
+export { type Verified, verifyDatabaseFile, verifyDataDir } from "./verify/index.ts";

@@ -1,11 +1,12 @@
 /** Determines which database of a data directory is in use. */
 import fs from "node:fs";
 import path from "node:path";
-import type { DataDirPaths } from "../data-dir.ts";
-import { type FileSystem, hasCode } from "../file-system.ts";
+import { type DataDirPaths, dataDirPaths } from "../data-dir.ts";
+import { type FileSystem, hasCode, realPath } from "../file-system.ts";
+import { lockForReading } from "../lock.ts";
 import { metaKeys } from "../schema/meta.ts";
 import { NoDatabaseError, OfflineError, offlineErrorText } from "./errors.ts";
-import { openStore } from "./store.ts";
+import { kindOfFile, openStore } from "./store.ts";
 
 export type BackendKind = "lmdb" | "bbolt";
 
@@ -27,8 +28,8 @@ function exists(file: string): boolean {
 }
 
 /**
- * Returns the database in use: the LMDB file, if it exists. A `db` beside it is the file it was converted from; for
- * an exception see {@link newerUnusedDatabase}.
+ * Returns the database in use: the LMDB file, if it exists. A `db` beside it is a link to it, or the file it was
+ * converted from; for an exception see {@link newerUnusedDatabase}.
  */
 export function backendKind(paths: DataDirPaths): BackendKind {
   if (exists(paths.backendFile)) return "lmdb";
@@ -41,10 +42,10 @@ export const databaseFile = (paths: DataDirPaths, kind: BackendKind): string =>
 
 export const otherKind = (kind: BackendKind): BackendKind => (kind === "lmdb" ? "bbolt" : "lmdb");
 
-/** Returns the log index applied to the database; undefined if it cannot be read. */
-export function indexOfDatabase(file: string, kind: BackendKind): number | undefined {
+/** Returns the log index applied to the database; undefined if it cannot be read. Without `kind`, detects it. */
+export function indexOfDatabase(file: string, kind?: BackendKind): number | undefined {
   try {
-    using store = openStore(file, kind);
+    using store = openStore(file, kind ?? kindOfFile(file));
     const stored = store.get("meta", metaKeys.consistentIndex);
     return stored?.length === 8 ? Number(stored.readBigUInt64BE(0)) : undefined;
   } catch {
@@ -82,6 +83,42 @@ export function refuseIfUnusedIsNewer(paths: DataDirPaths, active: BackendKind):
     `${newer.path} is at index ${newer.index}, ahead of ${databaseFile(paths, active)} at ${newer.activeIndex}: ` +
       "move the one that you do not need out of this directory",
   );
+}
+
+/** Locks a stopped member for reading, and returns the path of its current database. */
+export async function lockMemberDatabase(dataDir: string): Promise<{ readonly file: string } & AsyncDisposable> {
+  const paths = dataDirPaths(dataDir);
+  const kind = backendKind(paths);
+  refuseIfUnusedIsNewer(paths, kind);
+  const lock = await lockForReading(paths);
+  return { file: databaseFile(paths, kind), [Symbol.asyncDispose]: () => lock.release() };
+}
+
+/**
+ * Throws if `file` is one of a member's two databases, by name or through a link, and the other one is newer.
+ */
+export function refuseIfSuperseded(file: string): void {
+  const real = realPath(file);
+  const [name, folder] = [path.basename(real), path.dirname(real)];
+  if (name !== "db" && name !== "db.lmdb") return;
+  const other = path.join(folder, name === "db" ? "db.lmdb" : "db");
+  if (!fs.existsSync(other)) return;
+  if (!fs.existsSync(real)) {
+    throw new OfflineError(`open ${file}: no such file or directory; the database of this member is ${other}`);
+  }
+  const [index, otherIndex] = [real, other].map((each) => indexOfDatabase(each));
+  if (index === undefined) return;
+  if (otherIndex === undefined) {
+    if (name === "db.lmdb") return;
+    throw new OfflineError(
+      `${other} has replaced ${file} and may be newer, but cannot be read: to use the older data, copy ${file} elsewhere`,
+    );
+  }
+  if (otherIndex > index) {
+    throw new OfflineError(
+      `${file} is at index ${index}, but ${other} is newer, at index ${otherIndex}: use that file`,
+    );
+  }
 }
 
 /** Removes the temporary files that an interrupted run left beside a database. */

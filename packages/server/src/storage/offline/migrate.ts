@@ -25,6 +25,7 @@ import { inspectFile } from "../bolt/check.ts";
 import { summarize } from "../bolt/hash.ts";
 import { patchMeta } from "../bolt/patch.ts";
 import { type DataDirPaths, dataDirPaths } from "../data-dir.ts";
+import { realPath } from "../file-system.ts";
 import { lockDataDir, lockForReading } from "../lock.ts";
 import { removeMigrationNote, writeMigrationNote } from "../migration-note.ts";
 import { readWal, validSnapshots, type WalContent } from "../wal/index.ts";
@@ -41,6 +42,7 @@ import {
   refuseIfUnusedIsNewer,
   removeWorkFiles,
 } from "./member-dir.ts";
+import { giveTo, serviceOwner } from "./ownership.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { allBuckets, damageAsError, openStore, type Store, unknownBuckets } from "./store.ts";
 
@@ -182,6 +184,7 @@ export async function migrateVersion(options: MigrateVersionOptions) {
 async function setStorageVersion(file: string, kind: BackendKind, value: Uint8Array | null, job: Job): Promise<void> {
   if (kind === "lmdb") {
     prepareEnvironmentFiles(file);
+    giveTo(serviceOwner(file), `${file}-lock`);
     const environment = new Environment({ path: file });
     try {
       const meta = environment.stores[TABLES.indexOf("meta")] as Table;
@@ -197,12 +200,13 @@ async function setStorageVersion(file: string, kind: BackendKind, value: Uint8Ar
   const set = [[metaKeys.storageVersion, value]] as const;
   if (await patchMeta(file, set, job.files)) return;
   using store = openStore(file, kind);
-  const temporary = `${file}.tmp.migrate`;
+  const real = realPath(file);
+  const temporary = `${real}.tmp.migrate`;
   const changes = { set: new Map([["meta", set]]) };
   await convert(store, { to: kind, path: temporary, job, what: "migrating", changes });
   keepModeAndOwner(file, temporary);
-  await job.files.rename(temporary, file);
-  await job.files.syncDirectory(path.dirname(file));
+  await job.files.rename(temporary, real);
+  await job.files.syncDirectory(path.dirname(real));
 }
 
 // ---------------------------------------------------------------------------------------------------- engine change
@@ -322,7 +326,7 @@ async function removeLeftover(
 ): Promise<number> {
   const hash = hashOf(present, to);
   logger.info("already in the requested format", { path: present, hash });
-  if (!fs.existsSync(leftover)) return hash;
+  if (!fs.existsSync(leftover) || realPath(leftover) === realPath(present)) return hash;
   let other: number | undefined;
   try {
     other = hashOf(leftover, otherKind(to));

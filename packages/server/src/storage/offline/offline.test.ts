@@ -166,17 +166,17 @@ describe("restoreSnapshot()", () => {
     }
   });
 
-  it("never removes an existing log directory", async () => {
+  it("never removes an existing log", async () => {
     const folder = temporaryFolder();
     await writeSnapshotFile(path.join(folder, "s.db"));
     const walDir = path.join(folder, "wal");
     fs.mkdirSync(walDir);
-    fs.writeFileSync(path.join(walDir, "precious"), "x");
+    fs.writeFileSync(path.join(walDir, "0000000000000000-0000000000000000.wal"), "x");
     const options = restoreOptions(folder, { walDir });
     await expect(restoreSnapshot(options)).rejects.toThrow(`wal-dir "${walDir}" exists`);
     fs.mkdirSync(path.join(options.dataDir, "member.tmp"), { recursive: true });
     await expect(restoreSnapshot(options)).rejects.toThrow(`wal-dir "${walDir}" exists`);
-    expect(fs.readFileSync(path.join(walDir, "precious"), "utf8")).toBe("x");
+    expect(fs.readFileSync(path.join(walDir, "0000000000000000-0000000000000000.wal"), "utf8")).toBe("x");
   });
 
   it("--bump-revision increases the revision and schedules a compaction of everything before", async () => {
@@ -205,7 +205,7 @@ describe("restoreSnapshot()", () => {
     fs.truncateSync(options.snapshotPath, 8_192);
     await expect(restoreSnapshot({ ...options, skipHashCheck: true })).rejects.toThrow(/truncated|invalid/);
     fs.truncateSync(options.snapshotPath, 10);
-    await expect(restoreSnapshot(options)).rejects.toThrow(`seek ${options.snapshotPath}: invalid argument`);
+    await expect(restoreSnapshot(options)).rejects.toThrow(`${options.snapshotPath} is not a snapshot`);
     fs.rmSync(options.snapshotPath);
     await expect(restoreSnapshot(options)).rejects.toThrow(`open ${options.snapshotPath}: no such file or directory`);
     expect(fs.existsSync(options.dataDir)).toBe(false);

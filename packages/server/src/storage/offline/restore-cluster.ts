@@ -1,14 +1,15 @@
 /**
- * `snapshot restore --all`: creates the data directories of all members of a cluster in a new folder. The folder gets
- * its final name once all of them are complete, so that directories of different runs are never mixed.
+ * `snapshot restore --all`: creates the data directories of all members of a cluster in one folder. A new folder gets
+ * its final name once all of them are complete. An existing one may be a mount point, so they are moved into it then.
+ * Either way, directories of different runs are never mixed.
  */
 import fs from "node:fs";
 import path from "node:path";
-import { isLockFile } from "../lock.ts";
 import { OfflineError } from "./errors.ts";
-import { FreshMember } from "./fresh-member.ts";
+import { FreshMember, UNFINISHED } from "./fresh-member.ts";
 import { parseInitialCluster } from "./initial-cluster.ts";
 import { jobOf } from "./job.ts";
+import type { PendingChown } from "./ownership.ts";
 import { requireEmpty, type RestoreOptions, restoreSnapshot } from "./restore.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { kindOfFile } from "./store.ts";
@@ -25,8 +26,7 @@ export async function restoreCluster(options: ClusterRestoreOptions) {
       throw new OfflineError(`member name ${JSON.stringify(name)} cannot be the name of a directory`);
     }
   }
-  requireEmpty(dataDir);
-  requireReplaceable(dataDir);
+  requireEmpty({ dataDir, walDir: "" });
   const optionsOf = ([name, peerUrls]: (typeof cluster)[0], parent: string): RestoreOptions => ({
     ...options,
     name,
@@ -43,35 +43,22 @@ export async function restoreCluster(options: ClusterRestoreOptions) {
   const result = { clusterId, revision, backend, members: withDirs };
   const perMember = bytesToWrite({ path: snapshotPath, from: kindOfFile(snapshotPath), to: backend });
   requireSpace(dataDir, cluster.length * perMember, options);
-  if (isDryRun) return result;
+  if (isDryRun) return { ...result, pendingChown: undefined };
 
   const { files, signal } = jobOf(options);
-  const names = { final: path.basename(dataDir), unfinished: `${path.basename(dataDir)}.restoring` };
-  const parent = path.dirname(dataDir);
-  const unfinished = path.join(parent, names.unfinished);
-  requireOwnLeftovers(unfinished, new Set(cluster.map(([name]) => name)));
+  const content = cluster.map(([name]) => name);
+  const name = path.basename(dataDir);
+  const [parent, names] = fs.existsSync(dataDir)
+    ? [dataDir, { final: "", unfinished: UNFINISHED, content, moved: content }]
+    : [path.dirname(dataDir), { final: name, unfinished: `${name}.restoring`, content }];
   const fresh = new FreshMember({ dataDir: parent, walDir: "" }, files, names);
   await fresh.removeLeftovers();
+  let pending: PendingChown | undefined;
   await fresh.withCleanup(async () => {
     await fresh.begin();
-    for (const member of cluster) await restoreSnapshot(optionsOf(member, unfinished));
+    for (const member of cluster) pending = (await restoreSnapshot(optionsOf(member, fresh.unfinished))).pendingChown;
     signal?.throwIfAborted();
     await fresh.finish();
   });
-  return result;
-}
-
-/** Throws if the empty directory is a mount point, which the finished folder cannot replace by a rename. */
-function requireReplaceable(dataDir: string): void {
-  const present = fs.statSync(dataDir, { throwIfNoEntry: false });
-  if (!present || present.dev === fs.statSync(path.dirname(dataDir)).dev) return;
-  throw new OfflineError(`data-dir "${dataDir}" is a mount point: use a new directory inside it`);
-}
-
-/** Throws if an interrupted run's folder, which is about to be removed, has entries that a restore did not create. */
-function requireOwnLeftovers(unfinished: string, names: ReadonlySet<string>): void {
-  if (!fs.existsSync(unfinished)) return;
-  const foreign = fs.readdirSync(unfinished).find((name) => !isLockFile(name) && !names.has(name));
-  if (foreign !== undefined)
-    throw new OfflineError(`${unfinished} contains files that this restore did not create: move or remove it`);
+  return { ...result, pendingChown: pending && { ...pending, dirs: [options.dataDir] } };
 }

@@ -5,10 +5,9 @@
  */
 import fs from "node:fs";
 import { hexId } from "../../lib/bytes.ts";
-import type { Logger } from "../../lib/log.ts";
+import type { LogFields, Logger } from "../../lib/log.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
 import { ConfChange, ConfChangeType, Entry, EntryType } from "../../pb/raftpb.ts";
-import { latestRevision } from "../bolt/hash.ts";
 import type { Row } from "../rows.ts";
 import { dataDirPaths } from "../data-dir.ts";
 import { writeMigrationNote } from "../migration-note.ts";
@@ -20,12 +19,14 @@ import { metaKeys } from "../schema/meta.ts";
 import { type SnapshotFile, startHashCheck } from "./database-file.ts";
 import { OfflineError } from "./errors.ts";
 import { FreshMember } from "./fresh-member.ts";
+import { identifyDatabase } from "./identify.ts";
 import { type ClusterOptions, type InitialCluster, resolveInitialCluster } from "./initial-cluster.ts";
 import { type Job, type JobOptions, jobOf } from "./job.ts";
 import { type BackendKind, databaseFile, type MemberDirs } from "./member-dir.ts";
 import { appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
+import type { PendingChown } from "./ownership.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
-import { type Changes, kindOfFile, openStore } from "./store.ts";
+import { type Changes, currentRevision, kindOfFile, openStore, type Store } from "./store.ts";
 
 export interface RestoreOptions extends JobOptions, MemberDirs, ClusterOptions {
   readonly snapshotPath: string;
@@ -41,6 +42,8 @@ export interface RestoreOptions extends JobOptions, MemberDirs, ClusterOptions {
   readonly logger: Logger;
   /** Only checks whether the restore is possible, and returns the expected result. */
   readonly isDryRun?: boolean | undefined;
+  /** Returns the fields that tell of a pending change of owner in the last log line. */
+  readonly chownFields?: ((pending: PendingChown) => LogFields) | undefined;
 }
 
 /** Result of a restore; with `isDryRun`, the expected one. */
@@ -55,6 +58,7 @@ export interface Restored {
   readonly revision: number;
   /** Size of the new database; with `isDryRun`, of the snapshot. */
   readonly sizeBytes: number;
+  readonly pendingChown?: PendingChown;
 }
 
 interface Restore {
@@ -72,16 +76,18 @@ interface Database {
 }
 
 const TERM = 1;
+/** Leaves half of the safe integers for later writes. */
+const BUMPED_REVISION_MAX = 2n ** 52n;
 
 export async function restoreSnapshot(options: RestoreOptions): Promise<Restored> {
   const { dataDir, logger, isDryRun = false } = options;
   const job = jobOf(options);
   const cluster = await resolveInitialCluster(options);
-  requireEmpty(dataDir);
+  requireEmpty(options);
   const fresh = new FreshMember(options, job.files);
+  if (fresh.isWalDirTaken()) throw new OfflineError(`wal-dir "${options.walDir || fresh.walDir}" exists`);
+  fresh.requireWritable();
   if (!isDryRun) await fresh.removeLeftovers();
-  if (options.walDir !== "" && fs.existsSync(options.walDir))
-    throw new OfflineError(`wal-dir "${options.walDir}" exists`);
   const paths = dataDirPaths(dataDir, options.walDir);
   const fields = {
     path: options.snapshotName ?? options.snapshotPath,
@@ -91,6 +97,7 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
     "initial-memory-map-size": options.initialMemoryMapSize,
   };
   if (!isDryRun) logger.info("restoring snapshot", fields);
+  const { kind } = identifyDatabase(options.snapshotPath, { acceptsDamagedHash: options.skipHashCheck });
   const snapshot = startHashCheck(options.snapshotPath, { isRequired: !options.skipHashCheck, job });
   try {
     const result = ({ latest, sizeBytes }: Database): Restored => ({
@@ -104,27 +111,36 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
       revision: latest + Number(options.bumpRevision),
       sizeBytes,
     });
-    const kind = kindOfFile(options.snapshotPath);
     requireSpace(dataDir, bytesToWrite({ path: options.snapshotPath, from: kind, to: options.backend }), options);
     if (isDryRun) {
       await snapshot.verified();
       using store = openStore(options.snapshotPath, kind);
-      return result({ latest: latestRevision(store) ?? 0, sizeBytes: snapshot.bytes });
+      return result({ latest: revisionToBump(store, options), sizeBytes: snapshot.bytes });
     }
     const database = await fresh.withCleanup(() => build({ options, cluster, fresh, job, snapshot }));
-    logger.info("restored snapshot", fields);
-    return result(database);
+    const pendingChown = fresh.pendingChown();
+    logger.info("restored snapshot", { ...fields, ...(pendingChown && options.chownFields?.(pendingChown)) });
+    return { ...result(database), ...(pendingChown && { pendingChown }) };
   } finally {
     await snapshot.stop();
   }
 }
 
-/** Throws unless the directory is missing or empty. */
-export function requireEmpty(dataDir: string): void {
+/** Returns the revision of the snapshot. Throws if the bump takes it beyond what the server can count. */
+function revisionToBump(store: Store, { bumpRevision }: RestoreOptions): number {
+  const revision = currentRevision(store);
+  if (BigInt(revision) + bumpRevision <= BUMPED_REVISION_MAX) return revision;
+  throw new OfflineError(
+    `--bump-revision ${bumpRevision} is too large: the revision may be at most ${BUMPED_REVISION_MAX}`,
+  );
+}
+
+/** Throws unless the directory is missing, or has nothing but what {@link FreshMember.foreignFiles} accepts. */
+export function requireEmpty({ dataDir, walDir }: MemberDirs): void {
   const message = `data-dir "${dataDir}" not empty or could not be read`;
   let names: string[];
   try {
-    names = FreshMember.foreignFiles(dataDir);
+    names = FreshMember.foreignFiles({ dataDir, walDir });
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     // If a parent of the path is a file, creating the directory fails later. An existing path that is not a directory
@@ -138,7 +154,7 @@ export function requireEmpty(dataDir: string): void {
 async function build(restore: Restore): Promise<Database> {
   const { options, fresh, job } = restore;
   await fresh.begin();
-  await job.files.makeDirectory(fresh.snapDir, 0o700);
+  await fresh.makeDirectory(fresh.snapDir);
   const database = await writeDatabase(restore);
   logChanges(restore, database.latest);
   await fresh.prepareWal();
@@ -159,7 +175,7 @@ async function writeDatabase(restore: Restore): Promise<Database> {
   if (!job.hasThreads) await snapshot.verified();
   try {
     using store = openStore(options.snapshotPath, kindOfFile(options.snapshotPath));
-    const latest = latestRevision(store) ?? 0;
+    const latest = revisionToBump(store, options);
     warnSkippedBuckets(store, options.backend, options.logger);
     const { sizeBytes } = await convert(store, {
       to: options.backend,

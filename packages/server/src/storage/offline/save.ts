@@ -4,9 +4,10 @@ import path from "node:path";
 import type { Logger } from "../../lib/log.ts";
 import { latestRevision } from "../bolt/hash.ts";
 import { dataDirPaths } from "../data-dir.ts";
-import { writeFully } from "../file-system.ts";
+import { pathWithin, writeFully } from "../file-system.ts";
 import { lockForReading } from "../lock.ts";
 import { writeAndSync } from "../page-output.ts";
+import { warnIfBehindLog } from "./behind-log.ts";
 import { convert } from "./convert.ts";
 import { OfflineError } from "./errors.ts";
 import { type Job, type JobOptions, jobOf } from "./job.ts";
@@ -32,13 +33,14 @@ export async function saveSnapshot(options: SaveOptions) {
   if (fs.existsSync(snapshotPath) && !fs.statSync(snapshotPath).isFile()) {
     throw new OfflineError(`${snapshotPath} is not a regular file`);
   }
-  if (isWithin(paths.memberDir, snapshotPath)) {
+  if (pathWithin(paths.memberDir, snapshotPath) !== undefined) {
     throw new OfflineError(`${snapshotPath} is inside the member's own directory`);
   }
   const folder = path.dirname(path.resolve(snapshotPath));
   if (!fs.existsSync(folder)) throw new OfflineError(`open ${temporary}: no such file or directory`);
   await using _lock = await lockForReading(paths);
   refuseIfUnusedIsNewer(paths, kind);
+  await warnIfBehindLog(source, logger);
   using store = openStore(source, kind);
   try {
     requireSpace(folder, bytesToWrite({ path: source, from: kind, to: "bbolt" }), options);
@@ -56,18 +58,6 @@ export async function saveSnapshot(options: SaveOptions) {
     await job.files.removeTree(temporary);
     throw damageAsError(source, error);
   }
-}
-
-/** Returns whether `file`, which need not exist, is inside `dir`. A missing parent directory counts as outside. */
-function isWithin(dir: string, file: string): boolean {
-  let folder: string;
-  try {
-    folder = fs.realpathSync(path.dirname(path.resolve(file)));
-  } catch {
-    return false;
-  }
-  const relative = path.relative(fs.realpathSync(dir), folder);
-  return !(relative.startsWith("..") || path.isAbsolute(relative));
 }
 
 async function appendHash(file: string, sizeBytes: number, job: Job): Promise<void> {

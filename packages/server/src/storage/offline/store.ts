@@ -4,12 +4,14 @@ import { compareBytes, keyString, utf8Bytes } from "../../lib/bytes.ts";
 import { BUCKETS } from "../backend/types.ts";
 import { openBolt } from "../bolt/reader.ts";
 import { BoltError } from "../bolt/format.ts";
-import type { BucketReader } from "../bolt/hash.ts";
+import { type BucketReader, latestRevision } from "../bolt/hash.ts";
 import { LmdbFileError, MAGIC } from "../lmdb/format.ts";
 import { LmdbBuckets } from "../lmdb/buckets.ts";
 import type { PageFile } from "../page-file.ts";
 import { ChainCursor, copyRows, ListCursor, type Row, type RowCursor, sortedCursor } from "../rows.ts";
+import { metaKeys } from "../schema/meta.ts";
 import { nameKey } from "../schema/names.ts";
+import { mainOfRevisionKey } from "../schema/revision.ts";
 import { OfflineError, offlineErrorText } from "./errors.ts";
 import type { BackendKind } from "./member-dir.ts";
 
@@ -32,6 +34,15 @@ export function kindOfFile(path: string): BackendKind {
   } finally {
     fs.closeSync(fd);
   }
+}
+
+/** Returns the revision that a server reports for the database. A compaction may have removed its last rows. */
+export function currentRevision(store: Store): number {
+  const compactions = [metaKeys.finishedCompactRevision, metaKeys.scheduledCompactRevision].map((key) => {
+    const stored = store.get("meta", key);
+    return stored ? mainOfRevisionKey(stored) : 0;
+  });
+  return Math.max(latestRevision(store) ?? 0, ...compactions);
 }
 
 /** Throws {@link OfflineError}. Damage found while reading rows raises BoltError or LmdbFileError. */

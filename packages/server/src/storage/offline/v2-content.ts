@@ -17,7 +17,8 @@ export async function findV2Content(options: MemberDirs & { readonly logger: Log
   try {
     const recorded = await validSnapshots(walDir);
     const { logger } = options;
-    const snapshot = await new SnapStore({ dir: snapDir, clock: systemClock, logger }).loadNewestAvailable(recorded);
+    const snaps = new SnapStore({ dir: snapDir, clock: systemClock, logger, isReadOnly: true });
+    const snapshot = await snaps.loadNewestAvailable(recorded);
     const { entries } = await readWal(walDir, snapshot?.metadata ?? { index: 0, term: 0 });
     return {
       isInStore: snapshot?.data !== undefined && hasV2UserData(decodeV2Store(snapshot.data)),

@@ -1,5 +1,5 @@
 /** Verifies etcd's own `db`: structure and row encoding. Without checksums, a wrong value may go unnoticed. */
-import { openBolt } from "../../bolt/index.ts";
+import { openBolt, summarize } from "../../bolt/index.ts";
 import { isDamage } from "../store.ts";
 import { inspectFile } from "../../bolt/check.ts";
 import { type FileReport, LOST } from "./report.ts";
@@ -14,6 +14,8 @@ export interface DatabaseContent {
 
 const CONSEQUENCE = `all rows below the damaged page are ${LOST}`;
 
+const isOfFreelist = (problem: string): boolean => problem.endsWith("it should be the freelist");
+
 export function verifyBoltFile(
   file: string,
   report: FileReport,
@@ -25,8 +27,12 @@ export function verifyBoltFile(
     const inspection = inspectFile(file);
     if (!inspection) {
       const problems = bolt.check();
-      for (const problem of problems) report.lost(problem, CONSEQUENCE);
-      if (problems.length > 0) return undefined;
+      for (const problem of problems) {
+        if (isOfFreelist(problem))
+          report.repairable(problem, "`etcdutl defrag` and `snapshot restore` rebuild the freelist");
+        else report.lost(problem, CONSEQUENCE);
+      }
+      if (!problems.every(isOfFreelist)) return undefined;
     }
     for (const bucket of bolt.buckets) {
       for (const rows = bolt.cursor(bucket); rows.next(); onProgress(bolt.bytesRead)) {
@@ -36,7 +42,7 @@ export function verifyBoltFile(
       }
     }
     verifyFacts(facts, report);
-    return { facts, sizeBytes: bolt.sizeBytes, hash: inspection?.hash };
+    return { facts, sizeBytes: bolt.sizeBytes, hash: (inspection ?? summarize(bolt)).hash };
   } catch (error) {
     if (!isDamage(error)) throw error;
     report.lost(error.message, CONSEQUENCE);

@@ -5,10 +5,12 @@
 import fs from "node:fs";
 import path from "node:path";
 import { hexId } from "../../../lib/bytes.ts";
-import { type DataDirPaths, dataDirPaths } from "../../data-dir.ts";
+import { type DataDirPaths, dataDirPaths, IMPORTED_DATABASE } from "../../data-dir.ts";
 import { refuseIfInUse } from "../../lock.ts";
 import { snapDatabaseName } from "../../snap/snap-store.ts";
+import { hasRightHash } from "../database-file.ts";
 import { NoDatabaseError, OfflineError } from "../errors.ts";
+import { identifyDatabase } from "../identify.ts";
 import { type JobOptions, jobOf } from "../job.ts";
 import {
   type BackendKind,
@@ -18,7 +20,7 @@ import {
   type MemberDirs,
   newerUnusedDatabase,
 } from "../member-dir.ts";
-import { verifyBoltFile } from "./bolt-file.ts";
+import { type DatabaseContent, verifyBoltFile } from "./bolt-file.ts";
 import { verifyLmdbFile } from "./lmdb-file.ts";
 import { type LogContent, membersAt, type SnapContent, verifyLog, verifySnaps } from "./log.ts";
 import { type FileReport, type Finding, LOST, Report, type Verdict } from "./report.ts";
@@ -96,13 +98,37 @@ function reportReplacement(
   { log, snap }: { readonly log: LogContent | undefined; readonly snap: SnapContent | undefined },
   report: Report,
 ): void {
-  if (active !== "lmdb" || !log || report.isLost(paths.walDir) || !fs.existsSync(paths.boltFile)) return;
-  const index = indexOfDatabase(paths.boltFile, "bbolt");
-  if (index === undefined || index < (snap?.index ?? 0) || index + 1 < log.firstIndex || index > log.lastIndex) return;
-  const advice =
-    `if \`etcdutl snapshot status\` finds no damage in it, move ${paths.backendFile} away: the next start then ` +
-    "converts this database and applies the log, and nothing is lost";
-  report.on(paths.boltFile).note(`this database is at index ${index}, and the log has all later entries`, advice);
+  if (active !== "lmdb" || !log || report.isLost(paths.walDir)) return;
+  const imported = path.join(paths.snapDir, IMPORTED_DATABASE);
+  for (const file of [paths.boltFile, imported]) {
+    const index = indexOfDatabase(file, "bbolt");
+    if (index === undefined || index < (snap?.index ?? 0) || index + 1 < log.firstIndex || index > log.lastIndex)
+      continue;
+    const rename = file === imported ? `, and rename this file to ${paths.boltFile}` : "";
+    const advice =
+      `if \`etcdutl verify\` finds no damage in a copy of it, move ${paths.backendFile} away${rename}: the next start then ` +
+      "converts this database and applies the log, and nothing is lost";
+    report.on(file).note(`this database is at index ${index}, and the log has all later entries`, advice);
+    return;
+  }
+}
+
+/** Checks a snapshot or a copied database: its sha256 if it has one, its pages and its rows. */
+export async function verifyDatabaseFile(file: string, options: JobOptions = {}): Promise<Verified> {
+  const { kind, hasHash } = identifyDatabase(file);
+  const { size } = fs.statSync(file);
+  const { progress } = jobOf(options);
+  const report = new Report();
+  const inFile = report.on(file);
+  const onFile: FileReport = {
+    ...inFile,
+    lost: (problem, consequence) => inFile.lost(problem, consequence.replace(LOST, "lost: use another snapshot")),
+  };
+  if (!hasHash) onFile.note("the file has no sha256", "`snapshot restore` needs --skip-hash-check");
+  else if (!hasRightHash(file)) onFile.lost("the sha256 does not match the content", `the changed data is ${LOST}`);
+  const verify = kind === "lmdb" ? verifyLmdbFile : verifyBoltFile;
+  const content = await verify(file, onFile, (bytes) => progress("verifying", bytes, size));
+  return verifiedOf(report, { database: file, backend: kind, size }, content, undefined);
 }
 
 /** Throws if there is no member, or if it is running. */
@@ -171,17 +197,26 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
       report.on(paths.walDir).note(problem, "it was removed from the cluster");
     }
   }
+  return verifiedOf(report, { database, backend: backend ?? "none", size }, content, log);
+}
+
+function verifiedOf(
+  report: Report,
+  { database, backend, size }: Pick<Verified, "database" | "backend"> & { readonly size: number },
+  content: DatabaseContent | undefined,
+  log: LogContent | undefined,
+): Verified {
   return {
     verdict: report.verdict,
     findings: report.findings,
     omitted: report.omitted,
     untold: report.omitted,
     database,
-    backend: backend ?? "none",
+    backend,
     sizeBytes: content?.sizeBytes ?? size,
     rows: content?.facts.rows ?? 0,
     revision: content?.facts.revision ?? 0,
-    consistentIndex: index,
+    consistentIndex: content?.facts.consistentIndex ?? 0,
     hash: content?.hash,
     memberId: log?.memberId,
     clusterId: log?.clusterId,

@@ -9,6 +9,7 @@ import { type Record, Snapshot as WalSnapshot } from "../../../pb/walpb.ts";
 import { type OpenFile, systemFiles } from "../../file-system.ts";
 import { decodeConfChangeContext, decodeV2Store, type V2Content } from "../../schema/index.ts";
 import { decodeSnapFile, snapFileName } from "../../snap/index.ts";
+import { isSnapFile } from "../../snap/snap-store.ts";
 import { WalError } from "../../wal/index.ts";
 import { listSegments, type SegmentName } from "../../wal/names.ts";
 import { RecordReader } from "../../wal/reader.ts";
@@ -149,6 +150,28 @@ async function verifyTail(file: OpenFile, size: number, from: number, state: Sta
   }
 }
 
+// Protobuf tags of the fields of each record type.
+const METADATA_TAGS = [0x08, 0x10];
+const HARD_STATE_TAGS = [0x08, 0x10, 0x18];
+const SNAPSHOT_TAGS = [0x08, 0x10, 0x1a];
+const ENTRY_TAGS = [0x08, 0x10, 0x18, 0x22];
+
+/** Returns whether a message has no other fields than these. Any may be absent: etcd 3.7 omits those that are 0. */
+function hasOnlyFields(data: Uint8Array, tags: readonly number[]): boolean {
+  let at = 0;
+  while (at < data.length) {
+    const tag = data[at++] as number;
+    if (!tags.includes(tag)) return false;
+    let value = 0;
+    for (let scale = 1, byte = 0x80; byte >= 0x80; scale *= 128) {
+      byte = data[at++] ?? 0;
+      value += (byte & 0x7f) * scale;
+    }
+    if ((tag & 7) === 2) at += value;
+  }
+  return at === data.length;
+}
+
 /** Checks that a record's position and data fit its type. The CRC covers only the data, not the type. */
 function checkRecord(record: Record, count: number, state: State, isFirstSegment: boolean): string | undefined {
   const data = record.data ?? new Uint8Array(0);
@@ -161,14 +184,14 @@ function checkRecord(record: Record, count: number, state: State, isFirstSegment
         if (!isFirstSegment && record.crc !== state.crc) return "the checksum does not match the previous segment";
         return undefined;
       case RecordType.metadata:
-        if (!equalBytes(Metadata.encode(Metadata.decode(data)), data)) return "invalid metadata";
+        if (!hasOnlyFields(data, METADATA_TAGS)) return "invalid metadata";
         if (state.metadata && !equalBytes(state.metadata, data))
           return "the member or cluster ID differs from that in earlier segments";
         state.metadata = data;
         return undefined;
       case RecordType.state: {
         const hardState = HardState.decode(data);
-        if (!equalBytes(HardState.encode(hardState), data)) return "invalid Raft hard state";
+        if (!hasOnlyFields(data, HARD_STATE_TAGS)) return "invalid Raft hard state";
         if (hardState.term < state.hardState.term)
           return `the term drops from ${state.hardState.term} to ${hardState.term}`;
         if (hardState.commit < state.hardState.commit) {
@@ -179,7 +202,7 @@ function checkRecord(record: Record, count: number, state: State, isFirstSegment
       }
       case RecordType.snapshot: {
         const snapshot = WalSnapshot.decode(data);
-        if (!equalBytes(WalSnapshot.encode(snapshot), data)) return "invalid snapshot record";
+        if (!hasOnlyFields(data, SNAPSHOT_TAGS)) return "invalid snapshot record";
         state.snapshots.push(snapshot);
         if (snapshot.index > state.lastIndex) {
           state.lastIndex = snapshot.index;
@@ -199,7 +222,7 @@ function checkRecord(record: Record, count: number, state: State, isFirstSegment
 
 function checkEntry(data: Uint8Array, state: State): string | undefined {
   const entry = Entry.decode(data);
-  if (!equalBytes(Entry.encode(entry), data)) return "invalid entry";
+  if (!hasOnlyFields(data, ENTRY_TAGS)) return "invalid entry";
   if (entry.index > state.lastIndex + 1 && state.entries > 0) {
     return `entry ${entry.index} follows entry ${state.lastIndex}`;
   }
@@ -238,7 +261,7 @@ export function verifySnaps(snapDir: string, log: LogContent | undefined, report
   const known = new Set((log?.snapshots ?? []).map(snapFileName));
   let newest: SnapContent | undefined;
   const damaged: { readonly file: string; readonly problem: string }[] = [];
-  const names = fs.readdirSync(snapDir).filter((name) => name.endsWith(".snap"));
+  const names = fs.readdirSync(snapDir).filter(isSnapFile);
   for (const name of names.sort()) {
     const file = path.join(snapDir, name);
     try {

@@ -1,0 +1,21 @@
+// Tells root how to hand a new data directory to the user who runs the server.
+import { shellCommand } from "@etcd-ts/cli";
+import type { PendingChown } from "@etcd-ts/server/storage";
+import type { CommandContext } from "./context.ts";
+import { asOperand } from "./print.ts";
+
+export const chownCommand = ({ owner, dirs }: PendingChown): string =>
+  shellCommand(["chown", "-RH", owner ? `${owner.uid}:${owner.gid}` : "etcd:", ...dirs.map(asOperand)]);
+
+/** Returns the advice as a field of a log line, because scripts expect no other lines than etcd's. */
+export const chownFields = (pending: PendingChown) => ({ "unless-etcd-runs-as-root": chownCommand(pending) });
+
+export const chownText = (pending: PendingChown): string =>
+  pending.owner
+    ? `Before you start etcd, run: ${chownCommand(pending)}\n`
+    : `The files belong to root. If etcd runs as another user, such as etcd, run: ${chownCommand(pending)}\n`;
+
+/** Prints the advice on a terminal, which does not show the log lines. */
+export function printChown({ io }: CommandContext, pending: PendingChown | undefined): void {
+  if (pending && io.err.isTerminal) io.err.write(chownText(pending));
+}

@@ -1,0 +1,188 @@
+import { createHash } from "node:crypto";
+import fs from "node:fs";
+import path from "node:path";
+import { gzipSync } from "node:zlib";
+import { expect, it } from "vitest";
+import { tarHeader, tarOf, zipOf } from "../testing/archives.ts";
+import { run, temporaryFolder, writeChanges, writeSnapshot } from "../testing/harness.ts";
+import * as limits from "./limits.ts";
+
+function setUp(keys = 300) {
+  const folder = temporaryFolder();
+  const at = (name: string) => path.join(folder, name);
+  writeSnapshot(at("s.db"), keys);
+  const put = (content: Uint8Array | string, name = "backup") => {
+    fs.writeFileSync(at(name), content);
+    return at(name);
+  };
+  return { folder, at, put, bytes: fs.readFileSync(at("s.db")) };
+}
+
+const readers = (file: string, dataDir: string) => [
+  ["snapshot", "status", file],
+  ["snapshot", "restore", file, "--data-dir", dataDir, "--dry-run", "--skip-hash-check"],
+  ["verify", file],
+  ["hashkv", file],
+  ["get", file, "key7"],
+  ["space", file],
+  ["diff", file, file],
+];
+
+it("every command reads a snapshot in gzip, zip and tar, whatever the file is called", async () => {
+  const { at, put, bytes } = setUp();
+  const outputs = async (content: Uint8Array) => {
+    const all = [];
+    for (const words of readers(put(content), at("new"))) all.push(await run(words));
+    return all;
+  };
+  const expected = await outputs(bytes);
+  expect(expected.map(({ code, err }) => `${code}${err}`).join()).toBe("0,0,0,0,0,0,0");
+  const withState = [
+    ["backup/", ""],
+    ["etc/cluster.rkestate", "{}"],
+    ["backup/nightly", bytes],
+  ] as const;
+  const longName = `${"folder/".repeat(30)}s.db`;
+  const pax = `${longName.length + 10} path=${longName}\n`;
+  const forms = {
+    gzip: gzipSync(bytes),
+    "gzip in two members": Buffer.concat([gzipSync(bytes.subarray(0, 9)), gzipSync(bytes.subarray(9))]),
+    zip: zipOf(withState),
+    "stored zip": zipOf(withState, { isStored: true }),
+    zip64: zipOf(withState, { isZip64: true }),
+    tar: tarOf(withState),
+    "tar.gz": gzipSync(
+      tarOf([
+        ["s.db", bytes],
+        ["s.db.sha256", "00"],
+      ]),
+    ),
+    "gzip in tar": tarOf([
+      ["log.gz", gzipSync("text")],
+      ["s.db.gz", gzipSync(bytes)],
+    ]),
+    pax: Buffer.concat([tarHeader("x", pax.length, "x"), Buffer.from(pax.padEnd(512, "\0")), tarOf([["s", bytes]])]),
+  };
+  for (const [name, content] of Object.entries(forms)) {
+    expect(await outputs(content), name).toEqual(expected);
+    expect(await run(["snapshot", "status", "-"], {}, [content]), name).toEqual(expected[0]);
+  }
+}, 120_000);
+
+it("a compressed file of many chunks is read to its end", async () => {
+  const { at, put } = setUp();
+  const random = (i: number) => createHash("shake256", { outputLength: 100_000 }).update(`${i}`).digest("base64");
+  writeChanges(
+    at("s.db"),
+    Array.from({ length: 20 }, (_, i) => [`k${i}`, random(i)] as const),
+  );
+  const bytes = fs.readFileSync(at("s.db"));
+  for (const content of [gzipSync(bytes), zipOf([["s", bytes]]), gzipSync(tarOf([["s", bytes]]))]) {
+    expect((await run(["get", put(content), "k19", "--print-value-only"])).out).toBe(`${random(19)}\n`);
+  }
+});
+
+it("every command reads an LMDB database under any name, packed or not", async () => {
+  const { at, put } = setUp();
+  await run(["snapshot", "restore", at("s.db"), "--data-dir", at("m"), "--backend", "lmdb"]);
+  const lmdb = fs.readFileSync(at("m/member/snap/db.lmdb"));
+  for (const file of [
+    put(lmdb, "copy.bak"),
+    put(gzipSync(lmdb), "copy.db"),
+    put(fs.readFileSync(at("s.db")), "s.lmdb"),
+  ]) {
+    for (const words of readers(file, at("new"))) expect(await run(words), words.join(" ")).toMatchObject({ code: 0 });
+  }
+}, 120_000);
+
+it("every command names what is wrong with a file, and never advises --skip-hash-check for it", async () => {
+  const { at, put, bytes } = setUp();
+  const crlf = Buffer.from(bytes.toString("latin1").replaceAll("\n", "\r\n"), "latin1");
+  const zip = zipOf([["s", bytes]], { isStored: true });
+  const flippedZip = Buffer.from(zip).fill(1, 20_000, 20_001);
+  const cases: [Uint8Array | string, RegExp][] = [
+    ["", /backup is empty/],
+    [gzipSync(""), /backup is empty/],
+    [bytes.subarray(0, 20_480), /backup is incomplete: it is truncated to 20480 bytes of/],
+    [bytes.subarray(0, 100), /backup is incomplete/],
+    [crlf, /backup is damaged: its line ends were converted to CRLF/],
+    [gzipSync(crlf), /converted to CRLF/],
+    ["<!DOCTYPE html><html>403</html>", /backup is not a snapshot: it is an HTML page/],
+    [gzipSync('<?xml version="1.0"?><Error/>'), /it is an XML or HTML document/],
+    ['{"level":"warn"}\n', /it is JSON text/],
+    [bytes.toString("base64"), /it is base64 text/],
+    [bytes.toString("utf8"), /converted to UTF-8 text/],
+    [zip.subarray(0, -30), /backup is incomplete: the zip archive/],
+    [flippedZip, /wrong CRC/],
+    [tarOf([["s", bytes]]).subarray(0, 30_000), /backup is incomplete: the tar archive/],
+    [zipOf([["notes", "text"]]), /archive without a snapshot/],
+    [
+      tarOf([
+        ["monday", bytes],
+        ["tuesday", bytes],
+      ]),
+      /several databases, such as "monday" and "tuesday"/,
+    ],
+  ];
+  for (const [content, error] of cases) {
+    for (const words of readers(put(content), at("new"))) {
+      const { code, out, err } = await run(words);
+      expect({ isFailure: code !== 0, out, err }, words.join(" ")).toEqual({
+        isFailure: true,
+        out: "",
+        err: expect.stringMatching(error),
+      });
+      expect(err).toMatch(/^Error: (?!.*skip-hash-check).*\n$/);
+    }
+  }
+}, 120_000);
+
+it("snapshot status and verify refuse each snapshot that restore refuses, and warn if it has no sha256", async () => {
+  const { at, put, bytes } = setUp();
+  const changed = Buffer.from(bytes).fill(
+    1,
+    bytes.indexOf(Buffer.alloc(100, 50)),
+    bytes.indexOf(Buffer.alloc(100, 50)) + 1,
+  );
+  for (const content of [changed, bytes.subarray(0, -10), Buffer.concat([bytes, Buffer.from("Snapshot saved\n")])]) {
+    const file = put(content);
+    expect((await run(["snapshot", "restore", file, "--data-dir", at("new")])).code).toBe(1);
+    expect(await run(["snapshot", "status", file])).toMatchObject({ code: 1, out: "" });
+    expect((await run(["verify", file])).code).toBe(20);
+    expect((await run(["get", file, "key7"])).code).toBe(0);
+  }
+  expect((await run(["get", put(changed), "key7"])).err).toContain("sha256 does not match");
+  const bare = put(bytes.subarray(0, -32));
+  expect(await run(["snapshot", "status", bare])).toMatchObject({ code: 0, err: expect.stringContaining("no sha256") });
+  expect((await run(["verify", "--data-dir", bare])).out).toMatch(/no sha256[\s\S]*\nclean\n$/);
+});
+
+it("input beyond a limit is refused in one line", async () => {
+  const { put, bytes } = setUp();
+  const zeros = gzipSync(Buffer.alloc(8 << 20));
+  const bomb = (start: Uint8Array) => Buffer.concat([gzipSync(start), ...Array.from({ length: 2_000 }, () => zeros)]);
+  const nested = Array.from({ length: limits.LAYERS_MAX + 1 }).reduce((inner: Buffer) => gzipSync(inner), bytes);
+  const many = Array.from({ length: limits.ARCHIVE_ENTRIES_MAX + 1 }, () => ["f", ""] as const);
+  const cases: [Uint8Array, RegExp][] = [
+    [bomb(Buffer.alloc(0)), /is not a snapshot/],
+    [bomb(bytes), /beyond its declared end by more than the limit of 64 MiB/],
+    [bomb(tarOf([["s", bytes]])), /beyond its declared end/],
+    [bomb(tarHeader("huge", 8 ** 12 - 1)), /other files above the limit of 16 GiB/],
+    [bomb(tarHeader("name", 2 ** 30, "L")), /tar header above the limit/],
+    [nested, /packed more than 4 times/],
+    [gzipSync(tarOf(many)), /more than 10000 files/],
+  ];
+  for (const [content, error] of cases) {
+    const { code, err } = await run(["hashkv", put(content)]);
+    expect([code, err.split("\n").length, err]).toEqual([1, 2, expect.stringMatching(error)]);
+  }
+}, 120_000);
+
+it("docs/limits.md lists the limits of packed input", () => {
+  const page = fs.readFileSync(new URL("../../../../docs/limits.md", import.meta.url), "utf8");
+  for (const [name, value] of Object.entries(limits)) {
+    const unit = Object.entries({ GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10 }).find(([, size]) => value >= size);
+    const shown = name.includes("BYTES") && unit ? `${value / unit[1]} ${unit[0]}` : value.toLocaleString("en-US");
+    expect(page).toContain(`| ${shown} | ${name} |`);
+  }
+});

@@ -1,0 +1,197 @@
+// Finds the database in a stream by its content, through gzip, tar and zip, and writes it to a temporary file.
+import fs from "node:fs";
+import path from "node:path";
+import { createGunzip } from "node:zlib";
+import { quote, shellCommand } from "@etcd-ts/cli";
+import {
+  DATABASE_HEAD_BYTES,
+  databaseHead,
+  indexOfDatabase,
+  type JobOptions,
+  notADatabase,
+  requireSpace,
+} from "@etcd-ts/server/storage";
+import { asOperand } from "../print.ts";
+import { openTemporaryFile, type TemporaryFile } from "../temporary-file.ts";
+import { type ArchiveEntry, ArchiveError, ByteStream, CHUNK_BYTES, through } from "./byte-stream.ts";
+import {
+  ARCHIVE_ENTRIES_MAX,
+  LAYERS_MAX,
+  SKIPPED_BYTES_MAX,
+  TRAILING_BYTES_MAX,
+  UNPACKED_BYTES_MAX,
+} from "./limits.ts";
+import { isTar, tarEntries } from "./tar.ts";
+import { isZip, zipEntries } from "./zip.ts";
+
+/** Number of first bytes that {@link isPacked} needs. */
+export const MAGIC_BYTES = 512;
+
+/** Formats that cannot be read here, each with the program that can. */
+const UNSUPPORTED_FORMATS: readonly (readonly [magic: string, program: string])[] = [
+  ["28b52ffd", "zstd"],
+  ["fd377a585a00", "xz"],
+  ["425a68", "bzip2"],
+  ["04224d18", "lz4"],
+];
+
+const startsWith = (head: Buffer, hex: string): boolean => head.toString("hex", 0, hex.length / 2) === hex;
+const isGzip = (head: Buffer): boolean => startsWith(head, "1f8b");
+const programFor = (head: Buffer): string | undefined =>
+  UNSUPPORTED_FORMATS.find(([magic]) => startsWith(head, magic))?.[1];
+
+/** Returns whether a file that starts with these bytes is compressed or an archive. */
+export const isPacked = (head: Buffer): boolean =>
+  !databaseHead(head) && (isGzip(head) || isZip(head) || isTar(head) || programFor(head) !== undefined);
+
+/** Files beside a member's database that are databases too, but never the current one. */
+const SIDE_DATABASE = /(?:^|\/)snap\/(?:db\.imported.*|db(?:\.lmdb)?\.tmp.*|tmp[^/]*|[0-9a-f]{16}\.snap\.db)$/;
+
+const beyondLimit = (message: string): ArchiveError => new ArchiveError(message, { isDamage: false });
+const binarySize = (bytes: number): string => (bytes >= 2 ** 30 ? `${bytes / 2 ** 30} GiB` : `${bytes / 2 ** 20} MiB`);
+
+export interface Packed {
+  /** Name of the input in messages. */
+  readonly name: string;
+  readonly pieces: AsyncIterable<Uint8Array>;
+  /** 0 if unknown. */
+  readonly sizeBytes: number;
+  /** Descriptor of the input, if it is a regular file. */
+  readonly descriptor?: number | undefined;
+  /** The path that the user gave, if any. */
+  readonly path?: string | undefined;
+}
+
+interface Found {
+  /** Name in the archive; empty outside of one. */
+  readonly entry: string;
+  readonly file: TemporaryFile;
+}
+
+/** Unpacks one input. Disposing of it removes its temporary files. */
+export class Unpacker implements Disposable {
+  readonly #input: Packed;
+  readonly #folder: string;
+  #signal: AbortSignal | undefined;
+  readonly #files: TemporaryFile[] = [];
+  readonly #found: Found[] = [];
+  #entries = 0;
+  #skippedBytes = 0;
+
+  /** @param folder where the temporary files go */
+  constructor(input: Packed, folder: string) {
+    this.#input = input;
+    this.#folder = folder;
+  }
+
+  /** Returns the path of the database. Of a member's `db` and `db.lmdb`, it is the newer one. */
+  async unpack({ signal, onProgress }: JobOptions): Promise<string> {
+    this.#signal = signal;
+    const { pieces, sizeBytes } = this.#input;
+    const reported = async function* (): AsyncGenerator<Uint8Array> {
+      let doneBytes = 0;
+      for await (const piece of pieces) {
+        signal?.throwIfAborted();
+        doneBytes += piece.length;
+        onProgress?.({ what: "reading", doneBytes, totalBytes: sizeBytes });
+        yield piece;
+      }
+    };
+    await this.#visit(reported(), "", 0);
+    const [first, second] = this.#found.toSorted((a, b) => b.entry.length - a.entry.length);
+    if (!first) throw new ArchiveError("is an archive without a snapshot or a database of etcd");
+    if (!second) return first.file.path;
+    const [lmdbIndex, boltIndex] = [first, second].map(({ file }) => indexOfDatabase(file.path));
+    const isBoltNewer = lmdbIndex !== undefined && (boltIndex ?? 0) > lmdbIndex;
+    return (isBoltNewer ? second : first).file.path;
+  }
+
+  /** Reads `pieces` to their end, unless they are a file of an archive that holds no database. Returns which. */
+  async #visit(pieces: AsyncIterable<Uint8Array>, entry: string, layers: number): Promise<"read" | "skipped"> {
+    await using stream = new ByteStream(pieces);
+    const head = await stream.peek(DATABASE_HEAD_BYTES);
+    if (!isPacked(head)) {
+      const database = databaseHead(head);
+      if (database) await this.#keep(stream, entry, database.declaredBytes);
+      else if (entry === "") throw notADatabase(this.#input.name, head);
+      return database ? "read" : "skipped";
+    }
+    const program = programFor(head);
+    if (program !== undefined || (isZip(head) && layers > 0)) {
+      if (entry !== "") return "skipped";
+      if (program === undefined || layers > 0) throw beyondLimit("has a second archive inside: unpack it first");
+      const { path: file } = this.#input;
+      const words = [program, "-dc", ...(file === undefined ? [] : [asOperand(file)])];
+      throw beyondLimit(`is compressed with ${program}: use \`${shellCommand(words)} | etcdutl ... -\``);
+    }
+    if (layers === LAYERS_MAX) throw beyondLimit(`is packed more than ${LAYERS_MAX} times, which is the limit`);
+    if (isGzip(head))
+      return await this.#visit(through(stream, createGunzip({ chunkSize: CHUNK_BYTES })), entry, layers + 1);
+    if (isZip(head)) {
+      const file = this.#input.descriptor ?? (await this.#write(stream, UNPACKED_BYTES_MAX)).descriptor;
+      for (const each of zipEntries(file)) await this.#visitEntry(each, layers);
+      return "read";
+    }
+    for await (const each of tarEntries(stream)) {
+      if ((await this.#visitEntry(each, layers)) === "skipped") this.#skippedBytes += each.sizeBytes;
+      if (this.#skippedBytes <= SKIPPED_BYTES_MAX) continue;
+      throw beyondLimit(
+        `has other files above the limit of ${binarySize(SKIPPED_BYTES_MAX)}: unpack the snapshot first`,
+      );
+    }
+    // The checksum of gzip follows the padding of the archive.
+    for await (const _padding of this.#bounded(stream, TRAILING_BYTES_MAX));
+    return "read";
+  }
+
+  async #visitEntry({ name, content }: ArchiveEntry, layers: number): Promise<"read" | "skipped"> {
+    this.#signal?.throwIfAborted();
+    if (++this.#entries > ARCHIVE_ENTRIES_MAX) {
+      throw beyondLimit(`has more than ${ARCHIVE_ENTRIES_MAX} files, which is the limit: unpack the snapshot first`);
+    }
+    return SIDE_DATABASE.test(name) ? "skipped" : this.#visit(content, name || "?", layers + 1);
+  }
+
+  async #keep(stream: ByteStream, entry: string, declaredBytes: number): Promise<void> {
+    const other = this.#found.at(-1)?.entry;
+    if (other !== undefined && (this.#found.length > 1 || !isPair(other, entry))) {
+      throw beyondLimit(`has several databases, such as ${quote(other)} and ${quote(entry)}: unpack the one you need`);
+    }
+    if (declaredBytes > UNPACKED_BYTES_MAX) {
+      throw beyondLimit(`has a database above the limit of ${binarySize(UNPACKED_BYTES_MAX)}: unpack it first`);
+    }
+    requireSpace(this.#folder, declaredBytes, {});
+    this.#found.push({ entry, file: await this.#write(stream, declaredBytes + TRAILING_BYTES_MAX) });
+  }
+
+  async #write(stream: ByteStream, bytesMax: number): Promise<TemporaryFile> {
+    const file = openTemporaryFile(this.#folder);
+    this.#files.push(file);
+    for await (const piece of this.#bounded(stream, bytesMax)) {
+      fs.writeFileSync(file.descriptor, piece);
+    }
+    return file;
+  }
+
+  async *#bounded(stream: ByteStream, bytesMax: number): AsyncGenerator<Buffer> {
+    let size = 0;
+    for await (const piece of stream) {
+      this.#signal?.throwIfAborted();
+      size += piece.length;
+      if (size > bytesMax) {
+        throw beyondLimit(
+          `continues beyond its declared end by more than the limit of ${binarySize(TRAILING_BYTES_MAX)}`,
+        );
+      }
+      yield piece;
+    }
+  }
+
+  [Symbol.dispose](): void {
+    for (const file of this.#files) file[Symbol.dispose]();
+  }
+}
+
+/** Returns whether two entries are the `db` and the `db.lmdb` of one member. */
+const isPair = (a: string, b: string): boolean =>
+  [a, b].some((name) => path.posix.basename(name) === "db") && (a === `${b}.lmdb` || b === `${a}.lmdb`);

@@ -1,0 +1,47 @@
+/** Gives files that root creates to the user who runs the server. */
+import fs from "node:fs";
+import path from "node:path";
+
+export interface Owner {
+  readonly uid: number;
+  readonly gid: number;
+}
+
+export const isRoot = (): boolean => process.geteuid?.() === 0;
+
+/** Returns the owner of the first of these paths that exists and is not root's. Undefined unless this is root. */
+export function serviceOwner(...files: readonly string[]): Owner | undefined {
+  if (!isRoot()) return undefined;
+  return files
+    .filter((file) => fs.existsSync(file))
+    .map((file) => fs.statSync(file))
+    .find(({ uid }) => uid !== 0);
+}
+
+/** Changes the owner of a file, without following a link. Returns false if the system refuses. */
+export function giveTo(owner: Owner | undefined, file: string): boolean {
+  if (!owner) return true;
+  try {
+    fs.lchownSync(file, owner.uid, owner.gid);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** Like {@link giveTo}, for a directory and its content. */
+export function giveTreeTo(owner: Owner | undefined, dir: string): boolean {
+  if (!owner) return true;
+  const given = fs.readdirSync(dir, { withFileTypes: true }).map((entry) => {
+    const file = path.join(dir, entry.name);
+    return entry.isDirectory() ? giveTreeTo(owner, file) : giveTo(owner, file);
+  });
+  return giveTo(owner, dir) && !given.includes(false);
+}
+
+/** A change of owner that the operator must make before another user than root can start the server. */
+export interface PendingChown {
+  /** Undefined if nothing tells which user runs the server. */
+  readonly owner: Owner | undefined;
+  readonly dirs: readonly string[];
+}

@@ -1,0 +1,113 @@
+/** Steps of the server's start that keep it from serving old data, and keep others from reading old data. */
+import fs from "node:fs";
+import path from "node:path";
+import type { Logger } from "../../lib/log.ts";
+import { latestRevision } from "../bolt/hash.ts";
+import { DataDirError, type DataDirPaths, IMPORTED_DATABASE, systemErrorText } from "../data-dir.ts";
+import { hasCode, isLink, realPath, systemFiles } from "../file-system.ts";
+import { snapFileName } from "../snap/index.ts";
+import { recordedSnapshots } from "../wal/index.ts";
+import { UNFINISHED, WAL_DIR_FILE } from "./fresh-member.ts";
+import { indexOfDatabase } from "./member-dir.ts";
+import { kindOfFile, openStore } from "./store.ts";
+
+/** Checks and tidies the files of a member before its database is opened. The directory must be locked. */
+export async function prepareMemberFiles(paths: DataDirPaths): Promise<void> {
+  await adoptOverwrittenDatabase(paths);
+  removeForeignLockFile(`${paths.backendFile}-lock`);
+  const database = [paths.backendFile, paths.boltFile].find((file) => fs.existsSync(file));
+  if (database === undefined) refuseUnfinishedRestore(paths);
+  else await refuseOldLog(paths, database);
+}
+
+const isLinkToBackend = ({ boltFile, backendFile }: DataDirPaths): boolean =>
+  isLink(boltFile) && realPath(boltFile) === realPath(backendFile);
+
+/** Copying a snapshot onto the link `db` overwrites `db.lmdb`. Gives that file the name that was meant. */
+async function adoptOverwrittenDatabase(paths: DataDirPaths): Promise<void> {
+  if (!isLinkToBackend(paths) || indexOfDatabase(paths.backendFile, "bbolt") === undefined) return;
+  await systemFiles.rename(paths.backendFile, paths.boltFile);
+  await systemFiles.syncDirectory(paths.snapDir);
+}
+
+/** Removes LMDB's lock file if a tool that ran as root has created it. It has no lasting content. */
+function removeForeignLockFile(file: string): void {
+  try {
+    fs.accessSync(file, fs.constants.W_OK);
+  } catch (error) {
+    if (hasCode(error, "EACCES")) fs.rmSync(file);
+  }
+}
+
+/** Throws if a restore has written the log but not the database: the member would serve an empty cluster. */
+function refuseUnfinishedRestore({ dataDir, memberDir }: DataDirPaths): void {
+  for (const unfinished of [dataDir, memberDir].map((dir) => path.join(dir, UNFINISHED))) {
+    if (!fs.existsSync(path.join(unfinished, WAL_DIR_FILE))) continue;
+    throw new DataDirError(
+      `${unfinished} is left from a restore or backup that did not finish: run that command again`,
+    );
+  }
+}
+
+/** Reads a log's commit index and snapshots. Undefined if it is missing or damaged, which the start finds out later. */
+const readLog = (walDir: string) => recordedSnapshots(walDir).catch(() => undefined);
+
+/** Throws if the database is a restored one and the log is from before the restore, whose entries would undo it. */
+async function refuseOldLog(paths: DataDirPaths, database: string): Promise<void> {
+  const index = indexOfDatabase(database);
+  if (index === undefined) return;
+  const ownDir = path.join(paths.memberDir, "wal");
+  const own = realPath(ownDir) === realPath(paths.walDir) ? undefined : await readLog(ownDir);
+  // A log in the data directory that reaches the database was written with it; one left by a move to --wal-dir is behind.
+  const hasOwnLog = own !== undefined && own.commit >= index && index > 0;
+  const isRestored = fs.existsSync(path.join(paths.snapDir, snapFileName({ term: 1, index }))) && hasKeys(database);
+  if (!hasOwnLog && !isRestored) return;
+  const given = await readLog(paths.walDir);
+  if (!given) return;
+  if (hasOwnLog && given.commit > own.commit) {
+    throw new DataDirError(
+      `the log in ${paths.walDir} would undo a restore: ${database} belongs with the log in ${ownDir}. ` +
+        `Move the old *.wal files out of ${paths.walDir}, and those of ${ownDir} into it. ` +
+        `If ${ownDir} is only an older copy of this log, remove it instead`,
+    );
+  }
+  const isRecorded = given.snapshots.some((snapshot) => snapshot.index === index && snapshot.term === 1);
+  if (isRestored && !isRecorded && given.commit > index) {
+    throw new DataDirError(
+      `the log in ${paths.walDir} would undo a restore: it was not written with the restored ${database}. ` +
+        "Move its *.wal files away, and restore again with this directory as --wal-dir",
+    );
+  }
+}
+
+function hasKeys(database: string): boolean {
+  using store = openStore(database, kindOfFile(database));
+  return latestRevision(store) !== undefined;
+}
+
+/**
+ * Renames etcd's `db`, which the backend is about to leave behind, and puts a link to the backend in its place. Whoever
+ * reads or copies that path then gets current data, or a format that it refuses. Throws if `db` has changes that neither
+ * the backend nor the log has.
+ */
+export async function retireBoltFile(paths: DataDirPaths, lastLogIndex: number, logger: Logger): Promise<void> {
+  const { boltFile, backendFile, snapDir } = paths;
+  if (!fs.existsSync(boltFile) || isLinkToBackend(paths)) return;
+  const index = indexOfDatabase(boltFile) ?? 0;
+  if (index > lastLogIndex) {
+    throw new DataDirError(
+      `${boltFile} is at index ${index}, ahead of ${backendFile} and of the log, which ends at ${lastLogIndex}: ` +
+        "move the database that you do not need out of this directory",
+    );
+  }
+  let kept = path.join(snapDir, IMPORTED_DATABASE);
+  for (let count = 2; fs.existsSync(kept); count++) kept = path.join(snapDir, `${IMPORTED_DATABASE}.${count}`);
+  await systemFiles.rename(boltFile, kept);
+  try {
+    fs.symlinkSync(path.basename(backendFile), boltFile);
+  } catch (error) {
+    logger.warn("failed to link db to db.lmdb", { path: boltFile, error: systemErrorText(error) });
+  }
+  await systemFiles.syncDirectory(snapDir);
+  logger.info("renamed the imported database; it gets no further writes and can be deleted", { path: kept });
+}
