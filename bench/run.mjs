@@ -118,8 +118,8 @@ async function measure(name, row, kind, round) {
     values.profile && kind.name === "ours"
       ? ["--cpu-prof", `--cpu-prof-dir=${path.join(results, `${stamp}-${name}-${round}`)}`]
       : undefined;
-  const { members: size = 1, hasTls } = row;
-  const cluster = new Cluster({ kind, dir, size, nodeFlags: profile, hasTls });
+  const { members: size = 1, hasTls, hasPeerTls, flags } = row;
+  const cluster = new Cluster({ kind, dir, size, nodeFlags: profile, hasTls, hasPeerTls, flags });
   const withServer = (job) =>
     generate(kind, {
       ...limitKeys(job, fixture?.keys),

@@ -2,6 +2,7 @@
 //
 // Each run of a row returns a value. `better` says whether higher or lower is better. `goal` is the target ratio to the
 // peer's value or, with `goalIs: "limit"`, an absolute limit.
+import { networkRows } from "./network.mjs";
 
 const KEYS_WRITTEN = 100_000;
 const VALUE_BYTES = 300;
@@ -324,6 +325,7 @@ export const rows = {
     goal: 4,
   }),
   "put-three": closedLoop(MANY, [put], { title: "three members, put 100 x 10", members: 3, goal: 1.5 }),
+  ...networkRows,
 };
 
 /** Initial data sets: number of keys, written one by one or many per transaction. */

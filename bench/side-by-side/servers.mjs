@@ -43,14 +43,16 @@ function makeCertificate(dir) {
 export class Cluster {
   /**
    * `nodeFlags`: if set, the server is started through node with these flags. `hasTls`: clients use TLS and identify
-   * themselves with a certificate.
+   * themselves with a certificate. `hasPeerTls`: so do the members. `flags` are added for each member.
    */
-  constructor({ kind, dir, size = 1, nodeFlags, hasTls = false }) {
+  constructor({ kind, dir, size = 1, nodeFlags, hasTls = false, hasPeerTls = false, flags = [] }) {
     this.kind = kind;
     this.dir = dir;
     this.size = size;
     this.nodeFlags = nodeFlags;
     this.tls = hasTls ? makeCertificate(dir) : undefined;
+    this.peerTls = hasPeerTls ? (this.tls ?? makeCertificate(dir)) : undefined;
+    this.flags = flags;
     this.members = [];
   }
 
@@ -65,7 +67,7 @@ export class Cluster {
   /** Starts the members; returns the start time in ns on the machine's monotonic clock. */
   async launch() {
     const ports = await freePorts(2 * this.size);
-    const peerUrls = ports.slice(this.size).map((port) => `http://127.0.0.1:${port}`);
+    const peerUrls = ports.slice(this.size).map((port) => `${this.peerTls ? "https" : "http"}://127.0.0.1:${port}`);
     const initial = peerUrls.map((url, i) => `m${i}=${url}`).join(",");
     const startedAt = process.hrtime.bigint();
     this.members = peerUrls.map((peerUrl, i) => {
@@ -85,6 +87,9 @@ export class Cluster {
           ...["--quota-backend-bytes", String(8 * 2 ** 30)],
           ...(this.tls ? ["--cert-file", this.tls.certFile, "--key-file", this.tls.keyFile] : []),
           ...(this.tls ? ["--client-cert-auth", "--trusted-ca-file", this.tls.certFile] : []),
+          ...(this.peerTls ? ["--peer-cert-file", this.peerTls.certFile, "--peer-key-file", this.peerTls.keyFile] : []),
+          ...(this.peerTls ? ["--peer-trusted-ca-file", this.peerTls.certFile] : []),
+          ...this.flags,
           ...(this.kind.flags ?? []),
         ],
         log,

@@ -1,0 +1,143 @@
+// Rows that depend on the network: transfers over a link with a long round trip, and the first start of a cluster.
+// @ts-check
+import { once } from "node:events";
+import http from "node:http";
+import net from "node:net";
+import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { freePorts } from "../../scripts/free-ports.mjs";
+import { outputOf, start } from "./processes.mjs";
+
+/** @typedef {{ cluster: import("./servers.mjs").Cluster, scratch: string, generate: (job: object) => Promise<unknown> }} Run */
+
+const ROUND_TRIP_MS = 30;
+/** 100 MB, in more entries than a leader keeps in its log for slow followers. */
+const DATA = { kind: "fill", connections: 50, streams: 10, keys: 10_000, valueBytes: 10_000 };
+const READY_LIMIT_MS = 120_000;
+
+/**
+ * Forwards connections with a delay in each direction, without a limit of bandwidth, and calls `use` with its port.
+ * @param {number} port
+ * @param {(port: number) => Promise<{ ms: number }>} use
+ */
+async function overLongLink(port, use) {
+  const server = net.createServer({ noDelay: true }, (near) => {
+    const far = net.connect({ host: "127.0.0.1", port, noDelay: true });
+    for (const [from, to] of /** @type {const} */ ([
+      [near, far],
+      [far, near],
+    ])) {
+      from.on("data", (bytes) => setTimeout(() => to.write(bytes), ROUND_TRIP_MS / 2));
+      from.on("close", () => setTimeout(() => to.end(), ROUND_TRIP_MS / 2));
+      from.on("error", () => {});
+    }
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  try {
+    return await use(/** @type {net.AddressInfo} */ (server.address()).port);
+  } finally {
+    server.close();
+  }
+}
+
+/** @param {() => Promise<unknown>} work */
+async function timed(work) {
+  const startMs = performance.now();
+  await work();
+  return { ms: performance.now() - startMs };
+}
+
+/**
+ * Waits until a member serves clients, which it does once it has applied its own entry in the cluster's log.
+ * @param {number} port
+ */
+async function served(port) {
+  const signal = AbortSignal.timeout(READY_LIMIT_MS);
+  for (;;) {
+    try {
+      const [response] = await once(
+        http.get({ host: "127.0.0.1", port, path: "/version", agent: false, signal }),
+        "response",
+      );
+      return void response.resume();
+    } catch {
+      await sleep(20, undefined, { signal });
+    }
+  }
+}
+
+/** @type {(run: Run, port: number, args: string[]) => Promise<string>} */
+const etcdctl = ({ cluster: { kind } }, port, args) =>
+  outputOf(kind, path.join(kind.bin, "etcdctl"), [`--endpoints=127.0.0.1:${port}`, "--command-timeout=5m", ...args]);
+
+/** @param {(run: Run) => string[]} args */
+const transfer = (args) => async (/** @type {Run} */ run) => {
+  await run.generate(DATA);
+  return overLongLink(run.cluster.members[0].port, (port) => timed(() => etcdctl(run, port, args(run))));
+};
+
+/**
+ * Adds a learner that the leader reaches over the link, and measures from its start until it serves clients.
+ * @param {Run} run
+ */
+async function joinBySnapshot(run) {
+  const { cluster, scratch } = run;
+  await run.generate(DATA);
+  const [clientPort, peerPort] = await freePorts(2);
+  return overLongLink(peerPort, async (linkPort) => {
+    const [url, peerUrl] = [`http://127.0.0.1:${clientPort}`, `http://127.0.0.1:${linkPort}`];
+    const added = await etcdctl(run, cluster.members[0].port, [
+      "member",
+      "add",
+      "far",
+      "--learner",
+      `--peer-urls=${peerUrl}`,
+    ]);
+    const flags = [
+      ...["--name=far", `--data-dir=${scratch}/far`, "--log-level=error", "--initial-cluster-state=existing"],
+      ...[`--listen-client-urls=${url}`, `--advertise-client-urls=${url}`],
+      ...[`--listen-peer-urls=http://127.0.0.1:${peerPort}`, `--initial-advertise-peer-urls=${peerUrl}`],
+      `--initial-cluster=${/ETCD_INITIAL_CLUSTER="(.*)"/.exec(added)?.[1]}`,
+    ];
+    const child = start(cluster.kind, path.join(cluster.kind.bin, "etcd"), flags, "ignore");
+    cluster.members.push({ child, port: clientPort, ended: once(child, "close") });
+    return timed(() => served(clientPort));
+  });
+}
+
+const duration = { unit: " ms", better: "less", figure: (/** @type {{ ms: number }} */ { ms }) => ms };
+
+export const networkRows = {
+  "link-snapshot": {
+    ...duration,
+    title: "30 ms link: `snapshot save` of 100 MB",
+    run: transfer(({ scratch }) => ["snapshot", "save", `${scratch}/snapshot.db`]),
+    goal: 1.3,
+  },
+  "link-get": {
+    ...duration,
+    title: "30 ms link: `get --prefix` of 100 MB",
+    run: transfer(() => ["get", "--prefix", "k/"]),
+    goal: 1.3,
+  },
+  "link-follower": {
+    ...duration,
+    title: "30 ms link: a new member starts, receives a snapshot of 100 MB and serves",
+    flags: ["--snapshot-count=1000"],
+    run: joinBySnapshot,
+    goal: 1.3,
+  },
+  "first-start-tls": {
+    ...duration,
+    title: "three new members with peer TLS, from their start until all serve",
+    members: 3,
+    hasPeerTls: true,
+    startsItself: true,
+    run: (/** @type {Run} */ { cluster }) =>
+      timed(async () => {
+        await cluster.launch();
+        await Promise.all(cluster.members.map(({ port }) => served(port)));
+      }),
+    goal: 1.5,
+  },
+};
