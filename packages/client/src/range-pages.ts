@@ -12,6 +12,20 @@ const PAGE_KEYS_MAX = 16_384;
 /** The page size doubles while pages stay below this many bytes, and shrinks when a page exceeds four times as many. */
 const PAGE_BYTES = 1 << 20;
 
+/**
+ * A page that takes longer than the first of these times is probably waiting for a long link, where each page costs a
+ * round trip. Such pages grow fourfold, up to this size, but only while they stay far from a call's usual timeout.
+ */
+const LONG_LINK = { fromMs: 15, untilMs: 500, pageBytes: 16 << 20 };
+
+/** Returns the number of keys for the next page, after one of `size` keys. */
+function nextPageSize(size: number, bytes: number, tookMs: number): number {
+  const { fromMs, untilMs, pageBytes } = LONG_LINK;
+  let factor = bytes < PAGE_BYTES ? 2 : bytes > 4 * PAGE_BYTES ? 1 / 4 : 1;
+  if (tookMs >= fromMs && tookMs < 2 * untilMs) factor = Math.min(tookMs < untilMs ? 4 : 1, pageBytes / bytes);
+  return Math.min(Math.max(Math.floor(size * factor), bytes < PAGE_BYTES ? 2 * size : 1), PAGE_KEYS_MAX);
+}
+
 /** Returns whether a range can be read in pages: only results in ascending key order can be continued after a key. */
 export function canPage({ rangeEnd, sortOrder, sortTarget, countOnly }: Init<RangeRequest>): boolean {
   if (rangeEnd === undefined || rangeEnd.length === 0 || countOnly) return false;
@@ -33,8 +47,13 @@ export async function* rangePages(
 ): AsyncGenerator<RangeResponse, void> {
   if (!canPage(request)) throw new RangeError("only a range in ascending key order can be read in pages");
   const keysMax = request.limit !== undefined && request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
-  const readPage = (change: Init<RangeRequest>): Promise<RangeResponse> =>
-    client.call(KV.methods.range, { ...request, ...change }, options);
+  let tookMs = 0;
+  const readPage = async (change: Init<RangeRequest>): Promise<RangeResponse> => {
+    const startMs = performance.now();
+    const response = await client.call(KV.methods.range, { ...request, ...change }, options);
+    tookMs = performance.now() - startMs;
+    return response;
+  };
   let size = PAGE_KEYS_FIRST;
   let page = await readPage({ limit: Math.min(size, keysMax) });
   const { header, count } = page;
@@ -47,8 +66,7 @@ export async function* rangePages(
       return;
     }
     const bytes = page.kvs.reduce((sum, kv) => sum + kv.key.length + kv.value.length, 0);
-    if (bytes < PAGE_BYTES) size = Math.min(size * 2, PAGE_KEYS_MAX);
-    else if (bytes > 4 * PAGE_BYTES) size = Math.max(1, Math.floor(size / 4));
+    size = nextPageSize(size, bytes, tookMs);
     const key = new Uint8Array(last.key.length + 1);
     key.set(last.key);
     // The next page may come from another member, which must have reached the first page's revision, so this read is

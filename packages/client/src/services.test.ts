@@ -1,6 +1,6 @@
 /** Tests of the KV, cluster, maintenance and auth clients: the requests they send and how they use the responses. */
 import { createHash } from "node:crypto";
-import { afterEach, describe, expect, it } from "vitest";
+import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import {
   type Client,
   compare,
@@ -60,6 +60,12 @@ function recorder(fake: FakeServer) {
 const bytes = (text: string) => new Uint8Array(Buffer.from(text));
 
 describe("kv.getStream()", () => {
+  // Page sizes depend on how long a page takes.
+  beforeEach(() => {
+    const now = vi.spyOn(performance, "now").mockReturnValue(0);
+    return () => now.mockRestore();
+  });
+
   /** Simulates a store that holds `keys`. Its revision increases with each request. */
   async function stored(keys: readonly string[], valueBytes = 10) {
     const { client, fake } = await pair();
