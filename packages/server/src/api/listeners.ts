@@ -19,6 +19,7 @@ import {
   type ServiceRegistration,
   type TlsDialler,
 } from "../rpc/index.ts";
+import { dataDirPaths, walExists } from "../storage/index.ts";
 import { createGateway, type Gateway } from "./gateway/gateway.ts";
 import { fileDescriptors, ServerMetrics } from "./http/metrics.ts";
 import { pprofRoutes } from "./http/pprof.ts";
@@ -97,11 +98,14 @@ export class BoundListeners {
     this.peerDialler("");
     const descriptors = (fileDescriptors()?.limit ?? Number.POSITIVE_INFINITY) - RESERVED_FILES;
     const acceptPeer = peerTls && acceptorOf("peer", peerTls, config, logger, true);
+    // The members of a new cluster ask one another before they serve, so each would wait for the others in vain.
+    const closesUntilServed =
+      config.isNewCluster && !(await walExists(dataDirPaths(config.dataDir, config.walDir).walDir));
     for (const url of config.listenPeerUrls) {
       try {
         const tls = isTlsScheme(parseEtcdUrl(url).scheme) ? acceptPeer : undefined;
         const connectionsMax = Math.floor((descriptors * PEER_SHARE) / config.listenPeerUrls.length);
-        this.#peers.push(await this.#bind(url, { tls, connectionsMax }));
+        this.#peers.push(await this.#bind(url, { tls, connectionsMax, closesUntilServed }));
       } catch (error) {
         logger.error("creating peer listener failed", { error });
         throw error;
@@ -159,7 +163,10 @@ export class BoundListeners {
     return diallerOf(this.#peerTls, serverName, this.#config, this.#deps.logger);
   }
 
-  #bind(url: string, options: Pick<ListenOptions, "tls" | "alsoPlain" | "connectionsMax">): Promise<OnePortListener> {
+  #bind(
+    url: string,
+    options: Pick<ListenOptions, "tls" | "alsoPlain" | "connectionsMax" | "closesUntilServed">,
+  ): Promise<OnePortListener> {
     const { clock, logger } = this.#deps;
     const { listenPeerUrls, listenClientUrls, listenClientHttpUrls, listenMetricsUrls, socketReusePort } = this.#config;
     // An IPv6 address with the same port could not be bound beside a socket for both versions.

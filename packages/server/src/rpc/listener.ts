@@ -52,6 +52,8 @@ export interface ListenOptions {
   readonly tls?: TlsAcceptor | undefined;
   /** Whether plain-text connections are also accepted when TLS is configured. Default: false. */
   readonly alsoPlain?: boolean;
+  /** Closes the connections that arrive before `serve()`, instead of keeping them waiting. */
+  readonly closesUntilServed?: boolean;
   /** Keeps `0.0.0.0` from serving IPv6 too. */
   readonly isIpv4Only?: boolean;
   /** Sets SO_REUSEPORT where Node supports it. */
@@ -234,6 +236,10 @@ export class OnePortListener {
   }
 
   #onConnection(socket: Socket): void {
+    if (!this.#services && this.#options.closesUntilServed) {
+      socket.destroy();
+      return;
+    }
     this.#open.add(socket);
     this.#undecided.add(socket);
     socket.on("error", () => {});
