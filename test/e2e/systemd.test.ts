@@ -17,28 +17,36 @@ it.skipIf(!has("systemd-analyze"))("systemd-analyze verify accepts deploy/etcd.s
   expect([status, stderr]).toEqual([0, ""]);
 });
 
-/** Prints the first datagram that arrives at a socket. In Python, because Node has no Unix datagram sockets. */
-const RECEIVER = `import socket, sys
+/** Prints the first datagram at a socket, with its sender. In Python, because Node has no Unix datagram sockets. */
+const RECEIVER = `import socket, struct, sys
 receiver = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 receiver.bind(sys.argv[1])
+receiver.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
 print("bound", flush=True)
-print(receiver.recv(4096).decode(), flush=True)`;
+text, extra, *_ = receiver.recvmsg(4096, 256)
+print(text.decode(), "from", struct.unpack("3i", extra[0][2])[0], flush=True)`;
 
-it.skipIf(!has("systemd-notify") || !has("python3"))("the server notifies systemd once it serves clients", async () => {
-  using folder = temporaryFolder("notify");
-  const socket = path.join(folder.path, "notify");
-  const receiver = spawn("python3", ["-c", RECEIVER, socket], { stdio: ["ignore", "pipe", "inherit"] });
-  let output = "";
-  receiver.stdout.on("data", (piece: Buffer) => {
-    output += piece;
-  });
-  try {
-    await until("the receiver is ready", () => output.includes("bound\n"));
-    await using member = await Member.launch({ dataDir: path.join(folder.path, "d"), env: { NOTIFY_SOCKET: socket } });
-    await until("a notification", () => /MAINPID=\d+\n/.test(output));
-    expect(output).toBe(`bound\nREADY=1\nMAINPID=${member.process.pid}\n`);
-    expect(await must("etcdctl", ["--endpoints", member.endpoint, "put", "foo", "bar"])).toBe("OK\n");
-  } finally {
-    receiver.kill();
-  }
-});
+it.skipIf(!has("systemd-socket-activate") || !has("python3"))(
+  "the server's own process notifies systemd once it serves clients",
+  async () => {
+    using folder = temporaryFolder("notify");
+    const socket = path.join(folder.path, "notify");
+    const receiver = spawn("python3", ["-c", RECEIVER, socket], { stdio: ["ignore", "pipe", "inherit"] });
+    let output = "";
+    receiver.stdout.on("data", (piece: Buffer) => {
+      output += piece;
+    });
+    try {
+      await until("the receiver is ready", () => output.includes("bound\n"));
+      await using member = await Member.launch({
+        dataDir: path.join(folder.path, "d"),
+        env: { NOTIFY_SOCKET: socket },
+      });
+      await until("a notification", () => /from \d+\n/.test(output));
+      expect(output).toBe(`bound\nREADY=1 from ${member.process.pid}\n`);
+      expect(await must("etcdctl", ["--endpoints", member.endpoint, "put", "foo", "bar"])).toBe("OK\n");
+    } finally {
+      receiver.kill();
+    }
+  },
+);

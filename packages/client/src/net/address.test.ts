@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { canonicalIp, isCertificateFor, parseEndpoint } from "./index.ts";
+import { canonicalIp, isCertificateFor, listenHost, parseEndpoint } from "./index.ts";
 import { proxyFor } from "./proxy.ts";
 
 test.each([
@@ -10,6 +10,11 @@ test.each([
   ["host", undefined],
 ])("canonicalIp(%j) is %j", (text, expected) => {
   expect(canonicalIp(text)).toBe(expected);
+});
+
+test("listenHost() leaves the host out for any address, so that Node serves both IP versions", () => {
+  expect(["0.0.0.0", "::", "0::0", ""].map(listenHost)).toEqual(Array(4).fill(undefined));
+  expect(["localhost", "::1"].map(listenHost)).toEqual(["127.0.0.1", "::1"]);
 });
 
 test("isCertificateFor() compares addresses as addresses, and never with DNS names", () => {
