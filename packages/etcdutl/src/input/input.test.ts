@@ -93,6 +93,7 @@ it("every command reads an LMDB database under any name, packed or not", async (
   ]) {
     for (const words of readers(file, at("new"))) expect(await run(words), words.join(" ")).toMatchObject({ code: 0 });
   }
+  expect((await run(["snapshot", "status", put(lmdb.subarray(0, 16_384))])).err).toContain("backup is incomplete");
 }, 120_000);
 
 it("every command names what is wrong with a file, and never advises --skip-hash-check for it", async () => {

@@ -2,11 +2,14 @@
 import fs from "node:fs";
 import path from "node:path";
 import { MAGIC as BOLT_MAGIC, decodeMeta, META_BYTES, PAGE_HEADER_BYTES } from "../bolt/format.ts";
+import { summarize } from "../bolt/hash.ts";
 import { isLink } from "../file-system.ts";
+import { LmdbBuckets } from "../lmdb/buckets.ts";
 import * as lmdb from "../lmdb/format.ts";
 import { readFully } from "../page-file.ts";
 import { DamagedFileError, OfflineError, UnknownFormatError, withPathInError } from "./errors.ts";
 import { type BackendKind, refuseIfSuperseded } from "./member-dir.ts";
+import { isDamage } from "./store.ts";
 
 /** Number of first bytes that hold both meta pages at any page size that etcd runs with. */
 export const DATABASE_HEAD_BYTES = 65 * 1024;
@@ -112,8 +115,8 @@ export function identifyDatabase(file: string, options: IdentifyOptions = {}): I
           "`ssh -t`) or a transfer in text mode does; copy it again without that",
       );
     }
-    // LMDB does not write its last pages if they are free, so its size proves nothing.
-    if (kind === "bbolt" && size < declaredBytes) {
+    // LMDB does not write its last pages if they are free, so its size alone proves nothing.
+    if (size < declaredBytes && (kind === "bbolt" || !isWholeLmdb(file))) {
       throw new DamagedFileError(`${file} is incomplete: it is truncated to ${size} bytes of ${declaredBytes}`);
     }
     if (!isAligned && !options.acceptsDamagedHash) {
@@ -129,6 +132,17 @@ export function identifyDatabase(file: string, options: IdentifyOptions = {}): I
     return { kind, hasHash: rest === HASH_BYTES };
   } finally {
     fs.closeSync(fd);
+  }
+}
+
+function isWholeLmdb(file: string): boolean {
+  try {
+    using store = new LmdbBuckets(file);
+    summarize(store);
+    return true;
+  } catch (error) {
+    if (isDamage(error)) return false;
+    throw error;
   }
 }
 
