@@ -102,6 +102,15 @@ it("a member refuses a log from before its restore, and accepts a log that was c
   expect(await refusal("again", ...copied.flags)).toContain("would undo a restore");
 });
 
+it("a member that was restored without --wal-dir, started with an empty one and killed starts again", async () => {
+  await restore("young");
+  const options = { dataDir: at("young"), flags: ["--wal-dir", at("young-wal"), "--backend-batch-interval=1m"] };
+  await using member = await Member.start(options);
+  await must("etcdctl", ["--endpoints", member.endpoint, "put", "color", "newer"]);
+  await member.kill();
+  expect(await serve("young", options)).toBe("newer");
+});
+
 it("a member refuses the log of a restore that did not finish", async () => {
   await restore("killed", "--wal-dir", at("killed-wal"));
   fs.renameSync(at("killed/member"), at("killed/member.tmp"));

@@ -85,6 +85,8 @@ export interface RunningEtcd {
 }
 
 export interface RunningMember extends RunningEtcd {
+  /** Resolves when clients may be served. */
+  readonly ready: Promise<void>;
   readonly metrics: Registry;
   /** Handles the requests of other members. */
   readonly peerHandler: HttpTransport["handler"];
@@ -128,7 +130,7 @@ export async function startMember(given: Config | ServerConfig, deps: BootDeps):
     await prepareDataDir(paths, logger, config.unsafeNoFsync);
     const lock = await lockDataDir(paths);
     closers.push(() => lock.release());
-    await prepareMemberFiles(paths);
+    const { isRestored } = await prepareMemberFiles(paths);
     await importBoltFileOnce(paths, logger);
     const openedAtMs = clock.monotonicMs();
     const backend = await openBackend({
@@ -302,7 +304,10 @@ export async function startMember(given: Config | ServerConfig, deps: BootDeps):
     fail = (error) => server.abort(error);
     server.start();
     closers.push(() => server.stop());
-    return { server, metrics, peerHandler: transport.handler, stop: closeAll };
+    const ready = isRestored ? server.ready.then(() => backend.flush()) : server.ready;
+    // An embedder may wait for server.ready instead.
+    ready.catch(() => {});
+    return { server, ready, metrics, peerHandler: transport.handler, stop: closeAll };
   } catch (error) {
     await closeAll();
     throw error;
@@ -335,7 +340,7 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
         ...urlFields(config),
       });
       await ports.servePeers(server, member.peerHandler);
-      await server.ready;
+      await member.ready;
       await ports.serveClients(server);
     } catch (error) {
       await member.stop();

@@ -11,13 +11,17 @@ import { UNFINISHED, WAL_DIR_FILE } from "./fresh-member.ts";
 import { indexOfDatabase } from "./member-dir.ts";
 import { kindOfFile, openStore } from "./store.ts";
 
-/** Checks and tidies the files of a member before its database is opened. The directory must be locked. */
-export async function prepareMemberFiles(paths: DataDirPaths): Promise<void> {
+/**
+ * Checks and tidies the files of a member before its database is opened. The directory must be locked. If the database
+ * is a restored one, the caller must commit it before clients write: otherwise, after a crash, their entries would look
+ * like those of an old log.
+ */
+export async function prepareMemberFiles(paths: DataDirPaths): Promise<{ readonly isRestored: boolean }> {
   await adoptOverwrittenDatabase(paths);
   removeForeignLockFile(`${paths.backendFile}-lock`);
   const database = [paths.backendFile, paths.boltFile].find((file) => fs.existsSync(file));
   if (database === undefined) refuseUnfinishedRestore(paths);
-  else await refuseOldLog(paths, database);
+  return { isRestored: database !== undefined && (await checkRestored(paths, database)) };
 }
 
 const isLinkToBackend = ({ boltFile, backendFile }: DataDirPaths): boolean =>
@@ -52,18 +56,18 @@ function refuseUnfinishedRestore({ dataDir, memberDir }: DataDirPaths): void {
 /** Reads a log's commit index and snapshots. Undefined if it is missing or damaged, which the start finds out later. */
 const readLog = (walDir: string) => recordedSnapshots(walDir).catch(() => undefined);
 
-/** Throws if the database is a restored one and the log is from before the restore, whose entries would undo it. */
-async function refuseOldLog(paths: DataDirPaths, database: string): Promise<void> {
+/** Returns whether the database is a restored one. Throws if the log is from before the restore, and would undo it. */
+async function checkRestored(paths: DataDirPaths, database: string): Promise<boolean> {
   const index = indexOfDatabase(database);
-  if (index === undefined) return;
+  if (index === undefined) return false;
   const ownDir = path.join(paths.memberDir, "wal");
   const own = realPath(ownDir) === realPath(paths.walDir) ? undefined : await readLog(ownDir);
   // A log in the data directory that reaches the database was written with it; one left by a move to --wal-dir is behind.
   const hasOwnLog = own !== undefined && own.commit >= index && index > 0;
   const isRestored = fs.existsSync(path.join(paths.snapDir, snapFileName({ term: 1, index }))) && hasKeys(database);
-  if (!hasOwnLog && !isRestored) return;
+  if (!hasOwnLog && !isRestored) return false;
   const given = await readLog(paths.walDir);
-  if (!given) return;
+  if (!given) return true;
   if (hasOwnLog && given.commit > own.commit) {
     throw new DataDirError(
       `the log in ${paths.walDir} would undo a restore: ${database} belongs with the log in ${ownDir}. ` +
@@ -78,6 +82,7 @@ async function refuseOldLog(paths: DataDirPaths, database: string): Promise<void
         "Move its *.wal files away, and restore again with this directory as --wal-dir",
     );
   }
+  return true;
 }
 
 function hasKeys(database: string): boolean {
