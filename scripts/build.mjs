@@ -4,23 +4,27 @@
 //   node scripts/build.mjs --failpoints    builds only the server, with failpoints, into dist-failpoints/
 //   node scripts/build.mjs --grpc-js       builds only the server, with grpc-js as its gRPC server, into dist-grpc-js/
 //   node scripts/build.mjs --package       builds what packages/etcd-ts publishes, into its bin/ and dist/
+//                                          with --at-root, into dist/: an install from a git URL packs the root folder
 //
 // bin/ starts dist/etcd.mjs, dist/etcdctl.cjs and dist/etcdutl.mjs; files named *-worker.mjs are entry points of worker
 // threads. The new tree is built next to the old one and swapped in at the end, so that no program loads an incomplete
 // bundle.
+import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import Module from "node:module";
 import path from "node:path";
 import v8 from "node:v8";
 import vm from "node:vm";
 import { rolldown } from "rolldown";
+import { writeCommonJs } from "./commonjs.mjs";
 import { licensesOf } from "./licenses.mjs";
 
 const root = path.dirname(import.meta.dirname);
 const variant = ["failpoints", "grpc-js"].find((name) => process.argv.includes(`--${name}`));
 const published = path.join(root, "packages", "etcd-ts");
 const isPackage = process.argv.includes("--package");
-const out = isPackage ? path.join(published, "dist") : path.join(root, variant ? `dist-${variant}` : "dist");
+const isAtRoot = !isPackage || process.argv.includes("--at-root");
+const out = !isAtRoot ? path.join(published, "dist") : path.join(root, variant ? `dist-${variant}` : "dist");
 const fresh = `${out}.new-${process.pid}`;
 /** How long chunks of earlier builds are kept next to the current ones. */
 const CHUNKS_KEPT_MS = 24 * 3_600_000;
@@ -119,10 +123,21 @@ function writeBytecode(folder) {
 
 /** Copies the launchers and the unbundled modules into the published package. */
 function addFilesOfPackage(modules) {
-  fs.cpSync(path.join(root, "bin"), path.join(published, "bin"), { recursive: true });
+  if (!isAtRoot) fs.cpSync(path.join(root, "bin"), path.join(published, "bin"), { recursive: true });
   fs.cpSync(path.join(root, "scripts", "first-screen.mjs"), path.join(out, "first-screen.mjs"));
   fs.cpSync(path.join(published, "src", "member.mjs"), path.join(out, "member.mjs"));
   fs.writeFileSync(path.join(out, "THIRD-PARTY-LICENSES"), licensesOf(modules));
+}
+
+/** Adds what `import "etcd-ts"` and `import "etcd-ts/client"` load. */
+async function addLibraries() {
+  const node = (...args) => execFileSync(process.execPath, args, { cwd: root, stdio: ["ignore", 2, 2] });
+  node("node_modules/typescript/bin/tsc", "-p", path.join(published, "tsconfig.build.json"), "--outDir", out);
+  const input = path.join(published, "src", "index.ts");
+  const build = await rolldown({ input, platform: "node", transform: { target: "node20.19" } });
+  await writeCommonJs(build, out);
+  await build.close();
+  node("packages/client/build.mjs", path.join(out, "client"));
 }
 
 fs.rmSync(fresh, { recursive: true, force: true });
@@ -145,6 +160,7 @@ try {
   fs.renameSync(fresh, out);
   fs.rmSync(old, { recursive: true, force: true });
   if (isPackage) addFilesOfPackage(modules);
+  if (isPackage) await addLibraries();
 } finally {
   fs.rmSync(fresh, { recursive: true, force: true });
 }

@@ -127,7 +127,10 @@ export function ensure({ installOnly = false } = {}) {
       if (installed()) return;
       if (!treeMatchesLock()) {
         process.stderr.write("etcd-ts: installing dependencies from the lock file\n");
-        runOrThrow("npm", ["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"], "npm ci");
+        // During an install from a git URL, npm passes the user's settings on, such as --global and --omit=dev.
+        const settings = ["--global=false", "--include=dev", "--include=optional", "--install-links=false"];
+        const quiet = ["--no-audit", "--no-fund", "--loglevel=error"];
+        runOrThrow("npm", ["ci", "--ignore-scripts", ...settings, ...quiet], "npm ci");
       }
       fs.writeFileSync(installStamp, lockHash());
     });

@@ -9,11 +9,20 @@ export type Flags = Readonly<Record<string, string | number | boolean>>;
 
 const LOG_BYTES_MAX = 256 * 1024;
 
-const memberScript = fileURLToPath(new URL("./member.mjs", import.meta.url));
-/** Path of the server bundle: next to this module in the published package, otherwise in the repository's `dist`. */
-const bundle = ["./etcd.mjs", "../../../dist/etcd.mjs"]
-  .map((file) => fileURLToPath(new URL(file, import.meta.url)))
-  .find((file) => fs.existsSync(file));
+/** Returns the first of these files that exists, relative to this module. A bundler may have moved the module. */
+function ownFile(...candidates: string[]): string {
+  const base: string | undefined = import.meta.url;
+  const file = candidates.map((each) => base && fileURLToPath(new URL(each, base))).find((f) => f && fs.existsSync(f));
+  if (file) return file;
+  throw new Error(
+    "etcd-ts cannot find its server. It cannot be bundled: mark it as external (esbuild --external:etcd-ts). " +
+      "In a clone of its repository, run npm run build",
+  );
+}
+
+/** In the published package, the files are beside the ES modules and above the CommonJS module. */
+const memberScript = (): string => ownFile("./member.mjs", "../member.mjs");
+const serverBundle = (): string => ownFile("./etcd.mjs", "../etcd.mjs", "../../../dist/etcd.mjs");
 
 /** Advice for common reasons why a server does not start. */
 const ADVICE: readonly (readonly [RegExp, string])[] = [
@@ -26,7 +35,7 @@ const ADVICE: readonly (readonly [RegExp, string])[] = [
 /** Starts member.mjs, without the environment variables that configure etcd or this Node process. */
 function run(args: readonly string[], stderr: "pipe" | "inherit" | "ignore"): ChildProcess {
   const env = Object.entries(process.env).filter(([name]) => !/^(ETCD_|NODE_OPTIONS$|NODE_V8_COVERAGE$)/.test(name));
-  return spawn(process.execPath, [memberScript, ...args], {
+  return spawn(process.execPath, [memberScript(), ...args], {
     env: Object.fromEntries(env),
     stdio: ["ignore", "ignore", stderr, "ipc"],
     // In a separate process group, so that Ctrl-C does not kill the child while this process still needs it.
@@ -53,9 +62,8 @@ export class ServerProcess {
     const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
     const logFile = String(flags["log-outputs"]);
     const isLogFile = !/^(default|stderr|stdout)\b/.test(logFile);
-    if (bundle === undefined) throw new Error("etcd.mjs is missing: the programs have not been built");
     const logOffset = sizeOf(logFile);
-    const child = run([bundle, temporaryFolder, ...args], isLogFile ? "pipe" : "inherit");
+    const child = run([serverBundle(), temporaryFolder, ...args], isLogFile ? "pipe" : "inherit");
     let stderr = "";
     child.stderr?.on("data", (chunk) => {
       stderr = (stderr + chunk).slice(-LOG_BYTES_MAX);
