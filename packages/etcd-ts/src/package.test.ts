@@ -11,6 +11,7 @@ import fs from "node:fs";
 import net from "node:net";
 import os from "node:os";
 import path from "node:path";
+import { rolldown } from "rolldown";
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { reservePorts } from "./ports.ts";
 
@@ -118,6 +119,65 @@ it("the examples of the README pass as tests of a new project", () => {
   expect(node("node_modules/vitest/vitest.mjs", "run", `--testTimeout=${WAIT_LIMIT_MS}`)).toMatch(/Tests .*3 passed/);
   fs.copyFileSync(path.join(project, "embedded.ts"), path.join(project, "embedded.js"));
   expect(node("embedded.js")).toMatch(/^http:\/\/127\.0\.0\.1:\d+\n$/);
+});
+
+/** Starts a server, writes a key and prints it. */
+const usingBoth = (load: (names: string, from: string) => string, client = "@etcd-ts/client") => `
+  ${load("{ startTestEtcd }", "etcd-ts")}
+  ${load("{ connect }", client)}
+  startTestEtcd().then(async (etcd) => {
+    const client = await connect({ endpoints: etcd.endpoint });
+    await client.put("a", "b");
+    console.log(await client.get("a").string());
+    client.close();
+    await etcd.close();
+  }, (error) => console.log(error.message));`;
+const requiring = (names: string, from: string) => `const ${names} = require("${from}");`;
+const importing = (names: string, from: string) => `import ${names} from "${from}";`;
+
+it("both packages load where require() cannot load ES modules, as in Jest", () => {
+  expect(node("--no-experimental-require-module", "--eval", usingBoth(requiring))).toBe("b\n");
+});
+
+it("require() and import give the same classes", () => {
+  const code =
+    'import("@etcd-ts/client").then((m) => console.log(m.EtcdError === require("@etcd-ts/client").EtcdError))';
+  expect(node("--eval", code)).toBe("true\n");
+});
+
+it("the client works in a CommonJS bundle, and the server says that it must stay external", async () => {
+  const input = path.join(project, "app.mjs");
+  fs.writeFileSync(input, usingBoth(importing));
+  const runBundled = async (external: string[]) => {
+    // Like esbuild, leaves import.meta empty.
+    const transform = { define: { "import.meta.url": "undefined", "import.meta.dirname": "undefined" } };
+    await using build = await rolldown({ input, platform: "node", external, transform });
+    await build.write({ file: path.join(project, "bundle", "app.cjs"), format: "cjs", codeSplitting: false });
+    return node("bundle/app.cjs");
+  };
+  expect(await runBundled(["etcd-ts"])).toBe("b\n");
+  expect(await runBundled([])).toContain("mark it as external");
+});
+
+it("the root folder, which an install from a git URL packs, has the programs and both libraries", () => {
+  const clone = path.join(folder, "clone");
+  for (const name of ["package.json", "package-lock.json", "tsconfig.json", "bin", "scripts", "packages"]) {
+    const filter = (file: string) => !/^(dist.*|testdata)$/.test(path.basename(file));
+    fs.cpSync(path.join(root, name), path.join(clone, name), { recursive: true, filter });
+  }
+  fs.symlinkSync(path.join(root, "node_modules"), path.join(clone, "node_modules"), "junction");
+  run("npm", ["pack", "--ignore-scripts=false"], clone);
+  const app = path.join(project, "from-git");
+  const installed = path.join(app, "node_modules", "etcd-ts");
+  fs.mkdirSync(installed, { recursive: true });
+  const tarball = fs.readdirSync(clone).find((name) => name.endsWith(".tgz")) as string;
+  run("tar", ["-xzf", path.join(clone, tarball), "--strip-components=1"], installed);
+  const { bin, dependencies } = JSON.parse(fs.readFileSync(path.join(installed, "package.json"), "utf8"));
+  const published = JSON.parse(fs.readFileSync(path.join(root, "packages/etcd-ts/package.json"), "utf8"));
+  expect({ bin, dependencies }).toEqual({ bin: published.bin, dependencies: published.dependencies });
+  expect(node(path.join(installed, bin.etcdutl), "version")).toMatch(/^etcdutl version/);
+  const code = usingBoth(importing, "etcd-ts/client");
+  expect(run(process.execPath, ["--input-type=module", "--eval", code], app)).toBe("b\n");
 });
 
 /** Returns the processes whose command line contains the folder for temporary data. */
