@@ -26,7 +26,7 @@ export default defineConfig({
         ssr,
         test: {
           name: "e2e",
-          include: ["test/e2e/**/*.test.ts"],
+          include: ["test/**/*.test.ts"],
           environment: "node",
           globalSetup: ["./test/build-first.ts"],
           testTimeout: 300_000,

@@ -1,0 +1,42 @@
+/**
+ * Programs keep working: everything in testdata/surface must still exist. `UPDATE_GOLDEN=1` records additions and
+ * changed types, and never a removal.
+ */
+import fs from "node:fs";
+import path from "node:path";
+import { expect, it } from "vitest";
+import { Member, must, repoRoot, temporaryFolder } from "../e2e/harness/processes.ts";
+import { listExports, type Surface } from "./exports.ts";
+import { listCommands, listMetrics, listRoutes } from "./programs.ts";
+
+const UPDATE = "run UPDATE_GOLDEN=1 npx vitest run test/promises/surface";
+
+function compareWithList(name: string, current: Surface): void {
+  const file = path.join(import.meta.dirname, "testdata", "surface", `${name}.txt`);
+  const listed = fs.readFileSync(file, "utf8").split("\n").filter(Boolean);
+  const removed = listed.filter((line) => !current.has(line.split(": ")[0]!));
+  expect(removed, "a release offers these, so they must stay").toEqual([]);
+  const lines = [...current].map(([key, type]) => (type === "" ? key : `${key}: ${type}`)).sort();
+  if (process.env["UPDATE_GOLDEN"] === "1") fs.writeFileSync(file, `${lines.join("\n")}\n`);
+  else expect(lines, `if existing programs still compile and run, ${UPDATE}`).toEqual(listed);
+}
+
+it("every released export is still there, with its members and types", () => {
+  compareWithList("exports", listExports(repoRoot));
+});
+
+it("every released command and flag is still there", async () => {
+  compareWithList("commands", await listCommands());
+});
+
+it("every released route and metric is still there", async () => {
+  using folder = temporaryFolder("surface");
+  const flags = ["--enable-pprof", "--metrics=extensive"];
+  await using member = await Member.start({ dataDir: path.join(folder.path, "data"), flags });
+  // Some metrics appear with their first value.
+  for (const args of ["put a b", "get a", "lease grant 60", "defrag"]) {
+    await must("etcdctl", ["--endpoints", member.endpoint, "--command-timeout=60s", ...args.split(" ")]);
+  }
+  compareWithList("metrics", await listMetrics(member));
+  compareWithList("routes", await listRoutes(member));
+});
