@@ -1,7 +1,9 @@
 import fs from "node:fs";
+import { CRL_FILE_BYTES_MAX, PEM_FILE_BYTES_MAX } from "@etcd-ts/client/net";
 import { expect, test } from "vitest";
 import * as auth from "./auth/limits.ts";
 import { flagSpecs } from "./config/index.ts";
+import * as config from "./config/limits.ts";
 import * as etcdserver from "./etcdserver/limits.ts";
 import * as lease from "./lease/limits.ts";
 import * as mvcc from "./mvcc/limits.ts";
@@ -11,7 +13,10 @@ import * as rpc from "./rpc/limits.ts";
 import * as transport from "./transport/limits.ts";
 
 const constants: Readonly<Record<string, unknown>> = {
+  CRL_FILE_BYTES_MAX,
+  PEM_FILE_BYTES_MAX,
   ...auth,
+  ...config,
   ...etcdserver,
   ...lease,
   ...mvcc,
