@@ -176,7 +176,7 @@ describe("--auth-token", () => {
     ["jwt,sign-method=none", "unsupported signing method: *jwt.signingMethodNone"],
     ["jwt,sign-method=HS256", "auth: missing key data"],
     ["jwt,sign-method=RS256", "auth: missing key data"],
-    ["jwt,sign-method=ES256,priv-key=@empty", "auth: missing key data"],
+    ["jwt,sign-method=ES256,priv-key=@empty", "auth: missing key data (/empty: the file is empty)"],
     [
       "jwt,sign-method=RS256,priv-key=@secret",
       "invalid key: Key must be a PEM encoded PKCS1 or PKCS8 key (/secret: no line starts with -----BEGIN)",

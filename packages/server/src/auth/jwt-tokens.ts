@@ -65,15 +65,21 @@ function parseSettings(settings: ReadonlyMap<string, string>, logger: Logger) {
   if (!family) return fail(new Error("auth: invalid auth signature method"));
   const unknown = [...settings.keys()].filter((name) => !knownOptions.has(name));
   if (unknown.length > 0) logger.warn("unknown JWT options", { keys: unknown });
-  const keys = family === "HMAC" ? secretKeys(privatePem?.bytes) : pairedKeys(family, { publicPem, privatePem });
+  const keys = family === "HMAC" ? secretKeys(privatePem) : pairedKeys(family, { publicPem, privatePem });
   return { method, keys, ttlMs };
 }
 
 const readKeyFile = (path: string | undefined): TlsFile | undefined => (path ? readTlsFile(path) : undefined);
 
-function secretKeys(secret: Uint8Array | undefined): Keys {
-  if (!secret || secret.length === 0) throw new Error("auth: missing key data");
-  const key = createSecretKey(secret);
+const missingKey = (empty: TlsFile | undefined): Error =>
+  empty
+    ? fileError("auth: missing key data", empty, undefined, "the file is empty")
+    : new Error("auth: missing key data");
+
+/** Takes every byte of the file, line end included, as etcd does: members of both kinds must agree on the secret. */
+function secretKeys(secret: TlsFile | undefined): Keys {
+  if (!secret || secret.bytes.length === 0) throw missingKey(secret);
+  const key = createSecretKey(secret.bytes);
   return { sign: key, verify: key };
 }
 
@@ -106,7 +112,7 @@ function pairedKeys(
   };
   const sign = parse(pems.privatePem, "private");
   const given = parse(pems.publicPem, "public");
-  if (!sign && !given) throw new Error("auth: missing key data");
+  if (!sign && !given) throw missingKey(pems.privatePem ?? pems.publicPem);
   if (sign && given && isMismatch(createPublicKey(sign), given)) {
     throw new Error("auth: public and private keys don't match");
   }

@@ -20,8 +20,6 @@ function load(content: string | Buffer) {
 
 // The values are those of etcd 3.5.30.
 test.each<[string | Buffer, Record<string, unknown>]>([
-  ["", {}],
-  ["# only a comment", {}],
   ["\ufeffname: a\r\npre-vote: no\r\n", { name: "a", "pre-vote": false }],
   ["name: a\rpre-vote: On", { name: "a", "pre-vote": true }],
   [Buffer.from("\ufeffname: é\n", "utf16le"), { name: "é" }],
@@ -53,6 +51,10 @@ test.each<[string | Buffer, Record<string, unknown>]>([
 
 test("a number or a boolean is text as written, where etcd refuses it", () => {
   expect(load("name: no\ndata-dir: 10").set).toEqual({ name: "no", "data-dir": "10" });
+});
+
+test.each(["", "# only a comment"])("%j sets nothing, with a warning", (content) => {
+  expect(load(content)).toEqual({ set: {}, warnings: ["the file is empty"] });
 });
 
 test("what has no effect gets a warning with its line", () => {
@@ -87,10 +89,13 @@ test.each<[string | Buffer, string]>([
   ["ETCD_NAME=a", "each setting must be written as `key: value`"],
   ["name: {{ name }}", "line 1: invalid map key"],
   ["name: a\nsocket-options:\n\treuse-port: true", "line 3: Tabs are not allowed"],
+  ["```yaml\nname: a\n```", "line 1: a Markdown fence"],
+  ["name:\u00a0a\ndata-dir: b", "line 1: a no-break space"],
   ["name: *x", "line 1: unknown anchor 'x' referenced"],
   ["x: &x [*x]", "line 1: anchor 'x' value contains itself"],
   ["<<: a", "line 1: map merge requires map"],
-  [`a0: &a0 x\n${bomb}`, "line 7: more than the limit of 100000 values"],
+  [`a0: &a0 x\n${bomb}`, "line 6: more than the limit of 10000 values"],
+  [`x: [${",".repeat(100_000)}]`, "line 1: more than the limit of 10000 values"],
   [`x: ${"[".repeat(100_000)}`, "line 1: nested deeper than the limit of 64 levels"],
   [`x:\n${"- ".repeat(100_000)}`, "line 2: nested deeper than the limit of 64 levels"],
   ["#".repeat(256 * 1024 + 1), "read FILE: larger than the limit of 256 KiB"],

@@ -65,7 +65,10 @@ function settingsOf(root: YamlNode, path: string, warn: (message: string, fields
     return into;
   };
   if (root.value instanceof Map) return flagsFromFile(collect(root.value, "", {}), (key) => where(lines.get(key)));
-  if (root.value === null) return flagsFromFile({});
+  if (root.value === null) {
+    warn("config file has no settings; using the defaults", { path, reason: "the file is empty" });
+    return flagsFromFile({});
+  }
   const expected = "; each setting must be written as `key: value`";
   throw unmarshalError(root.value, `value of type embed.configYAML${where(root.line)}${expected}`);
 }

@@ -17,6 +17,10 @@ export interface YamlNode {
 
 type Warn = (line: number, message: string) => void;
 
+const TOO_MANY_VALUES = `more than the limit of ${CONFIG_VALUES_MAX} values, with aliases expanded`;
+/** A marker, the scalar and its punctuation. Counting these stops a long text before it is composed. */
+const LEXEMES_PER_VALUE = 4;
+
 const TRUE = /^(?:y|Y|yes|Yes|YES|true|True|TRUE|on|On|ON)$/;
 const FALSE = /^(?:n|N|no|No|NO|false|False|FALSE|off|Off|OFF)$/;
 const NULL = /^(?:|~|null|Null|NULL)$/;
@@ -65,8 +69,12 @@ function parseSyntax(text: string) {
   const lineAt = (offset: number): number => lines.linePos(offset).line;
   const parser = new Parser(lines.addNewLine);
   let end = text.length;
+  let lexemes = 0;
   function* tokens() {
     for (const lexeme of new Lexer().lex(text)) {
+      if (/^[^\s#]/.test(lexeme) && ++lexemes > LEXEMES_PER_VALUE * CONFIG_VALUES_MAX) {
+        throw new TextError(lineAt(parser.offset), TOO_MANY_VALUES);
+      }
       for (const token of parser.next(lexeme)) {
         yield token;
         // The composer would turn each further error into an Error with a stack.
@@ -128,7 +136,7 @@ class Converter {
   #count(values: number, line: number): void {
     this.#values += values;
     if (this.#values <= CONFIG_VALUES_MAX) return;
-    throw new TextError(line, `more than the limit of ${CONFIG_VALUES_MAX} values, with aliases expanded`);
+    throw new TextError(line, TOO_MANY_VALUES);
   }
 
   /** Applies the pairs in order. As in go-yaml v2, and against the specification, `<<` overrides the keys above it. */
@@ -162,6 +170,12 @@ class Converter {
   }
 }
 
+/** Names what pasting from a web page has left in a line. The line itself is not shown, as it may hold a password. */
+function pastingMistake(line: string): string | undefined {
+  if (line.startsWith("```")) return "a Markdown fence is not YAML; remove it";
+  return line.includes("\u00a0") ? "a no-break space (U+00A0) stands for a blank; replace it" : undefined;
+}
+
 /** `warn` receives what etcd drops in silence: overridden keys and further documents. @throws TextError */
 export function parseYaml(given: string, warn: Warn): YamlNode {
   const text = given.replaceAll("\r", "\n");
@@ -174,7 +188,10 @@ export function parseYaml(given: string, warn: Warn): YamlNode {
     if (indented !== text) parsed = parseSyntax(indented);
   }
   const { root, error, lineAt, end, rest } = parsed;
-  if (error) throw new TextError(lineAt(error.pos[0]), error.message);
+  if (error) {
+    const line = lineAt(error.pos[0]);
+    throw new TextError(line, pastingMistake(text.split("\n", line).at(-1) ?? "") ?? error.message);
+  }
   if (/^[ \t]*(?!(?:---|\.\.\.)[ \t]*(?:#|$))[^\s#]/m.test(rest)) {
     warn(lineAt(end), "only the first YAML document is read");
   }
