@@ -188,10 +188,11 @@ export class Command<Context> extends CommanderCommand {
 
   /** Stores the values of the flags and returns the other words. @throws FlagError */
   readFlags(argv: readonly string[]): string[] {
-    const rest = [...argv];
+    // Reversed, because shift() takes linear time on the millions of words that a line of `txn` can have.
+    const rest = argv.toReversed();
     const args: string[] = [];
-    for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
-      if (word === "--") return [...args, ...rest];
+    for (let word = rest.pop(); word !== undefined; word = rest.pop()) {
+      if (word === "--") return [...args, ...rest.reverse()];
       if (word.startsWith("--")) this.#readLong(word, rest);
       else if (word.startsWith("-") && word.length > 1) this.#readShort(word.slice(1), rest);
       else args.push(word);
@@ -228,7 +229,7 @@ export class Command<Context> extends CommanderCommand {
     if (name === "") throw new FlagError(`bad flag syntax: ${word}`, this);
     const found = this.findFlag(name);
     if (!found) throw new FlagError(`unknown flag: ${name}`, this);
-    const text = value ?? (found.flag.type === "bool" ? "true" : rest.shift());
+    const text = value ?? (found.flag.type === "bool" ? "true" : rest.pop());
     if (text === undefined) throw new FlagError(`flag needs an argument: ${word}`, this);
     this.#set(found, text);
   }
@@ -250,7 +251,7 @@ export class Command<Context> extends CommanderCommand {
         letters = after;
         continue;
       }
-      const text = hasValue ? after.slice(1) : after !== "" ? after : rest.shift();
+      const text = hasValue ? after.slice(1) : after !== "" ? after : rest.pop();
       if (text === undefined) throw new FlagError(`flag needs an argument: ${quoteRune(letter)} in -${letters}`, this);
       this.#set(found, text);
       return;

@@ -48,6 +48,7 @@ export {
   prefixFlags,
   prefixSums,
 } from "./prefixes.ts";
+export * as inputLimits from "./limits.ts";
 export { isUnderNohup, processIo } from "./process-io.ts";
 export { bar, type Progress, startProgress } from "./progress.ts";
 export { commandReference } from "./reference.ts";

@@ -177,3 +177,8 @@ function varint(value: bigint): Uint8Array {
     ? Uint8Array.of(Number(value))
     : Buffer.concat([Uint8Array.of(Number(value & 127n) | 128), varint(value >> 7n)]);
 }
+
+test("readKubernetes() leaves an object alone whose indentation would take hundreds of megabytes", () => {
+  const list = `${"[".repeat(400)}${"0,".repeat(100_000)}0${"]".repeat(400)}`;
+  expect(readKubernetes(Buffer.from(`{"apiVersion":"v1","kind":"X","a":${list}}`))).toBeUndefined();
+});

@@ -20,6 +20,8 @@ const OBJECT_START = 0x7b;
 
 /** No object of Kubernetes is nested deeper; printing a deeper one could exhaust the stack. */
 const DEPTH_MAX = 500;
+/** Sum of the depths of all values, to which the indentation of printed YAML is proportional. */
+const TOTAL_DEPTH_MAX = 8_000_000;
 
 /**
  * Returns the object in a value, with its fields in alphabetical order. Returns a description (string) if the value is
@@ -89,10 +91,11 @@ function fromJson(value: Uint8Array): KubernetesObject | undefined {
 const isObject = (value: KubernetesJson | undefined): value is KubernetesObject =>
   typeof value === "object" && value !== null && !Array.isArray(value);
 
-function sorted(value: KubernetesJson, depth: number): KubernetesJson {
-  if (depth > DEPTH_MAX) throw new RangeError("nested too deeply");
-  if (Array.isArray(value)) return value.map((each) => sorted(each, depth + 1));
+function sorted(value: KubernetesJson, depth: number, total = { depth: 0 }): KubernetesJson {
+  total.depth += depth;
+  if (depth > DEPTH_MAX || total.depth > TOTAL_DEPTH_MAX) throw new RangeError("nested too deeply");
+  if (Array.isArray(value)) return value.map((each) => sorted(each, depth + 1, total));
   if (!isObject(value)) return value;
   const names = Object.keys(value).sort();
-  return Object.fromEntries(names.map((name) => [name, sorted(value[name] as KubernetesJson, depth + 1)]));
+  return Object.fromEntries(names.map((name) => [name, sorted(value[name] as KubernetesJson, depth + 1, total)]));
 }
