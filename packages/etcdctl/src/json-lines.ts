@@ -2,7 +2,7 @@
 // else {"base64": "..."}, so that all bytes survive. `import` also reads the keys that `get -w json` and
 // `-w jsonl` print, which are always in base64.
 import { isUtf8 } from "node:buffer";
-import { hex16, parseInt64 } from "@etcd-ts/cli";
+import { hex16, parseInt64, terminalJson } from "@etcd-ts/cli";
 import { TextError } from "@etcd-ts/client/text";
 import type { KeyValue } from "@etcd-ts/client/wire";
 import type { JsonRecord } from "./json-objects.ts";
@@ -26,7 +26,7 @@ const encode = (bytes: Uint8Array): Text => {
 /** @param ttl granted time to live of the key's lease; undefined if the lease has ended */
 export function lineOf({ key, value, lease }: KeyValue, ttl: number | undefined): string {
   const line: Line = { key: encode(key), value: encode(value), ...(lease === 0n ? {} : { lease: hex16(lease), ttl }) };
-  return `${JSON.stringify(line)}\n`;
+  return `${terminalJson(JSON.stringify(line))}\n`;
 }
 
 export interface ImportedKey {

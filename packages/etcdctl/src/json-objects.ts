@@ -114,7 +114,8 @@ class Scanner {
       else if (byte === CLOSE_LIST && this.#list) {
         this.#open = this.#list.outer;
         this.#list = undefined;
-      } else if (!IGNORED.has(byte)) {
+      } else if (byte === OPEN_LIST) throw new TextError(this.#line, "expected a JSON object, found a nested array");
+      else if (!IGNORED.has(byte)) {
         const [found] = terminalText(chunk.subarray(at, at + 30)).split(/\\[rn]/);
         throw new TextError(this.#line, `expected a JSON object, found: ${found}`);
       }

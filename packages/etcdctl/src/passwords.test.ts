@@ -1,8 +1,9 @@
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
+import type { Flags, Io } from "@etcd-ts/cli";
 import { afterAll, expect, test } from "vitest";
-import { passwordFromFile } from "./passwords.ts";
+import { credentialsFromFlags, passwordFromFile } from "./passwords.ts";
 import { etcdctl, header } from "./testing/harness.ts";
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "passwords-"));
@@ -36,4 +37,16 @@ test("passwordFromFile() names file, line and cause, but no byte of the password
   const file = fileWith(Buffer.from("Grüße\n", "latin1"));
   await expect(passwordFromFile(file)).rejects.toThrow(`${file}: line 1: byte 3 is not UTF-8`);
   await expect(passwordFromFile(fileWith("x".repeat(2 ** 21)))).rejects.toThrow("larger than the limit");
+});
+
+test("credentialsFromFlags() warns of spaces around a password, and refuses an empty file", async () => {
+  const warnings: unknown[] = [];
+  const io = { err: { write: (text: string) => warnings.push(text) } } as unknown as Io;
+  const login = (content: string) => {
+    const values: Record<string, string> = { user: "a", "password-file": fileWith(content) };
+    return credentialsFromFlags({ string: (name: string) => values[name] ?? "" } as Flags, io);
+  };
+  expect(await login("secret \n")).toEqual({ username: "a", password: "secret " });
+  expect(warnings).toEqual([expect.stringContaining("count as part of the password")]);
+  await expect(login("\r\n")).rejects.toThrow("the file has no password");
 });

@@ -29,6 +29,11 @@ export async function credentials(
 export async function credentialsFromFlags(flags: Flags, io: Io): Promise<Credentials | undefined> {
   const file = flags.string("password-file");
   const password = file === "" ? flags.string("password") : await passwordFromFile(file);
+  if (file !== "" && password !== password.trim()) {
+    io.err.write(
+      `Warning: ${terminalText(file)}: the spaces at the start or end of the line count as part of the password\n`,
+    );
+  }
   return credentials(flags.string("user"), password, () => {
     if (file !== "") throw badArgs(`${terminalText(file)}: the file has no password`);
     return askPassword(io, "Password: ");

@@ -210,3 +210,10 @@ test("--rate writes the keys of a tenth of a second at a time", async () => {
   await importKeys(store, keysOf(30), "--rate=100");
   expect(store.revision).toBe(1 + 3);
 });
+
+test("a lease that has keys of other users stops a revert before its first write", async () => {
+  const store = Object.assign(deleted(keysOf(3), 7n), { writable: ["/p/"] });
+  store.write({ theirs: "1" }, 7n);
+  const { err } = await revert(store);
+  expect(err).toBe("Error: cannot use the lease of /p/1000: etcdserver: permission denied; nothing was changed\n");
+});

@@ -43,6 +43,8 @@ export class Plan implements Disposable {
   /** Both are undefined for an empty plan. */
   span: Span | undefined;
   largest: Change | undefined;
+  /** One of the keys that are to be attached to each lease. */
+  readonly keyByLease = new Map<bigint, Uint8Array>();
 
   get size(): number {
     return this.counts.put + this.counts.deleted;
@@ -54,6 +56,7 @@ export class Plan implements Disposable {
     this.#spool.add(Event.encode({ type: change.type, kv, prevKv: replaced }));
     this.counts[isDelete(change) ? "deleted" : "put"]++;
     if (isKubernetes(change)) this.counts.kubernetes++;
+    if (kv.lease !== 0n && !this.keyByLease.has(kv.lease)) this.keyByLease.set(kv.lease, Uint8Array.from(kv.key));
     this.span = widened(this.span, kv.key);
     if (!this.largest || requestBytes(change) > requestBytes(this.largest)) this.largest = change;
   }

@@ -1,8 +1,8 @@
 // Finds out, without changing a key, whether the cluster will accept a plan. etcd checks size and permissions for both
 // branches of a transaction, so operations behind a condition that is never true are checked but not executed. They are
-// deletes, because a put counts towards the quota even then, and could raise the NOSPACE alarm.
+// deletes where possible, because a put counts towards the quota even then, and could raise the NOSPACE alarm.
 import { ERROR, ExitError, humanBytes, keyText } from "@etcd-ts/cli";
-import { compare, deleteOp } from "@etcd-ts/client";
+import { compare, deleteOp, putOp } from "@etcd-ts/client";
 import { AlarmType, type Init, TxnRequest } from "@etcd-ts/client/wire";
 import { listAlarms } from "../alarms.ts";
 import type { Connected } from "../context.ts";
@@ -26,6 +26,7 @@ export async function rehearse(connected: Connected, transactions: Transactions,
     if (!isDenied(error) && !isTooLarge(error)) throw error;
     await checkEachKey(transactions, plan);
   }
+  await checkLeases(transactions, plan);
   await checkSize(transactions, largest);
   // Some versions of etcd list alarms only for root; the first write then finds the alarm.
   const { alarms } = await listAlarms(connected).catch(() => ({ alarms: [] }));
@@ -45,6 +46,15 @@ async function checkEachKey(transactions: Transactions, plan: Plan): Promise<voi
     if (keys.push(kv.key) >= transactions.operationsMax) await check();
   }
   await check();
+}
+
+/** Attaching a key to a lease may need permission for the lease's other keys. Only a put shows that, so it is empty. */
+async function checkLeases(transactions: Transactions, { keyByLease }: Plan): Promise<void> {
+  const leaseByKey = new Map([...keyByLease].map(([lease, key]) => [key, lease]));
+  await transactions.forKeys("use the lease of", [...leaseByKey.keys()], (part) => ({
+    compare: [never(part[0] as Uint8Array)],
+    success: part.map((key) => putOp(key, "", { lease: leaseByKey.get(key) ?? 0n })),
+  }));
 }
 
 /** Sends a request of the size that this change needs by itself. */

@@ -51,7 +51,7 @@ export class Transactions {
    * @throws ExitError that names a key for which the user lacks permission
    */
   async forKeys(
-    access: "read" | "write",
+    access: "read" | "write" | "use the lease of",
     keys: readonly Uint8Array[],
     requestFor: (keys: readonly Uint8Array[]) => Init<TxnRequest>,
   ): Promise<TxnResponse["responses"]> {

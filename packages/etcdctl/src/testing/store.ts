@@ -134,6 +134,10 @@ export class Store {
       return { header: header(this.revision), succeeded: true, responses };
     }
     for (const each of operations) requirePermission(this.writable, each?.value as Init<RangeRequest>);
+    for (const each of operations) {
+      const id = each?.kind === "requestPut" && each.value.lease;
+      for (const kv of id ? this.#at(0).values() : []) if (kv.lease === id) requirePermission(this.writable, kv);
+    }
     // No revision is less than 0.
     if (compare.some(({ result }) => result === CompareResult.Less)) return { header: header(this.revision) };
     this.beforeWrite();

@@ -162,3 +162,11 @@ test("import - reads more than it keeps in memory", async () => {
   expect((await etcdctl(["import", "-"], { answers: store.answers, stdin })).exit).toBe(0);
   expect(store.values).toEqual(values);
 });
+
+test("export escapes what a terminal would act on, and import restores it", async () => {
+  const store = new Store();
+  store.write({ a: "\x1b\x7f\x9b\u202e" });
+  const text = await exportFrom(store);
+  expect(text).toBe('{"key":"a","value":"\\u001b\\u007f\\u009b\\u202e"}\n');
+  expect((await importInto(store, text)).out).toBe("0 keys put, 0 keys deleted\n");
+});
