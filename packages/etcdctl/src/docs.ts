@@ -10,16 +10,16 @@ flags marked with a star are additions. This page is generated from the commands
 
 Every global flag can be set by an environment variable: \`ETCDCTL_\` and the flag's name in capitals, with \`_\` for \`-\`
 (\`ETCDCTL_ENDPOINTS\`, \`ETCDCTL_WRITE_OUT\`). To keep a password off the command line, let etcdctl prompt for it, or use
-\`--password-file\` or \`ETCDCTL_PASSWORD\`.
+\`--password-file\` or \`ETCDCTL_PASSWORD\`. A password file may be UTF-8 or UTF-16; its first line that is not empty counts, with any spaces.
 
 | exit code | when |
 | --- | --- |
 | 0 | success |
 | 1 | an error returned by the cluster; a wrong flag; an unhealthy endpoint |
 | 2 | no client could be created: wrong password, no endpoints |
-| 3 | malformed input (\`txn\`, \`watch -i\`); \`check\` with a prefix that already has keys |
+| 3 | malformed input (\`txn\`, \`watch -i\`, \`import\`); \`check\` with a prefix that already has keys |
 | 4 | unknown output format, sort order, sort target or load |
-| 5 | a watch cancelled by the server; a failed snapshot |
+| 5 | a watch cancelled by the server; a failed snapshot; an interrupted \`revert\` or \`import\` |
 | 128 | wrong arguments, unusable certificate files |
 
 On a terminal, etcdctl differs from the original:
@@ -28,6 +28,8 @@ On a terminal, etcdctl differs from the original:
 - Help lists the commands in groups. A wrong command line is explained in one line, without the whole help.
 - It asks before it deletes a range, unless \`--yes\` is set or standard input is not a terminal.
 - It explains why an endpoint does not answer.
+- It escapes control characters, direction marks and bytes that are not UTF-8 in keys, values and names, as in \`\\x1b\`. Values keep
+  their tabs and line ends. To see the bytes as they are, pipe the output to \`cat\`. Commands with a star escape in a pipe too.
 
 Piped output is the same as the original's. With \`--errors=json\`, an error is printed to standard error as one JSON
 object with \`code\`, \`message\`, \`step\`, \`endpoint\` and \`exitCode\`.

@@ -47,10 +47,10 @@ function shown(value: unknown, name: string): string {
 }
 
 test("docs/limits.md lists the values in the code", () => {
-  // etcdutl has a test for its own section.
+  // etcdctl and etcdutl have tests for their own sections.
   const page = fs
     .readFileSync(new URL("../../../docs/limits.md", import.meta.url), "utf8")
-    .replace(/^## Files of etcdutl\n(?:(?!## ).*\n)*/m, "");
+    .replace(/^## (?:Files of etcdutl|Input of etcdctl)\n(?:(?!## ).*\n)*/gm, "");
   const rows = [...page.matchAll(/^\| [^|]+ \| ([^|]+) \| (`--[a-z-]+`|[A-Z][A-Z0-9_]+) \|/gm)];
   const written = rows.map(([, value, setBy]) => `${setBy}: ${value}`);
   expect(written).toEqual(rows.map(([, , setBy = ""]) => `${setBy}: ${shown(valueSetBy(setBy), setBy)}`));
