@@ -3,7 +3,7 @@ import { ERROR } from "@etcd-ts/cli";
 import type { CallOptions } from "@etcd-ts/client";
 import { KV, Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
 import type { CallClient, CommandContext, Connected } from "./context.ts";
-import { errorText, exitWith, isRefused } from "./errors.ts";
+import { errorText, exitWith } from "./errors.ts";
 import { readMetric } from "./metrics.ts";
 
 export interface MemberStatus {
@@ -48,12 +48,12 @@ export async function memberStatuses(
   return leaderLast(found);
 }
 
-/** Makes a linearizable read. A refused user counts as success: the leader has confirmed the read by then. */
+/** Makes a linearizable read. "Permission denied" counts as success: the leader has confirmed the read by then. */
 export async function confirmRead(client: CallClient, options: CallOptions): Promise<void> {
   try {
     await client.call(KV.methods.range, { key: READ_KEY }, options);
   } catch (error) {
-    if (!isRefused(error)) throw error;
+    if (errorText(error) !== "etcdserver: permission denied") throw error;
   }
 }
 

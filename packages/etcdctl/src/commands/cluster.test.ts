@@ -316,3 +316,9 @@ test("snapshot status and restore run etcdutl and print a deprecation note", asy
   const status = await etcdctl(["snapshot", "status", "s.db", "-w", "json"]);
   expect(status.children[0]?.words).toEqual(["/our/etcdutl", "snapshot", "status", "--write-out=json", "--", "s.db"]);
 });
+
+test("endpoint health reports a missing user, not a later failure", async () => {
+  const Range = () => Promise.reject(new Error("etcdserver: user name is empty"));
+  const { err } = await etcdctl(["endpoint", "health"], { answers: { Range } });
+  expect(err).toContain("failed to commit proposal: etcdserver: user name is empty\n");
+});

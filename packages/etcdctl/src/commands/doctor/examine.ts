@@ -160,7 +160,8 @@ async function timeCalls(
   try {
     await confirmRead(client, { timeoutMs, endpoint });
   } catch (error) {
-    return errorText(error);
+    // The server rejects an anonymous read only after confirming the leader, so the timing is still valid.
+    if (!isRefused(error)) return errorText(error);
   }
   return { statusMs: middleMs - startMs, readMs: io.now() - middleMs };
 }
