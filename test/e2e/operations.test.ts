@@ -29,7 +29,8 @@ const outputs: Readonly<Record<string, readonly string[]>> = {
   "copy-keys.md": [
     '{"key":"/config/icon","value":{"base64":"/wA="}}\n',
     "/config/app: PUT 15 bytes\n/config/icon: PUT 2 bytes\n",
-    "2 keys put, 0 keys deleted\n/config/app\n\n/config/icon\n",
+    "2 keys put, 0 keys deleted\nTo undo, go back to revision 1: etcdctl revert --rev=1 --unchanged-since=2 --prefix /config/\n",
+    "--prefix /config/\n/config/app\n\n/config/icon\n",
     '/copy/app\n{"replicas": 2}\n',
   ],
   "kubernetes-objects.md": [
@@ -47,7 +48,7 @@ const outputs: Readonly<Record<string, readonly string[]>> = {
   "quorum-lost.md": ["These are 2 of the 3 voting members", "from directory 1, the newest", "/config/color\ngreen\n"],
   "replace-member.md": [
     "2 of 2 voters answer, 2 are needed\n2. add c at http://",
-    "Error: this would stop the cluster: without it, 1 of 2 voters answer, 2 are needed; no answer from c (",
+    "Error: this would stop the cluster: without it, 1 of 2 voters answer, 2 are needed; member ",
     'ETCD_NAME="c"\n',
   ],
   "restore-cluster.md": [
@@ -67,7 +68,8 @@ const outputs: Readonly<Record<string, readonly string[]>> = {
   ],
   "undo-changes.md": [
     '  - image: "app:1"\n  + image: "app:2"\n',
-    "1 key put, 0 keys deleted\n/config/app\n" + '{"image": "app:1", "replicas": 2}\n',
+    "1 key put, 0 keys deleted\nTo undo, go back to revision 4: etcdctl revert --rev=4 --unchanged-since=5 /config/app\n",
+    "/config/app\n" + '{"image": "app:1", "replicas": 2}\n',
     "revision 6: DELETE\n",
     "/config/app: PUT 33 bytes\n/config/db: PUT 15 bytes\n",
     '/config/db\n{"host": "db1"}\n/config/new\nwritten after the accident\n',
