@@ -239,6 +239,10 @@ async function restore(options: RecordingOptions): Promise<Recording> {
   await must("etcdctl", ["--endpoints", session.endpoint(0), "snapshot", "save", snapshot]);
   await session.kill(0);
   fs.rmSync(config.dataDir, { recursive: true });
+  // Otherwise a cut before the restore's first sync brings back a part of the old member.
+  const parent = fs.openSync(path.dirname(config.dataDir), "r");
+  fs.fsyncSync(parent);
+  fs.closeSync(parent);
   const args = [
     ...[
       "snapshot",
