@@ -91,7 +91,7 @@ for (const [title, other] of [
       );
     });
     expect(await etcdctl(ourBin, "get", "--prefix", "key", "--print-value-only")).toBe("value\n".repeat(3));
-    for (const { member } of all) expect(member.log).not.toMatch(/x509|does not match/);
+    for (const { member } of all) expect(member.log).not.toMatch(/x509|does not match|not supported/);
   });
 }
 

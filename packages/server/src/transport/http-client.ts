@@ -1,6 +1,7 @@
 /** Requests to peers with node:http, over plain connections, TLS or Unix sockets. */
 import http from "node:http";
 import type { Socket } from "node:net";
+import type { Duplex } from "node:stream";
 import { ClientTls, connectDirectly, dial, proxyOf } from "@etcd-ts/client/net";
 import { systemClock } from "../lib/clock.ts";
 import { type MemoryAccount, PIECE_COST_BYTES } from "../lib/memory-budget.ts";
@@ -71,16 +72,16 @@ function openSocket(request: PeerRequest, done: OnSocket): Socket | undefined {
 
 /** A pool of connections to peers; plain and TLS connections need one each. */
 export class PeerAgent extends http.Agent {
-  constructor(options?: http.AgentOptions) {
-    super(options);
-    const createConnection = ({ peerRequest }: { readonly peerRequest: PeerRequest }, done: OnSocket) => {
-      try {
-        return openSocket(peerRequest, done);
-      } catch (error) {
-        return void done(error as Error);
-      }
-    };
-    Object.assign(this, { createConnection });
+  /** Keeps the compiler from accepting another agent, which would not know where to connect. */
+  declare private readonly isPeerAgent: true;
+
+  override createConnection(options: http.ClientRequestArgs, callback?: (error: Error | null, socket: Duplex) => void) {
+    const done = callback as OnSocket; // Node always passes it, and expects no socket with an error
+    try {
+      return openSocket((options as { readonly peerRequest: PeerRequest }).peerRequest, done);
+    } catch (error) {
+      return void done(error as Error);
+    }
   }
 }
 

@@ -1,8 +1,6 @@
 /** Measures round trips to a peer. */
-import http from "node:http";
-import https from "node:https";
 import type { Clock } from "../lib/clock.ts";
-import { type PeerRequest, readBody, responseOf, startRequest } from "./http-client.ts";
+import { PeerAgent, type PeerRequest, readBody, responseOf, startRequest } from "./http-client.ts";
 import { BODY_BYTES_MAX } from "./limits.ts";
 
 /** A stale connection, a new one, and the request that counts. */
@@ -21,8 +19,8 @@ export interface RoundTrip {
  */
 export class Prober implements Disposable {
   readonly #clock: Clock;
-  readonly #plain = new http.Agent({ keepAlive: true });
-  readonly #secure = new https.Agent({ keepAlive: true, maxCachedSessions: 0 });
+  readonly #plain = new PeerAgent({ keepAlive: true });
+  readonly #secure = new PeerAgent({ keepAlive: true });
 
   constructor(clock: Clock) {
     this.#clock = clock;
