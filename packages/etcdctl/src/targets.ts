@@ -1,5 +1,6 @@
 // Finds the members of a cluster, and an endpoint for each of them.
 import { hexId } from "@etcd-ts/cli";
+import { endpointKey } from "@etcd-ts/client/net";
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
 import type { CallClient } from "./context.ts";
 import { isRefused } from "./errors.ts";
@@ -34,8 +35,7 @@ export async function findTargets(client: CallClient, timeoutMs: number): Promis
   );
   const ids = answers.map(({ id }, i) => id ?? lists[i]?.header?.memberId);
   const members = lists.find((list) => list?.members.length)?.members ?? [];
-  const address = (url: string): string => url.replace(/^[a-z]+:\/\/|\/+$/g, "");
-  const known = new Set(members.flatMap(({ clientUrls }) => clientUrls.map(address)));
+  const known = new Set(members.flatMap(({ clientUrls }) => clientUrls.map(endpointKey)));
   const targets = members.map((member): Target => {
     const given = endpoints[ids.indexOf(member.id)];
     return { name: member.name || hexId(member.id), member, endpoint: given ?? member.clientUrls[0] };
@@ -43,7 +43,7 @@ export async function findTargets(client: CallClient, timeoutMs: number): Promis
   return [
     ...targets.toSorted((a, b) => a.name.localeCompare(b.name)),
     ...endpoints
-      .filter((endpoint, i) => !members.some(({ id }) => id === ids[i]) && !known.has(address(endpoint)))
+      .filter((endpoint, i) => !members.some(({ id }) => id === ids[i]) && !known.has(endpointKey(endpoint)))
       .map((endpoint) => ({ name: endpoint, member: undefined, endpoint })),
   ];
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { canonicalIp, isCertificateFor, listenHost, parseEndpoint } from "./index.ts";
+import { canonicalIp, endpointKey, isCertificateFor, listenHost, parseEndpoint } from "./index.ts";
 import { proxyFor } from "./proxy.ts";
 
 test.each([
@@ -43,6 +43,10 @@ test.each([
   ["unixs://localhost:2379", { path: "localhost:2379", host: "localhost", isTls: true }],
 ])("parseEndpoint() reads %j", (text, expected) => {
   expect(parseEndpoint(text, false)).toMatchObject(expected);
+});
+
+test("endpointKey() is equal for the spellings of one endpoint", () => {
+  expect(["HTTPS://[0:0::1]:1/", "[::1]:1", "A.test.:1"].map(endpointKey)).toEqual(["[::1]:1", "[::1]:1", "a.test:1"]);
 });
 
 test("TLS settings apply to every endpoint but an http one", () => {

@@ -1,4 +1,5 @@
 /** Parses the endpoints of clients. */
+import { canonicalIp } from "./address.ts";
 
 export interface TcpAddress {
   /** A name or an IP address, without brackets. */
@@ -40,4 +41,10 @@ export function parseEndpoint(given: string, hasTls: boolean): Endpoint {
   const port = digits ? Number(digits) : DEFAULT_PORT;
   const isTls = scheme === undefined ? hasTls : scheme.toLowerCase() === "https";
   return { host, port, isTls, authority: hostAndPort({ host: host.replace(/%.*$/, ""), port }) };
+}
+
+/** Returns a text that is equal for all spellings of an endpoint, whatever their scheme. Looks up no name. */
+export function endpointKey(text: string): string {
+  const { path, host, port } = parseEndpoint(text, false);
+  return path ?? hostAndPort({ host: canonicalIp(host) ?? host.toLowerCase().replace(/\.$/, ""), port });
 }

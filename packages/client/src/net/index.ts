@@ -9,7 +9,7 @@ export { privateKeyOf } from "./credentials.ts";
 export { DerReader, Tag } from "./der.ts";
 export { connectDirectly, dial, establish, proxyOf } from "./dial.ts";
 export { machineNames, type NameSources, Names } from "./dns.ts";
-export { type Endpoint, hostAndPort, parseEndpoint, type TcpAddress } from "./endpoint.ts";
+export { type Endpoint, endpointKey, hostAndPort, parseEndpoint, type TcpAddress } from "./endpoint.ts";
 export { httpGet } from "./http-get.ts";
 export { CLIENT_WINDOW_BYTES, CRL_FILE_BYTES_MAX, PEM_FILE_BYTES_MAX } from "./limits.ts";
 export { derBlocks, describeContent, fileError, pemBlocks, type TlsFile, TlsFileError, toPem } from "./pem.ts";

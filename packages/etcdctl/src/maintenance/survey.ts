@@ -1,5 +1,6 @@
 // Finds out which members a cluster has, where each one answers, and how it is doing.
 import { ERROR, ExitError, hexId, terminalText } from "@etcd-ts/cli";
+import { endpointKey } from "@etcd-ts/client/net";
 import { Cluster, Maintenance, type Member, type StatusResponse } from "@etcd-ts/client/wire";
 import type { Connected } from "../context.ts";
 import { errorText, isRefused } from "../errors.ts";
@@ -83,8 +84,7 @@ async function locate(
     if (answeringId !== id) throw new Error(`member ${hexId(answeringId)} answers there`);
     return { member, endpoint, status, isLeader: status.leader === id };
   };
-  const address = (url: string): string => url.replace(/^[a-z]+:\/\//, "");
-  const others = endpoints.filter((endpoint) => !clientUrls.some((url) => address(url) === address(endpoint)));
+  const others = endpoints.filter((endpoint) => !clientUrls.some((url) => endpointKey(url) === endpointKey(endpoint)));
   // Ask all at once, but prefer the advertised URLs, which stay with their member.
   const elsewhere = Promise.any(others.map(answerAt)).catch(() => undefined);
   try {

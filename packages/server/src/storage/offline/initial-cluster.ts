@@ -1,6 +1,5 @@
 /** Computes the members and IDs of a restored cluster from `--initial-cluster`. */
-import dns from "node:dns/promises";
-import net from "node:net";
+import { machineNames } from "@etcd-ts/client/net";
 import { quoteList } from "../../lib/go-format.ts";
 import { initialClusterProblem } from "../../lib/initial-cluster.ts";
 import { joinHostPort, parseEtcdUrl, splitHostPort } from "../../lib/listen-url.ts";
@@ -76,9 +75,9 @@ async function differenceOf(a: readonly string[], b: readonly string[]): Promise
 async function resolved(text: string): Promise<string> {
   const { scheme, host } = parseEtcdUrl(text);
   const parts = splitHostPort(host);
-  if (!parts || net.isIP(parts.host) !== 0 || parts.host === "") return text;
+  if (!parts || parts.host === "") return text;
   try {
-    const { address } = await dns.lookup(parts.host);
+    const address = await machineNames.comparableAddressOf(parts.host);
     return `${scheme}://${joinHostPort(address, parts.port)}`;
   } catch {
     return text;
