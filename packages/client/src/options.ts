@@ -1,7 +1,26 @@
 /** Client options. */
-import type { TlsOptions } from "./net/index.ts";
 
-export type { TlsOptions };
+/** Certificates and key, in PEM. */
+export interface TlsCredentials {
+  /** Certificates of the trusted CAs, each of which may be an intermediate one; default: the system's CAs. */
+  readonly ca?: Uint8Array;
+  /** Client certificate, followed by its intermediates, and its key; set both or neither. */
+  readonly cert?: Uint8Array;
+  readonly key?: Uint8Array;
+}
+
+/** TLS settings of the client. */
+export interface TlsOptions extends TlsCredentials {
+  /** Accept any server certificate. For tests and emergencies only. */
+  readonly skipVerify?: boolean;
+  /** Expected name in the server's certificate, if it differs from the endpoint's host. */
+  readonly serverName?: string;
+  /**
+   * Called for each new connection, so that certificates can be renewed. What it returns replaces `ca`, `cert` and
+   * `key`; return the same arrays as long as they are unchanged. If it throws, that connection attempt fails.
+   */
+  readonly reload?: () => TlsCredentials;
+}
 
 /** A failed attempt of a unary call; the call may be retried. */
 export interface FailedAttempt {

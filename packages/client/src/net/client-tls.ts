@@ -8,27 +8,11 @@ import { parseAuthorities, parseKeyPair } from "./credentials.ts";
 import { cacheLast } from "./tls-files.ts";
 import { Trust } from "./trust.ts";
 
-/** Certificates and key, in PEM. */
-export interface TlsCredentials {
-  /** Certificates of the trusted CAs, each of which may be an intermediate one; default: the system's CAs. */
-  readonly ca?: Uint8Array;
-  /** Client certificate, followed by its intermediates, and its key; set both or neither. */
-  readonly cert?: Uint8Array;
-  readonly key?: Uint8Array;
-}
+type Credentials = Readonly<Partial<Record<"ca" | "cert" | "key", Uint8Array>>>;
 
-/** TLS settings of the client. */
-export interface TlsOptions extends TlsCredentials {
-  /** Accept any server certificate. For tests and emergencies only. */
-  readonly skipVerify?: boolean;
-  /** Expected name in the server's certificate, if it differs from the endpoint's host. */
-  readonly serverName?: string;
-  /**
-   * Called for each new connection, so that certificates can be renewed. What it returns replaces `ca`, `cert` and
-   * `key`; return the same arrays as long as they are unchanged. If it throws, that connection attempt fails.
-   */
-  readonly reload?: () => TlsCredentials;
-}
+/** The library's `TlsOptions`, which are declared apart so that its users need no types of Node. */
+export type TlsOptions = Credentials &
+  Readonly<Partial<{ skipVerify: boolean; serverName: string; reload(): Credentials }>>;
 
 export interface ClientTlsSettings extends TlsOptions {
   readonly protocol?: Pick<SecureContextOptions, "ciphers" | "minVersion" | "maxVersion">;

@@ -4,7 +4,7 @@
  */
 export { alternativeNames, canonicalIp, isCertificateFor, listenHost } from "./address.ts";
 export { Certificate } from "./certificate.ts";
-export { ClientTls, type ClientTlsSettings, clientTlsOf, type TlsCredentials, type TlsOptions } from "./client-tls.ts";
+export { ClientTls, type ClientTlsSettings, clientTlsOf, type TlsOptions } from "./client-tls.ts";
 export { privateKeyOf } from "./credentials.ts";
 export { DerReader, Tag } from "./der.ts";
 export { connectDirectly, dial, establish, proxyOf } from "./dial.ts";
