@@ -57,6 +57,9 @@ function hasScreen(fd: 1 | 2): boolean {
 
 const columnsOf = (fd: 1 | 2): number => (fd === 1 ? process.stdout : process.stderr).columns;
 
+/** Pauses while a non-blocking pipe is full. A pipe holds 64 KiB, so the first pause bounds the rate. */
+const FULL_PAUSE_MS = { first: 0.05, last: 5 };
+
 function output(fd: 1 | 2): Output {
   return {
     get isTerminal() {
@@ -66,12 +69,18 @@ function output(fd: 1 | 2): Output {
       return tty.isatty(fd);
     },
     get columns() {
-      return columnsOf(fd) || undefined;
+      // Creating Node's stream for a pipe would make the pipe non-blocking.
+      return (tty.isatty(fd) && columnsOf(fd)) || undefined;
     },
     write(piece) {
       const bytes = typeof piece === "string" ? toBytes(piece) : piece;
       try {
-        for (let done = 0; done < bytes.length; ) done += writeSome(fd, bytes, done);
+        for (let done = 0, pauseMs = FULL_PAUSE_MS.first; done < bytes.length; ) {
+          const written = writeSome(fd, bytes, done);
+          if (written === 0) pause(pauseMs);
+          pauseMs = written === 0 ? Math.min(2 * pauseMs, FULL_PAUSE_MS.last) : FULL_PAUSE_MS.first;
+          done += written;
+        }
       } catch (error) {
         // A failed write to standard error must not change the exit code.
         if (fd === 1) throw error;
@@ -86,7 +95,6 @@ function writeSome(fd: number, bytes: Uint8Array, offset: number): number {
   } catch (error) {
     switch ((error as NodeJS.ErrnoException).code) {
       case "EAGAIN":
-        pause(5);
         return 0;
       case "EPIPE":
         // The reader has closed the pipe: end like other Unix tools.
