@@ -1,4 +1,4 @@
-/** Tests upgrades to version 3.6 and downgrades to 3.5 under write load, with and without real etcd members. */
+/** Tests upgrades and downgrades between 3.5, 3.6 and 3.7 under write load, with and without real etcd members. */
 import path from "node:path";
 import { expect, it } from "vitest";
 import { ctl } from "./harness/cluster.ts";
@@ -12,6 +12,7 @@ const real36 = process.env["ETCD_REAL_36_BIN"] ?? "";
 const real37 = process.env["ETCD_REAL_37_BIN"] ?? "";
 
 const AS_36 = "--emulated-version=3.6";
+const AS_37 = "--emulated-version=3.7";
 const LIGHT_LOAD = { rounds: 1, load: { workers: 3, pauseMs: 20 } };
 
 /** Returns the minor releases in `/version`: server, cluster, and since 3.6 storage. */
@@ -157,6 +158,75 @@ it.skipIf(!real37)("etcd 3.7 joins and takes over a cluster that was upgraded fr
     await replace(cluster, load, second, ourBin);
     for (const slot of [third, threeOf(cluster)[2]]) await restartAs(cluster, load, slot, real37);
     await untilVersions(cluster.slots, "3.7 3.7 3.7");
+  });
+});
+
+it("a cluster of 3.6 becomes 3.7 when its last member is upgraded, and returns by a downgrade", async () => {
+  await underLoad({ ...LIGHT_LOAD, cluster: { flagsOf: async () => [AS_36] } }, async (cluster, load) => {
+    const [first, second, third] = threeOf(cluster);
+    await untilVersions(cluster.slots, "3.6 3.6 3.6");
+    for (const slot of [first, second]) await restartAs(cluster, load, slot, ourBin, AS_37);
+    expect(await versionsOf(first)).toBe("3.7 3.6 3.6");
+    await restartAs(cluster, load, third, ourBin, AS_37);
+    await untilVersions(cluster.slots, "3.7 3.7 3.7");
+
+    // A restart needs no flag.
+    await restartAs(cluster, load, third, ourBin);
+    expect(await versionsOf(third)).toBe("3.7 3.7 3.7");
+    await expect(downgrade(first, "validate", "3.5")).rejects.toThrow("invalid downgrade target version");
+
+    expect(await downgrade(first, "enable", "3.6")).toBe("Downgrade enable success, cluster version 3.7\n");
+    await untilVersions([first, second], "3.7 3.6 3.6");
+    await untilVersions([third], "3.6 3.6 3.6");
+    for (const slot of [first, second]) await restartAs(cluster, load, slot, ourBin, AS_36);
+    await until("the downgrade has ended", () => downgrade(first, "validate", "3.5"));
+    // The restart as 3.6 must not replay an entry that sets version 3.7.
+    await restartAs(cluster, load, third, ourBin, AS_36);
+    await untilVersions(cluster.slots, "3.6 3.6 3.6");
+  });
+});
+
+it.skipIf(!real36 || !real37).each([
+  ["ours", 0],
+  ["etcd", 2],
+] as const)("a cluster of ours and etcd goes from 3.6 to 3.7 and back (leader: %s)", async (_name, leader) => {
+  const flagsOf = async ({ bin }: Slot) => (bin === ourBin ? [AS_36] : []);
+  await underLoad({ ...LIGHT_LOAD, bins: [ourBin, ourBin, real36], cluster: { flagsOf } }, async (cluster, load) => {
+    const slots = threeOf(cluster);
+    await untilVersions(slots, "3.6 3.6 3.6");
+    await restartAs(cluster, load, slots[0], ourBin, AS_37);
+    await restartAs(cluster, load, slots[2], real37);
+    await cluster.moveLeader(slots[leader]);
+    await restartAs(cluster, load, slots[1], ourBin, AS_37);
+    await untilVersions(slots, "3.7 3.7 3.7");
+
+    await cluster.moveLeader(slots[leader]);
+    await downgrade(slots[1], "enable", "3.6");
+    await untilVersions(slots, "3.7 3.6 3.6");
+    await downgrade(slots[1], "cancel");
+    await untilVersions(slots, "3.7 3.7 3.7");
+    await downgrade(slots[1], "enable", "3.6");
+    await untilVersions(slots, "3.7 3.6 3.6");
+    // Each program takes over a data directory of the other.
+    await restartAs(cluster, load, slots[0], real36);
+    await restartAs(cluster, load, slots[1], ourBin, AS_36);
+    await restartAs(cluster, load, slots[2], ourBin, AS_36);
+    await untilVersions(slots, "3.6 3.6 3.6");
+    await until("the downgrade has ended", () => downgrade(slots[1], "validate", "3.5"));
+  });
+});
+
+it.skipIf(!real37)("a cluster of etcd 3.7 moves to ours and back, by member replacement and in place", async () => {
+  await underLoad({ ...LIGHT_LOAD, bins: [real37, real37, real37] }, async (cluster, load) => {
+    await untilVersions(cluster.slots, "3.7 3.7 3.7");
+    for (const bin of [ourBin, real37]) {
+      for (const slot of threeOf(cluster)) await replace(cluster, load, slot, bin);
+      await untilVersions(cluster.slots, "3.7 3.7 3.7");
+    }
+    for (const bin of [ourBin, real37]) {
+      for (const slot of cluster.slots) await restartAs(cluster, load, slot, bin);
+      await untilVersions(cluster.slots, "3.7 3.7 3.7");
+    }
   });
 });
 

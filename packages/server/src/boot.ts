@@ -35,7 +35,7 @@ import { Lessor } from "./lease/index.ts";
 import { HttpTransport, PeerClient, type PeerTls, transportMetrics } from "./transport/index.ts";
 import { Registry } from "./lib/metrics.ts";
 import { hexId } from "./lib/bytes.ts";
-import { isAtLeast36, storedMembers } from "./membership/index.ts";
+import { releaseOf, storedMembers } from "./membership/index.ts";
 import { MvccStore, storeFamilies } from "./mvcc/index.ts";
 import { RawNode } from "./raft/index.ts";
 import type { Tracing } from "./tracing.ts";
@@ -182,7 +182,7 @@ export async function startMember(given: Config | ServerConfig, deps: BootDeps):
       minTtlSeconds: minLeaseTtlSeconds(config),
       expiredRetryMs: requestTimeoutMs(config),
       checkpoints: config.leaseCheckpoint,
-      persistsCheckpoints: () => config.leaseCheckpointPersist || isAtLeast36(cluster.version()),
+      persistsCheckpoints: () => config.leaseCheckpointPersist || releaseOf(cluster.version()).persistsCheckpoints,
     });
     const store = await MvccStore.open({
       backend,

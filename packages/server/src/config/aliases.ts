@@ -41,6 +41,8 @@ export function featureStates(flags: FlagSet) {
   return featureGates.map((gate) => ({
     name: gate.name,
     stage: gate.stage.toUpperCase(),
-    isEnabled: gate.flag ? flags.bool(gate.flag) : gateValue(flags.list("feature-gates"), gate) === true,
+    isEnabled: gate.flag
+      ? flags.bool(gate.flag)
+      : (gateValue(flags.list("feature-gates"), gate) ?? gate.stage === "Beta"),
   }));
 }

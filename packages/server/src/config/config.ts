@@ -9,7 +9,7 @@ import { featureStates, isSetByGate, resolveAliases } from "./aliases.ts";
 import { gateValue, SET_MEMBER_LOCAL_ADDR } from "./feature-gates.ts";
 import { flagsAndAliases } from "./flags.ts";
 import { ConfigError, type FlagSet, parseArguments } from "./parse.ts";
-import type { EmulatedVersion } from "../lib/version.ts";
+import type { EmulatedVersion } from "../lib/releases.ts";
 import { checkBindUrls, checkHostUrls, parseEtcdUrl, parseInitialCluster, splitHostPort } from "../lib/listen-url.ts";
 import type { LogFields } from "../lib/log.ts";
 import { goDuration, parseGoDuration } from "../lib/go-format.ts";

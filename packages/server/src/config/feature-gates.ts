@@ -1,4 +1,5 @@
-/** The feature gates of etcd 3.6. Most replace a boolean flag of 3.5. */
+/** The feature gates of etcd 3.6 and later. Most replace a boolean flag of 3.5. */
+import type { Release } from "../lib/releases.ts";
 
 interface FeatureGate {
   readonly name: string;
@@ -23,7 +24,26 @@ export const featureGates: readonly FeatureGate[] = [
   SET_MEMBER_LOCAL_ADDR,
   { name: "StopGRPCServiceOnDefrag", stage: "Alpha", flag: "experimental-stop-grpc-service-on-defrag" },
   { name: "TxnModeWriteWithSharedBuffer", stage: "Beta", flag: "experimental-txn-mode-write-with-shared-buffer" },
+  {
+    name: "FastLeaseKeepAlive",
+    stage: "Beta",
+    help: "Renew a known lease without waiting for earlier entries to be applied, unless one of them revokes it.",
+  },
+  {
+    name: "PriorityRequest",
+    stage: "Alpha",
+    help: "Accept lease revocations while apply lags by up to twice the number of entries at which writes are refused.",
+  },
 ];
+
+/** Returns whether a gate is on, and belongs to the release that the member acts as. */
+export function isGateOn(
+  features: readonly { readonly name: string; readonly isEnabled: boolean }[],
+  name: "FastLeaseKeepAlive" | "PriorityRequest",
+  release: Release,
+): boolean {
+  return release.featureGates.includes(name) && features.some((gate) => gate.name === name && gate.isEnabled);
+}
 
 export const gateNames: readonly string[] = ["AllAlpha", "AllBeta", ...featureGates.map(({ name }) => name)];
 

@@ -4,7 +4,7 @@ import { envName, type FlagSpec, flagsAndAliases } from "./flags.ts";
 
 const INTRODUCTION = `# Flags of etcd
 
-Every flag of etcd 3.5 and 3.6 can be set on the command line, by an environment variable or in a configuration file, with etcd's precedence,
+Every flag of etcd 3.5 to 3.7 can be set on the command line, by an environment variable or in a configuration file, with etcd's precedence,
 checks and messages. This page is generated from the server's table of flags:
 \`UPDATE_GOLDEN=1 npx vitest run --project unit packages/server/src/config/flag-docs.test.ts\`.
 
@@ -21,6 +21,7 @@ const GATES = `## Feature gates
 
 \`--feature-gates=InitialCorruptCheck=true,LeaseCheckpoint=true\` sets gates. Alpha gates are off by default, beta gates on.
 \`AllAlpha\` and \`AllBeta\` apply to the gates that are not set otherwise. It is an error to set both a gate and its flag.
+The last two gates are those of 3.7: they take effect while the member [acts as 3.7](versions.md).
 
 | gate | stage | description |
 |---|---|---|

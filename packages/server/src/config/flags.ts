@@ -1,8 +1,8 @@
 /**
- * The table of all flags of etcd 3.5 and 3.6: type, default, config file key and effect. Command line parsing,
+ * The table of all flags of etcd 3.5 to 3.7: type, default, config file key and effect. Command line parsing,
  * environment variables, config files and `--help` all use this table.
  */
-import { EMULATED_VERSIONS } from "../lib/version.ts";
+import { EMULATED_VERSIONS } from "../lib/releases.ts";
 import { featureGates, gateNames } from "./feature-gates.ts";
 
 /** The kinds of flags. The values are the defaults of flags that do not declare one. */
@@ -206,7 +206,7 @@ const clustering = section("Clustering", [
   flag(
     "enum",
     "emulated-version",
-    "Version of etcd to act as. With auto, the member acts as 3.6 in a 3.6 cluster, and otherwise as 3.5.",
+    "Version of etcd to act as. With auto, the member acts as the version of its cluster; a new cluster has 3.5.",
     { choices: EMULATED_VERSIONS, since: "etcd-ts" },
   ),
   flag("bool", "enable-v2", "Serve the v2 API.", { withoutEffect: NO_V2_API }),

@@ -19,3 +19,4 @@ export { envName, flagSpecs } from "./flags.ts";
 export { flagsText, USAGE } from "./help.ts";
 export { applyEnvironment, ConfigError, type FlagSet, parseArguments, SetupError, UsageError } from "./parse.ts";
 export { hideSecretArguments } from "./secrets.ts";
+export { isGateOn } from "./feature-gates.ts";

@@ -41,6 +41,10 @@ describe("isDowngraded()", () => {
 
 it.each([
   ["rises once the last member is upgraded", "3.5.0", "3.6.0", "", "3.6.0"],
+  ["rises from 3.6 to 3.7", "3.6.0", "3.7.0", "", "3.7.0"],
+  ["keeps 3.7 while a member reports 3.6", "3.7.0", "3.6.0", "", undefined],
+  ["falls from 3.7 to 3.6 when a downgrade is enabled", "3.7.0", "3.7.0", "3.6.0", "3.6.0"],
+  ["does not return to 3.7 during a downgrade", "3.6.0", "3.7.0", "3.6.0", undefined],
   ["keeps 3.6 while a new member reports 3.5", "3.6.0", "3.5.0", "", undefined],
   ["falls when a downgrade is enabled", "3.6.0", "3.6.0", "3.5.0", "3.5.0"],
   ["does not fall while a member is down", "3.6.0", "", "3.5.0", undefined],

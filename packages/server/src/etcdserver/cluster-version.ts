@@ -10,10 +10,10 @@ import {
   compareVersions,
   type DowngradeInfo,
   formatVersion,
-  isAtLeast36,
   isValidVersionChange,
   MIN_CLUSTER_VERSION,
   parseVersion,
+  releaseOf,
   toClusterVersion,
   type Version,
 } from "../membership/index.ts";
@@ -95,9 +95,10 @@ export function nextClusterVersion(
   if (current === undefined) return found ? formatVersion(found) : MIN_CLUSTER_VERSION;
   const from = parseVersion(current);
   if (!from || !found) return undefined;
-  if (isAtLeast36(current)) {
+  if (releaseOf(current).hasStorageVersion) {
     // From 3.6 on, only a downgrade lowers the version: a new member reports 3.5 until it has caught up.
-    return downgrade.enabled && downgrade.targetVersion !== current ? downgrade.targetVersion : undefined;
+    if (downgrade.enabled) return downgrade.targetVersion === current ? undefined : downgrade.targetVersion;
+    return compareVersions(from, found) < 0 ? formatVersion(found) : undefined;
   }
   const target = parseVersion(downgrade.targetVersion);
   if (target && compareVersions(target, found) < 0) {

@@ -3,6 +3,9 @@
 /** New proposals are refused while more than this many committed entries are unapplied. */
 export const APPLY_LAG_MAX = 5000;
 
+/** The same limit for lease revocations, with the feature gate `PriorityRequest`. */
+export const PRIORITY_APPLY_LAG_MAX = 2 * APPLY_LAG_MAX;
+
 /** How long the renewal of a known lease waits for earlier entries to be applied. Not from etcd. */
 export const RENEWAL_WAIT_MS = 200;
 

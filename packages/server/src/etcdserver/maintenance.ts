@@ -69,8 +69,8 @@ export class Maintenance {
       raftTerm: raft.term,
       errors,
       isLearner: raft.isLearner,
-      ...(cluster.isActingAs36 && {
-        storageVersion: cluster.storageVersion(),
+      ...(cluster.release.hasStorageVersion && { storageVersion: cluster.storageVersion() }),
+      ...(cluster.release.hasExtendedMaintenance && {
         dbSizeQuota: quota.limitBytes,
         downgradeInfo: cluster.downgradeInfo(),
       }),
@@ -98,7 +98,7 @@ export class Maintenance {
     await access.requireAdminWithInternalErrors(ctx);
     const header = headers.now();
     const { hash, compactRevision, revision } = await store.hashKv(request.revision, ctx);
-    return { header, hash, compactRevision, hashRevision: cluster.isActingAs36 ? revision : 0 };
+    return { header, hash, compactRevision, hashRevision: cluster.release.hasExtendedMaintenance ? revision : 0 };
   }
 
   /** Opens a snapshot for a client. `version` is its storage version, which is empty before 3.6. */

@@ -1,15 +1,8 @@
 /** Metrics of proposals, reads, leases and membership, with etcd's names, labels and buckets. */
 import type { Config } from "../config/index.ts";
-import { hexId } from "../lib/bytes.ts";
-import {
-  exponentialBounds,
-  type Family,
-  gauge,
-  type Histogram,
-  LabelledHistograms,
-  type Registry,
-} from "../lib/metrics.ts";
+import { exponentialBounds, type Family, gauge, type Histogram, type Registry } from "../lib/metrics.ts";
 import type { Cluster } from "../membership/index.ts";
+import { releaseMetrics } from "./release-metrics.ts";
 import type { ServerObserver } from "./server-deps.ts";
 import type { Server } from "./server.ts";
 
@@ -29,7 +22,7 @@ export function serverMetrics(registry: Registry, cluster: Cluster, config: Conf
   return {
     ...requestMetrics(registry),
     ...leaseMetrics(registry),
-    ...metricsOf36(registry, cluster, config),
+    ...releaseMetrics(registry, cluster, config),
     leaderChanged: (hasLeader) => {
       if (hasLeader) leaderChanged();
     },
@@ -109,31 +102,5 @@ function leaseMetrics(registry: Registry): ServerObserver {
       "The number of renewed leases seen by the leader.",
     ),
     leaseExpired: registry.counter("etcd_debugging_server_lease_expired_total", "The total number of expired leases."),
-  };
-}
-
-/** Declares the metrics that appear only while the member acts as etcd 3.6. */
-function metricsOf36(registry: Registry, cluster: Cluster, { features }: Config): ServerObserver {
-  const ranges = new LabelledHistograms(REQUEST_BOUNDS);
-  const succeeded = ranges.at({ success: "true" });
-  const peer = (id: bigint, value: number) => ({ labels: { Local: hexId(cluster.localId), Remote: hexId(id) }, value });
-  const families = (): Family[] => [
-    ranges.family("etcd_server_range_duration_seconds", "Time spent reading the keys of a range request."),
-    {
-      name: "etcd_network_known_peers",
-      help: "1 for each current member, 0 for each removed one.",
-      type: "gauge",
-      samples: [...cluster.members().map(({ id }) => peer(id, 1)), ...cluster.removedIds().map((id) => peer(id, 0))],
-    },
-    {
-      name: "etcd_server_feature_enabled",
-      help: "1 if the feature gate is on, otherwise 0.",
-      type: "gauge",
-      samples: features.map(({ isEnabled, ...labels }) => ({ labels, value: isEnabled ? 1 : 0 })),
-    },
-  ];
-  registry.collect(() => (cluster.isActingAs36 ? families() : []));
-  return {
-    rangeRead: (isOk, durationMs) => (isOk ? succeeded : ranges.at({ success: "false" })).observe(durationMs / 1000),
   };
 }

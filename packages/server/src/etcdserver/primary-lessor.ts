@@ -1,5 +1,6 @@
 // Renews leases and revokes expired ones. Only the leader knows when leases expire, so followers forward requests.
 import { EtcdError, type LeaseTimeToLiveRequest, type LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
+import { isGateOn } from "../config/index.ts";
 import { EXPIRED_LEASE_SCAN_MS } from "../lease/index.ts";
 import { hex16, hexId } from "../lib/bytes.ts";
 import { orAborted } from "../lib/wait.ts";
@@ -9,8 +10,8 @@ import type { PendingRevocations } from "./pending-revocations.ts";
 import type { Components, Environment, StateMachine } from "./server-deps.ts";
 
 export interface PrimaryLessorDeps extends Pick<Components, "headers" | "leadership" | "proposals" | "transport"> {
-  readonly env: Pick<Environment, "clock" | "logger" | "observer">;
-  readonly state: Pick<StateMachine, "auth" | "lessor" | "store">;
+  readonly env: Pick<Environment, "clock" | "config" | "logger" | "observer">;
+  readonly state: Pick<StateMachine, "auth" | "cluster" | "lessor" | "store">;
   readonly revocations: PendingRevocations;
 }
 
@@ -49,12 +50,16 @@ export class PrimaryLessor {
     );
   }
 
-  /** Waits for a pending grant or revocation. Waits only briefly for other writes, so the lease does not expire. */
+  /**
+   * Waits for a pending grant or revocation. Waits only briefly for other writes, so the lease does not expire, and not
+   * at all with the feature gate `FastLeaseKeepAlive`.
+   */
   async waitBeforeRenewal(leaseId: bigint): Promise<void> {
-    const { leadership, revocations } = this.#deps;
-    const { lessor, store } = this.#deps.state;
+    const { env, leadership, revocations } = this.#deps;
+    const { cluster, lessor, store } = this.#deps.state;
     if (lessor.isPrimary && lessor.has(leaseId)) {
       const hasWaited =
+        !isGateOn(env.config.features, "FastLeaseKeepAlive", cluster.release) &&
         !store.longWrite &&
         (await leadership.waitApplied(RENEWAL_WAIT_MS).then(
           () => true,

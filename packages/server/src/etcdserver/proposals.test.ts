@@ -7,12 +7,12 @@ import { ConfChangeType } from "../pb/raftpb.ts";
 import { RaftError } from "../raft/index.ts";
 import type { Access } from "./access.ts";
 import { Headers } from "./headers.ts";
-import { APPLY_LAG_MAX } from "./limits.ts";
+import { APPLY_LAG_MAX, PRIORITY_APPLY_LAG_MAX } from "./limits.ts";
 import { Proposals } from "./proposals.ts";
 import type { Proposal } from "./raft-loop.ts";
 import { RequestIds } from "./request-ids.ts";
 
-function setUp() {
+function setUp(deps = {}) {
   const clock = new VirtualClock();
   const proposed: Proposal[] = [];
   const raft = {
@@ -32,6 +32,7 @@ function setUp() {
       requestBytesMax: 1_000,
       timeoutMs: 7_000,
       timeoutError: () => new EtcdError("TimeoutDueToLeaderFail"),
+      ...deps,
     },
     () => ({ raft, apply: { appliedIndex: 0 } }),
   );
@@ -116,4 +117,40 @@ it("raiseNoSpace() resolves if raft drops the proposal", async () => {
   const raised = proposals.raiseNoSpace();
   proposals.reject(proposed[0]?.requestNumber ?? 0, new RaftError("proposalDropped"));
   await expect(raised).resolves.toBeUndefined();
+});
+
+it("PriorityRequest admits a lease revocation, and nothing else, at twice the usual apply lag", () => {
+  const revoke = { leaseRevoke: { id: 1n } };
+  const isAdmitted = (isOn: boolean, committedIndex: number, body: object) => {
+    const { proposals, proposed, raft } = setUp({ prefersRevocations: () => isOn });
+    raft.committedIndex = committedIndex;
+    try {
+      proposals.proposeLocally(body);
+    } catch (error) {
+      expect(error).toMatchObject({ kind: "TooManyRequests" });
+    }
+    return proposed.length === 1;
+  };
+  expect(isAdmitted(true, PRIORITY_APPLY_LAG_MAX, revoke)).toBe(true);
+  expect(isAdmitted(true, PRIORITY_APPLY_LAG_MAX + 1, revoke)).toBe(false);
+  expect(isAdmitted(true, APPLY_LAG_MAX + 1, put)).toBe(false);
+  expect(isAdmitted(false, APPLY_LAG_MAX + 1, revoke)).toBe(false);
+});
+
+it("the duration of a proposal is recorded once, as successful if it was applied", async () => {
+  const ended: unknown[] = [];
+  const observer = { isTiming: () => true, requestEnded: (...args: unknown[]) => void ended.push(args) };
+  const { applied, clock, proposals, proposed } = setUp({ observer });
+  const answers = Promise.allSettled([put, put, { leaseRevoke: { id: 1n } }].map((body) => proposals.ask(body, {})));
+  const [first, second] = proposed.map(({ requestNumber }) => requestNumber) as [number, number];
+  await clock.advance(5);
+  proposals.resolve(first, { ...applied(7), error: new EtcdError("LeaseNotFound") } as never);
+  proposals.reject(second, new EtcdError("NoLeader"));
+  await clock.advance(6_995);
+  await answers;
+  expect(ended).toEqual([
+    ["Put", true, 5],
+    ["Put", false, 5],
+    ["LeaseRevoke", false, 7_000],
+  ]);
 });

@@ -16,8 +16,9 @@ import { putSize } from "../pb/text.ts";
 import { RaftError } from "../raft/index.ts";
 import type { Answer, RequestContext } from "./api-types.ts";
 import type { Applied } from "./apply/apply-loop.ts";
+import { requestKind } from "./apply/request-text.ts";
 import { EntryEncoder } from "./entry-encoder.ts";
-import { APPLY_LAG_MAX, WAITING_PROPOSAL_BYTES_MAX, WAITING_PROPOSALS_MAX } from "./limits.ts";
+import { APPLY_LAG_MAX, PRIORITY_APPLY_LAG_MAX, WAITING_PROPOSAL_BYTES_MAX, WAITING_PROPOSALS_MAX } from "./limits.ts";
 import type { RaftLoop } from "./raft-loop.ts";
 import type { Components, Environment } from "./server-deps.ts";
 import { TRACE_THRESHOLD_MS, traceIfLong } from "./trace.ts";
@@ -57,6 +58,8 @@ export interface ProposalsDeps
   readonly requestBytesMax: number;
   /** Returns the error for a request that raft received, but that was not applied in time. */
   timeoutError(startMs: number): Error;
+  /** Returns whether lease revocations are accepted under more load than other requests. */
+  prefersRevocations?(): boolean;
 }
 
 /** Components that a proposal passes through. */
@@ -78,7 +81,8 @@ export class Proposals {
     this.#pending = new PendingRequests<Applied>({
       clock: deps.clock,
       timeoutMs: deps.timeoutMs,
-      timedOut: (startMs, isHandedOver) => {
+      timedOut: (startMs, isHandedOver, request) => {
+        this.#recordEnd({ startMs, request }, false);
         deps.observer?.proposalFailed?.();
         return isHandedOver ? deps.timeoutError(startMs) : new EtcdError("ContextDeadlineExceeded");
       },
@@ -126,7 +130,7 @@ export class Proposals {
    */
   submit<T>(body: Body, caller: Caller | undefined, finish: Finish<T>): CallbackResult<T> {
     const { ids, observer, requestBytesMax } = this.#deps;
-    const { raft } = this.#checkLoad();
+    const { raft } = this.#checkLoad(body);
     const number = ids.next();
     const header = {
       id: ids.idOf(number),
@@ -213,12 +217,13 @@ export class Proposals {
     return this.#deps.headers.at(revision);
   }
 
-  #checkLoad(): ProposalPath {
+  #checkLoad(body: Body): ProposalPath {
     if (this.#isStopped) throw new EtcdError("Stopped");
     const path = this.#path();
     const { raft, apply } = path;
+    const isPreferred = body.leaseRevoke !== undefined && this.#deps.prefersRevocations?.();
     if (
-      raft.committedIndex > apply.appliedIndex + APPLY_LAG_MAX ||
+      raft.committedIndex > apply.appliedIndex + (isPreferred ? PRIORITY_APPLY_LAG_MAX : APPLY_LAG_MAX) ||
       raft.waitingProposals > WAITING_PROPOSALS_MAX ||
       raft.waitingProposalBytes > WAITING_PROPOSAL_BYTES_MAX
     ) {
@@ -250,8 +255,9 @@ export class Proposals {
   }
 
   resolve(number: number, result: Applied): void {
+    this.#recordEnd(this.#pending.waiting(number), true);
     if (result.error) {
-      this.reject(number, result.error);
+      this.#pending.reject(number, result.error);
       return;
     }
     this.#trace(number, result);
@@ -259,12 +265,19 @@ export class Proposals {
   }
 
   reject(number: number, error: Error): void {
+    this.#recordEnd(this.#pending.waiting(number), false);
     this.#pending.reject(number, error);
   }
 
   stop(): void {
     this.#isStopped = true;
     this.#pending.rejectAll(() => new EtcdError("Stopped"));
+  }
+
+  #recordEnd(ended: Omit<OwnRequest, "requestNumber"> | undefined, isApplied: boolean): void {
+    const { clock, observer } = this.#deps;
+    if (!ended?.request || !observer?.isTiming?.()) return;
+    observer.requestEnded?.(requestKind(ended.request), isApplied, clock.monotonicMs() - ended.startMs);
   }
 
   /** Logs the steps of a slow put or transaction. */

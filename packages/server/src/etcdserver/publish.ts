@@ -32,7 +32,7 @@ export async function publishMember(deps: PublishDeps, stop: AbortSignal): Promi
       // The request format depends on the cluster version. A new member knows it after applying its own addition.
       while (!cluster.localMember())
         await applied.waitAtMost(applied.reached + 1, requestTimeoutMs(config), clock, stop);
-      if (cluster.isActingAs36)
+      if (cluster.release.clusterRequests === "v3")
         await proposals.putRecord({ clusterMemberAttrSet: { memberId: cluster.localId, memberAttributes } });
       else await proposals.putV2(path, attributesToJson(memberAttributes));
       logger.info("published local member to cluster through raft", fields);

@@ -96,6 +96,15 @@ export interface ServerObserver {
   /** A request was applied: its kind (`Put`, `LeaseGrant` ...), whether it succeeded, and how long it took. */
   requestApplied?(operation: string, isOk: boolean, durationMs: number): void;
   rangeRead?(isOk: boolean, durationMs: number): void;
+  /** Returns whether a metric needs the next four callbacks. If not, hot paths do not read the clock for them. */
+  isTiming?(): boolean;
+  /** A read or a proposal ended. A proposal is successful once it is applied, whatever its result. */
+  requestEnded?(type: string, isOk: boolean, durationMs: number): void;
+  /** A watcher was sent events, a progress notification or its compaction. */
+  watchResponseSent?(events: number, durationMs: number): void;
+  /** The creation or cancellation of a watcher was answered. */
+  watchControlSent?(durationMs: number): void;
+  watchProgressTicked?(durationMs: number): void;
   slowApply?(): void;
   /** A ReadIndex round was repeated. */
   slowRead?(): void;

@@ -32,8 +32,14 @@ import { openRaftSnapshot } from "./raft-snapshot.ts";
 import { ReadIndex } from "./read-index.ts";
 import { Reads } from "./reads.ts";
 import { RequestIds } from "./request-ids.ts";
-import { electionTimeoutMs, requestTimeoutMs } from "../config/index.ts";
-import { type Components, MemberRemovedError, type ServerDeps, type StateMachine } from "./server-deps.ts";
+import { electionTimeoutMs, isGateOn, requestTimeoutMs } from "../config/index.ts";
+import {
+  type Components,
+  MemberRemovedError,
+  type ServerDeps,
+  type ServerObserver,
+  type StateMachine,
+} from "./server-deps.ts";
 import { Snapshotter } from "./snapshotter.ts";
 import type { PeerChannel } from "./transport.ts";
 import { createUsers, type Users } from "./users.ts";
@@ -56,6 +62,8 @@ export class Server {
   readonly maintenance: Maintenance;
   readonly users: Users;
   readonly versions: VersionMonitor;
+  /** For the metrics that the API records. */
+  readonly observer: ServerObserver | undefined;
 
   readonly #deps: ServerDeps & Components & { readonly state: StateMachine };
   readonly #apply: ApplyLoop;
@@ -77,6 +85,7 @@ export class Server {
     const timeoutMs = requestTimeoutMs(config);
     const applied = new IndexWaiters();
     this.member = { id: memberId, clusterId: cluster.id, name: config.name };
+    this.observer = env.observer;
     this.stopped = this.#stoppedResult.promise;
     this.ready = this.#readyResult.promise;
     this.ready.catch(() => {}); // avoids an unhandled rejection if nothing awaits it
@@ -113,6 +122,7 @@ export class Server {
         requestBytesMax: config.maxRequestBytes,
         timeoutMs,
         timeoutError: (startMs) => leadership.timeoutError(startMs),
+        prefersRevocations: () => isGateOn(config.features, "PriorityRequest", cluster.release),
       },
       () => ({ raft: this.#loop, apply: this.#apply }),
     );
@@ -167,7 +177,7 @@ export class Server {
     this.members = new Members({ env, access, cluster, headers, leadership, proposals, reads, transport });
     const raftView = () => this.raftView();
     this.maintenance = new Maintenance({ env, state, access, exportImage, headers, leadership, proposals, raftView });
-    this.users = createUsers({ access, proposals, reads });
+    this.users = createUsers({ access, cluster, headers, proposals, reads });
     this.versions = new VersionMonitor({ env, access, cluster, headers, leadership, proposals, reads, transport });
   }
 

@@ -1,9 +1,9 @@
-// Requests of the Auth service. All of them go through raft; requests about users and roles are checked during apply.
+// Requests of the Auth service. Requests about users and roles go through raft, and are checked during apply.
 import type { Auth, AuthenticateResponse, RequestOf, ResponseOf } from "@etcd-ts/client/wire";
 import { checkNewName } from "../auth/index.ts";
 import type { RequestContext } from "./api-types.ts";
 import type { Body } from "./proposals.ts";
-import type { Components } from "./server-deps.ts";
+import type { Components, StateMachine } from "./server-deps.ts";
 
 type Methods = typeof Auth.methods;
 
@@ -15,7 +15,9 @@ export type Users = {
   ) => Promise<ResponseOf<Methods[Name]>>;
 };
 
-export function createUsers({ access, proposals, reads }: Pick<Components, "access" | "proposals" | "reads">): Users {
+type UsersDeps = Pick<Components, "access" | "headers" | "proposals" | "reads"> & Pick<StateMachine, "cluster">;
+
+export function createUsers({ access, cluster, headers, proposals, reads }: UsersDeps): Users {
   const ask = async <T>(body: Body, ctx: RequestContext): Promise<T> => proposals.ask<T>(body, ctx);
   return {
     async authenticate(request, ctx) {
@@ -42,7 +44,14 @@ export function createUsers({ access, proposals, reads }: Pick<Components, "acce
     },
     authEnable: (request, ctx) => ask({ authEnable: request }, ctx),
     authDisable: (request, ctx) => ask({ authDisable: request }, ctx),
-    authStatus: (request, ctx) => ask({ authStatus: request }, ctx),
+    async authStatus(request, ctx) {
+      if (!cluster.release.isAuthStatusPublic) return ask({ authStatus: request }, ctx);
+      // No token is needed, but an invalid one is refused.
+      await access.caller(ctx);
+      // A read, so that callers without a login cannot fill the log.
+      await reads.linearizable(ctx);
+      return { header: headers.now(), enabled: access.isEnabled, authRevision: access.auth.store.revision };
+    },
     userGet: (request, ctx) => ask({ authUserGet: request }, ctx),
     userList: (request, ctx) => ask({ authUserList: request }, ctx),
     userDelete: (request, ctx) => ask({ authUserDelete: request }, ctx),

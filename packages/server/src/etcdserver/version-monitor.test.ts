@@ -2,6 +2,7 @@ import { DowngradeAction } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
 import { VirtualClock } from "../lib/clock.ts";
 import { silentLogger } from "../lib/log.ts";
+import { OLDEST_RELEASE } from "../lib/releases.ts";
 import { Headers } from "./headers.ts";
 import { VersionMonitor, type VersionMonitorDeps } from "./version-monitor.ts";
 
@@ -11,6 +12,7 @@ function setUp({ current, other = "3.5.9" }: { readonly current?: string; readon
   const cluster = {
     localId: 1n,
     members: () => [{ id: 1n }, { id: 2n }],
+    release: OLDEST_RELEASE,
     serverVersion: () => "3.5.36",
     version: () => current,
     downgradeInfo: () => ({ enabled: false, targetVersion: "" }),

@@ -1,6 +1,7 @@
 // Cluster version: the leader raises it when all members support it, and lowers it in a downgrade.
 import { DowngradeAction, type DowngradeRequest, type DowngradeResponse, EtcdError } from "@etcd-ts/client/wire";
 import type { Logger } from "../lib/log.ts";
+import type { Release } from "../lib/releases.ts";
 import { deferred } from "../lib/wait.ts";
 import {
   allowedDowngradeVersion,
@@ -36,6 +37,11 @@ export class VersionMonitor {
     this.#wake = deferred();
   }
 
+  /** The release of etcd that this member acts as. */
+  get release(): Release {
+    return this.#deps.cluster.release;
+  }
+
   report(): VersionReport {
     return this.#deps.cluster.versionReport();
   }
@@ -60,7 +66,7 @@ export class VersionMonitor {
       default:
         throw new EtcdError("UnknownMethod");
     }
-    const version = cluster.isActingAs36 ? shortClusterVersion(cluster.version()) : cluster.version();
+    const version = cluster.release.hasExtendedMaintenance ? shortClusterVersion(cluster.version()) : cluster.version();
     return { header: headers.now(), version: version ?? "" };
   }
 
@@ -112,10 +118,10 @@ export class VersionMonitor {
       if (next === undefined) continue;
       try {
         // A leader that is still applying old entries must not repeat or undo a downgrade.
-        if (cluster.isActingAs36) await reads.linearizable({ signal: stop });
+        if (cluster.release.hasStorageVersion) await reads.linearizable({ signal: stop });
         if (next !== decide() || !leadership.isLocal) continue;
         logClusterVersionProposal(logger, cluster, next);
-        if (cluster.isActingAs36) await proposals.putRecord({ clusterVersionSet: { ver: next } });
+        if (cluster.release.clusterRequests === "v3") await proposals.putRecord({ clusterVersionSet: { ver: next } });
         else await proposals.putV2(VERSION_PATH, next);
         logger.info("cluster version is updated", { "cluster-version": shortClusterVersion(cluster.version()) });
       } catch (error) {
@@ -127,7 +133,7 @@ export class VersionMonitor {
 }
 
 function logClusterVersionProposal(logger: Logger, cluster: Cluster, next: string): void {
-  const api = cluster.isActingAs36 ? "v3" : "v2";
+  const api = cluster.release.clusterRequests;
   const [from, to] = [cluster.version(), next].map(shortClusterVersion);
   if (from === undefined) logger.info(`setting up initial cluster version using ${api} API`, { "cluster-version": to });
   else logger.info(`updating cluster version using ${api} API`, { from, to });

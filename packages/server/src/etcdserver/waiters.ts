@@ -49,7 +49,7 @@ interface PendingOptions {
   readonly clock: Clock;
   readonly timeoutMs: number;
   /** Creates the error for a request that got no result; `isHandedOver`: it was passed to raft. */
-  timedOut(startMs: number, isHandedOver: boolean): Error;
+  timedOut(startMs: number, isHandedOver: boolean, request: InternalRaftRequest | undefined): Error;
 }
 
 /**
@@ -216,7 +216,7 @@ export class PendingRequests<R> {
         return;
       }
       this.#take(waiter.requestNumber);
-      waiter.reject(this.#options.timedOut(waiter.startMs, waiter.isHandedOver));
+      waiter.reject(this.#options.timedOut(waiter.startMs, waiter.isHandedOver, waiter.request));
     }
   }
 }

@@ -11,8 +11,8 @@ import { assert, assertNever } from "../lib/assert.ts";
 import { hexId, utf8Bytes, utf8Text } from "../lib/bytes.ts";
 import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
 import type { Logger } from "../lib/log.ts";
-import { type EmulatedVersion, ETCD_3_6_VERSION, ETCD_VERSION } from "../lib/version.ts";
 import { quorumOf } from "../lib/quorum.ts";
+import { type EmulatedVersion, OLDEST_RELEASE, type Release, releaseNamed } from "../lib/releases.ts";
 import { type ConfChange, ConfChangeType } from "../pb/raftpb.ts";
 import {
   type Attributes,
@@ -42,13 +42,12 @@ import {
   compareVersions,
   formatVersion,
   highestClusterVersion,
-  isAtLeast36,
   MIN_CLUSTER_VERSION,
   parseVersion,
+  releaseOf,
   shortVersion,
-  V3_5,
-  V3_6,
   type Version,
+  versionOfRelease,
 } from "./version.ts";
 
 /** `targetVersion` is `x.y.0`; empty unless a downgrade is in progress. */
@@ -90,14 +89,16 @@ const memberKey = (id: bigint): Uint8Array => utf8Bytes(hexId(id));
 export class Cluster {
   readonly #logger: Logger;
   readonly #emulatedVersion: EmulatedVersion;
+  /** Undefined with `auto`. */
+  readonly #emulated: Release | undefined;
   #id = 0n;
   #localId = 0n;
   /** No ID is in both `#members` and `#removed`. A removed ID can never be used again. */
   #members = new Map<bigint, Member>();
   #removed = new Set<bigint>();
   #version: Version | undefined;
-  /** Whether the backend's storage version is 3.6. Unlike `#version`, it does not revert while old entries replay. */
-  #isStorage36 = false;
+  /** The release of the backend's storage version. Unlike `#version`, it does not revert while old entries replay. */
+  #storage = OLDEST_RELEASE;
   #forcedSnapshots = 0;
   #downgrade = NO_DOWNGRADE;
   #foreign: V2Content["foreign"] = {};
@@ -105,6 +106,7 @@ export class Cluster {
   constructor(options: ClusterOptions) {
     this.#logger = options.logger;
     this.#emulatedVersion = options.emulatedVersion;
+    this.#emulated = releaseNamed(options.emulatedVersion);
   }
 
   /**
@@ -178,36 +180,36 @@ export class Cluster {
     return this.#version && formatVersion(this.#version);
   }
 
-  /** Whether this member reports version 3.6, and uses that version's log entries and response fields. */
-  get isActingAs36(): boolean {
-    return this.#emulatedVersion === "auto" ? this.#isStorage36 : this.#emulatedVersion === "3.6";
+  /** The release that this member acts as: it reports that version, and uses its log entries and response fields. */
+  get release(): Release {
+    return this.#emulated ?? this.#storage;
   }
 
   serverVersion(): string {
-    return this.isActingAs36 ? ETCD_3_6_VERSION : ETCD_VERSION;
+    return this.release.serverVersion;
   }
 
   storageVersion(): string {
-    return formatVersion(this.#isStorage36 ? V3_6 : V3_5);
+    return formatVersion(versionOfRelease(this.#storage));
   }
 
   versionReport(): VersionReport {
     const report = { etcdserver: this.serverVersion(), etcdcluster: this.version() ?? "not_decided" };
-    return this.isActingAs36 ? { ...report, storage: this.storageVersion() } : report;
+    return this.release.hasStorageVersion ? { ...report, storage: this.storageVersion() } : report;
   }
 
   /**
    * Number of applied entries that need a raft snapshot, so that the log before them is never replayed. These are
-   * changes to or from version 3.6, and v2 requests applied at version 3.6. etcd 3.5 exits if it replays an entry that
-   * sets version 3.6, and etcd 3.7 exits if it replays a v2 request.
+   * changes from one release to another, and v2 requests applied at version 3.6 or later. etcd exits if it replays an
+   * entry that sets a version above its own, and etcd 3.7 also if it replays a v2 request.
    */
   get forcedSnapshots(): number {
     return this.#forcedSnapshots;
   }
 
-  /** Records a v2 request. In a 3.6 cluster, it comes from a member that had not yet applied the change to 3.6. */
+  /** Records a v2 request. From 3.6 on, it comes from a member that had not yet applied the upgrade. */
   appliedV2Request(): void {
-    if (isAtLeast36(this.version())) this.#forcedSnapshots++;
+    if (releaseOf(this.version()).clusterRequests === "v3") this.#forcedSnapshots++;
   }
 
   downgradeInfo(): DowngradeInfo {
@@ -239,7 +241,7 @@ export class Cluster {
     this.#foreign = content.foreign;
     this.#version = content.version === undefined ? undefined : readVersion(content.version);
     this.#downgrade = (backend && downgradeFromJson(readDowngradeJson(backend))) ?? NO_DOWNGRADE;
-    this.#isStorage36 = backend !== undefined && isStorage36(backend);
+    this.#storage = backend ? storedRelease(backend) : OLDEST_RELEASE;
     this.#checkVersion();
     for (const member of this.members()) {
       this.#logger.info("recovered/added member from store", {
@@ -321,8 +323,8 @@ export class Cluster {
   }
 
   #updateStorageVersion(tx: BackendTxn): void {
-    this.#isStorage36 = isStorage36(tx);
-    writeStorageVersion(tx, this.#isStorage36 ? this.storageVersion() : undefined);
+    this.#storage = storedRelease(tx);
+    writeStorageVersion(tx, this.#storage.hasStorageVersion ? this.storageVersion() : undefined);
   }
 
   /** Adds a member. A replayed entry may concern an existing member, which it then replaces. */
@@ -400,9 +402,7 @@ export class Cluster {
     }
     this.#version = next;
     this.#checkVersion();
-    if (previous && previous.minor !== next.minor && Math.max(previous.minor, next.minor) >= V3_6.minor) {
-      this.#forcedSnapshots++;
-    }
+    if (previous && releaseOf(formatVersion(previous)) !== releaseOf(version)) this.#forcedSnapshots++;
     if (tx) {
       writeClusterVersion(tx, formatVersion(next));
       this.#updateStorageVersion(tx);
@@ -432,7 +432,7 @@ export class Cluster {
     const { enabled, targetVersion } = this.#downgrade;
     if (enabled && targetVersion !== "") {
       const target = readVersion(targetVersion);
-      if (compareVersions(target, V3_5) < 0 || compareVersions(target, highest) > 0) {
+      if (compareVersions(target, versionOfRelease(OLDEST_RELEASE)) < 0 || compareVersions(target, highest) > 0) {
         throw new InvalidDowngradeError(
           "invalid downgrade; server version is not allowed to join when downgrade is enabled",
           { "current-server-version": this.serverVersion(), "target-cluster-version": targetVersion },
@@ -497,10 +497,10 @@ function readVersion(text: string): Version {
   return version;
 }
 
-/** Returns whether the storage version is 3.6. Once the cluster version is decided, the two versions are equal. */
-function isStorage36(reader: BackendReader): boolean {
+/** Returns the release of the storage version. Once the cluster version is decided, the two versions are equal. */
+function storedRelease(reader: BackendReader): Release {
   const version = readClusterVersion(reader) ?? MIN_CLUSTER_VERSION;
-  return isAtLeast36(version === MIN_CLUSTER_VERSION ? readStorageVersion(reader) : version);
+  return releaseOf(version === MIN_CLUSTER_VERSION ? readStorageVersion(reader) : version);
 }
 
 /** Returns the members in the backend, ordered by ID. After a restart, they may be newer than {@link Cluster}. */

@@ -17,6 +17,7 @@ import {
   decodeSnapFile,
   encodeSnapFile,
   hasV2UserData,
+  readStorageVersion,
   type ScanOptions,
   type ScanVisitor,
   snapFileName,
@@ -286,9 +287,28 @@ describe("Cluster", () => {
     const cluster = new Cluster({ ...OPTIONS, emulatedVersion: "auto" });
     cluster.recover(undefined, tx);
     cluster.setVersion(undefined, "3.5.0");
-    expect(cluster.isActingAs36).toBe(true);
+    expect(cluster.release.name).toBe("3.6");
     cluster.setVersion(tx, "3.5.0");
-    expect(cluster.isActingAs36).toBe(false);
+    expect(cluster.release.name).toBe("3.5");
+  });
+
+  it("follows the cluster to 3.7 and back with auto, and needs a snapshot after each change", () => {
+    const tx = new MapTxn();
+    const cluster = new Cluster({ ...OPTIONS, emulatedVersion: "auto" });
+    const states = ["3.6.0", "3.7.0", "3.6.0"].map((version) => {
+      cluster.setVersion(tx, version);
+      return [...Object.values(cluster.versionReport()), readStorageVersion(tx), cluster.forcedSnapshots].join(" ");
+    });
+    expect(states).toEqual(["3.6.14 3.6.0 3.6.0 3.6.0 0", "3.7.1 3.7.0 3.7.0 3.7.0 1", "3.6.14 3.6.0 3.6.0 3.6.0 2"]);
+  });
+
+  it.each([
+    ["3.6", "3.7.0"],
+    ["3.7", "3.8.0"],
+    ["auto", "3.8.0"],
+  ] as const)("with the emulated version %s, refuses the cluster version %s", (emulatedVersion, version) => {
+    const cluster = new Cluster({ ...OPTIONS, emulatedVersion });
+    expect(() => cluster.setVersion(undefined, version)).toThrow(InvalidDowngradeError);
   });
 
   it("detects changes that would leave too few started members for a quorum", () => {

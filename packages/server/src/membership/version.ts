@@ -1,5 +1,12 @@
 /** Server and cluster versions: `major.minor.patch`, compared numerically. */
-import type { EmulatedVersion } from "../lib/version.ts";
+import {
+  type EmulatedVersion,
+  NEWEST_RELEASE,
+  OLDEST_RELEASE,
+  RELEASES,
+  type Release,
+  releaseNamed,
+} from "../lib/releases.ts";
 
 export interface Version {
   readonly major: number;
@@ -13,18 +20,22 @@ export interface Version {
  */
 export const MIN_CLUSTER_VERSION = "3.0.0";
 
-export const V3_5: Version = { major: 3, minor: 5, patch: 0 };
-export const V3_6: Version = { major: 3, minor: 6, patch: 0 };
+/** Returns the cluster version of a release, such as 3.6.0. */
+export function versionOfRelease({ name }: Release): Version {
+  const [major = 0, minor = 0] = name.split(".").map(Number);
+  return { major, minor, patch: 0 };
+}
 
 /** Returns the highest cluster version that a member accepts. */
 export function highestClusterVersion(emulated: EmulatedVersion): Version {
-  return emulated === "3.5" ? V3_5 : V3_6;
+  return versionOfRelease(releaseNamed(emulated) ?? NEWEST_RELEASE);
 }
 
-/** Returns false for a missing or malformed version. */
-export function isAtLeast36(text: string | undefined): boolean {
+/** Returns the newest release that is not above a version; the oldest one for a missing or malformed version. */
+export function releaseOf(text: string | undefined): Release {
   const version = parseVersion(text ?? "");
-  return version !== undefined && compareVersions(version, V3_6) >= 0;
+  const found = version && RELEASES.findLast((release) => compareVersions(versionOfRelease(release), version) <= 0);
+  return found ?? OLDEST_RELEASE;
 }
 
 /**

@@ -41,8 +41,8 @@ function rejection(): Promise<never> {
 /** Returns a server on which every property exists and can be called. */
 function brokenServer(fail: () => unknown): EtcdServer {
   const broken: unknown = new Proxy(() => {}, {
-    // Symbols and `then` would make the proxy look like a promise or an iterable.
-    get: (_target, name) => (typeof name === "symbol" || name === "then" ? undefined : broken),
+    // Symbols and `then` would make the proxy look like a promise or an iterable. Metrics are not under test.
+    get: (_target, name) => (typeof name === "symbol" || name === "then" || name === "observer" ? undefined : broken),
     apply: fail,
   });
   return broken as EtcdServer;

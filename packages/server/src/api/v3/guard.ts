@@ -3,7 +3,7 @@
  * requires a leader (metadata `hasleader`) is refused while there is none, and its open streams are aborted after three
  * election timeouts without a leader.
  */
-import { EtcdError } from "@etcd-ts/client/wire";
+import { Code, EtcdError } from "@etcd-ts/client/wire";
 import * as wire from "@etcd-ts/client/wire";
 import type { EtcdServer } from "../../etcdserver/index.ts";
 import { formatLogTime, goDuration } from "../../lib/go-format.ts";
@@ -34,10 +34,14 @@ function requiresLeader(call: CallContext): boolean {
   return call.metadata.get("hasleader") === "true";
 }
 
+export function learnerRefusal({ versions }: EtcdServer): EtcdError {
+  return new EtcdError("NotSupportedForLearner", { code: Code[versions.release.learnerCode] });
+}
+
 /** Throws if the call must be refused before its handler runs. */
 export function admitCall(server: EtcdServer, call: CallContext): void {
   const view = server.raftView();
-  if (view.isLearner && !LEARNER_METHODS.has(call.path)) throw new EtcdError("NotSupportedForLearner");
+  if (view.isLearner && !LEARNER_METHODS.has(call.path)) throw learnerRefusal(server);
   if (view.leaderId === 0n && requiresLeader(call)) throw new EtcdError("NoLeader");
 }
 

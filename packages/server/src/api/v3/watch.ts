@@ -214,11 +214,15 @@ class WatchSession {
 
   /** Sends responses until the outbox is empty, the connection is full, or this stream has used its share. */
   #sendShare(): "empty" | "full" | "more" {
+    const { clock, server } = this.#deps;
+    const observer = server.observer?.isTiming?.() ? server.observer : undefined;
     for (let sent = 0; sent < UNITS_PER_SHARE; ) {
       const delivery = this.#stream.take();
       if (!delivery) return "empty";
       failpoint("beforeSendWatchResponse");
+      const startMs = observer ? clock.monotonicMs() : 0;
       const hasSpace = this.#deliver(delivery);
+      observer?.watchResponseSent?.(delivery.events.length, clock.monotonicMs() - startMs);
       const units = 1 + delivery.events.length / EVENTS_PER_UNIT;
       this.#budget.pay(units);
       sent += units;
@@ -269,7 +273,10 @@ class WatchSession {
   }
 
   async #send(message: Partial<WatchResponse>): Promise<void> {
+    const { clock, server } = this.#deps;
+    const startMs = clock.monotonicMs();
     if (!this.#out.write(message)) await this.#out.drained();
+    server.observer?.watchControlSent?.(clock.monotonicMs() - startMs);
   }
 
   #header(revision?: number): ResponseHeader {
@@ -290,12 +297,14 @@ class WatchSession {
    * do not all tick together.
    */
   #startTicker(): void {
-    const { clock, random, config } = this.#deps;
+    const { clock, random, config, server } = this.#deps;
     const base = Math.max(PROGRESS_INTERVAL_MIN_MS, config.watchProgressNotifyIntervalMs);
     const intervalMs = base + (random.fraction() * base) / 10;
     const tick = () => {
       try {
+        const startMs = clock.monotonicMs();
         this.#requestProgress();
+        server.observer?.watchProgressTicked?.(clock.monotonicMs() - startMs);
         this.#ticker = clock.after(intervalMs, tick, { unref: true });
       } catch (error) {
         this.#failed.reject(error);

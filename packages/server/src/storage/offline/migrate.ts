@@ -15,6 +15,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { hexId, utf8Bytes, utf8Text } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
+import { releaseNamed } from "../../lib/releases.ts";
 import { InternalRaftRequest, Metadata } from "../../pb/etcdserverpb.ts";
 import { EntryType } from "../../pb/raftpb.ts";
 import { Environment, type Store as Table } from "../backend/environment.ts";
@@ -136,11 +137,13 @@ function migrationError(current: Version, target: Version, wal: Version | undefi
   if (current.major !== target.major) {
     return "cannot create migration plan: changing major storage version is not supported";
   }
-  // 3.6 is the only version whose schema differs from its predecessor's.
+  // The schemas of the known releases differ only in the storage version.
   for (let minor = current.minor; minor !== target.minor; ) {
     const isUpgrade = minor < target.minor;
     const higher = isUpgrade ? minor + 1 : minor;
-    if (higher !== 6) return `cannot create migration plan: version "${current.major}.${higher}.0" is not supported`;
+    const name = `${current.major}.${higher}`;
+    if (!releaseNamed(name)?.hasStorageVersion)
+      return `cannot create migration plan: version "${name}.0" is not supported`;
     minor += isUpgrade ? 1 : -1;
   }
   if (compareVersions(target, current) < 0 && wal && compareVersions(target, wal) < 0) {

@@ -579,7 +579,7 @@ describe("verifyDataDir()", () => {
 
 describe("migrateVersion()", () => {
   it.each(["lmdb", "bbolt"] as const)(
-    "%s: migrates to 3.6 and back, and reports if there is nothing to do",
+    "%s: migrates to 3.6, 3.7 and back, and reports if there is nothing to do",
     async (backend) => {
       const dataDir = await writeMember(temporaryFolder(), backend);
       const file = databaseFile(dataDirPaths(dataDir), backend);
@@ -588,11 +588,12 @@ describe("migrateVersion()", () => {
       expect((await migrateVersion(up)).isChanged).toBe(true);
       expect(snapshotStatus(file).totalKey).toBe(start.totalKey + 1);
       expect((await migrateVersion(up)).isChanged).toBe(false);
-      await migrateVersion({ ...up, target: parseTargetVersion("3.5") });
+      const migrateTo = (version: string) => migrateVersion({ ...up, target: parseTargetVersion(version) });
+      expect(await migrateTo("3.7")).toMatchObject({ from: "3.6", to: "3.7", isChanged: true });
+      expect(await migrateTo("3.6")).toMatchObject({ from: "3.7", to: "3.6", isChanged: true });
+      await migrateTo("3.5");
       expect(snapshotStatus(file).hash).toBe(start.hash);
-      await expect(migrateVersion({ ...up, target: parseTargetVersion("3.7") })).rejects.toThrow(
-        'cannot create migration plan: version "3.7.0" is not supported',
-      );
+      await expect(migrateTo("3.8")).rejects.toThrow('cannot create migration plan: version "3.8.0" is not supported');
     },
   );
 
@@ -627,11 +628,11 @@ describe("migrateVersion()", () => {
       expect(warnings).toEqual(["forcefully cleared storage version"]);
       expect((await verifyDataDir({ dataDir, walDir: "" })).verdict).toBe("clean");
       // With force, the version is set even without a migration plan.
-      const seven = { ...common, target: parseTargetVersion("3.7") };
-      await expect(migrateVersion(seven)).rejects.toThrow('version "3.7.0" is not supported');
-      await migrateVersion({ ...seven, force: true });
+      const eight = { ...common, target: parseTargetVersion("3.8") };
+      await expect(migrateVersion(eight)).rejects.toThrow('version "3.8.0" is not supported');
+      await migrateVersion({ ...eight, force: true });
       expect(warnings.at(-1)).toBe("forcefully set storage version");
-      expect(await migrateVersion({ ...up, force: true })).toMatchObject({ from: "3.7", to: "3.6" });
+      expect(await migrateVersion({ ...up, force: true })).toMatchObject({ from: "3.8", to: "3.6" });
       expect(snapshotStatus(file).hash).toBe(upgraded);
     },
   );
