@@ -4,7 +4,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { root } from "./ensure.mjs";
 
-const CLI = ["cli/src", "cli/src/go", "cli/src/table", "cli/src/kubernetes", "cli/src/yaml"];
+const CLI = ["cli/src", "cli/src/go", "cli/src/table", "cli/src/kubernetes", "cli/src/yaml", "cli/src/repository"];
 /** Helpers and message types. */
 const BASE = ["server/src/lib", "server/src/pb", "client/src/wire"];
 const STORAGE = ["server/src/storage", ...BASE];
@@ -24,6 +24,7 @@ const MAY_IMPORT = {
   "cli/src/go": [],
   "cli/src": ["cli/src/go"],
   "cli/src/table": ["cli/src"],
+  "cli/src/repository": ["cli/src", "cli/src/go"],
   "cli/src/kubernetes": ["cli/src", "client/src/wire"],
   "cli/src/yaml": ["cli/src", "cli/src/kubernetes"],
   "etcdctl/src": [...CLI, "client/src", "client/src/wire", "client/src/concurrency"],

@@ -10,6 +10,7 @@ export {
 } from "./completion.ts";
 export { EndingHash } from "./ending-hash.ts";
 export { BAD_ARGS, BAD_FEATURE, badArgs, ERROR, ExitError, exitSilently, SUCCESS } from "./exit.ts";
+export { exportLine } from "./export-line.ts";
 export { type Flag, type FlagOptions, flag } from "./flag.ts";
 export { Flags } from "./flags.ts";
 export { fromBytes, toBytes } from "./go/bytes.ts";
@@ -52,7 +53,9 @@ export * as inputLimits from "./limits.ts";
 export { isUnderNohup, processIo } from "./process-io.ts";
 export { bar, type Progress, startProgress } from "./progress.ts";
 export { commandReference } from "./reference.ts";
+export { isRepository, momentFlags, REPOSITORY_FILE, readerFlags, storeFlag } from "./repository-flags.ts";
 export { shellCommand } from "./shell.ts";
+export { Spool } from "./spool.ts";
 export {
   type CommandGroup,
   shortUsage,

@@ -1,33 +1,7 @@
-// The format of `etcdctl export`: one JSON object per line for each key. Keys and values are strings if they are UTF-8,
-// else {"base64": "..."}, so that all bytes survive. `import` also reads the keys that `get -w json` and
-// `-w jsonl` print, which are always in base64.
-import { isUtf8 } from "node:buffer";
-import { hex16, parseInt64, terminalJson } from "@etcd-ts/cli";
+// Reads the lines of `export`, and the keys that `get -w json` and `-w jsonl` print, which are always in base64.
+import { parseInt64 } from "@etcd-ts/cli";
 import { TextError } from "@etcd-ts/client/text";
-import type { KeyValue } from "@etcd-ts/client/wire";
 import type { JsonRecord } from "./json-objects.ts";
-
-type Text = string | { readonly base64: string };
-
-interface Line {
-  readonly key: Text;
-  readonly value: Text;
-  /** In hexadecimal. */
-  readonly lease?: string | undefined;
-  /** The lease's granted time to live in seconds. */
-  readonly ttl?: number | undefined;
-}
-
-const encode = (bytes: Uint8Array): Text => {
-  const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  return isUtf8(buffer) ? buffer.toString() : { base64: buffer.toString("base64") };
-};
-
-/** @param ttl granted time to live of the key's lease; undefined if the lease has ended */
-export function lineOf({ key, value, lease }: KeyValue, ttl: number | undefined): string {
-  const line: Line = { key: encode(key), value: encode(value), ...(lease === 0n ? {} : { lease: hex16(lease), ttl }) };
-  return `${terminalJson(JSON.stringify(line))}\n`;
-}
 
 export interface ImportedKey {
   readonly key: Uint8Array;

@@ -1,7 +1,7 @@
 // Compares the wanted state with the stored one, and keeps the resulting puts and deletes. Once it is complete, a plan
 // needs neither its source nor the cluster's history.
+import { Spool } from "@etcd-ts/cli";
 import { Event, EventType, type KeyValue } from "@etcd-ts/client/wire";
-import { Spool } from "../spool.ts";
 import type { Leases } from "./leases.ts";
 import type { Transactions } from "./transactions.ts";
 import type { WantedState, WantedValue } from "./wanted.ts";

@@ -1,9 +1,8 @@
-import { badArgs, flag, startProgress } from "@etcd-ts/cli";
+import { badArgs, exportLine, flag, startProgress } from "@etcd-ts/cli";
 import { rangePages } from "@etcd-ts/client";
 import { type KeyValue, Lease } from "@etcd-ts/client/wire";
 import { type Connected, command, connectForBulk } from "../context.ts";
 import { kindOf, withConsequence } from "../errors.ts";
-import { lineOf } from "../json-lines.ts";
 import { keyCountText, keyRange } from "../keys.ts";
 import { currentHeader, listKeys, listableRange } from "../listing.ts";
 import { explainedFailure } from "../outage.ts";
@@ -49,7 +48,7 @@ export const exportKeys = () =>
           for await (const { kvs } of rangePages(client, { ...part, revision }, { timeoutMs })) {
             await rate.wait(kvs.length);
             await fetchTtls(connected, kvs, ttls);
-            io.out.write(kvs.map((kv) => lineOf(kv, ttls.get(kv.lease) || undefined)).join(""));
+            io.out.write(kvs.map((kv) => exportLine(kv, ttls.get(kv.lease) || undefined)).join(""));
             count += kvs.length;
             progress.update(`Exported ${keyCountText(count)}`);
           }

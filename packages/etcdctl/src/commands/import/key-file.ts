@@ -1,12 +1,11 @@
 // The keys of a file as a wanted state. The whole file is read and checked first, so it may be a pipe.
 import { createHash } from "node:crypto";
-import { keyText } from "@etcd-ts/cli";
+import { keyText, Spool } from "@etcd-ts/cli";
 import { TextError } from "@etcd-ts/client/text";
 import { KeyValue } from "@etcd-ts/client/wire";
 import { GROUP_KEYS, type WantedKey, type WantedState } from "../../changes/index.ts";
 import { isGetResponse, keyOfRecord } from "../../json-lines.ts";
 import { jsonObjects } from "../../json-objects.ts";
-import { Spool } from "../../spool.ts";
 import { findRepeated } from "./duplicates.ts";
 
 const GROUP_BYTES = 8 * 2 ** 20;

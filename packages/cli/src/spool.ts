@@ -3,8 +3,8 @@ import { randomUUID } from "node:crypto";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { ERROR, ExitError } from "@etcd-ts/cli";
-import { errnoText } from "@etcd-ts/cli/go/errno";
+import { ERROR, ExitError } from "./exit.ts";
+import { errnoText } from "./go/errno.ts";
 
 /** A spool that is smaller than this needs no file. */
 const BLOCK_BYTES = 4 * 2 ** 20;
@@ -48,7 +48,7 @@ export class Spool implements Disposable {
   #flush(): void {
     try {
       if (this.#fd === undefined) {
-        const file = path.join(os.tmpdir(), `etcdctl-${randomUUID()}`);
+        const file = path.join(os.tmpdir(), `etcd-${randomUUID()}`);
         this.#fd = fs.openSync(file, "wx+", 0o600);
         // Values may be secrets. Without a name, the file goes with the process, however that ends.
         fs.unlinkSync(file);

@@ -1,0 +1,128 @@
+// A repository in a directory. A file is written under a temporary name, synced, and then given its name.
+import { randomUUID } from "node:crypto";
+import fs from "node:fs/promises";
+import path from "node:path";
+import { errnoText } from "../go/errno.ts";
+import { REPOSITORY_FILE } from "../index.ts";
+import { type Content, type ObjectStore, RepositoryError, type StoredObject } from "./object-store.ts";
+
+const UNFINISHED = ".unfinished";
+const READ_BYTES = 1024 * 1024;
+
+const codeOf = (error: unknown): string | undefined => (error as NodeJS.ErrnoException).code;
+
+/** Returns a handler for `catch` that turns the errors with these codes into `undefined`. */
+const ignoring =
+  (...codes: string[]) =>
+  (error: unknown): undefined => {
+    if (!codes.includes(codeOf(error) ?? "")) throw error;
+  };
+
+async function syncFolder(folder: string): Promise<void> {
+  if (process.platform === "win32") return;
+  await using handle = await fs.open(folder);
+  await handle.sync();
+}
+
+export class DirectoryStore implements ObjectStore {
+  readonly #root: string;
+
+  constructor(root: string) {
+    this.#root = root;
+  }
+
+  list(folder = ""): Promise<StoredObject[]> {
+    return this.#attempt("list", folder, async () => {
+      const found: StoredObject[] = [];
+      for (const name of (await fs.readdir(path.join(this.#root, folder)).catch(ignoring("ENOENT"))) ?? []) {
+        if (name === UNFINISHED || name === "lost+found") continue;
+        // The writer may remove a file at any time.
+        const stat = await fs.stat(path.join(this.#root, folder, name)).catch(ignoring("ENOENT"));
+        if (stat?.isDirectory() && folder === "") for (const each of await this.list(`${name}/`)) found.push(each);
+        else if (stat) found.push({ name: folder + name, bytes: stat.size });
+      }
+      return found;
+    });
+  }
+
+  async read(name: string): Promise<AsyncIterable<Uint8Array> | undefined> {
+    const open = () => fs.open(path.join(this.#root, name)).catch(ignoring("ENOENT"));
+    const handle = await this.#attempt("read", name, open);
+    return handle && this.#pieces(name, handle);
+  }
+
+  async *#pieces(name: string, opened: fs.FileHandle): AsyncGenerator<Uint8Array> {
+    await using handle = opened;
+    for (let left = (await handle.stat()).size; left > 0; ) {
+      const piece = Buffer.allocUnsafe(Math.min(left, READ_BYTES));
+      const { bytesRead } = await this.#attempt("read", name, () => handle.read(piece));
+      if (bytesRead === 0) return;
+      left -= bytesRead;
+      yield piece.subarray(0, bytesRead);
+    }
+  }
+
+  write(name: string, content: Content): Promise<void> {
+    return this.#publish(name, content, fs.rename);
+  }
+
+  async create(name: string, content: Uint8Array): Promise<boolean> {
+    try {
+      await this.#publish(name, content, linkOrCopy);
+      return true;
+    } catch (error) {
+      if (codeOf((error as Error).cause) === "EEXIST") return false;
+      throw error;
+    }
+  }
+
+  #publish(name: string, content: Content, give: (from: string, to: string) => Promise<void>): Promise<void> {
+    return this.#attempt("write", name, async () => {
+      const file = path.join(this.#root, name);
+      const temporary = path.join(this.#root, UNFINISHED, randomUUID());
+      // If the repository's disk is not mounted, its path must not be filled on the disk below.
+      if (name === REPOSITORY_FILE) await fs.mkdir(this.#root, { recursive: true, mode: 0o700 });
+      else await fs.access(path.join(this.#root, REPOSITORY_FILE));
+      for (const folder of [path.dirname(temporary), path.dirname(file)]) {
+        await fs.mkdir(folder, { mode: 0o700 }).then(() => syncFolder(this.#root), ignoring("EEXIST"));
+      }
+      try {
+        await using handle = await fs.open(temporary, "wx", 0o600);
+        await fs.writeFile(handle, content);
+        await handle.sync();
+        await give(temporary, file);
+      } finally {
+        await fs.rm(temporary, { force: true });
+      }
+      await syncFolder(path.dirname(file));
+    });
+  }
+
+  async remove(names: readonly string[]): Promise<void> {
+    for (const name of names) {
+      await this.#attempt("remove", name, () => fs.rm(path.join(this.#root, name), { force: true }));
+    }
+  }
+
+  removeUnfinished(): Promise<void> {
+    const remove = () => fs.rm(path.join(this.#root, UNFINISHED), { recursive: true, force: true });
+    return this.#attempt("remove", UNFINISHED, remove);
+  }
+
+  async #attempt<T>(verb: string, name: string, work: () => Promise<T>): Promise<T> {
+    try {
+      return await work();
+    } catch (error) {
+      if (!(error instanceof Error && "syscall" in error)) throw error;
+      throw new RepositoryError(`cannot ${verb} ${path.join(this.#root, name)}: ${errnoText(error)}`, { cause: error });
+    }
+  }
+}
+
+/** Gives a file a second name, unless that exists. Some network file systems have no links. */
+async function linkOrCopy(from: string, to: string): Promise<void> {
+  await fs.link(from, to).catch(async (error: unknown) => {
+    ignoring("EPERM", "ENOTSUP", "ENOSYS")(error);
+    await fs.copyFile(from, to, fs.constants.COPYFILE_EXCL);
+  });
+}

@@ -1,0 +1,60 @@
+// Encryption in the age format. The writer needs only public keys; `age --decrypt` opens a base without our tools.
+import { Readable } from "node:stream";
+import { decodeText, readSmallFile } from "@etcd-ts/client/text";
+import { Decrypter, Encrypter, identityToRecipient } from "age-encryption";
+import { errnoText } from "../go/errno.ts";
+import { RepositoryError } from "./object-store.ts";
+
+const IDENTITY_FILE_BYTES_MAX = 1024 * 1024;
+
+/** Encrypts or decrypts. */
+export interface Cipher {
+  bytes(input: Uint8Array): Promise<Uint8Array>;
+  stream(input: AsyncIterable<Uint8Array>): Promise<AsyncIterable<Uint8Array>>;
+}
+
+const webStream = (input: AsyncIterable<Uint8Array>): ReadableStream<Uint8Array> =>
+  Readable.toWeb(Readable.from(input, { objectMode: false })) as ReadableStream<Uint8Array>;
+
+export function encryptingFor(recipients: readonly string[]): Cipher {
+  const encrypter = new Encrypter();
+  for (const recipient of recipients) {
+    try {
+      encrypter.addRecipient(recipient);
+    } catch (error) {
+      // The text is not shown: it may be the secret key.
+      throw new RepositoryError("--recipient takes an age public key, which starts with age1", { cause: error });
+    }
+  }
+  return { bytes: (input) => encrypter.encrypt(input), stream: (input) => encrypter.encrypt(webStream(input)) };
+}
+
+/** Reads a file as `age-keygen` writes it. Throws unless it has the key of one of the recipients. */
+export async function decryptingWith(file: string, recipients: readonly string[], location: string): Promise<Cipher> {
+  const decrypter = new Decrypter();
+  const own: string[] = [];
+  for (const [number, line] of linesOf(file).entries()) {
+    if (line === "" || line.startsWith("#")) continue;
+    try {
+      own.push(await identityToRecipient(line));
+      decrypter.addIdentity(line);
+    } catch (error) {
+      throw new RepositoryError(`${file}: line ${number + 1} is not an age secret key`, { cause: error });
+    }
+  }
+  if (!own.some((recipient) => recipients.includes(recipient))) {
+    const wanted = `${location} is encrypted for ${recipients.join(", ")}`;
+    throw new RepositoryError(`${file} has the wrong key: ${wanted}; no moment can be restored without that key`);
+  }
+  return { bytes: (input) => decrypter.decrypt(input), stream: (input) => decrypter.decrypt(webStream(input)) };
+}
+
+function linesOf(file: string): string[] {
+  try {
+    return decodeText(readSmallFile(file, IDENTITY_FILE_BYTES_MAX))
+      .split("\n")
+      .map((line) => line.trim());
+  } catch (error) {
+    throw new RepositoryError(`cannot read the key ${file}: ${errnoText(error)}`, { cause: error });
+  }
+}

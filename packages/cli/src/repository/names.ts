@@ -1,0 +1,65 @@
+// Names of the objects. A segment's name says what it covers, so that a listing alone gives the timeline.
+import type { StoredObject } from "./object-store.ts";
+
+export const WRITERS = "writers/";
+
+/** Numbers of consecutive frames of a chain, both included. */
+interface FrameRange {
+  readonly firstFrame: number;
+  readonly lastFrame: number;
+}
+
+/** The writer has seen every change from `sinceMs` to `untilMs` when it was made. */
+export interface Coverage {
+  readonly sinceMs: number;
+  readonly untilMs: number;
+}
+
+export interface SegmentFacts extends FrameRange, Coverage {
+  readonly chain: number;
+  /** The segment has the revisions after this one, up to `lastRevision`. */
+  readonly afterRevision: number;
+  readonly lastRevision: number;
+}
+
+export interface Segment extends SegmentFacts, StoredObject {}
+
+const padded = (number: number, digits: number): string => String(number).padStart(digits, "0");
+const chainFolder = (chain: number): string => `chain-${padded(chain, 4)}`;
+const framesText = ({ firstFrame, lastFrame }: FrameRange): string =>
+  `${padded(firstFrame, 10)}-${padded(lastFrame, 10)}`;
+
+export const writerName = (generation: number): string => `${WRITERS}${padded(generation, 10)}.json`;
+
+/** Returns the name of a base without its ending: `.json` for the description, `.db.gz` for the snapshot. */
+export const baseName = (chain: number, startMs: number): string =>
+  `${chainFolder(chain)}/base-${new Date(startMs).toISOString().replace(/[-:.]/g, "")}`;
+
+/** Returns the name of the marker which says that the frames from `frame` on were removed on purpose. */
+export const prunedName = (chain: number, frame: number): string => `${chainFolder(chain)}/pruned-${padded(frame, 10)}`;
+
+export const segmentName = (facts: SegmentFacts): string =>
+  `${chainFolder(facts.chain)}/changes-${framesText(facts)}` +
+  `-r${facts.afterRevision}-${facts.lastRevision}-t${facts.sinceMs}-${facts.untilMs}.seg`;
+
+/** Returns a pattern for the name of a segment that is known only by its first frame. */
+export const segmentPattern = (chain: number, firstFrame: number): string =>
+  `${chainFolder(chain)}/changes-${padded(firstFrame, 10)}-*.seg`;
+
+export type Named =
+  | ({ readonly kind: "segment" } & SegmentFacts)
+  | { readonly kind: "pruned"; readonly chain: number; readonly frame: number }
+  | { readonly kind: "base" | "snapshot"; readonly chain: number };
+
+/** Returns undefined for an object that is not part of a chain. */
+export function parseName(name: string): Named | undefined {
+  const [, folder, file = ""] = /^chain-(\d+)\/(.+)$/.exec(name) ?? [];
+  const chain = Number(folder);
+  if (/^base-\w+\.json$/.test(file)) return { kind: "base", chain };
+  if (/^base-\w+\.db\.gz(\.age)?$/.test(file)) return { kind: "snapshot", chain };
+  const numbers = (file.match(/\d+/g) ?? []).map(Number);
+  const [firstFrame = 0, lastFrame = 0, afterRevision = 0, lastRevision = 0, sinceMs = 0, untilMs = 0] = numbers;
+  if (/^pruned-\d+$/.test(file)) return { kind: "pruned", chain, frame: firstFrame };
+  if (!/^changes-\d+-\d+-r\d+-\d+-t\d+-\d+\.seg$/.test(file)) return undefined;
+  return { kind: "segment", chain, firstFrame, lastFrame, afterRevision, lastRevision, sinceMs, untilMs };
+}
