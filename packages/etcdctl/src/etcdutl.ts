@@ -1,6 +1,6 @@
 // Runs etcdctl 3.5's remaining offline commands through etcdutl, because etcdctl does not include the storage
 // code. Starts the etcdutl that is installed next to etcdctl and exits with its exit code.
-import { ERROR, ExitError, exitSilently } from "@etcd-ts/cli";
+import { ERROR, ExitError, exitSilently, type Flag } from "@etcd-ts/cli";
 import type { CommandContext } from "./context.ts";
 
 /**
@@ -26,3 +26,7 @@ export async function runEtcdutl(
       throw new ExitError(ERROR, end.reason);
   }
 }
+
+/** Returns those of `passed` that the user has set, as arguments for etcdutl. */
+export const givenFlags = ({ flags }: CommandContext, passed: readonly Flag[]): string[] =>
+  passed.flatMap((each) => (flags.changed(each.name()) ? `--${each.name()}=${flags.text(each.name())}` : []));

@@ -33,6 +33,7 @@ const groups: readonly CommandGroup[] = [
       "space",
       "defrag",
       "snapshot",
+      "backup",
       "check",
       "downgrade",
       "make-mirror",

@@ -1,6 +1,7 @@
 // The commands of the program. A new command needs a line here.
 export { alarm } from "./alarm.ts";
 export { auth } from "./auth.ts";
+export { backup } from "./backup/index.ts";
 export { check } from "./check/index.ts";
 export { compaction } from "./compaction.ts";
 export { completion } from "./completion.ts";

@@ -1,4 +1,4 @@
-import { badArgs, flag, keyText, onlyArgument } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, flag, keyText, momentFlags, onlyArgument } from "@etcd-ts/cli";
 import type { KeyValue } from "@etcd-ts/client/wire";
 import {
   changeFlags,
@@ -9,8 +9,9 @@ import {
   type WantedKey,
   type WantedState,
 } from "../changes/index.ts";
-import { type Connected, command, connectForBulk } from "../context.ts";
-import { isOpen, type KeyRange, keyRange } from "../keys.ts";
+import { type CommandContext, type Connected, command, connectForBulk } from "../context.ts";
+import { givenFlags } from "../etcdutl.ts";
+import { isOpen, type KeyRange, keyRange, requireNotBoth } from "../keys.ts";
 import { listableRange, listKeys } from "../listing.ts";
 
 export const revert = () =>
@@ -21,30 +22,52 @@ export const revert = () =>
       "keys that were created since. Does not overwrite keys that others change",
       "meanwhile. After an interruption, run the same command again. Revisions",
       "are available until they are compacted; all values are read before the",
-      "first write.",
+      "first write. With --from, the keys come from a snapshot or from a moment",
+      "of a backup repository, however long ago that was compacted.",
     )
     .examples(
       "etcdctl history /config/app",
       "etcdctl revert /config/app --rev=1234 --dry-run",
       "etcdctl revert --prefix /config/ --rev=1234 --keep-existing",
+      "etcdctl revert --prefix /config/ --from=/backup/etcd --to-time='1h ago'",
     )
     .flags(
-      flag.int64("rev", "the revision to restore", { isRequired: true }),
+      flag.int64("rev", "the revision to restore; required without --from"),
+      flag.string("from", "read the keys from this snapshot or backup repository", { isPath: true }),
+      ...momentFlags(),
       flag.bool("prefix", "select all keys that start with KEY"),
-      ...changeFlags("detach"),
+      ...changeFlags("detach", "grant"),
     )
     .completes("key")
     .extra()
     .run(async (context, args) => {
       const { flags } = context;
       const key = onlyArgument(args, "revert takes one key or, with --prefix, one prefix");
-      const wantedRevision = flags.number("rev");
-      if (wantedRevision <= 0) throw badArgs("--rev must be a positive revision number");
+      checkSourceFlags(context);
       const range = listableRange(keyRange(key, undefined, flags.bool("prefix"), false));
       await using connected = await connectForBulk(context);
       checkChangeFlags(context, connected);
-      await makeChanges(context, connected, earlierState(connected, range, wantedRevision));
+      if (!flags.changed("from")) {
+        return await makeChanges(context, connected, earlierState(connected, range, flags.number("rev")));
+      }
+      const { exactState, exportedKeys } = await import("./revert-source.ts");
+      using keys = await exportedKeys(context, key);
+      if (keys.count === 0) context.io.err.write("Warning: the source has none of these keys.\n");
+      await makeChanges(context, connected, exactState(connected, range, keys), {
+        mayAsk: flags.string("from") !== "-",
+      });
     });
+
+function checkSourceFlags(context: CommandContext): void {
+  const { flags } = context;
+  if (flags.changed("rev") && flags.number("rev") <= 0) throw badArgs("--rev must be a positive revision number");
+  requireNotBoth(flags.changed("rev"), flags.changed("to-revision"), "--rev and --to-revision");
+  if (flags.changed("from")) return;
+  const [given] = givenFlags(context, momentFlags());
+  if (given !== undefined) throw badArgs(`${given.split("=")[0]} requires --from`);
+  if (!flags.changed("rev")) throw new ExitError(ERROR, 'required flag(s) "rev" not set');
+  if (flags.string("ended-leases") === "grant") throw badArgs("--ended-leases=grant requires --from");
+}
 
 /** Returns a range as the cluster's history has it at a revision. */
 const earlierState = (connected: Connected, range: KeyRange, revision: number): WantedState => ({

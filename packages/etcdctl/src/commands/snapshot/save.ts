@@ -104,7 +104,7 @@ async function save(
 }
 
 /** Uses the fastest gzip level, because the member cannot reuse freed pages until the whole snapshot has been read. */
-function compressed(pieces: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+export function compressed(pieces: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
   const gzip = createGzip({ level: constants.Z_BEST_SPEED, chunkSize: 128 * 1024 });
   // If one of the streams fails, the other one is closed, and the error is thrown to the reader of the result.
   pipeline(pieces, gzip, () => {});

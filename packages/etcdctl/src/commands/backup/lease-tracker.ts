@@ -1,0 +1,83 @@
+// Leases have no revisions and no watch. So the backup asks for each new lease that a key has, and lists all of them
+// after deletions and every few seconds.
+import { setTimeout as delay } from "node:timers/promises";
+import type { LeaseRecord } from "@etcd-ts/cli/repository";
+import { Lease } from "@etcd-ts/client/wire";
+import type { CallClient } from "../../context.ts";
+import type { Batch } from "./follower.ts";
+
+const LIST_INTERVAL_MS = 5_000;
+/** With more leases than this, a deletion does not cause a listing. */
+const LISTED_OFTEN_MAX = 10_000;
+const PARALLEL_CALLS = 32;
+/** The changes wait for these calls. What is left is asked in the next round. */
+const ROUND_MS_MAX = 500;
+const RETRY_MS = 20;
+
+export class LeaseTracker {
+  readonly #client: CallClient;
+  readonly #recorded = new Set<bigint>();
+  readonly #unasked = new Set<bigint>();
+  #listedMs: number | undefined;
+
+  constructor(client: CallClient) {
+    this.#client = client;
+  }
+
+  get isComplete(): boolean {
+    return this.#listedMs !== undefined && this.#unasked.size === 0;
+  }
+
+  /** Returns what has changed; undefined if nothing has. A call that fails is made again in a later round. */
+  async update(batch: Batch, { isFinal }: { readonly isFinal: boolean }): Promise<LeaseRecord | undefined> {
+    const timeMs = Date.now();
+    const sinceListMs = performance.now() - (this.#listedMs ?? Number.NEGATIVE_INFINITY);
+    const isDue =
+      isFinal || sinceListMs >= LIST_INTERVAL_MS || (batch.hasDeletions && this.#recorded.size <= LISTED_OFTEN_MAX);
+    const alive = isDue ? await this.#list(batch.revision) : undefined;
+    const all = alive && this.#listedMs === undefined ? [...alive].map(String) : undefined;
+    const ended = alive ? [...this.#recorded].filter((id) => !alive.has(id)) : [];
+    for (const id of ended) this.#recorded.delete(id);
+    if (alive) this.#listedMs = performance.now();
+    // The leases of keys come first: a restore needs them most.
+    const wanted = [...new Set([...batch.leases, ...this.#unasked, ...(alive ?? [])])].filter(
+      (id) => !this.#recorded.has(id),
+    );
+    const granted = await this.#askTtls(wanted);
+    if (!all && ended.length === 0 && Object.keys(granted).length === 0) return undefined;
+    return { kind: "leases", timeMs, granted, ended: ended.map(String), all };
+  }
+
+  async #list(revision: number): Promise<Set<bigint> | undefined> {
+    const options = { timeoutMs: 2 * ROUND_MS_MAX };
+    for (const endMs = performance.now() + ROUND_MS_MAX; performance.now() < endMs; await delay(RETRY_MS)) {
+      const answer = await this.#client.call(Lease.methods.leaseLeases, {}, options).catch(() => undefined);
+      // A member that lags would not list the newest leases.
+      if (answer && answer.header!.revision >= revision) return new Set(answer.leases.map(({ id }) => id));
+    }
+    return undefined;
+  }
+
+  async #askTtls(ids: readonly bigint[]): Promise<Record<string, number>> {
+    for (const id of ids) this.#unasked.add(id);
+    const granted: Record<string, number> = {};
+    const endMs = performance.now() + ROUND_MS_MAX;
+    const waiting = ids.values();
+    const askNext = async (): Promise<void> => {
+      for (let next = waiting.next(); !next.done && performance.now() < endMs; next = waiting.next()) {
+        const id = next.value;
+        const { grantedTtl } = await this.#client.call(
+          Lease.methods.leaseTimeToLive,
+          { id },
+          { timeoutMs: 2 * ROUND_MS_MAX },
+        );
+        this.#unasked.delete(id);
+        if (grantedTtl <= 0) continue;
+        this.#recorded.add(id);
+        granted[String(id)] = grantedTtl;
+      }
+    };
+    await Promise.allSettled(Array.from({ length: PARALLEL_CALLS }, askNext));
+    return granted;
+  }
+}
