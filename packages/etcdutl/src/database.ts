@@ -13,15 +13,19 @@ import {
   openStore,
   readKeyValue,
   type Store,
+  type StoredLease,
+  storedLeases,
 } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
 import { runJob } from "./run-job.ts";
-import { withDatabase } from "./snapshot-input.ts";
+import { type InputOptions, withDatabase } from "./snapshot-input.ts";
 
 export interface Change {
   /** `key` and `value` are views, valid only during the call of `visit`. */
   readonly key: Uint8Array;
   readonly value: Uint8Array;
+  /** The encoded KeyValue, also a view. */
+  readonly stored: Uint8Array;
   readonly isDeletion: boolean;
   readonly revision: number;
   /** Size of the stored row. */
@@ -34,6 +38,7 @@ export interface DatabaseFacts {
   readonly inUseBytes: number;
   /** Latest revision. */
   readonly revision: number;
+  readonly leases: readonly StoredLease[];
 }
 
 /** Rows read between two checks for a signal. */
@@ -60,8 +65,9 @@ export const readChanges = (
   context: CommandContext,
   source: string,
   visit: (change: Change) => void,
+  flagPrefix?: InputOptions["flagPrefix"],
 ): Promise<DatabaseFacts> =>
-  withDatabase(context, source, { takesDataDir: true, wrongHash: "warn" }, (file) =>
+  withDatabase(context, source, { takesDataDir: true, wrongHash: "warn", flagPrefix }, (file) =>
     runJob(context, (job) => readDatabase(file, job, visit)),
   );
 
@@ -71,7 +77,7 @@ async function readDatabase(file: string, job: JobOptions, visit: (change: Chang
   using store = openStore(file, kind);
   try {
     await readRows(store, inUseBytes, job, visit);
-    return { sizeBytes: fileBytes, inUseBytes, revision: currentRevision(store) };
+    return { sizeBytes: fileBytes, inUseBytes, revision: currentRevision(store), leases: storedLeases(store) };
   } catch (error) {
     throw damageAsError(file, error);
   }
@@ -96,7 +102,7 @@ async function readRows(
       doneBytes += rowBytes;
       const revision = mainOfRevisionKey(revisionKey);
       // A restore with --bump-revision writes a row without a key.
-      if (key.length > 0) visit({ key, value, isDeletion: isTombstoneKey(revisionKey), revision, rowBytes });
+      if (key.length > 0) visit({ key, value, stored, isDeletion: isTombstoneKey(revisionKey), revision, rowBytes });
     }
     onProgress?.({ what: "reading", doneBytes: Math.min(doneBytes, totalBytes), totalBytes });
     if (!hasRow || doneBytes - collectedBytes > GARBAGE_BYTES_MAX) {

@@ -3,7 +3,7 @@
 import fs from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import os from "node:os";
-import { badArgs, ExitError } from "@etcd-ts/cli";
+import { badArgs, ExitError, isRepository, momentFlags } from "@etcd-ts/cli";
 import {
   DamagedFileError,
   hasRightHash,
@@ -18,6 +18,7 @@ import {
 import type { CommandContext } from "./context.ts";
 import { ArchiveError, CHUNK_BYTES } from "./input/byte-stream.ts";
 import { isPacked, MAGIC_BYTES, type Packed, Unpacker } from "./input/unpack.ts";
+import type { Chosen } from "./repository/moment.ts";
 import { runJob } from "./run-job.ts";
 import { noSpaceError } from "./temporary-file.ts";
 
@@ -31,6 +32,8 @@ export interface InputOptions {
    * refused unless this is `ignore`.
    */
   readonly wrongHash: "refuse" | "warn" | "caller" | "ignore";
+  /** Which flags select the moment of a repository: `to` for --to-time. If set, the caller checks that they apply. */
+  readonly flagPrefix?: "from" | "to" | undefined;
 }
 
 /** The source as messages name it. */
@@ -38,15 +41,22 @@ export const sourceName = (source: string): string => (source === "-" ? "standar
 
 /**
  * Calls `use` with the path of a bbolt or LMDB file that has the content of `source`.
- * @param source a file, plain or packed with gzip, tar or zip; `-` for standard input; a pipe; or a data directory
+ * @param source a file, plain or packed with gzip, tar or zip; `-` for standard input; a pipe; a data directory; or a
+ * backup repository, for which `use` also gets the moment that was chosen
  */
 export async function withDatabase<T>(
   context: CommandContext,
   source: string,
   options: InputOptions,
-  use: (file: string) => T | Promise<T>,
+  use: (file: string, chosen?: Chosen) => T | Promise<T>,
 ): Promise<T> {
   const { io, logger } = context;
+  if (isRepository(source)) {
+    const { withMoment } = await import("./repository/moment.ts");
+    const { flagPrefix = "to", dataDir } = options;
+    return withMoment(context, source, { folder: temporaryFolder(dataDir), flagPrefix }, use);
+  }
+  if (options.flagPrefix === undefined) refuseMomentFlags(context, source);
   const name = sourceName(source);
   if (source === "-") {
     if (io.input.isTerminal) throw badArgs("standard input is a terminal: pass a snapshot, as in `... - <backup.db`");
@@ -76,6 +86,14 @@ export async function withDatabase<T>(
   }
   await warnIfBehindLog(source, logger);
   return use(source);
+}
+
+/** Throws if a moment is selected, although the source has only one. */
+export function refuseMomentFlags({ command, flags }: CommandContext, source: string): void {
+  const name = momentFlags()
+    .map((each) => each.name())
+    .find((each) => command.findFlag(`--${each}`) && flags.changed(each));
+  if (name !== undefined) throw badArgs(`--${name} applies to a backup repository, and ${sourceName(source)} is none`);
 }
 
 async function* piecesOf(handle: FileHandle): AsyncGenerator<Uint8Array> {

@@ -4,16 +4,19 @@ import {
   badArgs,
   flag,
   humanBytes,
+  isRepository,
   keyText,
+  momentFlags,
   prefixCell,
   prefixFlags,
   prefixSums,
   terminalText,
 } from "@etcd-ts/cli";
-import { command } from "../context.ts";
+import { type CommandContext, command } from "../context.ts";
 import { type DatabaseFacts, readChanges } from "../database.ts";
 import { KeyTable } from "../key-table.ts";
 import { isJson, printJson, requireFormat } from "../print.ts";
+import { refuseMomentFlags } from "../snapshot-input.ts";
 
 /**
  * Offsets into the numbers that KeyTable stores per key. Each database has a pair: the size (0 if the key is missing)
@@ -26,6 +29,22 @@ const SECOND = 2;
 /** Bytes of a value's SHA-256 that are compared; a double holds them exactly. */
 const FINGERPRINT_BYTES = 6;
 
+/** Returns which flags select the moment of the old source: --to-time and --to-revision serve a single repository. */
+function oldFlagPrefix(context: CommandContext, before: string, after: string): "from" | "to" {
+  const hasOwn = ["from-time", "from-revision"].some((name) => context.flags.changed(name));
+  const [isOldRepository, isNewRepository] = [before, after].map(isRepository);
+  if (hasOwn && !isOldRepository)
+    throw badArgs(`--from-time and --from-revision apply to a backup repository, and ${before} is none`);
+  if (
+    !isNewRepository &&
+    (hasOwn || !isOldRepository) &&
+    ["to-time", "to-revision"].some((name) => context.flags.changed(name))
+  ) {
+    refuseMomentFlags(context, after);
+  }
+  return hasOwn || isNewRepository ? "from" : "to";
+}
+
 export const diff = () =>
   command("diff", "<old> <new>")
     .summary("Compares the keys of two snapshots or data directories")
@@ -36,7 +55,13 @@ export const diff = () =>
     .examples("etcdutl diff monday.db tuesday.db", "etcdutl diff monday.db /var/lib/etcd --keys | grep ^-")
     .completes("file", "file")
     .extra()
-    .flags(flag.bool("keys", "list the keys instead of prefixes"), ...prefixFlags())
+    .flags(
+      flag.bool("keys", "list the keys instead of prefixes"),
+      ...prefixFlags(),
+      ...momentFlags(),
+      flag.string("from-time", "moment of OLD, if both sources are backup repositories"),
+      flag.uint("from-revision", "revision of OLD, if both sources are backup repositories"),
+    )
     .run(async (context, args) => {
       const { flags, io } = context;
       const [before, after, ...surplus] = args;
@@ -46,14 +71,19 @@ export const diff = () =>
       requireFormat(context);
       const sums = prefixSums(flags, 5);
       const table = new KeyTable(2 * SECOND);
-      const read = (source: string, offset: number): Promise<DatabaseFacts> =>
-        readChanges(context, source, ({ key, value, isDeletion }) => {
-          const at = table.at(key) + offset;
-          table.numbers[at + BYTES] = isDeletion ? 0 : key.length + value.length;
-          table.numbers[at + FINGERPRINT] = isDeletion ? 0 : fingerprint(value);
-        });
-      const old = await read(before, 0);
-      const fresh = await read(after, SECOND);
+      const read = (source: string, offset: number, flagPrefix: "from" | "to"): Promise<DatabaseFacts> =>
+        readChanges(
+          context,
+          source,
+          ({ key, value, isDeletion }) => {
+            const at = table.at(key) + offset;
+            table.numbers[at + BYTES] = isDeletion ? 0 : key.length + value.length;
+            table.numbers[at + FINGERPRINT] = isDeletion ? 0 : fingerprint(value);
+          },
+          flagPrefix,
+        );
+      const old = await read(before, 0, oldFlagPrefix(context, before, after));
+      const fresh = await read(after, SECOND, "to");
       const keys: string[] = [];
       table.forEach((key, at) => {
         const [oldBytes = 0, oldPrint, newBytes = 0, newPrint] = table.numbers.subarray(at, at + 2 * SECOND);

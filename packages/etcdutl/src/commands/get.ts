@@ -1,26 +1,13 @@
-import { badArgs, ERROR, ExitError, flag, quote, terminalText, toBytes } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, flag, momentFlags, quote, terminalText, toBytes } from "@etcd-ts/cli";
 import { type CommandContext, command } from "../context.ts";
-import { readChanges } from "../database.ts";
-import { KeyTable } from "../key-table.ts";
+import { type Found, readCurrentKeys } from "../current-keys.ts";
 import { requireFormat } from "../print.ts";
-import { ValueSpool } from "../value-spool.ts";
 
 const FORMATS = new Set(["json", "simple", "yaml"]);
 
-/** Offsets into the numbers that KeyTable stores per key. The revision of a deleted key is 0. */
-const REVISION = 0;
-const POSITION = 1;
-const LENGTH = 2;
-
 /** Output is written in pieces of about this size. */
 const OUTPUT_BYTES = 64 * 1024;
-
-interface Found {
-  readonly key: Buffer;
-  readonly value: Buffer;
-  /** Revision of the last change. */
-  readonly revision: number;
-}
+const NOTHING = new Uint8Array(0);
 
 export const get = () =>
   command("get", "<filename or data dir> <key>")
@@ -40,6 +27,7 @@ export const get = () =>
       flag.bool("prefix", "select all keys that start with KEY"),
       flag.bool("keys-only", "omit the values"),
       flag.bool("print-value-only", "print only values, in the simple or yaml format"),
+      ...momentFlags(),
     )
     .run(async (context, args) => {
       const { flags } = context;
@@ -48,33 +36,16 @@ export const get = () =>
         throw badArgs("get requires a file or data directory and a key");
       }
       requireFormat(context, FORMATS);
-      const wanted = Buffer.from(toBytes(name));
       const isPrefix = flags.bool("prefix");
       const isKeysOnly = flags.bool("keys-only");
-      const table = new KeyTable(3);
-      using values = new ValueSpool();
-      const { revision } = await readChanges(context, source, ({ key, value, revision, isDeletion }) => {
-        if (!wanted.equals(isPrefix ? key.subarray(0, wanted.length) : key)) return;
-        const at = table.at(key);
-        table.numbers[at + REVISION] = isDeletion ? 0 : revision;
-        if (isKeysOnly) return;
-        table.numbers[at + POSITION] = values.add(value);
-        table.numbers[at + LENGTH] = value.length;
-      });
-      if (!isPrefix && table.numbers[REVISION] === 0) {
-        throw new ExitError(ERROR, `${quote(name)} does not exist at revision ${revision}`);
-      }
-      const layout = await layoutOf(context, revision);
+      const selection = { key: toBytes(name), isPrefix };
+      using keys = await readCurrentKeys(context, source, selection, ({ value }) => (isKeysOnly ? NOTHING : value));
+      const layout = await layoutOf(context, keys.revision);
       let pieces: Uint8Array[] = [];
       let bytes = 0;
       let count = 0;
-      table.forEach((key, at) => {
-        const [revision = 0, position = 0, length = 0] = table.numbers.subarray(at, at + 3);
-        if (revision === 0) return;
-        const entry = layout.entry(
-          { key: Buffer.from(key), value: values.read(position, length), revision },
-          count++ === 0,
-        );
+      keys.forEach((found) => {
+        const entry = layout.entry(found, count++ === 0);
         const piece = typeof entry === "string" ? toBytes(entry) : entry;
         pieces.push(piece);
         bytes += piece.length;
@@ -83,6 +54,9 @@ export const get = () =>
         pieces = [];
         bytes = 0;
       });
+      if (!isPrefix && count === 0) {
+        throw new ExitError(ERROR, `${quote(name)} does not exist at revision ${keys.revision}`);
+      }
       context.io.out.write(Buffer.concat([...pieces, toBytes(layout.end(count === 0))]));
     });
 

@@ -1,4 +1,4 @@
-import { flag, onlyArgument } from "@etcd-ts/cli";
+import { flag, momentFlags, onlyArgument } from "@etcd-ts/cli";
 import { snapshotHashKv } from "@etcd-ts/server/storage";
 import { command } from "../context.ts";
 import { printAnswer, requireFormat } from "../print.ts";
@@ -7,7 +7,7 @@ import { withDatabase } from "../snapshot-input.ts";
 export const hashKv = () =>
   command("hashkv", "<filename>")
     .summary("Prints the KV history hash of a given file")
-    .flags(flag.uint("rev", "maximum revision to hash (default: latest revision)"))
+    .flags(flag.uint("rev", "maximum revision to hash (default: latest revision)"), ...momentFlags())
     .description(
       "Reads a snapshot (- for standard input), a database of either format, or the data directory of a stopped member.\n" +
         "The hash equals that of `etcdctl endpoint hashkv`.",

@@ -2,6 +2,7 @@ import {
   alignColumns,
   humanBytes,
   keyText,
+  momentFlags,
   onlyArgument,
   percent,
   prefixCell,
@@ -42,7 +43,7 @@ export const space = () =>
     )
     .completes("file")
     .extra()
-    .flags(...prefixFlags())
+    .flags(...prefixFlags(), ...momentFlags())
     .run(async (context, args) => {
       const { flags, io } = context;
       const source = onlyArgument(args, "space requires exactly one argument");
@@ -76,7 +77,8 @@ export const space = () =>
       });
       if (isJson(context)) {
         const list = prefixes.map(({ cell: _, ...sizes }) => sizes);
-        printJson(context, { ...facts, keys, tombstones, prefixes: list, busiestKeys: busiest });
+        const { leases: _, ...sizes } = facts;
+        printJson(context, { ...sizes, keys, tombstones, prefixes: list, busiestKeys: busiest });
         return;
       }
       const all = prefixes[0] as (typeof prefixes)[0];

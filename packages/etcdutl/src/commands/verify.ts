@@ -1,5 +1,14 @@
 import fs from "node:fs";
-import { badArgs, ExitError, exitSilently, flag, openColors, terminalText } from "@etcd-ts/cli";
+import {
+  badArgs,
+  ExitError,
+  exitSilently,
+  flag,
+  isRepository,
+  openColors,
+  readerFlags,
+  terminalText,
+} from "@etcd-ts/cli";
 import { DamagedFileError, type Verified, verifyDatabaseFile, verifyDataDir } from "@etcd-ts/server/storage";
 import { type CommandContext, command } from "../context.ts";
 import { LOST, REPAIRABLE } from "../exit.ts";
@@ -38,10 +47,12 @@ export const verify = () =>
     .flags(
       flag.string("data-dir", "Path to the etcd data dir, in place of the argument", { isPath: true }),
       flag.string("wal-dir", "Path to the WAL directory (use --data-dir if none given)", { isPath: true }),
+      ...readerFlags(),
     )
     .description(
       "Reads the log, the snapshots, and the pages, rows, checksums and index of the database, and compares them. Reports\n" +
-        "each damaged record with its consequence. Of a snapshot, it checks the sha256, pages and rows. Changes nothing.",
+        "each damaged record with its consequence. Of a snapshot, it checks the sha256, pages and rows. Of a backup\n" +
+        "repository, it reads every object and compares a restore from each base with the cluster's hash. Changes nothing.",
     )
     .examples("etcdutl verify backup.db.gz", "etcdutl verify --data-dir /var/lib/etcd")
     .completes("file")
@@ -49,6 +60,10 @@ export const verify = () =>
     .run(async (context, args) => {
       requireFormat(context);
       const { io } = context;
+      const [source = ""] = args;
+      if (args.length === 1 && !context.flags.changed("data-dir") && isRepository(source)) {
+        return await (await import("../repository/verify.ts")).verifyRepository(context, source);
+      }
       const found = await verifySource(context, args);
       const { verdict, findings, omitted, untold: _, hash, memberId, clusterId, ...rest } = found;
       const colors = await openColors("auto", io.out.isTerminal, io.env);

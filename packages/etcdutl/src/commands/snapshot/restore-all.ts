@@ -1,13 +1,14 @@
 // `snapshot restore --all`: restores a whole cluster, or prints the command for each machine.
 import fs from "node:fs";
-import { alignColumns, badArgs, shellCommand, terminalText } from "@etcd-ts/cli";
-import { parseInitialCluster, restoreCluster } from "@etcd-ts/server/storage";
+import { alignColumns, badArgs, isRepository, shellCommand, terminalText } from "@etcd-ts/cli";
+import { type JobOptions, parseInitialCluster, restoreCluster } from "@etcd-ts/server/storage";
 import { chosenBackend } from "../../backend-flag.ts";
 import { chownCommand, chownText } from "../../chown-advice.ts";
 import type { CommandContext } from "../../context.ts";
 import { asOperand, hex, isJson, printJson } from "../../print.ts";
+import type { Chosen } from "../../repository/moment.ts";
 import { runJob } from "../../run-job.ts";
-import { withDatabase } from "../../snapshot-input.ts";
+import { refuseMomentFlags, withDatabase } from "../../snapshot-input.ts";
 
 /** Flags that describe a single member. */
 const MEMBER_FLAGS = ["name", "initial-advertise-peer-urls"];
@@ -20,12 +21,19 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
   for (const name of MEMBER_FLAGS)
     if (flags.changed(name)) throw badArgs(`--${name} applies to a single member and cannot be used with --all`);
   if (!flags.changed("initial-cluster")) throw badArgs("--all requires --initial-cluster NAME=URL,...");
-  const bump = chosenBump(context, snapshotName);
   const initialClusterToken = flags.changed("initial-cluster-token")
     ? flags.string("initial-cluster-token")
     : `restored-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}`;
   if (flags.bool("print-commands")) {
-    printCommands(context, snapshotName, { bump, initialClusterToken });
+    // Every machine must restore the same revision, even if the repository grows meanwhile.
+    const chosen = isRepository(snapshotName)
+      ? await withDatabase(context, snapshotName, { wrongHash: "ignore" }, (_file, moment) => moment)
+      : void refuseMomentFlags(context, snapshotName);
+    printCommands(context, snapshotName, {
+      bump: chosenBump(context, snapshotName, chosen),
+      initialClusterToken,
+      chosen,
+    });
     return;
   }
   if (flags.changed("wal-dir")) throw badArgs("--wal-dir can be used with --all only together with --print-commands");
@@ -34,19 +42,23 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
     initialCluster: flags.string("initial-cluster"),
     initialClusterToken,
     skipHashCheck: flags.bool("skip-hash-check"),
-    bumpRevision: bump.amount,
-    markCompacted: bump.amount > 0n,
     initialMemoryMapSize: flags.bigint("initial-memory-map-size"),
     backend: chosenBackend(context),
     // Drop the info lines of each member, which would bury the result.
     logger: { ...logger, info: () => {} },
     isDryRun: flags.bool("dry-run"),
   };
-  const { clusterId, revision, backend, members, pendingChown } = await withDatabase(
+  const { clusterId, revision, backend, members, pendingChown, bump } = await withDatabase(
     context,
     snapshotName,
     { dataDir: options.dataDir, wrongHash: options.skipHashCheck ? "ignore" : "caller" },
-    (snapshotPath) => runJob(context, (job) => restoreCluster({ ...job, ...options, snapshotPath, snapshotName })),
+    async (snapshotPath, chosen) => {
+      const bump = chosenBump(context, snapshotName, chosen);
+      const bumping = { bumpRevision: bump.amount, markCompacted: bump.amount > 0n };
+      const restore = (job: JobOptions) =>
+        restoreCluster({ ...job, ...options, ...bumping, snapshotPath, snapshotName });
+      return { ...(await runJob(context, restore)), bump };
+    },
   );
   if (isJson(context)) {
     printJson(context, {
@@ -76,12 +88,14 @@ interface Bump {
   readonly reason: string;
 }
 
-function chosenBump({ flags }: CommandContext, snapshotName: string): Bump {
+function chosenBump({ flags }: CommandContext, snapshotName: string, chosen: Chosen | undefined): Bump {
   if (flags.changed("bump-revision")) {
     const amount = flags.bigint("bump-revision");
     return { amount, reason: amount > 0n ? `${amount} above the snapshot` : "the same as in the snapshot" };
   }
-  const modifiedMs = snapshotName === "-" ? undefined : fs.statSync(snapshotName, { throwIfNoEntry: false })?.mtimeMs;
+  const modifiedMs =
+    chosen?.timeMs ??
+    (snapshotName === "-" ? undefined : fs.statSync(snapshotName, { throwIfNoEntry: false })?.mtimeMs);
   const weeks = Math.max(1, Math.ceil((Date.now() - (modifiedMs ?? Date.now())) / WEEK_MS));
   const amount = BigInt(weeks) * BUMP_PER_WEEK;
   const time = weeks === 1 ? "a week" : `${weeks} weeks`;
@@ -100,13 +114,19 @@ function chosenBump({ flags }: CommandContext, snapshotName: string): Bump {
 function printCommands(
   context: CommandContext,
   snapshotName: string,
-  { bump, initialClusterToken }: { readonly bump: Bump; readonly initialClusterToken: string },
+  {
+    bump,
+    initialClusterToken,
+    chosen,
+  }: { readonly bump: Bump; readonly initialClusterToken: string; readonly chosen: Chosen | undefined },
 ): void {
   const { flags, io } = context;
   if (snapshotName === "-")
     throw badArgs("--print-commands requires a snapshot file, because each machine needs a copy");
   const initialCluster = flags.string("initial-cluster");
-  const passed = ["wal-dir", "backend", "skip-hash-check"].filter((name) => flags.changed(name));
+  const passed = ["wal-dir", "backend", "skip-hash-check", "identity", "s3-endpoint"].filter((name) =>
+    flags.changed(name),
+  );
   const commands = [...parseInitialCluster(initialCluster)].map(([name, peerUrls]) => ({
     name,
     command: shellCommand([
@@ -114,6 +134,7 @@ function printCommands(
       ...["--name", name, "--initial-advertise-peer-urls", peerUrls.join(",")],
       ...["--initial-cluster", initialCluster, "--initial-cluster-token", initialClusterToken],
       ...(bump.amount > 0n ? ["--bump-revision", String(bump.amount), "--mark-compacted"] : []),
+      ...(chosen ? [`--to-revision=${chosen.revision}`, `--chain=${chosen.chain}`] : []),
       ...passed.map((flag) => `--${flag}=${flags.text(flag)}`),
     ]),
   }));

@@ -1,4 +1,4 @@
-import { badArgs, flag, onlyArgument } from "@etcd-ts/cli";
+import { badArgs, flag, momentFlags, onlyArgument } from "@etcd-ts/cli";
 import { restoreSnapshot } from "@etcd-ts/server/storage";
 import { backendFlag, chosenBackend } from "../../backend-flag.ts";
 import { chownFields, printChown } from "../../chown-advice.ts";
@@ -38,6 +38,7 @@ export const snapshotRestore = () =>
       flag.bool("skip-hash-check", "Ignore snapshot integrity hash value (required if copied from data directory)"),
       flag.string("wal-dir", "Path to the WAL directory (use --data-dir if none given)", { isPath: true }),
       backendFlag(),
+      ...momentFlags(),
       flag.bool("dry-run", "Only print what would be done", { isExtra: true }),
       flag.bool("all", "Restore every member of --initial-cluster, each into a subdirectory of --data-dir", {
         isExtra: true,
@@ -50,6 +51,7 @@ export const snapshotRestore = () =>
       "The snapshot may be packed with gzip, zip or tar, or come from standard input (-). Its sha256 must match. The data\n" +
         "directory must be missing or empty, except for lost+found, and --wal-dir must have no log. Use --bump-revision\n" +
         "with --mark-compacted so that clients never see the revision decrease.\n" +
+        "The source may also be a repository of `etcdctl backup run`; --to-time or --to-revision selects its moment.\n" +
         "--all restores a whole cluster. By default it generates a new cluster token, and increases the revision by one\n" +
         "billion per week of the snapshot's age, rounded up to whole weeks. Override these with\n" +
         "--initial-cluster-token and --bump-revision.\n" +

@@ -4,10 +4,9 @@ import { crc32c } from "../../lib/crc32c.ts";
 import type { RowStore } from "../rows.ts";
 import { keyOfKeyValue } from "../schema/key-value.ts";
 import { isTombstoneKey, mainOfRevisionKey } from "../schema/revision.ts";
-import { metaKeys } from "../schema/meta.ts";
 import { OfflineError } from "./errors.ts";
 import { identifyDatabase } from "./identify.ts";
-import { openStore } from "./store.ts";
+import { compactRevisionOf, openStore } from "./store.ts";
 
 export interface KeyValueHash {
   readonly hash: number;
@@ -19,13 +18,7 @@ export interface KeyValueHash {
 /** `revision` 0: the newest. */
 export function snapshotHashKv(file: string, revision: number): KeyValueHash {
   using store = openStore(file, identifyDatabase(file, { call: "stat", acceptsDamagedHash: true }).kind);
-  const finished = store.get("meta", metaKeys.finishedCompactRevision);
-  const scheduled = store.get("meta", metaKeys.scheduledCompactRevision);
-  const compactRevision = Math.max(
-    finished ? mainOfRevisionKey(finished) : -1,
-    scheduled ? mainOfRevisionKey(scheduled) : -1,
-  );
-  return hashKeyValues(store, revision, compactRevision);
+  return hashKeyValues(store, revision, compactRevisionOf(store));
 }
 
 /**

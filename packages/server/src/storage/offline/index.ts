@@ -25,9 +25,10 @@ export { migrateEngine, migrateVersion, parseTargetVersion } from "./migrate.ts"
 export type { PendingChown } from "./ownership.ts";
 export { type RestoreOptions, restoreSnapshot } from "./restore.ts";
 export { restoreCluster } from "./restore-cluster.ts";
+export { rewriteSnapshot, type StoredLease, storedLeases } from "./rewrite.ts";
 export { saveSnapshot } from "./save.ts";
 export { nearestExisting, requireSpace } from "./space.ts";
 export { prepareMemberFiles, retireBoltFile } from "./start-checks.ts";
-export { currentRevision, damageAsError, openStore, type Store } from "./store.ts";
+export { compactRevisionOf, currentRevision, damageAsError, openStore, type Store } from "./store.ts";
 export { findV2Content } from "./v2-content.ts";
 export { type Verified, verifyDatabaseFile, verifyDataDir } from "./verify/index.ts";

@@ -60,7 +60,7 @@ export async function saveSnapshot(options: SaveOptions) {
   }
 }
 
-async function appendHash(file: string, sizeBytes: number, job: Job): Promise<void> {
+export async function appendHash(file: string, sizeBytes: number, job: Job): Promise<void> {
   const task = startSha256(file, sizeBytes, job);
   const hash = await task.result().finally(task.stop);
   await writeAndSync(await job.files.open(file, "write"), (opened) => writeFully(opened, hash, hash.length, sizeBytes));

@@ -36,14 +36,17 @@ export function kindOfFile(path: string): BackendKind {
   }
 }
 
-/** Returns the revision that a server reports for the database. A compaction may have removed its last rows. */
-export function currentRevision(store: Store): number {
-  const compactions = [metaKeys.finishedCompactRevision, metaKeys.scheduledCompactRevision].map((key) => {
+/** Returns the revision of the last compaction that was requested; -1 if there was none. */
+export function compactRevisionOf(store: Store): number {
+  const revisions = [metaKeys.finishedCompactRevision, metaKeys.scheduledCompactRevision].map((key) => {
     const stored = store.get("meta", key);
-    return stored ? mainOfRevisionKey(stored) : 0;
+    return stored ? mainOfRevisionKey(stored) : -1;
   });
-  return Math.max(latestRevision(store) ?? 0, ...compactions);
+  return Math.max(...revisions);
 }
+
+/** Returns the revision that a server reports for the database. A compaction may have removed its last rows. */
+export const currentRevision = (store: Store): number => Math.max(latestRevision(store) ?? 0, compactRevisionOf(store));
 
 /** Throws {@link OfflineError}. Damage found while reading rows raises BoltError or LmdbFileError. */
 export function openStore(path: string, kind: BackendKind): Store {

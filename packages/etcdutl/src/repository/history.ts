@@ -1,0 +1,75 @@
+// `history`: the changes that a repository has recorded for some keys, oldest first.
+import { ERROR, ExitError, keyText, quote, terminalJson, terminalText, toBytes } from "@etcd-ts/cli";
+import { type Change, parseTime, readFrames, readRecorded, timeText } from "@etcd-ts/cli/repository";
+import { keyOfKeyValue, readKeyValue } from "@etcd-ts/server/storage";
+import type { CommandContext } from "../context.ts";
+import { isJson } from "../print.ts";
+import { withRepository } from "./open.ts";
+
+/** A longer value is shown by its size. */
+const SHOWN_VALUE_BYTES_MAX = 200;
+
+type Line = (change: Change, event: Change["events"][number], chain: number) => string;
+
+const jsonLine: Line = ({ revision, timeMs }, { isDeletion, stored }, chain) => {
+  const { key, value, version, lease } = readKeyValue(stored);
+  const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString("base64");
+  const put = isDeletion ? {} : { value: base64(value), version, lease: String(lease) };
+  const line = {
+    time: new Date(timeMs),
+    chain,
+    revision,
+    type: isDeletion ? "DELETE" : "PUT",
+    key: base64(key),
+    ...put,
+  };
+  return terminalJson(JSON.stringify(line));
+};
+
+const simpleLine: Line = ({ revision, timeMs }, { isDeletion, stored }) => {
+  const { key, value } = readKeyValue(stored);
+  const start = `${timeText(timeMs)}  ${revision}  ${isDeletion ? "DELETE" : "PUT   "}  ${keyText(key)}`;
+  if (isDeletion) return start;
+  const text = value.length > SHOWN_VALUE_BYTES_MAX ? undefined : quote(value);
+  return `${start}  ${text === undefined || text.includes("\\x") ? `(${value.length} bytes)` : text}`;
+};
+
+export function printHistory(context: CommandContext, location: string, name: string): Promise<void> {
+  const { flags, io } = context;
+  const timeOf = (flag: string): number | undefined =>
+    flags.changed(flag) ? parseTime(flags.string(flag), Date.now(), flag) : undefined;
+  const [sinceMs = 0, untilMs = Number.POSITIVE_INFINITY] = [timeOf("since"), timeOf("until")];
+  const wanted = Buffer.from(toBytes(name));
+  const isPrefix = flags.bool("prefix");
+  const isDeletionsOnly = flags.bool("deletions");
+  const lineOf = isJson(context) ? jsonLine : simpleLine;
+  const isWanted = ({ isDeletion, stored }: Change["events"][number]): boolean => {
+    const key = keyOfKeyValue(stored);
+    return (isDeletion || !isDeletionsOnly) && wanted.equals(isPrefix ? key.subarray(0, wanted.length) : key);
+  };
+  return withRepository(context, location, async ({ repository, catalog: { spans } }) => {
+    let count = 0;
+    for (const [at, whole] of spans.entries()) {
+      const [base] = whole.bases;
+      if (!base || base.timeMs > untilMs || whole.periods.at(-1)!.untilMs < sinceMs) continue;
+      // A segment's last changes may be later than the end of its coverage, but not later than that of the next one.
+      const first = whole.segments.findIndex((_, i) => (whole.segments[i + 1]?.untilMs ?? untilMs) >= sinceMs);
+      const start = { ...base, frame: Math.max(base.frame, whole.segments[first]?.firstFrame ?? 0) };
+      for await (const frame of readFrames(repository, whole, start)) {
+        const lines = (await readRecorded(repository, frame)).flatMap((change) =>
+          change.kind === "change" && sinceMs <= change.timeMs && change.timeMs <= untilMs
+            ? change.events.filter(isWanted).map((event) => `${lineOf(change, event, whole.chain)}\n`)
+            : [],
+        );
+        count += lines.length;
+        if (lines.length > 0) io.out.write(lines.join(""));
+        if (frame.header.untilMs > untilMs) break;
+      }
+      if (whole.missing === undefined && at === spans.length - 1) continue;
+      const cause = whole.missing === undefined ? "" : `: ${terminalText(repository.pathOf(whole.missing))} is missing`;
+      io.err.write(`Warning: the backup has a gap after revision ${whole.lastRevision}${cause}\n`);
+    }
+    const what = `${isDeletionsOnly ? "deletion" : "change"} ${isPrefix ? "below" : "of"} ${quote(name)}`;
+    if (count === 0) throw new ExitError(ERROR, `${location} has recorded no ${what}`);
+  });
+}

@@ -1,0 +1,180 @@
+// Builds the snapshot of a moment: the rows of a base, followed by the changes after it, compacted as the cluster was.
+import fs from "node:fs";
+import { Spool } from "@etcd-ts/cli";
+import {
+  type Base,
+  type Moment,
+  type Repository,
+  readBase,
+  readFrames,
+  readRecorded,
+  UnusableObjectError,
+} from "@etcd-ts/cli/repository";
+import {
+  compactRevisionOf,
+  currentRevision,
+  isTombstoneKey,
+  type JobOptions,
+  keyOfKeyValue,
+  mainOfRevisionKey,
+  openStore,
+  readKeyValue,
+  revisionKey,
+  rewriteSnapshot,
+  type Store,
+  storedLeases,
+  tombstoneKey,
+} from "@etcd-ts/server/storage";
+import { KeyTable } from "../key-table.ts";
+import { noSpaceError, openTemporaryFile, type TemporaryFile } from "../temporary-file.ts";
+import { Leases } from "./leases.ts";
+
+const LOOK_AHEAD_FRAMES = 30;
+
+type Row = readonly [key: Uint8Array, value: Uint8Array];
+
+export interface ReplayOptions extends Pick<Moment, "span" | "timeMs" | "revision"> {
+  readonly repository: Repository;
+  readonly base: Base;
+  /** Where the temporary files go. */
+  readonly folder: string;
+  readonly job: JobOptions;
+  /** Replaces the compaction that the frames up to the moment have recorded. */
+  readonly compactRevision?: number;
+}
+
+export interface Replayed {
+  /** A snapshot with its sha256. The caller disposes of it. */
+  readonly file: TemporaryFile;
+  readonly revision: number;
+  /** When the backup received that revision; the time of the base if the base has it. */
+  readonly timeMs: number;
+}
+
+/** The base cannot be used, but an earlier one may be. */
+export class UnusableBaseError extends UnusableObjectError {}
+
+export async function replay(options: ReplayOptions): Promise<Replayed> {
+  const { repository, base, folder, job } = options;
+  using baseFile = openTemporaryFile(folder);
+  let doneBytes = 0;
+  await readBase(repository, base, (piece) => {
+    job.signal?.throwIfAborted();
+    fs.writeFileSync(baseFile.descriptor, piece);
+    doneBytes += piece.length;
+    job.onProgress?.({ what: "reading the base", doneBytes, totalBytes: 0 });
+  }).catch((error: unknown) => {
+    throw error instanceof UnusableObjectError ? new UnusableBaseError(error.message) : explained(error, folder);
+  });
+  using store = openStore(baseFile.path, "bbolt");
+  using changes = new Spool();
+  const leases = new Leases(storedLeases(store));
+  const reached = await readChanges(options, Math.max(1, currentRevision(store)), changes, leases);
+  const compactRevision = Math.max(compactRevisionOf(store), options.compactRevision ?? reached.compactRevision);
+  const keyRows = compacted(() => rowsOf(store, changes), compactRevision, leases);
+  await lookAheadForTtls(options, reached.frame, leases);
+  const file = openTemporaryFile(folder);
+  try {
+    await rewriteSnapshot({ ...job, base: store, keyRows, leases: leases.result(), compactRevision, path: file.path });
+    return { file, revision: reached.revision, timeMs: reached.timeMs };
+  } catch (error) {
+    file[Symbol.dispose]();
+    throw explained(error, folder);
+  }
+}
+
+const explained = (error: unknown, folder: string): unknown =>
+  (error as NodeJS.ErrnoException).code === "ENOSPC" ? noSpaceError(folder, "the restored database") : error;
+
+/** Spools the rows after the base's revision, up to the moment. A row is its key's length, its key and its value. */
+async function readChanges(options: ReplayOptions, baseRevision: number, rows: Spool, leases: Leases) {
+  const { repository, span, base, job } = options;
+  const reached = { revision: baseRevision, timeMs: base.timeMs, compactRevision: -1, frame: base.frame - 1 };
+  const isComplete = (untilMs: number): boolean =>
+    reached.revision >= options.revision || (reached.revision >= base.revision && untilMs >= options.timeMs);
+  if (isComplete(base.timeMs)) return reached;
+  const totalBytes = span.segments.reduce((sum, { lastFrame, bytes }) => sum + (lastFrame < base.frame ? 0 : bytes), 0);
+  let doneBytes = 0;
+  for await (const frame of readFrames(repository, span, base)) {
+    job.signal?.throwIfAborted();
+    let isBeyond = false;
+    for (const recorded of await readRecorded(repository, frame)) {
+      if (recorded.kind === "leases") {
+        if (isBeyond || recorded.timeMs > options.timeMs) leases.applyLater(recorded);
+        else leases.apply(recorded);
+        continue;
+      }
+      const { revision, timeMs, events } = recorded;
+      isBeyond ||= revision > options.revision || (revision > base.revision && timeMs > options.timeMs);
+      if (isBeyond || revision <= baseRevision) continue;
+      if (revision !== reached.revision + 1) {
+        throw new UnusableObjectError(`${frame.path} has revision ${revision} where ${reached.revision + 1} should be`);
+      }
+      for (const [sub, { isDeletion, stored }] of events.entries()) {
+        const key = (isDeletion ? tombstoneKey : revisionKey)(revision, sub);
+        rows.add(Buffer.concat([Uint8Array.of(key.length), key, stored]));
+      }
+      Object.assign(reached, { revision, timeMs });
+    }
+    const { checkpoint, untilMs } = frame.header;
+    if (checkpoint && checkpoint.revision <= reached.revision) reached.compactRevision = checkpoint.compactRevision;
+    reached.frame = frame.header.frame;
+    doneBytes += frame.content.length;
+    job.onProgress?.({ what: "reading changes", doneBytes, totalBytes });
+    if (isBeyond || isComplete(untilMs)) break;
+  }
+  return reached;
+}
+
+/** The writer may have got a lease's time to live only some frames later, for example after an election. */
+async function lookAheadForTtls(
+  { repository, span, base }: ReplayOptions,
+  lastFrame: number,
+  leases: Leases,
+): Promise<void> {
+  if (leases.unknown().length === 0) return;
+  try {
+    for await (const frame of readFrames(repository, span, { ...base, frame: lastFrame + 1 })) {
+      for (const recorded of await readRecorded(repository, frame))
+        if (recorded.kind === "leases") leases.learn(recorded);
+      if (frame.header.frame >= lastFrame + LOOK_AHEAD_FRAMES) return;
+    }
+  } catch (error) {
+    // Damage after the moment must not stop its restore.
+    if (!(error instanceof UnusableObjectError)) throw error;
+  }
+}
+
+/** The bytes of a row are valid until the next one. */
+function* rowsOf(base: Store, changes: Spool): Generator<Row> {
+  for (const rows = base.cursor("key"); rows.next(); ) yield [rows.key, rows.value];
+  for (const record of changes) yield [record.subarray(1, 1 + record[0]!), record.subarray(1 + record[0]!)];
+}
+
+/**
+ * Returns the rows that etcd keeps after a compaction; without that, a day of changes could exceed the quota. Reads all
+ * rows once before it returns, and shows them to `leases`.
+ */
+function compacted(rows: () => Iterable<Row>, compactRevision: number, leases: Leases): Iterable<Row> {
+  /** For each key: the position of its newest row up to the compaction. */
+  const newest = new KeyTable(1);
+  let position = 0;
+  for (const [rowKey, stored] of rows()) {
+    const { key, lease } = readKeyValue(stored);
+    leases.keyChanged(key, lease);
+    if (mainOfRevisionKey(rowKey) > compactRevision) continue;
+    const at = newest.at(key);
+    newest.numbers[at] = position++;
+  }
+  return (function* (): Generator<Row> {
+    position = 0;
+    for (const row of rows()) {
+      const revision = mainOfRevisionKey(row[0]);
+      const isKept =
+        revision > compactRevision ||
+        (newest.numbers[newest.at(keyOfKeyValue(row[1]))] === position++ &&
+          (revision === compactRevision || !isTombstoneKey(row[0])));
+      if (isKept) yield row;
+    }
+  })();
+}

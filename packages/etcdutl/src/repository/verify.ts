@@ -1,0 +1,100 @@
+// `verify` of a repository: reads every object, restores the last hashed revision after each base, and compares the hash.
+import os from "node:os";
+import { exitSilently, openColors, terminalText } from "@etcd-ts/cli";
+import {
+  type Base,
+  type Checkpoint,
+  lastMomentText,
+  type Repository,
+  readFrames,
+  type Span,
+  timeText,
+  UnusableObjectError,
+} from "@etcd-ts/cli/repository";
+import { type JobOptions, snapshotHashKv } from "@etcd-ts/server/storage";
+import type { CommandContext } from "../context.ts";
+import { LOST } from "../exit.ts";
+import { isJson, printJson } from "../print.ts";
+import { runJob } from "../run-job.ts";
+import { withRepository } from "./open.ts";
+import { replay, UnusableBaseError } from "./replay.ts";
+
+interface Checked {
+  readonly base: string;
+  readonly time: Date;
+  /** The revision that was restored. */
+  readonly revision: number;
+  /** Null if the cluster's hash was not recorded after this base. */
+  readonly hash: number | null;
+}
+
+export function verifyRepository(context: CommandContext, location: string): Promise<void> {
+  const { io } = context;
+  return withRepository(context, location, async ({ repository, catalog }) => {
+    const problems = new Set(catalog.problems);
+    const checked: Checked[] = [];
+    const { spans, chains } = catalog;
+    for (const span of spans) {
+      for (const base of span.bases) {
+        const found = await runJob(context, (job) => verifyBase(repository, span, base, job, problems));
+        if (found) checked.push(found);
+      }
+      const last = lastMomentText(span.lastRevision, span.periods.at(-1)!.untilMs);
+      if (span.missing !== undefined) problems.add(`${repository.pathOf(span.missing)} is missing; ${last}`);
+    }
+    for (const base of chains.flatMap(({ bases }) => bases)) {
+      if (spans.some(({ bases }) => bases.includes(base))) continue;
+      problems.add(`${repository.pathOf(base.name)} cannot be restored: the changes that complete it are missing`);
+    }
+    if (spans.length === 0) problems.add(`${location} has nothing to restore`);
+    const verdict = problems.size === 0 ? "clean" : "lost";
+    if (isJson(context)) printJson(context, { verdict, bases: checked, problems: [...problems] });
+    else {
+      for (const { time, revision, hash } of checked) {
+        const result = hash === null ? "the cluster's hash was not recorded" : `hashkv ${hash}, as the cluster had`;
+        io.out.write(`base of ${timeText(time.getTime())}: restored to revision ${revision}: ${result}\n`);
+      }
+      for (const problem of problems) io.out.write(`lost: ${terminalText(problem)}\n`);
+      const colors = await openColors("auto", io.out.isTerminal, io.env);
+      io.out.write(`${colors[verdict === "clean" ? "good" : "bad"](verdict)}\n`);
+    }
+    if (verdict !== "clean") throw exitSilently(LOST, verdict);
+  });
+}
+
+async function verifyBase(
+  repository: Repository,
+  span: Span,
+  base: Base,
+  job: JobOptions,
+  problems: Set<string>,
+): Promise<Checked | undefined> {
+  const note = (error: unknown): undefined => {
+    if (!(error instanceof UnusableObjectError)) throw error;
+    const earlier =
+      span.bases[0] === base ? "no moment before the next base can be restored" : "a restore uses the base before it";
+    problems.add(error instanceof UnusableBaseError ? `${error.message}; ${earlier}` : error.message);
+  };
+  const endFrame = span.bases[span.bases.indexOf(base) + 1]?.frame ?? Number.POSITIVE_INFINITY;
+  let checkpoint: Checkpoint | undefined;
+  try {
+    for await (const { header } of readFrames(repository, span, base)) {
+      job.signal?.throwIfAborted();
+      if (header.frame >= endFrame) break;
+      if (header.checkpoint && header.checkpoint.revision >= base.revision) checkpoint = header.checkpoint;
+    }
+  } catch (error) {
+    note(error);
+  }
+  const { revision, compactRevision = -1 } = checkpoint ?? { revision: base.revision };
+  const moment = { span, revision, timeMs: Number.POSITIVE_INFINITY, compactRevision };
+  const replayed = await replay({ ...moment, repository, base, folder: os.tmpdir(), job }).catch(note);
+  if (!replayed) return undefined;
+  using file = replayed.file;
+  const hash = checkpoint ? snapshotHashKv(file.path, revision).hash : null;
+  if (hash === (checkpoint?.hash ?? null))
+    return { base: base.snapshot.name, time: new Date(base.timeMs), revision, hash };
+  const hashes = `hashkv ${hash} at revision ${revision}, but the cluster had ${checkpoint?.hash}`;
+  problems.add(`${repository.pathOf(base.snapshot.name)} and its changes give ${hashes}; the members may differ`);
+  return undefined;
+}

@@ -1,0 +1,75 @@
+/** Writes a snapshot that has the keys and leases of the caller, and everything else from another snapshot. */
+import { asBuffer } from "../../lib/bytes.ts";
+import { Lease } from "../../pb/leasepb.ts";
+import { copyRows, type Row, RowCursor } from "../rows.ts";
+import { metaKeys } from "../schema/meta.ts";
+import { revisionKey } from "../schema/revision.ts";
+import { convert } from "./convert.ts";
+import { type JobOptions, jobOf } from "./job.ts";
+import { appendHash } from "./save.ts";
+import type { Store } from "./store.ts";
+
+export type StoredLease = Readonly<Lease>;
+
+export const storedLeases = (store: Store): StoredLease[] =>
+  copyRows(store.cursor("lease")).map(([, value]) => Lease.decode(value));
+
+export interface RewriteOptions extends JobOptions {
+  readonly base: Store;
+  /** Rows of the `key` bucket, in order. They may come from a cursor of `base`. */
+  readonly keyRows: Iterable<Row>;
+  readonly leases: readonly StoredLease[];
+  /** The revision up to which `keyRows` are compacted; -1 if they are not. */
+  readonly compactRevision: number;
+  readonly path: string;
+}
+
+class IteratorCursor extends RowCursor {
+  readonly #rows: Iterator<Row>;
+
+  constructor(rows: Iterable<Row>) {
+    super();
+    this.#rows = rows[Symbol.iterator]();
+  }
+
+  next(): boolean {
+    const { done, value } = this.#rows.next();
+    if (done) return false;
+    this.keyIn = asBuffer(value[0]);
+    this.keyEnd = this.keyIn.length;
+    this.valueIn = asBuffer(value[1]);
+    this.valueEnd = this.valueIn.length;
+    return true;
+  }
+}
+
+function leaseRow(lease: StoredLease): Row {
+  const key = Buffer.alloc(8);
+  key.writeBigInt64BE(lease.id);
+  return [key, Lease.encode(lease)];
+}
+
+export async function rewriteSnapshot(options: RewriteOptions): Promise<void> {
+  const { base, keyRows, leases, compactRevision, path } = options;
+  const job = jobOf(options);
+  const store: Store = {
+    path: base.path,
+    sizeBytes: base.sizeBytes,
+    buckets: base.buckets,
+    get bytesRead() {
+      return base.bytesRead;
+    },
+    cursor: (bucket) => (bucket === "key" ? new IteratorCursor(keyRows) : base.cursor(bucket)),
+    get: (bucket, key) => base.get(bucket, key),
+    lastKey: (bucket) => base.lastKey(bucket),
+    rowCrc: (row, previous) => base.rowCrc(row, previous),
+    [Symbol.dispose]: () => {},
+  };
+  const compactions = compactRevision < 0 ? [] : [metaKeys.scheduledCompactRevision, metaKeys.finishedCompactRevision];
+  const changes = {
+    replaced: new Map([["lease", leases.map(leaseRow)]]),
+    set: new Map([["meta", compactions.map((key): Row => [key, revisionKey(compactRevision, 0)])]]),
+  };
+  const { sizeBytes } = await convert(store, { to: "bbolt", path, job, what: "replaying", changes });
+  await appendHash(path, sizeBytes, job);
+}
