@@ -49,7 +49,7 @@ export function parseCommandLine(scriptUrl, config) {
   const { values, positionals } = parseArgs({ ...config, options });
   if (values.help) {
     const [head] = fs.readFileSync(new URL(scriptUrl), "utf8").split("\nimport ");
-    console.log(head.replaceAll(/^\/\/ ?/gm, ""));
+    console.log(head.replace("\n// @ts-check", "").replaceAll(/^\/\/ ?/gm, ""));
     process.exit(0);
   }
   for (const name of integers) {

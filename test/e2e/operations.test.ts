@@ -26,6 +26,17 @@ const outputs: Readonly<Record<string, readonly string[]>> = {
     '"writes":[{"prefix":"","writesPerSecond":',
     '"method":"Put"',
   ],
+  "continuous-backup.md": [
+    "revisions 2 to 4 (chain 1, cluster ",
+    '  3  PUT     /config/color  "green"\n',
+    "  4  DELETE  /config/color\n",
+    "/config/color\ngreen\n",
+    "1 key put, 0 keys deleted\n",
+    "Using revision 3 of repository",
+    "the nearest that can be restored is '",
+    "as the cluster had\nclean\n",
+    "Would remove 0 of 1 bases",
+  ],
   "copy-keys.md": [
     '{"key":"/config/icon","value":{"base64":"/wA="}}\n',
     "/config/app: PUT 15 bytes\n/config/icon: PUT 2 bytes\n",

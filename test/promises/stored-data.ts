@@ -1,4 +1,4 @@
-/** Samples of what a release stores: a data directory, an export, and a record of everything that the release served. */
+/** Samples of what a release stores: a data directory, an export, a backup repository, and a record of everything that the release served. */
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import fs from "node:fs";
@@ -73,11 +73,15 @@ export async function writeSample(name: string, bin: string): Promise<void> {
   }
   await using member = await Member.start(options);
   await using client = await connect({ endpoints: member.endpoint, ...ROOT_LOGIN });
-  await client.put("/last", "write");
-  fs.writeFileSync(path.join(folder.path, "served.json"), JSON.stringify(await readEverything(client)));
   const login = `--user=${ROOT_LOGIN.username}:${ROOT_LOGIN.password}`;
-  const exported = await run("etcdctl", ["--endpoints", member.endpoint, login, "export"], { bin });
-  // The first release has no `export`.
+  const etcdctl = (...args: string[]) => run("etcdctl", ["--endpoints", member.endpoint, login, ...args], { bin });
+  // Earlier releases lack `backup`, and the first one `export`.
+  const backUp = () => etcdctl("backup", "run", path.join(folder.path, "repository"), "--once");
+  await backUp();
+  await client.put("/last", "write");
+  await backUp();
+  fs.writeFileSync(path.join(folder.path, "served.json"), JSON.stringify(await readEverything(client)));
+  const exported = await etcdctl("export");
   if (exported.code === 0) fs.writeFileSync(path.join(folder.path, "export.jsonl"), exported.stdout);
   await member.kill();
   fs.mkdirSync(SAMPLES, { recursive: true });

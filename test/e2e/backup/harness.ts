@@ -1,0 +1,72 @@
+/** A running `etcdctl backup run`, and the tools that read its repository. */
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import fs from "node:fs";
+import path from "node:path";
+import { must, repoRoot, run, until } from "../harness/processes.ts";
+
+/** The backup commands are always ours, whichever server is tested. */
+export const tools = path.join(repoRoot, "bin");
+
+export interface Range {
+  readonly chain: number;
+  readonly firstRevision: number;
+  readonly lastRevision: number;
+  readonly times: readonly { readonly from: string; readonly to: string }[];
+  readonly bases: readonly { readonly object: string; readonly revision: number; readonly reason: string }[];
+  readonly gapAfter: string | null;
+}
+
+export class Backup implements AsyncDisposable {
+  readonly process: ChildProcess;
+  readonly #exit: Promise<unknown[]>;
+  log = "";
+
+  constructor(args: readonly string[], env: Readonly<Record<string, string>> = {}) {
+    this.process = spawn(path.join(tools, "etcdctl"), ["backup", "run", ...args], {
+      env: { PATH: process.env["PATH"], ...env },
+    });
+    this.process.stderr?.on("data", (piece: Buffer) => {
+      this.log += piece.toString();
+    });
+    this.#exit = once(this.process, "close");
+  }
+
+  async logs(text: string): Promise<void> {
+    await until(`the backup logs "${text}"`, () => this.log.includes(text) || this.process.exitCode !== null);
+    if (!this.log.includes(text)) throw new Error(`the backup has ended: ${this.log}`);
+  }
+
+  /** Returns the exit code. */
+  async end(signal: NodeJS.Signals): Promise<unknown> {
+    this.process.kill(signal);
+    return (await this.#exit)[0];
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.end("SIGKILL");
+  }
+}
+
+export async function rangesOf(repository: string, env: Record<string, string> = {}): Promise<Range[]> {
+  return JSON.parse((await run("etcdctl", ["backup", "list", repository, "-w", "json"], { bin: tools, env })).stdout)
+    .ranges;
+}
+
+/** Returns the paths of a directory's segments, in order. */
+export const segmentsOf = (repository: string): string[] =>
+  fs
+    .readdirSync(repository, { recursive: true, encoding: "utf8" })
+    .filter((name) => name.endsWith(".seg"))
+    .sort()
+    .map((name) => path.join(repository, name));
+
+/** Returns the newest revision that a directory's last chain has. */
+export const storedRevision = (repository: string): number =>
+  Number(/-r\d+-(\d+)-t/.exec(segmentsOf(repository).at(-1) ?? "")?.[1] ?? 0);
+
+/** Returns the keys and values of a moment. */
+export async function exported(args: readonly string[], env: Record<string, string> = {}) {
+  const lines = (await must("etcdutl", ["export", ...args], { bin: tools, env })).split("\n").filter(Boolean);
+  return Object.fromEntries(lines.map((line) => JSON.parse(line)).map(({ key, value }) => [key, value]));
+}
