@@ -52,7 +52,7 @@ export const revert = () =>
       }
       const { exactState, exportedKeys } = await import("./revert-source.ts");
       using keys = await exportedKeys(context, key);
-      if (keys.count === 0) context.io.err.write("Warning: the source has none of these keys.\n");
+      if (keys.count === 0) context.io.err.write("Warning: the source has no such keys.\n");
       await makeChanges(context, connected, exactState(connected, range, keys), {
         mayAsk: flags.string("from") !== "-",
       });
