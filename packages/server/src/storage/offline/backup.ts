@@ -1,7 +1,7 @@
 /**
  * `backup`, etcd's legacy command: copies a stopped member, so that a new cluster can be started on the copy with
- * `--force-new-cluster`. The copy contains a placeholder instead of the old members, and empty log entries instead of
- * those that change the membership.
+ * `--force-new-cluster`. The copy contains a placeholder instead of the old members, which the first log entry adds, and
+ * empty entries instead of the others that change the membership.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -23,7 +23,7 @@ import { OfflineFatal } from "./errors.ts";
 import { FreshMember, UNFINISHED } from "./fresh-member.ts";
 import { type Job, type JobOptions, jobOf } from "./job.ts";
 import { type BackendKind, backendKind, databaseFile, type MemberDirs, refuseIfUnusedIsNewer } from "./member-dir.ts";
-import { appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
+import { additionOf, appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
 import type { PendingChown } from "./ownership.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { damageAsError, openStore, type Store } from "./store.ts";
@@ -203,6 +203,9 @@ async function writeLog({ options, fresh, job, member }: Backup, content: WalCon
   const wal = await createWal(fresh.walDir, content.metadata, quietOptions(options.logger, job));
   try {
     const entries = content.entries.map((entry) => withoutMembership(entry, options.withV3));
+    // `--force-new-cluster` removes only the members that the log or its snapshot names. etcd 3.7 takes its voters
+    // from the database, and would wait for the placeholder's vote.
+    if (entries[0]?.index === 1) entries[0] = additionOf(member, entries[0]);
     await wal.save(content.hardState, entries);
     if (start.index > 0) await wal.saveSnapshot({ ...start, confState: confStateOf([member]) });
   } finally {

@@ -4,14 +4,13 @@
  * the new cluster.
  */
 import fs from "node:fs";
-import { hexId } from "../../lib/bytes.ts";
+import { hexId, utf8Bytes } from "../../lib/bytes.ts";
 import type { LogFields, Logger } from "../../lib/log.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
-import { ConfChange, ConfChangeType, Entry, EntryType } from "../../pb/raftpb.ts";
 import type { Row } from "../rows.ts";
 import { dataDirPaths } from "../data-dir.ts";
 import { writeMigrationNote } from "../migration-note.ts";
-import { emptyV2Content, encodeConfChangeContext, encodeV2Store, type Member, revisionKey } from "../schema/index.ts";
+import { emptyV2Content, encodeV2Store, type Member, revisionKey } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
 import { createWal } from "../wal/index.ts";
 import { convert, warnSkippedBuckets } from "./convert.ts";
@@ -23,7 +22,7 @@ import { identifyDatabase } from "./identify.ts";
 import { type ClusterOptions, type InitialCluster, resolveInitialCluster } from "./initial-cluster.ts";
 import { type Job, type JobOptions, jobOf } from "./job.ts";
 import { type BackendKind, databaseFile, type MemberDirs } from "./member-dir.ts";
-import { appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
+import { additionOf, appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
 import type { PendingChown } from "./ownership.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { type Changes, currentRevision, kindOfFile, openStore, type Store } from "./store.ts";
@@ -180,7 +179,7 @@ async function writeDatabase(restore: Restore): Promise<Database> {
     const { sizeBytes } = await convert(store, {
       to: options.backend,
       path: fresh.databaseFile(options.backend),
-      changes: changesFor(restore, latest),
+      changes: changesFor(restore, store, latest),
       job,
       what: "restoring",
     });
@@ -213,7 +212,7 @@ function logChanges({ options, cluster }: Restore, latest: number): void {
   }
 }
 
-function changesFor({ options, cluster }: Restore, latest: number): Changes {
+function changesFor({ options, cluster }: Restore, store: Store, latest: number): Changes {
   const meta = appliedRows({ index: cluster.members.length, term: TERM });
   const appended = new Map<string, Row[]>();
   if (options.bumpRevision > 0n) {
@@ -221,15 +220,22 @@ function changesFor({ options, cluster }: Restore, latest: number): Changes {
     appended.set("key", [[revisionKey(bumped, 0), new Uint8Array(0)]]);
     meta.push([metaKeys.scheduledCompactRevision, revisionKey(bumped, 0)]);
   }
+  const set = new Map([["meta", [...meta, ...loweredVersion(store, "meta", metaKeys.storageVersion)]]]);
+  const clusterRows = loweredVersion(store, "cluster", utf8Bytes("clusterVersion"));
+  if (clusterRows.length > 0) set.set("cluster", clusterRows);
   return {
     replaced: new Map([
       ["members", cluster.members.map(memberRow)],
       ["members_removed", []],
     ]),
-    set: new Map([["meta", meta]]),
+    set,
     appended,
   };
 }
+
+/** Returns a row that replaces the version 3.7, which has the schema of 3.6 but which etcd 3.6 refuses. 3.7 raises it again. */
+const loweredVersion = (store: Store, bucket: string, key: Uint8Array): Row[] =>
+  store.get(bucket, key)?.toString() === "3.7.0" ? [[key, utf8Bytes("3.6.0")]] : [];
 
 /** Writes the log and the `.snap` file of a cluster whose first entries add its members and are committed. */
 async function writeRaftState({ options, cluster, fresh, job }: Restore): Promise<void> {
@@ -240,19 +246,7 @@ async function writeRaftState({ options, cluster, fresh, job }: Restore): Promis
   const metadata = Metadata.encode({ nodeId: cluster.localId, clusterId: cluster.clusterId });
   const wal = await createWal(fresh.walDir, metadata, quiet);
   try {
-    const entries = members.map((member, i) =>
-      Entry.create({
-        term: TERM,
-        index: i + 1,
-        type: EntryType.EntryConfChange,
-        data: ConfChange.encode({
-          id: 0n,
-          type: ConfChangeType.ConfChangeAddNode,
-          nodeId: member.id,
-          context: encodeConfChangeContext({ member, isPromote: false }),
-        }),
-      }),
-    );
+    const entries = members.map((member, i) => additionOf(member, { term: TERM, index: i + 1 }));
     const first = members[0] as Member;
     await wal.save({ term: TERM, vote: first.id, commit: index }, entries);
     const unstarted = new Map(members.map((member) => [member.id, { ...member, name: "", clientUrls: [] }]));
