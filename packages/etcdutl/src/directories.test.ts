@@ -147,3 +147,11 @@ it.skipIf(process.geteuid?.() !== 0)("what root creates belongs to the owner of 
   expect((await restore("root's")).err).toContain("chown -RH etcd: '");
   expect((await restore("all/c", "--wal-dir", at("mounted"))).err).toContain(`chown -RH 1234:1235 ${at("mounted")}`);
 });
+
+it("a restore names a link that leads nowhere", async () => {
+  const { at, restore } = setUp();
+  fs.symlinkSync("unmounted", at("d"));
+  for (const dataDir of ["d", "d/etcd"]) {
+    expect((await restore(dataDir)).err).toBe(`Error: ${at("d")} is a link to unmounted, which does not exist\n`);
+  }
+});

@@ -143,6 +143,10 @@ export class FreshMember {
   requireWritable(): void {
     for (const dir of [this.#parent, ...(this.#isWalInPlace ? [this.walDir] : [])]) {
       const nearest = nearestExisting(dir);
+      const missing = path.join(nearest, ...path.relative(nearest, dir).split(path.sep, 1));
+      if (missing !== nearest && isLink(missing)) {
+        throw new OfflineError(`${missing} is a link to ${fs.readlinkSync(missing)}, which does not exist`);
+      }
       if (fs.statSync(nearest).isDirectory()) fs.accessSync(nearest, fs.constants.W_OK);
     }
     if (this.#names.moved?.includes("snap")) this.#requireReplaceable(path.join(this.#parent, "snap"));
