@@ -1,4 +1,5 @@
 /** Starts servers on restored and imported directories, and on directories as operators have them. */
+import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { connect } from "@etcd-ts/client";
@@ -69,19 +70,37 @@ it("member/snap/db has the current data after an import, and the imported file i
   expect(fs.lstatSync(db).isFile()).toBe(true);
 });
 
-it("tools warn about a database that lacks writes of its log", async () => {
+it("tools refuse a database that lacks writes of its log, also in an archive, but read a copy of it", async () => {
   await restore("behind", "--backend", "lmdb");
   const file = at("behind/member/snap/db.lmdb");
   const before = fs.readFileSync(file);
   await serve("behind", {}, "newer");
   expect((await run("etcdutl", ["get", at("behind"), "color"])).stderr).toBe("");
   fs.writeFileSync(file, before);
+  execFileSync("tar", ["-czf", at("behind.tgz"), "-C", at("behind"), "."]);
   for (const args of [
     ["get", file, "color"],
+    ["get", at("behind"), "color"],
+    ["snapshot", "status", at("behind.tgz")],
+    ["snapshot", "restore", file, "--skip-hash-check", "--data-dir", at("never")],
     ["snapshot", "save", at("behind.db"), "--data-dir", at("behind")],
   ]) {
-    expect((await run("etcdutl", args)).stderr).toContain("the log is newer than this database");
+    const stderr = expect.stringMatching(/^Error: .* but the log in .*wal is newer, at index \d+: /);
+    expect(await run("etcdutl", args), args.join(" ")).toMatchObject({ code: 1, stdout: "", stderr });
   }
+  fs.copyFileSync(file, at("alone"));
+  expect(await utl("get", at("alone"), "color")).toBe("color\nsaved\n");
+});
+
+const [bin36, bin37] = [process.env["ETCD_REAL_36_BIN"], process.env["ETCD_REAL_37_BIN"]];
+
+it.skipIf(!bin36 || !bin37)("data of etcd 3.7 starts on 3.6 after a restore, and on 3.7 after a backup", async () => {
+  await serve("v37", { bin: bin37 }, "from 3.7");
+  await utl("snapshot", "save", at("v37.db"), "--data-dir", at("v37"));
+  await utl("snapshot", "restore", at("v37.db"), "--data-dir", at("v37-restored"));
+  expect(await serve("v37-restored", { bin: bin36 })).toBe("from 3.7");
+  await utl("backup", "--data-dir", at("v37"), "--backup-dir", at("v37-backup"));
+  expect(await serve("v37-backup", { bin: bin37, flags: ["--force-new-cluster"] })).toBe("from 3.7");
 });
 
 it("a member refuses a log from before its restore, and accepts a log that was copied to --wal-dir", async () => {

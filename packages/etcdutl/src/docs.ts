@@ -48,7 +48,8 @@ Packed and piped input is unpacked to a temporary file, within [limits](limits.m
 \`get\` keeps the selected keys in memory, and their values in such a file.
 
 A wrong sha256 is an error, except that \`hashkv\`, \`get\`, \`diff\` and \`space\` read a plain file with a warning. The older
-of a member's \`db\` and \`db.lmdb\` is refused. A database that lacks writes of the log in \`member/wal\` gets a warning.
+of a member's \`db\` and \`db.lmdb\` is refused. So is a database that lacks committed writes of the log in \`member/wal\`,
+in a directory or an archive: start and stop the member, or do without these writes and use a copy of the file alone.
 `;
 
 export const docsText = (): string => `${INTRODUCTION}\n${commandReference(etcdutl())}`;

@@ -13,7 +13,7 @@ import {
   OfflineError,
   offlineErrorText,
   openStore,
-  warnIfBehindLog,
+  refuseIfBehindLog,
 } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
 import { ArchiveError, CHUNK_BYTES } from "./input/byte-stream.ts";
@@ -65,7 +65,7 @@ export async function withDatabase<T>(
   const stat = fs.statSync(source, { throwIfNoEntry: false });
   if (stat?.isDirectory() && options.takesDataDir) {
     await using member = await lockMemberDatabase(source);
-    await warnIfBehindLog(member.file, logger);
+    await refuseIfBehindLog(member.file, logger);
     return await use(member.file);
   }
   if (stat && !stat.isDirectory() && (!stat.isFile() || isPackedFile(source))) {
@@ -84,7 +84,7 @@ export async function withDatabase<T>(
   else if (options.wrongHash === "warn" && stat && hasWrongHash(source, { acceptsDamagedHash: true })) {
     logger.warn("the snapshot is damaged: its sha256 does not match its content", { path: source });
   }
-  await warnIfBehindLog(source, logger);
+  await refuseIfBehindLog(source, logger);
   return use(source);
 }
 
@@ -134,7 +134,7 @@ async function withUnpacked<T>(
   use: (file: string) => T | Promise<T>,
 ): Promise<T> {
   const folder = temporaryFolder(options.dataDir);
-  using unpacker = new Unpacker(input, folder);
+  using unpacker = new Unpacker(input, folder, context.logger);
   const file = await runJob(context, (job) =>
     unpacker.unpack(job).catch((error: unknown) => {
       throw unpackingError(error, input.name, folder);

@@ -18,6 +18,13 @@ function setUp(keys = 300) {
   return { folder, at, put, bytes: fs.readFileSync(at("s.db")) };
 }
 
+/** Removes the magic from the first header of a tar archive. */
+function asV7(tar: Buffer): Buffer {
+  const header = tar.subarray(0, 512).fill(0, 257).fill(" ", 148, 156);
+  header.write(`${header.reduce((sum, byte) => sum + byte, 0).toString(8)}\0`, 148);
+  return tar;
+}
+
 const readers = (file: string, dataDir: string) => [
   ["snapshot", "status", file],
   ["snapshot", "restore", file, "--data-dir", dataDir, "--dry-run", "--skip-hash-check"],
@@ -50,7 +57,9 @@ it("every command reads a snapshot in gzip, zip and tar, whatever the file is ca
     zip: zipOf(withState),
     "stored zip": zipOf(withState, { isStored: true }),
     zip64: zipOf(withState, { isZip64: true }),
+    "zip in gzip": gzipSync(zipOf(withState)),
     tar: tarOf(withState),
+    "v7 tar": asV7(tarOf([["s", bytes]])),
     "tar.gz": gzipSync(
       tarOf([
         ["s.db", bytes],
@@ -116,6 +125,7 @@ it("every command names what is wrong with a file, and never advises --skip-hash
     [zip.subarray(0, -30), /backup is incomplete: the zip archive/],
     [flippedZip, /wrong CRC/],
     [tarOf([["s", bytes]]).subarray(0, 30_000), /backup is incomplete: the tar archive/],
+    [tarOf([["s.zip", zip]]), /second archive inside, "s.zip"/],
     [zipOf([["notes", "text"]]), /archive without a snapshot/],
     [
       tarOf([
@@ -138,7 +148,7 @@ it("every command names what is wrong with a file, and never advises --skip-hash
   }
 }, 120_000);
 
-it("snapshot status and verify refuse each snapshot that restore refuses, and warn if it has no sha256", async () => {
+it("snapshot status and verify refuse each snapshot that restore refuses, and warn about a member's database", async () => {
   const { at, put, bytes } = setUp();
   const changed = Buffer.from(bytes).fill(
     1,
@@ -154,7 +164,12 @@ it("snapshot status and verify refuse each snapshot that restore refuses, and wa
   }
   expect((await run(["get", put(changed), "key7"])).err).toContain("sha256 does not match");
   const bare = put(bytes.subarray(0, -32));
-  expect(await run(["snapshot", "status", bare])).toMatchObject({ code: 0, err: expect.stringContaining("no sha256") });
+  const noHash = expect.stringContaining("no sha256");
+  expect(await run(["snapshot", "status", bare])).toEqual({ code: 1, out: "", err: noHash });
+  const withUnusedPages = Buffer.concat([bytes.subarray(0, -32), Buffer.alloc(8192)]);
+  for (const file of [put(bytes.subarray(0, -32), "db"), put(withUnusedPages, "copy")]) {
+    expect(await run(["snapshot", "status", file])).toMatchObject({ code: 0, err: noHash });
+  }
   expect((await run(["verify", "--data-dir", bare])).out).toMatch(/no sha256[\s\S]*\nclean\n$/);
 });
 

@@ -1,11 +1,14 @@
-// Reads a tar archive as a stream: ustar, pax, and GNU's long names and large sizes.
+// Reads a tar archive as a stream: v7, ustar, pax, and GNU's long names and large sizes.
 import { fromBytes } from "@etcd-ts/cli";
 import { type ArchiveEntry, ArchiveError, type ByteStream } from "./byte-stream.ts";
 import { TAR_HEADER_BYTES_MAX } from "./limits.ts";
 
 const BLOCK_BYTES = 512;
 
-export const isTar = (head: Buffer): boolean => head.toString("latin1", 257, 262) === "ustar";
+/** A v7 header has no magic: only its checksum tells it. */
+export const isTar = (head: Buffer): boolean =>
+  head.toString("latin1", 257, 262) === "ustar" ||
+  (head.length >= BLOCK_BYTES && hasRightChecksum(head.subarray(0, BLOCK_BYTES)));
 
 const incomplete = (): ArchiveError => new ArchiveError("is incomplete: the tar archive ends too early");
 

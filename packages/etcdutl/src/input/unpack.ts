@@ -11,8 +11,10 @@ import {
   notADatabase,
   requireSpace,
 } from "@etcd-ts/server/storage";
+import type { CommandContext } from "../context.ts";
 import { asOperand } from "../print.ts";
 import { openTemporaryFile, type TemporaryFile } from "../temporary-file.ts";
+import { compareWithArchivedLog, LOG_SEGMENT, type Unpacked } from "./archived-log.ts";
 import { type ArchiveEntry, ArchiveError, ByteStream, CHUNK_BYTES, through } from "./byte-stream.ts";
 import {
   ARCHIVE_ENTRIES_MAX,
@@ -62,24 +64,23 @@ export interface Packed {
   readonly path?: string | undefined;
 }
 
-interface Found {
-  /** Name in the archive; empty outside of one. */
-  readonly entry: string;
-  readonly file: TemporaryFile;
-}
-
 /** Unpacks one input. Disposing of it removes its temporary files. */
 export class Unpacker implements Disposable {
   readonly #input: Packed;
   readonly #folder: string;
+  readonly #logger: CommandContext["logger"];
   #signal: AbortSignal | undefined;
   readonly #files: TemporaryFile[] = [];
-  readonly #found: Found[] = [];
+  readonly #found: Unpacked[] = [];
+  readonly #segments: Unpacked[] = [];
+  /** A file in the archive that may hold the database, but cannot be read here. */
+  #unreadable: string | undefined;
   #entries = 0;
   #skippedBytes = 0;
 
   /** @param folder where the temporary files go */
-  constructor(input: Packed, folder: string) {
+  constructor(input: Packed, folder: string, logger: CommandContext["logger"]) {
+    this.#logger = logger;
     this.#input = input;
     this.#folder = folder;
   }
@@ -98,12 +99,21 @@ export class Unpacker implements Disposable {
       }
     };
     await this.#visit(reported(), "", 0);
+    const database = this.#newest();
+    await compareWithArchivedLog(database, this.#segments, this.#folder, this.#logger);
+    return database.file.path;
+  }
+
+  #newest(): Unpacked {
     const [first, second] = this.#found.toSorted((a, b) => b.entry.length - a.entry.length);
+    if (!first && this.#unreadable !== undefined) {
+      throw beyondLimit(`has a second archive inside, ${quote(this.#unreadable)}: unpack it first`);
+    }
     if (!first) throw new ArchiveError("is an archive without a snapshot or a database of etcd");
-    if (!second) return first.file.path;
+    if (!second) return first;
     const [lmdbIndex, boltIndex] = [first, second].map(({ file }) => indexOfDatabase(file.path));
     const isBoltNewer = lmdbIndex !== undefined && (boltIndex ?? 0) > lmdbIndex;
-    return (isBoltNewer ? second : first).file.path;
+    return isBoltNewer ? second : first;
   }
 
   /** Reads `pieces` to their end, unless they are a file of an archive that holds no database. Returns which. */
@@ -117,8 +127,11 @@ export class Unpacker implements Disposable {
       return database ? "read" : "skipped";
     }
     const program = programFor(head);
-    if (program !== undefined || (isZip(head) && layers > 0)) {
-      if (entry !== "") return "skipped";
+    if (program !== undefined || (isZip(head) && entry !== "")) {
+      if (entry !== "") {
+        this.#unreadable ??= entry;
+        return "skipped";
+      }
       if (program === undefined || layers > 0) throw beyondLimit("has a second archive inside: unpack it first");
       const { path: file } = this.#input;
       const words = [program, "-dc", ...(file === undefined ? [] : [asOperand(file)])];
@@ -128,7 +141,8 @@ export class Unpacker implements Disposable {
     if (isGzip(head))
       return await this.#visit(through(stream, createGunzip({ chunkSize: CHUNK_BYTES })), entry, layers + 1);
     if (isZip(head)) {
-      const file = this.#input.descriptor ?? (await this.#write(stream, UNPACKED_BYTES_MAX)).descriptor;
+      const outermost = layers === 0 ? this.#input.descriptor : undefined;
+      const file = outermost ?? (await this.#write(stream, UNPACKED_BYTES_MAX)).descriptor;
       for (const each of zipEntries(file)) await this.#visitEntry(each, layers);
       return "read";
     }
@@ -144,10 +158,15 @@ export class Unpacker implements Disposable {
     return "read";
   }
 
-  async #visitEntry({ name, content }: ArchiveEntry, layers: number): Promise<"read" | "skipped"> {
+  async #visitEntry({ name, sizeBytes, content }: ArchiveEntry, layers: number): Promise<"read" | "skipped"> {
     this.#signal?.throwIfAborted();
     if (++this.#entries > ARCHIVE_ENTRIES_MAX) {
       throw beyondLimit(`has more than ${ARCHIVE_ENTRIES_MAX} files, which is the limit: unpack the snapshot first`);
+    }
+    if (LOG_SEGMENT.test(name) && sizeBytes <= SKIPPED_BYTES_MAX) {
+      await using stream = new ByteStream(content);
+      this.#segments.push({ entry: name, file: await this.#write(stream, sizeBytes) });
+      return "skipped";
     }
     return SIDE_DATABASE.test(name) ? "skipped" : this.#visit(content, name || "?", layers + 1);
   }

@@ -1,3 +1,5 @@
+import fs from "node:fs";
+import path from "node:path";
 import { onlyArgument } from "@etcd-ts/cli";
 import {
   identifyDatabase,
@@ -14,8 +16,9 @@ export const snapshotStatus = () =>
   command("status", "<filename>")
     .summary("Gets backend snapshot status of a given file")
     .description(
-      "Reads a snapshot or a database of either format, and checks its sha256 and its structure first. It warns about a\n" +
-        "file without a sha256, which `restore` takes only with --skip-hash-check.",
+      "Reads a snapshot or a database of either format, and checks its sha256 and its structure first. A snapshot that\n" +
+        "ends before its sha256 is refused. A member's database, which has none, gets a warning: `restore` takes it only\n" +
+        "with --skip-hash-check.",
     )
     .completes("file")
     .run(async (context, args) => {
@@ -42,9 +45,17 @@ async function statusOf(context: CommandContext, source: string) {
   try {
     return await withDatabase(context, source, { wrongHash: "refuse" }, async (file) => {
       const status = await withProgress(io, (onProgress) => readStatus(file, { onProgress }));
-      if (!identifyDatabase(file).hasHash) {
+      const { kind, hasHash } = identifyDatabase(file);
+      if (!hasHash) {
+        // A snapshot has no unused pages at its end, whereas a member's file usually does.
+        if (kind === "bbolt" && fs.statSync(file).size === status.totalSize && path.basename(source) !== "db") {
+          throw new OfflineError(
+            `${file} has no sha256, so \`snapshot restore\` refuses it without --skip-hash-check. ` +
+              "If it is a snapshot, it is incomplete; if it is a copy of a member's db, check it with `etcdutl verify`",
+          );
+        }
         io.err.write(
-          "Warning: the file has no sha256. It is a copied database or was cut off; `snapshot restore` needs --skip-hash-check.\n",
+          "Warning: the file has no sha256. It is a member's database; `snapshot restore` needs --skip-hash-check.\n",
         );
       }
       return status;

@@ -1,35 +1,68 @@
-/** Tells the operator when a member's database lacks writes that its log has, as it does after a crash. */
+/** Keeps tools from reading a member's database that lacks writes of its log, as it does after a crash. */
 import path from "node:path";
 import type { Logger } from "../../lib/log.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { type Entry, EntryType } from "../../pb/raftpb.ts";
 import { realPath } from "../file-system.ts";
+import { metaKeys } from "../schema/meta.ts";
 import { readWal, validSnapshots } from "../wal/index.ts";
 import { decodeV2Request } from "./backup.ts";
+import { OfflineError } from "./errors.ts";
 import { indexOfDatabase } from "./member-dir.ts";
+import { kindOfFile, openStore } from "./store.ts";
 
-/** Logs a warning if `file` is the database of a member whose log, in `member/wal`, has later requests. */
-export async function warnIfBehindLog(file: string, logger: Logger): Promise<void> {
+/** A file or directory, and its name in messages. */
+export interface NamedPath {
+  readonly path: string;
+  readonly name: string;
+}
+
+/** Calls {@link compareWithLog} if `file` is the database of a member whose log is in `member/wal`. */
+export async function refuseIfBehindLog(file: string, logger: Logger): Promise<void> {
   const real = realPath(file);
   if (!/^db(?:\.lmdb)?$/.test(path.basename(real)) || path.basename(path.dirname(real)) !== "snap") return;
-  const index = indexOfDatabase(real);
-  if (index === undefined) return;
   const walDir = path.join(real, "..", "..", "wal");
-  let logIndex: number;
-  try {
-    const start = (await validSnapshots(walDir)).at(-1) ?? { index: 0, term: 0 };
-    const { entries } = await readWal(walDir, start);
-    logIndex = entries.findLast(isRequest)?.index ?? start.index;
-  } catch {
-    // The log is elsewhere, or damaged, which `verify` reports.
-    return;
+  await compareWithLog({ path: real, name: file }, { path: walDir, name: walDir }, logger);
+}
+
+/** Throws if the log has requests that the member would apply at its next start. Warns if it may have some. */
+export async function compareWithLog(database: NamedPath, walDir: NamedPath, logger: Logger): Promise<void> {
+  const index = indexOfDatabase(database.path);
+  if (index === undefined) return;
+  // If the log is elsewhere or damaged, which `verify` reports, the database is all there is.
+  const log = await lastRequests(walDir.path).catch(() => undefined);
+  if (!log || log.last <= index) return;
+  const { isIndexExact, isOnlyMember } = factsOf(database.path);
+  if (isIndexExact && (isOnlyMember || log.committed > index)) {
+    throw new OfflineError(
+      `${database.name} is at index ${index}, but the log in ${walDir.name} is newer, at index ${log.last}: start and ` +
+        "stop the member to get its last writes, with --force-new-cluster if its cluster is lost. " +
+        "To do without them, use a copy of the database file alone",
+    );
   }
-  if (logIndex <= index) return;
-  logger.warn(
-    "the log is newer than this database: its last writes are missing here. To get them, start and stop the member; " +
-      "add --force-new-cluster if its cluster is lost",
-    { path: file, index, "wal-dir": walDir, "wal-index": logIndex },
-  );
+  logger.warn("the log is newer than this database, which may lack the last writes", {
+    path: database.name,
+    index,
+    "wal-dir": walDir.name,
+    "wal-index": log.last,
+  });
+}
+
+/** Returns the index of the last request, and of the last one that is known to be committed. */
+async function lastRequests(walDir: string): Promise<{ readonly last: number; readonly committed: number }> {
+  const start = (await validSnapshots(walDir)).at(-1) ?? { index: 0, term: 0 };
+  const { entries, hardState } = await readWal(walDir, start);
+  const lastUpTo = (limit: number): number =>
+    entries.findLast((entry) => entry.index <= limit && isRequest(entry))?.index ?? start.index;
+  return { last: lastUpTo(Number.POSITIVE_INFINITY), committed: lastUpTo(hardState.commit) };
+}
+
+function factsOf(file: string): { readonly isIndexExact: boolean; readonly isOnlyMember: boolean } {
+  using store = openStore(file, kindOfFile(file));
+  let members = 0;
+  for (const rows = store.cursor("members"); rows.next(); ) members++;
+  // etcd 3.4, which stores no term, stores the index only with changes of keys.
+  return { isIndexExact: store.get("meta", metaKeys.term) !== undefined, isOnlyMember: members === 1 };
 }
 
 /** Returns whether an entry is a client's request; those of the members themselves change no data. */

@@ -126,7 +126,7 @@ export function identifyDatabase(file: string, options: IdentifyOptions = {}): I
           ? `${file} is incomplete: it ends within a page`
           : surplus < 0
             ? `${file} is incomplete: it ends within its sha256`
-            : `${file} is damaged: it is ${surplus} bytes longer than its database and sha256`,
+            : `${file} is damaged: it is ${surplus} ${surplus === 1 ? "byte" : "bytes"} longer than its database and sha256`,
       );
     }
     return { kind, hasHash: rest === HASH_BYTES };

@@ -7,7 +7,7 @@ import { dataDirPaths } from "../data-dir.ts";
 import { pathWithin, writeFully } from "../file-system.ts";
 import { lockForReading } from "../lock.ts";
 import { writeAndSync } from "../page-output.ts";
-import { warnIfBehindLog } from "./behind-log.ts";
+import { refuseIfBehindLog } from "./behind-log.ts";
 import { convert } from "./convert.ts";
 import { OfflineError } from "./errors.ts";
 import { type Job, type JobOptions, jobOf } from "./job.ts";
@@ -40,7 +40,7 @@ export async function saveSnapshot(options: SaveOptions) {
   if (!fs.existsSync(folder)) throw new OfflineError(`open ${temporary}: no such file or directory`);
   await using _lock = await lockForReading(paths);
   refuseIfUnusedIsNewer(paths, kind);
-  await warnIfBehindLog(source, logger);
+  await refuseIfBehindLog(source, logger);
   using store = openStore(source, kind);
   try {
     requireSpace(folder, bytesToWrite({ path: source, from: kind, to: "bbolt" }), options);
