@@ -91,6 +91,9 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
   const [, advice] = ADVICE.find(([part]) => text.includes(part)) ?? [];
   if (exitCode === BAD_ARGS && trace.step === "arguments") {
     io.err.write(`Usage: ${shortUsage(command)}\n`);
+  } else if (text.includes("etcdserver: user name is empty") && /^[^:]/.test(flags?.string("user") ?? "")) {
+    // As in etcd, the client does not log in without a password, so the server sees no user.
+    io.err.write(`  ${colors.faint("try: a password for --user; it was empty, so there was no login")}\n`);
   } else if (advice !== undefined) {
     io.err.write(`  ${colors.faint(`try: ${advice}`)}\n`);
   } else if (isTransient(error) && !trace.isExplained) {
