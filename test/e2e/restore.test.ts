@@ -92,7 +92,7 @@ it("tools refuse a database that lacks writes of its log, also in an archive, bu
   expect(await utl("get", at("alone"), "color")).toBe("color\nsaved\n");
 });
 
-const [bin36, bin37] = [process.env["ETCD_REAL_36_BIN"], process.env["ETCD_REAL_37_BIN"]];
+const [bin36 = "", bin37 = ""] = [process.env["ETCD_REAL_36_BIN"], process.env["ETCD_REAL_37_BIN"]];
 
 it.skipIf(!bin36 || !bin37)("data of etcd 3.7 starts on 3.6 after a restore, and on 3.7 after a backup", async () => {
   await serve("v37", { bin: bin37 }, "from 3.7");
