@@ -133,7 +133,10 @@ for (const name of fs.readdirSync(packages)) {
           : allowed.includes(targetModule);
       const isCommon = EVERYWHERE.includes(targetModule) && ![...EVERYWHERE, "server/src/raft"].includes(module);
       if (!ok && !isCommon) problems.push(`${where}: ${module} must not import ${targetModule}`);
-      else if (!WITHOUT_INDEX.has(targetModule) && path.basename(target) !== "index.ts" && !isTest) {
+      else if (module === "client/src/concurrency" && targetModule === "client/src") {
+        // The library's index.ts exports this module, so importing it would be a cycle at run time.
+        if (path.basename(target) === "index.ts" && !isTest) problems.push(`${where}: import the file itself`);
+      } else if (!WITHOUT_INDEX.has(targetModule) && path.basename(target) !== "index.ts" && !isTest) {
         problems.push(`${where}: import ${targetModule} through its index.ts`);
       }
     }

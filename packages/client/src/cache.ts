@@ -2,7 +2,7 @@
  * A copy of all keys with a prefix, kept up to date by a watch.
  *
  * ```
- *   load at revision R -> watch from R + 1 -> apply events ... -> the next revision is compacted -> load again
+ *   load at revision R -> watch from R + 1 -> apply events ... -> compacted, or restored from a snapshot -> load again
  * ```
  *
  * The watch continues after lost connections, on another member if necessary. All changes of one transaction are
@@ -10,12 +10,13 @@
  */
 import { type BytesLike, idOfKey, toBytes } from "./bytes.ts";
 import { Entry } from "./entry.ts";
-import { codeOf } from "./errors.ts";
+import { hasKind, isTransient } from "./errors.ts";
+import { fingerprintOf } from "./history.ts";
 import type { KvClient } from "./kv.ts";
 import type { CallOptions } from "./options.ts";
 import { sleep } from "./retry.ts";
 import { throwIfCanceled, watchInit } from "./watch.ts";
-import { Code, EtcdError, EventType, type KeyValue } from "./wire/index.ts";
+import { EtcdError, EventType, type KeyValue } from "./wire/index.ts";
 
 /** Pause before the keys are read again after an error. */
 const RELOAD_PAUSE_MS = 100;
@@ -41,6 +42,8 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
   /** Keyed by {@link idOfKey}. */
   #entries = new Map<string, Entry>();
   #revision = 0;
+  /** Counts loads and changes. After a restore, one revision can stand for two states. */
+  #version = 0;
   /** Set once the cache is no longer kept up to date; `error` is absent after close(). */
   #end: { readonly error?: unknown } | undefined;
   readonly #waiting: (() => void)[] = [];
@@ -79,13 +82,13 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Cache, void, void> {
-    for (let seenRevision = 0; ; ) {
+    for (let seenVersion = 0; ; ) {
       if (this.#end) {
         if (this.#end.error !== undefined) throw this.#end.error;
         return;
       }
-      if (seenRevision !== this.#revision) {
-        seenRevision = this.#revision;
+      if (seenVersion !== this.#version) {
+        seenVersion = this.#version;
         yield this;
       } else await new Promise<void>((resolve) => this.#waiting.push(resolve));
     }
@@ -140,19 +143,23 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
         for (const kv of kvs) entries.set(idOfKey(kv.key), copy(kv));
       }
     } catch (error) {
-      if (isCompacted(error)) return this.#load();
+      if (hasKind(error, "Compacted", "FutureRevision")) return this.#load();
       throw error;
     }
     this.#entries = entries;
     this.#revision = revision;
+    this.#version++;
     this.#notify();
   }
 
-  /** Applies changes. Throws when the next revision has been compacted. */
+  /** Applies changes. Throws when the next revision has been compacted, or the cluster was restored. */
   async #watch(): Promise<void> {
     // Progress notifications advance the revision of an idle watch, so that it can be resumed after a compaction.
     const range = watchInit(this.#prefix, { prefix: true, startRevision: this.#revision + 1, progressNotify: true });
-    for await (const response of this.#kv.watch(range, { signal: this.#signal })) {
+    const outdated = new AbortController();
+    const onReconnect = () => void this.#verify().catch((error: unknown) => outdated.abort(error));
+    const signal = AbortSignal.any([this.#signal, outdated.signal]);
+    for await (const response of this.#kv.watch(range, { signal, onReconnect })) {
       throwIfCanceled(response);
       for (const { type, kv } of response.events) {
         if (!kv) continue;
@@ -160,8 +167,29 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
         else this.#entries.delete(idOfKey(kv.key));
         this.#revision = kv.modRevision;
       }
+      if (response.events.length > 0) this.#version++;
       this.#notify();
     }
+  }
+
+  /**
+   * Throws Restored unless the cluster had the same keys at the cache's revision. The watch cannot tell by itself if it
+   * has seen no change yet, and the restored cluster has the same ID and has passed that revision again.
+   */
+  async #verify(): Promise<void> {
+    const { size } = this.#entries;
+    let newest: Entry | undefined;
+    for (const entry of this.#entries.values()) if (entry.modRevision > (newest?.modRevision ?? 0)) newest = entry;
+    const options = { prefix: true, revision: this.#revision, minModRevision: newest?.modRevision };
+    const found = await this.#kv.get(this.#prefix, { ...options, signal: this.#signal }).catch((error: unknown) => {
+      // The last change of a quiet prefix may be compacted, although the watch has missed nothing.
+      if (!hasKind(error, "Compacted")) throw error;
+    });
+    if (!found) return;
+    const { count, kvs } = found;
+    const hasNewest = !newest || kvs.some((kv) => fingerprintOf(kv) === fingerprintOf(newest));
+    const hasNewer = kvs.some((kv) => kv.modRevision !== newest?.modRevision);
+    if (count !== size || !hasNewest || hasNewer) throw new EtcdError("Restored");
   }
 }
 
@@ -169,8 +197,6 @@ export class Cache implements Iterable<Entry>, AsyncIterable<Cache>, AsyncDispos
 const copy = (kv: KeyValue): Entry =>
   new Entry({ ...kv, key: Uint8Array.from(kv.key), value: Uint8Array.from(kv.value) });
 
-const isCompacted = (error: unknown): boolean => error instanceof EtcdError && error.kind === "Compacted";
-
 /** Whether reading the keys again may succeed. */
 const isTemporary = (error: unknown): boolean =>
-  isCompacted(error) || codeOf(error) === Code.Unavailable || codeOf(error) === Code.Internal;
+  isTransient(error) || hasKind(error, "Compacted", "Restored", "FutureRevision");

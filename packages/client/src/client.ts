@@ -3,8 +3,8 @@
  * bidirectional stream). The service clients (`kv`, `lease`, `cluster`, `maintenance`, `auth`) and {@link Keyspace} use
  * these calls.
  *
- * A call waits for a connected endpoint, sends its token, and is retried according to `retry.ts`. It ends when the
- * response arrives, the timeout expires or the signal is aborted.
+ * A call waits for a connected endpoint, sends its token, and is retried according to `wire/retry-policy.ts`. It
+ * ends when the response arrives, the timeout expires or the signal is aborted.
  */
 import type { ClientDuplexStream, ClientReadableStream, Metadata } from "@grpc/grpc-js";
 import { AuthClient } from "./auth.ts";
@@ -15,16 +15,22 @@ import {
   closedError,
   codeOf,
   DEADLINE_TEXT,
+  hasKind,
+  isTransient,
   noEndpointsError,
   RpcError,
   statusError,
+  statusOf,
 } from "./errors.ts";
 import { DeprecatedCalls } from "./deprecated.ts";
 import { LeaseClient } from "./lease.ts";
+import { ATTEMPTS_MAX, HOPEFUL_ATTEMPTS_MAX, REFUSED_PAUSE_MS } from "./limits.ts";
+import { Login } from "./login.ts";
 import { MaintenanceClient } from "./maintenance.ts";
-import type { CallOptions, ClientOptions, ConnectOptions } from "./options.ts";
-import { ATTEMPTS_MAX, isRepeatable, pauseMs, sleep, waitWithin, wasNeverSent } from "./retry.ts";
-import { Auth, Code, type ErrorKind, EtcdError } from "./wire/index.ts";
+import { type CallOptions, type ClientOptions, type ConnectOptions, withDeadline } from "./options.ts";
+import { queuedKeyOf, untilWithdrawn, withdraw } from "./queue-keys.ts";
+import { pauseMs, sleep, waitWithin } from "./retry.ts";
+import { Auth, Code, retryPolicy } from "./wire/index.ts";
 
 const DEFAULT_ENDPOINT = "127.0.0.1:2379";
 const DEFAULT_DIAL_TIMEOUT_MS = 5_000;
@@ -44,11 +50,23 @@ export interface MethodOf<Request, Response> {
 /** A bidirectional stream. `write` after the end is ignored; iteration ends with the stream or throws its status. */
 export interface Duplex<Request, Response> extends AsyncIterable<Response> {
   readonly endpoint: string;
+  /** The client's number of logins when the stream was opened; the argument for `renewLogin`. @internal */
+  readonly logins?: number | undefined;
   write(request: Request): void;
   /** Half-closes the stream: no more requests follow, responses may still arrive. */
   end(): void;
   /** Cancels the stream immediately. */
   cancel(): void;
+}
+
+/** One attempt of a call, or one stream. */
+interface Attempt {
+  readonly connection: Connection;
+  readonly path: string;
+  readonly isRepeatable: boolean;
+  readonly asksForLeader: boolean;
+  readonly deadlineMs: number;
+  readonly options: CallOptions;
 }
 
 /**
@@ -70,9 +88,8 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
   readonly #channels: Channels;
   /** Calls and streams in progress; cancelled when the client closes. */
   readonly #running = new Set<{ cancel(): void }>();
+  readonly #login: Login;
   #isClosed = false;
-  #token: string | undefined;
-  #login: Promise<void> | undefined;
 
   /** @internal */
   static async open(options: ConnectOptions): Promise<Client> {
@@ -93,6 +110,7 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
     this.#grpc = grpc;
     this.#options = options;
     this.#channels = new Channels(grpc, options);
+    this.#login = new Login(options, this.#channels, (name, password) => this.#authenticate(name, password));
   }
 
   /** The endpoints that calls choose from. */
@@ -109,49 +127,99 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
    * Calls a unary method. Throws EtcdError or RpcError; a call that exceeds its timeout throws RpcError with code 4 and
    * the text "context deadline exceeded".
    */
-  override async call<Request, Response>(
+  override call<Request, Response>(
     method: MethodOf<Request, Response>,
     request: Request,
     options: CallOptions = {},
   ): Promise<Response> {
+    const key = queuedKeyOf(method.path, request);
+    return key ? this.#callQueued(key, method, request, options) : this.#call(method, request, options);
+  }
+
+  /** Calls Lock or Campaign. A member that has failed during the wait cannot remove the caller's key itself. */
+  async #callQueued<Request, Response>(
+    key: Uint8Array,
+    method: MethodOf<Request, Response>,
+    request: Request,
+    options: CallOptions,
+  ): Promise<Response> {
+    const remaining = withDeadline(options);
+    await untilWithdrawn(this, key, options);
+    options.signal?.throwIfAborted();
+    try {
+      return await this.#call(method, request, remaining());
+    } catch (error) {
+      const code = codeOf(error);
+      const queued = { key, createRevision: undefined };
+      if (code === undefined || code === Code.DeadlineExceeded) {
+        // The caller has no time left. Its member removes the key, unless it is frozen or cut off.
+        if (this.hasChoice(options)) void withdraw(this, queued, options);
+      } else if (isTransient(error) || code === Code.Unknown) {
+        // These services send their own errors with the code Unknown, also those of a member that is stopping.
+        if (!hasKind(error, "NoLeader", "NotSupportedForLearner")) await withdraw(this, queued, options);
+      }
+      throw error;
+    }
+  }
+
+  async #call<Request, Response>(
+    method: MethodOf<Request, Response>,
+    request: Request,
+    options: CallOptions,
+  ): Promise<Response> {
+    const { path } = method;
     const bytes = method.request.encode(request);
     const sendBytesMax = this.#options.sendBytesMax ?? DEFAULT_SEND_BYTES_MAX;
     const deadlineMs = deadlineOf(options);
-    const repeatable = isRepeatable(method.path, request);
+    const isRepeatable = retryPolicy.isRepeatable(path, request);
+    let refusedBy: Set<string> | undefined;
     for (let attempt = 0; ; attempt++) {
+      const call = { path, isRepeatable, hasChoice: this.hasChoice(options) };
       let target = options.endpoint ?? this.endpoints[0] ?? "";
+      let asksForLeader = false;
+      let logins: number | undefined;
       try {
         if (options.timeoutMs !== undefined && options.timeoutMs <= 0) {
           throw new RpcError(Code.DeadlineExceeded, DEADLINE_TEXT);
         }
         const connection = await this.#pick(deadlineMs, options);
         target = connection.endpoint;
+        if (this.#doubtsToken(path, options)) await this.#renewLoginWithin(undefined, deadlineMs, options);
         if (bytes.length > sendBytesMax) {
           const text = `trying to send message larger than max (${bytes.length} vs. ${sendBytesMax})`;
           throw new RpcError(Code.ResourceExhausted, text);
         }
-        return method.response.decode(await this.#unary(connection, method.path, bytes, deadlineMs, options));
+        const isLastResort =
+          connection.health.rank > 0 && (attempt >= HOPEFUL_ATTEMPTS_MAX || !this.#channels.isConnecting);
+        asksForLeader = options.requireLeader ?? retryPolicy.asksForLeader(call, isLastResort);
+        logins = this.#login.count;
+        const sent = { connection, path, isRepeatable, asksForLeader, deadlineMs, options };
+        return method.response.decode(await this.#unary(sent, bytes));
       } catch (error) {
         if (options.signal?.aborted) throw options.signal.reason;
-        const code = codeOf(error);
-        if (code === undefined) throw error;
-        const details = error instanceof RpcError ? error.details : (error as EtcdError).message;
+        const status = statusOf(error);
+        if (!status) throw error;
+        const next = retryPolicy.after(status, call, asksForLeader);
+        const hasRefusedBefore = next === "elsewhere" && refusedBy?.has(target) === true;
+        if (next === "elsewhere") refusedBy = (refusedBy ?? new Set<string>()).add(target);
         const { cause } = error as Error;
         const connectionError = cause instanceof ConnectionError ? cause.message : undefined;
-        this.#options.onAttemptFailed?.({ target, attempt, code, details, connectionError });
-        if (await this.#renewLoginIfStale(method.path, error, attempt, deadlineMs, options)) continue;
+        if (!hasRefusedBefore) this.#options.onAttemptFailed?.({ target, attempt, ...status, connectionError });
+        if (await this.#renewLoginIfStale(error, { path, attempt, logins, deadlineMs }, options)) continue;
         if (Date.now() >= deadlineMs) {
-          if (error instanceof RpcError && details === DEADLINE_TEXT) throw error;
+          if (error instanceof RpcError && status.details === DEADLINE_TEXT) throw error;
           throw new RpcError(Code.DeadlineExceeded, DEADLINE_TEXT, { cause: error });
         }
-        // A learner has not executed the call, and another endpoint may be a voter.
-        const isLearner = error instanceof EtcdError && error.kind === "NotSupportedForLearner";
-        const mayFindVoter = isLearner && options.endpoint === undefined && this.endpoints.length > 1;
-        const canRetry = mayFindVoter || (code === Code.Unavailable && (repeatable || wasNeverSent(details)));
-        if (!canRetry || attempt + 1 >= ATTEMPTS_MAX) throw error;
-        await sleep(pauseMs(), options.signal);
+        const hasTriedAll = hasRefusedBefore && options.requireLeader === true && attempt >= HOPEFUL_ATTEMPTS_MAX;
+        if (next === "fail" || hasTriedAll || attempt + 1 >= ATTEMPTS_MAX) throw error;
+        await sleep(hasRefusedBefore ? pauseMs(REFUSED_PAUSE_MS) : pauseMs(), options.signal);
       }
     }
+  }
+
+  /** @internal */
+  override hasChoice(options: CallOptions = {}): boolean {
+    return options.endpoint === undefined && this.endpoints.length > 1;
   }
 
   /**
@@ -181,62 +249,97 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
    * retry can be rejected too, so attempts are limited to 100, as in etcd.
    */
   async #renewLoginIfStale(
-    path: string,
     error: unknown,
-    attempt: number,
-    deadlineMs: number,
+    sent: { path: string; attempt: number; logins: number | undefined; deadlineMs: number },
     options: CallOptions,
   ): Promise<boolean> {
+    const { path, attempt, logins, deadlineMs } = sent;
     if (attempt + 1 >= ATTEMPTS_MAX || path === Auth.methods.authenticate.path) return false;
     if (!this.isStaleLogin(error, options)) return false;
     if (attempt > 0) await sleep(pauseMs(), options.signal);
-    await waitWithin({ timeoutMs: deadlineMs - Date.now(), signal: options.signal }, () => this.renewLogin());
+    await this.#renewLoginWithin(logins, deadlineMs, options);
     return true;
   }
 
-  /**
-   * Whether the client authenticates by password. As in etcd's client, a username without a password is ignored, and so
-   * is a password without a username.
-   */
-  get #usesPassword(): boolean {
-    const { username, password } = this.#options;
-    return Boolean(username) && Boolean(password);
+  #doubtsToken(path: string, { token }: CallOptions): boolean {
+    return this.#login.isDoubted && token === undefined && path !== Auth.methods.authenticate.path;
   }
 
-  #metadata(options: CallOptions): Metadata {
+  async #renewLoginWithin(logins: number | undefined, deadlineMs: number, { signal }: CallOptions): Promise<void> {
+    const renew = () =>
+      this.renewLogin(logins).catch((failure: unknown) => {
+        // A login has a timeout of its own, which an election may exceed. The next attempt logs in again.
+        if (!isTransient(failure)) throw failure;
+      });
+    await waitWithin({ timeoutMs: deadlineMs - Date.now(), signal }, renew);
+    if (this.#isClosed) throw closedError();
+  }
+
+  #metadata({ path, asksForLeader, options }: Attempt): Metadata {
     const metadata = new this.#grpc.Metadata();
-    const token = options.token ?? this.#token;
+    // etcd refuses a login that carries an invalid token.
+    const token = options.token ?? (path === Auth.methods.authenticate.path ? undefined : this.#login.token);
     if (token !== undefined) metadata.set("token", token);
-    if (options.requireLeader) metadata.set("hasleader", "true");
+    if (asksForLeader) metadata.set("hasleader", "true");
     return metadata;
   }
 
-  #unary(
-    connection: Connection,
-    path: string,
-    bytes: Uint8Array,
-    deadlineMs: number,
-    options: CallOptions,
-  ): Promise<Uint8Array> {
+  /**
+   * Cancels a call when its signal is aborted, the client closes, or its member turns out to be of no use. `errorOf`
+   * returns what to throw for an error of the call; `end` must be called when the call is over.
+   */
+  #supervise(call: { cancel(): void }, attempt: Attempt): { errorOf(error: unknown): Error; end(): void } {
+    const { connection, path, isRepeatable, options } = attempt;
+    const { signal, endpoint, requireLeader } = options;
+    const { health } = connection;
+    let reason: Error | undefined;
+    const cancel = () => call.cancel();
+    const open = {
+      isRepeatable,
+      abandon(error: Error) {
+        reason = error;
+        cancel();
+      },
+    };
+    if (signal?.aborted) cancel();
+    signal?.addEventListener("abort", cancel, { once: true });
+    this.#running.add(call);
+    health.noteRequest();
+    const canMove = endpoint === undefined && requireLeader !== false && !retryPolicy.staysWithMember(path);
+    if (canMove) this.#channels.guard(connection, open);
+    return {
+      errorOf: (error) => {
+        if (this.#isClosed) return closedError();
+        if (reason) return reason;
+        const thrown = callError(error);
+        const status = statusOf(thrown);
+        if (status && !signal?.aborted) health.noteFailure(status);
+        return thrown;
+      },
+      end: () => {
+        signal?.removeEventListener("abort", cancel);
+        this.#running.delete(call);
+        health.calls.delete(open);
+      },
+    };
+  }
+
+  #unary(attempt: Attempt, bytes: Uint8Array): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
-      const { signal } = options;
-      const call = connection.grpc.makeUnaryRequest<Uint8Array, Uint8Array>(
-        path,
+      const call = attempt.connection.grpc.makeUnaryRequest<Uint8Array, Uint8Array>(
+        attempt.path,
         serialize,
         deserialize,
         bytes,
-        this.#metadata(options),
-        { deadline: deadlineMs },
+        this.#metadata(attempt),
+        { deadline: attempt.deadlineMs },
         (error, response) => {
-          signal?.removeEventListener("abort", onAbort);
-          this.#running.delete(call);
-          if (error) reject(this.#isClosed ? closedError() : callError(error));
+          supervised.end();
+          if (error) reject(supervised.errorOf(error));
           else resolve(response ?? new Uint8Array(0));
         },
       );
-      this.#running.add(call);
-      const onAbort = () => call.cancel();
-      signal?.addEventListener("abort", onAbort, { once: true });
+      const supervised = this.#supervise(call, attempt);
     });
   }
 
@@ -244,21 +347,17 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
   async *#read<Response>(
     call: ClientReadableStream<Uint8Array>,
     decode: (bytes: Uint8Array) => Response,
-    signal: AbortSignal | undefined,
+    attempt: Attempt,
   ): AsyncGenerator<Response, void, void> {
-    const onAbort = () => call.cancel();
-    if (signal?.aborted) onAbort();
-    signal?.addEventListener("abort", onAbort, { once: true });
-    this.#running.add(call);
+    const { signal } = attempt.options;
+    const supervised = this.#supervise(call, attempt);
     try {
       for await (const bytes of call) yield decode(bytes as Uint8Array);
       signal?.throwIfAborted();
     } catch (error) {
-      if (signal?.aborted) throw signal.reason;
-      throw this.#isClosed ? closedError() : callError(error);
+      throw signal?.aborted ? signal.reason : supervised.errorOf(error);
     } finally {
-      signal?.removeEventListener("abort", onAbort);
-      this.#running.delete(call);
+      supervised.end();
       call.cancel();
     }
   }
@@ -270,27 +369,35 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
     options: CallOptions = {},
   ): AsyncGenerator<Response, void, void> {
     const deadlineMs = deadlineOf(options);
+    const { path } = method;
     const bytes = method.request.encode(request);
     for (let attempt = 0; ; attempt++) {
       const connection = await this.#channels.pick(deadlineMs, options.signal, options.endpoint);
+      if (this.#doubtsToken(path, options)) await this.#renewLoginWithin(undefined, deadlineMs, options);
+      const asked = { path, isRepeatable: true, hasChoice: this.hasChoice(options) };
+      const asksForLeader = options.requireLeader ?? retryPolicy.asksForLeader(asked, connection.health.rank > 0);
+      const sent = { ...asked, connection, asksForLeader, deadlineMs, options };
+      const logins = this.#login.count;
       const call = connection.grpc.makeServerStreamRequest<Uint8Array, Uint8Array>(
-        method.path,
+        path,
         serialize,
         deserialize,
         bytes,
-        this.#metadata(options),
+        this.#metadata(sent),
         { deadline: deadlineMs },
       );
       let hasResponse = false;
       try {
-        for await (const response of this.#read(call, method.response.decode, options.signal)) {
+        for await (const response of this.#read(call, method.response.decode, sent)) {
           hasResponse = true;
           yield response;
         }
         return;
       } catch (error) {
-        if (hasResponse || !(await this.#renewLoginIfStale(method.path, error, attempt, deadlineMs, options)))
-          throw error;
+        const status = statusOf(error);
+        if (hasResponse || !status || attempt + 1 >= ATTEMPTS_MAX) throw error;
+        if (retryPolicy.after(status, asked, asksForLeader) === "elsewhere") await sleep(pauseMs(), options.signal);
+        else if (!(await this.#renewLoginIfStale(error, { path, attempt, logins, deadlineMs }, options))) throw error;
       }
     }
   }
@@ -302,48 +409,43 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
   ): Promise<Duplex<Request, Response>> {
     const deadlineMs = deadlineOf(options);
     const connection = await this.#channels.pick(deadlineMs, options.signal, options.endpoint);
+    if (this.#doubtsToken(method.path, options)) await this.#renewLoginWithin(undefined, deadlineMs, options);
+    const asksForLeader = options.requireLeader === true;
+    const attempt = { connection, path: method.path, isRepeatable: true, asksForLeader, deadlineMs, options };
     const call: ClientDuplexStream<Uint8Array, Uint8Array> = connection.grpc.makeBidiStreamRequest(
       method.path,
       serialize,
       deserialize,
-      this.#metadata(options),
+      this.#metadata(attempt),
       { deadline: deadlineMs },
     );
     // The iterator reports the error; without a listener an error before the iteration would be an unhandled event.
     call.on("error", () => {});
     return {
       endpoint: connection.endpoint,
+      logins: this.#login.count,
       write(request) {
+        connection.health.noteRequest();
         if (call.writable) call.write(method.request.encode(request));
       },
       end: () => void call.end(),
       cancel: () => call.cancel(),
-      [Symbol.asyncIterator]: () => this.#read(call, method.response.decode, options.signal),
+      [Symbol.asyncIterator]: () => this.#read(call, method.response.decode, attempt),
     };
   }
 
   /** Fetches a token if the client needs one; concurrent callers share one request. */
   login(): Promise<void> {
-    const { token } = this.#options;
-    if (token === undefined && !this.#usesPassword) return Promise.resolve();
-    this.#login ??= (async () => {
-      try {
-        this.#token = typeof token === "function" ? await token() : (token ?? (await this.#authenticate()));
-      } finally {
-        this.#login = undefined;
-      }
-    })();
-    return this.#login;
+    return this.#login.renew();
   }
 
-  async #authenticate(): Promise<string | undefined> {
-    const { username: name = "", password = "" } = this.#options;
+  async #authenticate(name: string, password: string): Promise<string | undefined> {
     const options = { timeoutMs: dialTimeoutMs(this.#options) };
     try {
       return (await this.call(Auth.methods.authenticate, { name, password }, options)).token;
     } catch (error) {
       // The server has authentication disabled: continue without a token, as etcd's client does.
-      if (error instanceof EtcdError && error.kind === "AuthNotEnabled") return undefined;
+      if (hasKind(error, "AuthNotEnabled")) return undefined;
       throw error;
     }
   }
@@ -353,15 +455,12 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
    * or, with a client certificate, users or roles have changed during the call. @internal
    */
   override isStaleLogin(error: unknown, options?: CallOptions): boolean {
-    const { token } = this.#options;
-    if (!(error instanceof EtcdError) || typeof token === "string" || options?.token !== undefined) return false;
-    return token || this.#usesPassword ? TOKEN_ERRORS.has(error.kind) : error.kind === "AuthOldRevision";
+    return this.#login.isStale(error, options);
   }
 
-  /** Replaces the current token with a new one. Does nothing for a client that needs none. @internal */
-  override async renewLogin(): Promise<void> {
-    this.#token = undefined;
-    await this.login();
+  /** Replaces the token, unless that was done after `logins` logins. Does nothing if none is needed. @internal */
+  override renewLogin(logins?: number): Promise<void> {
+    return this.#login.renew(logins);
   }
 
   /** Closes all connections; calls and streams in progress fail with Canceled. */
@@ -377,15 +476,6 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
     return Promise.resolve();
   }
 }
-
-/** Errors for a token that is missing, expired or older than the last change of users and roles. */
-const TOKEN_ERRORS: ReadonlySet<ErrorKind> = new Set<ErrorKind>([
-  "UserEmpty",
-  "InvalidAuthToken",
-  "AuthOldRevision",
-  "AuthInnerUserEmpty",
-  "AuthInnerInvalidToken",
-]);
 
 const serialize = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 const deserialize = (bytes: Buffer): Uint8Array => bytes;

@@ -3,7 +3,7 @@
  * gRPC status, {@link ConflictError} for conditional writes, and the abort reason of the caller's signal.
  */
 import { toText } from "./bytes.ts";
-import { Code, EtcdError, etcdErrorFromStatus } from "./wire/index.ts";
+import { Code, type ErrorKind, EtcdError, etcdErrorFromStatus } from "./wire/index.ts";
 
 /** A gRPC status that is not in etcd's error table: a connection failure, a deadline or another server message. */
 export class RpcError extends Error {
@@ -46,7 +46,9 @@ export class ConflictError extends Error {
 /** Message of a call that exceeded its deadline; the same text as in etcd's client. */
 export const DEADLINE_TEXT = "context deadline exceeded";
 
-export const closedError = (): RpcError => new RpcError(Code.Canceled, "the client is closed");
+const CLOSED_TEXT = "the client is closed";
+export const closedError = (): RpcError => new RpcError(Code.Canceled, CLOSED_TEXT);
+export const isClosedError = (error: unknown): boolean => error instanceof RpcError && error.details === CLOSED_TEXT;
 export const noEndpointsError = (): RpcError => new RpcError(Code.Unavailable, "etcdclient: no available endpoints");
 
 export function statusError(code: number, details: string, cause?: unknown): EtcdError | RpcError {
@@ -56,6 +58,23 @@ export function statusError(code: number, details: string, cause?: unknown): Etc
 /** Returns the numeric gRPC code of an error from this library; undefined for any other error. */
 export function codeOf(error: unknown): number | undefined {
   return error instanceof EtcdError || error instanceof RpcError ? error.code : undefined;
+}
+
+/** Returns the gRPC status of an error from this library; undefined for any other error. */
+export function statusOf(error: unknown): { readonly code: number; readonly details: string } | undefined {
+  const code = codeOf(error);
+  return code === undefined ? undefined : { code, details: (error as Error).message };
+}
+
+export function hasKind(error: unknown, ...kinds: readonly ErrorKind[]): boolean {
+  return error instanceof EtcdError && kinds.includes(error.kind);
+}
+
+/** Returns whether an error is due to the state of a member or of the cluster, which may be better in a moment. */
+export function isTransient(error: unknown): boolean {
+  const code = codeOf(error);
+  if (code === Code.Unavailable || code === Code.Internal || code === Code.DeadlineExceeded) return true;
+  return hasKind(error, "TooManyRequests");
 }
 
 /** Returns whether a stream that failed with this error may be reopened: the connection broke or the server stopped. */

@@ -76,7 +76,11 @@ export abstract class Keyspace {
   /** @internal */
   abstract isStaleLogin(error: unknown, options?: CallOptions): boolean;
   /** @internal */
-  abstract renewLogin(): Promise<void>;
+  abstract renewLogin(logins?: number): Promise<void>;
+  /** Returns whether more than one endpoint could serve a call with these options. @internal */
+  hasChoice(_options?: CallOptions): boolean {
+    return false;
+  }
 
   /**
    * Reads one key.
@@ -148,7 +152,8 @@ export abstract class Keyspace {
   /**
    * Yields every change of a key until the caller leaves the loop or the signal is aborted. To include changes made
    * before the first iteration, pass `startRevision`. The watch survives reconnects without losing or repeating a
-   * change. Throws Compacted if changes that were not delivered yet have been compacted.
+   * change. Throws Compacted if changes that were not delivered yet have been compacted, and Restored if the cluster
+   * was restored from a snapshot.
    */
   watch(key: BytesLike, options: ChangeOptions = {}): AsyncGenerator<Change, void, void> {
     return this.#changes(key, false, options);
@@ -293,6 +298,7 @@ class Namespace extends Keyspace {
     const prefix = this.#prefix;
     return {
       endpoint: stream.endpoint,
+      logins: stream.logins,
       end: () => stream.end(),
       cancel: () => stream.cancel(),
       write({ requestUnion }) {
@@ -318,7 +324,11 @@ class Namespace extends Keyspace {
     return this.#parent.isStaleLogin(error, options);
   }
 
-  override renewLogin(): Promise<void> {
-    return this.#parent.renewLogin();
+  override renewLogin(logins?: number): Promise<void> {
+    return this.#parent.renewLogin(logins);
+  }
+
+  override hasChoice(options?: CallOptions): boolean {
+    return this.#parent.hasChoice(options);
   }
 }

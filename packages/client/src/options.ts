@@ -55,7 +55,7 @@ export interface ClientOptions {
   readonly dialTimeoutMs?: number | undefined;
   /** Whether unary calls without a timeout wait for the first connection beyond `dialTimeoutMs`. Default: false. */
   readonly keepsTrying?: boolean | undefined;
-  /** Idle time before a keepalive ping; at least 10,000 ms, as in etcd's client. 0 or absent: no pings. */
+  /** Interval of keepalive pings while calls are open. Default and minimum: 10,000 ms. 0: no pings. */
   readonly keepAliveTimeMs?: number | undefined;
   /** How long to wait for the reply to a keepalive ping before the connection is closed. Default: 20,000 ms. */
   readonly keepAliveTimeoutMs?: number | undefined;
@@ -83,7 +83,10 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
   /** Use only this endpoint. */
   readonly endpoint?: string | undefined;
-  /** Fail with NoLeader if the contacted member has no leader, instead of waiting for one. */
+  /**
+   * What to do if the contacted member has no leader. Absent: try the other endpoints; true: the same, but fail with
+   * NoLeader instead of waiting for an election; false: wait on this member.
+   */
   readonly requireLeader?: boolean | undefined;
   /** Authenticate this call with this token instead of the client's own. This token is not renewed. */
   readonly token?: string | undefined;

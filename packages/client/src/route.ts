@@ -109,6 +109,7 @@ export function routeTo(
   grpc: Grpc,
   text: string,
   tlsOptions: TlsOptions | undefined,
+  onConnected?: (socket: Socket) => void,
 ): { readonly target: string; readonly credentials: ChannelCredentials; readonly options: ChannelOptions } {
   if (!registered.has(grpc)) grpc.experimental.registerResolver(SCHEME, resolverFor(grpc));
   registered.add(grpc);
@@ -120,6 +121,7 @@ export function routeTo(
   const credentials = credentialsFor(grpc, endpoint.isTls, async (socket) => {
     const established = await establish(socket, endpoint, proxy, { tls, alpn: ["h2"] });
     route.isConnected = true;
+    onConnected?.(established);
     return established;
   });
   return {

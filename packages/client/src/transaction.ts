@@ -7,11 +7,12 @@
  */
 import { type BytesLike, idOfKey, keyOfId, toBytes, toValue, type Value } from "./bytes.ts";
 import { Entry, type PendingEntry, pendingEntry } from "./entry.ts";
+import { hasKind } from "./errors.ts";
 import type { Keyspace } from "./keyspace.ts";
 import { compare, deleteOp, type GetOptions, putOp } from "./kv.ts";
 import { type CallOptions, withDeadline } from "./options.ts";
 import { sleep } from "./retry.ts";
-import { EtcdError, type Init, KeyValue, type RangeResponse, type RequestOp } from "./wire/index.ts";
+import { type Init, KeyValue, type RangeResponse, type RequestOp } from "./wire/index.ts";
 
 /** Longest pause after a conflict; the pause is random, and its upper bound doubles with each attempt. */
 const PAUSE_MAX_MS = 250;
@@ -63,7 +64,8 @@ export class Transaction {
     try {
       return await read({ revision: header?.revision });
     } catch (error) {
-      if (error instanceof EtcdError && error.kind === "Compacted") this.#isCompacted = true;
+      // The revision is in the future if the cluster was restored from a snapshot meanwhile.
+      if (hasKind(error, "Compacted", "FutureRevision")) this.#isCompacted = true;
       throw error;
     }
   }
@@ -80,7 +82,7 @@ export class Transaction {
     this.#writes.set(idOfKey(toBytes(key)), { operation: deleteOp(key), entry: null });
   }
 
-  /** Whether the attempt must be repeated because the revision of its first read has been compacted. @internal */
+  /** Whether the attempt must be repeated because the revision of its first read is gone. @internal */
   get isCompacted(): boolean {
     return this.#isCompacted;
   }

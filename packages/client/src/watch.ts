@@ -12,12 +12,14 @@
  * ```
  *
  * Iteration ends when all ranges are done, when {@link Watcher.close} is called or when the consumer leaves the loop.
- * It throws when the signal is aborted or after an error that a new connection would not fix.
+ * It throws when the signal is aborted or after an error that a new connection would not fix, such as Restored.
  */
 import { type BytesLike, type KeyRange, keyAndEnd } from "./bytes.ts";
 import type { Duplex } from "./client.ts";
-import { codeOf, isBrokenConnection } from "./errors.ts";
+import { hasKind, isTransient } from "./errors.ts";
+import { SeenHistory } from "./history.ts";
 import type { Keyspace } from "./keyspace.ts";
+import { LEADER_SEARCH_MS } from "./limits.ts";
 import type { CallOptions } from "./options.ts";
 import { orAborted, sleep } from "./retry.ts";
 import {
@@ -39,7 +41,7 @@ export type WatchInit = Init<WatchCreateRequest>;
 export interface WatchOptions extends Omit<CallOptions, "timeoutMs"> {
   /**
    * What to do when the member has lost its leader, and therefore may miss changes. Absent: continue on another member;
-   * true: throw NoLeader; false: stay on this member.
+   * true: the same, but throw NoLeader if no endpoint has one; false: stay on this member.
    */
   readonly requireLeader?: boolean | undefined;
   /** Called when a new stream has replaced a broken one; `error` is the reason for the break. */
@@ -63,6 +65,7 @@ interface Range {
   isDone: boolean;
   /** Events of a fragmented response received so far. */
   fragments: Event[];
+  readonly history: SeenHistory;
 }
 
 /** Events of one or more ranges as an async iterable. */
@@ -85,6 +88,7 @@ export class Watcher implements AsyncIterable<WatchResponse> {
       streamId: undefined,
       isDone: false,
       fragments: [],
+      history: new SeenHistory(),
     }));
   }
 
@@ -118,8 +122,10 @@ export class Watcher implements AsyncIterable<WatchResponse> {
     const signal = outer ? AbortSignal.any([outer, this.#stop.signal]) : this.#stop.signal;
     let pauseMs = RECONNECT_FIRST_MS;
     let broken: { error: unknown } | undefined;
+    let leaderlessSinceMs: number | undefined;
     while (this.#ranges.some((range) => !range.isDone)) {
       let needsLogin = false;
+      let logins: number | undefined;
       try {
         const stream = await this.#client.duplex<Init<WatchRequest>, WatchResponse>(Watch.methods.watch, {
           ...this.#options,
@@ -127,8 +133,11 @@ export class Watcher implements AsyncIterable<WatchResponse> {
           signal,
         });
         this.#stream = stream;
+        logins = stream.logins;
         const waiting = this.#sendCreateRequests(stream);
         for await (const response of stream) {
+          leaderlessSinceMs = undefined;
+          if (response.created && !response.canceled && waiting[0]) await this.#verify(waiting[0], response, signal);
           if (broken) {
             this.#options.onReconnect?.(broken.error);
             broken = undefined;
@@ -142,15 +151,24 @@ export class Watcher implements AsyncIterable<WatchResponse> {
         if (this.#stop.signal.aborted) return;
         outer?.throwIfAborted();
         needsLogin = this.#client.isStaleLogin(error, this.#options);
-        const isRetryable = isBrokenConnection(error) || (!requireLeader && codeOf(error) === Code.Unavailable);
-        if (!needsLogin && !isRetryable) throw error;
+        const hasChoice = this.#client.hasChoice(this.#options);
+        if (hasKind(error, "NotSupportedForLearner")) {
+          if (!hasChoice) throw error;
+        } else if (hasKind(error, "NoLeader") && requireLeader) {
+          leaderlessSinceMs ??= performance.now();
+          if (!hasChoice || performance.now() - leaderlessSinceMs >= LEADER_SEARCH_MS) throw error;
+        } else if (!needsLogin && !isTransient(error)) throw error;
         broken = { error };
       } finally {
         this.#stream?.cancel();
         this.#stream = undefined;
       }
       try {
-        if (needsLogin) await orAborted(this.#client.renewLogin(), signal);
+        if (needsLogin) {
+          await orAborted(this.#client.renewLogin(logins), signal).catch((error: unknown) => {
+            if (!isTransient(error)) throw error;
+          });
+        }
         await sleep(pauseMs, signal);
       } catch (error) {
         if (!signal.aborted) throw error;
@@ -159,6 +177,19 @@ export class Watcher implements AsyncIterable<WatchResponse> {
       }
       pauseMs = Math.min(pauseMs * 2, RECONNECT_MAX_MS);
     }
+  }
+
+  /** Throws Restored if the range cannot continue on the cluster that has created it anew. */
+  async #verify({ create, nextRevision, history }: Range, created: WatchResponse, signal: AbortSignal): Promise<void> {
+    const { endpoint, token, requireLeader } = this.#options;
+    const position = { key: create.key?.length ? create.key : new Uint8Array(1), revision: nextRevision - 1 };
+    try {
+      await history.verify(this.#client, created.header, position, { endpoint, token, signal });
+    } catch (error) {
+      // A watch that is to stay on a member without a leader cannot depend on a linearizable read.
+      if (requireLeader !== false || !isTransient(error)) throw error;
+    }
+    history.noteHeader(created.header);
   }
 
   /** Sends the create requests; the server answers them in the same order. */
@@ -174,13 +205,15 @@ export class Watcher implements AsyncIterable<WatchResponse> {
   }
 
   *#handleResponse(response: WatchResponse, waiting: Range[]): Generator<WatchResponse, void, void> {
+    // Throw, so that the watcher authenticates again and opens a new stream, as after a broken connection.
+    const refusal = response.canceled ? errorFromReason(response.cancelReason) : undefined;
+    if (refusal && (refusal.kind === "Restored" || this.#client.isStaleLogin(refusal, this.#options))) throw refusal;
     if (response.created) {
       const range = waiting.shift();
       if (!range) return;
       const isFirst = range.stableId === undefined;
-      // Throw, so that the watcher authenticates again and opens a new stream, as after a broken connection.
-      const refusal = response.canceled ? errorFromReason(response.cancelReason) : undefined;
-      if (refusal && this.#client.isStaleLogin(refusal, this.#options)) throw refusal;
+      // A gRPC proxy refuses a watch with the error of its own read.
+      if (refusal && (isTransient(refusal) || refusal.kind === "NotSupportedForLearner")) throw refusal;
       range.streamId = response.watchId;
       range.stableId ??= response.watchId;
       if (response.canceled) {
@@ -194,7 +227,9 @@ export class Watcher implements AsyncIterable<WatchResponse> {
       return;
     }
     if (response.watchId === -1n && !response.canceled) {
-      yield response; // a response to requestProgress() concerns all ranges
+      // A response to requestProgress() concerns all ranges.
+      for (const range of this.#ranges) if (range.streamId !== undefined) noteProgress(range, response);
+      yield response;
       return;
     }
     const range = this.#ranges.find((candidate) => candidate.streamId === response.watchId && !candidate.isDone);
@@ -211,16 +246,24 @@ export class Watcher implements AsyncIterable<WatchResponse> {
     const all = range.fragments.length > 0 ? [...range.fragments, ...response.events] : response.events;
     range.fragments = [];
     if (all.length === 0) {
-      // A progress notification: all events up to this revision have been sent.
-      range.nextRevision = Math.max(range.nextRevision, (response.header?.revision ?? 0) + 1);
+      noteProgress(range, response);
       yield { ...response, watchId: range.stableId };
       return;
     }
     const events = all.filter((event) => (event.kv?.modRevision ?? 0) >= range.nextRevision);
-    if (events.length === 0) return;
-    range.nextRevision = (events.at(-1)?.kv?.modRevision ?? range.nextRevision) + 1;
+    const last = events.at(-1);
+    if (!last) return;
+    range.nextRevision = (last.kv?.modRevision ?? range.nextRevision) + 1;
+    range.history.noteHeader(response.header);
+    range.history.noteEvent(last);
     yield { ...response, watchId: range.stableId, events };
   }
+}
+
+/** Notes that all events up to the response's revision have been sent. */
+function noteProgress(range: Range, { header }: WatchResponse): void {
+  range.nextRevision = Math.max(range.nextRevision, (header?.revision ?? 0) + 1);
+  range.history.noteHeader(header);
 }
 
 /**

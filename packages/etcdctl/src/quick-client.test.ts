@@ -236,14 +236,47 @@ test("isQuick() accepts host:port with http, https or no scheme", () => {
   expect(isQuick({ endpoints: [] })).toBe(false);
 });
 
-test("QuickClient sends a write that a learner refuses to the next endpoint", async () => {
-  await using learner = await serve((_, __, stream) => refuse(stream, 14, "etcdserver: rpc not supported for learner"));
-  await using voter = await serve((_, __, stream) => answer(stream, new Uint8Array(0)));
-  using random = vi.spyOn(Math, "random");
-  random.mockReturnValue(0);
-  const { quick, attempts, handed } = client([learner.endpoint, voter.endpoint]);
-  await quick.call(KV.methods.put, { key: bytes("k") });
-  expect([attempts, handed]).toEqual([[], []]);
+test.each([14, 9])(
+  "QuickClient sends a write that a learner refuses with code %i to the next endpoint",
+  async (code) => {
+    await using learner = await serve((_, __, stream) =>
+      refuse(stream, code, "etcdserver: rpc not supported for learner"),
+    );
+    await using voter = await serve((_, __, stream) => answer(stream, new Uint8Array(0)));
+    using random = vi.spyOn(Math, "random");
+    random.mockReturnValue(0);
+    const { quick, attempts, handed } = client([learner.endpoint, voter.endpoint]);
+    await quick.call(KV.methods.put, { key: bytes("k") });
+    expect([attempts, handed]).toEqual([[], []]);
+  },
+);
+
+test("QuickClient hands over a write that the last endpoint refuses, but none with an unknown outcome", async () => {
+  await using learner = await serve((_, __, stream) => refuse(stream, 9, "etcdserver: rpc not supported for learner"));
+  await using refused = client([learner.endpoint, learner.endpoint]).quick;
+  expect(await refused.call(KV.methods.put, {})).toBe("from the full client");
+  let writes = 0;
+  await using slow = await serve((_, __, stream) => {
+    writes++;
+    refuse(stream, 14, "etcdserver: request timed out");
+  });
+  await using unknown = client([slow.endpoint, slow.endpoint]).quick;
+  await expect(unknown.call(KV.methods.put, {})).rejects.toMatchObject({ kind: "Timeout" });
+  expect(writes).toBe(1);
+});
+
+test("QuickClient hands over a read whose member stops answering, but waits for one that is only slow", async () => {
+  await using frozen = await serve(() => {});
+  await using left = client([frozen.endpoint, frozen.endpoint]).quick;
+  const streams: http2.ServerHttp2Stream[] = [];
+  await using slow = await serve((_, __, stream) => {
+    // The read is answered after the second probe.
+    if (streams.push(stream) > 1) answer(stream, new Uint8Array(0));
+    if (streams.length === 3) answer(streams[0] as http2.ServerHttp2Stream, RangeResponse.encode({ count: 4 }));
+  });
+  await using stayed = client([slow.endpoint, slow.endpoint]).quick;
+  const results = await Promise.all([left, stayed].map((quick) => quick.call(KV.methods.range, {})));
+  expect(results).toMatchObject(["from the full client", { count: 4 }]);
 });
 
 test("QuickClient connects again after a member has closed its connection without a word", async () => {

@@ -1,11 +1,12 @@
 // A client for commands that make one or two calls and exit. Loading a gRPC library takes longer than the call itself,
 // so this client uses node:http2 directly. It loads the full client and hands the call over only in unusual cases: no
-// endpoint responds, authentication fails, or a call that is safe to retry has lost its connection.
+// endpoint responds, authentication fails, or a call that is safe to retry has lost its member. Both clients
+// follow `retryPolicy`.
 import { once } from "node:events";
 import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders } from "node:http2";
-import type { CallOptions, Client, ClientOptions, FailedAttempt, MethodOf } from "@etcd-ts/client";
+import type { CallOptions, Client, ClientOptions, MethodOf } from "@etcd-ts/client";
 import { CLIENT_WINDOW_BYTES, clientTlsOf, dial, parseEndpoint } from "@etcd-ts/client/net";
-import { Auth, Code, etcdErrorFromStatus } from "@etcd-ts/client/wire";
+import { Auth, Code, etcdErrorFromStatus, retryPolicy } from "@etcd-ts/client/wire";
 import type { CallClient } from "./context.ts";
 import { DEADLINE_TEXT } from "./errors.ts";
 
@@ -13,28 +14,12 @@ import { DEADLINE_TEXT } from "./errors.ts";
 const CONNECT_TIMEOUT_MS = 500;
 /** Larger requests go to the full client, which enforces etcd's size limit. */
 const QUICK_REQUEST_BYTES_MAX = 1 << 20;
-const NO_LEADER_TEXT = "etcdserver: no leader";
-const LEARNER_TEXT = "etcdserver: rpc not supported for learner";
-/** Users or roles changed during the call, so the server did not execute it. The full client repeats it. */
-const AUTH_CHANGED_TEXT = "etcdserver: revision of auth store is old";
+/** A read that has no response after this time makes the client probe its member, which has the same time to answer. */
+const PATIENCE_MS = 1_000;
+/** More than the HTTP/2 frames with which a member acknowledges or refuses a probe. */
+const CONTROL_BYTES_MAX = 1024;
 const LENGTH_PREFIX_BYTES = 5;
 const PORT_MAX = 65_535;
-
-/** Calls without side effects, which the full client may retry. */
-const READS = new Set([
-  "Range",
-  "LeaseTimeToLive",
-  "LeaseLeases",
-  "MemberList",
-  "Status",
-  "Hash",
-  "HashKV",
-  "AuthStatus",
-  "UserGet",
-  "UserList",
-  "RoleGet",
-  "RoleList",
-]);
 
 /** Returns whether this client can be used: all endpoints are TCP addresses, and no message size limit is set. */
 export const isQuick = ({ endpoints, sendBytesMax, receiveBytesMax }: ClientOptions): boolean =>
@@ -51,6 +36,20 @@ class Handover extends Error {}
 /** Thrown if the endpoint did not respond, has no leader or is a learner; the request had no effect. */
 class TryNext extends Error {}
 
+/** The outcome of one request; `message` is set if the code is OK. */
+interface Reply {
+  readonly code: number;
+  readonly details: string;
+  readonly message?: Uint8Array;
+}
+
+interface Call {
+  readonly path: string;
+  readonly body: Uint8Array;
+  readonly isRepeatable: boolean;
+  readonly hasChoice: boolean;
+}
+
 export interface QuickOptions extends ClientOptions {
   /** Called with the reason when a connection attempt fails; the full client then tries again. */
   readonly onDialFailed?: ((message: string) => void) | undefined;
@@ -61,7 +60,7 @@ export class QuickClient implements CallClient {
   readonly #openFully: () => Promise<Client>;
   readonly #sessions = new Map<string, Promise<ClientHttp2Session>>();
   /** Endpoints in the order in which they are tried; starts at a random one to distribute the load. */
-  readonly #order: readonly string[];
+  #order: readonly string[];
   #token: string | undefined;
   #full: Promise<Client> | undefined;
 
@@ -91,7 +90,10 @@ export class QuickClient implements CallClient {
       const body = method.request.encode(request);
       if (body.length <= QUICK_REQUEST_BYTES_MAX) {
         try {
-          return method.response.decode(await this.#callAny(method.path, body, remaining));
+          const { path } = method;
+          const hasChoice = options.endpoint === undefined && this.#order.length > 1;
+          const call = { path, body, hasChoice, isRepeatable: retryPolicy.isRepeatable(path, request) };
+          return method.response.decode(await this.#callAny(call, remaining));
         } catch (error) {
           if (!(error instanceof Handover)) throw error;
         }
@@ -102,59 +104,83 @@ export class QuickClient implements CallClient {
   }
 
   /** Tries one endpoint after the other until one responds. */
-  async #callAny(path: string, body: Uint8Array, remaining: () => CallOptions): Promise<Uint8Array> {
+  async #callAny(call: Call, remaining: () => CallOptions): Promise<Uint8Array> {
     const { endpoint, requireLeader } = remaining();
     const endpoints = endpoint === undefined ? this.#order : [endpoint];
     for (const [i, target] of endpoints.entries()) {
       try {
         const session = await this.#session(target);
-        await this.#login(session, target);
-        // A member without a leader would delay the request; with requireLeader it fails immediately.
-        const isLast = i === endpoints.length - 1;
-        return await this.#unary(session, target, path, body, {
-          ...remaining(),
-          requireLeader: requireLeader || !isLast,
-        });
+        await this.#login(session, call.hasChoice);
+        const asksForLeader = requireLeader ?? retryPolicy.asksForLeader(call, i === endpoints.length - 1);
+        const reply = await this.#send(session, call, { ...remaining(), requireLeader: asksForLeader });
+        return reply.message ?? this.#fail(reply, call, target, asksForLeader);
       } catch (error) {
         if (!(error instanceof TryNext)) throw error;
+        this.#order = [
+          ...this.#order.filter((other) => other !== target),
+          ...this.#order.filter((one) => one === target),
+        ];
       }
     }
     throw new Handover();
   }
 
-  async #login(session: ClientHttp2Session, target: string): Promise<void> {
+  /** Throws what follows a failed attempt: TryNext, Handover, or the error for the caller. */
+  #fail(reply: Reply, call: Call, target: string, askedForLeader: boolean): never {
+    const next = retryPolicy.after(reply, call, askedForLeader);
+    if (next === "elsewhere") throw new TryNext();
+    if (next === "again" || retryPolicy.isStaleLogin(reply, this.#token !== undefined)) throw new Handover();
+    const { code, details } = reply;
+    this.#options.onAttemptFailed?.({ target, attempt: 0, code, details });
+    if (code === Code.DeadlineExceeded) throw rpcError(code, details);
+    throw etcdErrorFromStatus(code, details) ?? rpcError(code, details);
+  }
+
+  async #login(session: ClientHttp2Session, hasChoice: boolean): Promise<void> {
     const { username, password, dialTimeoutMs } = this.#options;
     if (!username || !password || this.#token !== undefined) return;
     const { path, request, response } = Auth.methods.authenticate;
-    const body = request.encode({ name: username, password });
-    const options = dialTimeoutMs === undefined ? {} : { timeoutMs: dialTimeoutMs };
+    const call = { path, body: request.encode({ name: username, password }), isRepeatable: true, hasChoice };
+    const reply = await this.#send(session, call, { timeoutMs: dialTimeoutMs, requireLeader: hasChoice });
+    if (retryPolicy.after(reply, call, hasChoice) === "elsewhere") throw new TryNext();
     // The full client retries a failed authentication and reports its error.
-    const answer = await this.#unary(session, target, path, body, options, false).catch(() => {
-      throw new Handover();
-    });
-    this.#token = response.decode(answer).token;
+    if (!reply.message) throw new Handover();
+    this.#token = response.decode(reply.message).token;
+  }
+
+  /** Sends a call. A read that another member could serve is given up if its member turns out to be of no use. */
+  async #send(session: ClientHttp2Session, call: Call, options: CallOptions): Promise<Reply> {
+    const sent = { ...options, token: this.#token };
+    if (!call.hasChoice || !call.isRepeatable) return this.#unary(session, call, sent);
+    const abandon = new AbortController();
+    let isWaiting = true;
+    const timer = setTimeout(async () => {
+      const probe = { path: retryPolicy.probe.path, body: retryPolicy.probe.encode() };
+      const { bytesRead } = session.socket ?? {};
+      const reply = await this.#unary(session, probe, { timeoutMs: PATIENCE_MS, requireLeader: true });
+      if (!isWaiting) return;
+      // On a slow link, the probe waits behind the response.
+      const isReceiving = (session.socket?.bytesRead ?? 0) - (bytesRead ?? 0) > CONTROL_BYTES_MAX;
+      if (isReceiving || retryPolicy.passesProbe(reply)) timer.refresh();
+      else abandon.abort();
+    }, PATIENCE_MS);
+    try {
+      return await this.#unary(session, call, { ...sent, signal: abandon.signal });
+    } finally {
+      isWaiting = false;
+      clearTimeout(timer);
+    }
   }
 
   #unary(
     session: ClientHttp2Session,
-    target: string,
-    path: string,
-    body: Uint8Array,
-    { timeoutMs, requireLeader }: CallOptions,
-    isReported = true,
-  ): Promise<Uint8Array> {
-    const mayRepeat = READS.has(path.slice(path.lastIndexOf("/") + 1));
-    const failure = (code: number, details: string): Error => {
-      if (requireLeader && (details === NO_LEADER_TEXT || details === LEARNER_TEXT)) return new TryNext();
-      if (code === Code.Unavailable && mayRepeat) return new Handover();
-      if (details === AUTH_CHANGED_TEXT || (this.#token !== undefined && code === Code.Unauthenticated))
-        return new Handover();
-      const attempt: FailedAttempt = { target, attempt: 0, code, details };
-      if (isReported) this.#options.onAttemptFailed?.(attempt);
-      if (code === Code.DeadlineExceeded) return rpcError(code, details);
-      return etcdErrorFromStatus(code, details) ?? rpcError(code, details);
-    };
-    return new Promise((resolve, reject) => {
+    { path, body }: Pick<Call, "path" | "body">,
+    { timeoutMs, requireLeader, token, signal }: CallOptions,
+  ): Promise<Reply> {
+    if (session.closed || session.destroyed) {
+      return Promise.resolve({ code: Code.Unavailable, details: "No connection established" });
+    }
+    return new Promise((resolve) => {
       const stream = session.request({
         ":method": "POST",
         ":path": path,
@@ -162,17 +188,18 @@ export class QuickClient implements CallClient {
         te: "trailers",
         ...(timeoutMs === undefined ? {} : { "grpc-timeout": `${Math.min(Math.ceil(timeoutMs), 99_999_999)}m` }),
         ...(requireLeader ? { hasleader: "true" } : {}),
-        ...(this.#token === undefined ? {} : { token: this.#token }),
+        ...(token === undefined ? {} : { token }),
       });
       const chunks: Buffer[] = [];
       let end: { code: number; details: string } | undefined;
-      const timer =
-        timeoutMs === undefined
-          ? undefined
-          : setTimeout(() => {
-              end = { code: Code.DeadlineExceeded, details: DEADLINE_TEXT };
-              stream.close(constants.NGHTTP2_CANCEL);
-            }, timeoutMs);
+      const giveUp = (reply: Reply): void => {
+        clearTimeout(timer);
+        resolve(reply);
+        stream.close(constants.NGHTTP2_CANCEL);
+      };
+      const timeout = { code: Code.DeadlineExceeded, details: DEADLINE_TEXT };
+      const timer = timeoutMs === undefined ? undefined : setTimeout(giveUp, timeoutMs, timeout);
+      signal?.addEventListener("abort", () => giveUp({ code: Code.Unavailable, details: "the member is of no use" }));
       const onHeaders = (headers: IncomingHttpHeaders): void => {
         const status = headers["grpc-status"];
         if (status === undefined || end) return;
@@ -187,12 +214,11 @@ export class QuickClient implements CallClient {
       stream.on("close", () => {
         clearTimeout(timer);
         const { code, details } = end ?? { code: Code.Unavailable, details: "the connection was closed" };
-        if (code === Code.DeadlineExceeded) return reject(failure(code, DEADLINE_TEXT));
-        if (code !== 0) return reject(failure(code, details));
+        if (code !== Code.Ok) return resolve(code === Code.DeadlineExceeded ? timeout : { code, details });
         const all = Buffer.concat(chunks);
-        if (all.length < LENGTH_PREFIX_BYTES) return reject(failure(Code.Internal, "no message in the response"));
-        if (all[0] !== 0) return reject(failure(Code.ResourceExhausted, "unexpected compressed response"));
-        resolve(all.subarray(LENGTH_PREFIX_BYTES));
+        if (all.length < LENGTH_PREFIX_BYTES) resolve({ code: Code.Internal, details: "no message in the response" });
+        else if (all[0] !== 0) resolve({ code: Code.ResourceExhausted, details: "unexpected compressed response" });
+        else resolve({ code, details, message: all.subarray(LENGTH_PREFIX_BYTES) });
       });
       const message = Buffer.alloc(LENGTH_PREFIX_BYTES + body.length);
       message.writeUInt32BE(body.length, 1);

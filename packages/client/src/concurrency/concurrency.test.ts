@@ -4,7 +4,7 @@
  */
 import { setImmediate as turn } from "node:timers/promises";
 import fc from "fast-check";
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import type { CallOptions, MethodOf } from "../index.ts";
 import { toText } from "../index.ts";
 import {
@@ -327,6 +327,53 @@ describe("Mutex", () => {
     abort.abort(reason);
     await expect(waiting.promise).rejects.toBe(reason);
     expect(store.keys()).toEqual(["j/10"]);
+  });
+
+  it("lock() throws as soon as its session is lost, while the lock is still held", async () => {
+    const store = new Model();
+    await new Mutex(await Session.open(store), "j").lock();
+    const session = await Session.open(store);
+    const waiting = tracked(new Mutex(session, "j").lock());
+    await settle();
+    store.expire(session.leaseId);
+    await expect(waiting.promise).rejects.toMatchObject({ kind: "SessionExpired" });
+  });
+
+  it("lock() leaves no key if its request was executed but not answered", async () => {
+    const store = new Model();
+    const mutex = new Mutex(await Session.open(store), "j");
+    const call = store.call.bind(store);
+    vi.spyOn(store, "call").mockImplementationOnce(async (...args) => {
+      await call(...args);
+      throw new EtcdError("Timeout");
+    });
+    await expect(mutex.lock()).rejects.toMatchObject({ kind: "Timeout" });
+    await vi.waitUntil(() => store.keys().length === 0);
+    expect(store.revision).toBe(3);
+  });
+
+  it("a key that cannot be removed during an outage is removed after it, before the session queues again", async () => {
+    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+    onTestFinished(() => void vi.useRealTimers());
+    const store = new Model();
+    const [first, second] = [new Mutex(await Session.open(store), "j"), new Mutex(await Session.open(store), "j")];
+    await first.lock();
+    const abort = new AbortController();
+    const waiting = tracked(second.lock({ signal: abort.signal }));
+    await settle();
+    store.before = () => {
+      throw new EtcdError("NoLeader");
+    };
+    abort.abort();
+    while (!waiting.isDone()) await Promise.all([vi.advanceTimersByTimeAsync(1_000), settle()]);
+    expect(store.keys()).toEqual(["j/10", "j/11"]);
+    store.before = () => {};
+    await first.unlock();
+    const again = tracked(second.lock());
+    while (!again.isDone()) await Promise.all([vi.advanceTimersByTimeAsync(100), settle()]);
+    await Promise.all([again.promise, vi.advanceTimersByTimeAsync(1_000)]);
+    await settle();
+    expect([store.keys(), second.createRevision]).toEqual([["j/11"], 6]);
   });
 
   it("lock() called twice with one session acquires one lock", async () => {

@@ -12,26 +12,21 @@
  * ```
  */
 
-import { type BytesLike, type CallOptions, compare, deleteOp, getOp, putOp, toBytes, watchInit } from "../index.ts";
+import { type BytesLike, idOfKey, toBytes } from "../bytes.ts";
+import { fingerprintOf } from "../history.ts";
+import { compare, getOp, putOp } from "../kv.ts";
+import type { CallOptions } from "../options.ts";
+import { contenderKey, deleteQueuedKey, persist, prefixOf, withdraw } from "../queue-keys.ts";
+import { watchInit } from "../watch.ts";
+import { EtcdError, EventType, type KeyValue, KV, type RangeResponse, type ResponseHeader } from "../wire/index.ts";
 import {
-  EtcdError,
-  EventType,
-  type Init,
-  type KeyValue,
-  KV,
-  type RangeResponse,
-  type RequestOp,
-  type ResponseHeader,
-} from "../wire/index.ts";
-import {
-  CLEAN_UP_TIMEOUT_MS,
-  contenderKey,
+  enqueue,
+  type Holder,
+  isHistoryGone,
   oldestKeyRequest,
   rangeResultAt,
-  type Holder,
-  prefixOf,
   type WaitOptions,
-  waitDeletes,
+  waitForTurn,
   watchEvents,
 } from "./holder.ts";
 
@@ -86,8 +81,9 @@ export class Election {
     const { client, leaseId } = this.#holder;
     const key = contenderKey(this.#prefix, leaseId);
     const bytes = toBytes(value);
-    const response = await client.call(
-      KV.methods.txn,
+    const response = await enqueue(
+      this.#holder,
+      { key, isQueued: this.#candidacy !== undefined },
       {
         compare: [compare(key, "create", "=", 0)],
         success: [putOp(key, bytes, { lease: leaseId })],
@@ -98,16 +94,14 @@ export class Election {
     const present = response.succeeded ? undefined : rangeResultAt(response, 0)[0];
     const createRevision = present ? present.createRevision : (response.header?.revision ?? 0);
     this.#candidacy = { key, createRevision };
+    this.#holder.noteKey?.(key, createRevision);
     try {
       if (present && Buffer.compare(present.value, bytes) !== 0) await this.proclaim(bytes, options);
-      await waitDeletes(client, this.#prefix, createRevision - 1, options);
-      // The lease, and with it this candidate's key, may have ended meanwhile: then another candidate leads.
-      const { kvs } = await client.call(KV.methods.range, { key }, options);
-      if (kvs[0]?.createRevision !== createRevision) throw new EtcdError("ElectionNotLeader");
+      const own = { prefix: this.#prefix, key, createRevision };
+      await waitForTurn(this.#holder, own, new EtcdError("ElectionNotLeader"), options);
     } catch (error) {
-      // The key may still exist; if it cannot be deleted now, it is deleted with the lease.
-      await this.resign({ timeoutMs: CLEAN_UP_TIMEOUT_MS }).catch(() => {});
       this.#candidacy = undefined;
+      await withdraw(client, { key, createRevision });
       throw error;
     }
     this.#header = response.header;
@@ -116,8 +110,10 @@ export class Election {
   /** Changes the leader's value without a new election. Throws ElectionNotLeader if the key no longer exists. */
   async proclaim(value: BytesLike, options: CallOptions = {}): Promise<void> {
     if (!this.#candidacy) throw new EtcdError("ElectionNotLeader");
-    const put = putOp(this.#candidacy.key, value, { lease: this.#holder.leaseId });
-    const response = await this.#runIfValid(this.#candidacy, put, options);
+    const { key, createRevision } = this.#candidacy;
+    const { client, leaseId: lease } = this.#holder;
+    const request = { compare: [compare(key, "create", "=", createRevision)], success: [putOp(key, value, { lease })] };
+    const response = await client.call(KV.methods.txn, request, options);
     if (!response.succeeded) {
       this.#candidacy = undefined;
       throw new EtcdError("ElectionNotLeader");
@@ -128,15 +124,8 @@ export class Election {
   /** Deletes this candidate's key, if any, even during a campaign. If it was leader, the next candidate leads. */
   async resign(options: CallOptions = {}): Promise<void> {
     if (!this.#candidacy) return;
-    const response = await this.#runIfValid(this.#candidacy, deleteOp(this.#candidacy.key), options);
-    this.#header = response.header;
+    this.#header = await deleteQueuedKey(this.#holder.client, this.#candidacy, options);
     this.#candidacy = undefined;
-  }
-
-  /** Runs the operation if the key of the candidacy still exists. */
-  #runIfValid({ key, createRevision }: Candidacy, operation: Init<RequestOp>, options: CallOptions) {
-    const request = { compare: [compare(key, "create", "=", createRevision)], success: [operation] };
-    return this.#holder.client.call(KV.methods.txn, request, options);
   }
 
   /** Returns the current leader. Throws ElectionNoLeader if there is none. */
@@ -156,13 +145,28 @@ export class Election {
    * was replaced between two reads may be skipped; the order is always preserved.
    */
   async *observe(options: WaitOptions = {}): AsyncGenerator<Leadership, void, void> {
+    let last: string | undefined;
     for (;;) {
-      const { header, kvs } = await this.#readOldestKey(options);
-      const current = kvs[0];
-      const leadership = current ? { header, kv: current } : await this.#waitForLeader(header?.revision ?? 0, options);
-      yield leadership;
-      yield* this.#newValues(leadership, options);
+      try {
+        for await (const leadership of this.#followLeader(options)) {
+          // After a compaction or a restore, the leader is read again, and may be unchanged.
+          const state = `${idOfKey(leadership.kv.key)} ${fingerprintOf(leadership.kv)}`;
+          if (state !== last) yield leadership;
+          last = state;
+        }
+      } catch (error) {
+        if (!isHistoryGone(error)) throw error;
+      }
     }
+  }
+
+  /** Yields the current or next leader, and its new values. */
+  async *#followLeader(options: WaitOptions): AsyncGenerator<Leadership, void, void> {
+    const { header, kvs } = await persist(options, (remaining) => this.#readOldestKey(remaining));
+    const current = kvs[0];
+    const leadership = current ? { header, kv: current } : await this.#waitForLeader(header?.revision ?? 0, options);
+    yield leadership;
+    yield* this.#newValues(leadership, options);
   }
 
   /** Waits for the first key under the prefix. */

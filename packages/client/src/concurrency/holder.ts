@@ -6,29 +6,39 @@
  * each contender owns the key `NAME/LEASE` (lease ID in lower-case hex), and the smallest create revision comes first.
  * Each contender watches only the key directly before its own, so that a release wakes one contender instead of all.
  */
-import { type Keyspace, prefixRangeEnd, throwIfCanceled } from "../index.ts";
+import { prefixRangeEnd } from "../bytes.ts";
+import { codeOf, hasKind, isTransient } from "../errors.ts";
+import type { Keyspace } from "../keyspace.ts";
+import { type CallOptions, withDeadline } from "../options.ts";
+import { persist, untilWithdrawn, withdraw } from "../queue-keys.ts";
+import { throwIfCanceled } from "../watch.ts";
 import {
+  type EtcdError,
   type Event,
   EventType,
   type Init,
   type KeyValue,
   KV,
   type RangeRequest,
+  type ResponseHeader,
   SortOrder,
   SortTarget,
+  type TxnRequest,
   type TxnResponse,
   type WatchCreateRequest,
   type WatchResponse,
 } from "../wire/index.ts";
 
+interface WatchCallOptions {
+  readonly signal?: AbortSignal | undefined;
+  readonly onReconnect?: (() => void) | undefined;
+}
+
 /** The client methods that locks and elections use; `Client` satisfies it. */
 export interface RecipeClient extends Pick<Keyspace, "call"> {
   readonly kv: {
     /** Must end when its iterator is returned or the signal is aborted. */
-    watch(
-      request: Init<WatchCreateRequest>,
-      options?: { readonly signal?: AbortSignal | undefined },
-    ): AsyncIterable<WatchResponse>;
+    watch(request: Init<WatchCreateRequest>, options?: WatchCallOptions): AsyncIterable<WatchResponse>;
   };
 }
 
@@ -36,25 +46,16 @@ export interface RecipeClient extends Pick<Keyspace, "call"> {
 export interface Holder {
   readonly client: RecipeClient;
   readonly leaseId: bigint;
+  /** Aborted when the lease is no longer kept alive. @internal */
+  readonly lostSignal?: AbortSignal;
+  /** Reports the create revision of a key that depends on the lease. @internal */
+  noteKey?(key: Uint8Array, createRevision: number): void;
 }
 
 /** Options of a call that waits. */
 export interface WaitOptions {
   /** Ends the wait: the contender's key is deleted and the signal's reason is thrown. */
   readonly signal?: AbortSignal | undefined;
-}
-
-/** Timeout for deleting the key of a canceled wait, in case the cluster is unreachable. */
-export const CLEAN_UP_TIMEOUT_MS = 5_000;
-
-/** Returns `NAME/`. */
-export function prefixOf(name: Uint8Array): Uint8Array {
-  return Buffer.concat([name, Buffer.from("/")]);
-}
-
-/** Returns `NAME/LEASE`. */
-export function contenderKey(prefix: Uint8Array, leaseId: bigint): Uint8Array {
-  return Buffer.concat([prefix, Buffer.from(leaseId.toString(16))]);
 }
 
 /** Creates a request for the oldest key under the prefix. */
@@ -78,7 +79,7 @@ export function rangeResultAt(response: TxnResponse, index: number): readonly Ke
 export async function* watchEvents(
   client: RecipeClient,
   request: Init<WatchCreateRequest>,
-  options: WaitOptions,
+  options: WatchCallOptions,
 ): AsyncGenerator<Event & Pick<WatchResponse, "header">, void, void> {
   // A client written for an earlier release has `watch` in place of `kv.watch`.
   const watches = client.kv ?? (client as unknown as RecipeClient["kv"]);
@@ -89,31 +90,74 @@ export async function* watchEvents(
   options.signal?.throwIfAborted();
 }
 
-async function waitDelete(client: RecipeClient, watch: Init<WatchCreateRequest>, options: WaitOptions): Promise<void> {
-  for await (const { type } of watchEvents(client, watch, options)) if (type === EventType.Delete) return;
+/** Returns whether a watch has ended because its history is gone. The current keys tell what has happened. */
+export const isHistoryGone = (error: unknown): boolean => hasKind(error, "Compacted", "Restored");
+
+/** Sends the transaction that creates a contender's key, and removes the key if the outcome stays unknown. */
+export async function enqueue(
+  { client }: Holder,
+  contender: { readonly key: Uint8Array; readonly isQueued: boolean },
+  request: Init<TxnRequest>,
+  options: CallOptions,
+): Promise<TxnResponse> {
+  const { key, isQueued } = contender;
+  const remaining = withDeadline(options);
+  await untilWithdrawn(client, key, options);
+  const mayCreate = !isQueued && !options.signal?.aborted;
+  try {
+    return await client.call(KV.methods.txn, request, remaining());
+  } catch (error) {
+    if (mayCreate && (isTransient(error) || codeOf(error) === undefined)) {
+      // Not awaited: the caller's time may be up.
+      void withdraw(client, { key, createRevision: undefined }, options);
+    }
+    throw error;
+  }
+}
+
+/** Returns when the key is deleted, or when it may have been without the watch noticing. */
+async function waitDelete(client: RecipeClient, watch: Init<WatchCreateRequest>, signal: AbortSignal): Promise<void> {
+  const reconnected = new AbortController();
+  const options = { signal: AbortSignal.any([signal, reconnected.signal]), onReconnect: () => reconnected.abort() };
+  try {
+    for await (const { type } of watchEvents(client, watch, options)) if (type === EventType.Delete) return;
+  } catch (error) {
+    if (reconnected.signal.aborted || isHistoryGone(error)) return;
+    throw error;
+  }
   throw new Error("lost watcher waiting for delete");
 }
 
 /**
- * Waits until no key under the prefix has a create revision up to `createRevisionMax`. Watches only the newest such
- * key, because it is normally deleted last, and then checks again.
+ * Waits until a contender's key is the oldest under the prefix, and returns the header that confirms it. Watches only
+ * the key before it, because that is normally deleted last, and then checks again. Throws `lostError` if the own key
+ * is gone or the session is lost.
  */
-export async function waitDeletes(
-  client: RecipeClient,
-  prefix: Uint8Array,
-  createRevisionMax: number,
+export async function waitForTurn(
+  holder: Holder,
+  own: { readonly prefix: Uint8Array; readonly key: Uint8Array; readonly createRevision: number },
+  lostError: EtcdError,
   options: WaitOptions,
-): Promise<void> {
-  const request: Init<RangeRequest> = {
-    ...oldestKeyRequest(prefix),
-    sortOrder: SortOrder.Descend,
-    maxCreateRevision: createRevisionMax,
-  };
-  for (;;) {
-    const response = await client.call(KV.methods.range, request, options);
-    const newest = response.kvs[0];
-    if (newest === undefined) return;
-    const watch = { key: Uint8Array.from(newest.key), startRevision: response.header?.revision ?? 0 };
-    await waitDelete(client, watch, options);
+): Promise<ResponseHeader | undefined> {
+  const { client, lostSignal } = holder;
+  const { prefix, key, createRevision } = own;
+  const before = { ...oldestKeyRequest(prefix), sortOrder: SortOrder.Descend, maxCreateRevision: createRevision - 1 };
+  // The lease of an orphaned session lives on, and may be renewed elsewhere.
+  const signals = [options.signal, lostSignal?.aborted ? undefined : lostSignal];
+  const signal = AbortSignal.any(signals.filter((each) => each !== undefined));
+  const read = (request: Init<RangeRequest>) =>
+    persist({ ...options, signal }, (remaining) => client.call(KV.methods.range, request, remaining));
+  try {
+    for (;;) {
+      const earlier = await read(before);
+      const { header, kvs } = await read({ key, keysOnly: true });
+      if (kvs[0]?.createRevision !== createRevision) throw lostError;
+      const [newest] = earlier.kvs;
+      if (newest === undefined) return header;
+      const startRevision = earlier.header?.revision ?? 0;
+      await waitDelete(client, { key: Uint8Array.from(newest.key), startRevision }, signal);
+    }
+  } catch (error) {
+    throw signal.aborted && !options.signal?.aborted ? lostError : error;
   }
 }

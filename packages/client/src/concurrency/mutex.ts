@@ -12,18 +12,12 @@
  * ```
  */
 
-import { type BytesLike, type CallOptions, compare, getOp, putOp, toBytes } from "../index.ts";
-import { type Compare, EtcdError, type Init, KV, type ResponseHeader } from "../wire/index.ts";
-import {
-  CLEAN_UP_TIMEOUT_MS,
-  contenderKey,
-  oldestKeyRequest,
-  rangeResultAt,
-  type Holder,
-  prefixOf,
-  type WaitOptions,
-  waitDeletes,
-} from "./holder.ts";
+import { type BytesLike, toBytes } from "../bytes.ts";
+import { compare, getOp, putOp } from "../kv.ts";
+import type { CallOptions } from "../options.ts";
+import { contenderKey, deleteQueuedKey, prefixOf, withdraw } from "../queue-keys.ts";
+import { type Compare, EtcdError, type Init, type ResponseHeader } from "../wire/index.ts";
+import { enqueue, type Holder, oldestKeyRequest, rangeResultAt, type WaitOptions, waitForTurn } from "./holder.ts";
 
 /** A named lock, held by a lease. */
 export class Mutex {
@@ -65,27 +59,28 @@ export class Mutex {
    */
   async lock(options: WaitOptions = {}): Promise<void> {
     if (await this.#tryAcquire(options)) return;
-    const { client } = this.#holder;
-    const key = this.#key as Uint8Array;
+    const own = { prefix: this.#prefix, key: this.#key as Uint8Array, createRevision: this.#createRevision };
     try {
-      await waitDeletes(client, this.#prefix, this.#createRevision - 1, options);
-      const { header, kvs } = await client.call(KV.methods.range, { key }, options);
-      if (kvs.length === 0) {
-        this.#clearKey();
-        throw new EtcdError("SessionExpired");
-      }
-      this.#header = header;
+      this.#header = await waitForTurn(this.#holder, own, new EtcdError("SessionExpired"), options);
     } catch (error) {
-      // The key may still exist; if it cannot be deleted now, it is deleted with the lease.
-      await this.unlock({ timeoutMs: CLEAN_UP_TIMEOUT_MS }).catch(() => {});
+      await this.#withdraw();
       throw error;
     }
+  }
+
+  async #withdraw(): Promise<void> {
+    const [key, createRevision] = [this.#key, this.#createRevision];
+    this.#clearKey();
+    if (key) await withdraw(this.#holder.client, { key, createRevision });
   }
 
   /** Acquires the lock if it is free; otherwise throws Locked without waiting. */
   async tryLock(options: CallOptions = {}): Promise<void> {
     if (await this.#tryAcquire(options)) return;
-    await this.unlock(options);
+    await this.unlock(options).catch((error: unknown) => {
+      void this.#withdraw();
+      throw error;
+    });
     throw new EtcdError("Locked");
   }
 
@@ -93,7 +88,7 @@ export class Mutex {
   async unlock(options: CallOptions = {}): Promise<void> {
     const key = this.#key;
     if (key === undefined) return;
-    await this.#holder.client.call(KV.methods.deleteRange, { key }, options);
+    await deleteQueuedKey(this.#holder.client, { key, createRevision: this.#createRevision }, options);
     this.#clearKey();
   }
 
@@ -104,11 +99,12 @@ export class Mutex {
 
   /** Creates the key unless it exists, and returns whether it is the first in the queue. */
   async #tryAcquire(options: CallOptions): Promise<boolean> {
-    const { client, leaseId } = this.#holder;
+    const { leaseId } = this.#holder;
     const key = contenderKey(this.#prefix, leaseId);
     const first = { request: { kind: "requestRange", value: oldestKeyRequest(this.#prefix) } } as const;
-    const response = await client.call(
-      KV.methods.txn,
+    const response = await enqueue(
+      this.#holder,
+      { key, isQueued: this.#key !== undefined },
       {
         compare: [compare(key, "create", "=", 0)],
         success: [putOp(key, "", { lease: leaseId }), first],
@@ -120,6 +116,7 @@ export class Mutex {
     this.#createRevision = response.succeeded
       ? (response.header?.revision ?? 0)
       : (rangeResultAt(response, 0)[0]?.createRevision ?? 0);
+    this.#holder.noteKey?.(key, this.#createRevision);
     const owner = rangeResultAt(response, 1)[0];
     if (owner !== undefined && owner.createRevision !== this.#createRevision) return false;
     this.#header = response.header;

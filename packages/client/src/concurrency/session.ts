@@ -2,8 +2,10 @@
  * A session: a lease that is kept alive while its owner runs. Locks and candidacies attached to it are released when
  * the owner crashes or is disconnected for longer than the TTL.
  */
-import type { CallOptions } from "../index.ts";
-import { EtcdError, Lease } from "../wire/index.ts";
+import { hasKind } from "../errors.ts";
+import type { CallOptions } from "../options.ts";
+import { removeListenerLimit } from "../retry.ts";
+import { KV, Lease, type LeaseKeepAliveResponse } from "../wire/index.ts";
 import type { Holder, RecipeClient } from "./holder.ts";
 
 /** The default of etcd's client. */
@@ -35,16 +37,20 @@ export class Session implements Holder, AsyncDisposable {
   readonly ttlSeconds: number;
   /**
    * Resolves when the lease is no longer kept alive: it expired, was revoked, or {@link orphan} or {@link close} was
-   * called. A lock held by this session must then be considered lost.
+   * called, or the cluster was restored to a time before one of its locks or candidacies. A lock held by this session
+   * must then be considered lost.
    */
   readonly lost: Promise<void>;
   readonly #stop = new AbortController();
   #isLost = false;
+  /** The latest key of a lock or an election. */
+  #newestKey: { readonly key: Uint8Array; readonly createRevision: number } | undefined;
 
   private constructor(client: SessionClient, leaseId: bigint, ttlSeconds: number, aliveMs: number | undefined) {
     this.client = client;
     this.leaseId = leaseId;
     this.ttlSeconds = ttlSeconds;
+    removeListenerLimit(this.#stop.signal);
     this.lost = this.#keepAlive(aliveMs);
   }
 
@@ -62,16 +68,38 @@ export class Session implements Holder, AsyncDisposable {
     return this.#isLost;
   }
 
+  /** @internal */
+  get lostSignal(): AbortSignal {
+    return this.#stop.signal;
+  }
+
+  /** @internal */
+  noteKey(key: Uint8Array, createRevision: number): void {
+    if (createRevision > (this.#newestKey?.createRevision ?? 0)) this.#newestKey = { key, createRevision };
+  }
+
+  /** Ends the session if a restore has kept its lease but undone its key. A member that merely lags passes the read. */
+  #checkRevision({ header }: Partial<LeaseKeepAliveResponse>): void {
+    if (!header || !this.#newestKey || header.revision >= this.#newestKey.createRevision) return;
+    const { key, createRevision: revision } = this.#newestKey;
+    const options = { signal: this.#stop.signal, timeoutMs: this.ttlSeconds * 1000 };
+    this.client.call(KV.methods.range, { key, revision, countOnly: true }, options).catch((error: unknown) => {
+      if (hasKind(error, "FutureRevision")) this.#stop.abort();
+    });
+  }
+
   async #keepAlive(aliveMs: number | undefined): Promise<void> {
     try {
       const options = { signal: this.#stop.signal, aliveMs };
-      for await (const _response of this.client.lease.keepAlive(this.leaseId, options)) {
+      for await (const response of this.client.lease.keepAlive(this.leaseId, options)) {
         if (this.#stop.signal.aborted) break;
+        this.#checkRevision(response ?? {});
       }
     } catch {
       // Whatever the reason, the lease is no longer kept alive.
     }
     this.#isLost = true;
+    this.#stop.abort();
   }
 
   /** Stops renewing the lease without revoking it; it expires after its TTL. */
@@ -89,7 +117,7 @@ export class Session implements Holder, AsyncDisposable {
       const timeoutMs = this.ttlSeconds * 1000;
       await this.client.call(Lease.methods.leaseRevoke, { id: this.leaseId }, { ...options, timeoutMs });
     } catch (error) {
-      if (!(error instanceof EtcdError && error.kind === "LeaseNotFound")) throw error;
+      if (!hasKind(error, "LeaseNotFound")) throw error;
     }
   }
 

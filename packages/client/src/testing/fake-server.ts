@@ -21,6 +21,7 @@ import {
   type Init,
   KV,
   Lease,
+  Lock,
   Maintenance,
   type RequestOf,
   type ResponseOf,
@@ -58,7 +59,7 @@ interface Method {
   readonly response: unknown;
 }
 
-const METHODS = [KV, Watch, Lease, Cluster, Maintenance, Auth].flatMap((service) =>
+const METHODS = [KV, Watch, Lease, Cluster, Maintenance, Auth, Lock].flatMap((service) =>
   Object.values(service.methods as Readonly<Record<string, Method>>),
 );
 

@@ -52,6 +52,8 @@ export const errorTable = {
   LeaseExist: [Code.FailedPrecondition, "etcdserver: lease already exists"],
   LeaseTTLTooLarge: [Code.OutOfRange, "etcdserver: too large lease TTL"],
   NotPrimaryLessor: [Code.Unknown, "not a primary lessor"],
+  /** Client side only: a watch cannot continue, because revisions that it has seen are gone or have other changes. */
+  Restored: [Code.OutOfRange, "etcdclient: the cluster was restored from a snapshot; read the keys again"],
   WatchCanceled: [Code.Canceled, "etcdserver: watch canceled"],
 
   // Members.

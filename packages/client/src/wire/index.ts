@@ -15,6 +15,7 @@ export * from "./gen/kv.gen.ts";
 export * from "./gen/lock.gen.ts";
 export * from "./gen/rpc.gen.ts";
 export { EMPTY_BYTES, NESTING_MAX, Reader } from "./reader.ts";
+export { retryPolicy } from "./retry-policy.ts";
 export {
   type Codec,
   decodeWith,

@@ -32,7 +32,7 @@ export const elect = () =>
       printer.print("get", await client.call(KV.methods.range, { key: election.key ?? new Uint8Array(0) }, { signal }));
       await Promise.race([session.lost, aborted(signal)]);
       if (!signal.aborted) throw new ExitError(ERROR, "elect: session expired");
-      await election.resign();
+      await election.resign({ timeoutMs: session.ttlSeconds * 1000 });
     });
 
 async function observe(election: Election, printer: Printer, signal: AbortSignal): Promise<void> {

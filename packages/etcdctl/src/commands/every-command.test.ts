@@ -61,8 +61,7 @@ const contender: Answers = {
     succeeded: true,
     responses: [{ response: { kind: "responsePut", value: {} } }, { response: { kind: "responseRange", value: {} } }],
   }),
-  Range: () => ({ header: header(5), kvs: [kv("l/1f", "me")], count: 1 }),
-  DeleteRange: () => ({ header: header(6), deleted: 1 }),
+  Range: () => ({ header: header(5), kvs: [{ ...kv("l/1f", "me"), createRevision: 5 }], count: 1 }),
 };
 
 const past = new Store();
@@ -218,10 +217,10 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
     exit: 1,
     err: "Error: the watch of the source ended\n",
   }),
-  row(["lock", "l"], contender, "l/1f\nme\n", { signal: stop, calls: ["LeaseGrant", "Txn", "Range", "DeleteRange"] }),
+  row(["lock", "l"], contender, "l/1f\nme\n", { signal: stop, calls: ["LeaseGrant", "Txn", "Range", "Txn"] }),
   row(["elect", "e", "me"], contender, "", {
     signal: stop,
-    calls: ["LeaseGrant", "Txn", "Range", "Watch", "Txn"],
+    calls: ["LeaseGrant", "Txn", "Range", "Range", "Watch", "Txn"],
     exit: 1,
     err: "Error: context canceled\n",
   }),

@@ -19,6 +19,8 @@ const alone = (name: string, value = "") => ({
 
 const held = (signal: AbortSignal): FakeOptions => ({ answers: alone("l"), signal });
 
+const RELEASE = { success: [{ request: { kind: "requestDeleteRange" } }] };
+
 test("lock with a command runs it while holding the lock and exits with its code", async () => {
   const stop = new AbortController();
   const child = () => ({ kind: "exited", code: 42 }) as const;
@@ -28,7 +30,8 @@ test("lock with a command runs it while holding the lock and exits with its code
   });
   expect({ exit, err }).toEqual({ exit: 42, err: "Error: exit status 42\n" });
   expect(children[0]).toMatchObject({ words: ["sh"], env: { ETCD_LOCK_KEY: "l/1f", ETCD_LOCK_REV: "3" } });
-  expect(calls.map(({ method }) => method)).toEqual(["LeaseGrant", "Txn", "DeleteRange"]);
+  expect(calls.map(({ method }) => method)).toEqual(["LeaseGrant", "Txn", "Txn"]);
+  expect(calls.at(-1)?.request).toMatchObject(RELEASE);
   expect(calls[0]?.request).toMatchObject({ ttl: 20 });
 });
 
@@ -60,7 +63,7 @@ test("lock without a command prints its key, and releases the lock on a signal",
   const { exit, out, calls } = await running;
   expect({ exit, out }).toEqual({ exit: 0, out: "l/1f\n\n" });
   expect(calls[0]?.request).toMatchObject({ ttl: 60 });
-  expect(calls.at(-1)?.method).toBe("DeleteRange");
+  expect(calls.at(-1)?.request).toMatchObject(RELEASE);
 });
 
 test("lock without a command exits with 1 when its session is lost", async () => {

@@ -23,6 +23,8 @@ export const lock = () =>
       const ttl = flags.number("ttl");
       const session = await Session.open(client, ttl > 0 ? { ttlSeconds: ttl } : {});
       const mutex = new Mutex(session, toBytes(name));
+      // If the cluster is unavailable for a whole TTL, the lock is left to expire.
+      const release = { timeoutMs: session.ttlSeconds * 1000 };
       const signal = io.catchSignals();
       await mutex.lock({ signal }).catch((error: unknown) => {
         throw signal.aborted ? new ExitError(ERROR, "context canceled") : error;
@@ -34,7 +36,7 @@ export const lock = () =>
         };
         // As in etcd's tool, a signal is not passed on to the command; on a terminal Ctrl-C reaches both.
         const end = await io.run({ words: command, env });
-        await mutex.unlock();
+        await mutex.unlock(release);
         const problem = childErrorText(end);
         if (problem === undefined) return;
         throw new ExitError(end.kind === "exited" ? end.code : end.kind === "killed" ? KILLED : ERROR, problem);
@@ -44,5 +46,5 @@ export const lock = () =>
       printer.print("get", held);
       await Promise.race([session.lost, aborted(signal)]);
       if (!signal.aborted) throw new ExitError(ERROR, "session expired");
-      await mutex.unlock();
+      await mutex.unlock(release);
     });

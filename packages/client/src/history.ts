@@ -1,0 +1,64 @@
+/**
+ * Notices that a cluster was restored from a snapshot. Its revisions then stand for other changes than before, and a
+ * watch that simply resumed would miss changes or stay silent.
+ */
+import { crc32 } from "node:zlib";
+import { hasKind } from "./errors.ts";
+import type { Keyspace } from "./keyspace.ts";
+import { HISTORY_CHECK_TIMEOUT_MS } from "./limits.ts";
+import type { CallOptions } from "./options.ts";
+import { EtcdError, type Event, EventType, type KeyValue, KV, type ResponseHeader } from "./wire/index.ts";
+
+/** Returns a short text that differs for different states of one key; empty for a key that does not exist. */
+export function fingerprintOf(kv: Pick<KeyValue, "modRevision" | "version" | "value"> | undefined): string {
+  return kv ? `${kv.modRevision} ${kv.version} ${crc32(kv.value)}` : "";
+}
+
+/** What one watched range has seen of the cluster's history. */
+export class SeenHistory {
+  #clusterId = 0n;
+  /** The highest revision that is known to have existed. */
+  #revision = 0;
+  #lastChange: { readonly key: Uint8Array; readonly revision: number; readonly fingerprint: string } | undefined;
+
+  noteHeader(header: ResponseHeader | undefined): void {
+    // etcd's gRPC proxy makes up headers, with revisions that may not exist yet. They have no cluster ID.
+    if (!header?.clusterId) return;
+    this.#clusterId = header.clusterId;
+    this.#revision = Math.max(this.#revision, header.revision);
+  }
+
+  noteEvent({ type, kv }: Event): void {
+    if (!kv) return;
+    const fingerprint = fingerprintOf(type === EventType.Put ? kv : undefined);
+    this.#lastChange = { key: new Uint8Array(kv.key), revision: kv.modRevision, fingerprint };
+  }
+
+  /**
+   * Throws Restored unless the cluster that has sent `header` continues this history. A member that merely lags passes,
+   * because the read is linearizable. `range` has a key that the user may read, and the last revision delivered.
+   */
+  async verify(
+    client: Pick<Keyspace, "call">,
+    header: ResponseHeader | undefined,
+    range: { readonly key: Uint8Array; readonly revision: number },
+    options: CallOptions,
+  ): Promise<void> {
+    if (this.#clusterId === 0n) return;
+    const seenRevision = Math.min(this.#revision, range.revision);
+    const isOtherCluster = Boolean(header?.clusterId) && header?.clusterId !== this.#clusterId;
+    const change = isOtherCluster ? undefined : this.#lastChange;
+    if (!isOtherCluster && !change && (header?.revision ?? 0) >= seenRevision) return;
+    const read = async (key: Uint8Array, revision: number) => {
+      const limited = { ...options, timeoutMs: HISTORY_CHECK_TIMEOUT_MS };
+      return client.call(KV.methods.range, { key, revision }, limited).catch((error: unknown) => {
+        if (hasKind(error, "Compacted")) return undefined;
+        throw hasKind(error, "FutureRevision") ? new EtcdError("Restored") : error;
+      });
+    };
+    const then = change && (await read(change.key, change.revision));
+    if (then && fingerprintOf(then.kvs[0]) !== change.fingerprint) throw new EtcdError("Restored");
+    // If the revision is compacted, as after `snapshot restore --mark-compacted`, the watch itself reports that.
+    if ((await read(range.key, seenRevision)) && isOtherCluster) throw new EtcdError("Restored");
+  }
+}
