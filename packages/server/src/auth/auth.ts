@@ -77,6 +77,8 @@ export class Auth {
     const { store } = this;
     if (!store.isEnabled) return undefined;
     if (credentials.asRoot) return this.root();
+    const { authenticatedAs } = credentials;
+    if (authenticatedAs !== undefined) return { username: authenticatedAs, authRevision: store.revision };
     if (credentials.token !== undefined) {
       // Strip `Bearer `, as etcd does since 3.5.32: browsers cannot send a token without that prefix.
       const token = credentials.token.replace(/^Bearer /, "");

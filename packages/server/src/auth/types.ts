@@ -19,6 +19,8 @@ export interface Credentials {
   readonly isFromGateway?: boolean | undefined;
   /** The member itself is the caller and may do everything. Never set for requests from a connection. */
   readonly asRoot?: true | undefined;
+  /** The user that a waiting call was authenticated as when it began; replaces the token. Never set by a client. */
+  readonly authenticatedAs?: string | undefined;
 }
 
 /** Keys attached to leases, provided by mvcc. */

@@ -75,6 +75,11 @@ export class Reads {
     return caller.then((found) => auth.store.checkRange(found, key, rangeEnd));
   }
 
+  /** Returns the name of the caller; undefined if it is anonymous or auth is disabled. */
+  async usernameOf(ctx: RequestContext): Promise<string | undefined> {
+    return (await this.#deps.auth.callerOf(ctx))?.username;
+  }
+
   /** Returns synchronously if no waiting is needed; errors are then thrown instead of rejected. */
   range(request: RangeRequest, ctx: RequestContext): EncodedAnswer | Promise<EncodedAnswer> {
     const startMs = this.#deps.clock.monotonicMs();

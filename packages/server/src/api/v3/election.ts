@@ -11,7 +11,7 @@ import {
   type ResponseHeader,
   TxnRequest,
 } from "@etcd-ts/client/wire";
-import { EMPTY_BYTES, equalBytes, prefixEnd } from "../../lib/bytes.ts";
+import { equalBytes, prefixEnd } from "../../lib/bytes.ts";
 import { SharedMessage, type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
 import { chargeWaitingCall, createdAt, createOrGet, keyUnder, LocalClient, prefixOf, rangeOf } from "./local-client.ts";
@@ -51,30 +51,24 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
   return serve(Election, {
     async campaign(request, call) {
       chargeWaitingCall(call, request.name.length + request.value.length);
-      const client = new LocalClient(server, callerOf(call));
-      const lease = await client.session(request.lease);
+      const caller = new LocalClient(server, callerOf(call));
+      const lease = await caller.session(request.lease);
       const prefix = prefixOf(request.name);
       const key = keyUnder(prefix, lease);
       const { value } = request;
-      const created = await client.txn(createOrGet({ key, value, lease, prefix: undefined }));
+      const { client, response: created } = await caller.enqueue(createOrGet({ key, value, lease, prefix: undefined }));
       const [existing] = rangeOf(created, 0);
       const rev = created.succeeded ? (created.header?.revision ?? 0) : (existing?.createRevision ?? 0);
-      const resign = () =>
-        client
-          .detached()
-          .txn(ifStillLeader({ key, rev }, undefined, lease))
-          .catch(() => {});
+      const queued = { prefix, key, createRevision: rev };
       try {
         if (!created.succeeded && existing && !equalBytes(existing.value, value)) {
           const changed = await client.txn(ifStillLeader({ key, rev }, value, lease));
           if (!changed.succeeded) throw new EtcdError("ElectionNotLeader");
         }
-        await client.waitDeletes(prefix, rev - 1);
         // This candidate's key is deleted if its lease expires; another candidate may then be the leader.
-        const [own] = (await client.get(key)).kvs;
-        if (own?.createRevision !== rev) throw new EtcdError("ElectionNotLeader");
+        if (!(await client.waitForTurn(queued))) throw new EtcdError("ElectionNotLeader");
       } catch (error) {
-        await resign();
+        await client.withdraw(queued);
         throw error;
       }
       return { header: created.header, leader: { name: request.name, key, rev, lease } };
@@ -94,32 +88,35 @@ export function electionService({ server }: ApiDeps): ServiceRegistration {
       return { header, kv };
     },
     async observe(requests, out, call) {
-      const client = new LocalClient(server, callerOf(call));
       const send = async (message: SharedMessage) => {
         if (!out.write(message)) await out.drained();
       };
       for await (const request of requests) {
         chargeWaitingCall(call, request.name.length);
         const prefix = prefixOf(request.name);
+        const client = await new LocalClient(server, callerOf(call)).forObserving(prefix);
         while (!call.signal.aborted) {
           const now = await client.oldest(prefix);
           let { header } = now;
           let [kv] = now.kvs;
           if (!kv) {
             // There is no leader yet: the first key to be created belongs to the leader.
-            for await (const batch of client.watch(prefix, prefixEnd(prefix), now.header?.revision ?? 0)) {
+            for await (const batch of client.watch(
+              [{ key: prefix, rangeEnd: prefixEnd(prefix) }],
+              now.header?.revision ?? 0,
+            )) {
               kv = batch.events.find((event) => event.type === EventType.Put)?.kv;
               if (!kv) continue;
               header = { ...batch.header, revision: kv.modRevision };
               break;
             }
           }
-          if (!kv) return;
+          if (!kv) continue;
           // This observer has its own copy of the pair, both decoded and encoded.
           const ownBytes = 2 * (kv.key.length + kv.value.length);
           call.chargeMemory?.(ownBytes);
           await send(leaderMessage(header, kv));
-          watching: for await (const batch of client.watch(kv.key, EMPTY_BYTES, (header?.revision ?? 0) + 1)) {
+          watching: for await (const batch of client.watch([{ key: kv.key }], (header?.revision ?? 0) + 1)) {
             for (const event of batch.events) {
               if (event.type === EventType.Delete) break watching;
               if (event.kv) await send(leaderMessage(batch.header, event.kv));

@@ -9,6 +9,7 @@ import {
   CompareTarget,
   DeleteRangeRequest,
   EtcdError,
+  type ErrorKind,
   type Event,
   EventType,
   type KeyValue,
@@ -32,6 +33,28 @@ const SESSION_TTL_SECONDS = 60;
 
 /** A waiting call holds at most this many copies of its name and value: in the request, keys, ranges and watcher. */
 const COPIES_PER_CALL = 8;
+
+/** Errors after which a waiting call reads again: an election, or a change of users and roles, came in between. */
+const PASSING_ERRORS: ReadonlySet<ErrorKind> = new Set(["LeaderChanged", "TimeoutDueToLeaderFail", "AuthOldRevision"]);
+/** Attempts of one step of a waiting call. */
+const STEP_ATTEMPTS_MAX = 5;
+
+async function despiteElections<T>(step: () => Promise<T>): Promise<T> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await step();
+    } catch (error) {
+      if (!(error instanceof EtcdError && PASSING_ERRORS.has(error.kind)) || attempt >= STEP_ATTEMPTS_MAX) throw error;
+    }
+  }
+}
+
+/** A key in the queue of a lock or an election. */
+export interface QueuedKey {
+  readonly prefix: Uint8Array;
+  readonly key: Uint8Array;
+  readonly createRevision: number;
+}
 
 /** Charges the request to the client's memory budget. For calls that may wait forever. */
 export function chargeWaitingCall(call: CallContext, requestBytes: number): void {
@@ -62,10 +85,51 @@ export class LocalClient {
     this.#caller = caller;
   }
 
-  /** Returns a client with the same identity but without the call's signal, to clean up after a cancelled call. */
-  detached(): LocalClient {
-    const { token, certCommonName, isFromGateway } = this.#caller;
-    return new LocalClient(this.#server, { token, certCommonName, isFromGateway });
+  /**
+   * Returns a client for the rest of a call that waits. Like a watch, the call outlives its token; the user's current
+   * permissions still apply. Use it only after a request with the token has succeeded, which proves it up to date.
+   */
+  #as(authenticatedAs: string | undefined): LocalClient {
+    if (authenticatedAs === undefined) return this;
+    const { signal, client } = this.#caller;
+    return new LocalClient(this.#server, { authenticatedAs, signal, client });
+  }
+
+  /** Checks that the caller may read the prefix, and returns a client that can follow it for any length of time. */
+  async forObserving(prefix: Uint8Array): Promise<LocalClient> {
+    const username = await this.#server.reads.usernameOf(this.#caller);
+    await this.#range({ ...oldestOf(prefix), countOnly: true });
+    return this.#as(username);
+  }
+
+  /**
+   * Runs the transaction that creates the caller's key, also if the call ends meanwhile: only its result tells which
+   * key to remove then. Returns it with a client for the wait.
+   */
+  async enqueue(request: TxnRequest): Promise<{ readonly client: LocalClient; readonly response: TxnResponse }> {
+    const username = await this.#server.reads.usernameOf(this.#caller);
+    const { token, certCommonName, isFromGateway, signal } = this.#caller;
+    signal?.throwIfAborted();
+    const detached = new LocalClient(this.#server, { token, certCommonName, isFromGateway });
+    return { response: await detached.txn(request), client: this.#as(username) };
+  }
+
+  /**
+   * Removes the key of a call that has failed, so that it does not block those behind it. The member does that itself,
+   * as the caller may have lost its permission. Never rejects; the key is deleted with its lease at the latest.
+   */
+  async withdraw({ key, createRevision }: QueuedKey): Promise<void> {
+    const request = TxnRequest.create({
+      compare: [createdAt(key, createRevision)],
+      success: [{ request: { kind: "requestDeleteRange", value: DeleteRangeRequest.create({ key }) } }],
+    });
+    const member = new LocalClient(this.#server, { asRoot: true });
+    await despiteElections(() => member.txn(request)).catch(() => {});
+  }
+
+  /** Whether the caller has gone. */
+  get isAborted(): boolean {
+    return this.#caller.signal?.aborted === true;
   }
 
   /** Returns the lease for the caller's keys: the given one, renewed once, or a new one that is not kept alive. */
@@ -78,10 +142,6 @@ export class LocalClient {
     return lease;
   }
 
-  get(key: Uint8Array): Promise<RangeResponse> {
-    return this.#range(RangeRequest.create({ key }));
-  }
-
   async delete(key: Uint8Array): Promise<{ readonly header: ResponseHeader | undefined }> {
     return this.#server.keys.deleteRange(DeleteRangeRequest.create({ key }), this.#caller);
   }
@@ -92,7 +152,8 @@ export class LocalClient {
   }
 
   async #range(request: RangeRequest): Promise<RangeResponse> {
-    return decodeAnswer(RangeResponse, await this.#server.reads.range(request, this.#caller));
+    const answer = await despiteElections(async () => this.#server.reads.range(request, this.#caller));
+    return decodeAnswer(RangeResponse, answer);
   }
 
   async txn(request: TxnRequest): Promise<TxnResponse> {
@@ -101,10 +162,10 @@ export class LocalClient {
     return this.#server.keys.txn(request, this.#caller);
   }
 
-  /** Yields the events of a key or range. Throws when the call ends. */
-  async *watch(key: Uint8Array, rangeEnd: Uint8Array, startRevision: number): AsyncGenerator<LocalEvents> {
+  /** Yields the events of keys or ranges. Ends if they are compacted before they are read; throws when the call ends. */
+  async *watch(ranges: readonly WatchedRange[], startRevision: number): AsyncGenerator<LocalEvents> {
     const server = this.#server;
-    await server.reads.checkWatch(key, rangeEnd, this.#caller);
+    for (const { key, rangeEnd = EMPTY_BYTES } of ranges) await server.reads.checkWatch(key, rangeEnd, this.#caller);
     const { signal } = this.#caller;
     const stream = server.watch.newStream();
     let wake = deferred();
@@ -112,7 +173,7 @@ export class LocalClient {
     stream.onReadable = onWake;
     signal?.addEventListener("abort", onWake, { once: true });
     try {
-      stream.create({ key, rangeEnd, startRevision });
+      for (const { key, rangeEnd = EMPTY_BYTES } of ranges) stream.create({ key, rangeEnd, startRevision });
       for (;;) {
         signal?.throwIfAborted();
         const delivery = stream.take();
@@ -122,7 +183,7 @@ export class LocalClient {
           continue;
         }
         const { compactRevision, events, revision } = delivery;
-        if (compactRevision !== 0) throw new EtcdError("Compacted");
+        if (compactRevision !== 0) return;
         if (events.length > 0) yield { header: { ...server.header(), revision }, events };
       }
     } finally {
@@ -131,21 +192,26 @@ export class LocalClient {
     }
   }
 
-  /** Resolves when no key under the prefix has a create revision of `maxCreateRevision` or lower. */
-  async waitDeletes(prefix: Uint8Array, maxCreateRevision: number): Promise<void> {
+  /** Returns a header once the key is the oldest of its queue; undefined as soon as it is gone, with its lease. */
+  async waitForTurn({ prefix, key, createRevision }: QueuedKey): Promise<ResponseHeader | undefined> {
+    const request = { ...oldestOf(prefix), sortOrder: SortOrder.Descend, maxCreateRevision: createRevision - 1 };
     for (;;) {
-      const newest = await this.#range({ ...oldestOf(prefix), sortOrder: SortOrder.Descend, maxCreateRevision });
-      const [before] = newest.kvs;
-      if (!before) return;
-      await this.#waitDelete(before.key, newest.header?.revision ?? 0);
+      const earlier = await this.#range({ ...request, keysOnly: true });
+      const own = await this.#range(RangeRequest.create({ key, keysOnly: true }));
+      if (own.kvs[0]?.createRevision !== createRevision) return undefined;
+      const [before] = earlier.kvs;
+      this.#caller.signal?.throwIfAborted();
+      if (!before) return own.header;
+      for await (const { events } of this.watch([{ key: before.key }, { key }], (earlier.header?.revision ?? 0) + 1)) {
+        if (events.some((event) => event.type === EventType.Delete)) break;
+      }
     }
   }
+}
 
-  async #waitDelete(key: Uint8Array, revision: number): Promise<void> {
-    for await (const { events } of this.watch(key, EMPTY_BYTES, revision + 1)) {
-      if (events.some((event) => event.type === EventType.Delete)) return;
-    }
-  }
+interface WatchedRange {
+  readonly key: Uint8Array;
+  readonly rangeEnd?: Uint8Array;
 }
 
 interface LocalEvents {

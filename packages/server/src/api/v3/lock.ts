@@ -9,31 +9,25 @@ export function lockService({ server }: ApiDeps): ServiceRegistration {
   return serve(Lock, {
     async lock(request, call) {
       chargeWaitingCall(call, request.name.length);
-      const client = new LocalClient(server, callerOf(call));
-      const lease = await client.session(request.lease);
+      const caller = new LocalClient(server, callerOf(call));
+      const lease = await caller.session(request.lease);
       const prefix = prefixOf(request.name);
       const key = keyUnder(prefix, lease);
-      const acquired = await client.txn(createOrGet({ key, value: EMPTY_BYTES, lease, prefix }));
-      const ownRevision = acquired.succeeded
-        ? (acquired.header?.revision ?? 0)
-        : (rangeOf(acquired, 0)[0]?.createRevision ?? 0);
-      const [owner] = rangeOf(acquired, 1);
-      if (!owner || owner.createRevision === ownRevision) return { header: acquired.header, key };
-      try {
-        await client.waitDeletes(prefix, ownRevision - 1);
-        const current = await client.get(key);
-        if (current.kvs.length === 0) throw new EtcdError("SessionExpired");
-        return { header: current.header, key };
-      } catch (error) {
-        // A cancelled waiter must not block those behind it.
-        if (!(error instanceof EtcdError && error.kind === "SessionExpired")) {
-          await client
-            .detached()
-            .delete(key)
-            .catch(() => {});
-        }
+      const { client, response } = await caller.enqueue(createOrGet({ key, value: EMPTY_BYTES, lease, prefix }));
+      const createRevision = response.succeeded
+        ? (response.header?.revision ?? 0)
+        : (rangeOf(response, 0)[0]?.createRevision ?? 0);
+      const [owner] = rangeOf(response, 1);
+      const isOwner = !owner || owner.createRevision === createRevision;
+      // A caller that has gone keeps a lock that it held before, but does not get one.
+      if (isOwner && !(response.succeeded && client.isAborted)) return { header: response.header, key };
+      const queued = { prefix, key, createRevision };
+      const header = await client.waitForTurn(queued).catch(async (error: unknown) => {
+        await client.withdraw(queued);
         throw error;
-      }
+      });
+      if (!header) throw new EtcdError("SessionExpired");
+      return { header, key };
     },
     async unlock(request, call) {
       if (request.key.length === 0) throw new EtcdError("EmptyKey");
