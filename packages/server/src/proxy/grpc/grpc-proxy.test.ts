@@ -270,6 +270,45 @@ describe("etcd grpc-proxy", () => {
     expect(await Promise.all(answers)).toHaveLength(200);
   });
 
+  it("answers a progress request after the events before it, and only to the client that has asked", async () => {
+    await using member = await FakeServer.start();
+    member.on(KV.methods.range, ({ serializable }) => ({ header: { revision: serializable ? 10 : 15 } }));
+    let send: FakeStream<WatchRequest, WatchResponse>["send"] = () => {};
+    const put = (revision: number) => ({ events: [{ kv: kv("a", "v", revision) }] });
+    member.onStream(Watch.methods.watch, (stream) => {
+      send = stream.send;
+      stream.onRequest(({ requestUnion }) => {
+        if (requestUnion?.kind === "createRequest") return stream.send({ header: { revision: 10 }, created: true });
+        stream.send(put(12));
+        stream.send({ header: { revision: 15 }, watchId: -1n });
+      });
+    });
+    using proxy = await openProxy(member);
+    const bystander = await startWatch(proxy.client, { key: bytes("a"), progressNotify: true });
+    const watcher = proxy.client.kv.watch({ key: bytes("a") }, { createdNotify: true });
+    const responses = watcher[Symbol.asyncIterator]();
+    await responses.next();
+    watcher.requestProgress();
+    expect((await responses.next()).value?.events).toHaveLength(1);
+    expect((await responses.next()).value).toMatchObject({ watchId: -1n, header: { revision: 15 }, events: [] });
+    send(put(16));
+    expect([await bystander(), await bystander()]).toEqual([["put v"], ["put v"]]);
+  });
+
+  it("ends a watch stream with Unavailable if the cluster refuses its token, so that any client resumes", async () => {
+    await using member = await FakeServer.start();
+    const { creates, streams } = acceptWatches(member);
+    using proxy = await openProxy(member);
+    const stream = await proxy.client.duplex(Watch.methods.watch, { token: "old" });
+    stream.write({ requestUnion: { kind: "createRequest", value: { key: bytes("a") } } });
+    const responses = stream[Symbol.asyncIterator]();
+    await responses.next();
+    await expect.poll(() => creates.length).toBe(1);
+    const cancelReason = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
+    streams[0]?.send({ canceled: true, cancelReason });
+    await expect(responses.next()).rejects.toMatchObject({ code: 14 });
+  });
+
   it("reports a compacted start revision", async () => {
     await using member = await FakeServer.start();
     const { creates, streams } = acceptWatches(member);

@@ -2,7 +2,7 @@
  * Lease service of the proxy. All clients with the same token renew their leases over one stream to the cluster, and
  * simultaneous renewals of a lease are sent once. A broken stream is replaced without the clients noticing.
  */
-import { type Client, type Duplex, isBrokenConnection } from "@etcd-ts/client";
+import { type Client, type Duplex, EtcdError, isBrokenConnection } from "@etcd-ts/client";
 import { type Init, Lease, type LeaseKeepAliveRequest, type LeaseKeepAliveResponse } from "@etcd-ts/client/wire";
 import type { Clock } from "../../lib/clock.ts";
 import { type Deferred, deferred, orAborted } from "../../lib/wait.ts";
@@ -10,6 +10,10 @@ import { type ServiceHandlers, type ServiceRegistration, serve } from "../../rpc
 import { forwardingService, optionsOf, tokenOf, type Upstream } from "./upstream.ts";
 
 const RECONNECT_PAUSE_MS = 100;
+
+/** Returns whether another member, or the same one after an election, may renew the lease. */
+const isMemberState = (error: unknown): boolean =>
+  error instanceof EtcdError && ["NoLeader", "NotPrimaryLessor", "NotSupportedForLearner"].includes(error.kind);
 
 /** Renewals over one stream to the cluster. */
 class SharedRenewals {
@@ -51,7 +55,8 @@ class SharedRenewals {
     this.#isRunning = true;
     while (!signal.aborted && this.#waiting.size > 0) {
       try {
-        const stream = await this.#client.duplex(Lease.methods.leaseKeepAlive, { token: this.#token, signal });
+        const options = { token: this.#token, signal, requireLeader: true };
+        const stream = await this.#client.duplex(Lease.methods.leaseKeepAlive, options);
         this.#stream = stream;
         for (const id of this.#waiting.keys()) stream.write({ id });
         for await (const response of stream) {
@@ -60,7 +65,7 @@ class SharedRenewals {
         }
       } catch (error) {
         if (signal.aborted) break;
-        if (!isBrokenConnection(error)) this.#fail(error);
+        if (!isBrokenConnection(error) && !isMemberState(error)) this.#fail(error);
       }
       this.#stream = undefined;
       await this.#clock.sleep(RECONNECT_PAUSE_MS, signal).catch(() => {});

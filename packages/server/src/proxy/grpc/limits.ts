@@ -23,5 +23,8 @@ export const PROXY_WATCHER_COST_BYTES = 1024;
 export const CLUSTER_WATCH_COST_BYTES = 32 * 1024;
 /** Time for which a watch of the cluster stays open while none of its clients reads. */
 export const UNREAD_WATCH_MS = 200;
+/** Interval at which an unanswered progress request is repeated to the cluster, and how often. */
+export const PROGRESS_RETRY_MS = 100;
+export const PROGRESS_ATTEMPTS_MAX = 20;
 /** Watchers of a closed stream that are removed in one slice. Closing a watch of the cluster takes 0.1 ms or more. */
 export const REMOVED_WATCHERS_PER_SLICE = 8;

@@ -6,7 +6,7 @@
  * a shared watch, so that it does not delay the others, and continues later where it left off. If no client of a watch
  * reads, the proxy closes that watch, because the client library would keep receiving its events.
  */
-import { codeOf, type Keyspace, type Watcher } from "@etcd-ts/client";
+import { codeOf, EtcdError, type Keyspace, type Watcher } from "@etcd-ts/client";
 import { cancelReasonOf, Code, EventType, WatchResponse } from "@etcd-ts/client/wire";
 import { keyString } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
@@ -166,6 +166,11 @@ export class SharedWatches {
     this.#watchOf.delete(receiver);
   }
 
+  /** Asks the cluster how far the watches of these receivers are; the answers are delivered like events. */
+  requestProgress(receivers: Iterable<Receiver>): void {
+    for (const watch of new Set([...receivers].map((each) => this.#watchOf.get(each)))) watch?.source.requestProgress();
+  }
+
   #move(receiver: Receiver, watch: SharedWatch): void {
     watch.receivers.add(receiver);
     this.#watchOf.set(receiver, watch);
@@ -183,6 +188,7 @@ export class SharedWatches {
 
   async #run(watch: SharedWatch, group: Set<SharedWatch>): Promise<void> {
     let end: WatchResponse | undefined;
+    let isRestored = false;
     try {
       for await (const response of watch.source) {
         if (response.canceled) {
@@ -200,6 +206,7 @@ export class SharedWatches {
     } catch (error) {
       const cancelReason = cancelReasonOf(codeOf(error) ?? Code.Unknown, (error as Error).message);
       end = WatchResponse.create({ canceled: true, cancelReason });
+      isRestored = error instanceof EtcdError && error.kind === "Restored";
     }
     group.delete(watch);
     const receivers = [...watch.receivers];
@@ -210,7 +217,7 @@ export class SharedWatches {
     for (const receiver of receivers) {
       // The watch used one client's token. If that was refused, clients with other tokens may still be allowed.
       const isOver = compactRevision > 0 ? receiver.nextRevision < compactRevision : receiver.token === watch.token;
-      if (isOver) {
+      if (isOver || isRestored) {
         this.#watchOf.delete(receiver);
         receiver.cancel(end);
       } else this.add(receiver);

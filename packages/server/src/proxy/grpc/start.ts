@@ -97,7 +97,7 @@ async function startProxy(flags: Flags, deps: GrpcProxyDeps, signal: AbortSignal
   const registrations = prefix === "" ? undefined : new Registrations({ ...task, ...registration });
   const services: readonly ServiceRegistration[] = [
     kvService(upstream, cache, isOrdered),
-    watchService({ upstream, watches, logger }),
+    watchService({ upstream, watches, clock, logger }),
     leaseService(upstream, clock, utf8Bytes(namespace)),
     clusterService(upstream, advertised, registrations),
     ...[Auth, Maintenance, Lock, Election].map((service) => forwardingService(service, upstream)),

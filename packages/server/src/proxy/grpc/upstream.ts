@@ -18,7 +18,7 @@ export interface Upstream {
 
 /** Returns the options for an upstream call: it is aborted with the client's call and carries the client's token. */
 export function optionsOf({ signal, metadata }: CallContext): CallOptions {
-  return { signal, token: tokenOf(metadata), requireLeader: metadata.get("hasleader") === "true" };
+  return { signal, token: tokenOf(metadata), requireLeader: metadata.get("hasleader") === "true" || undefined };
 }
 
 export function tokenOf(metadata: CallContext["metadata"]): string | undefined {

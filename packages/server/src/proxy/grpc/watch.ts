@@ -4,11 +4,13 @@
  */
 import { codeOf } from "@etcd-ts/client";
 import {
+  Code,
   cancelReasonOf,
   FilterType,
   KV,
   ResponseHeader,
   refusedWatch,
+  retryPolicy,
   Watch,
   type WatchCreateRequest,
   type WatchRequest,
@@ -16,19 +18,38 @@ import {
 } from "@etcd-ts/client/wire";
 import { backlog } from "../../lib/backlog.ts";
 import { copyBytes, keyString } from "../../lib/bytes.ts";
+import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
+import { deferred } from "../../lib/wait.ts";
 import {
   type CallContext,
   SharedMessage,
   type ResponseSink,
   type ServiceRegistration,
+  StatusError,
   serve,
 } from "../../rpc/index.ts";
 import { PROXY_WATCHER_COST_BYTES, REMOVED_WATCHERS_PER_SLICE } from "./limits.ts";
+import { ALL_WATCHERS, Progress } from "./progress.ts";
 import type { Batch, EventOptions, Receiver, SharedWatches } from "./shared-watches.ts";
 import { optionsOf, tokenOf, type Upstream } from "./upstream.ts";
 
 type Sink = ResponseSink<Partial<WatchResponse>>;
+
+/** The client stream of a watcher. */
+interface Owner {
+  readonly call: CallContext;
+  readonly out: Sink;
+  onEnd(): void;
+  onProgress(header: ResponseHeader | undefined): void;
+  /** Called instead of cancelling the watcher if the cluster has refused the client's token. */
+  onStaleToken(): void;
+}
+
+/** Returns whether the reason of a cancellation quotes an error that a new token mends. */
+function isStaleToken(cancelReason: string): boolean {
+  return retryPolicy.isStaleLogin({ code: Code.Unknown, details: cancelReason.replace(/^.*? desc = /, "") }, true);
+}
 
 class ClientWatcher implements Receiver {
   readonly key: Uint8Array;
@@ -36,25 +57,19 @@ class ClientWatcher implements Receiver {
   readonly token: string | undefined;
   nextRevision: number;
   isBehind: boolean;
-  readonly #id: bigint;
+  sentRevision = 0;
+  readonly id: bigint;
   readonly #options: EventOptions;
   readonly #wantsProgress: boolean;
-  readonly #call: CallContext;
-  readonly #out: Sink;
-  readonly #onEnd: () => void;
+  readonly #owner: Owner;
   /** Header of the last response. */
   header: ResponseHeader | undefined;
 
-  constructor(
-    id: bigint,
-    request: WatchCreateRequest,
-    header: ResponseHeader | undefined,
-    client: { readonly call: CallContext; readonly out: Sink; readonly onEnd: () => void },
-  ) {
+  constructor(id: bigint, request: WatchCreateRequest, header: ResponseHeader | undefined, owner: Owner) {
     // Keep nothing of the request, which can have megabytes of filters.
     this.key = copyBytes(request.key);
     this.rangeEnd = copyBytes(request.rangeEnd);
-    this.#id = id;
+    this.id = id;
     this.#options = {
       puts: !request.filters.includes(FilterType.NoPut),
       deletes: !request.filters.includes(FilterType.NoDelete),
@@ -65,10 +80,8 @@ class ClientWatcher implements Receiver {
     const currentRevision = header?.revision ?? 0;
     this.nextRevision = request.startRevision > 0 ? request.startRevision : currentRevision + 1;
     this.isBehind = this.nextRevision <= currentRevision;
-    this.token = tokenOf(client.call.metadata);
-    this.#call = client.call;
-    this.#out = client.out;
-    this.#onEnd = client.onEnd;
+    this.token = tokenOf(owner.call.metadata);
+    this.#owner = owner;
   }
 
   get costBytes(): number {
@@ -76,33 +89,40 @@ class ClientWatcher implements Receiver {
   }
 
   chargeMemory(bytes: number): void {
-    this.#call.chargeMemory?.(bytes);
+    this.#owner.call.chargeMemory?.(bytes);
   }
 
   deliver(batch: Batch): boolean {
-    const { header, events } = batch.response;
+    const { header, events, watchId } = batch.response;
     const body = batch.encoded(this.#options, this.nextRevision);
-    const isProgress = events.length === 0 && this.#wantsProgress && batch.revision + 1 >= this.nextRevision;
+    const isProgress = events.length === 0 && batch.revision + 1 >= this.nextRevision;
     this.nextRevision = Math.max(this.nextRevision, batch.revision + 1);
-    if (!body && !isProgress) return true;
+    if (isProgress) this.#owner.onProgress(header);
+    // The answer to a progress request may be for another client of the same watch.
+    if (!body && !(isProgress && this.#wantsProgress && watchId !== ALL_WATCHERS)) return true;
     this.header = header;
-    const head = WatchResponse.encode({ header, watchId: this.#id });
+    this.sentRevision = batch.revision;
+    const head = WatchResponse.encode({ header, watchId: this.id });
     return this.#write(new SharedMessage(body ? [head, body] : [head]));
   }
 
   async drained(): Promise<void> {
-    await this.#out.drained().catch(() => {});
+    await this.#owner.out.drained().catch(() => {});
   }
 
   cancel(response: WatchResponse): void {
-    this.#onEnd();
+    if (isStaleToken(response.cancelReason)) {
+      this.#owner.onStaleToken();
+      return;
+    }
     // etcd's client needs a header.
-    this.#write({ ...response, header: response.header ?? this.header, watchId: this.#id, created: false, events: [] });
+    this.#write({ ...response, header: response.header ?? this.header, watchId: this.id, created: false, events: [] });
+    this.#owner.onEnd();
   }
 
   #write(message: Partial<WatchResponse> | SharedMessage): boolean {
     try {
-      return this.#out.write(message);
+      return this.#owner.out.write(message);
     } catch {
       return true; // the call has ended, and its handler removes this watcher
     }
@@ -118,6 +138,7 @@ function isValidRange(key: Uint8Array, rangeEnd: Uint8Array): boolean {
 export interface WatchDeps {
   readonly upstream: Upstream;
   readonly watches: SharedWatches;
+  readonly clock: Clock;
   readonly logger: Logger;
 }
 
@@ -126,27 +147,57 @@ class WatchStream {
   readonly #out: Sink;
   readonly #call: CallContext;
   readonly #watchers = new Map<bigint, ClientWatcher>();
+  readonly #progress: Progress<ClientWatcher>;
+  readonly #failure = deferred<never>();
+  #isOver = false;
   #nextId = 0n;
 
   constructor(deps: WatchDeps, out: Sink, call: CallContext) {
     this.#deps = deps;
     this.#out = out;
     this.#call = call;
+    this.#progress = new Progress({
+      clock: deps.clock,
+      watchers: () => (this.#isOver ? [] : this.#watchers.values()),
+      ask: (watchers) => deps.watches.requestProgress(watchers),
+      currentHeader: ({ key }) =>
+        deps.upstream.keys.call(KV.methods.range, { key, countOnly: true }, optionsOf(call)).then(
+          ({ header }) => header,
+          () => undefined,
+        ),
+      send: (watchId, header) => {
+        const covered = watchId === ALL_WATCHERS ? this.#watchers.values() : [this.#watchers.get(watchId)];
+        for (const watcher of covered) if (watcher) watcher.sentRevision = header.revision;
+        this.#send({ header, watchId }).catch(() => {}); // the call has ended
+      },
+    });
   }
 
   async run(requests: AsyncIterable<WatchRequest>): Promise<void> {
-    const { signal } = this.#call;
     try {
-      for await (const { requestUnion } of requests) {
-        if (requestUnion?.kind === "createRequest") await this.#create(requestUnion.value);
-        else if (requestUnion?.kind === "cancelRequest") await this.#cancel(requestUnion.value.watchId);
-        else this.#deps.logger.debug("not supported request type by gRPC proxy", { request: requestUnion?.kind });
-      }
-      // As in etcd, a client that sends no more requests still receives events.
-      if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
+      await Promise.race([this.#serve(requests), this.#failure.promise]);
     } finally {
+      this.#isOver = true;
       void this.#removeAll();
     }
+  }
+
+  async #serve(requests: AsyncIterable<WatchRequest>): Promise<void> {
+    const { signal } = this.#call;
+    for await (const { requestUnion } of requests) {
+      if (requestUnion?.kind === "createRequest") await this.#create(requestUnion.value);
+      else if (requestUnion?.kind === "cancelRequest") await this.#cancel(requestUnion.value.watchId);
+      else if (requestUnion?.kind === "progressRequest") await this.#requestProgress();
+      else this.#deps.logger.debug("not supported request type by gRPC proxy");
+    }
+    // As in etcd, a client that sends no more requests still receives events.
+    if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
+  }
+
+  /** Waits first while the client does not read, so that answers do not pile up. */
+  async #requestProgress(): Promise<void> {
+    await this.#out.drained();
+    this.#progress.request();
   }
 
   async #removeAll(): Promise<void> {
@@ -162,6 +213,7 @@ class WatchStream {
     if (!watcher) return undefined;
     this.#watchers.delete(id);
     this.#deps.watches.remove(watcher);
+    this.#progress.report(watcher, undefined);
     watcher.chargeMemory(-watcher.costBytes);
     return watcher;
   }
@@ -174,9 +226,11 @@ class WatchStream {
       header = await this.#check(request);
     } catch (error) {
       const code = codeOf(error);
-      if (code === undefined) throw error;
+      // A client opens a new stream after Unavailable, but gives up a watch that is refused.
+      if (code === undefined || code === Code.Unavailable) throw error;
       return this.#refuse(undefined, cancelReasonOf(code, (error as Error).message));
     }
+    if (this.#isOver) return;
     const { startRevision } = request;
     if (startRevision < 0) return this.#refuse(header, "etcdserver: mvcc: required revision has been compacted");
     if (!isValidRange(request.key, request.rangeEnd)) return this.#refuse(header, "mvcc: watcher range is empty");
@@ -184,9 +238,16 @@ class WatchStream {
       return this.#refuse(header, "mvcc: duplicate watch ID provided on the WatchStream");
     }
     const id = this.#chooseId(request.watchId);
-    const client = { call: this.#call, out: this.#out, onEnd: () => void this.#remove(id) };
-    const watcher = new ClientWatcher(id, request, header, client);
+    const watcher: ClientWatcher = new ClientWatcher(id, request, header, {
+      call: this.#call,
+      out: this.#out,
+      onEnd: () => void this.#remove(id),
+      onProgress: (reported) => this.#progress.report(watcher, reported),
+      // Like a member that restarts: the client opens a new stream, logs in if it must, and resumes.
+      onStaleToken: () => this.#failure.reject(new StatusError(Code.Unavailable, "grpcproxy: the token has expired")),
+    });
     this.#watchers.set(id, watcher);
+    this.#progress.add(watcher);
     watcher.chargeMemory(watcher.costBytes);
     const hasSpace = this.#out.write({ header, watchId: id, created: true });
     this.#deps.watches.add(watcher);
