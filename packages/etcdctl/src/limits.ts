@@ -6,6 +6,10 @@ export const JSON_OBJECT_BYTES_MAX = 64 * 2 ** 20;
 export const JSON_DEPTH_MAX = 32;
 /** Fields and array items in one such object. */
 export const JSON_FIELDS_MAX = 1_000;
+/** Lines in one of the three parts of `txn`. A server takes 128, unless --max-txn-ops is raised. */
+export const TXN_LINES_MAX = 200_000;
+/** Total length of the lines of all parts. */
+export const TXN_BYTES_MAX = 32 * 2 ** 20;
 export const PASSWORD_FILE_BYTES_MAX = 2 ** 20;
 /** Nesting of a value that is compared field by field. */
 export const DIFF_DEPTH_MAX = 500;

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { bytes, etcdctl, header, kv } from "../testing/harness.ts";
+import { TXN_BYTES_MAX, TXN_LINES_MAX } from "../limits.ts";
 import { parseCompare } from "./txn.ts";
 
 const answers = {
@@ -58,6 +59,15 @@ test.each([
 ])("txn rejects %j", async (stdin, message, code) => {
   const { exit, err, calls } = await etcdctl(["txn"], { stdin });
   expect({ exit, err, calls }).toEqual({ exit: code, err: `Error: ${message}\n`, calls: [] });
+});
+
+test.each([
+  ["200000 lines in one part", () => "put a b\n".repeat(TXN_LINES_MAX + 1)],
+  ["32 MiB", () => `put a ${"x".repeat(TXN_BYTES_MAX / 32)}\n`.repeat(32)],
+])("txn refuses more than %s", async (limit, requests) => {
+  const { exit, err, calls } = await etcdctl(["txn"], { stdin: `\n${requests()}\n\n` });
+  expect({ exit, calls }).toEqual({ exit: 3, calls: [] });
+  expect(err).toBe(`Error: the transaction is longer than the limit of ${limit}\n`);
 });
 
 test("txn prints the usage of put if a put line has an unknown flag", async () => {

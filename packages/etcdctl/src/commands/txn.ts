@@ -19,6 +19,7 @@ import { type Compare, type Init, KV, type RequestOp } from "@etcd-ts/client/wir
 import { canAsk } from "../confirm.ts";
 import { command } from "../context.ts";
 import { INVALID_INPUT } from "../exit.ts";
+import { TXN_BYTES_MAX, TXN_LINES_MAX } from "../limits.ts";
 import { del, deleteRequest } from "./del.ts";
 import { get, rangeRequest } from "./get.ts";
 import { put, putRequest } from "./put.ts";
@@ -43,14 +44,26 @@ export const txn = () =>
         if (flags.bool("interactive")) io.out.write(`${text}\n`);
         else if (canAsk(io)) io.err.write(`${text}\n`);
       };
+      let bytes = 0;
       const readPart = async <T>(parse: (line: string) => T | Promise<T>): Promise<T[]> => {
         const items: T[] = [];
+        const pending: string[] = [];
         for (;;) {
           const next = await lines.next();
+          const line = next.done ? "" : next.value.trim();
+          bytes += Buffer.byteLength(line);
+          if (line !== "") pending.push(line);
+          if (items.length + pending.length > TXN_LINES_MAX || bytes > TXN_BYTES_MAX) {
+            const limit =
+              bytes > TXN_BYTES_MAX ? `${TXN_BYTES_MAX / 2 ** 20} MiB` : `${TXN_LINES_MAX} lines in one part`;
+            throw invalid(`the transaction is longer than the limit of ${limit}`);
+          }
+          // Parsing is slow, so it waits for the end of the part, unless someone may be typing.
+          if (line === "" || io.input.isTerminal || flags.bool("interactive")) {
+            for (const each of pending.splice(0)) items.push(await parse(each));
+          }
           if (next.done) throw invalid("EOF");
-          const line = next.value.trim();
           if (line === "") return items;
-          items.push(await parse(line));
         }
       };
       prompt("compares:");
