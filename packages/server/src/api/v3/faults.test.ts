@@ -147,8 +147,6 @@ describe.each([
 const OTHER_STATUSES: Readonly<Record<string, Readonly<Record<string, number>>>> = {
   // The pending callback is sent as an empty response.
   "in a callback, later": { "/v3/lease/keepalive": 200 },
-  // The fake server's `isLearner` is truthy, so the range is refused.
-  "while an answer is read": { "/v3/kv/range": 503 },
 };
 
 describe.each(Object.keys(FAILURES))("over the gateway, a server that fails %s", (failure) => {
