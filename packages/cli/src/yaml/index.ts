@@ -2,13 +2,14 @@
 import { Document } from "yaml";
 import { fromBytes } from "../index.ts";
 import { type ReadOptions, readKubernetes } from "../kubernetes/index.ts";
+import { withSafeStrings } from "./strings.ts";
 
 /**
- * Formats a value as YAML. Quotes strings such as `yes`, which YAML 1.1 (kubectl) would read as another type.
+ * Formats a value as YAML. Quotes strings such as `yes`, which YAML 1.1 (kubectl) would read as something else.
  * @param options.indentsLists indents lists within objects, which kubectl does not
  */
 export const yamlText = (value: unknown, { indentsLists = false } = {}): string =>
-  new Document(value, { customTags: ["binary"], compat: "yaml-1.1" }).toString({
+  new Document(value, { customTags: (tags) => [...withSafeStrings(tags), "binary"], compat: "yaml-1.1" }).toString({
     lineWidth: 0,
     indentSeq: indentsLists,
   });
