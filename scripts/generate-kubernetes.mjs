@@ -1,13 +1,17 @@
 // Generates the type table that etcdctl and etcdutl use to print Kubernetes objects, from the Go types of the
 // Kubernetes API. Run it for a new version of Kubernetes, and commit the result:
 //
-//   git clone --depth 1 https://github.com/kubernetes/api
-//   git clone --depth 1 https://github.com/kubernetes/apimachinery
-//   node scripts/generate-kubernetes.mjs api apimachinery
+//   git clone https://github.com/kubernetes/api
+//   git clone https://github.com/kubernetes/apimachinery
+//   node scripts/generate-kubernetes.mjs api apimachinery v0.33.0 v0.34.0 v0.35.0 v0.36.0 HEAD
 //
-// The Go types contain information that the .proto files lack: which fields JSON omits if they are zero, and which are
-// embedded. The encoded objects from Kubernetes' own tests become our test data.
+// The revisions are the supported releases, oldest first: each release removes alpha versions and fields that the
+// clusters of earlier ones still store. The Go types contain information that the .proto files lack: which fields JSON
+// omits if they are zero, and which are embedded. The encoded objects from the tests of the last revision become our
+// test data.
+import { execFileSync } from "node:child_process";
 import fs from "node:fs";
+import os from "node:os";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
@@ -76,7 +80,7 @@ export function parseGo(text, folder) {
  * Returns the entry of a field, such as `replicas=1i`; see packages/cli/src/kubernetes/types.ts.
  * @param use returns the name of a message, by its Go type
  */
-function entryOf({ json, type, isEmbedded, number, omitsEmpty, omitsZero }, types, use) {
+function entryOf({ json, type, isEmbedded, number, omitsEmpty, omitsZero, isMissingSomewhere }, types, use) {
   let rest = type;
   let isNullable = false;
   let form = "";
@@ -103,8 +107,36 @@ function entryOf({ json, type, isEmbedded, number, omitsEmpty, omitsZero }, type
   const isStruct = !isNullable && SCALARS[rest] === undefined;
   const canBeNull = isNullable || rest === "[]byte";
   const omits = omitsZero || (omitsEmpty && !isStruct);
-  const presence = omits ? (isNullable ? "" : "?") : canBeNull ? "~" : "!";
+  // A release that does not know a field refuses it, even if it is null.
+  const presence = omits ? (isNullable ? "" : "?") : canBeNull && !isMissingSomewhere ? "~" : "";
   return `${isEmbedded ? "" : json}=${number}${form}${base}${presence}`;
+}
+
+/**
+ * Merges the types of several releases, oldest first. The result has every type and field of any release; the newest
+ * one defines a field number.
+ * @param onConflict called if two releases use one number for different fields
+ */
+export function mergeReleases(releases, onConflict) {
+  const merged = new Map();
+  for (const types of releases) {
+    for (const [name, fields] of types) {
+      const earlier = merged.get(name);
+      if (!Array.isArray(fields) || !Array.isArray(earlier)) {
+        merged.set(name, fields);
+        continue;
+      }
+      const find = (list, { number }) => list.find((field) => field.number === number);
+      const current = fields.map((field) => {
+        const before = find(earlier, field);
+        if (before && field.number > 0 && before.json !== field.json) onConflict(name, before, field);
+        return { ...field, isMissingSomewhere: !before || before.isMissingSomewhere };
+      });
+      const removed = earlier.filter((field) => !find(fields, field));
+      merged.set(name, [...current, ...removed.map((field) => ({ ...field, isMissingSomewhere: true }))]);
+    }
+  }
+  return merged;
 }
 
 /** Gives messages with the same fields the same name; returns the lines of the table. */
@@ -181,9 +213,17 @@ function byNamingPriority(a, b) {
   return rank(a) < rank(b) ? -1 : 1;
 }
 
-function generate(api, apimachinery) {
+/** Writes the files of a revision that match the patterns into a new folder, and returns the folder. */
+function extract(repository, revision, scratch, ...patterns) {
+  const folder = fs.mkdtempSync(path.join(scratch, "revision-"));
+  const input = execFileSync("git", ["-C", repository, "archive", revision, "--", ...patterns], { maxBuffer: 2 ** 30 });
+  execFileSync("tar", ["-x", "-C", folder], { input });
+  return folder;
+}
+
+/** Returns the types of one release, and adds the API group of each package to `groups`. */
+function readRelease(api, apimachinery, groups) {
   const types = new Map();
-  const groups = new Map();
   const read = (base, folder) => {
     for (const file of fs.readdirSync(path.join(base, folder))) {
       if (!file.endsWith(".go") || /_test\.go$|generated/.test(file)) continue;
@@ -201,7 +241,23 @@ function generate(api, apimachinery) {
       if (fs.existsSync(path.join(api, group, version, "types.go"))) read(api, `${group}/${version}`);
     }
   }
-  return tableOf(types, (folder) => groups.get(folder));
+  return types;
+}
+
+function generate(api, apimachinery, revisions, scratch) {
+  const groups = new Map();
+  const releases = revisions.map((revision) =>
+    readRelease(
+      extract(api, revision, scratch, ":(glob)*/*/*.go", ":(exclude)*generated*"),
+      extract(apimachinery, revision, scratch, "pkg/apis/meta/v1", "pkg/types"),
+      groups,
+    ),
+  );
+  const types = mergeReleases(releases, (name, before, after) =>
+    process.stderr.write(`${name}: field ${after.number} was ${before.json} and is ${after.json}\n`),
+  );
+  const table = tableOf(types, (folder) => groups.get(folder));
+  return { ...table, samples: testData(extract(api, revisions.at(-1), scratch, "testdata/HEAD"), table.kinds) };
 }
 
 /** Returns a line for each stable kind that Kubernetes has encoded for its tests: its name, protobuf and YAML. */
@@ -225,8 +281,11 @@ function testData(api, kinds) {
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
-  const [api, apimachinery] = process.argv.slice(2);
-  const { kinds, messages } = generate(api, apimachinery);
+  const [api, apimachinery, ...revisions] = process.argv.slice(2);
+  if (revisions.length === 0) throw new Error("usage: generate-kubernetes.mjs API APIMACHINERY REVISION...");
+  const scratch = fs.mkdtempSync(path.join(os.tmpdir(), "generate-kubernetes-"));
+  process.on("exit", () => fs.rmSync(scratch, { recursive: true }));
+  const { kinds, messages, samples } = generate(api, apimachinery, revisions, scratch);
   const text = `// Generated by scripts/generate-kubernetes.mjs from k8s.io/api and k8s.io/apimachinery (Apache License 2.0).
 // Do not edit. types.ts explains the format.
 
@@ -242,6 +301,6 @@ ${messages.join("\n")}
 `;
   fs.writeFileSync(path.join(module, "types.gen.ts"), text);
   fs.mkdirSync(path.join(module, "testdata"), { recursive: true });
-  fs.writeFileSync(path.join(module, "testdata", "objects.jsonl.gz"), gzipSync(testData(api, kinds), { level: 9 }));
+  fs.writeFileSync(path.join(module, "testdata", "objects.jsonl.gz"), gzipSync(samples, { level: 9 }));
   process.stdout.write(`${messages.length} messages\n`);
 }

@@ -1,5 +1,5 @@
 import { expect, it } from "vitest";
-import { parseGo, tableOf } from "./generate-kubernetes.mjs";
+import { mergeReleases, parseGo, tableOf } from "./generate-kubernetes.mjs";
 
 const meta = `
 type TypeMeta struct {
@@ -58,11 +58,11 @@ it("reads field names, numbers, types and JSON omission rules from Go types", ()
   expect(table({ v1: "port" })).toEqual({
     kinds: ["web.example.com/v1 Web"],
     messages: [
-      "Common port=1i!",
+      "Common port=1i",
       "Empty",
       "ObjectMeta name=1s? creationTimestamp=8Time?",
-      "Web metadata=1ObjectMeta! spec=2WebSpec! empty=3Empty~",
-      "WebSpec =1Common! mode=2s? replicas=3i sizes=4{}Quantity extra=5{}Strings~ data=6y?",
+      "Web metadata=1ObjectMeta spec=2WebSpec empty=3Empty~",
+      "WebSpec =1Common mode=2s? replicas=3i sizes=4{}Quantity extra=5{}Strings~ data=6y?",
     ],
   });
 });
@@ -71,5 +71,21 @@ it("shares messages between versions that have the same fields at every depth", 
   const { kinds, messages } = table({ v1: "port", v1beta1: "port", v1beta2: "ports" });
   expect(kinds).toEqual(["web.example.com/v1 Web", "web.example.com/v1beta1 Web", "web.example.com/v1beta2 Web=Web_2"]);
   expect(messages).toHaveLength(8);
-  expect(messages).toContain("WebSpec_2 =1Common_2! mode=2s? replicas=3i sizes=4{}Quantity extra=5{}Strings~ data=6y?");
+  expect(messages).toContain("WebSpec_2 =1Common_2 mode=2s? replicas=3i sizes=4{}Quantity extra=5{}Strings~ data=6y?");
+});
+
+it("keeps the fields and kinds of older releases, and shows no null for a field that a release lacks", () => {
+  const release = (version, text) => new Map([...parseGo(meta, "pkg/apis/meta/v1"), ...parseGo(text, version)]);
+  const older = web("port").replace("bytes,5,rep", "bytes,9,rep").replace('json:"extra"', 'json:"old"');
+  const conflicts = [];
+  const types = mergeReleases(
+    [release("web/v1alpha1", web("port")), release("web/v1", older), release("web/v1", web("ports"))],
+    (name, before, after) => conflicts.push([name, before.json, after.json]),
+  );
+  const { kinds, messages } = tableOf(types, (folder) => (folder.startsWith("web/") ? "web.example.com" : undefined));
+  expect(kinds).toEqual(["web.example.com/v1 Web", "web.example.com/v1alpha1 Web=Web_2"]);
+  expect(messages).toContain(
+    "WebSpec =1Common mode=2s? replicas=3i sizes=4{}Quantity extra=5{}Strings data=6y? old=9{}Strings",
+  );
+  expect(conflicts).toEqual([["web/v1.Common", "port", "ports"]]);
 });

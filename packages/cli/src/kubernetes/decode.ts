@@ -3,16 +3,9 @@
 import { isUtf8 } from "node:buffer";
 import { Reader, WireError } from "@etcd-ts/client/wire";
 import { formatDuration } from "../index.ts";
+import { CBOR_PREFIX, decodeCbor } from "./cbor.ts";
 import { type Field, fieldsOfMessage } from "./types.ts";
-
-export type KubernetesJson =
-  | null
-  | boolean
-  | number
-  | bigint
-  | string
-  | readonly KubernetesJson[]
-  | { readonly [name: string]: KubernetesJson };
+import { exact, type KubernetesJson, parseJson, startsWith, textOf as utf8Text } from "./values.ts";
 
 /** A field's content: an integer, a floating-point number, or bytes. */
 type Content = bigint | number | Uint8Array;
@@ -73,7 +66,8 @@ function fieldValue(
   { form, type, presence }: Field,
   contents: readonly Content[] | undefined,
 ): KubernetesJson | undefined {
-  if (!contents) return presence === "!" ? decode(type, undefined) : presence === "~" ? null : undefined;
+  // Kubernetes stores even the zero value of a required field. So the writer of the object did not know this one.
+  if (!contents) return presence === "~" ? null : undefined;
   if (form === "[]") return contents.flatMap((content) => elements(type, content));
   if (form === "{}") return Object.fromEntries(contents.map((entry) => mapEntry(type, entry)));
   const value = decode(type, contents.at(-1));
@@ -133,19 +127,15 @@ function bytesOf(content: Content | undefined): Uint8Array {
   throw new WireError("a number instead of bytes");
 }
 
-const bufferOf = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString("base64");
 
-const base64 = (bytes: Uint8Array): string => bufferOf(bytes).toString("base64");
-
-export const textOf = (content: Content | undefined): string => bufferOf(bytesOf(content)).toString();
+export const textOf = (content: Content | undefined): string => utf8Text(bytesOf(content));
 
 function integerOf(content: Content | undefined): number | bigint {
   if (content === undefined) return 0;
   if (typeof content !== "bigint") throw new WireError("bytes instead of an integer");
   return exact(content);
 }
-
-const exact = (value: bigint): number | bigint => (Number.isSafeInteger(Number(value)) ? Number(value) : value);
 
 /** Formats a time with microseconds; undefined for Go's zero time, which is stored as an empty message. */
 function timeOf(content: Content | undefined): string | undefined {
@@ -156,25 +146,14 @@ function timeOf(content: Content | undefined): string | undefined {
   return `${seconds}.${String(micros).padStart(6, "0")}Z`;
 }
 
-/** Returns the JSON value in a field, or its bytes in base64 if they are not JSON. */
+/** Returns the JSON or CBOR value in a field, or its bytes in base64 if they are neither. */
 function rawJson(bytes: Uint8Array): KubernetesJson {
   if (bytes.length === 0) return null;
   try {
-    return parseJson(textOf(bytes));
+    return startsWith(bytes, CBOR_PREFIX) ? decodeCbor(bytes) : parseJson(textOf(bytes));
   } catch {
     return base64(bytes);
   }
-}
-
-/** Parses JSON. Integers beyond 2^53 become bigint, so that they keep all digits. @throws SyntaxError */
-export function parseJson(text: string): KubernetesJson {
-  if (!/\d{16}/.test(text)) return JSON.parse(text) as KubernetesJson;
-  const marked = text.replace(/("(?:[^"\\]|\\.)*")|-?\d[\d.eE+-]*/g, (all, string: string | undefined) =>
-    string === undefined && /^-?\d{16,}$/.test(all) ? `"\\u0000${all}"` : all,
-  );
-  return JSON.parse(marked, (_name, value: unknown) =>
-    typeof value === "string" && /^\0-?\d{16,}$/.test(value) ? exact(BigInt(value.slice(1))) : value,
-  ) as KubernetesJson;
 }
 
 /** Decodes a message of unknown type: the result uses field numbers as keys. */

@@ -38,6 +38,11 @@ const { root } = protobuf.parse(`
   message PodSpec { optional SecurityContext securityContext = 14; optional int64 terminationGracePeriodSeconds = 4; }
   message Pod { optional ObjectMeta metadata = 1; optional bytes spec = 2; }
   message Secret { optional ObjectMeta metadata = 1; map<string, bytes> data = 2; optional string type = 3; }
+  message Empty {}
+  message CSINode { optional ObjectMeta metadata = 1; optional Empty status = 3; }
+  message Resource { optional string group = 1; optional string version = 2; optional string resource = 3; }
+  message MigrationSpec { optional Resource resource = 1; optional string continueToken = 2; }
+  message StorageVersionMigration { optional ObjectMeta metadata = 1; optional MigrationSpec spec = 2; }
   message Route { optional ObjectMeta metadata = 1; optional Future spec = 2; }
 `);
 
@@ -76,7 +81,25 @@ test("readKubernetes() omits or includes each empty field as the Kubernetes API'
       ],
       selector: { app: "web" },
     },
-    status: { loadBalancer: {} },
+  });
+});
+
+test("readKubernetes() shows a status only if it is stored, because an older release may not know it", () => {
+  const node = (fields: object) => readKubernetes(stored("storage.k8s.io/v1", "CSINode", { metadata, ...fields }));
+  expect(node({})).not.toHaveProperty("status");
+  expect(node({ status: {} })).toHaveProperty("status", {});
+});
+
+test("readKubernetes() names the fields of a kind that only older releases have", () => {
+  const spec = { resource: { group: "example.com", version: "v1", resource: "tabs" }, continueToken: "next" };
+  const value = stored("storagemigration.k8s.io/v1alpha1", "StorageVersionMigration", { metadata, spec });
+  expect(readKubernetes(value)).toMatchObject({ metadata, spec });
+});
+
+test("readKubernetes() keeps strings of digits in an object with long integers", () => {
+  const text = '{"apiVersion":"a/v1","kind":"A","spec":["\\u000012345678901234567890",12345678901234567890]}';
+  expect(readKubernetes(Buffer.from(text))).toMatchObject({
+    spec: ["\u000012345678901234567890", 12345678901234567890n],
   });
 });
 

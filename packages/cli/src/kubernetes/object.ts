@@ -1,13 +1,10 @@
-// Reads a value that Kubernetes has stored. It is in one of three formats: "k8s\0", followed by the message
-// runtime.Unknown, which contains the object; JSON, for custom resources; "k8s:enc:", followed by encrypted data.
-import { contentsOf, decodeByNumber, decodeMessage, type KubernetesJson, parseJson, textOf } from "./decode.ts";
+// Reads a value that Kubernetes has stored. It is in one of these formats: "k8s\0", followed by the message
+// runtime.Unknown, which contains the object; JSON or CBOR, for custom resources; "k8s:enc:" and encrypted data.
+import { CBOR_PREFIX, decodeCbor } from "./cbor.ts";
+import { contentsOf, decodeByNumber, decodeMessage, textOf } from "./decode.ts";
+import { inServedVersion } from "./served-version.ts";
 import { messageOfKind } from "./types.ts";
-
-export type { KubernetesJson } from "./decode.ts";
-
-export interface KubernetesObject {
-  readonly [name: string]: KubernetesJson;
-}
+import { isObject, type KubernetesJson, type KubernetesObject, parseJson, startsWith } from "./values.ts";
 
 export interface ReadOptions {
   /** Includes `metadata.managedFields` (which client set which field). Off by default, as in kubectl. */
@@ -30,12 +27,9 @@ const TOTAL_DEPTH_MAX = 8_000_000;
 export function readKubernetes(value: Uint8Array, options: ReadOptions = {}): KubernetesObject | string | undefined {
   if (startsWith(value, ENCRYPTED)) return encryptedText(value);
   return attempt(() => {
-    const object = startsWith(value, PROTOBUF)
-      ? fromProtobuf(value.subarray(PROTOBUF.length))
-      : value[0] === OBJECT_START
-        ? fromJson(value)
-        : undefined;
-    if (!object) return undefined;
+    const stored = decode(value);
+    if (!stored) return undefined;
+    const object = inServedVersion(stored);
     const { metadata } = object;
     if (!isObject(metadata) || options.managedFields) return sorted(object, 0) as KubernetesObject;
     const { managedFields: _, ...shown } = metadata;
@@ -43,7 +37,11 @@ export function readKubernetes(value: Uint8Array, options: ReadOptions = {}): Ku
   });
 }
 
-const startsWith = (value: Uint8Array, prefix: Uint8Array): boolean => prefix.every((byte, i) => value[i] === byte);
+function decode(value: Uint8Array): KubernetesObject | undefined {
+  if (startsWith(value, PROTOBUF)) return fromProtobuf(value.subarray(PROTOBUF.length));
+  if (startsWith(value, CBOR_PREFIX)) return ifTyped(decodeCbor(value));
+  return value[0] === OBJECT_START ? ifTyped(parseJson(textOf(value))) : undefined;
+}
 
 function attempt<T>(read: () => T): T | undefined {
   try {
@@ -81,15 +79,11 @@ function unknownKind(raw: Uint8Array): KubernetesObject {
   return plain === undefined ? rest : { 1: plain, ...rest };
 }
 
-function fromJson(value: Uint8Array): KubernetesObject | undefined {
-  const object = parseJson(textOf(value));
+function ifTyped(object: KubernetesJson): KubernetesObject | undefined {
   return isObject(object) && typeof object["apiVersion"] === "string" && typeof object["kind"] === "string"
     ? object
     : undefined;
 }
-
-const isObject = (value: KubernetesJson | undefined): value is KubernetesObject =>
-  typeof value === "object" && value !== null && !Array.isArray(value);
 
 function sorted(value: KubernetesJson, depth: number, total = { depth: 0 }): KubernetesJson {
   total.depth += depth;

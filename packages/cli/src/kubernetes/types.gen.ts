@@ -11,11 +11,13 @@ apps/v1beta1 ControllerRevision Deployment=Deployment_2 Scale=Scale_2 StatefulSe
 apps/v1beta2 ControllerRevision DaemonSet Deployment ReplicaSet Scale=Scale_2 StatefulSet
 autoscaling/v1 HorizontalPodAutoscaler Scale
 autoscaling/v2 HorizontalPodAutoscaler=HorizontalPodAutoscaler_2
+autoscaling/v2beta1 HorizontalPodAutoscaler=HorizontalPodAutoscaler_3
+autoscaling/v2beta2 HorizontalPodAutoscaler=HorizontalPodAutoscaler_4
 batch/v1 CronJob Job
 batch/v1beta1 CronJob
 certificates.k8s.io/v1 CertificateSigningRequest ClusterTrustBundle PodCertificateRequest
-certificates.k8s.io/v1alpha1 ClusterTrustBundle
-certificates.k8s.io/v1beta1 CertificateSigningRequest=CertificateSigningRequest_2 ClusterTrustBundle PodCertificateRequest=PodCertificateRequest_2
+certificates.k8s.io/v1alpha1 ClusterTrustBundle PodCertificateRequest=PodCertificateRequest_2
+certificates.k8s.io/v1beta1 CertificateSigningRequest ClusterTrustBundle PodCertificateRequest=PodCertificateRequest_3
 coordination.k8s.io/v1 Lease
 coordination.k8s.io/v1alpha2 LeaseCandidate
 coordination.k8s.io/v1beta1 Lease LeaseCandidate
@@ -32,6 +34,7 @@ internal.apiserver.k8s.io/v1alpha1 StorageVersion
 lifecycle.k8s.io/v1alpha1 Eviction=Eviction_2 EvictionRequest
 meta.k8s.io/v1 PartialObjectMetadata
 networking.k8s.io/v1 IPAddress Ingress IngressClass NetworkPolicy ServiceCIDR
+networking.k8s.io/v1alpha1 IPAddress ServiceCIDR
 networking.k8s.io/v1beta1 IPAddress Ingress=Ingress_2 IngressClass ServiceCIDR
 node.k8s.io/v1 RuntimeClass
 node.k8s.io/v1alpha1 RuntimeClass=RuntimeClass_2
@@ -42,568 +45,631 @@ rbac.authorization.k8s.io/v1 ClusterRole ClusterRoleBinding Role RoleBinding=Clu
 rbac.authorization.k8s.io/v1alpha1 ClusterRole=ClusterRole_2 ClusterRoleBinding=ClusterRoleBinding_2 Role=Role_2 RoleBinding=ClusterRoleBinding_2
 rbac.authorization.k8s.io/v1beta1 ClusterRole ClusterRoleBinding Role RoleBinding=ClusterRoleBinding
 resource.k8s.io/v1 DeviceClass DeviceTaintRule ResourceClaim=ResourceClaim_2 ResourceClaimTemplate ResourceSlice
-resource.k8s.io/v1alpha3 DeviceTaintRule ResourcePoolStatusRequest
-resource.k8s.io/v1beta1 DeviceClass ResourceClaim=ResourceClaim_3 ResourceClaimTemplate=ResourceClaimTemplate_2 ResourceSlice=ResourceSlice_2
+resource.k8s.io/v1alpha3 DeviceClass=DeviceClass_2 DeviceTaintRule=DeviceTaintRule_2 ResourceClaim=ResourceClaim_3 ResourceClaimTemplate=ResourceClaimTemplate_2 ResourcePoolStatusRequest ResourceSlice=ResourceSlice_2
+resource.k8s.io/v1beta1 DeviceClass ResourceClaim=ResourceClaim_4 ResourceClaimTemplate=ResourceClaimTemplate_3 ResourceSlice=ResourceSlice_3
 resource.k8s.io/v1beta2 DeviceClass DeviceTaintRule ResourceClaim=ResourceClaim_2 ResourceClaimTemplate ResourceSlice
 scheduling.k8s.io/v1 PriorityClass
-scheduling.k8s.io/v1alpha3 CompositePodGroup PodGroup Workload
-scheduling.k8s.io/v1beta1 PodGroup PriorityClass Workload
+scheduling.k8s.io/v1alpha1 PriorityClass Workload
+scheduling.k8s.io/v1alpha2 PodGroup=PodGroup_2 Workload=Workload_2
+scheduling.k8s.io/v1alpha3 CompositePodGroup PodGroup=PodGroup_3 Workload=Workload_3
+scheduling.k8s.io/v1beta1 PodGroup=PodGroup_3 PriorityClass Workload=Workload_3
 storage.k8s.io/v1 CSIDriver CSINode CSIStorageCapacity StorageClass VolumeAttachment VolumeAttributesClass
 storage.k8s.io/v1alpha1 CSIStorageCapacity VolumeAttachment VolumeAttributesClass
 storage.k8s.io/v1beta1 CSIDriver CSINode CSIStorageCapacity StorageClass VolumeAttachment VolumeAttributesClass
 storagemigration.k8s.io/v1 StorageVersionMigration
+storagemigration.k8s.io/v1alpha1 StorageVersionMigration=StorageVersionMigration_2
 storagemigration.k8s.io/v1beta1 StorageVersionMigration
-v1 Binding ComponentStatus ConfigMap Endpoints Event LimitRange Namespace Node PersistentVolume PersistentVolumeClaim Pod PodTemplate RangeAllocation ReplicationController ResourceQuota Secret Service ServiceAccount
+v1 Binding ComponentStatus ConfigMap Endpoints Event LimitRange Namespace Node PersistentVolume PersistentVolumeClaim Pod PodStatusResult PodTemplate RangeAllocation ReplicationController ResourceQuota Secret Service ServiceAccount
 `;
 
 /** The fields of each message. */
 export const MESSAGES = `
-AWSElasticBlockStoreVolumeSource volumeID=1s! fsType=2s? partition=3i? readOnly=4b?
+AWSElasticBlockStoreVolumeSource volumeID=1s fsType=2s? partition=3i? readOnly=4b?
 Affinity nodeAffinity=1NodeAffinity podAffinity=2PodAffinity podAntiAffinity=3PodAffinity
 AggregationRule clusterRoleSelectors=1[]LabelSelector
-AllocatedDeviceStatus driver=1s! pool=2s! device=3s! shareID=7s conditions=4[]Condition~ data=5RawExtension networkData=6NetworkDeviceData
-AllocationResult devices=1DeviceAllocationResult! nodeSelector=3NodeSelector allocationTimestamp=5Time
-AppArmorProfile type=1s! localhostProfile=2s
+AllocatedDeviceStatus driver=1s pool=2s device=3s shareID=7s conditions=4[]Condition~ data=5RawExtension networkData=6NetworkDeviceData
+AllocatedDeviceStatus_2 driver=1s pool=2s device=3s conditions=4[]Condition~ data=5RawExtension networkData=6NetworkDeviceData
+AllocationResult devices=1DeviceAllocationResult nodeSelector=3NodeSelector allocationTimestamp=5Time
+AllocationResult_2 devices=1DeviceAllocationResult_2 nodeSelector=3NodeSelector
+AppArmorProfile type=1s localhostProfile=2s
 ApplyConfiguration expression=1s?
-AttachedVolume name=1s! devicePath=2s!
-AuditAnnotation key=1s! valueExpression=2s!
-AzureDiskVolumeSource diskName=1s! diskURI=2s! cachingMode=3s fsType=4s readOnly=5b kind=6s
-AzureFilePersistentVolumeSource secretName=1s! shareName=2s! readOnly=3b? secretNamespace=4s~
-AzureFileVolumeSource secretName=1s! shareName=2s! readOnly=3b?
-BasicDevice attributes=1{}DeviceAttribute capacity=2{}DeviceCapacity consumesCounters=3[]DeviceCounterConsumption nodeName=4s nodeSelector=5NodeSelector allNodes=6b taints=7[]Taint bindsToNode=8b bindingConditions=9[]s bindingFailureConditions=10[]s allowMultipleAllocations=11b nodeAllocatableResources=14{}NodeAllocatableResource
-Binding metadata=1ObjectMeta! target=2ObjectReference!
-CELDeviceSelector expression=1s!
-CSIDriver metadata=1ObjectMeta! spec=2CSIDriverSpec!
+AttachedVolume name=1s devicePath=2s
+AuditAnnotation key=1s valueExpression=2s
+AzureDiskVolumeSource diskName=1s diskURI=2s cachingMode=3s fsType=4s readOnly=5b kind=6s
+AzureFilePersistentVolumeSource secretName=1s shareName=2s readOnly=3b? secretNamespace=4s~
+AzureFileVolumeSource secretName=1s shareName=2s readOnly=3b?
+BasicDevice attributes=1{}DeviceAttribute_2 capacity=2{}Quantity consumesCounters=3[]DeviceCounterConsumption nodeName=4s nodeSelector=5NodeSelector allNodes=6b taints=7[]Taint
+BasicDevice_2 attributes=1{}DeviceAttribute capacity=2{}DeviceCapacity consumesCounters=3[]DeviceCounterConsumption nodeName=4s nodeSelector=5NodeSelector allNodes=6b taints=7[]Taint bindsToNode=8b bindingConditions=9[]s bindingFailureConditions=10[]s allowMultipleAllocations=11b nodeAllocatableResources=14{}NodeAllocatableResource nodeAllocatableResourceMappings=12{}NodeAllocatableResourceMapping
+Binding metadata=1ObjectMeta target=2ObjectReference
+CELDeviceSelector expression=1s
+CSIDriver metadata=1ObjectMeta spec=2CSIDriverSpec
 CSIDriverSpec attachRequired=1b podInfoOnMount=2b volumeLifecycleModes=3[]s storageCapacity=4b fsGroupPolicy=5s tokenRequests=6[]TokenRequest requiresRepublish=7b seLinuxMount=8b nodeAllocatableUpdatePeriodSeconds=9i serviceAccountTokenInSecrets=10b preventPodSchedulingIfMissing=11b
-CSINode metadata=1ObjectMeta! spec=2CSINodeSpec! status=3CSINodeStatus!
-CSINodeDriver name=1s! nodeID=2s! topologyKeys=3[]s~ allocatable=4VolumeNodeResources
+CSINode metadata=1ObjectMeta spec=2CSINodeSpec status=3CSINodeStatus
+CSINodeDriver name=1s nodeID=2s topologyKeys=3[]s~ allocatable=4VolumeNodeResources
 CSINodeSpec drivers=1[]CSINodeDriver~
 CSINodeStatus storageHealth=1[]StorageHealth
-CSIPersistentVolumeSource driver=1s! volumeHandle=2s! readOnly=3b? fsType=4s? volumeAttributes=5{}s controllerPublishSecretRef=6SecretReference nodeStageSecretRef=7SecretReference nodePublishSecretRef=8SecretReference controllerExpandSecretRef=9SecretReference nodeExpandSecretRef=10SecretReference
-CSIStorageCapacity metadata=1ObjectMeta! nodeTopology=2LabelSelector storageClassName=3s! capacity=4Quantity maximumVolumeSize=5Quantity
-CSIVolumeSource driver=1s! readOnly=2b fsType=3s volumeAttributes=4{}s nodePublishSecretRef=5LocalObjectReference
+CSIPersistentVolumeSource driver=1s volumeHandle=2s readOnly=3b? fsType=4s? volumeAttributes=5{}s controllerPublishSecretRef=6SecretReference nodeStageSecretRef=7SecretReference nodePublishSecretRef=8SecretReference controllerExpandSecretRef=9SecretReference nodeExpandSecretRef=10SecretReference
+CSIStorageCapacity metadata=1ObjectMeta nodeTopology=2LabelSelector storageClassName=3s capacity=4Quantity maximumVolumeSize=5Quantity
+CSIVolumeSource driver=1s readOnly=2b fsType=3s volumeAttributes=4{}s nodePublishSecretRef=5LocalObjectReference
 Capabilities add=1[]s drop=2[]s
 CapacityRequestPolicy default=1Quantity~ validValues=3[]Quantity validRange=4CapacityRequestPolicyRange
 CapacityRequestPolicyRange min=1Quantity max=2Quantity step=3Quantity
 CapacityRequirements requests=1{}Quantity
 CephFSPersistentVolumeSource monitors=1[]s~ path=2s? user=3s? secretFile=4s? secretRef=5SecretReference readOnly=6b?
 CephFSVolumeSource monitors=1[]s~ path=2s? user=3s? secretFile=4s? secretRef=5LocalObjectReference readOnly=6b?
-CertificateSigningRequest metadata=1ObjectMeta! spec=2CertificateSigningRequestSpec! status=3CertificateSigningRequestStatus!
-CertificateSigningRequestCondition type=1s! status=6s! reason=2s? message=3s? lastUpdateTime=4Time! lastTransitionTime=5Time!
-CertificateSigningRequestSpec request=1y~ signerName=7s! expirationSeconds=8i usages=5[]s username=2s? uid=3s? groups=4[]s extra=6{}Strings
-CertificateSigningRequestSpec_2 request=1y~ signerName=7s expirationSeconds=8i usages=5[]s username=2s? uid=3s? groups=4[]s extra=6{}Strings
+CertificateSigningRequest metadata=1ObjectMeta spec=2CertificateSigningRequestSpec status=3CertificateSigningRequestStatus
+CertificateSigningRequestCondition type=1s status=6s reason=2s? message=3s? lastUpdateTime=4Time lastTransitionTime=5Time
+CertificateSigningRequestSpec request=1y~ signerName=7s expirationSeconds=8i usages=5[]s username=2s? uid=3s? groups=4[]s extra=6{}Strings
 CertificateSigningRequestStatus conditions=1[]CertificateSigningRequestCondition certificate=2y?
-CertificateSigningRequest_2 metadata=1ObjectMeta! spec=2CertificateSigningRequestSpec_2! status=3CertificateSigningRequestStatus!
-CinderPersistentVolumeSource volumeID=1s! fsType=2s? readOnly=3b? secretRef=4SecretReference
-CinderVolumeSource volumeID=1s! fsType=2s? readOnly=3b? secretRef=4LocalObjectReference
+CinderPersistentVolumeSource volumeID=1s fsType=2s? readOnly=3b? secretRef=4SecretReference
+CinderVolumeSource volumeID=1s fsType=2s? readOnly=3b? secretRef=4LocalObjectReference
 ClientIPConfig timeoutSeconds=1i
-ClusterRole metadata=1ObjectMeta! rules=2[]PolicyRule~ aggregationRule=3AggregationRule
-ClusterRoleBinding metadata=1ObjectMeta! subjects=2[]Subject_2 roleRef=3RoleRef!
-ClusterRoleBinding_2 metadata=1ObjectMeta! subjects=2[]Subject_3 roleRef=3RoleRef!
-ClusterRole_2 metadata=1ObjectMeta! rules=2[]PolicyRule_2~ aggregationRule=3AggregationRule
-ClusterTrustBundle metadata=1ObjectMeta! spec=2ClusterTrustBundleSpec!
-ClusterTrustBundleProjection name=1s signerName=2s labelSelector=3LabelSelector optional=5b path=4s! user=6i
-ClusterTrustBundleSpec signerName=1s? trustBundle=2s!
-ComponentCondition type=1s! status=2s! message=3s? error=4s?
-ComponentStatus metadata=1ObjectMeta! conditions=2[]ComponentCondition
+ClusterRole metadata=1ObjectMeta rules=2[]PolicyRule~ aggregationRule=3AggregationRule
+ClusterRoleBinding metadata=1ObjectMeta subjects=2[]Subject_2 roleRef=3RoleRef
+ClusterRoleBinding_2 metadata=1ObjectMeta subjects=2[]Subject_3 roleRef=3RoleRef
+ClusterRole_2 metadata=1ObjectMeta rules=2[]PolicyRule_2~ aggregationRule=3AggregationRule
+ClusterTrustBundle metadata=1ObjectMeta spec=2ClusterTrustBundleSpec
+ClusterTrustBundleProjection name=1s signerName=2s labelSelector=3LabelSelector optional=5b path=4s user=6i
+ClusterTrustBundleSpec signerName=1s? trustBundle=2s
+ComponentCondition type=1s status=2s message=3s? error=4s?
+ComponentStatus metadata=1ObjectMeta conditions=2[]ComponentCondition
 CompositeDisruptionMode single=1StorageVersionSpec all=2StorageVersionSpec
-CompositeGangSchedulingPolicy minGroupCount=1i!
-CompositePodGroup metadata=1ObjectMeta! spec=2CompositePodGroupSpec! status=3ServiceCIDRStatus!
-CompositePodGroupSchedulingConstraints topology=1[]TopologyConstraint
+CompositeGangSchedulingPolicy minGroupCount=1i
+CompositePodGroup metadata=1ObjectMeta spec=2CompositePodGroupSpec status=3ServiceCIDRStatus
 CompositePodGroupSchedulingPolicy basic=1StorageVersionSpec gang=2CompositeGangSchedulingPolicy
-CompositePodGroupSpec parentCompositePodGroupName=1s workloadRef=2WorkloadReference~ schedulingPolicy=3CompositePodGroupSchedulingPolicy! schedulingConstraints=4CompositePodGroupSchedulingConstraints disruptionMode=5CompositeDisruptionMode priorityClassName=6s? priority=7i preemptionPolicy=8s
-CompositePodGroupTemplate name=1s! schedulingPolicy=2CompositePodGroupSchedulingPolicy! schedulingConstraints=3CompositePodGroupSchedulingConstraints disruptionMode=4CompositeDisruptionMode priorityClassName=5s? priority=6i preemptionPolicy=7s podGroupTemplates=8[]PodGroupTemplate compositePodGroupTemplates=9[]CompositePodGroupTemplate
-Condition type=1s! status=2s! observedGeneration=3i? lastTransitionTime=4Time! reason=5s! message=6s!
-ConfigMap metadata=1ObjectMeta! immutable=4b data=2{}s binaryData=3{}y
-ConfigMapEnvSource =1LocalObjectReference! optional=2b
-ConfigMapKeySelector =1LocalObjectReference! key=2s! optional=3b
-ConfigMapNodeConfigSource namespace=1s! name=2s! uid=3s? resourceVersion=4s? kubeletConfigKey=5s!
-ConfigMapProjection =1LocalObjectReference! items=2[]KeyToPath optional=4b
-ConfigMapVolumeSource =1LocalObjectReference! items=2[]KeyToPath defaultMode=3i optional=4b defaultUser=5i
-Container name=1s! image=2s? command=3[]s args=4[]s workingDir=5s? ports=6[]ContainerPort envFrom=19[]EnvFromSource env=7[]EnvVar resources=8ResourceRequirements! resizePolicy=23[]ContainerResizePolicy restartPolicy=24s restartPolicyRules=25[]ContainerRestartRule volumeMounts=9[]VolumeMount volumeDevices=21[]AttachedVolume livenessProbe=10Probe readinessProbe=11Probe startupProbe=22Probe lifecycle=12Lifecycle terminationMessagePath=13s? terminationMessagePolicy=20s? imagePullPolicy=14s? securityContext=15SecurityContext stdin=16b? stdinOnce=17b? tty=18b?
-ContainerExtendedResourceRequest containerName=1s! resourceName=2s! requestName=3s!
+CompositePodGroupSpec parentCompositePodGroupName=1s workloadRef=2WorkloadReference_2~ schedulingPolicy=3CompositePodGroupSchedulingPolicy schedulingConstraints=4PodGroupSchedulingConstraints disruptionMode=5CompositeDisruptionMode priorityClassName=6s? priority=7i preemptionPolicy=8s
+CompositePodGroupTemplate name=1s schedulingPolicy=2CompositePodGroupSchedulingPolicy schedulingConstraints=3PodGroupSchedulingConstraints disruptionMode=4CompositeDisruptionMode priorityClassName=5s? priority=6i preemptionPolicy=7s podGroupTemplates=8[]PodGroupTemplate_2 compositePodGroupTemplates=9[]CompositePodGroupTemplate
+Condition type=1s status=2s observedGeneration=3i? lastTransitionTime=4Time reason=5s message=6s
+ConfigMap metadata=1ObjectMeta immutable=4b data=2{}s binaryData=3{}y
+ConfigMapEnvSource =1LocalObjectReference optional=2b
+ConfigMapKeySelector =1LocalObjectReference key=2s optional=3b
+ConfigMapNodeConfigSource namespace=1s name=2s uid=3s? resourceVersion=4s? kubeletConfigKey=5s
+ConfigMapProjection =1LocalObjectReference items=2[]KeyToPath optional=4b
+ConfigMapVolumeSource =1LocalObjectReference items=2[]KeyToPath defaultMode=3i optional=4b defaultUser=5i
+Container name=1s image=2s? command=3[]s args=4[]s workingDir=5s? ports=6[]ContainerPort envFrom=19[]EnvFromSource env=7[]EnvVar resources=8ResourceRequirements resizePolicy=23[]ContainerResizePolicy restartPolicy=24s restartPolicyRules=25[]ContainerRestartRule volumeMounts=9[]VolumeMount volumeDevices=21[]AttachedVolume livenessProbe=10Probe readinessProbe=11Probe startupProbe=22Probe lifecycle=12Lifecycle terminationMessagePath=13s? terminationMessagePolicy=20s? imagePullPolicy=14s? securityContext=15SecurityContext stdin=16b? stdinOnce=17b? tty=18b?
+ContainerExtendedResourceRequest containerName=1s resourceName=2s requestName=3s
 ContainerImage names=1[]s~ sizeBytes=2i?
-ContainerPort name=1s? hostPort=2i? containerPort=3i! protocol=4s? hostIP=5s?
-ContainerResizePolicy resourceName=1s! restartPolicy=2s!
-ContainerResourceMetricSource name=1s! target=2MetricTarget! container=3s!
-ContainerResourceMetricStatus name=1s! current=2MetricValueStatus! container=3s!
+ContainerPort name=1s? hostPort=2i? containerPort=3i protocol=4s? hostIP=5s?
+ContainerResizePolicy resourceName=1s restartPolicy=2s
+ContainerResourceMetricSource name=1s target=2MetricTarget container=3s
+ContainerResourceMetricSource_2 name=1s targetAverageUtilization=2i targetAverageValue=3Quantity container=4s
+ContainerResourceMetricStatus name=1s current=2MetricValueStatus container=3s
+ContainerResourceMetricStatus_2 name=1s currentAverageUtilization=2i currentAverageValue=3Quantity container=4s
 ContainerRestartRule action=1s? exitCodes=2ContainerRestartRuleOnExitCodes
 ContainerRestartRuleOnExitCodes operator=1s? values=2[]i
 ContainerState waiting=1ContainerStateWaiting running=2ContainerStateRunning terminated=3ContainerStateTerminated
-ContainerStateRunning startedAt=1Time!
-ContainerStateTerminated exitCode=1i! signal=2i? reason=3s? message=4s? startedAt=5Time! finishedAt=6Time! containerID=7s?
+ContainerStateRunning startedAt=1Time
+ContainerStateTerminated exitCode=1i signal=2i? reason=3s? message=4s? startedAt=5Time finishedAt=6Time containerID=7s?
 ContainerStateWaiting reason=1s? message=2s?
-ContainerStatus name=1s! state=2ContainerState! lastState=3ContainerState! ready=4b! restartCount=5i! image=6s! imageID=7s! containerID=8s? started=9b allocatedResources=10{}Quantity resources=11ResourceRequirements volumeMounts=12[]VolumeMountStatus user=13ContainerUser allocatedResourcesStatus=14[]ResourceStatus stopSignal=15s
+ContainerStatus name=1s state=2ContainerState lastState=3ContainerState ready=4b restartCount=5i image=6s imageID=7s containerID=8s? started=9b allocatedResources=10{}Quantity resources=11ResourceRequirements volumeMounts=12[]VolumeMountStatus user=13ContainerUser allocatedResourcesStatus=14[]ResourceStatus stopSignal=15s
 ContainerUser linux=1LinuxContainerUser
-ControllerRevision metadata=1ObjectMeta! data=2RawExtension! revision=3i!
-Counter value=1Quantity!
-CounterSet name=1s! counters=2{}Counter
-CronJob metadata=1ObjectMeta! spec=2CronJobSpec! status=3CronJobStatus!
-CronJobSpec schedule=1s! timeZone=8s startingDeadlineSeconds=2i concurrencyPolicy=3s? suspend=4b jobTemplate=5JobTemplateSpec! successfulJobsHistoryLimit=6i failedJobsHistoryLimit=7i
+ControllerRevision metadata=1ObjectMeta data=2RawExtension revision=3i
+Counter value=1Quantity
+CounterSet name=1s counters=2{}Counter
+CronJob metadata=1ObjectMeta spec=2CronJobSpec status=3CronJobStatus
+CronJobSpec schedule=1s timeZone=8s startingDeadlineSeconds=2i concurrencyPolicy=3s? suspend=4b jobTemplate=5JobTemplateSpec successfulJobsHistoryLimit=6i failedJobsHistoryLimit=7i
 CronJobStatus active=1[]ObjectReference lastScheduleTime=4Time lastSuccessfulTime=5Time
-CrossVersionObjectReference kind=1s! name=2s! apiVersion=3s?
-DaemonEndpoint Port=1i!
-DaemonSet metadata=1ObjectMeta! spec=2DaemonSetSpec! status=3DaemonSetStatus!
-DaemonSetSpec selector=1LabelSelector~ template=2PodTemplateSpec! updateStrategy=3DaemonSetUpdateStrategy! minReadySeconds=4i? revisionHistoryLimit=6i
-DaemonSetSpec_2 selector=1LabelSelector template=2PodTemplateSpec! updateStrategy=3DaemonSetUpdateStrategy! minReadySeconds=4i? templateGeneration=5i? revisionHistoryLimit=6i
-DaemonSetStatus currentNumberScheduled=1i! numberMisscheduled=2i! desiredNumberScheduled=3i! numberReady=4i! observedGeneration=5i? updatedNumberScheduled=6i? numberAvailable=7i? numberUnavailable=8i? collisionCount=9i conditions=10[]ReplicationControllerCondition
+CrossVersionObjectReference kind=1s name=2s apiVersion=3s?
+DaemonEndpoint Port=1i
+DaemonSet metadata=1ObjectMeta spec=2DaemonSetSpec status=3DaemonSetStatus
+DaemonSetSpec selector=1LabelSelector~ template=2PodTemplateSpec updateStrategy=3DaemonSetUpdateStrategy minReadySeconds=4i? revisionHistoryLimit=6i
+DaemonSetSpec_2 selector=1LabelSelector template=2PodTemplateSpec updateStrategy=3DaemonSetUpdateStrategy minReadySeconds=4i? templateGeneration=5i? revisionHistoryLimit=6i
+DaemonSetStatus currentNumberScheduled=1i numberMisscheduled=2i desiredNumberScheduled=3i numberReady=4i observedGeneration=5i? updatedNumberScheduled=6i? numberAvailable=7i? numberUnavailable=8i? collisionCount=9i conditions=10[]ReplicationControllerCondition
 DaemonSetUpdateStrategy type=1s? rollingUpdate=2RollingUpdateDaemonSet
-DaemonSet_2 metadata=1ObjectMeta! spec=2DaemonSetSpec_2! status=3DaemonSetStatus!
+DaemonSet_2 metadata=1ObjectMeta spec=2DaemonSetSpec_2 status=3DaemonSetStatus
 DeleteOptions gracePeriodSeconds=1i preconditions=2Preconditions orphanDependents=3b propagationPolicy=4s dryRun=5[]s ignoreStoreReadErrorWithClusterBreakingPotential=6b
-Deployment metadata=1ObjectMeta! spec=2DeploymentSpec! status=3DeploymentStatus!
-DeploymentCondition type=1s! status=2s! lastUpdateTime=6Time! lastTransitionTime=7Time! reason=4s? message=5s?
-DeploymentSpec replicas=1i selector=2LabelSelector~ template=3PodTemplateSpec! strategy=4DaemonSetUpdateStrategy! minReadySeconds=5i? revisionHistoryLimit=6i paused=7b? progressDeadlineSeconds=9i
-DeploymentSpec_2 replicas=1i selector=2LabelSelector template=3PodTemplateSpec! strategy=4DaemonSetUpdateStrategy! minReadySeconds=5i? revisionHistoryLimit=6i paused=7b? rollbackTo=8RollbackConfig progressDeadlineSeconds=9i
+Deployment metadata=1ObjectMeta spec=2DeploymentSpec status=3DeploymentStatus
+DeploymentCondition type=1s status=2s lastUpdateTime=6Time lastTransitionTime=7Time reason=4s? message=5s?
+DeploymentSpec replicas=1i selector=2LabelSelector~ template=3PodTemplateSpec strategy=4DaemonSetUpdateStrategy minReadySeconds=5i? revisionHistoryLimit=6i paused=7b? progressDeadlineSeconds=9i
+DeploymentSpec_2 replicas=1i selector=2LabelSelector template=3PodTemplateSpec strategy=4DaemonSetUpdateStrategy minReadySeconds=5i? revisionHistoryLimit=6i paused=7b? rollbackTo=8RollbackConfig progressDeadlineSeconds=9i
 DeploymentStatus observedGeneration=1i? replicas=2i? updatedReplicas=3i? readyReplicas=7i? availableReplicas=4i? unavailableReplicas=5i? terminatingReplicas=9i conditions=6[]DeploymentCondition collisionCount=8i
-Deployment_2 metadata=1ObjectMeta! spec=2DeploymentSpec_2! status=3DeploymentStatus!
-Device name=1s! attributes=2{}DeviceAttribute capacity=3{}DeviceCapacity consumesCounters=4[]DeviceCounterConsumption nodeName=5s nodeSelector=6NodeSelector allNodes=7b taints=8[]Taint bindsToNode=9b bindingConditions=10[]s bindingFailureConditions=11[]s allowMultipleAllocations=12b nodeAllocatableResources=14{}NodeAllocatableResource
-DeviceAllocationConfiguration source=1s! requests=2[]s =3DeviceConfiguration!
+Deployment_2 metadata=1ObjectMeta spec=2DeploymentSpec_2 status=3DeploymentStatus
+Device name=1s attributes=2{}DeviceAttribute capacity=3{}DeviceCapacity consumesCounters=4[]DeviceCounterConsumption nodeName=5s nodeSelector=6NodeSelector allNodes=7b taints=8[]Taint bindsToNode=9b bindingConditions=10[]s bindingFailureConditions=11[]s allowMultipleAllocations=12b nodeAllocatableResources=14{}NodeAllocatableResource nodeAllocatableResourceMappings=13{}NodeAllocatableResourceMapping
+DeviceAllocationConfiguration source=1s requests=2[]s =3DeviceConfiguration
 DeviceAllocationResult results=1[]DeviceRequestAllocationResult config=2[]DeviceAllocationConfiguration
+DeviceAllocationResult_2 results=1[]DeviceRequestAllocationResult_2 config=2[]DeviceAllocationConfiguration
 DeviceAttribute int=2i bool=3b string=4s version=5s ints=6[]i bools=7[]b strings=8[]s versions=9[]s
-DeviceCapacity value=1Quantity! requestPolicy=2CapacityRequestPolicy
+DeviceAttribute_2 int=2i bool=3b string=4s version=5s
+DeviceCapacity value=1Quantity requestPolicy=2CapacityRequestPolicy
 DeviceClaim requests=1[]DeviceRequest~ constraints=2[]DeviceConstraint config=3[]DeviceClaimConfiguration
-DeviceClaimConfiguration requests=1[]s =2DeviceConfiguration!
-DeviceClaim_2 requests=1[]DeviceRequest_2~ constraints=2[]DeviceConstraint config=3[]DeviceClaimConfiguration
-DeviceClass metadata=1ObjectMeta! spec=2DeviceClassSpec!
-DeviceClassConfiguration =1DeviceConfiguration!
+DeviceClaimConfiguration requests=1[]s =2DeviceConfiguration
+DeviceClaim_2 requests=1[]DeviceRequest_2~ constraints=2[]DeviceConstraint_2 config=3[]DeviceClaimConfiguration
+DeviceClaim_3 requests=1[]DeviceRequest_3~ constraints=2[]DeviceConstraint config=3[]DeviceClaimConfiguration
+DeviceClass metadata=1ObjectMeta spec=2DeviceClassSpec
+DeviceClassConfiguration =1DeviceConfiguration
 DeviceClassSpec selectors=1[]DeviceSelector config=2[]DeviceClassConfiguration extendedResourceName=4s
+DeviceClassSpec_2 selectors=1[]DeviceSelector config=2[]DeviceClassConfiguration
+DeviceClass_2 metadata=1ObjectMeta spec=2DeviceClassSpec_2
 DeviceConfiguration opaque=1OpaqueDeviceConfiguration
 DeviceConstraint requests=1[]s matchAttribute=2s distinctAttribute=3s
-DeviceCounterConsumption counterSet=1s! counters=2{}Counter
-DeviceRequest name=1s! exactly=2ExactDeviceRequest firstAvailable=3[]DeviceSubRequest
-DeviceRequestAllocationResult request=1s! driver=2s! pool=3s! device=4s! adminAccess=5b tolerations=6[]Toleration bindingConditions=7[]s bindingFailureConditions=8[]s shareID=9s consumedCapacity=10{}Quantity skipNodeOperations=11[]s
-DeviceRequest_2 name=1s! deviceClassName=2s! selectors=3[]DeviceSelector allocationMode=4s? count=5i? adminAccess=6b firstAvailable=7[]DeviceSubRequest_2 tolerations=8[]Toleration capacity=9CapacityRequirements
+DeviceConstraint_2 requests=1[]s matchAttribute=2s
+DeviceCounterConsumption counterSet=1s counters=2{}Counter
+DeviceRequest name=1s exactly=2ExactDeviceRequest firstAvailable=3[]DeviceSubRequest
+DeviceRequestAllocationResult request=1s driver=2s pool=3s device=4s adminAccess=5b tolerations=6[]Toleration bindingConditions=7[]s bindingFailureConditions=8[]s shareID=9s consumedCapacity=10{}Quantity skipNodeOperations=11[]s
+DeviceRequestAllocationResult_2 request=1s driver=2s pool=3s device=4s adminAccess=5b~ tolerations=6[]Toleration
+DeviceRequest_2 name=1s deviceClassName=2s selectors=3[]DeviceSelector allocationMode=4s? count=5i? adminAccess=6b firstAvailable=7[]DeviceSubRequest_2 tolerations=8[]Toleration
+DeviceRequest_3 name=1s deviceClassName=2s selectors=3[]DeviceSelector allocationMode=4s? count=5i? adminAccess=6b firstAvailable=7[]DeviceSubRequest_3 tolerations=8[]Toleration capacity=9CapacityRequirements
 DeviceSelector cel=1CELDeviceSelector
-DeviceSubRequest name=1s! deviceClassName=2s! selectors=3[]DeviceSelector allocationMode=4s? count=5i? tolerations=6[]Toleration capacity=7CapacityRequirements
-DeviceSubRequest_2 name=1s! deviceClassName=2s! selectors=3[]DeviceSelector allocationMode=4s? count=5i? tolerations=7[]Toleration capacity=8CapacityRequirements
-DeviceTaintRule metadata=1ObjectMeta! spec=2DeviceTaintRuleSpec! status=3ServiceCIDRStatus!
-DeviceTaintRuleSpec deviceSelector=1DeviceTaintSelector taint=2Taint!
+DeviceSubRequest name=1s deviceClassName=2s selectors=3[]DeviceSelector allocationMode=4s? count=5i? tolerations=6[]Toleration capacity=7CapacityRequirements
+DeviceSubRequest_2 name=1s deviceClassName=2s selectors=3[]DeviceSelector allocationMode=4s? count=5i? tolerations=7[]Toleration
+DeviceSubRequest_3 name=1s deviceClassName=2s selectors=3[]DeviceSelector allocationMode=4s? count=5i? tolerations=7[]Toleration capacity=8CapacityRequirements
+DeviceTaintRule metadata=1ObjectMeta spec=2DeviceTaintRuleSpec status=3ServiceCIDRStatus
+DeviceTaintRuleSpec deviceSelector=1DeviceTaintSelector taint=2Taint
+DeviceTaintRuleSpec_2 deviceSelector=1DeviceTaintSelector_2 taint=2Taint
+DeviceTaintRule_2 metadata=1ObjectMeta spec=2DeviceTaintRuleSpec_2 status=3ServiceCIDRStatus
 DeviceTaintSelector driver=2s pool=3s device=4s
-Device_2 name=1s! basic=2BasicDevice
+DeviceTaintSelector_2 driver=2s pool=3s device=4s deviceClassName=1s selectors=5[]DeviceSelector
+Device_2 name=1s basic=2BasicDevice
+Device_3 name=1s basic=2BasicDevice_2
 DownwardAPIProjection items=1[]DownwardAPIVolumeFile
-DownwardAPIVolumeFile path=1s! fieldRef=2ObjectFieldSelector resourceFieldRef=3ResourceFieldSelector mode=4i user=5i
+DownwardAPIVolumeFile path=1s fieldRef=2ObjectFieldSelector resourceFieldRef=3ResourceFieldSelector mode=4i user=5i
 DownwardAPIVolumeSource items=1[]DownwardAPIVolumeFile defaultMode=2i defaultUser=3i
 EmptyDirVolumeSource medium=1s? sizeLimit=2Quantity mode=3i
-Endpoint addresses=1[]s~ conditions=2EndpointConditions! hostname=3s targetRef=4ObjectReference deprecatedTopology=5{}s nodeName=6s zone=7s hints=8EndpointHints
-EndpointAddress ip=1s! hostname=3s? nodeName=4s targetRef=2ObjectReference
+Endpoint addresses=1[]s~ conditions=2EndpointConditions hostname=3s targetRef=4ObjectReference deprecatedTopology=5{}s nodeName=6s zone=7s hints=8EndpointHints
+EndpointAddress ip=1s hostname=3s? nodeName=4s targetRef=2ObjectReference
 EndpointConditions ready=1b serving=2b terminating=3b
 EndpointHints forZones=1[]PodOS forNodes=2[]PodOS
-EndpointPort name=1s? port=2i! protocol=3s? appProtocol=4s
+EndpointPort name=1s? port=2i protocol=3s? appProtocol=4s
 EndpointPort_2 name=1s protocol=2s port=3i appProtocol=4s
-EndpointSlice metadata=1ObjectMeta! addressType=4s! endpoints=2[]Endpoint~ ports=3[]EndpointPort_2~
-EndpointSlice_2 metadata=1ObjectMeta! addressType=4s! endpoints=2[]Endpoint_2~ ports=3[]EndpointPort_2~
+EndpointSlice metadata=1ObjectMeta addressType=4s endpoints=2[]Endpoint~ ports=3[]EndpointPort_2~
+EndpointSlice_2 metadata=1ObjectMeta addressType=4s endpoints=2[]Endpoint_2~ ports=3[]EndpointPort_2~
 EndpointSubset addresses=1[]EndpointAddress notReadyAddresses=2[]EndpointAddress ports=3[]EndpointPort
-Endpoint_2 addresses=1[]s~ conditions=2EndpointConditions! hostname=3s targetRef=4ObjectReference topology=5{}s nodeName=6s hints=7EndpointHints
-Endpoints metadata=1ObjectMeta! subsets=2[]EndpointSubset
+Endpoint_2 addresses=1[]s~ conditions=2EndpointConditions hostname=3s targetRef=4ObjectReference topology=5{}s nodeName=6s hints=7EndpointHints
+Endpoints metadata=1ObjectMeta subsets=2[]EndpointSubset
 EnvFromSource prefix=1s? configMapRef=2ConfigMapEnvSource secretRef=3ConfigMapEnvSource
-EnvVar name=1s! value=2s? valueFrom=3EnvVarSource
+EnvVar name=1s value=2s? valueFrom=3EnvVarSource
 EnvVarSource fieldRef=1ObjectFieldSelector resourceFieldRef=2ResourceFieldSelector configMapKeyRef=3ConfigMapKeySelector secretKeyRef=4ConfigMapKeySelector fileKeyRef=5FileKeySelector
-EphemeralContainer =1Container! targetContainerName=2s?
+EphemeralContainer =1Container targetContainerName=2s?
 EphemeralVolumeSource volumeClaimTemplate=1PersistentVolumeClaimTemplate
-Event metadata=1ObjectMeta! involvedObject=2ObjectReference! reason=3s? message=4s? source=5EventSource! firstTimestamp=6Time! lastTimestamp=7Time! count=8i? type=9s? eventTime=10MicroTime! series=11EventSeries action=12s? related=13ObjectReference reportingComponent=14s! reportingInstance=15s!
-EventSeries count=1i? lastObservedTime=2MicroTime!
-EventSeries_2 count=1i! lastObservedTime=2MicroTime!
+Event metadata=1ObjectMeta involvedObject=2ObjectReference reason=3s? message=4s? source=5EventSource firstTimestamp=6Time lastTimestamp=7Time count=8i? type=9s? eventTime=10MicroTime series=11EventSeries action=12s? related=13ObjectReference reportingComponent=14s reportingInstance=15s
+EventSeries count=1i? lastObservedTime=2MicroTime
+EventSeries_2 count=1i lastObservedTime=2MicroTime
 EventSource component=1s? host=2s?
-Event_2 metadata=1ObjectMeta! eventTime=2MicroTime! series=3EventSeries_2 reportingController=4s? reportingInstance=5s? action=6s? reason=7s? regarding=8ObjectReference! related=9ObjectReference note=10s? type=11s? deprecatedSource=12EventSource! deprecatedFirstTimestamp=13Time! deprecatedLastTimestamp=14Time! deprecatedCount=15i?
-Eviction metadata=1ObjectMeta! deleteOptions=2DeleteOptions
-EvictionPodReference name=1s! uid=2s!
-EvictionRequest metadata=1ObjectMeta! spec=2EvictionRequestSpec! status=3EvictionRequestStatus!
-EvictionRequestSpec target=1EvictionRequestTarget! requester=2s! intent=3s!
+Event_2 metadata=1ObjectMeta eventTime=2MicroTime series=3EventSeries_2 reportingController=4s? reportingInstance=5s? action=6s? reason=7s? regarding=8ObjectReference related=9ObjectReference note=10s? type=11s? deprecatedSource=12EventSource deprecatedFirstTimestamp=13Time deprecatedLastTimestamp=14Time deprecatedCount=15i?
+Eviction metadata=1ObjectMeta deleteOptions=2DeleteOptions
+EvictionPodReference name=1s uid=2s
+EvictionRequest metadata=1ObjectMeta spec=2EvictionRequestSpec status=3EvictionRequestStatus
+EvictionRequestSpec target=1EvictionRequestTarget requester=2s intent=3s
 EvictionRequestStatus conditions=1[]Condition observedGeneration=2i
 EvictionRequestTarget pod=1EvictionPodReference
-EvictionResponder name=1s! priority=2i~
-EvictionSpec target=1EvictionRequestTarget!
+EvictionResponder name=1s priority=2i~
+EvictionSpec target=1EvictionRequestTarget
 EvictionStatus conditions=1[]Condition observedGeneration=2i requesters=3[]Requester targetResponders=4[]TargetResponder responders=5[]ResponderStatus
-Eviction_2 metadata=1ObjectMeta! spec=2EvictionSpec! status=3EvictionStatus!
-ExactDeviceRequest deviceClassName=1s! selectors=2[]DeviceSelector allocationMode=3s? count=4i? adminAccess=5b tolerations=6[]Toleration capacity=7CapacityRequirements
+Eviction_2 metadata=1ObjectMeta spec=2EvictionSpec status=3EvictionStatus
+ExactDeviceRequest deviceClassName=1s selectors=2[]DeviceSelector allocationMode=3s? count=4i? adminAccess=5b tolerations=6[]Toleration capacity=7CapacityRequirements
 ExecAction command=1[]s
 ExemptPriorityLevelConfiguration nominalConcurrencyShares=1i lendablePercent=2i
-ExpressionWarning fieldRef=2s! warning=3s!
-ExternalMetricSource metric=1MetricIdentifier! target=2MetricTarget!
-ExternalMetricStatus metric=1MetricIdentifier! current=2MetricValueStatus!
+ExpressionWarning fieldRef=2s warning=3s
+ExternalMetricSource metric=1MetricIdentifier target=2MetricTarget
+ExternalMetricSource_2 metricName=1s metricSelector=2LabelSelector targetValue=3Quantity targetAverageValue=4Quantity
+ExternalMetricStatus metric=1MetricIdentifier current=2MetricValueStatus
+ExternalMetricStatus_2 metricName=1s metricSelector=2LabelSelector currentValue=3Quantity currentAverageValue=4Quantity
 FCVolumeSource targetWWNs=1[]s lun=2i fsType=3s? readOnly=4b? wwids=5[]s
-FileKeySelector volumeName=1s! path=2s! key=3s! optional=4b
-FlexPersistentVolumeSource driver=1s! fsType=2s? secretRef=3SecretReference readOnly=4b? options=5{}s
-FlexVolumeSource driver=1s! fsType=2s? secretRef=3LocalObjectReference readOnly=4b? options=5{}s
+FileKeySelector volumeName=1s path=2s key=3s optional=4b
+FlexPersistentVolumeSource driver=1s fsType=2s? secretRef=3SecretReference readOnly=4b? options=5{}s
+FlexVolumeSource driver=1s fsType=2s? secretRef=3LocalObjectReference readOnly=4b? options=5{}s
 FlockerVolumeSource datasetName=1s? datasetUUID=2s?
-FlowDistinguisherMethod type=1s!
-FlowSchema metadata=1ObjectMeta! spec=2FlowSchemaSpec! status=3FlowSchemaStatus!
-FlowSchemaCondition type=1s? status=2s? lastTransitionTime=3Time! reason=4s? message=5s?
-FlowSchemaSpec priorityLevelConfiguration=1PodOS! matchingPrecedence=2i! distinguisherMethod=3FlowDistinguisherMethod rules=4[]PolicyRulesWithSubjects
+FlowDistinguisherMethod type=1s
+FlowSchema metadata=1ObjectMeta spec=2FlowSchemaSpec status=3FlowSchemaStatus
+FlowSchemaCondition type=1s? status=2s? lastTransitionTime=3Time reason=4s? message=5s?
+FlowSchemaSpec priorityLevelConfiguration=1PodOS matchingPrecedence=2i distinguisherMethod=3FlowDistinguisherMethod rules=4[]PolicyRulesWithSubjects
 FlowSchemaStatus conditions=1[]FlowSchemaCondition
-GCEPersistentDiskVolumeSource pdName=1s! fsType=2s? partition=3i? readOnly=4b?
-GRPCAction port=1i! service=2s~ mode=3s
-GangSchedulingPolicy minCount=1i!
-GitRepoVolumeSource repository=1s! revision=2s? directory=3s?
-GlusterfsPersistentVolumeSource endpoints=1s! path=2s! readOnly=3b? endpointsNamespace=4s
-GlusterfsVolumeSource endpoints=1s! path=2s! readOnly=3b?
-GroupResource group=1s! resource=2s!
-HPAScalingPolicy type=1s! value=2i! periodSeconds=3i!
+GCEPersistentDiskVolumeSource pdName=1s fsType=2s? partition=3i? readOnly=4b?
+GRPCAction port=1i service=2s~ mode=3s
+GangSchedulingPolicy minCount=1i
+GitRepoVolumeSource repository=1s revision=2s? directory=3s?
+GlusterfsPersistentVolumeSource endpoints=1s path=2s readOnly=3b? endpointsNamespace=4s
+GlusterfsVolumeSource endpoints=1s path=2s readOnly=3b?
+GroupResource group=1s resource=2s
+GroupVersionResource group=1s? version=2s? resource=3s?
+HPAScalingPolicy type=1s value=2i periodSeconds=3i
 HPAScalingRules stabilizationWindowSeconds=3i selectPolicy=1s policies=2[]HPAScalingPolicy tolerance=4Quantity
-HTTPGetAction path=1s? port=2IntOrString! host=3s? scheme=4s? httpHeaders=5[]HTTPHeader protocol=6s
-HTTPHeader name=1s! value=2s!
-HTTPIngressPath path=1s? pathType=3s~ backend=2IngressBackend!
-HTTPIngressPath_2 path=1s? pathType=3s backend=2IngressBackend_2!
+HPAScalingRules_2 stabilizationWindowSeconds=3i selectPolicy=1s policies=2[]HPAScalingPolicy
+HTTPGetAction path=1s? port=2IntOrString host=3s? scheme=4s? httpHeaders=5[]HTTPHeader protocol=6s
+HTTPHeader name=1s value=2s
+HTTPIngressPath path=1s? pathType=3s~ backend=2IngressBackend
+HTTPIngressPath_2 path=1s? pathType=3s backend=2IngressBackend_2
 HTTPIngressRuleValue paths=1[]HTTPIngressPath~
 HTTPIngressRuleValue_2 paths=1[]HTTPIngressPath_2~
-HorizontalPodAutoscaler metadata=1ObjectMeta! spec=2HorizontalPodAutoscalerSpec! status=3HorizontalPodAutoscalerStatus!
+HorizontalPodAutoscaler metadata=1ObjectMeta spec=2HorizontalPodAutoscalerSpec status=3HorizontalPodAutoscalerStatus
 HorizontalPodAutoscalerBehavior scaleUp=1HPAScalingRules scaleDown=2HPAScalingRules
-HorizontalPodAutoscalerCondition type=1s! status=2s! lastTransitionTime=3Time! reason=4s? message=5s? observedGeneration=6i
-HorizontalPodAutoscalerSpec scaleTargetRef=1CrossVersionObjectReference! minReplicas=2i maxReplicas=3i! targetCPUUtilizationPercentage=4i
-HorizontalPodAutoscalerSpec_2 scaleTargetRef=1CrossVersionObjectReference! minReplicas=2i maxReplicas=3i! metrics=4[]MetricSpec behavior=5HorizontalPodAutoscalerBehavior
-HorizontalPodAutoscalerStatus observedGeneration=1i lastScaleTime=2Time currentReplicas=3i! desiredReplicas=4i! currentCPUUtilizationPercentage=5i
-HorizontalPodAutoscalerStatus_2 observedGeneration=1i lastScaleTime=2Time currentReplicas=3i? desiredReplicas=4i! currentMetrics=5[]MetricStatus~ conditions=6[]HorizontalPodAutoscalerCondition
-HorizontalPodAutoscaler_2 metadata=1ObjectMeta! spec=2HorizontalPodAutoscalerSpec_2! status=3HorizontalPodAutoscalerStatus_2!
-HostAlias ip=1s! hostnames=2[]s
-HostIP ip=1s!
-HostPathVolumeSource path=1s! type=2s
-IPAddress metadata=1ObjectMeta! spec=2IPAddressSpec!
+HorizontalPodAutoscalerBehavior_2 scaleUp=1HPAScalingRules_2 scaleDown=2HPAScalingRules_2
+HorizontalPodAutoscalerCondition type=1s status=2s lastTransitionTime=3Time reason=4s? message=5s? observedGeneration=6i
+HorizontalPodAutoscalerSpec scaleTargetRef=1CrossVersionObjectReference minReplicas=2i maxReplicas=3i targetCPUUtilizationPercentage=4i
+HorizontalPodAutoscalerSpec_2 scaleTargetRef=1CrossVersionObjectReference minReplicas=2i maxReplicas=3i metrics=4[]MetricSpec behavior=5HorizontalPodAutoscalerBehavior
+HorizontalPodAutoscalerSpec_3 scaleTargetRef=1CrossVersionObjectReference minReplicas=2i maxReplicas=3i metrics=4[]MetricSpec_2
+HorizontalPodAutoscalerSpec_4 scaleTargetRef=1CrossVersionObjectReference minReplicas=2i maxReplicas=3i metrics=4[]MetricSpec behavior=5HorizontalPodAutoscalerBehavior_2
+HorizontalPodAutoscalerStatus observedGeneration=1i lastScaleTime=2Time currentReplicas=3i desiredReplicas=4i currentCPUUtilizationPercentage=5i
+HorizontalPodAutoscalerStatus_2 observedGeneration=1i lastScaleTime=2Time currentReplicas=3i? desiredReplicas=4i currentMetrics=5[]MetricStatus~ conditions=6[]HorizontalPodAutoscalerCondition
+HorizontalPodAutoscalerStatus_3 observedGeneration=1i lastScaleTime=2Time currentReplicas=3i desiredReplicas=4i currentMetrics=5[]MetricStatus_2~ conditions=6[]ReplicationControllerCondition~
+HorizontalPodAutoscalerStatus_4 observedGeneration=1i lastScaleTime=2Time currentReplicas=3i desiredReplicas=4i currentMetrics=5[]MetricStatus~ conditions=6[]ReplicationControllerCondition~
+HorizontalPodAutoscaler_2 metadata=1ObjectMeta spec=2HorizontalPodAutoscalerSpec_2 status=3HorizontalPodAutoscalerStatus_2
+HorizontalPodAutoscaler_3 metadata=1ObjectMeta spec=2HorizontalPodAutoscalerSpec_3 status=3HorizontalPodAutoscalerStatus_3
+HorizontalPodAutoscaler_4 metadata=1ObjectMeta spec=2HorizontalPodAutoscalerSpec_4 status=3HorizontalPodAutoscalerStatus_4
+HostAlias ip=1s hostnames=2[]s
+HostIP ip=1s
+HostPathVolumeSource path=1s type=2s
+IPAddress metadata=1ObjectMeta spec=2IPAddressSpec
 IPAddressSpec parentRef=1ParentReference
-IPBlock cidr=1s! except=2[]s
-ISCSIPersistentVolumeSource targetPortal=1s! iqn=2s! lun=3i! iscsiInterface=4s? fsType=5s? readOnly=6b? portals=7[]s chapAuthDiscovery=8b? chapAuthSession=11b? secretRef=10SecretReference initiatorName=12s
-ISCSIVolumeSource targetPortal=1s! iqn=2s! lun=3i! iscsiInterface=4s? fsType=5s? readOnly=6b? portals=7[]s chapAuthDiscovery=8b? chapAuthSession=11b? secretRef=10LocalObjectReference initiatorName=12s
+IPBlock cidr=1s except=2[]s
+ISCSIPersistentVolumeSource targetPortal=1s iqn=2s lun=3i iscsiInterface=4s? fsType=5s? readOnly=6b? portals=7[]s chapAuthDiscovery=8b? chapAuthSession=11b? secretRef=10SecretReference initiatorName=12s
+ISCSIVolumeSource targetPortal=1s iqn=2s lun=3i iscsiInterface=4s? fsType=5s? readOnly=6b? portals=7[]s chapAuthDiscovery=8b? chapAuthSession=11b? secretRef=10LocalObjectReference initiatorName=12s
 ImageVolumeSource reference=1s? pullPolicy=2s?
 ImageVolumeStatus imageRef=1s?
-Ingress metadata=1ObjectMeta! spec=2IngressSpec! status=3IngressStatus!
+Ingress metadata=1ObjectMeta spec=2IngressSpec status=3IngressStatus
 IngressBackend service=4IngressServiceBackend resource=3TypedLocalObjectReference
-IngressBackend_2 serviceName=1s? servicePort=2IntOrString! resource=3TypedLocalObjectReference
-IngressClass metadata=1ObjectMeta! spec=2IngressClassSpec!
-IngressClassParametersReference apiGroup=1s kind=2s! name=3s! scope=4s~ namespace=5s
+IngressBackend_2 serviceName=1s? servicePort=2IntOrString resource=3TypedLocalObjectReference
+IngressClass metadata=1ObjectMeta spec=2IngressClassSpec
+IngressClassParametersReference apiGroup=1s kind=2s name=3s scope=4s~ namespace=5s
 IngressClassSpec controller=1s? parameters=2IngressClassParametersReference
 IngressLoadBalancerIngress ip=1s? hostname=2s? ports=4[]PortStatus
 IngressLoadBalancerStatus ingress=1[]IngressLoadBalancerIngress
-IngressRule host=1s? =2IngressRuleValue!
+IngressRule host=1s? =2IngressRuleValue
 IngressRuleValue http=1HTTPIngressRuleValue
 IngressRuleValue_2 http=1HTTPIngressRuleValue_2
-IngressRule_2 host=1s? =2IngressRuleValue_2!
-IngressServiceBackend name=1s! port=2ServiceBackendPort!
+IngressRule_2 host=1s? =2IngressRuleValue_2
+IngressServiceBackend name=1s port=2ServiceBackendPort
 IngressSpec ingressClassName=4s defaultBackend=1IngressBackend tls=2[]IngressTLS rules=3[]IngressRule
 IngressSpec_2 ingressClassName=4s backend=1IngressBackend_2 tls=2[]IngressTLS rules=3[]IngressRule_2
-IngressStatus loadBalancer=1IngressLoadBalancerStatus!
+IngressStatus loadBalancer=1IngressLoadBalancerStatus
 IngressTLS hosts=1[]s secretName=2s?
-Ingress_2 metadata=1ObjectMeta! spec=2IngressSpec_2! status=3IngressStatus!
-Job metadata=1ObjectMeta! spec=2JobSpec! status=3JobStatus!
-JobSchedulingConfiguration schedulingPolicy=1WorkloadPodGroupSchedulingPolicy schedulingConstraints=2CompositePodGroupSchedulingConstraints disruptionMode=3CompositeDisruptionMode resourceClaims=4[]PodGroupResourceClaim
-JobSpec parallelism=1i completions=2i activeDeadlineSeconds=3i podFailurePolicy=11PodFailurePolicy successPolicy=16SuccessPolicy backoffLimit=7i backoffLimitPerIndex=12i maxFailedIndexes=13i selector=4LabelSelector manualSelector=5b template=6PodTemplateSpec! ttlSecondsAfterFinished=8i completionMode=9s suspend=10b podReplacementPolicy=14s managedBy=15s scheduling=17JobSchedulingConfiguration
+Ingress_2 metadata=1ObjectMeta spec=2IngressSpec_2 status=3IngressStatus
+Job metadata=1ObjectMeta spec=2JobSpec status=3JobStatus
+JobSchedulingConfiguration schedulingPolicy=1PodGroupSchedulingPolicy schedulingConstraints=2PodGroupSchedulingConstraints disruptionMode=3CompositeDisruptionMode resourceClaims=4[]PodGroupResourceClaim
+JobSpec parallelism=1i completions=2i activeDeadlineSeconds=3i podFailurePolicy=11PodFailurePolicy successPolicy=16SuccessPolicy backoffLimit=7i backoffLimitPerIndex=12i maxFailedIndexes=13i selector=4LabelSelector manualSelector=5b template=6PodTemplateSpec ttlSecondsAfterFinished=8i completionMode=9s suspend=10b podReplacementPolicy=14s managedBy=15s scheduling=17JobSchedulingConfiguration
 JobStatus conditions=1[]PersistentVolumeClaimCondition startTime=2Time completionTime=3Time active=4i? succeeded=5i? failed=6i? terminating=11i completedIndexes=7s? failedIndexes=10s uncountedTerminatedPods=8UncountedTerminatedPods ready=9i
-JobTemplateSpec metadata=1ObjectMeta! spec=2JobSpec!
-KeyToPath key=1s! path=2s! mode=3i user=4i
+JobTemplateSpec metadata=1ObjectMeta spec=2JobSpec
+KeyToPath key=1s path=2s mode=3i user=4i
 LabelSelector matchLabels=1{}s matchExpressions=2[]NodeSelectorRequirement
-Lease metadata=1ObjectMeta! spec=2LeaseSpec!
-LeaseCandidate metadata=1ObjectMeta! spec=2LeaseCandidateSpec!
-LeaseCandidateSpec leaseName=1s! pingTime=2MicroTime renewTime=3MicroTime binaryVersion=4s! emulationVersion=5s? strategy=6s?
+Lease metadata=1ObjectMeta spec=2LeaseSpec
+LeaseCandidate metadata=1ObjectMeta spec=2LeaseCandidateSpec
+LeaseCandidateSpec leaseName=1s pingTime=2MicroTime renewTime=3MicroTime binaryVersion=4s emulationVersion=5s? strategy=6s?
 LeaseSpec holderIdentity=1s leaseDurationSeconds=2i acquireTime=3MicroTime renewTime=4MicroTime leaseTransitions=5i strategy=6s preferredHolder=7s
 Lifecycle postStart=1LifecycleHandler preStop=2LifecycleHandler stopSignal=3s
 LifecycleHandler exec=1ExecAction httpGet=2HTTPGetAction tcpSocket=3TCPSocketAction sleep=4SleepAction
-LimitRange metadata=1ObjectMeta! spec=2LimitRangeSpec!
-LimitRangeItem type=1s! max=2{}Quantity min=3{}Quantity default=4{}Quantity defaultRequest=5{}Quantity maxLimitRequestRatio=6{}Quantity
+LimitRange metadata=1ObjectMeta spec=2LimitRangeSpec
+LimitRangeItem type=1s max=2{}Quantity min=3{}Quantity default=4{}Quantity defaultRequest=5{}Quantity maxLimitRequestRatio=6{}Quantity
 LimitRangeSpec limits=1[]LimitRangeItem~
-LimitResponse type=1s! queuing=2QueuingConfiguration
-LimitedPriorityLevelConfiguration nominalConcurrencyShares=1i~ limitResponse=2LimitResponse! lendablePercent=3i borrowingLimitPercent=4i
-LimitedPriorityLevelConfiguration_2 assuredConcurrencyShares=1i! limitResponse=2LimitResponse! lendablePercent=3i borrowingLimitPercent=4i
-LimitedPriorityLevelConfiguration_3 nominalConcurrencyShares=1i! limitResponse=2LimitResponse! lendablePercent=3i borrowingLimitPercent=4i
-LinuxContainerUser uid=1i! gid=2i! supplementalGroups=3[]i
+LimitResponse type=1s queuing=2QueuingConfiguration
+LimitedPriorityLevelConfiguration nominalConcurrencyShares=1i~ limitResponse=2LimitResponse lendablePercent=3i borrowingLimitPercent=4i
+LimitedPriorityLevelConfiguration_2 assuredConcurrencyShares=1i limitResponse=2LimitResponse lendablePercent=3i borrowingLimitPercent=4i
+LimitedPriorityLevelConfiguration_3 nominalConcurrencyShares=1i limitResponse=2LimitResponse lendablePercent=3i borrowingLimitPercent=4i
+LinuxContainerUser uid=1i gid=2i supplementalGroups=3[]i
 LoadBalancerIngress ip=1s? hostname=2s? ipMode=3s ports=4[]PortStatus
 LoadBalancerStatus ingress=1[]LoadBalancerIngress
 LocalObjectReference name=1s?
-LocalVolumeSource path=1s! fsType=2s
+LocalVolumeSource path=1s fsType=2s
 ManagedFieldsEntry manager=1s? operation=2s? apiVersion=3s? time=4Time fieldsType=6s? fieldsV1=7FieldsV1 subresource=8s?
-MatchCondition name=1s! expression=2s!
+MatchCondition name=1s expression=2s
 MatchResources namespaceSelector=1LabelSelector objectSelector=2LabelSelector resourceRules=3[]NamedRuleWithOperations excludeResourceRules=4[]NamedRuleWithOperations matchPolicy=7s
-MetricIdentifier name=1s! selector=2LabelSelector
-MetricSpec type=1s! object=2ObjectMetricSource pods=3ExternalMetricSource resource=4ResourceMetricSource containerResource=7ContainerResourceMetricSource external=5ExternalMetricSource
-MetricStatus type=1s! object=2ObjectMetricStatus pods=3ExternalMetricStatus resource=4ResourceMetricStatus containerResource=7ContainerResourceMetricStatus external=5ExternalMetricStatus
-MetricTarget type=1s! value=2Quantity averageValue=3Quantity averageUtilization=4i
+MetricIdentifier name=1s selector=2LabelSelector
+MetricSpec type=1s object=2ObjectMetricSource pods=3ExternalMetricSource resource=4ResourceMetricSource containerResource=7ContainerResourceMetricSource external=5ExternalMetricSource
+MetricSpec_2 type=1s object=2ObjectMetricSource_2 pods=3PodsMetricSource resource=4ResourceMetricSource_2 containerResource=7ContainerResourceMetricSource_2 external=5ExternalMetricSource_2
+MetricStatus type=1s object=2ObjectMetricStatus pods=3ExternalMetricStatus resource=4ResourceMetricStatus containerResource=7ContainerResourceMetricStatus external=5ExternalMetricStatus
+MetricStatus_2 type=1s object=2ObjectMetricStatus_2 pods=3PodsMetricStatus resource=4ResourceMetricStatus_2 containerResource=7ContainerResourceMetricStatus_2 external=5ExternalMetricStatus_2
+MetricTarget type=1s value=2Quantity averageValue=3Quantity averageUtilization=4i
 MetricValueStatus value=1Quantity averageValue=2Quantity averageUtilization=3i
-ModifyVolumeStatus targetVolumeAttributesClassName=1s? status=2s!
-MutatingAdmissionPolicy metadata=1ObjectMeta! spec=2MutatingAdmissionPolicySpec!
-MutatingAdmissionPolicyBinding metadata=1ObjectMeta! spec=2MutatingAdmissionPolicyBindingSpec!
+MigrationCondition type=1s status=2s lastUpdateTime=3Time reason=4s? message=5s?
+ModifyVolumeStatus targetVolumeAttributesClassName=1s? status=2s
+MutatingAdmissionPolicy metadata=1ObjectMeta spec=2MutatingAdmissionPolicySpec
+MutatingAdmissionPolicyBinding metadata=1ObjectMeta spec=2MutatingAdmissionPolicyBindingSpec
 MutatingAdmissionPolicyBindingSpec policyName=1s? paramRef=2ParamRef matchResources=3MatchResources
 MutatingAdmissionPolicySpec paramKind=1ParamKind matchConstraints=2MatchResources variables=3[]MatchCondition mutations=4[]Mutation failurePolicy=5s matchConditions=6[]MatchCondition reinvocationPolicy=7s?
-MutatingWebhook name=1s! clientConfig=2WebhookClientConfig! rules=3[]RuleWithOperations failurePolicy=4s matchPolicy=9s namespaceSelector=5LabelSelector objectSelector=11LabelSelector sideEffects=6s~ timeoutSeconds=7i admissionReviewVersions=8[]s~ reinvocationPolicy=10s matchConditions=12[]MatchCondition
-MutatingWebhookConfiguration metadata=1ObjectMeta! webhooks=2[]MutatingWebhook
-MutatingWebhookConfiguration_2 metadata=1ObjectMeta! webhooks=2[]MutatingWebhook_2
-MutatingWebhook_2 name=1s! clientConfig=2WebhookClientConfig! rules=3[]RuleWithOperations failurePolicy=4s matchPolicy=9s namespaceSelector=5LabelSelector objectSelector=11LabelSelector sideEffects=6s timeoutSeconds=7i admissionReviewVersions=8[]s reinvocationPolicy=10s matchConditions=12[]MatchCondition
-Mutation patchType=2s! applyConfiguration=3ApplyConfiguration jsonPatch=4ApplyConfiguration
-NFSVolumeSource server=1s! path=2s! readOnly=3b?
-NamedRuleWithOperations resourceNames=1[]s =2RuleWithOperations!
-Namespace metadata=1ObjectMeta! spec=2NamespaceSpec! status=3NamespaceStatus!
-NamespaceCondition type=1s! status=2s! lastTransitionTime=4Time! reason=5s? message=6s?
+MutatingWebhook name=1s clientConfig=2WebhookClientConfig rules=3[]RuleWithOperations failurePolicy=4s matchPolicy=9s namespaceSelector=5LabelSelector objectSelector=11LabelSelector sideEffects=6s~ timeoutSeconds=7i admissionReviewVersions=8[]s~ reinvocationPolicy=10s matchConditions=12[]MatchCondition
+MutatingWebhookConfiguration metadata=1ObjectMeta webhooks=2[]MutatingWebhook
+MutatingWebhookConfiguration_2 metadata=1ObjectMeta webhooks=2[]MutatingWebhook_2
+MutatingWebhook_2 name=1s clientConfig=2WebhookClientConfig rules=3[]RuleWithOperations failurePolicy=4s matchPolicy=9s namespaceSelector=5LabelSelector objectSelector=11LabelSelector sideEffects=6s timeoutSeconds=7i admissionReviewVersions=8[]s reinvocationPolicy=10s matchConditions=12[]MatchCondition
+Mutation patchType=2s applyConfiguration=3ApplyConfiguration jsonPatch=4ApplyConfiguration
+NFSVolumeSource server=1s path=2s readOnly=3b?
+NamedRuleWithOperations resourceNames=1[]s =2RuleWithOperations
+Namespace metadata=1ObjectMeta spec=2NamespaceSpec status=3NamespaceStatus
+NamespaceCondition type=1s status=2s lastTransitionTime=4Time reason=5s? message=6s?
 NamespaceSpec finalizers=1[]s
 NamespaceStatus phase=1s? conditions=2[]NamespaceCondition
 NetworkDeviceData interfaceName=1s? ips=2[]s hardwareAddress=3s?
-NetworkPolicy metadata=1ObjectMeta! spec=2NetworkPolicySpec!
+NetworkPolicy metadata=1ObjectMeta spec=2NetworkPolicySpec
 NetworkPolicyEgressRule ports=1[]NetworkPolicyPort to=2[]NetworkPolicyPeer
 NetworkPolicyIngressRule ports=1[]NetworkPolicyPort from=2[]NetworkPolicyPeer
 NetworkPolicyPeer podSelector=1LabelSelector namespaceSelector=2LabelSelector ipBlock=3IPBlock
 NetworkPolicyPort protocol=1s port=2IntOrString endPort=3i
-NetworkPolicySpec podSelector=1LabelSelector! ingress=2[]NetworkPolicyIngressRule egress=3[]NetworkPolicyEgressRule policyTypes=4[]s
-Node metadata=1ObjectMeta! spec=2NodeSpec! status=3NodeStatus!
-NodeAddress type=1s! address=2s!
+NetworkPolicySpec podSelector=1LabelSelector ingress=2[]NetworkPolicyIngressRule egress=3[]NetworkPolicyEgressRule policyTypes=4[]s
+Node metadata=1ObjectMeta spec=2NodeSpec status=3NodeStatus
+NodeAddress type=1s address=2s
 NodeAffinity requiredDuringSchedulingIgnoredDuringExecution=1NodeSelector preferredDuringSchedulingIgnoredDuringExecution=2[]PreferredSchedulingTerm
-NodeAllocatableMappedResources name=1s! quantity=2Quantity~
+NodeAllocatableMappedResources name=1s quantity=2Quantity~
 NodeAllocatableMapping capacityKey=1s capacityMultiplier=2Quantity deviceMultiplier=3Quantity
 NodeAllocatableOverhead perPod=1Quantity perContainer=2Quantity
-NodeAllocatableOverheadResources name=1s! perPod=2Quantity perContainer=3Quantity
+NodeAllocatableOverheadResources name=1s perPod=2Quantity perContainer=3Quantity
 NodeAllocatableResource mapping=3NodeAllocatableMapping overhead=4NodeAllocatableOverhead
-NodeAllocatableResourceClaimStatus resourceClaimName=1s! containers=2[]s mapping=4[]NodeAllocatableMappedResources overhead=5[]NodeAllocatableOverheadResources
-NodeCondition type=1s! status=2s! lastHeartbeatTime=3Time! lastTransitionTime=4Time! reason=5s? message=6s?
+NodeAllocatableResourceClaimStatus resourceClaimName=1s containers=2[]s mapping=4[]NodeAllocatableMappedResources overhead=5[]NodeAllocatableOverheadResources resources=3{}Quantity
+NodeAllocatableResourceMapping capacityKey=1s allocationMultiplier=2Quantity
+NodeCondition type=1s status=2s lastHeartbeatTime=3Time lastTransitionTime=4Time reason=5s? message=6s?
 NodeConfigSource configMap=2ConfigMapNodeConfigSource
 NodeConfigStatus assigned=1NodeConfigSource active=2NodeConfigSource lastKnownGood=3NodeConfigSource error=4s?
-NodeDaemonEndpoints kubeletEndpoint=1DaemonEndpoint!
+NodeDaemonEndpoints kubeletEndpoint=1DaemonEndpoint
 NodeFeatures supplementalGroupsPolicy=1b
 NodePodPreemptionPolicy disableResizePreemption=1[]s
-NodeRuntimeHandler name=1s! features=2NodeRuntimeHandlerFeatures
+NodeRuntimeHandler name=1s features=2NodeRuntimeHandlerFeatures
 NodeRuntimeHandlerFeatures recursiveReadOnlyMounts=1b userNamespaces=2b
 NodeSelector nodeSelectorTerms=1[]NodeSelectorTerm~
-NodeSelectorRequirement key=1s! operator=2s! values=3[]s
+NodeSelectorRequirement key=1s operator=2s values=3[]s
 NodeSelectorTerm matchExpressions=1[]NodeSelectorRequirement matchFields=2[]NodeSelectorRequirement
 NodeSpec podCIDR=1s? podCIDRs=7[]s providerID=3s? unschedulable=4b? taints=5[]Taint configSource=6NodeConfigSource externalID=2s? podPreemptionPolicy=8NodePodPreemptionPolicy
-NodeStatus capacity=1{}Quantity allocatable=2{}Quantity phase=3s? conditions=4[]NodeCondition addresses=5[]NodeAddress daemonEndpoints=6NodeDaemonEndpoints! nodeInfo=7NodeSystemInfo! images=8[]ContainerImage volumesInUse=9[]s volumesAttached=10[]AttachedVolume config=11NodeConfigStatus runtimeHandlers=12[]NodeRuntimeHandler features=13NodeFeatures declaredFeatures=14[]s
+NodeStatus capacity=1{}Quantity allocatable=2{}Quantity phase=3s? conditions=4[]NodeCondition addresses=5[]NodeAddress daemonEndpoints=6NodeDaemonEndpoints nodeInfo=7NodeSystemInfo images=8[]ContainerImage volumesInUse=9[]s volumesAttached=10[]AttachedVolume config=11NodeConfigStatus runtimeHandlers=12[]NodeRuntimeHandler features=13NodeFeatures declaredFeatures=14[]s
 NodeSwapStatus capacity=1i
-NodeSystemInfo machineID=1s! systemUUID=2s! bootID=3s! kernelVersion=4s! osImage=5s! containerRuntimeVersion=6s! kubeletVersion=7s! kubeProxyVersion=8s! operatingSystem=9s! architecture=10s! swap=11NodeSwapStatus
+NodeSystemInfo machineID=1s systemUUID=2s bootID=3s kernelVersion=4s osImage=5s containerRuntimeVersion=6s kubeletVersion=7s kubeProxyVersion=8s operatingSystem=9s architecture=10s swap=11NodeSwapStatus
 NonResourcePolicyRule verbs=1[]s~ nonResourceURLs=6[]s~
-ObjectFieldSelector apiVersion=1s? fieldPath=2s!
+ObjectFieldSelector apiVersion=1s? fieldPath=2s
 ObjectMeta name=1s? generateName=2s? namespace=3s? selfLink=4s? uid=5s? resourceVersion=6s? generation=7i? creationTimestamp=8Time? deletionTimestamp=9Time deletionGracePeriodSeconds=10i labels=11{}s annotations=12{}s ownerReferences=13[]OwnerReference finalizers=14[]s managedFields=17[]ManagedFieldsEntry
-ObjectMetricSource describedObject=1CrossVersionObjectReference! target=2MetricTarget! metric=3MetricIdentifier!
-ObjectMetricStatus metric=1MetricIdentifier! current=2MetricValueStatus! describedObject=3CrossVersionObjectReference!
+ObjectMetricSource describedObject=1CrossVersionObjectReference target=2MetricTarget metric=3MetricIdentifier
+ObjectMetricSource_2 target=1CrossVersionObjectReference metricName=2s targetValue=3Quantity selector=4LabelSelector averageValue=5Quantity
+ObjectMetricStatus metric=1MetricIdentifier current=2MetricValueStatus describedObject=3CrossVersionObjectReference
+ObjectMetricStatus_2 target=1CrossVersionObjectReference metricName=2s currentValue=3Quantity selector=4LabelSelector averageValue=5Quantity
 ObjectReference kind=1s? namespace=2s? name=3s? uid=4s? apiVersion=5s? resourceVersion=6s? fieldPath=7s?
-OpaqueDeviceConfiguration driver=1s! parameters=2RawExtension!
+OpaqueDeviceConfiguration driver=1s parameters=2RawExtension
 Overhead podFixed=1{}Quantity
-OwnerReference apiVersion=5s! kind=1s! name=3s! uid=4s! controller=6b blockOwnerDeletion=7b
+OwnerReference apiVersion=5s kind=1s name=3s uid=4s controller=6b blockOwnerDeletion=7b
 ParamKind apiVersion=1s? kind=2s?
 ParamRef name=1s? namespace=2s? selector=3LabelSelector parameterNotFoundAction=4s
 ParentReference group=1s? resource=2s? namespace=3s? name=4s?
-PartialObjectMetadata metadata=1ObjectMeta!
+PartialObjectMetadata metadata=1ObjectMeta
 PartitionTypeStatus attribute=4s? type=1s? total=2i allocatable=3i
-PersistentVolume metadata=1ObjectMeta! spec=2PersistentVolumeSpec! status=3PersistentVolumeStatus!
-PersistentVolumeClaim metadata=1ObjectMeta! spec=2PersistentVolumeClaimSpec! status=3PersistentVolumeClaimStatus!
-PersistentVolumeClaimCondition type=1s! status=2s! lastProbeTime=3Time! lastTransitionTime=4Time! reason=5s? message=6s?
-PersistentVolumeClaimSpec accessModes=1[]s selector=4LabelSelector resources=2VolumeResourceRequirements! volumeName=3s? storageClassName=5s volumeMode=6s dataSource=7TypedLocalObjectReference dataSourceRef=8TypedObjectReference volumeAttributesClassName=9s
+PersistentVolume metadata=1ObjectMeta spec=2PersistentVolumeSpec status=3PersistentVolumeStatus
+PersistentVolumeClaim metadata=1ObjectMeta spec=2PersistentVolumeClaimSpec status=3PersistentVolumeClaimStatus
+PersistentVolumeClaimCondition type=1s status=2s lastProbeTime=3Time lastTransitionTime=4Time reason=5s? message=6s?
+PersistentVolumeClaimSpec accessModes=1[]s selector=4LabelSelector resources=2VolumeResourceRequirements volumeName=3s? storageClassName=5s volumeMode=6s dataSource=7TypedLocalObjectReference dataSourceRef=8TypedObjectReference volumeAttributesClassName=9s
 PersistentVolumeClaimStatus phase=1s? accessModes=2[]s capacity=3{}Quantity conditions=4[]PersistentVolumeClaimCondition allocatedResources=5{}Quantity allocatedResourceStatuses=7{}s currentVolumeAttributesClassName=8s modifyVolumeStatus=9ModifyVolumeStatus healthStatus=10VolumeHealthStatus
-PersistentVolumeClaimTemplate metadata=1ObjectMeta! spec=2PersistentVolumeClaimSpec!
-PersistentVolumeClaimVolumeSource claimName=1s! readOnly=2b?
+PersistentVolumeClaimTemplate metadata=1ObjectMeta spec=2PersistentVolumeClaimSpec
+PersistentVolumeClaimVolumeSource claimName=1s readOnly=2b?
 PersistentVolumeSource gcePersistentDisk=1GCEPersistentDiskVolumeSource awsElasticBlockStore=2AWSElasticBlockStoreVolumeSource hostPath=3HostPathVolumeSource glusterfs=4GlusterfsPersistentVolumeSource nfs=5NFSVolumeSource rbd=6RBDPersistentVolumeSource iscsi=7ISCSIPersistentVolumeSource cinder=8CinderPersistentVolumeSource cephfs=9CephFSPersistentVolumeSource fc=10FCVolumeSource flocker=11FlockerVolumeSource flexVolume=12FlexPersistentVolumeSource azureFile=13AzureFilePersistentVolumeSource vsphereVolume=14VsphereVirtualDiskVolumeSource quobyte=15QuobyteVolumeSource azureDisk=16AzureDiskVolumeSource photonPersistentDisk=17PhotonPersistentDiskVolumeSource portworxVolume=18PortworxVolumeSource scaleIO=19ScaleIOPersistentVolumeSource local=20LocalVolumeSource storageos=21StorageOSPersistentVolumeSource csi=22CSIPersistentVolumeSource
-PersistentVolumeSpec capacity=1{}Quantity =2PersistentVolumeSource! accessModes=3[]s claimRef=4ObjectReference persistentVolumeReclaimPolicy=5s? storageClassName=6s? mountOptions=7[]s volumeMode=8s nodeAffinity=9VolumeNodeAffinity volumeAttributesClassName=10s
+PersistentVolumeSpec capacity=1{}Quantity =2PersistentVolumeSource accessModes=3[]s claimRef=4ObjectReference persistentVolumeReclaimPolicy=5s? storageClassName=6s? mountOptions=7[]s volumeMode=8s nodeAffinity=9VolumeNodeAffinity volumeAttributesClassName=10s
 PersistentVolumeStatus phase=1s? message=2s? reason=3s? lastPhaseTransitionTime=4Time
-PhotonPersistentDiskVolumeSource pdID=1s! fsType=2s?
-Pod metadata=1ObjectMeta! spec=2PodSpec! status=3PodStatus!
+PhotonPersistentDiskVolumeSource pdID=1s fsType=2s?
+Pod metadata=1ObjectMeta spec=2PodSpec status=3PodStatus
 PodAffinity requiredDuringSchedulingIgnoredDuringExecution=1[]PodAffinityTerm preferredDuringSchedulingIgnoredDuringExecution=2[]WeightedPodAffinityTerm
-PodAffinityTerm labelSelector=1LabelSelector namespaces=2[]s topologyKey=3s! namespaceSelector=4LabelSelector matchLabelKeys=5[]s mismatchLabelKeys=6[]s
+PodAffinityTerm labelSelector=1LabelSelector namespaces=2[]s topologyKey=3s namespaceSelector=4LabelSelector matchLabelKeys=5[]s mismatchLabelKeys=6[]s
 PodCertificateProjection signerName=1s? keyType=2s? maxExpirationSeconds=3i credentialBundlePath=4s? keyPath=5s? certificateChainPath=6s? userAnnotations=7{}s user=8i
-PodCertificateRequest metadata=1ObjectMeta! spec=2PodCertificateRequestSpec! status=3PodCertificateRequestStatus!
-PodCertificateRequestSpec signerName=1s! podName=2s! podUID=3s! serviceAccountName=4s! serviceAccountUID=5s! nodeName=6s! nodeUID=7s! maxExpirationSeconds=8i stubPKCS10Request=12y~ unverifiedUserAnnotations=11{}s
-PodCertificateRequestSpec_2 signerName=1s! podName=2s! podUID=3s! serviceAccountName=4s! serviceAccountUID=5s! nodeName=6s! nodeUID=7s! maxExpirationSeconds=8i pkixPublicKey=9y~ proofOfPossession=10y~ stubPKCS10Request=12y~ unverifiedUserAnnotations=11{}s
+PodCertificateRequest metadata=1ObjectMeta spec=2PodCertificateRequestSpec status=3PodCertificateRequestStatus
+PodCertificateRequestSpec signerName=1s podName=2s podUID=3s serviceAccountName=4s serviceAccountUID=5s nodeName=6s nodeUID=7s maxExpirationSeconds=8i stubPKCS10Request=12y~ unverifiedUserAnnotations=11{}s
+PodCertificateRequestSpec_2 signerName=1s podName=2s podUID=3s serviceAccountName=4s serviceAccountUID=5s nodeName=6s nodeUID=7s maxExpirationSeconds=8i pkixPublicKey=9y~ proofOfPossession=10y~
+PodCertificateRequestSpec_3 signerName=1s podName=2s podUID=3s serviceAccountName=4s serviceAccountUID=5s nodeName=6s nodeUID=7s maxExpirationSeconds=8i pkixPublicKey=9y~ proofOfPossession=10y~ stubPKCS10Request=12y unverifiedUserAnnotations=11{}s
 PodCertificateRequestStatus conditions=1[]Condition certificateChain=2s? notBefore=4Time beginRefreshAt=5Time notAfter=6Time
-PodCertificateRequest_2 metadata=1ObjectMeta! spec=2PodCertificateRequestSpec_2! status=3PodCertificateRequestStatus!
-PodCondition type=1s! observedGeneration=7i? status=2s! lastProbeTime=3Time! lastTransitionTime=4Time! reason=5s? message=6s?
+PodCertificateRequest_2 metadata=1ObjectMeta spec=2PodCertificateRequestSpec_2 status=3PodCertificateRequestStatus
+PodCertificateRequest_3 metadata=1ObjectMeta spec=2PodCertificateRequestSpec_3 status=3PodCertificateRequestStatus
+PodCondition type=1s observedGeneration=7i? status=2s lastProbeTime=3Time lastTransitionTime=4Time reason=5s? message=6s?
 PodDNSConfig nameservers=1[]s searches=2[]s options=3[]PodDNSConfigOption
 PodDNSConfigOption name=1s? value=2s
-PodDisruptionBudget metadata=1ObjectMeta! spec=2PodDisruptionBudgetSpec! status=3PodDisruptionBudgetStatus!
+PodDisruptionBudget metadata=1ObjectMeta spec=2PodDisruptionBudgetSpec status=3PodDisruptionBudgetStatus
 PodDisruptionBudgetSpec minAvailable=1IntOrString selector=2LabelSelector maxUnavailable=3IntOrString unhealthyPodEvictionPolicy=4s
-PodDisruptionBudgetStatus observedGeneration=1i? disruptedPods=2{}Time disruptionsAllowed=3i! currentHealthy=4i! desiredHealthy=5i! expectedPods=6i! conditions=7[]Condition
-PodExtendedResourceClaimStatus requestMappings=1[]ContainerExtendedResourceRequest~ resourceClaimName=2s!
+PodDisruptionBudgetStatus observedGeneration=1i? disruptedPods=2{}Time disruptionsAllowed=3i currentHealthy=4i desiredHealthy=5i expectedPods=6i conditions=7[]Condition
+PodExtendedResourceClaimStatus requestMappings=1[]ContainerExtendedResourceRequest~ resourceClaimName=2s
 PodFailurePolicy rules=1[]PodFailurePolicyRule~
-PodFailurePolicyOnExitCodesRequirement containerName=1s operator=2s! values=3[]i~
-PodFailurePolicyOnPodConditionsPattern type=1s! status=2s!
-PodFailurePolicyRule action=1s! onExitCodes=2PodFailurePolicyOnExitCodesRequirement onPodConditions=3[]PodFailurePolicyOnPodConditionsPattern
-PodGroup metadata=1ObjectMeta! spec=2PodGroupSpec! status=3PodGroupStatus!
-PodGroupResourceClaim name=1s! resourceClaimName=2s resourceClaimTemplateName=3s
+PodFailurePolicyOnExitCodesRequirement containerName=1s operator=2s values=3[]i~
+PodFailurePolicyOnPodConditionsPattern type=1s status=2s
+PodFailurePolicyRule action=1s onExitCodes=2PodFailurePolicyOnExitCodesRequirement onPodConditions=3[]PodFailurePolicyOnPodConditionsPattern
+PodGroup name=1s policy=3PodGroupPolicy
+PodGroupPolicy basic=2StorageVersionSpec gang=3GangSchedulingPolicy
+PodGroupResourceClaim name=1s resourceClaimName=2s resourceClaimTemplateName=3s
+PodGroupSchedulingConstraints topology=1[]TopologyConstraint
 PodGroupSchedulingPolicy basic=1StorageVersionSpec gang=2GangSchedulingPolicy
-PodGroupSpec parentCompositePodGroupName=1s workloadRef=2WorkloadReference schedulingPolicy=3PodGroupSchedulingPolicy! schedulingConstraints=4CompositePodGroupSchedulingConstraints resourceClaims=5[]PodGroupResourceClaim disruptionMode=6CompositeDisruptionMode priorityClassName=7s? priority=8i preemptionPolicy=9s
+PodGroupSpec podGroupTemplateRef=1PodGroupTemplateReference~ schedulingPolicy=2PodGroupSchedulingPolicy schedulingConstraints=3PodGroupSchedulingConstraints resourceClaims=4[]PodGroupResourceClaim disruptionMode=5s priorityClassName=6s? priority=7i
+PodGroupSpec_2 parentCompositePodGroupName=1s workloadRef=2WorkloadReference_2 schedulingPolicy=3PodGroupSchedulingPolicy schedulingConstraints=4PodGroupSchedulingConstraints resourceClaims=5[]PodGroupResourceClaim disruptionMode=6CompositeDisruptionMode priorityClassName=7s? priority=8i preemptionPolicy=9s
 PodGroupStatus conditions=1[]Condition resourceClaimStatuses=2[]PodResourceClaimStatus
-PodGroupTemplate name=1s! schedulingPolicy=2PodGroupSchedulingPolicy! schedulingConstraints=3CompositePodGroupSchedulingConstraints~ resourceClaims=4[]PodGroupResourceClaim disruptionMode=5CompositeDisruptionMode priorityClassName=6s? priority=7i preemptionPolicy=8s
-PodOS name=1s!
-PodReadinessGate conditionType=1s!
-PodResourceClaim name=1s! resourceClaimName=3s resourceClaimTemplateName=4s
-PodResourceClaimStatus name=1s! resourceClaimName=2s
+PodGroupTemplate name=1s schedulingPolicy=2PodGroupSchedulingPolicy schedulingConstraints=3PodGroupSchedulingConstraints~ resourceClaims=4[]PodGroupResourceClaim disruptionMode=5s priorityClassName=6s? priority=7i
+PodGroupTemplateReference workload=1WorkloadPodGroupTemplateReference~
+PodGroupTemplate_2 name=1s schedulingPolicy=2PodGroupSchedulingPolicy schedulingConstraints=3PodGroupSchedulingConstraints~ resourceClaims=4[]PodGroupResourceClaim disruptionMode=5CompositeDisruptionMode priorityClassName=6s? priority=7i preemptionPolicy=8s
+PodGroup_2 metadata=1ObjectMeta spec=2PodGroupSpec status=3PodGroupStatus
+PodGroup_3 metadata=1ObjectMeta spec=2PodGroupSpec_2 status=3PodGroupStatus
+PodOS name=1s
+PodReadinessGate conditionType=1s
+PodResourceClaim name=1s resourceClaimName=3s resourceClaimTemplateName=4s
+PodResourceClaimStatus name=1s resourceClaimName=2s
 PodSchedulingGroup podGroupName=1s
 PodSecurityContext seLinuxOptions=1SELinuxOptions windowsOptions=8WindowsSecurityContextOptions runAsUser=2i runAsGroup=6i runAsNonRoot=3b supplementalGroups=4[]i supplementalGroupsPolicy=12s fsGroup=5i sysctls=7[]HTTPHeader fsGroupChangePolicy=9s seccompProfile=10AppArmorProfile appArmorProfile=11AppArmorProfile seLinuxChangePolicy=13s
-PodSpec volumes=1[]Volume initContainers=20[]Container containers=2[]Container~ ephemeralContainers=34[]EphemeralContainer restartPolicy=3s? terminationGracePeriodSeconds=4i activeDeadlineSeconds=5i dnsPolicy=6s? nodeSelector=7{}s serviceAccountName=8s? serviceAccount=9s? automountServiceAccountToken=21b nodeName=10s? hostNetwork=11b? hostPID=12b? hostIPC=13b? shareProcessNamespace=27b securityContext=14PodSecurityContext imagePullSecrets=15[]LocalObjectReference hostname=16s? subdomain=17s? affinity=18Affinity schedulerName=19s? tolerations=22[]Toleration hostAliases=23[]HostAlias priorityClassName=24s? priority=25i dnsConfig=26PodDNSConfig readinessGates=28[]PodReadinessGate runtimeClassName=29s enableServiceLinks=30b preemptionPolicy=31s overhead=32{}Quantity topologySpreadConstraints=33[]TopologySpreadConstraint setHostnameAsFQDN=35b os=36PodOS hostUsers=37b schedulingGates=38[]PodOS resourceClaims=39[]PodResourceClaim resources=40ResourceRequirements hostnameOverride=41s schedulingGroup=43PodSchedulingGroup evictionResponders=44[]EvictionResponder
+PodSpec volumes=1[]Volume initContainers=20[]Container containers=2[]Container~ ephemeralContainers=34[]EphemeralContainer restartPolicy=3s? terminationGracePeriodSeconds=4i activeDeadlineSeconds=5i dnsPolicy=6s? nodeSelector=7{}s serviceAccountName=8s? serviceAccount=9s? automountServiceAccountToken=21b nodeName=10s? hostNetwork=11b? hostPID=12b? hostIPC=13b? shareProcessNamespace=27b securityContext=14PodSecurityContext imagePullSecrets=15[]LocalObjectReference hostname=16s? subdomain=17s? affinity=18Affinity schedulerName=19s? tolerations=22[]Toleration hostAliases=23[]HostAlias priorityClassName=24s? priority=25i dnsConfig=26PodDNSConfig readinessGates=28[]PodReadinessGate runtimeClassName=29s enableServiceLinks=30b preemptionPolicy=31s overhead=32{}Quantity topologySpreadConstraints=33[]TopologySpreadConstraint setHostnameAsFQDN=35b os=36PodOS hostUsers=37b schedulingGates=38[]PodOS resourceClaims=39[]PodResourceClaim resources=40ResourceRequirements hostnameOverride=41s schedulingGroup=43PodSchedulingGroup evictionResponders=44[]EvictionResponder workloadRef=42WorkloadReference
 PodStatus observedGeneration=17i? phase=1s? conditions=2[]PodCondition message=3s? reason=4s? nominatedNodeName=11s? hostIP=5s? hostIPs=16[]HostIP podIP=6s? podIPs=12[]HostIP startTime=7Time initContainerStatuses=10[]ContainerStatus containerStatuses=8[]ContainerStatus qosClass=9s? ephemeralContainerStatuses=13[]ContainerStatus resize=14s? resourceClaimStatuses=15[]PodResourceClaimStatus extendedResourceClaimStatus=18PodExtendedResourceClaimStatus allocatedResources=19{}Quantity resources=20ResourceRequirements nodeAllocatableResourceClaimStatuses=21[]NodeAllocatableResourceClaimStatus volumeHealth=22[]PodVolumeHealth
-PodTemplate metadata=1ObjectMeta! template=2PodTemplateSpec!
-PodTemplateSpec metadata=1ObjectMeta! spec=2PodSpec!
-PodVolumeHealth name=1s! healthConditions=2[]VolumeHealthCondition lastTransitionTime=3Time!
+PodStatusResult metadata=1ObjectMeta status=2PodStatus
+PodTemplate metadata=1ObjectMeta template=2PodTemplateSpec
+PodTemplateSpec metadata=1ObjectMeta spec=2PodSpec
+PodVolumeHealth name=1s healthConditions=2[]VolumeHealthCondition lastTransitionTime=3Time
+PodsMetricSource metricName=1s targetAverageValue=2Quantity selector=3LabelSelector
+PodsMetricStatus metricName=1s currentAverageValue=2Quantity selector=3LabelSelector
 PolicyRule verbs=1[]s~ apiGroups=2[]s resources=3[]s resourceNames=4[]s nonResourceURLs=5[]s
 PolicyRule_2 verbs=1[]s~ apiGroups=3[]s resources=4[]s resourceNames=5[]s nonResourceURLs=6[]s
 PolicyRulesWithSubjects subjects=1[]Subject~ resourceRules=2[]ResourcePolicyRule nonResourceRules=3[]NonResourcePolicyRule
-PoolStatus driver=1s? poolName=2s? generation=9i! resourceSliceCount=8i totalDevices=4i allocatedDevices=5i availableDevices=6i unavailableDevices=7i nodeName=3s validationError=10s partitionSummary=11[]PartitionTypeStatus shareableSummary=13ShareableSummaryStatus
-PortStatus port=1i! protocol=2s! error=3s
-PortworxVolumeSource volumeID=1s! fsType=2s? readOnly=3b?
+PoolStatus driver=1s? poolName=2s? generation=9i resourceSliceCount=8i totalDevices=4i allocatedDevices=5i availableDevices=6i unavailableDevices=7i nodeName=3s validationError=10s partitionSummary=11[]PartitionTypeStatus shareableSummary=13ShareableSummaryStatus
+PortStatus port=1i protocol=2s error=3s
+PortworxVolumeSource volumeID=1s fsType=2s? readOnly=3b?
 Preconditions uid=1s resourceVersion=2s
-PreferredSchedulingTerm weight=1i! preference=2NodeSelectorTerm!
-PriorityClass metadata=1ObjectMeta! value=2i! globalDefault=3b? description=4s? preemptionPolicy=5s
-PriorityLevelConfiguration metadata=1ObjectMeta! spec=2PriorityLevelConfigurationSpec! status=3FlowSchemaStatus!
-PriorityLevelConfigurationSpec type=1s! limited=2LimitedPriorityLevelConfiguration exempt=3ExemptPriorityLevelConfiguration
-PriorityLevelConfigurationSpec_2 type=1s! limited=2LimitedPriorityLevelConfiguration_2 exempt=3ExemptPriorityLevelConfiguration
-PriorityLevelConfigurationSpec_3 type=1s! limited=2LimitedPriorityLevelConfiguration_3 exempt=3ExemptPriorityLevelConfiguration
-PriorityLevelConfiguration_2 metadata=1ObjectMeta! spec=2PriorityLevelConfigurationSpec_2! status=3FlowSchemaStatus!
-PriorityLevelConfiguration_3 metadata=1ObjectMeta! spec=2PriorityLevelConfigurationSpec_3! status=3FlowSchemaStatus!
-Probe =1ProbeHandler! initialDelaySeconds=2i? timeoutSeconds=3i? periodSeconds=4i? successThreshold=5i? failureThreshold=6i? terminationGracePeriodSeconds=7i
+PreferredSchedulingTerm weight=1i preference=2NodeSelectorTerm
+PriorityClass metadata=1ObjectMeta value=2i globalDefault=3b? description=4s? preemptionPolicy=5s
+PriorityLevelConfiguration metadata=1ObjectMeta spec=2PriorityLevelConfigurationSpec status=3FlowSchemaStatus
+PriorityLevelConfigurationSpec type=1s limited=2LimitedPriorityLevelConfiguration exempt=3ExemptPriorityLevelConfiguration
+PriorityLevelConfigurationSpec_2 type=1s limited=2LimitedPriorityLevelConfiguration_2 exempt=3ExemptPriorityLevelConfiguration
+PriorityLevelConfigurationSpec_3 type=1s limited=2LimitedPriorityLevelConfiguration_3 exempt=3ExemptPriorityLevelConfiguration
+PriorityLevelConfiguration_2 metadata=1ObjectMeta spec=2PriorityLevelConfigurationSpec_2 status=3FlowSchemaStatus
+PriorityLevelConfiguration_3 metadata=1ObjectMeta spec=2PriorityLevelConfigurationSpec_3 status=3FlowSchemaStatus
+Probe =1ProbeHandler initialDelaySeconds=2i? timeoutSeconds=3i? periodSeconds=4i? successThreshold=5i? failureThreshold=6i? terminationGracePeriodSeconds=7i
 ProbeHandler exec=1ExecAction httpGet=2HTTPGetAction tcpSocket=3TCPSocketAction grpc=4GRPCAction
 ProjectedVolumeSource sources=1[]VolumeProjection~ defaultMode=2i defaultUser=3i
-QueuingConfiguration queues=1i! handSize=2i! queueLengthLimit=3i!
-QuobyteVolumeSource registry=1s! volume=2s! readOnly=3b? user=4s? group=5s? tenant=6s?
-RBDPersistentVolumeSource monitors=1[]s~ image=2s! fsType=3s? pool=4s? user=5s? keyring=6s? secretRef=7SecretReference readOnly=8b?
-RBDVolumeSource monitors=1[]s~ image=2s! fsType=3s? pool=4s? user=5s? keyring=6s? secretRef=7LocalObjectReference readOnly=8b?
-RangeAllocation metadata=1ObjectMeta! range=2s! data=3y~
-ReplicaSet metadata=1ObjectMeta! spec=2ReplicaSetSpec! status=3ReplicaSetStatus!
-ReplicaSetSpec replicas=1i minReadySeconds=4i? selector=2LabelSelector~ template=3PodTemplateSpec!
-ReplicaSetSpec_2 replicas=1i minReadySeconds=4i? selector=2LabelSelector template=3PodTemplateSpec!
-ReplicaSetStatus replicas=1i! fullyLabeledReplicas=2i? readyReplicas=4i? availableReplicas=5i? terminatingReplicas=7i observedGeneration=3i? conditions=6[]ReplicationControllerCondition
-ReplicaSet_2 metadata=1ObjectMeta! spec=2ReplicaSetSpec_2! status=3ReplicaSetStatus!
-ReplicationController metadata=1ObjectMeta! spec=2ReplicationControllerSpec! status=3ReplicationControllerStatus!
-ReplicationControllerCondition type=1s! status=2s! lastTransitionTime=3Time! reason=4s? message=5s?
+QueuingConfiguration queues=1i handSize=2i queueLengthLimit=3i
+QuobyteVolumeSource registry=1s volume=2s readOnly=3b? user=4s? group=5s? tenant=6s?
+RBDPersistentVolumeSource monitors=1[]s~ image=2s fsType=3s? pool=4s? user=5s? keyring=6s? secretRef=7SecretReference readOnly=8b?
+RBDVolumeSource monitors=1[]s~ image=2s fsType=3s? pool=4s? user=5s? keyring=6s? secretRef=7LocalObjectReference readOnly=8b?
+RangeAllocation metadata=1ObjectMeta range=2s data=3y~
+ReplicaSet metadata=1ObjectMeta spec=2ReplicaSetSpec status=3ReplicaSetStatus
+ReplicaSetSpec replicas=1i minReadySeconds=4i? selector=2LabelSelector~ template=3PodTemplateSpec
+ReplicaSetSpec_2 replicas=1i minReadySeconds=4i? selector=2LabelSelector template=3PodTemplateSpec
+ReplicaSetStatus replicas=1i fullyLabeledReplicas=2i? readyReplicas=4i? availableReplicas=5i? terminatingReplicas=7i observedGeneration=3i? conditions=6[]ReplicationControllerCondition
+ReplicaSet_2 metadata=1ObjectMeta spec=2ReplicaSetSpec_2 status=3ReplicaSetStatus
+ReplicationController metadata=1ObjectMeta spec=2ReplicationControllerSpec status=3ReplicationControllerStatus
+ReplicationControllerCondition type=1s status=2s lastTransitionTime=3Time reason=4s? message=5s?
 ReplicationControllerSpec replicas=1i minReadySeconds=4i? selector=2{}s template=3PodTemplateSpec
-ReplicationControllerStatus replicas=1i! fullyLabeledReplicas=2i? readyReplicas=4i? availableReplicas=5i? observedGeneration=3i? conditions=6[]ReplicationControllerCondition
-Requester name=1s! intent=2s!
-ResourceClaim name=1s! request=2s?
-ResourceClaimConsumerReference apiGroup=1s? resource=3s! name=4s! uid=5s!
-ResourceClaimSpec devices=1DeviceClaim!
-ResourceClaimSpec_2 devices=1DeviceClaim_2!
+ReplicationControllerStatus replicas=1i fullyLabeledReplicas=2i? readyReplicas=4i? availableReplicas=5i? observedGeneration=3i? conditions=6[]ReplicationControllerCondition
+Requester name=1s intent=2s
+ResourceClaim name=1s request=2s?
+ResourceClaimConsumerReference apiGroup=1s? resource=3s name=4s uid=5s
+ResourceClaimSpec devices=1DeviceClaim
+ResourceClaimSpec_2 devices=1DeviceClaim_2
+ResourceClaimSpec_3 devices=1DeviceClaim_3
 ResourceClaimStatus allocation=1AllocationResult reservedFor=2[]ResourceClaimConsumerReference devices=4[]AllocatedDeviceStatus
-ResourceClaimTemplate metadata=1ObjectMeta! spec=2ResourceClaimTemplateSpec!
-ResourceClaimTemplateSpec metadata=1ObjectMeta! spec=2ResourceClaimSpec!
-ResourceClaimTemplateSpec_2 metadata=1ObjectMeta! spec=2ResourceClaimSpec_2!
-ResourceClaimTemplate_2 metadata=1ObjectMeta! spec=2ResourceClaimTemplateSpec_2!
-ResourceClaim_2 metadata=1ObjectMeta! spec=2ResourceClaimSpec! status=3ResourceClaimStatus!
-ResourceClaim_3 metadata=1ObjectMeta! spec=2ResourceClaimSpec_2! status=3ResourceClaimStatus!
-ResourceFieldSelector containerName=1s? resource=2s! divisor=3Quantity!
-ResourceHealth resourceID=1s! health=2s? message=6s
-ResourceMetricSource name=1s! target=2MetricTarget!
-ResourceMetricStatus name=1s! current=2MetricValueStatus!
+ResourceClaimStatus_2 allocation=1AllocationResult_2 reservedFor=2[]ResourceClaimConsumerReference devices=4[]AllocatedDeviceStatus_2
+ResourceClaimTemplate metadata=1ObjectMeta spec=2ResourceClaimTemplateSpec
+ResourceClaimTemplateSpec metadata=1ObjectMeta spec=2ResourceClaimSpec
+ResourceClaimTemplateSpec_2 metadata=1ObjectMeta spec=2ResourceClaimSpec_2
+ResourceClaimTemplateSpec_3 metadata=1ObjectMeta spec=2ResourceClaimSpec_3
+ResourceClaimTemplate_2 metadata=1ObjectMeta spec=2ResourceClaimTemplateSpec_2
+ResourceClaimTemplate_3 metadata=1ObjectMeta spec=2ResourceClaimTemplateSpec_3
+ResourceClaim_2 metadata=1ObjectMeta spec=2ResourceClaimSpec status=3ResourceClaimStatus
+ResourceClaim_3 metadata=1ObjectMeta spec=2ResourceClaimSpec_2 status=3ResourceClaimStatus_2
+ResourceClaim_4 metadata=1ObjectMeta spec=2ResourceClaimSpec_3 status=3ResourceClaimStatus
+ResourceFieldSelector containerName=1s? resource=2s divisor=3Quantity
+ResourceHealth resourceID=1s health=2s? message=6s
+ResourceMetricSource name=1s target=2MetricTarget
+ResourceMetricSource_2 name=1s targetAverageUtilization=2i targetAverageValue=3Quantity
+ResourceMetricStatus name=1s current=2MetricValueStatus
+ResourceMetricStatus_2 name=1s currentAverageUtilization=2i currentAverageValue=3Quantity
 ResourcePolicyRule verbs=1[]s~ apiGroups=2[]s~ resources=3[]s~ clusterScope=4b? namespaces=5[]s~
-ResourcePool name=1s! generation=2i! resourceSliceCount=3i!
-ResourcePoolStatusRequest metadata=1ObjectMeta! spec=2ResourcePoolStatusRequestSpec! status=3ResourcePoolStatusRequestStatus
-ResourcePoolStatusRequestSpec driver=1s! poolName=2s limit=3i defaultPartitionTypeAttribute=4s
+ResourcePool name=1s generation=2i resourceSliceCount=3i
+ResourcePoolStatusRequest metadata=1ObjectMeta spec=2ResourcePoolStatusRequestSpec status=3ResourcePoolStatusRequestStatus
+ResourcePoolStatusRequestSpec driver=1s poolName=2s limit=3i defaultPartitionTypeAttribute=4s
 ResourcePoolStatusRequestStatus poolCount=6i pools=2[]PoolStatus conditions=3[]Condition
-ResourceQuota metadata=1ObjectMeta! spec=2ResourceQuotaSpec! status=3ResourceQuotaStatus!
+ResourceQuota metadata=1ObjectMeta spec=2ResourceQuotaSpec status=3ResourceQuotaStatus
 ResourceQuotaSpec hard=1{}Quantity scopes=2[]s scopeSelector=3ScopeSelector
 ResourceQuotaStatus hard=1{}Quantity used=2{}Quantity
 ResourceRequirements limits=1{}Quantity requests=2{}Quantity claims=3[]ResourceClaim
-ResourceSlice metadata=1ObjectMeta! spec=2ResourceSliceSpec!
-ResourceSliceSpec driver=1s! pool=2ResourcePool! nodeName=3s nodeSelector=4NodeSelector allNodes=5b devices=6[]Device perDeviceNodeSelection=7b sharedCounters=8[]CounterSet partitionTypeAttribute=9s skipNodeOperations=10[]s
-ResourceSliceSpec_2 driver=1s! pool=2ResourcePool! nodeName=3s? nodeSelector=4NodeSelector allNodes=5b? devices=6[]Device_2 perDeviceNodeSelection=7b sharedCounters=8[]CounterSet partitionTypeAttribute=9s skipNodeOperations=10[]s
-ResourceSlice_2 metadata=1ObjectMeta! spec=2ResourceSliceSpec_2!
-ResourceStatus name=1s! resources=2[]ResourceHealth
-ResponderStatus name=1s! startTime=2Time heartbeatTime=3Time expectedCompletionTime=4Time completionTime=5Time message=6s
-Role metadata=1ObjectMeta! rules=2[]PolicyRule~
-RoleRef apiGroup=1s! kind=2s! name=3s!
-Role_2 metadata=1ObjectMeta! rules=2[]PolicyRule_2~
+ResourceSlice metadata=1ObjectMeta spec=2ResourceSliceSpec
+ResourceSliceSpec driver=1s pool=2ResourcePool nodeName=3s nodeSelector=4NodeSelector allNodes=5b devices=6[]Device perDeviceNodeSelection=7b sharedCounters=8[]CounterSet partitionTypeAttribute=9s skipNodeOperations=10[]s
+ResourceSliceSpec_2 driver=1s pool=2ResourcePool nodeName=3s? nodeSelector=4NodeSelector allNodes=5b? devices=6[]Device_2~ perDeviceNodeSelection=7b sharedCounters=8[]CounterSet
+ResourceSliceSpec_3 driver=1s pool=2ResourcePool nodeName=3s? nodeSelector=4NodeSelector allNodes=5b? devices=6[]Device_3 perDeviceNodeSelection=7b sharedCounters=8[]CounterSet partitionTypeAttribute=9s skipNodeOperations=10[]s
+ResourceSlice_2 metadata=1ObjectMeta spec=2ResourceSliceSpec_2
+ResourceSlice_3 metadata=1ObjectMeta spec=2ResourceSliceSpec_3
+ResourceStatus name=1s resources=2[]ResourceHealth
+ResponderStatus name=1s startTime=2Time heartbeatTime=3Time expectedCompletionTime=4Time completionTime=5Time message=6s
+Role metadata=1ObjectMeta rules=2[]PolicyRule~
+RoleRef apiGroup=1s kind=2s name=3s
+Role_2 metadata=1ObjectMeta rules=2[]PolicyRule_2~
 RollbackConfig revision=1i?
 RollingUpdateDaemonSet maxUnavailable=1IntOrString maxSurge=2IntOrString
 RollingUpdateStatefulSetStrategy partition=1i maxUnavailable=2IntOrString
 Rule apiGroups=1[]s apiVersions=2[]s resources=3[]s scope=4s
-RuleWithOperations operations=1[]s =2Rule!
-RuntimeClass metadata=1ObjectMeta! handler=2s! overhead=3Overhead scheduling=4Scheduling
-RuntimeClassSpec runtimeHandler=1s! overhead=2Overhead scheduling=3Scheduling
-RuntimeClass_2 metadata=1ObjectMeta! spec=2RuntimeClassSpec!
+RuleWithOperations operations=1[]s =2Rule
+RuntimeClass metadata=1ObjectMeta handler=2s overhead=3Overhead scheduling=4Scheduling
+RuntimeClassSpec runtimeHandler=1s overhead=2Overhead scheduling=3Scheduling
+RuntimeClass_2 metadata=1ObjectMeta spec=2RuntimeClassSpec
 SELinuxOptions user=1s? role=2s? type=3s? level=4s?
-Scale metadata=1ObjectMeta! spec=2ScaleSpec! status=3ScaleStatus!
-ScaleIOPersistentVolumeSource gateway=1s! system=2s! secretRef=3SecretReference~ sslEnabled=4b? protectionDomain=5s? storagePool=6s? storageMode=7s? volumeName=8s? fsType=9s? readOnly=10b?
-ScaleIOVolumeSource gateway=1s! system=2s! secretRef=3LocalObjectReference~ sslEnabled=4b? protectionDomain=5s? storagePool=6s? storageMode=7s? volumeName=8s? fsType=9s? readOnly=10b?
+Scale metadata=1ObjectMeta spec=2ScaleSpec status=3ScaleStatus
+ScaleIOPersistentVolumeSource gateway=1s system=2s secretRef=3SecretReference~ sslEnabled=4b? protectionDomain=5s? storagePool=6s? storageMode=7s? volumeName=8s? fsType=9s? readOnly=10b?
+ScaleIOVolumeSource gateway=1s system=2s secretRef=3LocalObjectReference~ sslEnabled=4b? protectionDomain=5s? storagePool=6s? storageMode=7s? volumeName=8s? fsType=9s? readOnly=10b?
 ScaleSpec replicas=1i?
-ScaleStatus replicas=1i! selector=2s?
-ScaleStatus_2 replicas=1i! selector=2{}s targetSelector=3s?
-Scale_2 metadata=1ObjectMeta! spec=2ScaleSpec! status=3ScaleStatus_2!
+ScaleStatus replicas=1i selector=2s?
+ScaleStatus_2 replicas=1i selector=2{}s targetSelector=3s?
+Scale_2 metadata=1ObjectMeta spec=2ScaleSpec status=3ScaleStatus_2
 Scheduling nodeSelector=1{}s tolerations=2[]Toleration
 ScopeSelector matchExpressions=1[]ScopedResourceSelectorRequirement
-ScopedResourceSelectorRequirement scopeName=1s! operator=2s! values=3[]s
-Secret metadata=1ObjectMeta! immutable=5b data=2{}y stringData=4{}s type=3s?
+ScopedResourceSelectorRequirement scopeName=1s operator=2s values=3[]s
+Secret metadata=1ObjectMeta immutable=5b data=2{}y stringData=4{}s type=3s?
 SecretReference name=1s? namespace=2s?
 SecretVolumeSource secretName=1s? items=2[]KeyToPath defaultMode=3i optional=4b defaultUser=5i
 SecurityContext capabilities=1Capabilities privileged=2b seLinuxOptions=3SELinuxOptions windowsOptions=10WindowsSecurityContextOptions runAsUser=4i runAsGroup=8i runAsNonRoot=5b readOnlyRootFilesystem=6b allowPrivilegeEscalation=7b procMount=9s seccompProfile=11AppArmorProfile appArmorProfile=12AppArmorProfile
 ServerStorageVersion apiServerID=1s? encodingVersion=2s? decodableVersions=3[]s servedVersions=4[]s
-Service metadata=1ObjectMeta! spec=2ServiceSpec! status=3ServiceStatus!
-ServiceAccount metadata=1ObjectMeta! secrets=2[]ObjectReference imagePullSecrets=3[]LocalObjectReference automountServiceAccountToken=4b
-ServiceAccountSubject namespace=1s! name=2s!
-ServiceAccountTokenProjection audience=1s? expirationSeconds=2i path=3s! user=4i
+Service metadata=1ObjectMeta spec=2ServiceSpec status=3ServiceStatus
+ServiceAccount metadata=1ObjectMeta secrets=2[]ObjectReference imagePullSecrets=3[]LocalObjectReference automountServiceAccountToken=4b
+ServiceAccountSubject namespace=1s name=2s
+ServiceAccountTokenProjection audience=1s? expirationSeconds=2i path=3s user=4i
 ServiceBackendPort name=1s? number=2i?
-ServiceCIDR metadata=1ObjectMeta! spec=2ServiceCIDRSpec! status=3ServiceCIDRStatus!
+ServiceCIDR metadata=1ObjectMeta spec=2ServiceCIDRSpec status=3ServiceCIDRStatus
 ServiceCIDRSpec cidrs=1[]s
 ServiceCIDRStatus conditions=1[]Condition
-ServicePort name=1s? protocol=2s? appProtocol=6s port=3i! targetPort=4IntOrString! nodePort=5i?
-ServiceReference namespace=1s! name=2s! path=3s port=4i
+ServicePort name=1s? protocol=2s? appProtocol=6s port=3i targetPort=4IntOrString nodePort=5i?
+ServiceReference namespace=1s name=2s path=3s port=4i
 ServiceSpec ports=1[]ServicePort selector=2{}s clusterIP=3s? clusterIPs=18[]s type=4s? externalIPs=5[]s sessionAffinity=7s? loadBalancerIP=8s? loadBalancerSourceRanges=9[]s externalName=10s? externalTrafficPolicy=11s? healthCheckNodePort=12i? publishNotReadyAddresses=13b? sessionAffinityConfig=14SessionAffinityConfig ipFamilies=19[]s ipFamilyPolicy=17s allocateLoadBalancerNodePorts=20b loadBalancerClass=21s internalTrafficPolicy=22s trafficDistribution=23s
-ServiceStatus loadBalancer=1LoadBalancerStatus! conditions=2[]Condition
+ServiceStatus loadBalancer=1LoadBalancerStatus conditions=2[]Condition
 SessionAffinityConfig clientIP=1ClientIPConfig
 ShareableCapacityStatus name=1s? total=2Quantity consumed=3Quantity available=4Quantity
 ShareableSummaryStatus fullyAvailableDevices=1i partiallyAvailableDevices=2i capacity=3[]ShareableCapacityStatus
-SleepAction seconds=1i!
-StatefulSet metadata=1ObjectMeta! spec=2StatefulSetSpec! status=3StatefulSetStatus!
-StatefulSetOrdinals start=1i!
+SleepAction seconds=1i
+StatefulSet metadata=1ObjectMeta spec=2StatefulSetSpec status=3StatefulSetStatus
+StatefulSetOrdinals start=1i
 StatefulSetPersistentVolumeClaimRetentionPolicy whenDeleted=1s? whenScaled=2s?
-StatefulSetSpec replicas=1i selector=2LabelSelector~ template=3PodTemplateSpec! volumeClaimTemplates=4[]PersistentVolumeClaim serviceName=5s! podManagementPolicy=6s? updateStrategy=7StatefulSetUpdateStrategy! revisionHistoryLimit=8i minReadySeconds=9i? persistentVolumeClaimRetentionPolicy=10StatefulSetPersistentVolumeClaimRetentionPolicy ordinals=11StatefulSetOrdinals
-StatefulSetSpec_2 replicas=1i selector=2LabelSelector template=3PodTemplateSpec! volumeClaimTemplates=4[]PersistentVolumeClaim serviceName=5s! podManagementPolicy=6s? updateStrategy=7StatefulSetUpdateStrategy! revisionHistoryLimit=8i minReadySeconds=9i? persistentVolumeClaimRetentionPolicy=10StatefulSetPersistentVolumeClaimRetentionPolicy ordinals=11StatefulSetOrdinals
-StatefulSetStatus observedGeneration=1i? replicas=2i! readyReplicas=3i? currentReplicas=4i? updatedReplicas=5i? currentRevision=6s? updateRevision=7s? collisionCount=9i conditions=10[]ReplicationControllerCondition availableReplicas=11i!
-StatefulSetStatus_2 observedGeneration=1i replicas=2i! readyReplicas=3i? currentReplicas=4i? updatedReplicas=5i? currentRevision=6s? updateRevision=7s? collisionCount=9i conditions=10[]ReplicationControllerCondition availableReplicas=11i!
+StatefulSetSpec replicas=1i selector=2LabelSelector~ template=3PodTemplateSpec volumeClaimTemplates=4[]PersistentVolumeClaim serviceName=5s podManagementPolicy=6s? updateStrategy=7StatefulSetUpdateStrategy revisionHistoryLimit=8i minReadySeconds=9i? persistentVolumeClaimRetentionPolicy=10StatefulSetPersistentVolumeClaimRetentionPolicy ordinals=11StatefulSetOrdinals
+StatefulSetSpec_2 replicas=1i selector=2LabelSelector template=3PodTemplateSpec volumeClaimTemplates=4[]PersistentVolumeClaim serviceName=5s podManagementPolicy=6s? updateStrategy=7StatefulSetUpdateStrategy revisionHistoryLimit=8i minReadySeconds=9i? persistentVolumeClaimRetentionPolicy=10StatefulSetPersistentVolumeClaimRetentionPolicy ordinals=11StatefulSetOrdinals
+StatefulSetStatus observedGeneration=1i? replicas=2i readyReplicas=3i? currentReplicas=4i? updatedReplicas=5i? currentRevision=6s? updateRevision=7s? collisionCount=9i conditions=10[]ReplicationControllerCondition availableReplicas=11i
+StatefulSetStatus_2 observedGeneration=1i replicas=2i readyReplicas=3i? currentReplicas=4i? updatedReplicas=5i? currentRevision=6s? updateRevision=7s? collisionCount=9i conditions=10[]ReplicationControllerCondition availableReplicas=11i
 StatefulSetUpdateStrategy type=1s? rollingUpdate=2RollingUpdateStatefulSetStrategy
-StatefulSet_2 metadata=1ObjectMeta! spec=2StatefulSetSpec_2! status=3StatefulSetStatus_2!
-StorageClass metadata=1ObjectMeta! provisioner=2s! parameters=3{}s reclaimPolicy=4s mountOptions=5[]s allowVolumeExpansion=6b volumeBindingMode=7s allowedTopologies=8[]TopologySelectorTerm
-StorageHealth name=1s! healthConditions=2[]StorageHealthCondition
-StorageHealthCondition status=1s! reason=2s! message=3s? accessMode=4s volumeMode=5s lastTransitionTime=6Time!
+StatefulSet_2 metadata=1ObjectMeta spec=2StatefulSetSpec_2 status=3StatefulSetStatus_2
+StorageClass metadata=1ObjectMeta provisioner=2s parameters=3{}s reclaimPolicy=4s mountOptions=5[]s allowVolumeExpansion=6b volumeBindingMode=7s allowedTopologies=8[]TopologySelectorTerm
+StorageHealth name=1s healthConditions=2[]StorageHealthCondition
+StorageHealthCondition status=1s reason=2s message=3s? accessMode=4s volumeMode=5s lastTransitionTime=6Time
 StorageOSPersistentVolumeSource volumeName=1s? volumeNamespace=2s? fsType=3s? readOnly=4b? secretRef=5ObjectReference
 StorageOSVolumeSource volumeName=1s? volumeNamespace=2s? fsType=3s? readOnly=4b? secretRef=5LocalObjectReference
-StorageVersion metadata=1ObjectMeta! spec=2StorageVersionSpec! status=3StorageVersionStatus!
-StorageVersionCondition type=1s! status=2s! observedGeneration=3i? lastTransitionTime=4Time! reason=5s! message=6s?
-StorageVersionMigration metadata=1ObjectMeta! spec=2StorageVersionMigrationSpec! status=3StorageVersionMigrationStatus!
-StorageVersionMigrationSpec resource=1GroupResource!
+StorageVersion metadata=1ObjectMeta spec=2StorageVersionSpec status=3StorageVersionStatus
+StorageVersionCondition type=1s status=2s observedGeneration=3i? lastTransitionTime=4Time reason=5s message=6s?
+StorageVersionMigration metadata=1ObjectMeta spec=2StorageVersionMigrationSpec status=3StorageVersionMigrationStatus
+StorageVersionMigrationSpec resource=1GroupResource
+StorageVersionMigrationSpec_2 resource=1GroupVersionResource continueToken=2s?
 StorageVersionMigrationStatus conditions=1[]Condition resourceVersion=2s?
+StorageVersionMigrationStatus_2 conditions=1[]MigrationCondition resourceVersion=2s?
+StorageVersionMigration_2 metadata=1ObjectMeta spec=2StorageVersionMigrationSpec_2 status=3StorageVersionMigrationStatus_2
 StorageVersionSpec
 StorageVersionStatus storageVersions=1[]ServerStorageVersion commonEncodingVersion=2s conditions=3[]StorageVersionCondition
-Subject kind=1s! user=2PodOS group=3PodOS serviceAccount=4ServiceAccountSubject
-Subject_2 kind=1s! apiGroup=2s? name=3s! namespace=4s?
-Subject_3 kind=1s! apiVersion=2s? name=3s! namespace=4s?
+Subject kind=1s user=2PodOS group=3PodOS serviceAccount=4ServiceAccountSubject
+Subject_2 kind=1s apiGroup=2s? name=3s namespace=4s?
+Subject_3 kind=1s apiVersion=2s? name=3s namespace=4s?
 SuccessPolicy rules=1[]SuccessPolicyRule~
 SuccessPolicyRule succeededIndexes=1s succeededCount=2i
-TCPSocketAction port=1IntOrString! host=2s?
-Taint key=1s! value=2s? effect=3s! timeAdded=4Time
-TargetResponder name=1s! priority=2i~ state=3s!
-TokenRequest audience=1s! expirationSeconds=2i
+TCPSocketAction port=1IntOrString host=2s?
+Taint key=1s value=2s? effect=3s timeAdded=4Time
+TargetResponder name=1s priority=2i~ state=3s
+TokenRequest audience=1s expirationSeconds=2i
 Toleration key=1s? operator=2s? value=3s? effect=4s? tolerationSeconds=5i
-TopologyConstraint key=1s!
-TopologySelectorLabelRequirement key=1s! values=2[]s~
+TopologyConstraint key=1s
+TopologySelectorLabelRequirement key=1s values=2[]s~
 TopologySelectorTerm matchLabelExpressions=1[]TopologySelectorLabelRequirement
-TopologySpreadConstraint maxSkew=1i! topologyKey=2s! whenUnsatisfiable=3s! labelSelector=4LabelSelector minDomains=5i nodeAffinityPolicy=6s nodeTaintsPolicy=7s matchLabelKeys=8[]s
+TopologySpreadConstraint maxSkew=1i topologyKey=2s whenUnsatisfiable=3s labelSelector=4LabelSelector minDomains=5i nodeAffinityPolicy=6s nodeTaintsPolicy=7s matchLabelKeys=8[]s
 TypeChecking expressionWarnings=1[]ExpressionWarning
-TypedLocalObjectReference apiGroup=1s~ kind=2s! name=3s!
-TypedLocalObjectReference_2 apiGroup=1s? kind=2s! name=3s!
-TypedObjectReference apiGroup=1s~ kind=2s! name=3s! namespace=4s
+TypedLocalObjectReference apiGroup=1s~ kind=2s name=3s
+TypedLocalObjectReference_2 apiGroup=1s? kind=2s name=3s
+TypedObjectReference apiGroup=1s~ kind=2s name=3s namespace=4s
 UncountedTerminatedPods succeeded=1[]s failed=2[]s
-ValidatingAdmissionPolicy metadata=1ObjectMeta! spec=2ValidatingAdmissionPolicySpec! status=3ValidatingAdmissionPolicyStatus!
-ValidatingAdmissionPolicyBinding metadata=1ObjectMeta! spec=2ValidatingAdmissionPolicyBindingSpec!
+ValidatingAdmissionPolicy metadata=1ObjectMeta spec=2ValidatingAdmissionPolicySpec status=3ValidatingAdmissionPolicyStatus
+ValidatingAdmissionPolicyBinding metadata=1ObjectMeta spec=2ValidatingAdmissionPolicyBindingSpec
 ValidatingAdmissionPolicyBindingSpec policyName=1s? paramRef=2ParamRef matchResources=3MatchResources validationActions=4[]s
 ValidatingAdmissionPolicySpec paramKind=1ParamKind matchConstraints=2MatchResources validations=3[]Validation failurePolicy=4s auditAnnotations=5[]AuditAnnotation matchConditions=6[]MatchCondition variables=7[]MatchCondition
 ValidatingAdmissionPolicyStatus observedGeneration=1i? typeChecking=2TypeChecking conditions=3[]Condition
-ValidatingWebhook name=1s! clientConfig=2WebhookClientConfig! rules=3[]RuleWithOperations failurePolicy=4s matchPolicy=9s namespaceSelector=5LabelSelector objectSelector=10LabelSelector sideEffects=6s~ timeoutSeconds=7i admissionReviewVersions=8[]s~ matchConditions=11[]MatchCondition
-ValidatingWebhookConfiguration metadata=1ObjectMeta! webhooks=2[]ValidatingWebhook
-ValidatingWebhookConfiguration_2 metadata=1ObjectMeta! webhooks=2[]ValidatingWebhook_2
-ValidatingWebhook_2 name=1s! clientConfig=2WebhookClientConfig! rules=3[]RuleWithOperations failurePolicy=4s matchPolicy=9s namespaceSelector=5LabelSelector objectSelector=10LabelSelector sideEffects=6s timeoutSeconds=7i admissionReviewVersions=8[]s matchConditions=11[]MatchCondition
-Validation expression=1s! message=2s? reason=3s messageExpression=4s?
-Volume name=1s! =2VolumeSource!
-VolumeAttachment metadata=1ObjectMeta! spec=2VolumeAttachmentSpec! status=3VolumeAttachmentStatus!
+ValidatingWebhook name=1s clientConfig=2WebhookClientConfig rules=3[]RuleWithOperations failurePolicy=4s matchPolicy=9s namespaceSelector=5LabelSelector objectSelector=10LabelSelector sideEffects=6s~ timeoutSeconds=7i admissionReviewVersions=8[]s~ matchConditions=11[]MatchCondition
+ValidatingWebhookConfiguration metadata=1ObjectMeta webhooks=2[]ValidatingWebhook
+ValidatingWebhookConfiguration_2 metadata=1ObjectMeta webhooks=2[]ValidatingWebhook_2
+ValidatingWebhook_2 name=1s clientConfig=2WebhookClientConfig rules=3[]RuleWithOperations failurePolicy=4s matchPolicy=9s namespaceSelector=5LabelSelector objectSelector=10LabelSelector sideEffects=6s timeoutSeconds=7i admissionReviewVersions=8[]s matchConditions=11[]MatchCondition
+Validation expression=1s message=2s? reason=3s messageExpression=4s?
+Volume name=1s =2VolumeSource
+VolumeAttachment metadata=1ObjectMeta spec=2VolumeAttachmentSpec status=3VolumeAttachmentStatus
 VolumeAttachmentSource persistentVolumeName=1s inlineVolumeSpec=2PersistentVolumeSpec
-VolumeAttachmentSpec attacher=1s! source=2VolumeAttachmentSource! nodeName=3s!
-VolumeAttachmentStatus attached=1b! attachmentMetadata=2{}s attachError=3VolumeError detachError=4VolumeError
-VolumeAttributesClass metadata=1ObjectMeta! driverName=2s! parameters=3{}s
-VolumeError time=1Time! message=2s? errorCode=3i
-VolumeHealthCondition status=1s! reason=2s! message=3s?
-VolumeHealthStatus healthConditions=1[]VolumeHealthCondition lastTransitionTime=2Time!
-VolumeMount name=1s! readOnly=2b? recursiveReadOnly=7s mountPath=3s! subPath=4s? mountPropagation=5s subPathExpr=6s? bindMountOptions=8[]s
-VolumeMountStatus name=1s! mountPath=2s! readOnly=3b? recursiveReadOnly=4s volumeStatus=5VolumeStatus
+VolumeAttachmentSpec attacher=1s source=2VolumeAttachmentSource nodeName=3s
+VolumeAttachmentStatus attached=1b attachmentMetadata=2{}s attachError=3VolumeError detachError=4VolumeError
+VolumeAttributesClass metadata=1ObjectMeta driverName=2s parameters=3{}s
+VolumeError time=1Time message=2s? errorCode=3i
+VolumeHealthCondition status=1s reason=2s message=3s?
+VolumeHealthStatus healthConditions=1[]VolumeHealthCondition lastTransitionTime=2Time
+VolumeMount name=1s readOnly=2b? recursiveReadOnly=7s mountPath=3s subPath=4s? mountPropagation=5s subPathExpr=6s? bindMountOptions=8[]s
+VolumeMountStatus name=1s mountPath=2s readOnly=3b? recursiveReadOnly=4s volumeStatus=5VolumeStatus
 VolumeNodeAffinity required=1NodeSelector
 VolumeNodeResources count=1i
 VolumeProjection secret=1ConfigMapProjection downwardAPI=2DownwardAPIProjection configMap=3ConfigMapProjection serviceAccountToken=4ServiceAccountTokenProjection clusterTrustBundle=5ClusterTrustBundleProjection podCertificate=6PodCertificateProjection
 VolumeResourceRequirements limits=1{}Quantity requests=2{}Quantity
 VolumeSource hostPath=1HostPathVolumeSource emptyDir=2EmptyDirVolumeSource gcePersistentDisk=3GCEPersistentDiskVolumeSource awsElasticBlockStore=4AWSElasticBlockStoreVolumeSource gitRepo=5GitRepoVolumeSource secret=6SecretVolumeSource nfs=7NFSVolumeSource iscsi=8ISCSIVolumeSource glusterfs=9GlusterfsVolumeSource persistentVolumeClaim=10PersistentVolumeClaimVolumeSource rbd=11RBDVolumeSource flexVolume=12FlexVolumeSource cinder=13CinderVolumeSource cephfs=14CephFSVolumeSource flocker=15FlockerVolumeSource downwardAPI=16DownwardAPIVolumeSource fc=17FCVolumeSource azureFile=18AzureFileVolumeSource configMap=19ConfigMapVolumeSource vsphereVolume=20VsphereVirtualDiskVolumeSource quobyte=21QuobyteVolumeSource azureDisk=22AzureDiskVolumeSource photonPersistentDisk=23PhotonPersistentDiskVolumeSource projected=26ProjectedVolumeSource portworxVolume=24PortworxVolumeSource scaleIO=25ScaleIOVolumeSource storageos=27StorageOSVolumeSource csi=28CSIVolumeSource ephemeral=29EphemeralVolumeSource image=30ImageVolumeSource
 VolumeStatus image=1ImageVolumeStatus
-VsphereVirtualDiskVolumeSource volumePath=1s! fsType=2s? storagePolicyName=3s? storagePolicyID=4s?
+VsphereVirtualDiskVolumeSource volumePath=1s fsType=2s? storagePolicyName=3s? storagePolicyID=4s?
 WebhookClientConfig url=3s service=1ServiceReference caBundle=2y?
-WeightedPodAffinityTerm weight=1i! podAffinityTerm=2PodAffinityTerm!
+WeightedPodAffinityTerm weight=1i podAffinityTerm=2PodAffinityTerm
 WindowsSecurityContextOptions gmsaCredentialSpecName=1s gmsaCredentialSpec=2s runAsUserName=3s hostProcess=4b
-Workload metadata=1ObjectMeta! spec=2WorkloadSpec!
-WorkloadPodGroupGangSchedulingPolicy minCount=1i
-WorkloadPodGroupSchedulingPolicy basic=1StorageVersionSpec gang=2WorkloadPodGroupGangSchedulingPolicy
-WorkloadReference workloadName=1s! templateName=2s!
-WorkloadSpec controllerRef=1TypedLocalObjectReference_2 podGroupTemplates=2[]PodGroupTemplate~ compositePodGroupTemplates=3[]CompositePodGroupTemplate
+Workload metadata=1ObjectMeta spec=2WorkloadSpec
+WorkloadPodGroupTemplateReference workloadName=1s podGroupTemplateName=2s
+WorkloadReference name=1s podGroup=2s podGroupReplicaKey=3s?
+WorkloadReference_2 workloadName=1s templateName=2s
+WorkloadSpec controllerRef=1TypedLocalObjectReference_2 podGroups=2[]PodGroup~
+WorkloadSpec_2 controllerRef=1TypedLocalObjectReference_2 podGroupTemplates=2[]PodGroupTemplate~
+WorkloadSpec_3 controllerRef=1TypedLocalObjectReference_2 podGroupTemplates=2[]PodGroupTemplate_2~ compositePodGroupTemplates=3[]CompositePodGroupTemplate
+Workload_2 metadata=1ObjectMeta spec=2WorkloadSpec_2
+Workload_3 metadata=1ObjectMeta spec=2WorkloadSpec_3
 `;

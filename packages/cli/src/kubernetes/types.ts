@@ -1,6 +1,6 @@
 // Looks up messages in the generated table. A line of the table is the name of a message and its fields, such as
 //
-//   Secret metadata=1ObjectMeta! immutable=5b data=2{}y stringData=4{}s type=3s?
+//   Secret metadata=1ObjectMeta immutable=5b data=2{}y stringData=4{}s type=3s?
 //
 // A field is written as `<JSON name>=<number><form><type><presence>`. The form is [] for a list, {} for a map with
 // string keys, and empty otherwise. For the last part, see `Field.presence`.
@@ -18,10 +18,9 @@ export interface Field {
    * Controls when the field appears in the JSON output:
    * - "": only if it is stored
    * - "?": only if it is stored and not zero
-   * - "!": always; a missing field appears as its zero value
    * - "~": always; a missing field appears as null
    */
-  readonly presence: "" | "?" | "!" | "~";
+  readonly presence: "" | "?" | "~";
 }
 
 const linesOf = (table: string): Map<string, string> =>
@@ -50,6 +49,6 @@ export function fieldsOfMessage(name: string): readonly Field[] {
 }
 
 function parseField(text: string): Field {
-  const [, name, number, form, type, presence] = /^(\w*)=(\d+)(\[\]|\{\}|)(\w+)([?!~]?)$/.exec(text) ?? [];
+  const [, name, number, form, type, presence] = /^(\w*)=(\d+)(\[\]|\{\}|)(\w+)([?~]?)$/.exec(text) ?? [];
   return { name, number: Number(number), form, type, presence } as Field;
 }
