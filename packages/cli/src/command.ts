@@ -5,7 +5,7 @@
 import { Command as CommanderCommand } from "commander";
 import { editDistance } from "./edit-distance.ts";
 import { type Flag, flag as flagOf } from "./flag.ts";
-import { Flags } from "./flags.ts";
+import { type AnyFlag, Flags } from "./flags.ts";
 import { toBytes } from "./go/bytes.ts";
 import { quote, quoteRune } from "./go/quote.ts";
 import { ParseError } from "./go/strconv.ts";
@@ -42,7 +42,13 @@ export interface Program<Context> {
 // biome-ignore lint/suspicious/noExplicitAny: a command of any program
 export type AnyCommand = Command<any>;
 
-export class Command<Context> extends CommanderCommand {
+/** The context of a command's action, with the names and types of the command's flags. */
+type WithFlags<Context, Known extends Flag> = Context extends { readonly flags: Flags }
+  ? Omit<Context, "flags"> & { readonly flags: Flags<Known> }
+  : Context;
+
+/** @template Known union of the flags that the action may read; `flags()` adds to it */
+export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCommand {
   declare readonly commands: readonly Command<Context>[];
   declare readonly options: readonly Flag[];
   declare parent: Command<Context> | null;
@@ -85,9 +91,9 @@ export class Command<Context> extends CommanderCommand {
     return this;
   }
 
-  flags(...flags: readonly Flag[]): this {
+  flags<Added extends readonly Flag[]>(...flags: Added): Command<Context, Known | Added[number]> {
     for (const each of flags) this.addOption(each);
-    return this;
+    return this as Command<Context>;
   }
 
   /** Adds subcommands; they inherit the flags of this command. */
@@ -107,7 +113,7 @@ export class Command<Context> extends CommanderCommand {
     return this;
   }
 
-  run(run: (context: Context, args: readonly string[]) => void | Promise<void>): this {
+  run(run: (context: WithFlags<Context, Known>, args: readonly string[]) => void | Promise<void>): this {
     this.isRunnable = true;
     return this.action(() => {
       const program = this.path[0]?.program;
@@ -119,7 +125,7 @@ export class Command<Context> extends CommanderCommand {
         const names = missing.map((each) => `"${each.name()}"`).toSorted();
         throw new FlagError(`required flag(s) ${names.join(", ")} not set`, this);
       }
-      return run(program.contextOf(this, flags), this.args);
+      return run(program.contextOf(this, flags) as WithFlags<Context, Known>, this.args);
     });
   }
 

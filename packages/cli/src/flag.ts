@@ -16,7 +16,7 @@ const types = {
   uint64: { label: " uint", zero: "0", parse: (text: string) => parseUint64(text, 0) },
 };
 
-type FlagType = keyof typeof types;
+export type FlagType = keyof typeof types;
 /** Integers and durations (in nanoseconds) are bigint. */
 export type FlagValue = boolean | string | bigint | readonly string[];
 
@@ -33,8 +33,8 @@ export interface FlagOptions {
   readonly isExtra?: boolean;
 }
 
-export class Flag extends Option {
-  readonly type: FlagType;
+export class Flag<Name extends string = string, Type extends FlagType = FlagType> extends Option {
+  readonly type: Type;
   /** The type name that the help prints after the flag's name. */
   readonly typeLabel: string;
   readonly defaultText: string;
@@ -43,7 +43,7 @@ export class Flag extends Option {
   readonly isPath: boolean;
   readonly isExtra: boolean;
 
-  constructor(type: FlagType, name: string, usage: string, options: FlagOptions = {}) {
+  constructor(type: Type, name: Name, usage: string, options: FlagOptions = {}) {
     super(`${options.short ? `-${options.short}, ` : ""}--${name}${type === "bool" ? "" : " <value>"}`, usage);
     this.type = type;
     this.typeLabel = types[type].label;
@@ -58,8 +58,8 @@ export class Flag extends Option {
   }
 
   /** The key under which commander stores the value: the flag's own name. */
-  override attributeName(): string {
-    return this.name();
+  override attributeName(): Name {
+    return this.name() as Name;
   }
 
   /** @throws ParseError with Go's text */
@@ -70,8 +70,8 @@ export class Flag extends Option {
 }
 
 const flagOf =
-  (type: FlagType) =>
-  (name: string, usage: string, options?: FlagOptions): Flag =>
+  <Type extends FlagType>(type: Type) =>
+  <const Name extends string>(name: Name, usage: string, options?: FlagOptions): Flag<NoInfer<Name>, Type> =>
     new Flag(type, name, usage, options);
 
 /** Constructors by type: `flag.bool("prefix", "Get keys with matching prefix")`. */

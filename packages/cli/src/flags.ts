@@ -1,9 +1,20 @@
 // The flag values of a command, including inherited flags.
 import type { AnyCommand } from "./command.ts";
-import type { Flag, FlagValue } from "./flag.ts";
+import type { Flag, FlagType, FlagValue } from "./flag.ts";
 import { formatDuration, ParseError, saturate } from "./go/strconv.ts";
 
-export class Flags {
+/** Stands for flags that are not known when compiling, so that any name is accepted. */
+// biome-ignore lint/suspicious/noExplicitAny: only `any` is assignable in both directions
+export type AnyFlag = any;
+
+/** The names of those flags in the union `Known` that have one of these types. */
+type NameOf<Known, Wanted extends FlagType = FlagType> =
+  Known extends Flag<infer Name, infer Type> ? (Type extends Wanted ? Name : never) : never;
+
+type Integer = "int" | "int64" | "uint" | "uint32" | "uint64" | "duration";
+
+/** @template Known union of the command's flags: reading another name, or with another type, does not compile */
+export class Flags<Known extends Flag = AnyFlag> {
   readonly #command: AnyCommand;
 
   constructor(command: AnyCommand) {
@@ -11,39 +22,39 @@ export class Flags {
   }
 
   /** Returns whether the flag was set on the command line or in the environment. */
-  changed(name: string): boolean {
+  changed(name: NameOf<Known>): boolean {
     return this.#find(name).owner.getOptionValueSource(name) !== "default";
   }
 
-  bool(name: string): boolean {
+  bool(name: NameOf<Known, "bool">): boolean {
     return this.#value(name) as boolean;
   }
 
-  string(name: string): string {
+  string(name: NameOf<Known, "string">): string {
     return this.#value(name) as string;
   }
 
-  list(name: string): readonly string[] {
+  list(name: NameOf<Known, "strings">): readonly string[] {
     return this.#value(name) as readonly string[];
   }
 
   /** Returns an integer flag with full 64-bit precision. */
-  bigint(name: string): bigint {
+  bigint(name: NameOf<Known, Integer>): bigint {
     return this.#value(name) as bigint;
   }
 
   /** Returns an integer flag, saturated at +-(2^53 - 1). */
-  number(name: string): number {
+  number(name: NameOf<Known, Integer>): number {
     return saturate(this.bigint(name));
   }
 
   /** Returns a duration flag in milliseconds. */
-  milliseconds(name: string): number {
-    return Number(this.bigint(name)) / 1e6;
+  milliseconds(name: NameOf<Known, "duration">): number {
+    return Number(this.#value(name)) / 1e6;
   }
 
   /** Returns the value as Go prints it. */
-  text(name: string): string {
+  text(name: NameOf<Known>): string {
     const value = this.#value(name);
     if (Array.isArray(value)) return `[${value.join(",")}]`;
     return this.#find(name).flag.type === "duration" ? formatDuration(value as bigint) : String(value);

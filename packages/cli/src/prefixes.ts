@@ -1,6 +1,6 @@
 // Finds the prefixes that take up most of a key space, and formats them as a tree.
 import { badArgs } from "./exit.ts";
-import { type Flag, flag } from "./flag.ts";
+import { flag } from "./flag.ts";
 import type { Flags } from "./flags.ts";
 import { toBytes } from "./go/bytes.ts";
 import { quote } from "./go/quote.ts";
@@ -143,7 +143,7 @@ function childrenOf(root: PrefixNode, nodes: readonly PrefixNode[]): Map<PrefixN
 }
 
 /** The flags that {@link prefixSums} reads. */
-export const prefixFlags = (): readonly Flag[] => [
+export const prefixFlags = () => [
   flag.uint("depth", "maximum number of separators in a prefix; 0 means no limit"),
   flag.uint("top", "maximum number of prefixes; the largest are listed", { default: "20" }),
   flag.string("separator", "separator that ends a key prefix", { default: "/" }),

@@ -1,7 +1,7 @@
 // The flags of the commands that use a backup repository. They are apart from its code, which is loaded only when used.
 import fs from "node:fs";
 import path from "node:path";
-import { type Flag, flag } from "./flag.ts";
+import { flag } from "./flag.ts";
 
 export const REPOSITORY_FILE = "repository.json";
 
@@ -11,19 +11,19 @@ export function isRepository(source: string): boolean {
   return [REPOSITORY_FILE, "writers"].some((name) => fs.existsSync(path.join(source, name)));
 }
 
-export const storeFlag = (): Flag =>
+export const storeFlag = () =>
   flag.string("s3-endpoint", "URL of an S3 service other than Amazon's (default: $AWS_ENDPOINT_URL)", {
     isExtra: true,
   });
 
 /** The flags for reading the content of a repository. */
-export const readerFlags = (): Flag[] => [
+export const readerFlags = () => [
   storeFlag(),
   flag.string("identity", "file with the age key of an encrypted backup repository", { isExtra: true, isPath: true }),
 ];
 
 /** The flags for reading one moment of a repository. */
-export const momentFlags = (): Flag[] => [
+export const momentFlags = () => [
   flag.string("to-time", "moment in a backup repository: '2026-01-05 14:03' or '10m ago' (default: the latest)", {
     isExtra: true,
   }),

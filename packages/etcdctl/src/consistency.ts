@@ -1,6 +1,6 @@
-import { BAD_FEATURE, ExitError, type Flag, type FlagOptions, type Flags, flag, quote } from "@etcd-ts/cli";
+import { BAD_FEATURE, ExitError, type FlagOptions, type Flags, flag, quote } from "@etcd-ts/cli";
 
-export const consistencyFlag = (options?: FlagOptions): Flag =>
+export const consistencyFlag = (options?: FlagOptions) =>
   flag.string("consistency", "l: linearizable; s: serializable, possibly stale", {
     default: "l",
     values: ["l", "s"],

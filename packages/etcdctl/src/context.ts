@@ -1,7 +1,8 @@
 // The environment of a command: its flags, process I/O, and functions that open a client or printer once the arguments
 // have been checked.
-import { Command, type Flags, type Io } from "@etcd-ts/cli";
+import { Command, type Flag, type Flags, type Io } from "@etcd-ts/cli";
 import type { Client, TlsOptions } from "@etcd-ts/client";
+import type { GlobalFlag } from "./global-flags.ts";
 import type { Printer } from "./print/printer.ts";
 
 /** The part of a client that unary commands use. */
@@ -58,6 +59,11 @@ export async function connectForBulk(context: CommandContext): Promise<Connected
   return context.flags.changed("command-timeout") ? connected : { ...connected, timeoutMs: BULK_TIMEOUT_MS };
 }
 
-/** @param synopsis the part of the usage line after the name, without `[flags]` */
-export const command = (name: string, synopsis = ""): Command<CommandContext> =>
-  new Command(name, `${synopsis} [flags]`.trimStart());
+/**
+ * @template Inherited the flags of the command's group
+ * @param synopsis the part of the usage line after the name, without `[flags]`
+ */
+export const command = <Inherited extends Flag = never>(
+  name: string,
+  synopsis = "",
+): Command<CommandContext, GlobalFlag | Inherited> => new Command(name, `${synopsis} [flags]`.trimStart());

@@ -1,9 +1,9 @@
 // Selects the database format that a command writes.
-import { badArgs, type Flag, flag } from "@etcd-ts/cli";
+import { badArgs, flag } from "@etcd-ts/cli";
 import type { BackendKind } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
 
-export const backendFlag = (): Flag =>
+export const backendFlag = () =>
   flag.string("backend", "Database format to write: bbolt (default) for any etcd, lmdb for this server only", {
     isExtra: true,
     values: ["lmdb", "bbolt"],

@@ -1,6 +1,7 @@
 // The environment of a command: its flags, I/O and logger.
-import { Command, type Flags, type Input, type Io } from "@etcd-ts/cli";
+import { Command, type Flag, type Flags, type Input, type Io } from "@etcd-ts/cli";
 import type { Logger } from "@etcd-ts/server/storage";
+import type { GlobalFlag } from "./global-flags.ts";
 
 export interface CommandContext {
   readonly command: Command<CommandContext>;
@@ -14,6 +15,11 @@ export type ToolIo = Pick<Io, "argv" | "env" | "out" | "err"> & {
   readonly input: Pick<Input, "isTerminal" | "pieces">;
 };
 
-/** @param synopsis the part of the usage line after the name, without `[flags]` */
-export const command = (name: string, synopsis = ""): Command<CommandContext> =>
-  new Command(name, `${synopsis} [flags]`.trimStart());
+/**
+ * @template Inherited the flags of the command's group
+ * @param synopsis the part of the usage line after the name, without `[flags]`
+ */
+export const command = <Inherited extends Flag = never>(
+  name: string,
+  synopsis = "",
+): Command<CommandContext, GlobalFlag | Inherited> => new Command(name, `${synopsis} [flags]`.trimStart());

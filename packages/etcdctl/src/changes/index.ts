@@ -1,7 +1,7 @@
 // Brings keys to a wanted state, wherever that comes from. First reads and checks everything and makes a plan; then
 // prints the plan or, after confirmation, writes it. A run either finishes or says what it has done.
 import { setTimeout as delay } from "node:timers/promises";
-import { badArgs, ERROR, ExitError, exitSilently, type Flag, flag, keyText, startProgress } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, exitSilently, flag, keyText, startProgress } from "@etcd-ts/cli";
 import { aborted } from "../aborted.ts";
 import { isConfirmed, shouldConfirm } from "../confirm.ts";
 import type { CommandContext, Connected } from "../context.ts";
@@ -29,7 +29,7 @@ const LAST_ANSWER_MS = 2_000;
 const LONG_PLAN_KEYS = 1_000;
 
 /** @param leaseChoices what can be done with keys whose lease has ended, in addition to skipping them */
-export const changeFlags = (...leaseChoices: readonly string[]): readonly Flag[] => [
+export const changeFlags = (...leaseChoices: readonly string[]) => [
   flag.bool("dry-run", "print the changes without making them"),
   flag.bool("keep-existing", "only restore missing keys; leave existing keys unchanged"),
   flag.string("ended-leases", `what to do with a key whose lease no longer exists: skip, ${leaseChoices.join(", ")}`, {

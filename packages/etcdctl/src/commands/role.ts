@@ -1,4 +1,4 @@
-import { badArgs, type Flag, type Flags, flag, fromBytes, onlyArgument, toBytes } from "@etcd-ts/cli";
+import { badArgs, type Flags, flag, fromBytes, onlyArgument, toBytes } from "@etcd-ts/cli";
 import { prefixRangeEnd } from "@etcd-ts/client";
 import { Auth, PermissionTypeInfo } from "@etcd-ts/client/wire";
 import { command } from "../context.ts";
@@ -94,7 +94,7 @@ const roleRevokePermission = () =>
     });
 
 /** Flags that extend a permission from one key to a range. */
-const rangeFlags = (): Flag[] => [
+const rangeFlags = () => [
   flag.bool("prefix", "select all keys that start with KEY"),
   flag.bool("from-key", "select KEY and all keys after it, in byte order"),
 ];

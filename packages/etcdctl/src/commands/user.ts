@@ -1,4 +1,4 @@
-import { badArgs, type Flag, flag, type Io, onlyArgument, textFor } from "@etcd-ts/cli";
+import { badArgs, flag, type Io, onlyArgument, textFor } from "@etcd-ts/cli";
 import { Auth } from "@etcd-ts/client/wire";
 import { type CommandContext, command } from "../context.ts";
 import { askPassword, readPassword } from "../passwords.ts";
@@ -118,7 +118,7 @@ const userRevokeRole = () =>
       await changeAuth(context, Auth.methods.userRevokeRole, { name: user, role }, message);
     });
 
-const interactiveFlag = (): Flag =>
+const interactiveFlag = () =>
   flag.bool("interactive", "prompt for the password instead of reading it from standard input", { default: "true" });
 
 /** Prompts for a new password twice, or reads the first word of standard input, which may be empty. */

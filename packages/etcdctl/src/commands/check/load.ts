@@ -1,4 +1,4 @@
-import { BAD_FEATURE, ExitError, type Flag, flag, isTty, quote, shellCommand, toBytes } from "@etcd-ts/cli";
+import { BAD_FEATURE, ExitError, flag, isTty, quote, shellCommand, toBytes } from "@etcd-ts/cli";
 import { KV, Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext, Connected } from "../../context.ts";
 import { errorText } from "../../errors.ts";
@@ -24,7 +24,7 @@ export type Loads = Readonly<Record<Size, Load>>;
 const CLIENTS_PER_CONNECTION = 50;
 const CLEAN_UP_TIMEOUT_MS = 30_000;
 
-export const loadFlags = (prefix: string): Flag[] => [
+export const loadFlags = (prefix: string) => [
   flag.string("load", "size of the load: s(small), m(medium), l(large) or xl(xLarge)", {
     default: "s",
     values: sizes,

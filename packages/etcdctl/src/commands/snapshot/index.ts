@@ -40,7 +40,8 @@ const snapshotRestore = () =>
     )
     .run(async (context, args) => {
       warnDeprecated(context, "restore");
-      const { flags, io } = context;
+      // The flags are passed on by their names at run time.
+      const { flags, io }: CommandContext = context;
       const dataDir = flags.string("data-dir") || `${flags.string("name")}.etcd`;
       const passed = context.command.options
         .map((option) => option.name())

@@ -1,0 +1,12 @@
+// The flags that every command has.
+import { flag } from "@etcd-ts/cli";
+
+export const globalFlags = () => [
+  flag.string("write-out", "set the output format (fields, json, protobuf, simple, table)", {
+    short: "w",
+    default: "simple",
+    values: ["fields", "json", "simple", "table"],
+  }),
+];
+
+export type GlobalFlag = ReturnType<typeof globalFlags>[number];
