@@ -16,7 +16,8 @@ import { AuthStore, logTextOf } from "./auth-store.ts";
 import { BCRYPT_COST_DEFAULT, BCRYPT_COST_MAX, BCRYPT_COST_MIN } from "./limits.ts";
 import { Passwords } from "./passwords.ts";
 import { checkNewName } from "./rows.ts";
-import { fingerprint, openTokenProvider, type TokenOptions, type TokenProvider } from "./tokens.ts";
+import { openTokenProvider } from "./open-tokens.ts";
+import { fingerprint, type TokenOptions, type TokenProvider } from "./tokens.ts";
 import type { Caller, Credentials, LeaseKeys } from "./types.ts";
 
 export interface AuthOptions extends TokenOptions {

@@ -7,7 +7,8 @@ import { afterAll, describe, expect, it } from "vitest";
 import { VirtualClock } from "../lib/clock.ts";
 import { silentLogger } from "../lib/log.ts";
 import { SeededRandom } from "../lib/random.ts";
-import { openTokenProvider, type TokenProvider } from "./tokens.ts";
+import { openTokenProvider } from "./open-tokens.ts";
+import type { TokenProvider } from "./tokens.ts";
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "auth-jwt-"));
 afterAll(() => fs.rmSync(folder, { recursive: true, force: true }));

@@ -4,7 +4,7 @@ import { finished } from "node:stream/promises";
 import { Code } from "@etcd-ts/client/wire";
 import { deferred, orAborted, yieldToEventLoop } from "../../lib/wait.ts";
 import type { HttpRequest, HttpResponse, StatusError } from "../../rpc/index.ts";
-import { answer } from "../http/routes.ts";
+import { answer } from "../http/responses.ts";
 import { JSON_PART_BYTES } from "./json-stream.ts";
 
 export interface Carrier {

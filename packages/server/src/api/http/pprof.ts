@@ -19,7 +19,7 @@ import type { Clock } from "../../lib/clock.ts";
 import { deferred } from "../../lib/wait.ts";
 import { type HttpRequest, type HttpResponse, reserveConnection, whenInputEnds } from "../../rpc/index.ts";
 import { encodeProfile, type ProfileContent, type ProfileFunction, type ProfileSample } from "./profile-format.ts";
-import { answer, httpError, type Route, redirect, sendText } from "./routes.ts";
+import { answer, httpError, type Route, redirect, sendText } from "./responses.ts";
 
 const PREFIX = "/debug/pprof/";
 /** Average number of allocated bytes between two samples, as in Go. */

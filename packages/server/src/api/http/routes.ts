@@ -2,7 +2,6 @@
  * HTTP routes other than gRPC: health, metrics, version and variables. The metrics ports serve only health and metrics.
  * Unknown paths get the 404 response of Go's mux. On the client ports, the host whitelist and CORS are handled first.
  */
-import { posix } from "node:path";
 import type { TLSSocket } from "node:tls";
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
@@ -13,16 +12,20 @@ import { splitHostPort } from "../../lib/listen-url.ts";
 import type { Logger } from "../../lib/log.ts";
 import { METRICS_CONTENT_TYPE } from "../../lib/metrics.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
-import {
-  type HttpHandler,
-  type HttpRequest,
-  type HttpResponse,
-  type RequestTarget,
-  requestTarget,
-} from "../../rpc/index.ts";
+import { type HttpHandler, type HttpRequest, type HttpResponse, requestTarget } from "../../rpc/index.ts";
 import { type CheckType, checkHealth, healthChecks } from "./health.ts";
 import { fileDescriptors, type ServerMetrics } from "./metrics.ts";
 import { unknownProfile } from "./pprof.ts";
+import {
+  allowMethod,
+  answer,
+  httpError,
+  notFound,
+  type Route,
+  redirectToCleanPath,
+  sendText,
+  TEXT,
+} from "./responses.ts";
 
 export interface HttpDeps {
   readonly server: EtcdServer;
@@ -37,61 +40,7 @@ export interface HttpDeps {
   readonly profiles?: ReadonlyMap<string, Route> | undefined;
 }
 
-export type Route = (request: HttpRequest, response: HttpResponse, target: RequestTarget) => void | Promise<void>;
-
-export const TEXT = "text/plain; charset=utf-8";
-
-/** Sends a complete response with its Content-Length. */
-export function answer(
-  response: HttpResponse,
-  status: number,
-  headers: Readonly<Record<string, string>>,
-  body: string | Uint8Array,
-): void {
-  response.writeHead(status, { ...headers, "Content-Length": String(Buffer.byteLength(body)) });
-  response.end(body);
-}
-
-export function sendText(response: HttpResponse, status: number, text: string): void {
-  answer(response, status, { "Content-Type": TEXT, "X-Content-Type-Options": "nosniff" }, text);
-}
-
-/** Sends an error as Go's http.Error does: plain text that ends with a newline. */
-export function httpError(response: HttpResponse, status: number, text: string): void {
-  sendText(response, status, `${text}\n`);
-}
-
-export function notFound(response: HttpResponse, reason?: string): void {
-  httpError(response, 404, reason === undefined ? "404 page not found" : `404 page not found: ${reason}`);
-}
-
 const NO_V2 = "the v2 API is not served; use gRPC, or JSON under /v3";
-
-/** Returns whether the request has the allowed method; otherwise responds with 405. */
-export function allowMethod(request: HttpRequest, response: HttpResponse, method: string): boolean {
-  if (request.method === method) return true;
-  response.setHeader("Allow", method);
-  httpError(response, 405, "Method Not Allowed");
-  return false;
-}
-
-/**
- * Redirects paths with `//`, `.` or `..` to their clean form, as Go's mux does. Returns false if the path is clean
- * already.
- */
-function redirectToCleanPath(request: HttpRequest, response: HttpResponse, { path, query }: RequestTarget): boolean {
-  const clean = posix.normalize(path);
-  if (clean === path || !path.startsWith("/")) return false;
-  const location = encodeURI(clean).replace(/[?#]/g, encodeURIComponent);
-  redirect(request, response, query.size > 0 ? `${location}?${query}` : location);
-  return true;
-}
-
-export function redirect(request: HttpRequest, response: HttpResponse, location: string): void {
-  const link = `<a href="${location.replaceAll("&", "&amp;")}">Moved Permanently</a>.\n\n`;
-  const headers = { Location: location, "Content-Type": "text/html; charset=utf-8" };
-  answer(response, 301, headers, request.method === "GET" ? link : "");
-}
 
 function versionRoute(server: EtcdServer): Route {
   return (request, response) => {

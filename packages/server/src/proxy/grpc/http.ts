@@ -5,7 +5,7 @@ import { httpGet, parseEndpoint } from "@etcd-ts/client/net";
 import { Code } from "@etcd-ts/client/wire";
 import type { ServerMetrics } from "../../api/http/metrics.ts";
 import { unknownProfile } from "../../api/http/pprof.ts";
-import { allowMethod, answer, httpError, notFound, type Route, TEXT } from "../../api/http/routes.ts";
+import { allowMethod, answer, httpError, notFound, type Route, TEXT } from "../../api/http/responses.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
 import { METRICS_CONTENT_TYPE } from "../../lib/metrics.ts";
