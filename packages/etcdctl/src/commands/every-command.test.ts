@@ -259,6 +259,19 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
     { RoleRevokePermission: done },
     "Permission of key k is revoked from role r\n",
   ),
+  row(["backup run", "repository", "--flush-interval=0"], {}, "", {
+    exit: 128,
+    err: "Error: --flush-interval must be positive\n",
+  }),
+  row(["backup list", "absent"], {}, "", {
+    exit: 1,
+    err: "Error: absent is not a backup repository: it has no repository.json\n",
+  }),
+  row(["backup verify", "repository"], {}, "", etcdutl),
+  row(["backup prune", "repository"], {}, "", {
+    exit: 128,
+    err: "Error: say what to keep, for example with --keep-daily=7 or --keep-within=36h\n",
+  }),
   row(["check perf"], { Range: () => ({ header: header(5), kvs: [kv("x", "")], count: 1 }) }, "", {
     exit: 3,
     err: "Error: prefix \"/etcdctl-check-perf/\" has keys. Delete with 'etcdctl del --prefix /etcdctl-check-perf/' first\n",
