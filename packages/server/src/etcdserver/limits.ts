@@ -1,4 +1,5 @@
 /** Limits and intervals of etcdserver. Source: etcd 3.5 `server/etcdserver`, unless noted otherwise. */
+import { budgetBytes } from "../lib/memory-budget.ts";
 
 /** New proposals are refused while more than this many committed entries are unapplied. */
 export const APPLY_LAG_MAX = 5000;
@@ -22,7 +23,7 @@ export const APPLY_GROUP_ENTRIES = 64;
 export const WAITING_PROPOSALS_MAX = 20_000;
 
 /** Total size of the proposals waiting for a leader. At up to 1.5 MB each, they could fill the heap. Not from etcd. */
-export const WAITING_PROPOSAL_BYTES_MAX = 256 * 1024 * 1024;
+export const WAITING_PROPOSAL_BYTES_MAX = budgetBytes(256 * 1024 * 1024);
 
 /**
  * In a single-member cluster, a small WAL save is synced on the main thread instead of another thread. This requires
@@ -93,7 +94,7 @@ export const RAFT_INFLIGHT_MAX = 512;
  * Bytes of applied entries after which a snapshot is taken before `--snapshot-count` is reached. Otherwise 100,000
  * entries of 10 kB would occupy a gigabyte of memory. Not from etcd.
  */
-export const SNAPSHOT_BYTES = 64 * 1024 * 1024;
+export const SNAPSHOT_BYTES = budgetBytes(64 * 1024 * 1024);
 
 /** Time for which the leader keeps the log entries that a follower still needs after it received a snapshot. */
 export const SNAPSHOT_CATCH_UP_MS = 30_000;

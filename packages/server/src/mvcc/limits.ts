@@ -1,5 +1,6 @@
 /** Limits of mvcc, with unit and source. etcd's values unless marked as ours. */
 import { weightOfBytes } from "../lib/sort.ts";
+import { budgetBytes } from "../lib/memory-budget.ts";
 
 /** Rows read per slice of a hash or an index rebuild. Ours. */
 export const SCAN_SLICE_ROWS = 500;
@@ -36,7 +37,7 @@ export const READ_ATTEMPTS_MAX = 3;
 export const ANSWER_UNCOUNTED_BYTES = 64 * 1024;
 
 /** Bytes held by all reads together, including sort buffers. Ours. */
-export const READS_BYTES_MAX = 192 * 1024 * 1024;
+export const READS_BYTES_MAX = budgetBytes(192 * 1024 * 1024);
 
 /** Bytes per part of a response that is read while it is sent; the last pair or block may exceed the limit. Ours. */
 export const SENT_PART_BYTES = 64 * 1024;
@@ -52,7 +53,7 @@ export const SNAPSHOT_READS_MAX = 4;
 export const COMPACTION_WAIT_MS = 60_000;
 
 /** Bytes of encoded pairs cached for later listings. Ours. */
-export const PAIR_CACHE_BYTES_MAX = 48 * 1024 * 1024;
+export const PAIR_CACHE_BYTES_MAX = budgetBytes(48 * 1024 * 1024);
 
 /** Size of a block's encoded pairs, in bytes, above which a listing splits the block. Ours. */
 export const PAIR_CACHE_BLOCK_BYTES_MAX = 256 * 1024;
@@ -121,7 +122,7 @@ export const DEFAULT_LIMITS = {
   /** Pause after each batch: `--experimental-compaction-sleep-interval`. */
   compactionPauseMs: 0,
   /** Total bytes of unsent responses in memory. A response that does not fit is read again while it is sent. Ours. */
-  heldAnswersBytesMax: 64 * 1024 * 1024,
+  heldAnswersBytesMax: budgetBytes(64 * 1024 * 1024),
   /** Keys scanned by the first slice of a read, which is enough for most reads. Ours. */
   firstSliceKeys: 1000,
   /** Keys that a transaction's ranges may read during apply. Ours. */

@@ -3,8 +3,8 @@
  * handler can outlive its call, for example while a write waits for a leader. Such abandoned requests have no
  * connection to close. While they use too much memory, new requests of their size class (small or large) are refused.
  */
-import { getHeapStatistics } from "node:v8";
 import { EtcdError } from "@etcd-ts/client/wire";
+import { usableHeapBytes } from "../lib/memory-budget.ts";
 import {
   ABANDONED_CALL_COST_BYTES,
   ABANDONED_HEAP_SHARE,
@@ -25,7 +25,7 @@ export interface AbandonedRequests {
 const allAbandoned: AbandonedRequests = {
   smallBytes: 0,
   largeBytes: 0,
-  bytesMax: getHeapStatistics().heap_size_limit * ABANDONED_HEAP_SHARE,
+  bytesMax: usableHeapBytes() * ABANDONED_HEAP_SHARE,
 };
 
 /** The connection of a call. */

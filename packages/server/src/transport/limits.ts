@@ -1,4 +1,5 @@
 /** Limits and intervals of the transport. From etcd 3.5 `server/etcdserver/api/rafthttp`, unless noted otherwise. */
+import { budgetBytes } from "../lib/memory-budget.ts";
 
 /** Heartbeats per read timeout of a link. */
 export const LINK_HEARTBEATS = 3;
@@ -38,7 +39,7 @@ export const POSTED_MESSAGE_BYTES_MAX = STREAM_WAITING_BYTES_MAX;
 export const MESSAGE_FIELDS_MAX = 512 * 1024;
 
 /** Maximum total size of all bodies being read; above it, the largest request is aborted. Not from etcd. */
-export const HELD_BODIES_BYTES_MAX = 256 * 1024 * 1024;
+export const HELD_BODIES_BYTES_MAX = budgetBytes(256 * 1024 * 1024);
 
 /** Maximum number of snapshots being sent to peers at a time. */
 export const SNAPSHOTS_IN_FLIGHT_MAX = 16;

@@ -6,13 +6,14 @@
 import { EtcdError, RangeRequest } from "@etcd-ts/client/wire";
 import { type KeyString, keyString } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
+import { budgetBytes } from "../../lib/memory-budget.ts";
 import type { EncodedMessage } from "../../rpc/index.ts";
 import { CACHE_LIFETIME_MS } from "./limits.ts";
 
 /** Number of responses kept, as in etcd. */
 const ENTRIES_MAX = 2048;
 /** Total size of the responses; etcd has no such limit. */
-const BYTES_MAX = 64 * 1024 * 1024;
+const BYTES_MAX = budgetBytes(64 * 1024 * 1024);
 /** Longer requests (token included) are not cached, which bounds the memory of the cache keys. */
 const REQUEST_BYTES_MAX = 8192;
 /** A write whose keys exceed this total size empties the cache, to avoid comparing each key with every entry. */
