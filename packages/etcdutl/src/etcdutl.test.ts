@@ -278,7 +278,7 @@ describe("etcdutl", () => {
     flip(whole.lastIndexOf(Buffer.from("key50")) + 6);
     const repairable = await run(["verify", "--data-dir", dataDir]);
     expect([repairable.code, repairable.out.trim().split("\n").at(-1)]).toEqual([10, "repairable"]);
-    expect(repairable.out).toContain('"live" does not match the keys');
+    expect(repairable.out).toContain('of "live" is damaged: its checksum is wrong');
     expect((await run(["verify", "--data-dir", path.join(folder, "none")])).code).toBe(1);
   }, 120_000);
 

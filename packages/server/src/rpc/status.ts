@@ -4,6 +4,7 @@
  */
 import { Code, EtcdError, Reader, TooManyFieldsError } from "@etcd-ts/client/wire";
 import { InvariantError } from "../lib/assert.ts";
+import { DamageError } from "../lib/damage.ts";
 import type { Logger } from "../lib/log.ts";
 import type { MethodDescriptor } from "./handlers.ts";
 import type { RpcLimits } from "./server.ts";
@@ -44,6 +45,7 @@ function isFault(error: unknown): error is Error {
 export function statusOf(error: unknown): StatusError {
   if (error instanceof StatusError) return error;
   if (error instanceof EtcdError) return new StatusError(error.code, error.message, { cause: error });
+  if (error instanceof DamageError) return new StatusError(Code.DataLoss, error.message, { cause: error });
   if (error instanceof InvariantError) throw error;
   if (isFault(error)) return new StatusError(Code.Internal, "internal error", { cause: error });
   if (error instanceof Error) return new StatusError(Code.Unknown, error.message, { cause: error });

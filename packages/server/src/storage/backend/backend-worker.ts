@@ -5,6 +5,7 @@
 import { workerData } from "node:worker_threads";
 import { assert } from "../../lib/assert.ts";
 import { systemClock } from "../../lib/clock.ts";
+import { DamageError } from "../../lib/damage.ts";
 import { ownPort } from "../../lib/worker-file.ts";
 import type { WorkerRequest, WorkerResponse, WorkerSettings } from "./committer.ts";
 import { copyRows } from "./copy.ts";
@@ -44,6 +45,7 @@ port.on("message", (request: WorkerRequest & { readonly id: number }) => {
     } else copyFrom(request.path);
     send({ kind: "done", id, result: { sizes: environment.sizes(), durationMs: systemClock.monotonicMs() - start } });
   } catch (error) {
+    if (error instanceof DamageError) return send({ kind: "damaged", id, detail: error.detail });
     const { message, code } = error as Error & { code?: unknown };
     send({ kind: "failed", id, message, code: code === undefined ? undefined : String(code) });
   }

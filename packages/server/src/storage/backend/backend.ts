@@ -22,7 +22,9 @@ import path from "node:path";
 import { assert } from "../../lib/assert.ts";
 import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
 import type { Timer } from "../../lib/clock.ts";
+import { DamageError } from "../../lib/damage.ts";
 import { failpoint } from "../../lib/failpoint.ts";
+import { budgetBytes } from "../../lib/memory-budget.ts";
 import { deferred } from "../../lib/wait.ts";
 import { systemFiles } from "../file-system.ts";
 import { InlineCommitter, WorkerCommitter } from "./committer.ts";
@@ -49,7 +51,7 @@ const BATCH_INTERVAL_MS = 100;
 const BATCH_OPERATIONS_MAX = 10_000;
 /** Limits for buffered data; above them, `pressure()` asks writers to wait. */
 const BUFFERED_OPERATIONS_MAX = 200_000;
-const BUFFERED_BYTES_MAX = 64 * 1024 * 1024;
+const BUFFERED_BYTES_MAX = budgetBytes(64 * 1024 * 1024);
 /**
  * The worker pauses between commits for this many intervals, and at least for the duration of the last commit. The
  * pause ends early on `flush()`, on backpressure, or if the open layer reaches either limit below. Fewer and larger
@@ -58,9 +60,9 @@ const BUFFERED_BYTES_MAX = 64 * 1024 * 1024;
  */
 const PAUSE_INTERVALS = 30;
 const UNPAUSED_OPERATIONS_MIN = 90_000;
-const UNPAUSED_BYTES_MIN = 24 * 1024 * 1024;
+const UNPAUSED_BYTES_MIN = budgetBytes(24 * 1024 * 1024);
 /** Limit for data waiting to be written to the new file of a defragmentation. */
-const REPLAY_BYTES_MAX = 128 * 1024 * 1024;
+const REPLAY_BYTES_MAX = budgetBytes(128 * 1024 * 1024);
 const OPEN_SNAPSHOTS_MAX = 512;
 
 interface FlushWaiter {
@@ -100,6 +102,8 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   #pressure: { promise: Promise<void>; resolve: () => void } | undefined;
   #failure: Error | undefined;
   #hasCommitFailed = false;
+  /** Damage that the running write has met. */
+  #damageInWrite: DamageError | undefined;
   /** Resolves when the newest commit has succeeded or failed. */
   #lastCommit: Promise<void> = Promise.resolve();
   #closing: Promise<void> | undefined;
@@ -115,7 +119,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   #replay: Replay | undefined;
 
   constructor(options: BackendOptions, file: DatabaseFile) {
-    super(file.environment.stores);
+    super(file.environment.stores, (damage) => this.reportDamage(damage));
     this.path = options.path;
     this.#options = options;
     this.#batchIntervalMs = options.batchIntervalMs ?? BATCH_INTERVAL_MS;
@@ -126,7 +130,28 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     this.#sizes = file.environment.sizes();
   }
 
+  reportDamage(damage: DamageError): void {
+    if (this.#isWriting) this.#damageInWrite = damage;
+    this.#options.onDamage?.(damage);
+  }
+
+  /** Throws if a write has ended at damage: the buffer then has a part of its changes. */
+  #requireWholeWrites(): void {
+    if (this.#damageInWrite) throw this.#damageInWrite;
+  }
+
+  override peek(table: Table, key: Uint8Array): Uint8Array | undefined {
+    this.#requireWholeWrites();
+    return super.peek(table, key);
+  }
+
+  override count(table: Table, range: Pick<ScanOptions, "start" | "end">): number {
+    this.#requireWholeWrites();
+    return super.count(table, range);
+  }
+
   override scan(table: Table, options: ScanOptions, visit: ScanVisitor): void {
+    this.#requireWholeWrites();
     const outer = this.#scanning;
     this.#scanning = indexOf(table);
     try {
@@ -145,6 +170,8 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     let result: T;
     try {
       result = fn(this);
+      // Even if `fn` has caught the error, it has not done what the other members do.
+      this.#requireWholeWrites();
       failpoint("beforeWritebackBuf");
     } catch (error) {
       // A partial change must never be committed, so disable all further commits.
@@ -240,6 +267,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
         this.#options.observer?.committed?.({ operations: layer.operations, durationMs });
         // From now on, reads of these rows go to LMDB, so they must see the worker's commit.
         this.#file.environment.renew();
+        this.readFrom(this.#file.environment.stores);
         this.#sizes = sizes;
         this.#durable = number;
         this.#committing = undefined;
@@ -341,7 +369,10 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     if (this.#isClosed) throw new Error("backend closed");
     if (this.#openSnapshots >= OPEN_SNAPSHOTS_MAX) throw new Error("too many open backend snapshots");
     this.#openSnapshots++;
-    const snapshot = this.#file.openSnapshot(this.path, this.#sizes.fileBytes, () => this.#openSnapshots--);
+    const snapshot = this.#file.openSnapshot(this.path, this.#sizes.fileBytes, {
+      closed: () => this.#openSnapshots--,
+      damaged: (damage) => this.reportDamage(damage),
+    });
     this.#options.observer?.snapshotted?.(this.#options.clock.monotonicMs() - start);
     return snapshot;
   }
@@ -384,7 +415,10 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
 
   /** Copies the current file. Commits must be paused during the call, but may resume before its promise resolves. */
   copyTo(fresh: DatabaseFile): Promise<unknown> {
-    return fresh.committer.copyFrom(this.path, this.#file.environment);
+    return fresh.committer.copyFrom(this.path, this.#file.environment).catch((error: unknown) => {
+      if (error instanceof DamageError) this.reportDamage(error);
+      throw error;
+    });
   }
 
   /** Resumes commits. During a defragmentation, `replay` receives them as well. */
@@ -419,7 +453,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     const old = this.#file;
     fresh.environment.renew();
     this.#file = fresh;
-    this.stores = fresh.environment.stores;
+    this.readFrom(fresh.environment.stores);
     this.#sizes = fresh.environment.sizes();
     this.#closingOldFiles = Promise.all([this.#closingOldFiles, old.close()]).then(() => {});
     return this.#closingOldFiles;
@@ -506,6 +540,7 @@ export async function openBackend(options: BackendOptions): Promise<Backend> {
   const settings = settingsOf(options.path, options);
   const environment = new Environment(settings);
   try {
+    environment.discardOlderIndex(options.discardsIndex ?? false);
     // Make the directory entry durable even if the file existed: its creator may have been killed before syncing.
     if (!settings.noSync) await systemFiles.syncDirectory(folder);
     const committer =

@@ -4,6 +4,7 @@
  */
 import { Worker } from "node:worker_threads";
 import { assert } from "../../lib/assert.ts";
+import { DamageError } from "../../lib/damage.ts";
 import { workerFile } from "../../lib/worker-file.ts";
 import { copyRows } from "./copy.ts";
 import type { Environment, FileSizes } from "./environment.ts";
@@ -32,6 +33,7 @@ export type WorkerRequest =
 /** ID 0 reports that the worker has started. That response and the one to "close" have no result. */
 export type WorkerResponse =
   | { readonly kind: "done"; readonly id: number; readonly result?: Committed }
+  | { readonly kind: "damaged"; readonly id: number; readonly detail: string }
   | { readonly kind: "failed"; readonly id: number; readonly message: string; readonly code: string | undefined };
 
 export interface WorkerSettings {
@@ -112,6 +114,7 @@ export class WorkerCommitter implements Committer {
     assert(waiting, "the backend's writer thread sent a response without a request");
     this.#waiting.delete(response.id);
     if (response.kind === "done") waiting.resolve(response.result);
+    else if (response.kind === "damaged") waiting.reject(new DamageError(response.detail));
     else waiting.reject(Object.assign(new Error(response.message), { code: response.code }));
   }
 

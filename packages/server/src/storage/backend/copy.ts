@@ -1,23 +1,24 @@
 /** Copies all rows into a new file: the only way to release free pages of an LMDB file (LMDB's copy keeps them). */
+import { DamageError } from "../../lib/damage.ts";
 import { failpoint } from "../../lib/failpoint.ts";
+import { describeRow } from "../schema/describe-row.ts";
 import type { Environment, Store } from "./environment.ts";
-import { withSum } from "./sums.ts";
+import { hasRightSum, withSum } from "./sums.ts";
 import { TABLES } from "./types.ts";
 
 /** Limits per transaction, so that transactions do not grow with the database. */
 const BATCH_ROWS_MAX = 50_000;
 const BATCH_BYTES_MAX = 32 * 1024 * 1024;
 
-/** Copies a consistent state of `source` to the empty `target`. Synchronous. */
+/** Copies a consistent state of `source` to the empty `target`. Synchronous. Throws DamageError. */
 export function copyRows(source: Environment, target: Environment): void {
   target.requireSpace(source.sizes().inUseBytes);
   const transaction = source.root.useReadTransaction();
   try {
     failpoint("defragdbFail");
-    for (let table = 0; table < TABLES.length; table++) {
+    for (const [table, name] of TABLES.entries()) {
       const from = source.stores[table] as Store;
       const to = target.stores[table] as Store;
-      // Add checksums if the source has none. Existing checksums are copied unchanged, even if they are wrong.
       const addsSums = to.sumBytes > 0 && from.sumBytes === 0;
       const rows = from.getRange({ transaction })[Symbol.iterator]();
       for (let more = true; more; ) {
@@ -27,6 +28,9 @@ export function copyRows(source: Environment, target: Environment): void {
             const next = rows.next();
             if (next.done) return false;
             const { key, value } = next.value;
+            if (from.sumBytes > 0 && !hasRightSum(key, value)) {
+              throw new DamageError(`${describeRow(name, key, value)} is damaged: its checksum is wrong`);
+            }
             to.putSync(key, addsSums ? withSum(key, value) : value, APPEND);
             bytes += key.length + value.length;
           }

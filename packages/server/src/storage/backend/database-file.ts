@@ -1,6 +1,7 @@
 /** An open LMDB file with its writer. */
 import fs from "node:fs";
 import path from "node:path";
+import type { DamageError } from "../../lib/damage.ts";
 import { type Committer, InlineCommitter, WorkerCommitter, type WorkerSettings } from "./committer.ts";
 import { Environment } from "./environment.ts";
 import { TableReader } from "./reader.ts";
@@ -8,6 +9,11 @@ import type { BackendOptions, BackendSnapshot } from "./types.ts";
 
 /** If less disk space than this is left, a failed write is attributed to a full disk. */
 const FULL_DISK_BYTES = 1024 * 1024;
+
+interface SnapshotListener {
+  closed(): void;
+  damaged(damage: DamageError): void;
+}
 
 export class DatabaseFile {
   readonly environment: Environment;
@@ -20,7 +26,7 @@ export class DatabaseFile {
     this.committer = committer;
   }
 
-  openSnapshot(file: string, sizeBytes: number, closed: () => void): BackendSnapshot {
+  openSnapshot(file: string, sizeBytes: number, { closed, damaged }: SnapshotListener): BackendSnapshot {
     const { root, stores, descriptor } = this.environment;
     this.environment.renew();
     const transaction = root.useReadTransaction();
@@ -33,7 +39,7 @@ export class DatabaseFile {
       closed();
       void this.#release();
     };
-    return Object.assign(new TableReader(stores, transaction), {
+    return Object.assign(new TableReader(stores, damaged, transaction), {
       sizeBytes,
       file: { path: file, descriptor },
       close,

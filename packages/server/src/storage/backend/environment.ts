@@ -8,15 +8,18 @@ import { type Database, open, type RootDatabase } from "lmdb";
 import { assert } from "../../lib/assert.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { failpoint } from "../../lib/failpoint.ts";
+import { PAGE_BYTES_MAX } from "../lmdb/format.ts";
 import { type BatchRows, splitIntoParts, NO_VALUE } from "./batch-rows.ts";
-import { SUM_BYTES, SUMS_MARK, sumBytesOf } from "./sums.ts";
+import { hasRightSum, isBucket, SUM_BYTES, SUMS_MARK, sumAt, sumBytesOf } from "./sums.ts";
 import { TABLES, type Table } from "./types.ts";
 
 /** One LMDB table. Stored values are followed by `sumBytes` of checksum, which do not belong to the row. */
 export type Store = Database<Uint8Array, Uint8Array> & {
   readonly sumBytes: number;
-  /** The same table, for scans that need no checksums. */
+  /** The same table, with values that lack the checksum. */
   readonly withoutSums: Pick<Database<Uint8Array, Uint8Array>, "getRange">;
+  /** Checksum of the value that `withoutSums` returned last. */
+  readonly decoded: { sum: number };
 };
 
 /** Methods of lmdb that are missing from its published types. */
@@ -56,12 +59,20 @@ const META_PAGES = 2;
  * Returns a decoder that copies values without their checksum into Node's buffer pool. By default lmdb allocates an
  * ArrayBuffer for each value, which costs more than reading it.
  */
-function valueDecoder(sumBytes: number): (stored: Uint8Array) => Buffer {
+function valueDecoder(sumBytes: number, decoded: Store["decoded"]): (stored: Uint8Array) => Buffer {
   return (stored) => {
     const value = Buffer.allocUnsafe(Math.max(0, stored.length - sumBytes));
     value.set(new Uint8Array(stored.buffer, stored.byteOffset, value.length));
+    if (sumBytes > 0) decoded.sum = sumAt(stored, value.length);
     return value;
   };
+}
+
+/** Leaves room to grow for a file that is larger than expected, and caps a quota that stands for "unlimited". */
+function mapBytesOf({ path: file, mapSizeBytes = DEFAULT_MAP_SIZE_BYTES }: EnvironmentOptions): number {
+  const fileBytes = fs.statSync(file, { throwIfNoEntry: false })?.size ?? 0;
+  const bytes = Math.max(Math.min(mapSizeBytes, DEFAULT_MAP_SIZE_BYTES), 2 * fileBytes);
+  return Math.ceil(bytes / PAGE_BYTES_MAX) * PAGE_BYTES_MAX;
 }
 
 export class Environment {
@@ -86,7 +97,7 @@ export class Environment {
       noSubdir: true,
       maxDbs: TABLES.length + 4,
       maxReaders: READERS_MAX,
-      mapSize: options.mapSizeBytes ?? DEFAULT_MAP_SIZE_BYTES,
+      mapSize: mapBytesOf(options),
       permissionsMode: 0o600,
     } as Parameters<typeof open>[0]) as RootDatabase<Uint8Array, Uint8Array>;
     this.descriptor = fs.openSync(options.path, "r");
@@ -100,14 +111,27 @@ export class Environment {
     }, 2);
     const openTable = (name: Table): Store => {
       const sumBytes = sumBytesOf(name, this.hasSums);
-      const encoder = { encode: (value: Uint8Array) => value, decode: valueDecoder(sumBytes) };
-      const decoded = { name, keyEncoding: "binary", encoder } as const;
+      const decoded = { sum: 0 };
+      const encoder = { encode: (value: Uint8Array) => value, decode: valueDecoder(sumBytes, decoded) };
+      const copying = { name, keyEncoding: "binary", encoder } as const;
       return Object.assign(openStore(name), {
         sumBytes,
-        withoutSums: this.root.openDB<Uint8Array, Uint8Array>(decoded),
+        decoded,
+        withoutSums: this.root.openDB<Uint8Array, Uint8Array>(copying),
       });
     };
     this.stores = this.root.transactionSync(() => TABLES.map(openTable), 2);
+  }
+
+  /** Empties the index tables if their rows have no checksums, as before format 3, or if `isForced`. */
+  discardOlderIndex(isForced: boolean): void {
+    const index = this.stores.filter((_store, at) => !isBucket(TABLES[at] as Table));
+    const isOlder = (store: Store) => [...store.getRange({ limit: 1 })].some((row) => !hasRightSum(row.key, row.value));
+    if (!isForced && !index.some(isOlder)) return;
+    this.root.transactionSync(() => {
+      for (const store of index) store.clearSync();
+    }, 2);
+    this.renew();
   }
 
   /**

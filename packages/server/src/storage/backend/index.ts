@@ -12,4 +12,5 @@ export type {
   Table,
 } from "./types.ts";
 export { BUCKETS, KEY_BYTES_MAX, TABLES } from "./types.ts";
+export { scrub } from "./scrub.ts";
 export { firstOf } from "./reader.ts";

@@ -1,6 +1,8 @@
 /** Reads tables from up to two buffer layers on top of LMDB, or from an LMDB snapshot alone. */
 import type { RangeOptions, Transaction } from "lmdb";
 import { compareBytes, copyBytes, EMPTY_BYTES, type KeyString, keyBytes, keyString } from "../../lib/bytes.ts";
+import { DamageError } from "../../lib/damage.ts";
+import { CheckedStore, type Row } from "./checked-store.ts";
 import type { Store } from "./environment.ts";
 import { type Layer, lowerBound, type SortedKeys } from "./layer.ts";
 import { type BackendReader, type ScanOptions, type ScanVisitor, TABLES, type Table } from "./types.ts";
@@ -11,65 +13,23 @@ export function indexOf(table: Table): number {
   return tableIndex.get(table) as number;
 }
 
-interface FastStore {
-  getBinaryFast(key: Uint8Array, options?: { transaction?: Transaction }): Buffer | undefined;
-  lastSize: number;
-}
-
-type Row = { readonly key: Uint8Array; readonly value: Uint8Array };
-
-/** Iterates over the rows of a range in LMDB, in order. */
-function storeRows(
-  store: Store,
-  options: Omit<ScanOptions, "limit">,
-  transaction: Transaction | undefined,
-): Iterator<Row | Uint8Array> {
-  const { reverse = false, keysOnly = false } = options;
-  const low = options.start && options.start.length > 0 ? options.start : undefined;
-  const high = options.end;
-  // In reverse, a missing `end` must be passed explicitly; otherwise lmdb stops before the one-byte key 0x00.
-  // List the fields one by one: spreading `options` takes as long as a short scan.
-  const request = {
-    start: reverse ? high : low,
-    end: reverse ? low : high,
-    reverse,
-    exclusiveStart: reverse && high !== undefined,
-    inclusiveEnd: reverse && low !== undefined,
-    values: !keysOnly,
-    transaction,
-  };
-  const rows = store.withoutSums.getRange(request as unknown as Parameters<Store["getRange"]>[0]);
-  return rows[Symbol.iterator]() as unknown as Iterator<Row | Uint8Array>;
-}
-
 function isEmptyRange({ start, end, limit }: ScanOptions): boolean {
   if (limit !== undefined && limit <= 0) return true;
   if (end === undefined) return false;
   return end.length === 0 || (start !== undefined && compareBytes(start, end) >= 0);
 }
 
-function peekStore(store: Store, key: Uint8Array, transaction: Transaction | undefined): Uint8Array | undefined {
-  const fast = store as unknown as FastStore;
-  const found = fast.getBinaryFast(key, transaction ? { transaction } : undefined);
-  // lmdb returns a shared buffer that is larger than the value, so return a view of the value only.
-  return found && new Uint8Array(found.buffer, found.byteOffset, Math.max(0, fast.lastSize - store.sumBytes));
-}
-
-function scanStore(store: Store, options: ScanOptions, transaction: Transaction | undefined, visit: ScanVisitor): void {
+function scanStore(store: CheckedStore, options: ScanOptions, visit: ScanVisitor): void {
   const { keysOnly = false } = options;
   let left = options.limit ?? Number.POSITIVE_INFINITY;
-  const rows = storeRows(store, options, transaction);
+  const rows = store.rows(options);
   try {
     while (left-- > 0) {
-      const next = rows.next();
-      if (next.done) return;
-      const go = keysOnly
-        ? visit(next.value as Uint8Array, EMPTY_BYTES)
-        : visit((next.value as Row).key, (next.value as Row).value);
-      if (go === false) return;
+      const row = rows.next();
+      if (!row || visit(row.key, keysOnly ? EMPTY_BYTES : row.value) === false) return;
     }
   } finally {
-    rows.return?.();
+    rows.close();
   }
 }
 
@@ -112,7 +72,7 @@ class LayerCursor {
 /** Scans LMDB merged with the layers. `cursors` are ordered from the newest layer to the oldest. */
 function scanMerged(
   cursors: readonly LayerCursor[],
-  store: Store,
+  store: CheckedStore,
   table: number,
   options: ScanOptions,
   visit: ScanVisitor,
@@ -120,10 +80,10 @@ function scanMerged(
   const { reverse = false, keysOnly = false } = options;
   const comesBefore = (a: KeyString, b: KeyString): boolean => (reverse ? a > b : a < b);
   let left = options.limit ?? Number.POSITIVE_INFINITY;
-  const rows = storeRows(store, options, undefined);
+  const rows = store.rows(options);
   try {
     let row = rows.next();
-    let rowKey = row.done ? undefined : keyString(keysOnly ? (row.value as Uint8Array) : (row.value as Row).key);
+    let rowKey = row && keyString(row.key);
     while (left > 0) {
       // The newest layer that contains the next key provides it; the other layers and LMDB skip it.
       let next: KeyString | undefined;
@@ -135,12 +95,9 @@ function scanMerged(
           from = cursor;
         }
       }
-      if (rowKey !== undefined && (next === undefined || comesBefore(rowKey, next))) {
+      if (row && rowKey !== undefined && (next === undefined || comesBefore(rowKey, next))) {
         left--;
-        const go = keysOnly
-          ? visit(row.value as Uint8Array, EMPTY_BYTES)
-          : visit((row.value as Row).key, (row.value as Row).value);
-        if (go === false) return;
+        if (visit(row.key, keysOnly ? EMPTY_BYTES : row.value) === false) return;
       } else if (next !== undefined && from) {
         const value = from.layer.valueOf(table, from.entry);
         for (const cursor of cursors) if (cursor.key === next) cursor.advance();
@@ -151,23 +108,38 @@ function scanMerged(
         if (rowKey !== next) continue;
       } else return;
       row = rows.next();
-      rowKey = row.done ? undefined : keyString(keysOnly ? (row.value as Uint8Array) : (row.value as Row).key);
+      rowKey = row && keyString(row.key);
     }
   } finally {
-    rows.return?.();
+    rows.close();
   }
 }
 
-/** Reads the newest state through its layers, or, without layers, the state that a read transaction pins. */
+/**
+ * Reads the newest state through its layers, or, without layers, the state that a read transaction pins. Throws
+ * DamageError if a result depends on a damaged row, except from `count` and `ahead`, which read no rows.
+ */
 export class TableReader implements BackendReader {
-  protected stores: readonly Store[];
+  #stores: readonly CheckedStore[] = [];
   /** Newest first: the open layer and, during a commit, the one being committed. */
   protected layers: readonly Layer[] = [];
   readonly #transaction: Transaction | undefined;
+  readonly #onDamage: (damage: DamageError) => void;
 
-  constructor(stores: readonly Store[], transaction?: Transaction) {
-    this.stores = stores;
+  constructor(stores: readonly Store[], onDamage: (damage: DamageError) => void, transaction?: Transaction) {
     this.#transaction = transaction;
+    this.#onDamage = onDamage;
+    this.readFrom(stores);
+  }
+
+  /** Must also be called after each commit, because what was verified of the stores is cached. */
+  protected readFrom(stores: readonly Store[]): void {
+    const fail = (detail: string): never => {
+      const damage = new DamageError(detail);
+      this.#onDamage(damage);
+      throw damage;
+    };
+    this.#stores = stores.map((store, at) => new CheckedStore(TABLES[at] as Table, store, this.#transaction, fail));
   }
 
   get(table: Table, key: Uint8Array): Uint8Array | undefined {
@@ -182,7 +154,7 @@ export class TableReader implements BackendReader {
       if (value === null) return undefined;
       if (value !== undefined) return value;
     }
-    return peekStore(this.stores[index] as Store, key, this.#transaction);
+    return (this.#stores[index] as CheckedStore).peek(key);
   }
 
   has(table: Table, key: Uint8Array): boolean {
@@ -192,14 +164,14 @@ export class TableReader implements BackendReader {
   scan(table: Table, options: ScanOptions, visit: ScanVisitor): void {
     if (isEmptyRange(options)) return;
     const index = indexOf(table);
-    const store = this.stores[index] as Store;
+    const store = this.#stores[index] as CheckedStore;
     const cursors: LayerCursor[] = [];
     for (const layer of this.layers) {
       if (!layer.has(index)) continue;
       const cursor = new LayerCursor(layer, index, options);
       if (!cursor.isEmpty) cursors.push(cursor);
     }
-    if (cursors.length === 0) scanStore(store, options, this.#transaction, visit);
+    if (cursors.length === 0) scanStore(store, options, visit);
     else scanMerged(cursors, store, index, options, visit);
   }
 
@@ -211,8 +183,8 @@ export class TableReader implements BackendReader {
     const range = { start, end };
     if (isEmptyRange(range)) return 0;
     const index = indexOf(table);
-    const store = this.stores[index] as Store;
-    let count = store.getKeysCount({ ...this.#rangeFrom(start), ...(end && { end }) });
+    const store = this.#stores[index] as CheckedStore;
+    let count = store.store.getKeysCount({ ...this.#rangeFrom(start), ...(end && { end }) });
     const seen = new Set<KeyString>();
     for (const layer of this.layers) {
       if (!layer.has(index)) continue;
@@ -221,7 +193,7 @@ export class TableReader implements BackendReader {
         if (seen.has(key)) continue;
         seen.add(key);
         if (layer.valueOf(index, cursor.entry)) count++;
-        if (peekStore(store, keyBytes(key), undefined)) count--;
+        if (store.store.doesExist(keyBytes(key))) count--;
       }
     }
     return count;
@@ -229,7 +201,8 @@ export class TableReader implements BackendReader {
 
   ahead(table: Table, start: Uint8Array | undefined, rows: number): { key: Uint8Array | undefined; count: number } {
     const index = indexOf(table);
-    const [key] = (this.stores[index] as Store).getKeys({ ...this.#rangeFrom(start), offset: rows, limit: 1 });
+    const { store } = this.#stores[index] as CheckedStore;
+    const [key] = store.getKeys({ ...this.#rangeFrom(start), offset: rows, limit: 1 });
     const isBuffered = this.layers.some((layer) => layer.has(index));
     return { key, count: key && !isBuffered ? rows : this.count(table, { start, end: key }) };
   }

@@ -3,6 +3,7 @@
  * shortly afterwards. See backend.ts for the implementation.
  */
 import type { Clock } from "../../lib/clock.ts";
+import type { DamageError } from "../../lib/damage.ts";
 import type { Logger } from "../../lib/log.ts";
 
 /**
@@ -48,7 +49,7 @@ export interface ScanOptions {
   readonly reverse?: boolean | undefined;
   /** Maximum number of visits; missing: unlimited, 0: none. */
   readonly limit?: number | undefined;
-  /** Does not read values; `visit` gets empty ones. */
+  /** `visit` gets empty values. */
   readonly keysOnly?: boolean | undefined;
   /** Also visits buffered deletions, with empty values, so that `visit` can stop the scan in a long run of them. */
   readonly withDeleted?: boolean | undefined;
@@ -58,6 +59,7 @@ export interface ScanOptions {
 // biome-ignore lint/suspicious/noConfusingVoidType: a visitor that returns nothing continues.
 export type ScanVisitor = (key: Uint8Array, value: Uint8Array) => boolean | void;
 
+/** Reads throw DamageError if their result depends on a damaged row. */
 export interface BackendReader {
   /** Returns a copy of the value, owned by the caller; `undefined` if the row does not exist. */
   get(table: Table, key: Uint8Array): Uint8Array | undefined;
@@ -132,6 +134,8 @@ export interface Backend extends BackendReader, AsyncDisposable {
   holdBatch(): () => void;
   /** Disables commits for good. A batch that has ended may still become durable, but nothing after it. */
   refuseCommits(cause: unknown): void;
+  /** Passes on damage that was found by reading the file itself. */
+  reportDamage(damage: DamageError): void;
   /** Returns whether the open batch puts or deletes a row. */
   isInOpenBatch(table: Table, key: Uint8Array): boolean;
   /** Resolves when everything written before the call is durable in LMDB. Rejects once `failure` is set. */
@@ -184,6 +188,10 @@ export interface BackendOptions {
    * cannot be made durable, so the owner must end the process. The WAL still has all acknowledged writes.
    */
   readonly onFatal: (error: Error) => void;
+  /** Called each time a damaged row is read, before the read throws. */
+  readonly onDamage?: ((damage: DamageError) => void) | undefined;
+  /** Empties the index tables without reading their rows, so that the store rebuilds them. */
+  readonly discardsIndex?: boolean | undefined;
   /** `--unsafe-no-fsync`: commits are not synced. */
   readonly unsafeNoFsync?: boolean | undefined;
   /** `--backend-batch-interval`; default 100. After a commit, the worker normally pauses for 30 intervals. */
@@ -195,7 +203,7 @@ export interface BackendOptions {
    * tests.
    */
   readonly commits?: "worker" | "inline" | undefined;
-  /** Address space for the file, and thus its maximum size; does not allocate disk space. Default 256 GiB. */
+  /** Address space for the file, 256 GiB by default. Takes no disk space; LMDB maps more if the file outgrows it. */
   readonly mapSizeBytes?: number | undefined;
   readonly observer?: BackendObserver | undefined;
 }

@@ -789,7 +789,7 @@ describe("exportBolt() and importBolt()", () => {
       const taken = (async () => {
         for await (const _chunk of image.chunks());
       })();
-      await expect(taken).rejects.toThrow(/is damaged: its checksum is wrong/);
+      await expect(taken).rejects.toThrow(isInline ? /its checksum is wrong/ : /this member is damaged/);
     }
     await again.close();
   });

@@ -7,6 +7,7 @@
 import { createHash } from "node:crypto";
 import { Worker } from "node:worker_threads";
 import { assert } from "../../lib/assert.ts";
+import { DamageError } from "../../lib/damage.ts";
 import { deferred, Slots, yieldToEventLoop } from "../../lib/wait.ts";
 import { workerFile } from "../../lib/worker-file.ts";
 import { TABLE_LIST, type Backend, type BackendSnapshot } from "../backend/types.ts";
@@ -45,6 +46,8 @@ export interface ExportOptions {
   readonly isBackground?: boolean | undefined;
   /** Runs on the calling thread, for tests. */
   readonly isInline?: boolean | undefined;
+  /** Called if the worker finds damage in the file, before the export fails. */
+  readonly onDamage?: ((damage: DamageError) => void) | undefined;
 }
 
 export interface ImageJob {
@@ -65,6 +68,7 @@ export type ImageMessage =
   | { readonly kind: "planned"; readonly sizeBytes: number; readonly applied: BoltExport["applied"] }
   | { readonly kind: "chunks"; readonly lengths: readonly number[] }
   | { readonly kind: "end"; readonly sha256: Uint8Array | undefined }
+  | { readonly kind: "damaged"; readonly detail: string }
   | { readonly kind: "failed"; readonly error: unknown };
 
 const exportSlots = new Slots(IMAGES_MAX);
@@ -157,6 +161,7 @@ class WorkerExport implements BoltExport {
   sizeBytes = 0;
   applied = { index: 0, term: 0 };
   readonly #signal: AbortSignal | undefined;
+  readonly #onDamage: ExportOptions["onDamage"];
   readonly #memory = new SharedArrayBuffer(CHUNKS * CHUNK_BYTES);
   readonly #taken = new Int32Array(new SharedArrayBuffer(4));
   readonly #worker: Worker;
@@ -175,8 +180,9 @@ class WorkerExport implements BoltExport {
 
   private constructor(
     file: BackendSnapshot["file"],
-    { signal, wantsHash = false, isBackground = false }: ExportOptions,
+    { signal, wantsHash = false, isBackground = false, onDamage }: ExportOptions,
   ) {
+    this.#onDamage = onDamage;
     this.#signal = signal;
     const job: ImageJob = {
       ...file,
@@ -258,6 +264,12 @@ class WorkerExport implements BoltExport {
         this.#sha256 = message.sha256;
         this.#isDone = true;
         break;
+      case "damaged": {
+        const error = new DamageError(message.detail);
+        this.#failure ??= { error };
+        this.#onDamage?.(error);
+        break;
+      }
       case "failed":
         this.#failure ??= { error: message.error };
     }

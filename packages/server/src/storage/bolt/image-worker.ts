@@ -3,6 +3,7 @@ import { createHash } from "node:crypto";
 import { workerData } from "node:worker_threads";
 import { assert } from "../../lib/assert.ts";
 import { ownPort } from "../../lib/worker-file.ts";
+import { LmdbFileError } from "../lmdb/format.ts";
 import { TABLE_LIST } from "../backend/types.ts";
 import { BackendImage } from "./image.ts";
 import type { ImageJob, ImageMessage } from "./image-jobs.ts";
@@ -58,6 +59,6 @@ if (isBackground) lowerPriority();
 try {
   exportImage();
 } catch (error) {
-  send({ kind: "failed", error });
+  send(error instanceof LmdbFileError ? { kind: "damaged", detail: error.message } : { kind: "failed", error });
 }
 port.close();

@@ -17,11 +17,11 @@ async function memberWithRow(name: string, key: Uint8Array, value: Uint8Array) {
 }
 
 describe.each([
-  ["a higher format version", "past", "it has format 3, and this release reads up to 2"],
+  ["a higher format version", "past", "it has format 4, and this release reads up to 3"],
   ["an unknown table", "later", 'it has the table "later", which this release does not know'],
 ])("a database with %s", (_what, table, evidence) => {
   it("is refused and left as it is by the server and by every tool", async () => {
-    const { dataDir, file } = await memberWithRow(table, Buffer.of(0), Buffer.of(3));
+    const { dataDir, file } = await memberWithRow(table, Buffer.of(0), Buffer.of(4));
     fs.writeFileSync(`${file}.tmp.1`, "a file of the later release");
     const before = fs.readFileSync(file);
     const message = `${file} was written by a later release of etcd-ts: ${evidence}`;

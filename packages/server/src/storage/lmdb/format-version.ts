@@ -3,7 +3,7 @@
  * complete. That row is absent while the index is rebuilt, so a format that changes more than the index tables must
  * also add a table.
  */
-import { SUMS_MARK } from "../backend/sums.ts";
+import { hasRightSum, SUM_BYTES, SUMS_MARK } from "../backend/sums.ts";
 import { TABLES } from "../backend/types.ts";
 import { FORMAT_VERSION, INDEX_MARKER_KEY } from "../schema/index-rows.ts";
 import { LmdbFileError } from "./format.ts";
@@ -22,23 +22,22 @@ export class LaterFormatError extends Error {
   }
 }
 
-/** Returns 0 if the row is absent or cannot be read: the index is then rebuilt. */
-function formatVersion(file: LmdbFile): number {
-  try {
-    const rows = file.rawCursor("past");
-    return rows.next() && rows.key.equals(INDEX_MARKER_KEY) ? (rows.value[0] ?? 0) : 0;
-  } catch (error) {
-    if (error instanceof LmdbFileError || error instanceof RangeError) return 0;
-    throw error;
-  }
+/** Returns 0 if the row is absent or damaged: the index is then rebuilt. */
+function formatVersion({ indexMarker }: LmdbFile): number {
+  const isDamaged = indexMarker?.length === 1 + SUM_BYTES && !hasRightSum(INDEX_MARKER_KEY, indexMarker);
+  return isDamaged ? 0 : (indexMarker?.[0] ?? 0);
 }
 
 /** Returns the names of the tables that a copy of the file would lose. */
 const unknownTables = (file: LmdbFile): string[] => [...file.tables.keys()].filter((name) => !KNOWN_TABLES.has(name));
 
 /** Returns the known table that is missing, if `unknown` could be its damaged name. */
-const replacedTable = (file: LmdbFile, unknown: string): string | undefined =>
-  [...KNOWN_TABLES].find((name) => !file.tables.has(name) && (name !== SUMS_MARK || name.length === unknown.length));
+function replacedTable(file: LmdbFile, unknown: string): string | undefined {
+  // Old files lack the mark anyway, so only a similar name counts: one with a changed byte, or a changed length.
+  const resemblesMark =
+    unknown.length === SUMS_MARK.length || SUMS_MARK.startsWith(unknown) || unknown.startsWith(SUMS_MARK);
+  return [...KNOWN_TABLES].find((name) => !file.tables.has(name) && (name !== SUMS_MARK || resemblesMark));
+}
 
 /** Returns the error for a file of a later release. An unknown table in place of a known one is damage instead. */
 export function laterFormatError(path: string, file: LmdbFile): LaterFormatError | undefined {

@@ -11,6 +11,7 @@ import { SUM_BYTES, SUMS_MARK, sumBytesOf } from "../backend/sums.ts";
 import { TABLES, type Table } from "../backend/types.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { compareRanges, copyRange, PageFile, viewOf } from "../page-file.ts";
+import { INDEX_MARKER_KEY } from "../schema/index-rows.ts";
 import { RowCursor, type RowStore, type SizeVisitor } from "../rows.ts";
 import {
   decodeLmdbMeta,
@@ -96,6 +97,8 @@ export class LmdbFile implements RowStore {
   /** Root records of the tables by name. */
   readonly tables = new Map<string, TreeRecord>();
   readonly hasSums: boolean;
+  /** Stored value of the row that marks the index as complete; undefined if it is absent or cannot be read. */
+  readonly indexMarker: Buffer | undefined;
   readonly #ownsDescriptor: boolean;
 
   /** `descriptor`: the file, open for reading; the caller closes it. */
@@ -117,8 +120,19 @@ export class LmdbFile implements RowStore {
         this.tables.set(name, decodeTree(names.value, 0));
       }
       this.hasSums = this.tables.size === 0 || this.tables.has(SUMS_MARK);
+      this.indexMarker = this.#readIndexMarker();
     } catch (error) {
       if (this.#ownsDescriptor) fs.closeSync(fd);
+      throw error;
+    }
+  }
+
+  #readIndexMarker(): Buffer | undefined {
+    try {
+      const rows = this.rawCursor("past");
+      return rows.next() && rows.key.equals(INDEX_MARKER_KEY) ? Buffer.from(rows.value) : undefined;
+    } catch (error) {
+      if (error instanceof LmdbFileError || error instanceof RangeError) return undefined;
       throw error;
     }
   }
@@ -207,7 +221,8 @@ export class LmdbFile implements RowStore {
   }
 
   sumBytes(table: string): number {
-    return (TABLES as readonly string[]).includes(table) ? sumBytesOf(table as Table, this.hasSums) : 0;
+    const hasIndexSums = this.indexMarker?.length === 1 + SUM_BYTES;
+    return (TABLES as readonly string[]).includes(table) ? sumBytesOf(table as Table, this.hasSums, hasIndexSums) : 0;
   }
 
   [Symbol.dispose](): void {
@@ -429,9 +444,10 @@ export class TreeCursor extends RowCursor {
     this.valueEnd = this.valueAt + size;
   }
 
-  #verifySum(): void {
+  /** Returns whether the current value ends with the checksum of its row. */
+  hasRightSum(): boolean {
     const length = this.valueEnd - this.valueAt - SUM_BYTES;
-    if (length < 0) fail(this.page, `row ${this.#next - 1} of "${this.#name}" has no checksum`);
+    if (length < 0) return false;
     const { pages } = this.#file;
     let sum: number;
     if (this.valueIn === this.keyIn && this.valueAt === this.keyEnd) {
@@ -439,7 +455,11 @@ export class TreeCursor extends RowCursor {
     } else {
       sum = pages.crc(this.valueIn, this.valueAt, length, crc32c(this.key));
     }
-    if (this.valueIn.readUInt32LE(this.valueEnd - SUM_BYTES) !== sum) {
+    return this.valueIn.readUInt32LE(this.valueEnd - SUM_BYTES) === sum;
+  }
+
+  #verifySum(): void {
+    if (!this.hasRightSum()) {
       fail(this.longPage ?? this.page, `row ${this.#next - 1} of "${this.#name}" is damaged: its checksum is wrong`);
     }
     this.valueEnd -= SUM_BYTES;

@@ -32,3 +32,4 @@ export { prepareMemberFiles, retireBoltFile } from "./start-checks.ts";
 export { compactRevisionOf, currentRevision, damageAsError, openStore, type Store } from "./store.ts";
 export { findV2Content } from "./v2-content.ts";
 export { type Verified, verifyDatabaseFile, verifyDataDir } from "./verify/index.ts";
+export { findLmdbDamage, type LmdbDamage } from "./verify/lmdb-file.ts";

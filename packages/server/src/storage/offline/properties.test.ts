@@ -208,7 +208,7 @@ describe("random data dirs", () => {
         using file = new LmdbFile(backendFile);
         for (const [table, expected] of index) {
           const found = new Map<string, string>();
-          for (const rows = file.rawCursor(table); rows.next(); ) {
+          for (const rows = file.cursor(table); rows.next(); ) {
             if (table === "past" && rows.key.length === 1) continue;
             found.set(rows.key.toString("latin1"), rows.value.toString("latin1"));
           }

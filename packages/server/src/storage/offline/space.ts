@@ -30,7 +30,7 @@ const PAGE_BYTES = 4096;
 const MARGIN = 1.02;
 const MARGIN_BYTES = 128 * 1024;
 /** Size of a row in `live` or `past`, and of its record for sorting, without the user key. */
-const INDEX_ROW_BYTES = 45;
+const INDEX_ROW_BYTES = 49;
 const SORT_ROW_BYTES = 52;
 
 function freeBytesOf(dir: string): number | undefined {

@@ -321,7 +321,7 @@ export function indexKeyRow(rows: IndexRows, revisionRowKey: Uint8Array, stored:
 /** Sorts before every other row of `past`. */
 export const INDEX_MARKER_KEY: Uint8Array = Uint8Array.of(0);
 /** Version of the database's format, and the value of the marker; see lmdb/format-version.ts. */
-export const FORMAT_VERSION = 2;
+export const FORMAT_VERSION = 3;
 const INDEX_FORMAT = Uint8Array.of(FORMAT_VERSION);
 
 /** Marks the index as complete. Without the marker, or with an older format, the index is rebuilt at the next start. */

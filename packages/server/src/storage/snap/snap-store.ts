@@ -39,7 +39,14 @@ export interface SnapStoreOptions {
 }
 
 /** Other files expected in the directory, for which no warning is logged. */
-const KNOWN_FILES: ReadonlySet<string> = new Set(["db", "db.lmdb", "db.lmdb-lock", IMPORTED_DATABASE, MIGRATION_NOTE]);
+const KNOWN_FILES: ReadonlySet<string> = new Set([
+  "db",
+  "db.lmdb",
+  "db.lmdb-lock",
+  "db.lmdb.damaged",
+  IMPORTED_DATABASE,
+  MIGRATION_NOTE,
+]);
 /** Maximum unsynced bytes while writing a received database; more would delay the WAL's syncs. */
 const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
 

@@ -1,9 +1,10 @@
 /** Verifies etcd's own `db`: structure and row encoding. Without checksums, a wrong value may go unnoticed. */
 import { openBolt, summarize } from "../../bolt/index.ts";
+import { describeRow } from "../../schema/describe-row.ts";
 import { isDamage } from "../store.ts";
 import { inspectFile } from "../../bolt/check.ts";
 import { type FileReport, LOST } from "./report.ts";
-import { describeRow, RowFacts, checkRow, verifyFacts } from "./rows.ts";
+import { RowFacts, checkRow, verifyFacts } from "./rows.ts";
 
 export interface DatabaseContent {
   readonly facts: RowFacts;

@@ -7,20 +7,22 @@ import path from "node:path";
 import os from "node:os";
 import { asBuffer, utf8Bytes } from "../../../lib/bytes.ts";
 import { crc32c } from "../../../lib/crc32c.ts";
-import { hasRightSum, SUM_BYTES, SUMS_MARK } from "../../backend/sums.ts";
-import { BUCKETS, TABLES } from "../../backend/types.ts";
+import { isBucket, SUM_BYTES, SUMS_MARK } from "../../backend/sums.ts";
+import { TABLES } from "../../backend/types.ts";
 import { PageSet } from "../../bolt/pages.ts";
 import { systemFiles } from "../../file-system.ts";
 import { LmdbFileError, type TreeRecord } from "../../lmdb/format.ts";
-import { laterFormatError } from "../../lmdb/format-version.ts";
+import { laterFormatError, requireKnownFormat } from "../../lmdb/format-version.ts";
 import { LmdbFile, TreeCursor } from "../../lmdb/walk.ts";
+import type { RowCursor } from "../../rows.ts";
+import { describeRow } from "../../schema/describe-row.ts";
 import { hasIndexMarker } from "../../schema/index-rows.ts";
 import { nameOfRow } from "../../schema/names.ts";
 import { IndexBuilder, type IndexTable, type IndexTarget } from "../index-build.ts";
 import { isDamage } from "../store.ts";
 import type { DatabaseContent } from "./bolt-file.ts";
 import { type FileReport, LOST } from "./report.ts";
-import { describeRow, RowFacts, checkRow, verifyFacts } from "./rows.ts";
+import { RowFacts, checkRow, verifyFacts } from "./rows.ts";
 
 const REBUILD = "rebuild the index from the keys: run `etcdutl migrate --to bbolt`, then `--to lmdb`";
 const DEFRAG = "run `etcdutl defrag` to rewrite the file";
@@ -42,11 +44,47 @@ export async function verifyLmdbFile(
   if (later) throw later;
   const check = new LmdbCheck(file, lmdb, report, onProgress);
   check.metas();
+  check.tableNames();
   check.pages();
   await check.indexes();
   verifyFacts(check.facts, report);
   return { facts: check.facts, sizeBytes: lmdb.sizeBytes, hash: check.hash };
 }
+
+/** Result of {@link findLmdbDamage}. */
+export interface LmdbDamage {
+  readonly problem: string;
+  /** Only rows of the index tables; rows of any table; or the pages, so that LMDB must not open the file. */
+  readonly extent: "index" | "rows" | "structure";
+}
+
+/**
+ * Checks the pages and the checksums of a file, but not the meaning of its rows. Returns the first damage to LMDB's
+ * structure, or else the first damaged row. Throws for the file of a later release.
+ */
+export function findLmdbDamage(file: string): LmdbDamage | undefined {
+  let row: LmdbDamage | undefined;
+  const stop = (problem: string): never => {
+    throw new LmdbFileError(problem);
+  };
+  try {
+    using lmdb = new LmdbFile(file);
+    requireKnownFormat(file, lmdb);
+    const check = new LmdbCheck(file, lmdb, { note: () => {}, repairable: stop, lost: stop }, () => {});
+    check.metas();
+    check.sums((table, cursor) => {
+      const extent = isBucket(table) ? "rows" : "index";
+      if (row?.extent !== "rows" && row?.extent !== extent) row = { problem: wrongSumText(table, cursor), extent };
+    });
+  } catch (error) {
+    if (!isDamage(error)) throw error;
+    return { problem: row ? `${row.problem}; ${error.message}` : error.message, extent: "structure" };
+  }
+  return row;
+}
+
+const wrongSumText = (table: string, { key, value, longPage, page }: TreeCursor): string =>
+  `${describeRow(table, key, value.subarray(0, -SUM_BYTES))} is damaged (page ${longPage ?? page}): its checksum is wrong`;
 
 class LmdbCheck {
   readonly #path: string;
@@ -101,29 +139,47 @@ class LmdbCheck {
     }
   }
 
-  /** Walks all trees: free pages, table names, and each table. */
-  pages(): void {
-    this.#walk("free pages", this.#file.meta.free, (cursor) => this.#readFreePages(cursor));
-    this.#walk("names", this.#file.meta.names, () => {});
+  tableNames(): void {
     const expected = new Set<string>([...TABLES, ...(this.#file.hasSums ? [SUMS_MARK] : [])]);
     for (const name of this.#file.tables.keys()) {
       if (!expected.has(name)) this.#report.lost(`unknown table ${JSON.stringify(name)}`, `its rows are ${LOST}`);
       expected.delete(name);
     }
     for (const name of expected) this.#report.lost(`the table "${name}" is missing`, `its rows are ${LOST}`);
-    for (const [name, tree] of this.#file.tables) {
-      const isBucket = (BUCKETS as readonly string[]).includes(name);
-      if (isBucket && this.hash !== undefined) this.hash = crc32c(utf8Bytes(name), this.hash);
+  }
+
+  /** Walks all trees, and checks the rows of etcd's buckets. */
+  pages(): void {
+    this.#eachTable((name, tree) => {
+      const hasRows = isBucket(name);
+      if (hasRows && this.hash !== undefined) this.hash = crc32c(utf8Bytes(name), this.hash);
       const isIntact = this.#walk(name, tree, (cursor) => {
-        if (isBucket) this.#checkRow(name, cursor);
+        if (hasRows) this.#checkRow(name, cursor);
       });
       if (name === "key" && !isIntact) this.#areKeysIntact = false;
-      if (isBucket && !isIntact) this.hash = undefined;
-    }
+      if (hasRows && !isIntact) this.hash = undefined;
+    });
+  }
+
+  /** Walks all trees, and checks only the checksum of each row. */
+  sums(onWrongSum: (table: string, cursor: TreeCursor) => void): void {
+    this.#eachTable((name, tree) => {
+      const hasSums = this.#file.sumBytes(name) > 0;
+      this.#walk(name, tree, (cursor) => {
+        if (hasSums && !cursor.hasRightSum()) onWrongSum(name, cursor);
+      });
+    });
+  }
+
+  /** Walks the free pages and the table names, and lets `walk` do the same with each table. */
+  #eachTable(walk: (name: string, tree: TreeRecord) => void): void {
+    this.#walk("free pages", this.#file.meta.free, (cursor) => this.#readFreePages(cursor));
+    this.#walk("names", this.#file.meta.names, () => {});
+    for (const [name, tree] of this.#file.tables) walk(name, tree);
     for (const page of this.#free) {
-      if (this.#used.has(page)) {
+      if (!this.#used.add(page)) {
         this.#repairable(
-          `page ${page} is in use and listed as free`,
+          `page ${page} is listed as free, but is in use or listed twice`,
           `the server would overwrite that page; before you start it, ${DEFRAG}`,
         );
       }
@@ -136,6 +192,8 @@ class LmdbCheck {
    */
   #readFreePages(cursor: TreeCursor): void {
     const { value } = cursor;
+    const count = value.length < 8 ? Number.POSITIVE_INFINITY : value.readBigUInt64LE(0);
+    if (count >= value.length / 8) this.#repairable(`page ${cursor.page}: a list of free pages has a wrong length`);
     let run = 1;
     for (let at = 8; at + 8 <= value.length; at += 8) {
       const number = Number(value.readBigInt64LE(at));
@@ -198,9 +256,8 @@ class LmdbCheck {
     const { key, value: stored } = cursor;
     const hasSum = this.#file.sumBytes(table) > 0;
     const value = hasSum ? stored.subarray(0, Math.max(0, stored.length - SUM_BYTES)) : stored;
-    if (hasSum && !hasRightSum(key, stored)) {
-      const problem = `${describeRow(table, key, value)} is damaged (page ${cursor.longPage ?? cursor.page})`;
-      this.#report.lost(`${problem}: its checksum is wrong`, `this row is ${LOST}`);
+    if (hasSum && !cursor.hasRightSum()) {
+      this.#report.lost(wrongSumText(table, cursor), `this row is ${LOST}`);
       if (table === "key") this.#areKeysIntact = false;
       this.facts.rows++;
       return;
@@ -218,18 +275,10 @@ class LmdbCheck {
       this.#report.note("the index was not checked", "the keys are damaged");
       return;
     }
-    const marker = this.#file.rawCursor("past");
-    try {
-      if (
-        !marker.next() ||
-        !hasIndexMarker({ get: (_table, key) => (marker.key.equals(key) ? marker.value : undefined) })
-      ) {
-        this.#report.note("the index is not complete", "the next start rebuilds it");
-        return;
-      }
-    } catch (error) {
-      if (isDamage(error)) return;
-      throw error;
+    const marker = this.#file.indexMarker;
+    if (!hasIndexMarker({ get: () => marker?.subarray(0, -SUM_BYTES) })) {
+      this.#report.note("the index is not complete, or has an older format", "the next start rebuilds it");
+      return;
     }
     const builder = new IndexBuilder(path.join(os.tmpdir(), `etcdutl-verify-${process.pid}`), systemFiles);
     const tables: ComparedTable[] = [];
@@ -261,7 +310,8 @@ class LmdbCheck {
 /** Receives the expected rows and compares them with a stored table. */
 class ComparedTable implements IndexTable {
   readonly #file: LmdbFile;
-  readonly #rows: TreeCursor;
+  readonly #rows: RowCursor;
+  #count = 0;
   readonly #name: string;
   readonly #onDifference: (problem: string) => void;
   #isDone = false;
@@ -269,7 +319,7 @@ class ComparedTable implements IndexTable {
   constructor(filePath: string, name: string, onDifference: (problem: string) => void) {
     // Each cursor needs its own LmdbFile, because cursors share its memory.
     this.#file = new LmdbFile(filePath);
-    this.#rows = this.#file.rawCursor(name);
+    this.#rows = this.#file.cursor(name);
     this.#name = name;
     this.#onDifference = onDifference;
   }
@@ -281,10 +331,11 @@ class ComparedTable implements IndexTable {
   put(key: Uint8Array, value: Uint8Array): void {
     if (this.#isDone) return;
     const rows = this.#rows;
+    this.#count++;
     if (rows.next() && rows.key.equals(key) && rows.value.equals(value)) return;
     // Report only the first difference: later ones may follow from it, and one is enough to require a rebuild.
     this.#isDone = true;
-    this.#onDifference(`"${this.#name}" does not match the keys, starting at row ${Math.max(1, rows.entries)}`);
+    this.#onDifference(`"${this.#name}" does not match the keys, starting at row ${this.#count}`);
   }
 
   finish(): void {

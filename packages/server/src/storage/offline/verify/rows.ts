@@ -6,7 +6,7 @@ import { AlarmMember } from "@etcd-ts/client/wire";
 import { Lease } from "../../../pb/leasepb.ts";
 import { memberFromJson } from "../../schema/index.ts";
 import { readKeyValue } from "../../schema/key-value.ts";
-import { isTombstoneKey, mainOfRevisionKey, REVISION_BYTES, subOfRevisionKey } from "../../schema/revision.ts";
+import { isTombstoneKey, mainOfRevisionKey, REVISION_BYTES } from "../../schema/revision.ts";
 import type { FileReport } from "./report.ts";
 
 export class RowFacts {
@@ -22,19 +22,6 @@ export class RowFacts {
 const text = (bytes: Uint8Array): string => JSON.stringify(keyString(bytes.subarray(0, 64)));
 
 /** Describes a row: `revision 12 of key "a"`; a damaged row is described as far as it can be read. */
-export function describeRow(bucket: string, key: Uint8Array, value: Uint8Array): string {
-  let description = `row ${text(key)} of "${bucket}"`;
-  if (bucket !== "key" || key.length < REVISION_BYTES) return description;
-  try {
-    const main = mainOfRevisionKey(key);
-    const sub = subOfRevisionKey(key);
-    description = sub === 0 ? `revision ${main}` : `revision ${main}.${sub}`;
-    return `${description} of key ${text(readKeyValue(value).key)}`;
-  } catch {
-    return description;
-  }
-}
-
 /** Records the facts of a row; returns what is wrong with it, if anything. */
 export function checkRow(bucket: string, key: Buffer, value: Buffer, facts: RowFacts): string | undefined {
   facts.rows++;

@@ -1,0 +1,14 @@
+/**
+ * Damage in the database file of this member. Clients get the message, so it names no key: they may lack the right to
+ * know it. Not an EtcdError, which apply would take for the result of a request that all members share.
+ */
+export class DamageError extends Error {
+  override readonly name = "DamageError";
+  /** What is damaged and where, for the log. */
+  readonly detail: string;
+
+  constructor(detail: string, options?: ErrorOptions) {
+    super("etcdserver: the database of this member is damaged", options);
+    this.detail = detail;
+  }
+}
