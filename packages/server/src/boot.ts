@@ -1,8 +1,8 @@
 /**
  * Creates the modules of a member and connects them. Startup and shutdown run in this order:
  *
- *   start   ports bound -> data dir locked -> backend -> members, log -> lessor, store -> raft loop
- *           -> peers served -> name published through raft -> clients served
+ *   start   ports bound -> data dir locked -> database checked -> backend -> members, log -> lessor, store
+ *           -> raft loop -> peers served -> name published through raft -> clients served
  *   stop    clients (with a grace period) -> leadership transferred -> raft loop, apply, jobs -> store -> WAL
  *           -> backend -> lock -> ports
  */
@@ -16,15 +16,19 @@ import { type Discovered, discover, type Names, systemNames } from "./discovery/
 import {
   ReceivedDatabases,
   bootstrap,
+  checkDatabase,
   checkInitially,
+  mapBytesFor,
   MemberDisk,
   MemberRemovedError,
   RAFT_INFLIGHT_MAX,
   RAFT_MESSAGE_BYTES_MAX,
+  repairMetrics,
   serverGauges,
   serverMetrics,
 } from "./etcdserver/index.ts";
 import type { Clock } from "./lib/clock.ts";
+import type { DamageError } from "./lib/damage.ts";
 import { goDuration, humanBytes } from "./lib/go-format.ts";
 import type { LogFields, Logger } from "./lib/log.ts";
 import { watchLoop } from "./lib/loop-watch.ts";
@@ -35,7 +39,7 @@ import { Lessor } from "./lease/index.ts";
 import { HttpTransport, PeerClient, type PeerTls, transportMetrics } from "./transport/index.ts";
 import { Registry } from "./lib/metrics.ts";
 import { hexId } from "./lib/bytes.ts";
-import { releaseOf, storedMembers } from "./membership/index.ts";
+import { Cluster, releaseOf, storedMembers } from "./membership/index.ts";
 import { MvccStore, storeFamilies } from "./mvcc/index.ts";
 import { RawNode } from "./raft/index.ts";
 import type { Tracing } from "./tracing.ts";
@@ -74,6 +78,10 @@ export interface BootDeps {
   readonly peerTls?: PeerTls | undefined;
   /** Replaces the system's resolver. */
   readonly names?: Names | undefined;
+  /** Damage for which the member has stopped in this process; the start repairs it even if its check finds none. */
+  readonly knownDamage?: DamageError | undefined;
+  /** Serves the peer ports during a repair, before there is a server. */
+  readonly servePeers?: ((handler: HttpTransport["handler"]) => Promise<void>) | undefined;
   /** Lets tests run without worker threads. */
   readonly backendCommits?: BackendOptions["commits"];
 }
@@ -93,6 +101,9 @@ export interface RunningMember extends RunningEtcd {
 }
 
 const RECOMMENDED_REQUEST_BYTES_MAX = 10 * 1024 * 1024;
+
+/** Number of repairs in this process, by data directory. */
+const repairs = new Map<string, number>();
 
 /** Starts a member without ports, for tests and for embedding with another transport. */
 export async function startMember(given: Config | ServerConfig, deps: BootDeps): Promise<RunningMember> {
@@ -132,12 +143,55 @@ export async function startMember(given: Config | ServerConfig, deps: BootDeps):
     closers.push(() => lock.release());
     const { isRestored } = await prepareMemberFiles(paths);
     await importBoltFileOnce(paths, logger);
+    const links = {
+      clock,
+      logger,
+      tls: deps.peerTls,
+      localAddress: config.peerLocalAddress,
+      dialTimeoutMs,
+      readTimeoutMs: config.raftReadTimeoutMs,
+      writeTimeoutMs: config.raftWriteTimeoutMs,
+    };
+    const peers = new PeerClient({
+      tls: deps.peerTls,
+      localAddress: config.peerLocalAddress,
+      timeoutMs: dialTimeoutMs,
+    });
+    const checked = await checkDatabase({
+      env: { clock, config, logger },
+      random,
+      paths,
+      knownDamage: deps.knownDamage,
+      peers: {
+        remote: peers,
+        connect: async ({ memberId, clusterId, sink, received }) => {
+          const serverVersion = new Cluster({ logger, emulatedVersion: config.emulatedVersion }).serverVersion();
+          const transport = new HttpTransport({
+            ...links,
+            identity: { memberId, clusterId, serverVersion, peerUrls: config.advertisePeerUrls },
+            sink,
+            openSnapshot: () => Promise.reject(new Error("the database is being repaired")),
+            saveDatabase: (source, index) => received.save(source, index),
+          });
+          await deps.servePeers?.(transport.handler);
+          return transport;
+        },
+      },
+    });
+    if (checked.isRepaired) repairs.set(paths.dataDir, (repairs.get(paths.dataDir) ?? 0) + 1);
+    let { damage } = checked;
+    let reportDamage = (found: DamageError): void => {
+      damage ??= found;
+    };
     const openedAtMs = clock.monotonicMs();
     const backend = await openBackend({
       path: paths.backendFile,
       clock,
       logger,
       onFatal: (error) => fail(error),
+      onDamage: (found) => reportDamage(found),
+      discardsIndex: checked.discardsIndex,
+      mapSizeBytes: mapBytesFor(config.quotaBackendBytes),
       unsafeNoFsync: config.unsafeNoFsync,
       batchIntervalMs: config.backendBatchIntervalMs,
       batchOperationsMax: config.backendBatchLimit,
@@ -147,13 +201,7 @@ export async function startMember(given: Config | ServerConfig, deps: BootDeps):
     closers.push(() => backend.close());
     logger.info("opened backend db", { path: paths.backendFile, took: goDuration(clock.monotonicMs() - openedAtMs) });
     await writeMigrationNote({ snapDir: paths.snapDir, walDir: config.walDir }, logger);
-    await defragmentIfWorthwhile(backend, config.bootstrapDefragThresholdMegabytes, logger);
-
-    const peers = new PeerClient({
-      tls: deps.peerTls,
-      localAddress: config.peerLocalAddress,
-      timeoutMs: dialTimeoutMs,
-    });
+    if (!damage) await defragmentIfWorthwhile(backend, config.bootstrapDefragThresholdMegabytes, logger);
 
     const booted = await bootstrap({
       clock,
@@ -164,6 +212,7 @@ export async function startMember(given: Config | ServerConfig, deps: BootDeps):
       snapDir: paths.snapDir,
       walOptions: { clock, logger, unsafeNoFsync: config.unsafeNoFsync, observer: walMetrics(metrics) },
       snapObserver: snapMetrics(metrics),
+      earlierEntries: checked.earlierEntries,
       adoptDatabase: async (snaps, snapshotIndex) => {
         await checkBackendIsCurrent(paths, snaps, snapshotIndex);
         await backend.replaceWith(await new ReceivedDatabases(snaps, isInline).take(snapshotIndex));
@@ -244,14 +293,8 @@ export async function startMember(given: Config | ServerConfig, deps: BootDeps):
         heartbeatSent: (id) => server.heartbeatSent(id),
         onRemoved: () => server.abort(new MemberRemovedError()),
       },
-      clock,
-      logger,
+      ...links,
       observer: transportMetrics(metrics, cluster.localId),
-      tls: deps.peerTls,
-      localAddress: config.peerLocalAddress,
-      dialTimeoutMs,
-      readTimeoutMs: config.raftReadTimeoutMs,
-      writeTimeoutMs: config.raftWriteTimeoutMs,
       openSnapshot: (message) => server.openRaftSnapshot(message),
       saveDatabase: (source, index) => received.save(source, index),
     });
@@ -269,7 +312,11 @@ export async function startMember(given: Config | ServerConfig, deps: BootDeps):
       passwordThreads: deps.backendCommits,
     });
     closers.push(() => auth.stop());
-    const observer = { ...serverMetrics(metrics, cluster, config), proposed: () => pace.recordRequest() };
+    const observer = {
+      ...serverMetrics(metrics, cluster, config),
+      ...repairMetrics(metrics, () => server.damage.found !== undefined, repairs.get(paths.dataDir) ?? 0),
+      proposed: () => pace.recordRequest(),
+    };
     const server: EmbeddedServer = new EmbeddedServer({
       env: { clock, logger, config, observer },
       state: { backend, store, lessor, auth, cluster },
@@ -302,6 +349,8 @@ export async function startMember(given: Config | ServerConfig, deps: BootDeps):
     closers.push(() => watching.abort());
     metrics.collect(() => [...serverGauges(server), ...storeFamilies(store)]);
     fail = (error) => server.abort(error);
+    reportDamage = (found) => server.reportDamage(found);
+    if (damage) reportDamage(damage);
     server.start();
     closers.push(() => server.stop());
     const ready = isRestored ? server.ready.then(() => backend.flush()) : server.ready;
@@ -331,7 +380,14 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
   try {
     const { config, peerServerName } = await discoverIfNew(given, deps);
     logger.info("starting an etcd server", await configFields(config));
-    const member = await startMember(config, { ...deps, peerTls: ports.peerDialler(peerServerName) });
+    // Connections that were opened during a repair must reach the member afterwards.
+    let peerHandler: HttpTransport["handler"];
+    const servePeers = (handler: HttpTransport["handler"]): Promise<void> => {
+      peerHandler = handler;
+      return ports.servePeerHttp((...exchange) => peerHandler(...exchange));
+    };
+    const member = await startMember(config, { ...deps, peerTls: ports.peerDialler(peerServerName), servePeers });
+    peerHandler = member.peerHandler;
     const { server } = member;
     ports.metrics.addFamilies(() => member.metrics.families());
     try {

@@ -29,7 +29,9 @@ import {
   UsageError,
   hideSecretArguments,
 } from "./config/index.ts";
+import type { RepairNeededError } from "./etcdserver/index.ts";
 import { systemClock } from "./lib/clock.ts";
+import { DamageError } from "./lib/damage.ts";
 import { serveFailpoints } from "./lib/failpoint-control.ts";
 import { fileErrorText } from "./lib/go-errors.ts";
 import type { Logger } from "./lib/log.ts";
@@ -221,19 +223,22 @@ async function run(argv: readonly string[]): Promise<void> {
   const quit = () => process.exit(2);
   // Signals without a handler do not end the first process of a container.
   if (process.pid === 1) for (const signal of signals) process.on(signal, quit);
-  let running: RunningEtcd;
-  try {
-    const config = buildConfig(flags, dirType === "member");
-    for (const { flag, reason } of config.withoutEffect)
-      logger.info("flag is accepted but has no effect", { flag, reason });
-    const { startEtcd } = await import("./boot.ts").catch(explainMissingLmdb);
-    running = await startEtcd(config, { logger, clock: systemClock, random: systemRandom, onFatal });
-  } catch (error) {
-    // The member was removed from the cluster while it was down. This has been logged, and there is nothing left to do.
-    if (isRemoval(error)) process.exit(0);
-    if (dirType === "empty") logger.warn("failed to start etcd", { error });
-    exitWithFailure(logger, "discovery failed", error);
-  }
+  const start = async (repair?: RepairNeededError): Promise<RunningEtcd> => {
+    try {
+      const config = buildConfig(flags, dirType === "member" || repair !== undefined);
+      for (const { flag, reason } of config.withoutEffect)
+        logger.info("flag is accepted but has no effect", { flag, reason });
+      const { startEtcd } = await import("./boot.ts").catch(explainMissingLmdb);
+      const knownDamage = repair?.damage;
+      return await startEtcd(config, { logger, clock: systemClock, random: systemRandom, onFatal, knownDamage });
+    } catch (error) {
+      // The member was removed from the cluster while it was down. This has been logged, and there is nothing left to do.
+      if (isRemoval(error)) process.exit(0);
+      if (dirType === "empty") logger.warn("failed to start etcd", { error });
+      return exitWithFailure(logger, "discovery failed", error);
+    }
+  };
+  let running = await start();
 
   let isStopping = false;
   for (const signal of signals) {
@@ -254,7 +259,14 @@ async function run(argv: readonly string[]): Promise<void> {
   notifyInitDaemon(logger);
   // A parent Node process may wait for this message: pm2 with wait_ready, or startEtcd() of the package etcd-ts.
   process.send?.("ready", () => {});
-  const stopError = await running.server.stopped;
+  let stopError = await running.server.stopped;
+  while (!isStopping && isRepairNeeded(stopError)) {
+    await running.stop();
+    if (isStopping) return;
+    logger.warn("starting again to repair the database");
+    running = await start(stopError);
+    stopError = await running.server.stopped;
+  }
   if (isStopping) return;
   // The member stopped by itself, which is expected after its removal from the cluster.
   await running.stop();
@@ -267,10 +279,13 @@ function exitWithFailure(logger: ZapLogger, message: string, error: unknown): ne
   if (error instanceof Error && error.name === "InvalidDowngradeError" && "fields" in error) {
     logger.fatal(error.message, error.fields as Record<string, unknown>);
   } else {
-    logger.fatal(message, { error });
+    logger.fatal(message, error instanceof DamageError ? { error, damage: error.detail } : { error });
   }
   process.exit(1);
 }
+
+const isRepairNeeded = (error: unknown): error is RepairNeededError =>
+  error instanceof Error && error.name === "RepairNeededError";
 
 function isRemoval(error: unknown): boolean {
   return error instanceof Error && error.name === "MemberRemovedError";

@@ -1,5 +1,6 @@
 /** The long versions of the cluster tests. `scripts/soak.mjs` bundles this module and documents the options. */
 import { failpointKills, failpointNames } from "./failpoints.ts";
+import { byteFlips } from "./flips.ts";
 import { laggingFollower } from "./lagging.ts";
 import { ourBin, realBin } from "./processes.ts";
 import { robustness } from "./robustness.ts";
@@ -95,6 +96,13 @@ export const soaks: Readonly<Record<string, Soak>> = {
     run: randomFaults,
   },
   failpoints: { about: "a member crashes at each failpoint, in each role", rounds: 1, run: failpoints },
+  flips: { about: "one changed byte in the database of a stopped member", rounds: 500, run: byteFlips },
+  "mixed-flips": {
+    about: "one changed byte in the database of a stopped member beside two etcd members",
+    rounds: 50,
+    run: (options) => byteFlips({ ...options, bins: mixed(1) }),
+    needsReal: true,
+  },
   "mixed-2-1": {
     about: "kill -9 of the leader in a cluster of two etcd-ts members and one etcd member",
     rounds: 20,

@@ -234,6 +234,11 @@ export class BoundListeners {
     return this.#services;
   }
 
+  /** Serves only `http` on the peer ports, while there is no server yet. */
+  async servePeerHttp(http: NonNullable<PortServices["http"]>): Promise<void> {
+    for (const listener of this.#peers) await listener.serve({ http });
+  }
+
   /** Starts serving the peer ports: `http` handles peer requests, and gRPC clients are served there too. */
   async servePeers(server: EtcdServer, http: NonNullable<PortServices["http"]>): Promise<void> {
     const { logger } = this.#deps;

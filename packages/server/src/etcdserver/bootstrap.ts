@@ -35,6 +35,8 @@ export interface BootstrapDeps extends JoinDeps {
   readonly snapDir: string;
   readonly walOptions: WalOptions;
   readonly snapObserver?: SnapObserver | undefined;
+  /** Entries up to the member's snapshot, if the backend is to be rebuilt from them (repair/repair.ts). */
+  readonly earlierEntries?: readonly Entry[] | undefined;
   /** Replaces the backend's content with the database received with the leader's snapshot at this index. */
   adoptDatabase(snaps: SnapStore, snapshotIndex: number): Promise<void>;
   /** Returns the configuration with the discovered cluster, for repeating an interrupted first start. */
@@ -80,8 +82,13 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
   }
 
   const startingPoint = await openStartingPoint(deps, snaps, applied.index);
-  const { opened } = startingPoint;
-  let { snapshot } = startingPoint;
+  let { opened, snapshot } = startingPoint;
+  if (deps.earlierEntries && snapshot) {
+    const commit = Math.max(opened.hardState.commit, snapshot.metadata.index);
+    const hardState = { ...stateAt(snapshot, opened.hardState), commit };
+    opened = { ...opened, hardState, entries: [...deps.earlierEntries, ...opened.entries] };
+    snapshot = undefined;
+  }
   try {
     let snapshotIndex = snapshot?.metadata.index ?? 0;
     if (snapshot) {

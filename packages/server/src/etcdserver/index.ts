@@ -20,3 +20,7 @@ export { Server, type Server as EtcdServer } from "./server.ts";
 export { MemberRemovedError } from "./server-deps.ts";
 export type { Transport, TransportSink } from "./transport.ts";
 export { serverGauges, serverMetrics } from "./metrics.ts";
+export { RepairNeededError } from "./repair/damage.ts";
+export { checkDatabase } from "./repair/repair.ts";
+export { mapBytesFor } from "./apply/quota.ts";
+export { repairMetrics } from "./repair/metrics.ts";

@@ -19,6 +19,7 @@ import { type BoltExport, type ExportOptions, readStorageVersion } from "../stor
 import type { RaftView, RequestContext, SnapshotStream } from "./api-types.ts";
 import { alarmName } from "./apply/alarms.ts";
 import { SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_WARNING_MS } from "./limits.ts";
+import type { Damage } from "./repair/damage.ts";
 import type { Components, Environment, ServerDeps, StateMachine } from "./server-deps.ts";
 
 export interface MaintenanceDeps
@@ -27,6 +28,7 @@ export interface MaintenanceDeps
   readonly env: Pick<Environment, "clock" | "logger">;
   readonly state: Pick<StateMachine, "alarms" | "backend" | "cluster" | "quota" | "store">;
   raftView(): RaftView;
+  readonly damage?: Pick<Damage, "text">;
 }
 
 export class Maintenance {
@@ -45,7 +47,13 @@ export class Maintenance {
     if (!isKnown || request.alarm < 0 || request.alarm > AlarmType.Corrupt) {
       return { header: headers.now(), alarms: [] };
     }
-    return proposals.responseOf<AlarmResponse>(await proposals.propose({ alarm: request }, ctx));
+    const response = proposals.responseOf<AlarmResponse>(await proposals.propose({ alarm: request }, ctx));
+    if (request.action !== AlarmAction.Get || request.alarm === AlarmType.NoSpace || !this.#deps.damage?.text) {
+      return response;
+    }
+    // Not raised through raft, where it would stop the healthy members too.
+    const own = { memberId: this.#deps.state.cluster.localId, alarm: AlarmType.Corrupt };
+    return { ...response, alarms: [...response.alarms, own] };
   }
 
   async status(ctx: RequestContext): Promise<StatusResponse> {
@@ -57,6 +65,8 @@ export class Maintenance {
     if (raft.leaderId === 0n) errors.push(new EtcdError("NoLeader").message);
     for (const { memberId, alarm } of alarms.get(AlarmType.None))
       errors.push(`memberID:${memberId} alarm:${alarmName(alarm)} `);
+    const damage = this.#deps.damage?.text;
+    if (damage !== undefined) errors.push(damage);
     return {
       ...StatusResponse.create(),
       header: headers.now(),
@@ -113,7 +123,10 @@ export class Maintenance {
   async openImage(options: ExportOptions): Promise<SnapshotStream & Pick<BoltExport, "applied">> {
     const { exportImage } = this.#deps;
     const { clock, logger } = this.#deps.env;
-    const image = await exportImage(options);
+    const image = await exportImage({
+      ...options,
+      onDamage: (damage) => this.#deps.state.backend.reportDamage(damage),
+    });
     const { applied, sizeBytes } = image;
     const startMs = clock.monotonicMs();
     const warningIntervalMs = Math.max(SNAPSHOT_WARNING_MS, (sizeBytes / SNAPSHOT_BYTES_PER_SECOND) * 1000);

@@ -68,12 +68,16 @@ export interface ProposalPath {
   readonly apply: { readonly appliedIndex: number };
 }
 
+const changesKeys = ({ put, deleteRange, txn, compaction }: Body): boolean =>
+  (put ?? deleteRange ?? txn ?? compaction) !== undefined;
+
 export class Proposals {
   readonly #deps: ProposalsDeps;
   readonly #path: () => ProposalPath;
   readonly #encoder = new EntryEncoder();
   readonly #pending: PendingRequests<Applied>;
-  #isStopped = false;
+  #stopError: (() => Error) | undefined;
+  #writeRefusal: Error | undefined;
 
   constructor(deps: ProposalsDeps, path: () => ProposalPath) {
     this.#deps = deps;
@@ -158,7 +162,7 @@ export class Proposals {
 
   async #putEncoded(encode: (id: bigint) => Uint8Array): Promise<void> {
     // Not refused while apply lags behind: a member publishes its attributes while it still replays its log.
-    if (this.#isStopped) throw new EtcdError("Stopped");
+    if (this.#stopError) throw this.#stopError();
     const { ids } = this.#deps;
     const number = ids.next();
     const applied = this.#pending.register(number, undefined, asApplied);
@@ -169,7 +173,7 @@ export class Proposals {
 
   /** Proposes a configuration change. An abort withdraws it only if {@link handOver} has not been called for it yet. */
   async change(change: Omit<ConfChange, "id">, ctx: RequestContext): Promise<Applied> {
-    if (this.#isStopped) throw new EtcdError("Stopped");
+    if (this.#stopError) throw this.#stopError();
     const { ids } = this.#deps;
     const number = ids.next();
     const applied = Promise.resolve(this.#pending.register(number, undefined, asApplied));
@@ -218,7 +222,8 @@ export class Proposals {
   }
 
   #checkLoad(body: Body): ProposalPath {
-    if (this.#isStopped) throw new EtcdError("Stopped");
+    if (this.#stopError) throw this.#stopError();
+    if (this.#writeRefusal && changesKeys(body)) throw this.#writeRefusal;
     const path = this.#path();
     const { raft, apply } = path;
     const isPreferred = body.leaseRevoke !== undefined && this.#deps.prefersRevocations?.();
@@ -269,9 +274,14 @@ export class Proposals {
     this.#pending.reject(number, error);
   }
 
-  stop(): void {
-    this.#isStopped = true;
-    this.#pending.rejectAll(() => new EtcdError("Stopped"));
+  /** Refuses further requests that change keys. Leases still expire. */
+  refuseWrites(error: Error): void {
+    this.#writeRefusal = error;
+  }
+
+  stop(error: () => Error = () => new EtcdError("Stopped")): void {
+    this.#stopError = error;
+    this.#pending.rejectAll(error);
   }
 
   #recordEnd(ended: Omit<OwnRequest, "requestNumber"> | undefined, isApplied: boolean): void {

@@ -63,6 +63,8 @@ interface RaftListener {
   readStates(states: readonly ReadState[]): void;
   /** The leader changed; 0 if there is none. */
   leaderChanged(leaderId: bigint): void;
+  /** The leader counts on entries that the log lacks. */
+  lostLog?(error: Error): void;
 }
 
 export interface RaftLoopDeps {
@@ -338,6 +340,8 @@ export class RaftLoop {
     } catch (error) {
       if (!(error instanceof PeerMessageError)) throw error;
       this.#logRefusal(message, error);
+      const isFromLeader = message.type === MessageType.MsgHeartbeat && message.term >= this.#node.term;
+      if (isFromLeader && message.commit > this.#node.lastIndex) this.#deps.listener.lostLog?.(error);
       return;
     }
     if (proposesChange(message)) this.#holdChange(() => this.#node.step(message));

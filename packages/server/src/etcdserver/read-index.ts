@@ -67,7 +67,7 @@ export class ReadIndex {
   #startNextRound: (() => void) | undefined;
   #round: Round | undefined;
   #isRunning = false;
-  #isStopped = false;
+  #stopError: Error | undefined;
 
   constructor(deps: ReadIndexDeps) {
     this.#deps = deps;
@@ -75,7 +75,7 @@ export class ReadIndex {
 
   /** Resolves when a read that starts now may be served from the applied state. */
   wait(): Promise<void> {
-    if (this.#isStopped) return Promise.reject(new EtcdError("Stopped"));
+    if (this.#stopError) return Promise.reject(this.#stopError);
     this.#next ??= new Readers();
     const promise = this.#next.add();
     if (!this.#isRunning) void this.#run();
@@ -84,7 +84,7 @@ export class ReadIndex {
 
   /** Resolves when a quorum has confirmed the leader, however far apply lags. */
   confirmLeader(): Promise<void> {
-    if (this.#isStopped) return Promise.reject(new EtcdError("Stopped"));
+    if (this.#stopError) return Promise.reject(this.#stopError);
     this.#nextConfirmation ??= deferred();
     const { promise } = this.#nextConfirmation;
     this.#startNextRound?.();
@@ -119,18 +119,18 @@ export class ReadIndex {
     this.#deps.request(this.#round.context);
   }
 
-  stop(): void {
-    this.#isStopped = true;
-    this.#round?.index.reject(new EtcdError("Stopped"));
-    this.#next?.reject(new EtcdError("Stopped"));
+  stop(error: Error = new EtcdError("Stopped")): void {
+    this.#stopError = error;
+    this.#round?.index.reject(error);
+    this.#next?.reject(error);
     this.#next = undefined;
-    this.#nextConfirmation?.reject(new EtcdError("Stopped"));
+    this.#nextConfirmation?.reject(error);
     this.#nextConfirmation = undefined;
   }
 
   async #run(): Promise<void> {
     this.#isRunning = true;
-    while ((this.#next || this.#nextConfirmation) && !this.#isStopped) {
+    while ((this.#next || this.#nextConfirmation) && !this.#stopError) {
       const readers = this.#next;
       const confirmation = this.#nextConfirmation;
       this.#next = undefined;

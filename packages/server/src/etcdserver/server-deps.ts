@@ -118,6 +118,8 @@ export interface ServerObserver {
   heartbeatLate?(): void;
   /** As the leader, this member promoted a learner, or refused to for this reason. */
   learnerPromoted?(refusal: string | undefined): void;
+  /** The background scrub has verified all rows once more. */
+  scrubbed?(): void;
   /** The installation of a snapshot from the leader began or ended. */
   installing?(isInstalling: boolean): void;
 }

@@ -4,10 +4,12 @@
  */
 import { type AlarmMember, AlarmType, EtcdError, type ResponseHeader } from "@etcd-ts/client/wire";
 import { hexId } from "../lib/bytes.ts";
+import { DamageError } from "../lib/damage.ts";
 import { deferred, withEitherSignal } from "../lib/wait.ts";
 import type { WatchHub } from "../mvcc/index.ts";
 import type { Message } from "../pb/raftpb.ts";
 import type { Status as RaftStatus } from "../raft/index.ts";
+import { scrub } from "../storage/index.ts";
 import { Access } from "./access.ts";
 import type { RaftView, SnapshotStream } from "./api-types.ts";
 import { AlarmStore } from "./apply/alarms.ts";
@@ -31,6 +33,7 @@ import { RaftLoop } from "./raft-loop.ts";
 import { openRaftSnapshot } from "./raft-snapshot.ts";
 import { ReadIndex } from "./read-index.ts";
 import { Reads } from "./reads.ts";
+import { Damage, RepairNeededError } from "./repair/damage.ts";
 import { RequestIds } from "./request-ids.ts";
 import { electionTimeoutMs, isGateOn, requestTimeoutMs } from "../config/index.ts";
 import {
@@ -64,6 +67,7 @@ export class Server {
   readonly versions: VersionMonitor;
   /** For the metrics that the API records. */
   readonly observer: ServerObserver | undefined;
+  readonly damage: Damage;
 
   readonly #deps: ServerDeps & Components & { readonly state: StateMachine };
   readonly #apply: ApplyLoop;
@@ -75,6 +79,7 @@ export class Server {
   readonly #readyResult = deferred();
   readonly #jobs: Promise<void>[] = [];
   #failure: Error | undefined;
+  #isReady = false;
   #stopping: Promise<void> | undefined;
 
   constructor(deps: ServerDeps) {
@@ -166,6 +171,7 @@ export class Server {
       listener: {
         readStates: (states) => readIndex.receive(states),
         leaderChanged: (leaderId) => this.#leaderChanged(leaderId),
+        lostLog: (error) => this.#lostLog(error),
       },
     });
 
@@ -176,8 +182,11 @@ export class Server {
     this.leases = new Leases({ state, access, headers, ids, primary: this.primaryLessor, proposals, reads });
     this.members = new Members({ env, access, cluster, headers, leadership, proposals, reads, transport });
     const raftView = () => this.raftView();
-    this.maintenance = new Maintenance({ env, state, access, exportImage, headers, leadership, proposals, raftView });
     this.users = createUsers({ access, cluster, headers, proposals, reads });
+    const damage = new Damage({ env, cluster, leadership, storage: raft.storage });
+    this.damage = damage;
+    const components = { access, damage, headers, leadership, proposals };
+    this.maintenance = new Maintenance({ env, state, ...components, exportImage, raftView });
     this.versions = new VersionMonitor({ env, access, cluster, headers, leadership, proposals, reads, transport });
   }
 
@@ -206,6 +215,8 @@ export class Server {
     const jobDeps = { ...this.#deps, apply: this.#apply, raft: this.#loop, storage: raft.storage };
     for (const job of startJobs(jobDeps, stop)) this.#job(job);
     this.#job(this.#publish());
+    this.#job(scrub(state.backend, env.clock, stop, () => env.observer?.scrubbed?.()));
+    this.#job(this.#stopForRepair());
   }
 
   /** Transfers leadership if possible, then stops. Idempotent. */
@@ -220,6 +231,31 @@ export class Server {
     this.#fail(error);
   }
 
+  /** Records damage that was found in the database. */
+  reportDamage(damage: DamageError): void {
+    this.damage.report(damage);
+    this.#deps.proposals.refuseWrites(damage);
+  }
+
+  async #stopForRepair(): Promise<void> {
+    const damage = await this.damage.untilRepairable(this.#stop.signal);
+    await this.#deps.leadership.handOver();
+    this.#fail(new RepairNeededError(damage));
+  }
+
+  /** Stops applying, and fails all requests. Raft continues, because the others may need this member for a quorum. */
+  #halt(damage: DamageError): void {
+    if (this.damage.isHalted) return;
+    const { proposals, readIndex, state } = this.#deps;
+    this.damage.halt(damage);
+    state.backend.refuseCommits(damage);
+    this.#apply.stop();
+    readIndex.stop(damage);
+    proposals.stop(() => damage);
+    state.lessor.demote();
+    state.store.fail(damage);
+  }
+
   /** Runs a background job. A failure stops the member; stop() awaits the job. */
   #job(promise: Promise<void>): void {
     this.#jobs.push(promise.catch((error) => this.#fail(this.#stop.signal.aborted ? undefined : error)));
@@ -227,6 +263,10 @@ export class Server {
 
   #fail(error: unknown): void {
     if (this.#stopping) return;
+    if (error instanceof DamageError && this.#isReady) {
+      this.#halt(error);
+      return;
+    }
     if (error !== undefined) {
       const { logger } = this.#deps.env;
       this.#failure = error instanceof Error ? error : new Error(String(error));
@@ -253,11 +293,26 @@ export class Server {
     await Promise.all(this.#jobs);
     // Prefer the error of a failed commit: reads then fail too and may be reported first, with a less useful message.
     if (this.#failure) await backend.flush().catch(() => {});
-    this.#stoppedResult.resolve(this.#failure && (backend.failure ?? this.#failure));
+    const failure = this.#failure instanceof RepairNeededError ? this.#failure : (backend.failure ?? this.#failure);
+    this.#stoppedResult.resolve(this.#failure && failure);
   }
 
   async #publish(): Promise<void> {
-    if (await publishMember(this.#deps, this.#stop.signal)) this.#readyResult.resolve();
+    this.#isReady = await publishMember(this.#deps, this.#stop.signal);
+    if (this.#isReady) this.#readyResult.resolve();
+  }
+
+  /**
+   * Ends a start that cannot succeed, because the leader never sends entries again that it has seen acknowledged. A
+   * member that has served has its log, so the message is then ignored: anyone can send it to the peer port.
+   */
+  #lostLog(cause: Error): void {
+    if (this.#isReady) return;
+    const id = hexId(this.member.id);
+    const reason =
+      `member ${id} has lost log entries that it had acknowledged: its data directory was deleted, or replaced by an ` +
+      `older copy. Run "etcdctl member replace ${id}", then start it with an empty data directory (${cause.message})`;
+    this.#fail(new Error(reason, { cause }));
   }
 
   #removed(): void {

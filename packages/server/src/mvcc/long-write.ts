@@ -38,12 +38,15 @@ export class LongWrite {
     if (!this.isWritten) return;
     this.#watch.endLongWrite();
     this.#releaseBatch();
-    const end = (): void => {
-      if (this.#state.longWrite === this.#ended.promise) this.#state.longWrite = undefined;
-      this.#ended.resolve();
-    };
+    const end = (): void => this.releaseReads();
     // The backend reports a failed commit itself.
     if (changes >= COMMIT_FIRST_CHANGES_MIN) this.#state.backend.flush().then(end, end);
     else end();
+  }
+
+  /** Lets the waiting reads continue. Before the last slice, only if all reads fail. */
+  releaseReads(): void {
+    if (this.#state.longWrite === this.#ended.promise) this.#state.longWrite = undefined;
+    this.#ended.resolve();
   }
 }

@@ -36,6 +36,8 @@ export class StoreState {
   longWrite: Promise<void> | undefined;
   /** Set while the index of a received snapshot is loaded. */
   isLoading = false;
+  /** Set once reads must fail. */
+  failure: Error | undefined;
   readonly limits: MvccLimits;
   readonly #clock: Clock;
   readonly #pairs = new PairCache(PAIR_CACHE_BYTES_MAX);

@@ -171,6 +171,14 @@ export class MvccStore {
     loaded.resolve();
   }
 
+  /** Fails all watches and further reads, because the state is incomplete or no longer updated. */
+  fail(error: Error): void {
+    this.#state.failure = error;
+    // A long write will not end; its waiting reads must fail.
+    this.#longWrite?.releaseReads();
+    this.watch.fail(error);
+  }
+
   async close(): Promise<void> {
     this.watch.close();
     this.#state.close();

@@ -4,6 +4,7 @@ export const steps = [
   "connection",
   "permission",
   "alarm",
+  "damage",
   "certificate",
   "quota",
   "disk sync",

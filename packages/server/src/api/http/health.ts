@@ -21,6 +21,11 @@ export async function checkHealth(
   excluded: ReadonlySet<string>,
   isSerializable: boolean,
 ): Promise<HealthResult> {
+  const damage = server.damage.text;
+  if (damage !== undefined && !excluded.has("CORRUPT")) {
+    logger.warn("serving /health false due to damage in the database");
+    return { health: "false", reason: damage };
+  }
   for (const { alarm, memberId } of server.alarms()) {
     const name = alarmNames[alarm] ?? "UNKNOWN";
     if (excluded.has(name)) continue;
@@ -50,6 +55,7 @@ export const healthChecks: Readonly<Record<CheckType, Readonly<Record<string, Ch
   livez: { serializable_read: serializableRead },
   readyz: {
     data_corruption(server) {
+      if (server.damage.text !== undefined) throw new Error(server.damage.text);
       if (server.alarms().some(({ alarm }) => alarm === AlarmType.Corrupt)) throw new Error("alarm activated: CORRUPT");
     },
     serializable_read: serializableRead,

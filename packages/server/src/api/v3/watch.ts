@@ -108,6 +108,7 @@ class WatchSession {
     this.#signal = call.signal;
     this.#stream = deps.server.watch.newStream();
     this.#stream.onReadable = () => this.#wake.resolve();
+    this.#stream.onFailed = (error) => this.#failed.reject(error);
     this.#stream.chargeMemory = (bytes) => call.chargeMemory?.(bytes);
   }
 

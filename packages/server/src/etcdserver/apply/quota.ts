@@ -17,6 +17,9 @@ export const LEASE_OVERHEAD_BYTES = 64;
  */
 export const LAYOUT_ALLOWANCE_BYTES = 48 * 1024;
 
+const MAP_QUOTAS = 2;
+const MAP_BYTES_MIN = 2 ** 30;
+
 export interface Quota {
   /** Quota in bytes; 0: no quota. */
   readonly limitBytes: number;
@@ -46,6 +49,12 @@ export function createQuota(configuredBytes: number, sizeBytes: () => number, lo
     allows: (costBytes) =>
       costBytes === 0 || Math.max(0, sizeBytes() - LAYOUT_ALLOWANCE_BYTES) + costBytes < limitBytes,
   };
+}
+
+/** Returns the address space to map for a database. Deletions, and pages that readers pin, can exceed the quota. */
+export function mapBytesFor(configuredBytes: number): number | undefined {
+  if (configuredBytes < 0) return undefined;
+  return Math.max(MAP_BYTES_MIN, MAP_QUOTAS * (configuredBytes || DEFAULT_QUOTA_BYTES));
 }
 
 export function costOfPut(request: PutRequest): number {

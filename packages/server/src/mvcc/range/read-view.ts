@@ -56,7 +56,8 @@ export class ReadView implements PointInTime {
 
   /** Throws Compacted if rows of this state may have been removed. */
   check(): void {
-    const { generation, removedRevision } = this.#state;
+    const { failure, generation, removedRevision } = this.#state;
+    if (failure) throw failure;
     if (generation !== this.#generation || this.revision < removedRevision) throw new EtcdError("Compacted");
   }
 

@@ -16,6 +16,7 @@
 import { assert } from "../../lib/assert.ts";
 import { copyBytes, type KeyString, keyString } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
+import { DamageError } from "../../lib/damage.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import type { Slices } from "../../lib/slices.ts";
 import { isTombstoneKey, keyOfKeyValue, mainOfRevisionKey, readKeyValue, revisionKey } from "../../storage/index.ts";
@@ -147,6 +148,7 @@ export class WatchHub {
   readonly #source: WatchSource;
   readonly #clock: Clock;
   readonly #onFatal: (error: unknown) => void;
+  #failure: Error | undefined;
   readonly #streams = new Set<WatchStream>();
   /** Each watcher that is not gone is in exactly one of these three. */
   readonly #synced = new WatcherGroup();
@@ -175,6 +177,7 @@ export class WatchHub {
   }
 
   newStream(): WatchStream {
+    if (this.#failure) throw this.#failure;
     const stream = new WatchStream(this, this.#source.limits.outboxResponsesMax);
     this.#streams.add(stream);
     this.#checkUnreadLater();
@@ -386,9 +389,22 @@ export class WatchHub {
       try {
         this.#catchUp();
       } catch (error) {
-        this.#onFatal(error);
+        if (error instanceof DamageError) this.#failUnsynced(error);
+        else this.#onFatal(error);
       }
     });
+  }
+
+  /** Ends the streams that wait for a history which cannot be read. */
+  #failUnsynced(error: Error): void {
+    this.#sweep = undefined;
+    for (const { stream } of [...this.#unsynced]) stream.fail(error);
+  }
+
+  /** Ends all streams, and refuses new ones. */
+  fail(error: Error): void {
+    this.#failure = error;
+    for (const stream of [...this.#streams]) stream.fail(error);
   }
 
   #catchUp(): void {

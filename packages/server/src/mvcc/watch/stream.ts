@@ -123,6 +123,8 @@ export class WatchStream {
    * only schedule work, and must not call take() synchronously.
    */
   onReadable: (() => void) | undefined;
+  /** Called if the hub cannot serve the stream any more. */
+  onFailed: ((error: Error) => void) | undefined;
   /** Charges memory to the client; a negative value releases it. Must not close the stream synchronously. */
   chargeMemory: ((bytes: number) => void) | undefined;
   #chargedBytes = 0;
@@ -242,6 +244,12 @@ export class WatchStream {
   }
 
   // ---- called by the hub
+
+  /** Closes the stream, and passes the reason to its owner. */
+  fail(error: Error): void {
+    this.close();
+    this.onFailed?.(error);
+  }
 
   /** Queues a response. Returns false, without queueing it, if the outbox is full. */
   offer(delivery: WatchDelivery): boolean {

@@ -3,7 +3,7 @@ import { examined, histogram, type MemberChanges } from "../../../testing/examin
 import type { Certificate, Examination } from "../measurements.ts";
 import { checks } from "./index.ts";
 import { checkQuorum } from "./cluster.ts";
-import { checkAlarms } from "./storage.ts";
+import { checkAlarms, checkDamage } from "./storage.ts";
 
 /** Runs all checks, so that each test also shows that the other checks find nothing. */
 const found = (examination: Examination): readonly string[] =>
@@ -272,3 +272,12 @@ test.each(["memberID:2 alarm:NOSPACE ", "memberID:2  alarm:NOSPACE", "alarm:NOSP
     expect(checkAlarms(examined({ a: { status }, b: { status } }))).toMatchObject([{ step: "alarm" }]);
   },
 );
+
+test("checkDamage() takes the repair command from the member, and notices a finished repair", () => {
+  const errors = ["etcdserver: the database of this member is damaged; run `etcdctl member replace 2`, or `wait`"];
+  const repairs = ["etcd_ts_database_repairs_total 1"];
+  expect(checkDamage(examined({ b: { status: { errors } }, c: { metrics: [repairs, repairs] } }))).toMatchObject([
+    { member: "b", severity: "problem", next: "etcdctl member replace 2" },
+    { member: "c", severity: "notice", text: expect.stringContaining("has been repaired") },
+  ]);
+});

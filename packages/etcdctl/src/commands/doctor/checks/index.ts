@@ -5,12 +5,13 @@ import { checkCertificates } from "./certificates.ts";
 import { checkClocks } from "./clock.ts";
 import { checkConnections, checkLag, checkLeaderChanges, checkQuorum, checkVersions } from "./cluster.ts";
 import { checkDurations, checkNetwork, checkReads } from "./latency.ts";
-import { checkAlarms, checkRequests, checkSpace } from "./storage.ts";
+import { checkAlarms, checkDamage, checkRequests, checkSpace } from "./storage.ts";
 
 export const checks: readonly ((examination: Examination) => readonly Finding[])[] = [
   checkQuorum,
   checkConnections,
   checkAlarms,
+  checkDamage,
   checkCertificates,
   checkSpace,
   checkDurations,

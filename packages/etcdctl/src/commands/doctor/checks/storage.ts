@@ -1,4 +1,4 @@
-// Checks for alarms, full databases and large values.
+// Checks for alarms, damaged or full databases and large values.
 import { humanBytes, percent } from "@etcd-ts/cli";
 import { alarmsIn } from "../../../alarms.ts";
 import { parseRule } from "../../defrag/rule.ts";
@@ -15,6 +15,23 @@ export function checkAlarms({ members }: Examination): readonly Finding[] {
     return { step: "alarm", severity: "problem", member, text, source: "Status: errors", next };
   });
 }
+
+const DAMAGE = /database of this member is damaged; ([^`]*`([^`]+)`.*)/;
+const REPAIRS = "etcd_ts_database_repairs_total";
+
+/** Finds members of etcd-ts whose database is damaged, or has been repaired. */
+export const checkDamage = ({ members }: Examination): readonly Finding[] =>
+  members.flatMap(({ name: member, status, metrics }): Finding[] => {
+    const finding = { step: "damage", member, nextOn: member } as const;
+    const [, advice, next] = DAMAGE.exec(status?.last.errors.join("\n") ?? "") ?? [];
+    if (next !== undefined) {
+      const text = `its database is damaged, and its log names the key; ${advice}`;
+      return [{ ...finding, severity: "problem", text, source: "Status: errors", next }];
+    }
+    if (!metrics?.last.value(REPAIRS)) return [];
+    const text = "its database was damaged and has been repaired: its disk or memory may be failing";
+    return [{ ...finding, severity: "notice", text, source: `metrics page: ${REPAIRS}`, next: "dmesg --level=err" }];
+  });
 
 const FULL = "size > 95%";
 const NEARLY_FULL = "size > 80%";

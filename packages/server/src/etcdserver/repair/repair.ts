@@ -1,0 +1,154 @@
+/**
+ * Checks the database before LMDB opens it, and repairs it from the first source that applies:
+ *
+ *   the keys           if only rows of the index are damaged
+ *   the member's log   if it has peers and no snapshot, so that the log has every entry
+ *   the leader         if it has peers: its snapshot, or the entries before the member's own (state-request.ts)
+ *
+ * A member without peers holds the only copy, so its operator decides. It starts if LMDB can open the file.
+ *
+ * A snapshot is saved like any received one, and the damaged file is renamed only afterwards; the start then installs
+ * it. After a crash at any step, the database is still damaged or behind the snapshot, and the repair runs again.
+ */
+import fs from "node:fs";
+import { DamageError } from "../../lib/damage.ts";
+import type { Random } from "../../lib/random.ts";
+import { Metadata } from "../../pb/etcdserverpb.ts";
+import type { Entry } from "../../pb/raftpb.ts";
+import { MemoryStorage } from "../../raft/index.ts";
+import {
+  type DataDirPaths,
+  findLmdbDamage,
+  indexOfDatabase,
+  SnapStore,
+  systemFiles,
+  walExists,
+} from "../../storage/index.ts";
+import { BootstrapError } from "../bootstrap-error.ts";
+import { MemberDisk } from "../member-disk.ts";
+import type { Environment } from "../server-deps.ts";
+import { openStartingPoint, type StartingPoint, stateAt } from "../starting-point.ts";
+import { adviceWithoutPeers } from "./damage.ts";
+import { fetchState, membersOfLog, type RepairPeers } from "./fetch-state.ts";
+
+export interface RepairDeps {
+  readonly env: Pick<Environment, "clock" | "config" | "logger">;
+  readonly random: Random;
+  readonly paths: DataDirPaths;
+  readonly peers: RepairPeers;
+  /** Damage that the member found while it last ran in this process. */
+  readonly knownDamage: DamageError | undefined;
+}
+
+/** What the rest of the start must do. */
+export interface CheckedDatabase {
+  readonly isRepaired: boolean;
+  /** Damage that remains. */
+  readonly damage?: DamageError;
+  /** The index must be rebuilt. */
+  readonly discardsIndex?: boolean;
+  /** Entries before the member's snapshot, from which the database must be rebuilt. */
+  readonly earlierEntries?: readonly Entry[];
+}
+
+const hasContent = (file: string): boolean => {
+  const stat = fs.statSync(file, { throwIfNoEntry: false });
+  return stat?.isFile() === true && stat.size > 0;
+};
+
+/** Returns whether the log starts after the database's last entry, and no other database can fill the gap. */
+async function isBehindSnapshot(paths: DataDirPaths, snaps: SnapStore, index: number | undefined): Promise<boolean> {
+  if (index === undefined || (await snaps.hasDatabase(index))) return false;
+  return [paths.backendFile, paths.boltFile].every((file) => (indexOfDatabase(file) ?? 0) < index);
+}
+
+export async function checkDatabase(deps: RepairDeps): Promise<CheckedDatabase> {
+  const { paths, knownDamage } = deps;
+  const { clock, config, logger } = deps.env;
+  const { backendFile, walDir } = paths;
+  const found = hasContent(backendFile) ? findLmdbDamage(backendFile) : undefined;
+  const damage = found ? new DamageError(found.problem) : knownDamage;
+  if (found?.extent === "index") {
+    logger.error("found damage in the database; rebuilding its index", { path: backendFile, damage: found.problem });
+    return { isRepaired: true, discardsIndex: true };
+  }
+  const snaps = new SnapStore({ dir: paths.snapDir, clock, logger });
+  if (!damage && !(await isBehindSnapshot(paths, snaps, (await snaps.newest())?.metadata.index)))
+    return { isRepaired: false };
+  let hasWholeLog = false;
+  if (await walExists(walDir)) {
+    const walOptions = { clock, logger, unsafeNoFsync: config.unsafeNoFsync };
+    const start = await openStartingPoint({ walDir, walOptions }, snaps, indexOfDatabase(backendFile) ?? 0);
+    try {
+      hasWholeLog = start.snapshot === undefined;
+      const isNeeded = damage || (await isBehindSnapshot(paths, snaps, start.snapshot?.metadata.index));
+      const problem = damage?.detail ?? "it is missing, or older than the start of the log";
+      const repaired = isNeeded && !config.forceNewCluster && (await repair(deps, snaps, start, problem));
+      if (repaired) return repaired;
+    } finally {
+      await start.opened.wal.close();
+    }
+  }
+  if (!damage) return { isRepaired: false };
+  const text = `${backendFile} is damaged: ${damage.detail}; ${adviceWithoutPeers(hasWholeLog)}`;
+  if (found?.extent === "structure") throw new BootstrapError(text);
+  // The start still fails if it needs the damaged row.
+  logger.warn("starting with a damaged database", { error: text });
+  return { isRepaired: false, damage };
+}
+
+/** Resolves with undefined if there is no other voter. */
+async function repair(
+  deps: RepairDeps,
+  snaps: SnapStore,
+  { snapshot, opened }: StartingPoint,
+  problem: string,
+): Promise<CheckedDatabase | undefined> {
+  const { env, paths, peers, random } = deps;
+  const { nodeId: memberId, clusterId } = Metadata.decode(opened.metadata);
+  const others = membersOfLog(snapshot, opened.entries).filter(({ id }) => id !== memberId);
+  if (others.every(({ isLearner }) => isLearner)) return undefined;
+  const source = snapshot ? "the leader" : "the log";
+  env.logger.error(`found damage in the database; repairing it from ${source}`, {
+    path: paths.backendFile,
+    damage: problem,
+  });
+  if (!snapshot) {
+    await setAside(deps);
+    return { isRepaired: true };
+  }
+  const storage = new MemoryStorage();
+  storage.applySnapshot(snapshot);
+  const commit = Math.max(opened.hardState.commit, snapshot.metadata.index);
+  storage.setHardState({ ...stateAt(snapshot, opened.hardState), commit });
+  storage.append(opened.entries);
+  const disk = new MemberDisk(opened.wal, snaps, env.config);
+  await snaps.removeTemporaries();
+  const { state, hardState } = await fetchState({
+    env,
+    random,
+    memberId,
+    clusterId,
+    storage,
+    disk,
+    snaps,
+    peers,
+    others,
+  });
+  if ("snapshot" in state) {
+    // The entries after it stay in the log, if they continue it.
+    const { index } = state.snapshot.metadata;
+    await disk.saveSnapshot(state.snapshot, { ...hardState, commit: Math.max(hardState.commit, index) }, []);
+  }
+  await setAside(deps);
+  return { isRepaired: true, ...("entries" in state && { earlierEntries: state.entries }) };
+}
+
+/** Keeps the damaged file for inspection, in place of an earlier one. */
+async function setAside({ env, paths }: RepairDeps): Promise<void> {
+  if (!hasContent(paths.backendFile)) return;
+  const kept = `${paths.backendFile}.damaged`;
+  await systemFiles.rename(paths.backendFile, kept);
+  await systemFiles.syncDirectory(paths.snapDir);
+  env.logger.warn("renamed the damaged database; it is not used any more and can be deleted", { path: kept });
+}
