@@ -138,7 +138,7 @@ export class Follower {
   }
 
   #add(revision: number, timeMs: number, events: readonly Event[]): void {
-    if (revision === this.#revision && [this.#digestOf(events), ""].includes(this.#digestOf(this.#last))) {
+    if (revision === this.#revision && this.#isLast(events)) {
       this.#last = events;
       return;
     }
@@ -159,11 +159,17 @@ export class Follower {
     this.#last = events;
   }
 
-  #digestOf(events: readonly Event[] | string): string {
+  #isLast(events: readonly Event[]): boolean {
+    const last = this.#last;
+    if (typeof last === "string") return last === "" || last === this.#digestOf(events);
+    return this.#digestOf(last, false) === this.#digestOf(events, false);
+  }
+
+  #digestOf(events: readonly Event[] | string, hidesValues = this.#hidesValues): string {
     if (typeof events === "string") return events;
     const hash = createHash("sha256");
     for (const { kv } of events) {
-      hash.update(KeyValue.encode(this.#hidesValues ? { ...kv, value: Buffer.from(String(kv!.value.length)) } : kv!));
+      hash.update(KeyValue.encode(hidesValues ? { ...kv, value: Buffer.from(String(kv!.value.length)) } : kv!));
     }
     return hash.digest("hex").substring(0, 16);
   }
