@@ -5,10 +5,12 @@
 export { type Base, type Catalog, type Chain, readCatalog, type Span, type WriterState } from "./catalog.ts";
 export { addChange, addLeases, type Change, type LeaseRecord, type Recorded } from "./content.ts";
 export { type Checkpoint, decodeFrames, encodeFrame, type Frame, type FrameHeader } from "./frame.ts";
+export { newestChainProblem, snapshotProblem } from "./losses.ts";
 export { chooseMoment, type Moment, wantedMoment } from "./moment.ts";
 export {
   baseName,
   type Coverage,
+  chainFolder,
   parseName,
   prunedName,
   type Segment,

@@ -1,10 +1,11 @@
 // Finds the span that has the moment which the user asks for, or refuses and names the nearest moments.
 import { badArgs, type Flags } from "../index.ts";
 import type { Base, Catalog, Span } from "./catalog.ts";
+import { newestChainProblem } from "./losses.ts";
 import { RepositoryError } from "./object-store.ts";
 import { lastMomentText } from "./read.ts";
 import type { Repository } from "./repository.ts";
-import { parseTime, timeText } from "./time.ts";
+import { parseTime, timeText, zoneText } from "./time.ts";
 
 /** The writer of an idle cluster confirms the time every few seconds, so "now" is always a little beyond the end. */
 const BEYOND_END_MS_MAX = 10_000;
@@ -14,6 +15,8 @@ export interface Wanted {
   readonly timeMs?: number | undefined;
   readonly revision?: number | undefined;
   readonly chain?: number | undefined;
+  /** When the user asked. */
+  readonly nowMs?: number | undefined;
 }
 
 export interface Moment {
@@ -31,8 +34,9 @@ export function wantedMoment(flags: Flags, prefix: string): Wanted {
   const number = (name: string): number | undefined => (flags.changed(name) ? flags.number(name) : undefined);
   if (flags.changed(time) && flags.changed(revision))
     throw badArgs(`--${time} and --${revision} cannot be used together`);
-  const timeMs = flags.changed(time) ? parseTime(flags.string(time), Date.now(), time) : undefined;
-  return { timeMs, revision: number(revision), chain: number("chain") };
+  const nowMs = Date.now();
+  const timeMs = flags.changed(time) ? parseTime(flags.string(time), nowMs, time) : undefined;
+  return { timeMs, revision: number(revision), chain: number("chain"), nowMs };
 }
 
 export function chooseMoment(repository: Repository, catalog: Catalog, wanted: Wanted): Moment {
@@ -42,19 +46,30 @@ export function chooseMoment(repository: Repository, catalog: Catalog, wanted: W
     const cause = catalog.problems[0] ?? "no base snapshot has been completed";
     throw new RepositoryError(`${repository.location} has nothing to restore${where}: ${cause}`);
   }
-  const { timeMs = Number.POSITIVE_INFINITY, revision = Number.POSITIVE_INFINITY } = wanted;
+  const { timeMs = Number.POSITIVE_INFINITY, revision = Number.POSITIVE_INFINITY, nowMs = Date.now() } = wanted;
+  const { writer } = catalog;
   let span: Span;
-  if (wanted.timeMs !== undefined) span = spanAtTime(repository, spans, timeMs, catalog.writer?.isStopped === false);
-  else span = wanted.revision === undefined ? lastSpan(repository, spans) : spanAtRevision(repository, spans, revision);
+  if (wanted.timeMs !== undefined) {
+    const runningChain = writer?.isStopped === false ? writer.head?.chain : undefined;
+    span = spanAtTime(repository, spans, { timeMs, nowMs, runningChain });
+  } else if (wanted.revision !== undefined) span = spanAtRevision(repository, spans, revision);
+  else
+    span = lastSpan(
+      repository,
+      spans,
+      wanted.chain === undefined ? newestChainProblem(repository, catalog) : undefined,
+    );
   const bases = span.bases.filter((base) => base.timeMs <= timeMs && base.revision <= revision).reverse();
   return { span, bases, timeMs, revision };
 }
 
-function lastSpan(repository: Repository, spans: readonly Span[]): Span {
+/** @param later why the changes after the last span cannot be restored */
+function lastSpan(repository: Repository, spans: readonly Span[], later: string | undefined): Span {
   const span = spans.at(-1)!;
-  if (span.missing === undefined) return span;
+  const problem = span.missing === undefined ? later : `${repository.pathOf(span.missing)} is missing`;
+  if (problem === undefined) return span;
   const last = lastMomentText(span.lastRevision, span.periods.at(-1)!.untilMs);
-  throw new RepositoryError(`${repository.pathOf(span.missing)} is missing; ${last}`);
+  throw new RepositoryError(`${problem}; ${last}`);
 }
 
 function spanAtRevision(repository: Repository, spans: readonly Span[], revision: number): Span {
@@ -75,14 +90,25 @@ function spanAtRevision(repository: Repository, spans: readonly Span[], revision
   throw gapError(repository, `revision ${revision}`, before, nearest);
 }
 
-function spanAtTime(repository: Repository, spans: readonly Span[], timeMs: number, isRunning: boolean): Span {
+function spanAtTime(
+  repository: Repository,
+  spans: readonly Span[],
+  {
+    timeMs,
+    nowMs,
+    runningChain,
+  }: { readonly timeMs: number; readonly nowMs: number; readonly runningChain: number | undefined },
+): Span {
   const periods = spans.flatMap((span) => span.periods.map((period) => ({ ...period, span })));
   const before = periods.findLast(({ sinceMs }) => sinceMs <= timeMs);
   const after = periods.find(({ sinceMs }) => sinceMs > timeMs);
-  const isOpenEnded = isRunning && !after && before?.span.missing === undefined;
-  if (before && timeMs <= before.untilMs + (isOpenEnded ? BEYOND_END_MS_MAX : 0)) return before.span;
+  if (before && timeMs <= before.untilMs) return before.span;
+  // A writer that was killed, or has lost the cluster, has not stopped either. But its end does not stay close to now.
+  const isFollowed = before && !after && before.span.chain === runningChain && before.span.missing === undefined;
+  if (isFollowed && timeMs <= nowMs && nowMs <= before.untilMs + BEYOND_END_MS_MAX) return before.span;
   const nearest = [before?.untilMs, after?.sinceMs].flatMap((each) => (each ? `'${timeText(each)}'` : []));
-  throw gapError(repository, timeText(timeMs), before?.span === after?.span ? undefined : before?.span, nearest);
+  const moment = `${timeText(timeMs)}${timeMs > nowMs ? ` (in the future; the time zone is ${zoneText()})` : ""}`;
+  throw gapError(repository, moment, before?.span === after?.span ? undefined : before?.span, nearest);
 }
 
 /** @param before the span that ends before the moment */

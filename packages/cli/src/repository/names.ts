@@ -25,7 +25,7 @@ export interface SegmentFacts extends FrameRange, Coverage {
 export interface Segment extends SegmentFacts, StoredObject {}
 
 const padded = (number: number, digits: number): string => String(number).padStart(digits, "0");
-const chainFolder = (chain: number): string => `chain-${padded(chain, 4)}`;
+export const chainFolder = (chain: number): string => `chain-${padded(chain, 4)}`;
 const framesText = ({ firstFrame, lastFrame }: FrameRange): string =>
   `${padded(firstFrame, 10)}-${padded(lastFrame, 10)}`;
 

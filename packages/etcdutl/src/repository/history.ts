@@ -1,6 +1,13 @@
 // `history`: the changes that a repository has recorded for some keys, oldest first.
 import { ERROR, ExitError, keyText, quote, terminalJson, terminalText, toBytes } from "@etcd-ts/cli";
-import { type Change, parseTime, readFrames, readRecorded, timeText } from "@etcd-ts/cli/repository";
+import {
+  type Change,
+  newestChainProblem,
+  parseTime,
+  readFrames,
+  readRecorded,
+  timeText,
+} from "@etcd-ts/cli/repository";
 import { keyOfKeyValue, readKeyValue } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../context.ts";
 import { isJson } from "../print.ts";
@@ -47,7 +54,8 @@ export function printHistory(context: CommandContext, location: string, name: st
     const key = keyOfKeyValue(stored);
     return (isDeletion || !isDeletionsOnly) && wanted.equals(isPrefix ? key.subarray(0, wanted.length) : key);
   };
-  return withRepository(context, location, async ({ repository, catalog: { spans } }) => {
+  return withRepository(context, location, async ({ repository, catalog }) => {
+    const { spans } = catalog;
     let count = 0;
     for (const [at, whole] of spans.entries()) {
       const [base] = whole.bases;
@@ -69,6 +77,8 @@ export function printHistory(context: CommandContext, location: string, name: st
       const cause = whole.missing === undefined ? "" : `: ${terminalText(repository.pathOf(whole.missing))} is missing`;
       io.err.write(`Warning: the backup has a gap after revision ${whole.lastRevision}${cause}\n`);
     }
+    const later = newestChainProblem(repository, catalog);
+    if (later) io.err.write(`Warning: ${terminalText(later)}\n`);
     const what = `${isDeletionsOnly ? "deletion" : "change"} ${isPrefix ? "below" : "of"} ${quote(name)}`;
     if (count === 0) throw new ExitError(ERROR, `${location} has recorded no ${what}`);
   });

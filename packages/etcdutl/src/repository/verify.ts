@@ -3,8 +3,12 @@ import os from "node:os";
 import { exitSilently, openColors, terminalText } from "@etcd-ts/cli";
 import {
   type Base,
+  type Chain,
   type Checkpoint,
+  chainFolder,
+  decodeFrames,
   lastMomentText,
+  newestChainProblem,
   type Repository,
   readFrames,
   type Span,
@@ -46,6 +50,14 @@ export function verifyRepository(context: CommandContext, location: string): Pro
       if (spans.some(({ bases }) => bases.includes(base))) continue;
       problems.add(`${repository.pathOf(base.name)} cannot be restored: the changes that complete it are missing`);
     }
+    const later = newestChainProblem(repository, catalog);
+    const end = spans.at(-1);
+    if (later && end) problems.add(`${later}; ${lastMomentText(end.lastRevision, end.periods.at(-1)!.untilMs)}`);
+    for (const chain of chains) {
+      if ((later && chain.number > end!.chain) || !(await hasLostFirstBase(repository, chain))) continue;
+      const lost = chain.bases[0] ? `its revisions before ${chain.bases[0].revision}` : "its revisions";
+      problems.add(`${repository.pathOf(chainFolder(chain.number))} has lost a base, so ${lost} cannot be restored`);
+    }
     if (spans.length === 0) problems.add(`${location} has nothing to restore`);
     const verdict = problems.size === 0 ? "clean" : "lost";
     if (isJson(context)) printJson(context, { verdict, bases: checked, problems: [...problems] });
@@ -60,6 +72,21 @@ export function verifyRepository(context: CommandContext, location: string): Pro
     }
     if (verdict !== "clean") throw exitSilently(LOST, verdict);
   });
+}
+
+/** Frames before the first base are normal while it is saved. But hashes are recorded only after a base. */
+async function hasLostFirstBase(repository: Repository, { bases, segments }: Chain): Promise<boolean> {
+  for (const { name, lastFrame } of segments) {
+    if (bases[0] && lastFrame >= bases[0].frame) break;
+    const bytes = await repository.readBytes(name);
+    try {
+      if (bytes && [...decodeFrames(bytes, name)].some(({ header }) => header.checkpoint)) return true;
+    } catch (error) {
+      // No restore reads this segment.
+      if (!(error instanceof UnusableObjectError)) throw error;
+    }
+  }
+  return false;
 }
 
 async function verifyBase(

@@ -1,6 +1,15 @@
 // `backup list`
 import { type Colors, ERROR, exitSilently, humanBytes, openColors, terminalText } from "@etcd-ts/cli";
-import { type Catalog, type Coverage, Repository, readCatalog, type Span, timeText } from "@etcd-ts/cli/repository";
+import {
+  type Catalog,
+  type Coverage,
+  newestChainProblem,
+  Repository,
+  readCatalog,
+  type Span,
+  snapshotProblem,
+  timeText,
+} from "@etcd-ts/cli/repository";
 import type { CommandContext } from "../../context.ts";
 import { isJson } from "./format.ts";
 import { isAlive } from "./writer-lock.ts";
@@ -12,9 +21,11 @@ const bytesOf = ({ bases, segments }: Span): number =>
   [...bases.map(({ snapshot }) => snapshot), ...segments].reduce((sum, { bytes }) => sum + bytes, 0);
 
 /** Says why a span is not continued. */
-function gapAfter(repository: Repository, span: Span, next: Span | undefined): string | undefined {
+function gapAfter(repository: Repository, catalog: Catalog, span: Span): string | undefined {
+  const next = catalog.spans[catalog.spans.indexOf(span) + 1];
   if (span.missing !== undefined) return `${repository.pathOf(span.missing)} is missing`;
-  return next && (next.chain === span.chain ? "pruned" : next.bases[0]!.chainReason);
+  if (!next) return newestChainProblem(repository, catalog);
+  return next.chain === span.chain ? "pruned" : next.bases[0]!.chainReason;
 }
 
 export async function listBackup(context: CommandContext, location: string): Promise<void> {
@@ -28,15 +39,21 @@ export async function listBackup(context: CommandContext, location: string): Pro
     if (io.out.isTerminal) io.out.write(timeline(catalog.spans, Date.now(), io.out.columns ?? 80, colors));
     io.out.write(textOf(repository, catalog, colors));
   }
-  for (const problem of catalog.problems) io.err.write(`Warning: ${terminalText(problem)}\n`);
-  if (catalog.problems.length > 0 || catalog.spans.some(({ missing }) => missing)) throw exitSilently(ERROR);
+  const { spans, writer } = catalog;
+  const bases = spans.flatMap((span) => span.bases);
+  const problems = [...catalog.problems, ...bases.flatMap((base) => snapshotProblem(repository, catalog, base) ?? [])];
+  for (const problem of problems) io.err.write(`Warning: ${terminalText(problem)}\n`);
+  // A running writer is still saving the base of its new chain.
+  const lacksBase = newestChainProblem(repository, catalog) !== undefined && !(writer && isAlive(writer));
+  if (problems.length > 0 || lacksBase || spans.some(({ missing }) => missing)) throw exitSilently(ERROR);
 }
 
-function jsonOf(repository: Repository, { spans, writer }: Catalog): object {
+function jsonOf(repository: Repository, catalog: Catalog): object {
+  const { spans, writer } = catalog;
   return {
     encrypted: repository.isEncrypted,
     writer: writer ? { running: isAlive(writer), host: writer.host, lastSeen: new Date(writer.aliveMs) } : null,
-    ranges: spans.map((span, at) => ({
+    ranges: spans.map((span) => ({
       chain: span.chain,
       clusterId: span.bases[0]!.clusterId,
       firstRevision: span.firstRevision,
@@ -49,15 +66,16 @@ function jsonOf(repository: Repository, { spans, writer }: Catalog): object {
         reason,
       })),
       bytes: bytesOf(span),
-      gapAfter: gapAfter(repository, span, spans[at + 1]) ?? null,
+      gapAfter: gapAfter(repository, catalog, span) ?? null,
     })),
   };
 }
 
-function textOf(repository: Repository, { spans, writer }: Catalog, colors: Colors): string {
-  const lines = spans.flatMap((span, at) => {
+function textOf(repository: Repository, catalog: Catalog, colors: Colors): string {
+  const { spans, writer } = catalog;
+  const lines = spans.flatMap((span) => {
     const { bases, periods } = span;
-    const gap = gapAfter(repository, span, spans[at + 1]);
+    const gap = gapAfter(repository, catalog, span);
     const times = periods.map(({ sinceMs, untilMs }) => `  ${timeText(sinceMs)}  to  ${timeText(untilMs)}`);
     const hidden = times.length - PERIODS_LISTED_MAX;
     if (hidden > 1) times.splice(1, hidden, `  ... ${hidden} more periods; -w json lists all`);

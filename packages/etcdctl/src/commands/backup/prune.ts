@@ -1,6 +1,6 @@
 // `backup prune`
 import { badArgs, ERROR, ExitError, humanBytes } from "@etcd-ts/cli";
-import { parseSpan, Repository, readCatalog, timeText } from "@etcd-ts/cli/repository";
+import { parseName, parseSpan, Repository, readCatalog, snapshotProblem, timeText } from "@etcd-ts/cli/repository";
 import type { CommandContext } from "../../context.ts";
 import { isJson } from "./format.ts";
 import { PERIODS } from "./periods.ts";
@@ -29,12 +29,21 @@ export async function pruneBackup(context: CommandContext, location: string): Pr
   const [problem] = catalog.problems;
   if (problem) throw new ExitError(ERROR, `${problem}; nothing was removed: remove that object first`);
   const kept = keptBases(catalog, policy);
+  for (const base of kept.keys()) {
+    // It would be kept in place of one that can be restored.
+    const loss = snapshotProblem(repository, catalog, base);
+    if (loss) throw new ExitError(ERROR, `${loss}; nothing was removed: remove ${repository.pathOf(base.name)} first`);
+  }
   const { markers, descriptions, objects } = removalOf(catalog, kept);
   const isDryRun = flags.bool("dry-run");
   if (!isDryRun) {
-    for (const name of markers) await repository.store.write(name, Buffer.from("\n"));
+    const names = objects.map(({ name }) => name);
+    const isSnapshot = (name: string): boolean => parseName(name)?.kind === "snapshot";
     await repository.store.remove(descriptions);
-    await repository.store.remove(objects.map(({ name }) => name));
+    // On a full disk, this makes room for the markers.
+    await repository.store.remove(names.filter(isSnapshot));
+    for (const name of markers) await repository.store.write(name, Buffer.from("\n"));
+    await repository.store.remove(names.filter((name) => !isSnapshot(name)));
   }
   const bases = catalog.chains
     .flatMap((chain) => chain.bases)

@@ -8,8 +8,9 @@ import { withContext } from "../../errors.ts";
 import { Appender } from "./appender.ts";
 import { Follower } from "./follower.ts";
 import { LeaseTracker } from "./lease-tracker.ts";
+import { outageText } from "./outage.ts";
 import type { Resumption } from "./resume.ts";
-import { readAuth, readCheckpoint, readHeader, saveBase } from "./source.ts";
+import { contradicts, readAuth, readCheckpoint, readHeader, saveBase } from "./source.ts";
 import { Task } from "./task.ts";
 import type { WriterLock } from "./writer-lock.ts";
 
@@ -60,15 +61,18 @@ export class Recorder {
   readonly #hashing = new Task<Checkpoint>();
   readonly #startMs = Date.now();
   #current: Current | undefined;
+  /** A hash from the run before, until the cluster has been compared with it. */
+  #earlierHash: Checkpoint | undefined;
   #nextChain: number;
   #nextReason: string;
   /** The cluster's revision when it was last asked. */
   clusterRevision = 0;
   chainsBegun = 0;
 
-  constructor(options: RecorderOptions, { last, base, nextChain, reason }: Resumption) {
+  constructor(options: RecorderOptions, { last, base, checkpoint, nextChain, reason }: Resumption) {
     this.#options = options;
     this.#appender = new Appender(options.repository, options.lock, last, options.warn);
+    this.#earlierHash = checkpoint;
     this.#nextChain = nextChain;
     this.#nextReason = reason;
     if (last) this.#open(base, base?.chainReason ?? "the backup was interrupted");
@@ -127,7 +131,8 @@ export class Recorder {
   async round({ isFinal = false } = {}): Promise<boolean> {
     let failure: unknown;
     const isCaughtUp = await this.#follow().catch((error: unknown) => {
-      failure = withContext("cannot follow the cluster", error);
+      const text = outageText(error, this.#options.connected.client.endpoints);
+      failure = new Error(`cannot follow the cluster: ${text}`, { cause: error });
       return false;
     });
     // While the repository fails, nothing more is taken from the watch, which then applies backpressure.
@@ -139,7 +144,9 @@ export class Recorder {
       if (current.follower.ending !== undefined) this.#endChain(current.follower.ending);
       else if (isCaughtUp && !isFinal) await this.#startTasks(current);
     }
-    if (failure !== undefined) throw failure;
+    if (failure !== undefined && !isFinal) throw failure;
+    // All that has arrived is stored, so a backup that is told to stop has not failed.
+    if (failure !== undefined) this.#options.warn(failure);
     const baseFailure = this.#saving.takeFailure();
     if (baseFailure !== undefined) throw withContext("cannot save a base snapshot", baseFailure);
     const hashFailure = this.#hashing.takeFailure();
@@ -157,6 +164,13 @@ export class Recorder {
     const current = this.#current ?? this.#beginChain(header);
     const { follower, coverage } = current;
     follower.ending ??= discontinuity(current, knownRevision, header);
+    const earlierHash = this.#earlierHash;
+    this.#earlierHash = undefined;
+    if (earlierHash && follower.ending === undefined) {
+      // The watch compares only the last revision, which a restored cluster may well repeat, such as a heartbeat.
+      if (!(await contradicts(connected, current.clusterId, earlierHash))) return this.#follow();
+      follower.ending = `the cluster has another history at revision ${earlierHash.revision}, as after a restore`;
+    }
     if (!(await follower.reach(header.revision, CATCH_UP_WAIT_MS))) return false;
     const nowMs = Math.max(Date.now(), coverage.untilMs);
     const isTimely = current.isUninterrupted && askedMs - coverage.untilMs <= intervalMs + LATE_MS;

@@ -1,5 +1,13 @@
 // Finds where an earlier run has ended.
-import { type Base, decodeFrames, type Frame, type Repository, readCatalog } from "@etcd-ts/cli/repository";
+import {
+  type Base,
+  type Checkpoint,
+  decodeFrames,
+  type Frame,
+  type Repository,
+  readCatalog,
+  snapshotProblem,
+} from "@etcd-ts/cli/repository";
 
 export interface Resumption {
   /** Number for the next chain. */
@@ -9,10 +17,13 @@ export interface Resumption {
   readonly reason: string;
   /** The newest base, if all changes after it are there. */
   readonly base: Base | undefined;
+  /** The last hash, if the last segment has one, as it does after a run that has ended in order. */
+  readonly checkpoint?: Checkpoint | undefined;
 }
 
 export async function findResumption(repository: Repository): Promise<Resumption> {
-  const { chains, spans, writer } = await readCatalog(repository);
+  const catalog = await readCatalog(repository);
+  const { chains, spans, writer } = catalog;
   const chain = chains.at(-1);
   const head = writer?.head;
   const nextChain = Math.max(chain?.number ?? 0, head?.chain ?? 0) + 1;
@@ -24,15 +35,19 @@ export async function findResumption(repository: Repository): Promise<Resumption
     return anew(`the last segment of chain ${nextChain - 1} was missing`);
   }
   const bytes = await repository.readBytes(segment.name);
-  let last: Frame | undefined;
+  let frames: Frame[];
   try {
-    last = bytes && [...decodeFrames(bytes, segment.name)].at(-1);
+    frames = bytes ? [...decodeFrames(bytes, segment.name)] : [];
   } catch (error) {
     return anew((error as Error).message);
   }
+  const last = frames.at(-1);
   if (last?.header.id !== repository.id || last.header.frame !== segment.lastFrame) {
     return anew(`${segment.name} had the content of another segment`);
   }
   const span = spans.at(-1);
-  return { nextChain, last, reason: "", base: span?.segments.at(-1) === segment ? span.bases.at(-1) : undefined };
+  const newest = span?.segments.at(-1) === segment ? span.bases.at(-1) : undefined;
+  const base = newest && snapshotProblem(repository, catalog, newest) === undefined ? newest : undefined;
+  const checkpoint = frames.findLast(({ header }) => header.checkpoint)?.header.checkpoint;
+  return { nextChain, last, reason: "", base, checkpoint };
 }

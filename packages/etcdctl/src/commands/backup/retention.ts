@@ -32,9 +32,9 @@ export function keptBases({ spans }: Catalog, { counts, withinMs }: Policy): Map
 }
 
 export interface Removal {
-  /** Objects to write first. They tell a gap made on purpose from a lost segment. */
+  /** Objects to write before segments are removed. They tell a gap made on purpose from a lost segment. */
   readonly markers: string[];
-  /** To remove next, so that an interrupted run leaves no base without its snapshot or changes. */
+  /** To remove first, so that an interrupted run leaves no base without its snapshot or changes. */
   readonly descriptions: string[];
   readonly objects: Chain["objects"];
 }

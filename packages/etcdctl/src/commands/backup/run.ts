@@ -3,9 +3,10 @@ import { setTimeout as delay } from "node:timers/promises";
 import { badArgs, ERROR, ExitError, terminalText } from "@etcd-ts/cli";
 import { Repository, timeText } from "@etcd-ts/cli/repository";
 import type { CommandContext } from "../../context.ts";
-import { errorText, isRefused, withConsequence } from "../../errors.ts";
+import { errorText, isRefused, isTransient, withConsequence } from "../../errors.ts";
 import { INTERRUPTED } from "../../exit.ts";
 import { type Figures, serveMetrics } from "./metrics.ts";
+import { outageText } from "./outage.ts";
 import { Recorder } from "./recorder.ts";
 import { findResumption } from "./resume.ts";
 import { WriterLock } from "./writer-lock.ts";
@@ -29,6 +30,13 @@ function intervalsOf({ flags }: CommandContext) {
   return { intervalMs, baseIntervalMs, hashIntervalMs };
 }
 
+/** With --user, this logs in, and so fails if the cluster does not answer. */
+const connect = (context: CommandContext) =>
+  context.connectFully({ isProbe: true }).catch(async (error: unknown) => {
+    if (!(error instanceof ExitError) || !isTransient(error)) throw error;
+    throw new ExitError(error.exitCode, outageText(error, await context.endpoints()), { cause: error });
+  });
+
 export async function runBackup(context: CommandContext, location: string): Promise<void> {
   const { flags, io } = context;
   const intervals = intervalsOf(context);
@@ -44,7 +52,7 @@ export async function runBackup(context: CommandContext, location: string): Prom
     gaps: 0,
   };
   using _metrics = await serveMetrics(flags.string("listen-metrics"), (): Figures => figures);
-  await using connected = await context.connectFully({ isProbe: true });
+  await using connected = await connect(context);
   const place = { location, s3Endpoint: flags.string("s3-endpoint") };
   const repository = await Repository.openForWriting(place, flags.list("recipient"));
   const lock = await WriterLock.acquire(repository);
@@ -84,10 +92,11 @@ export async function runBackup(context: CommandContext, location: string): Prom
         if (isOnce && isCaughtUp && recorder.isSettled) break;
       } catch (error) {
         if (error instanceof ExitError) throw error;
-        if (!hasWorked && isRefused(error)) throw withConsequence(error, "a backup needs a user with the role root");
-        if (isOnce && (++failures >= ONCE_FAILURES_MAX || recorder.isWaitingToRetry)) throw error;
-        if (!isOnce) failures++;
-        warn(error);
+        const refusal = isRefused(error) && withConsequence(error, "a backup needs a user with the role root");
+        if (refusal && !hasWorked) throw refusal;
+        failures++;
+        if (!isOnce) warn(refusal || error);
+        else if (failures >= ONCE_FAILURES_MAX || recorder.isWaitingToRetry) throw refusal || error;
       }
       measure();
       const endMs = startMs + (isOnce && failures === 0 ? 0 : intervals.intervalMs);

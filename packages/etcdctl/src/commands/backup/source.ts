@@ -9,6 +9,8 @@ import { compressed } from "../snapshot/save.ts";
 
 /** A snapshot that delivers nothing for this long is given up. */
 const SILENCE_MS_MAX = 60_000;
+/** The changes and the refresh of the lock wait for the comparison with an earlier hash. */
+const COMPARISON_MS_MAX = 10_000;
 
 /** Returns the cluster's current revision, confirmed by the leader. */
 export async function readHeader(client: CallClient, options: CallOptions): Promise<ResponseHeader> {
@@ -46,19 +48,28 @@ async function chooseMember({ client, timeoutMs }: Connected, clusterId: string,
   }
 }
 
+/** @param revision 0 for the current one */
 export async function readCheckpoint(
   connected: Connected,
   clusterId: string,
   signal: AbortSignal,
+  revision = 0,
 ): Promise<Checkpoint> {
   const { endpoint } = await chooseMember(connected, clusterId, signal);
   const options = { endpoint, signal, timeoutMs: Math.max(connected.timeoutMs, 10 * SILENCE_MS_MAX) };
   const { header, hash, hashRevision, compactRevision } = await connected.client.call(
     Maintenance.methods.hashKv,
-    {},
+    { revision },
     options,
   );
   return { revision: hashRevision || header!.revision, compactRevision, hash };
+}
+
+/** Returns whether the cluster has another hash than it had at that revision; false if that cannot be told. */
+export async function contradicts(connected: Connected, clusterId: string, recorded: Checkpoint): Promise<boolean> {
+  const signal = AbortSignal.timeout(COMPARISON_MS_MAX);
+  const found = await readCheckpoint(connected, clusterId, signal, recorded.revision).catch(() => undefined);
+  return found?.compactRevision === recorded.compactRevision && found.hash !== recorded.hash;
 }
 
 export type BasePlan = Pick<Base, "chain" | "clusterId" | "frame" | "reason" | "chainReason">;

@@ -1,0 +1,29 @@
+import { expect, it } from "vitest";
+import type { Catalog } from "./catalog.ts";
+import { chooseMoment } from "./moment.ts";
+import type { Repository } from "./repository.ts";
+
+const END_MS = Date.UTC(2026, 0, 5);
+
+/** Asks a repository whose writer has not stopped. The times are in seconds after the last one that it has confirmed. */
+function choose(time: number, now: number, writtenChain = 1) {
+  const periods = [{ sinceMs: END_MS - 60_000, untilMs: END_MS }];
+  const spans = [{ chain: 1, bases: [], periods }];
+  const catalog = { spans, writer: { isStopped: false, head: { chain: writtenChain } } } as unknown as Catalog;
+  const wanted = { timeMs: END_MS + time * 1000, nowMs: END_MS + now * 1000 };
+  return chooseMoment({ location: "repository" } as Repository, catalog, wanted).span.chain;
+}
+
+it("the last seconds of a running backup can be restored", () => {
+  expect(choose(4, 4)).toBe(1);
+});
+
+it("the seconds after a writer was killed, or has left the chain, are refused", () => {
+  expect(choose(0, 3600)).toBe(1);
+  expect(() => choose(4, 3600)).toThrow("is not in repository; the nearest");
+  expect(() => choose(4, 4, 2)).toThrow("is not in repository; the nearest");
+});
+
+it("a time in the future is refused with the time zone in which it was read", () => {
+  expect(() => choose(4, 1)).toThrow(/\(in the future; the time zone is .+\) is not in repository/);
+});

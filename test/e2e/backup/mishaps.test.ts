@@ -1,0 +1,143 @@
+/** What ordinary life does to a backup: lost bases, a cluster that is away or restored, a full disk, a new password. */
+import fs from "node:fs";
+import path from "node:path";
+import { type Base, Repository } from "@etcd-ts/cli/repository";
+import { type Client, connect } from "@etcd-ts/client";
+import { afterAll, beforeAll, expect, it } from "vitest";
+import { freePort, Member, run, temporaryFolder } from "../harness/processes.ts";
+import { Backup, exported, rangesOf, tools } from "./harness.ts";
+
+const folder = temporaryFolder("backup-mishaps");
+const inFolder = (name: string) => path.join(folder.path, name);
+let member: Member;
+let client: Client;
+
+beforeAll(async () => {
+  member = await Member.start({ dataDir: inFolder("data") });
+  client = await connect({ endpoints: member.endpoint });
+});
+
+afterAll(async () => {
+  client?.close();
+  await member?.kill();
+  folder[Symbol.dispose]();
+});
+
+const backup = (...args: string[]) => run("etcdctl", ["backup", ...args], { bin: tools });
+const utl = (...args: string[]) => run("etcdutl", args, { bin: tools });
+const put = async (value: string) => (await client.put("k", value)).modRevision;
+
+async function runOnce(repository: string, { endpoint } = member, ...args: string[]): Promise<string> {
+  const { code, stderr } = await backup("run", repository, "--once", "--endpoints", endpoint, ...args);
+  expect(code, stderr).toBe(0);
+  return stderr;
+}
+
+/** Makes a repository with this many bases, and returns the paths of their snapshots. */
+async function withBases(repository: string, count: number): Promise<string[]> {
+  for (let at = 0; at < count; at++) {
+    await put(`base ${at}`);
+    await runOnce(repository, member, "--base-interval=1ms");
+  }
+  return (await rangesOf(repository))[0]!.bases.map(({ object }) => path.join(repository, object));
+}
+
+const descriptionOf = (snapshot: string) => snapshot.replace(/db\.gz$/, "json");
+
+it("when the newest chain has lost its base or its folder, the chain before it is not taken for the latest", async () => {
+  const repository = inFolder("newest");
+  const old = await put("old");
+  await runOnce(repository);
+  await put("compacted");
+  await client.kv.compact(await put("new"));
+  await runOnce(repository);
+  const snapshot = path.join(repository, (await rangesOf(repository))[1]!.bases[0]!.object);
+  const problem = `${repository}/chain-0002 has no complete base`;
+  for (const lost of [descriptionOf(snapshot), path.dirname(snapshot)]) {
+    fs.rmSync(lost, { recursive: true });
+    const { code, stderr } = await utl("export", repository);
+    expect([code, stderr]).toEqual([1, expect.stringContaining(`Error: ${problem}`)]);
+    expect(stderr).toContain(`can be restored is revision ${old} `);
+    for (const command of ["verify", "list"]) {
+      const { code, stdout } = await backup(command, repository);
+      expect([code === 0, stdout]).toEqual([false, expect.stringContaining(problem)]);
+    }
+  }
+  expect((await utl("history", repository, "k")).stderr).toContain(`Warning: ${problem}`);
+  expect(await exported([repository, `--to-revision=${old}`])).toEqual({ k: "old" });
+});
+
+it("verify notices that the description of a chain's first base is lost", async () => {
+  const repository = inFolder("first");
+  const [first] = await withBases(repository, 2);
+  fs.rmSync(descriptionOf(first!));
+  const { code, stdout } = await backup("verify", repository);
+  expect([code, stdout]).toEqual([20, expect.stringContaining("chain-0001 has lost a base, so its revisions before")]);
+});
+
+it("a base without its whole snapshot is named by list, is not kept in place of a good one, and is replaced", async () => {
+  const repository = inFolder("snapshot");
+  const [good, lost] = (await withBases(repository, 2)) as [string, string];
+  fs.truncateSync(lost, 100);
+  const listed = await backup("list", repository);
+  expect([listed.code, listed.stderr]).toEqual([1, expect.stringContaining(`${lost} is damaged: it has 100 bytes`)]);
+  fs.rmSync(lost);
+  const pruned = await backup("prune", repository, "--keep-last=1");
+  expect([pruned.code, fs.existsSync(good)]).toEqual([1, true]);
+  expect(pruned.stderr).toContain(`${lost} is missing; nothing was removed`);
+  expect(await runOnce(repository)).toContain("saved the base");
+  expect((await backup("prune", repository, "--keep-last=1")).code).toBe(0);
+  expect((await backup("verify", repository)).code).toBe(0);
+});
+
+it("prune frees the space of snapshots before it writes anything", async () => {
+  const location = inFolder("full");
+  const snapshots = await withBases(location, 4);
+  const repository = await Repository.open({ location });
+  const name = path.relative(location, descriptionOf(snapshots[0]!));
+  const { checksum: _, ...base } = (await repository.readJson<Base & { checksum: string }>(name))!;
+  await repository.store.write(name, repository.encodeJson({ ...base, timeMs: base.timeMs - 3 * 86_400_000 }));
+  // Every write goes through this folder, and so fails.
+  const unfinished = path.join(location, ".unfinished");
+  fs.rmSync(unfinished, { recursive: true });
+  fs.writeFileSync(unfinished, "");
+  expect((await backup("prune", location, "--keep-daily=2")).stderr).toMatch(/^Error: cannot write .*pruned-/);
+  expect(snapshots.map((each) => fs.existsSync(each))).toEqual([true, false, false, true]);
+  expect((await backup("verify", location)).code).toBe(0);
+});
+
+it("a restored cluster is noticed although its last change is the one that the backup has", async () => {
+  const repository = inFolder("heartbeat");
+  const ports = { clientPort: await freePort(), peerPort: await freePort() };
+  for (const value of ["original", "restored"]) {
+    await using other = await Member.start({ dataDir: inFolder(value), ...ports });
+    await using writer = await connect({ endpoints: other.endpoint });
+    await writer.put("config", value);
+    await writer.put("heartbeat", "alive");
+    expect(await runOnce(repository, other)).toContain(value === "original" ? "the first backup" : "another history");
+  }
+  expect(await exported([repository])).toEqual({ config: "restored", heartbeat: "alive" });
+});
+
+it("a cluster that does not answer is named with the cause, in one line", async () => {
+  const endpoint = `127.0.0.1:${await freePort()}`;
+  const flags = ["--once", "--endpoints", endpoint, "--flush-interval=50ms", "--command-timeout=1s"];
+  for (const login of [[], ["--user=root:secret"]]) {
+    const { code, stderr } = await backup("run", inFolder("unreachable"), ...flags, ...login);
+    expect(code).not.toBe(0);
+    expect(stderr).toMatch(new RegExp(`^Error: .*no answer from ${endpoint}: .*ECONNREFUSED.*\n$`));
+  }
+});
+
+it("a running backup says what it needs once authentication is on, and ends in order while the cluster is down", async () => {
+  await using other = await Member.start({ dataDir: inFolder("auth"), flags: ["--bcrypt-cost=4"] });
+  await using admin = await connect({ endpoints: other.endpoint });
+  await using running = new Backup([inFolder("running"), "--endpoints", other.endpoint, "--flush-interval=50ms"]);
+  await running.logs("saved the base");
+  await admin.auth.userAdd("root", "secret");
+  await admin.auth.userGrantRole("root", "root");
+  await admin.auth.enable();
+  await running.logs("user name is empty; a backup needs a user with the role root");
+  await other.kill();
+  expect(await running.end("SIGTERM"), running.log).toBe(0);
+});
