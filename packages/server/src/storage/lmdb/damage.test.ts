@@ -30,3 +30,12 @@ test("a changed byte in the list of tables is damage or has no effect, and never
     expect(rowsOf(file)).toBe(rows);
   }
 }, 60_000);
+
+test("a file that another program has written with LMDB's default settings is not damaged", async () => {
+  const file = path.join(await writeMember(temporaryFolder(), "lmdb"), "member", "snap", "db.lmdb");
+  const content = fs.readFileSync(file);
+  const flagsAt = 52;
+  content.writeUInt16LE(content.readUInt16LE(flagsAt) | 0x1000, flagsAt);
+  fs.writeFileSync(file, content);
+  expect(findLmdbDamage(file)).toBeUndefined();
+});

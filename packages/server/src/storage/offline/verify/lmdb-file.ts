@@ -25,6 +25,8 @@ import { type FileReport, LOST } from "./report.ts";
 import { RowFacts, checkRow, verifyFacts } from "./rows.ts";
 
 const REBUILD = "rebuild the index from the keys: run `etcdutl migrate --to bbolt`, then `--to lmdb`";
+/** LMDB's flags for a single file, and for a commit of another program that syncs in the background. */
+const HARMLESS_FLAGS = 0x5000;
 const DEFRAG = "run `etcdutl defrag` to rewrite the file";
 
 export async function verifyLmdbFile(
@@ -120,7 +122,12 @@ class LmdbCheck {
       if (meta.transaction > 1 && meta.transaction % 2 !== number) {
         this.#repairable(`meta page ${number} has unexpected transaction ID ${meta.transaction}`);
       }
-      if (meta.address !== 0n || (meta.free.flags & ~0x4000) !== 8 || meta.names.flags !== 0 || meta.names.pad !== 0) {
+      if (
+        meta.address !== 0n ||
+        (meta.free.flags & ~HARMLESS_FLAGS) !== 8 ||
+        meta.names.flags !== 0 ||
+        meta.names.pad !== 0
+      ) {
         this.#repairable(`meta page ${number} has settings that this server does not write`);
       }
       if (meta.free.pad !== this.#file.pageBytes) this.#repairable(`meta page ${number} has a different page size`);
