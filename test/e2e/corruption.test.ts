@@ -1,17 +1,8 @@
 /** Tests that our members and real etcd members compare their data, and detect corruption. */
-import fs from "node:fs";
-import path from "node:path";
 import { describe, expect, it } from "vitest";
+import { rewriteValue } from "../../packages/server/src/storage/testing/small-members.ts";
 import { ctl, launchAt, makeLeader, type MemberConfig, allocateMembers, tryCtl } from "./harness/cluster.ts";
 import { ourBin, realBin, temporaryFolder, until } from "./harness/processes.ts";
-
-/** Replaces `from` with `to` everywhere in the database file. */
-function corrupt({ dataDir, bin }: MemberConfig, from: string, to: string): void {
-  const file = path.join(dataDir, "member", "snap", bin === realBin ? "db" : "db.lmdb");
-  const bytes = fs.readFileSync(file);
-  for (let at = bytes.indexOf(from); at >= 0; at = bytes.indexOf(from, at + 1)) bytes.write(to, at, "latin1");
-  fs.writeFileSync(file, bytes);
-}
 
 const checks = [
   ...["--experimental-corrupt-check-time", "500ms"],
@@ -47,7 +38,7 @@ describe.skipIf(!realBin)("a mixed cluster with corruption checks", () => {
       for (const leader of [real, ours]) {
         await makeLeader(leader, [ours, real, last]);
         await last.stop();
-        corrupt(third, "value-19-right", "value-19-wrong");
+        await rewriteValue(third.dataDir, "value-19-right", "value-19-wrong");
         const refused = await launchAt(third, all, [...checks, "--experimental-initial-corrupt-check"]);
         await refused.ended();
         expect(refused.process.exitCode).toBe(1);
@@ -63,7 +54,7 @@ describe.skipIf(!realBin)("a mixed cluster with corruption checks", () => {
           expect(await ctl(member, "get", "k5", "--print-value-only")).toBe("value-19-right\n");
         }
         await last.stop();
-        corrupt(third, "value-19-wrong", "value-19-right");
+        await rewriteValue(third.dataDir, "value-19-wrong", "value-19-right");
         last = await launchAt(third, all, checks);
         await ctl(ours, "alarm", "disarm");
         await last.ready();

@@ -26,7 +26,7 @@ import { silentLogger } from "./lib/log.ts";
 import { systemRandom } from "./lib/random.ts";
 import { Request } from "./pb/etcdserverpb.ts";
 import { ConfChange, ConfChangeType, EntryType, Message, MessageType } from "./pb/raftpb.ts";
-import { openInline } from "./storage/testing/small-members.ts";
+import { rewriteValue } from "./storage/testing/small-members.ts";
 
 const cleanUps: (() => Promise<void> | void)[] = [];
 afterEach(async () => {
@@ -154,15 +154,6 @@ async function until(condition: () => boolean | Promise<boolean>): Promise<void>
 
 const serverOf = (place: Place): Server => (place.member as RunningMember).server;
 
-/** Simulates a bug that stores a wrong value: its row has a right checksum, so only the other members can tell. */
-async function corrupt(dataDir: string, from: string, to: string): Promise<void> {
-  await using backend = await openInline(path.join(dataDir, "member", "snap", "db.lmdb"));
-  const rows: [Uint8Array, string][] = [];
-  backend.scan("key", {}, (key, value) => void rows.push([key, Buffer.from(value).toString("latin1")]));
-  const [key, value] = rows.find(([, stored]) => stored.includes(from)) as [Uint8Array, string];
-  backend.write((tx) => tx.put("key", key, Buffer.from(value.replace(from, to), "latin1")));
-}
-
 describe("a member whose database was corrupted", () => {
   /** Starts three members, writes some history, stops the last one and changes a value in its database. */
   async function corrupted(changes: Partial<Config> = {}): Promise<Place[]> {
@@ -172,7 +163,7 @@ describe("a member whose database was corrupted", () => {
     for (let i = 0; i < 10; i++) await put(serverOf(a), `k${i}`, `value-${i}-right`);
     await until(async () => (await get(serverOf(c), "k9")) !== undefined);
     await stop(c);
-    await corrupt(c.dataDir, "value-3-right", "value-3-wrong");
+    await rewriteValue(c.dataDir, "value-3-right", "value-3-wrong");
     return all;
   }
 
@@ -213,7 +204,7 @@ describe("a member whose database was corrupted", () => {
     // Recovery: stop the corrupt member and start it again with correct data.
     await stop(c);
     if (c === leader) await until(() => serverOf(a).raftView().leaderId !== 0n && !serverOf(a).raftView().isLearner);
-    await corrupt(c.dataDir, "value-3-wrong", "value-3-right");
+    await rewriteValue(c.dataDir, "value-3-wrong", "value-3-right");
     await start(c, all, changes);
     const disarm = { action: AlarmAction.Deactivate, memberId: 0n, alarm: AlarmType.Corrupt };
     await serverOf(a).maintenance.alarm(disarm, {});

@@ -207,3 +207,12 @@ export async function writeMember(folder: string, backend: "lmdb" | "bbolt"): Pr
 
 export const namesIn = (dir: string): string[] =>
   fs.readdirSync(dir).filter((name) => !name.endsWith(".snap") && !name.endsWith("-lock") && name !== MIGRATION_NOTE);
+
+/** Simulates a bug that stores a wrong value: its row has a right checksum, so only the other members can tell. */
+export async function rewriteValue(dataDir: string, from: string, to: string): Promise<void> {
+  await using backend = await openInline(path.join(dataDir, "member", "snap", "db.lmdb"));
+  const rows: [Uint8Array, string][] = [];
+  backend.scan("key", {}, (key, value) => void rows.push([key, Buffer.from(value).toString("latin1")]));
+  const [key, value] = rows.find(([, stored]) => stored.includes(from)) as [Uint8Array, string];
+  backend.write((tx) => tx.put("key", key, Buffer.from(value.replace(from, to), "latin1")));
+}
