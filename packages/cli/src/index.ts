@@ -65,4 +65,4 @@ export {
   wrap,
 } from "./terminal-help.ts";
 export { terminalJson, terminalText } from "./terminal-text.ts";
-export { sortedByName, usageText } from "./usage.ts";
+export { flagLines, sortedByName, usageText } from "./usage.ts";

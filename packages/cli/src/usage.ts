@@ -36,7 +36,8 @@ export const flagRows = (flags: readonly Flag[]): readonly (readonly [label: str
     `${each.description}${defaultText(each)}`,
   ]);
 
-function flagLines(flags: readonly Flag[]): readonly string[] {
+/** Returns one line for each flag, as pflag prints them. */
+export function flagLines(flags: readonly Flag[]): readonly string[] {
   const rows = flagRows(flags);
   const width = Math.max(...rows.map(([label]) => label.length));
   return rows.map(([label, text]) => `${label.padEnd(width)}   ${text}\n`);

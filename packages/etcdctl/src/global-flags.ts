@@ -42,6 +42,7 @@ export const globalFlags = () => [
     isExtra: true,
     isPath: true,
   }),
+  flag.string("auth-jwt-token", "authenticate with this token, in place of --user and a password", { isExtra: true }),
   flag.string("errors", "error format: text, or json for one JSON object on standard error", {
     default: "text",
     values: ["text", "json"],

@@ -6,7 +6,7 @@ import { logAttempt } from "./attempt-log.ts";
 import type { CallClient, CommandContext, Connected, ConnectOptions } from "./context.ts";
 import { exitWith, isTimeout } from "./errors.ts";
 import { BAD_CONNECTION } from "./exit.ts";
-import { askPassword, type Credentials, credentials, credentialsFromFlags } from "./passwords.ts";
+import { askPassword, type Credentials, credentials, credentialsFromFlags, tokenFromFlags } from "./passwords.ts";
 import { openPrinter, type Printer } from "./print/printer.ts";
 import {
   applyEnvironment,
@@ -109,8 +109,9 @@ export function makeContext(
     prepare();
     const endpoints = options.endpoints ?? (await endpointsFromFlags(flags, io));
     const files = tlsFilesFromFlags(flags);
-    if (!options.isAnonymous) login ??= askLogin();
-    const user = options.isAnonymous ? undefined : await login;
+    const token = tokenFromFlags(flags);
+    if (!options.isAnonymous && !token) login ??= askLogin();
+    const user = options.isAnonymous ? undefined : (token ?? (await login));
     const openedPrinter = await printer();
     trace.step = "tls files";
     const tls = await tlsOptions({

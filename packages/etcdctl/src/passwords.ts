@@ -40,6 +40,13 @@ export async function credentialsFromFlags(flags: Flags, io: Io): Promise<Creden
   });
 }
 
+/** Returns the token of --auth-jwt-token, which takes precedence over --user. @throws ExitError 128 */
+export function tokenFromFlags(flags: Flags): { readonly token: string } | undefined {
+  const token = flags.string("auth-jwt-token").trim();
+  if (/[^ -~]/.test(token)) throw badArgs("--auth-jwt-token has a line break or a character that is not ASCII");
+  return token === "" ? undefined : { token };
+}
+
 /** Prompts for a password on the terminal, or reads a line from standard input. */
 export async function askPassword(io: Io, prompt: string): Promise<string> {
   io.out.write(prompt);

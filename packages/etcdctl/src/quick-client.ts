@@ -68,6 +68,7 @@ export class QuickClient implements CallClient {
   constructor(options: QuickOptions, openFully: () => Promise<Client>) {
     this.#options = options;
     this.#openFully = openFully;
+    if (typeof options.token === "string") this.#token = options.token;
     const start = Math.floor(Math.random() * options.endpoints.length);
     this.#order = [...options.endpoints.slice(start), ...options.endpoints.slice(0, start)];
   }

@@ -1,8 +1,8 @@
 import { BAD_FEATURE, badArgs, ExitError, type Flags, flag, fromBytes, isPerson } from "@etcd-ts/cli";
 import { canPage, rangePages } from "@etcd-ts/client";
-import { type Init, type KeyValue, KV, type RangeRequest } from "@etcd-ts/client/wire";
+import { type Init, type KeyValue, KV, type RangeRequest, RangeResponse } from "@etcd-ts/client/wire";
 import { consistencyFlag, isSerializable } from "../consistency.ts";
-import { type CommandContext, command } from "../context.ts";
+import { type CommandContext, type Connected, type CtlClient, command } from "../context.ts";
 import { keyRange, requireNotBoth, requireNoRangeFlag } from "../keys.ts";
 import type { RangePages } from "../print/printer.ts";
 
@@ -35,6 +35,7 @@ export const get = () =>
       flag.int64("max-create-rev", "omit keys created after this revision", { isExtra: true }),
       flag.int64("min-mod-rev", "omit keys last modified before this revision", { isExtra: true }),
       flag.int64("max-mod-rev", "omit keys last modified after this revision", { isExtra: true }),
+      flag.bool("stream", "read with one RangeStream call, which etcd has since 3.7", { isExtra: true }),
       flag.bool("show-managed-fields", "with -w yaml, keep metadata.managedFields of Kubernetes objects", {
         isExtra: true,
       }),
@@ -44,7 +45,8 @@ export const get = () =>
       const request = rangeRequest(flags, args);
       const valueOnly = flags.bool("print-value-only");
       const options = { valueOnly, managedFields: flags.bool("show-managed-fields") };
-      await using connected = await context.connect();
+      const streaming = flags.bool("stream") ? await context.connectFully() : undefined;
+      await using connected = streaming ?? (await context.connect());
       const { client, printer, timeoutMs } = connected;
       const check = (): void => {
         if (flags.bool("count-only") && printer.format !== "fields") {
@@ -59,8 +61,10 @@ export const get = () =>
       // With revision filters, the server would read the whole remaining range for each page.
       const { minCreateRevision, maxCreateRevision, minModRevision, maxModRevision } = request;
       const isFiltered = Boolean(minCreateRevision || maxCreateRevision || minModRevision || maxModRevision);
-      if (!printer.pagedRange || !canPage(request) || mayChangeMember || isFiltered) {
-        const response = await client.call(KV.methods.range, request, { timeoutMs });
+      if (streaming || !printer.pagedRange || !canPage(request) || mayChangeMember || isFiltered) {
+        const response = streaming
+          ? await streamedRange(streaming, request)
+          : await client.call(KV.methods.range, request, { timeoutMs });
         check();
         printer.print("get", response, options);
         printResultHint(context, response.kvs[0]);
@@ -79,6 +83,18 @@ export const get = () =>
       pages?.end(end);
       printResultHint(context, first);
     });
+
+/** Merges the chunks of RangeStream. Only the last one has the header, which some formats print first. */
+async function streamedRange({ client, timeoutMs }: Connected<CtlClient>, request: Init<RangeRequest>) {
+  const kvs: KeyValue[] = [];
+  let last = RangeResponse.create();
+  for await (const { rangeResponse } of client.serverStream(KV.methods.rangeStream, request, { timeoutMs })) {
+    if (!rangeResponse) continue;
+    for (const kv of rangeResponse.kvs) kvs.push(kv);
+    last = rangeResponse;
+  }
+  return { ...last, kvs };
+}
 
 /** On a terminal, reports that no keys were found, or suggests `-w yaml` for binary Kubernetes objects. */
 function printResultHint({ flags, io }: CommandContext, first: KeyValue | undefined): void {

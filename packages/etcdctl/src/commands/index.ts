@@ -21,6 +21,7 @@ export { lock } from "./lock.ts";
 export { makeMirror } from "./make-mirror.ts";
 export { member } from "./member/index.ts";
 export { moveLeader } from "./move-leader.ts";
+export { options } from "./options.ts";
 export { put } from "./put.ts";
 export { revert } from "./revert.ts";
 export { role } from "./role.ts";
