@@ -21,6 +21,7 @@ import {
 import { OfflineFatal, offlineErrorText } from "@etcd-ts/server/storage";
 import type { CommandContext, ToolIo } from "./context.ts";
 import { printHelp } from "./help.ts";
+import { waitForMembers } from "./lock-timeout.ts";
 import { consoleLogger, log } from "./log.ts";
 import { etcdutl } from "./program.ts";
 
@@ -42,6 +43,7 @@ export async function runCli(io: ToolIo): Promise<number> {
   let chosen: Command<CommandContext> = program;
   try {
     const { command, rest } = program.resolve(io.argv);
+    program.hook("preAction", () => waitForMembers(command, io));
     // `snapshot save` is deprecated except with --data-dir, which etcd's tool never supported.
     if (command.deprecation !== undefined && !rest.some((word) => word.startsWith("--data-dir"))) {
       io.err.write(`Command "${command.name()}" is deprecated, ${command.deprecation}\n`);

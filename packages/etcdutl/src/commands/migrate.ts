@@ -22,7 +22,7 @@ export const migrate = () =>
       flag.bool("dry-run", "Only print what would be done"),
     )
     .description(
-      "--target-version changes the storage version of the database, like etcdutl 3.6.\n" +
+      "--target-version changes the storage version of the database to 3.5, 3.6 or 3.7, like etcdutl 3.7.\n" +
         "--to converts the database between LMDB (this server) and bbolt (the original etcd). The old file is removed only\n" +
         "after the new one has been read back with the same hash. In both cases, the member keeps its log and its ID.",
     )

@@ -15,3 +15,4 @@ export * from "./wal/index.ts";
 export { backendMetrics, snapMetrics, walMetrics } from "./metrics.ts";
 export * from "./deprecated.ts";
 export { summarize } from "./deprecated.ts";
+export { waitUntilUnused } from "./wait-unused.ts";

@@ -18,24 +18,26 @@ export const snapshotStatus = () =>
     .description(
       "Reads a snapshot or a database of either format, and checks its sha256 and its structure first. A snapshot that\n" +
         "ends before its sha256 is refused. A member's database, which has none, gets a warning: `restore` takes it only\n" +
-        "with --skip-hash-check.",
+        "with --skip-hash-check. The storage version is printed last, for files of etcd 3.6 and later.",
     )
     .completes("file")
     .run(async (context, args) => {
       const file = onlyArgument(args, "snapshot status requires exactly one argument");
       requireFormat(context);
-      const { hash, revision, totalKey, totalSize, totalSizeText } = await statusOf(context, file);
-      const row = [hash.toString(16), String(revision), String(totalKey), totalSizeText];
+      const { hash, revision, totalKey, totalSize, totalSizeText, version } = await statusOf(context, file);
+      const versions = version === undefined ? [] : [version];
+      const row = [hash.toString(16), String(revision), String(totalKey), totalSizeText, ...versions];
       printAnswer(context, {
         simple: row.join(", "),
-        json: { hash, revision, totalKey, totalSize },
+        json: { hash, revision, totalKey, totalSize, version },
         fields: [
           ["Hash", hash],
           ["Revision", revision],
           ["Keys", totalKey],
           ["Size", totalSize],
+          ...versions.map((each) => ["Version", each] as const),
         ],
-        table: { header: ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE"], row },
+        table: { header: ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", ...versions.map(() => "VERSION")], row },
         note: "The first number is the hash of all data in the file: it matches only copies of this file. To compare with a member, use `etcdutl hashkv`.",
       });
     });

@@ -1,9 +1,11 @@
 /** `.db` files as input of the tools: a bbolt image, followed by its sha256 if `snapshot save` wrote it. */
 import fs from "node:fs";
+import { utf8Text } from "../../lib/bytes.ts";
 import { humanBytes } from "../../lib/go-format.ts";
 import { inspectFile } from "../bolt/check.ts";
 import { type DatabaseSummary, summarize } from "../bolt/hash.ts";
 import { type BoltFile, openBolt } from "../bolt/reader.ts";
+import { metaKeys } from "../schema/meta.ts";
 import { OfflineError, withPathInError } from "./errors.ts";
 import { identifyDatabase } from "./identify.ts";
 import { type Job, type JobOptions, jobOf } from "./job.ts";
@@ -18,7 +20,18 @@ export function snapshotStatus(file: string, options: JobOptions = {}) {
   const { size } = fs.statSync(file);
   const { progress } = jobOf(options);
   const onProgress = (doneBytes: number) => progress("reading", doneBytes, size);
-  if (kind === "lmdb") return lmdbStatus(file, onProgress);
+  const status = kind === "lmdb" ? lmdbStatus(file, onProgress) : boltStatus(file, onProgress);
+  return { ...status, ...storageVersionOf(file, kind) };
+}
+
+/** Returns no `version` for a file from before etcd 3.6, or if the row holds no version. */
+function storageVersionOf(file: string, kind: "bbolt" | "lmdb"): { readonly version?: string } {
+  using store = openStore(file, kind);
+  const version = utf8Text(store.get("meta", metaKeys.storageVersion) ?? new Uint8Array(0));
+  return /^\d+\.\d+\.\d+$/.test(version) ? { version } : {};
+}
+
+function boltStatus(file: string, onProgress: (doneBytes: number) => void) {
   using bolt = withPathInError({ path: file }, () => openBolt(file));
   return statusOf(inspectFile(file, onProgress) ?? inspectSlowly(bolt), bolt.sizeBytes);
 }

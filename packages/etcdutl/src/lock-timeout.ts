@@ -1,0 +1,22 @@
+// `--timeout` of etcdutl 3.7: waits for a member to stop. Without the flag, commands refuse a directory in use at once.
+import { badArgs, Flags, terminalText } from "@etcd-ts/cli";
+import { waitUntilUnused } from "@etcd-ts/server/storage";
+import type { CommandContext, ToolIo } from "./context.ts";
+
+/**
+ * Waits until no process uses the members that the command line names. When the time is up, the command runs anyway,
+ * and reports the process that it finds.
+ */
+export async function waitForMembers(command: CommandContext["command"], io: ToolIo): Promise<void> {
+  const flags = new Flags(command);
+  if (!flags.changed("timeout") || flags.bool("help")) return;
+  const timeoutMs = flags.milliseconds("timeout");
+  if (timeoutMs < 0) throw badArgs("--timeout must not be negative");
+  const dataDir = command.findFlag("--data-dir")?.flag.type === "string" ? [flags.string("data-dir")] : [];
+  await waitUntilUnused([...dataDir, ...command.args].filter(Boolean), {
+    timeoutMs: timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs,
+    onWait: (reason) => {
+      if (io.err.isTerminal) io.err.write(`Waiting: ${terminalText(reason)}\n`);
+    },
+  });
+}
