@@ -1,4 +1,4 @@
-// Checks that package-lock.json pins every package by hash without naming a registry, and that docs/architecture.md
+// Checks that package-lock.json pins every package by hash without naming a registry, and that docs/internals/architecture.md
 // gives a reason for each run-time dependency. `npm test` runs it; separately: node scripts/check-lock.mjs
 import fs from "node:fs";
 import path from "node:path";
@@ -12,12 +12,12 @@ const problems = fetched.flatMap(([folder, { integrity, resolved }]) => [
     : [`${folder}: no integrity hash (npm view PACKAGE@VERSION dist.integrity)`]),
   ...(resolved === undefined ? [] : [`${folder}: must not have a registry URL (${resolved})`]),
 ]);
-const reasons = fs.readFileSync(path.join(root, "docs", "architecture.md"), "utf8");
+const reasons = fs.readFileSync(path.join(root, "docs", "internals", "architecture.md"), "utf8");
 for (const [folder, { dependencies = {} }] of Object.entries(packages)) {
   if (!folder.startsWith("packages/")) continue;
   for (const name of Object.keys(dependencies)) {
     if (name.startsWith("@etcd-ts/") || reasons.includes(`\`${name}\``)) continue;
-    problems.push(`${folder}: docs/architecture.md does not explain the dependency on ${name}`);
+    problems.push(`${folder}: docs/internals/architecture.md does not explain the dependency on ${name}`);
   }
 }
 for (const problem of problems) process.stdout.write(`${problem}\n`);

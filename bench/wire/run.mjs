@@ -5,7 +5,7 @@
 //   node bench/wire/run.mjs --peers    also installs the others into a temporary folder (removed afterwards)
 //
 // Prints microseconds per message: the best of several rounds that alternate between the codecs. The latest results are
-// in docs/adr/0001-wire-codecs.md.
+// in docs/internals/adr/0001-wire-codecs.md.
 import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import { createRequire } from "node:module";

@@ -103,8 +103,8 @@ describe("all flags at once", () => {
   it("are accepted in a config file", async () => {
     using folder = temporaryFolder("flags");
     const values = await workingValues(folder.path);
-    // The generated docs/flags.md lists each flag's config file key and type.
-    const page = fs.readFileSync(new URL("../../docs/flags.md", import.meta.url), "utf8");
+    // The generated docs/reference/flags.md lists each flag's config file key and type.
+    const page = fs.readFileSync(new URL("../../docs/reference/flags.md", import.meta.url), "utf8");
     const content: Record<string, unknown> = {};
     for (const [, name = "", type = "", key = ""] of page.matchAll(
       /^\| `--([^`]+)` \| ([^|]+) \| [^|]* \| [^|]+ \| ([^|]+) \|/gm,

@@ -1,10 +1,10 @@
-/** Runs all command blocks of docs/disaster-recovery.md in one shell, in order. */
+/** Runs all command blocks of docs/operating/recovery.md in one shell, in order. */
 import { expect, it } from "vitest";
 import { codeBlocks, onFreePorts, runScript } from "./harness/doc-blocks.ts";
 import { ourBin } from "./harness/processes.ts";
 
-it("all command blocks of docs/disaster-recovery.md work as described", async () => {
-  const blocks = codeBlocks("docs/disaster-recovery.md", "sh");
+it("all command blocks of docs/operating/recovery.md work as described", async () => {
+  const blocks = codeBlocks("docs/operating/recovery.md", "sh");
   expect(blocks.length).toBeGreaterThan(10);
   const output = await runScript(async (folder) => {
     const script = await onFreePorts(blocks.map((block, i) => `echo "== block ${i + 1}"\n${block}`).join("\n"));

@@ -1,4 +1,4 @@
-/** Runs all command blocks of docs/moving.md in one shell, in order, with the real etcd as the other server. */
+/** Runs all command blocks of docs/operating/moving.md in one shell, in order, with the real etcd as the other server. */
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
@@ -40,9 +40,9 @@ kubelet() {
 `;
 
 it.skipIf(!realBin)(
-  "all command blocks of docs/moving.md work as described (needs ETCD_REAL_BIN)",
+  "all command blocks of docs/operating/moving.md work as described (needs ETCD_REAL_BIN)",
   async () => {
-    const blocks = codeBlocks("docs/moving.md", "sh");
+    const blocks = codeBlocks("docs/operating/moving.md", "sh");
     const first = blocks.findIndex((block) => block.startsWith("PKI="));
     expect(first).toBeGreaterThan(0);
     const last = 'until [ "$(wc -l < ready.txt)" = 3 ]; do sleep 0.1; done; cat ready.txt';

@@ -1,11 +1,11 @@
-/** Runs the command blocks of each page in docs/operations/ in one shell, in order. */
+/** Runs the command blocks of each page in docs/operating/ in one shell, in order. */
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
 import { codeBlocks, onFreePorts, runScript } from "./harness/doc-blocks.ts";
 import { ourBin, repoRoot } from "./harness/processes.ts";
 
-const folder = "docs/operations";
+const folder = "docs/operating";
 const pages = fs.readdirSync(path.join(repoRoot, folder)).filter((name) => name !== "README.md");
 
 /** Texts that the output of a page must contain, to show that its commands did what the page says. */

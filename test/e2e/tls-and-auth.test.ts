@@ -1,4 +1,4 @@
-/** Runs all command blocks of docs/tls-and-auth.md in one shell, in order. */
+/** Runs all command blocks of docs/operating/tls-and-auth.md in one shell, in order. */
 import { spawnSync } from "node:child_process";
 import { expect, it } from "vitest";
 import { codeBlocks, onFreePorts, runScript } from "./harness/doc-blocks.ts";
@@ -6,9 +6,9 @@ import { ourBin } from "./harness/processes.ts";
 
 const hasOpenssl = spawnSync("openssl", ["version"]).status === 0;
 
-it.skipIf(!hasOpenssl)("all command blocks of docs/tls-and-auth.md work as described", async () => {
+it.skipIf(!hasOpenssl)("all command blocks of docs/operating/tls-and-auth.md work as described", async () => {
   const output = await runScript(async (folder) => ({
-    script: await onFreePorts(codeBlocks("docs/tls-and-auth.md", "sh").join("\n")),
+    script: await onFreePorts(codeBlocks("docs/operating/tls-and-auth.md", "sh").join("\n")),
     env: { PATH: `${ourBin}:${process.env["PATH"]}`, HOME: folder },
   }));
   expect(output).toMatch(/exit code 0$/);

@@ -1,4 +1,4 @@
-// Limits on standard input; docs/limits.md lists them.
+// Limits on standard input; docs/reference/limits.md lists them.
 
 /** A line of `txn` or `watch -i`. */
 export const INPUT_LINE_BYTES_MAX = 16 * 2 ** 20;

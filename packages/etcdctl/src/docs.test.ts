@@ -3,8 +3,8 @@ import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 import { docsText } from "./docs.ts";
 
-test("docs/etcdctl.md matches the commands", () => {
-  const file = fileURLToPath(new URL("../../../docs/etcdctl.md", import.meta.url));
+test("docs/reference/etcdctl.md matches the commands", () => {
+  const file = fileURLToPath(new URL("../../../docs/reference/etcdctl.md", import.meta.url));
   if (process.env.UPDATE_GOLDEN) fs.writeFileSync(file, docsText());
   expect(fs.readFileSync(file, "utf8")).toBe(docsText());
 });

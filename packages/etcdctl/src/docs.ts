@@ -1,4 +1,4 @@
-// Generates docs/etcdctl.md from the commands; a test checks that the file is up to date.
+// Generates docs/reference/etcdctl.md from the commands; a test checks that the file is up to date.
 import { commandReference } from "@etcd-ts/cli";
 import { etcdctl } from "./program.ts";
 

@@ -5,8 +5,8 @@ import * as limits from "./limits.ts";
 
 const UNITS: Readonly<Record<string, number>> = { KiB: 2 ** 10, MiB: 2 ** 20 };
 
-test("docs/limits.md lists the limits on the input of etcdctl", () => {
-  const page = fs.readFileSync(new URL("../../../docs/limits.md", import.meta.url), "utf8");
+test("docs/reference/limits.md lists the limits on the input of etcdctl", () => {
+  const page = fs.readFileSync(new URL("../../../docs/reference/limits.md", import.meta.url), "utf8");
   const [section = ""] = /^## Input of etcdctl\n(?:(?!## ).*\n)*/m.exec(page) ?? [];
   const rows = [...section.matchAll(/\| ([\d,]+) ?(\w*) \| ([A-Z_]+) \|/g)];
   const written = rows.map(([, digits = "", unit = "", name]) => [

@@ -1,4 +1,4 @@
-// Limits on what etcdctl reads; docs/limits.md lists them.
+// Limits on what etcdctl reads; docs/reference/limits.md lists them.
 
 /** One object of a JSON file. A value of 10 MiB, the largest that etcd recommends, fits even if every byte is escaped. */
 export const JSON_OBJECT_BYTES_MAX = 64 * 2 ** 20;

@@ -1,4 +1,4 @@
-// Generates docs/etcdutl.md from the commands; a test checks that the file is up to date.
+// Generates docs/reference/etcdutl.md from the commands; a test checks that the file is up to date.
 import { commandReference } from "@etcd-ts/cli";
 import { etcdutl } from "./program.ts";
 

@@ -46,10 +46,10 @@ function shown(value: unknown, name: string): string {
   return value.toLocaleString("en-US");
 }
 
-test("docs/limits.md lists the values in the code", () => {
+test("docs/reference/limits.md lists the values in the code", () => {
   // etcdctl and etcdutl have tests for their own sections.
   const page = fs
-    .readFileSync(new URL("../../../docs/limits.md", import.meta.url), "utf8")
+    .readFileSync(new URL("../../../docs/reference/limits.md", import.meta.url), "utf8")
     .replace(/^## (?:Files of etcdutl|Input of etcdctl)\n(?:(?!## ).*\n)*/gm, "");
   const rows = [...page.matchAll(/^\| [^|]+ \| ([^|]+) \| (`--[a-z-]+`|[A-Z][A-Z0-9_]+) \|/gm)];
   const written = rows.map(([, value, setBy]) => `${setBy}: ${value}`);

@@ -1,6 +1,6 @@
 /**
  * The backup repository: base snapshots, and the changes after them, in a directory or an S3 bucket. etcdctl writes it
- * and etcdutl reads it. docs/backup-format.md describes the format.
+ * and etcdutl reads it. docs/reference/backup-format.md describes the format.
  */
 export { type Base, type Catalog, type Chain, readCatalog, type Span, type WriterState } from "./catalog.ts";
 export { addChange, addLeases, type Change, type LeaseRecord, type Recorded } from "./content.ts";

@@ -194,8 +194,8 @@ it("input beyond a limit is refused in one line", async () => {
   }
 }, 120_000);
 
-it("docs/limits.md lists the limits of packed input", () => {
-  const page = fs.readFileSync(new URL("../../../../docs/limits.md", import.meta.url), "utf8");
+it("docs/reference/limits.md lists the limits of packed input", () => {
+  const page = fs.readFileSync(new URL("../../../../docs/reference/limits.md", import.meta.url), "utf8");
   for (const [name, value] of Object.entries(limits)) {
     const unit = Object.entries({ GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10 }).find(([, size]) => value >= size);
     const shown = name.includes("BYTES") && unit ? `${value / unit[1]} ${unit[0]}` : value.toLocaleString("en-US");

@@ -1,4 +1,4 @@
-// Bounds on compressed and archived input. docs/limits.md lists them; a test compares the two.
+// Bounds on compressed and archived input. docs/reference/limits.md lists them; a test compares the two.
 
 /** Size that the first pages of a compressed or piped database may declare. */
 export const UNPACKED_BYTES_MAX = 256 * 2 ** 30;

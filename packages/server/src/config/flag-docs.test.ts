@@ -6,8 +6,8 @@ import { flagDocsText } from "./flag-docs.ts";
 import { envName, type FlagSpec, flagSpecs, flagsAndAliases } from "./flags.ts";
 import { applyEnvironment, FlagSet, type FlagValue, flagsFromFile, parseArguments } from "./parse.ts";
 
-it("docs/flags.md matches the table of flags", () => {
-  const file = fileURLToPath(new URL("../../../../docs/flags.md", import.meta.url));
+it("docs/reference/flags.md matches the table of flags", () => {
+  const file = fileURLToPath(new URL("../../../../docs/reference/flags.md", import.meta.url));
   if (process.env["UPDATE_GOLDEN"]) fs.writeFileSync(file, flagDocsText());
   expect(fs.readFileSync(file, "utf8")).toBe(flagDocsText());
 });

@@ -1,4 +1,4 @@
-// Generates docs/flags.md from the table of flags; a test compares the two.
+// Generates docs/reference/flags.md from the table of flags; a test compares the two.
 import { featureGates } from "./feature-gates.ts";
 import { envName, type FlagSpec, flagsAndAliases } from "./flags.ts";
 
