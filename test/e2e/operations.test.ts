@@ -6,7 +6,10 @@ import { codeBlocks, onFreePorts, runScript } from "./harness/doc-blocks.ts";
 import { ourBin, repoRoot } from "./harness/processes.ts";
 
 const folder = "docs/operating";
-const pages = fs.readdirSync(path.join(repoRoot, folder)).filter((name) => name !== "README.md");
+/** `moving.md` needs the real etcd, and has its own test. */
+const pages = fs
+  .readdirSync(path.join(repoRoot, folder))
+  .filter((name) => name !== "moving.md" && codeBlocks(`${folder}/${name}`, "sh").length > 0);
 
 /** Texts that the output of a page must contain, to show that its commands did what the page says. */
 const outputs: Readonly<Record<string, readonly string[]>> = {
@@ -18,7 +21,21 @@ const outputs: Readonly<Record<string, readonly string[]>> = {
     "disarmed the alarm: writes are accepted again\nOK\n",
     "would release about",
     "on 1 of 1 members",
+    "would defragment",
   ],
+  "deploy.md": [
+    "Authentication Enabled\n",
+    "1 of the 3 voting members",
+    "/config/color\nblue\n",
+    "Authentication Status: true",
+  ],
+  "tls-and-auth.md": [
+    "Authentication Enabled\n",
+    "Error: etcdserver: permission denied\n",
+    "/config/color\nblue\n",
+    "root needs a new certificate\n",
+  ],
+  "verify.md": ["\nclean\n", "exit code 20"],
   "live-view.md": [
     "1 of 1 members answer, leader a, revision ",
     "  (all keys)\n",
@@ -53,6 +70,7 @@ const outputs: Readonly<Record<string, readonly string[]>> = {
   ],
   "nightly-backup.md": [
     "would restore  monday.db.gz, ",
+    "saved snapshot",
     "Error: standard input is damaged or incomplete: unexpected end of file\nexit code 1\n",
     "~ /config/color\n",
   ],

@@ -8,7 +8,7 @@ Works on the files of a stopped member, with the commands, flags, output and exi
 marked with a star are additions. It reads and writes the LMDB data directories of this server and the bbolt files of etcd
 3.4 to 3.7. This page is generated from the commands:
 \`UPDATE_GOLDEN=1 npx vitest run --project unit packages/etcdutl/src/docs.test.ts\`. For recovery, see
-[disaster-recovery.md](disaster-recovery.md).
+[recovery](../operating/recovery.md).
 
 | exit code | when |
 | --- | --- |
@@ -28,7 +28,7 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 - \`--backend\`, or the variable ETCDUTL_BACKEND, selects the format of the database to write. Every etcd starts on \`bbolt\`,
   the default. \`lmdb\` is for this server only, and saves it the conversion at its first start.
 - After a command that root ran, the files belong to the owner of the data directory: see
-  [directories and owners](disaster-recovery.md#directories-and-owners).
+  [directories and owners](data-directory.md#directories-and-owners).
 
 ## Input
 
