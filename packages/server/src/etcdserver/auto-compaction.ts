@@ -5,7 +5,7 @@
  */
 import { EtcdError } from "@etcd-ts/client/wire";
 import { goDuration } from "../lib/go-format.ts";
-import type { Environment } from "./server-deps.ts";
+import type { Environment } from "./environment.ts";
 
 const HOUR_MS = 3_600_000;
 const REVISION_INTERVAL_MS = 300_000;

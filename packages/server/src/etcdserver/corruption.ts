@@ -16,7 +16,7 @@ import { hexId } from "../lib/bytes.ts";
 import { goDuration } from "../lib/go-format.ts";
 import { withEitherSignal } from "../lib/wait.ts";
 import type { Member } from "../membership/index.ts";
-import type { Environment } from "./server-deps.ts";
+import type { Environment } from "./environment.ts";
 
 /** Hash of a member's history up to a revision, with the member's revisions. */
 export interface HistoryHash {

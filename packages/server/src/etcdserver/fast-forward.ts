@@ -5,7 +5,7 @@
  */
 import { hexId } from "../lib/bytes.ts";
 import { goDuration } from "../lib/go-format.ts";
-import type { Environment } from "./server-deps.ts";
+import type { Environment } from "./environment.ts";
 
 /** Time to wait for connections; without them, an election cannot succeed. Same value as in etcd. */
 const CONNECT_TIMEOUT_MS = 5000;

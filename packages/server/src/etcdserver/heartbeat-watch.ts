@@ -5,7 +5,7 @@
 import type { Config } from "../config/index.ts";
 import { hexId } from "../lib/bytes.ts";
 import { goDuration } from "../lib/go-format.ts";
-import type { Environment } from "./server-deps.ts";
+import type { Environment } from "./environment.ts";
 
 export interface HeartbeatWatchDeps extends Pick<Environment, "clock" | "logger" | "observer"> {
   readonly config: Pick<Config, "tickMs">;

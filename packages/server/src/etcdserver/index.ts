@@ -17,7 +17,7 @@ export { type ResolveHost, resolveHost } from "./peer-urls.ts";
 export { decodeAnswer } from "./reads.ts";
 export { ReceivedDatabases } from "./received-databases.ts";
 export { Server, type Server as EtcdServer } from "./server.ts";
-export { MemberRemovedError } from "./server-deps.ts";
+export { MemberRemovedError } from "./member-removed.ts";
 export type { Transport, TransportSink } from "./transport.ts";
 export { serverGauges, serverMetrics } from "./metrics.ts";
 export { RepairNeededError } from "./repair/damage.ts";

@@ -7,11 +7,18 @@ import type { Cluster } from "../membership/index.ts";
 import type { Snapshot } from "../pb/raftpb.ts";
 import { readConsistentIndex } from "../storage/index.ts";
 import type { ApplyLoop } from "./apply/apply-loop.ts";
-import type { Components, ServerDeps, StateMachine } from "./server-deps.ts";
 import type { Snapshotter } from "./snapshotter.ts";
 import type { Transport } from "./transport.ts";
+import type { ReceivedDatabases } from "./received-databases.ts";
+import type { IndexWaiters } from "./waiters.ts";
+import type { Environment } from "./environment.ts";
+import type { StateMachine } from "./apply/state-machine.ts";
 
-export interface InstallDeps extends Pick<ServerDeps, "env" | "received">, Pick<Components, "applied" | "transport"> {
+export interface InstallDeps {
+  readonly env: Environment;
+  readonly received: Pick<ReceivedDatabases, "take" | "release">;
+  readonly applied: IndexWaiters;
+  readonly transport: Transport;
   readonly state: StateMachine;
   readonly apply: ApplyLoop;
   readonly snapshotter: Snapshotter;

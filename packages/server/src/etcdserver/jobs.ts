@@ -6,11 +6,21 @@ import { CorruptionChecker, runCorruptionChecks } from "./corruption.ts";
 import { fastForwardElection } from "./fast-forward.ts";
 import type { RaftLoop } from "./raft-loop.ts";
 import { requestTimeoutMs } from "../config/index.ts";
-import type { Components, LocalRaft, ServerDeps } from "./server-deps.ts";
+import type { Proposals } from "./proposals.ts";
+import type { Reads } from "./reads.ts";
+import type { Transport } from "./transport.ts";
+import type { IndexWaiters } from "./waiters.ts";
+import type { Environment } from "./environment.ts";
+import type { StateMachine } from "./apply/state-machine.ts";
+import type { LocalRaft } from "./local-raft.ts";
 
-interface JobDeps
-  extends Pick<ServerDeps, "env" | "state">,
-    Pick<Components, "applied" | "proposals" | "reads" | "transport"> {
+interface JobDeps {
+  readonly env: Environment;
+  readonly state: Omit<StateMachine, "alarms" | "quota">;
+  readonly applied: IndexWaiters;
+  readonly proposals: Proposals;
+  readonly reads: Reads;
+  readonly transport: Transport;
   readonly storage: LocalRaft["storage"];
   readonly apply: ApplyLoop;
   readonly raft: RaftLoop;

@@ -23,14 +23,20 @@ import {
 import type { Answer, EncodedAnswer, RequestContext } from "./api-types.ts";
 import type { Applied } from "./apply/apply-loop.ts";
 import { costOfPut, costOfTxn } from "./apply/quota.ts";
-import type { Finish } from "./proposals.ts";
-import { decodeAnswer } from "./reads.ts";
-import type { Components, Environment, StateMachine } from "./server-deps.ts";
+import type { Finish, Proposals } from "./proposals.ts";
+import { decodeAnswer, type Reads } from "./reads.ts";
 import { type TraceStep, traceIfLong } from "./trace.ts";
+import type { Access } from "./access.ts";
+import type { Environment } from "./environment.ts";
+import type { StateMachine } from "./apply/state-machine.ts";
 
-export type KeysDeps = Pick<Environment, "clock" | "logger"> &
-  Pick<StateMachine, "backend" | "quota" | "store"> &
-  Pick<Components, "access" | "proposals" | "reads">;
+export interface KeysDeps
+  extends Pick<Environment, "clock" | "logger">,
+    Pick<StateMachine, "backend" | "quota" | "store"> {
+  readonly access: Access;
+  readonly proposals: Proposals;
+  readonly reads: Reads;
+}
 
 export class Keys {
   readonly #deps: KeysDeps;

@@ -14,9 +14,9 @@ import { APPLIED_INDEX_WAIT_MS, LEADER_RETRY_MS, FORWARD_RETRY_MS, FORWARDED_REQ
 import type { RaftLoop } from "./raft-loop.ts";
 import type { ReadIndex } from "./read-index.ts";
 import { electionTimeoutMs, requestTimeoutMs } from "../config/index.ts";
-import type { Environment } from "./server-deps.ts";
 import type { Transport } from "./transport.ts";
 import type { IndexWaiters } from "./waiters.ts";
+import type { Environment } from "./environment.ts";
 
 export interface LeadershipDeps {
   readonly env: Pick<Environment, "clock" | "config" | "logger">;

@@ -19,9 +19,19 @@ import type { Answer, RequestContext } from "./api-types.ts";
 import { LEASE_OVERHEAD_BYTES } from "./apply/quota.ts";
 import { CHECKED_KEYS_PER_SLICE, LISTED_LEASE_BYTES, LISTED_LEASES_PER_SLICE } from "./limits.ts";
 import type { PrimaryLessor } from "./primary-lessor.ts";
-import type { Components, StateMachine } from "./server-deps.ts";
+import type { Access } from "./access.ts";
+import type { Headers } from "./headers.ts";
+import type { Proposals } from "./proposals.ts";
+import type { Reads } from "./reads.ts";
+import type { RequestIds } from "./request-ids.ts";
+import type { StateMachine } from "./apply/state-machine.ts";
 
-export interface LeasesDeps extends Pick<Components, "access" | "headers" | "ids" | "proposals" | "reads"> {
+export interface LeasesDeps {
+  readonly access: Access;
+  readonly headers: Headers;
+  readonly ids: RequestIds;
+  readonly proposals: Proposals;
+  readonly reads: Reads;
   readonly state: Pick<StateMachine, "lessor" | "quota" | "store">;
   readonly primary: PrimaryLessor;
 }

@@ -20,11 +20,19 @@ import type { RaftView, RequestContext, SnapshotStream } from "./api-types.ts";
 import { alarmName } from "./apply/alarms.ts";
 import { SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_WARNING_MS } from "./limits.ts";
 import type { Damage } from "./repair/damage.ts";
-import type { Components, Environment, ServerDeps, StateMachine } from "./server-deps.ts";
+import type { Access } from "./access.ts";
+import type { Headers } from "./headers.ts";
+import type { Leadership } from "./leadership.ts";
+import type { Proposals } from "./proposals.ts";
+import type { Environment } from "./environment.ts";
+import type { StateMachine } from "./apply/state-machine.ts";
 
-export interface MaintenanceDeps
-  extends Pick<Components, "access" | "headers" | "leadership" | "proposals">,
-    Pick<ServerDeps, "exportImage"> {
+export interface MaintenanceDeps {
+  readonly access: Access;
+  readonly headers: Headers;
+  readonly leadership: Leadership;
+  readonly proposals: Proposals;
+  exportImage(options: ExportOptions): Promise<BoltExport>;
   readonly env: Pick<Environment, "clock" | "logger">;
   readonly state: Pick<StateMachine, "alarms" | "backend" | "cluster" | "quota" | "store">;
   raftView(): RaftView;

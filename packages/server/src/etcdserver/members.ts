@@ -19,7 +19,13 @@ import { type Cluster, computeMemberId, encodeConfChangeContext, type Member } f
 import { ConfChangeType, ConfChangeTypeInfo } from "../pb/raftpb.ts";
 import type { RequestContext } from "./api-types.ts";
 import { HEALTHY_PERIOD_MS, LEARNER_READY_PORTION } from "./limits.ts";
-import type { Components, Environment } from "./server-deps.ts";
+import type { Access } from "./access.ts";
+import type { Headers } from "./headers.ts";
+import type { Leadership } from "./leadership.ts";
+import type { Proposals } from "./proposals.ts";
+import type { Reads } from "./reads.ts";
+import type { Transport } from "./transport.ts";
+import type { Environment } from "./environment.ts";
 
 /** Refusals by the leader that a retry would not change. */
 const finalRefusals: ReadonlySet<ErrorKind> = new Set([
@@ -32,8 +38,13 @@ const finalRefusals: ReadonlySet<ErrorKind> = new Set([
 
 const BREAKS_QUORUM = "local member has not been connected to all peers, reconfigure breaks active quorum";
 
-export interface MembersDeps
-  extends Pick<Components, "access" | "headers" | "leadership" | "proposals" | "reads" | "transport"> {
+export interface MembersDeps {
+  readonly access: Access;
+  readonly headers: Headers;
+  readonly leadership: Leadership;
+  readonly proposals: Proposals;
+  readonly reads: Reads;
+  readonly transport: Transport;
   readonly env: Environment;
   readonly cluster: Cluster;
 }

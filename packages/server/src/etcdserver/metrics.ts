@@ -3,8 +3,8 @@ import type { Config } from "../config/index.ts";
 import { exponentialBounds, type Family, gauge, type Histogram, type Registry } from "../lib/metrics.ts";
 import type { Cluster } from "../membership/index.ts";
 import { releaseMetrics } from "./release-metrics.ts";
-import type { ServerObserver } from "./server-deps.ts";
 import type { Server } from "./server.ts";
+import type { ServerObserver } from "./environment.ts";
 
 const REQUEST_BOUNDS = exponentialBounds(0.0001, 2, 20);
 

@@ -7,7 +7,7 @@ import { machineNames } from "@etcd-ts/client/net";
 import { dialErrorText } from "../lib/go-errors.ts";
 import { quoteList } from "../lib/go-format.ts";
 import { isUnixScheme, joinHostPort, parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
-import type { Environment } from "./server-deps.ts";
+import type { Environment } from "./environment.ts";
 
 /** Returns the IP address of a host name. */
 export type ResolveHost = (host: string) => Promise<string>;

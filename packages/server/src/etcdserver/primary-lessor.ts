@@ -7,9 +7,18 @@ import { orAborted } from "../lib/wait.ts";
 import type { RequestContext } from "./api-types.ts";
 import { LEASE_REVOKES_IN_FLIGHT_MAX, LEASE_REVOKES_POLL_MS, RENEWAL_WAIT_MS } from "./limits.ts";
 import type { PendingRevocations } from "./pending-revocations.ts";
-import type { Components, Environment, StateMachine } from "./server-deps.ts";
+import type { Headers } from "./headers.ts";
+import type { Leadership } from "./leadership.ts";
+import type { Proposals } from "./proposals.ts";
+import type { Transport } from "./transport.ts";
+import type { Environment } from "./environment.ts";
+import type { StateMachine } from "./apply/state-machine.ts";
 
-export interface PrimaryLessorDeps extends Pick<Components, "headers" | "leadership" | "proposals" | "transport"> {
+export interface PrimaryLessorDeps {
+  readonly headers: Headers;
+  readonly leadership: Leadership;
+  readonly proposals: Proposals;
+  readonly transport: Transport;
   readonly env: Pick<Environment, "clock" | "config" | "logger" | "observer">;
   readonly state: Pick<StateMachine, "auth" | "cluster" | "lessor" | "store">;
   readonly revocations: PendingRevocations;

@@ -20,9 +20,12 @@ import { requestKind } from "./apply/request-text.ts";
 import { EntryEncoder } from "./entry-encoder.ts";
 import { APPLY_LAG_MAX, PRIORITY_APPLY_LAG_MAX, WAITING_PROPOSAL_BYTES_MAX, WAITING_PROPOSALS_MAX } from "./limits.ts";
 import type { RaftLoop } from "./raft-loop.ts";
-import type { Components, Environment } from "./server-deps.ts";
 import { TRACE_THRESHOLD_MS, traceIfLong } from "./trace.ts";
 import { type OwnRequest, PendingRequests } from "./waiters.ts";
+import type { Access } from "./access.ts";
+import type { Headers } from "./headers.ts";
+import type { RequestIds } from "./request-ids.ts";
+import type { Environment } from "./environment.ts";
 
 /** Body of an InternalRaftRequest: exactly one of its fields. */
 export type Body = Partial<Omit<InternalRaftRequest, "header" | "id">>;
@@ -50,9 +53,10 @@ class LocalRequest {
 }
 Object.assign(LocalRequest.prototype, InternalRaftRequest.create());
 
-export interface ProposalsDeps
-  extends Pick<Environment, "clock" | "logger" | "observer">,
-    Pick<Components, "access" | "headers" | "ids"> {
+export interface ProposalsDeps extends Pick<Environment, "clock" | "logger" | "observer"> {
+  readonly access: Access;
+  readonly headers: Headers;
+  readonly ids: RequestIds;
   readonly memberId: bigint;
   readonly timeoutMs: number;
   readonly requestBytesMax: number;

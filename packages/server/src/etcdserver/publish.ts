@@ -6,10 +6,18 @@ import { goDuration } from "../lib/go-format.ts";
 import { attributesToJson } from "../membership/index.ts";
 import { attributesPath } from "./apply/v2-request.ts";
 import { PUBLISH_RETRY_MS } from "./limits.ts";
-import type { Components, ServerDeps } from "./server-deps.ts";
 import { requestTimeoutMs } from "../config/index.ts";
+import type { Proposals } from "./proposals.ts";
+import type { IndexWaiters } from "./waiters.ts";
+import type { Environment } from "./environment.ts";
+import type { StateMachine } from "./apply/state-machine.ts";
 
-type PublishDeps = Pick<ServerDeps, "env" | "state"> & Pick<Components, "applied" | "proposals">;
+interface PublishDeps {
+  readonly env: Environment;
+  readonly state: Omit<StateMachine, "alarms" | "quota">;
+  readonly applied: IndexWaiters;
+  readonly proposals: Proposals;
+}
 
 /** Retries until it succeeds; resolves with false if `stop` is aborted first. */
 export async function publishMember(deps: PublishDeps, stop: AbortSignal): Promise<boolean> {

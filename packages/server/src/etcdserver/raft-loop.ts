@@ -34,8 +34,9 @@ import { BLOCKING_SAVE_BYTES_MAX, REFUSED_MESSAGE_LOG_MS, WAITING_MESSAGES_MAX }
 import type { MemberDisk } from "./member-disk.ts";
 import { checkAgainstLog, checkPeerMessage, PeerMessageError } from "./peer-message.ts";
 import type { Proposals } from "./proposals.ts";
-import type { Environment, LocalRaft } from "./server-deps.ts";
 import type { PeerChannel, Transport } from "./transport.ts";
+import type { Environment } from "./environment.ts";
+import type { LocalRaft } from "./local-raft.ts";
 
 export type Proposal =
   | { readonly kind: "entry"; readonly requestNumber: number; readonly data: Uint8Array }

@@ -4,9 +4,11 @@ import type { Message } from "../pb/raftpb.ts";
 import type { SnapshotStream } from "./api-types.ts";
 import type { ApplyLoop } from "./apply/apply-loop.ts";
 import type { Maintenance } from "./maintenance.ts";
-import type { Components, StateMachine } from "./server-deps.ts";
+import type { IndexWaiters } from "./waiters.ts";
+import type { StateMachine } from "./apply/state-machine.ts";
 
-interface RaftSnapshotSource extends Pick<Components, "applied">, Pick<StateMachine, "cluster"> {
+interface RaftSnapshotSource extends Pick<StateMachine, "cluster"> {
+  readonly applied: IndexWaiters;
   readonly apply: ApplyLoop;
   readonly maintenance: Maintenance;
 }

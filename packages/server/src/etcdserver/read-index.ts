@@ -13,7 +13,7 @@ import type { ReadState } from "../raft/index.ts";
 import { READ_INDEX_RETRY_MS, READS_PER_ROUND_MAX, READS_RELEASED_AT_ONCE } from "./limits.ts";
 import { traceIfLong } from "./trace.ts";
 import type { IndexWaiters } from "./waiters.ts";
-import type { Environment } from "./server-deps.ts";
+import type { Environment } from "./environment.ts";
 
 export interface ReadIndexDeps extends Pick<Environment, "clock" | "logger" | "observer"> {
   readonly timeoutMs: number;

@@ -12,8 +12,9 @@ import { txnResponseText } from "./apply/request-text.ts";
 import type { EncodedAnswer, RequestContext } from "./api-types.ts";
 import type { Headers } from "./headers.ts";
 import type { ReadIndex } from "./read-index.ts";
-import type { Environment, StateMachine } from "./server-deps.ts";
 import { TRACE_THRESHOLD_MS, type TraceStep, traceIfLong, warnSlowRequest } from "./trace.ts";
+import type { Environment } from "./environment.ts";
+import type { StateMachine } from "./apply/state-machine.ts";
 
 export interface ReadsDeps extends Environment, Pick<StateMachine, "auth" | "store"> {
   readonly readIndex: Pick<ReadIndex, "wait">;

@@ -3,7 +3,7 @@ import type { Config } from "../config/index.ts";
 import { hexId } from "../lib/bytes.ts";
 import { exponentialBounds, type Family, Histogram, LabelledHistograms, type Registry } from "../lib/metrics.ts";
 import type { Cluster } from "../membership/index.ts";
-import type { ServerObserver } from "./server-deps.ts";
+import type { ServerObserver } from "./environment.ts";
 
 const REQUEST_DURATION = "etcd_server_request_duration_seconds";
 const SEND_LOOP = "etcd_debugging_server_watch_send_loop";

@@ -9,7 +9,7 @@ import { deferred, withEitherSignal } from "../lib/wait.ts";
 import type { WatchHub } from "../mvcc/index.ts";
 import type { Message } from "../pb/raftpb.ts";
 import type { Status as RaftStatus } from "../raft/index.ts";
-import { scrub } from "../storage/index.ts";
+import { type BoltExport, type ExportOptions, scrub } from "../storage/index.ts";
 import { Access } from "./access.ts";
 import type { RaftView, SnapshotStream } from "./api-types.ts";
 import { AlarmStore } from "./apply/alarms.ts";
@@ -36,18 +36,42 @@ import { Reads } from "./reads.ts";
 import { Damage, RepairNeededError } from "./repair/damage.ts";
 import { RequestIds } from "./request-ids.ts";
 import { electionTimeoutMs, isGateOn, requestTimeoutMs } from "../config/index.ts";
-import {
-  type Components,
-  MemberRemovedError,
-  type ServerDeps,
-  type ServerObserver,
-  type StateMachine,
-} from "./server-deps.ts";
 import { Snapshotter } from "./snapshotter.ts";
-import type { PeerChannel } from "./transport.ts";
+import type { PeerChannel, Transport } from "./transport.ts";
 import { createUsers, type Users } from "./users.ts";
 import { shortClusterVersion, VersionMonitor } from "./version-monitor.ts";
 import { IndexWaiters } from "./waiters.ts";
+import type { ReceivedDatabases } from "./received-databases.ts";
+import type { Environment, ServerObserver } from "./environment.ts";
+import { MemberRemovedError } from "./member-removed.ts";
+import type { ApplyStart, StateMachine } from "./apply/state-machine.ts";
+import type { LocalRaft } from "./local-raft.ts";
+
+/** Modules used by the server; the caller that opened them must close them. */
+export interface ServerDeps {
+  readonly env: Environment;
+  /** The server adds the alarms and the quota. */
+  readonly state: Omit<StateMachine, "alarms" | "quota">;
+  readonly raft: LocalRaft;
+  readonly start: ApplyStart;
+  readonly transport: Transport;
+  /** Opens the current backend as a `.db` file of etcd. */
+  exportImage(options: ExportOptions): Promise<BoltExport>;
+  readonly received: Pick<ReceivedDatabases, "take" | "release">;
+}
+
+/** Components that the server creates once. */
+interface Components {
+  readonly access: Access;
+  readonly applied: IndexWaiters;
+  readonly headers: Headers;
+  readonly ids: RequestIds;
+  readonly leadership: Leadership;
+  readonly proposals: Proposals;
+  readonly readIndex: ReadIndex;
+  readonly reads: Reads;
+  readonly transport: Transport;
+}
 
 export class Server {
   readonly member: { readonly id: bigint; readonly clusterId: bigint; readonly name: string };

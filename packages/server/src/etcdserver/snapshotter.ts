@@ -13,8 +13,10 @@ import { hexId } from "../lib/bytes.ts";
 import { goDuration } from "../lib/go-format.ts";
 import type { ConfState } from "../pb/raftpb.ts";
 import { FILE_PURGE_INTERVAL_MS, SNAPSHOT_BYTES, SNAPSHOT_CATCH_UP_MS } from "./limits.ts";
-import type { Environment, LocalRaft, StateMachine } from "./server-deps.ts";
 import type { Transport } from "./transport.ts";
+import type { Environment } from "./environment.ts";
+import type { StateMachine } from "./apply/state-machine.ts";
+import type { LocalRaft } from "./local-raft.ts";
 
 export interface SnapshotterDeps {
   readonly env: Pick<Environment, "clock" | "config" | "logger">;

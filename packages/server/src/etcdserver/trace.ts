@@ -6,7 +6,7 @@ import { formatLogTime, goDuration } from "../lib/go-format.ts";
 import type { LogFields, Logger } from "../lib/log.ts";
 import { systemRandom } from "../lib/random.ts";
 import { TRACES_PER_SECOND_MAX } from "./limits.ts";
-import type { Environment } from "./server-deps.ts";
+import type { Environment } from "./environment.ts";
 
 /** Operations slower than this are logged. Same value as in etcd; not configurable. */
 export const TRACE_THRESHOLD_MS = 100;

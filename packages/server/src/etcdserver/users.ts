@@ -2,8 +2,11 @@
 import type { Auth, AuthenticateResponse, RequestOf, ResponseOf } from "@etcd-ts/client/wire";
 import { checkNewName } from "../auth/index.ts";
 import type { RequestContext } from "./api-types.ts";
-import type { Body } from "./proposals.ts";
-import type { Components, StateMachine } from "./server-deps.ts";
+import type { Body, Proposals } from "./proposals.ts";
+import type { Access } from "./access.ts";
+import type { Headers } from "./headers.ts";
+import type { Reads } from "./reads.ts";
+import type { StateMachine } from "./apply/state-machine.ts";
 
 type Methods = typeof Auth.methods;
 
@@ -15,7 +18,12 @@ export type Users = {
   ) => Promise<ResponseOf<Methods[Name]>>;
 };
 
-type UsersDeps = Pick<Components, "access" | "headers" | "proposals" | "reads"> & Pick<StateMachine, "cluster">;
+interface UsersDeps extends Pick<StateMachine, "cluster"> {
+  readonly access: Access;
+  readonly headers: Headers;
+  readonly proposals: Proposals;
+  readonly reads: Reads;
+}
 
 export function createUsers({ access, cluster, headers, proposals, reads }: UsersDeps): Users {
   const ask = async <T>(body: Body, ctx: RequestContext): Promise<T> => proposals.ask<T>(body, ctx);

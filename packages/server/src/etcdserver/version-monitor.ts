@@ -15,10 +15,21 @@ import type { RequestContext } from "./api-types.ts";
 import { VERSION_PATH } from "./apply/v2-request.ts";
 import { decideClusterVersion, isDowngraded, nextClusterVersion } from "./cluster-version.ts";
 import { CLUSTER_VERSION_CHECK_MS } from "./limits.ts";
-import type { Components, Environment } from "./server-deps.ts";
+import type { Access } from "./access.ts";
+import type { Headers } from "./headers.ts";
+import type { Leadership } from "./leadership.ts";
+import type { Proposals } from "./proposals.ts";
+import type { Reads } from "./reads.ts";
+import type { Transport } from "./transport.ts";
+import type { Environment } from "./environment.ts";
 
-export interface VersionMonitorDeps
-  extends Pick<Components, "access" | "headers" | "leadership" | "proposals" | "reads" | "transport"> {
+export interface VersionMonitorDeps {
+  readonly access: Access;
+  readonly headers: Headers;
+  readonly leadership: Leadership;
+  readonly proposals: Proposals;
+  readonly reads: Reads;
+  readonly transport: Transport;
   readonly env: Pick<Environment, "clock" | "logger">;
   readonly cluster: Cluster;
 }

@@ -13,9 +13,9 @@ import type { Logger } from "../../lib/log.ts";
 import type { Lessor } from "../../lease/index.ts";
 import type { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import type { BackendTxn } from "../../storage/index.ts";
-import type { StateMachine } from "../server-deps.ts";
 import { type AlarmStore, alarmName } from "./alarms.ts";
 import { costOfPut, costOfTxn, LEASE_OVERHEAD_BYTES } from "./quota.ts";
+import type { StateMachine } from "./state-machine.ts";
 
 export interface ApplyDeps extends Omit<StateMachine, "auth" | "backend"> {
   readonly auth: AuthStore;

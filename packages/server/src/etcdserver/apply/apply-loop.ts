@@ -22,7 +22,6 @@ import { ConfChangeError, type RawNode } from "../../raft/index.ts";
 import { type BackendTxn, writeConfStateJson, writeConsistentIndex } from "../../storage/index.ts";
 import { APPLY_CHUNK_ENTRIES, APPLY_CHUNK_MS, APPLY_GROUP_ENTRIES } from "../limits.ts";
 import type { Proposals } from "../proposals.ts";
-import type { ApplyStart, Environment, ServerObserver, StateMachine } from "../server-deps.ts";
 import { warnSlowRequest } from "../trace.ts";
 import type { Transport } from "../transport.ts";
 import { type ApplyDeps, type ApplyResult, applyMembership, applyRequest } from "./applier.ts";
@@ -30,6 +29,8 @@ import { confStateToJson } from "./conf-state.ts";
 import { applyErrorText } from "./error-text.ts";
 import { raftRequestText, requestKind } from "./request-text.ts";
 import { applyV2Request, asV2Request } from "./v2-request.ts";
+import type { Environment, ServerObserver } from "../environment.ts";
+import type { ApplyStart, StateMachine } from "./state-machine.ts";
 
 /** Applied request, with the store's revision right after it. */
 export interface Applied extends ApplyResult {

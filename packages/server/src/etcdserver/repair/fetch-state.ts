@@ -9,9 +9,9 @@ import type { JoinDeps } from "../join.ts";
 import { WAITING_MESSAGES_MAX } from "../limits.ts";
 import { checkPeerMessage } from "../peer-message.ts";
 import { ReceivedDatabases } from "../received-databases.ts";
-import { MemberRemovedError } from "../server-deps.ts";
 import type { Transport, TransportSink } from "../transport.ts";
 import { type LeaderState, StateRequest, type StateRequestDeps } from "./state-request.ts";
+import { MemberRemovedError } from "../member-removed.ts";
 
 export interface RepairPeers {
   readonly remote: Pick<JoinDeps["remote"], "members">;

@@ -1,6 +1,6 @@
 /** Metrics of damage in the database, which etcd does not have. */
 import { gauge, type Registry } from "../../lib/metrics.ts";
-import type { ServerObserver } from "../server-deps.ts";
+import type { ServerObserver } from "../environment.ts";
 
 /** A repair is part of a start, and each start has its own registry, so the caller counts `repairs`. */
 export function repairMetrics(registry: Registry, isDamaged: () => boolean, repairs: number): ServerObserver {

@@ -26,10 +26,10 @@ import {
 } from "../../storage/index.ts";
 import { BootstrapError } from "../bootstrap-error.ts";
 import { MemberDisk } from "../member-disk.ts";
-import type { Environment } from "../server-deps.ts";
 import { openStartingPoint, type StartingPoint, stateAt } from "../starting-point.ts";
 import { adviceWithoutPeers } from "./damage.ts";
 import { fetchState, membersOfLog, type RepairPeers } from "./fetch-state.ts";
+import type { Environment } from "../environment.ts";
 
 export interface RepairDeps {
   readonly env: Pick<Environment, "clock" | "config" | "logger">;
