@@ -58,9 +58,9 @@ function tests(project) {
 
 check("format", bin("biome"), ["format", "."]);
 check("lint", bin("biome"), ["lint", "--error-on-warnings", "."]);
-check("words", process.execPath, [path.join(root, "scripts", "check-words.mjs")]);
-check("layers", process.execPath, [path.join(root, "scripts", "check-layers.mjs")]);
-check("lock file", process.execPath, [path.join(root, "scripts", "check-lock.mjs")]);
+check("words", process.execPath, [path.join(root, "scripts", "check", "check-words.mjs")]);
+check("layers", process.execPath, [path.join(root, "scripts", "check", "check-layers.mjs")]);
+check("lock file", process.execPath, [path.join(root, "scripts", "check", "check-lock.mjs")]);
 check("types", bin("tsc"), ["-p", "tsconfig.json"]);
 tests("unit");
 tests("e2e");

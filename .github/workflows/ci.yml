@@ -30,7 +30,7 @@ jobs:
       - uses: actions/setup-node@v6
         with: { node-version: "${{ matrix.node }}" }
       - run: node scripts/ensure.mjs
-      - run: npx vitest run --project e2e test/e2e/readme.test.ts
+      - run: npx vitest run --project e2e test/e2e/docs/readme.test.ts
 
   container:
     runs-on: ubuntu-latest

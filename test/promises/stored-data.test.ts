@@ -1,4 +1,4 @@
-/** Stored data opens whole: each sample in testdata/stored-data was written by a release, with scripts/stored-data.mjs. */
+/** Stored data opens whole: each sample in testdata/stored-data was written by a release, with scripts/generate/stored-data.mjs. */
 import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";

@@ -13,8 +13,8 @@ import {
 } from "@etcd-ts/cli";
 import { Auth, Cluster, KV, Lease } from "@etcd-ts/client/wire";
 import type { CallClient } from "./context.ts";
-import { prefixRange } from "./keys.ts";
-import type { ContextMaker } from "./make-context.ts";
+import { prefixRange } from "./args/keys.ts";
+import type { ContextMaker } from "./connect/make-context.ts";
 import { etcdctl } from "./program.ts";
 
 const CALL_TIMEOUT_MS = 1_000;

@@ -9,7 +9,7 @@ import {
 } from "@etcd-ts/cli";
 import type { CommandContext } from "./context.ts";
 import { printHelp } from "./help.ts";
-import { type ContextMaker, makeContext, type Trace } from "./make-context.ts";
+import { type ContextMaker, makeContext, type Trace } from "./connect/make-context.ts";
 import { etcdctl } from "./program.ts";
 
 /**
@@ -43,7 +43,7 @@ export async function runCli(io: Io, contextOf: ContextMaker = makeContext): Pro
     await program.parseAsync(io.argv, { from: "user" });
     return SUCCESS;
   } catch (error) {
-    const { reportFailure } = await import("./failure.ts");
+    const { reportFailure } = await import("./failure/failure.ts");
     return reportFailure(io, error, { command: chosen, trace, flags });
   }
 }

@@ -5,7 +5,7 @@ import { noColors, terminalHelp, terminalOptions } from "@etcd-ts/cli";
 import { expect, test } from "vitest";
 import { makeAuthority } from "../../client/src/testing/certificates.ts";
 import { keyCandidates } from "./complete.ts";
-import { diagnose, quorumText } from "./diagnose.ts";
+import { diagnose, quorumText } from "./failure/diagnose.ts";
 import { etcdctl as program } from "./program.ts";
 import { etcdctl, etcdError, header, kv, rpcError } from "./testing/harness.ts";
 

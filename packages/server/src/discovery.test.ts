@@ -8,7 +8,7 @@ import { afterEach, describe, expect, it } from "vitest";
 import { startEtcd } from "./boot.ts";
 import { configFromArguments } from "./config/index.ts";
 import { discoverCluster, type Names } from "./discovery/dns.ts";
-import type { SrvRecord } from "./lib/srv.ts";
+import type { SrvRecord } from "./lib/net/srv.ts";
 import { systemClock } from "./lib/clock.ts";
 import { type LogFields, type Logger, silentLogger } from "./lib/log.ts";
 import { systemRandom } from "./lib/random.ts";

@@ -19,7 +19,7 @@ import {
 import { Code } from "@etcd-ts/client/wire";
 import type { Config } from "./config/index.ts";
 import type { Clock } from "./lib/clock.ts";
-import { splitHostPort } from "./lib/listen-url.ts";
+import { splitHostPort } from "./lib/net/listen-url.ts";
 import type { Logger } from "./lib/log.ts";
 import { OWN_VERSION } from "./lib/version.ts";
 import { CallbackResult } from "./lib/wait.ts";

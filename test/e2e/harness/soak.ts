@@ -1,4 +1,4 @@
-/** The long versions of the cluster tests. `scripts/soak.mjs` bundles this module and documents the options. */
+/** The long versions of the cluster tests. `scripts/suites/soak.mjs` bundles this module and documents the options. */
 import { failpointKills, failpointNames } from "./failpoints.ts";
 import { byteFlips } from "./flips.ts";
 import { laggingFollower } from "./lagging.ts";

@@ -1,4 +1,4 @@
-/** The scenarios of `scripts/power.mjs`: power cuts and disk faults. */
+/** The scenarios of `scripts/suites/power.mjs`: power cuts and disk faults. */
 import fs from "node:fs";
 import os from "node:os";
 import { cutPower } from "./cuts.ts";

@@ -1,6 +1,6 @@
 /**
  * Tests of sessions, locks and elections against an in-memory model of etcd: keys with revisions, leases and watchers.
- * test/e2e/client.test.ts runs them against real servers.
+ * test/e2e/client/client.test.ts runs them against real servers.
  */
 import { setImmediate as turn } from "node:timers/promises";
 import fc from "fast-check";

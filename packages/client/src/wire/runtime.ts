@@ -1,4 +1,4 @@
-/** The types and functions that the generated codecs (scripts/generate-wire.mjs) import. */
+/** The types and functions that the generated codecs (scripts/generate/generate-wire.mjs) import. */
 import { Reader } from "./reader.ts";
 import { WireError } from "./wire-error.ts";
 import { Writer } from "./writer.ts";

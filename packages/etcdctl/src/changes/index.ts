@@ -2,15 +2,15 @@
 // prints the plan or, after confirmation, writes it. A run either finishes or says what it has done.
 import { setTimeout as delay } from "node:timers/promises";
 import { badArgs, ERROR, ExitError, exitSilently, flag, keyText, startProgress } from "@etcd-ts/cli";
-import { aborted } from "../aborted.ts";
-import { isConfirmed, shouldConfirm } from "../confirm.ts";
+import { aborted } from "../failure/aborted.ts";
+import { isConfirmed, shouldConfirm } from "../args/confirm.ts";
 import type { CommandContext, Connected } from "../context.ts";
 import { errorText, withConsequence } from "../errors.ts";
 import { INTERRUPTED } from "../exit.ts";
-import { keyCountText, requireNotBoth } from "../keys.ts";
-import { currentHeader } from "../listing.ts";
-import { explainedFailure } from "../outage.ts";
-import { Rate } from "../rate.ts";
+import { keyCountText, requireNotBoth } from "../args/keys.ts";
+import { currentHeader } from "../bulk/listing.ts";
+import { explainedFailure } from "../failure/outage.ts";
+import { Rate } from "../bulk/rate.ts";
 import { Journal } from "./journal.ts";
 import { Leases } from "./leases.ts";
 import { differences, Plan, type Span, widened } from "./plan.ts";

@@ -3,7 +3,7 @@ import { hex16 } from "@etcd-ts/cli";
 import { Lease } from "@etcd-ts/client/wire";
 import type { Connected } from "../context.ts";
 import { kindOf } from "../errors.ts";
-import { keyCountText } from "../keys.ts";
+import { keyCountText } from "../args/keys.ts";
 import type { WantedValue } from "./wanted.ts";
 
 /** Maximum number of ended leases that a message lists. */

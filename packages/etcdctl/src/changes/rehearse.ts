@@ -4,10 +4,10 @@
 import { ERROR, ExitError, humanBytes, keyText } from "@etcd-ts/cli";
 import { compare, deleteOp, putOp } from "@etcd-ts/client";
 import { AlarmType, type Init, TxnRequest } from "@etcd-ts/client/wire";
-import { listAlarms } from "../alarms.ts";
+import { listAlarms } from "../cluster/alarms.ts";
 import type { Connected } from "../context.ts";
 import { errorText, isDenied, isTooLarge } from "../errors.ts";
-import { keyAfter } from "../listing.ts";
+import { keyAfter } from "../bulk/listing.ts";
 import type { Change, Plan } from "./plan.ts";
 import type { Transactions } from "./transactions.ts";
 import { writeRequest } from "./writer.ts";

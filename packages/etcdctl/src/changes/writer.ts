@@ -4,7 +4,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { compare, deleteOp, putOp } from "@etcd-ts/client";
 import type { Init, TxnRequest } from "@etcd-ts/client/wire";
 import { isTooLarge, isTransient, kindOf } from "../errors.ts";
-import type { Rate } from "../rate.ts";
+import type { Rate } from "../bulk/rate.ts";
 import type { Leases } from "./leases.ts";
 import { type Change, isDelete, isKubernetes, isSameState, requestBytes } from "./plan.ts";
 import type { Transactions } from "./transactions.ts";

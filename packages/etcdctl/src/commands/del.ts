@@ -1,8 +1,8 @@
 import { badArgs, ERROR, exitSilently, type Flags, flag, type Output } from "@etcd-ts/cli";
 import { type DeleteRangeRequest, type Init, KV } from "@etcd-ts/client/wire";
-import { isConfirmed, shouldConfirm } from "../confirm.ts";
+import { isConfirmed, shouldConfirm } from "../args/confirm.ts";
 import { type CommandContext, type Connected, command } from "../context.ts";
-import { keyCountText, type KeyRange, keyRange, rangeText, requireNotBoth, requireNoRangeFlag } from "../keys.ts";
+import { keyCountText, type KeyRange, keyRange, rangeText, requireNotBoth, requireNoRangeFlag } from "../args/keys.ts";
 
 const RANGE_WARNING =
   "In etcd v3.6, the operation will be suspended for a few seconds to provide the user time to verify range.\n";

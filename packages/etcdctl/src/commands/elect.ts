@@ -1,7 +1,7 @@
 import { badArgs, ERROR, ExitError, flag, toBytes } from "@etcd-ts/cli";
 import type { Election } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
-import { aborted } from "../aborted.ts";
+import { aborted } from "../failure/aborted.ts";
 import { command } from "../context.ts";
 import type { Printer } from "../print/printer.ts";
 

@@ -1,10 +1,10 @@
 import { ERROR, ExitError, flag, formatDuration, writeLine } from "@etcd-ts/cli";
 import { Cluster, Maintenance } from "@etcd-ts/client/wire";
-import { listAlarms } from "../alarms.ts";
+import { listAlarms } from "../cluster/alarms.ts";
 import { type CommandContext, command } from "../context.ts";
 import { errorText, exitWith } from "../errors.ts";
 import { BAD_CONNECTION } from "../exit.ts";
-import { confirmRead } from "../members.ts";
+import { confirmRead } from "../cluster/members.ts";
 import type { EndpointHash, EndpointHealth, EndpointStatus } from "../print/answers.ts";
 
 export const endpoint = () =>

@@ -3,11 +3,11 @@ import { rangePages } from "@etcd-ts/client";
 import { type KeyValue, Lease } from "@etcd-ts/client/wire";
 import { type Connected, command, connectForBulk } from "../context.ts";
 import { kindOf, withConsequence } from "../errors.ts";
-import { keyCountText, keyRange } from "../keys.ts";
-import { currentHeader, listKeys, listableRange } from "../listing.ts";
-import { explainedFailure } from "../outage.ts";
-import { Rate } from "../rate.ts";
-import { throttled } from "../throttle.ts";
+import { keyCountText, keyRange } from "../args/keys.ts";
+import { currentHeader, listKeys, listableRange } from "../bulk/listing.ts";
+import { explainedFailure } from "../failure/outage.ts";
+import { Rate } from "../bulk/rate.ts";
+import { throttled } from "../bulk/throttle.ts";
 
 export const exportKeys = () =>
   command("export", "[options] [key]")

@@ -1,9 +1,9 @@
 import { BAD_FEATURE, badArgs, ExitError, type Flags, flag, fromBytes, isPerson } from "@etcd-ts/cli";
 import { canPage, rangePages } from "@etcd-ts/client";
 import { type Init, type KeyValue, KV, type RangeRequest, RangeResponse } from "@etcd-ts/client/wire";
-import { consistencyFlag, isSerializable } from "../consistency.ts";
+import { consistencyFlag, isSerializable } from "../args/consistency.ts";
 import { type CommandContext, type Connected, type CtlClient, command } from "../context.ts";
-import { keyRange, requireNotBoth, requireNoRangeFlag } from "../keys.ts";
+import { keyRange, requireNotBoth, requireNoRangeFlag } from "../args/keys.ts";
 import type { RangePages } from "../print/printer.ts";
 
 /** Large ranges are read and printed page by page, at the revision of the first page. */

@@ -3,7 +3,7 @@ import { Lease } from "@etcd-ts/client/wire";
 import { command } from "../context.ts";
 import { exitWith } from "../errors.ts";
 import { BAD_CONNECTION } from "../exit.ts";
-import { parseLeaseId } from "../lease-id.ts";
+import { parseLeaseId } from "../args/lease-id.ts";
 
 export const lease = () =>
   command("lease", "<subcommand>")

@@ -1,7 +1,7 @@
 import { badArgs, ERROR, ExitError, flag, fromBytes, toBytes } from "@etcd-ts/cli";
 import { KV } from "@etcd-ts/client/wire";
-import { aborted } from "../aborted.ts";
-import { childErrorText } from "../child-error.ts";
+import { aborted } from "../failure/aborted.ts";
+import { childErrorText } from "../failure/child-error.ts";
 import { command } from "../context.ts";
 
 /** Exit code if the command was killed by a signal. */

@@ -9,8 +9,8 @@ import { ERROR, ExitError, flag, onlyArgument, toBytes } from "@etcd-ts/cli";
 import { deleteOp, putOp, rangePages } from "@etcd-ts/client";
 import { EtcdError, type Event, EventType, KV } from "@etcd-ts/client/wire";
 import { type CtlClient, command } from "../context.ts";
-import { groupConsecutive } from "../group.ts";
-import { prefixRange, requireNotBoth } from "../keys.ts";
+import { groupConsecutive } from "../bulk/group.ts";
+import { prefixRange, requireNotBoth } from "../args/keys.ts";
 
 /** How often the number of copied keys is printed. */
 const REPORT_INTERVAL_MS = 30_000;

@@ -1,8 +1,8 @@
 import { badArgs, type Flags, flag, toBytes } from "@etcd-ts/cli";
 import { type Init, KV, type PutRequest } from "@etcd-ts/client/wire";
-import { canAsk } from "../confirm.ts";
+import { canAsk } from "../args/confirm.ts";
 import { command } from "../context.ts";
-import { parseLeaseId } from "../lease-id.ts";
+import { parseLeaseId } from "../args/lease-id.ts";
 
 export const put = () =>
   command("put", "[options] <key> <value> (<value> can also be given from stdin)")

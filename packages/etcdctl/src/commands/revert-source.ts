@@ -6,8 +6,8 @@ import { keyText, momentFlags } from "@etcd-ts/cli";
 import { GROUP_KEYS, type WantedKey, type WantedState } from "../changes/index.ts";
 import type { CommandContext, Connected } from "../context.ts";
 import { givenFlags, runEtcdutl } from "../etcdutl.ts";
-import type { KeyRange } from "../keys.ts";
-import { listKeys } from "../listing.ts";
+import type { KeyRange } from "../args/keys.ts";
+import { listKeys } from "../bulk/listing.ts";
 import { KeyFile } from "./import/key-file.ts";
 
 /** Reads the keys of the source; they arrive in order. */

@@ -11,8 +11,8 @@ import {
 } from "../changes/index.ts";
 import { type CommandContext, type Connected, command, connectForBulk } from "../context.ts";
 import { givenFlags } from "../etcdutl.ts";
-import { isOpen, type KeyRange, keyRange, requireNotBoth } from "../keys.ts";
-import { listableRange, listKeys } from "../listing.ts";
+import { isOpen, type KeyRange, keyRange, requireNotBoth } from "../args/keys.ts";
+import { listableRange, listKeys } from "../bulk/listing.ts";
 
 export const revert = () =>
   command("revert", "[options] <key>")

@@ -16,7 +16,7 @@ import {
   usageText,
 } from "@etcd-ts/cli";
 import { type Compare, type Init, KV, type RequestOp } from "@etcd-ts/client/wire";
-import { canAsk } from "../confirm.ts";
+import { canAsk } from "../args/confirm.ts";
 import { command } from "../context.ts";
 import { INVALID_INPUT } from "../exit.ts";
 import { TXN_BYTES_MAX, TXN_LINES_MAX } from "../limits.ts";

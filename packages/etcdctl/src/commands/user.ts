@@ -1,7 +1,7 @@
 import { badArgs, flag, type Io, onlyArgument, textFor } from "@etcd-ts/cli";
 import { Auth } from "@etcd-ts/client/wire";
 import { type CommandContext, command } from "../context.ts";
-import { askPassword, readPassword } from "../passwords.ts";
+import { askPassword, readPassword } from "../connect/passwords.ts";
 import { changeAuth } from "./auth.ts";
 
 export const user = () =>

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { childErrorText } from "../child-error.ts";
+import { childErrorText } from "../failure/child-error.ts";
 import { bytes, etcdctl, kv, watchResponse } from "../testing/harness.ts";
 import { watchWords } from "./watch.ts";
 

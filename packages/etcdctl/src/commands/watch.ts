@@ -16,11 +16,11 @@ import {
 } from "@etcd-ts/cli";
 import type { Watcher } from "@etcd-ts/client";
 import { EventTypeInfo, type Init, type WatchCreateRequest, type WatchResponse } from "@etcd-ts/client/wire";
-import { childErrorText } from "../child-error.ts";
+import { childErrorText } from "../failure/child-error.ts";
 import { type CommandContext, type Connected, type CtlClient, command } from "../context.ts";
 import { errorText } from "../errors.ts";
 import { INTERRUPTED, INVALID_INPUT } from "../exit.ts";
-import { keyRange } from "../keys.ts";
+import { keyRange } from "../args/keys.ts";
 import { enumName } from "../print/answers.ts";
 
 export const watch = () =>

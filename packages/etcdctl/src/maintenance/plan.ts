@@ -3,7 +3,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { ERROR, ExitError, exitSilently, startProgress } from "@etcd-ts/cli";
 import { Auth } from "@etcd-ts/client/wire";
-import { isConfirmed, shouldConfirm } from "../confirm.ts";
+import { isConfirmed, shouldConfirm } from "../args/confirm.ts";
 import type { CommandContext, Connected } from "../context.ts";
 import { isRefused, withConsequence } from "../errors.ts";
 import { rootNeeded, type Survey, survey, titleOf } from "./survey.ts";

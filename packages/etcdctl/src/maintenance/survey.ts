@@ -4,7 +4,7 @@ import { endpointKey } from "@etcd-ts/client/net";
 import { Cluster, Maintenance, type Member, type StatusResponse } from "@etcd-ts/client/wire";
 import type { Connected } from "../context.ts";
 import { errorText, isRefused } from "../errors.ts";
-import { explainedFailure } from "../outage.ts";
+import { explainedFailure } from "../failure/outage.ts";
 
 export interface Answering {
   readonly member: Member;

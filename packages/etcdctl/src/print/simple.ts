@@ -11,7 +11,7 @@ import {
   type Permission,
   PermissionType,
 } from "@etcd-ts/client/wire";
-import { keyCountText } from "../keys.ts";
+import { keyCountText } from "../args/keys.ts";
 import {
   type Answers,
   enumName,

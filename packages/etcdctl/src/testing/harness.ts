@@ -4,7 +4,7 @@ import { type Child, type ChildEnd, fromBytes, type Io, toBytes } from "@etcd-ts
 import type { MethodOf, WatchInit, WatchOptions } from "@etcd-ts/client";
 import type { WatchResponse } from "@etcd-ts/client/wire";
 import type { Connected, CtlClient } from "../context.ts";
-import { type ContextMaker, makeContext } from "../make-context.ts";
+import { type ContextMaker, makeContext } from "../connect/make-context.ts";
 import { runCli } from "../run.ts";
 
 type Answer = (request: never, options: { endpoint?: string | undefined }) => unknown;

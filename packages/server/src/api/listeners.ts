@@ -6,7 +6,7 @@
 import { type Config, hideSecretArguments, type TlsSettings } from "../config/index.ts";
 import type { EtcdServer } from "../etcdserver/index.ts";
 import type { Timer } from "../lib/clock.ts";
-import { isTlsScheme, parseEtcdUrl } from "../lib/listen-url.ts";
+import { isTlsScheme, parseEtcdUrl } from "../lib/net/listen-url.ts";
 import {
   type CallHooks,
   canReusePort,

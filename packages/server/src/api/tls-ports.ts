@@ -8,7 +8,7 @@ import type { PeerCertificate } from "node:tls";
 import { alternativeNames, canonicalIp, machineNames } from "@etcd-ts/client/net";
 import type { Config, TlsSettings } from "../config/index.ts";
 import type { Clock } from "../lib/clock.ts";
-import { isTlsScheme, parseEtcdUrl } from "../lib/listen-url.ts";
+import { isTlsScheme, parseEtcdUrl } from "../lib/net/listen-url.ts";
 import type { Logger } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 import {

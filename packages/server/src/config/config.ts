@@ -10,10 +10,16 @@ import { gateValue, SET_MEMBER_LOCAL_ADDR } from "./feature-gates.ts";
 import { flagsAndAliases } from "./flags.ts";
 import { ConfigError, type FlagSet, parseArguments } from "./parse.ts";
 import type { EmulatedVersion } from "../lib/releases.ts";
-import { checkBindUrls, checkHostUrls, parseEtcdUrl, parseInitialCluster, splitHostPort } from "../lib/listen-url.ts";
+import {
+  checkBindUrls,
+  checkHostUrls,
+  parseEtcdUrl,
+  parseInitialCluster,
+  splitHostPort,
+} from "../lib/net/listen-url.ts";
 import type { LogFields } from "../lib/log.ts";
 import { goDuration, parseGoDuration } from "../lib/go-format.ts";
-import { checkTlsVersion, checkTlsVersions } from "../lib/tls-versions.ts";
+import { checkTlsVersion, checkTlsVersions } from "../lib/net/tls-versions.ts";
 
 /** Allowance for gRPC overhead on top of the largest request that raft accepts. */
 const GRPC_OVERHEAD_BYTES = 512 * 1024;

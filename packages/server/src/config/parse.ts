@@ -8,7 +8,7 @@ import type { LogFields } from "../lib/log.ts";
 import { gateNames } from "./feature-gates.ts";
 import { envName, type FlagSpec, flagsAndAliases } from "./flags.ts";
 import { hideSecretVariable } from "./secrets.ts";
-import { parseEtcdUrls } from "../lib/listen-url.ts";
+import { parseEtcdUrls } from "../lib/net/listen-url.ts";
 
 export type FlagValue = string | boolean | number | readonly string[];
 

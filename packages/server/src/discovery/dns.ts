@@ -6,9 +6,9 @@
 import { type Config, initialClusterOf } from "../config/index.ts";
 import { type ResolveHost, resolveHost } from "../etcdserver/index.ts";
 import { dialErrorText } from "../lib/go-errors.ts";
-import { parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
+import { parseEtcdUrl, splitHostPort } from "../lib/net/listen-url.ts";
 import type { Logger } from "../lib/log.ts";
-import { type SrvNames, type SrvRecord, srvErrorText, systemSrvNames } from "../lib/srv.ts";
+import { type SrvNames, type SrvRecord, srvErrorText, systemSrvNames } from "../lib/net/srv.ts";
 
 /** DNS resolver. */
 export interface Names extends SrvNames {

@@ -8,7 +8,7 @@ import { type Client, connect, type ConnectOptions, RpcError } from "@etcd-ts/cl
 import type { Config } from "../config/index.ts";
 import { hexId, utf8Text } from "../lib/bytes.ts";
 import type { Clock } from "../lib/clock.ts";
-import { parseInitialCluster } from "../lib/listen-url.ts";
+import { parseInitialCluster } from "../lib/net/listen-url.ts";
 import type { Logger } from "../lib/log.ts";
 import { computeMemberId } from "../membership/index.ts";
 import { readClientTls } from "../rpc/index.ts";

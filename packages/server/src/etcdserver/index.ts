@@ -8,14 +8,14 @@
  */
 
 export type { EncodedAnswer, RequestContext, SnapshotStream } from "./api-types.ts";
-export { bootstrap } from "./bootstrap.ts";
-export { checkInitially, type PeerHash } from "./corruption.ts";
+export { bootstrap } from "./bootstrap/bootstrap.ts";
+export { checkInitially, type PeerHash } from "./jobs/corruption.ts";
 export { PEER_URLS_CHARS_MAX, RAFT_INFLIGHT_MAX, RAFT_MESSAGE_BYTES_MAX } from "./limits.ts";
-export { MemberDisk } from "./member-disk.ts";
-export { checkPeerMessage, PeerMessageError } from "./peer-message.ts";
-export { type ResolveHost, resolveHost } from "./peer-urls.ts";
-export { decodeAnswer } from "./reads.ts";
-export { ReceivedDatabases } from "./received-databases.ts";
+export { MemberDisk } from "./consensus/member-disk.ts";
+export { checkPeerMessage, PeerMessageError } from "./consensus/peer-message.ts";
+export { type ResolveHost, resolveHost } from "./bootstrap/peer-urls.ts";
+export { decodeAnswer } from "./services/reads.ts";
+export { ReceivedDatabases } from "./snapshots/received-databases.ts";
 export { Server, type Server as EtcdServer } from "./server.ts";
 export { MemberRemovedError } from "./member-removed.ts";
 export type { Transport, TransportSink } from "./transport.ts";

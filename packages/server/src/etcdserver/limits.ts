@@ -1,5 +1,5 @@
 /** Limits and intervals of etcdserver. Source: etcd 3.5 `server/etcdserver`, unless noted otherwise. */
-import { budgetBytes } from "../lib/memory-budget.ts";
+import { budgetBytes } from "../lib/scheduling/memory-budget.ts";
 
 /** New proposals are refused while more than this many committed entries are unapplied. */
 export const APPLY_LAG_MAX = 5000;

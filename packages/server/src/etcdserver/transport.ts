@@ -2,7 +2,7 @@
 import type { LeaseTimeToLiveRequest, LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
 import type { Member } from "../membership/index.ts";
 import type { Message } from "../pb/raftpb.ts";
-import type { PeerHash } from "./corruption.ts";
+import type { PeerHash } from "./jobs/corruption.ts";
 
 export interface Transport {
   /** Number of snapshots being sent to followers. */

@@ -3,7 +3,7 @@ import { EtcdError } from "@etcd-ts/client/wire";
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { keyString } from "../lib/bytes.ts";
-import { runSlices } from "../lib/slices.ts";
+import { runSlices } from "../lib/scheduling/slices.ts";
 import { SORT_SLICE } from "../lib/sort.ts";
 import { VirtualClock } from "../lib/clock.ts";
 import type { BackendTxn, ScanOptions } from "../storage/index.ts";

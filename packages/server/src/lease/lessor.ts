@@ -14,7 +14,7 @@ import { EtcdError } from "@etcd-ts/client/wire";
 import { assert } from "../lib/assert.ts";
 import type { Clock } from "../lib/clock.ts";
 import { failpoint } from "../lib/failpoint.ts";
-import type { Slices } from "../lib/slices.ts";
+import type { Slices } from "../lib/scheduling/slices.ts";
 import { sortInSlices } from "../lib/sort.ts";
 import { type Deferred, deferred } from "../lib/wait.ts";
 import { Lease as LeaseRecord } from "../pb/leasepb.ts";

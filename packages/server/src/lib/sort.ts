@@ -1,4 +1,4 @@
-import type { Slices } from "./slices.ts";
+import type { Slices } from "./scheduling/slices.ts";
 
 /** Items sorted, or comparisons made while merging, per slice. */
 export const SORT_SLICE = 2048;

@@ -10,7 +10,7 @@
  */
 import { utf8Bytes } from "../lib/bytes.ts";
 import { crc32c } from "../lib/crc32c.ts";
-import type { Slices } from "../lib/slices.ts";
+import type { Slices } from "../lib/scheduling/slices.ts";
 import {
   type BackendReader,
   BUCKETS,

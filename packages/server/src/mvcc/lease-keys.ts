@@ -1,5 +1,5 @@
 /** Reads the table `leased`, which lists the keys of each lease. */
-import type { Slices } from "../lib/slices.ts";
+import type { Slices } from "../lib/scheduling/slices.ts";
 import { leasedKey, leasedPrefix, userKeyOfLeasedKey } from "../storage/index.ts";
 import type { IndexReader } from "./index-reader.ts";
 import { READ_SLICE_BYTES } from "./limits.ts";

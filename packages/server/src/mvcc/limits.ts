@@ -1,6 +1,6 @@
 /** Limits of mvcc, with unit and source. etcd's values unless marked as ours. */
 import { weightOfBytes } from "../lib/sort.ts";
-import { budgetBytes } from "../lib/memory-budget.ts";
+import { budgetBytes } from "../lib/scheduling/memory-budget.ts";
 
 /** Rows read per slice of a hash or an index rebuild. Ours. */
 export const SCAN_SLICE_ROWS = 500;

@@ -3,7 +3,7 @@
  * lists the revisions of these keys (see storage/schema/index-rows.ts), from which the rows are restored at a start.
  */
 import { assert } from "../lib/assert.ts";
-import type { Slices } from "../lib/slices.ts";
+import type { Slices } from "../lib/scheduling/slices.ts";
 import {
   type BackendReader,
   type IndexRows,

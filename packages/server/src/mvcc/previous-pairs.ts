@@ -1,6 +1,6 @@
 /** Encodes the previous pairs that a write returns. They can be the whole store, so this runs in slices. */
 import { DeleteRangeResponse, type KeyValue, type TxnResponse } from "@etcd-ts/client/wire";
-import type { Slices } from "../lib/slices.ts";
+import type { Slices } from "../lib/scheduling/slices.ts";
 import { WRITE_BYTES_PER_KEY, WRITE_SLICE_KEYS } from "./limits.ts";
 
 const costOfPair = ({ key, value }: KeyValue): number => 1 + (key.length + value.length) / WRITE_BYTES_PER_KEY;

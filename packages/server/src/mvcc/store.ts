@@ -36,7 +36,7 @@ import {
   writeFinishedCompactRevision,
   writeScheduledCompactRevision,
 } from "../storage/index.ts";
-import { type Client, laterSlices, oneSlice, runSlices, type Slices } from "../lib/slices.ts";
+import { type Client, laterSlices, oneSlice, runSlices, type Slices } from "../lib/scheduling/slices.ts";
 import { deferred, orAborted, Slots, yieldToEventLoop, withEitherSignal } from "../lib/wait.ts";
 import { removeBatch } from "./compaction.ts";
 import { hashAll, hashKeyTable } from "./hash.ts";

@@ -15,7 +15,7 @@ import {
 } from "@etcd-ts/client/wire";
 import { assert } from "../lib/assert.ts";
 import { compareBytes, copyBytes, EMPTY_BYTES } from "../lib/bytes.ts";
-import type { Slices } from "../lib/slices.ts";
+import type { Slices } from "../lib/scheduling/slices.ts";
 import { decodeLiveRow, type LiveRow, readKeyValue } from "../storage/index.ts";
 import type { IndexReader } from "./index-reader.ts";
 import { readLive, walkLive } from "./key-index.ts";

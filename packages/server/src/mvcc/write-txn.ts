@@ -14,7 +14,7 @@ import type {
 } from "@etcd-ts/client/wire";
 import { EtcdError, ResponseHeader } from "@etcd-ts/client/wire";
 import { EMPTY_BYTES } from "../lib/bytes.ts";
-import type { Slices } from "../lib/slices.ts";
+import type { Slices } from "../lib/scheduling/slices.ts";
 import {
   type BackendTxn,
   decodeLiveRow,

@@ -3,7 +3,7 @@ import type { Flags } from "@etcd-ts/cli";
 import { dial } from "@etcd-ts/client/net";
 import { dialErrorText, verifyErrorText } from "../lib/go-errors.ts";
 import type { Logger } from "../lib/log.ts";
-import { type SrvNames, srvErrorText } from "../lib/srv.ts";
+import { type SrvNames, srvErrorText } from "../lib/net/srv.ts";
 import { createTlsDialler, type TlsDialler } from "../rpc/index.ts";
 import { StartError } from "./subcommand.ts";
 import type { Target } from "./tcp-proxy.ts";

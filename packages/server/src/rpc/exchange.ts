@@ -3,7 +3,7 @@ import type { IncomingHttpHeaders, OutgoingHttpHeaders } from "node:http";
 import type { Socket } from "node:net";
 import { Readable, Writable } from "node:stream";
 import { type Clock, dateAt } from "../lib/clock.ts";
-import { PIECE_COST_BYTES } from "../lib/memory-budget.ts";
+import { PIECE_COST_BYTES } from "../lib/scheduling/memory-budget.ts";
 import type { HttpHandler, HttpRequest, HttpResponse } from "./http.ts";
 import { ErrorCode, type HeaderList, type ServerStream } from "./http2/index.ts";
 

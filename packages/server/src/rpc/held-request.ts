@@ -4,7 +4,7 @@
  * connection to close. While they use too much memory, new requests of their size class (small or large) are refused.
  */
 import { EtcdError } from "@etcd-ts/client/wire";
-import { usableHeapBytes } from "../lib/memory-budget.ts";
+import { usableHeapBytes } from "../lib/scheduling/memory-budget.ts";
 import {
   ABANDONED_CALL_COST_BYTES,
   ABANDONED_HEAP_SHARE,

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { expect, it, onTestFinished, vi } from "vitest";
-import { inputGate } from "../lib/backlog.ts";
+import { inputGate } from "../lib/scheduling/backlog.ts";
 import { deferred, yieldToEventLoop } from "../lib/wait.ts";
 import { createRecordSplitter, PacedSocket, PIECE_ITEMS_MAX, splitLines } from "./paced-socket.ts";
 

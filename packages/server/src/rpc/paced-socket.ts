@@ -5,7 +5,7 @@
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
 import type { TLSSocket } from "node:tls";
-import { backlog, inputGate } from "../lib/backlog.ts";
+import { backlog, inputGate } from "../lib/scheduling/backlog.ts";
 
 /** Length of the header of a TLS record. Its last two bytes hold the length of the record. */
 export const TLS_HEADER_BYTES = 5;

@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
-import { backlog } from "../lib/backlog.ts";
+import { backlog } from "../lib/scheduling/backlog.ts";
 import type { HttpResponse } from "./http.ts";
 import { PacedSocket } from "./paced-socket.ts";
 

@@ -9,7 +9,7 @@ import path from "node:path";
 import { writeFileAtomically } from "../lib/atomic-file.ts";
 import { type Clock, dateAt } from "../lib/clock.ts";
 import { formatLogTime } from "../lib/go-format.ts";
-import { splitHostPort } from "../lib/listen-url.ts";
+import { splitHostPort } from "../lib/net/listen-url.ts";
 import type { Logger } from "../lib/log.ts";
 import type { Random } from "../lib/random.ts";
 

@@ -5,7 +5,7 @@
  */
 import { ClientTls } from "@etcd-ts/client/net";
 import type { Logger } from "../lib/log.ts";
-import { alertRefusedServer } from "../lib/tls-alert.ts";
+import { alertRefusedServer } from "../lib/net/tls-alert.ts";
 import { followWithLog } from "./client-tls.ts";
 import { checkNames, protocolOptions, type TlsListenSettings } from "./tls.ts";
 

@@ -15,7 +15,7 @@ import { systemClock, VirtualClock } from "../lib/clock.ts";
 import { dialErrorText } from "../lib/go-errors.ts";
 import { type LogFields, type Logger, silentLogger } from "../lib/log.ts";
 import { SeededRandom } from "../lib/random.ts";
-import { alertRefusedServer } from "../lib/tls-alert.ts";
+import { alertRefusedServer } from "../lib/net/tls-alert.ts";
 import { deferred } from "../lib/wait.ts";
 import { DIRECT_HANDSHAKES_MAX } from "./limits.ts";
 import { OnePortListener } from "./listener.ts";

@@ -17,7 +17,7 @@ import {
 } from "@etcd-ts/client/net";
 import { alertText, EXPIRED, UNKNOWN_AUTHORITY, verifyErrorText } from "../lib/go-errors.ts";
 import type { Logger } from "../lib/log.ts";
-import { type Alert, alerts, prepareClientRefusal } from "../lib/tls-alert.ts";
+import { type Alert, alerts, prepareClientRefusal } from "../lib/net/tls-alert.ts";
 import { followWithLog } from "./client-tls.ts";
 import { Revocations } from "./crl.ts";
 import { DIRECT_HANDSHAKES_MAX, TLS_HANDSHAKE_TIMEOUT_MS, TLS_SESSION_SECONDS } from "./limits.ts";

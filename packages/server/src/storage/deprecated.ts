@@ -10,14 +10,14 @@ import { type BucketReader, type DatabaseSummary, summarize as summarizeReader }
 import { BoltFile } from "./bolt/reader.ts";
 import type { FileSystem } from "./file-system.ts";
 import { snapshotStatus } from "./offline/database-file.ts";
-import { OfflineError } from "./offline/errors.ts";
+import { OfflineError } from "./convert/errors.ts";
 import { hashKeyValues as hashStore, type KeyValueHash } from "./offline/hash-kv.ts";
-import { type Imported, type ImportPaths, importStore } from "./offline/import.ts";
-import type { JobOptions } from "./offline/job.ts";
+import { type Imported, type ImportPaths, importStore } from "./convert/import.ts";
+import type { JobOptions } from "./convert/job.ts";
 import type { migrateVersion } from "./offline/migrate.ts";
 import type { saveSnapshot } from "./offline/save.ts";
 import type { verifyDataDir } from "./offline/verify/index.ts";
-import { ListCursor, type Row } from "./rows.ts";
+import { ListCursor, type Row } from "./pages/rows.ts";
 import { encodeLiveRow, isLongKey, type LiveRow, pastPrefix, pastPrefixEnd } from "./schema/index-rows.ts";
 import type { readKeyValue } from "./schema/key-value.ts";
 import { metaKeys } from "./schema/meta.ts";
@@ -32,21 +32,21 @@ export type { BoltFile } from "./bolt/reader.ts";
 /** @deprecated */
 export { type BoltSink, type BoltWriterOptions, BucketWriter } from "./bolt/writer.ts";
 /** @deprecated */
-export { DataDirError, inspectDataDir, systemErrorText, touchDirectory } from "./data-dir.ts";
+export { DataDirError, inspectDataDir, systemErrorText, touchDirectory } from "./data-dir/data-dir.ts";
 /** @deprecated */
 export { type FileSystem, hasCode, type OpenFile } from "./file-system.ts";
 /** @deprecated */
-export { type DataDirLock, DataDirLockedError, type LockTarget, refuseIfFilesAreLocked } from "./lock.ts";
+export { type DataDirLock, DataDirLockedError, type LockTarget, refuseIfFilesAreLocked } from "./data-dir/lock.ts";
 /** @deprecated */
 export type { BackupOptions } from "./offline/backup.ts";
 /** @deprecated */
 export type { DefragOptions, DefragResult } from "./offline/defrag.ts";
 /** @deprecated */
-export { isSystemError } from "./offline/errors.ts";
+export { isSystemError } from "./convert/errors.ts";
 /** @deprecated */
 export type { KeyValueHash } from "./offline/hash-kv.ts";
 /** @deprecated */
-export type { Imported } from "./offline/import.ts";
+export type { Imported } from "./convert/import.ts";
 /** @deprecated */
 export type { EngineMigration, MigrateEngineOptions, MigrateVersionOptions } from "./offline/migrate.ts";
 /** @deprecated */
@@ -58,7 +58,7 @@ export type { Verified } from "./offline/verify/index.ts";
 /** @deprecated */
 export type { Finding, Verdict } from "./offline/verify/report.ts";
 /** @deprecated */
-export type { Row } from "./rows.ts";
+export type { Row } from "./pages/rows.ts";
 /** @deprecated */
 export { encodeLiveRow, userKeyOfLeasedKey as liveKeyOfLeasedKey } from "./schema/index-rows.ts";
 /** @deprecated */

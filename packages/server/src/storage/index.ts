@@ -5,14 +5,14 @@
 export * from "./backend/index.ts";
 export * from "./bolt/index.ts";
 export * from "./schema/index.ts";
-export { type DataDirPaths, dataDirPaths, prepareDataDir } from "./data-dir.ts";
+export { type DataDirPaths, dataDirPaths, prepareDataDir } from "./data-dir/data-dir.ts";
 export { systemFiles, writeFully } from "./file-system.ts";
-export { lockDataDir } from "./lock.ts";
-export { writeMigrationNote } from "./migration-note.ts";
+export { lockDataDir } from "./data-dir/lock.ts";
+export { writeMigrationNote } from "./data-dir/migration-note.ts";
 export * from "./offline/index.ts";
 export * from "./snap/index.ts";
 export * from "./wal/index.ts";
 export { backendMetrics, snapMetrics, walMetrics } from "./metrics.ts";
 export * from "./deprecated.ts";
 export { summarize } from "./deprecated.ts";
-export { waitUntilUnused } from "./wait-unused.ts";
+export { waitUntilUnused } from "./data-dir/wait-unused.ts";

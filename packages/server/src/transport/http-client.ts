@@ -4,8 +4,8 @@ import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { ClientTls, connectDirectly, dial, proxyOf } from "@etcd-ts/client/net";
 import { systemClock } from "../lib/clock.ts";
-import { type MemoryAccount, PIECE_COST_BYTES } from "../lib/memory-budget.ts";
-import { isTlsScheme, isUnixScheme, parseEtcdUrl, splitHostPort } from "../lib/listen-url.ts";
+import { type MemoryAccount, PIECE_COST_BYTES } from "../lib/scheduling/memory-budget.ts";
+import { isTlsScheme, isUnixScheme, parseEtcdUrl, splitHostPort } from "../lib/net/listen-url.ts";
 import { BODY_BYTES_MAX } from "./limits.ts";
 
 /** Opens the TLS connections to peers. */

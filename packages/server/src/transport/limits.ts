@@ -1,5 +1,5 @@
 /** Limits and intervals of the transport. From etcd 3.5 `server/etcdserver/api/rafthttp`, unless noted otherwise. */
-import { budgetBytes } from "../lib/memory-budget.ts";
+import { budgetBytes } from "../lib/scheduling/memory-budget.ts";
 
 /** Heartbeats per read timeout of a link. */
 export const LINK_HEARTBEATS = 3;

@@ -20,7 +20,7 @@ import { failpoint } from "../lib/failpoint.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
 import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
 import type { LogFields } from "../lib/log.ts";
-import { type MemoryAccount, MemoryBudget, PIECE_COST_BYTES } from "../lib/memory-budget.ts";
+import { type MemoryAccount, MemoryBudget, PIECE_COST_BYTES } from "../lib/scheduling/memory-budget.ts";
 import { limitReadTime } from "../lib/wait.ts";
 import { type Member, membersToJson, MIN_CLUSTER_VERSION, type VersionReport } from "../membership/index.ts";
 import { LeaseInternalRequest, LeaseInternalResponse } from "../pb/leasepb.ts";

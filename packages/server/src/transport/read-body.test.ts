@@ -1,6 +1,6 @@
 import { PassThrough } from "node:stream";
 import { expect, it } from "vitest";
-import { MemoryBudget } from "../lib/memory-budget.ts";
+import { MemoryBudget } from "../lib/scheduling/memory-budget.ts";
 import { readBody } from "./http-client.ts";
 
 it("readBody() cuts off only the largest body when the total size exceeds the limit", async () => {

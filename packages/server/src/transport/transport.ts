@@ -4,7 +4,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { LeaseTimeToLiveRequest, LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
 import type { PeerHash, Transport } from "../etcdserver/index.ts";
 import { hexId } from "../lib/bytes.ts";
-import { isEtcdUrl } from "../lib/listen-url.ts";
+import { isEtcdUrl } from "../lib/net/listen-url.ts";
 import { withEitherSignal } from "../lib/wait.ts";
 import type { Member } from "../membership/index.ts";
 import { type Message, MessageType, MessageTypeInfo } from "../pb/raftpb.ts";

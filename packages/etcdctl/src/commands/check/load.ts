@@ -3,7 +3,7 @@ import { KV, Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext, Connected } from "../../context.ts";
 import { errorText } from "../../errors.ts";
 import { INVALID_INPUT } from "../../exit.ts";
-import { prefixRange } from "../../keys.ts";
+import { prefixRange } from "../../args/keys.ts";
 
 const longNames = { s: "small", m: "medium", l: "large", xl: "xLarge" };
 type Size = keyof typeof longNames;

@@ -4,7 +4,7 @@ import type { CommandContext } from "../../context.ts";
 import { defragmentSteps, learnerNotes } from "../../maintenance/defragment.ts";
 import { allVotersAnswer, MaintainedCluster } from "../../maintenance/plan.ts";
 import type { Answering, Survey } from "../../maintenance/survey.ts";
-import { quotaBytes } from "../../members.ts";
+import { quotaBytes } from "../../cluster/members.ts";
 import { parseRule } from "./rule.ts";
 
 /** Matches a comparison of `size` with a percentage, which requires the quota. */

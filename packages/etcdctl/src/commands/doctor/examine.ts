@@ -4,12 +4,12 @@ import { setTimeout as delay } from "node:timers/promises";
 import { hexId, shellCommand } from "@etcd-ts/cli";
 import { Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
 import type { CommandContext, Connected } from "../../context.ts";
-import { addressOf, diagnoseAll, serverCertificate } from "../../diagnose.ts";
+import { addressOf, diagnoseAll, serverCertificate } from "../../failure/diagnose.ts";
 import { errorText, isRefused } from "../../errors.ts";
-import { confirmRead } from "../../members.ts";
-import { fetchPage, Metrics, metricsUrl } from "../../metrics.ts";
-import { openObserver, refusalAdvice } from "../../observer.ts";
-import { findTargets, type Target } from "../../targets.ts";
+import { confirmRead } from "../../cluster/members.ts";
+import { fetchPage, Metrics, metricsUrl } from "../../cluster/metrics.ts";
+import { openObserver, refusalAdvice } from "../../cluster/observer.ts";
+import { findTargets, type Target } from "../../cluster/targets.ts";
 import { clockRange, commonRange } from "./checks/clock.ts";
 import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Outage } from "./measurements.ts";
 

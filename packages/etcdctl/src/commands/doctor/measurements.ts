@@ -1,7 +1,7 @@
 // Input of the checks, collected by examine.ts.
 import type { StatusResponse } from "@etcd-ts/client/wire";
-import type { Finding as Diagnosis } from "../../diagnose.ts";
-import { durationsSince, type Metrics } from "../../metrics.ts";
+import type { Finding as Diagnosis } from "../../failure/diagnose.ts";
+import { durationsSince, type Metrics } from "../../cluster/metrics.ts";
 
 export interface Examination {
   readonly members: readonly MemberMeasurements[];

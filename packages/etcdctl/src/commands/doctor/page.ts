@@ -1,7 +1,7 @@
 // Prints the result on one page of 80 columns, or as JSON for a ticket.
 import { alignColumns, type Colors, hexId, percent, terminalText, wrap } from "@etcd-ts/cli";
 import { type Json, mapLeaves } from "../../go/json.ts";
-import { groupConsecutive } from "../../group.ts";
+import { groupConsecutive } from "../../bulk/group.ts";
 import { measuredSteps, medianReadMs, ROUND_TRIP } from "./checks/latency.ts";
 import {
   answers,

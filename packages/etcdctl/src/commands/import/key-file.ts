@@ -4,8 +4,8 @@ import { keyText, Spool } from "@etcd-ts/cli";
 import { TextError } from "@etcd-ts/client/text";
 import { KeyValue } from "@etcd-ts/client/wire";
 import { GROUP_KEYS, type WantedKey, type WantedState } from "../../changes/index.ts";
-import { isGetResponse, keyOfRecord } from "../../json-lines.ts";
-import { jsonObjects } from "../../json-objects.ts";
+import { isGetResponse, keyOfRecord } from "../../bulk/json-lines.ts";
+import { jsonObjects } from "../../bulk/json-objects.ts";
 import { findRepeated } from "./duplicates.ts";
 
 const GROUP_BYTES = 8 * 2 ** 20;

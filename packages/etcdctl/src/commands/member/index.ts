@@ -1,6 +1,6 @@
 import { badArgs, flag } from "@etcd-ts/cli";
 import { Cluster } from "@etcd-ts/client/wire";
-import { consistencyFlag, isSerializable } from "../../consistency.ts";
+import { consistencyFlag, isSerializable } from "../../args/consistency.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { memberAdd } from "./add.ts";
 import { checkedUrls, memberId } from "./arguments.ts";

@@ -2,7 +2,10 @@ import { EtcdError } from "@etcd-ts/client/wire";
 import { expect, test, vi } from "vitest";
 import { type Answers, etcdctl, header, rpcError } from "../../testing/harness.ts";
 
-vi.mock("../../metrics.ts", () => ({ metricsUrl: () => "", fetchPage: () => Promise.reject(new Error("no page")) }));
+vi.mock("../../cluster/metrics.ts", () => ({
+  metricsUrl: () => "",
+  fetchPage: () => Promise.reject(new Error("no page")),
+}));
 
 /** A cluster with members 1 to `size`. Those in `silent` do not answer. Member 1 is the leader. */
 function clusterOf(

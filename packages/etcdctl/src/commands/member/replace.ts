@@ -3,7 +3,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { ERROR, ExitError, flag, hexId, shellCommand, terminalText } from "@etcd-ts/cli";
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
-import { shouldConfirm } from "../../confirm.ts";
+import { shouldConfirm } from "../../args/confirm.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { isTransient, kindOf } from "../../errors.ts";
 import { MaintainedCluster, NOTHING_CHANGED, type Requirement, type Step } from "../../maintenance/plan.ts";

@@ -5,8 +5,8 @@ import { parseEtcdUrl } from "@etcd-ts/cli/go/url";
 import type { Member } from "@etcd-ts/client/wire";
 import type { Connected } from "../../context.ts";
 import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";
-import { quorumOf } from "../../members.ts";
-import { fetchPage, metricsUrl } from "../../metrics.ts";
+import { quorumOf } from "../../cluster/members.ts";
+import { fetchPage, metricsUrl } from "../../cluster/metrics.ts";
 import { checkedUrls } from "./arguments.ts";
 
 export interface Replacement {

@@ -14,7 +14,7 @@ import {
 } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/cli/go/errno";
 import { Code, Maintenance } from "@etcd-ts/client/wire";
-import { attemptText } from "../../attempt-log.ts";
+import { attemptText } from "../../connect/attempt-log.ts";
 import { type CommandContext, type Connected, type CtlClient, command } from "../../context.ts";
 import { errorText, exitWith, isRpcError } from "../../errors.ts";
 import { BAD_CONNECTION, INTERRUPTED } from "../../exit.ts";

@@ -3,7 +3,7 @@ import fs from "node:fs";
 import { badArgs, terminalText } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/cli/go/errno";
 import { TextError } from "@etcd-ts/client/text";
-import { jsonObjects } from "../../json-objects.ts";
+import { jsonObjects } from "../../bulk/json-objects.ts";
 
 const FOREIGN = "this is not the output of space -w json";
 

@@ -16,9 +16,9 @@ import {
 } from "@etcd-ts/cli";
 import { type Client, rangePages } from "@etcd-ts/client";
 import { type CommandContext, command } from "../../context.ts";
-import { prefixRange } from "../../keys.ts";
-import { memberStatuses } from "../../members.ts";
-import { throttled } from "../../throttle.ts";
+import { prefixRange } from "../../args/keys.ts";
+import { memberStatuses } from "../../cluster/members.ts";
+import { throttled } from "../../bulk/throttle.ts";
 import { spaceRecover } from "./recover.ts";
 
 /** Long, so that a page delayed by a busy disk does not make the whole command fail. */

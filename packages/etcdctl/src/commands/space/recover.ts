@@ -1,6 +1,6 @@
 import { badArgs, ERROR, ExitError, flag, hexId, humanBytes, terminalText } from "@etcd-ts/cli";
 import { AlarmType, KV } from "@etcd-ts/client/wire";
-import { alarmsIn, disarm, listAlarms } from "../../alarms.ts";
+import { alarmsIn, disarm, listAlarms } from "../../cluster/alarms.ts";
 import { type CommandContext, type Connected, command } from "../../context.ts";
 import { isRefused, kindOf, withConsequence } from "../../errors.ts";
 import { defragmentSteps, learnerNotes, REWRITE_TIMEOUT_MS } from "../../maintenance/defragment.ts";
@@ -12,8 +12,8 @@ import {
   type Step,
 } from "../../maintenance/plan.ts";
 import { rootNeeded, type Survey, titleOf } from "../../maintenance/survey.ts";
-import { quotaBytes } from "../../members.ts";
-import { explainedFailure } from "../../outage.ts";
+import { quotaBytes } from "../../cluster/members.ts";
+import { explainedFailure } from "../../failure/outage.ts";
 
 export const spaceRecover = () =>
   command("recover")

@@ -2,11 +2,11 @@
 import type { Io } from "@etcd-ts/cli";
 import { Cluster, Lease, Maintenance, type Member } from "@etcd-ts/client/wire";
 import type { Connected, CtlClient } from "../../context.ts";
-import { diagnoseAll } from "../../diagnose.ts";
+import { diagnoseAll } from "../../failure/diagnose.ts";
 import { errorText, isRefused } from "../../errors.ts";
-import { confirmRead } from "../../members.ts";
-import { fetchPage, Metrics, metricsUrl } from "../../metrics.ts";
-import type { Target } from "../../targets.ts";
+import { confirmRead } from "../../cluster/members.ts";
+import { fetchPage, Metrics, metricsUrl } from "../../cluster/metrics.ts";
+import type { Target } from "../../cluster/targets.ts";
 import { type MemberMetrics, selectMetrics, type Sample } from "./sample.ts";
 import type { MemberSamples } from "./report.ts";
 

@@ -1,8 +1,8 @@
 // Computes rates and latencies from the samples of each member.
 import { hexId } from "@etcd-ts/cli";
-import { alarmsIn } from "../../alarms.ts";
-import { quorumOf } from "../../members.ts";
-import { type Durations, durationsSince } from "../../metrics.ts";
+import { alarmsIn } from "../../cluster/alarms.ts";
+import { quorumOf } from "../../cluster/members.ts";
+import { type Durations, durationsSince } from "../../cluster/metrics.ts";
 import type { MemberMetrics, Sample } from "./sample.ts";
 
 /** A member with its recent samples. */

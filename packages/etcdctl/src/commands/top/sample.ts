@@ -1,6 +1,6 @@
 // The values that are kept from each refresh. Keeping a whole metrics page would take hundreds of kilobytes.
 import type { StatusResponse } from "@etcd-ts/client/wire";
-import type { Metrics } from "../../metrics.ts";
+import type { Metrics } from "../../cluster/metrics.ts";
 
 export interface Sample {
   readonly atMs: number;

@@ -3,7 +3,7 @@
 // was sampled is computed from the revisions.
 import { type Client, throwIfCanceled, type Watcher } from "@etcd-ts/client";
 import { errorText } from "../../errors.ts";
-import type { KeyRange } from "../../keys.ts";
+import type { KeyRange } from "../../args/keys.ts";
 
 const SAMPLE_EVENTS = 2_000;
 const SAMPLE_BYTES = 1 << 20;

@@ -1,7 +1,7 @@
 /** Call context and metadata of calls through the JSON gateway. */
 import type { TLSSocket } from "node:tls";
 import { Code } from "@etcd-ts/client/wire";
-import { type MemoryAccount, requestMemory } from "../../lib/memory-budget.ts";
+import { type MemoryAccount, requestMemory } from "../../lib/scheduling/memory-budget.ts";
 import {
   type CallContext,
   type CallMetadata,

@@ -1,4 +1,4 @@
-import { PIECE_COST_BYTES } from "../../lib/memory-budget.ts";
+import { PIECE_COST_BYTES } from "../../lib/scheduling/memory-budget.ts";
 
 /** Splits text that arrives in pieces into whole JSON values. Scans each character once. */
 export class JsonSplitter {

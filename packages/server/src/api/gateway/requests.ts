@@ -1,6 +1,6 @@
 /** Reads the JSON messages of a call, in slices and within the limits of gRPC. */
 import { Code } from "@etcd-ts/client/wire";
-import { backlog } from "../../lib/backlog.ts";
+import { backlog } from "../../lib/scheduling/backlog.ts";
 import { parseJson } from "../../lib/json.ts";
 import { orAborted } from "../../lib/wait.ts";
 import { StatusError, tooLargeMessage } from "../../rpc/index.ts";

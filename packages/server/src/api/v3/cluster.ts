@@ -1,7 +1,7 @@
 /** Cluster service: the member list and its changes. */
 import { Cluster, EtcdError } from "@etcd-ts/client/wire";
 import { PEER_URLS_CHARS_MAX } from "../../etcdserver/index.ts";
-import { parseEtcdUrl } from "../../lib/listen-url.ts";
+import { parseEtcdUrl } from "../../lib/net/listen-url.ts";
 import { type ServiceRegistration, serve } from "../../rpc/index.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
 

@@ -13,7 +13,7 @@ import { assert } from "../../lib/assert.ts";
 import { hexId } from "../../lib/bytes.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { goDuration, humanBytes } from "../../lib/go-format.ts";
-import { SECTION_MS, sectionEnded } from "../../lib/loop-watch.ts";
+import { SECTION_MS, sectionEnded } from "../../lib/scheduling/loop-watch.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import { decodeConfChangeContext, wasEverMember } from "../../membership/index.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
@@ -21,7 +21,7 @@ import { ConfChange, ConfChangeType, type ConfState, type Entry, EntryType, type
 import { ConfChangeError, type RawNode } from "../../raft/index.ts";
 import { type BackendTxn, writeConfStateJson, writeConsistentIndex } from "../../storage/index.ts";
 import { APPLY_CHUNK_ENTRIES, APPLY_CHUNK_MS, APPLY_GROUP_ENTRIES } from "../limits.ts";
-import type { Proposals } from "../proposals.ts";
+import type { Proposals } from "../consensus/proposals.ts";
 import { warnSlowRequest } from "../trace.ts";
 import type { Transport } from "../transport.ts";
 import { type ApplyDeps, type ApplyResult, applyMembership, applyRequest } from "./applier.ts";

@@ -6,7 +6,7 @@ import type { MvccStore } from "../../mvcc/index.ts";
 import type { Backend } from "../../storage/index.ts";
 import type { AlarmStore } from "./alarms.ts";
 import type { Quota } from "./quota.ts";
-import type { Bootstrapped } from "../bootstrap.ts";
+import type { Bootstrapped } from "../bootstrap/bootstrap.ts";
 
 /** Replicated state that committed entries are applied to, and the limit on its size. */
 export interface StateMachine {

@@ -8,9 +8,9 @@ import type { DamageError } from "../../lib/damage.ts";
 import { quorumOf } from "../../lib/quorum.ts";
 import { deferred, orAborted } from "../../lib/wait.ts";
 import type { Cluster } from "../../membership/index.ts";
-import type { Leadership } from "../leadership.ts";
+import type { Leadership } from "../consensus/leadership.ts";
 import type { Environment } from "../environment.ts";
-import type { LocalRaft } from "../local-raft.ts";
+import type { LocalRaft } from "../consensus/local-raft.ts";
 
 /** The member has stopped because of damage that its next start repairs. */
 export class RepairNeededError extends Error {

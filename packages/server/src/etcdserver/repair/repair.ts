@@ -24,9 +24,9 @@ import {
   systemFiles,
   walExists,
 } from "../../storage/index.ts";
-import { BootstrapError } from "../bootstrap-error.ts";
-import { MemberDisk } from "../member-disk.ts";
-import { openStartingPoint, type StartingPoint, stateAt } from "../starting-point.ts";
+import { BootstrapError } from "../bootstrap/bootstrap-error.ts";
+import { MemberDisk } from "../consensus/member-disk.ts";
+import { openStartingPoint, type StartingPoint, stateAt } from "../bootstrap/starting-point.ts";
 import { adviceWithoutPeers } from "./damage.ts";
 import { fetchState, membersOfLog, type RepairPeers } from "./fetch-state.ts";
 import type { Environment } from "../environment.ts";

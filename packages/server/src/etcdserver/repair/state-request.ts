@@ -15,7 +15,7 @@ import { electionTimeoutMs } from "../../config/index.ts";
 import { type Entry, type HardState, Message, MessageType, type Snapshot } from "../../pb/raftpb.ts";
 import { type MemoryStorage, RawNode } from "../../raft/index.ts";
 import { RAFT_INFLIGHT_MAX, RAFT_MESSAGE_BYTES_MAX, TERMS_AHEAD_MAX } from "../limits.ts";
-import type { MemberDisk } from "../member-disk.ts";
+import type { MemberDisk } from "../consensus/member-disk.ts";
 import type { Environment } from "../environment.ts";
 
 /** A snapshot whose database has been received, or the entries up to the member's own snapshot. */

@@ -16,7 +16,7 @@ import type { IndexReader } from "../index-reader.ts";
 import { findAt, type PointInTime, readAt, walkLive } from "../key-index.ts";
 import type { KeyRange } from "../key-range.ts";
 import { COUNT_BLOCK_KEYS, READ_SLICE_BYTES } from "../limits.ts";
-import type { Slices } from "../../lib/slices.ts";
+import type { Slices } from "../../lib/scheduling/slices.ts";
 import type { ReadView } from "./read-view.ts";
 
 /** Limits of one slice. The pair that exceeds a limit is still read. */

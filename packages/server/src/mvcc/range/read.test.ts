@@ -10,7 +10,7 @@ import {
 } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
 import { utf8Text } from "../../lib/bytes.ts";
-import type { Client } from "../../lib/slices.ts";
+import type { Client } from "../../lib/scheduling/slices.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import { PAIR_CACHE_BLOCK_BYTES_MAX, SENT_PART_BYTES } from "../limits.ts";
 import { bytesOf, Harness } from "../testing/harness.ts";

@@ -5,7 +5,7 @@
  * and the data is read again while it is sent.
  */
 import { type RangeRequest, RangeResponse, SortOrder, SortTarget } from "@etcd-ts/client/wire";
-import type { Slices } from "../../lib/slices.ts";
+import type { Slices } from "../../lib/scheduling/slices.ts";
 import { type KeyRange, keyRange } from "../key-range.ts";
 import { SENT_PART_BYTES } from "../limits.ts";
 import type { RangeAnswer } from "../types.ts";

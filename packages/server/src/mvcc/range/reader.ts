@@ -4,7 +4,7 @@
  * caller has gone.
  */
 import { EtcdError, RangeRequest, TxnRequest, type TxnResponse } from "@etcd-ts/client/wire";
-import { type Client, oneSlice, Scheduler, type Slices } from "../../lib/slices.ts";
+import { type Client, oneSlice, Scheduler, type Slices } from "../../lib/scheduling/slices.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import { isLongKey } from "../../storage/index.ts";
 import { readLive } from "../key-index.ts";

@@ -4,7 +4,7 @@
  */
 import { type RangeRequest, SortOrder, SortTarget } from "@etcd-ts/client/wire";
 import { compareBytes, copyBytes, EMPTY_BYTES } from "../../lib/bytes.ts";
-import { oneSlice, type Slices } from "../../lib/slices.ts";
+import { oneSlice, type Slices } from "../../lib/scheduling/slices.ts";
 import { SORT_SLICE, sortInSlices, weightOfBytes } from "../../lib/sort.ts";
 import { encodeKeyValue, type LiveRow, type Revision, readKeyValue } from "../../storage/index.ts";
 import type { KeyRange } from "../key-range.ts";

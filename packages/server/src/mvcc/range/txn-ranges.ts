@@ -10,7 +10,7 @@ import {
   ResponseOp,
   TxnResponse,
 } from "@etcd-ts/client/wire";
-import type { Slices } from "../../lib/slices.ts";
+import type { Slices } from "../../lib/scheduling/slices.ts";
 import { fieldHead } from "../../pb/varint.ts";
 import { keyRange } from "../key-range.ts";
 import { TXN_AT_ONCE_BYTES } from "../limits.ts";

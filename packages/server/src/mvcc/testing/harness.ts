@@ -5,7 +5,7 @@ import path from "node:path";
 import { EtcdError, type RangeRequest, RangeResponse, TxnResponse } from "@etcd-ts/client/wire";
 import { VirtualClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
-import type { Client } from "../../lib/slices.ts";
+import type { Client } from "../../lib/scheduling/slices.ts";
 import { type Backend, type BackendTxn, INDEX_MARKER_KEY, openBackend } from "../../storage/index.ts";
 import { MvccStore } from "../store.ts";
 import type { MvccLimits } from "../limits.ts";

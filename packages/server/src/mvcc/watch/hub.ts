@@ -18,7 +18,7 @@ import { copyBytes, type KeyString, keyString } from "../../lib/bytes.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
 import { DamageError } from "../../lib/damage.ts";
 import { failpoint } from "../../lib/failpoint.ts";
-import type { Slices } from "../../lib/slices.ts";
+import type { Slices } from "../../lib/scheduling/slices.ts";
 import { isTombstoneKey, keyOfKeyValue, mainOfRevisionKey, readKeyValue, revisionKey } from "../../storage/index.ts";
 import {
   CATCH_UP_EVENTS,

@@ -1,6 +1,6 @@
 /** Flags of `etcd grpc-proxy start`, with etcd's names, defaults, help texts and checks. */
 import { type Flags, flag } from "@etcd-ts/cli";
-import { checkTlsVersion } from "../../lib/tls-versions.ts";
+import { checkTlsVersion } from "../../lib/net/tls-versions.ts";
 import { StartError } from "../index.ts";
 
 export const startFlags = () => [

@@ -6,7 +6,7 @@
 import { EtcdError, RangeRequest } from "@etcd-ts/client/wire";
 import { type KeyString, keyString } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
-import { budgetBytes } from "../../lib/memory-budget.ts";
+import { budgetBytes } from "../../lib/scheduling/memory-budget.ts";
 import type { EncodedMessage } from "../../rpc/index.ts";
 import { CACHE_LIFETIME_MS } from "./limits.ts";
 

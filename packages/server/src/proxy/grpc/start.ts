@@ -11,7 +11,7 @@ import { pprofRoutes } from "../../api/http/pprof.ts";
 import { utf8Bytes } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
 import { counter, type Family, gauge } from "../../lib/metrics.ts";
-import type { SrvNames } from "../../lib/srv.ts";
+import type { SrvNames } from "../../lib/net/srv.ts";
 import { createRpcServer, OnePortListener, type ServiceRegistration } from "../../rpc/index.ts";
 import { discoverMembers, type ProxyDeps, StartError, runStartCommand } from "../index.ts";
 import { clusterService, Registrations, type TaskDeps } from "./cluster.ts";

@@ -6,7 +6,7 @@ import type { TlsOptions } from "@etcd-ts/client";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { Random } from "../../lib/random.ts";
-import { checkTlsVersions } from "../../lib/tls-versions.ts";
+import { checkTlsVersions } from "../../lib/net/tls-versions.ts";
 import { cipherList, createTlsAcceptor, readClientTls, selfSignedFiles, type TlsAcceptor } from "../../rpc/index.ts";
 
 export interface ListenTls {

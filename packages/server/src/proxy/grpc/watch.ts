@@ -16,7 +16,7 @@ import {
   type WatchRequest,
   WatchResponse,
 } from "@etcd-ts/client/wire";
-import { backlog } from "../../lib/backlog.ts";
+import { backlog } from "../../lib/scheduling/backlog.ts";
 import { copyBytes, keyString } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";

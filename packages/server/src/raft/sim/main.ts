@@ -1,5 +1,5 @@
 /**
- * `npm run sim`: runs many seeds, or a single one with a trace of all events. Bundled and started by scripts/sim.mjs.
+ * `npm run sim`: runs many seeds, or a single one with a trace of all events. Bundled and started by scripts/suites/sim.mjs.
  */
 import { runSeed } from "./simulation.ts";
 

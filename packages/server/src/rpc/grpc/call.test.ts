@@ -1,6 +1,6 @@
 import { KV, RangeRequest, Watch, WatchRequest } from "@etcd-ts/client/wire";
 import { expect, it, vi } from "vitest";
-import { BACKLOG_TURN_MS, INPUT_SLICE_MS } from "../../lib/backlog.ts";
+import { BACKLOG_TURN_MS, INPUT_SLICE_MS } from "../../lib/scheduling/backlog.ts";
 import { deferred } from "../../lib/wait.ts";
 import { EncodedMessage, type MethodDescriptor, type ResponseSink, SharedMessage } from "../handlers.ts";
 import { GrpcCall } from "./call.ts";

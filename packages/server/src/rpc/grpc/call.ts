@@ -6,9 +6,9 @@
  * buffer, and the response goes into the connection's write buffer, which is flushed on the next tick.
  */
 import { Code } from "@etcd-ts/client/wire";
-import { backlog, INPUT_SLICE_MS } from "../../lib/backlog.ts";
+import { backlog, INPUT_SLICE_MS } from "../../lib/scheduling/backlog.ts";
 import type { Timer } from "../../lib/clock.ts";
-import { PIECE_COST_BYTES } from "../../lib/memory-budget.ts";
+import { PIECE_COST_BYTES } from "../../lib/scheduling/memory-budget.ts";
 import { CallbackResult, type Deferred, deferred, type ResultListener } from "../../lib/wait.ts";
 import {
   type CallContext,

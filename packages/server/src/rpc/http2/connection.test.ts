@@ -1,10 +1,10 @@
 /** Hostile or broken clients get GOAWAY or a stream reset (RFC 9113), and never cause an exception, leak or hang. */
 import { Duplex } from "node:stream";
 import { beforeEach, describe, expect, it, vi } from "vitest";
-import { INPUT_SLICE_MS, inputGate } from "../../lib/backlog.ts";
+import { INPUT_SLICE_MS, inputGate } from "../../lib/scheduling/backlog.ts";
 import { VirtualClock } from "../../lib/clock.ts";
 import { SeededRandom } from "../../lib/random.ts";
-import { MemoryBudget } from "../../lib/memory-budget.ts";
+import { MemoryBudget } from "../../lib/scheduling/memory-budget.ts";
 import { ServerConnection } from "./connection.ts";
 import { ErrorCode, FrameType, PREFACE } from "./frames.ts";
 import { encodeStateless } from "./hpack.ts";

@@ -6,9 +6,9 @@
  * stream. Priorities are ignored, and the server never pushes.
  */
 import type { Duplex } from "node:stream";
-import { backlog, INPUT_SLICE_MS, inputGate } from "../../lib/backlog.ts";
+import { backlog, INPUT_SLICE_MS, inputGate } from "../../lib/scheduling/backlog.ts";
 import type { Clock, Timer } from "../../lib/clock.ts";
-import { type MemoryAccount, type MemoryBudget, requestMemory } from "../../lib/memory-budget.ts";
+import { type MemoryAccount, type MemoryBudget, requestMemory } from "../../lib/scheduling/memory-budget.ts";
 import { AbuseGuard } from "./abuse.ts";
 import {
   ConnectionError,

@@ -2,7 +2,7 @@
  * State shared by the streams of a connection: the table for header compression, the connection's send window, and the
  * limit for buffered request bytes. Streams with queued bytes take turns, one frame each.
  */
-import type { MemoryAccount } from "../../lib/memory-budget.ts";
+import type { MemoryAccount } from "../../lib/scheduling/memory-budget.ts";
 import type { AbuseGuard } from "./abuse.ts";
 import { DEFAULT_FRAME_BYTES, DEFAULT_WINDOW_BYTES, FrameType, flowControlError, WINDOW_BYTES_MAX } from "./frames.ts";
 import { HeaderEncoder, type HeaderList, type RepeatedFields } from "./hpack.ts";

@@ -1,5 +1,5 @@
 /** One request and its response on an HTTP/2 connection. */
-import { PIECE_COST_BYTES } from "../../lib/memory-budget.ts";
+import { PIECE_COST_BYTES } from "../../lib/scheduling/memory-budget.ts";
 import { ErrorCode, Flag, FrameType } from "./frames.ts";
 import type { HeaderList, RepeatedFields } from "./hpack.ts";
 import { STREAM_QUEUE_BYTES, STREAM_WINDOW_BYTES, WINDOW_RETURN_BYTES } from "./limits.ts";

@@ -24,7 +24,7 @@ import { copyInto, EMPTY_BYTES } from "../../lib/bytes.ts";
 import type { Timer } from "../../lib/clock.ts";
 import { DamageError } from "../../lib/damage.ts";
 import { failpoint } from "../../lib/failpoint.ts";
-import { budgetBytes } from "../../lib/memory-budget.ts";
+import { budgetBytes } from "../../lib/scheduling/memory-budget.ts";
 import { deferred } from "../../lib/wait.ts";
 import { systemFiles } from "../file-system.ts";
 import { InlineCommitter, WorkerCommitter } from "./committer.ts";

@@ -26,7 +26,7 @@ import {
 } from "../lmdb/format.ts";
 import { requireKnownFormat } from "../lmdb/format-version.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
-import { readFully } from "../page-file.ts";
+import { readFully } from "../pages/page-file.ts";
 
 /** Offset within the root record of a tree. */
 const TREE_ROOT_OFFSET = 40;

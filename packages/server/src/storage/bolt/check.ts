@@ -1,7 +1,7 @@
 /** Integrity checks of a bbolt file: a fast one that stops at the first problem, and a slow one that lists them. */
 import { compareBytes, keyString, utf8Bytes, utf8Text } from "../../lib/bytes.ts";
 import { crc32c } from "../../lib/crc32c.ts";
-import { compareRanges, readUint64, viewOf } from "../page-file.ts";
+import { compareRanges, readUint64, viewOf } from "../pages/page-file.ts";
 import {
   BoltError,
   ELEMENT_BYTES,

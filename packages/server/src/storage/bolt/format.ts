@@ -3,7 +3,7 @@
  * 0 and 1 hold the two meta records, every other page is a branch, a leaf, the freelist, or the continuation of the
  * previous one.
  */
-import { readUint64 } from "../page-file.ts";
+import { readUint64 } from "../pages/page-file.ts";
 
 export const PAGE_HEADER_BYTES = 16;
 export const ELEMENT_BYTES = 16;

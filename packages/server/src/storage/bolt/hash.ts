@@ -1,7 +1,7 @@
 /** Computes the data of `snapshot status` for a database of either format. */
 import { utf8Bytes } from "../../lib/bytes.ts";
 import { crc32c } from "../../lib/crc32c.ts";
-import type { RowCursor } from "../rows.ts";
+import type { RowCursor } from "../pages/rows.ts";
 import { mainOfRevisionKey } from "../schema/revision.ts";
 import type { CursorOptions } from "./walk.ts";
 

@@ -7,7 +7,7 @@ import { LmdbFileError } from "../lmdb/format.ts";
 import { TABLE_LIST } from "../backend/types.ts";
 import { BackendImage } from "./image.ts";
 import type { ImageJob, ImageMessage } from "./image-jobs.ts";
-import { lowerPriority } from "../../lib/low-priority.ts";
+import { lowerPriority } from "../../lib/scheduling/low-priority.ts";
 
 /** Chunks announced per message: waking the main thread costs more than building a chunk. */
 const CHUNKS_PER_MESSAGE = 4;

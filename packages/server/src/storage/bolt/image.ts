@@ -5,7 +5,7 @@
 import { compareBytes } from "../../lib/bytes.ts";
 import { BUCKETS } from "../backend/types.ts";
 import { LmdbBuckets } from "../lmdb/buckets.ts";
-import type { RowStore } from "../rows.ts";
+import type { RowStore } from "../pages/rows.ts";
 import { readConsistentIndex } from "../schema/meta.ts";
 import { BoltError } from "./format.ts";
 import { type BoltPlan, planBolt, type RowSizes } from "./plan.ts";

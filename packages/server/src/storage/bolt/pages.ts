@@ -3,7 +3,7 @@
  * offsets and lengths are checked before use, and errors name the page.
  */
 import fs from "node:fs";
-import { PageFile, readFully, readUint64 } from "../page-file.ts";
+import { PageFile, readFully, readUint64 } from "../pages/page-file.ts";
 import {
   BoltError,
   BUCKET_HEADER_BYTES,

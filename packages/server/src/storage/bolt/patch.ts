@@ -4,7 +4,7 @@
  */
 import { compareBytes } from "../../lib/bytes.ts";
 import { type FileSystem, writeFully } from "../file-system.ts";
-import { writeAndSync } from "../page-output.ts";
+import { writeAndSync } from "../pages/page-output.ts";
 import { BUCKET_HEADER_BYTES, encodeLeaf, encodeMetaPage, FLAG_LEAF, writePageNumber } from "./format.ts";
 import { BoltPages, bucketRoot, leafElement, type Page } from "./pages.ts";
 import { inlineBytesMax, pagesOf } from "./writer.ts";

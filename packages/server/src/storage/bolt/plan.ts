@@ -2,8 +2,8 @@
  * Plans the layout of a bbolt file from the lengths of its rows alone. The file can then be streamed in order, although
  * the meta pages at its start refer to pages at its end. The layout matches writer.ts exactly.
  */
-import type { SizeVisitor } from "../rows.ts";
-import { TreeLevels } from "../tree-levels.ts";
+import type { SizeVisitor } from "../pages/rows.ts";
+import { TreeLevels } from "../pages/tree-levels.ts";
 import { BUCKET_HEADER_BYTES, ELEMENT_BYTES, PAGE_HEADER_BYTES } from "./format.ts";
 import { type BoltWriterOptions, encodeMetaPages, inlineBytesMax, NODE_ELEMENTS_MAX, pagesOf } from "./writer.ts";
 

@@ -1,6 +1,6 @@
 /** Reads the buckets of a bbolt file synchronously, page by page: memory use does not grow with the file. */
-import type { PageFile } from "../page-file.ts";
-import { copyRows, ListCursor, type Row, type RowCursor, type RowStore } from "../rows.ts";
+import type { PageFile } from "../pages/page-file.ts";
+import { copyRows, ListCursor, type Row, type RowCursor, type RowStore } from "../pages/rows.ts";
 import { listProblems } from "./check.ts";
 import { BoltError, FLAG_BRANCH, type Meta } from "./format.ts";
 import { BoltPages, branchElement, DEPTH_MAX, leafElement, type Root } from "./pages.ts";

@@ -1,7 +1,7 @@
 /** Walks the trees of a bbolt file in key order, without allocating an object per row. */
 import { utf8Text } from "../../lib/bytes.ts";
-import { compareRanges, viewOf } from "../page-file.ts";
-import { RowCursor } from "../rows.ts";
+import { compareRanges, viewOf } from "../pages/page-file.ts";
+import { RowCursor } from "../pages/rows.ts";
 import { BoltError, ELEMENT_BYTES, ELEMENT_IS_BUCKET, FLAG_BRANCH, FLAG_LEAF, PAGE_HEADER_BYTES } from "./format.ts";
 import { type BoltPages, beyondPage, bucketRoot, DEPTH_MAX, leafElement, type Root } from "./pages.ts";
 

@@ -14,9 +14,9 @@ import {
   PAGE_HEADER_BYTES,
   writePageNumber,
 } from "./format.ts";
-import { compareRanges, copyRange, viewOf } from "../page-file.ts";
-import type { RowCursor } from "../rows.ts";
-import { type Child, TreeLevels } from "../tree-levels.ts";
+import { compareRanges, copyRange, viewOf } from "../pages/page-file.ts";
+import type { RowCursor } from "../pages/rows.ts";
+import { type Child, TreeLevels } from "../pages/tree-levels.ts";
 
 /** Output buffer for consecutive pages: after a call to `page()`, the new page starts at offset `at` in `buffer`. */
 export interface PageBuffer {

@@ -1,7 +1,7 @@
 /** Reads etcd's buckets from an LMDB file, with the keys and the order that they have in a bbolt file. */
 import { BUCKETS } from "../backend/types.ts";
-import type { PageFile } from "../page-file.ts";
-import { copyRows, type RowCursor, type RowStore, type SizeVisitor, sortedCursor } from "../rows.ts";
+import type { PageFile } from "../pages/page-file.ts";
+import { copyRows, type RowCursor, type RowStore, type SizeVisitor, sortedCursor } from "../pages/rows.ts";
 import { nameOfRow } from "../schema/names.ts";
 import { requireKnownFormat } from "./format-version.ts";
 import { LmdbFile } from "./walk.ts";

@@ -4,7 +4,7 @@ import { afterAll, expect, test } from "vitest";
 import { SeededRandom } from "../../lib/random.ts";
 import { verifyBackendFile } from "../backend/verify.ts";
 import { BUCKETS, findLmdbDamage } from "../index.ts";
-import { copyRows } from "../rows.ts";
+import { copyRows } from "../pages/rows.ts";
 import { openInline, removeFolders, temporaryFolder, writeMember } from "../testing/small-members.ts";
 import { LmdbFile } from "./walk.ts";
 

@@ -9,7 +9,7 @@
  *     meta   magic u32 | version u32 | address u64 | map size u64 | tree of free pages | tree of names |
  *            last page u64 | transaction u64 | boot id u64
  */
-import { readUint64 } from "../page-file.ts";
+import { readUint64 } from "../pages/page-file.ts";
 
 export const PAGE_HEADER_BYTES = 24;
 export const META_BYTES = 144;

@@ -10,9 +10,9 @@ import fs from "node:fs";
 import { SUM_BYTES, SUMS_MARK, sumBytesOf } from "../backend/sums.ts";
 import { TABLES, type Table } from "../backend/types.ts";
 import { crc32c } from "../../lib/crc32c.ts";
-import { compareRanges, copyRange, PageFile, viewOf } from "../page-file.ts";
+import { compareRanges, copyRange, PageFile, viewOf } from "../pages/page-file.ts";
 import { INDEX_MARKER_KEY } from "../schema/index-rows.ts";
-import { RowCursor, type RowStore, type SizeVisitor } from "../rows.ts";
+import { RowCursor, type RowStore, type SizeVisitor } from "../pages/rows.ts";
 import {
   decodeLmdbMeta,
   decodeTree,

@@ -9,10 +9,10 @@ import { crc32c } from "../../lib/crc32c.ts";
 import { SUMS_MARK, sumBytesOf } from "../backend/sums.ts";
 import { TABLES, type Table } from "../backend/types.ts";
 import { type OpenFile, writeFully } from "../file-system.ts";
-import { compareRanges, copyRange, type PageFile, viewOf } from "../page-file.ts";
-import { PageOutput } from "../page-output.ts";
-import type { RowCursor } from "../rows.ts";
-import { type Child, TreeLevels } from "../tree-levels.ts";
+import { compareRanges, copyRange, type PageFile, viewOf } from "../pages/page-file.ts";
+import { PageOutput } from "../pages/page-output.ts";
+import type { RowCursor } from "../pages/rows.ts";
+import { type Child, TreeLevels } from "../pages/tree-levels.ts";
 import {
   EMPTY_TREE,
   encodeLmdbMetaPage,

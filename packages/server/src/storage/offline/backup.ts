@@ -10,23 +10,29 @@ import { crc32c } from "../../lib/crc32c.ts";
 import type { Logger } from "../../lib/log.ts";
 import { InternalRaftRequest, Request } from "../../pb/etcdserverpb.ts";
 import { Entry, EntryType } from "../../pb/raftpb.ts";
-import { type DataDirPaths, dataDirPaths } from "../data-dir.ts";
+import { type DataDirPaths, dataDirPaths } from "../data-dir/data-dir.ts";
 import { LOST_AND_FOUND } from "../file-system.ts";
-import { lockForReading } from "../lock.ts";
-import { writeMigrationNote } from "../migration-note.ts";
+import { lockForReading } from "../data-dir/lock.ts";
+import { writeMigrationNote } from "../data-dir/migration-note.ts";
 import { decodeV2Store, encodeV2Store, type Member } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
 import { createWal, readWal, validSnapshots, type WalContent, type WalStart } from "../wal/index.ts";
-import { ListCursor, type Row } from "../rows.ts";
-import { convert, warnSkippedBuckets } from "./convert.ts";
-import { OfflineFatal } from "./errors.ts";
+import { ListCursor, type Row } from "../pages/rows.ts";
+import { convert, warnSkippedBuckets } from "../convert/convert.ts";
+import { OfflineFatal } from "../convert/errors.ts";
 import { FreshMember, UNFINISHED } from "./fresh-member.ts";
-import { type Job, type JobOptions, jobOf } from "./job.ts";
-import { type BackendKind, backendKind, databaseFile, type MemberDirs, refuseIfUnusedIsNewer } from "./member-dir.ts";
+import { type Job, type JobOptions, jobOf } from "../convert/job.ts";
+import {
+  type BackendKind,
+  backendKind,
+  databaseFile,
+  type MemberDirs,
+  refuseIfUnusedIsNewer,
+} from "../convert/member-dir.ts";
 import { additionOf, appliedRows, confStateOf, memberRow, quietOptions } from "./member-state.ts";
 import type { PendingChown } from "./ownership.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
-import { damageAsError, openStore, type Store } from "./store.ts";
+import { damageAsError, openStore, type Store } from "../convert/store.ts";
 
 export interface BackupOptions extends JobOptions, MemberDirs {
   readonly backupDir: string;

@@ -7,9 +7,9 @@ import { realPath } from "../file-system.ts";
 import { metaKeys } from "../schema/meta.ts";
 import { readWal, validSnapshots } from "../wal/index.ts";
 import { decodeV2Request } from "./backup.ts";
-import { OfflineError } from "./errors.ts";
-import { indexOfDatabase } from "./member-dir.ts";
-import { kindOfFile, openStore } from "./store.ts";
+import { OfflineError } from "../convert/errors.ts";
+import { indexOfDatabase } from "../convert/member-dir.ts";
+import { kindOfFile, openStore } from "../convert/store.ts";
 
 /** A file or directory, and its name in messages. */
 export interface NamedPath {

@@ -6,11 +6,11 @@ import { inspectFile } from "../bolt/check.ts";
 import { type DatabaseSummary, summarize } from "../bolt/hash.ts";
 import { type BoltFile, openBolt } from "../bolt/reader.ts";
 import { metaKeys } from "../schema/meta.ts";
-import { OfflineError, withPathInError } from "./errors.ts";
+import { OfflineError, withPathInError } from "../convert/errors.ts";
 import { identifyDatabase } from "./identify.ts";
-import { type Job, type JobOptions, jobOf } from "./job.ts";
-import { isDamage, openStore } from "./store.ts";
-import { sha256OfFile, startSha256 } from "./tasks.ts";
+import { type Job, type JobOptions, jobOf } from "../convert/job.ts";
+import { isDamage, openStore } from "../convert/store.ts";
+import { sha256OfFile, startSha256 } from "../convert/tasks.ts";
 
 const HASH_BYTES = 32;
 

@@ -10,16 +10,22 @@ import type { Logger } from "../../lib/log.ts";
 import type { FileSizes } from "../backend/environment.ts";
 import { BoltPages } from "../bolt/pages.ts";
 import { bucketRoots, LeafWalk } from "../bolt/walk.ts";
-import { dataDirPaths } from "../data-dir.ts";
+import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { logDefragmentation } from "../defrag-log.ts";
 import { isLink, realPath } from "../file-system.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
-import { lockDataDir, lockForReading } from "../lock.ts";
-import { convert, DEFRAG_FILL, rewriteLmdb } from "./convert.ts";
-import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "./job.ts";
-import { type BackendKind, backendKind, databaseFile, refuseIfUnusedIsNewer, removeWorkFiles } from "./member-dir.ts";
+import { lockDataDir, lockForReading } from "../data-dir/lock.ts";
+import { convert, DEFRAG_FILL, rewriteLmdb } from "../convert/convert.ts";
+import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "../convert/job.ts";
+import {
+  type BackendKind,
+  backendKind,
+  databaseFile,
+  refuseIfUnusedIsNewer,
+  removeWorkFiles,
+} from "../convert/member-dir.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
-import { damageAsError, openStore } from "./store.ts";
+import { damageAsError, openStore } from "../convert/store.ts";
 
 export interface DefragOptions extends JobOptions {
   readonly dataDir: string;

@@ -4,8 +4,8 @@
 import fs from "node:fs";
 import path from "node:path";
 import { afterEach, describe, expect, it } from "vitest";
-import { dataDirPaths } from "../data-dir.ts";
-import { MIGRATION_NOTE } from "../migration-note.ts";
+import { dataDirPaths } from "../data-dir/data-dir.ts";
+import { MIGRATION_NOTE } from "../data-dir/migration-note.ts";
 import { type Fault, FaultyFiles } from "../testing/faulty-files.ts";
 import {
   boltContent,

@@ -23,11 +23,11 @@ import {
   syncParent,
   writeFully,
 } from "../file-system.ts";
-import { type DataDirLock, isLockFile, lockDataDir } from "../lock.ts";
-import { writeAndSync } from "../page-output.ts";
+import { type DataDirLock, isLockFile, lockDataDir } from "../data-dir/lock.ts";
+import { writeAndSync } from "../pages/page-output.ts";
 import { isLogFile } from "../wal/names.ts";
-import { OfflineError } from "./errors.ts";
-import type { BackendKind, MemberDirs } from "./member-dir.ts";
+import { OfflineError } from "../convert/errors.ts";
+import type { BackendKind, MemberDirs } from "../convert/member-dir.ts";
 import { giveTo, giveTreeTo, isRoot, type Owner, type PendingChown, serviceOwner } from "./ownership.ts";
 import { nearestExisting } from "./space.ts";
 

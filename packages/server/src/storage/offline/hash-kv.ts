@@ -1,12 +1,12 @@
 /** Computes the hash of the keys at a revision from a `.db` file, equal to HashKV on a member with the same history. */
 import { keyString, utf8Bytes } from "../../lib/bytes.ts";
 import { crc32c } from "../../lib/crc32c.ts";
-import type { RowStore } from "../rows.ts";
+import type { RowStore } from "../pages/rows.ts";
 import { keyOfKeyValue } from "../schema/key-value.ts";
 import { isTombstoneKey, mainOfRevisionKey } from "../schema/revision.ts";
-import { OfflineError } from "./errors.ts";
+import { OfflineError } from "../convert/errors.ts";
 import { identifyDatabase } from "./identify.ts";
-import { compactRevisionOf, openStore } from "./store.ts";
+import { compactRevisionOf, openStore } from "../convert/store.ts";
 
 export interface KeyValueHash {
   readonly hash: number;

@@ -6,10 +6,10 @@ import { summarize } from "../bolt/hash.ts";
 import { isLink } from "../file-system.ts";
 import { LmdbBuckets } from "../lmdb/buckets.ts";
 import * as lmdb from "../lmdb/format.ts";
-import { readFully } from "../page-file.ts";
-import { DamagedFileError, OfflineError, UnknownFormatError, withPathInError } from "./errors.ts";
-import { type BackendKind, refuseIfSuperseded } from "./member-dir.ts";
-import { isDamage } from "./store.ts";
+import { readFully } from "../pages/page-file.ts";
+import { DamagedFileError, OfflineError, UnknownFormatError, withPathInError } from "../convert/errors.ts";
+import { type BackendKind, refuseIfSuperseded } from "../convert/member-dir.ts";
+import { isDamage } from "../convert/store.ts";
 
 /** Number of first bytes that hold both meta pages at any page size that etcd runs with. */
 export const DATABASE_HEAD_BYTES = 65 * 1024;

@@ -13,14 +13,14 @@ export {
   offlineErrorText,
   UnknownFormatError,
   withPathInError,
-} from "./errors.ts";
+} from "../convert/errors.ts";
 export { snapshotHashKv } from "./hash-kv.ts";
 export { DATABASE_HEAD_BYTES, databaseHead, type Identified, identifyDatabase, notADatabase } from "./identify.ts";
-export { importBolt, importBoltInWorker } from "./import.ts";
+export { importBolt, importBoltInWorker } from "../convert/import.ts";
 export { parseInitialCluster } from "./initial-cluster.ts";
 export { type Copy, type Inspected, inspectDataDirs } from "./inspect.ts";
-export type { JobOptions, Progress } from "./job.ts";
-export { type BackendKind, indexOfDatabase, lockMemberDatabase } from "./member-dir.ts";
+export type { JobOptions, Progress } from "../convert/job.ts";
+export { type BackendKind, indexOfDatabase, lockMemberDatabase } from "../convert/member-dir.ts";
 export { migrateEngine, migrateVersion, parseTargetVersion } from "./migrate.ts";
 export type { PendingChown } from "./ownership.ts";
 export { type RestoreOptions, restoreSnapshot } from "./restore.ts";
@@ -29,7 +29,7 @@ export { rewriteSnapshot, type StoredLease, storedLeases } from "./rewrite.ts";
 export { saveSnapshot } from "./save.ts";
 export { nearestExisting, requireSpace } from "./space.ts";
 export { prepareMemberFiles, retireBoltFile } from "./start-checks.ts";
-export { compactRevisionOf, currentRevision, damageAsError, openStore, type Store } from "./store.ts";
+export { compactRevisionOf, currentRevision, damageAsError, openStore, type Store } from "../convert/store.ts";
 export { findV2Content } from "./v2-content.ts";
 export { type Verified, verifyDatabaseFile, verifyDataDir } from "./verify/index.ts";
 export { findLmdbDamage, type LmdbDamage } from "./verify/lmdb-file.ts";

@@ -2,9 +2,9 @@
 import { machineNames } from "@etcd-ts/client/net";
 import { quoteList } from "../../lib/go-format.ts";
 import { initialClusterProblem } from "../../lib/initial-cluster.ts";
-import { joinHostPort, parseEtcdUrl, splitHostPort } from "../../lib/listen-url.ts";
+import { joinHostPort, parseEtcdUrl, splitHostPort } from "../../lib/net/listen-url.ts";
 import { compareIds, computeClusterId, computeMemberId, type Member } from "../schema/index.ts";
-import { OfflineError } from "./errors.ts";
+import { OfflineError } from "../convert/errors.ts";
 
 export interface InitialCluster {
   readonly clusterId: bigint;

@@ -3,8 +3,8 @@ import path from "node:path";
 import { afterEach, expect, it } from "vitest";
 import { systemClock } from "../../lib/clock.ts";
 import { Entry } from "../../pb/raftpb.ts";
-import { dataDirPaths } from "../data-dir.ts";
-import { lockDataDir } from "../lock.ts";
+import { dataDirPaths } from "../data-dir/data-dir.ts";
+import { lockDataDir } from "../data-dir/lock.ts";
 import {
   logger,
   plain,

@@ -5,9 +5,9 @@
 import { utf8Text } from "../../lib/bytes.ts";
 import { quorumOf } from "../../lib/quorum.ts";
 import { type Member, memberFromJson } from "../schema/index.ts";
-import type { JobOptions } from "./job.ts";
-import type { MemberDirs } from "./member-dir.ts";
-import { openStore } from "./store.ts";
+import type { JobOptions } from "../convert/job.ts";
+import type { MemberDirs } from "../convert/member-dir.ts";
+import { openStore } from "../convert/store.ts";
 import { type Verified, verifyDataDir } from "./verify/index.ts";
 
 /**

@@ -3,10 +3,10 @@ import { hexId, utf8Bytes } from "../../lib/bytes.ts";
 import { systemClock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
 import { ConfChange, ConfChangeType, ConfState, Entry, EntryType } from "../../pb/raftpb.ts";
-import type { Row } from "../rows.ts";
+import type { Row } from "../pages/rows.ts";
 import { encodeConfChangeContext, encodeCounter, type Member, memberToJson } from "../schema/index.ts";
 import { metaKeys } from "../schema/meta.ts";
-import type { Job } from "./job.ts";
+import type { Job } from "../convert/job.ts";
 
 export const memberRow = (member: Member): Row => [utf8Bytes(hexId(member.id)), utf8Bytes(memberToJson(member))];
 

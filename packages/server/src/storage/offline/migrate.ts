@@ -25,15 +25,15 @@ import { BUCKETS, TABLES } from "../backend/types.ts";
 import { inspectFile } from "../bolt/check.ts";
 import { summarize } from "../bolt/hash.ts";
 import { patchMeta } from "../bolt/patch.ts";
-import { type DataDirPaths, dataDirPaths } from "../data-dir.ts";
+import { type DataDirPaths, dataDirPaths } from "../data-dir/data-dir.ts";
 import { realPath } from "../file-system.ts";
-import { lockDataDir, lockForReading } from "../lock.ts";
-import { removeMigrationNote, writeMigrationNote } from "../migration-note.ts";
+import { lockDataDir, lockForReading } from "../data-dir/lock.ts";
+import { removeMigrationNote, writeMigrationNote } from "../data-dir/migration-note.ts";
 import { readWal, validSnapshots, type WalContent } from "../wal/index.ts";
-import { type Converted, convert } from "./convert.ts";
+import { type Converted, convert } from "../convert/convert.ts";
 import { metaKeys } from "../schema/meta.ts";
-import { OfflineError } from "./errors.ts";
-import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "./job.ts";
+import { OfflineError } from "../convert/errors.ts";
+import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "../convert/job.ts";
 import {
   type BackendKind,
   backendKind,
@@ -42,10 +42,10 @@ import {
   otherKind,
   refuseIfUnusedIsNewer,
   removeWorkFiles,
-} from "./member-dir.ts";
+} from "../convert/member-dir.ts";
 import { giveTo, serviceOwner } from "./ownership.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
-import { allBuckets, damageAsError, openStore, type Store, unknownBuckets } from "./store.ts";
+import { allBuckets, damageAsError, openStore, type Store, unknownBuckets } from "../convert/store.ts";
 
 interface CommonOptions extends JobOptions, MemberDirs {
   readonly logger: Logger;

@@ -7,19 +7,19 @@ import { BoltWriter, openBolt } from "../bolt/index.ts";
 import { writeBolt } from "../testing/write-bolt.ts";
 import { Entry } from "../../pb/raftpb.ts";
 import { keyOfKeyValue } from "../schema/key-value.ts";
-import { dataDirPaths } from "../data-dir.ts";
+import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { systemFiles } from "../file-system.ts";
-import { lockDataDir } from "../lock.ts";
-import { ListCursor } from "../rows.ts";
+import { lockDataDir } from "../data-dir/lock.ts";
+import { ListCursor } from "../pages/rows.ts";
 import { decodeV2Store, encodeCounter, encodeKeyValue, revisionKey } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
 import { FaultyFiles } from "../testing/faulty-files.ts";
 import { createWal, openWal, readWal, validSnapshots } from "../wal/index.ts";
 import { inspectFile } from "../bolt/check.ts";
 import { patchMeta } from "../bolt/patch.ts";
-import { databaseFile } from "./member-dir.ts";
+import { databaseFile } from "../convert/member-dir.ts";
 import { bytesToWrite } from "./space.ts";
-import { SortThread } from "./tasks.ts";
+import { SortThread } from "../convert/tasks.ts";
 import {
   backupDataDir,
   defragDataDir,

@@ -12,9 +12,9 @@ import { Lease } from "../../pb/leasepb.ts";
 import { Entry } from "../../pb/raftpb.ts";
 import { TABLES } from "../backend/types.ts";
 import { BoltError } from "../bolt/index.ts";
-import type { Row } from "../rows.ts";
+import type { Row } from "../pages/rows.ts";
 import { writeBolt } from "../testing/write-bolt.ts";
-import { dataDirPaths } from "../data-dir.ts";
+import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { systemFiles } from "../file-system.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
 import {
@@ -29,7 +29,7 @@ import { FaultyFiles } from "../testing/faulty-files.ts";
 import { openInline, removeFolders, temporaryFolder } from "../testing/small-members.ts";
 import { openWal, readWal } from "../wal/index.ts";
 import { migrateEngine, restoreSnapshot, snapshotStatus, verifyDataDir } from "./index.ts";
-import { openStore } from "./store.ts";
+import { openStore } from "../convert/store.ts";
 
 afterEach(removeFolders);
 

@@ -5,14 +5,14 @@
  */
 import fs from "node:fs";
 import path from "node:path";
-import { OfflineError } from "./errors.ts";
+import { OfflineError } from "../convert/errors.ts";
 import { FreshMember, UNFINISHED } from "./fresh-member.ts";
 import { parseInitialCluster } from "./initial-cluster.ts";
-import { jobOf } from "./job.ts";
+import { jobOf } from "../convert/job.ts";
 import type { PendingChown } from "./ownership.ts";
 import { requireEmpty, type RestoreOptions, restoreSnapshot } from "./restore.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
-import { kindOfFile } from "./store.ts";
+import { kindOfFile } from "../convert/store.ts";
 
 /** `dataDir` is the new folder. */
 export type ClusterRestoreOptions = Omit<RestoreOptions, "name" | "initialAdvertisePeerUrls" | "walDir">;

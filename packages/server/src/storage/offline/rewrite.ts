@@ -1,13 +1,13 @@
 /** Writes a snapshot that has the keys and leases of the caller, and everything else from another snapshot. */
 import { asBuffer } from "../../lib/bytes.ts";
 import { Lease } from "../../pb/leasepb.ts";
-import { copyRows, type Row, RowCursor } from "../rows.ts";
+import { copyRows, type Row, RowCursor } from "../pages/rows.ts";
 import { metaKeys } from "../schema/meta.ts";
 import { revisionKey } from "../schema/revision.ts";
-import { convert } from "./convert.ts";
-import { type JobOptions, jobOf } from "./job.ts";
+import { convert } from "../convert/convert.ts";
+import { type JobOptions, jobOf } from "../convert/job.ts";
 import { appendHash } from "./save.ts";
-import type { Store } from "./store.ts";
+import type { Store } from "../convert/store.ts";
 
 export type StoredLease = Readonly<Lease>;
 

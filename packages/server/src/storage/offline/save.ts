@@ -3,18 +3,18 @@ import fs from "node:fs";
 import path from "node:path";
 import type { Logger } from "../../lib/log.ts";
 import { latestRevision } from "../bolt/hash.ts";
-import { dataDirPaths } from "../data-dir.ts";
+import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { pathWithin, writeFully } from "../file-system.ts";
-import { lockForReading } from "../lock.ts";
-import { writeAndSync } from "../page-output.ts";
+import { lockForReading } from "../data-dir/lock.ts";
+import { writeAndSync } from "../pages/page-output.ts";
 import { refuseIfBehindLog } from "./behind-log.ts";
-import { convert } from "./convert.ts";
-import { OfflineError } from "./errors.ts";
-import { type Job, type JobOptions, jobOf } from "./job.ts";
-import { backendKind, databaseFile, refuseIfUnusedIsNewer } from "./member-dir.ts";
+import { convert } from "../convert/convert.ts";
+import { OfflineError } from "../convert/errors.ts";
+import { type Job, type JobOptions, jobOf } from "../convert/job.ts";
+import { backendKind, databaseFile, refuseIfUnusedIsNewer } from "../convert/member-dir.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
-import { damageAsError, openStore } from "./store.ts";
-import { startSha256 } from "./tasks.ts";
+import { damageAsError, openStore } from "../convert/store.ts";
+import { startSha256 } from "../convert/tasks.ts";
 
 export interface SaveOptions extends JobOptions {
   readonly dataDir: string;

@@ -19,10 +19,10 @@ import {
 } from "../lmdb/format.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
 import { REVISION_BYTES, TOMBSTONE_REVISION_BYTES } from "../schema/revision.ts";
-import { OfflineError } from "./errors.ts";
-import type { JobOptions } from "./job.ts";
-import type { BackendKind } from "./member-dir.ts";
-import { isDamage } from "./store.ts";
+import { OfflineError } from "../convert/errors.ts";
+import type { JobOptions } from "../convert/job.ts";
+import type { BackendKind } from "../convert/member-dir.ts";
+import { isDamage } from "../convert/store.ts";
 
 const SAMPLES = 192;
 const PAGE_BYTES = 4096;

@@ -3,13 +3,13 @@ import fs from "node:fs";
 import path from "node:path";
 import type { Logger } from "../../lib/log.ts";
 import { latestRevision } from "../bolt/hash.ts";
-import { DataDirError, type DataDirPaths, IMPORTED_DATABASE, systemErrorText } from "../data-dir.ts";
+import { DataDirError, type DataDirPaths, IMPORTED_DATABASE, systemErrorText } from "../data-dir/data-dir.ts";
 import { hasCode, isLink, realPath, systemFiles } from "../file-system.ts";
 import { snapFileName } from "../snap/index.ts";
 import { recordedSnapshots } from "../wal/index.ts";
 import { UNFINISHED, WAL_DIR_FILE } from "./fresh-member.ts";
-import { indexOfDatabase } from "./member-dir.ts";
-import { kindOfFile, openStore } from "./store.ts";
+import { indexOfDatabase } from "../convert/member-dir.ts";
+import { kindOfFile, openStore } from "../convert/store.ts";
 
 /**
  * Checks and tidies the files of a member before its database is opened. The directory must be locked. If the database

@@ -4,7 +4,7 @@ import { utf8Bytes, utf8Text } from "../../lib/bytes.ts";
 import { systemClock } from "../../lib/clock.ts";
 import { InternalRaftRequest, Request } from "../../pb/etcdserverpb.ts";
 import { Entry } from "../../pb/raftpb.ts";
-import { dataDirPaths } from "../data-dir.ts";
+import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { emptyV2Content, encodeV2Store } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
 import { logger, removeFolders, temporaryFolder } from "../testing/small-members.ts";

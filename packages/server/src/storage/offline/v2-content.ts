@@ -3,13 +3,13 @@ import type { Logger } from "../../lib/log.ts";
 import { systemClock } from "../../lib/clock.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { type Entry, EntryType } from "../../pb/raftpb.ts";
-import { dataDirPaths } from "../data-dir.ts";
+import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { decodeV2Store, hasV2UserData } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
 import { readWal, validSnapshots, WalError } from "../wal/index.ts";
 import { decodeV2Request, isMemberAttribute } from "./backup.ts";
-import { OfflineError, offlineErrorText } from "./errors.ts";
-import type { MemberDirs } from "./member-dir.ts";
+import { OfflineError, offlineErrorText } from "../convert/errors.ts";
+import type { MemberDirs } from "../convert/member-dir.ts";
 
 /** Checks the newest snapshot and the log entries after it. */
 export async function findV2Content(options: MemberDirs & { readonly logger: Logger }) {

@@ -12,9 +12,9 @@ import { humanBytes } from "../../lib/go-format.ts";
 import type { Logger } from "../../lib/log.ts";
 import { Snapshot as RaftSnapshot } from "../../pb/raftpb.ts";
 import { Snapshot as SnapFile } from "../../pb/snappb.ts";
-import { IMPORTED_DATABASE } from "../data-dir.ts";
+import { IMPORTED_DATABASE } from "../data-dir/data-dir.ts";
 import { type FileSystem, hasCode, systemFiles, writeFully } from "../file-system.ts";
-import { MIGRATION_NOTE } from "../migration-note.ts";
+import { MIGRATION_NOTE } from "../data-dir/migration-note.ts";
 import type { WalSnapshot } from "../wal/index.ts";
 
 /** Callbacks for recording metrics; durations in ms. */

@@ -13,8 +13,8 @@ import { silentLogger } from "../../lib/log.ts";
 import { type Backend, openBackend, type Table } from "../backend/index.ts";
 import { openBolt, summarize } from "../bolt/index.ts";
 import { writeBolt } from "./write-bolt.ts";
-import { dataDirPaths } from "../data-dir.ts";
-import { MIGRATION_NOTE } from "../migration-note.ts";
+import { dataDirPaths } from "../data-dir/data-dir.ts";
+import { MIGRATION_NOTE } from "../data-dir/migration-note.ts";
 import { systemFiles } from "../file-system.ts";
 import { type RestoreOptions, restoreSnapshot } from "../offline/index.ts";
 import {

@@ -1,6 +1,6 @@
 /** Writes bbolt files with any rows, for tests. */
 import { BoltWriter } from "../bolt/writer.ts";
-import type { Row } from "../rows.ts";
+import type { Row } from "../pages/rows.ts";
 import { BUCKETS } from "../backend/types.ts";
 import { type OpenFile, writeFully } from "../file-system.ts";
 

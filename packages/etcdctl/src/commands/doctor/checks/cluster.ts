@@ -1,6 +1,6 @@
 // Checks that the members answer, agree on a leader and keep up with it.
 import { hexId, shellCommand, terminalText } from "@etcd-ts/cli";
-import { quorumOf } from "../../../members.ts";
+import { quorumOf } from "../../../cluster/members.ts";
 import { type Finding, formatMs } from "../finding.ts";
 import { answers, type Examination, increase, type Outage } from "../measurements.ts";
 

@@ -1,6 +1,6 @@
 // Checks for slow disks, requests, links and reads.
 import { hexId, shellCommand } from "@etcd-ts/cli";
-import { addressOf } from "../../../diagnose.ts";
+import { addressOf } from "../../../failure/diagnose.ts";
 import { type Finding, formatMs } from "../finding.ts";
 import { type CallTimes, type Examination, isLeader, type Timing, timing } from "../measurements.ts";
 

@@ -1,6 +1,6 @@
 // Checks for alarms, damaged or full databases and large values.
 import { humanBytes, percent } from "@etcd-ts/cli";
-import { alarmsIn } from "../../../alarms.ts";
+import { alarmsIn } from "../../../cluster/alarms.ts";
 import { parseRule } from "../../defrag/rule.ts";
 import type { Finding } from "../finding.ts";
 import { type Examination, increase, isLeader, quotaOf } from "../measurements.ts";

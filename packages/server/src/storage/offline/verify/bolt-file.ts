@@ -1,7 +1,7 @@
 /** Verifies etcd's own `db`: structure and row encoding. Without checksums, a wrong value may go unnoticed. */
 import { openBolt, summarize } from "../../bolt/index.ts";
 import { describeRow } from "../../schema/describe-row.ts";
-import { isDamage } from "../store.ts";
+import { isDamage } from "../../convert/store.ts";
 import { inspectFile } from "../../bolt/check.ts";
 import { type FileReport, LOST } from "./report.ts";
 import { RowFacts, checkRow, verifyFacts } from "./rows.ts";

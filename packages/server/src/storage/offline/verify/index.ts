@@ -5,13 +5,13 @@
 import fs from "node:fs";
 import path from "node:path";
 import { hexId } from "../../../lib/bytes.ts";
-import { type DataDirPaths, dataDirPaths, IMPORTED_DATABASE } from "../../data-dir.ts";
-import { refuseIfInUse } from "../../lock.ts";
+import { type DataDirPaths, dataDirPaths, IMPORTED_DATABASE } from "../../data-dir/data-dir.ts";
+import { refuseIfInUse } from "../../data-dir/lock.ts";
 import { snapDatabaseName } from "../../snap/snap-store.ts";
 import { hasRightHash } from "../database-file.ts";
-import { NoDatabaseError, OfflineError } from "../errors.ts";
+import { NoDatabaseError, OfflineError } from "../../convert/errors.ts";
 import { identifyDatabase } from "../identify.ts";
-import { type JobOptions, jobOf } from "../job.ts";
+import { type JobOptions, jobOf } from "../../convert/job.ts";
 import {
   type BackendKind,
   backendKind,
@@ -19,7 +19,7 @@ import {
   indexOfDatabase,
   type MemberDirs,
   newerUnusedDatabase,
-} from "../member-dir.ts";
+} from "../../convert/member-dir.ts";
 import { type DatabaseContent, verifyBoltFile } from "./bolt-file.ts";
 import { verifyLmdbFile } from "./lmdb-file.ts";
 import { type LogContent, membersAt, type SnapContent, verifyLog, verifySnaps } from "./log.ts";

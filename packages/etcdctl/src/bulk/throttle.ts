@@ -1,0 +1,31 @@
+// Slows down commands that read or change many keys, so that other clients hardly notice them.
+import os from "node:os";
+import { setTimeout as delay } from "node:timers/promises";
+import type { Client } from "@etcd-ts/client";
+import type { TxnResponse } from "@etcd-ts/client/wire";
+import type { CallClient } from "../context.ts";
+
+/** Pause after a call, as a multiple of its duration. Applies if another client has written since the call before. */
+const PAUSE_FACTOR = 19;
+const PAUSE_MS_MAX = 3_000;
+
+/** Returns a client for many calls in a row. Lowers the priority of this process, which may share the member's host. */
+export function throttled(client: CallClient, now: () => number, pause = (ms: number) => delay(ms)): CallClient {
+  const { PRIORITY_BELOW_NORMAL } = os.constants.priority;
+  if (os.getPriority() < PRIORITY_BELOW_NORMAL) os.setPriority(PRIORITY_BELOW_NORMAL);
+  let revision = 0;
+  let pauseMs = 0;
+  const call: Client["call"] = async (method, request, options) => {
+    if (pauseMs > 0) await pause(pauseMs);
+    const start = now();
+    const response = await client.call(method, request, options);
+    const { header, responses = [] } = response as Partial<TxnResponse>;
+    // The commands write only in transactions, and each of those creates one revision.
+    const hasWritten = responses.some((operation) => operation.response?.kind !== "responseRange");
+    const isIdle = header?.revision === (hasWritten ? revision + 1 : revision);
+    pauseMs = isIdle ? 0 : Math.min(PAUSE_MS_MAX, PAUSE_FACTOR * (now() - start));
+    revision = header?.revision ?? 0;
+    return response;
+  };
+  return { call, endpoints: client.endpoints, [Symbol.asyncDispose]: () => client[Symbol.asyncDispose]() };
+}

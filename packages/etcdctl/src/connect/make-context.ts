@@ -1,0 +1,168 @@
+// Creates a command's context: clients and printers, configured by the global flags when the command requests them.
+
+import { type Command, type Flags, type Io, type Output, openColors } from "@etcd-ts/cli";
+import type { Client, ClientOptions, TlsOptions } from "@etcd-ts/client";
+import { logAttempt } from "./attempt-log.ts";
+import type { CallClient, CommandContext, Connected, ConnectOptions } from "../context.ts";
+import { exitWith, isTimeout } from "../errors.ts";
+import { BAD_CONNECTION } from "../exit.ts";
+import { askPassword, type Credentials, credentials, credentialsFromFlags, tokenFromFlags } from "./passwords.ts";
+import { openPrinter, type Printer } from "../print/printer.ts";
+import {
+  applyEnvironment,
+  endpointsFromFlags,
+  messageLimits,
+  tlsFilesFromFlags,
+  tlsOptions,
+  writeSettings,
+} from "./settings.ts";
+
+/** Progress of a command, recorded to explain a failure. */
+export interface Trace {
+  step: "arguments" | "environment" | "tls files" | "authentication" | "call";
+  /** The endpoint contacted last. */
+  endpoint?: string;
+  /** The endpoints of all clients opened so far. They are probed to diagnose a failure. */
+  target?: { readonly endpoints: readonly string[]; readonly tls: TlsOptions | undefined };
+  /** Whether the diagnosis has been printed. */
+  isExplained?: boolean;
+}
+
+export type ContextMaker = (command: Command<CommandContext>, flags: Flags, io: Io, trace?: Trace) => CommandContext;
+
+export function makeContext(
+  command: Command<CommandContext>,
+  flags: Flags,
+  io: Io,
+  trace: Trace = { step: "arguments" },
+): CommandContext {
+  let isPrepared = false;
+  /** Applies the environment once, and only for commands that need it. */
+  const prepare = (): void => {
+    if (isPrepared) return;
+    isPrepared = true;
+    trace.step = "environment";
+    const globalFlags = (command.path[0] as Command<CommandContext>).options.filter((each) => each.name() !== "help");
+    const namesOf = (list: typeof globalFlags): string[] => list.map((each) => each.name());
+    applyEnvironment(flags, namesOf(globalFlags), io);
+    if (flags.bool("debug")) writeSettings(flags, namesOf(globalFlags.filter(({ isExtra }) => !isExtra)), io);
+  };
+  let login: Promise<Credentials | undefined> | undefined;
+  const printer = async (): Promise<Printer> => {
+    const { out, err } = io;
+    const colorsOf = ({ isTerminal }: Output) => openColors(flags.string("color"), isTerminal, io.env);
+    const [colors, errColors] = [await colorsOf(out), await colorsOf(err)];
+    return openPrinter(flags.string("write-out"), { hex: flags.bool("hex"), out, err, colors, errColors });
+  };
+
+  /** Gets the credentials. Called once, regardless of the number of clients. */
+  const askLogin = (): Promise<Credentials | undefined> =>
+    // etcdctl prompts on standard output, where it would end up in the file of a command such as export.
+    credentialsFromFlags(flags, command.isExtra ? { ...io, out: io.err } : io);
+
+  /** Why the quick client failed to connect. */
+  let dialError: string | undefined;
+  const configured = (options: ClientOptions, { logger, isProbe }: ConnectOptions = {}): ClientOptions => ({
+    ...options,
+    ...messageLimits(flags),
+    endpoints: options.endpoints.map((endpoint) => endpoint.trim()),
+    dialTimeoutMs: flags.milliseconds("dial-timeout"),
+    keepsTrying: true,
+    keepAliveTimeMs: flags.milliseconds("keepalive-time"),
+    keepAliveTimeoutMs: flags.milliseconds("keepalive-timeout"),
+    onAttemptFailed: (failed) => {
+      trace.endpoint = failed.target;
+      if (isProbe || flags.string("errors") === "json") return;
+      // On a terminal the command's own error explains the failure.
+      if (io.err.isTerminal && !flags.bool("debug")) return;
+      // If the call times out before the full client has a connection error, log the quick client's error.
+      const connectionError = failed.connectionError ?? (isTimeout(failed) ? dialError : undefined);
+      logAttempt(io, options.endpoints, { ...failed, connectionError }, logger);
+    },
+  });
+  const openFully = async (options: ClientOptions, connectOptions?: ConnectOptions): Promise<Client> => {
+    const { connect } = await import("@etcd-ts/client");
+    trace.step = "authentication";
+    try {
+      const client = await connect(configured(options, connectOptions));
+      trace.step = "call";
+      return client;
+    } catch (error) {
+      throw exitWith(BAD_CONNECTION, error);
+    }
+  };
+  /** Opens the quick client if the options permit it. */
+  const openForCalls = async (options: ClientOptions, connectOptions?: ConnectOptions): Promise<CallClient> => {
+    const { isQuick, QuickClient } = await import("./quick-client.ts");
+    const given = configured(options, connectOptions);
+    if (!isQuick(given)) return openFully(options, connectOptions);
+    trace.step = "call";
+    const onDialFailed = (message: string): void => {
+      dialError = message;
+    };
+    return new QuickClient({ ...given, onDialFailed }, () => openFully(options, connectOptions));
+  };
+  const connectWith = async <C extends CallClient>(
+    open: (options: ClientOptions, connectOptions: ConnectOptions) => Promise<C>,
+    options: ConnectOptions = {},
+  ): Promise<Connected<C>> => {
+    prepare();
+    const endpoints = options.endpoints ?? (await endpointsFromFlags(flags, io));
+    const files = tlsFilesFromFlags(flags);
+    const token = tokenFromFlags(flags);
+    if (!options.isAnonymous && !token) login ??= askLogin();
+    const user = options.isAnonymous ? undefined : (token ?? (await login));
+    const openedPrinter = await printer();
+    trace.step = "tls files";
+    const tls = await tlsOptions({
+      ...files,
+      insecureTransport: flags.bool("insecure-transport"),
+      insecureSkipVerify: flags.bool("insecure-skip-tls-verify"),
+      serverName: flags.bool("insecure-discovery") ? "" : flags.string("discovery-srv"),
+    });
+    trace.target = { endpoints: [...new Set([...(trace.target?.endpoints ?? []), ...endpoints])], tls };
+    const client = await open({ endpoints, tls, ...user }, options);
+    return {
+      client,
+      printer: openedPrinter,
+      timeoutMs: flags.milliseconds("command-timeout"),
+      tls,
+      [Symbol.asyncDispose]: () => client[Symbol.asyncDispose](),
+    };
+  };
+
+  return {
+    command,
+    flags,
+    io,
+    prepare,
+    printer,
+    async endpoints() {
+      prepare();
+      return endpointsFromFlags(flags, io);
+    },
+    async connectToDestination(endpoint) {
+      const ask = () => askPassword(io, "Destination Password: ");
+      const user = await credentials(flags.string("dest-user"), flags.string("dest-password"), ask);
+      const tls = await tlsOptions({
+        cert: flags.string("dest-cert"),
+        key: flags.string("dest-key"),
+        cacert: flags.string("dest-cacert"),
+        insecureTransport: flags.bool("dest-insecure-transport"),
+        insecureSkipVerify: false,
+        serverName: "",
+      });
+      return openFully({ endpoints: [endpoint], tls, ...user });
+    },
+    connect: (options) => connectWith(openForCalls, options),
+    async connectFully(options) {
+      const connected = await connectWith(openFully, options);
+      if (io.err.isTerminal && !options?.isProbe) {
+        const { explainOutage } = await import("../failure/failure.ts");
+        // Not awaited: the diagnosis runs concurrently with the command.
+        explainOutage(io, flags.string("color"), trace).catch(() => {});
+      }
+      return connected;
+    },
+  };
+}

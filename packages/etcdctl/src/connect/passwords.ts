@@ -1,0 +1,85 @@
+// Reads passwords from flags, files, pipes and the terminal.
+import { badArgs, type Flags, type Io, terminalText, toBytes } from "@etcd-ts/cli";
+import { errnoText } from "@etcd-ts/cli/go/errno";
+import { PASSWORD_FILE_BYTES_MAX } from "../limits.ts";
+
+export interface Credentials {
+  readonly username: string;
+  readonly password: string;
+}
+
+/** Splits NAME[:PASSWORD]; `ask` supplies a missing password. */
+export async function credentials(
+  user: string,
+  password: string,
+  ask: () => Promise<string>,
+): Promise<Credentials | undefined> {
+  if (user === "") return undefined;
+  if (password !== "") return { username: user, password };
+  const colon = user.indexOf(":");
+  if (colon >= 0) return { username: user.slice(0, colon), password: user.slice(colon + 1) };
+  return { username: user, password: await ask() };
+}
+
+/**
+ * Returns the credentials that --user, --password and --password-file give.
+ * @param io its `out` gets the prompt
+ * @throws ExitError 128
+ */
+export async function credentialsFromFlags(flags: Flags, io: Io): Promise<Credentials | undefined> {
+  const file = flags.string("password-file");
+  const password = file === "" ? flags.string("password") : await passwordFromFile(file);
+  if (file !== "" && password !== password.trim()) {
+    io.err.write(
+      `Warning: ${terminalText(file)}: the spaces at the start or end of the line count as part of the password\n`,
+    );
+  }
+  return credentials(flags.string("user"), password, () => {
+    if (file !== "") throw badArgs(`${terminalText(file)}: the file has no password`);
+    return askPassword(io, "Password: ");
+  });
+}
+
+/** Returns the token of --auth-jwt-token, which takes precedence over --user. @throws ExitError 128 */
+export function tokenFromFlags(flags: Flags): { readonly token: string } | undefined {
+  const token = flags.string("auth-jwt-token").trim();
+  if (/[^ -~]/.test(token)) throw badArgs("--auth-jwt-token has a line break or a character that is not ASCII");
+  return token === "" ? undefined : { token };
+}
+
+/** Prompts for a password on the terminal, or reads a line from standard input. */
+export async function askPassword(io: Io, prompt: string): Promise<string> {
+  io.out.write(prompt);
+  const line = await readPassword(io, true);
+  io.out.write("\n");
+  return line;
+}
+
+/** Reads a line from standard input, which a shell may have encoded like a text file. @throws ExitError 128 */
+export async function readPassword({ input }: Io, isSecret: boolean): Promise<string> {
+  const line = await input.readLine(isSecret);
+  if (/^[ -~]*$/.test(line)) return line;
+  const bytes = toBytes(line);
+  // The line ends at the byte 10, which in UTF-16 leaves half of a character behind.
+  const whole = bytes.length % 2 === 1 && bytes.at(-1) === 0 ? bytes.subarray(0, -1) : bytes;
+  return decode("the password on standard input", () => whole);
+}
+
+/** Returns the first line of a file that is not empty, with its spaces. @throws ExitError 128 */
+export async function passwordFromFile(path: string): Promise<string> {
+  const { readSmallFile } = await import("@etcd-ts/client/text");
+  const text = await decode(path, () => readSmallFile(path, PASSWORD_FILE_BYTES_MAX));
+  return /[^\r\n]+/.exec(text)?.[0] ?? "";
+}
+
+async function decode(name: string, read: () => Uint8Array): Promise<string> {
+  const { decodeText, FileTooLargeError, TextError } = await import("@etcd-ts/client/text");
+  try {
+    return decodeText(read());
+  } catch (error) {
+    const isContent = error instanceof TextError || error instanceof FileTooLargeError;
+    // Do not show a byte of the password.
+    const reason = isContent ? error.message.replace(/ \(0x..\)/, "") : errnoText(error);
+    throw badArgs(`${isContent ? "" : "open "}${terminalText(name)}: ${reason}`);
+  }
+}

@@ -1,0 +1,125 @@
+// Turns the global flags and the environment into client options. The checks run in etcdctl's order, because each has
+// its own exit code: environment, endpoints, names of certificate files, password, output format, and finally the
+// files' contents.
+
+import {
+  badArgs,
+  ERROR,
+  ExitError,
+  exitSilently,
+  type Flags,
+  type Io,
+  nearest,
+  terminalText,
+  writeLog,
+} from "@etcd-ts/cli";
+import type { ClientOptions, TlsOptions } from "@etcd-ts/client";
+import { BAD_CONNECTION } from "../exit.ts";
+
+const envName = (flag: string): string => `ETCDCTL_${flag.toUpperCase().replaceAll("-", "_")}`;
+const flagName = (env: string): string => env.slice("ETCDCTL_".length).toLowerCase().replaceAll("_", "-");
+
+/** Variables that only `watch` uses. */
+const READ_BY_WATCH = new Set(["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"]);
+
+/** Sets global flags from ETCDCTL_* variables. @throws ExitError if a flag is given both ways */
+export function applyEnvironment(flags: Flags, globalNames: readonly string[], io: Io): void {
+  const used = new Set<string>(["ETCDCTL_API"]);
+  const shadowed = new Set<string>();
+  for (const name of globalNames) {
+    const key = envName(name);
+    if (flags.changed(name)) {
+      shadowed.add(key);
+      continue;
+    }
+    used.add(key);
+    const value = io.env[key];
+    if (!value) continue;
+    flags.setFromEnvironment(name, value);
+    // Ignore ETCDCTL_COMMAND_TIMEOUT <= 0 instead of timing out immediately. This matches etcdctl 3.5, where most
+    // commands set their deadline before the variable is read.
+    if (name === "command-timeout" && flags.milliseconds(name) <= 0) flags.reset(name);
+  }
+  for (const [key, value] of Object.entries(io.env)) {
+    if (!key.startsWith("ETCDCTL_") || used.has(key) || READ_BY_WATCH.has(key)) continue;
+    if (shadowed.has(key)) {
+      if (!value) continue;
+      if (io.err.isTerminal) {
+        const option = `--${flagName(key)}`;
+        throw new ExitError(ERROR, `both ${option} and ${key} are set: omit ${option}, or \`unset ${key}\``);
+      }
+      const text =
+        "conflicting environment variable is shadowed by corresponding command-line flag (either unset environment variable or disable flag))";
+      writeLog(io, "fatal", "flags/flag.go:85", text, { "environment-variable": key });
+      throw exitSilently(ERROR, `${text}: ${key}`);
+    }
+    if (io.err.isTerminal) {
+      const [near] = nearest(globalNames, flagName(key));
+      io.err.write(`Warning: ${terminalText(key)} has no effect${near ? `; did you mean ${envName(near)}?` : ""}\n`);
+      continue;
+    }
+    writeLog(io, "warn", "flags/flag.go:93", "unrecognized environment variable", {
+      "environment-variable": `${key}=${value}`,
+    });
+  }
+}
+
+/** For --debug: writes every global flag as an environment variable. */
+export function writeSettings(flags: Flags, globalNames: readonly string[], io: Io): void {
+  for (const name of globalNames.toSorted()) io.err.write(`${envName(name)}=${flags.text(name)}\n`);
+}
+
+export interface TlsFiles {
+  readonly cert: string;
+  readonly key: string;
+  readonly cacert: string;
+}
+
+/** @throws ExitError 128 if a certificate flag is empty */
+export function tlsFilesFromFlags(flags: Flags): TlsFiles {
+  for (const name of ["cert", "key", "cacert"]) {
+    if (flags.changed(name) && flags.string(name) === "") throw badArgs(`empty string is passed to --${name} option`);
+  }
+  return { cert: flags.string("cert"), key: flags.string("key"), cacert: flags.string("cacert") };
+}
+
+export interface TlsSettings extends TlsFiles {
+  readonly insecureTransport: boolean;
+  readonly insecureSkipVerify: boolean;
+  readonly serverName: string;
+}
+
+/** Reads the files; undefined if nothing requires TLS. @throws ExitError 128 for unusable files */
+export async function tlsOptions(settings: TlsSettings): Promise<TlsOptions | undefined> {
+  const { cert, key, cacert, serverName, insecureTransport, insecureSkipVerify } = settings;
+  const verification = insecureSkipVerify ? { skipVerify: true } : {};
+  if (cert === "" && key === "" && cacert === "" && serverName === "")
+    return insecureTransport ? undefined : verification;
+  const { readTlsFiles } = await import("./tls.ts");
+  return { ...readTlsFiles(settings), ...(serverName === "" ? {} : { serverName }), ...verification };
+}
+
+/** Returns the message size limits; undefined selects the client's default. @throws ExitError 2 */
+export function messageLimits(flags: Flags): Pick<ClientOptions, "sendBytesMax" | "receiveBytesMax"> {
+  const send = Math.max(flags.number("max-request-bytes"), 0);
+  const receive = Math.max(flags.number("max-recv-bytes"), 0);
+  if (receive > 0 && send > receive) {
+    const text = `gRPC message recv limit (${receive} bytes) must be greater than send limit (${send} bytes)`;
+    throw new ExitError(BAD_CONNECTION, text);
+  }
+  return { sendBytesMax: send || undefined, receiveBytesMax: receive || undefined };
+}
+
+/** Endpoints from DNS if --discovery-srv is set, else from --endpoints. */
+export async function endpointsFromFlags(flags: Flags, io: Io): Promise<readonly string[]> {
+  const domain = flags.string("discovery-srv");
+  if (domain === "") return flags.list("endpoints");
+  const { discoverEndpoints } = await import("./discovery.ts");
+  const found = await discoverEndpoints(domain, flags.string("discovery-srv-name"));
+  const kept = found.filter((endpoint) => {
+    const isIgnored = !flags.bool("insecure-discovery") && endpoint.startsWith("http://");
+    if (isIgnored) io.err.write(`ignoring discovered insecure endpoint "${endpoint}"\n`);
+    return !isIgnored;
+  });
+  return kept.length > 0 ? kept : flags.list("endpoints");
+}

@@ -1,0 +1,231 @@
+// Explains why an endpoint does not respond: repeats the steps of a call (DNS, TCP, TLS, etcd itself) and reports the
+// first one that fails, with advice.
+import type { X509Certificate } from "node:crypto";
+import { once } from "node:events";
+import type net from "node:net";
+import type { TLSSocket } from "node:tls";
+import { terminalText } from "@etcd-ts/cli";
+import type { MethodOf, TlsOptions } from "@etcd-ts/client";
+import { ClientTls, clientTlsOf, dial, type Endpoint, machineNames, parseEndpoint, proxyOf } from "@etcd-ts/client/net";
+import { Cluster, Maintenance } from "@etcd-ts/client/wire";
+import { quorumOf } from "../cluster/members.ts";
+import { QuickClient } from "../connect/quick-client.ts";
+
+export type Step = "dns" | "tcp" | "tls" | "no leader" | "time-out";
+
+export interface Finding {
+  readonly endpoint: string;
+  readonly step: Step;
+  readonly problem: string;
+  readonly advice: string;
+}
+
+const STEP_TIMEOUT_MS = 1_000;
+const PORT_ADVICE = "is it etcd's client port? see the server's log";
+
+export const addressOf = (endpoint: string, options: TlsOptions | undefined): Endpoint =>
+  parseEndpoint(endpoint, options !== undefined);
+
+export interface DiagnoseOptions {
+  readonly tls: TlsOptions | undefined;
+  readonly hasLeader: (endpoint: string) => Promise<boolean>;
+  /** Explains why a member has no leader. */
+  readonly explainQuorum: (endpoint: string) => Promise<Explanation>;
+}
+
+type Explanation = Pick<Finding, "problem" | "advice">;
+
+/** Returns the first step that fails for each endpoint; undefined for one without a failure. */
+export async function diagnoseAll(
+  endpoints: readonly string[],
+  options: TlsOptions | undefined,
+): Promise<readonly (Finding | undefined)[]> {
+  const ask = async <Request, Response>(
+    endpoint: string,
+    method: MethodOf<Request, Response>,
+    request: Request,
+    requireLeader = false,
+  ): Promise<Response> => {
+    const noAnswer = () => Promise.reject(new Error("no answer"));
+    await using client = new QuickClient({ endpoints: [endpoint], tls: options }, noAnswer);
+    return await client.call(method, request, { timeoutMs: STEP_TIMEOUT_MS, requireLeader });
+  };
+  const hasLeader = async (endpoint: string): Promise<boolean> => {
+    try {
+      return (await ask(endpoint, Maintenance.methods.status, {})).leader !== 0n;
+    } catch (error) {
+      if (!isAnswer(error)) throw error;
+      // The member refuses an anonymous call. If asked to, it checks for a leader before it checks the user.
+      return ask(endpoint, Maintenance.methods.status, {}, true).then(() => true, isAnswer);
+    }
+  };
+  const explainQuorum = async (endpoint: string): Promise<Explanation> => {
+    const list = await ask(endpoint, Cluster.methods.memberList, { linearizable: false }).catch((error: unknown) => {
+      if (!isAnswer(error)) throw error;
+    });
+    if (!list) return { problem: "nobody can log in without one", advice: "start the members that are down" };
+    const voters = list.members.filter(({ isLearner }) => !isLearner);
+    const probes = voters.map(async ({ name, clientUrls }) => {
+      const status = Promise.any(clientUrls.map((url) => ask(url, Maintenance.methods.status, {})));
+      return {
+        name: name || clientUrls[0] || "a member that never started",
+        answers: await status.then(
+          () => true,
+          (error: AggregateError) => error.errors.some(isAnswer),
+        ),
+      };
+    });
+    return quorumText(await Promise.all(probes));
+  };
+  return Promise.all(
+    endpoints.map((endpoint) => diagnose(endpoint.trim(), { tls: options, hasLeader, explainQuorum })),
+  );
+}
+
+/** Any error from etcd itself, such as a missing token, shows that the member works. */
+const isAnswer = (error: unknown): boolean => error instanceof Error && error.name === "EtcdError";
+
+const succeeds = async (promise: Promise<unknown>): Promise<boolean> =>
+  (await Promise.allSettled([promise]))[0].status === "fulfilled";
+
+/** Explains why a cluster has no leader: counts the voters that answer. */
+export function quorumText(voters: readonly { readonly name: string; readonly answers: boolean }[]): Explanation {
+  const silent = voters.filter(({ answers }) => !answers).map(({ name }) => name);
+  const answering = voters.length - silent.length;
+  const count = `${answering} of ${voters.length} members ${answering === 1 ? "answers" : "answer"}`;
+  const needed = quorumOf(voters.length);
+  return answering < needed
+    ? { problem: count, advice: `start ${silent.join(" or ")}: ${needed} members are needed` }
+    : { problem: `although ${count}`, advice: "check their logs; they may be unable to reach each other" };
+}
+
+/** The first step that fails for an endpoint; undefined if all succeed now. */
+export async function diagnose(endpoint: string, options: DiagnoseOptions): Promise<Finding | undefined> {
+  const found = (step: Step, problem: string, advice: string): Finding => ({ endpoint, step, problem, advice });
+  const where = addressOf(endpoint, options.tls);
+  const { host, path, isTls } = where;
+  let socket: net.Socket;
+  let isProxied = true;
+  try {
+    isProxied = proxyOf(where) !== undefined;
+    if (path === undefined && !isProxied) {
+      const problem = await nameProblem(host);
+      if (problem) return found("dns", `${host}: ${problem}`, "check the name in --endpoints, or use an IP address");
+    }
+    socket = await connectTo(where);
+  } catch (error) {
+    return found("tcp", reason(error), isProxied ? `check HTTPS_PROXY, or add ${host} to NO_PROXY` : tcpAdvice(error));
+  }
+  try {
+    if (isTls) {
+      try {
+        await handshake(socket, host, clientTlsOf(options.tls));
+      } catch (error) {
+        return (await connectTo(where).then(protocolOf, () => "unknown")) === "plain"
+          ? found("tls", "the server does not use TLS", "use http:// and no TLS files")
+          : found("tls", reason(error), tlsAdvice(error));
+      }
+    } else if ((await protocolOf(socket)) === "tls") {
+      return (await succeeds(serverCertificate(endpoint, undefined)))
+        ? found("tls", "the server requires TLS", `use https://${endpoint.replace(/^[a-z]+:\/\//i, "")} and --cacert`)
+        : found("tls", "the server closed the connection immediately", PORT_ADVICE);
+    }
+  } finally {
+    socket.destroy();
+  }
+  try {
+    if (await options.hasLeader(endpoint)) return undefined;
+    const { problem, advice } = await options.explainQuorum(endpoint);
+    return found("no leader", problem, advice);
+  } catch {
+    return found("time-out", "the port is open but etcd does not answer", PORT_ADVICE);
+  }
+}
+
+/** Returns why a name has no address; undefined if it has one. */
+async function nameProblem(host: string): Promise<string | undefined> {
+  const silence = once(AbortSignal.timeout(2 * STEP_TIMEOUT_MS), "abort").then(() => reasons["EAI_AGAIN"]);
+  return Promise.race([machineNames.addressesOf(host).then(() => undefined, reason), silence]);
+}
+
+const connectTo = (where: Endpoint): Promise<net.Socket> =>
+  dial(where, { signal: AbortSignal.timeout(STEP_TIMEOUT_MS) });
+
+const handshake = (socket: net.Socket, host: string, tls: ClientTls): Promise<TLSSocket> =>
+  opened(tls.connect({ socket, host, ALPNProtocols: ["h2"] }), "secureConnect");
+
+/** Returns the certificate that the server of an endpoint presents, valid or not. @throws Error if there is none */
+export async function serverCertificate(endpoint: string, options: TlsOptions | undefined): Promise<X509Certificate> {
+  const where = addressOf(endpoint, options);
+  const socket = await connectTo(where);
+  try {
+    const secure = await handshake(socket, where.host, new ClientTls({ ...options, skipVerify: true }));
+    const certificate = secure.getPeerX509Certificate();
+    if (!certificate) throw new Error("the server presented no certificate");
+    return certificate;
+  } finally {
+    socket.destroy();
+  }
+}
+
+async function opened<T extends net.Socket>(socket: T, event: string): Promise<T> {
+  const timer = setTimeout(() => socket.destroy(new Error("no answer")), STEP_TIMEOUT_MS);
+  // An error after the event must not end the process.
+  socket.on("error", () => {});
+  await once(socket, event).finally(() => clearTimeout(timer));
+  return socket;
+}
+
+/**
+ * Sends the HTTP/2 connection preface in plain text: a plain server responds with its settings, a TLS server
+ * disconnects.
+ */
+function protocolOf(socket: net.Socket): Promise<"plain" | "tls" | "unknown"> {
+  return new Promise((resolve) => {
+    const timer = setTimeout(() => finish("unknown"), STEP_TIMEOUT_MS);
+    const finish = (protocol: "plain" | "tls" | "unknown"): void => {
+      clearTimeout(timer);
+      socket.destroy();
+      resolve(protocol);
+    };
+    const TLS_ALERT = 0x15;
+    socket.on("error", () => finish("unknown"));
+    socket.once("data", (data: Buffer) => finish(data[0] === TLS_ALERT ? "tls" : "plain"));
+    socket.once("close", () => finish("tls"));
+    const emptySettings = Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]);
+    socket.write(Buffer.concat([Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), emptySettings]));
+  });
+}
+
+const reasons: Readonly<Record<string, string>> = {
+  ENOTFOUND: "no such host",
+  EAI_AGAIN: "the name server does not answer",
+  ECONNREFUSED: "connection refused",
+  ECONNRESET: "connection reset",
+  EHOSTUNREACH: "no route",
+  ENETUNREACH: "no route",
+  ENOENT: "no such socket",
+};
+
+function reason(error: unknown): string {
+  const { code = "", name, message } = error as NodeJS.ErrnoException;
+  if (name === "TimeoutError") return "no answer";
+  // The message may contain a name from the server's certificate, which must not control the terminal.
+  return reasons[code] ?? terminalText(message.trimEnd());
+}
+
+function tcpAdvice(error: unknown): string {
+  const { code } = error as NodeJS.ErrnoException;
+  return code === "ECONNREFUSED" || code === "ENOENT"
+    ? "is etcd running there? does --listen-client-urls include this address?"
+    : "check the address and any firewalls";
+}
+
+function tlsAdvice(error: unknown): string {
+  const { code = "", message } = error as NodeJS.ErrnoException;
+  if (/CERT_HAS_EXPIRED|expired/i.test(code + message)) return "the certificate has expired";
+  if (/CERT_REJECTED|EXTENSION/.test(code)) return "issue the server's certificate again, without this defect";
+  if (/ALTNAME/i.test(code)) return "the certificate is for a different host name: use that name in --endpoints";
+  if (/SELF_SIGNED|UNABLE_TO|VERIFY/i.test(code)) return "pass the CA that signed the certificate with --cacert";
+  return "the server may require a client certificate: --cert and --key";
+}

@@ -1,0 +1,145 @@
+// Reports failures: as etcdctl's text, with advice on a terminal, or as one JSON object (--errors=json).
+import {
+  type AnyCommand,
+  BAD_ARGS,
+  type Colors,
+  ERROR,
+  ExitError,
+  FlagError,
+  type Flags,
+  type Io,
+  isPerson,
+  mistakeText,
+  openColors,
+  plainText,
+  shortUsage,
+  terminalJson,
+  terminalText,
+  textFor,
+  UnknownCommandError,
+} from "@etcd-ts/cli";
+import { codeName } from "@etcd-ts/client/wire";
+import type { Finding } from "./diagnose.ts";
+import { errorText, isTransient, rpcCodeOf } from "../errors.ts";
+import { helpText } from "../help.ts";
+import type { Trace } from "../connect/make-context.ts";
+
+/** Advice to print if an error message contains the given text. */
+const ADVICE: readonly (readonly [text: string, advice: string])[] = [
+  ["etcdserver: mvcc: database space exceeded", "etcdctl space recover --dry-run"],
+  ["etcdserver: root user does not exist", "etcdctl user add root"],
+  ["etcdserver: root user does not have root role", "etcdctl user grant-role root root"],
+  ["etcdserver: user name is empty", "--user NAME, because the cluster requires authentication"],
+  ["etcdserver: permission denied", "another --user, or let root grant a role: etcdctl help role grant-permission"],
+  ["etcdserver: member not found", "etcdctl member list"],
+  ["unsupported output format", "-w simple, json, fields, table, protobuf, jsonl or yaml"],
+  ["not supported as output format", "-w simple or -w json"],
+];
+
+const exitNames: Readonly<Record<number, string>> = {
+  1: "Error",
+  2: "BadConnection",
+  3: "InvalidInput",
+  4: "BadFeature",
+  5: "Interrupted",
+  128: "BadArgs",
+};
+
+interface FailureContext {
+  /** The program itself if the command line could not be read. */
+  readonly command: AnyCommand;
+  readonly trace: Trace;
+  /** Undefined if the command line could not be read. */
+  readonly flags: Flags | undefined;
+}
+
+/** @returns the exit code */
+export async function reportFailure(io: Io, error: unknown, context: FailureContext): Promise<number> {
+  const { command, trace, flags } = context;
+  const { exitCode, isReported } = error instanceof ExitError ? error : { exitCode: ERROR, isReported: false };
+  if (errorsFormat(io, flags) === "json") {
+    const finding = isTransient(error) ? (await findings(trace)).find((found) => found !== undefined) : undefined;
+    const rpcCode = rpcCodeOf(error);
+    const code = rpcCode === undefined ? (exitNames[exitCode] ?? "Error") : codeName(rpcCode);
+    const endpoint = finding?.endpoint ?? trace.endpoint;
+    const object = { code, message: errorText(error), step: finding?.step ?? trace.step, endpoint, exitCode };
+    io.err.write(`${terminalJson(JSON.stringify(object))}\n`);
+    return exitCode;
+  }
+  const colors = await openColors(flags?.string("color") ?? "auto", io.err.isTerminal, io.env);
+  const label = colors.bad("Error:");
+  const isUsageError = error instanceof UnknownCommandError || error instanceof FlagError;
+  if (isUsageError && isPerson(io)) {
+    io.err.write(`${label} ${mistakeText(error, command)}`);
+    return exitCode;
+  }
+  if (error instanceof UnknownCommandError) {
+    // In etcdctl 3.5 cobra prints the message, and then etcdctl prints it again.
+    io.err.write(`${label} ${error.message}\nRun 'etcdctl --help' for usage.\n${label} ${error.message}\n`);
+    return exitCode;
+  }
+  if (error instanceof FlagError) {
+    io.err.write(`${label} ${error.message}\n`);
+    io.out.write(helpText(error.command));
+    io.err.write(`\n${label} ${error.message}\n`);
+    return exitCode;
+  }
+  // Only the errors of commands that etcd has too stay unescaped, and only for a pipe.
+  const text = command.isExtra ? terminalText(errorText(error)) : textFor(io.err, errorText(error));
+  if (!isReported) io.err.write(`${label} ${io.err.isTerminal ? plainText(text) : text}\n`);
+  if (!io.err.isTerminal) return exitCode;
+  const [, advice] = ADVICE.find(([part]) => text.includes(part)) ?? [];
+  if (exitCode === BAD_ARGS && trace.step === "arguments") {
+    io.err.write(`Usage: ${shortUsage(command)}\n`);
+  } else if (text.includes("etcdserver: user name is empty") && /^[^:]/.test(flags?.string("user") ?? "")) {
+    // As in etcd, the client does not log in without a password, so the server sees no user.
+    io.err.write(`  ${colors.faint("try: a password for --user; it was empty, so there was no login")}\n`);
+  } else if (advice !== undefined) {
+    io.err.write(`  ${colors.faint(`try: ${advice}`)}\n`);
+  } else if (isTransient(error) && !trace.isExplained) {
+    writeFindings(io, colors, await findings(trace));
+  } else if (trace.step === "authentication") {
+    const hint = "auth: check --user, and the password (--password-file, ETCDCTL_PASSWORD or the prompt)";
+    io.err.write(`  ${colors.faint(hint)}\n`);
+  }
+  return exitCode;
+}
+
+/** Prints a diagnosis if no endpoint is usable. Streams would otherwise wait silently and without a timeout. */
+export async function explainOutage(io: Io, color: string, trace: Trace): Promise<void> {
+  const found = await findings(trace);
+  if (found.length === 0 || found.includes(undefined)) return;
+  trace.isExplained = true;
+  const colors = await openColors(color, io.err.isTerminal, io.env);
+  io.err.write("Waiting for a usable endpoint:\n");
+  writeFindings(io, colors, found);
+}
+
+function writeFindings(io: Io, colors: Colors, findings: readonly (Finding | undefined)[]): void {
+  const found = findings.filter((each) => each !== undefined);
+  if (found.length === 0 && findings.length > 0) {
+    io.err.write(`  all endpoints answer now\n    ${colors.faint("try: again, or with a longer --command-timeout")}\n`);
+  }
+  // Print "no leader" only once: the reason is the same for all members.
+  const first = found.find(({ step }) => step === "no leader");
+  const shown = found.filter((each) => each.step !== "no leader" || each === first);
+  for (const { advice, endpoint, problem, step } of shown) {
+    io.err.write(`  ${colors.name(terminalText(endpoint))}: ${step}: ${terminalText(problem)}\n`);
+    io.err.write(`    ${colors.faint(`try: ${terminalText(advice)}`)}\n`);
+  }
+}
+
+/** Returns --errors or ETCDCTL_ERRORS; searches the raw arguments if the command line could not be parsed. */
+function errorsFormat(io: Io, flags: Flags | undefined): string {
+  if (flags?.changed("errors")) return flags.string("errors");
+  const at = io.argv.findIndex((word) => word === "--errors" || word.startsWith("--errors="));
+  const word = at < 0 ? undefined : io.argv[at];
+  if (word === "--errors") return io.argv[at + 1] ?? "text";
+  return word?.slice("--errors=".length) ?? io.env.ETCDCTL_ERRORS ?? "text";
+}
+
+async function findings({ target }: Trace) {
+  if (!target) return [];
+  const { diagnoseAll } = await import("./diagnose.ts");
+  return diagnoseAll(target.endpoints, target.tls);
+}

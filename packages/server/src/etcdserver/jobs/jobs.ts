@@ -1,0 +1,99 @@
+// Background jobs of a member that involve several of its components.
+import { AlarmType } from "@etcd-ts/client/wire";
+import type { ApplyLoop } from "../apply/apply-loop.ts";
+import { runAutoCompaction } from "./auto-compaction.ts";
+import { CorruptionChecker, runCorruptionChecks } from "./corruption.ts";
+import { fastForwardElection } from "./fast-forward.ts";
+import type { RaftLoop } from "../consensus/raft-loop.ts";
+import { requestTimeoutMs } from "../../config/index.ts";
+import type { Proposals } from "../consensus/proposals.ts";
+import type { Reads } from "../services/reads.ts";
+import type { Transport } from "../transport.ts";
+import type { IndexWaiters } from "../consensus/waiters.ts";
+import type { Environment } from "../environment.ts";
+import type { StateMachine } from "../apply/state-machine.ts";
+import type { LocalRaft } from "../consensus/local-raft.ts";
+
+interface JobDeps {
+  readonly env: Environment;
+  readonly state: Omit<StateMachine, "alarms" | "quota">;
+  readonly applied: IndexWaiters;
+  readonly proposals: Proposals;
+  readonly reads: Reads;
+  readonly transport: Transport;
+  readonly storage: LocalRaft["storage"];
+  readonly apply: ApplyLoop;
+  readonly raft: RaftLoop;
+}
+
+/** Starts the jobs; each runs until it is done or `stop` is aborted. */
+export function startJobs(deps: JobDeps, stop: AbortSignal): Promise<void>[] {
+  const jobs = [runFastForward(deps, stop), watchCorruption(deps, stop)];
+  if (deps.env.config.autoCompactionRetention > 0) jobs.push(compactAutomatically(deps, stop));
+  return jobs;
+}
+
+function runFastForward(deps: JobDeps, stop: AbortSignal): Promise<void> {
+  const { apply, applied, raft, storage, transport } = deps;
+  const { clock, config, logger } = deps.env;
+  const { cluster } = deps.state;
+  return fastForwardElection(
+    {
+      clock,
+      logger,
+      memberId: cluster.localId,
+      electionTicks: config.electionTicks,
+      tickMs: config.tickMs,
+      isEnabled: config.initialElectionTickAdvance,
+      caughtUp: applied.wait(storage.initialState().hardState.commit),
+      isAlone: () => {
+        const { voters } = apply.confState;
+        return voters.length === 1 && voters[0] === cluster.localId;
+      },
+      activePeers: () => cluster.members().filter(({ id }) => transport.activeSinceMs(id) !== undefined).length,
+      campaign: () => raft.call((node) => node.campaign()),
+      // Stop once a leader is known: extra ticks are useless then, and on a leader they make followers look inactive.
+      advance: (ticks) =>
+        raft.call((node) => {
+          for (let i = 0; i < ticks && raft.leaderId === 0n; i++) node.tick();
+        }),
+    },
+    stop,
+  );
+}
+
+function watchCorruption(jobDeps: JobDeps, stop: AbortSignal) {
+  const { proposals, raft, reads, transport } = jobDeps;
+  const { clock, config, logger } = jobDeps.env;
+  const { cluster, store } = jobDeps.state;
+  const deps = {
+    clock,
+    logger,
+    memberId: cluster.localId,
+    requestTimeoutMs: requestTimeoutMs(config),
+    isLeader: () => raft.isLeader,
+    members: () => cluster.members(),
+    hashKv: (revision: number, signal?: AbortSignal) => store.hashKv(revision, { signal }),
+    compactionHashes: () => store.compactionHashes,
+    peerHashKv: (url: string, revision: number, signal: AbortSignal) => transport.hashKv(url, revision, signal),
+    linearizableRead: (signal: AbortSignal) => reads.linearizable({ signal }),
+    raiseCorrupt: () => void proposals.raiseAlarm({ memberId: 0n, alarm: AlarmType.Corrupt }),
+  };
+  return runCorruptionChecks(new CorruptionChecker(deps), config, deps, stop);
+}
+
+function compactAutomatically({ env, proposals, raft, state }: JobDeps, stop: AbortSignal) {
+  const { clock, config, logger } = env;
+  return runAutoCompaction(
+    {
+      clock,
+      logger,
+      mode: config.autoCompactionMode,
+      retention: config.autoCompactionRetention,
+      currentRevision: () => state.store.currentRevision,
+      isLeader: () => raft.isLeader,
+      compact: async (revision) => proposals.proposeLocally({ compaction: { revision, physical: false } }),
+    },
+    stop,
+  );
+}

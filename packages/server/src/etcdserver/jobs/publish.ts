@@ -1,0 +1,57 @@
+// Publishes the name and client URLs of this member to the cluster.
+
+import { hexId } from "../../lib/bytes.ts";
+import { failpoint } from "../../lib/failpoint.ts";
+import { goDuration } from "../../lib/go-format.ts";
+import { attributesToJson } from "../../membership/index.ts";
+import { attributesPath } from "../apply/v2-request.ts";
+import { PUBLISH_RETRY_MS } from "../limits.ts";
+import { requestTimeoutMs } from "../../config/index.ts";
+import type { Proposals } from "../consensus/proposals.ts";
+import type { IndexWaiters } from "../consensus/waiters.ts";
+import type { Environment } from "../environment.ts";
+import type { StateMachine } from "../apply/state-machine.ts";
+
+interface PublishDeps {
+  readonly env: Environment;
+  readonly state: Omit<StateMachine, "alarms" | "quota">;
+  readonly applied: IndexWaiters;
+  readonly proposals: Proposals;
+}
+
+/** Retries until it succeeds; resolves with false if `stop` is aborted first. */
+export async function publishMember(deps: PublishDeps, stop: AbortSignal): Promise<boolean> {
+  const { applied, proposals } = deps;
+  const { clock, config, logger } = deps.env;
+  const { cluster } = deps.state;
+  const clientUrls = [...config.advertiseClientUrls];
+  const memberAttributes = { name: config.name, clientUrls };
+  const path = attributesPath(hexId(cluster.localId));
+  const fields = {
+    "local-member-id": hexId(cluster.localId),
+    "local-member-attributes": `{Name:${config.name} ClientURLs:[${clientUrls.join(" ")}]}`,
+    "request-path": path,
+    "cluster-id": hexId(cluster.id),
+    "publish-timeout": goDuration(requestTimeoutMs(config)),
+  };
+  failpoint("beforePublishing");
+  for (;;) {
+    try {
+      // The request format depends on the cluster version. A new member knows it after applying its own addition.
+      while (!cluster.localMember())
+        await applied.waitAtMost(applied.reached + 1, requestTimeoutMs(config), clock, stop);
+      if (cluster.release.clusterRequests === "v3")
+        await proposals.putRecord({ clusterMemberAttrSet: { memberId: cluster.localId, memberAttributes } });
+      else await proposals.putV2(path, attributesToJson(memberAttributes));
+      logger.info("published local member to cluster through raft", fields);
+      return true;
+    } catch (error) {
+      if (stop.aborted) {
+        logger.warn("stopped publish because server is stopped", { ...fields, error });
+        return false;
+      }
+      logger.warn("failed to publish local member to cluster through raft", { ...fields, error });
+      await clock.sleep(PUBLISH_RETRY_MS, stop).catch(() => {});
+    }
+  }
+}

@@ -1,0 +1,83 @@
+import { expect, it } from "vitest";
+import { EtcdError } from "@etcd-ts/client/wire";
+import { releaseNamed } from "../../lib/releases.ts";
+import { Headers } from "../headers.ts";
+import type { LeaderRequest } from "../consensus/leadership.ts";
+import { Leases, type LeasesDeps } from "./leases.ts";
+import { PrimaryLessor, type PrimaryLessorDeps } from "./primary-lessor.ts";
+
+const headers = new Headers({ clusterId: 1n, memberId: 2n, currentRevision: () => 9, raftTerm: () => 3 });
+
+function setUp(
+  isLeader: boolean,
+  outcomes: readonly { readonly kind: string; readonly ttlSeconds?: number }[],
+  longWrite?: Promise<void>,
+  { isLagging = false, release = "3.5", isFast = true } = {},
+) {
+  const proposed: unknown[] = [];
+  const renewals = [...outcomes];
+  const deps = {
+    access: { isEnabled: false },
+    headers,
+    leadership: {
+      isLocal: isLeader,
+      hasTicked: () => true,
+      hasAppliedAll: () => !longWrite && !isLagging,
+      isConfirmed: async () => true,
+      waitApplied: async () => (isLagging ? new Promise(() => {}) : longWrite),
+      ask: (request: LeaderRequest<unknown>) =>
+        isLeader ? request.serve() : request.forward(7n, new AbortController().signal),
+    },
+    state: {
+      cluster: { release: releaseNamed(release) },
+      store: { longWrite },
+      lessor: { isPrimary: true, has: (id: bigint) => id >= 4n, renew: () => renewals.shift() },
+      quota: { allows: () => false },
+    },
+    revocations: { has: (id: bigint) => id === 5n },
+    proposals: { proposeLocally: async (body: unknown) => void proposed.push(body), refuseForSpace },
+    reads: { noteActivity: () => {} },
+    transport: { renewLease: async (leaderId: bigint, id: bigint) => Number(leaderId * 100n + id) },
+    env: { config: { features: [{ name: "FastLeaseKeepAlive", isEnabled: isFast }] } },
+  };
+  const primary = new PrimaryLessor(deps as unknown as PrimaryLessorDeps);
+  const leases = new Leases({ ...deps, primary } as unknown as LeasesDeps);
+  return { leases, proposed };
+}
+
+const refuseForSpace = () => Promise.reject(new EtcdError("NoSpace"));
+
+it("keepAlive() answers synchronously as the leader, and asks the leader otherwise", async () => {
+  const { leases } = setUp(true, [{ kind: "renewed", ttlSeconds: 5 }]);
+  expect(leases.keepAlive(4n, {})).toEqual({ header: headers.now(), id: 4n, ttl: 5 });
+  expect(await setUp(false, []).leases.keepAlive(4n, {})).toEqual({ header: headers.now(), id: 4n, ttl: 704 });
+});
+
+it("keepAlive() clears a checkpointed TTL through raft before it renews the lease", async () => {
+  const checkpointed = { kind: "checkpointed" };
+  const { leases, proposed } = setUp(true, [checkpointed, checkpointed, { kind: "renewed", ttlSeconds: 5 }]);
+  expect(await leases.keepAlive(4n, {})).toMatchObject({ ttl: 5 });
+  expect(proposed).toEqual([{ leaseCheckpoint: { checkpoints: [{ id: 4n, remainingTtl: 0 }] } }]);
+});
+
+it("keepAlive() renews a known lease during a long write, and waits for pending grants and revocations", async () => {
+  const { leases } = setUp(true, Array(3).fill({ kind: "renewed", ttlSeconds: 5 }), new Promise(() => {}));
+  expect(await Promise.race([3n, 5n, 4n].map((id) => leases.keepAlive(id, {})))).toMatchObject({ id: 4n, ttl: 5 });
+});
+
+it("keepAlive() of 3.7 renews a known lease while apply lags, unless FastLeaseKeepAlive is off", async () => {
+  const renew = (id: bigint, ttlSeconds: number, options: object) =>
+    setUp(true, [{ kind: "renewed", ttlSeconds }], undefined, { isLagging: true, ...options }).leases.keepAlive(id, {});
+  const waiting = [
+    renew(4n, 1, { release: "3.6" }),
+    renew(4n, 2, { release: "3.7", isFast: false }),
+    // The first lease is unknown so far, the second is about to be revoked.
+    renew(3n, 3, { release: "3.7" }),
+    renew(5n, 4, { release: "3.7" }),
+  ];
+  expect(await Promise.race([...waiting, renew(4n, 5, { release: "3.7" })])).toMatchObject({ ttl: 5 });
+});
+
+it("grant() refuses a lease over quota", async () => {
+  await expect(setUp(true, []).leases.grant({ id: 0n, ttl: 5 }, {})).rejects.toMatchObject({ kind: "NoSpace" });
+});

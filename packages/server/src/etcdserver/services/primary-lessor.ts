@@ -1,0 +1,179 @@
+// Renews leases and revokes expired ones. Only the leader knows when leases expire, so followers forward requests.
+import { EtcdError, type LeaseTimeToLiveRequest, type LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
+import { isGateOn } from "../../config/index.ts";
+import { EXPIRED_LEASE_SCAN_MS } from "../../lease/index.ts";
+import { hex16, hexId } from "../../lib/bytes.ts";
+import { orAborted } from "../../lib/wait.ts";
+import type { RequestContext } from "../api-types.ts";
+import { LEASE_REVOKES_IN_FLIGHT_MAX, LEASE_REVOKES_POLL_MS, RENEWAL_WAIT_MS } from "../limits.ts";
+import type { PendingRevocations } from "./pending-revocations.ts";
+import type { Headers } from "../headers.ts";
+import type { Leadership } from "../consensus/leadership.ts";
+import type { Proposals } from "../consensus/proposals.ts";
+import type { Transport } from "../transport.ts";
+import type { Environment } from "../environment.ts";
+import type { StateMachine } from "../apply/state-machine.ts";
+
+export interface PrimaryLessorDeps {
+  readonly headers: Headers;
+  readonly leadership: Leadership;
+  readonly proposals: Proposals;
+  readonly transport: Transport;
+  readonly env: Pick<Environment, "clock" | "config" | "logger" | "observer">;
+  readonly state: Pick<StateMachine, "auth" | "cluster" | "lessor" | "store">;
+  readonly revocations: PendingRevocations;
+}
+
+export class PrimaryLessor {
+  readonly #deps: PrimaryLessorDeps;
+
+  constructor(deps: PrimaryLessorDeps) {
+    this.#deps = deps;
+  }
+
+  get isLocal(): boolean {
+    return this.#deps.leadership.isLocal;
+  }
+
+  renew(leaseId: bigint, ctx: RequestContext): Promise<number> {
+    const { leadership, transport } = this.#deps;
+    return leadership.ask(
+      {
+        kind: "renewal",
+        serve: () => this.renewAsLeader(leaseId, ctx),
+        forward: (leaderId, signal) => transport.renewLease(leaderId, leaseId, signal),
+      },
+      ctx,
+    );
+  }
+
+  timeToLive(request: LeaseTimeToLiveRequest, ctx: RequestContext): Promise<LeaseTimeToLiveResponse> {
+    const { leadership, transport } = this.#deps;
+    return leadership.ask(
+      {
+        kind: "timeToLive",
+        serve: () => this.timeToLiveAsLeader(request, ctx),
+        forward: (leaderId, signal) => transport.leaseTimeToLive(leaderId, request, signal),
+      },
+      ctx,
+    );
+  }
+
+  /**
+   * Waits for a pending grant or revocation. Waits only briefly for other writes, so the lease does not expire, and not
+   * at all with the feature gate `FastLeaseKeepAlive`.
+   */
+  async waitBeforeRenewal(leaseId: bigint): Promise<void> {
+    const { env, leadership, revocations } = this.#deps;
+    const { cluster, lessor, store } = this.#deps.state;
+    if (lessor.isPrimary && lessor.has(leaseId)) {
+      const hasWaited =
+        !isGateOn(env.config.features, "FastLeaseKeepAlive", cluster.release) &&
+        !store.longWrite &&
+        (await leadership.waitApplied(RENEWAL_WAIT_MS).then(
+          () => true,
+          () => false,
+        ));
+      if (hasWaited || !revocations.has(leaseId)) return;
+    }
+    await leadership.waitApplied();
+  }
+
+  /** Like {@link renewAsLeader}, if no waiting is needed; otherwise returns undefined and does nothing. */
+  renewNow(leaseId: bigint): number | undefined {
+    const { leadership } = this.#deps;
+    if (!leadership.isLocal || !leadership.hasTicked() || !leadership.hasAppliedAll()) return undefined;
+    const outcome = this.#deps.state.lessor.renew(leaseId);
+    if (outcome.kind !== "renewed") return undefined;
+    this.#deps.env.observer?.leaseRenewed?.();
+    return outcome.ttlSeconds;
+  }
+
+  /** Returns the TTL, 0 for an unknown or expired lease, or undefined if another member leads. */
+  async renewAsLeader(leaseId: bigint, ctx: RequestContext): Promise<number | undefined> {
+    const { leadership, proposals } = this.#deps;
+    if (!leadership.isLocal) return undefined;
+    if (!(await leadership.isConfirmed())) throw new EtcdError("NotPrimaryLessor");
+    await this.waitBeforeRenewal(leaseId);
+    for (;;) {
+      const outcome = this.#deps.state.lessor.renew(leaseId);
+      if (outcome.kind === "renewed") {
+        this.#deps.env.observer?.leaseRenewed?.();
+        return outcome.ttlSeconds;
+      }
+      if (outcome.kind === "unknown") return 0;
+      if (outcome.kind === "notPrimary") return undefined;
+      if (outcome.kind === "expired") {
+        await orAborted(outcome.settled, ctx.signal);
+      } else {
+        await proposals.proposeLocally({ leaseCheckpoint: { checkpoints: [{ id: leaseId, remainingTtl: 0 }] } });
+      }
+    }
+  }
+
+  /** Only the leader knows when a lease expires. */
+  async timeToLiveAsLeader(request: LeaseTimeToLiveRequest, ctx: RequestContext): Promise<LeaseTimeToLiveResponse> {
+    const { headers, leadership } = this.#deps;
+    const { lessor, store } = this.#deps.state;
+    await leadership.waitApplied();
+    const keys = request.keys ? await store.keysOfLease(request.id, ctx) : [];
+    while (store.longWrite) await store.longWrite;
+    const lease = lessor.lookup(request.id);
+    if (!lease) return { header: headers.now(), id: request.id, ttl: -1, grantedTtl: 0, keys: [] };
+    if (!Number.isFinite(lease.remainingMs)) throw new EtcdError("LeaderChanged");
+    return {
+      header: headers.now(),
+      id: request.id,
+      ttl: Math.trunc(lease.remainingMs / 1000),
+      grantedTtl: lease.grantedTtlSeconds,
+      keys,
+    };
+  }
+
+  /** As the leader, revokes expired leases and stores due checkpoints. Runs until `stop` is aborted. */
+  async watchExpiry(stop: AbortSignal): Promise<void> {
+    const { leadership, proposals } = this.#deps;
+    const { clock, logger } = this.#deps.env;
+    const { lessor } = this.#deps.state;
+    let inFlight = 0;
+    for await (const _tick of clock.every(EXPIRED_LEASE_SCAN_MS, stop)) {
+      if (!lessor.isPrimary) continue;
+      const expired = lessor.takeExpired();
+      if (expired.length > 0 && !(await leadership.isConfirmed())) {
+        logger.warn("Ignore the lease revoking request because current member isn't a leader", {
+          "local-member-id": hexId(this.#deps.headers.now().memberId),
+        });
+        continue;
+      }
+      for (const id of expired) {
+        while (inFlight >= LEASE_REVOKES_IN_FLIGHT_MAX && !stop.aborted) {
+          await clock.sleep(LEASE_REVOKES_POLL_MS, stop).catch(() => {});
+        }
+        inFlight++;
+        void this.#revokeExpired(id, stop).finally(() => inFlight--);
+      }
+      const checkpoints = lessor.takeCheckpoints();
+      if (checkpoints.length > 0) {
+        const leaseCheckpoint = {
+          checkpoints: checkpoints.map(({ id, remainingTtlSeconds }) => ({ id, remainingTtl: remainingTtlSeconds })),
+        };
+        try {
+          await proposals.proposeLocally({ leaseCheckpoint });
+        } catch (error) {
+          logger.warn("failed to checkpoint leases", { error });
+        }
+      }
+    }
+  }
+
+  async #revokeExpired(id: bigint, stop: AbortSignal): Promise<void> {
+    const { logger, observer } = this.#deps.env;
+    observer?.leaseExpired?.();
+    try {
+      await this.#deps.proposals.proposeLocally({ leaseRevoke: { id } }, this.#deps.state.auth.root());
+    } catch (error) {
+      if (stop.aborted || (error instanceof EtcdError && error.kind === "LeaseNotFound")) return;
+      logger.warn("failed to revoke lease", { "lease-id": hex16(id), error });
+    }
+  }
+}

@@ -1,0 +1,78 @@
+/**
+ * Replaces the state of a follower with a snapshot from the leader. The snapshot's `.snap` file and WAL record are
+ * already durable, and its database has been received and converted.
+ */
+import { failpoint } from "../../lib/failpoint.ts";
+import type { Cluster } from "../../membership/index.ts";
+import type { Snapshot } from "../../pb/raftpb.ts";
+import { readConsistentIndex } from "../../storage/index.ts";
+import type { ApplyLoop } from "../apply/apply-loop.ts";
+import type { Snapshotter } from "./snapshotter.ts";
+import type { Transport } from "../transport.ts";
+import type { ReceivedDatabases } from "./received-databases.ts";
+import type { IndexWaiters } from "../consensus/waiters.ts";
+import type { Environment } from "../environment.ts";
+import type { StateMachine } from "../apply/state-machine.ts";
+
+export interface InstallDeps {
+  readonly env: Environment;
+  readonly received: Pick<ReceivedDatabases, "take" | "release">;
+  readonly applied: IndexWaiters;
+  readonly transport: Transport;
+  readonly state: StateMachine;
+  readonly apply: ApplyLoop;
+  readonly snapshotter: Snapshotter;
+}
+
+export async function installSnapshot({ data, metadata }: Snapshot, deps: InstallDeps): Promise<void> {
+  const { applied, apply, snapshotter } = deps;
+  const { logger, observer } = deps.env;
+  const { alarms, auth, backend, cluster, lessor, store } = deps.state;
+  const { index, term, confState } = metadata;
+  const fields = {
+    "current-snapshot-index": snapshotter.snapshotIndex,
+    "current-applied-index": apply.appliedIndex,
+    "incoming-leader-snapshot-index": index,
+    "incoming-leader-snapshot-term": term,
+  };
+  logger.info("applying snapshot", fields);
+  logger.info("applied incoming Raft snapshot", { "snapshot-index": index });
+  observer?.installing?.(true);
+  failpoint("applyBeforeOpenSnapshot");
+  const incoming = await deps.received.take(index);
+  await store.pause();
+  logger.info("closing old backend file");
+  await backend.replaceWith(incoming);
+  logger.info("closed old backend file");
+  logger.info("restoring mvcc store");
+  await store.reload(backend);
+  const { index: consistentIndex } = readConsistentIndex(backend);
+  logger.info("restored mvcc store", { "consistent-index": consistentIndex });
+  const restore = (what: string, read: () => void): void => {
+    logger.info(`restoring ${what}`);
+    read();
+    logger.info(`restored ${what}`);
+  };
+  restore("lease store", () => lessor.reload(backend));
+  restore("cluster configuration", () => cluster.recover(data, backend));
+  await deps.received.release(index + 1);
+  failpoint("applyAfterOpenSnapshot");
+  restore("alarm store", () => alarms.reload(backend));
+  restore("auth store", () => auth.store.reload(backend));
+  apply.restored({ index, confState, consistentIndex });
+  snapshotter.installed(index);
+  applied.reach(index);
+  logger.info("removing old peers from network");
+  deps.transport.removeAllPeers();
+  logger.info("removed old peers from network");
+  logger.info("adding peers from new cluster configuration");
+  addPeers(cluster, deps.transport);
+  logger.info("added peers from new cluster configuration");
+  observer?.installing?.(false);
+  logger.info("applied snapshot", fields);
+}
+
+/** Connects the transport to all other members. */
+export function addPeers(cluster: Cluster, transport: Transport): void {
+  for (const { id, peerUrls } of cluster.members()) if (id !== cluster.localId) transport.addPeer(id, peerUrls);
+}

@@ -1,0 +1,177 @@
+/**
+ * Copies a database to a new file in either format, with optional changes, for both the server and etcdutl. The new
+ * file has a temporary name; the caller renames it. A snapshot that is sent over the network needs its meta pages
+ * first, so bolt/image.ts drives the same reader and writer in two passes instead.
+ */
+import { utf8Bytes } from "../../lib/bytes.ts";
+import { crc32c } from "../../lib/crc32c.ts";
+import type { Logger } from "../../lib/log.ts";
+import { BUCKETS, TABLES } from "../backend/types.ts";
+import { BoltWriter } from "../bolt/writer.ts";
+import { type OpenFile, writeFully } from "../file-system.ts";
+import { LmdbBuckets } from "../lmdb/buckets.ts";
+import { LmdbWriter } from "../lmdb/writer.ts";
+import { PageOutput, writeAndSync } from "../pages/page-output.ts";
+import type { RowCursor } from "../pages/rows.ts";
+import { IndexBuilder } from "./index-build.ts";
+import type { Job } from "./job.ts";
+import type { BackendKind } from "./member-dir.ts";
+import { allBuckets, type Changes, changedCursor, type Store, unknownBuckets, withBoundedNames } from "./store.ts";
+import { SortThread } from "./tasks.ts";
+
+const BOLT_PAGE_BYTES = 4096;
+
+/** Warns about buckets of a bbolt file that an LMDB backend cannot store. For commands that keep the source file. */
+export function warnSkippedBuckets(store: Store, to: BackendKind, logger: Logger): void {
+  const buckets = unknownBuckets(store);
+  if (to === "bbolt" || buckets.length === 0) return;
+  logger.warn("skipped unknown buckets", { path: store.path, buckets });
+}
+
+/** Fraction of a page that etcd's own defragmentation fills. */
+export const DEFRAG_FILL = 0.9;
+
+export interface ConvertOptions {
+  readonly to: BackendKind;
+  /** Overwritten if it exists; durable when the promise resolves. */
+  readonly path: string;
+  readonly changes?: Changes | undefined;
+  readonly job: Job;
+  /** Label in progress reports, such as `restoring`. */
+  readonly what: string;
+  /** Fraction of each bbolt page to fill. */
+  readonly fill?: number | undefined;
+  /** Whether to compute the hash of the rows. */
+  readonly wantsHash?: boolean | undefined;
+  /** Bytes written between two syncs of the new file. */
+  readonly syncIntervalBytes?: number | undefined;
+}
+
+export interface Converted {
+  readonly sizeBytes: number;
+  /** Hash of etcd's buckets as in `snapshot status`; 0 if not requested. */
+  readonly hash: number;
+  readonly rows: number;
+}
+
+export async function convert(store: Store, options: ConvertOptions): Promise<Converted> {
+  const write = options.to === "bbolt" ? toBolt : toLmdb;
+  const file = await options.job.files.open(options.path, "create", 0o600);
+  return writeAndSync(file, () => write(store, file, options));
+}
+
+async function toBolt(store: Store, file: OpenFile, options: ConvertOptions): Promise<Converted> {
+  const output = new PageOutput(file, 2 * BOLT_PAGE_BYTES, options.syncIntervalBytes);
+  try {
+    const metas: Uint8Array[] = [];
+    const writer = new BoltWriter(
+      { output, write: (bytes) => metas.push(bytes) },
+      { pageSizeBytes: BOLT_PAGE_BYTES, fill: options.fill },
+    );
+    const totals = await eachRow(store, allBuckets(store), output, options, (bucket, rows) => {
+      const into = writer.bucket(bucket);
+      return { put: () => into.putRow(rows), finish: () => into.finish() };
+    });
+    const sizeBytes = writer.finish();
+    await output.finish();
+    const head = Buffer.concat(metas);
+    await writeFully(file, head, head.length, 0);
+    return { ...totals, sizeBytes };
+  } finally {
+    await output.settle();
+  }
+}
+
+async function toLmdb(store: Store, file: OpenFile, options: ConvertOptions): Promise<Converted> {
+  const { job, path } = options;
+  const writer = new LmdbWriter(file, options.syncIntervalBytes);
+  const builder = new IndexBuilder(path, job.files);
+  const thread = job.hasThreads ? new SortThread(path) : undefined;
+  try {
+    const totals = await eachRow(store, BUCKETS, writer.output, options, (bucket, rows) => {
+      const into = writer.table(bucket, store.pageFile);
+      if (bucket === "authUsers" || bucket === "authRoles") {
+        const bounded = withBoundedNames(changedCursor(store, bucket, options.changes ?? {}));
+        while (bounded.next()) into.putRow(bounded);
+        return { put: () => {}, finish: () => into.finish() };
+      }
+      const put = () => {
+        into.putRow(rows, store.rowCrc(rows, 0));
+        return bucket === "key" ? (thread ?? builder).add(rows) : undefined;
+      };
+      return { put, finish: () => into.finish() };
+    });
+    await builder.write(writer, thread);
+    return { ...totals, sizeBytes: await writer.finish() };
+  } finally {
+    await thread?.stop();
+    await writer.output.settle();
+    await builder.close();
+  }
+}
+
+interface BucketTarget {
+  /** Adds the cursor's current row. */
+  put(): Promise<void> | undefined | void;
+  finish(): void;
+}
+
+async function eachRow<Bucket extends string>(
+  store: Store,
+  buckets: readonly Bucket[],
+  output: PageOutput,
+  options: ConvertOptions,
+  open: (bucket: Bucket, rows: RowCursor) => BucketTarget,
+): Promise<{ readonly hash: number; readonly rows: number }> {
+  const { job, wantsHash = false, changes = {} } = options;
+  let hash = 0;
+  let count = 0;
+  for (const bucket of buckets) {
+    const rows = changedCursor(store, bucket, changes);
+    const target = open(bucket, rows);
+    if (wantsHash) hash = crc32c(utf8Bytes(bucket), hash);
+    while (rows.next()) {
+      if (wantsHash) hash = store.rowCrc(rows, hash);
+      count++;
+      const backpressure = target.put();
+      if (backpressure) await backpressure;
+      if (output.isFull) await drain(output, store, options);
+    }
+    target.finish();
+  }
+  job.signal?.throwIfAborted();
+  return { hash, rows: count };
+}
+
+type Work = Pick<ConvertOptions, "path" | "job" | "what">;
+
+/** Starts writing the full buffers, checks for an abort and reports progress. */
+async function drain(output: PageOutput, source: Store, { job, what }: Work): Promise<void> {
+  await output.drain();
+  job.signal?.throwIfAborted();
+  job.progress(what, source.bytesRead, source.sizeBytes);
+}
+
+/** Rewrites an LMDB file without free pages: copies all tables unchanged, and verifies their checksums. */
+export async function rewriteLmdb(from: string, work: Work): Promise<number> {
+  using source = new LmdbBuckets(from);
+  return await writeAndSync(await work.job.files.open(work.path, "create", 0o600), async (file) => {
+    const writer = new LmdbWriter(file);
+    try {
+      for (const table of TABLES) {
+        const into = writer.table(table, source.pageFile);
+        const rows = source.file.cursor(table);
+        const sumBytes = source.file.sumBytes(table);
+        while (rows.next()) {
+          // Reuse the checksum, which follows the value; the cursor has just verified it.
+          into.putRow(rows, sumBytes > 0 ? rows.valueIn.readUInt32LE(rows.valueEnd) : undefined);
+          if (writer.output.isFull) await drain(writer.output, source, work);
+        }
+        into.finish();
+      }
+      return await writer.finish();
+    } finally {
+      await writer.output.settle();
+    }
+  });
+}

@@ -1,0 +1,28 @@
+/** Worker thread of a {@link TaskThread}: runs one task, sends the result and exits. */
+import { type MessagePort, workerData } from "node:worker_threads";
+import { ownPort } from "../../lib/worker-file.ts";
+import { lowerPriority } from "../../lib/scheduling/low-priority.ts";
+import { importBolt } from "./import.ts";
+import { sha256OfFile, sortRecords, type TaskAnswer, type TaskRequest } from "./tasks.ts";
+
+async function perform(request: TaskRequest, port: MessagePort): Promise<unknown> {
+  switch (request.kind) {
+    case "sha256":
+      return sha256OfFile(request.path, request.bytes);
+    case "import":
+      lowerPriority();
+      return importBolt(request);
+    case "sort":
+      return sortRecords(request.path, port);
+  }
+}
+
+const port = ownPort("offline-worker");
+try {
+  const result = await perform(workerData as TaskRequest, port);
+  port.postMessage({ kind: "done", result } satisfies TaskAnswer);
+} catch (error) {
+  const { message, code } = error as Error & { code?: string };
+  port.postMessage({ kind: "failed", message, code } satisfies TaskAnswer);
+}
+port.close();

@@ -1,0 +1,148 @@
+// Checks that imports follow the table below, and that a module is imported only through its index.ts. `npm test` runs
+// it; separately: node scripts/check/check-layers.mjs
+import fs from "node:fs";
+import path from "node:path";
+import { root } from "../ensure.mjs";
+
+const CLI = ["cli/src", "cli/src/go", "cli/src/table", "cli/src/kubernetes", "cli/src/yaml", "cli/src/repository"];
+/** Helpers and message types. */
+const BASE = ["server/src/lib", "server/src/pb", "client/src/wire"];
+const STORAGE = ["server/src/storage", ...BASE];
+/** The replicated state; these modules do not import one another. */
+const STORES = ["server/src/mvcc", "server/src/lease", "server/src/auth", "server/src/membership"];
+
+/**
+ * Modules that each module may import. Paths are relative to packages/; a file belongs to the longest matching prefix.
+ */
+const MAY_IMPORT = {
+  "client/src/wire": [],
+  "client/src/text": [],
+  "client/src/net": ["client/src/text"],
+  "client/src/concurrency": ["client/src", "client/src/wire"],
+  "client/src": ["client/src/wire", "client/src/concurrency"],
+  // Go's formats and error texts, which the server and the tools have in common.
+  "cli/src/go": [],
+  "cli/src": ["cli/src/go"],
+  "cli/src/table": ["cli/src"],
+  "cli/src/repository": ["cli/src", "cli/src/go"],
+  "cli/src/kubernetes": ["cli/src", "client/src/wire"],
+  "cli/src/yaml": ["cli/src", "cli/src/kubernetes"],
+  "etcdctl/src": [...CLI, "client/src", "client/src/wire", "client/src/concurrency"],
+  "etcd-ts/src": ["client/src"],
+  "etcdutl/src": [...CLI, "server/src/storage"],
+  "server/src/lib": ["cli/src/go"],
+  "server/src/pb": ["server/src/lib", "client/src/wire"],
+  "server/src/storage": BASE,
+  "server/src/raft": ["server/src/pb", "server/src/lib"],
+  "server/src/mvcc": STORAGE,
+  "server/src/lease": STORAGE,
+  "server/src/auth": STORAGE,
+  "server/src/membership": STORAGE,
+  "server/src/config": ["cli/src/go", "server/src/lib"],
+  "server/src/etcdserver": ["server/src/config", "server/src/raft", ...STORES, ...STORAGE],
+  "server/src/transport": ["server/src/etcdserver", "server/src/raft", "server/src/membership", ...STORAGE],
+  "server/src/rpc/http2": ["server/src/lib"],
+  "server/src/rpc": ["server/src/rpc/http2", "server/src/lib", "client/src/wire"],
+  "server/src/proxy": ["cli/src", "server/src/rpc", "server/src/lib"],
+  "server/src/proxy/grpc": [
+    "cli/src",
+    "client/src",
+    "client/src/wire",
+    "server/src/proxy",
+    "server/src/api/http",
+    "server/src/rpc",
+    "server/src/lib",
+  ],
+  "server/src/api/http": ["server/src/etcdserver", "server/src/rpc", "server/src/lib", "client/src/wire"],
+  "server/src/api": [
+    "server/src/api/http",
+    "server/src/config",
+    "server/src/rpc",
+    "server/src/etcdserver",
+    ...STORES,
+    ...STORAGE,
+    "client/src/concurrency",
+  ],
+  "server/src/discovery": [
+    "client/src",
+    "server/src/config",
+    "server/src/etcdserver",
+    "server/src/membership",
+    "server/src/rpc",
+    "server/src/lib",
+  ],
+  // boot.ts, main.ts and index.ts wire the modules together.
+  "server/src": "all of server/src",
+};
+
+/** Modules that every module may import, except these two themselves and raft. */
+const EVERYWHERE = ["client/src/text", "client/src/net"];
+
+/** Small modules without an index.ts, whose files may be imported directly. */
+const WITHOUT_INDEX = new Set(["cli/src/go", "server/src/lib", "server/src/pb", "server/src/api/http"]);
+
+const modules = Object.keys(MAY_IMPORT).sort((a, b) => b.length - a.length);
+const packages = path.join(root, "packages");
+const problems = [];
+
+function moduleOf(file) {
+  const relative = path.relative(packages, file).split(path.sep).join("/");
+  return modules.find((module) => relative.startsWith(`${module}/`));
+}
+
+function sources(folder) {
+  return fs.readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
+    const file = path.join(folder, entry.name);
+    if (entry.isDirectory()) return entry.name === "testdata" ? [] : sources(file);
+    return entry.name.endsWith(".ts") ? [file] : [];
+  });
+}
+
+function resolveImport(from, specifier) {
+  if (specifier.startsWith(".")) return path.resolve(path.dirname(from), specifier);
+  const own = /^@etcd-ts\/([a-z]+)(?:\/(.+))?$/.exec(specifier);
+  if (!own) return undefined;
+  return path.join(packages, own[1], "src", own[2] ?? "", "index.ts");
+}
+
+let checked = 0;
+for (const name of fs.readdirSync(packages)) {
+  const folder = path.join(packages, name, "src");
+  if (!fs.existsSync(folder)) continue;
+  for (const file of sources(folder)) {
+    const module = moduleOf(file);
+    if (!module) continue;
+    checked++;
+    const text = fs.readFileSync(file, "utf8");
+    const isTest = /\.test\.ts$|\/testing\//.test(file);
+    for (const match of text.matchAll(/(?:^|\n)\s*(?:import|export)\s[^;]*?from\s+"([^"]+)"|import[( ]"([^"]+)"/g)) {
+      const specifier = match[1] ?? match[2];
+      const target = resolveImport(file, specifier);
+      const where = `${path.relative(root, file)}: imports ${specifier}`;
+      if (!target) {
+        if (module === "server/src/raft" && !isTest)
+          problems.push(`${where}: raft must not import Node modules or packages`);
+        continue;
+      }
+      const targetModule = moduleOf(target);
+      if (!targetModule || targetModule === module) continue;
+      const allowed = MAY_IMPORT[module];
+      const ok =
+        typeof allowed === "string"
+          ? target.startsWith(path.join(packages, "server/src")) || targetModule.startsWith("client/src")
+          : allowed.includes(targetModule);
+      const isCommon = EVERYWHERE.includes(targetModule) && ![...EVERYWHERE, "server/src/raft"].includes(module);
+      if (!ok && !isCommon) problems.push(`${where}: ${module} must not import ${targetModule}`);
+      else if (module === "client/src/concurrency" && targetModule === "client/src") {
+        // The library's index.ts exports this module, so importing it would be a cycle at run time.
+        if (path.basename(target) === "index.ts" && !isTest) problems.push(`${where}: import the file itself`);
+      } else if (!WITHOUT_INDEX.has(targetModule) && path.basename(target) !== "index.ts" && !isTest) {
+        problems.push(`${where}: import ${targetModule} through its index.ts`);
+      }
+    }
+  }
+}
+
+for (const problem of problems) process.stdout.write(`${problem}\n`);
+process.stdout.write(`layers: ${checked} files, ${problems.length} problems\n`);
+process.exit(problems.length === 0 ? 0 : 1);

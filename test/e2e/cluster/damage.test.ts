@@ -1,0 +1,175 @@
+import { spawnSync } from "node:child_process";
+import fs from "node:fs";
+import path from "node:path";
+import { describe, expect, test } from "vitest";
+import { byteFlips, databaseOf } from "../harness/flips.ts";
+import { httpGet, Member, must, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import { type Slot, TestCluster, threeOfOurs } from "../harness/test-cluster.ts";
+
+const DAMAGED = "etcdserver: the database of this member is damaged";
+const FAST = { heartbeatMs: 50, electionMs: 500 };
+const ctl = ({ endpoint }: Pick<Slot, "endpoint">, ...args: string[]) =>
+  run("etcdctl", ["--endpoints", endpoint, ...args]);
+
+/** Overwrites in place, so that a running member sees it too. Returns false if the file lacks the text. */
+function damage(member: Pick<Slot, "dataDir">, from = "balance=1000", to = "balance=9000"): boolean {
+  const content = fs.readFileSync(databaseOf(member), "latin1");
+  const descriptor = fs.openSync(databaseOf(member), "r+");
+  for (const { index } of content.matchAll(new RegExp(from, "g"))) fs.writeSync(descriptor, to, index);
+  fs.closeSync(descriptor);
+  return content.includes(from);
+}
+
+async function fill(member: Pick<Slot, "endpoint">, keys = ["account", "b", "c"]): Promise<void> {
+  for (const key of keys)
+    expect((await ctl(member, "put", key, key === "account" ? "balance=1000" : "x")).code).toBe(0);
+}
+
+const PAY = 'value("account") = "balance=1000"\n\nput paid yes\n\n\n';
+
+describe("a member without peers", () => {
+  test("fails the damaged read, serves the rest, reports the damage, and is repaired by its advice", async () => {
+    using folder = temporaryFolder("damage");
+    const dataDir = path.join(folder.path, "m");
+    await using first = await Member.start({ dataDir });
+    await fill(first);
+    await first.stop();
+    expect(damage(first)).toBe(true);
+    await using member = await Member.launch({ dataDir });
+    await until("the member serves", async () => (await ctl(member, "get", "c")).stdout === "c\nx\n");
+    expect(member.log).toContain('revision 2 of key \\"account\\" is damaged');
+    for (const args of [
+      ["get", "account"],
+      ["put", "d", "x"],
+      ["watch", "--rev=1", "account"],
+    ]) {
+      const { code, stdout, stderr } = await ctl(member, ...args);
+      expect([code === 0, stdout, stderr]).toEqual([false, "", expect.stringContaining(DAMAGED)]);
+    }
+    const repair = "mv member/snap/db.lmdb member/snap/db.lmdb.damaged";
+    expect(JSON.parse(await httpGet(`${member.clientUrl}/health`))).toEqual({
+      health: "false",
+      reason: expect.stringContaining(repair),
+    });
+    expect(await httpGet(`${member.clientUrl}/metrics`)).toContain("\netcd_ts_database_damaged 1\n");
+    expect((await ctl(member, "alarm", "list")).stdout).toContain("alarm:CORRUPT");
+    const doctor = await ctl(member, "doctor", "--interval=50ms", "-w", "json");
+    expect(JSON.parse(doctor.stdout).findings).toContainEqual(
+      expect.objectContaining({ step: "damage", next: repair }),
+    );
+    await member.stop();
+    expect(spawnSync("sh", ["-c", repair], { cwd: dataDir }).status).toBe(0);
+    await using repaired = await Member.start({ dataDir });
+    expect((await ctl(repaired, "get", "account")).stdout).toBe("account\nbalance=1000\n");
+  }, 120_000);
+
+  test("stops applying at an entry that needs a damaged row, and keeps reporting it", async () => {
+    using folder = temporaryFolder("damage");
+    const dataDir = path.join(folder.path, "m");
+    await using first = await Member.start({ dataDir });
+    await fill(first);
+    await first.stop();
+    await using member = await Member.start({ dataDir });
+    damage(member);
+    expect((await run("etcdctl", ["--endpoints", member.endpoint, "txn"], { stdin: PAY })).stderr).toContain(DAMAGED);
+    expect((await ctl(member, "get", "", "--prefix", "--consistency=s")).stderr).toContain(DAMAGED);
+    expect(await httpGet(`${member.clientUrl}/health`)).toContain(DAMAGED);
+    await member.stop();
+    expect(member.process.signalCode).toBe("SIGTERM");
+  }, 120_000);
+
+  test.runIf(process.platform === "linux")(
+    "maps twice its quota",
+    async () => {
+      using folder = temporaryFolder("map");
+      const flags = ["--quota-backend-bytes", `${3 * 2 ** 30}`];
+      await using member = await Member.start({ dataDir: path.join(folder.path, "m"), flags });
+      await must("etcdctl", ["--endpoints", member.endpoint, "defrag"]);
+      const maps = fs.readFileSync(`/proc/${member.process.pid}/maps`, "utf8");
+      const [, from, to] = /^(\w+)-(\w+) .*db\.lmdb$/m.exec(maps) ?? [];
+      expect(Number(`0x${to}`) - Number(`0x${from}`)).toBe(6 * 2 ** 30);
+    },
+    120_000,
+  );
+});
+
+async function expectRepaired(cluster: TestCluster, slot: Slot): Promise<void> {
+  const member = slot.member!;
+  const isRepaired = async () =>
+    (await httpGet(`${member.clientUrl}/metrics`)).includes("\netcd_ts_database_repairs_total 1\n");
+  await until("the member is repaired", () => !member.isRunning || isRepaired());
+  await member.ready();
+  expect(member.log).toContain("repairing it from the leader");
+  expect((await ctl(slot, "get", "account", "--consistency=s")).stdout).toBe("account\nbalance=1000\n");
+  await cluster.settledHash();
+}
+
+describe("a member with peers", () => {
+  test("repairs itself while it runs, as the leader, with one peer, or without its file; a wiped one exits", async () => {
+    await using cluster = await TestCluster.start({ ...FAST, bins: threeOfOurs, flags: ["--snapshot-count=2"] });
+    const [a, b, c] = cluster.slots as [Slot, Slot, Slot];
+    await fill(a);
+    for (const slot of [a, b]) {
+      await slot.member?.stop();
+      await cluster.restart(slot);
+    }
+    await cluster.moveLeader(a);
+    damage(a);
+    expect(await must("etcdctl", ["--endpoints", b.endpoint, "txn"], { stdin: PAY })).toContain("SUCCESS");
+    await expectRepaired(cluster, a);
+    expect((await ctl(a, "get", "paid")).stdout).toBe("paid\nyes\n");
+
+    await c.member?.stop();
+    await until("two members have a leader", () => b.member?.isHealthy());
+    damage(b);
+    expect((await ctl(b, "get", "account", "--consistency=s")).stdout).toBe("");
+    await until("the repair has ended", () => b.member?.log.includes("renamed the damaged database"));
+    await cluster.restart(c);
+    await expectRepaired(cluster, b);
+
+    await cluster.kill(b);
+    fs.rmSync(databaseOf(b));
+    await cluster.launch(b);
+    await expectRepaired(cluster, b);
+
+    await cluster.moveLeader(a);
+    await fill(c, ["d"]);
+    await c.member?.stop();
+    fs.rmSync(c.dataDir, { recursive: true });
+    c.flags = [...c.flags, "--initial-cluster-state=existing"];
+    const wiped = await cluster.launch(c);
+    await wiped.ended();
+    expect(wiped.process.exitCode).toBe(1);
+    expect(wiped.log).toMatch(/"fatal".*has lost log entries that it had acknowledged.*etcdctl member replace/);
+  }, 240_000);
+
+  test("serves no changed byte, and does not diverge", async () => {
+    const outcomes = await byteFlips({ rounds: 8, seed: 1, cluster: FAST, print: () => {} });
+    expect([...outcomes.keys()].filter((outcome) => outcome !== "without effect")).not.toEqual([]);
+  }, 240_000);
+
+  const releases = { "3.5": realBin, "3.6": process.env["ETCD_REAL_36_BIN"], "3.7": process.env["ETCD_REAL_37_BIN"] };
+  describe.each(Object.entries(releases))("beside etcd %s", (version, bin = "") => {
+    test.runIf(bin).each([
+      ["snapshot", ["--snapshot-count=2"]],
+      ["uncompacted log", []],
+    ])(
+      "repairs itself from etcd's %s",
+      async (_source, flags) => {
+        const flagsOf = async (slot: Slot) =>
+          slot.bin === ourBin ? ["--snapshot-count=2", `--emulated-version=${version}`] : flags;
+        await using cluster = await TestCluster.start({ ...FAST, bins: [ourBin, bin, bin], flagsOf });
+        const [ours] = cluster.slots as [Slot];
+        await fill(ours);
+        await ours.member?.stop();
+        expect(damage(ours)).toBe(true);
+        await cluster.launch(ours);
+        await expectRepaired(cluster, ours);
+        await ours.member?.stop();
+        await cluster.restart(ours);
+        await cluster.settledHash();
+      },
+      240_000,
+    );
+  });
+});
