@@ -16,9 +16,10 @@ interface State {
   isLearner?: boolean;
   alarms?: number[];
   readError?: string;
+  damage?: string;
 }
 
-function fakeServer({ isLeaderless = false, isLearner = false, alarms = [], readError }: State): EtcdServer {
+function fakeServer({ isLeaderless = false, isLearner = false, alarms = [], readError, damage }: State): EtcdServer {
   return {
     member: { id: 0x8e9en, clusterId: 1n, name: "default" },
     header: () => ({ clusterId: 1n, memberId: 2n, revision: 1, raftTerm: 2 }),
@@ -43,6 +44,7 @@ function fakeServer({ isLeaderless = false, isLearner = false, alarms = [], read
     clusterVersion: () => "3.5.0",
     versions: { report: () => ({ etcdserver: "3.5.36", etcdcluster: "3.5.0" }) },
     authRevision: () => 1,
+    damage: { text: damage },
     alarms: () => alarms.map((alarm) => ({ memberId: 1n, alarm })),
     reads: {
       linearizable: async () => {
@@ -120,6 +122,7 @@ describe("/health", () => {
       503,
       '{"health":"false","reason":"RANGE ERROR:etcdserver: request timed out"}\n',
     ],
+    ["/health", { damage: "a row is damaged" }, 503, '{"health":"false","reason":"a row is damaged"}\n'],
   ])("%s %j", async (path, state, status, body) => {
     expect(brief(await ask(path, { state }))).toEqual([status, body]);
   });
