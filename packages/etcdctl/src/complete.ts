@@ -15,6 +15,7 @@ import { Auth, Cluster, KV, Lease } from "@etcd-ts/client/wire";
 import type { CallClient } from "./context.ts";
 import { prefixRange } from "./args/keys.ts";
 import type { ContextMaker } from "./connect/make-context.ts";
+import { contextsPath, readContexts } from "./contexts/file.ts";
 import { etcdctl } from "./program.ts";
 
 const CALL_TIMEOUT_MS = 1_000;
@@ -34,10 +35,12 @@ async function candidates(io: Io, contextOf: ContextMaker): Promise<Candidates> 
   const found = completing(program, words, typed);
   if (found.kind === "names") return found.candidates;
   const isFlag = found.kind === "flagValue";
-  if (isFlag && found.flag.name() !== "endpoints") return none;
+  const kind = isFlag ? found.flag.name() : found.argumentKind;
+  if (isFlag && kind !== "endpoints" && kind !== "context") return none;
   const command = isFlag ? program : found.command;
   try {
-    await using connected = await contextOf(command, new Flags(command), io).connect();
+    if (kind === "context") return contexts(io, isFlag ? found.written : "");
+    await using connected = await contextOf(command, new Flags(command), io).connect({ isReading: true });
     const { client } = connected;
     if (isFlag) return await endpoints(client, found.written);
     return (await fetchers[found.argumentKind]?.(client, typed)) ?? none;
@@ -53,6 +56,11 @@ async function endpoints(client: CallClient, written: string): Promise<Candidate
   const { members } = await client.call(Cluster.methods.memberList, {}, options);
   const words = members.flatMap(({ name, clientUrls }) => clientUrls.map((url) => [`${written}${url}`, name] as const));
   return { words, next: "nospace" };
+}
+
+function contexts({ env }: Io, written: string): Candidates {
+  const { byName } = readContexts(contextsPath(env));
+  return { words: [...byName].map(([name, saved]) => [`${written}${name}`, saved.endpoints.join(",")] as const) };
 }
 
 /** Fetches candidates by kind of argument. */

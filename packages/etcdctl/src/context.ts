@@ -2,6 +2,7 @@
 // have been checked.
 import { Command, type Flag, type Flags, type Io } from "@etcd-ts/cli";
 import type { Client, TlsOptions } from "@etcd-ts/client";
+import type { ActiveContext } from "./contexts/apply.ts";
 import type { GlobalFlag } from "./global-flags.ts";
 import type { Printer } from "./print/printer.ts";
 
@@ -29,6 +30,8 @@ export interface ConnectOptions {
   readonly isProbe?: boolean;
   /** Skips authentication, which needs a write and so fails without a leader. */
   readonly isAnonymous?: boolean;
+  /** The client changes nothing, whatever its command does, so that any context permits it. */
+  readonly isReading?: boolean;
 }
 
 export interface CommandContext {
@@ -45,6 +48,10 @@ export interface CommandContext {
   endpoints(): Promise<readonly string[]>;
   /** Applies the environment to the flags; `connect` and `endpoints` do this automatically. */
   prepare(): void;
+  /** Returns the saved context in use, and applies it to the flags. @throws ExitError */
+  savedContext(): ActiveContext | undefined;
+  /** `connect` does this for commands that change the cluster. @throws ExitError if the saved context forbids it */
+  permitChange(): Promise<void>;
   /** @throws ExitError for an unknown output format */
   printer(): Promise<Printer>;
 }

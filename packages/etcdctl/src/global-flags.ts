@@ -36,6 +36,12 @@ export const globalFlags = () => [
   flag.string("password", "password of the user; if set, --user must not include one"),
   flag.string("discovery-srv", "discover endpoints by the SRV records of this domain", { short: "d" }),
   flag.string("discovery-srv-name", "service name in the SRV records"),
+  flag.string("context", "use this saved context instead of the current one; an empty name uses none", {
+    isExtra: true,
+  }),
+  flag.string("confirm", "change the cluster only if its context has this name; a protected one does not ask then", {
+    isExtra: true,
+  }),
   flag.int("max-request-bytes", "maximum size of a request; 0 means 2 MiB", { isExtra: true }),
   flag.int("max-recv-bytes", "maximum size of a response; 0 means 2 GiB", { isExtra: true }),
   flag.string("password-file", "read the password from the first line of this file", {

@@ -24,6 +24,7 @@ const groups: readonly CommandGroup[] = [
   {
     title: "Cluster",
     names: [
+      "context",
       "doctor",
       "top",
       "endpoint",

@@ -35,6 +35,12 @@ const outputs: Readonly<Record<string, readonly string[]>> = {
     "/config/color\nblue\n",
     "root needs a new certificate\n",
   ],
+  "contexts.md": [
+    "prod *, http://127.0.0.1:",
+    "is protected; add --confirm=prod\n",
+    "is read-only\n/config/color\nblue\n",
+    "Context look removed\n",
+  ],
   "verify.md": ["\nclean\n", "exit code 20"],
   "live-view.md": [
     "1 of 1 members answer, leader a, revision ",

@@ -21,7 +21,13 @@ export class Terminal {
       "script",
       ["--quiet", "--flush", "--return", "--echo", "never", "--command", command, "/dev/null"],
       {
-        env: { PATH: process.env.PATH, HOME: process.env.HOME, TERM: "xterm", ...env },
+        env: {
+          PATH: process.env.PATH,
+          HOME: process.env.HOME,
+          XDG_CONFIG_HOME: process.env.XDG_CONFIG_HOME,
+          TERM: "xterm",
+          ...env,
+        },
         stdio: ["pipe", "pipe", "pipe"],
       },
     );

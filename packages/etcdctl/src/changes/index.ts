@@ -5,6 +5,7 @@ import { badArgs, ERROR, ExitError, exitSilently, flag, keyText, startProgress }
 import { aborted } from "../failure/aborted.ts";
 import { isConfirmed, shouldConfirm } from "../args/confirm.ts";
 import type { CommandContext, Connected } from "../context.ts";
+import { programWords } from "../contexts/apply.ts";
 import { errorText, withConsequence } from "../errors.ts";
 import { INTERRUPTED } from "../exit.ts";
 import { keyCountText, requireNotBoth } from "../args/keys.ts";
@@ -85,7 +86,12 @@ export async function makeChanges(
     io.err.write(`This would ${summary}.\n`);
     return;
   }
-  if (plan.size > 0 && mayAsk && shouldConfirm(context) && !(await isConfirmed(io, `Do you want to ${summary}?`))) {
+  if (
+    plan.size > 0 &&
+    mayAsk &&
+    shouldConfirm(context) &&
+    !(await isConfirmed(context, `Do you want to ${summary}?`))
+  ) {
     io.err.write("Nothing was changed.\n");
     throw exitSilently(ERROR, "nothing was changed");
   }
@@ -216,7 +222,7 @@ async function carryOut(run: Run): Promise<void> {
 }
 
 async function undoAdvice(
-  { plan, earlierSpan, transactions }: Run,
+  { context, plan, earlierSpan, transactions }: Run,
   { lastRevision, revisions, unconfirmed }: Writer,
   { before, isReachable }: { readonly before: number; readonly isReachable: boolean },
 ): Promise<string> {
@@ -224,5 +230,8 @@ async function undoAdvice(
   const isKept = !isReachable || (await transactions.readUnlessCompacted([first], before).catch(() => true));
   if (!isKept) return `This cannot be undone with revert: revision ${before} has been compacted.\n`;
   const after = unconfirmed > 0 ? undefined : lastRevision;
-  return undoText({ first, last, before, after, isShared: lastRevision - before > revisions });
+  return undoText(
+    { first, last, before, after, isShared: lastRevision - before > revisions },
+    programWords(context.savedContext()),
+  );
 }

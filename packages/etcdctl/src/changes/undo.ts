@@ -14,7 +14,10 @@ export interface Undo {
 }
 
 /** Returns lines with a command that restores the changed keys, and spares those that others change afterwards. */
-export function undoText({ first, last, before, after, isShared }: Undo): string {
+export function undoText(
+  { first, last, before, after, isShared }: Undo,
+  program: readonly string[] = ["etcdctl"],
+): string {
   let length = 0;
   // An argument cannot hold a zero byte.
   while (length < first.length && first[length] === last[length] && first[length] !== 0) length++;
@@ -23,7 +26,7 @@ export function undoText({ first, last, before, after, isShared }: Undo): string
   if (!isOneKey && isUtf8(first)) while (((first[length] ?? 0) & 0xc0) === 0x80) length--;
   const key = fromBytes(first.subarray(0, length));
   const command = shellCommand([
-    ...["etcdctl", "revert", `--rev=${before}`],
+    ...[...program, "revert", `--rev=${before}`],
     ...(after === undefined ? [] : [`--unchanged-since=${after}`]),
     ...(isOneKey ? [] : ["--prefix"]),
     ...(key.startsWith("-") ? ["--", key] : [key]),

@@ -14,10 +14,10 @@ export interface Observer<C extends Connected> {
  * @throws if the user or the password is wrong
  */
 export async function openObserver<C extends Connected>(
-  { flags, prepare }: CommandContext,
+  { flags, savedContext }: CommandContext,
   connect: (options: ConnectOptions) => Promise<C>,
 ): Promise<Observer<C>> {
-  prepare();
+  savedContext();
   if (flags.string("user") === "") return { connected: await connect({ isProbe: true }), loginError: undefined };
   let connected: C | undefined;
   try {

@@ -50,10 +50,10 @@ export function deleteRequest(flags: Flags, args: readonly string[], err: Output
 }
 
 /** @throws ExitError if the user declines */
-async function confirmDeletion({ io }: CommandContext, { client, timeoutMs }: Connected, range: KeyRange) {
+async function confirmDeletion(context: CommandContext, { client, timeoutMs }: Connected, range: KeyRange) {
   const { key, rangeEnd } = range;
   const { count } = await client.call(KV.methods.range, { key, rangeEnd, countOnly: true }, { timeoutMs });
-  if (count === 0 || (await isConfirmed(io, `Delete ${keyCountText(count)} ${rangeText(range)}?`))) return;
-  io.err.write("Nothing was deleted.\n");
+  if (count === 0 || (await isConfirmed(context, `Delete ${keyCountText(count)} ${rangeText(range)}?`))) return;
+  context.io.err.write("Nothing was deleted.\n");
   throw exitSilently(ERROR, "nothing was deleted");
 }

@@ -314,6 +314,6 @@ test("every command has a row", () => {
   const tested = new Set(rows.map(({ line }) => line[0]));
   const missing = program()
     .leaves.map(nameBelowRoot)
-    .filter((name) => !tested.has(name) && !/^(help|options|completion)/.test(name));
+    .filter((name) => !tested.has(name) && !/^(help|options|completion|context)/.test(name));
   expect(missing).toEqual([]);
 });

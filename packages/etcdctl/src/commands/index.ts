@@ -5,6 +5,7 @@ export { backup } from "./backup/index.ts";
 export { check } from "./check/index.ts";
 export { compaction } from "./compaction.ts";
 export { completion } from "./completion.ts";
+export { context } from "./context/index.ts";
 export { defrag } from "./defrag/index.ts";
 export { del } from "./del.ts";
 export { doctor } from "./doctor/index.ts";

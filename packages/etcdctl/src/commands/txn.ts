@@ -72,6 +72,7 @@ export const txn = () =>
       const success = await readPart((line) => parseRequest(line, io.err));
       prompt("failure requests (get, put, del):");
       const failure = await readPart((line) => parseRequest(line, io.err));
+      if ([...success, ...failure].some((each) => each.request?.kind !== "requestRange")) await context.permitChange();
       printer.print("txn", await client.call(KV.methods.txn, { compare, success, failure }));
     });
 

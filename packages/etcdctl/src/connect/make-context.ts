@@ -4,6 +4,8 @@ import { type Command, type Flags, type Io, type Output, openColors } from "@etc
 import type { Client, ClientOptions, TlsOptions } from "@etcd-ts/client";
 import { logAttempt } from "./attempt-log.ts";
 import type { CallClient, CommandContext, Connected, ConnectOptions } from "../context.ts";
+import { type ActiveContext, applySavedContext } from "../contexts/apply.ts";
+import { onlyReads, permitChange } from "../contexts/guard.ts";
 import { exitWith, isTimeout } from "../errors.ts";
 import { BAD_CONNECTION } from "../exit.ts";
 import { askPassword, type Credentials, credentials, credentialsFromFlags, tokenFromFlags } from "./passwords.ts";
@@ -42,10 +44,21 @@ export function makeContext(
     if (isPrepared) return;
     isPrepared = true;
     trace.step = "environment";
-    const globalFlags = (command.path[0] as Command<CommandContext>).options.filter((each) => each.name() !== "help");
-    const namesOf = (list: typeof globalFlags): string[] => list.map((each) => each.name());
-    applyEnvironment(flags, namesOf(globalFlags), io);
-    if (flags.bool("debug")) writeSettings(flags, namesOf(globalFlags.filter(({ isExtra }) => !isExtra)), io);
+    applyEnvironment(command, flags, io);
+    if (flags.bool("debug")) writeSettings(command, flags, io);
+  };
+  let saved: { readonly active: ActiveContext | undefined } | undefined;
+  /** Only commands that reach a cluster read the file of contexts. */
+  const savedContext = (): ActiveContext | undefined => {
+    if (saved) return saved.active;
+    prepare();
+    saved = { active: applySavedContext(flags, io) };
+    return saved.active;
+  };
+  let permission: Promise<void> | undefined;
+  const permit = (): Promise<void> => {
+    permission ??= permitChange(savedContext(), flags, io);
+    return permission;
   };
   let login: Promise<Credentials | undefined> | undefined;
   const printer = async (): Promise<Printer> => {
@@ -58,7 +71,7 @@ export function makeContext(
   /** Gets the credentials. Called once, regardless of the number of clients. */
   const askLogin = (): Promise<Credentials | undefined> =>
     // etcdctl prompts on standard output, where it would end up in the file of a command such as export.
-    credentialsFromFlags(flags, command.isExtra ? { ...io, out: io.err } : io);
+    credentialsFromFlags(flags, command.isExtra ? { ...io, out: io.err } : io, savedContext()?.title);
 
   /** Why the quick client failed to connect. */
   let dialError: string | undefined;
@@ -106,7 +119,8 @@ export function makeContext(
     open: (options: ClientOptions, connectOptions: ConnectOptions) => Promise<C>,
     options: ConnectOptions = {},
   ): Promise<Connected<C>> => {
-    prepare();
+    savedContext();
+    if (!options.isReading && !onlyReads(command, flags)) await permit();
     const endpoints = options.endpoints ?? (await endpointsFromFlags(flags, io));
     const files = tlsFilesFromFlags(flags);
     const token = tokenFromFlags(flags);
@@ -136,9 +150,11 @@ export function makeContext(
     flags,
     io,
     prepare,
+    savedContext,
+    permitChange: permit,
     printer,
     async endpoints() {
-      prepare();
+      savedContext();
       return endpointsFromFlags(flags, io);
     },
     async connectToDestination(endpoint) {

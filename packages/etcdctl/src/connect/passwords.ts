@@ -24,9 +24,10 @@ export async function credentials(
 /**
  * Returns the credentials that --user, --password and --password-file give.
  * @param io its `out` gets the prompt
+ * @param cluster the title of a saved context, for the prompt
  * @throws ExitError 128
  */
-export async function credentialsFromFlags(flags: Flags, io: Io): Promise<Credentials | undefined> {
+export async function credentialsFromFlags(flags: Flags, io: Io, cluster?: string): Promise<Credentials | undefined> {
   const file = flags.string("password-file");
   const password = file === "" ? flags.string("password") : await passwordFromFile(file);
   if (file !== "" && password !== password.trim()) {
@@ -36,7 +37,9 @@ export async function credentialsFromFlags(flags: Flags, io: Io): Promise<Creden
   }
   return credentials(flags.string("user"), password, () => {
     if (file !== "") throw badArgs(`${terminalText(file)}: the file has no password`);
-    return askPassword(io, "Password: ");
+    if (cluster === undefined) return askPassword(io, "Password: ");
+    // Without a flag on the command line, nobody expects a prompt in the output.
+    return askPassword({ ...io, out: io.err }, `Password of ${terminalText(flags.string("user"))} on ${cluster}: `);
   });
 }
 

@@ -52,9 +52,10 @@ test("credentials come from --user, --password or a prompt", async () => {
 
 test("ETCDCTL_COMMAND_TIMEOUT sets the time-out of commands, unless it is 0", () => {
   const timeoutMs = (text: string): number => {
-    const flags = new Flags(etcdctlProgram());
+    const program = etcdctlProgram();
+    const flags = new Flags(program);
     const io = { env: { ETCDCTL_COMMAND_TIMEOUT: text } } as unknown as Io;
-    applyEnvironment(flags, ["command-timeout"], io);
+    applyEnvironment(program, flags, io);
     return flags.milliseconds("command-timeout");
   };
   expect(["1m", "0s", "-1s", "0"].map(timeoutMs)).toEqual([60_000, 5_000, 5_000, 5_000]);

@@ -3,10 +3,12 @@
 // files' contents.
 
 import {
+  type AnyCommand,
   badArgs,
   ERROR,
   ExitError,
   exitSilently,
+  type Flag,
   type Flags,
   type Io,
   nearest,
@@ -22,8 +24,12 @@ const flagName = (env: string): string => env.slice("ETCDCTL_".length).toLowerCa
 /** Variables that only `watch` uses. */
 const READ_BY_WATCH = new Set(["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"]);
 
+const globalFlagsOf = ({ path: [program] }: AnyCommand): readonly Flag[] =>
+  (program?.options ?? []).filter((each) => each.name() !== "help");
+
 /** Sets global flags from ETCDCTL_* variables. @throws ExitError if a flag is given both ways */
-export function applyEnvironment(flags: Flags, globalNames: readonly string[], io: Io): void {
+export function applyEnvironment(command: AnyCommand, flags: Flags, io: Io): void {
+  const globalNames = globalFlagsOf(command).map((each) => each.name());
   const used = new Set<string>(["ETCDCTL_API"]);
   const shadowed = new Set<string>();
   for (const name of globalNames) {
@@ -65,7 +71,8 @@ export function applyEnvironment(flags: Flags, globalNames: readonly string[], i
 }
 
 /** For --debug: writes every global flag as an environment variable. */
-export function writeSettings(flags: Flags, globalNames: readonly string[], io: Io): void {
+export function writeSettings(command: AnyCommand, flags: Flags, io: Io): void {
+  const globalNames = globalFlagsOf(command).flatMap((each) => (each.isExtra ? [] : each.name()));
   for (const name of globalNames.toSorted()) io.err.write(`${envName(name)}=${flags.text(name)}\n`);
 }
 

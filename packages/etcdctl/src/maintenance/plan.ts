@@ -75,7 +75,7 @@ export class MaintainedCluster implements AsyncDisposable {
 
   /** On a terminal, asks unless --yes is set. @throws ExitError if the answer is no */
   async confirm(question: string): Promise<void> {
-    if (shouldConfirm(this.#context) && !(await isConfirmed(this.#context.io, question))) {
+    if (shouldConfirm(this.#context) && !(await isConfirmed(this.#context, question))) {
       throw exitSilently(ERROR, NOTHING_CHANGED);
     }
   }

@@ -55,7 +55,7 @@ export async function etcdctl(words: readonly string[], options: FakeOptions = {
   const contextOf: ContextMaker = (command, flags, given, trace) => {
     const real = makeContext(command, flags, given, trace);
     const connect = async (): Promise<Connected<CtlClient>> => {
-      real.prepare();
+      real.savedContext();
       if (trace) trace.step = "call";
       const endpoints = flags.list("endpoints");
       return {

@@ -1,5 +1,6 @@
-import { badArgs, ERROR, exitSilently, flag, openColors, startProgress } from "@etcd-ts/cli";
+import { badArgs, ERROR, exitSilently, flag, openColors, shellCommand, startProgress } from "@etcd-ts/cli";
 import { command } from "../../context.ts";
+import { programWords } from "../../contexts/apply.ts";
 import { checks } from "./checks/index.ts";
 import { examine } from "./examine.ts";
 import { bySeverity } from "./finding.ts";
@@ -29,7 +30,11 @@ export const doctor = () =>
       printer.require("report");
       const progress = await startProgress(io, "measuring the members");
       const examination = await examine(context, intervalMs).finally(() => progress.stop());
-      const findings = bySeverity(checks.flatMap((check) => check(examination)));
+      const program = shellCommand(programWords(context.savedContext()));
+      const findings = bySeverity(checks.flatMap((check) => check(examination))).map((finding) => ({
+        ...finding,
+        next: finding.next.replace(/^etcdctl\b/, () => program),
+      }));
       const colors = await openColors(flags.string("color"), io.out.isTerminal, io.env);
       const text = pageText(examination, findings, colors);
       printer.print("report", { text, json: pageJson(examination, findings) });

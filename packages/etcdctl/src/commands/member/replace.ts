@@ -5,6 +5,7 @@ import { ERROR, ExitError, flag, hexId, shellCommand, terminalText } from "@etcd
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
 import { shouldConfirm } from "../../args/confirm.ts";
 import { type CommandContext, command } from "../../context.ts";
+import { programWords } from "../../contexts/apply.ts";
 import { isTransient, kindOf } from "../../errors.ts";
 import { MaintainedCluster, NOTHING_CHANGED, type Requirement, type Step } from "../../maintenance/plan.ts";
 import type { Answering, Survey } from "../../maintenance/survey.ts";
@@ -99,11 +100,18 @@ const leaderOf = ({ voters }: Survey, old: Member): Answering | undefined =>
 const successorOf = (cluster: Survey, old: Member): Answering =>
   remainingVoters(cluster, old).answering[0] as Answering;
 
-function replaceSteps({ io }: CommandContext, cluster: MaintainedCluster, replacement: Replacement): readonly Step[] {
+function replaceSteps(
+  { io, savedContext }: CommandContext,
+  cluster: MaintainedCluster,
+  replacement: Replacement,
+): readonly Step[] {
   const { old, name, urls, isLearner } = replacement;
   const { client, printer, timeoutMs } = cluster.connected;
-  const words = ["etcdctl", "member", "add", `--peer-urls=${urls}`, ...(isLearner ? ["--learner"] : [])];
-  const addCommand = shellCommand(name.startsWith("-") ? [...words, "--", name] : words.toSpliced(3, 0, name));
+  const words = [...programWords(savedContext()), "member", "add"];
+  const options = [`--peer-urls=${urls}`, ...(isLearner ? ["--learner"] : [])];
+  const addCommand = shellCommand(
+    name.startsWith("-") ? [...words, ...options, "--", name] : [...words, name, ...options],
+  );
   let isUnconfirmed = false;
   const change = async (request: () => Promise<unknown>): Promise<void> => {
     const deadlineMs = performance.now() + UNHEALTHY_TIMEOUT_MS;

@@ -1,0 +1,38 @@
+// Gives the values of a saved context to the flags that the command line and the environment have not set.
+import { type Flags, type Io, terminalText } from "@etcd-ts/cli";
+import { type Access, contextNamed, contextsPath, readContexts } from "./file.ts";
+
+/** The saved context that a command uses. */
+export interface ActiveContext {
+  readonly name: string;
+  readonly access: Access;
+  /** The name, and the endpoints that the command really uses; safe for a terminal. */
+  readonly title: string;
+}
+
+/** A saved value also yields to these flags: the password of one user must not be sent for another. */
+const RIVALS: Readonly<Record<string, readonly string[]>> = { "password-file": ["user", "password"] };
+
+/** Call after the environment has been applied. @throws ExitError 128 */
+export function applySavedContext(flags: Flags, io: Io): ActiveContext | undefined {
+  const isChosen = flags.changed("context");
+  if (isChosen && flags.string("context") === "") return undefined;
+  const contexts = readContexts(contextsPath(io.env));
+  const name = isChosen ? flags.string("context") : contexts.current;
+  if (name === undefined) return undefined;
+  const { access = "read-write", ...values } = contextNamed(contexts, name);
+  const applied = Object.entries(values).filter(
+    ([flag]) => ![flag, ...(RIVALS[flag] ?? [])].some((each) => flags.changed(each)),
+  );
+  for (const [flag, value] of applied) flags.setFromEnvironment(flag, String(value));
+  const endpoints = flags.string("discovery-srv") || flags.list("endpoints").join(",");
+  // A variable is easily forgotten, and the user would believe to be on the cluster of the context.
+  if (io.env["ETCDCTL_ENDPOINTS"] && endpoints !== String(values.endpoints)) {
+    io.err.write(`Warning: ETCDCTL_ENDPOINTS replaces the endpoints of the context ${terminalText(name)}\n`);
+  }
+  return { name, access, title: terminalText(`${name} (${endpoints})`) };
+}
+
+/** Returns the first words of a command for pasting, which reaches this cluster whichever context is current then. */
+export const programWords = (active: ActiveContext | undefined): readonly string[] =>
+  active ? ["etcdctl", `--context=${active.name}`] : ["etcdctl"];

@@ -1,0 +1,147 @@
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { Flags } from "@etcd-ts/cli";
+import { afterAll, expect, test } from "vitest";
+import { nameBelowRoot } from "../help.ts";
+import { etcdctl as program } from "../program.ts";
+import { etcdctl, type FakeOptions, header } from "../testing/harness.ts";
+import { onlyReads } from "./guard.ts";
+
+const root = fs.mkdtempSync(path.join(os.tmpdir(), "contexts-"));
+afterAll(() => fs.rmSync(root, { recursive: true, force: true }));
+
+function home(content?: string | Uint8Array) {
+  const folder = fs.mkdtempSync(path.join(root, "home-"));
+  const file = path.join(folder, ".config", "etcdctl", "contexts.json");
+  if (content !== undefined) {
+    fs.mkdirSync(path.dirname(file), { recursive: true });
+    fs.writeFileSync(file, content);
+  }
+  const run = (line: string, options: FakeOptions = {}) =>
+    etcdctl(line.split(" "), { ...options, env: { HOME: folder, ...options.env } });
+  return { folder, file, run };
+}
+
+/** A file of format 1, which every later release must read. */
+const FORMAT_1 = `{
+  "version": 1,
+  "current": "prod",
+  "contexts": {
+    "prod": { "endpoints": ["https://a:2379", "https://b:2379"], "user": "root", "password-file": "/run/pw",
+      "cacert": "/etc/ca.crt", "cert": "/etc/me.crt", "key": "/etc/me.key", "access": "protected" },
+    "test": { "endpoints": ["t:2379"], "insecure-transport": false, "insecure-skip-tls-verify": true }
+  }
+}
+`;
+const LISTED = "prod *, https://a:2379,https://b:2379, root, protected\ntest, t:2379, , read-write\n";
+
+test.each([
+  ["as written", FORMAT_1],
+  ["with a byte order mark and CRLF", `\ufeff${FORMAT_1.replaceAll("\n", "\r\n")}`],
+  ["in UTF-16", Buffer.from(`\ufeff${FORMAT_1}`, "utf16le")],
+])("a file of format 1 is read %s, and a change keeps the rest of it", async (_, content) => {
+  const { run, file } = home(content);
+  expect((await run("context list")).out).toBe(LISTED);
+  await run("context use test");
+  expect(JSON.parse(fs.readFileSync(file, "utf8"))).toEqual({ ...JSON.parse(FORMAT_1), current: "test" });
+});
+
+test.each([
+  ['"access"', '"acess"', 'context "prod": "acess" is not a field of a context'],
+  ['"protected"', '"readonly"', 'context "prod": "access" must be one of read-write, protected, read-only'],
+  ['"root"', '"root:secret"', 'context "prod": "user" must be a name, without a password'],
+  ['"/etc/ca.crt"', '"ca.crt"', 'context "prod": "cacert" must be an absolute path'],
+  ['"endpoints": ["t:2379"],', "", 'context "test": "endpoints" must be a list of addresses'],
+  ['"version": 1', '"version": 2', "a later release wrote it, in format 2; this one reads format 1"],
+  ['"prod",', '"prod"', "line 4: this is not valid JSON"],
+])("a file with %s changed to %s is refused and left alone", async (from, to, reason) => {
+  const content = FORMAT_1.replace(from, to);
+  const { run, file } = home(content);
+  for (const line of ["get k", "context add other"]) {
+    expect(await run(line)).toMatchObject({ exit: 128, err: `Error: ${file}: ${reason}\n`, calls: [] });
+  }
+  expect(fs.readFileSync(file, "utf8")).toBe(content);
+  expect(fs.readdirSync(path.dirname(file))).toEqual(["contexts.json"]);
+  const answers = { Put: () => ({ header: header(1) }) };
+  expect(await run("--context= put k v", { answers })).toMatchObject({ exit: 0, out: "OK\n" });
+});
+
+test("add saves flags and variables, but no password, and chooses no context", async () => {
+  const { run, file } = home();
+  const { err } = await run("context add a --user=root:secret", { env: { ETCDCTL_ENDPOINTS: "x:1,y:2" } });
+  expect(err).toMatch(/^Warning: no password or token is saved/);
+  const contexts = { a: { endpoints: ["x:1", "y:2"], user: "root" } };
+  expect(JSON.parse(fs.readFileSync(file, "utf8"))).toEqual({ version: 1, contexts });
+  expect(fs.statSync(file).mode & 0o777).toBe(0o600);
+});
+
+test.each([
+  ["context add prod", "the context prod exists; add --replace"],
+  ["context add a/b", "a name has up to 63"],
+  ["context add a --cacert=/absent.crt", "open /absent.crt: no such file or directory"],
+  ["context add a --from=k3s --cert-dir=/absent", "/absent/"],
+  ["context add a --from=toString", "--from takes kubeadm, k3s, rke2"],
+  ["context add a --endpoints=https://root:secret@a:2379", "an endpoint holds a password"],
+  ["context add a --read-only --protected", "choose either"],
+  ["context use prdo", 'no context is named "prdo"; there are: prod, test'],
+  ["context remove constructor", "no context is named"],
+  ["--context=prdo get k", 'no context is named "prdo"'],
+])("%s is refused", async (line, reason) => {
+  const { run, file } = home(FORMAT_1);
+  expect(await run(line)).toMatchObject({ exit: 128, err: expect.stringContaining(reason) });
+  expect(fs.readFileSync(file, "utf8")).toBe(FORMAT_1);
+});
+
+test("removing the current context leaves none in use", async () => {
+  const { run } = home(FORMAT_1);
+  expect((await run("context remove prod")).out).toBe("Context prod removed; using no context\n");
+  expect((await run("context list")).out).toBe("test, t:2379, , read-write\n");
+});
+
+test("a linked file stays a link, and XDG_CONFIG_HOME takes precedence", async () => {
+  const [{ file }, other] = [home(FORMAT_1), home()];
+  const link = path.join(other.folder, "etcdctl", "contexts.json");
+  fs.mkdirSync(path.dirname(link));
+  fs.symlinkSync(file, link);
+  await other.run("context use test", { env: { XDG_CONFIG_HOME: other.folder } });
+  expect(fs.lstatSync(link).isSymbolicLink()).toBe(true);
+  expect(JSON.parse(fs.readFileSync(file, "utf8")).current).toBe("test");
+});
+
+test("a question names the context and the endpoints in use", async () => {
+  const answers = { Range: () => ({ header: header(1), count: 2 }) };
+  const ask = async (flags: string, env = {}) =>
+    (await home(FORMAT_1).run(`del --prefix k ${flags}`, { answers, env, isTerminal: true, stdin: "n\n" })).err;
+  expect(await ask("--context=test")).toMatch(/^test \(t:2379\): Delete 2 keys/);
+  expect(await ask("--endpoints=u:1", { ETCDCTL_CONTEXT: "test" })).toMatch(/^test \(u:1\): Delete/);
+  expect(await ask("--context=test", { ETCDCTL_ENDPOINTS: "v:1" })).toMatch(
+    /^Warning: ETCDCTL_ENDPOINTS replaces the endpoints of the context test\ntest \(v:1\): Delete/,
+  );
+  expect(await ask("--context=")).toMatch(/^Delete 2 keys/);
+});
+
+test("completion offers the names", async () => {
+  const { run } = home(FORMAT_1);
+  for (const line of ["__complete context use ", "__complete get --context "]) {
+    expect((await run(line)).out).toMatch(/^prod\t.*\ntest\tt:2379\n/);
+  }
+});
+
+test("the commands that count as changes are these", () => {
+  const changes = program().leaves.filter((leaf) => !onlyReads(leaf, new Flags(leaf)));
+  const local = /^(help|options|version|completion|context|snapshot|backup)/;
+  expect(
+    changes
+      .map(nameBelowRoot)
+      .filter((name) => !local.test(name))
+      .sort()
+      .join(", "),
+  ).toBe(
+    "alarm disarm, auth disable, auth enable, check datascale, check perf, compaction, defrag, del, downgrade cancel, " +
+      "downgrade enable, elect, import, lease grant, lease keep-alive, lease revoke, lock, member add, member promote, " +
+      "member remove, member replace, member update, move-leader, put, revert, role add, role delete, " +
+      "role grant-permission, role revoke-permission, space recover, user add, user delete, user grant-role, " +
+      "user passwd, user revoke-role",
+  );
+});
