@@ -25,7 +25,6 @@ import {
   NODE_HEADER_BYTES,
   NODE_LONG,
   NODE_TREE,
-  nodeBytesMax,
   PAGE_BRANCH,
   PAGE_BYTES_MAX,
   PAGE_BYTES_MIN,
@@ -45,7 +44,7 @@ function fail(page: number, problem: string): never {
   throw new LmdbFileError(`page ${page}: ${problem}`);
 }
 
-interface Metas {
+export interface Metas {
   readonly pageBytes: number;
   /** Meta pages 0 and 1; undefined if invalid. */
   readonly both: readonly [LmdbMeta | undefined, LmdbMeta | undefined];
@@ -74,7 +73,7 @@ function readHead(fd: number): readonly [Buffer, Buffer] {
 }
 
 /** Reads the meta pages. Throws if both are invalid. */
-function readMetas(path: string, fd: number): Metas {
+export function readMetas(path: string, fd: number): Metas {
   let head = readHead(fd);
   let before: readonly [Buffer, Buffer];
   // A commit may be writing one of them: a torn read could combine its transaction number with older roots.
@@ -230,6 +229,12 @@ export class LmdbFile implements RowStore {
   }
 }
 
+/** The keys of the tree of free pages are transaction numbers, with the lowest byte first. */
+const compareTransactions: typeof compareRanges = (a, aAt, aEnd, b, bAt, bEnd) =>
+  Buffer.from(a.subarray(aAt, aEnd))
+    .reverse()
+    .compare(Buffer.from(b.subarray(bAt, bEnd)).reverse());
+
 interface Branch {
   readonly page: Buffer;
   readonly number: number;
@@ -248,6 +253,7 @@ export class TreeCursor extends RowCursor {
   readonly #sumBytes: number;
   readonly #root: number | undefined;
   readonly #visit: PageVisitor | undefined;
+  readonly #compare: typeof compareRanges;
   readonly #branches: Branch[] = [];
   #isStarted = false;
   // Current leaf.
@@ -278,6 +284,7 @@ export class TreeCursor extends RowCursor {
     this.#sumBytes = sumBytes;
     this.#root = tree.root;
     this.#visit = visit;
+    this.#compare = tree === file.meta.free ? compareTransactions : compareRanges;
   }
 
   next(): boolean {
@@ -301,7 +308,7 @@ export class TreeCursor extends RowCursor {
     const node = nodeAt(branch.page, 0, i, branch.number);
     const key = i === 0 ? branch.low : branchKey(branch, i);
     const high = i + 1 < branch.count ? branchKey(branch, i + 1) : branch.high;
-    if (key && high && compareRanges(key, 0, key.length, high, 0, high.length) >= 0) {
+    if (key && high && this.#compare(key, 0, key.length, high, 0, high.length) >= 0) {
       fail(branch.number, "its keys are out of order");
     }
     const child = branch.page.readUInt32LE(node) + branch.page.readUInt16LE(node + 4) * 0x1_0000_0000;
@@ -388,14 +395,14 @@ export class TreeCursor extends RowCursor {
   #checkOrder(): void {
     const { keyIn, keyAt, keyEnd } = this;
     const isFirstOfTree = this.#previousLength < 0;
-    if (!isFirstOfTree && compareRanges(this.#previous, 0, this.#previousLength, keyIn, keyAt, keyEnd) >= 0) {
+    if (!isFirstOfTree && this.#compare(this.#previous, 0, this.#previousLength, keyIn, keyAt, keyEnd) >= 0) {
       fail(this.page, `row ${this.#next} is out of order`);
     }
-    if (this.#next === 0 && this.#low && compareRanges(keyIn, keyAt, keyEnd, this.#low, 0, this.#low.length) < 0) {
+    if (this.#next === 0 && this.#low && this.#compare(keyIn, keyAt, keyEnd, this.#low, 0, this.#low.length) < 0) {
       fail(this.page, "its first row is below its parent's key");
     }
     const isLast = this.#next === this.#count - 1;
-    if (isLast && this.#high && compareRanges(keyIn, keyAt, keyEnd, this.#high, 0, this.#high.length) >= 0) {
+    if (isLast && this.#high && this.#compare(keyIn, keyAt, keyEnd, this.#high, 0, this.#high.length) >= 0) {
       fail(this.page, "its last row is above its parent's next key");
     }
     const length = keyEnd - keyAt;
@@ -410,12 +417,10 @@ export class TreeCursor extends RowCursor {
     const number = Number(this.#buffer.readBigUInt64LE(at));
     const count = Number(this.#buffer.readBigUInt64LE(at + 16));
     const wanted = pagesOfValue(size, pageBytes);
-    if (count !== wanted) fail(this.page, `the value of row ${this.#next} has ${count} pages instead of ${wanted}`);
+    // A value that is replaced within its transaction keeps its pages, however small it becomes.
+    if (count < wanted) fail(this.page, `the value of row ${this.#next} has ${count} pages instead of ${wanted}`);
     if (this.#buffer.readBigUInt64LE(at + 8) > BigInt(meta.transaction)) {
       fail(this.page, `the value of row ${this.#next} was written by a later transaction`);
-    }
-    if (NODE_HEADER_BYTES + this.keyEnd - this.keyAt + size <= nodeBytesMax(pageBytes)) {
-      fail(this.page, `the value of row ${this.#next} is too small for overflow pages (${size} bytes)`);
     }
     if (!(number >= 2 && number + count - 1 <= meta.lastPage)) fail(number, "the overflow pages are out of bounds");
     // Reading the value's pages may reuse the leaf's memory, so copy the leaf first.
