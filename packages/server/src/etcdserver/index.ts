@@ -8,7 +8,7 @@
  */
 
 export type { EncodedAnswer, RequestContext, SnapshotStream } from "./api-types.ts";
-export { bootstrap } from "./bootstrap/bootstrap.ts";
+export { type Bootstrapped, bootstrap } from "./bootstrap/bootstrap.ts";
 export { checkInitially, type PeerHash } from "./jobs/corruption.ts";
 export { PEER_URLS_CHARS_MAX, RAFT_INFLIGHT_MAX, RAFT_MESSAGE_BYTES_MAX } from "./limits.ts";
 export { MemberDisk } from "./consensus/member-disk.ts";
@@ -21,6 +21,6 @@ export { MemberRemovedError } from "./member-removed.ts";
 export type { Transport, TransportSink } from "./transport.ts";
 export { serverGauges, serverMetrics } from "./metrics.ts";
 export { RepairNeededError } from "./repair/damage.ts";
-export { checkDatabase } from "./repair/repair.ts";
+export { type CheckedDatabase, checkDatabase } from "./repair/repair.ts";
 export { mapBytesFor } from "./apply/quota.ts";
 export { repairMetrics } from "./repair/metrics.ts";

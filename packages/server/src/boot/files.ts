@@ -1,0 +1,177 @@
+/** Opens the files of a member: locks its directory, checks the database, and reads the log. */
+import { discover, systemNames } from "../discovery/index.ts";
+import {
+  ReceivedDatabases,
+  type Bootstrapped,
+  bootstrap,
+  type CheckedDatabase,
+  checkDatabase,
+  mapBytesFor,
+} from "../etcdserver/index.ts";
+import type { DamageError } from "../lib/damage.ts";
+import { goDuration, humanBytes } from "../lib/go-format.ts";
+import type { Logger } from "../lib/log.ts";
+import { HttpTransport } from "../transport/index.ts";
+import { Cluster } from "../membership/index.ts";
+import {
+  type Backend,
+  backendMetrics,
+  type DataDirPaths,
+  dataDirPaths,
+  importBolt,
+  indexOfDatabase,
+  lockDataDir,
+  openBackend,
+  prepareDataDir,
+  prepareMemberFiles,
+  retireBoltFile,
+  type SnapStore,
+  snapMetrics,
+  systemFiles,
+  walMetrics,
+  writeMigrationNote,
+} from "../storage/index.ts";
+import { linkOptions, peerClient } from "./peers.ts";
+import type { Start } from "./types.ts";
+
+/** Number of repairs in this process, by data directory. */
+const repairs = new Map<string, number>();
+
+export interface MemberFiles {
+  readonly backend: Backend;
+  readonly booted: Bootstrapped;
+  readonly received: ReceivedDatabases;
+  readonly isRestored: boolean;
+  readonly repairCount: number;
+}
+
+/** @param onDamage gets damage that remains after the check, or that a later read finds */
+export async function openFiles(start: Start, onDamage: (damage: DamageError) => void): Promise<MemberFiles> {
+  const { config, clock, logger, metrics } = start;
+  const isInline = start.backendCommits === "inline";
+  const paths = dataDirPaths(config.dataDir, config.walDir);
+  await prepareDataDir(paths, logger, config.unsafeNoFsync);
+  const lock = await lockDataDir(paths);
+  start.onClose(() => lock.release());
+  const { isRestored } = await prepareMemberFiles(paths);
+  await importBoltFileOnce(paths, logger);
+  const checked = await checkAndRepair(start, paths);
+  if (checked.isRepaired) repairs.set(paths.dataDir, (repairs.get(paths.dataDir) ?? 0) + 1);
+  let isDamaged = false;
+  const reportDamage = (found: DamageError): void => {
+    isDamaged = true;
+    onDamage(found);
+  };
+  if (checked.damage) reportDamage(checked.damage);
+  const openedAtMs = clock.monotonicMs();
+  const backend = await openBackend({
+    path: paths.backendFile,
+    clock,
+    logger,
+    onFatal: start.fail,
+    onDamage: reportDamage,
+    discardsIndex: checked.discardsIndex,
+    mapSizeBytes: mapBytesFor(config.quotaBackendBytes),
+    unsafeNoFsync: config.unsafeNoFsync,
+    batchIntervalMs: config.backendBatchIntervalMs,
+    batchOperationsMax: config.backendBatchLimit,
+    commits: start.backendCommits,
+    observer: backendMetrics(metrics),
+  });
+  start.onClose(() => backend.close());
+  logger.info("opened backend db", { path: paths.backendFile, took: goDuration(clock.monotonicMs() - openedAtMs) });
+  await writeMigrationNote({ snapDir: paths.snapDir, walDir: config.walDir }, logger);
+  if (!isDamaged) await defragmentIfWorthwhile(backend, config.bootstrapDefragThresholdMegabytes, logger);
+
+  const booted = await bootstrap({
+    clock,
+    config,
+    logger,
+    backend,
+    walDir: paths.walDir,
+    snapDir: paths.snapDir,
+    walOptions: { clock, logger, unsafeNoFsync: config.unsafeNoFsync, observer: walMetrics(metrics) },
+    snapObserver: snapMetrics(metrics),
+    earlierEntries: checked.earlierEntries,
+    adoptDatabase: async (snaps, snapshotIndex) => {
+      await checkBackendIsCurrent(paths, snaps, snapshotIndex);
+      await backend.replaceWith(await new ReceivedDatabases(snaps, isInline).take(snapshotIndex));
+    },
+    discover: async () => (await discover(config, start)).config,
+    remote: peerClient(start),
+    resolveHost: (start.names ?? systemNames).resolveHost,
+  });
+  start.onClose(() => booted.wal.close());
+  await retireBoltFile(paths, booted.storage.lastIndex(), logger);
+  const received = new ReceivedDatabases(booted.snaps, isInline);
+  return { backend, booted, received, isRestored, repairCount: repairs.get(paths.dataDir) ?? 0 };
+}
+
+function checkAndRepair(start: Start, paths: DataDirPaths): Promise<CheckedDatabase> {
+  const { config, clock, logger, random } = start;
+  return checkDatabase({
+    env: { clock, config, logger },
+    random,
+    paths,
+    knownDamage: start.knownDamage,
+    peers: {
+      remote: peerClient(start),
+      connect: async ({ memberId, clusterId, sink, received }) => {
+        const serverVersion = new Cluster({ logger, emulatedVersion: config.emulatedVersion }).serverVersion();
+        const transport = new HttpTransport({
+          ...linkOptions(start),
+          identity: { memberId, clusterId, serverVersion, peerUrls: config.advertisePeerUrls },
+          sink,
+          openSnapshot: () => Promise.reject(new Error("the database is being repaired")),
+          saveDatabase: (source, index) => received.save(source, index),
+        });
+        await start.servePeers?.(transport.handler);
+        return transport;
+      },
+    },
+  });
+}
+
+/** Implements `--experimental-bootstrap-defrag-threshold-megabytes`. */
+async function defragmentIfWorthwhile(backend: Backend, thresholdMegabytes: number, logger: Logger): Promise<void> {
+  if (thresholdMegabytes === 0) return;
+  const size = backend.sizeBytes();
+  const sizeInUse = backend.sizeInUseBytes();
+  const threshold = thresholdMegabytes * 1024 * 1024;
+  if (size - sizeInUse < threshold) {
+    logger.info("Skipping defragmentation", {
+      "current-db-size-bytes": size,
+      "current-db-size": humanBytes(size),
+      "current-db-size-in-use-bytes": sizeInUse,
+      "current-db-size-in-use": humanBytes(sizeInUse),
+      "experimental-bootstrap-defrag-threshold-bytes": threshold,
+      "experimental-bootstrap-defrag-threshold": humanBytes(threshold),
+    });
+    return;
+  }
+  await backend.defragment();
+}
+
+/**
+ * Refuses to start if another etcd has used the data directory since our last run and truncated the log at a snapshot.
+ * The writes that it acknowledged before that snapshot are then only in its bbolt file, not in our backend. The
+ * operator must decide which of the two to keep.
+ */
+async function checkBackendIsCurrent(paths: DataDirPaths, snaps: SnapStore, snapshotIndex: number): Promise<void> {
+  const { boltFile, backendFile } = paths;
+  if ((await systemFiles.exists(snaps.databasePath(snapshotIndex))) || !(await systemFiles.exists(boltFile))) return;
+  const index = indexOfDatabase(boltFile, "bbolt");
+  if (index === undefined || index < snapshotIndex) return;
+  throw new Error(
+    `${boltFile} is at index ${index}, but ${backendFile} is behind the snapshot at index ${snapshotIndex}: ` +
+      "another etcd has used this data dir since this member last ran; move the stale file away",
+  );
+}
+
+/** Imports the database of a stopped etcd into a new backend, once. */
+async function importBoltFileOnce(paths: DataDirPaths, logger: Logger): Promise<void> {
+  const { boltFile, backendFile } = paths;
+  if ((await systemFiles.exists(backendFile)) || !(await systemFiles.exists(boltFile))) return;
+  const { rows, revision } = await importBolt({ boltPath: boltFile, backendPath: backendFile });
+  logger.info("imported the database of another etcd", { path: boltFile, rows, revision });
+}

@@ -1,0 +1,158 @@
+/** Creates the modules of a member and connects them. */
+import type { Config } from "../config/index.ts";
+import { defaultServerConfig, EmbeddedServer, type ServerConfig } from "../deprecated.ts";
+import {
+  type Bootstrapped,
+  MemberDisk,
+  MemberRemovedError,
+  RAFT_INFLIGHT_MAX,
+  RAFT_MESSAGE_BYTES_MAX,
+  repairMetrics,
+  serverGauges,
+  serverMetrics,
+} from "../etcdserver/index.ts";
+import type { DamageError } from "../lib/damage.ts";
+import { humanBytes } from "../lib/go-format.ts";
+import { watchLoop } from "../lib/scheduling/loop-watch.ts";
+import { Pace } from "../lib/scheduling/pace.ts";
+import { HttpTransport, transportMetrics } from "../transport/index.ts";
+import { Registry } from "../lib/metrics.ts";
+import { storeFamilies } from "../mvcc/index.ts";
+import { RawNode } from "../raft/index.ts";
+import { exportBolt } from "../storage/index.ts";
+import { type MemberFiles, openFiles } from "./files.ts";
+import { answerPeers, linkOptions } from "./peers.ts";
+import { openAuth, openStores } from "./stores.ts";
+import type { BootDeps, RunningMember, Start } from "./types.ts";
+
+const RECOMMENDED_REQUEST_BYTES_MAX = 10 * 1024 * 1024;
+
+/** Starts a member without ports, for tests and for embedding with another transport. */
+export async function startMember(given: Config | ServerConfig, deps: BootDeps): Promise<RunningMember> {
+  const config: Config = { ...defaultServerConfig(given.dataDir), ...given };
+  const { logger } = deps;
+  if (config.maxRequestBytes > RECOMMENDED_REQUEST_BYTES_MAX) {
+    logger.warn("exceeded recommended request limit", {
+      "max-request-bytes": config.maxRequestBytes,
+      "max-request-size": humanBytes(config.maxRequestBytes),
+      "recommended-request-bytes": RECOMMENDED_REQUEST_BYTES_MAX,
+      "recommended-request-size": humanBytes(RECOMMENDED_REQUEST_BYTES_MAX),
+    });
+  }
+  const metrics = new Registry();
+  const closers: (() => Promise<void> | void)[] = [];
+  let server: EmbeddedServer | undefined;
+  let earlyDamage: DamageError | undefined;
+  const start: Start = {
+    ...deps,
+    config,
+    metrics,
+    onClose: (close) => closers.push(close),
+    // Until the server exists, a disk error is only logged; the next step of the startup then fails as well.
+    fail: (error) => (server ? server.abort(error) : logger.error("failed to start", { error })),
+  };
+  /** Closes everything even if some of it fails, and logs the first error at the end. */
+  const closeAll = async () => {
+    let firstError: unknown;
+    for (const close of closers.splice(0).reverse()) {
+      try {
+        await close();
+      } catch (error) {
+        firstError ??= error;
+      }
+    }
+    if (firstError !== undefined) logger.warn("failed to close the member cleanly", { error: firstError });
+  };
+  try {
+    const files = await openFiles(start, (found) => {
+      if (server) server.reportDamage(found);
+      else earlyDamage ??= found;
+    });
+    const { created, peerHandler } = await createServer(start, files);
+    server = created;
+    if (earlyDamage) server.reportDamage(earlyDamage);
+    server.start();
+    closers.push(() => created.stop());
+    const ready = files.isRestored ? server.ready.then(() => files.backend.flush()) : server.ready;
+    // An embedder may wait for server.ready instead.
+    ready.catch(() => {});
+    return { server, ready, metrics, peerHandler, stop: closeAll };
+  } catch (error) {
+    await closeAll();
+    throw error;
+  }
+}
+
+function raftNode({ config, logger, random }: Start, booted: Bootstrapped): RawNode {
+  const { cluster, storage } = booted;
+  return new RawNode({
+    id: cluster.localId,
+    electionTicks: config.electionTicks,
+    heartbeatTicks: 1,
+    storage,
+    applied: booted.snapshotIndex,
+    asyncStorageWrites: true,
+    messageBytesMax: RAFT_MESSAGE_BYTES_MAX,
+    inflightMessagesMax: RAFT_INFLIGHT_MAX,
+    checkQuorum: true,
+    checkQuorumEachTick: true,
+    preVote: config.preVote,
+    logger: logger.named?.("raft") ?? logger,
+    random,
+  });
+}
+
+async function createServer(
+  start: Start,
+  files: MemberFiles,
+): Promise<{ created: EmbeddedServer; peerHandler: HttpTransport["handler"] }> {
+  const { config, clock, logger, metrics } = start;
+  const { backend, booted, received } = files;
+  const { cluster, storage } = booted;
+  const isInline = start.backendCommits === "inline";
+  const pace = new Pace(clock);
+  const { lessor, store } = await openStores(start, files, pace);
+  const node = raftNode(start, booted);
+  const transport = new HttpTransport({
+    identity: {
+      memberId: cluster.localId,
+      clusterId: cluster.id,
+      serverVersion: cluster.serverVersion(),
+      peerUrls: config.advertisePeerUrls,
+    },
+    sink: {
+      process: (message, channel) => server.process(message, channel),
+      reportUnreachable: (id) => server.reportUnreachable(id),
+      reportSnapshot: (id, ok) => server.reportSnapshot(id, ok),
+      isRemoved: (id) => cluster.isRemoved(id),
+      heartbeatSent: (id) => server.heartbeatSent(id),
+      onRemoved: () => server.abort(new MemberRemovedError()),
+    },
+    ...linkOptions(start),
+    observer: transportMetrics(metrics, cluster.localId),
+    openSnapshot: (message) => server.openRaftSnapshot(message),
+    saveDatabase: (source, index) => received.save(source, index),
+  });
+  const auth = await openAuth(start, backend, store, (index, signal) => server.waitUntilApplied(index, signal));
+  const observer = {
+    ...serverMetrics(metrics, cluster, config),
+    ...repairMetrics(metrics, () => server.damage.found !== undefined, files.repairCount),
+    proposed: () => pace.recordRequest(),
+  };
+  const server: EmbeddedServer = new EmbeddedServer({
+    env: { clock, logger, config, observer },
+    state: { backend, store, lessor, auth, cluster },
+    raft: { node, storage, disk: new MemberDisk(booted.wal, booted.snaps, config) },
+    start: booted,
+    exportImage: (options) => exportBolt(backend, { ...options, isInline }),
+    received,
+    transport,
+  });
+  answerPeers(transport, server, cluster, store);
+  for (const { id, peerUrls } of booted.remotes) transport.addRemote(id, peerUrls);
+  const watching = new AbortController();
+  void watchLoop(clock, logger, metrics, watching.signal);
+  start.onClose(() => watching.abort());
+  metrics.collect(() => [...serverGauges(server), ...storeFamilies(store)]);
+  return { created: server, peerHandler: transport.handler };
+}
