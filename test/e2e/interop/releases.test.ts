@@ -1,4 +1,5 @@
 /** Tests what a member answers while it acts as etcd 3.6 or 3.7; with the real releases, compares them too. */
+import fs from "node:fs";
 import path from "node:path";
 import { connect } from "@etcd-ts/client";
 import { Code, KV } from "@etcd-ts/client/wire";
@@ -108,4 +109,27 @@ it("a member of 3.6 has neither the metrics of 3.7 nor its AuthStatus", async ()
   await ctl(member, "user", "grant-role", "root", "root");
   await ctl(member, "auth", "enable");
   await expect(ctl(member, "auth", "status")).rejects.toThrow("user name is empty");
+});
+
+it.for([
+  ["this server", ourBin],
+  ["etcd", real37],
+] as const)("a new cluster with %s as 3.7 survives a member that acts as 3.5", async ([, bin], { skip }) => {
+  skip(bin === "", "needs ETCD_REAL_37_BIN");
+  const flagsOf = async ({ name }: Slot) => (name === "m1" ? [] : actAs(bin, "3.7"));
+  await using cluster = await TestCluster.start({ bins: [ourBin, bin, bin], flagsOf });
+  const [old, ...others] = cluster.slots as [Slot, ...Slot[]];
+  expect(old.member?.log).toContain("restart it with --emulated-version=3.7");
+  await old.member?.stop();
+  const log = path.join(old.dataDir, "member", "wal");
+  const text = fs.readFileSync(path.join(log, fs.readdirSync(log).find((name) => name.endsWith(".wal")) ?? ""));
+  expect(text.includes("/0/members/") || text.includes("/0/version")).toBe(false);
+
+  old.flags = [...old.flags, ...actAs(ourBin, "3.7")];
+  await cluster.restart(old);
+  for (const { endpoint } of [old, ...others]) {
+    await until("the cluster has version 3.7", async () =>
+      (await httpGet(`http://${endpoint}/version`)).includes('"etcdcluster":"3.7.0","storage":"3.7.0"'),
+    );
+  }
 });

@@ -133,3 +133,6 @@ export const FORWARDED_REQUESTS_MAX = 128;
 /** Delays before a request to the leader is retried. A forwarded one is retried earlier if the leader changes. */
 export const LEADER_RETRY_MS = 50;
 export const FORWARD_RETRY_MS = 250;
+
+/** How long a member waits for the version of a follower before it chooses the format of a cluster request. */
+export const PEER_VERSION_WAIT_MS = 1000;

@@ -11,8 +11,10 @@ export interface Release {
   readonly serverVersion: string;
   /** Whether the database has `meta/storageVersion`. Status, `/version` and Snapshot then report it. */
   readonly hasStorageVersion: boolean;
-  /** Requests that put member attributes and the cluster version into the log. etcd 3.7 exits on a v2 request. */
+  /** Requests that put member attributes and the cluster version into the log. */
   readonly clusterRequests: "v2" | "v3";
+  /** Whether etcd of this release applies a v2 request; otherwise it exits. */
+  readonly appliesV2Requests: boolean;
   /** Whether Status has the quota and the downgrade, HashKV its revision, and Downgrade a version without patch. */
   readonly hasExtendedMaintenance: boolean;
   /** Whether lease checkpoints are stored even without the feature gate `LeaseCheckpointPersist`. */
@@ -32,6 +34,7 @@ const OLDEST = {
   serverVersion: ETCD_VERSION,
   hasStorageVersion: false,
   clusterRequests: "v2",
+  appliesV2Requests: true,
   hasExtendedMaintenance: false,
   persistsCheckpoints: false,
   learnerCode: "Unavailable",
@@ -64,6 +67,7 @@ const CHANGES = [
   {
     name: "3.7",
     serverVersion: "3.7.1",
+    appliesV2Requests: false,
     isAuthStatusPublic: true,
     featureGates: ["FastLeaseKeepAlive", "PriorityRequest"],
     metrics: [

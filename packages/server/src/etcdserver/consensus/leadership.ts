@@ -84,6 +84,23 @@ export class Leadership {
     this.#leaderChange = unlimitedAbortController();
   }
 
+  /**
+   * Resolves as soon as there is a leader.
+   *
+   * @throws EtcdError Timeout after the request timeout
+   */
+  async elected(): Promise<void> {
+    const { stop } = this.#deps;
+    const { clock, config } = this.#deps.env;
+    const deadlineMs = clock.monotonicMs() + requestTimeoutMs(config);
+    while (this.leaderId === 0n) {
+      const leftMs = deadlineMs - clock.monotonicMs();
+      if (stop.aborted) throw new EtcdError("Stopped");
+      if (leftMs <= 0) throw new EtcdError("Timeout");
+      await withEitherSignal(stop, this.#leaderChange.signal, (signal) => clock.sleep(leftMs, signal)).catch(() => {});
+    }
+  }
+
   #logChange(leaderId: bigint): void {
     const [local, before, now] = [this.#localId, this.#loggedLeaderId, leaderId].map(hexId);
     const term = `at term ${this.#raft().term}`;

@@ -7,21 +7,26 @@ import { attributesToJson } from "../../membership/index.ts";
 import { attributesPath } from "../apply/v2-request.ts";
 import { PUBLISH_RETRY_MS } from "../limits.ts";
 import { requestTimeoutMs } from "../../config/index.ts";
+import type { Leadership } from "../consensus/leadership.ts";
 import type { Proposals } from "../consensus/proposals.ts";
 import type { IndexWaiters } from "../consensus/waiters.ts";
 import type { Environment } from "../environment.ts";
 import type { StateMachine } from "../apply/state-machine.ts";
+import type { Transport } from "../transport.ts";
+import { chooseClusterRequests } from "./cluster-requests.ts";
 
 interface PublishDeps {
   readonly env: Environment;
   readonly state: Omit<StateMachine, "alarms" | "quota">;
   readonly applied: IndexWaiters;
+  readonly leadership: Leadership;
   readonly proposals: Proposals;
+  readonly transport: Transport;
 }
 
 /** Retries until it succeeds; resolves with false if `stop` is aborted first. */
 export async function publishMember(deps: PublishDeps, stop: AbortSignal): Promise<boolean> {
-  const { applied, proposals } = deps;
+  const { applied, leadership, proposals } = deps;
   const { clock, config, logger } = deps.env;
   const { cluster } = deps.state;
   const clientUrls = [...config.advertiseClientUrls];
@@ -40,7 +45,9 @@ export async function publishMember(deps: PublishDeps, stop: AbortSignal): Promi
       // The request format depends on the cluster version. A new member knows it after applying its own addition.
       while (!cluster.localMember())
         await applied.waitAtMost(applied.reached + 1, requestTimeoutMs(config), clock, stop);
-      if (cluster.release.clusterRequests === "v3")
+      // It also depends on the other members, which may start later: a quorum of them runs once there is a leader.
+      await leadership.elected();
+      if ((await chooseClusterRequests({ ...deps, cluster })) === "v3")
         await proposals.putRecord({ clusterMemberAttrSet: { memberId: cluster.localId, memberAttributes } });
       else await proposals.putV2(path, attributesToJson(memberAttributes));
       logger.info("published local member to cluster through raft", fields);

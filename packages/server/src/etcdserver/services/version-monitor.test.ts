@@ -25,6 +25,7 @@ function setUp({ current, other = "3.5.9" }: { readonly current?: string; readon
     leadership: { isLocal: true },
     proposals: {
       propose: async (body: unknown) => void proposed.push(body),
+      putRecord: async (body: unknown) => void proposed.push(body),
       putV2: async (_path: string, version: string) => void proposed.push(version),
     },
     reads: { linearizable: async () => {} },
@@ -37,6 +38,9 @@ it.each([
   [undefined, "3.5.9", ["3.5.0"]],
   ["3.4.0", "3.5.9", ["3.5.0"]],
   ["3.4.0", "3.4.23", []],
+  [undefined, "3.6.14", ["3.5.0"]],
+  // etcd 3.7 would exit on a v2 request.
+  [undefined, "3.7.1", [{ clusterVersionSet: { ver: "3.5.0" } }]],
 ])("the leader raises version %s only as far as a peer at %s allows", async (current, other, expected) => {
   const { monitor, proposed } = setUp({ ...(current === undefined ? {} : { current }), other });
   const stop = new AbortController();

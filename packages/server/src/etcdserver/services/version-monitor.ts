@@ -13,6 +13,7 @@ import {
 } from "../../membership/index.ts";
 import type { RequestContext } from "../api-types.ts";
 import { VERSION_PATH } from "../apply/v2-request.ts";
+import { chooseClusterRequests } from "../jobs/cluster-requests.ts";
 import { decideClusterVersion, isDowngraded, nextClusterVersion } from "../jobs/cluster-version.ts";
 import { CLUSTER_VERSION_CHECK_MS } from "../limits.ts";
 import type { Access } from "../access.ts";
@@ -130,9 +131,10 @@ export class VersionMonitor {
       try {
         // A leader that is still applying old entries must not repeat or undo a downgrade.
         if (cluster.release.hasStorageVersion) await reads.linearizable({ signal: stop });
+        const api = await chooseClusterRequests(this.#deps);
         if (next !== decide() || !leadership.isLocal) continue;
-        logClusterVersionProposal(logger, cluster, next);
-        if (cluster.release.clusterRequests === "v3") await proposals.putRecord({ clusterVersionSet: { ver: next } });
+        logClusterVersionProposal(logger, cluster, next, api);
+        if (api === "v3") await proposals.putRecord({ clusterVersionSet: { ver: next } });
         else await proposals.putV2(VERSION_PATH, next);
         logger.info("cluster version is updated", { "cluster-version": shortClusterVersion(cluster.version()) });
       } catch (error) {
@@ -143,8 +145,7 @@ export class VersionMonitor {
   }
 }
 
-function logClusterVersionProposal(logger: Logger, cluster: Cluster, next: string): void {
-  const api = cluster.release.clusterRequests;
+function logClusterVersionProposal(logger: Logger, cluster: Cluster, next: string, api: string): void {
   const [from, to] = [cluster.version(), next].map(shortClusterVersion);
   if (from === undefined) logger.info(`setting up initial cluster version using ${api} API`, { "cluster-version": to });
   else logger.info(`updating cluster version using ${api} API`, { from, to });
