@@ -226,12 +226,16 @@ function withoutMembership(entry: Entry, withV3: boolean): Entry {
   if (entry.type !== EntryType.EntryNormal) return emptyEntry(entry);
   if (!entry.data || entry.data.length === 0) return entry;
   const v2 = decodeV2Request(entry.data);
-  if (v2) return isMemberAttribute(v2) ? emptyEntry(entry) : entry;
+  if (v2) return describesCluster(v2) ? emptyEntry(entry) : entry;
   const request = InternalRaftRequest.decode(entry.data);
-  if (request.v2) return isMemberAttribute(request.v2) ? emptyEntry(entry) : entry;
+  if (request.v2) return describesCluster(request.v2) ? emptyEntry(entry) : entry;
   if (!withV3 || request.clusterMemberAttrSet) return emptyEntry(entry);
   return entry;
 }
+
+/** The new cluster decides its own version, and etcd 3.7 would exit on the request that set the old one. */
+const describesCluster = (request: Request): boolean =>
+  isMemberAttribute(request) || (request.method === "PUT" && request.path === "/0/version");
 
 const V2_METHODS: ReadonlySet<string> = new Set(["PUT", "POST", "DELETE", "QGET", "SYNC"]);
 

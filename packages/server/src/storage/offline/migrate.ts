@@ -17,7 +17,7 @@ import { hexId, utf8Bytes, utf8Text } from "../../lib/bytes.ts";
 import type { Logger } from "../../lib/log.ts";
 import { releaseNamed } from "../../lib/releases.ts";
 import { InternalRaftRequest, Metadata } from "../../pb/etcdserverpb.ts";
-import { EntryType } from "../../pb/raftpb.ts";
+import { type Entry, EntryType } from "../../pb/raftpb.ts";
 import { Environment, type Store as Table } from "../backend/environment.ts";
 import { prepareEnvironmentFiles } from "../backend/prepare.ts";
 import { withSum } from "../backend/sums.ts";
@@ -43,6 +43,7 @@ import {
   refuseIfUnusedIsNewer,
   removeWorkFiles,
 } from "../convert/member-dir.ts";
+import { decodeV2Request } from "./backup.ts";
 import { giveTo, serviceOwner } from "./ownership.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
 import { allBuckets, damageAsError, openStore, type Store, unknownBuckets } from "../convert/store.ts";
@@ -110,9 +111,9 @@ function detectVersion(store: Store): Version {
 }
 
 /** Returns the etcd version required by the entries after the last snapshot; undefined: any. */
-async function versionOfWal(paths: DataDirPaths): Promise<Version | undefined> {
+function versionOfWal(entries: readonly Entry[]): Version | undefined {
   const versions: Version[] = [];
-  for (const { type, data } of (await readLog(paths)).entries) {
+  for (const { type, data } of entries) {
     const tested = type === EntryType.EntryNormal && data ? downgradeTestVersion(data) : undefined;
     if (tested === undefined) continue;
     versions.push({ major: 3, minor: 6 });
@@ -121,6 +122,9 @@ async function versionOfWal(paths: DataDirPaths): Promise<Version | undefined> {
   }
   return versions.sort(compareVersions).at(-1);
 }
+
+const isV2Entry = ({ type, data }: Entry): boolean =>
+  type === EntryType.EntryNormal && !!data && decodeV2Request(data) !== undefined;
 
 /** Returns the version in a request that 3.6 added for testing downgrades, and that 3.5 cannot replay. */
 function downgradeTestVersion(data: Uint8Array): string | undefined {
@@ -169,10 +173,16 @@ export async function migrateVersion(options: MigrateVersionOptions) {
     logger.info("storage version up-to-date", { "storage-version": versionText(current) });
     return { ...result, isChanged: false };
   }
-  const problem = migrationError(current, target, await versionOfWal(paths));
+  const { entries } = await readLog(paths);
+  const problem = migrationError(current, target, versionOfWal(entries));
   if (problem !== undefined) {
     if (!options.force) throw new OfflineError(problem);
     logger.info("normal migrate failed, trying with force", { error: problem });
+  }
+  if (releaseNamed(result.to)?.appliesV2Requests === false && entries.some(isV2Entry)) {
+    logger.warn(
+      `etcd ${result.to} exits on the entries that 3.5 has left in this log: before you start it, run the member in a cluster of 3.6`,
+    );
   }
   if (options.isDryRun) return { ...result, isChanged: true };
   const isStored = compareVersions(target, { major: 3, minor: 6 }) >= 0;
