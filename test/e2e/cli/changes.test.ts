@@ -4,7 +4,7 @@ import { once } from "node:events";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { connect, putOp } from "../../../packages/client/src/index.ts";
-import { Member, must, ourBin, temporaryFolder, until } from "../harness/processes.ts";
+import { freePort, Member, must, ourBin, run, temporaryFolder, until } from "../harness/processes.ts";
 
 const KEYS = 10_000;
 const KEYS_PER_TXN = 100;
@@ -45,4 +45,11 @@ test("a revert of 10,000 deleted keys that is killed twice is completed by the n
   expect(await must("etcdctl", words)).toBe(`${missing} keys put, 0 keys deleted\n`);
   expect(await list()).toEqual(before);
   expect(await must("etcdctl", words)).toBe("0 keys put, 0 keys deleted\n");
+});
+
+test("export names the endpoint that it cannot reach", async () => {
+  const endpoint = `127.0.0.1:${await freePort()}`;
+  const { code, stderr } = await run("etcdctl", ["--endpoints", endpoint, "--command-timeout=200ms", "export"]);
+  expect(stderr).toContain(`Error: context deadline exceeded: cannot reach ${endpoint} (`);
+  expect(code).toBe(1);
 });

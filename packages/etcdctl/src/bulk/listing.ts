@@ -2,7 +2,7 @@
 // it returns only a few. So keys are listed in large pages without values; callers then read the values of each page's
 // range in smaller requests.
 import { KV, type KeyValue, ResponseHeader } from "@etcd-ts/client/wire";
-import type { Connected } from "../context.ts";
+import type { CommandContext, Connected } from "../context.ts";
 import type { KeyRange } from "../args/keys.ts";
 
 /** The first page is small, so that the first output follows soon. */
@@ -26,7 +26,13 @@ export const listableRange = ({ key, rangeEnd }: KeyRange): KeyRange => ({
 });
 
 /** Returns the current revision and the cluster's ID. @param key any key that the user may read */
-export async function currentHeader({ client, timeoutMs }: Connected, key: Uint8Array): Promise<ResponseHeader> {
+export async function currentHeader(
+  { flags }: CommandContext,
+  { client }: Connected,
+  key: Uint8Array,
+): Promise<ResponseHeader> {
+  // This is a command's first request. Nothing is lost yet, so it does not wait as long as the later ones.
+  const timeoutMs = flags.milliseconds("command-timeout");
   const { header } = await client.call(KV.methods.range, { key, keysOnly: true }, { timeoutMs });
   return header ?? ResponseHeader.create({});
 }

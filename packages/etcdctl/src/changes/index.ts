@@ -116,7 +116,7 @@ interface Run {
 
 async function startRun(context: CommandContext, connected: Connected, wanted: WantedState, plan: Plan): Promise<Run> {
   const { flags, io } = context;
-  const { clusterId, revision } = await currentHeader(connected, wanted.readableKey);
+  const { clusterId, revision } = await currentHeader(context, connected, wanted.readableKey);
   const given = flags.number("unchanged-since");
   if (given > revision) throw badArgs(`--unchanged-since=${given} is after the current revision, ${revision}`);
   const journal = new Journal(io.env, { id: `${clusterId} ${wanted.id}`, revision, isNew: flags.bool("overwrite") });

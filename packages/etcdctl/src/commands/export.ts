@@ -43,7 +43,8 @@ export const exportKeys = () =>
       const progress = await startProgress(io, "Exporting");
       let count = 0;
       try {
-        revision ||= (await currentHeader(connected, range.key)).revision;
+        const header = await currentHeader(context, connected, range.key);
+        revision ||= header.revision;
         for await (const { part } of listKeys({ ...connected, client }, range, revision)) {
           for await (const { kvs } of rangePages(client, { ...part, revision }, { timeoutMs })) {
             await rate.wait(kvs.length);

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { etcdctl } from "../testing/harness.ts";
+import { type Answers, etcdctl } from "../testing/harness.ts";
 import { Store } from "../testing/store.ts";
 
 /** Revision 2 has the keys a, b and c. Revision 3 changes b, deletes c and creates d. */
@@ -119,3 +119,24 @@ test("revert attaches keys to their lease, and names leases that have ended", as
   expect([store.leaseOf("live"), store.leaseOf("gone")]).toEqual([7n, 0n]);
   expect((await etcdctl([...words, "--ended-leases=x"], { answers: store.answers })).exit).toBe(128);
 });
+
+test("revert --from a snapshot refuses --rev by that name", async () => {
+  const { exit, err, children } = await revert(changedStore(), "--from=backup.db");
+  expect(err).toMatch(/^Error: --rev with --from requires a backup repository; omit --rev/);
+  expect([exit, children]).toEqual([128, []]);
+});
+
+test.for([["revert", "a", "--rev=2"], ["export"], ["export", "--rev=2"], ["import", "-"]])(
+  "%s %s waits as long as other commands for its first answer, and longer for later ones",
+  async (words) => {
+    const { answers } = changedStore();
+    const timeouts: unknown[] = [];
+    const Range: Answers[string] = (request, options) => {
+      timeouts.push(options.timeoutMs);
+      return answers["Range"]?.(request, options);
+    };
+    const { exit } = await etcdctl(words, { answers: { ...answers, Range }, stdin: '{"key":"a","value":"2"}\n' });
+    expect([exit, timeouts[0]]).toEqual([0, 5000]);
+    expect(timeouts.slice(1)).not.toContain(5000);
+  },
+);

@@ -1,4 +1,4 @@
-import { badArgs, ERROR, ExitError, flag, keyText, momentFlags, onlyArgument } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, flag, isRepository, keyText, momentFlags, onlyArgument } from "@etcd-ts/cli";
 import type { KeyValue } from "@etcd-ts/client/wire";
 import {
   changeFlags,
@@ -62,7 +62,12 @@ function checkSourceFlags(context: CommandContext): void {
   const { flags } = context;
   if (flags.changed("rev") && flags.number("rev") <= 0) throw badArgs("--rev must be a positive revision number");
   requireNotBoth(flags.changed("rev"), flags.changed("to-revision"), "--rev and --to-revision");
-  if (flags.changed("from")) return;
+  if (flags.changed("from")) {
+    if (!flags.changed("rev") || isRepository(flags.string("from"))) return;
+    throw badArgs(
+      "--rev with --from requires a backup repository; omit --rev to restore the latest keys of a snapshot",
+    );
+  }
   const [given] = givenFlags(context, momentFlags());
   if (given !== undefined) throw badArgs(`${given.split("=")[0]} requires --from`);
   if (!flags.changed("rev")) throw new ExitError(ERROR, 'required flag(s) "rev" not set');

@@ -7,7 +7,7 @@ import type { Connected, CtlClient } from "../context.ts";
 import { type ContextMaker, makeContext } from "../connect/make-context.ts";
 import { runCli } from "../run.ts";
 
-type Answer = (request: never, options: { endpoint?: string | undefined }) => unknown;
+type Answer = (request: never, options: { endpoint?: string | undefined; timeoutMs?: number }) => unknown;
 
 /** Responses by method name (`Range`, `Put`, ...); a function may throw. */
 export type Answers = Readonly<Record<string, Answer>>;
