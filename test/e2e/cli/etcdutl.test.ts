@@ -12,6 +12,13 @@ const oldBin = process.env["ETCD_REAL_34_BIN"];
 /** On a busy machine a command may take longer than etcdctl's default timeout of five seconds. */
 const PATIENCE = { ETCDCTL_API: "3", ETCDCTL_COMMAND_TIMEOUT: "60s", ETCDCTL_DIAL_TIMEOUT: "60s" };
 
+/** Some distributions build 3.5 with a later table library than etcd pins, which draws other borders. */
+const withAsciiBorders = (text: string) =>
+  text
+    .replace(/[┌┬┐├┼┤└┴┘]/g, "+")
+    .replaceAll("─", "-")
+    .replaceAll("│", "|");
+
 /** Writes data with old revisions, deletions, a compaction, leases, users and roles. */
 async function writeHistory(member: Member, bin: string): Promise<void> {
   const ctl = (...args: string[]) => must("etcdctl", ["--endpoints", member.endpoint, ...args], { bin, env: PATIENCE });
@@ -137,7 +144,7 @@ describe("a member's data", () => {
       }
       for (const format of ["simple", "json", "fields", "table"]) {
         const args = ["snapshot", "status", file, "-w", format];
-        expect(await utl(...args)).toBe(await must("etcdutl", args, { bin: real }));
+        expect(await utl(...args)).toBe(withAsciiBorders(await must("etcdutl", args, { bin: real })));
       }
       const [ours, theirs] = [path.join(folder.path, "ours"), path.join(folder.path, "theirs")];
       await utl("snapshot", "restore", file, "--data-dir", ours);
