@@ -16,6 +16,11 @@ export type TlsOptions = Credentials &
 
 export interface ClientTlsSettings extends TlsOptions {
   readonly protocol?: Pick<SecureContextOptions, "ciphers" | "minVersion" | "maxVersion">;
+  /**
+   * Keeps the CAs from OpenSSL, so that only the verification in chain.ts can accept a server. That accepts fewer
+   * chains, such as none with name constraints. It saves Node 20 from parsing its own list of CAs, which takes 50 ms.
+   */
+  readonly isLean?: boolean;
   /** Further checks of a verified certificate; throws to refuse it. */
   readonly checkCertificate?: (certificate: PeerCertificate) => void;
   /** Called with each socket before its handshake. */
@@ -55,7 +60,7 @@ export class ClientTls {
   current(): { readonly secureContext: tls.SecureContext; readonly trust: Trust | undefined } {
     const { ca, cert, key } = { ...this.#settings, ...this.#settings.reload?.() };
     const trust = this.#settings.skipVerify === true ? undefined : this.#trustOf(ca);
-    return { secureContext: this.#contextOf(trust, cert, key), trust };
+    return { secureContext: this.#contextOf(this.#settings.isLean ? undefined : trust, cert, key), trust };
   }
 
   /**

@@ -161,6 +161,23 @@ describe.each(["clientAuth", "serverAuth"] as const)("for %s", (side) => {
   });
 });
 
+test("a lean client refuses what is defective, and what only OpenSSL can verify", async () => {
+  const lean = async ({ anchors, chain }: Setup) => {
+    const { address } = await listen({ cert: bundle(...chain), key: chain[0].key }, (socket) => socket.end());
+    const socket = new ClientTls({ ca: bundle(...anchors), isLean: true }).connect(address).resume();
+    return once(socket, "secureConnect").then(
+      () => "accepted",
+      ({ message }) => message,
+    );
+  };
+  const good = await threeLevels({});
+  expect(await lean(good)).toBe("accepted");
+  expect(await lean({ ...good, anchors: [anyone] })).toMatch(/^unable to verify/);
+  expect(await lean(await threeLevels({ shiftDays: -3 }))).toBe("certificate has expired");
+  expect(await lean(await threeLevels({ extensions: [usage(x509.ExtendedKeyUsage.clientAuth)] }))).toContain("usage");
+  expect(await lean(await threeLevels({}, { extensions: [...CA, ONLY_EXAMPLE_ORG] }))).toContain("nameConstraints");
+});
+
 test.each([
   ["*.etcd", "a.etcd", true],
   ["*.etcd", "a.b.etcd", false],

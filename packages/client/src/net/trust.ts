@@ -17,9 +17,23 @@ const SESSION_PEER = 0xa3;
 
 let system: string[] | undefined;
 
+/** Bun does not expose the verdict of its TLS library, and serializes sessions in another way. */
+const IS_BUN = process.versions["bun"] !== undefined;
+
+const handleOf = (socket: TLSSocket) =>
+  (socket as unknown as { _handle: { verifyError(): Error | null; getSession(): Buffer | undefined } })._handle;
+
+/** Returns why OpenSSL has refused the other side; null if it has accepted it. */
+function refusalOf(socket: TLSSocket): Error | null {
+  if (IS_BUN) return new Error("tls: failed to verify certificate");
+  return handleOf(socket).verifyError();
+}
+
 /** Returns the certificate whose key has signed the handshake. Node 24 aborts if it converts a malformed name. */
 function leafOf(socket: TLSSocket): Certificate | undefined {
-  const session = socket.getSession();
+  if (IS_BUN) return parseAll(presentedBy(socket).slice(0, 1))[0];
+  // In Node 24, the socket's own method wraps a client's session in a format of Node.
+  const session = handleOf(socket).getSession();
   for (const fields = session && new DerReader(session).sequence(); fields?.tag !== undefined; ) {
     const { tag, content } = fields.next();
     if (tag === SESSION_PEER) return new Certificate(content);
@@ -77,7 +91,7 @@ export class Trust {
    * handshake must be complete, or Node crashes.
    */
   verify(socket: TLSSocket, usage: Usage): PeerCertificate {
-    const refused = (socket as unknown as { _handle: { verifyError(): Error | null } })._handle.verifyError();
+    const refused = refusalOf(socket);
     if (!refused) {
       const certificate = socket.getPeerCertificate();
       if (certificate?.raw === undefined) throw new Error("tls: the other side didn't provide a certificate");
