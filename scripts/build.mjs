@@ -3,24 +3,24 @@
 //   node scripts/build.mjs
 //   node scripts/build.mjs --failpoints    builds only the server, with failpoints, into dist-failpoints/
 //   node scripts/build.mjs --grpc-js       builds only the server, with grpc-js as its gRPC server, into dist-grpc-js/
+//   node scripts/build.mjs --standalone    builds only the etcdctl that Bun compiles, into dist-standalone/
 //   node scripts/build.mjs --package       builds what packages/etcd-ts publishes, into its bin/ and dist/
 //                                          with --at-root, into dist/: an install from a git URL packs the root folder
 //
-// bin/ starts dist/etcd.mjs, dist/etcdctl.cjs and dist/etcdutl.mjs; files named *-worker.mjs are entry points of worker
+// bin/ starts dist/etcd.mjs, dist/etcdctl.cjs and dist/etcdutl.cjs; files named *-worker.mjs are entry points of worker
 // threads. The new tree is built next to the old one and swapped in at the end, so that no program loads an incomplete
 // bundle.
 import { execFileSync } from "node:child_process";
+import { createHash } from "node:crypto";
 import fs from "node:fs";
-import Module from "node:module";
 import path from "node:path";
-import v8 from "node:v8";
-import vm from "node:vm";
 import { rolldown } from "rolldown";
 import { writeCommonJs } from "./commonjs.mjs";
 import { licensesOf } from "./licenses.mjs";
+import { moduleSideEffects, quickStartPlugins } from "./quick-start.mjs";
 
 const root = path.dirname(import.meta.dirname);
-const variant = ["failpoints", "grpc-js"].find((name) => process.argv.includes(`--${name}`));
+const variant = ["failpoints", "grpc-js", "standalone"].find((name) => process.argv.includes(`--${name}`));
 const published = path.join(root, "packages", "etcd-ts");
 const isPackage = process.argv.includes("--package");
 const isAtRoot = !isPackage || process.argv.includes("--at-root");
@@ -45,6 +45,12 @@ const treeshake = variant === "failpoints" ? true : { manualPureFunctions: ["fai
 const reference = path.join(root, "packages/server/src/rpc/testing/grpc-js-server.ts");
 const alias = variant === "grpc-js" ? { "./grpc/server.ts": reference } : {};
 
+/** The standalone etcdctl has handed over to Node before it would load these modules. */
+const onlyEverydayCommands = {
+  name: "only-everyday-commands",
+  load: { filter: { id: /etcdctl[\\/]src[\\/](?:program|complete)\.ts$/ }, handler: () => "export {};" },
+};
+
 /** Returns the entry points of the worker threads, by name. */
 function workers() {
   const folder = "packages/server/src";
@@ -54,12 +60,15 @@ function workers() {
 
 /** Writes a bundle, and returns the paths of the modules that it contains. */
 async function bundle(input, folder) {
+  // etcdctl and etcdutl are short-lived, and Node loads CommonJS faster.
+  const isCommonJs = "etcdctl" in input || "etcdutl" in input;
   const build = await rolldown({
     input,
     cwd: root,
     platform: "node",
-    external,
-    treeshake,
+    external: isCommonJs ? [/^node:/, /^bun:/] : external,
+    treeshake: isCommonJs ? { ...treeshake, moduleSideEffects } : treeshake,
+    plugins: isCommonJs ? [quickStartPlugins, variant === "standalone" && onlyEverydayCommands] : [],
     resolve: { alias, conditionNames: ["etcd-ts-source", "import", "node", "default"] },
     transform: { target: "node20.19", define: { __ETCD_TS_VERSION__: JSON.stringify(version) } },
     onLog(level, log, handler) {
@@ -68,8 +77,6 @@ async function bundle(input, folder) {
       handler(level, log);
     },
   });
-  // etcdctl is a short-lived command, and Node loads CommonJS faster.
-  const isCommonJs = "etcdctl" in input;
   const ending = isCommonJs ? "cjs" : "mjs";
   const { output } = await build.write({
     dir: folder,
@@ -80,11 +87,22 @@ async function bundle(input, folder) {
     // Code that is loaded from bytecode cannot use import().
     dynamicImportInCjs: false,
     // Smaller files compile faster, and etcdctl never shows stack traces.
-    minify: isCommonJs || { compress: false, mangle: false, codegen: { removeWhitespace: false, asciiOnly: true } },
+    minify: "etcdctl" in input || {
+      compress: false,
+      mangle: false,
+      codegen: { removeWhitespace: false, asciiOnly: true },
+    },
     // V8 keeps the source text in memory, with two bytes per character unless all of it is ASCII.
     comments: { jsdoc: false, annotation: false },
   });
   await build.close();
+  if (isCommonJs) {
+    // Names the cache of bytecode; see bin/load.js.
+    const hash = createHash("sha256");
+    for (const { code } of output) hash.update(code);
+    const { fileName } = output.find(({ isEntry }) => isEntry);
+    fs.appendFileSync(path.join(folder, fileName), `\n// build ${hash.digest("hex").slice(0, 20)}\n`);
+  }
   return output.flatMap(({ moduleIds = [] }) => moduleIds);
 }
 
@@ -103,21 +121,6 @@ function keepChunksOf(previous, next) {
     if (isRecent && !fs.existsSync(path.join(to, name))) {
       fs.cpSync(file, path.join(to, name), { preserveTimestamps: true });
     }
-  }
-}
-
-/**
- * Writes V8's bytecode next to each CommonJS file, for bin/etcdctl. Only for Node 20, which has no compile cache. The
- * bytecode saves about a fifth of a command's CPU time.
- */
-function writeBytecode(folder) {
-  for (const name of fs.readdirSync(folder, { recursive: true }).filter((each) => each.endsWith(".cjs"))) {
-    const file = path.join(folder, name);
-    // Compiles all functions. V8 accepts bytecode only if it was serialized under the default flags.
-    v8.setFlagsFromString("--no-lazy");
-    const script = new vm.Script(Module.wrap(fs.readFileSync(file, "utf8")), { filename: path.join(out, name) });
-    v8.setFlagsFromString("--lazy");
-    fs.writeFileSync(`${file}.bytecode`, script.createCachedData());
   }
 }
 
@@ -150,12 +153,14 @@ for (const signal of ["SIGINT", "SIGTERM"]) {
 }
 try {
   // One pass per program, so that etcdctl does not load code that only the server needs.
-  const passes = [workers(), ...Object.entries(programs).map(([name, file]) => ({ [name]: file }))];
+  const passes =
+    variant === "standalone"
+      ? [{ etcdctl: "packages/etcdctl/src/standalone/main.ts" }]
+      : [workers(), ...Object.entries(programs).map(([name, file]) => ({ [name]: file }))];
   const modules = [];
   for (const input of passes) modules.push(...(await bundle(input, fresh)));
-  if (!isPackage && !Module.enableCompileCache) writeBytecode(fresh);
   const old = `${out}.old-${process.pid}`;
-  if (!isPackage) keepChunksOf(out, fresh);
+  if (!isPackage && variant !== "standalone") keepChunksOf(out, fresh);
   if (fs.existsSync(out)) fs.renameSync(out, old);
   fs.renameSync(fresh, out);
   fs.rmSync(old, { recursive: true, force: true });

@@ -206,6 +206,11 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
     return args;
   }
 
+  /** Returns the word of a command line that would name a subcommand. */
+  commandWord(argv: readonly string[]): string | undefined {
+    return argv[this.#firstWord(argv)];
+  }
+
   /** Returns the index of the first word that is neither a flag nor a flag's value; -1 if there is none. */
   #firstWord(argv: readonly string[]): number {
     for (let i = 0; i < argv.length; i++) {

@@ -59,6 +59,11 @@ export interface Io {
   readonly input: Input;
   /** Returns the command that starts another program of this package, installed beside this one. */
   sibling(name: string): readonly string[];
+  /**
+   * Set in the standalone etcdctl. Runs the command line again on Node in place of this process; returns only if that
+   * would repeat an effect.
+   */
+  readonly handOver?: () => void;
   /** Runs a command to its end; its output goes to this process's streams. */
   run(child: Child): Promise<ChildEnd>;
   /** Makes SIGINT and SIGTERM abort the result instead of ending the process. The abort reason is the signal name. */

@@ -1,12 +1,8 @@
 // Defines the program with its commands.
-import { Command } from "@etcd-ts/cli";
+import type { Command } from "@etcd-ts/cli";
 import * as commands from "./commands/index.ts";
 import type { CommandContext } from "./context.ts";
-import { globalFlags } from "./global-flags.ts";
+import { rootCommand } from "./root-command.ts";
 
 export const etcdctl = (): Command<CommandContext> =>
-  new Command<CommandContext>("etcdctl")
-    .summary("The command line client of etcd v3")
-    .examples("etcdctl put foo bar", "etcdctl get foo", "etcdctl --endpoints=10.0.0.1:2379 endpoint status -w table")
-    .flags(...globalFlags())
-    .subcommands(...Object.values(commands).map((create) => create()));
+  rootCommand().subcommands(...Object.values(commands).map((create) => create()));

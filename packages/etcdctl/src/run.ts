@@ -7,10 +7,17 @@ import {
   isCompletionRequest,
   SUCCESS,
 } from "@etcd-ts/cli";
+import { everyday } from "./commands/everyday.ts";
 import type { CommandContext } from "./context.ts";
-import { printHelp } from "./help.ts";
 import { type ContextMaker, makeContext, type Trace } from "./connect/make-context.ts";
-import { etcdctl } from "./program.ts";
+import { rootCommand } from "./root-command.ts";
+
+/** Returns the program with at least the command that `argv` names. */
+async function programFor(argv: readonly string[]): Promise<Command<CommandContext>> {
+  const root = rootCommand();
+  const load = everyday.get(root.commandWord(argv) ?? "");
+  return load ? root.subcommands(await load()) : (await import("./program.ts")).etcdctl();
+}
 
 /**
  * Runs one command line. Never throws: failures are written to `io.err` and reported by the exit code.
@@ -27,7 +34,7 @@ export async function runCli(io: Io, contextOf: ContextMaker = makeContext): Pro
     await runComplete(io, contextOf);
     return SUCCESS;
   }
-  const program = etcdctl();
+  const program = await programFor(io.argv);
   const trace: Trace = { step: "arguments" };
   let flags: Flags | undefined;
   let chosen: Command<CommandContext> = program;
@@ -37,7 +44,9 @@ export async function runCli(io: Io, contextOf: ContextMaker = makeContext): Pro
       chosen = command;
       return contextOf(command, given, io, trace);
     },
-    showHelp: (command) => (explainUnknownCommand(io, command) ? undefined : printHelp(io, command)),
+    async showHelp(command) {
+      if (!explainUnknownCommand(io, command)) await (await import("./help.ts")).printHelp(io, command);
+    },
   };
   try {
     await program.parseAsync(io.argv, { from: "user" });

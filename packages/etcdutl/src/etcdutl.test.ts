@@ -317,7 +317,7 @@ describe("etcdutl", () => {
   });
 });
 
-const bundle = fileURLToPath(new URL("../../../dist/etcdutl.mjs", import.meta.url));
+const bundle = fileURLToPath(new URL("../../../dist/etcdutl.cjs", import.meta.url));
 
 describe.skipIf(!fs.existsSync(bundle))("etcdutl killed at any moment", () => {
   const start = (words: readonly string[]): ChildProcess =>

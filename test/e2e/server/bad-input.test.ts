@@ -101,7 +101,7 @@ describe("the server refuses to start with", () => {
     const advice = /lmdb has no native module for .* install again on this machine/;
     const server = await run("etcd", ["--data-dir", path.join(folder.path, "d")], { env });
     expect([server.code, server.stderr.trimEnd().split("\n").at(-1)]).toEqual([1, expect.stringMatching(advice)]);
-    const tool = await run("etcdutl", ["version"], { env });
+    const tool = await run("etcdutl", ["defrag", "--data-dir", folder.path], { env });
     expect([tool.code, tool.stderr]).toEqual([1, expect.stringMatching(advice)]);
     expect(tool.stderr).not.toMatch(STACK_LINE);
   });

@@ -8,5 +8,6 @@ export const version = () =>
     .examples("etcdctl version")
     .run(({ io }) => {
       io.out.write(`etcdctl version: ${versions.etcd}\nAPI version: ${versions.api}\n`);
-      if (isPerson(io)) io.err.write(`(etcd-ts ${versions.own}, Node ${process.versions.node})\n`);
+      const { bun, node } = process.versions;
+      if (isPerson(io)) io.err.write(`(etcd-ts ${versions.own}, ${bun ? `Bun ${bun}` : `Node ${node}`})\n`);
     });

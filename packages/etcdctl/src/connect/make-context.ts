@@ -94,7 +94,8 @@ export function makeContext(
     },
   });
   const openFully = async (options: ClientOptions, connectOptions?: ConnectOptions): Promise<Client> => {
-    const { connect } = await import("@etcd-ts/client");
+    io.handOver?.();
+    const { connect } = await import("./full-client.ts");
     trace.step = "authentication";
     try {
       const client = await connect(configured(options, connectOptions));

@@ -5,7 +5,7 @@
 import { once } from "node:events";
 import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders } from "node:http2";
 import type { CallOptions, Client, ClientOptions, MethodOf } from "@etcd-ts/client";
-import { CLIENT_WINDOW_BYTES, clientTlsOf, dial, parseEndpoint } from "@etcd-ts/client/net";
+import { CLIENT_WINDOW_BYTES, ClientTls, dial, parseEndpoint } from "@etcd-ts/client/net";
 import { Auth, Code, etcdErrorFromStatus, retryPolicy } from "@etcd-ts/client/wire";
 import type { CallClient } from "../context.ts";
 import { DEADLINE_TEXT } from "../errors.ts";
@@ -53,6 +53,8 @@ interface Call {
 export interface QuickOptions extends ClientOptions {
   /** Called with the reason when a connection attempt fails; the full client then tries again. */
   readonly onDialFailed?: ((message: string) => void) | undefined;
+  /** Also accepts the chains that only OpenSSL can verify. Otherwise they are left to the full client. */
+  readonly asksOpenSsl?: boolean;
 }
 
 export class QuickClient implements CallClient {
@@ -61,6 +63,7 @@ export class QuickClient implements CallClient {
   readonly #sessions = new Map<string, Promise<ClientHttp2Session>>();
   /** Endpoints in the order in which they are tried; starts at a random one to distribute the load. */
   #order: readonly string[];
+  readonly #tls: ClientTls;
   #token: string | undefined;
   #full: Promise<Client> | undefined;
 
@@ -68,6 +71,7 @@ export class QuickClient implements CallClient {
   constructor(options: QuickOptions, openFully: () => Promise<Client>) {
     this.#options = options;
     this.#openFully = openFully;
+    this.#tls = new ClientTls({ ...options.tls, isLean: !options.asksOpenSsl });
     if (typeof options.token === "string") this.#token = options.token;
     const start = Math.floor(Math.random() * options.endpoints.length);
     this.#order = [...options.endpoints.slice(start), ...options.endpoints.slice(0, start)];
@@ -250,7 +254,7 @@ export class QuickClient implements CallClient {
       session?.destroy();
     };
     try {
-      const tls = endpoint.isTls ? clientTlsOf(tlsOptions) : undefined;
+      const tls = endpoint.isTls ? this.#tls : undefined;
       // Loading the system's CAs takes time that is not the endpoint's.
       tls?.current();
       timer = setTimeout(() => timeout.abort(), CONNECT_TIMEOUT_MS);

@@ -96,7 +96,7 @@ it("restore --all refuses wrong arguments and damaged snapshots, and creates not
   expect(fs.readdirSync(folder).sort()).toEqual(["new.restoring", "s.db"]);
 });
 
-const bundle = fileURLToPath(new URL("../../../../../dist/etcdutl.mjs", import.meta.url));
+const bundle = fileURLToPath(new URL("../../../../../dist/etcdutl.cjs", import.meta.url));
 
 describe.skipIf(!fs.existsSync(bundle))("restore --all stopped at any moment", () => {
   const start = (words: readonly string[]): ChildProcess =>

@@ -1,0 +1,112 @@
+// Loads the CommonJS bundle of a short-lived program, with V8's bytecode of an earlier run: compiling takes longer than
+// the command itself. Node 20 has no compile cache, and bytecode is specific to a version of V8, so the package cannot
+// ship it. The cache is only an aid: whatever goes wrong with it, the program runs from its source.
+"use strict";
+const fs = require("node:fs");
+const path = require("node:path");
+const { Script } = require("node:vm");
+
+const root = path.dirname(__dirname);
+const KEPT_MS = 30 * 24 * 3_600_000;
+
+/** In a fresh checkout, the first start installs the dependencies and builds. */
+function build() {
+  const { spawnSync } = require("node:child_process");
+  const script = path.join(root, "scripts", "ensure.mjs");
+  const { status } = spawnSync(process.execPath, [script], { stdio: ["ignore", 2, 2] });
+  if (status !== 0) process.exit(status ?? 1);
+}
+
+/** Returns the folder of the cache; undefined if there is to be none. */
+function cacheFolder() {
+  const { NODE_DISABLE_COMPILE_CACHE, NODE_V8_COVERAGE, XDG_CACHE_HOME, LOCALAPPDATA, HOME } = process.env;
+  if (NODE_DISABLE_COMPILE_CACHE || NODE_V8_COVERAGE) return undefined;
+  const bases = [XDG_CACHE_HOME, LOCALAPPDATA, HOME && path.join(HOME, ".cache")];
+  const base = bases.find((each) => each && path.isAbsolute(each));
+  return base && path.join(base, "etcd-ts");
+}
+
+/** Bytecode is code: under sudo, HOME may belong to another user, who must not be able to supply it. */
+const isOwn = ({ uid, mode }) => process.platform === "win32" || (uid === process.geteuid() && (mode & 0o022) === 0);
+
+/** Returns the bytecode of each file, by its name. */
+function readCache(file) {
+  try {
+    const descriptor = fs.openSync(file, fs.constants.O_RDONLY | (fs.constants.O_NONBLOCK ?? 0));
+    const bytes = isOwn(fs.fstatSync(descriptor)) ? fs.readFileSync(descriptor) : Buffer.alloc(0);
+    fs.closeSync(descriptor);
+    let end = bytes.indexOf("\n") + 1;
+    const lengths = JSON.parse(bytes.toString("utf8", 0, end));
+    const parts = lengths.map(([name, length]) => {
+      end += length;
+      return [name, bytes.subarray(end - length, end)];
+    });
+    return new Map(end === bytes.length ? parts : []);
+  } catch {
+    return new Map();
+  }
+}
+
+function writeCache(file, scripts, earlier) {
+  const folder = path.dirname(file);
+  const temporary = `${file}.${process.pid}`;
+  try {
+    for (const each of [path.dirname(folder), folder]) {
+      if (fs.existsSync(each)) continue;
+      if (!isOwn(fs.statSync(path.dirname(each)))) return;
+      fs.mkdirSync(each, { mode: 0o700 });
+    }
+    if (!isOwn(fs.statSync(folder))) return;
+    const parts = new Map(earlier);
+    for (const [name, script] of scripts) parts.set(name, script.createCachedData());
+    const head = Buffer.from(`${JSON.stringify([...parts].map(([name, { length }]) => [name, length]))}\n`);
+    // Flushed, because V8 does not check bytecode for damage.
+    fs.writeFileSync(temporary, Buffer.concat([head, ...parts.values()]), { mode: 0o600, flag: "wx", flush: true });
+    fs.renameSync(temporary, file);
+    for (const name of fs.readdirSync(folder).filter((each) => each.includes(".bytecode"))) {
+      if (Date.now() - fs.statSync(path.join(folder, name)).mtimeMs > KEPT_MS) fs.rmSync(path.join(folder, name));
+    }
+  } catch {
+    fs.rm(temporary, () => {});
+  }
+}
+
+/**
+ * Runs a program.
+ * @param {string} program
+ * @param {string} use separates the caches of commands, because bytecode covers only the functions that have run
+ */
+module.exports = function load(program, use) {
+  const dist = path.join(root, "dist");
+  const entry = path.join(dist, `${program}.cjs`);
+  if (!fs.existsSync(entry)) build();
+  // V8 compares only the length of the source. The build ends the entry with a hash of all code of the program.
+  const entrySource = fs.readFileSync(entry, "utf8");
+  const hash = /\/\/ build (\w+)\n$/.exec(entrySource.slice(-64))?.[1];
+  const folder = hash && cacheFolder();
+  const file = folder && path.join(folder, `${program}-${use}-${hash}-${process.version}-${process.arch}.bytecode`);
+  const cached = file ? readCache(file) : new Map();
+  const scripts = new Map();
+  const modules = new Map();
+  let isStale = false;
+
+  function run(filename) {
+    if (modules.has(filename)) return modules.get(filename).exports;
+    const name = filename.slice(dist.length);
+    const source = filename === entry ? entrySource : fs.readFileSync(filename, "utf8");
+    const wrapped = `(function (exports, require, module, __filename, __dirname) {${source}\n})`;
+    const script = new Script(wrapped, { filename, cachedData: cached.get(name) });
+    scripts.set(name, script);
+    if (script.cachedDataRejected !== false) isStale = true;
+    const loaded = { exports: {} };
+    modules.set(filename, loaded);
+    const here = path.dirname(filename);
+    const requireFrom = (id) => (id.startsWith(".") ? run(path.join(here, id)) : require(id));
+    script.runInThisContext().call(loaded.exports, loaded.exports, requireFrom, loaded, filename, here);
+    return loaded.exports;
+  }
+
+  // A failed command has not run the functions that matter.
+  if (file) process.once("exit", (code) => isStale && code === 0 && writeCache(file, scripts, cached));
+  run(entry);
+};

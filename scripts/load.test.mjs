@@ -1,0 +1,62 @@
+// The cache of bytecode in bin/load.js, with a small program in place of etcdctl.
+import { execFileSync } from "node:child_process";
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { afterEach, beforeEach, expect, it } from "vitest";
+
+let folder;
+const inFolder = (...names) => path.join(folder, ...names);
+const cacheFiles = () => fs.readdirSync(inFolder("cache/etcd-ts")).map((name) => inFolder("cache/etcd-ts", name));
+
+function writeProgram(word) {
+  fs.writeFileSync(inFolder("dist/word.cjs"), `exports.word = "${word}";`);
+  fs.writeFileSync(inFolder("dist/tool.cjs"), `console.log(require("./word.cjs").word);\n// build ${word}\n`);
+}
+
+function run(env = { XDG_CACHE_HOME: inFolder("cache") }) {
+  const code = 'require("./bin/load.js")("tool", "other")';
+  return execFileSync(process.execPath, ["-e", code], { cwd: folder, env, encoding: "utf8" });
+}
+
+beforeEach(() => {
+  folder = fs.mkdtempSync(path.join(os.tmpdir(), "etcd-ts-load-"));
+  fs.cpSync(path.join(import.meta.dirname, "../bin"), inFolder("bin"), { recursive: true });
+  fs.mkdirSync(inFolder("dist"));
+  writeProgram("one");
+});
+afterEach(() => fs.rmSync(folder, { recursive: true }));
+
+it("the second run uses the bytecode of the first, and a new build of the same length does not", () => {
+  expect(run()).toBe("one\n");
+  // Only the bytecode still has the first word.
+  fs.writeFileSync(inFolder("dist/word.cjs"), 'exports.word = "two";');
+  expect(run()).toBe("one\n");
+  writeProgram("two");
+  expect(run()).toBe("two\n");
+});
+
+it("bytecode that others may write is ignored", () => {
+  run();
+  fs.writeFileSync(inFolder("dist/word.cjs"), 'exports.word = "two";');
+  fs.chmodSync(cacheFiles()[0], 0o666);
+  expect(run()).toBe("two\n");
+});
+
+it("a cut cache is replaced", () => {
+  run();
+  const [file] = cacheFiles();
+  const { size } = fs.statSync(file);
+  for (const length of [size - 1, 10, 0]) {
+    fs.truncateSync(file, length);
+    expect(run()).toBe("one\n");
+    expect(fs.statSync(file).size).toBe(size);
+  }
+});
+
+it("the program runs without a usable cache folder, and writes none with NODE_DISABLE_COMPILE_CACHE", () => {
+  expect(run({})).toBe("one\n");
+  expect(run({ XDG_CACHE_HOME: inFolder("dist/word.cjs") })).toBe("one\n");
+  expect(run({ XDG_CACHE_HOME: inFolder("cache"), NODE_DISABLE_COMPILE_CACHE: "1" })).toBe("one\n");
+  expect(fs.existsSync(inFolder("cache"))).toBe(false);
+});
