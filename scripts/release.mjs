@@ -1,17 +1,28 @@
 // Publishes the packages `etcd-ts` and `@etcd-ts/client`: packs them, installs the tarballs in an empty project outside
-// the repository, runs the programs and the examples from there, and publishes the same tarballs.
+// the repository, runs the programs and the examples from there, and publishes the same tarballs. Before that, it
+// builds the standalone archives into dist-archives/, and tests the one for this machine.
 //
 //   npm run release -- --dry-run          everything but publishing
 //   npm run release -- --version 0.2.0    sets this version in all packages, and nothing else
+//   npm run release -- --archives         builds and tests the archives, and nothing else
+//     --platform NAME                     only this archive, such as linux-amd64; may be repeated
 //   npm run release                       publishes; a CI job with an identity token adds the provenance
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
-import { root } from "./ensure.mjs";
+import { archiveFolder, buildArchives, hostPlatform } from "./archives/build.mjs";
+import { ensure, root } from "./ensure.mjs";
 
-const { values } = parseArgs({ options: { "dry-run": { type: "boolean" }, version: { type: "string" } } });
+const { values } = parseArgs({
+  options: {
+    "dry-run": { type: "boolean" },
+    version: { type: "string" },
+    archives: { type: "boolean" },
+    platform: { type: "string", multiple: true },
+  },
+});
 
 function run(command, args, env = {}) {
   const { status } = spawnSync(command, args, {
@@ -57,7 +68,18 @@ function addRepositoryField(name) {
   });
 }
 
+function archives() {
+  ensure();
+  const built = buildArchives(values.platform).get(hostPlatform);
+  if (built)
+    run("npx", ["vitest", "run", "--project", "e2e", "test/e2e/cli/archive.test.ts"], { ETCD_TS_ARCHIVE: built });
+  process.stderr.write(`release: the archives are in ${archiveFolder}\n`);
+}
+
 function release(folder) {
+  // A forgotten --archives must not publish.
+  if (values.platform && !values["dry-run"]) throw new Error("--platform needs --archives or --dry-run");
+  archives();
   for (const name of ["client", "etcd-ts"]) addRepositoryField(name);
   run("npm", ["run", "pack", "--", "--pack-destination", folder]);
   const tests = ["--project", "unit", "packages/etcd-ts/src/package.test.ts"];
@@ -69,8 +91,9 @@ function release(folder) {
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "etcd-ts-release-"));
 try {
-  if (values.version === undefined) release(folder);
-  else setVersion(values.version);
+  if (values.version !== undefined) setVersion(values.version);
+  else if (values.archives) archives();
+  else release(folder);
 } catch (error) {
   process.stderr.write(`release: ${error.message}\n`);
   process.exitCode = 1;

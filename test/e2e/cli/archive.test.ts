@@ -1,0 +1,213 @@
+/**
+ * The standalone archive that ETCD_TS_ARCHIVE names, as in `npm run release`; skipped without it. It is unpacked into a
+ * path with a space, and its programs run through links, with an empty PATH.
+ */
+import { execFileSync, spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import fs from "node:fs";
+import http2 from "node:http2";
+import net, { type AddressInfo } from "node:net";
+import path from "node:path";
+import * as x509 from "@peculiar/x509";
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
+import { bundle, CA, hosts, type Issued, issue, type Shape } from "../../../packages/client/src/net/testing/pki.ts";
+import { freePort, Member, must, ourBin, run, temporaryFolder, until } from "../harness/processes.ts";
+
+const archive = process.env["ETCD_TS_ARCHIVE"];
+
+describe.skipIf(!archive)("the standalone archive", () => {
+  let folder: ReturnType<typeof temporaryFolder>;
+  let bin: string;
+  let unpacked: string;
+  let member: Member;
+  const inFolder = (name: string) => path.join(folder.path, name);
+  const env = { PATH: "/nonexistent" };
+  /** Node refuses to start with this, and exits with 9. */
+  const withoutNode = { NODE_OPTIONS: "--no-such-option" };
+  const options = (more = {}) => ({ bin, cwd: folder.path, env: { ...env, ...more } });
+  const ctl = (line: string, more = {}) =>
+    must("etcdctl", [`--endpoints=${member.endpoint}`, ...line.split(" ")], options(more));
+  const shell = (script: string) =>
+    spawnSync("/bin/bash", ["-c", script], {
+      cwd: folder.path,
+      env: { PATH: bin, ETCDCTL_ENDPOINTS: member.endpoint },
+      encoding: "latin1",
+    });
+
+  beforeAll(async () => {
+    folder = temporaryFolder("archive");
+    bin = inFolder("local bin");
+    unpacked = inFolder("opt/etcd ts");
+    for (const each of [bin, unpacked]) fs.mkdirSync(each, { recursive: true });
+    execFileSync("tar", ["-xzf", String(archive), "--strip-components=1", "-C", unpacked]);
+    for (const name of ["etcd", "etcdctl", "etcdutl"]) fs.symlinkSync(`../opt/etcd ts/${name}`, path.join(bin, name));
+    member = await Member.start({ bin, dataDir: inFolder("data"), env });
+  });
+
+  afterAll(async () => {
+    await member?.kill();
+    folder[Symbol.dispose]();
+  });
+
+  it("has a checksum, and the licenses", () => {
+    execFileSync("shasum", ["--check", "--ignore-missing", "SHA256SUMS"], { cwd: path.dirname(String(archive)) });
+    expect(fs.readdirSync(path.join(unpacked, "licenses"))).toEqual(
+      expect.arrayContaining(["bun.txt", "bundled-packages.txt", "node.txt"]),
+    );
+  });
+
+  it("saves a snapshot, restores it, defragments and serves it", async () => {
+    await ctl("put saved yes");
+    await ctl("defrag");
+    await ctl("snapshot save snapshot.db");
+    expect(await must("etcdutl", ["snapshot", "status", "snapshot.db"], options())).toMatch(/^[\da-f]+, 2, /);
+    // etcdctl passes this command on to etcdutl.
+    await ctl("snapshot restore snapshot.db --data-dir=restored");
+    await must("etcdutl", ["defrag", "--data-dir=restored"], options());
+    await using restored = await Member.start({ bin, dataDir: inFolder("restored"), env });
+    expect(await must("etcdctl", [`--endpoints=${restored.endpoint}`, "get", "saved"], options())).toBe("saved\nyes\n");
+    await restored.stop();
+    expect(restored.process.signalCode).toBe("SIGTERM");
+    await must("etcdutl", ["verify", "restored"], options());
+  });
+
+  it("runs short commands without Node, with the output of the checkout", async () => {
+    expect(await ctl("put short/é \u{1f600}", withoutNode)).toBe("OK\n");
+    expect(await ctl("endpoint health", withoutNode)).toContain("is healthy");
+    const formats = ["simple", "json", "fields", "protobuf", "yaml", "jsonl"].map(
+      (each) => `get short/ --prefix -w ${each}`,
+    );
+    for (const line of [...formats, "member list -w table", "endpoint hashkv", "alarm list", "del none", "version"]) {
+      const args = [`--endpoints=${member.endpoint}`, ...line.split(" ")];
+      expect(await ctl(line, withoutNode), line).toBe(await must("etcdctl", args, { bin: ourBin }));
+    }
+  });
+
+  it("hands over before it reads input or prints, and keeps descriptors and bytes", () => {
+    expect(shell("echo -n piped | etcdctl put input && etcdctl get input").stdout).toBe("OK\ninput\npiped\n");
+    expect(
+      shell("etcdctl put $'\\xff' 1 && echo 2 | etcdctl put $'\\xfe' && etcdctl get $'\\xfe' --from-key").stdout,
+    ).toBe("OK\nOK\n\xfe\n2\n\n\xff\n1\n");
+    expect(shell(`etcdctl import <(echo '{"key":"imported","value":"1"}') >&2; etcdctl get imported`).stdout).toBe(
+      "imported\n1\n",
+    );
+    expect(shell("echo secret | etcdctl get none --user=someone").stdout).toBe("Password: \n");
+    const dead = shell("ETCDCTL_NOTHING=1 ETCDCTL_ENDPOINTS=unix://none:0 etcdctl get a --command-timeout=100ms");
+    expect([dead.status, dead.stderr.match(/ETCDCTL_NOTHING/g)?.length]).toEqual([1, 1]);
+  });
+
+  it("goes on without Node when it loses its connection between two pages", async () => {
+    const keys = Array.from({ length: 100 }, (_, i) => `paged/${100 + i}`);
+    const stdin = `\n${keys.map((key) => `put ${key} v\n`).join("")}\n\n`;
+    await must("etcdctl", [`--endpoints=${member.endpoint}`, "txn"], { ...options(), stdin });
+    let connections = 0;
+    const link = net.createServer((near) => {
+      const isFirst = connections++ === 0;
+      const far = net.connect(Number(member.endpoint.split(":")[1]), "127.0.0.1").on("error", () => {});
+      // Only the request for the second page has a key.
+      near.on("data", (bytes) => (isFirst && bytes.includes("paged/1") ? near.destroy() : far.write(bytes)));
+      near.on("error", () => {}).on("close", () => far.destroy());
+      far.pipe(near);
+    });
+    onTestFinished(() => void link.close());
+    await once(link.listen(0, "127.0.0.1"), "listening");
+    const args = [`--endpoints=127.0.0.1:${(link.address() as AddressInfo).port}`, "get", "--prefix", "paged/"];
+    expect(await must("etcdctl", args, options(withoutNode))).toBe(keys.map((key) => `${key}\nv\n`).join(""));
+    expect(connections).toBe(2);
+  });
+
+  it("runs long commands in the process that was started", async () => {
+    const lock = spawn(path.join(bin, "etcdctl"), [`--endpoints=${member.endpoint}`, "lock", "job"], { env });
+    onTestFinished(() => void lock.kill("SIGKILL"));
+    await until("the lock is held", async () => (await ctl("get --prefix job")) !== "");
+    await once(lock.stdout, "data");
+    lock.kill("SIGTERM");
+    expect(await once(lock, "exit")).toEqual([0, null]);
+    expect(await ctl("get --prefix job")).toBe("");
+  });
+
+  it("ignores the configuration files of Bun in the working directory", async () => {
+    const cwd = inFolder("project");
+    fs.mkdirSync(cwd);
+    fs.writeFileSync(path.join(cwd, ".env"), "ETCDCTL_WRITE_OUT=json\n");
+    fs.writeFileSync(path.join(cwd, "bunfig.toml"), 'preload = ["./preload.js"]\n');
+    fs.writeFileSync(path.join(cwd, "preload.js"), 'console.log("preloaded");\n');
+    expect(await must("etcdctl", [`--endpoints=${member.endpoint}`, "put", "a", "b"], { ...options(), cwd })).toBe(
+      "OK\n",
+    );
+  });
+
+  it("says what is missing when a program was copied out of its folder", async () => {
+    fs.mkdirSync(inFolder("copies"));
+    for (const name of ["etcdctl", "etcdutl"] as const) {
+      fs.copyFileSync(path.join(unpacked, name), inFolder(`copies/${name}`));
+      const { code, stderr } = await run(name, ["version"], { bin: inFolder("copies") });
+      expect([code, stderr]).toEqual([1, expect.stringContaining("link to it instead of copying it")]);
+    }
+  });
+
+  describe("with TLS", async () => {
+    const root = await issue("root", { extensions: CA });
+    const local = hosts("127.0.0.1");
+    const leaf = (shape: Shape = {}) => issue("server", { by: root, extensions: [local], ...shape });
+
+    /** Runs `put` against a server with this chain. Returns the exit code, and how many requests have arrived. */
+    async function put(chain: readonly [Issued, ...Issued[]], more = {}) {
+      let requests = 0;
+      const server = http2.createSecureServer({ cert: bundle(...chain), key: chain[0].key }, (_, response) => {
+        requests++;
+        response.setHeader("content-type", "application/grpc");
+        response.addTrailers({ "grpc-status": "0" });
+        response.end(Buffer.alloc(5));
+      });
+      onTestFinished(() => void server.close());
+      const port = await freePort();
+      await once(server.listen(port, "127.0.0.1"), "listening");
+      fs.writeFileSync(inFolder("ca.crt"), root.cert);
+      const args = [
+        `--endpoints=https://127.0.0.1:${port}`,
+        "--cacert=ca.crt",
+        "--command-timeout=3s",
+        "put",
+        "a",
+        "b",
+      ];
+      const { code, stderr } = await run("etcdctl", args, options(more));
+      return { code, requests, stderr };
+    }
+
+    it("accepts a good server without Node", async () => {
+      const mid = await issue("mid", { by: root, extensions: CA });
+      expect(await put([await leaf()], withoutNode)).toEqual({ code: 0, requests: 1, stderr: "" });
+      expect(await put([await leaf({ by: mid }), mid], withoutNode)).toEqual({ code: 0, requests: 1, stderr: "" });
+    });
+
+    it("leaves a chain with name constraints to Node", async () => {
+      const onlyExample = Buffer.from(`3011a00f300d820b${Buffer.from("example.org").toString("hex")}`, "hex");
+      const mid = await issue("mid", {
+        by: root,
+        extensions: [...CA, new x509.Extension("2.5.29.30", true, onlyExample)],
+      });
+      const chain = [await leaf({ by: mid, extensions: [hosts("127.0.0.1", "a.example.org")] }), mid] as const;
+      expect(await put(chain, withoutNode)).toMatchObject({ code: 9, requests: 0 });
+      expect(await put(chain)).toMatchObject({ code: 0, requests: 1 });
+    });
+
+    const forClients = new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.clientAuth]);
+    const stranger = await issue("root", { extensions: CA });
+    it.each<[string, Shape, RegExp]>([
+      ["another CA", { by: stranger }, /unable to verify/],
+      ["an expired certificate", { shiftDays: -3 }, /expired/],
+      ["a certificate for clients", { extensions: [local, forClients] }, /incompatible key usage/],
+      ["another name", { extensions: [hosts("127.0.0.2")] }, /127\.0\.0\.2/],
+      ["a certificate signed by a leaf", { by: await leaf() }, /unable to verify/],
+    ])("sends nothing to a server with %s", async (_, shape, reason) => {
+      const trusting = { NODE_TLS_REJECT_UNAUTHORIZED: "0" };
+      expect(await put([await leaf(shape)], trusting)).toEqual({
+        code: 1,
+        requests: 0,
+        stderr: expect.stringMatching(reason),
+      });
+    });
+  });
+});
