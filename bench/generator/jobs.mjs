@@ -2,6 +2,7 @@
 //
 //   unary      calls in a closed loop: connections x streams, one call in flight each; optionally on a new connection
 //              for each call, or while other calls and watchers run
+//   paced      watched puts at a fixed rate
 //   fill       writes a number of keys as fast as the server accepts them
 //   keepAlive  renews one lease on each of many streams in a closed loop
 //   watch      watchers, and writers that produce events for them
@@ -27,6 +28,7 @@ import {
   watchProgress,
 } from "./messages.mjs";
 import { filler, keyName, mixed, prefixEnd, Template } from "./operations.mjs";
+import { paced } from "./paced.mjs";
 
 const ERRORS_KEPT = 5;
 const WARM_UP_SECONDS = 1.5;
@@ -466,4 +468,4 @@ async function snapshot(job) {
   return { bytes, perSecond: (bytes / spent.tookMs) * 1000, ...spent };
 }
 
-export const jobs = { unary, fill, keepAlive, watch, stall, firstRead, snapshot };
+export const jobs = { unary, paced, fill, keepAlive, watch, stall, firstRead, snapshot };

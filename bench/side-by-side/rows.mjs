@@ -2,6 +2,7 @@
 //
 // Each run of a row returns a value. `better` says whether higher or lower is better. `goal` is the target ratio to the
 // peer's value or, with `goalIs: "limit"`, an absolute limit.
+import { everydayRows } from "./everyday.mjs";
 import { networkRows } from "./network.mjs";
 
 const KEYS_WRITTEN = 100_000;
@@ -326,6 +327,7 @@ export const rows = {
   }),
   "put-three": closedLoop(MANY, [put], { title: "three members, put 100 x 10", members: 3, goal: 1.5 }),
   ...networkRows,
+  ...everydayRows,
 };
 
 /** Initial data sets: number of keys, written one by one or many per transaction. */
