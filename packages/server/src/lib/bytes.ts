@@ -59,13 +59,19 @@ export function utf8Text(bytes: Uint8Array): string {
   return asBuffer(bytes).toString("utf8");
 }
 
+/** Up to this length a loop compares faster than a call into Node. */
+const COMPARE_BY_HAND_MAX = 48;
+
 /** Compares in the order of unsigned bytes: negative, zero or positive. A prefix sorts before longer keys. */
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
-  return Buffer.compare(a, b);
+  const length = Math.min(a.length, b.length);
+  if (length > COMPARE_BY_HAND_MAX) return Buffer.compare(a, b);
+  for (let i = 0; i < length; i++) if (a[i] !== b[i]) return (a[i] as number) < (b[i] as number) ? -1 : 1;
+  return Math.sign(a.length - b.length);
 }
 
 export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && Buffer.compare(a, b) === 0;
+  return a.length === b.length && compareBytes(a, b) === 0;
 }
 
 export function concatBytes(...parts: readonly Uint8Array[]): Buffer {

@@ -85,6 +85,21 @@ test("a key that is damaged after its neighbourhood was verified does not look a
   expect(() => backend.has("live", utf8Bytes("name-300"))).toThrow(DamageError);
 });
 
+test("a range fails if its last key is damaged so that it lies beyond the end", async () => {
+  await using backend = await damaged("live", "name-300value", "name-30:value");
+  expect(() => listed(backend, "name-29", "name-301")).toThrow(DamageError);
+  expect(() => listed(backend, "", "name-301")).toThrow(DamageError);
+});
+
+test("scans of one table can be nested, in both directions", async () => {
+  await using backend = await damaged("live", "name-300", "name-300");
+  const found: string[][] = [];
+  backend.scan("live", { end: utf8Bytes("name-002") }, (key) => {
+    found.push([utf8Text(key), ...listed(backend, "name-598", "z", true), ...listed(backend, "", "name-000")]);
+  });
+  expect(found).toEqual(names.slice(0, 2).map((name) => [name, "name-599", "name-598"]));
+});
+
 test("a write that meets damage is neither committed nor read, even if it catches the error", async () => {
   const backend = await damaged("lease", "value of 300", "value of 900");
   expect(backend.extent).toBe("rows");

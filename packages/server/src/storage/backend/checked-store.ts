@@ -5,8 +5,8 @@
  * search then ends next to that key. So a key counts as absent, and a range as complete, only if the adjacent rows are
  * intact and on the right side of it.
  */
-import type { Transaction } from "lmdb";
-import { compareBytes, equalBytes } from "../../lib/bytes.ts";
+import type { RangeOptions, Transaction } from "lmdb";
+import { compareBytes, EMPTY_BYTES, equalBytes } from "../../lib/bytes.ts";
 import { describeRow } from "../schema/describe-row.ts";
 import type { Store } from "./environment.ts";
 import { rowSum, sumAt } from "./sums.ts";
@@ -31,7 +31,17 @@ interface Gap {
   readonly from: Uint8Array | undefined;
 }
 
+interface CursorRequest {
+  start: Uint8Array | undefined;
+  /** Must be present: otherwise lmdb stops a reverse cursor before the one-byte key 0x00. */
+  readonly end: undefined;
+  reverse: boolean;
+  exclusiveStart: boolean;
+  readonly transaction: Transaction | undefined;
+}
+
 const GAPS_MAX = 4;
+const NO_ROWS: Rows = { next: () => undefined, close: () => {} };
 
 export class CheckedStore {
   readonly store: Store;
@@ -40,12 +50,16 @@ export class CheckedStore {
   readonly #fail: (detail: string) => never;
   /** The gaps that were verified last, for repeated ranges, and for keys that are written in order. */
   #gaps: Gap[] = [];
+  /** lmdb reads the request whenever `#range` is iterated. A new range would cost more than the search itself. */
+  readonly #request: CursorRequest;
+  #range: Iterable<Row> | undefined;
 
   constructor(table: Table, store: Store, transaction: Transaction | undefined, fail: (detail: string) => never) {
     this.store = store;
     this.#table = table;
     this.#transaction = transaction;
     this.#fail = fail;
+    this.#request = { start: undefined, end: undefined, reverse: false, exclusiveStart: false, transaction };
   }
 
   /** Returns a view that is valid until the next read. */
@@ -66,42 +80,36 @@ export class CheckedStore {
     return value;
   }
 
-  rows({ start, end, reverse = false }: Pick<ScanOptions, "start" | "end" | "reverse">): Rows {
-    const low = start?.length ? start : undefined;
-    const [from, to] = reverse ? [end, low] : [low, end];
-    const hasSums = this.store.sumBytes > 0;
-    const gap = from && hasSums ? this.#gapAt(from) : undefined;
-    const rows = this.#range(from, to, reverse, reverse);
-    let last: Uint8Array | undefined;
+  rows({ start = EMPTY_BYTES, end, reverse = false }: Pick<ScanOptions, "start" | "end" | "reverse">): Rows {
+    const from = reverse ? end : start;
+    const isBeyond = (key: Uint8Array): boolean =>
+      reverse ? compareBytes(key, start) < 0 : end !== undefined && compareBytes(key, end) >= 0;
+    const gap = from && this.store.sumBytes > 0 ? this.#gapAt(from) : undefined;
+    let expected = reverse ? gap?.below : gap?.from;
+    if (gap && (!expected || isBeyond(expected))) return NO_ROWS;
+    // The cursor has no end, so the row that ends the range is verified like the others.
+    const rows = this.#cursor(from, reverse);
     return {
       next: () => {
         const row = this.#next(rows);
-        if (from && gap && !last && !isFirstRow(row, reverse ? gap.below : gap.from, low, end)) this.#verifyGapAt(from);
-        if (row) last = row.key;
-        // The key that has ended the range may be damaged.
-        else if (to && hasSums && (last || !from)) this.#first(last, reverse, true);
-        return row;
+        if (from && expected && !(row && equalBytes(row.key, expected))) this.#verifyGapAt(from);
+        expected = undefined;
+        if (row && !isBeyond(row.key)) return row;
+        rows.return?.();
+        return undefined;
       },
       close: () => void rows.return?.(),
     };
   }
 
-  #range(
-    from: Uint8Array | undefined,
-    to: Uint8Array | undefined,
-    reverse: boolean,
-    skipsFrom: boolean,
-  ): Iterator<Row> {
-    // In reverse, a missing `end` must be passed explicitly; otherwise lmdb stops before the one-byte key 0x00.
-    const request = {
-      start: from,
-      end: to,
-      reverse,
-      exclusiveStart: skipsFrom && from !== undefined,
-      inclusiveEnd: reverse && to !== undefined,
-      transaction: this.#transaction,
-    };
-    return this.store.withoutSums.getRange(request as unknown as Parameters<Store["getRange"]>[0])[Symbol.iterator]();
+  /** Opens a cursor on the rows from `key` on or, in reverse, on those below it. Without a key, on all rows. */
+  #cursor(key: Uint8Array | undefined, reverse: boolean): Iterator<Row> {
+    const request = this.#request;
+    request.start = key?.length ? key : undefined;
+    request.reverse = reverse;
+    request.exclusiveStart = reverse && request.start !== undefined;
+    this.#range ??= this.store.withoutSums.getRange(request as unknown as RangeOptions);
+    return this.#range[Symbol.iterator]();
   }
 
   #next(rows: Iterator<Row>): Row | undefined {
@@ -112,8 +120,9 @@ export class CheckedStore {
     return row;
   }
 
-  #first(from: Uint8Array | undefined, reverse: boolean, skipsFrom: boolean): Uint8Array | undefined {
-    const rows = this.#range(from, undefined, reverse, skipsFrom);
+  #first(from: Uint8Array, reverse: boolean): Uint8Array | undefined {
+    if (reverse && from.length === 0) return undefined;
+    const rows = this.#cursor(from, reverse);
     try {
       return this.#next(rows)?.key;
     } finally {
@@ -128,7 +137,7 @@ export class CheckedStore {
 
   /** Verifies the last row below `key` and the first row from `key` on. */
   #verifyGapAt(key: Uint8Array): Gap {
-    const gap = { below: this.#first(key, true, true), from: this.#first(key, false, false) };
+    const gap = { below: this.#first(key, true), from: this.#first(key, false) };
     if (!isInGap(key, gap)) this.#fail(`the rows of "${this.#table}" are out of order`);
     if (this.#gaps.unshift(gap) > GAPS_MAX) this.#gaps.pop();
     return gap;
@@ -141,13 +150,3 @@ export class CheckedStore {
 
 const isInGap = (key: Uint8Array, { below, from }: Gap): boolean =>
   (!below || compareBytes(below, key) < 0) && (!from || compareBytes(key, from) <= 0);
-
-/** Returns whether a range begins as a verified gap says: with the row `expected`, or with none if that is outside. */
-function isFirstRow(row: Row | undefined, expected: Gap["from"], start: Gap["from"], end: Gap["from"]): boolean {
-  if (!expected) return !row;
-  if (row) return equalBytes(row.key, expected);
-  return (
-    (start !== undefined && compareBytes(expected, start) < 0) ||
-    (end !== undefined && compareBytes(expected, end) >= 0)
-  );
-}

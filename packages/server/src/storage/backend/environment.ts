@@ -55,6 +55,26 @@ const DEFAULT_MAP_SIZE_BYTES = 2 ** 38;
 const READERS_MAX = 1024;
 const META_PAGES = 2;
 
+/** Keys and values up to this size are copied in a loop, which is faster than a function call. */
+const COPIED_BYTES_MAX = 48;
+
+/** Fills `target` with the bytes of `source` from `start` on. */
+function copyPart(target: Uint8Array, source: Uint8Array, start: number): void {
+  const { length } = target;
+  if (length > COPIED_BYTES_MAX) target.set(new Uint8Array(source.buffer, source.byteOffset + start, length));
+  else for (let i = 0; i < length; i++) target[i] = source[start + i] as number;
+}
+
+/**
+ * Replaces a store's `readKey`, whose `slice` takes several times as long. The option `keyEncoder` is no alternative:
+ * it makes lmdb install another order of keys.
+ */
+function readKey(source: Uint8Array, start: number, end: number): Buffer {
+  const key = Buffer.alloc(end - start);
+  copyPart(key, source, start);
+  return key;
+}
+
 /**
  * Returns a decoder that copies values without their checksum into Node's buffer pool. By default lmdb allocates an
  * ArrayBuffer for each value, which costs more than reading it.
@@ -62,7 +82,7 @@ const META_PAGES = 2;
 function valueDecoder(sumBytes: number, decoded: Store["decoded"]): (stored: Uint8Array) => Buffer {
   return (stored) => {
     const value = Buffer.allocUnsafe(Math.max(0, stored.length - sumBytes));
-    value.set(new Uint8Array(stored.buffer, stored.byteOffset, value.length));
+    copyPart(value, stored, 0);
     if (sumBytes > 0) decoded.sum = sumAt(stored, value.length);
     return value;
   };
@@ -117,7 +137,7 @@ export class Environment {
       return Object.assign(openStore(name), {
         sumBytes,
         decoded,
-        withoutSums: this.root.openDB<Uint8Array, Uint8Array>(copying),
+        withoutSums: Object.assign(this.root.openDB<Uint8Array, Uint8Array>(copying), { readKey }),
       });
     };
     this.stores = this.root.transactionSync(() => TABLES.map(openTable), 2);
@@ -199,9 +219,6 @@ interface EnvironmentStats extends DbStats {
 }
 
 const pagesOf = (stats: DbStats): number => stats.treeBranchPageCount + stats.treeLeafPageCount + stats.overflowPages;
-
-/** Keys up to this size are copied in a loop, which is faster than a function call. */
-const COPIED_BYTES_MAX = 48;
 
 /** Writes one table within a transaction. Keys and values are passed in place; a row is represented by its number. */
 function writeTable(store: Store, batch: BatchRows, table: number): void {
