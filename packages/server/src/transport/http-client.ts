@@ -85,6 +85,26 @@ export class PeerAgent extends http.Agent {
   }
 }
 
+/** Keeps connections to peers open between requests. */
+export class PeerPool implements Disposable {
+  readonly #plain: PeerAgent;
+  readonly #secure: PeerAgent;
+
+  constructor(options: http.AgentOptions = {}) {
+    this.#plain = new PeerAgent({ ...options, keepAlive: true });
+    this.#secure = new PeerAgent({ ...options, keepAlive: true });
+  }
+
+  agentFor(url: string): PeerAgent {
+    return /^\s*(https|unixs):/i.test(url) ? this.#secure : this.#plain;
+  }
+
+  [Symbol.dispose](): void {
+    this.#plain.destroy();
+    this.#secure.destroy();
+  }
+}
+
 /** Starts a request; the caller writes the body, if any, and ends it. Errors are emitted as events of the request. */
 export function startRequest(request: PeerRequest): http.ClientRequest {
   const { host, path } = parseEtcdUrl(request.url);

@@ -9,6 +9,10 @@ export const DIAL_INTERVAL_MS = 100;
 
 export const PROBE_INTERVAL_MS = 4000;
 
+/** Connections per peer that stay open after a request for its version or a lease, and for how long. Not from etcd. */
+export const IDLE_CONNECTIONS_MAX = 4;
+export const IDLE_CONNECTION_MS = 30_000;
+
 /** Clock difference to a peer above which a warning is logged. */
 export const CLOCK_DRIFT_MS = 1000;
 

@@ -17,12 +17,14 @@ import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
 import { type Member, membersFromJson } from "../membership/index.ts";
 import { LeaseInternalRequest, LeaseInternalResponse } from "../pb/leasepb.ts";
 import { parseHexId, TEXT_CLUSTER_ID_MISMATCH } from "./headers.ts";
-import { type PeerResponse, request } from "./http-client.ts";
+import { type PeerPool, type PeerResponse, request } from "./http-client.ts";
 import type { TransportDeps } from "./types.ts";
 
 export interface PeerClientOptions extends Pick<TransportDeps, "tls" | "localAddress"> {
   /** Time without any data on a connection after which the next URL is tried. */
   readonly timeoutMs: number;
+  /** Connections for frequent requests, which would otherwise need a TLS handshake each. */
+  readonly pool?: PeerPool | undefined;
 }
 
 interface RequestSpec {
@@ -33,6 +35,8 @@ interface RequestSpec {
   readonly signal?: AbortSignal | undefined;
   /** Overrides the client's timeout; with 0, only the signal limits the idle time. */
   readonly idleTimeoutMs?: number;
+  /** Uses the pool. The request must be idempotent: it is sent again if the peer has just closed its connection. */
+  readonly isFrequent?: boolean;
 }
 
 type OnFailure = (line: string, fields: Readonly<Record<string, unknown>>) => void;
@@ -68,9 +72,9 @@ export class PeerClient {
   }
 
   #requestUrl(url: string, spec: RequestSpec): Promise<PeerResponse> {
-    const { localAddress, timeoutMs, tls } = this.#options;
+    const { localAddress, timeoutMs, tls, pool } = this.#options;
     const defaults = { headers: {}, localAddress, dialTimeoutMs: timeoutMs, idleTimeoutMs: timeoutMs, tls };
-    return request({ url, ...defaults, ...spec });
+    return request({ url, ...defaults, ...spec, agent: spec.isFrequent ? pool?.agentFor(url) : undefined });
   }
 
   /** Returns the first response, or undefined if no URL responds. */
@@ -149,7 +153,11 @@ export class PeerClient {
     signal?: AbortSignal,
     onFailure?: (address: string, error: string) => void,
   ): Promise<PeerVersions | undefined> {
-    const answer = await this.#requestAny(urls, { path: "/version", method: "GET", signal }, onFailure);
+    const answer = await this.#requestAny(
+      urls,
+      { path: "/version", method: "GET", signal, isFrequent: true },
+      onFailure,
+    );
     const value = decodeIfOk(answer, (body) => parseJson(body.toString("utf8")));
     if (!isJsonObject(value)) return undefined;
     const { etcdserver: server, etcdcluster: cluster } = value;
@@ -210,6 +218,7 @@ export class PeerClient {
       method: "POST",
       headers: { "Content-Type": "application/protobuf" },
       body: LeaseKeepAliveRequest.encode({ id }),
+      isFrequent: true,
       signal,
     });
     if (answer?.status === 404) return 0;
@@ -228,6 +237,7 @@ export class PeerClient {
       method: "POST",
       headers: { "Content-Type": "application/protobuf" },
       body: LeaseInternalRequest.encode({ leaseTimeToLiveRequest }),
+      isFrequent: true,
       signal,
     });
     if (answer?.status === 404) throw new EtcdError("LeaseNotFound");

@@ -28,7 +28,7 @@ import {
   type StreamType,
 } from "./codec.ts";
 import { headerText, requestHeaders, TEXT_CLUSTER_ID_MISMATCH, TEXT_INCOMPATIBLE_VERSION } from "./headers.ts";
-import { PeerAgent, type PeerRequest, readBody, request, responseOf, startRequest, writeBody } from "./http-client.ts";
+import { PeerPool, type PeerRequest, readBody, request, responseOf, startRequest, writeBody } from "./http-client.ts";
 import {
   BODY_BYTES_MAX,
   CLOCK_DRIFT_MS,
@@ -66,7 +66,7 @@ export class Peer {
   readonly #outgoing: Record<StreamType, Message[]> = { message: [], msgapp: [] };
   readonly #waiting: Message[] = [];
   #requests = 0;
-  readonly #agents: readonly [PeerAgent, PeerAgent];
+  readonly #pool = new PeerPool({ maxSockets: PIPELINE_REQUESTS_MAX });
   #snapshot: Promise<void> | undefined;
   readonly #stopping = new AbortController();
   readonly #loops: Promise<void>[] = [];
@@ -79,8 +79,6 @@ export class Peer {
     this.#hasStreams = hasStreams;
     this.#snapshotTargets = snapshotTargets;
     this.picker = new UrlPicker(urls);
-    const agent = { keepAlive: true, maxSockets: PIPELINE_REQUESTS_MAX };
-    this.#agents = [new PeerAgent(agent), new PeerAgent(agent)];
     this.#writers = {
       message: new StreamWriter(deps, this, "message"),
       msgapp: new StreamWriter(deps, this, "msgapp"),
@@ -216,7 +214,7 @@ export class Peer {
     try {
       const response = await request({
         ...this.#request("POST", url, "/raft", { "Content-Type": "application/protobuf" }),
-        agent: this.#agents[/^\s*(https|unixs):/i.test(url) ? 1 : 0],
+        agent: this.#pool.agentFor(url),
         body,
       });
       this.#checkPostResponse(response.status, response.headers, response.body);
@@ -489,7 +487,7 @@ export class Peer {
     this.#waiting.length = 0;
     this.#writers.message.close();
     this.#writers.msgapp.close();
-    for (const agent of this.#agents) agent.destroy();
+    this.#pool[Symbol.dispose]();
     this.#markInactive();
     await Promise.all([...this.#loops, this.#snapshot]);
     if (!this.#hasStreams) return;

@@ -1,6 +1,6 @@
 /** Measures round trips to a peer. */
 import type { Clock } from "../lib/clock.ts";
-import { PeerAgent, type PeerRequest, readBody, responseOf, startRequest } from "./http-client.ts";
+import { PeerPool, type PeerRequest, readBody, responseOf, startRequest } from "./http-client.ts";
 import { BODY_BYTES_MAX } from "./limits.ts";
 
 /** A stale connection, a new one, and the request that counts. */
@@ -19,8 +19,7 @@ export interface RoundTrip {
  */
 export class Prober implements Disposable {
   readonly #clock: Clock;
-  readonly #plain = new PeerAgent({ keepAlive: true });
-  readonly #secure = new PeerAgent({ keepAlive: true });
+  readonly #pool = new PeerPool();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -28,7 +27,7 @@ export class Prober implements Disposable {
 
   /** Repeats a request that had to open a connection, and times the repetition. */
   async measure(request: PeerRequest): Promise<RoundTrip> {
-    const agent = /^\s*(https|unixs):/i.test(request.url) ? this.#secure : this.#plain;
+    const agent = this.#pool.agentFor(request.url);
     for (let attempt = 1; ; attempt++) {
       const started = startRequest({ ...request, agent });
       const [startMs, sentAtMs] = [this.#clock.monotonicMs(), this.#clock.nowMs()];
@@ -48,7 +47,6 @@ export class Prober implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#plain.destroy();
-    this.#secure.destroy();
+    this.#pool[Symbol.dispose]();
   }
 }

@@ -9,7 +9,8 @@ import { withEitherSignal } from "../lib/wait.ts";
 import type { Member } from "../membership/index.ts";
 import { type Message, MessageType, MessageTypeInfo } from "../pb/raftpb.ts";
 import type { StreamType } from "./codec.ts";
-import { LINK_HEARTBEATS, REMOTES_MAX } from "./limits.ts";
+import { PeerPool } from "./http-client.ts";
+import { IDLE_CONNECTION_MS, IDLE_CONNECTIONS_MAX, LINK_HEARTBEATS, REMOTES_MAX } from "./limits.ts";
 import { Peer } from "./peer.ts";
 import { PeerClient, type PeerVersions } from "./peer-client.ts";
 import { PeerHandler, type PeerServices } from "./peer-handler.ts";
@@ -25,6 +26,7 @@ export class HttpTransport implements Transport {
   readonly #heartbeats: Promise<void>;
   /** Removed peers that are still closing. */
   readonly #closing = new Set<Promise<void>>();
+  readonly #pool = new PeerPool({ maxFreeSockets: IDLE_CONNECTIONS_MAX, timeout: IDLE_CONNECTION_MS });
   readonly #client: PeerClient;
   readonly #handler: PeerHandler;
   readonly #snapshotTargets = new Set<Peer>();
@@ -36,7 +38,8 @@ export class HttpTransport implements Transport {
     this.#deps = deps;
     // Each running request to a peer adds a listener to this signal.
     setMaxListeners(0, this.#stopping.signal);
-    this.#client = new PeerClient({ tls: deps.tls, localAddress: deps.localAddress, timeoutMs: deps.readTimeoutMs });
+    const { tls, localAddress, readTimeoutMs } = deps;
+    this.#client = new PeerClient({ tls, localAddress, timeoutMs: readTimeoutMs, pool: this.#pool });
     this.#handler = new PeerHandler(deps, this);
     this.#heartbeats = this.#runHeartbeats();
   }
@@ -199,6 +202,7 @@ export class HttpTransport implements Transport {
 
   async stop(): Promise<void> {
     this.#stopping.abort();
+    this.#pool[Symbol.dispose]();
     for (const peer of [...this.#peers.values(), ...this.#remotes.values()]) this.#close(peer);
     await Promise.all([...this.#closing, this.#heartbeats]);
   }
