@@ -17,7 +17,8 @@
  */
 import { hexId } from "../../lib/bytes.ts";
 import { failpoint } from "../../lib/failpoint.ts";
-import { type Deferred, deferred, yieldToEventLoop } from "../../lib/wait.ts";
+import { repeat } from "../../lib/scheduling/repeat.ts";
+import { type Deferred, deferred } from "../../lib/wait.ts";
 import { type ConfChange, type Entry, EntryType, type Message, MessageType, type Snapshot } from "../../pb/raftpb.ts";
 import {
   LOCAL_APPEND_THREAD,
@@ -202,7 +203,10 @@ export class RaftLoop {
   /** Runs until {@link stop}. Rejects if the member cannot continue. */
   run(): Promise<void> {
     this.#state = "running";
-    void this.#tick();
+    repeat(this.#deps.env.clock, this.#deps.tickMs, this.#stop.signal, () => {
+      this.#hasTick = true;
+      this.#wake();
+    });
     this.#wake();
     return this.#end.promise;
   }
@@ -224,22 +228,17 @@ export class RaftLoop {
     else this.#end.reject(error);
   }
 
-  async #tick(): Promise<void> {
-    for await (const _tick of this.#deps.env.clock.every(this.#deps.tickMs, this.#stop.signal)) {
-      this.#hasTick = true;
-      this.#wake();
-    }
-  }
-
   /** Schedules an iteration for the next turn of the event loop; everything arriving in this turn joins the batch. */
   #wake(): void {
     if (this.#isWaking || this.#isPumping || this.#state !== "running") return;
     this.#isWaking = true;
-    void yieldToEventLoop().then(() => {
-      this.#isWaking = false;
-      this.#pump();
-    });
+    setImmediate(this.#onWake);
   }
+
+  readonly #onWake = (): void => {
+    this.#isWaking = false;
+    this.#pump();
+  };
 
   #hasInput(): boolean {
     return (

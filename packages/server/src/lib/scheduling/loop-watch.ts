@@ -6,8 +6,9 @@ import type { Clock } from "../clock.ts";
 import { goDuration } from "../go-format.ts";
 import type { Logger } from "../log.ts";
 import type { Registry } from "../metrics.ts";
+import { repeat } from "./repeat.ts";
 
-/** Milliseconds between two checks. */
+/** Milliseconds between two checks: raft's default tick, so that both share a timer. */
 const PROBE_MS = 100;
 
 /** Minimum delay that is logged, and minimum interval between two such lines, in milliseconds. */
@@ -27,25 +28,23 @@ export function sectionEnded(tookMs: number, name: () => string): void {
 }
 
 /** Checks until the signal is aborted. */
-export async function watchLoop(clock: Clock, logger: Logger, metrics: Registry, signal: AbortSignal): Promise<void> {
+export function watchLoop(clock: Clock, logger: Logger, metrics: Registry, signal: AbortSignal): void {
   const observeDelay = metrics.duration(
     "etcd_ts_event_loop_delay_seconds",
     "Event loop delay in seconds: how long new requests wait for the main thread.",
   );
   let loggedMs = Number.NEGATIVE_INFINITY;
-  for (;;) {
-    const dueMs = clock.monotonicMs() + PROBE_MS;
-    const cpuBefore = process.cpuUsage();
+  let cpuBefore = process.cpuUsage();
+  longest = undefined;
+  repeat(clock, PROBE_MS, signal, (delayMs) => {
+    observeDelay(delayMs);
+    if (delayMs >= LOGGED_MS && clock.monotonicMs() - loggedMs >= LOG_INTERVAL_MS) {
+      loggedMs = clock.monotonicMs();
+      logDelay(logger, delayMs, process.cpuUsage(cpuBefore));
+    }
+    cpuBefore = process.cpuUsage();
     longest = undefined;
-    await clock.sleep(PROBE_MS, signal).catch(() => {});
-    if (signal.aborted) return;
-    const nowMs = clock.monotonicMs();
-    const delayMs = nowMs - dueMs;
-    observeDelay(Math.max(0, delayMs));
-    if (delayMs < LOGGED_MS || nowMs - loggedMs < LOG_INTERVAL_MS) continue;
-    loggedMs = nowMs;
-    logDelay(logger, delayMs, process.cpuUsage(cpuBefore));
-  }
+  });
 }
 
 function logDelay(logger: Logger, delayMs: number, cpu: NodeJS.CpuUsage): void {
