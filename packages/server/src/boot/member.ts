@@ -96,6 +96,7 @@ function raftNode({ config, logger, random }: Start, booted: Bootstrapped): RawN
     inflightMessagesMax: RAFT_INFLIGHT_MAX,
     checkQuorum: true,
     checkQuorumEachTick: true,
+    skipRepeatedAcks: true,
     preVote: config.preVote,
     logger: logger.named?.("raft") ?? logger,
     random,
@@ -151,7 +152,7 @@ async function createServer(
   answerPeers(transport, server, cluster, store);
   for (const { id, peerUrls } of booted.remotes) transport.addRemote(id, peerUrls);
   const watching = new AbortController();
-  void watchLoop(clock, logger, metrics, watching.signal);
+  watchLoop(clock, logger, metrics, watching.signal);
   start.onClose(() => watching.abort());
   metrics.collect(() => [...serverGauges(server), ...storeFamilies(store)]);
   return { created: server, peerHandler: transport.handler };

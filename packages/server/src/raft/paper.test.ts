@@ -616,3 +616,25 @@ describe("8 Client interaction", () => {
     expect(leader.raw.ready().readStates).toMatchObject([{ index: 1 }]);
   });
 });
+
+describe("skipRepeatedAcks", () => {
+  const acks = (messages: Message[]) => messages.filter(({ type }) => type === MsgAppResp).map(({ index }) => index);
+  const follower = (skipRepeatedAcks: boolean) => {
+    const member = new Member(1n, [1n, 2n, 3n], { skipRepeatedAcks });
+    expect(acks(member.receive(MsgApp, 2n, 1, { entries: [entry(1, 1)] }))).toEqual([1]);
+    return member;
+  };
+  const commit = { index: 1, logTerm: 1, commit: 1 };
+
+  test("a follower applies a new commit index without an answer, but answers if the leader asks again", () => {
+    const member = follower(true);
+    expect(acks(member.receive(MsgApp, 2n, 1, commit))).toEqual([]);
+    expect(member.core.log.committed).toBe(1);
+    expect(acks(member.receive(MsgApp, 2n, 1, commit))).toEqual([1]);
+  });
+
+  test("a follower answers a new leader, and always without the option", () => {
+    expect(acks(follower(true).receive(MsgApp, 3n, 2, commit))).toEqual([1]);
+    expect(acks(follower(false).receive(MsgApp, 2n, 1, commit))).toEqual([1]);
+  });
+});

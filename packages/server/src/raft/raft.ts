@@ -132,6 +132,9 @@ export class Raft {
   /** MsgSnap received while entries were being applied. */
   #deferredSnapshot: Message | undefined;
 
+  /** The last append that this node has accepted and answered: its own term then, and the index in the answer. */
+  #acked = { term: 0, index: 0 };
+
   /** Ticks since this object was created. */
   #ticks = 0;
   /** Ticks since the last message from the leader; for a leader or candidate, since the last election timeout. */
@@ -1152,6 +1155,9 @@ export class Raft {
     }
     const last = this.log.maybeAppend({ term: m.logTerm, index: m.index }, m.entries, m.commit);
     if (last !== undefined) {
+      const isRepeated = this.#acked.index === last && this.#acked.term === this.term;
+      if (isRepeated && this.log.committed > committed && this.config.skipRepeatedAcks) return;
+      this.#acked = { term: this.term, index: last };
       response.index = last;
       this.send(response);
       return;

@@ -70,6 +70,12 @@ export interface RaftConfig {
    * to two timeouts.
    */
   readonly checkQuorumEachTick?: boolean | undefined;
+  /**
+   * Do not answer an append that only advances the commit index, if its position is acknowledged already. This saves a
+   * quarter of the messages of a single write. To the leader it looks like a lost message: if it needs the answer, it
+   * asks again after the next heartbeat, and that append advances nothing.
+   */
+  readonly skipRepeatedAcks?: boolean | undefined;
   /** Ask whether an election could be won before starting it (thesis 9.6). */
   readonly preVote?: boolean | undefined;
   /** Default `safe`. */

@@ -133,7 +133,7 @@ export const brokenRules: readonly BrokenRule[] = [
   },
   {
     name: "a follower appends without checking the previous entry",
-    seeds: 200,
+    seeds: 300,
     sabotage: ({ log }) => {
       const maybeAppend = log.maybeAppend.bind(log);
       log.maybeAppend = (previous: EntryId, entries, committed) => {

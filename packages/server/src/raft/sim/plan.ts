@@ -29,6 +29,7 @@ export interface Plan {
     | "inflightMessagesMax"
     | "checkQuorum"
     | "checkQuorumEachTick"
+    | "skipRepeatedAcks"
     | "preVote"
     | "stepDownOnRemoval"
   >;
@@ -65,7 +66,8 @@ export function makePlan(random: Random): Plan {
       checkQuorum: chance(0.5),
       preVote: chance(0.5),
       stepDownOnRemoval: chance(0.5),
-      checkQuorumEachTick: chance(0.5),
+      // The options that the Go library lacks.
+      ...(chance(0.5) && { checkQuorumEachTick: true, skipRepeatedAcks: true }),
     },
     faultyMs: pick(random, [5_000, 15_000, 30_000]),
     delayMs: pick(random, [2, 10, 60]),
