@@ -123,7 +123,7 @@ test("a defragmentation reports a damaged row instead of dropping it", async () 
 test("the scrub finds a damaged row that nobody reads, in a later slice", async () => {
   await using backend = await damaged("live", "value of 599", "value of 999");
   backend.write((tx) => {
-    for (let i = 0; i < 4_500; i++) tx.put("key", utf8Bytes(`${i}`), utf8Bytes("x"));
+    for (let i = 0; i < 700; i++) tx.put("key", utf8Bytes(`${i}`), utf8Bytes("x"));
   });
   const pausesMs: number[] = [];
   const clock = Object.assign(Object.create(systemClock), { sleep: async (ms: number) => void pausesMs.push(ms) });

@@ -7,8 +7,8 @@ import { DamageError } from "../../lib/damage.ts";
 import { type BackendReader, TABLES } from "./types.ts";
 
 const SLICE_INTERVAL_MS = 1_000;
-const SLICE_ROWS_MAX = 2_000;
-const SLICE_BYTES_MAX = 1024 * 1024;
+const SLICE_ROWS_MAX = 500;
+const SLICE_BYTES_MAX = 256 * 1024;
 const PASS_PAUSE_MS = 10_000;
 
 /** Yields after each slice. */
