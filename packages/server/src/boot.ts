@@ -1,8 +1,9 @@
 import { type BoundListeners, bindListeners } from "./api/index.ts";
 import { type Config, requestTimeoutMs } from "./config/index.ts";
 import { type Discovered, discover } from "./discovery/index.ts";
-import type { HttpTransport } from "./transport/index.ts";
+import { type HttpTransport, whileStarting } from "./transport/index.ts";
 import { hexId } from "./lib/bytes.ts";
+import { deferred, yieldToEventLoop } from "./lib/wait.ts";
 import type { Tracing } from "./tracing.ts";
 import { dataDirPaths, walExists } from "./storage/index.ts";
 import { configFields, urlFields } from "./boot/log-fields.ts";
@@ -29,15 +30,20 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
   try {
     const { config, peerServerName } = await discoverIfNew(given, deps);
     logger.info("starting an etcd server", await configFields(config));
-    // Connections that were opened during a repair must reach the member afterwards.
+    // Connections that were opened during the start or a repair must reach the member afterwards.
     let peerHandler: HttpTransport["handler"];
     const servePeers = (handler: HttpTransport["handler"]): Promise<void> => {
       peerHandler = handler;
       return ports.servePeerHttp((...exchange) => peerHandler(...exchange));
     };
+    const started = deferred<HttpTransport["handler"]>();
+    const isFounding = config.isNewCluster && config.initialCluster.size > 1 && !(await hasWal(config));
+    if (isFounding) await servePeers(whileStarting(started.promise));
     const member = await startMember(config, { ...deps, peerTls: ports.peerDialler(peerServerName), servePeers });
     peerHandler = member.peerHandler;
     const { server } = member;
+    // The member refuses the streams of its peers until it has applied their addition, which takes one turn.
+    void yieldToEventLoop().then(() => started.resolve(member.peerHandler));
     ports.metrics.addFamilies(() => member.metrics.families());
     try {
       logger.info("now serving peer/client/metrics", {
@@ -75,11 +81,12 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
   }
 }
 
+const hasWal = ({ dataDir, walDir }: Config): Promise<boolean> => walExists(dataDirPaths(dataDir, walDir).walDir);
+
 /** Returns the configuration with the initial cluster from discovery, if that is configured. */
 async function discoverIfNew(config: Config, deps: BootDeps): Promise<Discovered> {
-  const { walDir } = dataDirPaths(config.dataDir, config.walDir);
   // A member that has a WAL already knows its cluster and needs no discovery.
-  if (await walExists(walDir)) return { config, peerServerName: "" };
+  if (await hasWal(config)) return { config, peerServerName: "" };
   return discover(config, deps);
 }
 

@@ -6,5 +6,6 @@
  */
 export type { PeerTls } from "./http-client.ts";
 export { PeerClient } from "./peer-client.ts";
+export { whileStarting } from "./peer-handler.ts";
 export { HttpTransport } from "./transport.ts";
 export { transportMetrics } from "./metrics.ts";

@@ -95,6 +95,20 @@ function requireMethod(request: IncomingMessage, response: ServerResponse, metho
   return false;
 }
 
+type Handler = (request: IncomingMessage, response: ServerResponse) => Promise<void>;
+
+/**
+ * Returns the handler of a new member that is still starting: requests wait for `started`, except those for the member
+ * list. Each new member asks the others for that list before it starts, so they would all wait for one another.
+ */
+export function whileStarting(started: Promise<Handler>): Handler {
+  return async (request, response) => {
+    if (request.url === "/members") return sendText(response, 503, "the member is starting");
+    const handler = await started;
+    if (!request.socket.destroyed) await handler(request, response);
+  };
+}
+
 /** Handler for all requests on the peer port except gRPC. */
 export class PeerHandler {
   readonly #transport: HttpTransport;

@@ -19,6 +19,8 @@ async function run(given: Partial<FastForwardDeps> & { readonly peersAt?: (ms: n
       isEnabled: true,
       caughtUp: Promise.resolve(),
       isAlone: () => false,
+      isFirstCandidate: () => false,
+      reachesQuorum: () => (given.peersAt?.(clock.monotonicMs()) ?? 0) >= 1,
       activePeers: () => given.peersAt?.(clock.monotonicMs()) ?? 0,
       campaign: () => void done.push(`campaign at ${clock.monotonicMs()}`),
       advance: (ticks) => void done.push(`${ticks} ticks at ${clock.monotonicMs()}`),
@@ -44,6 +46,12 @@ describe("fastForwardElection()", () => {
 
   it("skips all but two ticks once the peers are connected", async () => {
     expect(await run({ peersAt: (ms) => (ms < 300 ? 1 : 2) }, 1000)).toEqual(["8 ticks at 300"]);
+  });
+
+  it("lets the first candidate of a new cluster campaign once it reaches a quorum", async () => {
+    const first = { isFirstCandidate: () => true, peersAt: (ms: number) => (ms < 300 ? 0 : 1) };
+    expect(await run(first, 1000)).toEqual(["campaign at 300"]);
+    expect(await run({ ...first, isEnabled: false }, 1000)).toEqual([]);
   });
 
   it("skips nothing if no peers connect in time", async () => {

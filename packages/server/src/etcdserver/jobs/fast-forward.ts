@@ -1,7 +1,8 @@
 /**
  * Speeds up the first election. Otherwise, a newly started member would wait a full election timeout even if the
  * cluster has no leader. A single member campaigns immediately. In a larger cluster, the member skips all but two
- * ticks of the election timeout once it is connected to at least two peers.
+ * ticks of the election timeout once it is connected to at least two peers. A new cluster has no leader to wait for, so
+ * one of its members campaigns as soon as it is connected to a quorum.
  */
 import { hexId } from "../../lib/bytes.ts";
 import { goDuration } from "../../lib/go-format.ts";
@@ -10,6 +11,7 @@ import type { Environment } from "../environment.ts";
 /** Time to wait for connections; without them, an election cannot succeed. Same value as in etcd. */
 const CONNECT_TIMEOUT_MS = 5000;
 const POLL_INTERVAL_MS = 50;
+const FIRST_CANDIDATE_POLL_MS = 10;
 
 export interface FastForwardDeps extends Pick<Environment, "clock" | "logger"> {
   readonly memberId: bigint;
@@ -21,6 +23,10 @@ export interface FastForwardDeps extends Pick<Environment, "clock" | "logger"> {
   readonly caughtUp: Promise<void>;
   /** Returns whether this member is the only voter. */
   isAlone(): boolean;
+  /** Returns whether the cluster has never had an election, and this is the one member that should begin it. */
+  isFirstCandidate(): boolean;
+  /** Returns whether this member and its connected peers are a quorum. */
+  reachesQuorum(): boolean;
   /** Returns the number of currently connected peers. */
   activePeers(): number;
   campaign(): void;
@@ -49,8 +55,16 @@ export async function fastForwardElection(deps: FastForwardDeps, signal: AbortSi
       return;
     }
     logger.info("starting initial election tick advance", { "election-ticks": electionTicks });
-    for (let waitedMs = 0; waitedMs < CONNECT_TIMEOUT_MS; waitedMs += POLL_INTERVAL_MS) {
-      await clock.sleep(POLL_INTERVAL_MS, signal);
+    const pollMs = deps.isFirstCandidate() ? FIRST_CANDIDATE_POLL_MS : POLL_INTERVAL_MS;
+    for (let waitedMs = 0; waitedMs < CONNECT_TIMEOUT_MS; waitedMs += pollMs) {
+      await clock.sleep(pollMs, signal);
+      if (deps.isFirstCandidate() && deps.reachesQuorum()) {
+        logger.info("initialized peer connections; starting the first election", {
+          "local-member-id": hexId(memberId),
+        });
+        deps.campaign();
+        return;
+      }
       const active = deps.activePeers();
       // One connection is not enough: a cluster of two needs both members anyway, and in a larger one more will follow.
       if (active <= 1) continue;

@@ -1,5 +1,6 @@
 // Background jobs of a member that involve several of its components.
 import { AlarmType } from "@etcd-ts/client/wire";
+import { quorumOf } from "../../lib/quorum.ts";
 import type { ApplyLoop } from "../apply/apply-loop.ts";
 import { runAutoCompaction } from "./auto-compaction.ts";
 import { CorruptionChecker, runCorruptionChecks } from "./corruption.ts";
@@ -26,6 +27,9 @@ interface JobDeps {
   readonly raft: RaftLoop;
 }
 
+/** Term of the entries with which a new cluster begins. Its first election leads to the next. */
+const FIRST_TERM = 1;
+
 /** Starts the jobs; each runs until it is done or `stop` is aborted. */
 export function startJobs(deps: JobDeps, stop: AbortSignal): Promise<void>[] {
   const jobs = [runFastForward(deps, stop), watchCorruption(deps, stop)];
@@ -37,6 +41,7 @@ function runFastForward(deps: JobDeps, stop: AbortSignal): Promise<void> {
   const { apply, applied, raft, storage, transport } = deps;
   const { clock, config, logger } = deps.env;
   const { cluster } = deps.state;
+  const isActive = (id: bigint) => transport.activeSinceMs(id) !== undefined;
   return fastForwardElection(
     {
       clock,
@@ -50,7 +55,16 @@ function runFastForward(deps: JobDeps, stop: AbortSignal): Promise<void> {
         const { voters } = apply.confState;
         return voters.length === 1 && voters[0] === cluster.localId;
       },
-      activePeers: () => cluster.members().filter(({ id }) => transport.activeSinceMs(id) !== undefined).length,
+      isFirstCandidate: () =>
+        raft.term === FIRST_TERM &&
+        raft.leaderId === 0n &&
+        apply.confState.voters.includes(cluster.localId) &&
+        apply.confState.voters.every((id) => id >= cluster.localId),
+      reachesQuorum: () => {
+        const { voters } = apply.confState;
+        return voters.filter((id) => id === cluster.localId || isActive(id)).length >= quorumOf(voters.length);
+      },
+      activePeers: () => cluster.members().filter(({ id }) => isActive(id)).length,
       campaign: () => raft.call((node) => node.campaign()),
       // Stop once a leader is known: extra ticks are useless then, and on a leader they make followers look inactive.
       advance: (ticks) =>
