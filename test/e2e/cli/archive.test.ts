@@ -196,11 +196,11 @@ describe.skipIf(!archive)("the standalone archive", () => {
     const forClients = new x509.ExtendedKeyUsageExtension([x509.ExtendedKeyUsage.clientAuth]);
     const stranger = await issue("root", { extensions: CA });
     it.each<[string, Shape, RegExp]>([
-      ["another CA", { by: stranger }, /unable to verify/],
+      ["another CA", { by: stranger }, /unknown authority/],
       ["an expired certificate", { shiftDays: -3 }, /expired/],
       ["a certificate for clients", { extensions: [local, forClients] }, /incompatible key usage/],
       ["another name", { extensions: [hosts("127.0.0.2")] }, /127\.0\.0\.2/],
-      ["a certificate signed by a leaf", { by: await leaf() }, /unable to verify/],
+      ["a certificate signed by a leaf", { by: await leaf() }, /unknown authority/],
     ])("sends nothing to a server with %s", async (_, shape, reason) => {
       const trusting = { NODE_TLS_REJECT_UNAUTHORIZED: "0" };
       expect(await put([await leaf(shape)], trusting)).toEqual({
