@@ -41,16 +41,27 @@ jobs:
       - run: timeout 60 sh -c 'until docker exec etcd etcdctl endpoint health; do sleep 1; done'
       - run: docker exec etcd etcdctl put foo bar
 
-  # Publishes a tagged version to npm, which accepts this workflow as a trusted publisher: there is no token.
+  archive:
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-node@v6
+        with: { node-version: 24 }
+      - run: npm run release -- --archives --platform linux-amd64
+
+  # Publishes a tagged version to npm, which accepts this workflow as a trusted publisher: there is no token. The
+  # archives go to the release on GitHub.
   release:
     if: startsWith(github.ref, 'refs/tags/v')
-    needs: [test, readme, container]
+    needs: [test, readme, container, archive]
     runs-on: ubuntu-latest
     permissions:
-      contents: read
+      contents: write
       id-token: write
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-node@v6
         with: { node-version: 24 }
       - run: npm run release
+      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See CHANGELOG.md." dist-archives/*
+        env: { GH_TOKEN: "${{ github.token }}" }
