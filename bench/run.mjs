@@ -24,6 +24,7 @@ import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { ensure, root } from "../scripts/ensure.mjs";
+import { commandRows } from "./side-by-side/commands.mjs";
 import { h2loadRange, hasH2load } from "./side-by-side/h2load.mjs";
 import { inTurns } from "./side-by-side/processes.mjs";
 import { markdown, median, number, plain, summarize, svg } from "./side-by-side/report.mjs";
@@ -53,7 +54,9 @@ const turnMs = Number(values["turn-ms"] ?? 0);
 const SETTLE_SECONDS = 5;
 
 const only = new RegExp(values.only);
-const wanted = Object.entries(rows).filter(([name, { title }]) => only.test(name) || only.test(title));
+const wanted = Object.entries({ ...rows, ...commandRows }).filter(
+  ([name, { title }]) => only.test(name) || only.test(title),
+);
 if (values.list) {
   for (const [name, { title }] of wanted) console.log(`${name.padEnd(20)} ${title}`);
   process.exit(0);
