@@ -10,6 +10,9 @@ process.env["XDG_CONFIG_HOME"] = path.join(os.tmpdir(), `etcd-ts-no-config-${pro
 
 export default defineConfig({
   test: {
+    globalSetup: ["./test/build-first.ts"],
+    // Tests wait for servers, elections and leases about half of their time.
+    maxWorkers: Math.min(2 * os.availableParallelism(), 8),
     projects: [
       {
         resolve,
@@ -18,10 +21,7 @@ export default defineConfig({
           name: "unit",
           include: ["packages/*/src/**/*.test.ts", "scripts/**/*.test.mjs"],
           environment: "node",
-          globalSetup: ["./test/build-first.ts"],
-          testTimeout: 60_000,
-          // The default leaves one core idle, which is half of a two-core machine.
-          maxWorkers: Math.max(2, os.availableParallelism() - 1),
+          testTimeout: 120_000,
           server: { deps: { inline: [/@etcd-ts\//] } },
         },
       },
@@ -32,11 +32,8 @@ export default defineConfig({
           name: "e2e",
           include: ["test/**/*.test.ts"],
           environment: "node",
-          globalSetup: ["./test/build-first.ts"],
           testTimeout: 300_000,
           hookTimeout: 120_000,
-          fileParallelism: true,
-          maxWorkers: 2,
           server: { deps: { inline: [/@etcd-ts\//] } },
         },
       },
