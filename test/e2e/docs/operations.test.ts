@@ -25,7 +25,7 @@ const outputs: Readonly<Record<string, readonly string[]>> = {
   ],
   "deploy.md": [
     "Authentication Enabled\n",
-    "1 of the 3 voting members",
+    "not a quorum of the 3 voting members",
     "/config/color\nblue\n",
     "Authentication Status: true",
   ],
