@@ -295,3 +295,11 @@ test("QuickClient connects again after a member has closed its connection withou
   expect(sockets).toHaveLength(2);
   relay.close();
 });
+
+test("a timeout beyond the range of a timer does not end the call at once", async () => {
+  await using server = await serve((_path, _message, stream) => answer(stream, RangeResponse.encode({ count: 1 })));
+  using timers = vi.spyOn(globalThis, "setTimeout");
+  await using quick = client(server.endpoint).quick;
+  expect(await quick.call(KV.methods.range, {}, { timeoutMs: 2 ** 32 })).toMatchObject({ count: 1 });
+  expect(timers.mock.calls.filter(([, ms = 0]) => ms >= 2 ** 31)).toEqual([]);
+});

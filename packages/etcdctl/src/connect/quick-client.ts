@@ -18,6 +18,8 @@ const QUICK_REQUEST_BYTES_MAX = 1 << 20;
 const PATIENCE_MS = 1_000;
 /** More than the HTTP/2 frames with which a member acknowledges or refuses a probe. */
 const CONTROL_BYTES_MAX = 1024;
+/** The most that the header grpc-timeout can say in milliseconds: 27 hours. */
+const TIMEOUT_MS_MAX = 99_999_999;
 const LENGTH_PREFIX_BYTES = 5;
 const PORT_MAX = 65_535;
 
@@ -180,8 +182,10 @@ export class QuickClient implements CallClient {
   #unary(
     session: ClientHttp2Session,
     { path, body }: Pick<Call, "path" | "body">,
-    { timeoutMs, requireLeader, token, signal }: CallOptions,
+    { timeoutMs: leftMs, requireLeader, token, signal }: CallOptions,
   ): Promise<Reply> {
+    // Connecting may have used up the time.
+    const timeoutMs = leftMs === undefined ? undefined : Math.min(Math.max(Math.ceil(leftMs), 1), TIMEOUT_MS_MAX);
     if (session.closed || session.destroyed) {
       return Promise.resolve({ code: Code.Unavailable, details: "No connection established" });
     }
@@ -191,7 +195,7 @@ export class QuickClient implements CallClient {
         ":path": path,
         "content-type": "application/grpc",
         te: "trailers",
-        ...(timeoutMs === undefined ? {} : { "grpc-timeout": `${Math.min(Math.ceil(timeoutMs), 99_999_999)}m` }),
+        ...(timeoutMs === undefined ? {} : { "grpc-timeout": `${timeoutMs}m` }),
         ...(requireLeader ? { hasleader: "true" } : {}),
         ...(token === undefined ? {} : { token }),
       });
