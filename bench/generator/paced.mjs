@@ -31,8 +31,8 @@ function watchAll(link, onEvent) {
 }
 
 /**
- * Sends `perSecond` puts a second to the members in turn, and watches them on each member. Fails unless every put
- * succeeds and reaches every watcher. With a rate of 0, the connections and watchers are only held open.
+ * Sends `perSecond` puts a second to the members in turn, and watches them on each member. Fails unless every
+ * successful put reaches every watcher. With a rate of 0, the connections and watchers are only held open.
  * @param {{ endpoints: Parameters<typeof Connection.open>[0][], pids: number[], perSecond: number, seconds: number, keys: number, valueBytes: number }} job
  */
 export async function paced({ endpoints, pids, perSecond, seconds, keys, valueBytes }) {
@@ -44,6 +44,8 @@ export async function paced({ endpoints, pids, perSecond, seconds, keys, valueBy
   const latencies = new Latencies();
   const count = Math.round(perSecond * seconds);
   const calls = [];
+  /** @type {string[]} */
+  const errors = [];
   const endCostWindow = startCostWindow(pids);
   const startMs = performance.now();
   const until = async (/** @type {number} */ ms) => {
@@ -54,15 +56,20 @@ export async function paced({ endpoints, pids, perSecond, seconds, keys, valueBy
     await until((i * 1000) / perSecond);
     const sentAtMs = performance.now();
     const call = links[i % links.length].call(paths.put, put({ key: keyName(PREFIX, i % keys), value }));
-    calls.push(call.then(() => latencies.add(performance.now() - sentAtMs)));
+    calls.push(
+      call.then(
+        () => latencies.add(performance.now() - sentAtMs),
+        (error) => errors.push(error.message),
+      ),
+    );
   }
   await Promise.all([...calls, until(seconds * 1000)]);
-  const expected = count * links.length;
+  const expected = (count - errors.length) * links.length;
   for (const limitMs = performance.now() + EVENTS_LIMIT_MS; events < expected; await sleep(1)) {
     if (performance.now() > limitMs) throw new Error(`only ${events} of ${expected} events have arrived`);
   }
   const spent = endCostWindow();
   for (const link of links) link.close();
   const { count: _, ...latencyMs } = latencies.summary();
-  return { count, latencyMs, ...spent };
+  return { count, latencyMs, errors: errors.length, errorTexts: [...new Set(errors)], ...spent };
 }
