@@ -35,7 +35,7 @@ async function candidates(io: Io, contextOf: ContextMaker): Promise<Candidates> 
   const found = completing(program, words, typed);
   if (found.kind === "names") return found.candidates;
   const isFlag = found.kind === "flagValue";
-  const kind = isFlag ? found.flag.name() : found.argumentKind;
+  const kind = isFlag ? found.flag.name().replace(/^confirm$/, "context") : found.argumentKind;
   if (isFlag && kind !== "endpoints" && kind !== "context") return none;
   const command = isFlag ? program : found.command;
   try {

@@ -230,8 +230,5 @@ async function undoAdvice(
   const isKept = !isReachable || (await transactions.readUnlessCompacted([first], before).catch(() => true));
   if (!isKept) return `This cannot be undone with revert: revision ${before} has been compacted.\n`;
   const after = unconfirmed > 0 ? undefined : lastRevision;
-  return undoText(
-    { first, last, before, after, isShared: lastRevision - before > revisions },
-    programWords(context.savedContext()),
-  );
+  return undoText({ first, last, before, after, isShared: lastRevision - before > revisions }, programWords(context));
 }

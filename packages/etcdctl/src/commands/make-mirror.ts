@@ -9,6 +9,7 @@ import { ERROR, ExitError, flag, onlyArgument, toBytes } from "@etcd-ts/cli";
 import { deleteOp, putOp, rangePages } from "@etcd-ts/client";
 import { EtcdError, type Event, EventType, KV } from "@etcd-ts/client/wire";
 import { type CtlClient, command } from "../context.ts";
+import { permitChangeAt } from "../contexts/guard.ts";
 import { groupConsecutive } from "../bulk/group.ts";
 import { prefixRange, requireNotBoth } from "../args/keys.ts";
 
@@ -45,6 +46,7 @@ export const makeMirror = () =>
     .run(async (context, args) => {
       const endpoint = onlyArgument(args, "make-mirror takes one destination argument");
       const { flags, io } = context;
+      await permitChangeAt(context, endpoint);
       await using destination = await context.connectToDestination(endpoint);
       await using connected = await context.connectFully();
       const destPrefix = flags.string("dest-prefix");

@@ -1,4 +1,4 @@
-import { badArgs, flag, type Io, onlyArgument, textFor } from "@etcd-ts/cli";
+import { badArgs, flag, onlyArgument, textFor } from "@etcd-ts/cli";
 import { Auth } from "@etcd-ts/client/wire";
 import { type CommandContext, command } from "../context.ts";
 import { askPassword, readPassword } from "../connect/passwords.ts";
@@ -27,13 +27,13 @@ const userAdd = () =>
       await changeAuth(context, Auth.methods.userAdd, request, `User ${name} created`);
     });
 
-async function nameAndPassword({ flags, io }: CommandContext, given: string): Promise<[string, string]> {
-  const fromFlag = flags.string("new-user-password");
+async function nameAndPassword(context: CommandContext, given: string): Promise<[string, string]> {
+  const fromFlag = context.flags.string("new-user-password");
   if (fromFlag !== "") return [given, fromFlag];
   const colon = given.indexOf(":");
   if (colon === 0) throw badArgs("empty user name is not allowed");
   if (colon > 0) return [given.slice(0, colon), given.slice(colon + 1)];
-  return [given, await newPassword(io, flags.bool("interactive"), given)];
+  return [given, await newPassword(context, given)];
 }
 
 const userGet = () =>
@@ -87,7 +87,7 @@ const userPasswd = () =>
     .flags(interactiveFlag())
     .run(async (context, args) => {
       const name = onlyArgument(args, "user passwd command requires user name as its argument");
-      const password = await newPassword(context.io, context.flags.bool("interactive"), name);
+      const password = await newPassword(context, name);
       await changeAuth(context, Auth.methods.userChangePassword, { name, password }, "Password updated");
     });
 
@@ -122,11 +122,16 @@ const interactiveFlag = () =>
   flag.bool("interactive", "prompt for the password instead of reading it from standard input", { default: "true" });
 
 /** Prompts for a new password twice, or reads the first word of standard input, which may be empty. */
-async function newPassword(io: Io, isInteractive: boolean, user: string): Promise<string> {
-  if (!isInteractive) return /^[ \t]*([^ \t]*)/.exec(await readPassword(io, false))?.[1] ?? "";
-  const password = await askPassword(io, `Password of ${textFor(io.out, user)}: `);
+async function newPassword({ flags, io, savedContext, permitChange }: CommandContext, user: string): Promise<string> {
+  // Nobody should type a password twice to be refused afterwards.
+  await permitChange();
+  if (!flags.bool("interactive")) return /^[ \t]*([^ \t]*)/.exec(await readPassword(io, false))?.[1] ?? "";
+  const cluster = savedContext()?.title;
+  const name = textFor(io.out, user);
+  // With a context, "Password of NAME on CLUSTER" is the prompt of the login.
+  const password = await askPassword(io, cluster ? `New password of ${name} on ${cluster}: ` : `Password of ${name}: `);
   if (password === "") throw badArgs("empty password");
-  const again = await askPassword(io, `Type password of ${textFor(io.out, user)} again for confirmation: `);
+  const again = await askPassword(io, `Type password of ${name} again for confirmation: `);
   if (again !== password) throw badArgs("given passwords are different");
   return password;
 }

@@ -24,6 +24,9 @@ const flagName = (env: string): string => env.slice("ETCDCTL_".length).toLowerCa
 /** Variables that only `watch` uses. */
 const READ_BY_WATCH = new Set(["ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"]);
 
+/** A shell sets these for all its commands, and one command chooses otherwise. Other variables conflict with their flags. */
+const YIELDS_TO_FLAG = new Set(["ETCDCTL_CONTEXT", "ETCDCTL_CONFIRM"]);
+
 const globalFlagsOf = ({ path: [program] }: AnyCommand): readonly Flag[] =>
   (program?.options ?? []).filter((each) => each.name() !== "help");
 
@@ -35,7 +38,7 @@ export function applyEnvironment(command: AnyCommand, flags: Flags, io: Io): voi
   for (const name of globalNames) {
     const key = envName(name);
     if (flags.changed(name)) {
-      shadowed.add(key);
+      (YIELDS_TO_FLAG.has(key) ? used : shadowed).add(key);
       continue;
     }
     used.add(key);

@@ -1,5 +1,6 @@
 // Gives the values of a saved context to the flags that the command line and the environment have not set.
 import { type Flags, type Io, terminalText } from "@etcd-ts/cli";
+import type { CommandContext } from "../context.ts";
 import { type Access, contextNamed, contextsPath, readContexts } from "./file.ts";
 
 /** The saved context that a command uses. */
@@ -8,6 +9,8 @@ export interface ActiveContext {
   readonly access: Access;
   /** The name, and the endpoints that the command really uses; safe for a terminal. */
   readonly title: string;
+  /** No flag or variable has replaced its endpoints. */
+  readonly hasOwnEndpoints: boolean;
 }
 
 /** A saved value also yields to these flags: the password of one user must not be sent for another. */
@@ -24,15 +27,18 @@ export function applySavedContext(flags: Flags, io: Io): ActiveContext | undefin
   const applied = Object.entries(values).filter(
     ([flag]) => ![flag, ...(RIVALS[flag] ?? [])].some((each) => flags.changed(each)),
   );
+  const hasOwnEndpoints = !flags.changed("endpoints") && flags.string("discovery-srv") === "";
   for (const [flag, value] of applied) flags.setFromEnvironment(flag, String(value));
   const endpoints = flags.string("discovery-srv") || flags.list("endpoints").join(",");
   // A variable is easily forgotten, and the user would believe to be on the cluster of the context.
   if (io.env["ETCDCTL_ENDPOINTS"] && endpoints !== String(values.endpoints)) {
     io.err.write(`Warning: ETCDCTL_ENDPOINTS replaces the endpoints of the context ${terminalText(name)}\n`);
   }
-  return { name, access, title: terminalText(`${name} (${endpoints})`) };
+  return { name, access, title: terminalText(`${name} (${endpoints})`), hasOwnEndpoints };
 }
 
 /** Returns the first words of a command for pasting, which reaches this cluster whichever context is current then. */
-export const programWords = (active: ActiveContext | undefined): readonly string[] =>
-  active ? ["etcdctl", `--context=${active.name}`] : ["etcdctl"];
+export function programWords({ savedContext, flags }: Pick<CommandContext, "savedContext" | "flags">): string[] {
+  const name = savedContext()?.name ?? (flags.changed("context") ? "" : undefined);
+  return name === undefined ? ["etcdctl"] : ["etcdctl", `--context=${name}`];
+}

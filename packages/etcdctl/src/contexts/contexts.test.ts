@@ -1,3 +1,4 @@
+import { createHash } from "node:crypto";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
@@ -6,6 +7,7 @@ import { afterAll, expect, test } from "vitest";
 import { nameBelowRoot } from "../help.ts";
 import { etcdctl as program } from "../program.ts";
 import { etcdctl, type FakeOptions, header } from "../testing/harness.ts";
+import { programWords } from "./apply.ts";
 import { onlyReads } from "./guard.ts";
 
 const root = fs.mkdtempSync(path.join(os.tmpdir(), "contexts-"));
@@ -78,6 +80,7 @@ test("add saves flags and variables, but no password, and chooses no context", a
 
 test.each([
   ["context add prod", "the context prod exists; add --replace"],
+  ["context add prod --replace --read-only", "--replace keeps no saved value"],
   ["context add a/b", "a name has up to 63"],
   ["context add a --cacert=/absent.crt", "open /absent.crt: no such file or directory"],
   ["context add a --from=k3s --cert-dir=/absent", "/absent/"],
@@ -121,9 +124,84 @@ test("a question names the context and the endpoints in use", async () => {
   expect(await ask("--context=")).toMatch(/^Delete 2 keys/);
 });
 
+test("--context and --confirm take precedence over their variables", async () => {
+  const options = {
+    answers: { Put: () => ({ header: header(1) }) },
+    env: { ETCDCTL_CONTEXT: "absent", ETCDCTL_CONFIRM: "absent" },
+  };
+  for (const flags of ["--context=test --confirm=test", "--context= --confirm="]) {
+    expect(await home(FORMAT_1).run(`put k v ${flags}`, options)).toMatchObject({ exit: 0, out: "OK\n", err: "" });
+  }
+});
+
+test("a command for pasting keeps the choice of no context", () => {
+  const flags = new Flags(program());
+  const context = { flags, savedContext: () => undefined };
+  expect(programWords(context)).toEqual(["etcdctl"]);
+  flags.setFromEnvironment("context", "");
+  expect(programWords(context)).toEqual(["etcdctl", "--context="]);
+});
+
+test("replacing a context warns if its guard is lost", async () => {
+  const replace = (flags: string) => home(FORMAT_1).run(`context add prod --replace --endpoints=a:1${flags}`);
+  expect((await replace("")).err).toBe(
+    "Warning: the context prod was protected; without --protected, it permits every change\n",
+  );
+  expect(await replace(" --read-only")).toMatchObject({ exit: 0, err: "" });
+});
+
+test("list warns if the current context is not in the file", async () => {
+  const { err } = await home(FORMAT_1.replace('"prod",', '"Prod",')).run("context list");
+  expect(err).toBe('Warning: the chosen context "Prod" does not exist\n');
+});
+
+test.each(["add", "passwd"])("user %s passes the guard first, and names the cluster in its prompt", async (verb) => {
+  const { run } = home(FORMAT_1);
+  expect(await run(`user ${verb} u`)).toMatchObject({ exit: 1, out: "", err: expect.stringContaining("is protected") });
+  const { out } = await run(`user ${verb} u --context=test`);
+  expect(out).toBe("New password of u on test (t:2379): \n");
+});
+
+test("make-mirror obeys the context that lists its destination", async () => {
+  const answers = { Range: () => Promise.reject(new Error("the copy has begun")) };
+  const mirror = async (line: string, content = FORMAT_1) =>
+    (await home(content).run(`make-mirror ${line}`, { answers })).err;
+  expect(await mirror("--context=test b:2379")).toContain("the context prod (b:2379) is protected; add --confirm=prod");
+  expect(await mirror("https://a:2379", FORMAT_1.replace("protected", "read-only"))).toContain("is read-only");
+  for (const line of ["--context=test --confirm=prod b:2379", "t:2379", "other:2379", "--context= b:2379"]) {
+    expect(await mirror(line), line).toContain("the copy has begun");
+  }
+});
+
+test("snapshot save chooses a healthy follower among the endpoints of a context, but not among those of a flag", async () => {
+  const endpoints = ["down:1", "learner:1", "leader:1", "follower:1"];
+  const { run, folder } = home(JSON.stringify({ version: 1, current: "c", contexts: { c: { endpoints } } }));
+  const Status = (_: unknown, { endpoint = "" }) => {
+    if (endpoint === "down:1") throw new Error("connection refused");
+    const memberId = BigInt(endpoints.indexOf(endpoint));
+    return { header: { ...header(1), memberId }, leader: 2n, isLearner: endpoint === "learner:1" };
+  };
+  const pages = Buffer.alloc(512);
+  const stream = () => [{ blob: Buffer.concat([pages, createHash("sha256").update(pages).digest()]) }];
+  const save = (flags: string, Range = () => ({ header: header(1) })) =>
+    run(`snapshot save ${path.join(folder, "s.db")}${flags}`, { answers: { Status, Range }, stream });
+  expect(await save("")).toMatchObject({
+    exit: 0,
+    err: expect.stringContaining('"fetched snapshot","endpoint":"follower:1"'),
+  });
+  expect(await save(` --endpoints=${endpoints}`)).toMatchObject({
+    exit: 5,
+    err: expect.stringContaining("one selected node"),
+  });
+  const noLeader = () => {
+    throw new Error("no leader");
+  };
+  expect(await save("", noLeader)).toMatchObject({ exit: 5, err: expect.stringContaining("--endpoints chooses one") });
+});
+
 test("completion offers the names", async () => {
   const { run } = home(FORMAT_1);
-  for (const line of ["__complete context use ", "__complete get --context "]) {
+  for (const line of ["__complete context use ", "__complete get --context ", "__complete put --confirm "]) {
     expect((await run(line)).out).toMatch(/^prod\t.*\ntest\tt:2379\n/);
   }
 });

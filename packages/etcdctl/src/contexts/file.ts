@@ -10,7 +10,8 @@ export const FORMAT_VERSION = 1;
 
 export const PATH_FLAGS = ["cacert", "cert", "key", "password-file"] as const;
 export const BOOL_FLAGS = ["insecure-transport", "insecure-skip-tls-verify"] as const;
-const ACCESS = ["read-write", "protected", "read-only"] as const;
+/** From the most permissive to the least. */
+export const ACCESS = ["read-write", "protected", "read-only"] as const;
 
 export type Access = (typeof ACCESS)[number];
 

@@ -3,6 +3,7 @@
 import { hexId } from "@etcd-ts/cli";
 import { addLeases, type Base, type Checkpoint, type Coverage, type Repository } from "@etcd-ts/cli/repository";
 import type { ResponseHeader } from "@etcd-ts/client/wire";
+import { readHeader } from "../../cluster/healthy-member.ts";
 import type { Connected, CtlClient } from "../../context.ts";
 import { withContext } from "../../errors.ts";
 import { Appender } from "./appender.ts";
@@ -10,7 +11,7 @@ import { Follower } from "./follower.ts";
 import { LeaseTracker } from "./lease-tracker.ts";
 import { outageText } from "./outage.ts";
 import type { Resumption } from "./resume.ts";
-import { contradicts, readAuth, readCheckpoint, readHeader, saveBase } from "./source.ts";
+import { contradicts, readAuth, readCheckpoint, saveBase } from "./source.ts";
 import { Task } from "./task.ts";
 import type { WriterLock } from "./writer-lock.ts";
 

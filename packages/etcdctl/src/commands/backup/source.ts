@@ -1,9 +1,10 @@
 // The heavy calls of a backup, snapshots and hashes. They go to a healthy follower if the endpoints include one.
 import { createHash } from "node:crypto";
-import { EndingHash, hexId } from "@etcd-ts/cli";
+import { EndingHash } from "@etcd-ts/cli";
 import { type Base, baseName, type Checkpoint, type Repository } from "@etcd-ts/cli/repository";
 import type { CallOptions } from "@etcd-ts/client";
-import { Auth, KV, Maintenance, type ResponseHeader } from "@etcd-ts/client/wire";
+import { Auth, Maintenance } from "@etcd-ts/client/wire";
+import { chooseMember, readHeader } from "../../cluster/healthy-member.ts";
 import type { CallClient, Connected, CtlClient } from "../../context.ts";
 import { compressed } from "../snapshot/save.ts";
 
@@ -12,40 +13,10 @@ const SILENCE_MS_MAX = 60_000;
 /** The changes and the refresh of the lock wait for the comparison with an earlier hash. */
 const COMPARISON_MS_MAX = 10_000;
 
-/** Returns the cluster's current revision, confirmed by the leader. */
-export async function readHeader(client: CallClient, options: CallOptions): Promise<ResponseHeader> {
-  const request = { key: Uint8Array.of(0), keysOnly: true };
-  return (await client.call(KV.methods.range, request, { ...options, requireLeader: true })).header!;
-}
-
 /** Returns a text that changes with every change of users and roles. */
 export async function readAuth(client: CallClient, options: CallOptions): Promise<string> {
   const { enabled, authRevision } = await client.call(Auth.methods.authStatus, {}, options);
   return `${enabled ? "enabled" : "disabled"} ${authRevision}`;
-}
-
-/** Returns the endpoint of a member that has applied everything committed so far, and its revision. */
-async function chooseMember({ client, timeoutMs }: Connected, clusterId: string, outer: AbortSignal) {
-  const chosen = new AbortController();
-  const signal = AbortSignal.any([outer, chosen.signal]);
-  const probes = client.endpoints.map(async (endpoint) => {
-    const options = { endpoint, timeoutMs, signal };
-    const { leader, header, isLearner, errors } = await client.call(Maintenance.methods.status, {}, options);
-    if (hexId(header!.clusterId) !== clusterId) throw new Error(`${endpoint} belongs to another cluster`);
-    if (isLearner) throw new Error(`${endpoint} is a learner`);
-    if (errors.some((text) => text.includes("CORRUPT") && text.includes(`:${header!.memberId} `))) {
-      throw new Error(`${endpoint} has the alarm CORRUPT`);
-    }
-    return { endpoint, isLeader: leader === header!.memberId, revision: (await readHeader(client, options)).revision };
-  });
-  try {
-    const followers = probes.map(async (probe) => ((await probe).isLeader ? Promise.reject() : probe));
-    return await Promise.any(followers).catch(() => Promise.any(probes));
-  } catch (error) {
-    throw (error as AggregateError).errors[0];
-  } finally {
-    chosen.abort();
-  }
 }
 
 /** @param revision 0 for the current one */

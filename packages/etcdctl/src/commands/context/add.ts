@@ -47,13 +47,22 @@ export const contextAdd = () =>
       const name = onlyArgument(args, "context add takes one name");
       if (!NAME.test(name)) throw badArgs("a name has up to 63 letters, digits and `_.@-`, and starts with no sign");
       applyEnvironment(self, flags, io);
+      const hasAddress = flags.changed("endpoints") || flags.string("from") !== "";
       const saved = await contextFromFlags(flags, io);
+      let replaced: SavedContext | undefined;
       const { changeContexts } = await import("../../contexts/change.ts");
       await changeContexts(io.env, ({ current, byName }) => {
-        if (byName.has(name) && !flags.bool("replace")) throw badArgs(`the context ${name} exists; add --replace`);
+        replaced = byName.get(name);
+        if (replaced && !flags.bool("replace")) throw badArgs(`the context ${name} exists; add --replace`);
+        if (replaced && !hasAddress)
+          throw badArgs("--replace keeps no saved value: give --endpoints and the others again");
         return { current, byName: new Map(byName).set(name, saved) };
       });
       io.out.write(`Context ${name} saved, for ${terminalText(saved.endpoints.join(","))}\n`);
+      const { access = "read-write" } = replaced ?? {};
+      if (access !== "read-write" && saved.access === undefined) {
+        io.err.write(`Warning: the context ${name} was ${access}; without --${access}, it permits every change\n`);
+      }
       if (io.err.isTerminal) io.err.write(`Use it with --context=${name}, or always: etcdctl context use ${name}\n`);
     });
 

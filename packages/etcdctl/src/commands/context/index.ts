@@ -39,6 +39,8 @@ const contextList = () =>
       applyEnvironment(self, flags, io);
       const { current, byName } = readContexts(contextsPath(io.env));
       const used = flags.changed("context") ? flags.string("context") : current;
+      if (used && !byName.has(used))
+        io.err.write(`Warning: the chosen context "${terminalText(used)}" does not exist\n`);
       const listed = [...byName].map(([name, saved]) => ({
         ...{ name, current: name === used, access: "read-write" },
         ...saved,

@@ -8,7 +8,7 @@ import { addressOf, diagnoseAll, serverCertificate } from "../../failure/diagnos
 import { errorText, isRefused } from "../../errors.ts";
 import { confirmRead } from "../../cluster/members.ts";
 import { fetchPage, Metrics, metricsUrl } from "../../cluster/metrics.ts";
-import { openObserver, refusalAdvice } from "../../cluster/observer.ts";
+import { type Observer, refusalAdvice } from "../../cluster/observer.ts";
 import { findTargets, type Target } from "../../cluster/targets.ts";
 import { clockRange, commonRange } from "./checks/clock.ts";
 import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Outage } from "./measurements.ts";
@@ -28,8 +28,12 @@ interface Sample {
   readonly clock: Range | undefined;
 }
 
-export async function examine(context: CommandContext, durationMs: number): Promise<Examination> {
-  const observer = await openObserver(context, context.connect);
+/** Closes the client of the observer. */
+export async function examine(
+  context: CommandContext,
+  observer: Observer<Connected>,
+  durationMs: number,
+): Promise<Examination> {
   await using connected = observer.connected;
   const { tls } = connected;
   const targets = await findTargets(connected.client, connected.timeoutMs);

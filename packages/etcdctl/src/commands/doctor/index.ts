@@ -1,4 +1,5 @@
 import { badArgs, ERROR, exitSilently, flag, openColors, shellCommand, startProgress } from "@etcd-ts/cli";
+import { openObserver } from "../../cluster/observer.ts";
 import { command } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { checks } from "./checks/index.ts";
@@ -28,9 +29,11 @@ export const doctor = () =>
       if (!(intervalMs > 0)) throw badArgs("--interval must be longer than 0s");
       const printer = await context.printer();
       printer.require("report");
+      // The login comes first: a spinner would erase its prompt for the password.
+      const observer = await openObserver(context, context.connect);
       const progress = await startProgress(io, "measuring the members");
-      const examination = await examine(context, intervalMs).finally(() => progress.stop());
-      const program = shellCommand(programWords(context.savedContext()));
+      const examination = await examine(context, observer, intervalMs).finally(() => progress.stop());
+      const program = shellCommand(programWords(context));
       const findings = bySeverity(checks.flatMap((check) => check(examination))).map((finding) => ({
         ...finding,
         next: finding.next.replace(/^etcdctl\b/, () => program),

@@ -101,13 +101,13 @@ const successorOf = (cluster: Survey, old: Member): Answering =>
   remainingVoters(cluster, old).answering[0] as Answering;
 
 function replaceSteps(
-  { io, savedContext }: CommandContext,
+  { io, flags, savedContext }: CommandContext,
   cluster: MaintainedCluster,
   replacement: Replacement,
 ): readonly Step[] {
   const { old, name, urls, isLearner } = replacement;
   const { client, printer, timeoutMs } = cluster.connected;
-  const words = [...programWords(savedContext()), "member", "add"];
+  const words = [...programWords({ flags, savedContext }), "member", "add"];
   const options = [`--peer-urls=${urls}`, ...(isLearner ? ["--learner"] : [])];
   const addCommand = shellCommand(
     name.startsWith("-") ? [...words, ...options, "--", name] : [...words, name, ...options],

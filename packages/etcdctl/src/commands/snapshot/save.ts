@@ -15,8 +15,8 @@ import {
 import { errnoText } from "@etcd-ts/cli/go/errno";
 import { Code, Maintenance } from "@etcd-ts/client/wire";
 import { attemptText } from "../../connect/attempt-log.ts";
-import { type CommandContext, type Connected, type CtlClient, command } from "../../context.ts";
-import { errorText, exitWith, isRpcError } from "../../errors.ts";
+import { type CommandContext, type Connected, type ConnectOptions, type CtlClient, command } from "../../context.ts";
+import { errorText, exitWith, isRefused, isRpcError } from "../../errors.ts";
 import { BAD_CONNECTION, INTERRUPTED } from "../../exit.ts";
 
 const PROGRESS_INTERVAL_MS = 100;
@@ -34,20 +34,17 @@ export const snapshotSave = () =>
     .run(async (context, args) => {
       const file = onlyArgument(args, "snapshot save expects one argument");
       const { io } = context;
-      const endpoints = await context.endpoints();
-      if (endpoints.length !== 1) {
+      const listed = await context.endpoints();
+      if (listed.length !== 1 && !context.savedContext()?.hasOwnEndpoints) {
         await context.printer();
-        const text = `snapshot must be requested to one selected node, not multiple [${endpoints.join(" ")}]`;
+        const text = `snapshot must be requested to one selected node, not multiple [${listed.join(" ")}]`;
         throw new ExitError(INTERRUPTED, text);
       }
       if (file === "-") {
         if (io.out.isTerminal) throw badArgs("standard output is a terminal: redirect it to a file or a pipe");
       } else refuseSpecialFile(file);
-      await using connected = await context.connectFully({ endpoints, logger: "client" }).catch((error: unknown) => {
-        // Unlike other commands, this one has a single exit code for all failures of the client.
-        if (!(error instanceof ExitError) || error.exitCode !== BAD_CONNECTION) throw error;
-        throw new ExitError(INTERRUPTED, error.message, { cause: error });
-      });
+      const endpoints = listed.length === 1 ? listed : [await healthyEndpoint(context)];
+      await using connected = await connect(context, { endpoints, logger: "client" });
       if (file === "-") {
         await save(context, connected, (piece) => io.out.write(piece));
         return;
@@ -101,6 +98,26 @@ async function save(
   const pieces = download(context, connected, check);
   for await (const piece of context.flags.bool("compress") ? compressed(pieces) : pieces) write(piece);
   return check.size;
+}
+
+/** Unlike other commands, this one has a single exit code for all failures of the client. */
+const connect = (context: CommandContext, options: ConnectOptions): Promise<Connected<CtlClient>> =>
+  context.connectFully(options).catch((error: unknown) => {
+    if (!(error instanceof ExitError) || error.exitCode !== BAD_CONNECTION) throw error;
+    throw new ExitError(INTERRUPTED, error.message, { cause: error });
+  });
+
+/** Chooses among the endpoints of a saved context. @throws ExitError 5 */
+async function healthyEndpoint(context: CommandContext): Promise<string> {
+  const { chooseMember } = await import("../../cluster/healthy-member.ts");
+  await using connected = await connect(context, { isProbe: true });
+  try {
+    return (await chooseMember(connected, undefined, new AbortController().signal)).endpoint;
+  } catch (error) {
+    if (isRefused(error)) throw exitWith(INTERRUPTED, error);
+    const text = `no member of the context can give a current snapshot: ${errorText(error)}; --endpoints chooses one`;
+    throw new ExitError(INTERRUPTED, text, { cause: error });
+  }
 }
 
 /** Uses the fastest gzip level, because the member cannot reuse freed pages until the whole snapshot has been read. */
