@@ -98,7 +98,8 @@ export function assemble(platform, folder) {
   copy("LICENSE", "LICENSE");
   copy(path.join(here, "README.txt"), "README.txt");
   copy(path.join(dist, "THIRD-PARTY-LICENSES"), "licenses/bundled-packages.txt");
-  copy(path.join(unpacked(node), "LICENSE"), "licenses/node.txt");
+  // Node's package for Windows lacks the file, which is the same on all platforms.
+  copy(path.join(unpacked(ending ? runtimesOf("linux-amd64").node : node), "LICENSE"), "licenses/node.txt");
   const notice = fs.readFileSync(path.join(here, "bun-notice.txt"), "utf8");
   const bunVersion = String(bun.package.split("@").at(-1));
   fs.writeFileSync(path.join(folder, "licenses/bun.txt"), notice.replaceAll("BUN_VERSION", bunVersion));
