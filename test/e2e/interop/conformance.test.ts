@@ -6,11 +6,12 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import path from "node:path";
 import { describe, expect, it } from "vitest";
-import { ourBin, realBin, sharedFolder } from "../harness/processes.ts";
+import { cleanEnvironment, ourBin, realBin, sharedFolder } from "../harness/processes.ts";
 
 async function replay(args: string[]): Promise<{ code: number | null; output: string }> {
   const runner = path.join(sharedFolder as string, "conformance", "run.mjs");
   const child = spawn(process.execPath, [runner, "--check", "-j", "2", "--slow", "2", ...args], {
+    env: cleanEnvironment({}),
     stdio: ["ignore", "pipe", "pipe"],
   });
   let output = "";
