@@ -16,8 +16,8 @@ export function usageText(command: AnyCommand): string {
   add("Available Commands", commandLines(listed.filter(isOriginal)));
   add("Further Commands", commandLines(listed.filter(isExtra)));
   add("Flags", flagLines(command.options.filter(isOriginal)));
-  add("Further Flags", flagLines(command.options.filter(isExtra)));
-  if (parent) add("Global Flags", flagLines(command.inheritedFlags));
+  add("Further Flags", flagLines([...command.options, ...(parent ? command.inheritedFlags : [])].filter(isExtra)));
+  if (parent) add("Global Flags", flagLines(command.inheritedFlags.filter(isOriginal)));
   if (isGroup) sections.push(`Use "${fullName} [command] --help" for more information about a command.\n`);
   return sections.join("\n");
 }
