@@ -14,6 +14,7 @@ import {
   SymbolFlags,
   type Type,
 } from "typescript/unstable/sync";
+import { sortUnions } from "./sort-unions.ts";
 
 /** Names and what a program may rely on for each: a type, a default value, or nothing. */
 export type Surface = Map<string, string>;
@@ -99,9 +100,8 @@ class Lister {
   }
 
   #text(type: Type, flags = 0): string {
-    return this.#checker
-      .typeToString(type, undefined, TYPE_FORMAT | flags)
-      .replaceAll(/import\("[^"]*"\)\.?|<ArrayBufferLike>/g, "");
+    const text = this.#checker.typeToString(type, undefined, TYPE_FORMAT | flags);
+    return sortUnions(text.replaceAll(/import\("[^"]*"\)\.?|<ArrayBufferLike>/g, ""));
   }
 }
 

@@ -8,6 +8,7 @@ import { expect, it } from "vitest";
 import { Member, must, repoRoot, temporaryFolder } from "../e2e/harness/processes.ts";
 import { listExports, type Surface } from "./exports.ts";
 import { listCommands, listMetrics, listRoutes } from "./programs.ts";
+import { sortUnions } from "./sort-unions.ts";
 
 const UPDATE = "run UPDATE_GOLDEN=1 npx vitest run test/promises/surface";
 
@@ -23,6 +24,12 @@ function compareWithList(name: string, current: Surface): void {
 
 it("every released export is still there, with its members and types", () => {
   compareWithList("exports", listExports(repoRoot));
+});
+
+it("the order of a union's members does not count", () => {
+  expect(sortUnions('(a: { k: "z | >"; } | { k: Y | X; }, b?: C<B | A>) => void | null')).toBe(
+    '(a: { k: "z | >"; } | { k: X | Y; }, b?: C<A | B>) => null | void',
+  );
 });
 
 it("every released command and flag is still there", async () => {
