@@ -43,8 +43,13 @@ export function privateKeyOf(file: TlsFile, block: PemBlock): KeyObject {
   throw fail("the block is damaged or lacks lines");
 }
 
+/** The results of {@link parseKeyPair}, by certificate. Files are checked when they are read, and again when used. */
+const checkedPairs = new WeakMap<Uint8Array, { readonly cert: Buffer; readonly key: Buffer }>();
+
 /** Returns a certificate with its intermediates, and its key. The two may be the same file. @throws TlsFileError */
 export function parseKeyPair(certFile: TlsFile, keyFile: TlsFile): { readonly cert: Buffer; readonly key: Buffer } {
+  const checked = checkedPairs.get(certFile.bytes);
+  if (checked?.key === keyFile.bytes) return checked;
   const inCertFile = pemBlocks(certFile);
   const chain = inCertFile.filter(isCertificate);
   if (chain.length === 0) {
@@ -66,10 +71,12 @@ export function parseKeyPair(certFile: TlsFile, keyFile: TlsFile): { readonly ce
   if (own < 0) throw plainError(mismatch, certFile, keyFile);
   if (own > 0)
     throw fileError(mismatch, certFile, chain[own]?.line, "the key's certificate must come first in the file");
-  return {
+  const pair = {
     cert: Buffer.from(chain.map(toPem).join("")),
     key: Buffer.from(key.export({ type: "pkcs8", format: "pem" })),
   };
+  checkedPairs.set(pair.cert, pair);
+  return pair;
 }
 
 /** Returns the certificates of a CA file; other blocks are skipped. @throws TlsFileError if there is none */
