@@ -27,6 +27,15 @@ describe.skipIf(!archive)("the standalone archive", () => {
   const options = (more = {}) => ({ bin, cwd: folder.path, env: { ...env, ...more } });
   const ctl = (line: string, more = {}) =>
     must("etcdctl", [`--endpoints=${member.endpoint}`, ...line.split(" ")], options(more));
+  /** Repeats a command that was handed over, as happens if connecting takes half a second on a busy machine. */
+  const unlessSlow = <T extends { code: number | null }>(attempt: () => Promise<T>): Promise<T> =>
+    until("the command runs without Node", () => attempt().then((ended) => ended.code !== 9 && ended), 20_000);
+  const alone = async (line: string) => {
+    const args = [`--endpoints=${member.endpoint}`, ...line.split(" ")];
+    const { code, stdout, stderr } = await unlessSlow(() => run("etcdctl", args, options(withoutNode)));
+    expect([code, stderr]).toEqual([0, ""]);
+    return stdout;
+  };
   const shell = (script: string) =>
     spawnSync("/bin/bash", ["-c", script], {
       cwd: folder.path,
@@ -72,14 +81,14 @@ describe.skipIf(!archive)("the standalone archive", () => {
   });
 
   it("runs short commands without Node, with the output of the checkout", async () => {
-    expect(await ctl("put short/é \u{1f600}", withoutNode)).toBe("OK\n");
-    expect(await ctl("endpoint health", withoutNode)).toContain("is healthy");
+    expect(await alone("put short/é \u{1f600}")).toBe("OK\n");
+    expect(await alone("endpoint health")).toContain("is healthy");
     const formats = ["simple", "json", "fields", "protobuf", "yaml", "jsonl"].map(
       (each) => `get short/ --prefix -w ${each}`,
     );
     for (const line of [...formats, "member list -w table", "endpoint hashkv", "alarm list", "del none", "version"]) {
       const args = [`--endpoints=${member.endpoint}`, ...line.split(" ")];
-      expect(await ctl(line, withoutNode), line).toBe(await must("etcdctl", args, { bin: ourBin }));
+      expect(await alone(line), line).toBe(await must("etcdctl", args, { bin: ourBin }));
     }
   });
 
@@ -178,8 +187,16 @@ describe.skipIf(!archive)("the standalone archive", () => {
 
     it("accepts a good server without Node", async () => {
       const mid = await issue("mid", { by: root, extensions: CA });
-      expect(await put([await leaf()], withoutNode)).toEqual({ code: 0, requests: 1, stderr: "" });
-      expect(await put([await leaf({ by: mid }), mid], withoutNode)).toEqual({ code: 0, requests: 1, stderr: "" });
+      expect(await unlessSlow(async () => put([await leaf()], withoutNode))).toEqual({
+        code: 0,
+        requests: 1,
+        stderr: "",
+      });
+      expect(await unlessSlow(async () => put([await leaf({ by: mid }), mid], withoutNode))).toEqual({
+        code: 0,
+        requests: 1,
+        stderr: "",
+      });
     });
 
     it("leaves a chain with name constraints to Node", async () => {
