@@ -141,7 +141,7 @@ describe.for([
 ])("$server", ({ bin }) => {
   it.skipIf(!bin).for(Object.keys(events))(
     "every recipe ends with its result or a clear error after %s",
-    // Known flaw, cause not found: on a busy machine, a recipe sometimes does not end after the restore.
+    // Known flaw, cause not found: after the restore, `observe` through the proxy sometimes ends with Canceled.
     { retry: { count: 2, condition: /after a restore/ } },
     async (name) => {
       const row = events[name] as Row;
