@@ -1,6 +1,6 @@
 // The client against members that are connected but refuse, stall or have another history.
 import { describe, expect, it, onTestFinished, vi } from "vitest";
-import { type ConnectOptions, connect, toText } from "./index.ts";
+import { type ConnectOptions, connect, Election, toText } from "./index.ts";
 import { type CallInfo, FakeServer, Status } from "./testing/fake-server.ts";
 import { Auth, Code, EtcdError, type Init, type KeyValue, KV, Lease, Lock, Watch } from "./wire/index.ts";
 
@@ -227,6 +227,42 @@ describe("a cluster that a watch reconnects to", () => {
     await become({ revisions: [20, 20], kvs: [at(3, "old")] });
     await vi.waitUntil(() => cache.get("k")?.string() === "old", patiently);
     expect(cache.revision).toBe(20);
+  });
+});
+
+describe("observe() after a reconnect", () => {
+  const put = (modRevision: number, value: string) => ({ key, modRevision, value: Buffer.from(value) });
+
+  it.each([
+    ["finds a value that a restored cluster has below the watch's revision", [put(8, "a")], [put(7, "b")], ["a", "b"]],
+    ["finds the first leader there too", [], [put(7, "b")], ["b"]],
+    ["skips no value of the same history", [put(8, "a")], [put(8, "a"), put(11, "b"), put(12, "c")], ["a", "b", "c"]],
+  ])("%s", async (_name, before, after, values) => {
+    const fake = await member();
+    let now = { puts: before, header: { clusterId: 1n, revision: 10 } };
+    fake.on(KV.methods.range, ({ revision }) => ({
+      header: now.header,
+      kvs: now.puts.filter(({ modRevision }) => revision === 0 || modRevision <= revision).slice(-1),
+    }));
+    fake.onStream(Watch.methods.watch, (stream) =>
+      stream.onRequest(({ requestUnion }) => {
+        if (requestUnion?.kind !== "createRequest") return;
+        const { header, puts } = now;
+        stream.send({ header, created: true });
+        for (const kv of puts) {
+          if (kv.modRevision >= requestUnion.value.startRevision) stream.send({ header, events: [{ kv }] });
+        }
+        if (puts === after) return;
+        now = { puts: after, header: { ...header, revision: 20 } };
+        stream.end(new Status(Code.Unavailable, "gone"));
+      }),
+    );
+    const election = new Election({ client: await clientOf([fake]), leaseId: 0n }, "e");
+    const seen: string[] = [];
+    for await (const { kv } of election.observe({ signal: AbortSignal.timeout(patiently.timeout) })) {
+      if (seen.push(toText(kv.value)) === values.length) break;
+    }
+    expect(seen).toEqual(values);
   });
 });
 

@@ -141,8 +141,6 @@ describe.for([
 ])("$server", ({ bin }) => {
   it.skipIf(!bin).for(Object.keys(events))(
     "every recipe ends with its result or a clear error after %s",
-    // Known flaw, cause not found: after the restore, `observe` through the proxy sometimes ends with Canceled.
-    { retry: { count: 2, condition: /after a restore/ } },
     async (name) => {
       const row = events[name] as Row;
       const bins = Array<string>(3).fill(bin as string);
@@ -182,8 +180,8 @@ describe.for([
       }
       await until("all recipes have ended", () => Object.keys(outcomes).length === cells.length).catch(() => {});
       const allowed = (recipe: string) => expect.stringMatching(row.outcomes[recipe as keyof typeof recipes] ?? /^ok$/);
-      const when = name.startsWith("restore") ? "outcomes after a restore" : "outcomes";
-      expect(outcomes, when).toEqual(Object.fromEntries(cells.map(({ name, recipe }) => [name, allowed(recipe)])));
+      // A copy, because a recipe that still waits ends with Canceled when its client closes, before the report is made.
+      expect({ ...outcomes }).toEqual(Object.fromEntries(cells.map(({ name, recipe }) => [name, allowed(recipe)])));
     },
   );
 });

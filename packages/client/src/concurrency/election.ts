@@ -13,11 +13,12 @@
  */
 
 import { type BytesLike, idOfKey, toBytes } from "../bytes.ts";
+import { hasKind } from "../errors.ts";
 import { fingerprintOf } from "../history.ts";
 import { compare, getOp, putOp } from "../kv.ts";
 import type { CallOptions } from "../options.ts";
 import { contenderKey, deleteQueuedKey, persist, prefixOf, withdraw } from "../queue-keys.ts";
-import { watchInit } from "../watch.ts";
+import { type WatchInit, watchInit } from "../watch.ts";
 import { EtcdError, EventType, type KeyValue, KV, type RangeResponse, type ResponseHeader } from "../wire/index.ts";
 import {
   enqueue,
@@ -136,8 +137,8 @@ export class Election {
     return { header, kv };
   }
 
-  #readOldestKey(options: CallOptions): Promise<RangeResponse> {
-    return this.#holder.client.call(KV.methods.range, oldestKeyRequest(this.#prefix), options);
+  #readOldestKey(options: CallOptions, revision = 0): Promise<RangeResponse> {
+    return this.#holder.client.call(KV.methods.range, { ...oldestKeyRequest(this.#prefix), revision }, options);
   }
 
   /**
@@ -150,7 +151,7 @@ export class Election {
       try {
         for await (const leadership of this.#followLeader(options)) {
           // After a compaction or a restore, the leader is read again, and may be unchanged.
-          const state = `${idOfKey(leadership.kv.key)} ${fingerprintOf(leadership.kv)}`;
+          const state = stateOf(leadership.kv);
           if (state !== last) yield leadership;
           last = state;
         }
@@ -172,7 +173,7 @@ export class Election {
   /** Waits for the first key under the prefix. */
   async #waitForLeader(startRevision: number, options: WaitOptions): Promise<Leadership> {
     const request = watchInit(this.#prefix, { prefix: true, startRevision });
-    for await (const { type, header, kv } of watchEvents(this.#holder.client, request, options)) {
+    for await (const { type, header, kv } of this.#watchFrom({ revision: startRevision }, request, options)) {
       if (type === EventType.Put && kv) return leadershipAt(kv, header);
     }
     throw new Error("lost watcher waiting for a leader");
@@ -180,14 +181,47 @@ export class Election {
 
   /** Yields new values of the leader's key until it is deleted. */
   async *#newValues(leader: Leadership, options: WaitOptions): AsyncGenerator<Leadership, void, void> {
-    const request = { key: leader.kv.key, startRevision: (leader.header?.revision ?? leader.kv.modRevision) + 1 };
-    for await (const { type, header, kv } of watchEvents(this.#holder.client, request, options)) {
+    const known = { revision: leader.header?.revision ?? leader.kv.modRevision, kv: leader.kv };
+    const request = { key: leader.kv.key, startRevision: known.revision + 1 };
+    for await (const { type, header, kv } of this.#watchFrom(known, request, options)) {
       if (type === EventType.Delete) return;
       if (kv) yield leadershipAt(kv, header);
     }
     throw new Error("lost watcher waiting for the leader's key to be deleted");
   }
+
+  /**
+   * Watches for changes of a known leadership. Throws Restored or Compacted if the cluster cannot confirm it after a
+   * reconnect: the watch itself may miss a restored cluster that has passed its revision again.
+   */
+  async *#watchFrom(known: KnownLeader, request: WatchInit, options: WaitOptions): ReturnType<typeof watchEvents> {
+    const over = new AbortController();
+    const signal = options.signal ? AbortSignal.any([options.signal, over.signal]) : over.signal;
+    const confirm = async ({ revision, kv }: KnownLeader): Promise<void> => {
+      const { kvs } = await persist({ ...options, signal }, (remaining) => this.#readOldestKey(remaining, revision));
+      if (stateOf(kvs[0]) !== stateOf(kv)) throw new EtcdError("Restored");
+    };
+    const fail = (error: unknown): void =>
+      over.abort(hasKind(error, "FutureRevision") ? new EtcdError("Restored") : error);
+    const onReconnect = (): void => void confirm(known).catch(fail);
+    try {
+      for await (const event of watchEvents(this.#holder.client, request, { ...options, signal, onReconnect })) {
+        if (event.type === EventType.Put && event.kv) known = { revision: event.kv.modRevision, kv: event.kv };
+        yield event;
+      }
+    } finally {
+      over.abort();
+    }
+  }
 }
+
+/** The leader's key at a revision; absent if there was no leader. */
+interface KnownLeader {
+  readonly revision: number;
+  readonly kv?: KeyValue;
+}
+
+const stateOf = (kv: KeyValue | undefined): string => (kv ? `${idOfKey(kv.key)} ${fingerprintOf(kv)}` : "");
 
 /** Returns the leadership as of the put that wrote `kv`. */
 function leadershipAt(kv: KeyValue, header: ResponseHeader | undefined): Leadership {
