@@ -1,6 +1,6 @@
 import os from "node:os";
 import path from "node:path";
-import { defineConfig } from "vitest/config";
+import { defaultExclude, defineConfig, type TestProjectInlineConfiguration, type TestUserConfig } from "vitest/config";
 
 const resolve = { conditions: ["etcd-ts-source", "import", "node", "default"] };
 const ssr = { resolve: { conditions: resolve.conditions, externalConditions: resolve.conditions } };
@@ -8,35 +8,34 @@ const ssr = { resolve: { conditions: resolve.conditions, externalConditions: res
 // No test may reach the cluster of the developer's current etcdctl context.
 process.env["XDG_CONFIG_HOME"] = path.join(os.tmpdir(), `etcd-ts-no-config-${process.pid}`);
 
+const CONFORMANCE = "test/e2e/interop/conformance.test.ts";
+
+const project = (test: TestUserConfig): TestProjectInlineConfiguration => ({
+  resolve,
+  ssr,
+  test: { environment: "node", server: { deps: { inline: [/@etcd-ts\//] } }, ...test },
+});
+
 export default defineConfig({
   test: {
     globalSetup: ["./test/build-first.ts"],
     // Tests wait for servers, elections and leases about half of their time.
     maxWorkers: Math.min(2 * os.availableParallelism(), 8),
     projects: [
-      {
-        resolve,
-        ssr,
-        test: {
-          name: "unit",
-          include: ["packages/*/src/**/*.test.ts", "scripts/**/*.test.mjs"],
-          environment: "node",
-          testTimeout: 120_000,
-          server: { deps: { inline: [/@etcd-ts\//] } },
-        },
-      },
-      {
-        resolve,
-        ssr,
-        test: {
-          name: "e2e",
-          include: ["test/**/*.test.ts"],
-          environment: "node",
-          testTimeout: 300_000,
-          hookTimeout: 120_000,
-          server: { deps: { inline: [/@etcd-ts\//] } },
-        },
-      },
+      project({
+        name: "unit",
+        include: ["packages/*/src/**/*.test.ts", "scripts/**/*.test.mjs"],
+        testTimeout: 120_000,
+      }),
+      project({
+        name: "e2e",
+        include: ["test/**/*.test.ts"],
+        exclude: [...defaultExclude, CONFORMANCE],
+        testTimeout: 300_000,
+        hookTimeout: 120_000,
+      }),
+      // Runs alone: the recorded command lines have timeouts of a second, which other tests' load would use up.
+      project({ name: "conformance", include: [CONFORMANCE], sequence: { groupOrder: 1 } }),
     ],
   },
 });

@@ -64,6 +64,7 @@ check("lock file", process.execPath, [path.join(root, "scripts", "check", "check
 check("types", bin("tsc"), ["-p", "tsconfig.json"]);
 tests("unit");
 tests("e2e");
+tests("conformance");
 
 process.stdout.write(`\n${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ""}\n`);
 process.exit(failed === 0 ? 0 : 1);
