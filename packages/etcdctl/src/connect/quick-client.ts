@@ -9,6 +9,7 @@ import { CLIENT_WINDOW_BYTES, ClientTls, dial, parseEndpoint } from "@etcd-ts/cl
 import { Auth, Code, etcdErrorFromStatus, retryPolicy } from "@etcd-ts/client/wire";
 import type { CallClient } from "../context.ts";
 import { DEADLINE_TEXT } from "../errors.ts";
+import { isWellFormed } from "./endpoint-form.ts";
 
 /** Timeout for TCP, TLS and HTTP/2 settings; after it the next endpoint is tried. */
 const CONNECT_TIMEOUT_MS = 500;
@@ -21,7 +22,6 @@ const CONTROL_BYTES_MAX = 1024;
 /** The most that the header grpc-timeout can say in milliseconds: 27 hours. */
 const TIMEOUT_MS_MAX = 99_999_999;
 const LENGTH_PREFIX_BYTES = 5;
-const PORT_MAX = 65_535;
 
 /** Returns whether this client can be used: all endpoints are TCP addresses, and no message size limit is set. */
 export const isQuick = ({ endpoints, sendBytesMax, receiveBytesMax }: ClientOptions): boolean =>
@@ -29,8 +29,8 @@ export const isQuick = ({ endpoints, sendBytesMax, receiveBytesMax }: ClientOpti
 
 /** Returns false for Unix sockets and malformed endpoints. */
 function isTcp(endpoint: string): boolean {
-  const { path, host, port } = parseEndpoint(endpoint, false);
-  return path === undefined && /^[\w.:%-]+$/.test(host) && port <= PORT_MAX && /:\d+\/?$/.test(endpoint);
+  const { path, host } = parseEndpoint(endpoint, false);
+  return path === undefined && /^[\w.:%-]+$/.test(host) && isWellFormed(endpoint) && /:\d+\/?$/.test(endpoint);
 }
 
 /** Thrown when the full client has to make the call. */

@@ -86,6 +86,10 @@ test.each([
   ["context add a --from=k3s --cert-dir=/absent", "/absent/"],
   ["context add a --from=toString", "--from takes kubeadm, k3s, rke2"],
   ["context add a --endpoints=https://root:secret@a:2379", "an endpoint holds a password"],
+  ["context add a --endpoints=a:1,htps://b:2379", "htps://b:2379 is no endpoint"],
+  ["context add a --endpoints=https//a:2379", "is no endpoint"],
+  ["context add a --endpoints=a:237900", "is no endpoint"],
+  ["context add a --endpoints=a:2379;b:2379", "is no endpoint"],
   ["context add a --read-only --protected", "choose either"],
   ["context use prdo", 'no context is named "prdo"; there are: prod, test'],
   ["context remove constructor", "no context is named"],
@@ -94,6 +98,11 @@ test.each([
   const { run, file } = home(FORMAT_1);
   expect(await run(line)).toMatchObject({ exit: 128, err: expect.stringContaining(reason) });
   expect(fs.readFileSync(file, "utf8")).toBe(FORMAT_1);
+});
+
+test("context add accepts every spelling of an endpoint", async () => {
+  const endpoints = ":1,HTTPS://a,https://[::1]:1/,[fe80::1%eth0]:1,dns:///a_b.c:1,unix:///run/etcd.sock";
+  expect(await home(FORMAT_1).run(`context add a --endpoints=${endpoints}`)).toMatchObject({ exit: 0 });
 });
 
 test("removing the current context leaves none in use", async () => {

@@ -1,6 +1,7 @@
 // `context add`
 import path from "node:path";
 import { badArgs, type Flags, flag, type Io, onlyArgument, terminalText } from "@etcd-ts/cli";
+import { isWellFormed } from "../../connect/endpoint-form.ts";
 import { passwordFromFile } from "../../connect/passwords.ts";
 import { applyEnvironment, tlsFilesFromFlags } from "../../connect/settings.ts";
 import { command } from "../../context.ts";
@@ -75,6 +76,10 @@ async function contextFromFlags(flags: Flags, io: Io): Promise<SavedContext> {
   if (endpoints.length === 0 || endpoints.includes("")) throw badArgs("--endpoints has an empty address");
   if (endpoints.some((endpoint) => /^(\w+:\/\/)?[^/]*:[^/]*@/.test(endpoint))) {
     throw badArgs("an endpoint holds a password; use --user");
+  }
+  const malformed = endpoints.find((endpoint) => !isWellFormed(endpoint));
+  if (malformed !== undefined) {
+    throw badArgs(`${terminalText(malformed)} is no endpoint: write HOST:PORT, http[s]://HOST:PORT or unix[s]://PATH`);
   }
   const { readTlsFiles } = await import("../../connect/tls.ts");
   readTlsFiles(tlsFilesFromFlags(flags));
