@@ -102,6 +102,7 @@ export function quorumText(voters: readonly { readonly name: string; readonly an
 /** The first step that fails for an endpoint; undefined if all succeed now. */
 export async function diagnose(endpoint: string, options: DiagnoseOptions): Promise<Finding | undefined> {
   const found = (step: Step, problem: string, advice: string): Finding => ({ endpoint, step, problem, advice });
+  const silent = found("time-out", "the port is open but etcd does not answer", PORT_ADVICE);
   const where = addressOf(endpoint, options.tls);
   const { host, path, isTls } = where;
   let socket: net.Socket;
@@ -121,7 +122,9 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
       try {
         await handshake(socket, host, clientTlsOf(options.tls));
       } catch (error) {
-        return (await connectTo(where).then(protocolOf, () => "unknown")) === "plain"
+        const protocol = await connectTo(where).then(protocolOf, () => "unknown");
+        if (protocol === "unknown" && reason(error) === "no answer") return silent;
+        return protocol === "plain"
           ? found("tls", "the server does not use TLS", "use http:// and no TLS files")
           : found("tls", reason(error), tlsAdvice(error));
       }
@@ -138,7 +141,7 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
     const { problem, advice } = await options.explainQuorum(endpoint);
     return found("no leader", problem, advice);
   } catch {
-    return found("time-out", "the port is open but etcd does not answer", PORT_ADVICE);
+    return silent;
   }
 }
 
