@@ -16,8 +16,9 @@ import { errnoText } from "@etcd-ts/cli/go/errno";
 import { Code, Maintenance } from "@etcd-ts/client/wire";
 import { attemptText } from "../../connect/attempt-log.ts";
 import { type CommandContext, type Connected, type ConnectOptions, type CtlClient, command } from "../../context.ts";
-import { errorText, exitWith, isRefused, isRpcError } from "../../errors.ts";
+import { errorText, exitWith, isRpcError } from "../../errors.ts";
 import { BAD_CONNECTION, INTERRUPTED } from "../../exit.ts";
+import { healthyEndpoint } from "./healthy-endpoint.ts";
 
 const PROGRESS_INTERVAL_MS = 100;
 /** Time without any data after which the command checks that the member answers at all. */
@@ -106,19 +107,6 @@ const connect = (context: CommandContext, options: ConnectOptions): Promise<Conn
     if (!(error instanceof ExitError) || error.exitCode !== BAD_CONNECTION) throw error;
     throw new ExitError(INTERRUPTED, error.message, { cause: error });
   });
-
-/** Chooses among the endpoints of a saved context. @throws ExitError 5 */
-async function healthyEndpoint(context: CommandContext): Promise<string> {
-  const { chooseMember } = await import("../../cluster/healthy-member.ts");
-  await using connected = await connect(context, { isProbe: true });
-  try {
-    return (await chooseMember(connected, undefined, new AbortController().signal)).endpoint;
-  } catch (error) {
-    if (isRefused(error)) throw exitWith(INTERRUPTED, error);
-    const text = `no member of the context can give a current snapshot: ${errorText(error)}; --endpoints chooses one`;
-    throw new ExitError(INTERRUPTED, text, { cause: error });
-  }
-}
 
 /** Uses the fastest gzip level, because the member cannot reuse freed pages until the whole snapshot has been read. */
 export function compressed(pieces: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {

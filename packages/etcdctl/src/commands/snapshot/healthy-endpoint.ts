@@ -1,0 +1,68 @@
+// Chooses the source of a snapshot among the endpoints of a saved context.
+import { ExitError, hexId, terminalText } from "@etcd-ts/cli";
+import { Maintenance } from "@etcd-ts/client/wire";
+import { chooseMember } from "../../cluster/healthy-member.ts";
+import type { CommandContext, Connected } from "../../context.ts";
+import { errorText, isRefused, isTransient, kindOf } from "../../errors.ts";
+import { BAD_CONNECTION, INTERRUPTED } from "../../exit.ts";
+
+/** How long each endpoint has to name its cluster. A member that is down delays the snapshot by this time. */
+const IDENTIFY_TIMEOUT_MS = 1_000;
+
+/** @throws ExitError 5 */
+export async function healthyEndpoint(context: CommandContext): Promise<string> {
+  try {
+    await using connected = await connectPatiently(context);
+    const { endpoint } = await chooseMember(connected, undefined, new AbortController().signal);
+    await requireOneCluster(connected);
+    return endpoint;
+  } catch (error) {
+    if (error instanceof ExitError && error.exitCode !== BAD_CONNECTION) throw error;
+    const text =
+      isRefused(error) || kindOf(error) === "AuthFailed"
+        ? errorText(error)
+        : `no member of the context can give a current snapshot: ${reasonOf(error)}; --endpoints chooses one`;
+    throw new ExitError(INTERRUPTED, text, { cause: error });
+  }
+}
+
+/** Repeats the login until the command's timeout, because an election can outlast the dial timeout. */
+async function connectPatiently(context: CommandContext): Promise<Connected> {
+  const { flags, io } = context;
+  let endMs: number | undefined;
+  for (;;) {
+    try {
+      return await context.connectFully({ isProbe: true });
+    } catch (error) {
+      // Counted from the first failure: before it, a person may have been typing the password.
+      endMs ??= io.now() + flags.milliseconds("command-timeout") - flags.milliseconds("dial-timeout");
+      if (!isTransient(error) || io.now() >= endMs) throw error;
+    }
+  }
+}
+
+/** With one mistyped endpoint, the snapshot could be that of another cluster. */
+async function requireOneCluster({ client }: Connected): Promise<void> {
+  const answers = await Promise.allSettled(
+    client.endpoints.map(async (endpoint) => {
+      const { header } = await client.call(
+        Maintenance.methods.status,
+        {},
+        { endpoint, timeoutMs: IDENTIFY_TIMEOUT_MS },
+      );
+      return { endpoint, id: hexId(header?.clusterId ?? 0n) };
+    }),
+  );
+  const known = answers.flatMap((answer) => (answer.status === "fulfilled" ? answer.value : []));
+  if (new Set(known.map(({ id }) => id)).size <= 1) return;
+  const list = known.map(({ endpoint, id }) => `${endpoint} to ${id}`).join(", ");
+  throw new ExitError(INTERRUPTED, `the endpoints of the context belong to different clusters: ${list}`);
+}
+
+/** Prefers the reason for which no connection could be made to the timeout that followed. */
+function reasonOf(error: unknown): string {
+  for (let at = error; at instanceof Error; at = at.cause) {
+    if (at.name === "ConnectionError") return terminalText(at.message);
+  }
+  return errorText(error);
+}
