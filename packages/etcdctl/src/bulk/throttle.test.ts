@@ -1,7 +1,17 @@
+import os from "node:os";
 import { KV } from "@etcd-ts/client/wire";
-import { expect, it } from "vitest";
+import { beforeEach, expect, it, vi } from "vitest";
 import type { CallClient } from "../context.ts";
 import { throttled } from "./throttle.ts";
+
+let niceness = 0;
+beforeEach(() => {
+  niceness = 0;
+  vi.spyOn(os, "getPriority").mockImplementation(() => niceness);
+  vi.spyOn(os, "setPriority").mockImplementation((value) => {
+    niceness = value;
+  });
+});
 
 /** Makes one call of 10 ms for each response, and returns the pause before each call. */
 async function pausesBefore(responses: readonly unknown[]): Promise<number[]> {
@@ -41,4 +51,16 @@ it.each([
   ["no operation", txn(6)],
 ])("throttled() notices another client's write before a transaction with %s", async (_, response) => {
   expect(await pausesBefore([range(5), response, range(7)])).toEqual([0, 190, 190]);
+});
+
+it.each([
+  [0, [0, 10, 10]],
+  [15, [15, 15, 15]],
+])("throttled() connects at the niceness %i that it starts with, and never gains priority", async (start, expected) => {
+  niceness = start;
+  const seen: number[] = [];
+  const member = { endpoints: [], call: async () => range(seen.push(niceness)) } as unknown as CallClient;
+  const client = throttled(member, () => 0);
+  while (seen.length < expected.length) await client.call(KV.methods.range, {});
+  expect(seen).toEqual(expected);
 });

@@ -12,13 +12,14 @@ const PAUSE_MS_MAX = 3_000;
 /** Returns a client for many calls in a row. Lowers the priority of this process, which may share the member's host. */
 export function throttled(client: CallClient, now: () => number, pause = (ms: number) => delay(ms)): CallClient {
   const { PRIORITY_BELOW_NORMAL } = os.constants.priority;
-  if (os.getPriority() < PRIORITY_BELOW_NORMAL) os.setPriority(PRIORITY_BELOW_NORMAL);
   let revision = 0;
   let pauseMs = 0;
   const call: Client["call"] = async (method, request, options) => {
     if (pauseMs > 0) await pause(pauseMs);
     const start = now();
     const response = await client.call(method, request, options);
+    // Only after an answer: the first call also loads gRPC and connects, within the same timeout.
+    if (os.getPriority() < PRIORITY_BELOW_NORMAL) os.setPriority(PRIORITY_BELOW_NORMAL);
     const { header, responses = [] } = response as Partial<TxnResponse>;
     // The commands write only in transactions, and each of those creates one revision.
     const hasWritten = responses.some((operation) => operation.response?.kind !== "responseRange");
