@@ -19,8 +19,8 @@ const project = (test: TestUserConfig): TestProjectInlineConfiguration => ({
 export default defineConfig({
   test: {
     globalSetup: ["./test/build-first.ts"],
-    // Tests wait for servers, elections and leases about half of their time.
-    maxWorkers: Math.min(2 * os.availableParallelism(), 8),
+    // At most one test per core: the programs under test keep etcd's timeouts, such as 2 s to connect and log in.
+    maxWorkers: Math.min(os.availableParallelism(), 8),
     projects: [
       project({
         name: "unit",

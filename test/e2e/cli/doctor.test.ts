@@ -23,7 +23,7 @@ async function doctor(endpoint: string, ...flags: readonly string[]): Promise<re
   return findings;
 }
 
-it.concurrent("doctor names the member with a slow disk, both ends of a slow link, and lost members", async () => {
+it("doctor names the member with a slow disk, both ends of a slow link, and lost members", async () => {
   await using cluster = await TestCluster.start({
     bins: [ourBin, ourBin, ourBin],
     hasProxies: true,
@@ -71,7 +71,7 @@ it.concurrent("doctor names the member with a slow disk, both ends of a slow lin
   });
 });
 
-it.concurrent("doctor finds a full quota and its alarm, and changes nothing", async () => {
+it("doctor finds a full quota and its alarm, and changes nothing", async () => {
   using folder = temporaryFolder("doctor");
   await using member = await Member.start({ dataDir: folder.path, flags: ["--quota-backend-bytes=200000"] });
   const ctl = (...words: string[]) => run("etcdctl", ["--endpoints", member.endpoint, ...words]);
@@ -87,7 +87,7 @@ it.concurrent("doctor finds a full quota and its alarm, and changes nothing", as
 
 const DAY_MS = 86_400_000;
 
-it.concurrent.each([
+it.each([
   [3, "expires in 2 days"],
   [-1, "expired on "],
 ])("doctor finds server and peer certificates with %i days left", async (days, text) => {

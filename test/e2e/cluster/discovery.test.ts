@@ -72,7 +72,9 @@ it("a member reaches the service with TLS and a password", async () => {
   await ctl(service, "user", "add", "root:secret");
   await ctl(service, "auth", "enable");
   const access = [`--discovery-cacert=${authority.caFile}`, "--discovery-user=root", "--discovery-password=secret"];
-  await using member = await Member.start(await optionsOf(`${folder.path}/a`, secure, ...access));
+  // A failed login is final, and bcrypt may need more than the default 2 s on a busy machine.
+  const patience = "--discovery-dial-timeout=60s";
+  await using member = await Member.start(await optionsOf(`${folder.path}/a`, secure, ...access, patience));
   expect(await ctl(member, "member", "list")).toContain(`a, ${member.peerUrl}`);
   expect(member.log + (await httpGet(`${member.clientUrl}/debug/vars`))).not.toContain("secret");
 });

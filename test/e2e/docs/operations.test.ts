@@ -111,7 +111,7 @@ const outputs: Readonly<Record<string, readonly string[]>> = {
   ],
 };
 
-it.concurrent.each(pages)(`all command blocks of ${folder}/%s work as described`, async (page) => {
+it.each(pages)(`all command blocks of ${folder}/%s work as described`, async (page) => {
   const blocks = codeBlocks(`${folder}/${page}`, "sh");
   const output = await runScript(async (home) => {
     const script = await onFreePorts(blocks.join("\n"));
