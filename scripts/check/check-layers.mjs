@@ -4,7 +4,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { root } from "../ensure.mjs";
 
-const CLI = ["cli/src", "cli/src/go", "cli/src/table", "cli/src/kubernetes", "cli/src/yaml", "cli/src/repository"];
+const CLI = ["cli/src", "cli/src/go", "cli/src/table", "cli/src/kubernetes", "cli/src/yaml"];
 /** Helpers and message types. */
 const BASE = ["server/src/lib", "server/src/pb", "client/src/wire"];
 const STORAGE = ["server/src/storage", ...BASE];
@@ -24,12 +24,13 @@ const MAY_IMPORT = {
   "cli/src/go": [],
   "cli/src": ["cli/src/go"],
   "cli/src/table": ["cli/src"],
-  "cli/src/repository": ["cli/src", "cli/src/go"],
   "cli/src/kubernetes": ["cli/src", "client/src/wire"],
   "cli/src/yaml": ["cli/src", "cli/src/kubernetes"],
-  "etcdctl/src": [...CLI, "client/src", "client/src/wire", "client/src/concurrency"],
+  "backup/src": ["cli/src", "cli/src/go"],
+  "backup/src/writer": ["backup/src", "cli/src", "client/src", "client/src/wire"],
+  "etcdctl/src": [...CLI, "backup/src", "backup/src/writer", "client/src", "client/src/wire", "client/src/concurrency"],
   "etcd-ts/src": ["client/src"],
-  "etcdutl/src": [...CLI, "server/src/storage"],
+  "etcdutl/src": [...CLI, "backup/src", "server/src/storage"],
   "server/src/lib": ["cli/src/go"],
   "server/src/pb": ["server/src/lib", "client/src/wire"],
   "server/src/storage": BASE,

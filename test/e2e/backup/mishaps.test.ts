@@ -1,7 +1,7 @@
 /** What ordinary life does to a backup: lost bases, a cluster that is away or restored, a full disk, a new password. */
 import fs from "node:fs";
 import path from "node:path";
-import { type Base, Repository } from "@etcd-ts/cli/repository";
+import { type Base, Repository } from "@etcd-ts/backup";
 import { type Client, connect } from "@etcd-ts/client";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { freePort, Member, run, temporaryFolder } from "../harness/processes.ts";

@@ -1,13 +1,6 @@
 // `history`: the changes that a repository has recorded for some keys, oldest first.
 import { ERROR, ExitError, keyText, quote, terminalJson, terminalText, toBytes } from "@etcd-ts/cli";
-import {
-  type Change,
-  newestChainProblem,
-  parseTime,
-  readFrames,
-  readRecorded,
-  timeText,
-} from "@etcd-ts/cli/repository";
+import { type Change, newestChainProblem, parseTime, readFrames, readRecorded, timeText } from "@etcd-ts/backup";
 import { keyOfKeyValue, readKeyValue } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../context.ts";
 import { isJson } from "../print.ts";

@@ -1,5 +1,5 @@
 // The leases of a moment, from those of the base, the writer's records, and the keys themselves.
-import type { LeaseRecord } from "@etcd-ts/cli/repository";
+import type { LeaseRecord } from "@etcd-ts/backup";
 import type { StoredLease } from "@etcd-ts/server/storage";
 
 /** For a lease that had ended before the writer could ask for it. Its keys were deleted within a second or two. */

@@ -8,7 +8,7 @@ import {
   timeText,
   wantedMoment,
   zoneText,
-} from "@etcd-ts/cli/repository";
+} from "@etcd-ts/backup";
 import type { CommandContext } from "../context.ts";
 import { runJob } from "../run-job.ts";
 import { type Opened, withRepository } from "./open.ts";

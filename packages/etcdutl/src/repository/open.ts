@@ -1,6 +1,6 @@
 // Opens the repository that the user names.
 import { ERROR, ExitError, terminalText } from "@etcd-ts/cli";
-import { type Catalog, Repository, RepositoryError, readCatalog } from "@etcd-ts/cli/repository";
+import { type Catalog, Repository, RepositoryError, readCatalog } from "@etcd-ts/backup";
 import type { CommandContext } from "../context.ts";
 
 export interface Opened {

@@ -9,7 +9,7 @@ import {
   readFrames,
   readRecorded,
   UnusableObjectError,
-} from "@etcd-ts/cli/repository";
+} from "@etcd-ts/backup";
 import {
   compactRevisionOf,
   currentRevision,

@@ -14,7 +14,7 @@ import {
   type Span,
   timeText,
   UnusableObjectError,
-} from "@etcd-ts/cli/repository";
+} from "@etcd-ts/backup";
 import { type JobOptions, snapshotHashKv } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../context.ts";
 import { LOST } from "../exit.ts";

@@ -9,7 +9,7 @@ import {
   type FrameHeader,
   type Repository,
   segmentName,
-} from "@etcd-ts/cli/repository";
+} from "@etcd-ts/backup";
 import type { WriterLock } from "./writer-lock.ts";
 
 const JOINED_FRAMES_MAX = 300;

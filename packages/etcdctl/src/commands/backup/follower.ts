@@ -5,7 +5,7 @@
 // It also avoids starting at a compacted revision, of which older releases of etcd omit the deletions.
 import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
-import { addChange } from "@etcd-ts/cli/repository";
+import { addChange } from "@etcd-ts/backup";
 import { throwIfCanceled } from "@etcd-ts/client";
 import { type Event, EventType, KeyValue, type WatchResponse } from "@etcd-ts/client/wire";
 import type { CtlClient } from "../../context.ts";

@@ -1,7 +1,7 @@
 // Leases have no revisions and no watch. So the backup asks for each new lease that a key has, and lists all of them
 // after deletions and every few seconds.
 import { setTimeout as delay } from "node:timers/promises";
-import type { LeaseRecord } from "@etcd-ts/cli/repository";
+import type { LeaseRecord } from "@etcd-ts/backup";
 import { Lease } from "@etcd-ts/client/wire";
 import type { CallClient } from "../../context.ts";
 import type { Batch } from "./follower.ts";

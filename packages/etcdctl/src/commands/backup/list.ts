@@ -9,7 +9,7 @@ import {
   type Span,
   snapshotProblem,
   timeText,
-} from "@etcd-ts/cli/repository";
+} from "@etcd-ts/backup";
 import type { CommandContext } from "../../context.ts";
 import { isJson } from "./format.ts";
 import { isAlive } from "./writer-lock.ts";

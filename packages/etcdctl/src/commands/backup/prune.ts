@@ -1,6 +1,6 @@
 // `backup prune`
 import { badArgs, ERROR, ExitError, humanBytes } from "@etcd-ts/cli";
-import { parseName, parseSpan, Repository, readCatalog, snapshotProblem, timeText } from "@etcd-ts/cli/repository";
+import { parseName, parseSpan, Repository, readCatalog, snapshotProblem, timeText } from "@etcd-ts/backup";
 import type { CommandContext } from "../../context.ts";
 import { isJson } from "./format.ts";
 import { PERIODS } from "./periods.ts";

@@ -1,7 +1,7 @@
 // One round of a backup: asks where the cluster is, waits for the watch to get there, and stores what has arrived.
 // Bases and hashes are fetched meanwhile, and stored by a later round.
 import { hexId } from "@etcd-ts/cli";
-import { addLeases, type Base, type Checkpoint, type Coverage, type Repository } from "@etcd-ts/cli/repository";
+import { addLeases, type Base, type Checkpoint, type Coverage, type Repository } from "@etcd-ts/backup";
 import type { ResponseHeader } from "@etcd-ts/client/wire";
 import { readHeader } from "../../cluster/healthy-member.ts";
 import type { Connected, CtlClient } from "../../context.ts";

@@ -7,7 +7,7 @@ import {
   type Repository,
   readCatalog,
   snapshotProblem,
-} from "@etcd-ts/cli/repository";
+} from "@etcd-ts/backup";
 
 export interface Resumption {
   /** Number for the next chain. */

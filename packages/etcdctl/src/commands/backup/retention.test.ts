@@ -1,4 +1,4 @@
-import { type Base, baseName, type Repository, readCatalog, segmentName } from "@etcd-ts/cli/repository";
+import { type Base, baseName, type Repository, readCatalog, segmentName } from "@etcd-ts/backup";
 import fc from "fast-check";
 import { expect, it } from "vitest";
 import { keptBases, type Policy, removalOf } from "./retention.ts";

@@ -1,5 +1,5 @@
 // Decides which bases stay, and which objects can go without breaking them.
-import { type Base, type Catalog, type Chain, parseName, prunedName } from "@etcd-ts/cli/repository";
+import { type Base, type Catalog, type Chain, parseName, prunedName } from "@etcd-ts/backup";
 import { PERIODS } from "./periods.ts";
 
 export interface Policy {

@@ -1,7 +1,7 @@
 // `backup run`: repeats the recorder's rounds, and decides which failures end the command.
 import { setTimeout as delay } from "node:timers/promises";
 import { badArgs, ERROR, ExitError, terminalText } from "@etcd-ts/cli";
-import { Repository, timeText } from "@etcd-ts/cli/repository";
+import { Repository, timeText } from "@etcd-ts/backup";
 import type { CommandContext } from "../../context.ts";
 import { errorText, isRefused, isTransient, withConsequence } from "../../errors.ts";
 import { INTERRUPTED } from "../../exit.ts";

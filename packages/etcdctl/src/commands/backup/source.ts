@@ -1,7 +1,7 @@
 // The heavy calls of a backup, snapshots and hashes. They go to a healthy follower if the endpoints include one.
 import { createHash } from "node:crypto";
 import { EndingHash } from "@etcd-ts/cli";
-import { type Base, baseName, type Checkpoint, type Repository } from "@etcd-ts/cli/repository";
+import { type Base, baseName, type Checkpoint, type Repository } from "@etcd-ts/backup";
 import type { CallOptions } from "@etcd-ts/client";
 import { Auth, Maintenance } from "@etcd-ts/client/wire";
 import { chooseMember, readHeader } from "../../cluster/healthy-member.ts";

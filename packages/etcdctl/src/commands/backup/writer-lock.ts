@@ -3,7 +3,7 @@
 import fs from "node:fs";
 import os from "node:os";
 import { ERROR, ExitError } from "@etcd-ts/cli";
-import { type Repository, timeText, WRITERS, type WriterState, writerName } from "@etcd-ts/cli/repository";
+import { type Repository, timeText, WRITERS, type WriterState, writerName } from "@etcd-ts/backup";
 
 const REFRESH_MS = 5_000;
 /** A writer on another machine counts as gone after this long without a refresh. The clocks must agree that well. */

@@ -1,8 +1,8 @@
 // Finds the span that has the moment which the user asks for, or refuses and names the nearest moments.
-import { badArgs, type Flags } from "../index.ts";
+import { badArgs, type Flags } from "@etcd-ts/cli";
 import type { Base, Catalog, Span } from "./catalog.ts";
 import { newestChainProblem } from "./losses.ts";
-import { RepositoryError } from "./object-store.ts";
+import { RepositoryError } from "./store/object-store.ts";
 import { lastMomentText } from "./read.ts";
 import type { Repository } from "./repository.ts";
 import { parseTime, timeText, zoneText } from "./time.ts";

@@ -1,6 +1,6 @@
 // What a repository has, and which revisions and times can be restored from it. Reads no segment, and needs no key.
 import { type Coverage, parseName, type Segment, segmentPattern, WRITERS } from "./names.ts";
-import { type StoredObject, UnusableObjectError } from "./object-store.ts";
+import { type StoredObject, UnusableObjectError } from "./store/object-store.ts";
 import type { Repository } from "./repository.ts";
 
 /** Description of a base snapshot. It is written last, so a snapshot without one is unfinished. */

@@ -1,5 +1,5 @@
 // Names of the objects. A segment's name says what it covers, so that a listing alone gives the timeline.
-import type { StoredObject } from "./object-store.ts";
+import type { StoredObject } from "./store/object-store.ts";
 
 export const WRITERS = "writers/";
 

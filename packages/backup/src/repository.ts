@@ -1,10 +1,10 @@
 // An open repository: its store, its description and its keys.
 import { createHash, randomUUID } from "node:crypto";
 import { buffer } from "node:stream/consumers";
-import { REPOSITORY_FILE } from "../index.ts";
-import { DirectoryStore } from "./directory.ts";
+import { REPOSITORY_FILE } from "@etcd-ts/cli";
+import { DirectoryStore } from "./store/directory.ts";
 import type { Cipher } from "./encryption.ts";
-import { type ObjectStore, RepositoryError, UnusableObjectError } from "./object-store.ts";
+import { type ObjectStore, RepositoryError, UnusableObjectError } from "./store/object-store.ts";
 
 /** The format that this release writes, and the highest that it reads. */
 const FORMAT = 1;
@@ -26,7 +26,7 @@ interface Place {
 const unchanged: Cipher = { bytes: async (input) => input, stream: async (input) => input };
 
 async function storeAt({ location, s3Endpoint = "" }: Place): Promise<ObjectStore> {
-  if (/^s3:\/\//i.test(location)) return new (await import("./s3.ts")).S3Store(location, s3Endpoint);
+  if (/^s3:\/\//i.test(location)) return new (await import("./store/s3.ts")).S3Store(location, s3Endpoint);
   if (location === "" || /^\w+:\/\//.test(location)) {
     throw new RepositoryError(`a repository is a directory or s3://BUCKET/FOLDER, not "${location}"`);
   }

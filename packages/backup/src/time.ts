@@ -1,5 +1,5 @@
 // Times as people write and read them. A time without a zone is in the zone of this machine.
-import { badArgs } from "../index.ts";
+import { badArgs } from "@etcd-ts/cli";
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;

@@ -6,7 +6,7 @@ import { type Base, readCatalog, type Span } from "./catalog.ts";
 import { decodeContent, type Recorded } from "./content.ts";
 import { decodeFrames, type Frame } from "./frame.ts";
 import type { Segment } from "./names.ts";
-import { RepositoryError, UnusableObjectError } from "./object-store.ts";
+import { RepositoryError, UnusableObjectError } from "./store/object-store.ts";
 import type { Repository } from "./repository.ts";
 import { timeText } from "./time.ts";
 

@@ -18,7 +18,7 @@ export {
   WRITERS,
   writerName,
 } from "./names.ts";
-export { RepositoryError, UnusableObjectError } from "./object-store.ts";
+export { RepositoryError, UnusableObjectError } from "./store/object-store.ts";
 export { lastMomentText, readBase, readFrames, readRecorded } from "./read.ts";
 export { Repository } from "./repository.ts";
 export { parseSpan, parseTime, timeText, zoneText } from "./time.ts";

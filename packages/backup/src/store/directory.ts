@@ -2,8 +2,8 @@
 import { randomUUID } from "node:crypto";
 import fs from "node:fs/promises";
 import path from "node:path";
-import { errnoText } from "../go/errno.ts";
-import { REPOSITORY_FILE } from "../index.ts";
+import { errnoText } from "@etcd-ts/cli/go/errno";
+import { REPOSITORY_FILE } from "@etcd-ts/cli";
 import { type Content, type ObjectStore, RepositoryError, type StoredObject } from "./object-store.ts";
 
 const UNFINISHED = ".unfinished";

@@ -2,7 +2,7 @@
 // checksum. So the writer can continue a chain and join segments without the secret key.
 import { createHash } from "node:crypto";
 import type { Coverage } from "./names.ts";
-import { UnusableObjectError } from "./object-store.ts";
+import { UnusableObjectError } from "./store/object-store.ts";
 
 const MAGIC = Buffer.from("ETCB");
 /** The magic, and the lengths of header and content. */
