@@ -23,7 +23,10 @@ trap 'set +e; end 2> /dev/null' EXIT
 `;
 
 export function codeBlocks(page: string, language: string): readonly string[] {
-  const text = fs.readFileSync(path.join(repoRoot, page), "utf8");
+  return blocksIn(fs.readFileSync(path.join(repoRoot, page), "utf8"), language);
+}
+
+export function blocksIn(text: string, language: string): string[] {
   return [...text.matchAll(new RegExp(`^\`\`\`${language}\\n([\\s\\S]*?)^\`\`\`$`, "gm"))].map(
     ([, block]) => `${block}`,
   );

@@ -1,0 +1,35 @@
+/** People paste runbooks during an outage, so a page may show a destructive command only where its task needs it. */
+import fs from "node:fs";
+import path from "node:path";
+import { expect, it } from "vitest";
+import { repoRoot } from "../harness/processes.ts";
+
+const DESTRUCTIVE =
+  /(?:^|[\s;&|(])(?:rm|kill|pkill|killall|dd|truncate|shred)\s|\b(?:etcdctl|as \w+)\b[^|#]*\s(?:put|del|compaction|member remove|lease revoke)\b/;
+
+/** The commands that are needed, by page. */
+const NEEDED: Record<string, string[]> = {
+  // The rehearsal starts a cluster of its own, and points etcdctl at it in the same block.
+  "deploy.md": [
+    "etcdctl put /_etcd/registry/TOKEN/_config/size 3",
+    "etcdctl put /config/color blue",
+    "kill -9 $(jobs -p) && wait || true",
+    "rm -r data/b data/c",
+  ],
+  // Both files were written by earlier steps of the page.
+  "moving.md": ["rm /etc/systemd/system/etcd.service.d/program.conf", "rm /etc/kubernetes/manifests/etcd.yaml"],
+};
+
+/** Returns the lines of fenced and of indented blocks. */
+function commands(text: string) {
+  const blocks = [...text.matchAll(/^ *```\w*\n([\s\S]*?)^ *```$|^ {4}(.*)$/gm)];
+  return blocks.flatMap(([, fenced, indented]) => (fenced ?? indented ?? "").split("\n")).map((line) => line.trim());
+}
+
+const folder = path.join(repoRoot, "docs/operating");
+
+it.each(fs.readdirSync(folder))("%s shows no destructive command that its task does not need", (page) => {
+  const text = fs.readFileSync(path.join(folder, page), "utf8");
+  expect(text).not.toContain("<details>");
+  expect(commands(text).filter((line) => DESTRUCTIVE.test(line))).toEqual(NEEDED[page] ?? []);
+});

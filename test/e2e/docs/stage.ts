@@ -1,0 +1,56 @@
+/**
+ * Turns a page of docs/operating into a script. A page shows only commands for a real cluster. The cluster and the
+ * fault that they need are in `stages/PAGE.sh`:
+ *
+ *     lines before the first heading   run first, after `stages/machines.sh`
+ *     ## Heading                       the lines below it run before the blocks under that heading of the page
+ *     @block                           runs the next of those blocks here; the others follow at the end
+ *     #> "text"                        a text, in JSON, that the output must contain
+ */
+import fs from "node:fs";
+import path from "node:path";
+import { blocksIn } from "../harness/doc-blocks.ts";
+import { repoRoot } from "../harness/processes.ts";
+
+export interface StagedPage {
+  readonly script: string;
+  readonly outputs: readonly string[];
+}
+
+/** Returns the text under each `## ` heading. The text before the first has the heading "". */
+function sections(text: string): Map<string, string> {
+  const parts = ["", ...text.split(/^## (.*)\n/m)];
+  return new Map(parts.flatMap((part, i) => (i % 2 === 0 ? [[part, parts[i + 1] ?? ""] as const] : [])));
+}
+
+/** Replaces the addresses and paths of the manual's three machines by those of `stages/machines.sh`. */
+function onThisMachine(script: string): string {
+  const local = script
+    .replaceAll(
+      /https:\/\/10\.0\.0\.([123]):(23\d\d)/g,
+      (_, n, port) => `http://127.0.0.1:${n === "1" ? "" : n}${port}`,
+    )
+    .replaceAll(/\/(?:var\/lib\/etcd|etc\/default\/etcd|etc\/systemd|etc\/kubernetes|mnt)\b/g, "$$HOME/$$HERE$&");
+  if (/\b10\.0\.0\./.test(local)) throw new Error("a block has an address that is not on this machine");
+  return local;
+}
+
+export function stagePage(page: string): StagedPage {
+  const read = (file: string): string => fs.readFileSync(path.join(repoRoot, file), "utf8");
+  const stage = read(`test/e2e/docs/stages/${page.replace(/\.md$/, ".sh")}`);
+  const [shown, staged] = [sections(read(`docs/operating/${page}`)), sections(stage)];
+  for (const heading of staged.keys()) if (!shown.has(heading)) throw new Error(`${page} has no heading "${heading}"`);
+  const steps = [...shown].map(([heading, text]) => {
+    const blocks = blocksIn(text, "sh").map(onThisMachine);
+    const before = (staged.get(heading) ?? "").replaceAll(/^ *@block\n/gm, () => {
+      const block = blocks.shift();
+      if (block === undefined) throw new Error(`${page} has too few blocks under "${heading}"`);
+      return block;
+    });
+    return before + blocks.join("");
+  });
+  return {
+    script: read("test/e2e/docs/stages/machines.sh") + steps.join(""),
+    outputs: [...stage.matchAll(/^#> (.*)$/gm)].map(([, text]) => JSON.parse(`${text}`) as string),
+  };
+}

@@ -1,0 +1,4 @@
+#> "Authentication Enabled\n"
+#> "not a quorum of the 3 voting members"
+#> "/config/color\nblue\n"
+#> "Authentication Status: true"

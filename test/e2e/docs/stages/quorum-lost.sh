@@ -1,0 +1,28 @@
+cluster a b c
+HERE=b
+export ETCDCTL_ENDPOINTS=${CLIENT[b]}
+etcdctl put /config/color blue
+# c fails, and the other two continue. Then the machine of a is lost with its disk.
+crash c
+healthy
+etcdctl put /config/color green
+etcdctl get /config/color
+crash a
+rm -r a
+mkdir b/mnt && cp -a c/var/lib/etcd b/mnt/etcd-of-c
+
+## 3. Continue with the most recent data directory
+# The disk of c is lost as well.
+rm -r c b/mnt
+etcdutl inspect b/var/lib/etcd
+@block
+etcdctl get /config/color
+
+## 4. Add members again
+@block
+mkdir -p c/etc/default && grep ^ETCD_ new-member.txt > c/etc/default/etcd
+start c
+
+#> "These are 2 of the 3 voting members"
+#> "from directory 1, the newest"
+#> "/config/color\ngreen\n"

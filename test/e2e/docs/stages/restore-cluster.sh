@@ -1,0 +1,34 @@
+cluster a b c
+etcdctl put /config/color blue
+etcdctl snapshot save --compress backup.db.gz
+etcdctl put /config/color "written after the backup"
+crash a b c
+
+## 1. Stop all members, and set their data aside
+for HERE in a b c; do
+  @block
+done
+HERE=a
+
+## 3. Start the members
+for name in a b c; do cp -a restored/$name $name/var/lib/etcd; done
+start b
+start c
+@block
+etcdctl get /config/color
+
+## Restore on separate machines
+HERE=machine
+@block
+# Each machine runs its line, here in a folder of its own.
+for name in a b c; do
+  grep -e "--name $name " commands.txt | sed "s|$HOME/machine|$HOME/machine-$name|" | bash
+done
+etcdutl inspect machine-{a,b,c}/var/lib/etcd
+
+#> "would restore 3 members of the new cluster "
+#> "restored 3 members of the new cluster "
+#> "revision 1000000002: 1000000000 above the snapshot"
+#> "/config/color\nblue\n"
+#> "# on the machine of c:\netcdutl snapshot restore backup.db.gz "
+#> "These are 3 of the 3 voting members"

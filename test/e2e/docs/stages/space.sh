@@ -1,0 +1,32 @@
+FLAGS="--quota-backend-bytes 8000000"
+cluster a
+etcdctl put /config/color blue
+for i in 1 2 3 4; do etcdctl put /jobs/$i "$(printf '%0100000d' $i)"; done
+
+## Which keys take up the database?
+@block
+@block
+etcdctl put /jobs/5 "$(printf '%0100000d' 5)"
+
+## What has changed between two snapshots?
+etcdctl del /jobs/1
+etcdctl put /config/color green
+
+## The database is full
+while head -c 1000000 /dev/zero | tr '\0' x | etcdctl put /jobs/report; do true; done
+@block
+@block
+etcdctl put /config/color red
+
+## Defragment on Saturday night
+for i in 1 2 3; do head -c 600000 /dev/zero | tr '\0' y | etcdctl put /jobs/report; done
+etcdctl compaction --physical "$(etcdctl put /config/color white -w json | grep -o '"revision":[0-9]*' | grep -o '[0-9]*')"
+
+#> "(all keys)"
+#> "+100 kB"
+#> "~ /config/color\n- /jobs/1\n"
+#> "alarm:NOSPACE"
+#> "disarmed the alarm: writes are accepted again\nOK\n"
+#> "would release about"
+#> "on 1 of 1 members"
+#> "would defragment"
