@@ -29,19 +29,24 @@ function cacheFolder() {
 /** Bytecode is code: under sudo, HOME may belong to another user, who must not be able to supply it. */
 const isOwn = ({ uid, mode }) => process.platform === "win32" || (uid === process.geteuid() && (mode & 0o022) === 0);
 
+/** V8 does not check bytecode for damage, so the file starts with this sum of the rest. */
+const SUM_BYTES = 4;
+const sumOf = (bytes) => require("node:zlib").crc32(bytes);
+
 /** Returns the bytecode of each file, by its name. */
 function readCache(file) {
   try {
     const descriptor = fs.openSync(file, fs.constants.O_RDONLY | (fs.constants.O_NONBLOCK ?? 0));
     const bytes = isOwn(fs.fstatSync(descriptor)) ? fs.readFileSync(descriptor) : Buffer.alloc(0);
     fs.closeSync(descriptor);
-    let end = bytes.indexOf("\n") + 1;
-    const lengths = JSON.parse(bytes.toString("utf8", 0, end));
+    if (bytes.readUInt32LE() !== sumOf(bytes.subarray(SUM_BYTES))) return new Map();
+    let end = bytes.indexOf("\n", SUM_BYTES) + 1;
+    const lengths = JSON.parse(bytes.toString("utf8", SUM_BYTES, end));
     const parts = lengths.map(([name, length]) => {
       end += length;
       return [name, bytes.subarray(end - length, end)];
     });
-    return new Map(end === bytes.length ? parts : []);
+    return new Map(parts);
   } catch {
     return new Map();
   }
@@ -60,8 +65,9 @@ function writeCache(file, scripts, earlier) {
     const parts = new Map(earlier);
     for (const [name, script] of scripts) parts.set(name, script.createCachedData());
     const head = Buffer.from(`${JSON.stringify([...parts].map(([name, { length }]) => [name, length]))}\n`);
-    // Flushed, because V8 does not check bytecode for damage.
-    fs.writeFileSync(temporary, Buffer.concat([head, ...parts.values()]), { mode: 0o600, flag: "wx", flush: true });
+    const bytes = Buffer.concat([Buffer.alloc(SUM_BYTES), head, ...parts.values()]);
+    bytes.writeUInt32LE(sumOf(bytes.subarray(SUM_BYTES)));
+    fs.writeFileSync(temporary, bytes, { mode: 0o600, flag: "wx" });
     fs.renameSync(temporary, file);
     for (const name of fs.readdirSync(folder).filter((each) => each.includes(".bytecode"))) {
       if (Date.now() - fs.statSync(path.join(folder, name)).mtimeMs > KEPT_MS) fs.rmSync(path.join(folder, name));

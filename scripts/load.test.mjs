@@ -54,6 +54,13 @@ it("a cut cache is replaced", () => {
   }
 });
 
+it("a damaged cache is not used", () => {
+  run();
+  const [file] = cacheFiles();
+  fs.writeFileSync(file, fs.readFileSync(file, "latin1").replace("one", "bad"), "latin1");
+  expect(run()).toBe("one\n");
+});
+
 it("the program runs without a usable cache folder, and writes none with NODE_DISABLE_COMPILE_CACHE", () => {
   expect(run({})).toBe("one\n");
   expect(run({ XDG_CACHE_HOME: inFolder("dist/word.cjs") })).toBe("one\n");
