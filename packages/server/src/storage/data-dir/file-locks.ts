@@ -1,39 +1,85 @@
 /**
- * Detects file locks of other programs. A real etcd locks its database and WAL segments. Node cannot lock files, but
- * Linux lists all locks by inode in `/proc/locks`. On other systems, a running etcd is not detected.
+ * Detects a running original etcd by its locks: flock(2) on the database, and one on each WAL segment in use.
+ *
+ * Node cannot lock files. On Linux, `flock(1)` tries the lock, which works across containers and NFS. `/proc/locks`
+ * names the holder, and stands in where there is no `flock`; it omits other machines, and flock(2) locks of other PID
+ * namespaces. On macOS, the BSDs and Windows, a flag of open(2) tries the lock.
  */
+import { spawnSync } from "node:child_process";
 import fs from "node:fs/promises";
 import path from "node:path";
 import { hasCode } from "../file-system.ts";
 import type { LockTarget } from "./lock.ts";
 
-/** Returns an error message for the first of the member's files that another program has locked. */
+/** Flags that make open() fail on a locked file: O_SHLOCK, and libuv's UV_FS_O_EXLOCK. Node exports neither. */
+const O_SHLOCK = 0x10;
+const WINDOWS_EXCLUSIVE = 0x10000000;
+/** Types in statfs(2) of file systems that other machines may share: NFS, SMB, CIFS, SMB2, Ceph, FUSE, 9p. */
+const SHARED_FILE_SYSTEMS = [0x6969, 0x517b, 0xff534d42, 0xfe534d42, 0x00c36400, 0x65735546, 0x01021997];
+const FIRST_PID_NAMESPACE = "pid:[4026531836]";
+
+/** Returns an error message if another program has locked one of the member's files, or if that cannot be ruled out. */
 export async function findLockedFile(target: LockTarget): Promise<string | undefined> {
-  if (process.platform !== "linux") return undefined;
-  let table: string;
-  try {
-    table = await fs.readFile("/proc/locks", "latin1");
-  } catch {
-    return undefined;
+  const database = path.join(target.memberDir, "snap", "db");
+  const segments = ((await unlessMissing(fs.readdir(target.walDir))) ?? []).map((n) => path.join(target.walDir, n));
+  const table = await fs.readFile("/proc/locks", "latin1").then(parseProcLocks, () => undefined);
+  let hasLockedInode = false;
+  for (const file of table?.size ? [database, ...segments] : []) {
+    const stats = await unlessMissing(fs.stat(file, { bigint: true }));
+    if (!stats || !table) continue;
+    const pid = table.get(`${deviceText(stats.dev)}:${stats.ino}`);
+    if (pid !== undefined) return `${file} is locked by another process${pid === "-1" ? "" : ` (pid ${pid})`}`;
+    // On btrfs and overlayfs, the table has another device number than stat(2).
+    hasLockedInode ||= [...table.keys()].some((key) => key.endsWith(`:${stats.ino}`));
   }
-  const locked = parseProcLocks(table);
-  if (locked.size === 0) return undefined;
-  const files = [path.join(target.memberDir, "snap", "db")];
+
+  // No etcd runs without its database. This server leaves a link to its own in that place.
+  const real = await unlessMissing(fs.realpath(database));
+  if (real === undefined || real.endsWith(".lmdb") || !(await fs.stat(real)).isFile()) return undefined;
+  const isLocked = await tryLock(database);
+  if (isLocked !== undefined) return isLocked ? `${database} is locked by another process` : undefined;
+  if (table && !hasLockedInode && (await wouldBeListed(database, segments))) return undefined;
+  return (
+    `cannot tell whether an etcd is running on ${database}: ` +
+    (table ? "install flock (util-linux)" : "mount /proc, or install flock (util-linux)")
+  );
+}
+
+function unlessMissing<T>(result: Promise<T>): Promise<T | undefined> {
+  return result.catch((error) => (hasCode(error, "ENOENT") ? undefined : Promise.reject(error)));
+}
+
+/** Takes a shared lock for a moment. Returns whether another process prevents that, or undefined if it cannot try. */
+async function tryLock(file: string): Promise<boolean | undefined> {
+  const isLinux = process.platform === "linux";
+  const flags = process.platform === "win32" ? WINDOWS_EXCLUSIVE : isLinux ? 0 : O_SHLOCK | fs.constants.O_NONBLOCK;
+  let handle: fs.FileHandle;
   try {
-    for (const name of await fs.readdir(target.walDir)) files.push(path.join(target.walDir, name));
+    handle = await fs.open(file, fs.constants.O_RDONLY | flags);
   } catch (error) {
-    if (!hasCode(error, "ENOENT")) throw error;
+    if (hasCode(error, "EAGAIN") || hasCode(error, "EBUSY")) return true;
+    // A user who may not read the database may still look at the other files.
+    if (hasCode(error, "EACCES")) return undefined;
+    throw error;
   }
-  for (const file of files) {
-    try {
-      const { dev, ino } = await fs.stat(file, { bigint: true });
-      const pid = locked.get(`${deviceText(dev)}:${ino}`);
-      if (pid !== undefined) return `${file} is locked by another process${pid === "-1" ? "" : ` (pid ${pid})`}`;
-    } catch (error) {
-      if (!hasCode(error, "ENOENT")) throw error;
-    }
+  try {
+    if (!isLinux) return false;
+    const { status, stderr } = spawnSync("flock", ["-n", "-s", "0"], {
+      stdio: [handle.fd, "ignore", "pipe"],
+      env: { PATH: ["/usr/bin:/bin", process.env["PATH"]].filter(Boolean).join(":") },
+    });
+    if (status === 0) return false;
+    return status === 1 && stderr.length === 0 ? true : undefined;
+  } finally {
+    await handle.close();
   }
-  return undefined;
+}
+
+/** Returns whether `/proc/locks` would list a lock of an etcd on these files. Every namespace sees those on segments. */
+async function wouldBeListed(database: string, segments: readonly string[]): Promise<boolean> {
+  if (SHARED_FILE_SYSTEMS.includes((await fs.statfs(database)).type >>> 0)) return false;
+  if (segments.some((file) => file.endsWith(".wal"))) return true;
+  return (await fs.readlink("/proc/self/ns/pid").catch(() => "")) === FIRST_PID_NAMESPACE;
 }
 
 /** Parses write locks on whole files: `maj:min:inode` -> pid (-1 for open file description locks). */

@@ -14,7 +14,7 @@ import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { logDefragmentation } from "../defrag-log.ts";
 import { isLink, realPath } from "../file-system.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
-import { lockDataDir, lockForReading } from "../data-dir/lock.ts";
+import { type LockTarget, lockDataDir, lockForReading, refuseIfFilesAreLocked } from "../data-dir/lock.ts";
 import { convert, DEFRAG_FILL, rewriteLmdb } from "../convert/convert.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "../convert/job.ts";
 import {
@@ -65,7 +65,7 @@ export async function defragDataDir(options: DefragOptions): Promise<DefragResul
   requireSpace(path.dirname(file), needed, options);
   if (options.isDryRun) return { ...result, afterBytes: before.inUseBytes };
   const finished = logDefragmentation(file, before, { clock: systemClock, logger });
-  const afterBytes = await rewrite(file, backend, job);
+  const afterBytes = await rewrite(file, backend, job, paths);
   finished({ fileBytes: afterBytes, inUseBytes: afterBytes });
   return { ...result, afterBytes };
 }
@@ -92,7 +92,7 @@ function boltSizes(path: string): FileSizes {
   return { fileBytes: highWater * pageSizeBytes, inUseBytes: (2 + pages.reachedPages) * pageSizeBytes };
 }
 
-async function rewrite(file: string, backend: BackendKind, job: Job): Promise<number> {
+async function rewrite(file: string, backend: BackendKind, job: Job, member: LockTarget): Promise<number> {
   const temporary = `${file}.tmp.defrag`;
   const { files } = job;
   const work = { path: temporary, job, what: "defragmenting" };
@@ -105,6 +105,8 @@ async function rewrite(file: string, backend: BackendKind, job: Job): Promise<nu
     }
     keepModeAndOwner(file, temporary);
     job.signal?.throwIfAborted();
+    // An original etcd ignores the directory's lock, and may have started meanwhile.
+    await refuseIfFilesAreLocked(member);
     await files.rename(temporary, file);
     // LMDB's lock file lists readers of the old file.
     if (backend === "lmdb") fs.rmSync(`${file}-lock`, { force: true });

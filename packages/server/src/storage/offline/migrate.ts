@@ -27,7 +27,7 @@ import { summarize } from "../bolt/hash.ts";
 import { patchMeta } from "../bolt/patch.ts";
 import { type DataDirPaths, dataDirPaths } from "../data-dir/data-dir.ts";
 import { realPath } from "../file-system.ts";
-import { lockDataDir, lockForReading } from "../data-dir/lock.ts";
+import { lockDataDir, lockForReading, refuseIfFilesAreLocked } from "../data-dir/lock.ts";
 import { removeMigrationNote, writeMigrationNote } from "../data-dir/migration-note.ts";
 import { readWal, validSnapshots, type WalContent } from "../wal/index.ts";
 import { type Converted, convert } from "../convert/convert.ts";
@@ -185,6 +185,7 @@ export async function migrateVersion(options: MigrateVersionOptions) {
     );
   }
   if (options.isDryRun) return { ...result, isChanged: true };
+  await refuseIfFilesAreLocked(paths);
   const isStored = compareVersions(target, { major: 3, minor: 6 }) >= 0;
   await setStorageVersion(file, kind, isStored ? utf8Bytes(`${versionText(target)}.0`) : null, job);
   if (problem === undefined)
@@ -268,7 +269,7 @@ export async function migrateEngine(options: MigrateEngineOptions): Promise<Engi
   requireSpace(paths.snapDir, bytesToWrite({ path: old, from, to }), options);
   if (options.isDryRun) return { ...result, afterBytes: beforeBytes, hash: 0 };
   logger.info("migrating database", { from: old, to: fresh, ...logFields });
-  const { sizeBytes: afterBytes, hash } = await writeVerified(store, fresh, to, job);
+  const { sizeBytes: afterBytes, hash } = await writeVerified(store, paths, to, job);
   await job.files.removeTree(old);
   // LMDB's lock file is useless without its database.
   await job.files.removeTree(`${paths.backendFile}-lock`);
@@ -293,7 +294,8 @@ function refuseUnknownBuckets(store: Store, to: BackendKind): void {
 }
 
 /** Writes the new file, reads it back, compares the hashes and renames the file. Does not modify the old file. */
-async function writeVerified(store: Store, fresh: string, to: BackendKind, job: Job): Promise<Converted> {
+async function writeVerified(store: Store, paths: DataDirPaths, to: BackendKind, job: Job): Promise<Converted> {
+  const fresh = databaseFile(paths, to);
   const temporary = `${fresh}.tmp.migrate`;
   await removeWorkFiles(fresh, job.files);
   try {
@@ -307,6 +309,8 @@ async function writeVerified(store: Store, fresh: string, to: BackendKind, job: 
     }
     job.signal?.throwIfAborted();
     keepModeAndOwner(store.path, temporary);
+    // An original etcd ignores the directory's lock, and may have started meanwhile.
+    await refuseIfFilesAreLocked(paths);
     await job.files.rename(temporary, fresh);
     await job.files.syncDirectory(path.dirname(fresh));
     return converted;

@@ -1,0 +1,76 @@
+/** Offline commands beside a running original etcd, from places where its locks are hard to see. */
+import { spawnSync } from "node:child_process";
+import fs from "node:fs";
+import path from "node:path";
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
+import { defragDataDir } from "../../../packages/server/src/storage/offline/defrag.ts";
+import { Member, ourBin, realBin, temporaryFolder } from "../harness/processes.ts";
+
+const NAMESPACES = ["--map-root-user", "--mount", "--pid", "--fork", "--mount-proc"];
+const hasNamespaces = spawnSync("unshare", [...NAMESPACES, "true"]).status === 0;
+const NO_PROC = "mount -t tmpfs none /proc";
+const NO_FLOCK = 'mount --bind /dev/null "$(command -v flock)"';
+
+describe.skipIf(!realBin)("the files of an original etcd", () => {
+  let folder: ReturnType<typeof temporaryFolder>;
+  let member: Member;
+  const database = () => path.join(member.dataDir, "member/snap/db");
+  const inContainer = (setUp: string, ...args: string[]) =>
+    spawnSync(
+      "unshare",
+      [
+        ...NAMESPACES,
+        "sh",
+        "-c",
+        `${setUp} && exec "$@"`,
+        "-",
+        `${ourBin}/etcdutl`,
+        ...args,
+        "--data-dir",
+        member.dataDir,
+      ],
+      { encoding: "utf8" },
+    );
+
+  beforeAll(async () => {
+    folder = temporaryFolder("running-etcd");
+    // With the log elsewhere, a container sees none of the locks in /proc/locks.
+    const flags = [`--wal-dir=${folder.path}/wal`];
+    member = await Member.start({ bin: String(realBin), dataDir: path.join(folder.path, "data"), flags });
+  });
+
+  afterAll(async () => {
+    await member?.kill();
+    folder[Symbol.dispose]();
+  });
+
+  it.skipIf(!hasNamespaces).each([
+    ["in a container", "true", /is locked by another process/],
+    ["without /proc", NO_PROC, /is locked by another process/],
+    ["in a container without flock", NO_FLOCK, /cannot tell .* install flock/],
+    ["without /proc and flock", `${NO_FLOCK} && ${NO_PROC}`, /cannot tell .* mount \/proc/],
+  ])("stay untouched %s while it runs", (_, setUp, reason) => {
+    const before = fs.statSync(database()).ino;
+    for (const args of [["defrag"], ["migrate", "--to=lmdb"]]) {
+      expect(inContainer(setUp, ...args)).toMatchObject({ status: 1, stderr: expect.stringMatching(reason) });
+    }
+    expect(fs.statSync(database()).ino).toBe(before);
+  });
+
+  it.skipIf(!hasNamespaces)("are defragmented without /proc once it has stopped", async () => {
+    await member.stop();
+    expect(inContainer(NO_PROC, "defrag").status).toBe(0);
+  });
+
+  it("are not replaced if they get locked during the defragmentation", async () => {
+    await member.stop();
+    const before = fs.statSync(database()).ino;
+    // The lock belongs to the open file, so it outlasts flock(1).
+    const descriptor = fs.openSync(database(), "r");
+    onTestFinished(() => fs.closeSync(descriptor));
+    const lock = () => void spawnSync("flock", ["-x", "0"], { stdio: [descriptor] });
+    const logger = { debug() {}, info: lock, warn() {}, error() {}, isDebugEnabled: false };
+    await expect(defragDataDir({ dataDir: member.dataDir, logger })).rejects.toThrow(/is locked/);
+    expect(fs.statSync(database()).ino).toBe(before);
+  });
+});
