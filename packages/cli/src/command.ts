@@ -4,6 +4,7 @@
 // own.
 import { Command as CommanderCommand } from "commander";
 import { editDistance } from "./edit-distance.ts";
+import { badArgs } from "./exit.ts";
 import { type Flag, flag as flagOf } from "./flag.ts";
 import { type AnyFlag, Flags } from "./flags.ts";
 import { toBytes } from "./go/bytes.ts";
@@ -271,6 +272,7 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
 
   #set({ owner, flag }: { readonly owner: Command<Context>; readonly flag: Flag }, text: string): void {
     const name = flag.attributeName();
+    if (flag.needsValue && text.trim() === "") throw badArgs(`--${name} is empty: give it a value, or leave it out`);
     // Repeating a list flag appends to it; the first use replaces the default.
     const isFirst = owner.getOptionValueSource(name) === "default";
     try {

@@ -31,6 +31,8 @@ export interface FlagOptions {
   readonly isPath?: boolean;
   /** Not in etcd's own tool; help lists such flags in a separate section. */
   readonly isExtra?: boolean;
+  /** Refuses an empty value. For a flag that protects something: the value is most often an unset variable. */
+  readonly needsValue?: boolean;
 }
 
 export class Flag<Name extends string = string, Type extends FlagType = FlagType> extends Option {
@@ -42,6 +44,7 @@ export class Flag<Name extends string = string, Type extends FlagType = FlagType
   readonly values: readonly string[];
   readonly isPath: boolean;
   readonly isExtra: boolean;
+  readonly needsValue: boolean;
 
   constructor(type: Type, name: Name, usage: string, options: FlagOptions = {}) {
     super(`${options.short ? `-${options.short}, ` : ""}--${name}${type === "bool" ? "" : " <value>"}`, usage);
@@ -54,6 +57,7 @@ export class Flag<Name extends string = string, Type extends FlagType = FlagType
     this.values = options.values ?? [];
     this.isPath = options.isPath ?? false;
     this.isExtra = options.isExtra ?? false;
+    this.needsValue = options.needsValue ?? false;
     this.default(types[type].parse(this.defaultText));
   }
 

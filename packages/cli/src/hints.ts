@@ -1,6 +1,7 @@
 // Short explanations of mistakes in the command line, printed only on a terminal.
 import { type AnyCommand, FlagError, UnknownCommandError } from "./command.ts";
 import { editDistance } from "./edit-distance.ts";
+import { ERROR, ExitError } from "./exit.ts";
 import { type Io, isPerson } from "./io.ts";
 import { terminalText } from "./terminal-text.ts";
 
@@ -30,10 +31,16 @@ export function unknownCommandText(group: AnyCommand, typed: string): string {
 /**
  * Prints an error for an unknown subcommand on a terminal, and returns whether it did. Without a terminal, the caller
  * prints the group's help and succeeds, as etcd's tools do.
+ * @throws ExitError for a group that etcd 3.5 lacks, because a script must not take its help for success
  */
 export function explainUnknownCommand(io: Pick<Io, "out" | "err">, group: AnyCommand): boolean {
   const [typed] = group.args;
-  if (typed === undefined || group.isRunnable || !isPerson(io)) return false;
+  if (typed === undefined || group.isRunnable) return false;
+  if (group.path.some(({ isExtra }) => isExtra) && !group.getOptionValue("help")) {
+    const names = group.commands.map((command) => command.name()).join(", ");
+    throw new ExitError(ERROR, `${group.fullName} has no command "${terminalText(typed)}"; it has ${names}`);
+  }
+  if (!isPerson(io)) return false;
   io.err.write(unknownCommandText(group, typed));
   return true;
 }

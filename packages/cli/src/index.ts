@@ -1,4 +1,5 @@
 export { onlyArgument, parseArgument } from "./arguments.ts";
+export { inheritedDescriptors } from "./child.ts";
 export { type Colors, noColors, openColors } from "./color.ts";
 export { type AnyCommand, Command, FlagError, type Program, UnknownCommandError } from "./command.ts";
 export {
@@ -27,6 +28,7 @@ export {
   saturate,
 } from "./go/strconv.ts";
 export { closingQuote, splitWords } from "./go/words.ts";
+export { HeldOutput } from "./held-output.ts";
 export { explainUnknownCommand, helpTopic, mistakeText, nearest, plainText } from "./hints.ts";
 export {
   type Child,
@@ -50,10 +52,11 @@ export {
   prefixSums,
 } from "./prefixes.ts";
 export * as inputLimits from "./limits.ts";
-export { isUnderNohup, processIo } from "./process-io.ts";
+export { processIo } from "./process-io.ts";
 export { bar, type Progress, startProgress } from "./progress.ts";
 export { commandReference } from "./reference.ts";
 export { isRepository, momentFlags, REPOSITORY_FILE, readerFlags, storeFlag } from "./repository-flags.ts";
+export { runProgram } from "./run-program.ts";
 export { shellCommand } from "./shell.ts";
 export { Spool } from "./spool.ts";
 export {
@@ -66,3 +69,4 @@ export {
 } from "./terminal-help.ts";
 export { terminalJson, terminalText } from "./terminal-text.ts";
 export { flagLines, sortedByName, usageText } from "./usage.ts";
+export { printVersion, versionFlag } from "./version.ts";

@@ -4,13 +4,16 @@ import fs from "node:fs";
 import path from "node:path";
 import tty from "node:tty";
 import { fileURLToPath } from "node:url";
+import { inheritedDescriptors, runChild } from "./child.ts";
 import { fromBytes, toBytes } from "./go/bytes.ts";
-import type { Child, ChildEnd, Input, Io, Output } from "./io.ts";
+import { readHiddenLine } from "./hidden-line.ts";
+import type { Input, Io, Output } from "./io.ts";
 import { ANSWER_BYTES_MAX, INPUT_BYTES_MAX } from "./limits.ts";
 import { inputLines, inputTooLong } from "./lines.ts";
 import { openScreen } from "./screen.ts";
 
 export function processIo(argv: readonly string[]): Io {
+  const descriptors = inheritedDescriptors();
   const out = output(1);
   return {
     argv: exactArguments(argv),
@@ -19,19 +22,13 @@ export function processIo(argv: readonly string[]): Io {
     err: output(2),
     input,
     sibling,
-    run: runChild,
+    run: (child) => runChild(child, descriptors),
     catchSignals,
     openScreen: (onEvent) => openScreen(out, onEvent),
     now: () => performance.now(),
     timestamp,
   };
 }
-
-/**
- * Returns whether `nohup` started the process. Node does not report that SIGHUP was ignored, so this reads the variable
- * `_`, in which shells store the path of the command that they start.
- */
-export const isUnderNohup = (env: Io["env"]): boolean => path.basename(env._ ?? "") === "nohup";
 
 /**
  * Returns the exact bytes of the arguments. Node replaces bytes that are not UTF-8 with U+FFFD; on Linux, the original
@@ -142,7 +139,7 @@ const input: Input = {
   pieces: () => process.stdin as AsyncIterable<Uint8Array>,
   lines: () => inputLines(input.pieces()),
   readLine(isSecret) {
-    if (isSecret && tty.isatty(0)) return readHidden();
+    if (isSecret && tty.isatty(0)) return readHiddenLine();
     const bytes: number[] = [];
     const one = new Uint8Array(1);
     while (readSome(one, 1) === 1 && one[0] !== 10) {
@@ -154,49 +151,6 @@ const input: Input = {
   },
 };
 
-const CTRL_C = 3;
-const CTRL_D = 4;
-const BACKSPACE = [8, 127];
-const LINE_ENDS = [10, 13];
-
-/** Reads a line from the terminal without echo, and always restores the terminal settings. */
-function readHidden(): Promise<string> {
-  const { stdin } = process;
-  return new Promise((resolve) => {
-    let bytes: number[] = [];
-    const finish = (): void => {
-      stdin.off("data", onData);
-      stdin.setRawMode(false);
-      stdin.pause();
-      for (const name of ["SIGTERM", "SIGHUP"] as const) process.off(name, onSignal);
-    };
-    const onSignal = (name: NodeJS.Signals): void => {
-      finish();
-      process.kill(process.pid, name);
-    };
-    const onData = (chunk: Uint8Array): void => {
-      for (const byte of chunk) {
-        if (byte === CTRL_C) {
-          onSignal("SIGINT");
-          return;
-        }
-        if (LINE_ENDS.includes(byte) || (byte === CTRL_D && bytes.length === 0)) {
-          finish();
-          resolve(fromBytes(Uint8Array.from(bytes)));
-          return;
-        }
-        if (BACKSPACE.includes(byte))
-          bytes = Array.from(toBytes([...fromBytes(Uint8Array.from(bytes))].slice(0, -1).join("")));
-        else if (byte >= 32) bytes.push(byte);
-      }
-    };
-    stdin.setRawMode(true);
-    stdin.on("data", onData);
-    stdin.resume();
-    for (const name of ["SIGTERM", "SIGHUP"] as const) process.once(name, onSignal);
-  });
-}
-
 /** Returns the command that runs another program's bundle in the same dist/ folder, or else just its name. */
 function sibling(name: string): readonly string[] {
   const here = path.dirname(fileURLToPath(import.meta.url));
@@ -204,26 +158,6 @@ function sibling(name: string): readonly string[] {
     .flatMap((folder) => ["mjs", "cjs"].map((ending) => path.join(folder, `${name}.${ending}`)))
     .find((file) => fs.existsSync(file));
   return bundle === undefined ? [name] : [process.execPath, bundle];
-}
-
-async function runChild({ words, env, hasInput }: Child): Promise<ChildEnd> {
-  const { spawn } = await import("node:child_process");
-  const [command = "", ...args] = words;
-  return new Promise((resolve) => {
-    const child = spawn(command, args, {
-      stdio: [hasInput ? "inherit" : "ignore", "inherit", "inherit"],
-      env: { ...process.env, ...env },
-    });
-    child.on("error", (error: NodeJS.ErrnoException) => {
-      const reason = command.includes("/")
-        ? `fork/exec ${command}: ${error.code === "EACCES" ? "permission denied" : "no such file or directory"}`
-        : `exec: "${command}": executable file not found in $PATH`;
-      resolve({ kind: "notStarted", reason });
-    });
-    child.on("exit", (code, killedBy) => {
-      resolve(killedBy === null ? { kind: "exited", code: code ?? 1 } : { kind: "killed", signal: killedBy });
-    });
-  });
 }
 
 function catchSignals(): AbortSignal {

@@ -16,6 +16,14 @@ export class Spool implements Disposable {
   readonly #blockSizes: number[] = [];
   #block = Buffer.allocUnsafe(BLOCK_BYTES);
   #used = 0;
+  readonly #mayUseMemory: boolean;
+  /** The blocks after those in the file, once that could not be written. */
+  readonly #blocksInMemory: Buffer[] = [];
+
+  /** @param mayUseMemory keep the records in memory if there is no room for the file */
+  constructor({ mayUseMemory = false }: { readonly mayUseMemory?: boolean } = {}) {
+    this.#mayUseMemory = mayUseMemory;
+  }
 
   /** @throws ExitError if the temporary file cannot be written */
   add(record: Uint8Array): void {
@@ -42,10 +50,19 @@ export class Spool implements Disposable {
       position += size;
       yield* recordsOf(block);
     }
+    for (const block of this.#blocksInMemory) yield* recordsOf(block);
     yield* recordsOf(this.#block.subarray(0, this.#used));
   }
 
   #flush(): void {
+    const block = this.#block.subarray(0, this.#used);
+    if (this.#blocksInMemory.length === 0 && this.#write(block)) this.#blockSizes.push(block.length);
+    else this.#blocksInMemory.push(Buffer.from(block));
+    this.#used = 0;
+  }
+
+  /** Returns false if the block must stay in memory. */
+  #write(block: Buffer): boolean {
     try {
       if (this.#fd === undefined) {
         const file = path.join(os.tmpdir(), `etcd-${randomUUID()}`);
@@ -53,13 +70,13 @@ export class Spool implements Disposable {
         // Values may be secrets. Without a name, the file goes with the process, however that ends.
         fs.unlinkSync(file);
       }
-      fs.writeFileSync(this.#fd, this.#block.subarray(0, this.#used));
+      fs.writeFileSync(this.#fd, block);
+      return true;
     } catch (error) {
+      if (this.#mayUseMemory) return false;
       const text = `cannot write a temporary file in ${os.tmpdir()} (set TMPDIR): ${errnoText(error)}`;
       throw new ExitError(ERROR, text, { cause: error });
     }
-    this.#blockSizes.push(this.#used);
-    this.#used = 0;
   }
 
   [Symbol.dispose](): void {

@@ -1,6 +1,7 @@
 /** Pseudo-terminals created by util-linux's `script`. Tests that need one are skipped if that is not installed. */
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
+import fs from "node:fs";
 import { until } from "./processes.ts";
 
 export const hasScript = spawnSync("script", ["--version"]).stdout?.includes("util-linux") ?? false;
@@ -40,6 +41,13 @@ export class Terminal {
   /** The screen output with \n line ends. */
   get shown(): string {
     return this.#shown.replaceAll("\r\n", "\n");
+  }
+
+  /** Returns the output of `stty -a` for the terminal. Needs Linux. */
+  settings(): string {
+    const { pid } = this.#child;
+    const program = fs.readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").trim();
+    return spawnSync("stty", ["-a", "-F", `/proc/${program}/fd/0`], { encoding: "utf8" }).stdout;
   }
 
   /** Waits until the screen shows `text`, then types `keys`. */

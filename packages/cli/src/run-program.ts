@@ -1,0 +1,40 @@
+// Runs a tool as a Unix process that treats signals as etcd's tools do.
+import os from "node:os";
+import tty from "node:tty";
+import { inheritedDescriptors, isUnderNohup, runChild } from "./child.ts";
+import { ERROR } from "./exit.ts";
+import type { Io } from "./io.ts";
+import { processIo } from "./process-io.ts";
+
+/** Go ignores these. Node would open its debugger at the first, and end at the others. */
+const IGNORED = ["SIGUSR1", "SIGUSR2", "SIGALRM"] as const;
+
+/** Returns the exit code. */
+export function runProgram(run: (io: Io) => Promise<number>): Promise<number> {
+  const io = processIo(process.argv.slice(2));
+  if (process.platform === "win32") return run(io);
+  for (const name of IGNORED) process.on(name, () => {});
+  if (isUnderNohup(process.env)) process.on("SIGHUP", () => {});
+  return process.pid === 1 ? runAsChild(io) : run(io);
+}
+
+/**
+ * The kernel drops a signal to the first process of a container unless it has a handler, and Node runs no handler while
+ * it waits for a pipe or computes. So that process runs the command line as its child, and passes the signals on.
+ */
+async function runAsChild(io: Io): Promise<number> {
+  const words = [process.execPath, ...process.execArgv, ...process.argv.slice(1, 2), ...io.argv];
+  const end = await runChild({ words, env: {}, hasInput: true }, inheritedDescriptors(), (child) => {
+    for (const name of ["SIGTERM", "SIGHUP", "SIGINT", "SIGQUIT"] as const) {
+      // A terminal sends the signals of its keys to both processes.
+      const isShared = (name === "SIGINT" || name === "SIGQUIT") && tty.isatty(0);
+      const earlier = process.listeners(name);
+      process.on(name, () => isShared || child.kill(name));
+      for (const listener of earlier) process.off(name, listener);
+    }
+  });
+  if (end.kind === "exited") return end.code;
+  if (end.kind === "killed") return 128 + os.constants.signals[end.signal as NodeJS.Signals];
+  io.err.write(`Error: ${end.reason}\n`);
+  return ERROR;
+}

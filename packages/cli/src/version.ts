@@ -1,0 +1,20 @@
+// The `version` command of both tools.
+import { flag } from "./flag.ts";
+import { type Io, isPerson } from "./io.ts";
+
+declare const __ETCD_TS_VERSION__: string | undefined;
+
+/** Defined when the tool is bundled. */
+const OWN_VERSION: string = typeof __ETCD_TS_VERSION__ === "string" ? __ETCD_TS_VERSION__ : "0.0.0";
+
+export const versionFlag = () =>
+  flag.bool("verbose", "also print the release of etcd-ts, as a terminal always does", { isExtra: true });
+
+/** Prints etcd's two lines, which scripts parse, and this project's release only on request or for a person. */
+export function printVersion(io: Io, tool: { readonly name: string; readonly etcd: string }, isVerbose: boolean): void {
+  io.out.write(`${tool.name} version: ${tool.etcd}\nAPI version: ${tool.etcd.replace(/\.\d+$/, "")}\n`);
+  const { bun, node } = process.versions;
+  const own = `(etcd-ts ${OWN_VERSION}, ${bun ? `Bun ${bun}` : `Node ${node}`})\n`;
+  if (isVerbose) io.out.write(own);
+  else if (isPerson(io)) io.err.write(own);
+}
