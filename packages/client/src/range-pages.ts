@@ -4,7 +4,7 @@
  */
 import type { Client } from "./client.ts";
 import type { CallOptions } from "./options.ts";
-import { type Init, KV, type RangeRequest, type RangeResponse, SortOrder, SortTarget } from "./wire/index.ts";
+import { Code, type Init, KV, type RangeRequest, type RangeResponse, SortOrder, SortTarget } from "./wire/index.ts";
 
 /** Number of keys in the first page, and maximum number of keys in a page. */
 const PAGE_KEYS_FIRST = 64;
@@ -71,9 +71,16 @@ export async function* rangePages(
     key.set(last.key);
     // The next page may come from another member, which must have reached the first page's revision, so this read is
     // always linearizable.
-    const next = readPage({ key, revision, limit: Math.min(size, keysMax - keysRead), serializable: false });
+    const change = { key, revision, limit: Math.min(size, keysMax - keysRead), serializable: false };
+    const next = readPage(change);
     next.catch(() => {}); // the await below throws the error, unless the consumer stops first
+    const yieldedAtMs = performance.now();
     yield { ...page, header, count };
-    page = await next;
+    // A consumer that blocks the thread uses up the time of that request, and keeps its response from being read.
+    const wasHeldUp = performance.now() - yieldedAtMs > (options.timeoutMs ?? Number.POSITIVE_INFINITY) / 10;
+    page = await next.catch((error: { code?: unknown }) => {
+      if (wasHeldUp && error.code === Code.DeadlineExceeded) return readPage(change);
+      throw error;
+    });
   }
 }

@@ -1,7 +1,7 @@
-import { badArgs, exportLine, flag, startProgress } from "@etcd-ts/cli";
+import { badArgs, exportLine, flag, HeldOutput, startProgress } from "@etcd-ts/cli";
 import { rangePages } from "@etcd-ts/client";
 import { type KeyValue, Lease } from "@etcd-ts/client/wire";
-import { type Connected, command, connectForBulk } from "../context.ts";
+import { type CallClient, type Connected, command, connectForBulk } from "../context.ts";
 import { kindOf, withConsequence } from "../errors.ts";
 import { keyCountText, keyRange } from "../args/keys.ts";
 import { currentHeader, listKeys, listableRange } from "../bulk/listing.ts";
@@ -35,34 +35,42 @@ export const exportKeys = () =>
       if (surplus.length > 0) throw badArgs("export takes at most one key or, with --prefix, one prefix");
       const range = listableRange(keyRange(key, undefined, flags.bool("prefix") || key === "", false));
       await using connected = await connectForBulk(context);
-      const client = flags.changed("rate") ? connected.client : throttled(connected.client, io.now);
       const rate = new Rate(flags.number("rate"));
       const { timeoutMs } = connected;
-      let revision = flags.number("rev");
       const ttls = new Map<bigint, number>();
       const progress = await startProgress(io, "Exporting");
-      let count = 0;
-      try {
-        const header = await currentHeader(context, connected, range.key);
-        revision ||= header.revision;
-        for await (const { part } of listKeys({ ...connected, client }, range, revision)) {
-          for await (const { kvs } of rangePages(client, { ...part, revision }, { timeoutMs })) {
-            await rate.wait(kvs.length);
-            await fetchTtls(connected, kvs, ttls);
-            io.out.write(kvs.map((kv) => exportLine(kv, ttls.get(kv.lease) || undefined)).join(""));
-            count += kvs.length;
-            progress.update(`Exported ${keyCountText(count)}`);
+      const write = async (client: CallClient, mayStartAgain: boolean): Promise<void> => {
+        using held = new HeldOutput(io.out);
+        let revision = flags.number("rev");
+        let count = 0;
+        try {
+          const header = await currentHeader(context, connected, range.key);
+          revision ||= header.revision;
+          for await (const { part } of listKeys({ ...connected, client }, range, revision)) {
+            for await (const { kvs } of rangePages(client, { ...part, revision }, { timeoutMs })) {
+              await rate.wait(kvs.length);
+              await fetchTtls(connected, kvs, ttls);
+              held.write(kvs.map((kv) => exportLine(kv, ttls.get(kv.lease) || undefined)).join(""));
+              count += kvs.length;
+              progress.update(`Read ${keyCountText(count)}`);
+            }
           }
+        } catch (error) {
+          // The pauses have let a compaction overtake the export: read a new revision, at full speed.
+          if (mayStartAgain && kindOf(error) === "Compacted") return await write(connected.client, false);
+          const failure = await explainedFailure(connected, error);
+          if (count === 0) throw failure;
+          progress.stop();
+          held.release();
+          const advice = kindOf(error) === "Compacted" ? "; --rate=0 is faster" : "";
+          throw withConsequence(failure, `the output is incomplete, with ${keyCountText(count)}${advice}`);
         }
-      } catch (error) {
-        const failure = await explainedFailure(connected, error);
-        if (count === 0) throw failure;
-        const advice = kindOf(error) === "Compacted" ? "; --rate=0 is faster" : "";
-        throw withConsequence(failure, `the output is incomplete, with ${keyCountText(count)}${advice}`);
-      } finally {
         progress.stop();
-      }
-      io.err.write(`Exported ${keyCountText(count)} of revision ${revision}.\n`);
+        held.release();
+        io.err.write(`Exported ${keyCountText(count)} of revision ${revision}.\n`);
+      };
+      const client = flags.changed("rate") ? connected.client : throttled(connected.client, io.now);
+      await write(client, flags.number("rev") === 0 && flags.number("rate") === 0).finally(() => progress.stop());
     });
 
 /** Stores the granted TTL of each key's lease in `ttls`; 0 for an expired or revoked lease. */

@@ -4,9 +4,10 @@ import { type Init, type KeyValue, KV, type RangeRequest, RangeResponse } from "
 import { consistencyFlag, isSerializable } from "../args/consistency.ts";
 import { type CommandContext, type Connected, type CtlClient, command } from "../context.ts";
 import { keyRange, requireNotBoth, requireNoRangeFlag } from "../args/keys.ts";
+import { kindOf } from "../errors.ts";
 import type { RangePages } from "../print/printer.ts";
 
-/** Large ranges are read and printed page by page, at the revision of the first page. */
+/** Large ranges are read page by page, at the revision of the first page, and printed once they are complete. */
 export const get = () =>
   command("get", "[options] <key> [range_end]")
     .summary("Get a key or a range of keys")
@@ -61,26 +62,41 @@ export const get = () =>
       // With revision filters, the server would read the whole remaining range for each page.
       const { minCreateRevision, maxCreateRevision, minModRevision, maxModRevision } = request;
       const isFiltered = Boolean(minCreateRevision || maxCreateRevision || minModRevision || maxModRevision);
-      if (streaming || !printer.pagedRange || !canPage(request) || mayChangeMember || isFiltered) {
+      const printAtOnce = async (): Promise<KeyValue | undefined> => {
         const response = streaming
           ? await streamedRange(streaming, request)
           : await client.call(KV.methods.range, request, { timeoutMs });
         check();
         printer.print("get", response, options);
-        printResultHint(context, response.kvs[0]);
-        return;
+        return response.kvs[0];
+      };
+      const { pagedRange } = printer;
+      if (streaming || !pagedRange || !canPage(request) || mayChangeMember || isFiltered) {
+        return printResultHint(context, await printAtOnce());
       }
+      // Pages are linearizable by default, but --consistency=s must work on a learner and without a quorum.
+      const asRequested: Pick<CtlClient, "call"> = {
+        call: (method, page, given) => client.call(method, { ...page, serializable: request.serializable }, given),
+      };
       let pages: RangePages | undefined;
-      let end = { more: false, count: 0 };
-      let first: KeyValue | undefined;
-      for await (const page of rangePages(client, request, { timeoutMs })) {
-        if (!pages) check();
-        pages ??= printer.pagedRange(options);
-        pages.page(page);
-        first ??= page.kvs[0];
-        end = page;
-      }
-      pages?.end(end);
+      const printInPages = async (): Promise<KeyValue | undefined> => {
+        let end = { more: false, count: 0 };
+        let first: KeyValue | undefined;
+        for await (const page of rangePages(asRequested, request, { timeoutMs })) {
+          if (!pages) check();
+          pages ??= pagedRange(options);
+          pages.page(page);
+          first ??= page.kvs[0];
+          end = page;
+        }
+        pages?.end(end);
+        return first;
+      };
+      const first = await printer.holding(printInPages).catch((error: unknown) => {
+        // The revision of the first page is gone, or a proxy chose a member that lacks it. One request has no such risk.
+        if (pages && (kindOf(error) === "Compacted" || kindOf(error) === "FutureRevision")) return printAtOnce();
+        throw error;
+      });
       printResultHint(context, first);
     });
 

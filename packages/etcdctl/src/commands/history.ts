@@ -40,15 +40,16 @@ export const history = () =>
       const limit = flags.number("limit") || Number.POSITIVE_INFINITY;
       let printed = 0;
       let oldest: Event | undefined;
-      for await (const event of changesOf(client, toBytes(text), { timeoutMs, isWhole: flags.bool("all") })) {
-        if (printed === limit) {
-          io.err.write("There are older changes; --limit=0 prints all.\n");
-          return;
+      const hasMore = await printer.holding(async () => {
+        for await (const event of changesOf(client, toBytes(text), { timeoutMs, isWhole: flags.bool("all") })) {
+          if (printed === limit) return true;
+          printer.print("history", event, { readObject });
+          printed++;
+          oldest = event;
         }
-        printer.print("history", event, { readObject });
-        printed++;
-        oldest = event;
-      }
+        return false;
+      });
+      if (hasMore) return io.err.write("There are older changes; --limit=0 prints all.\n");
       if (!oldest) throw new ExitError(ERROR, `${quote(text)} has not existed since the last compaction`);
       if (!oldest.prevKv && oldest.kv?.version !== 1) io.err.write("Older changes have been compacted.\n");
     });

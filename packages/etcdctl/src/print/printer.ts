@@ -3,6 +3,7 @@ import {
   BAD_FEATURE,
   type Colors,
   ExitError,
+  HeldOutput,
   isTty,
   noColors,
   type Output,
@@ -62,11 +63,12 @@ export async function openPrinter(
   const isToTty = isTty(out);
   const escaped = (isToTty && escapes[name]) || ((piece: Piece) => piece);
   let hasPrinted = false;
+  let sink: Pick<Output, "write"> = out;
   const collect = (write: (target: PrintTarget) => void, options?: PrintOptions): void => {
     // Small pieces are joined, so that a response with many keys needs few writes.
     const pieces: (string | Uint8Array)[] = [];
     const flush = (): void => {
-      if (pieces.length > 0) out.write(escaped(joinPieces(pieces.splice(0))));
+      if (pieces.length > 0) sink.write(escaped(joinPieces(pieces.splice(0))));
     };
     const target: PrintTarget = {
       ...options,
@@ -120,6 +122,22 @@ export async function openPrinter(
     print<K extends AnswerKind>(kind: K, answer: Answers[K], options?: PrintOptions): void {
       const print = printerOf(kind);
       collect((target) => print(target, answer), options);
+    },
+    /** Holds back what `read` prints until it has ended, and drops it if `read` throws. */
+    async holding<T>(read: () => Promise<T>): Promise<T> {
+      using held = new HeldOutput(out);
+      const hadPrinted = hasPrinted;
+      sink = held;
+      try {
+        const result = await read();
+        held.release();
+        return result;
+      } catch (error) {
+        hasPrinted = hadPrinted;
+        throw error;
+      } finally {
+        sink = out;
+      }
     },
     /** Prints a range page by page. Undefined if the format needs the whole range at once. */
     pagedRange: pagedRange && ((options?: PrintOptions) => openPages(pagedRange, options)),

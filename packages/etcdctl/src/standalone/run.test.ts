@@ -71,12 +71,11 @@ test("a write that has failed is not repeated", async () => {
   expect(await eventsOf("put a b", fail)).toEqual(["call", "err Error: lost\n"]);
 });
 
-test("there is no hand-over once a page has been printed", async () => {
+test("nothing is printed before a hand-over between two pages", async () => {
   let pages = 0;
   const events = await eventsOf("get a --prefix", (io) => {
-    // The second page is requested before the first is printed.
     if (++pages === 3) io.handOver?.();
     return { header: { revision: 1 }, kvs: [{ key: toBytes(`a${pages}`) }], more: pages < 3, count: 3 };
   });
-  expect(events.filter((event) => event !== "call")).toEqual(["out a1\n\n", "out a2\n\n", "out a3\n\n"]);
+  expect(events.filter((event) => event !== "call")).toEqual(["node"]);
 });

@@ -5,6 +5,7 @@ import {
   flag,
   humanBytes,
   keyText,
+  nearest,
   percent,
   prefixCell,
   prefixFlags,
@@ -17,8 +18,9 @@ import {
 import { type Client, rangePages } from "@etcd-ts/client";
 import { type CommandContext, command } from "../../context.ts";
 import { prefixRange } from "../../args/keys.ts";
-import { memberStatuses } from "../../cluster/members.ts";
+import { type MemberStatus, memberStatuses } from "../../cluster/members.ts";
 import { throttled } from "../../bulk/throttle.ts";
+import { isTransient } from "../../errors.ts";
 import { spaceRecover } from "./recover.ts";
 
 /** Long, so that a page delayed by a busy disk does not make the whole command fail. */
@@ -51,43 +53,65 @@ export const space = () =>
       const [prefix = "", ...surplus] = args;
       if (surplus.length > 0) throw badArgs("space takes at most one prefix");
       const root = toBytes(prefix);
-      const sums = prefixSums(flags, 2, root);
+      // Checks the flags before the first request.
+      prefixSums(flags, 2, root);
       const since = flags.string("since");
       const before = since === "" ? undefined : await (await import("./earlier-sizes.ts")).earlierSizes(since);
       await using connected = await context.connect();
       const { client, printer } = connected;
       printer.require("report");
       const members = await memberStatuses(context, connected, client.endpoints);
-      const [{ endpoint, status }] = members as [(typeof members)[0]];
-      const { dbSize, dbSizeInUse } = status;
-      if (printer.format === "simple") {
-        const parts = `${humanBytes(dbSizeInUse)} in use, ${humanBytes(dbSize - dbSizeInUse)} free`;
-        io.out.write(`database of ${terminalText(endpoint)}: ${humanBytes(dbSize)}, ${parts}\n`);
-      }
-      // Each page is read at the latest revision, not at that of the first page, which could be compacted meanwhile.
-      await using reader = await context.connect({ endpoints: [endpoint] });
-      const throttledClient = throttled(reader.client, io.now);
-      const latest: Pick<Client, "call"> = {
-        call: (method, request, options) =>
-          throttledClient.call(method, { ...request, revision: 0, serializable: true }, options),
-      };
       const progress = await startProgress(io, "reading keys");
-      try {
+      const sumsOf = async (endpoint: string) => {
+        const sums = prefixSums(flags, 2, root);
+        // Each page is read at the latest revision, not at that of the first page, which could be compacted meanwhile.
+        await using reader = await context.connect({ endpoints: [endpoint] });
+        const throttledClient = throttled(reader.client, io.now);
+        const latest: Pick<Client, "call"> = {
+          call: (method, request, options) =>
+            throttledClient.call(method, { ...request, revision: 0, serializable: true }, options),
+        };
         let keys = 0;
         for await (const { kvs, count } of rangePages(latest, prefixRange(root), { timeoutMs: PAGE_TIMEOUT_MS })) {
           for (const { key, value } of kvs) sums.add(key, key.length + value.length, 1);
           keys += kvs.length;
           progress.update(`read ${keys} of ${count} keys`);
         }
-      } finally {
-        progress.stop();
-      }
+        return sums;
+      };
+      const { endpoint, status, sums } = await firstSuccess(members, async (member) => ({
+        ...member,
+        sums: await sumsOf(member.endpoint),
+      })).finally(() => progress.stop());
+      const { dbSize, dbSizeInUse } = status;
       const list = sums.finish();
+      const isMisspelt = !"recover".startsWith(prefix) && nearest(["recover"], prefix).length > 0;
+      if (isMisspelt && (list[0]?.sums[1] ?? 0) === 0) {
+        throw badArgs(`no key starts with "${prefix}"; did you mean: etcdctl space recover`);
+      }
+      if (printer.format === "simple") {
+        const parts = `${humanBytes(dbSizeInUse)} in use, ${humanBytes(dbSize - dbSizeInUse)} free`;
+        io.out.write(`database of ${terminalText(endpoint)}: ${humanBytes(dbSize)}, ${parts}\n`);
+      }
       printer.print("report", {
         text: sizesText(list, before),
         json: { endpoint, dbSize, dbSizeInUse, prefixes: list.map(sizeJson) },
       });
     });
+
+/** Reads from one member after the other, until one stays up to the end. */
+async function firstSuccess<T>(
+  members: readonly MemberStatus[],
+  read: (member: MemberStatus) => Promise<T>,
+): Promise<T> {
+  const [first, ...others] = members as [MemberStatus, ...MemberStatus[]];
+  try {
+    return await read(first);
+  } catch (error) {
+    if (others.length === 0 || !isTransient(error)) throw error;
+    return firstSuccess(others, read);
+  }
+}
 
 /**
  * Lets a command with subcommands also run by itself. A subcommand must be given by its full name, because any other
