@@ -79,6 +79,16 @@ it("a script changes a protected cluster only with its name", async () => {
   expect(imported.stdout + imported.stderr).toContain(": etcdctl --context=prod revert --rev=");
 });
 
+it("an empty --confirm is refused", async () => {
+  expect(await ctl("del k --confirm=")).toMatchObject({ code: 128, stderr: expect.stringContaining("is empty") });
+});
+
+it("the endpoints of a guarded context keep their guard under another context", async () => {
+  await setUp(`context add plain --read-only --endpoints=${member.endpoint}`);
+  const { stderr } = await ctl(`del k --endpoints=http://${member.endpoint.replace("127.0.0.1", "localhost")}`);
+  expect(stderr).toMatch(/the context plain \(.*\) is read-only/);
+});
+
 it.skipIf(!hasScript)("on a terminal, a protected context wants its name typed", async () => {
   for (const [typed, code, value] of [
     ["y", 1, ""],

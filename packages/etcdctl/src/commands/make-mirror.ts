@@ -5,16 +5,19 @@
 // copied again, and keys deleted at the source in the meantime are deleted at the destination. Only keys written at the
 // destination since the mirror started are deleted: the mirror did not write the older ones. With --rev above 1, such a
 // compaction is an error instead.
-import { ERROR, ExitError, flag, onlyArgument, toBytes } from "@etcd-ts/cli";
+import { ERROR, ExitError, flag, onlyArgument, Spool, toBytes } from "@etcd-ts/cli";
 import { deleteOp, putOp, rangePages } from "@etcd-ts/client";
-import { EtcdError, type Event, EventType, KV } from "@etcd-ts/client/wire";
+import { EtcdError, type Event, EventType, KeyValue, KV } from "@etcd-ts/client/wire";
 import { type CtlClient, command } from "../context.ts";
-import { permitChangeAt } from "../contexts/guard.ts";
+import { guardAt, permitChange } from "../contexts/guard.ts";
+import { clusterAddresses } from "../contexts/same-cluster.ts";
+import { kindOf } from "../errors.ts";
 import { groupConsecutive } from "../bulk/group.ts";
 import { prefixRange, requireNotBoth } from "../args/keys.ts";
 
 /** How often the number of copied keys is printed. */
 const REPORT_INTERVAL_MS = 30_000;
+const COPY_ATTEMPTS = 5;
 
 export const makeMirror = () =>
   command("make-mirror", "[options] <destination>")
@@ -46,8 +49,13 @@ export const makeMirror = () =>
     .run(async (context, args) => {
       const endpoint = onlyArgument(args, "make-mirror takes one destination argument");
       const { flags, io } = context;
-      await permitChangeAt(context, endpoint);
+      const guard = await guardAt(context, [endpoint]);
+      if (guard) await permitChange(guard, flags, io);
       await using destination = await context.connectToDestination(endpoint);
+      // A context may list only other members of the destination.
+      const byMembers =
+        !guard && context.savedContext() && (await guardAt(context, await clusterAddresses(destination)));
+      if (byMembers) await permitChange(byMembers, flags, io);
       await using connected = await context.connectFully();
       const destPrefix = flags.string("dest-prefix");
       requireNotBoth(destPrefix !== "", flags.bool("no-dest-prefix"), "`--dest-prefix` and `--no-dest-prefix`");
@@ -102,25 +110,43 @@ export class Mirror {
       return;
     }
     let revision = await this.#copyAll();
-    while (await this.#follow(revision)) {
-      revision = await this.#copyAll();
-      await this.#deleteStaleCopies(revision);
-    }
+    while (await this.#follow(revision)) revision = await this.#copyAll();
   }
 
   /** Copies all existing keys; resolves with the revision at which they were read. */
   async #copyAll(): Promise<number> {
-    const { source, destination, prefix } = this.#options;
-    let revision = 0;
-    for await (const page of rangePages(source, prefixRange(prefix))) {
-      revision = page.header?.revision ?? 0;
-      for (const kv of page.kvs) {
-        const request = { key: this.#renamed(kv.key), value: kv.value };
-        const { header } = await destination.call(KV.methods.put, request);
-        this.#destinationStart ??= header?.revision ?? 0;
-        this.copied++;
-      }
+    for (let attempt = 0; attempt < COPY_ATTEMPTS; attempt++) {
+      const revision = await this.#tryCopyAll();
+      if (revision !== undefined) return revision;
     }
+    throw new EtcdError("Compacted");
+  }
+
+  /** Resolves with undefined, and has copied nothing, if a compaction overtakes the reading. */
+  async #tryCopyAll(): Promise<number | undefined> {
+    const { source, destination, prefix } = this.#options;
+    // All keys are read first: the destination takes them slowly, and the source may be compacted meanwhile.
+    using keys = new Spool({ mayUseMemory: true });
+    let revision = 0;
+    try {
+      for await (const page of rangePages(source, prefixRange(prefix))) {
+        revision = page.header?.revision ?? 0;
+        for (const kv of page.kvs) keys.add(KeyValue.encode(kv));
+      }
+    } catch (error) {
+      if (kindOf(error) !== "Compacted") throw error;
+      return undefined;
+    }
+    const since = this.#destinationStart;
+    let copyStart: number | undefined;
+    for (const record of keys) {
+      const { key, value } = KeyValue.decode(record);
+      const { header } = await destination.call(KV.methods.put, { key: this.#renamed(key), value });
+      this.#destinationStart ??= header?.revision ?? 0;
+      this.copied++;
+      copyStart ??= header?.revision ?? 0;
+    }
+    if (since !== undefined) await this.#deleteStaleCopies(since, copyStart);
     return revision;
   }
 
@@ -149,20 +175,20 @@ export class Mirror {
     }
   }
 
-  /** Deletes copies of keys that no longer exist at the source. */
-  async #deleteStaleCopies(revision: number): Promise<void> {
-    const { source, destination, prefix, destPrefix } = this.#options;
-    const since = this.#destinationStart;
-    if (since === undefined) return;
-    for await (const page of rangePages(destination, prefixRange(destPrefix))) {
-      for (const { key, modRevision } of page.kvs) {
-        if (modRevision < since) continue;
-        const original = Buffer.concat([prefix, key.subarray(destPrefix.length)]);
-        const { count } = await source.call(KV.methods.range, { key: original, revision, countOnly: true });
-        if (count > 0) continue;
-        await destination.call(KV.methods.deleteRange, { key });
-        this.copied++;
-      }
+  /**
+   * Deletes copies of keys that no longer exist at the source.
+   * @param since revision of the mirror's first write
+   * @param copyStart revision from which all keys of the source have just been written again
+   */
+  async #deleteStaleCopies(since: number, copyStart = Number.POSITIVE_INFINITY): Promise<void> {
+    const { destination, destPrefix } = this.#options;
+    const stale: Uint8Array[] = [];
+    for await (const { kvs } of rangePages(destination, { ...prefixRange(destPrefix), keysOnly: true })) {
+      for (const { key, modRevision } of kvs) if (modRevision >= since && modRevision < copyStart) stale.push(key);
+    }
+    for (const key of stale) {
+      await destination.call(KV.methods.deleteRange, { key });
+      this.copied++;
     }
   }
 

@@ -16,6 +16,8 @@ const LOCK_PAUSE_MS = 20;
 export async function changeContexts(env: Io["env"], change: (before: Contexts) => Contexts): Promise<void> {
   const given = contextsPath(env);
   if (given === undefined) throw badArgs("there is no place for contexts: set HOME or XDG_CONFIG_HOME");
+  // Names a dangling link, on which mkdir would fail without a reason.
+  readContexts(given);
   try {
     fs.mkdirSync(path.dirname(given), { recursive: true, mode: 0o700 });
     // A link into a repository of dotfiles stays a link.

@@ -3,12 +3,19 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { Flags } from "@etcd-ts/cli";
-import { afterAll, expect, test } from "vitest";
+import { afterAll, expect, test, vi } from "vitest";
 import { nameBelowRoot } from "../help.ts";
 import { etcdctl as program } from "../program.ts";
 import { etcdctl, type FakeOptions, header } from "../testing/harness.ts";
 import { programWords } from "./apply.ts";
 import { onlyReads } from "./guard.ts";
+
+vi.mock("node:dns/promises", () => ({
+  async lookup(host: string) {
+    const address = { a: "192.0.2.1", "a.example": "192.0.2.1", localhost: "::1" }[host] ?? host;
+    return /^[\d:]/.test(address) ? [{ address }] : [];
+  },
+}));
 
 const root = fs.mkdtempSync(path.join(os.tmpdir(), "contexts-"));
 afterAll(() => fs.rmSync(root, { recursive: true, force: true }));
@@ -56,6 +63,8 @@ test.each([
   ['"/etc/ca.crt"', '"ca.crt"', 'context "prod": "cacert" must be an absolute path'],
   ['"endpoints": ["t:2379"],', "", 'context "test": "endpoints" must be a list of addresses'],
   ['"version": 1', '"version": 2', "a later release wrote it, in format 2; this one reads format 1"],
+  ['"test":', '"pr\\u006fd":', 'line 7: "pr\\u006fd" occurs twice'],
+  ['"protected"', '"protected", "access": "read-write"', 'line 6: "access" occurs twice'],
   ['"prod",', '"prod"', "line 4: this is not valid JSON"],
 ])("a file with %s changed to %s is refused and left alone", async (from, to, reason) => {
   const content = FORMAT_1.replace(from, to);
@@ -181,6 +190,48 @@ test("make-mirror obeys the context that lists its destination", async () => {
     expect(await mirror(line), line).toContain("the copy has begun");
   }
 });
+
+test("make-mirror recognises a guarded cluster by an alias, a local address or another member", async () => {
+  const content = FORMAT_1.replace("https://b:2379", "127.0.0.1:2379");
+  const mirror = async (destination: string, ...clientUrls: string[]) => {
+    const answers = {
+      Range: () => Promise.reject(new Error("the copy has begun")),
+      MemberList: () => ({ members: [{ clientUrls }] }),
+    };
+    return (await home(content).run(`make-mirror --context=test ${destination}`, { answers })).err;
+  };
+  for (const destination of ["a.example:2379", "192.0.2.1:2379", "localhost:2379", "0.0.0.0:2379", "[::1]:2379"]) {
+    expect(await mirror(destination), destination).toContain("is protected");
+  }
+  expect(await mirror("c:2379", "https://c:2379", "https://a:2379")).toContain("is protected");
+  expect(await mirror("127.0.0.2:2379")).toContain("the copy has begun");
+  // That is the destination's own machine.
+  expect(await mirror("c:2379", "http://localhost:2379")).toContain("the copy has begun");
+});
+
+test.each(["contexts.json", "."])("a dangling link at %s is refused", async (name) => {
+  const { run, file } = home(FORMAT_1);
+  const link = path.join(path.dirname(file), name);
+  fs.rmSync(link, { recursive: true });
+  fs.symlinkSync("/moved", link);
+  for (const line of ["put k v", "context add other"]) {
+    const err = expect.stringContaining("is a link to /moved, which cannot be found");
+    expect(await run(line)).toMatchObject({ exit: 128, err, calls: [] });
+  }
+});
+
+test("context add warns of an endpoint without a port", async () => {
+  expect((await home().run("context add a --endpoints=127.0.0.1")).err).toContain("127.0.0.1 has no port");
+});
+
+test.each(["context switch test", "context test", "backup save repository", "backup ./repository"])(
+  "%s is an error, unlike an unknown subcommand of etcd's own groups",
+  async (line) => {
+    const err = expect.stringMatching(/^Error: etcdctl \w+ has no command "\S+"; it has \w+, /);
+    expect(await home().run(line)).toMatchObject({ exit: 1, out: "", err });
+    expect(await home().run(line.replace(/^\w+/, "member"))).toMatchObject({ exit: 0 });
+  },
+);
 
 test("snapshot save chooses a healthy follower among the endpoints of a context, but not among those of a flag", async () => {
   const endpoints = ["down:1", "learner:1", "leader:1", "follower:1"];

@@ -41,15 +41,37 @@ export function contextsPath(env: Io["env"]): string | undefined {
   return base ? path.join(base, "etcdctl", "contexts.json") : undefined;
 }
 
-/** A file that is missing, or in a directory that this user may not enter, has no contexts. @throws ExitError 128 */
+/** A file that is missing has no contexts. @throws ExitError 128 */
 export function readContexts(file: string | undefined): Contexts {
-  if (file === undefined || !fs.existsSync(file)) return { current: undefined, byName: new Map() };
   try {
+    if (file === undefined || isMissing(file)) return { current: undefined, byName: new Map() };
     return parse(decodeText(readSmallFile(file, CONTEXTS_FILE_BYTES_MAX)));
   } catch (error) {
     const isContent = error instanceof FormatError || error instanceof TextError || error instanceof FileTooLargeError;
     throw badArgs(terminalText(`${file}: ${isContent ? error.message : errnoText(error)}`));
   }
+}
+
+/**
+ * A file behind a dangling link or behind a closed directory of this user is not missing: its guards must not vanish.
+ * One in the closed directory of another user is, because HOME is often that of the user who ran `su` or `sudo`.
+ */
+function isMissing(file: string): boolean {
+  let reason: string | undefined;
+  for (let at = file; at !== path.dirname(at); at = path.dirname(at)) {
+    let stat: fs.Stats;
+    try {
+      stat = fs.lstatSync(at);
+    } catch (error) {
+      reason ??= (error as NodeJS.ErrnoException).code;
+      continue;
+    }
+    if (stat.isSymbolicLink() && !fs.existsSync(at)) {
+      throw new FormatError(`${at === file ? "it" : at} is a link to ${fs.readlinkSync(at)}, which cannot be found`);
+    }
+    return reason === "ENOENT" || reason === "ENOTDIR" || (reason === "EACCES" && stat.uid !== process.geteuid?.());
+  }
+  return true;
 }
 
 /** @throws ExitError 128 if there is no such context */
@@ -62,6 +84,7 @@ export function contextNamed({ byName }: Contexts, name: string): SavedContext {
 
 function parse(text: string): Contexts {
   const { version, current, contexts, ...others } = objectOf(parseJson(text), "the file");
+  refuseRepeatedNames(text);
   if (typeof version === "number" && version > FORMAT_VERSION) {
     throw new FormatError(`a later release wrote it, in format ${version}; this one reads format ${FORMAT_VERSION}`);
   }
@@ -79,9 +102,25 @@ function parseJson(text: string): unknown {
     // The parser's own message may quote the file.
     const position = /at position (\d+)/.exec((error as Error).message)?.[1];
     if (position === undefined) throw new FormatError("this is not valid JSON");
-    throw new TextError(text.slice(0, Number(position)).split("\n").length, "this is not valid JSON");
+    throw new TextError(lineAt(text, Number(position)), "this is not valid JSON");
   }
 }
+
+/** JSON.parse keeps only the last of two equal names, which may be the one without a guard. */
+function refuseRepeatedNames(json: string): void {
+  const objects: Set<string>[] = [];
+  for (const { 0: token, 1: quoted, 2: colon, index } of json.matchAll(/("(?:[^"\\]|\\.)*")\s*(:)?|[{}]/g)) {
+    if (token === "{") objects.push(new Set());
+    else if (token === "}") objects.pop();
+    else if (quoted && colon) {
+      const name = JSON.parse(quoted) as string;
+      if (objects.at(-1)?.has(name)) throw new TextError(lineAt(json, index), `${quoted} occurs twice`);
+      objects.at(-1)?.add(name);
+    }
+  }
+}
+
+const lineAt = (text: string, position: number): number => text.slice(0, position).split("\n").length;
 
 function objectOf(value: unknown, what: string): Record<string, unknown> {
   if (typeof value === "object" && value !== null && !Array.isArray(value)) return value as Record<string, unknown>;

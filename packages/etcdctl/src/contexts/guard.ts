@@ -9,7 +9,6 @@ import {
   shellCommand,
   terminalText,
 } from "@etcd-ts/cli";
-import { endpointKey } from "@etcd-ts/client/net";
 import { canAsk } from "../args/confirm.ts";
 import type { CommandContext } from "../context.ts";
 import type { ActiveContext } from "./apply.ts";
@@ -36,6 +35,10 @@ export function onlyReads(command: AnyCommand, flags: Flags): boolean {
 /** @throws ExitError unless the cluster may be changed */
 export async function permitChange(active: Guard | undefined, flags: Flags, io: Io): Promise<void> {
   const confirmed = flags.string("confirm");
+  // An empty value is most often an unset variable. Its only use is to override ETCDCTL_CONFIRM.
+  if (flags.changed("confirm") && confirmed === "" && !io.env["ETCDCTL_CONFIRM"]) {
+    throw badArgs("nothing was changed: --confirm is empty; give it the name of the context, or leave it out");
+  }
   if (confirmed !== "" && confirmed !== active?.name) {
     const used = active ? `the context is ${active.title}` : "no context is in use";
     throw badArgs(`nothing was changed: ${shellCommand([`--confirm=${confirmed}`])} is set, but ${used}`);
@@ -52,18 +55,26 @@ export async function permitChange(active: Guard | undefined, flags: Flags, io: 
 }
 
 /**
- * Guards an endpoint that is written to beside the cluster in use. Of the contexts that list it, the one in use
- * decides, or else the one that --confirm names, or else the most permissive.
- * @throws ExitError unless its cluster may be changed
+ * Returns the guard of a cluster that the context in use may not describe. Of the contexts that list one of its
+ * addresses, the one in use decides, or else the one that --confirm names, or else the most permissive.
  */
-export async function permitChangeAt({ savedContext, flags, io }: CommandContext, endpoint: string): Promise<void> {
+export async function guardAt(
+  { savedContext, flags, io }: Pick<CommandContext, "savedContext" | "flags" | "io">,
+  addresses: readonly string[],
+): Promise<Guard | undefined> {
   const active = savedContext();
-  if (active === undefined) return;
-  const guards = [...readContexts(contextsPath(io.env)).byName]
-    .filter(([, { endpoints }]) => endpoints.map(endpointKey).includes(endpointKey(endpoint)))
-    .map(([name, { access = "read-write" }]): Guard => ({ name, access, title: terminalText(`${name} (${endpoint})`) }))
-    .toSorted((a, b) => ACCESS.indexOf(a.access) - ACCESS.indexOf(b.access));
+  if (active === undefined) return undefined;
+  const { isSameAddress } = await import("./same-cluster.ts");
+  const matching = [...readContexts(contextsPath(io.env)).byName].map(
+    async ([name, { endpoints, access = "read-write" }]): Promise<Guard[]> => {
+      const pairs = endpoints.flatMap((own) => addresses.map((address) => isSameAddress(own, address)));
+      if (!(await Promise.all(pairs)).includes(true)) return [];
+      return [{ name, access, title: terminalText(`${name} (${addresses[0]})`) }];
+    },
+  );
+  const guards = (await Promise.all(matching))
+    .flat()
+    .sort((a, b) => ACCESS.indexOf(a.access) - ACCESS.indexOf(b.access));
   const named = (wanted: string) => guards.find(({ name }) => name === wanted);
-  const guard = named(active.name) ?? named(flags.string("confirm")) ?? guards[0];
-  if (guard) await permitChange(guard, flags, io);
+  return named(active.name) ?? named(flags.string("confirm")) ?? guards[0];
 }

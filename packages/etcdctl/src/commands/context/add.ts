@@ -81,6 +81,9 @@ async function contextFromFlags(flags: Flags, io: Io): Promise<SavedContext> {
   if (malformed !== undefined) {
     throw badArgs(`${terminalText(malformed)} is no endpoint: write HOST:PORT, http[s]://HOST:PORT or unix[s]://PATH`);
   }
+  for (const endpoint of endpoints.filter((each) => !/^unixs?:|:\d+\/?$/i.test(each))) {
+    io.err.write(`Warning: ${terminalText(endpoint)} has no port, so 443 is used; etcd's usual port is 2379\n`);
+  }
   const { readTlsFiles } = await import("../../connect/tls.ts");
   readTlsFiles(tlsFilesFromFlags(flags));
   const [user = "", password] = flags.string("user").split(":");
