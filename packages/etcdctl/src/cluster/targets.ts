@@ -3,47 +3,71 @@ import { hexId } from "@etcd-ts/cli";
 import { endpointKey } from "@etcd-ts/client/net";
 import { Cluster, Maintenance, type Member } from "@etcd-ts/client/wire";
 import type { CallClient } from "../context.ts";
-import { isRefused } from "../errors.ts";
+import { errorText, isRefused, isTransient } from "../errors.ts";
 
 /** A member, or an endpoint that belongs to no known member. */
 export interface Target {
   readonly name: string;
   readonly member: Member | undefined;
   readonly endpoint: string | undefined;
+  /** The cluster whose members are listed; undefined if no member lists them. */
+  readonly clusterId: bigint | undefined;
+  /** The cluster to which the endpoint says that it belongs, if it has been asked. */
+  readonly ownClusterId: bigint | undefined;
+  /** The error, if the endpoint has been asked and has not answered. */
+  readonly silence: string | undefined;
 }
 
-/** Returns all members, followed by the client's endpoints that belong to no member. */
+/**
+ * Returns all members, followed by the client's endpoints that belong to no member. If the endpoints belong to several
+ * clusters, the members are those of the cluster with the most endpoints, or else of the largest.
+ */
 export async function findTargets(client: CallClient, timeoutMs: number): Promise<readonly Target[]> {
-  const endpoints = client.endpoints.map((endpoint) => endpoint.trim());
-  const answers = await Promise.all(
-    endpoints.map((endpoint) =>
-      client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint }).then(
-        ({ header, isLearner }) => ({ id: header?.memberId, canList: !isLearner }),
-        (error: unknown) => ({ id: undefined, canList: isRefused(error) }),
-      ),
-    ),
-  );
-  // A serializable read may be stale, but works without a leader. It also tells the ID if the status is refused.
-  const lists = await Promise.all(
-    endpoints.map((endpoint, i) =>
-      answers[i]?.canList
-        ? client
-            .call(Cluster.methods.memberList, { linearizable: false }, { timeoutMs, endpoint })
-            .catch(() => undefined)
-        : undefined,
-    ),
-  );
-  const ids = answers.map(({ id }, i) => id ?? lists[i]?.header?.memberId);
-  const members = lists.find((list) => list?.members.length)?.members ?? [];
-  const known = new Set(members.flatMap(({ clientUrls }) => clientUrls.map(endpointKey)));
-  const targets = members.map((member): Target => {
-    const given = endpoints[ids.indexOf(member.id)];
-    return { name: member.name || hexId(member.id), member, endpoint: given ?? member.clientUrls[0] };
+  const ask = async (endpoint: string) => {
+    const options = { timeoutMs, endpoint };
+    const { header, canList, silence } = await client.call(Maintenance.methods.status, {}, options).then(
+      ({ header, isLearner }) => ({ header, canList: !isLearner, silence: undefined }),
+      (error: unknown) => ({
+        header: undefined,
+        canList: isRefused(error),
+        silence: isTransient(error) ? errorText(error) : undefined,
+      }),
+    );
+    // A serializable read may be stale, but works without a leader. It also tells the ID if the status is refused.
+    const list = canList
+      ? await client.call(Cluster.methods.memberList, { linearizable: false }, options).catch(() => undefined)
+      : undefined;
+    return { endpoint, header: header ?? list?.header, members: list?.members ?? [], silence };
+  };
+  const answers = await Promise.all(client.endpoints.map((endpoint) => ask(endpoint.trim())));
+  const votes = (id: bigint | undefined): number => answers.filter(({ header }) => header?.clusterId === id).length;
+  const [chosen] = answers
+    .filter(({ members }) => members.length > 0)
+    .sort((a, b) => votes(b.header?.clusterId) - votes(a.header?.clusterId) || b.members.length - a.members.length);
+  const clusterId = chosen?.header?.clusterId;
+  const members = chosen?.members ?? [];
+  const answerOf = ({ id, clientUrls }: Member) =>
+    answers.find(({ header }) => header?.memberId === id && header.clusterId === clusterId) ??
+    answers.find(({ endpoint, header }) => {
+      const isOther = members.some((member) => member.id === header?.memberId) && header?.clusterId === clusterId;
+      return !isOther && clientUrls.map(endpointKey).includes(endpointKey(endpoint));
+    });
+  const target = (name: string, member: Member | undefined, answer: (typeof answers)[0] | undefined): Target => ({
+    name,
+    member,
+    endpoint: answer?.header || !member ? answer?.endpoint : member.clientUrls[0],
+    clusterId,
+    ownClusterId: answer?.header?.clusterId,
+    silence: answer?.silence,
   });
+  const known = new Set(members.flatMap(({ clientUrls }) => clientUrls.map(endpointKey)));
+  const isMember = ({ endpoint, header }: (typeof answers)[0]): boolean =>
+    known.has(endpointKey(endpoint)) ||
+    (header?.clusterId === clusterId && members.some(({ id }) => id === header?.memberId));
   return [
-    ...targets.toSorted((a, b) => a.name.localeCompare(b.name)),
-    ...endpoints
-      .filter((endpoint, i) => !members.some(({ id }) => id === ids[i]) && !known.has(endpointKey(endpoint)))
-      .map((endpoint) => ({ name: endpoint, member: undefined, endpoint })),
+    ...members
+      .map((member) => target(member.name || hexId(member.id), member, answerOf(member)))
+      .sort((a, b) => a.name.localeCompare(b.name)),
+    ...answers.filter((answer) => !isMember(answer)).map((answer) => target(answer.endpoint, undefined, answer)),
   ];
 }

@@ -2,9 +2,12 @@ import { once } from "node:events";
 import http from "node:http";
 import type { AddressInfo } from "node:net";
 import { noColors } from "@etcd-ts/cli";
+import { EtcdError } from "@etcd-ts/client/wire";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { examined, histogram } from "../../testing/examination.ts";
 import { type Answers, etcdctl, etcdError, header } from "../../testing/harness.ts";
+import { checks } from "./checks/index.ts";
+import { bySeverity } from "./finding.ts";
 import { pageText, withoutSecrets } from "./page.ts";
 
 /** Three members that serve metrics over HTTP. The last one has a slow disk and a clock that is a minute ahead. */
@@ -56,6 +59,52 @@ test("doctor names the member and the step at fault, and only reads", async () =
   expect(out).toContain("  $ iostat -x 1 5  # on m3\n");
   expect(Math.max(...out.split("\n").map((line) => line.length))).toBeLessThanOrEqual(80);
   expect(new Set(calls.map(({ method }) => method))).toEqual(new Set(["MemberList", "Status", "Range"]));
+});
+
+test.each([
+  ["is among the endpoints", true],
+  ["is only in the member list", false],
+])("doctor asks a silent member that %s only once", async (_, isGiven) => {
+  const frozen = "http://127.0.0.1:1";
+  const members = [urls[0], frozen].map((url, i) => ({ id: BigInt(i + 1), name: `m${i + 1}`, clientUrls: [url] }));
+  const Status: Answers[string] = (request, options) =>
+    options.endpoint === frozen ? Promise.reject(new EtcdError("Timeout")) : answers["Status"]?.(request, options);
+  const given = { ...answers, Status, MemberList: () => ({ members }) };
+  const { out, calls } = await doctor(isGiven ? [`--endpoints=${frozen}`] : [], given);
+  expect(out).toMatch(/^1 problem: connection \(m2\)\n/);
+  expect(calls.filter(({ endpoint }) => endpoint === frozen)).toHaveLength(1);
+});
+
+test("doctor names a member that has founded another cluster, whichever endpoint comes first", async () => {
+  const headerOf = (endpoint = "") => {
+    const i = urls.indexOf(endpoint);
+    return { ...header(7), clusterId: i === 2 ? 0xbn : 0xan, memberId: i === 2 ? 9n : BigInt(i + 1) };
+  };
+  const given: Answers = {
+    ...answers,
+    Status: (_, { endpoint }) => ({ header: headerOf(endpoint), leader: 1n, raftIndex: endpoint === urls[2] ? 99 : 0 }),
+    MemberList: (request, options) => ({
+      header: headerOf(options.endpoint),
+      ...(options.endpoint === urls[2]
+        ? { members: [{ id: 9n, name: "m3", clientUrls: [urls[2]] }] }
+        : (answers["MemberList"]?.(request, options) as object)),
+    }),
+  };
+  for (const endpoints of [[urls[0]], [urls[2], urls[0]]]) {
+    const { out } = await etcdctl([`--endpoints=${endpoints}`, "doctor", "--interval=10ms"], { answers: given });
+    expect(out).toMatch(
+      /^1 problem: cluster \(m3\)\n.*another cluster, b; the others are cluster a.*member replace 3 /s,
+    );
+  }
+});
+
+test("doctor counts a full database once, and does not advise to defragment a running learner", () => {
+  const status = { dbSize: 99, dbSizeInUse: 10, dbSizeQuota: 100, errors: ["memberID:3 alarm:NOSPACE "] };
+  const examination = examined({ a: { status }, b: { status }, c: { status, isLearner: true } });
+  const findings = bySeverity(checks.flatMap((check) => check(examination)));
+  expect(pageText(examination, findings, noColors)).toMatch(/^1 problem: alarm \(c, a, b\)\n/);
+  const problems = findings.filter(({ member, severity }) => member === "c" && severity === "problem");
+  expect(problems.map(({ next }) => next)).toEqual(Array(2).fill("etcdutl defrag --data-dir /var/lib/etcd"));
 });
 
 test("doctor exits with 0 if it finds nothing", async () => {
@@ -115,7 +164,7 @@ test("doctor tells a refused user from a dead member, and still reads the metric
     ...answers,
     Status: () => Promise.reject(etcdError("etcdserver: permission denied")),
   });
-  expect(out).toMatch(/^5 problems: permission \(m1\), permission \(m2\), permission \(m3\), disk sync/);
+  expect(out).toMatch(/^3 problems: permission \(m1, m2, m3\), disk sync/);
   expect(out).toContain("m1: it answers, but refuses to tell its status: etcdserver: permission denied");
   expect(out).not.toMatch(/no answer|quorum/);
 });

@@ -5,7 +5,7 @@ import { hexId, shellCommand } from "@etcd-ts/cli";
 import { Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
 import type { CommandContext, Connected } from "../../context.ts";
 import { addressOf, diagnoseAll, serverCertificate } from "../../failure/diagnose.ts";
-import { errorText, isRefused } from "../../errors.ts";
+import { errorText, isRefused, isTransient } from "../../errors.ts";
 import { confirmRead } from "../../cluster/members.ts";
 import { fetchPage, Metrics, metricsUrl } from "../../cluster/metrics.ts";
 import { type Observer, refusalAdvice } from "../../cluster/observer.ts";
@@ -23,6 +23,8 @@ interface Sample {
   readonly error: string;
   /** Whether the error is the member's answer to this user. */
   readonly isRefused?: boolean;
+  /** Whether it has not answered in time. */
+  readonly isSilent?: boolean;
   readonly metrics: Metrics | undefined;
   readonly metricsProblem: string;
   readonly clock: Range | undefined;
@@ -36,58 +38,88 @@ export async function examine(
 ): Promise<Examination> {
   await using connected = observer.connected;
   const { tls } = connected;
-  const targets = await findTargets(connected.client, connected.timeoutMs);
-  const urlsById = await metricsUrlsById(connected, context.flags.list("metrics-urls"));
-  const sample = (target: Target): Promise<Sample> => takeSample(connected, target, urlsById);
-
-  const first = await Promise.all(targets.map(sample));
-  const startMs = context.io.now();
-  const times = targets.map((): CallTimes[] => []);
-  const readErrors = targets.map((): string | undefined => undefined);
-  for (let read = 0; read < READS; read++) {
-    await delay(durationMs / READS);
-    await Promise.all(
-      targets.map(async ({ endpoint }, i) => {
-        const status = first[i]?.status;
-        if (endpoint === undefined || !status?.leader || status.isLearner || readErrors[i]) return;
-        const time = await timeCalls(context, connected, endpoint);
-        if (typeof time === "string") readErrors[i] = time;
-        else times[i]?.push(time);
-      }),
-    );
-  }
-  const intervalMs = context.io.now() - startMs;
-  const last = await Promise.all(targets.map(sample));
-
-  const silent = targets.flatMap(({ endpoint }, i) => (endpoint === undefined || last[i]?.status ? [] : endpoint));
-  const causes = new Map((await diagnoseAll(silent, tls)).map((cause, i) => [silent[i], cause]));
+  const [targets, urlsById] = await Promise.all([
+    findTargets(connected.client, connected.timeoutMs),
+    metricsUrlsById(connected, context.flags.list("metrics-urls")),
+  ]);
+  const uncheckedCertificates: string[] = [];
+  // Each member is measured on its own, so that one that is silent delays no other.
+  const [runs, certificates] = await Promise.all([
+    Promise.all(targets.map((target) => measure(context, connected, target, { urlsById, durationMs }))),
+    serverCertificates(targets, tls, uncheckedCertificates),
+  ]);
   const unchecked: string[] = [];
-  const members = targets.map(({ name, member, endpoint }, i): MemberMeasurements => {
-    const [before, after] = [first[i] as Sample, last[i] as Sample];
+  const members = runs.map(({ target, before, after, cause, calls, readError }): MemberMeasurements => {
+    const { name, member, endpoint, clusterId } = target;
+    const identity = { name, id: member?.id, isLearner: member?.isLearner ?? false, endpoint };
+    const peerUrls = member?.peerUrls ?? [];
+    // The first endpoint that answers stands for the cluster if none lists its members.
+    const expected = clusterId ?? runs.find((run) => run.after.status)?.after.status?.header?.clusterId;
+    const own = after.status?.header?.clusterId ?? target.ownClusterId;
+    if (own && expected && own !== expected) {
+      const problem = `it belongs to another cluster, ${hexId(own)}; the others are cluster ${hexId(expected)}`;
+      const advice = member ? "it has lost its data, and has founded a cluster of its own" : "check --endpoints";
+      const nothing = { status: undefined, metrics: undefined, calls: [], readError: undefined, clock: undefined };
+      return { ...identity, peerUrls, outage: { step: "cluster", problem, advice }, ...nothing };
+    }
     if (endpoint !== undefined && !after.metrics) {
       unchecked.push(
         `metrics of ${name}: ${after.status || after.isRefused ? after.metricsProblem : "it does not answer"}`,
       );
     }
     return {
-      name,
-      id: member?.id,
-      isLearner: member?.isLearner ?? false,
-      endpoint,
-      peerUrls: member?.peerUrls ?? [],
+      ...identity,
+      peerUrls,
       status: after.status && { first: before.status ?? after.status, last: after.status },
-      outage: after.status ? undefined : outageOf(after, causes.get(endpoint), observer.loginError),
+      outage: after.status ? undefined : outageOf(after, cause, observer.loginError),
       metrics: after.metrics && { first: before.metrics ?? after.metrics, last: after.metrics },
-      calls: times[i] ?? [],
-      readError: readErrors[i] || undefined,
+      calls,
+      readError,
       clock: commonRange(before.clock, after.clock),
     };
   });
-  const certificates = [
-    ...clientCertificate(context, connected),
-    ...(await serverCertificates(targets, tls, unchecked)),
-  ];
-  return { members, intervalMs, nowMs: Date.now(), certificates, unchecked };
+  return {
+    members,
+    intervalMs: Math.max(durationMs, ...runs.map(({ intervalMs }) => intervalMs)),
+    nowMs: Date.now(),
+    certificates: [...clientCertificate(context, connected), ...certificates],
+    unchecked: [...unchecked, ...uncheckedCertificates],
+  };
+}
+
+const silent = (error: string): Sample => {
+  return { status: undefined, error, isSilent: true, metrics: undefined, metricsProblem: "", clock: undefined };
+};
+
+/** Samples a member before and after timing its reads. Waits only once for a member that does not answer. */
+async function measure(
+  context: CommandContext,
+  connected: Connected,
+  target: Target,
+  { urlsById, durationMs }: { readonly urlsById: ReadonlyMap<string, string>; readonly durationMs: number },
+) {
+  const { endpoint, silence } = target;
+  const sample = (): Promise<Sample> => takeSample(connected, target, urlsById);
+  const before = silence === undefined ? await sample() : silent(silence);
+  let after = before.isSilent ? before : undefined;
+  const startMs = context.io.now();
+  const calls: CallTimes[] = [];
+  let readError: string | undefined;
+  for (let read = 0; read < READS && !after; read++) {
+    await delay(durationMs / READS);
+    if (endpoint === undefined || !before.status?.leader || before.status.isLearner || readError) continue;
+    const time = await timeCalls(context, connected, endpoint);
+    if (typeof time === "string") readError = time;
+    else if ("readMs" in time) calls.push(time);
+    else after = time;
+  }
+  const intervalMs = after ? 0 : context.io.now() - startMs;
+  const wasSilent = after !== undefined;
+  after ??= await sample();
+  const [cause] = endpoint === undefined || after.status ? [] : await diagnoseAll([endpoint], connected.tls);
+  // It answers again.
+  if (wasSilent && (!cause || cause.step === "no leader")) after = await sample();
+  return { target, before, after, cause, calls, readError, intervalMs };
 }
 
 function outageOf(sample: Sample, cause: Outage | undefined, loginError: unknown): Outage {
@@ -110,7 +142,12 @@ async function takeSample(
   const [answer, page] = await Promise.all([
     client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint }).then(
       (status) => ({ status, error: "" }),
-      (error: unknown) => ({ status: undefined, error: errorText(error), isRefused: isRefused(error) }),
+      (error: unknown) => ({
+        status: undefined,
+        error: errorText(error),
+        isRefused: isRefused(error),
+        isSilent: isTransient(error),
+      }),
     ),
     readPage(url, { tls, timeoutMs }),
   ]);
@@ -147,18 +184,17 @@ async function metricsUrlsById(connected: Connected, urls: readonly string[]): P
   return new Map(found);
 }
 
-/** Times a Status call and a linearizable read. Returns the error text if the read fails, "" if Status fails. */
+/** Times a Status call and a linearizable read. Returns the error text if the read fails, and a sample if Status fails. */
 async function timeCalls(
   { io }: CommandContext,
   { client, timeoutMs }: Connected,
   endpoint: string,
-): Promise<CallTimes | string> {
+): Promise<CallTimes | Sample | string> {
   const startMs = io.now();
   try {
     await client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint });
-  } catch {
-    // If the member stays unreachable, the second sample reports the outage.
-    return "";
+  } catch (error) {
+    return silent(errorText(error));
   }
   const middleMs = io.now();
   try {

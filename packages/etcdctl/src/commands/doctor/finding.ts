@@ -1,5 +1,6 @@
 /** What doctor checks (request steps and cluster properties), in report order. */
 export const steps = [
+  "cluster",
   "quorum",
   "connection",
   "permission",
@@ -26,6 +27,8 @@ export interface Finding {
   readonly severity: "problem" | "notice";
   /** The member that causes the problem; undefined for a cluster-wide problem. */
   readonly member?: string | undefined;
+  /** Equal for findings that one remedy mends. */
+  readonly cause?: "permission" | "space";
   /** What is wrong, with the measured value. */
   readonly text: string;
   /** Where the value comes from. */
@@ -34,6 +37,19 @@ export interface Finding {
   readonly next: string;
   /** The member on whose machine to run it; undefined for any machine. */
   readonly nextOn?: string;
+}
+
+/** Returns the problems by cause: one missing role, a full database or a lost quorum shows on every member. */
+export function byCause(problems: readonly Finding[]): readonly (readonly Finding[])[] {
+  const isQuorumLost = problems.some(({ step, member }) => step === "quorum" && member === undefined);
+  const causeOf = ({ step, member, cause }: Finding, i: number): string => {
+    if (isQuorumLost && ["quorum", "connection", "reads", "leader changes", "lag"].includes(step)) return "quorum";
+    if (cause !== undefined) return cause;
+    // A member without a leader also lags, and fails reads.
+    return member !== undefined && ["quorum", "reads", "lag"].includes(step) ? `member ${member}` : String(i);
+  };
+  const causes = problems.map(causeOf);
+  return [...new Set(causes)].map((cause) => problems.filter((_, i) => causes[i] === cause));
 }
 
 /** Orders findings: problems first, then by step. */

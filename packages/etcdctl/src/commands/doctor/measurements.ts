@@ -36,7 +36,9 @@ export interface MemberMeasurements {
   readonly clock: Range | undefined;
 }
 
-export type Outage = Pick<Diagnosis, "problem" | "advice"> & { readonly step: Diagnosis["step"] | "login" | "etcd" };
+export type Outage = Pick<Diagnosis, "problem" | "advice"> & {
+  readonly step: Diagnosis["step"] | "login" | "cluster" | "etcd";
+};
 
 export interface Samples<T> {
   readonly first: T;

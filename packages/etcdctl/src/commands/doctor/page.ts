@@ -12,7 +12,7 @@ import {
   type Timing,
   timing,
 } from "./measurements.ts";
-import { type Finding, formatMs } from "./finding.ts";
+import { byCause, type Finding, formatMs } from "./finding.ts";
 
 const COLUMNS = 80;
 
@@ -44,8 +44,13 @@ function paragraph(similar: readonly Finding[], colors: Colors): string {
 
 function verdictOf({ members, unchecked }: Examination, problems: readonly Finding[]): string {
   if (problems.length > 0) {
-    const places = problems.map(({ step, member }) => (member === undefined ? step : `${step} (${member})`));
-    return `${problems.length} ${problems.length === 1 ? "problem" : "problems"}: ${[...new Set(places)].join(", ")}`;
+    const causes = byCause(problems);
+    const places = causes.map((same) => {
+      const [{ step }] = same as [Finding];
+      const names = [...new Set(same.flatMap(({ member }) => member ?? []))];
+      return names.length === 0 ? step : `${step} (${names.join(", ")})`;
+    });
+    return `${causes.length} ${causes.length === 1 ? "problem" : "problems"}: ${[...new Set(places)].join(", ")}`;
   }
   const scope = unchecked.length > 0 ? ", but not everything could be checked" : "";
   return `no problem found on ${members.length} ${members.length === 1 ? "member" : "members"}${scope}`;

@@ -50,7 +50,21 @@ export const checkConnections = ({ members }: Examination): readonly Finding[] =
     if (!outage || outage.step === "no leader") return [];
     if (outage.step === "login") {
       const text = `it answers, but refuses to tell its status: ${outage.problem}`;
-      return [{ ...finding, step: "permission", text, source: outage.advice, next: "etcdctl doctor --user root" }];
+      const next = "etcdctl doctor --user root";
+      return [{ ...finding, step: "permission", cause: "permission", text, source: outage.advice, next }];
+    }
+    if (outage.step === "cluster") {
+      const next =
+        id === undefined ? "etcdctl endpoint status -w json" : `etcdctl member replace ${hexId(id)} --dry-run`;
+      return [
+        {
+          ...finding,
+          step: "cluster",
+          text: `${outage.problem}: ${outage.advice}`,
+          source: "Status: cluster ID",
+          next,
+        },
+      ];
     }
     // A proxy or a firewall may make some members unreachable from this machine.
     const isUnreachable = outage.step === "dns" || outage.step === "tcp";

@@ -3,18 +3,34 @@ import { humanBytes, percent } from "@etcd-ts/cli";
 import { alarmsIn } from "../../../cluster/alarms.ts";
 import { parseRule } from "../../defrag/rule.ts";
 import type { Finding } from "../finding.ts";
-import { type Examination, increase, isLeader, quotaOf } from "../measurements.ts";
+import { type Examination, increase, isLeader, type MemberMeasurements, quotaOf } from "../measurements.ts";
 
 export function checkAlarms({ members }: Examination): readonly Finding[] {
   return alarmsIn(members.flatMap(({ status }) => status?.last ?? [])).map(({ memberId, alarm }): Finding => {
-    const member = members.find(({ id }) => id === memberId)?.name ?? String(memberId);
+    const owner = members.find(({ id }) => id === memberId);
+    const member = owner?.name ?? String(memberId);
     const isFull = alarm === "NOSPACE";
     const effect = isFull ? "the cluster refuses writes" : "its data differs from that of the others";
     const next = isFull ? "etcdctl space recover --dry-run" : "etcdctl endpoint hashkv --cluster";
     const text = `the alarm ${alarm} is raised: ${effect}`;
-    return { step: "alarm", severity: "problem", member, text, source: "Status: errors", next };
+    const finding = { step: "alarm", severity: "problem", member, text, source: "Status: errors", next } as const;
+    if (!isFull) return finding;
+    // `space recover` cannot shrink a learner, which would raise the alarm again.
+    const remedy =
+      owner?.isLearner && isMostlyFree(owner) && learnerRemedy(member, text, ", then run `etcdctl space recover`");
+    return { ...finding, cause: "space", ...remedy };
   });
 }
+
+const isMostlyFree = ({ status }: MemberMeasurements): boolean =>
+  status !== undefined && status.last.dbSizeInUse < status.last.dbSize / 2;
+
+/** A learner refuses a defragmentation while it runs. */
+const learnerRemedy = (name: string, text: string, then = ""): Pick<Finding, "text" | "next" | "nextOn"> => ({
+  text: `${text}; a learner cannot be defragmented while it runs: stop it, defragment its directory and start it${then}`,
+  next: "etcdutl defrag --data-dir /var/lib/etcd",
+  nextOn: name,
+});
 
 const DAMAGE = /database of this member is damaged; ([^`]*`([^`]+)`.*)/;
 const REPAIRS = "etcd_ts_database_repairs_total";
@@ -48,13 +64,15 @@ export const checkSpace = ({ members }: Examination): readonly Finding[] =>
     if (applies(NEARLY_FULL)) {
       const severity = applies(FULL) ? "problem" : "notice";
       const text = `the database takes ${humanBytes(size)}, ${percent(size, quota)} of its quota (${humanBytes(size - used)} free): at 100% the cluster refuses writes`;
-      const next = used < size / 2 ? "etcdctl defrag --cluster --dry-run" : "etcdctl space";
-      return [{ ...finding, severity, text, next }];
+      const next = isMostlyFree(member) ? "etcdctl defrag --cluster --dry-run" : "etcdctl space";
+      const remedy = member.isLearner && isMostlyFree(member) && learnerRemedy(member.name, text);
+      return [{ ...finding, cause: "space", severity, text, next, ...remedy }];
     }
     if (!applies(MOSTLY_FREE)) return [];
     const text = `${humanBytes(size - used)} of the database are free, and could be returned to the disk`;
     const next = `etcdctl defrag --cluster --when '${MOSTLY_FREE}' --dry-run`;
-    return [{ ...finding, severity: "notice", text, next, source: "Status: size and size in use" }];
+    const remedy = member.isLearner && learnerRemedy(member.name, text);
+    return [{ ...finding, severity: "notice", text, next, source: "Status: size and size in use", ...remedy }];
   });
 
 const PUT_BYTES = "etcd_debugging_mvcc_total_put_size_in_bytes";
