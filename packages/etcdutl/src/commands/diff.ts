@@ -104,7 +104,7 @@ export const diff = () =>
       if (isJson(context)) {
         const list = prefixes.map(({ cell: _, ...numbers }) => numbers);
         const listed = flags.bool("keys") ? { keys } : {};
-        printJson(context, { old, new: fresh, prefixes: list, ...listed });
+        printJson(context, { old: factsJson(old), new: factsJson(fresh), prefixes: list, ...listed });
       } else if (!flags.bool("keys")) {
         io.out.write(describe(before, old) + describe(after, fresh));
         const rows = prefixes.map(({ growth, added, changed, removed, cell }) => [
@@ -115,6 +115,8 @@ export const diff = () =>
         io.out.write(`\n${alignColumns([["GROWTH", "ADDED", "CHANGED", "REMOVED", "PREFIX"], ...rows])}`);
       }
     });
+
+const factsJson = ({ sizeBytes, inUseBytes, revision }: DatabaseFacts) => ({ sizeBytes, inUseBytes, revision });
 
 const describe = (name: string, { sizeBytes, revision }: DatabaseFacts): string =>
   `${terminalText(name)}: ${humanBytes(sizeBytes)}, revision ${revision}\n`;
