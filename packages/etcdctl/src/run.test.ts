@@ -100,3 +100,8 @@ test("--debug prints the settings, sorted", async () => {
   expect(lines).toContain("ETCDCTL_ENDPOINTS=[a,b]");
   expect(lines).toContain("ETCDCTL_KEEPALIVE_TIME=2s");
 });
+
+test.each([{}, { ETCDCTL_API: "2" }])("the backup command of the v2 API names its replacements (%j)", async (env) => {
+  const { exit, err } = await etcdctl(["backup", "--data-dir", "d", "--backup-dir=b"], { env });
+  expect([exit, err]).toEqual([1, expect.stringMatching(/etcdctl snapshot save.*etcdutl backup/)]);
+});

@@ -1,6 +1,7 @@
 import {
   type Command,
   ERROR,
+  ExitError,
   explainUnknownCommand,
   type Flags,
   type Io,
@@ -11,6 +12,13 @@ import { everyday } from "./commands/everyday.ts";
 import type { CommandContext } from "./context.ts";
 import { type ContextMaker, makeContext, type Trace } from "./connect/make-context.ts";
 import { rootCommand } from "./root-command.ts";
+
+const V2_ADVICE = "There is no v2 API: unset ETCDCTL_API, and see `etcdctl help` for the commands of v3.";
+const BACKUP_ADVICE =
+  "no backup was made: this is the backup command of the v2 API; run `etcdctl snapshot save FILE`, or `etcdutl backup` with the same flags on a stopped member";
+
+const isBackupOfV2 = (argv: readonly string[]): boolean =>
+  argv.some((word) => /^--?(?:data|backup)-dir(?:=|$)/.test(word)) && rootCommand().commandWord(argv) === "backup";
 
 /** Returns the program with at least the command that `argv` names. */
 async function programFor(argv: readonly string[]): Promise<Command<CommandContext>> {
@@ -27,6 +35,7 @@ export async function runCli(io: Io, contextOf: ContextMaker = makeContext): Pro
   const api = io.env["ETCDCTL_API"];
   if (api && api !== "3") {
     io.err.write(`unsupported API version: ${api}\n`);
+    if (api === "2") io.err.write(`${isBackupOfV2(io.argv) ? BACKUP_ADVICE : V2_ADVICE}\n`);
     return ERROR;
   }
   if (isCompletionRequest(io.argv)) {
@@ -49,6 +58,7 @@ export async function runCli(io: Io, contextOf: ContextMaker = makeContext): Pro
     },
   };
   try {
+    if (isBackupOfV2(io.argv)) throw new ExitError(ERROR, BACKUP_ADVICE);
     await program.parseAsync(io.argv, { from: "user" });
     return SUCCESS;
   } catch (error) {

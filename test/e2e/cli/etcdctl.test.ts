@@ -8,7 +8,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import { type Ended, Member, must, ourBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import { type Ended, Member, must, ourBin, repoRoot, run, temporaryFolder, until } from "../harness/processes.ts";
 
 const file = fileURLToPath(new URL("../testdata/etcdctl.txt", import.meta.url));
 
@@ -195,4 +195,19 @@ test("lock does not forward a signal to its command, and releases the lock when 
   expect(await ended).toEqual([0, null]);
   expect(out).toBe("held\ndone\n");
   expect(await keys()).toBe("");
+});
+
+test("the three programs show their release, and leave etcd's lines as they are", async () => {
+  const { version } = JSON.parse(fs.readFileSync(path.join(repoRoot, "package.json"), "utf8"));
+  for (const tool of ["etcdctl", "etcdutl"] as const) {
+    const plain = await run(tool, ["version"]);
+    expect(plain).toMatchObject({ stdout: `${tool} version: 3.5.36\nAPI version: 3.5\n`, stderr: "" });
+    expect((await run(tool, ["version", "--verbose"])).stdout).toContain(`${plain.stdout}(etcd-ts ${version}, `);
+  }
+  expect((await run("etcd", ["--version"])).stdout).toContain(`Git SHA: etcd-ts-${version}\n`);
+});
+
+test("a flag that protects something refuses an empty value", async () => {
+  const stderr = "Error: --output is empty: give it a value, or leave it out\n";
+  expect(await run("etcdutl", ["export", "s.db", "--output", ""])).toMatchObject({ code: 128, stderr });
 });

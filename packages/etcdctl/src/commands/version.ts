@@ -1,4 +1,4 @@
-import { isPerson } from "@etcd-ts/cli";
+import { printVersion, versionFlag } from "@etcd-ts/cli";
 import { command } from "../context.ts";
 import { version as versions } from "../version.ts";
 
@@ -6,8 +6,5 @@ export const version = () =>
   command("version")
     .summary("Print the version of etcdctl")
     .examples("etcdctl version")
-    .run(({ io }) => {
-      io.out.write(`etcdctl version: ${versions.etcd}\nAPI version: ${versions.api}\n`);
-      const { bun, node } = process.versions;
-      if (isPerson(io)) io.err.write(`(etcd-ts ${versions.own}, ${bun ? `Bun ${bun}` : `Node ${node}`})\n`);
-    });
+    .flags(versionFlag())
+    .run(({ flags, io }) => printVersion(io, { name: "etcdctl", etcd: versions.etcd }, flags.bool("verbose")));

@@ -19,7 +19,7 @@ export const exportKeys = () =>
     .extra()
     .flags(
       flag.bool("prefix", "select all keys that start with KEY"),
-      flag.string("output", "write to this new file instead of standard output", { isPath: true }),
+      flag.string("output", "write to this new file instead of standard output", { isPath: true, needsValue: true }),
       ...momentFlags(),
     )
     .run(async (context, args) => {

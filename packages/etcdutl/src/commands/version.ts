@@ -1,3 +1,4 @@
+import { printVersion, versionFlag } from "@etcd-ts/cli";
 import { ETCD_VERSION } from "@etcd-ts/server/storage";
 import { command } from "../context.ts";
 
@@ -5,6 +6,5 @@ import { command } from "../context.ts";
 export const version = () =>
   command("version")
     .summary("Prints the version of etcdutl")
-    .run(({ io }) => {
-      io.out.write(`etcdutl version: ${ETCD_VERSION}\nAPI version: ${ETCD_VERSION.replace(/\.\d+$/, "")}\n`);
-    });
+    .flags(versionFlag())
+    .run(({ flags, io }) => printVersion(io, { name: "etcdutl", etcd: ETCD_VERSION }, flags.bool("verbose")));
