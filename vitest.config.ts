@@ -1,6 +1,7 @@
 import os from "node:os";
 import path from "node:path";
 import { defaultExclude, defineConfig, type TestProjectInlineConfiguration, type TestUserConfig } from "vitest/config";
+import { QUICK_E2E, SLOW_UNIT } from "./test/levels.ts";
 
 const resolve = { conditions: ["etcd-ts-source", "import", "node", "default"] };
 const ssr = { resolve: { conditions: resolve.conditions, externalConditions: resolve.conditions } };
@@ -9,11 +10,12 @@ const ssr = { resolve: { conditions: resolve.conditions, externalConditions: res
 process.env["XDG_CONFIG_HOME"] = path.join(os.tmpdir(), `etcd-ts-no-config-${process.pid}`);
 
 const CONFORMANCE = "test/e2e/interop/conformance.test.ts";
+const isQuick = process.env["ETCD_TS_LEVEL"] === "quick";
 
 const project = (test: TestUserConfig): TestProjectInlineConfiguration => ({
   resolve,
   ssr,
-  test: { environment: "node", server: { deps: { inline: [/@etcd-ts\//] } }, ...test },
+  test: { environment: "node", setupFiles: ["./test/seed.ts"], server: { deps: { inline: [/@etcd-ts\//] } }, ...test },
 });
 
 export default defineConfig({
@@ -25,11 +27,12 @@ export default defineConfig({
       project({
         name: "unit",
         include: ["packages/*/src/**/*.test.ts", "scripts/**/*.test.mjs"],
+        exclude: [...defaultExclude, ...(isQuick ? SLOW_UNIT : [])],
         testTimeout: 120_000,
       }),
       project({
         name: "e2e",
-        include: ["test/**/*.test.ts"],
+        include: isQuick ? [...QUICK_E2E] : ["test/**/*.test.ts"],
         exclude: [...defaultExclude, CONFORMANCE],
         testTimeout: 300_000,
         hookTimeout: 120_000,

@@ -1,12 +1,19 @@
-// `npm test`: installs and builds if necessary, then runs all static checks, the unit tests and the e2e tests. The last
-// line is `N passed, N failed`, counting every test and every check.
+// `npm test`: installs and builds if necessary, then runs the static checks and the quick tests (test/levels.ts). The
+// last line is `N passed, N failed`, counting every test and every check.
+//
+//   npm test -- --all               all tests; those that need a missing program are skipped
+//   npm test -- --all --no-skips    a skip is a failure, unless check/skips.mjs has its cause
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
+import { parseArgs } from "node:util";
+import { causeOfSkip } from "./check/skips.mjs";
 import { ensure, root } from "./ensure.mjs";
 
+let options;
 try {
+  options = parseArgs({ options: { all: { type: "boolean" }, "no-skips": { type: "boolean" } } }).values;
   ensure();
 } catch (error) {
   process.stdout.write(`${error.message}\n0 passed, 1 failed\n`);
@@ -15,7 +22,8 @@ try {
 
 let passed = 0;
 let failed = 0;
-let skipped = 0;
+/** File and name of each skipped test. */
+const skips = [];
 const bin = (name) => path.join(root, "node_modules", ".bin", name);
 
 function run(command, args) {
@@ -30,13 +38,12 @@ function check(title, command, args) {
   else failed++;
 }
 
-function tests(project) {
-  process.stdout.write(`\n== ${project} tests\n`);
-  const report = path.join(os.tmpdir(), `etcd-ts-${project}-${process.pid}.json`);
+function tests(...projects) {
+  process.stdout.write(`\n== ${projects.join(", ")} tests\n`);
+  const report = path.join(os.tmpdir(), `etcd-ts-tests-${process.pid}.json`);
   const ok = run(bin("vitest"), [
     "run",
-    "--project",
-    project,
+    ...projects.map((project) => `--project=${project}`),
     "--reporter=default",
     "--reporter=json",
     `--outputFile.json=${report}`,
@@ -46,7 +53,10 @@ function tests(project) {
     const result = JSON.parse(fs.readFileSync(report, "utf8"));
     passed += result.numPassedTests;
     failed += result.numFailedTests;
-    skipped += result.numPendingTests + result.numTodoTests;
+    for (const { name, assertionResults } of result.testResults) {
+      const left = assertionResults.filter(({ status }) => status !== "passed" && status !== "failed");
+      skips.push(...left.map(({ fullName }) => `${path.relative(root, name)}: ${fullName}`));
+    }
     counted = result.numFailedTests;
   } catch (error) {
     process.stdout.write(`no test report: ${error.message}\n`);
@@ -62,9 +72,17 @@ check("words", process.execPath, [path.join(root, "scripts", "check", "check-wor
 check("layers", process.execPath, [path.join(root, "scripts", "check", "check-layers.mjs")]);
 check("lock file", process.execPath, [path.join(root, "scripts", "check", "check-lock.mjs")]);
 check("types", bin("tsc"), ["-p", "tsconfig.json"]);
-tests("unit");
-tests("e2e");
-tests("conformance");
+process.env.ETCD_TS_LEVEL = options.all ? "all" : "quick";
+tests("unit", "e2e", ...(options.all ? ["conformance"] : []));
 
-process.stdout.write(`\n${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ""}\n`);
+if (options["no-skips"]) {
+  const causes = skips.map(causeOfSkip);
+  for (const cause of new Set(causes)) {
+    process.stdout.write(`\n== skipped: ${cause ?? "without a known cause, which is a failure"}\n`);
+    for (const test of skips.filter((_, i) => causes[i] === cause)) process.stdout.write(`${test}\n`);
+  }
+  if (causes.includes(undefined)) failed++;
+}
+if (!options.all) process.stdout.write("\nThe slow unit tests and most end-to-end tests need: npm test -- --all\n");
+process.stdout.write(`\n${passed} passed, ${failed} failed${skips.length > 0 ? `, ${skips.length} skipped` : ""}\n`);
 process.exit(failed === 0 ? 0 : 1);

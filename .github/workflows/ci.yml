@@ -10,11 +10,13 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
+    timeout-minutes: 90
+    # The script takes etcd from Debian. Tests of containers and of failing disks need namespaces and FUSE.
+    container: { image: "node:24-bookworm", options: --privileged --init }
     steps:
       - uses: actions/checkout@v6
-      - uses: actions/setup-node@v6
-        with: { node-version: 24 }
-      - run: npm test
+      - uses: mamba-org/setup-micromamba@v2
+      - run: bash .ci/run
 
   readme:
     strategy:
@@ -41,19 +43,11 @@ jobs:
       - run: timeout 60 sh -c 'until docker exec etcd etcdctl endpoint health; do sleep 1; done'
       - run: docker exec etcd etcdctl put foo bar
 
-  archive:
-    runs-on: ubuntu-latest
-    steps:
-      - uses: actions/checkout@v6
-      - uses: actions/setup-node@v6
-        with: { node-version: 24 }
-      - run: npm run release -- --archives --platform linux-amd64
-
   # Publishes a tagged version to npm, which accepts this workflow as a trusted publisher: there is no token. The
   # archives go to the release on GitHub.
   release:
     if: startsWith(github.ref, 'refs/tags/v')
-    needs: [test, readme, container, archive]
+    needs: [test, readme, container]
     runs-on: ubuntu-latest
     permissions:
       contents: write

@@ -4,6 +4,7 @@
  * checks, which shows that the checks require no more than etcd guarantees; falsified histories must fail.
  */
 import { describe, expect, it } from "vitest";
+import { SEED } from "../../seed.ts";
 import { checkLinearizable, type Operation } from "../harness/linearizability.ts";
 import { checkListings, type Listing } from "../harness/listings.ts";
 import { realBin } from "../harness/processes.ts";
@@ -57,15 +58,14 @@ function expectSound(outcome: RobustnessOutcome): void {
 
 describe("the history recorded by clients and watchers under faults", () => {
   it("passes the checks on three of our members", async () => {
-    expectSound(await robustness({ rounds: 3, seed: Math.floor(Math.random() * 1e9) }));
+    expectSound(await robustness({ rounds: 3, seed: SEED }));
   }, 300_000);
 
   it.skipIf(!realBin)(
     "passes the checks on three real members",
     async () => {
       const real = realBin as string;
-      const seed = Math.floor(Math.random() * 1e9);
-      expectSound(await robustness({ bins: [real, real, real], rounds: 3, seed }));
+      expectSound(await robustness({ bins: [real, real, real], rounds: 3, seed: SEED }));
     },
     300_000,
   );

@@ -31,13 +31,7 @@ describe("conformance", () => {
     "our tools match the recordings on our server",
     async () => {
       const { code, output } = await replay(["--bin", ourBin, "--no-real"]);
-      // One step differs on purpose: `snapshot restore` accepts an empty --wal-dir, which may be a mount point.
-      const removed = output.split("\n").filter((line) => /^-(?!--)/.test(line));
-      expect([code, /^failed: (.*)$/m.exec(output)?.[1], removed], output.slice(-6000)).toEqual([
-        1,
-        "utl-restore-errors",
-        [expect.stringMatching(/exit 1$/), expect.stringMatching(/wal-dir "<tmp>\/wal" exists$/)],
-      ]);
+      expect(code, output.slice(-6000)).toBe(0);
     },
     900_000,
   );

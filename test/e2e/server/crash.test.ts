@@ -5,6 +5,7 @@
 import path from "node:path";
 import { type Client, connect } from "@etcd-ts/client";
 import { DowngradeAction, type KeyValue, KV, Maintenance, SortTarget } from "@etcd-ts/client/wire";
+import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { hashOfPuts } from "../harness/hash.ts";
 import { Member, temporaryFolder, until } from "../harness/processes.ts";
@@ -64,10 +65,9 @@ async function readAll(client: Client): Promise<{ kvs: KeyValue[]; revision: num
 describe("a server killed under load", () => {
   it(`loses no acknowledged write in ${ROUNDS} crashes`, async () => {
     const restartsMs: number[] = [];
-    for (let round = 0; round < ROUNDS; round++) {
+    for (const [round, killAt] of fc.sample(fc.noBias(fc.integer({ min: 1, max: PUTS })), ROUNDS).entries()) {
       using folder = temporaryFolder("crash");
       const dataDir = path.join(folder.path, "d");
-      const killAt = 1 + Math.floor(Math.random() * PUTS);
       let written: Awaited<ReturnType<typeof load>>;
       {
         await using member = await Member.start({ dataDir });
