@@ -2,7 +2,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import path from "node:path";
-import { type Client, connect, putOp } from "@etcd-ts/client";
+import { type Client, putOp } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
 import { cleanEnvironment, must, ourBin, realBin, until } from "../harness/processes.ts";
