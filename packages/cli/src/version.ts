@@ -11,7 +11,11 @@ export const versionFlag = () =>
   flag.bool("verbose", "also print the release of etcd-ts, as a terminal always does", { isExtra: true });
 
 /** Prints etcd's two lines, which scripts parse, and this project's release only on request or for a person. */
-export function printVersion(io: Io, tool: { readonly name: string; readonly etcd: string }, isVerbose: boolean): void {
+export function printVersion(
+  io: Pick<Io, "out" | "err">,
+  tool: { readonly name: string; readonly etcd: string },
+  isVerbose: boolean,
+): void {
   io.out.write(`${tool.name} version: ${tool.etcd}\nAPI version: ${tool.etcd.replace(/\.\d+$/, "")}\n`);
   const { bun, node } = process.versions;
   const own = `(etcd-ts ${OWN_VERSION}, ${bun ? `Bun ${bun}` : `Node ${node}`})\n`;
