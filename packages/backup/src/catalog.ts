@@ -1,5 +1,7 @@
 // What a repository has, and which revisions and times can be restored from it. Reads no segment, and needs no key.
-import { type Coverage, parseName, type Segment, segmentPattern, WRITERS } from "./names.ts";
+import type { Alarm } from "./frame.ts";
+import { type Coverage, parseName, type Segment, segmentPattern, WRITERS, writerNames } from "./names.ts";
+import { hasExited, type Presence, silenceMs } from "./presence.ts";
 import { type StoredObject, UnusableObjectError } from "./store/object-store.ts";
 import type { Repository } from "./repository.ts";
 
@@ -22,18 +24,53 @@ export interface Base {
   /** Why the base was saved, and why its chain was begun. */
   readonly reason: string;
   readonly chainReason: string;
+  /** About how many keys the cluster had. This and the following fields are absent from older bases. */
+  readonly keys?: number | undefined;
+  readonly alarms?: readonly Alarm[] | undefined;
+  /** When users and roles were last seen to be those of the base before. */
+  readonly authUnchanged?: { readonly revision: number; readonly timeMs: number } | undefined;
+  readonly recipients?: readonly string[] | undefined;
 }
 
-/** What the writer says of itself every few seconds. */
-export interface WriterState {
-  readonly host: string;
-  readonly pid: number;
-  /** Tells process IDs of different boots and containers apart. */
-  readonly pidSpace: string;
-  readonly aliveMs: number;
+/** Reasons for a base that retention looks at. */
+export const AUTH_CHANGED = "users or roles have changed";
+export const CLOCK_JUMPED = "the clock has jumped";
+
+/** What the writer says of itself at intervals. */
+export interface WriterState extends Presence {
+  /** The writer counts as gone after this long without a refresh. */
+  readonly staleMs?: number | undefined;
+  /** Why the writer cannot work at present. */
+  readonly problem?: string | undefined;
+  /** For the metrics of a standby: the times of the newest moment that can be restored, and of the newest base. */
+  readonly ages?: { readonly goodMs: number; readonly baseMs: number } | undefined;
+  /** The last scheduled verification, and the time of the last one that found nothing. */
+  readonly verified?: { readonly atMs: number; readonly cleanMs: number; readonly problem?: string } | undefined;
   readonly isStopped: boolean;
   /** The last frame. An idle cluster needs no new frame, so the coverage may go beyond the frame's own. */
   readonly head?: (Coverage & { readonly chain: number; readonly frame: number }) | undefined;
+}
+
+export const STALE_MS = 30_000;
+
+export const isAlive = (writer: WriterState): boolean =>
+  !writer.isStopped && !hasExited(writer) && silenceMs(writer) < (writer.staleMs ?? STALE_MS);
+
+/** Times that can be restored, and the frames that have them. */
+export interface Period extends Coverage {
+  readonly firstFrame: number;
+  readonly lastFrame: number;
+  /** The revisions before and at the end of those frames. */
+  readonly afterRevision: number;
+  readonly lastRevision: number;
+}
+
+/** Returns the time from which a base serves the moments of a period; infinite if it serves all or none of them. */
+export function servesFromMs(base: Base, period: Period): number {
+  if (base.frame > period.lastFrame) return Number.POSITIVE_INFINITY;
+  // The clock may have been set back since.
+  const isEarlier = base.frame < period.firstFrame && base.revision <= period.afterRevision;
+  return isEarlier ? Number.NEGATIVE_INFINITY : base.timeMs;
 }
 
 /** Consecutive revisions that can all be restored. */
@@ -44,8 +81,8 @@ export interface Span {
   readonly segments: readonly Segment[];
   readonly firstRevision: number;
   readonly lastRevision: number;
-  /** The times that can be restored. Between two periods the writer was away, and got the changes late. */
-  readonly periods: readonly Coverage[];
+  /** In the order of the frames. Between two periods the writer got the changes late, or its clock has jumped. */
+  readonly periods: readonly Period[];
   /** Pattern for the name of the segment that should follow, if that is lost. */
   readonly missing: string | undefined;
 }
@@ -79,10 +116,7 @@ export async function readCatalog(repository: Repository): Promise<Catalog> {
       return undefined;
     });
   // The head is read first, so that the listing has every frame that it names.
-  const newestWriter = (await repository.store.list(WRITERS))
-    .map(({ name }) => name)
-    .sort()
-    .at(-1);
+  const newestWriter = writerNames(await repository.store.list(WRITERS)).at(-1);
   const writer = newestWriter === undefined ? undefined : await readJson<WriterState>(newestWriter);
   let chains = await readChains(repository, readJson);
   let spans = chains.flatMap((chain) => spansOf(chain, writer));
@@ -128,7 +162,7 @@ function withoutOverlaps(segments: Segment[]): Segment[] {
     });
 }
 
-function spansOf(chain: Chain, writer: WriterState | undefined): Span[] {
+export function spansOf(chain: Chain, writer: WriterState | undefined): Span[] {
   const head = writer?.head?.chain === chain.number ? writer.head : undefined;
   const lastKnownFrame = Math.max(
     head?.frame ?? 0,
@@ -138,6 +172,10 @@ function spansOf(chain: Chain, writer: WriterState | undefined): Span[] {
   const spans: Span[] = [];
   for (let bases = chain.bases; bases[0]; ) {
     const [first] = bases;
+    if (!hasSnapshot(chain, first)) {
+      bases = bases.slice(1);
+      continue;
+    }
     const segments: Segment[] = [];
     let next = first.frame;
     for (const segment of chain.segments) {
@@ -156,19 +194,28 @@ function spansOf(chain: Chain, writer: WriterState | undefined): Span[] {
       segments,
       firstRevision: first.revision,
       lastRevision,
-      periods: periodsOf(first, head?.frame === next - 1 ? [...segments, head] : segments),
+      periods: periodsOf(first, segments, head?.frame === next - 1 ? head : undefined),
       missing: next <= lastKnownFrame && !chain.pruned.includes(next) ? segmentPattern(chain.number, next) : undefined,
     });
   }
   return spans;
 }
 
-function periodsOf({ timeMs }: Base, covered: readonly Coverage[]): Coverage[] {
-  const periods = [{ sinceMs: timeMs, untilMs: timeMs }];
-  for (const { sinceMs, untilMs } of covered) {
-    const last = periods.at(-1)!;
-    if (sinceMs > last.untilMs) periods.push({ sinceMs, untilMs });
-    else last.untilMs = Math.max(last.untilMs, untilMs);
+/** Returns whether the snapshot of a base is there, with the right size. */
+export const hasSnapshot = ({ objects }: Chain, { snapshot }: Base): boolean =>
+  objects.some(({ name, bytes }) => name === snapshot.name && bytes === snapshot.bytes);
+
+function periodsOf({ timeMs, frame, revision }: Base, segments: readonly Segment[], head?: Coverage): Period[] {
+  const place = { firstFrame: frame, lastFrame: frame, afterRevision: revision, lastRevision: revision };
+  const periods = [{ sinceMs: timeMs, untilMs: timeMs, ...place }];
+  const final = segments.at(-1);
+  const covered = head && final ? [...segments, { ...final, sinceMs: head.sinceMs, untilMs: head.untilMs }] : segments;
+  for (const [at, { sinceMs, untilMs, firstFrame, lastFrame, afterRevision, lastRevision }] of covered.entries()) {
+    const [last, previous] = [periods.at(-1)!, covered[at - 1]];
+    const wasSetBack = previous !== undefined && sinceMs !== previous.sinceMs && sinceMs < previous.untilMs;
+    if (sinceMs > last.untilMs || wasSetBack) {
+      periods.push({ sinceMs, untilMs, firstFrame, lastFrame, afterRevision, lastRevision });
+    } else Object.assign(last, { untilMs: Math.max(last.untilMs, untilMs), lastFrame, lastRevision });
   }
   return periods;
 }

@@ -29,7 +29,7 @@ export function encryptingFor(recipients: readonly string[]): Cipher {
   return { bytes: (input) => encrypter.encrypt(input), stream: (input) => encrypter.encrypt(webStream(input)) };
 }
 
-/** Reads a file as `age-keygen` writes it. Throws unless it has the key of one of the recipients. */
+/** Reads a file as `age-keygen` writes it. Throws unless it has the key of one of the recipients, if they are known. */
 export async function decryptingWith(file: string, recipients: readonly string[], location: string): Promise<Cipher> {
   const decrypter = new Decrypter();
   const own: string[] = [];
@@ -42,7 +42,7 @@ export async function decryptingWith(file: string, recipients: readonly string[]
       throw new RepositoryError(`${file}: line ${number + 1} is not an age secret key`, { cause: error });
     }
   }
-  if (!own.some((recipient) => recipients.includes(recipient))) {
+  if (recipients.length > 0 && !own.some((recipient) => recipients.includes(recipient))) {
     const wanted = `${location} is encrypted for ${recipients.join(", ")}`;
     throw new RepositoryError(`${file} has the wrong key: ${wanted}; no moment can be restored without that key`);
   }

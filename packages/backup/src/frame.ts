@@ -1,6 +1,9 @@
 // A segment is a sequence of frames. A frame has a readable header, compressed and perhaps encrypted content, and a
 // checksum. So the writer can continue a chain and join segments without the secret key.
 import { createHash } from "node:crypto";
+import { Spool } from "@etcd-ts/cli";
+import { ByteReader, type Pieces } from "./byte-reader.ts";
+import { BUFFERED_BYTES_MAX, JSON_BYTES_MAX } from "./limits.ts";
 import type { Coverage } from "./names.ts";
 import { UnusableObjectError } from "./store/object-store.ts";
 
@@ -8,6 +11,7 @@ const MAGIC = Buffer.from("ETCB");
 /** The magic, and the lengths of header and content. */
 const START_BYTES = 12;
 const SUM_BYTES = 32;
+const SPOOLED_PIECE_BYTES = 2 ** 20;
 
 /** The answer of a member to HashKV. */
 export interface Checkpoint {
@@ -15,6 +19,12 @@ export interface Checkpoint {
   /** -1 if there has been no compaction. */
   readonly compactRevision: number;
   readonly hash: number;
+}
+
+export interface Alarm {
+  /** In decimal. */
+  readonly memberId: string;
+  readonly alarm: "NOSPACE" | "CORRUPT";
 }
 
 export interface FrameHeader extends Coverage {
@@ -33,11 +43,15 @@ export interface FrameHeader extends Coverage {
   /** Digest of the changes of `lastRevision`, by which the writer recognizes the same history; empty if unknown. */
   readonly digest: string;
   readonly checkpoint?: Checkpoint | undefined;
+  /** The alarms at the end of the frame; absent if they are unknown. */
+  readonly alarms?: readonly Alarm[] | undefined;
 }
 
 export interface Frame {
   readonly header: FrameHeader;
-  readonly content: Uint8Array;
+  /** Valid until the next frame is read. */
+  readonly content: Uint8Array | Iterable<Uint8Array>;
+  readonly contentBytes: number;
   /** In hexadecimal. */
   readonly checksum: string;
 }
@@ -52,20 +66,32 @@ export function encodeFrame(header: FrameHeader, content: Uint8Array): { bytes: 
 }
 
 /** Yields the intact frames of a segment, and throws at the first other one. @param path for messages */
-export function* decodeFrames(segment: Buffer, path: string): Generator<Frame> {
+export async function* decodeFrames(segment: Pieces, path: string): AsyncGenerator<Frame> {
   const damaged = (problem: string) => new UnusableObjectError(`${path} is damaged: ${problem}`);
-  if (segment.length === 0) throw damaged("it is empty");
-  for (let at = 0; at < segment.length; ) {
-    const rest = segment.subarray(at);
-    if (rest.length < START_BYTES || !MAGIC.equals(rest.subarray(0, 4))) throw damaged(`no frame starts at byte ${at}`);
-    const contentAt = START_BYTES + rest.readUInt32BE(4);
-    const sumAt = contentAt + rest.readUInt32BE(8);
-    if (sumAt + SUM_BYTES > rest.length) throw damaged(`the frame at byte ${at} is cut off`);
-    const sum = createHash("sha256").update(rest.subarray(0, sumAt)).digest();
-    if (!sum.equals(rest.subarray(sumAt, sumAt + SUM_BYTES)))
-      throw damaged(`wrong checksum in the frame at byte ${at}`);
-    const header: FrameHeader = JSON.parse(rest.toString("utf8", START_BYTES, contentAt));
-    yield { header, content: rest.subarray(contentAt, sumAt), checksum: sum.toString("hex") };
-    at += sumAt + SUM_BYTES;
+  await using reader = new ByteReader(segment);
+  if (!(await reader.fill(1))) throw damaged("it is empty");
+  for (let at = 0; await reader.fill(1); ) {
+    const hasStart = (await reader.fill(START_BYTES)) && MAGIC.equals(reader.buffered.subarray(0, 4));
+    if (!hasStart || reader.buffered.readUInt32BE(4) > JSON_BYTES_MAX) throw damaged(`no frame starts at byte ${at}`);
+    const [headerBytes, contentBytes] = [reader.buffered.readUInt32BE(4), reader.buffered.readUInt32BE(8)];
+    const take = async (bytes: number): Promise<Buffer> => {
+      if (await reader.fill(bytes)) return reader.take(bytes);
+      throw damaged(`the frame at byte ${at} is cut off`);
+    };
+    const start = await take(START_BYTES + headerBytes);
+    const hash = createHash("sha256").update(start);
+    using spool = contentBytes > BUFFERED_BYTES_MAX ? new Spool() : undefined;
+    const content = spool ?? (await take(contentBytes));
+    if (content instanceof Uint8Array) hash.update(content);
+    for (let left = contentBytes; spool && left > 0; left -= SPOOLED_PIECE_BYTES) {
+      const piece = await take(Math.min(left, SPOOLED_PIECE_BYTES));
+      hash.update(piece);
+      spool.add(piece);
+    }
+    const sum = hash.digest();
+    if (!sum.equals(await take(SUM_BYTES))) throw damaged(`wrong checksum in the frame at byte ${at}`);
+    const header: FrameHeader = JSON.parse(start.toString("utf8", START_BYTES));
+    yield { header, content, contentBytes, checksum: sum.toString("hex") };
+    at += start.length + contentBytes + SUM_BYTES;
   }
 }

@@ -1,24 +1,40 @@
 /**
- * The backup repository: base snapshots, and the changes after them, in a directory or an S3 bucket. etcdctl writes it
- * and etcdutl reads it. docs/reference/backup-format.md describes the format.
+ * The backup repository: base snapshots, and the changes after them, in a directory or an S3 bucket. writer/ writes it,
+ * and etcdutl replays it. docs/reference/backup-format.md describes the format.
  */
-export { type Base, type Catalog, type Chain, readCatalog, type Span, type WriterState } from "./catalog.ts";
-export { addChange, addLeases, type Change, type LeaseRecord, type Recorded } from "./content.ts";
-export { type Checkpoint, decodeFrames, encodeFrame, type Frame, type FrameHeader } from "./frame.ts";
-export { newestChainProblem, snapshotProblem } from "./losses.ts";
-export { chooseMoment, type Moment, wantedMoment } from "./moment.ts";
+export {
+  AUTH_CHANGED,
+  type Base,
+  type Catalog,
+  type Chain,
+  CLOCK_JUMPED,
+  isAlive,
+  readCatalog,
+  type Span,
+  STALE_MS,
+  type WriterState,
+} from "./catalog.ts";
+export { type Change, ContentWriter, type LeaseRecord, type Recorded } from "./content.ts";
+export { type Alarm, type Checkpoint, decodeFrames, encodeFrame, type Frame, type FrameHeader } from "./frame.ts";
+export { latestProblem, newestChainProblem, snapshotProblem } from "./losses.ts";
+export { chooseMoment, endText, type Moment, timesOf, wantedMoment } from "./moment.ts";
 export {
   baseName,
   type Coverage,
   chainFolder,
   parseName,
-  prunedName,
   type Segment,
   segmentName,
+  segmentPattern,
   WRITERS,
   writerName,
+  writerNames,
 } from "./names.ts";
-export { RepositoryError, UnusableObjectError } from "./store/object-store.ts";
+export { announceReader, hasExited, ownPresence } from "./presence.ts";
+export { type Pruned, type PruneOptions, prune } from "./prune.ts";
 export { lastMomentText, readBase, readFrames, readRecorded } from "./read.ts";
-export { Repository } from "./repository.ts";
-export { parseSpan, parseTime, timeText, zoneText } from "./time.ts";
+export { isFarFewer, replacedSpans } from "./replaced.ts";
+export { type Place, Repository } from "./repository.ts";
+export { hasRule } from "./retention.ts";
+export { RepositoryError, UnusableObjectError } from "./store/object-store.ts";
+export { DAY_MS, HOUR_MS, parseSpan, parseTime, timeText, zoneText } from "./time.ts";

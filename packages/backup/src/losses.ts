@@ -10,6 +10,16 @@ export function newestChainProblem(repository: Repository, { chains, spans, writ
   return `${repository.pathOf(chainFolder(newest))} has no complete base, so the newest changes cannot be restored`;
 }
 
+/** Says why the newest changes cannot be restored; undefined if they can, as far as a listing shows. */
+export function latestProblem(repository: Repository, catalog: Catalog): string | undefined {
+  const span = catalog.spans.at(-1);
+  if (span?.missing !== undefined) return `${repository.pathOf(span.missing)} is missing`;
+  const newest = catalog.chains.at(-1)?.bases.at(-1);
+  const lost = newest && !span?.bases.includes(newest) ? snapshotProblem(repository, catalog, newest) : undefined;
+  const nothing = span ? undefined : (catalog.problems[0] ?? "no base snapshot has been completed");
+  return lost ?? nothing ?? newestChainProblem(repository, catalog);
+}
+
 /** Says so if the snapshot of a base is missing or has another size. */
 export function snapshotProblem(repository: Repository, { chains }: Catalog, base: Base): string | undefined {
   const { name, bytes } = base.snapshot;

@@ -1,13 +1,14 @@
 // Finds the span that has the moment which the user asks for, or refuses and names the nearest moments.
 import { badArgs, type Flags } from "@etcd-ts/cli";
-import type { Base, Catalog, Span } from "./catalog.ts";
-import { newestChainProblem } from "./losses.ts";
+import { type Base, type Catalog, isAlive, type Period, type Span, servesFromMs } from "./catalog.ts";
+import { latestProblem } from "./losses.ts";
+import type { Coverage } from "./names.ts";
 import { RepositoryError } from "./store/object-store.ts";
 import { lastMomentText } from "./read.ts";
 import type { Repository } from "./repository.ts";
 import { parseTime, timeText, zoneText } from "./time.ts";
 
-/** The writer of an idle cluster confirms the time every few seconds, so "now" is always a little beyond the end. */
+/** A writer confirms the time only at intervals, so "now" is always a little beyond the end: this, or its `staleMs`. */
 const BEYOND_END_MS_MAX = 10_000;
 
 /** With neither a time nor a revision: the latest moment. */
@@ -26,6 +27,8 @@ export interface Moment {
   /** The moment ends before the first change beyond one of these limits. Either may be infinite. */
   readonly timeMs: number;
   readonly revision: number;
+  /** For a time: the period that has it. The frames before that count whatever their times, as the clock may differ. */
+  readonly period?: Period | undefined;
 }
 
 /** Reads the flags of `momentFlags`. @param prefix `to` for --to-time and --to-revision @throws ExitError */
@@ -43,33 +46,48 @@ export function chooseMoment(repository: Repository, catalog: Catalog, wanted: W
   const spans = catalog.spans.filter(({ chain }) => chain === (wanted.chain ?? chain));
   if (spans.length === 0) {
     const where = wanted.chain === undefined ? "" : ` in chain ${wanted.chain}`;
-    const cause = catalog.problems[0] ?? "no base snapshot has been completed";
+    const cause = (catalog.spans.length === 0 && latestProblem(repository, catalog)) || "it has no complete base";
     throw new RepositoryError(`${repository.location} has nothing to restore${where}: ${cause}`);
   }
   const { timeMs = Number.POSITIVE_INFINITY, revision = Number.POSITIVE_INFINITY, nowMs = Date.now() } = wanted;
   const { writer } = catalog;
-  let span: Span;
   if (wanted.timeMs !== undefined) {
-    const runningChain = writer?.isStopped === false ? writer.head?.chain : undefined;
-    span = spanAtTime(repository, spans, { timeMs, nowMs, runningChain });
-  } else if (wanted.revision !== undefined) span = spanAtRevision(repository, spans, revision);
-  else
-    span = lastSpan(
-      repository,
-      spans,
-      wanted.chain === undefined ? newestChainProblem(repository, catalog) : undefined,
-    );
-  const bases = span.bases.filter((base) => base.timeMs <= timeMs && base.revision <= revision).reverse();
-  return { span, bases, timeMs, revision };
+    const isFollowing = writer !== undefined && writer.problem === undefined && isAlive(writer);
+    const runningChain = isFollowing ? writer.head?.chain : undefined;
+    const graceMs = writer?.staleMs ?? BEYOND_END_MS_MAX;
+    const { span, period } = periodAtTime(repository, spans, { timeMs, nowMs, runningChain, graceMs });
+    const bases = span.bases.filter((base) => servesFromMs(base, period) <= timeMs).reverse();
+    return { span, bases, timeMs, revision, period };
+  }
+  const span = wanted.revision === undefined ? spans.at(-1)! : spanAtRevision(repository, spans, revision);
+  if (wanted.revision === undefined) {
+    const missing = span.missing && `${repository.pathOf(span.missing)} is missing`;
+    const problem = wanted.chain === undefined ? latestProblem(repository, catalog) : missing;
+    if (problem) throw new RepositoryError(`${problem}; ${endText(span)}`);
+  }
+  return { span, bases: span.bases.filter((base) => base.revision <= revision).reverse(), timeMs, revision };
 }
 
-/** @param later why the changes after the last span cannot be restored */
-function lastSpan(repository: Repository, spans: readonly Span[], later: string | undefined): Span {
-  const span = spans.at(-1)!;
-  const problem = span.missing === undefined ? later : `${repository.pathOf(span.missing)} is missing`;
-  if (problem === undefined) return span;
-  const last = lastMomentText(span.lastRevision, span.periods.at(-1)!.untilMs);
-  throw new RepositoryError(`${problem}; ${last}`);
+/** Names the last moment of a span, for a message about what comes after it. */
+export const endText = (span: Span): string => lastMomentText(span.lastRevision, span.periods.at(-1)!.untilMs);
+
+/** Returns the times of a span that `--to-time` takes: not those that a clock which was set back has shown twice. */
+export function timesOf({ spans }: Catalog, span: Span): Coverage[] {
+  const all = spans.flatMap(({ periods }) => periods);
+  if (all.every(({ sinceMs }, at) => sinceMs > (all[at - 1]?.untilMs ?? 0))) return [...span.periods];
+  return span.periods.flatMap((period) => {
+    let parts: Coverage[] = [period];
+    for (const other of all) {
+      if (other === period || other.sinceMs > period.untilMs || other.untilMs < period.sinceMs) continue;
+      parts = parts
+        .flatMap(({ sinceMs, untilMs }) => [
+          { sinceMs, untilMs: Math.min(untilMs, other.sinceMs - 1) },
+          { sinceMs: Math.max(sinceMs, other.untilMs + 1), untilMs },
+        ])
+        .filter(({ sinceMs, untilMs }) => sinceMs <= untilMs);
+    }
+    return parts;
+  });
 }
 
 function spanAtRevision(repository: Repository, spans: readonly Span[], revision: number): Span {
@@ -90,23 +108,44 @@ function spanAtRevision(repository: Repository, spans: readonly Span[], revision
   throw gapError(repository, `revision ${revision}`, before, nearest);
 }
 
-function spanAtTime(
-  repository: Repository,
-  spans: readonly Span[],
-  {
-    timeMs,
-    nowMs,
-    runningChain,
-  }: { readonly timeMs: number; readonly nowMs: number; readonly runningChain: number | undefined },
-): Span {
-  const periods = spans.flatMap((span) => span.periods.map((period) => ({ ...period, span })));
-  const before = periods.findLast(({ sinceMs }) => sinceMs <= timeMs);
-  const after = periods.find(({ sinceMs }) => sinceMs > timeMs);
-  if (before && timeMs <= before.untilMs) return before.span;
-  // A writer that was killed, or has lost the cluster, has not stopped either. But its end does not stay close to now.
-  const isFollowed = before && !after && before.span.chain === runningChain && before.span.missing === undefined;
-  if (isFollowed && timeMs <= nowMs && nowMs <= before.untilMs + BEYOND_END_MS_MAX) return before.span;
-  const nearest = [before?.untilMs, after?.sinceMs].flatMap((each) => (each ? `'${timeText(each)}'` : []));
+interface Asked {
+  readonly timeMs: number;
+  readonly nowMs: number;
+  /** The chain that a writer is following now, and how far its end may lag. */
+  readonly runningChain: number | undefined;
+  readonly graceMs: number;
+}
+
+function periodAtTime(repository: Repository, spans: readonly Span[], asked: Asked): { span: Span; period: Period } {
+  const { timeMs, nowMs } = asked;
+  const all = spans.flatMap((span) => span.periods.map((period) => ({ span, period })));
+  const last = all.at(-1)!;
+  // A writer that was killed has not stopped either. But its end does not stay close to now.
+  const isFollowed =
+    last.span.chain === asked.runningChain &&
+    last.span.missing === undefined &&
+    nowMs <= last.period.untilMs + asked.graceMs;
+  const found = all.filter(
+    (each) =>
+      each.period.sinceMs <= timeMs && timeMs <= Math.max(each.period.untilMs, each === last && isFollowed ? nowMs : 0),
+  );
+  if (found.length === 1) return found[0]!;
+  if (found.length > 1) {
+    const ranges = found.map(
+      ({ span, period }) => `${period.afterRevision} to ${period.lastRevision} of chain ${span.chain}`,
+    );
+    const problem = `${timeText(timeMs)} occurs more than once in ${repository.location}, because the clock was set back`;
+    throw new RepositoryError(`${problem}: choose with --to-revision from revisions ${ranges.join(", or ")}`);
+  }
+  const before = all
+    .filter(({ period }) => period.untilMs < timeMs)
+    .sort((a, b) => b.period.untilMs - a.period.untilMs)[0];
+  const after = all
+    .filter(({ period }) => period.sinceMs > timeMs)
+    .sort((a, b) => a.period.sinceMs - b.period.sinceMs)[0];
+  const nearest = [before?.period.untilMs, after?.period.sinceMs].flatMap((each) =>
+    each ? `'${timeText(each)}'` : [],
+  );
   const moment = `${timeText(timeMs)}${timeMs > nowMs ? ` (in the future; the time zone is ${zoneText()})` : ""}`;
   throw gapError(repository, moment, before?.span === after?.span ? undefined : before?.span, nearest);
 }

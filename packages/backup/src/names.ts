@@ -2,6 +2,13 @@
 import type { StoredObject } from "./store/object-store.ts";
 
 export const WRITERS = "writers/";
+export const READERS = "readers/";
+
+export const isOwnFolder = (name: string): boolean => /^(writers|readers|chain-\d+)$/.test(name);
+
+/** Returns whether a name is that of a file or folder which desktops, NAS systems and file systems add by themselves. */
+export const isLitter = (name: string): boolean =>
+  /^([.@#$]|(thumbs\.db|desktop\.ini|lost\+found\/?|system volume information\/?)$)/i.test(name);
 
 /** Numbers of consecutive frames of a chain, both included. */
 interface FrameRange {
@@ -31,12 +38,19 @@ const framesText = ({ firstFrame, lastFrame }: FrameRange): string =>
 
 export const writerName = (generation: number): string => `${WRITERS}${padded(generation, 10)}.json`;
 
+/** Returns the names of the writers' states, oldest first. */
+export const writerNames = (objects: readonly StoredObject[]): string[] =>
+  objects.flatMap(({ name }) => (/^writers\/\d+\.json$/.test(name) ? name : [])).sort();
+
 /** Returns the name of a base without its ending: `.json` for the description, `.db.gz` for the snapshot. */
 export const baseName = (chain: number, startMs: number): string =>
   `${chainFolder(chain)}/base-${new Date(startMs).toISOString().replace(/[-:.]/g, "")}`;
 
 /** Returns the name of the marker which says that the frames from `frame` on were removed on purpose. */
 export const prunedName = (chain: number, frame: number): string => `${chainFolder(chain)}/pruned-${padded(frame, 10)}`;
+
+/** Returns the name of the marker which says that the cluster was wiped or replaced after this chain. */
+export const replacedName = (chain: number): string => `${chainFolder(chain)}/replaced`;
 
 export const segmentName = (facts: SegmentFacts): string =>
   `${chainFolder(facts.chain)}/changes-${framesText(facts)}` +
@@ -49,14 +63,15 @@ export const segmentPattern = (chain: number, firstFrame: number): string =>
 export type Named =
   | ({ readonly kind: "segment" } & SegmentFacts)
   | { readonly kind: "pruned"; readonly chain: number; readonly frame: number }
-  | { readonly kind: "base" | "snapshot"; readonly chain: number };
+  | { readonly kind: "base" | "snapshot" | "replaced"; readonly chain: number };
 
 /** Returns undefined for an object that is not part of a chain. */
 export function parseName(name: string): Named | undefined {
   const [, folder, file = ""] = /^chain-(\d+)\/(.+)$/.exec(name) ?? [];
   const chain = Number(folder);
-  if (/^base-\w+\.json$/.test(file)) return { kind: "base", chain };
-  if (/^base-\w+\.db\.gz(\.age)?$/.test(file)) return { kind: "snapshot", chain };
+  if (file === "replaced") return { kind: "replaced", chain };
+  if (/^base-\d+T\d+Z\.json$/.test(file)) return { kind: "base", chain };
+  if (/^base-\d+T\d+Z\.db\.gz(\.age)?$/.test(file)) return { kind: "snapshot", chain };
   const numbers = (file.match(/\d+/g) ?? []).map(Number);
   const [firstFrame = 0, lastFrame = 0, afterRevision = 0, lastRevision = 0, sinceMs = 0, untilMs = 0] = numbers;
   if (/^pruned-\d+$/.test(file)) return { kind: "pruned", chain, frame: firstFrame };

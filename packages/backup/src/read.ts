@@ -1,10 +1,13 @@
 // Reads bases and changes, and checks that each object is intact and belongs where it is.
 import { createHash } from "node:crypto";
+import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { createGunzip, gunzipSync } from "node:zlib";
+import type { Pieces } from "./byte-reader.ts";
 import { type Base, readCatalog, type Span } from "./catalog.ts";
 import { decodeContent, type Recorded } from "./content.ts";
 import { decodeFrames, type Frame } from "./frame.ts";
+import { BUFFERED_BYTES_MAX } from "./limits.ts";
 import type { Segment } from "./names.ts";
 import { RepositoryError, UnusableObjectError } from "./store/object-store.ts";
 import type { Repository } from "./repository.ts";
@@ -13,6 +16,8 @@ import { timeText } from "./time.ts";
 /** Segments are small, so the time to fetch one is mostly waiting. */
 const READ_AHEAD_SEGMENTS = 4;
 const UNPACK_CHUNK_BYTES = 1024 * 1024;
+/** A frame that unpacks to no more than this needs no stream, which takes longer to set up. */
+const UNPACKED_AT_ONCE_BYTES = 1024 * 1024;
 
 export const lastMomentText = (revision: number, timeMs: number): string =>
   `the last moment before it that can be restored is revision ${revision} (${timeText(timeMs)})`;
@@ -59,22 +64,23 @@ export interface PlacedFrame extends Frame {
 /** Yields the frames of a span from the first of `base` on. @throws UnusableObjectError, naming the last good moment */
 export async function* readFrames(repository: Repository, span: Span, base: Base): AsyncGenerator<PlacedFrame> {
   const segments = span.segments.filter(({ lastFrame }) => lastFrame >= base.frame);
-  const fetch = (segment: Segment): Promise<{ segment: Segment; bytes: Buffer }> => {
-    const fetching = fetchSegment(repository, segment);
-    // The caller may stop before this segment.
-    fetching.catch(() => {});
-    return fetching;
-  };
+  // If this fails, the segment is streamed when its turn comes, which reports the failure.
+  const fetch = async ({ name, bytes }: Segment): Promise<Buffer | undefined> =>
+    bytes > BUFFERED_BYTES_MAX ? undefined : repository.readBytes(name, bytes).catch(() => undefined);
   const ahead = segments.slice(0, READ_AHEAD_SEGMENTS).map(fetch);
   let previous: Frame | undefined;
   try {
-    for (const [at, { lastFrame }] of segments.entries()) {
-      const { segment, bytes } = await ahead.shift()!;
+    for (const [at, listed] of segments.entries()) {
+      const { lastFrame } = listed;
+      const bytes = await ahead.shift();
       const later = segments[at + READ_AHEAD_SEGMENTS];
       if (later) ahead.push(fetch(later));
+      // A joined segment has been read in place of its parts.
+      if (lastFrame <= (previous?.header.frame ?? 0)) continue;
+      const { segment, pieces } = bytes ? { segment: listed, pieces: [bytes] } : await openSegment(repository, listed);
       const path = repository.pathOf(segment.name);
       let seen = segment.firstFrame - 1;
-      for (const frame of decodeFrames(bytes, path)) {
+      for await (const frame of decodeFrames(pieces, path)) {
         const problem = misplacement(repository, frame, ++seen, segment);
         if (problem) throw new UnusableObjectError(`${path} ${problem}`);
         if (seen <= (previous?.header.frame ?? base.frame - 1)) continue;
@@ -83,7 +89,7 @@ export async function* readFrames(repository: Repository, span: Span, base: Base
         }
         previous = frame;
         yield { ...frame, path };
-        if (seen === lastFrame) break;
+        if (seen === segments.at(-1)!.lastFrame && segment !== listed) break;
       }
       if (seen < lastFrame) throw new UnusableObjectError(`${path} is damaged: it ends after frame ${seen}`);
     }
@@ -104,21 +110,35 @@ function misplacement(repository: Repository, { header }: Frame, frame: number, 
 }
 
 /** Returns the segment or, if the writer has joined it with others since the listing, the joined one. */
-async function fetchSegment(repository: Repository, wanted: Segment): Promise<{ segment: Segment; bytes: Buffer }> {
-  const bytes = await repository.readBytes(wanted.name);
-  if (bytes) return { segment: wanted, bytes };
+async function openSegment(repository: Repository, wanted: Segment): Promise<{ segment: Segment; pieces: Pieces }> {
+  const pieces = await repository.store.read(wanted.name);
+  if (pieces) return { segment: wanted, pieces };
   const joined = (await readCatalog(repository)).chains
     .find(({ number }) => number === wanted.chain)
     ?.segments.find(({ firstFrame, lastFrame }) => firstFrame <= wanted.firstFrame && wanted.lastFrame <= lastFrame);
-  if (joined && joined.name !== wanted.name) return fetchSegment(repository, joined);
+  if (joined && joined.name !== wanted.name) return openSegment(repository, joined);
   throw new UnusableObjectError(`${repository.pathOf(wanted.name)} is missing`);
 }
 
-/** Decrypts and unpacks a frame. */
-export async function readRecorded(repository: Repository, { content, path }: PlacedFrame): Promise<Recorded[]> {
+/** Decrypts and unpacks a frame, and yields its records some at a time. */
+export async function* readRecorded(repository: Repository, frame: PlacedFrame): AsyncGenerator<Recorded[]> {
   try {
-    return content.length === 0 ? [] : decodeContent(gunzipSync(await repository.cipher.bytes(content)));
+    if (frame.contentBytes > 0) yield* decodeContent(await unpack(repository, frame));
   } catch (error) {
-    throw new UnusableObjectError(`${path} cannot be read: ${(error as Error).message}`, { cause: error });
+    throw new UnusableObjectError(`${frame.path} cannot be read: ${(error as Error).message}`, { cause: error });
   }
+}
+
+async function unpack({ cipher }: Repository, { content }: Frame): Promise<Pieces> {
+  const packed =
+    content instanceof Uint8Array ? await cipher.bytes(content) : await cipher.stream(Readable.from(content));
+  try {
+    if (packed instanceof Uint8Array) return [gunzipSync(packed, { maxOutputLength: UNPACKED_AT_ONCE_BYTES })];
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "ERR_BUFFER_TOO_LARGE") throw error;
+  }
+  const gunzip = createGunzip({ chunkSize: UNPACK_CHUNK_BYTES });
+  // A failure reaches the reader of the result.
+  pipeline(packed instanceof Uint8Array ? [packed] : packed, gunzip).catch(() => {});
+  return gunzip;
 }

@@ -1,10 +1,11 @@
 // An open repository: its store, its description and its keys.
 import { createHash, randomUUID } from "node:crypto";
-import { buffer } from "node:stream/consumers";
 import { REPOSITORY_FILE } from "@etcd-ts/cli";
 import { DirectoryStore } from "./store/directory.ts";
 import type { Cipher } from "./encryption.ts";
-import { type ObjectStore, RepositoryError, UnusableObjectError } from "./store/object-store.ts";
+import { JSON_BYTES_MAX } from "./limits.ts";
+import { isLitter, parseName } from "./names.ts";
+import { type ObjectStore, RepositoryError, type StoredObject, UnusableObjectError } from "./store/object-store.ts";
 
 /** The format that this release writes, and the highest that it reads. */
 const FORMAT = 1;
@@ -16,7 +17,14 @@ interface Description {
   readonly recipients: readonly string[];
 }
 
-interface Place {
+export interface WriterKeys {
+  /** age public keys. Without any, an existing repository keeps its own. */
+  readonly recipients: readonly string[];
+  /** File with a secret key that must open the repository; empty if there is none. */
+  readonly identityFile: string;
+}
+
+export interface Place {
   /** A directory, or `s3://BUCKET/FOLDER`. */
   readonly location: string;
   /** Empty: from the environment. */
@@ -35,10 +43,19 @@ async function storeAt({ location, s3Endpoint = "" }: Place): Promise<ObjectStor
 
 const checksumOf = (value: object): string => createHash("sha256").update(JSON.stringify(value)).digest("hex");
 
+function unlessUnusable(error: unknown): undefined {
+  if (!(error instanceof UnusableObjectError)) throw error;
+}
+
+/** Without a description or a base, a lifecycle rule has left nothing but a writer's or a reader's state. */
+const isRemnant = (name: string): boolean => /^(writers|readers)\//.test(name);
+
 export class Repository {
   readonly location: string;
   readonly store: ObjectStore;
   #description: Description = { format: FORMAT, id: "", recipients: [] };
+  /** The description is lost, and the bases, which are encrypted, do not name their recipients. */
+  #hasUnknownKeys = false;
   /** Encrypts after {@link openForWriting}, and decrypts after {@link unlock}. */
   cipher: Cipher = unchanged;
 
@@ -51,33 +68,72 @@ export class Repository {
   static async open(place: Place): Promise<Repository> {
     const repository = new Repository(place.location, await storeAt(place));
     if (await repository.#readDescription()) return repository;
+    if (await repository.#recoverDescription(await repository.store.list())) return repository;
     throw new RepositoryError(`${place.location} is not a backup repository: it has no ${REPOSITORY_FILE}`);
   }
 
-  /** Opens a repository, or creates it in an empty place. Without `recipients`, an existing one keeps its own. */
-  static async openForWriting(place: Place, recipients: readonly string[]): Promise<Repository> {
+  /** Opens a repository, or creates it in an empty place. */
+  static async openForWriting(place: Place, { recipients, identityFile }: WriterKeys): Promise<Repository> {
     const repository = new Repository(place.location, await storeAt(place));
     const encrypting = async (keys: readonly string[]): Promise<Cipher> =>
       keys.length === 0 ? unchanged : (await import("./encryption.ts")).encryptingFor(keys);
+    const checkIdentity = async (keys: readonly string[]): Promise<void> => {
+      if (identityFile === "") return;
+      if (keys.length > 0) await (await import("./encryption.ts")).decryptingWith(identityFile, keys, place.location);
+      else throw new RepositoryError(`--identity needs an encrypted repository: create one with --recipient`);
+    };
     // Refuses a wrong key before it is stored.
     await encrypting(recipients);
-    if (!(await repository.#readDescription())) await repository.#create(recipients);
+    if (!(await repository.#readDescription())) await repository.#create(recipients, checkIdentity);
     const stored = repository.#description.recipients;
     if (recipients.length > 0 && recipients.toSorted().join() !== stored.toSorted().join()) {
       const state = stored.length === 0 ? "is not encrypted" : `is encrypted for ${stored.join(", ")}`;
       throw new RepositoryError(`${place.location} ${state}: other keys need a new repository`);
     }
+    await checkIdentity(stored);
     repository.cipher = await encrypting(stored);
     return repository;
   }
 
-  async #create(recipients: readonly string[]): Promise<void> {
-    const other = (await this.store.list()).find(({ name }) => name !== REPOSITORY_FILE);
-    if (other) {
-      throw new RepositoryError(`${this.location} is neither empty nor a backup repository: it has ${other.name}`);
+  async #create(recipients: readonly string[], check: (keys: readonly string[]) => Promise<void>): Promise<void> {
+    const objects = await this.store.list();
+    // Another writer may have been faster.
+    if (objects.some(({ name }) => name === REPOSITORY_FILE) && (await this.#readDescription())) return;
+    if (!(await this.#recoverDescription(objects))) {
+      const other = objects.find(({ name }) => !isLitter(name) && !isRemnant(name));
+      if (other) {
+        throw new RepositoryError(`${this.location} is neither empty nor a backup repository: it has ${other.name}`);
+      }
+      this.#description = { format: FORMAT, id: randomUUID(), recipients };
+    } else if (this.#hasUnknownKeys) {
+      const lost = `${this.pathOf(REPOSITORY_FILE)} is lost, and the bases are encrypted`;
+      if (recipients.length === 0) throw new RepositoryError(`${lost}: give the same --recipient as before`);
+      this.#description = { ...this.#description, recipients };
     }
-    this.#description = { format: FORMAT, id: randomUUID(), recipients };
+    await check(this.#description.recipients);
     if (!(await this.store.create(REPOSITORY_FILE, this.encodeJson(this.#description)))) await this.#readDescription();
+  }
+
+  /** Takes what a lost description said from the newest intact base: a bucket's lifecycle rule removes it first. */
+  async #recoverDescription(objects: readonly StoredObject[]): Promise<boolean> {
+    const names = objects.flatMap(({ name }) => (parseName(name)?.kind === "base" ? name : []));
+    for (const name of names.sort().reverse()) {
+      type Found = { id: string; recipients?: string[]; snapshot: StoredObject };
+      const base = await this.#parse<Found>(name)
+        .then((found) => found && this.#checked(name, found))
+        .catch(unlessUnusable);
+      if (!base) continue;
+      this.#description = { format: FORMAT, id: base.id, recipients: base.recipients ?? [] };
+      this.#hasUnknownKeys = !base.recipients && base.snapshot.name.endsWith(".age");
+      return true;
+    }
+    return false;
+  }
+
+  /** Writes the description again, so that a lifecycle rule does not remove it before the newest base. */
+  renewDescription(): Promise<void> {
+    const { format, recipients } = this.#description;
+    return this.store.write(REPOSITORY_FILE, this.encodeJson({ format, id: this.id, recipients }));
   }
 
   async #readDescription(): Promise<boolean> {
@@ -95,8 +151,12 @@ export class Repository {
     return this.#description.id;
   }
 
+  get recipients(): readonly string[] {
+    return this.#description.recipients;
+  }
+
   get isEncrypted(): boolean {
-    return this.#description.recipients.length > 0;
+    return this.#hasUnknownKeys || this.recipients.length > 0;
   }
 
   /** Makes the content readable. @param identityFile empty if none was given */
@@ -112,9 +172,19 @@ export class Repository {
     return `${this.location.replace(/\/+$/, "")}/${name}`;
   }
 
-  async readBytes(name: string): Promise<Buffer | undefined> {
-    const pieces = await this.store.read(name);
-    return pieces && buffer(pieces);
+  /** Returns undefined if the object does not exist. @throws UnusableObjectError if it is too large */
+  async readBytes(name: string, bytesMax: number): Promise<Buffer | undefined> {
+    const stream = await this.store.read(name);
+    if (!stream) return undefined;
+    const pieces: Uint8Array[] = [];
+    let bytes = 0;
+    for await (const piece of stream) {
+      bytes += piece.length;
+      if (bytes > bytesMax)
+        throw new UnusableObjectError(`${this.pathOf(name)} is damaged: it has over ${bytesMax} bytes`);
+      pieces.push(piece);
+    }
+    return Buffer.concat(pieces);
   }
 
   /** Adds the repository's ID and a checksum. */
@@ -130,8 +200,15 @@ export class Repository {
     throw new UnusableObjectError(`${this.pathOf(name)} belongs to another repository`);
   }
 
+  /** Like {@link readJson}, but a damaged object counts as missing. */
+  readJsonIfIntact<T extends object>(name: string): Promise<T | undefined> {
+    return this.readJson<T>(name).catch(unlessUnusable);
+  }
+
   async #parse<T>(name: string): Promise<T | undefined> {
-    const bytes = await this.readBytes(name);
+    // The writer may replace its state during a download that has to be continued.
+    const read = () => this.readBytes(name, JSON_BYTES_MAX);
+    const bytes = await read().catch(read);
     try {
       return bytes && Object(JSON.parse(bytes.toString()));
     } catch {

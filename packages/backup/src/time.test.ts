@@ -18,6 +18,16 @@ it.each([
   ["2026-01-05 14:03:00.000 -05:30", "2026-01-05T19:33:00.000Z"],
   ["2026-01-05", "2026-01-04T23:00:00.000Z"],
   ["0:10", "2026-01-05T23:10:00.000Z"],
+  ["Mon Jan  5 14:03:20 CET 2026", "2026-01-05T13:03:20.000Z"],
+  ["Mon Jan  5 02:03:20 PM +0545 2026", "2026-01-05T08:18:20.000Z"],
+  ["Mon 05 Jan 2026 12:03:20 AM UTC", "2026-01-05T00:03:20.000Z"],
+  ["Mon, 05 Jan 2026 14:03:20 -0500", "2026-01-05T19:03:20.000Z"],
+  ["Sun 2025-07-06 14:03:20 CEST", "2025-07-06T12:03:20.000Z"],
+  ["Jan 05 14:03:20", "2026-01-05T13:03:20.000Z"],
+  ["Dec 31 14:03:20.250000", "2025-12-31T13:03:20.250Z"],
+  ["2026-01-05 14:03:20.5 +0100 CET m=+0.001", "2026-01-05T13:03:20.500Z"],
+  ["2026/01/05 14:03:20", "2026-01-05T13:03:20.000Z"],
+  ["@1767621800", "2026-01-05T14:03:20.000Z"],
   ["10m ago", "2026-01-05T23:20:00.000Z"],
   ["1h30m ago", "2026-01-05T22:00:00.000Z"],
   [" 2 Days ago ", "2026-01-03T23:30:00.000Z"],
@@ -33,6 +43,14 @@ it.each(["", "yesterday", "2026-02-30 10:00", "2026-01-05 25:00", "01/05/2026", 
 it("parseTime() does not guess at a time around a change of the clocks", () => {
   expect(() => parseInBerlin("2026-10-25 02:30")).toThrow("occurs twice in Europe/Berlin, because the clocks change");
   expect(() => parseInBerlin("2026-03-29 02:30")).toThrow("does not occur");
+});
+
+it("parseTime() does not guess at a zone whose name has several meanings", () => {
+  expect(() => parseInBerlin("Mon Jan  5 14:03:20 CST 2026")).toThrow("write an offset such as +01:00 for CST");
+});
+
+it("parseSpan() has plain spellings for minutes and months", () => {
+  expect(["6min", "6mo", "1y"].map(parseSpan)).toEqual([360_000, 186 * 86_400_000, 366 * 86_400_000]);
 });
 
 it("timeText() is read back exactly", () => {

@@ -1,9 +1,10 @@
 // Times as people write and read them. A time without a zone is in the zone of this machine.
 import { badArgs } from "@etcd-ts/cli";
+import { toIsoOrder } from "./time-spellings.ts";
 
 const MINUTE_MS = 60_000;
-const HOUR_MS = 60 * MINUTE_MS;
-const DAY_MS = 24 * HOUR_MS;
+export const HOUR_MS = 60 * MINUTE_MS;
+export const DAY_MS = 24 * HOUR_MS;
 
 const UNITS: readonly (readonly [name: RegExp, ms: number])[] = [
   [/^(s|secs?|seconds?)$/, 1000],
@@ -13,14 +14,22 @@ const UNITS: readonly (readonly [name: RegExp, ms: number])[] = [
   [/^(w|weeks?)$/, 7 * DAY_MS],
 ];
 
+/** At their longest, so that what is kept for a month is kept for any month. */
+const LONG_UNITS: typeof UNITS = [
+  [/^(mo|months?)$/, 31 * DAY_MS],
+  [/^(y|years?)$/, 366 * DAY_MS],
+];
+
 const ABSOLUTE =
   /^(?:(\d{4}-\d\d-\d\d)(?:[t ]+|$))?(?:(\d\d?):(\d\d)(?::(\d\d)(?:[.,](\d+))?)?)? ?(z|utc|[+-]\d\d(?::?\d\d)?)?$/;
 
 /** Parses `90s`, `1h30m` or `2 days` as milliseconds; undefined for anything else. */
-export function parseSpan(text: string): number | undefined {
+export const parseSpan = (text: string): number | undefined => sumOf(text, [...UNITS, ...LONG_UNITS]);
+
+function sumOf(text: string, units: typeof UNITS): number | undefined {
   let total = 0;
   const rest = text.toLowerCase().replace(/(\d+(?:\.\d+)?) ?([a-z]+) ?/g, (_, count: string, unit: string) => {
-    total += Number(count) * (UNITS.find(([name]) => name.test(unit))?.[1] ?? Number.NaN);
+    total += Number(count) * (units.find(([name]) => name.test(unit))?.[1] ?? Number.NaN);
     return "";
   });
   return text === "" || rest !== "" || Number.isNaN(total) ? undefined : total;
@@ -30,14 +39,22 @@ export function parseSpan(text: string): number | undefined {
 export function parseTime(given: string, nowMs: number, flag: string): number {
   const text = given.trim().toLowerCase();
   if (text === "now") return nowMs;
-  const agoMs = text.endsWith(" ago") ? parseSpan(text.replace(/ ago$/, "")) : undefined;
+  const agoMs = text.endsWith(" ago") ? sumOf(text.replace(/ ago$/, ""), UNITS) : undefined;
   if (agoMs !== undefined) return nowMs - Math.round(agoMs);
-  const [, givenDate, givenHour, minute = "00", second = "00", fraction = "", zone] = ABSOLUTE.exec(text) ?? [];
+  if (/^@\d{1,11}(\.\d+)?$/.test(text)) return Math.round(Number(text.substring(1)) * 1000);
+  const spelled = toIsoOrder(text, wallClock(nowMs + localOffsetMs(nowMs) + DAY_MS));
+  const [, givenDate, givenHour, minute = "00", second = "00", fraction = "", zone] = ABSOLUTE.exec(spelled) ?? [];
   const zoneMs = zone === undefined ? undefined : offsetOf(zone);
   const date = givenDate ?? wallClock(nowMs + (zoneMs ?? localOffsetMs(nowMs))).substring(0, 10);
   const wall = `${date} ${(givenHour ?? "").padStart(2, "0")}:${minute}:${second}.${fraction.padEnd(3, "0").substring(0, 3)}`;
   const wallMs = Date.parse(`${wall.replace(" ", "T")}Z`);
   if ((givenDate ?? givenHour) === undefined || Number.isNaN(wallMs) || wallClock(wallMs) !== wall) {
+    const unclear = / ([a-z]{3,5})$/.exec(spelled)?.[1]?.toUpperCase();
+    if (unclear && ABSOLUTE.test(spelled.replace(/ \w+$/, ""))) {
+      throw badArgs(
+        `--${flag} "${given}": write an offset such as +01:00 for ${unclear}, or omit it for ${zoneText()}`,
+      );
+    }
     throw badArgs(`--${flag} "${given}" is not a time: write '2026-01-05 14:03', '14:03:20 +01:00' or '10m ago'`);
   }
   if (zoneMs !== undefined) return wallMs - zoneMs;

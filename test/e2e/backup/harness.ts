@@ -70,3 +70,31 @@ export async function exported(args: readonly string[], env: Record<string, stri
   const lines = (await must("etcdutl", ["export", ...args], { bin: tools, env })).split("\n").filter(Boolean);
   return Object.fromEntries(lines.map((line) => JSON.parse(line)).map(({ key, value }) => [key, value]));
 }
+
+/** The wall clock of the programs that get `env`. Their monotonic clock is left alone, as in a real step. */
+export class ShiftedClock {
+  readonly env: Record<string, string>;
+  readonly #file: string;
+  #shiftMs = 0;
+
+  constructor(folder: string) {
+    this.#file = path.join(folder, "shift");
+    const script = path.join(folder, "clock.cjs");
+    const source = `const Real = Date, real = Date.now;
+      Real.now = () => real() + Number(require("fs").readFileSync(${JSON.stringify(this.#file)}, "utf8"));
+      globalThis.Date = new Proxy(Real, { construct: (_, a, made) => Reflect.construct(Real, a.length ? a : [Real.now()], made) });`;
+    fs.writeFileSync(script, source);
+    this.env = { NODE_OPTIONS: `--require ${script}` };
+    this.step(0);
+  }
+
+  step(ms: number): void {
+    this.#shiftMs += ms;
+    fs.writeFileSync(`${this.#file}.new`, String(this.#shiftMs));
+    fs.renameSync(`${this.#file}.new`, this.#file);
+  }
+
+  now(): number {
+    return Date.now() + this.#shiftMs;
+  }
+}

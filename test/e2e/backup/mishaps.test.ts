@@ -1,11 +1,10 @@
 /** What ordinary life does to a backup: lost bases, a cluster that is away or restored, a full disk, a new password. */
 import fs from "node:fs";
 import path from "node:path";
-import { type Base, Repository } from "@etcd-ts/backup";
 import { type Client, connect } from "@etcd-ts/client";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { freePort, Member, run, temporaryFolder } from "../harness/processes.ts";
-import { Backup, exported, rangesOf, tools } from "./harness.ts";
+import { freePort, Member, must, run, temporaryFolder } from "../harness/processes.ts";
+import { Backup, exported, rangesOf, ShiftedClock, tools } from "./harness.ts";
 
 const folder = temporaryFolder("backup-mishaps");
 const inFolder = (name: string) => path.join(folder.path, name);
@@ -92,17 +91,22 @@ it("a base without its whole snapshot is named by list, is not kept in place of 
 
 it("prune frees the space of snapshots before it writes anything", async () => {
   const location = inFolder("full");
-  const snapshots = await withBases(location, 4);
-  const repository = await Repository.open({ location });
-  const name = path.relative(location, descriptionOf(snapshots[0]!));
-  const { checksum: _, ...base } = (await repository.readJson<Base & { checksum: string }>(name))!;
-  await repository.store.write(name, repository.encodeJson({ ...base, timeMs: base.timeMs - 3 * 86_400_000 }));
+  const clock = new ShiftedClock(folder.path);
+  // The first of a month, so that the last three bases are in one month.
+  clock.step(new Date(2025, 0, 1, 12).getTime() - Date.now());
+  for (const days of [0, 40, 0, 3]) {
+    clock.step(days * 86_400_000);
+    await put(`after ${days} days`);
+    const args = ["backup", "run", location, "--once", "--endpoints", member.endpoint, "--base-interval=1ms"];
+    await must("etcdctl", args, { bin: tools, env: clock.env });
+  }
+  const snapshots = (await rangesOf(location))[0]!.bases.map(({ object }) => path.join(location, object));
   // Every write goes through this folder, and so fails.
   const unfinished = path.join(location, ".unfinished");
   fs.rmSync(unfinished, { recursive: true });
   fs.writeFileSync(unfinished, "");
-  expect((await backup("prune", location, "--keep-daily=2")).stderr).toMatch(/^Error: cannot write .*pruned-/);
-  expect(snapshots.map((each) => fs.existsSync(each))).toEqual([true, false, false, true]);
+  expect((await backup("prune", location, "--keep-monthly=3")).stderr).toMatch(/^Error: cannot write .*pruned-/);
+  expect([0, 1, 3].map((at) => fs.existsSync(snapshots[at]!))).toEqual([true, false, true]);
   expect((await backup("verify", location)).code).toBe(0);
 });
 

@@ -4,6 +4,7 @@ import fs from "node:fs/promises";
 import path from "node:path";
 import { errnoText } from "@etcd-ts/cli/go/errno";
 import { REPOSITORY_FILE } from "@etcd-ts/cli";
+import { isOwnFolder, WRITERS } from "../names.ts";
 import { type Content, type ObjectStore, RepositoryError, type StoredObject } from "./object-store.ts";
 
 const UNFINISHED = ".unfinished";
@@ -21,10 +22,12 @@ const ignoring =
 async function syncFolder(folder: string): Promise<void> {
   if (process.platform === "win32") return;
   await using handle = await fs.open(folder);
-  await handle.sync();
+  // Some SMB and FUSE mounts cannot sync a folder.
+  await handle.sync().catch(ignoring("EINVAL", "ENOTSUP", "ENOSYS", "EBADF"));
 }
 
 export class DirectoryStore implements ObjectStore {
+  readonly isMetered = false;
   readonly #root: string;
 
   constructor(root: string) {
@@ -35,11 +38,17 @@ export class DirectoryStore implements ObjectStore {
     return this.#attempt("list", folder, async () => {
       const found: StoredObject[] = [];
       for (const name of (await fs.readdir(path.join(this.#root, folder)).catch(ignoring("ENOENT"))) ?? []) {
-        if (name === UNFINISHED || name === "lost+found") continue;
-        // The writer may remove a file at any time.
-        const stat = await fs.stat(path.join(this.#root, folder, name)).catch(ignoring("ENOENT"));
-        if (stat?.isDirectory() && folder === "") for (const each of await this.list(`${name}/`)) found.push(each);
-        else if (stat) found.push({ name: folder + name, bytes: stat.size });
+        if (name === UNFINISHED) continue;
+        if (folder === "" && isOwnFolder(name)) {
+          for (const each of await this.list(`${name}/`)) found.push(each);
+          continue;
+        }
+        // The writer may remove a file at any time, and a foreign link may lead nowhere.
+        const stat = await fs.stat(path.join(this.#root, folder, name)).catch(async (error: unknown) => {
+          const link = await fs.lstat(path.join(this.#root, folder, name)).catch(ignoring("ENOENT"));
+          if (link && !link.isSymbolicLink()) ignoring("ENOENT")(error);
+        });
+        if (stat) found.push({ name: folder + name + (stat.isDirectory() ? "/" : ""), bytes: stat.size });
       }
       return found;
     });
@@ -81,13 +90,18 @@ export class DirectoryStore implements ObjectStore {
       const file = path.join(this.#root, name);
       const temporary = path.join(this.#root, UNFINISHED, randomUUID());
       // If the repository's disk is not mounted, its path must not be filled on the disk below.
-      if (name === REPOSITORY_FILE) await fs.mkdir(this.#root, { recursive: true, mode: 0o700 });
-      else await fs.access(path.join(this.#root, REPOSITORY_FILE));
+      if (name === REPOSITORY_FILE && give !== fs.rename) await fs.mkdir(this.#root, { recursive: true, mode: 0o700 });
+      else
+        await fs.access(path.join(this.#root, WRITERS)).catch(() => fs.access(path.join(this.#root, REPOSITORY_FILE)));
+      const adopt = await this.#adopter();
       for (const folder of [path.dirname(temporary), path.dirname(file)]) {
-        await fs.mkdir(folder, { mode: 0o700 }).then(() => syncFolder(this.#root), ignoring("EEXIST"));
+        if (!(await fs.mkdir(folder, { mode: 0o700 }).then(() => true, ignoring("EEXIST")))) continue;
+        await adopt((uid, gid) => fs.lchown(folder, uid, gid));
+        await syncFolder(this.#root);
       }
       try {
         await using handle = await fs.open(temporary, "wx", 0o600);
+        await adopt((uid, gid) => handle.chown(uid, gid));
         await fs.writeFile(handle, content);
         await handle.sync();
         await give(temporary, file);
@@ -96,6 +110,13 @@ export class DirectoryStore implements ObjectStore {
       }
       await syncFolder(path.dirname(file));
     });
+  }
+
+  /** What root writes, as with sudo, goes to the owner of the repository, whose backup could not read it otherwise. */
+  async #adopter(): Promise<(chown: (uid: number, gid: number) => Promise<void>) => Promise<void>> {
+    const owner = process.geteuid?.() === 0 ? await fs.stat(this.#root) : undefined;
+    // A share may set the owner itself, and refuse a change.
+    return async (chown) => (owner?.uid ? chown(owner.uid, owner.gid).catch(() => {}) : undefined);
   }
 
   async remove(names: readonly string[]): Promise<void> {

@@ -10,13 +10,18 @@ export type Content = Uint8Array | AsyncIterable<Uint8Array>;
 
 /** All methods throw {@link RepositoryError}, except for errors of a `content` stream, which pass through. */
 export interface ObjectStore {
-  /** @param folder limits the result to one folder, such as `writers/` */
+  /** Whether each request costs money, so that an idle backup should make few. */
+  readonly isMetered: boolean;
+  /**
+   * May leave out the content of other programs' folders.
+   * @param folder limits the result to one folder, such as `writers/`
+   */
   list(folder?: string): Promise<StoredObject[]>;
   /** Returns undefined if the object does not exist. */
   read(name: string): Promise<AsyncIterable<Uint8Array> | undefined>;
   /** Creates or replaces an object. It appears whole or not at all, and is durable when the promise resolves. */
   write(name: string, content: Content): Promise<void>;
-  /** Like `write`, but returns false and changes nothing if the object exists. */
+  /** Like `write`, but returns false and changes nothing if the object exists. Each caller needs content of its own. */
   create(name: string, content: Uint8Array): Promise<boolean>;
   /** Ignores objects that do not exist. */
   remove(names: readonly string[]): Promise<void>;

@@ -18,8 +18,8 @@ export interface DialOptions {
 type Target = TcpAddress & Pick<Endpoint, "path">;
 
 /** Returns the proxy for an endpoint; Unix sockets have none. */
-export const proxyOf = (target: Target): HttpProxy | undefined =>
-  target.path === undefined ? proxyFor(target) : undefined;
+export const proxyOf = (target: Target, env?: NodeJS.ProcessEnv): HttpProxy | undefined =>
+  target.path === undefined ? proxyFor(target, env) : undefined;
 
 /** Starts a connection without a proxy. With TLS, the socket sends nothing that is written to it to a refused server. */
 export function connectDirectly({ host, port, path }: Target, { tls, alpn, localAddress }: DialOptions = {}): Socket {

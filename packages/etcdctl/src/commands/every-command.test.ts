@@ -267,6 +267,10 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
     exit: 1,
     err: "Error: absent is not a backup repository: it has no repository.json\n",
   }),
+  row(["backup status", "absent"], {}, "", {
+    exit: 1,
+    err: "Error: absent is not a backup repository: it has no repository.json\n",
+  }),
   row(["backup verify", "repository"], {}, "", etcdutl),
   row(["backup prune", "repository"], {}, "", {
     exit: 128,

@@ -30,6 +30,23 @@ const YIELDS_TO_FLAG = new Set(["ETCDCTL_CONTEXT", "ETCDCTL_CONFIRM"]);
 const globalFlagsOf = ({ path: [program] }: AnyCommand): readonly Flag[] =>
   (program?.options ?? []).filter((each) => each.name() !== "help");
 
+/**
+ * Sets the flags of a service from its settings file. A flag on the command line wins. A wrong or empty value is an
+ * error: ignoring it could leave a backup without encryption.
+ */
+function applyOwnFlags({ options }: AnyCommand, flags: Flags, io: Io, used: Set<string>): void {
+  for (const option of options) {
+    const [name, key] = [option.name(), envName(option.name())];
+    const value = io.env[key];
+    if (value === undefined || name === "once" || name === "help") continue;
+    used.add(key);
+    if (flags.changed(name)) continue;
+    if (value !== "") flags.setFromEnvironment(name, value);
+    if (!flags.changed(name))
+      throw badArgs(`${key} ${value === "" ? "is empty" : "is not valid"}: correct or remove it`);
+  }
+}
+
 /** Sets global flags from ETCDCTL_* variables. @throws ExitError if a flag is given both ways */
 export function applyEnvironment(command: AnyCommand, flags: Flags, io: Io): void {
   const globalNames = globalFlagsOf(command).map((each) => each.name());
@@ -49,6 +66,7 @@ export function applyEnvironment(command: AnyCommand, flags: Flags, io: Io): voi
     // commands set their deadline before the variable is read.
     if (name === "command-timeout" && flags.milliseconds(name) <= 0) flags.reset(name);
   }
+  if (command.name() === "run" && command.parent?.name() === "backup") applyOwnFlags(command, flags, io, used);
   for (const [key, value] of Object.entries(io.env)) {
     if (!key.startsWith("ETCDCTL_") || used.has(key) || READ_BY_WATCH.has(key)) continue;
     if (shadowed.has(key)) {

@@ -52,19 +52,25 @@ export function printHistory(context: CommandContext, location: string, name: st
     let count = 0;
     for (const [at, whole] of spans.entries()) {
       const [base] = whole.bases;
-      if (!base || base.timeMs > untilMs || whole.periods.at(-1)!.untilMs < sinceMs) continue;
+      const { periods, segments } = whole;
+      if (!base || periods.every((period) => period.sinceMs > untilMs)) continue;
+      // After a clock was set back, any frame may have the time.
+      const isInOrder = periods.every((period, i) => period.sinceMs >= (periods[i - 1]?.untilMs ?? 0));
+      if (isInOrder && periods.at(-1)!.untilMs < sinceMs) continue;
       // A segment's last changes may be later than the end of its coverage, but not later than that of the next one.
-      const first = whole.segments.findIndex((_, i) => (whole.segments[i + 1]?.untilMs ?? untilMs) >= sinceMs);
-      const start = { ...base, frame: Math.max(base.frame, whole.segments[first]?.firstFrame ?? 0) };
+      const first = isInOrder ? segments.findIndex((_, i) => (segments[i + 1]?.untilMs ?? untilMs) >= sinceMs) : 0;
+      const start = { ...base, frame: Math.max(base.frame, segments[first]?.firstFrame ?? 0) };
       for await (const frame of readFrames(repository, whole, start)) {
-        const lines = (await readRecorded(repository, frame)).flatMap((change) =>
-          change.kind === "change" && sinceMs <= change.timeMs && change.timeMs <= untilMs
-            ? change.events.filter(isWanted).map((event) => `${lineOf(change, event, whole.chain)}\n`)
-            : [],
-        );
-        count += lines.length;
-        if (lines.length > 0) io.out.write(lines.join(""));
-        if (frame.header.untilMs > untilMs) break;
+        for await (const recorded of readRecorded(repository, frame)) {
+          const lines = recorded.flatMap((change) =>
+            change.kind === "change" && sinceMs <= change.timeMs && change.timeMs <= untilMs
+              ? change.events.filter(isWanted).map((event) => `${lineOf(change, event, whole.chain)}\n`)
+              : [],
+          );
+          count += lines.length;
+          if (lines.length > 0) io.out.write(lines.join(""));
+        }
+        if (isInOrder && frame.header.untilMs > untilMs) break;
       }
       if (whole.missing === undefined && at === spans.length - 1) continue;
       const cause = whole.missing === undefined ? "" : `: ${terminalText(repository.pathOf(whole.missing))} is missing`;

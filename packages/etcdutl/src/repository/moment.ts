@@ -1,17 +1,10 @@
 // A moment of a repository as the source of a command.
 import { terminalText } from "@etcd-ts/cli";
-import {
-  chooseMoment,
-  lastMomentText,
-  type Moment,
-  RepositoryError,
-  timeText,
-  wantedMoment,
-  zoneText,
-} from "@etcd-ts/backup";
+import { chooseMoment, endText, type Moment, RepositoryError, timeText, wantedMoment, zoneText } from "@etcd-ts/backup";
 import type { CommandContext } from "../context.ts";
 import { runJob } from "../run-job.ts";
 import { type Opened, withRepository } from "./open.ts";
+import { remarksOn } from "./remarks.ts";
 import { type Replayed, replay, UnusableBaseError } from "./replay.ts";
 
 export interface Chosen {
@@ -34,13 +27,17 @@ export function withMoment<T>(
   const wanted = command.findFlag("--to-time") ? wantedMoment(flags, flagPrefix) : {};
   return withRepository(context, location, async (opened) => {
     const moment = chooseMoment(opened.repository, opened.catalog, wanted);
-    const { file: built, revision, timeMs } = await replayFromNewestBase(context, opened, moment, folder);
-    using file = built;
+    const replayed = await replayFromNewestBase(context, opened, moment, folder);
+    const { revision, timeMs } = replayed;
+    using file = replayed.file;
     const { chain, bases, periods } = moment.span;
-    const endMs = periods.at(-1)!.untilMs;
-    const asOfMs = wanted.revision === undefined ? Math.max(timeMs, Math.min(moment.timeMs, endMs)) : timeMs;
+    const endMs = (moment.period ?? periods.at(-1)!).untilMs;
+    const asOfMs = wanted.revision === undefined ? Math.min(moment.timeMs, endMs) : timeMs;
     const source = `${terminalText(location)} (chain ${chain}, cluster ${bases[0]!.clusterId})`;
     io.err.write(`Using revision ${revision} of ${source}, as of ${timeText(asOfMs)} (time zone ${zoneText()}).\n`);
+    const isLatest = (wanted.timeMs ?? wanted.revision ?? wanted.chain) === undefined;
+    for (const line of remarksOn(opened.catalog, moment, replayed, isLatest))
+      io.err.write(`Warning: ${terminalText(line)}\n`);
     return await use(file.path, { chain, revision, timeMs });
   });
 }
@@ -60,7 +57,7 @@ async function replayFromNewestBase(
       const earlier = moment.bases[at + 1];
       if (!earlier) {
         const span = catalog.spans[catalog.spans.indexOf(moment.span) - 1];
-        const last = span && lastMomentText(span.lastRevision, span.periods.at(-1)!.untilMs);
+        const last = span && endText(span);
         throw new RepositoryError(`${error.message}; ${last ?? "no moment before the next base can be restored"}`);
       }
       const auth = earlier.auth === base.auth ? "" : ", with the users and roles of that time";

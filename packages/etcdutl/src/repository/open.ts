@@ -1,6 +1,6 @@
 // Opens the repository that the user names.
 import { ERROR, ExitError, terminalText } from "@etcd-ts/cli";
-import { type Catalog, Repository, RepositoryError, readCatalog } from "@etcd-ts/backup";
+import { announceReader, type Catalog, Repository, RepositoryError, readCatalog } from "@etcd-ts/backup";
 import type { CommandContext } from "../context.ts";
 
 export interface Opened {
@@ -18,6 +18,7 @@ export async function withRepository<T>(
   try {
     const repository = await Repository.open({ location, s3Endpoint: text("s3-endpoint") });
     await repository.unlock(text("identity"));
+    await using _reader = await announceReader(repository);
     const catalog = await readCatalog(repository);
     if (command.name() !== "verify")
       for (const line of catalog.problems) io.err.write(`Warning: ${terminalText(line)}\n`);

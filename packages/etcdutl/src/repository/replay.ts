@@ -2,6 +2,7 @@
 import fs from "node:fs";
 import { Spool } from "@etcd-ts/cli";
 import {
+  type Alarm,
   type Base,
   type Moment,
   type Repository,
@@ -27,13 +28,14 @@ import {
 } from "@etcd-ts/server/storage";
 import { KeyTable } from "../key-table.ts";
 import { noSpaceError, openTemporaryFile, type TemporaryFile } from "../temporary-file.ts";
+import { KeyCount } from "./key-count.ts";
 import { Leases } from "./leases.ts";
 
 const LOOK_AHEAD_FRAMES = 30;
 
 type Row = readonly [key: Uint8Array, value: Uint8Array];
 
-export interface ReplayOptions extends Pick<Moment, "span" | "timeMs" | "revision"> {
+export interface ReplayOptions extends Pick<Moment, "span" | "timeMs" | "revision" | "period"> {
   readonly repository: Repository;
   readonly base: Base;
   /** Where the temporary files go. */
@@ -49,6 +51,9 @@ export interface Replayed {
   readonly revision: number;
   /** When the backup received that revision; the time of the base if the base has it. */
   readonly timeMs: number;
+  /** Undefined if they are those of a base that does not list them. */
+  readonly alarms: readonly Alarm[] | undefined;
+  readonly keys: KeyCount;
 }
 
 /** The base cannot be used, but an earlier one may be. */
@@ -71,12 +76,15 @@ export async function replay(options: ReplayOptions): Promise<Replayed> {
   const leases = new Leases(storedLeases(store));
   const reached = await readChanges(options, Math.max(1, currentRevision(store)), changes, leases);
   const compactRevision = Math.max(compactRevisionOf(store), options.compactRevision ?? reached.compactRevision);
-  const keyRows = compacted(() => rowsOf(store, changes), compactRevision, leases);
+  const keys = new KeyCount(options.span.firstRevision);
+  const keyRows = compacted(() => rowsOf(store, changes), compactRevision, leases, keys);
   await lookAheadForTtls(options, reached.frame, leases);
   const file = openTemporaryFile(folder);
   try {
-    await rewriteSnapshot({ ...job, base: store, keyRows, leases: leases.result(), compactRevision, path: file.path });
-    return { file, revision: reached.revision, timeMs: reached.timeMs };
+    const alarms = reached.alarms?.map(({ memberId, alarm }) => ({ memberId: BigInt(memberId), alarm }));
+    const content = { keyRows, leases: leases.result(), alarms, compactRevision };
+    await rewriteSnapshot({ ...job, ...content, base: store, path: file.path });
+    return { file, revision: reached.revision, timeMs: reached.timeMs, alarms: reached.alarms, keys };
   } catch (error) {
     file[Symbol.dispose]();
     throw explained(error, folder);
@@ -89,39 +97,53 @@ const explained = (error: unknown, folder: string): unknown =>
 /** Spools the rows after the base's revision, up to the moment. A row is its key's length, its key and its value. */
 async function readChanges(options: ReplayOptions, baseRevision: number, rows: Spool, leases: Leases) {
   const { repository, span, base, job } = options;
-  const reached = { revision: baseRevision, timeMs: base.timeMs, compactRevision: -1, frame: base.frame - 1 };
-  const isComplete = (untilMs: number): boolean =>
-    reached.revision >= options.revision || (reached.revision >= base.revision && untilMs >= options.timeMs);
-  if (isComplete(base.timeMs)) return reached;
+  const start = { revision: baseRevision, timeMs: base.timeMs, compactRevision: -1, frame: base.frame - 1 };
+  const reached = { ...start, alarms: base.alarms };
+  /** Frames before the moment's period are all before the moment, whatever the clock said then. */
+  const limitMs = (frame: number): number =>
+    frame >= (options.period?.firstFrame ?? 0) ? options.timeMs : Number.POSITIVE_INFINITY;
+  const isComplete = (frame: number, untilMs: number): boolean =>
+    reached.revision >= options.revision || (reached.revision >= base.revision && untilMs >= limitMs(frame));
+  if (isComplete(base.frame, base.timeMs)) return reached;
   const totalBytes = span.segments.reduce((sum, { lastFrame, bytes }) => sum + (lastFrame < base.frame ? 0 : bytes), 0);
   let doneBytes = 0;
   for await (const frame of readFrames(repository, span, base)) {
-    job.signal?.throwIfAborted();
+    const { frame: number, checkpoint, untilMs, alarms } = frame.header;
+    const untilLimitMs = limitMs(number);
     let isBeyond = false;
-    for (const recorded of await readRecorded(repository, frame)) {
-      if (recorded.kind === "leases") {
-        if (isBeyond || recorded.timeMs > options.timeMs) leases.applyLater(recorded);
-        else leases.apply(recorded);
-        continue;
+    let hasPut = false;
+    for await (const records of readRecorded(repository, frame)) {
+      job.signal?.throwIfAborted();
+      for (const recorded of records) {
+        if (recorded.kind === "leases") {
+          if (isBeyond || recorded.timeMs > untilLimitMs) leases.applyLater(recorded);
+          else leases.apply(recorded);
+          continue;
+        }
+        const { revision, timeMs, skipped, events } = recorded;
+        isBeyond ||= revision > options.revision || (revision > base.revision && timeMs > untilLimitMs);
+        if (isBeyond || revision <= baseRevision) continue;
+        const expected = reached.revision + (skipped > 0 ? 0 : 1);
+        if (revision !== expected) {
+          throw new UnusableObjectError(`${frame.path} has revision ${revision} where ${expected} should be`);
+        }
+        for (const [at, { isDeletion, stored }] of events.entries()) {
+          const key = (isDeletion ? tombstoneKey : revisionKey)(revision, skipped + at);
+          rows.add(Buffer.concat([Uint8Array.of(key.length), key, stored]));
+          hasPut ||= !isDeletion;
+        }
+        Object.assign(reached, { revision, timeMs });
       }
-      const { revision, timeMs, events } = recorded;
-      isBeyond ||= revision > options.revision || (revision > base.revision && timeMs > options.timeMs);
-      if (isBeyond || revision <= baseRevision) continue;
-      if (revision !== reached.revision + 1) {
-        throw new UnusableObjectError(`${frame.path} has revision ${revision} where ${reached.revision + 1} should be`);
-      }
-      for (const [sub, { isDeletion, stored }] of events.entries()) {
-        const key = (isDeletion ? tombstoneKey : revisionKey)(revision, sub);
-        rows.add(Buffer.concat([Uint8Array.of(key.length), key, stored]));
-      }
-      Object.assign(reached, { revision, timeMs });
     }
-    const { checkpoint, untilMs } = frame.header;
+    // A cluster with an alarm takes no put, which also tells for frames that do not list the alarms.
+    if (hasPut) reached.alarms = [];
+    const isWhole = !isBeyond && untilMs <= untilLimitMs && reached.revision < options.revision;
+    if (alarms && isWhole) reached.alarms = alarms;
     if (checkpoint && checkpoint.revision <= reached.revision) reached.compactRevision = checkpoint.compactRevision;
-    reached.frame = frame.header.frame;
-    doneBytes += frame.content.length;
+    reached.frame = number;
+    doneBytes += frame.contentBytes;
     job.onProgress?.({ what: "reading changes", doneBytes, totalBytes });
-    if (isBeyond || isComplete(untilMs)) break;
+    if (isBeyond || isComplete(number, untilMs)) break;
   }
   return reached;
 }
@@ -135,8 +157,9 @@ async function lookAheadForTtls(
   if (leases.unknown().length === 0) return;
   try {
     for await (const frame of readFrames(repository, span, { ...base, frame: lastFrame + 1 })) {
-      for (const recorded of await readRecorded(repository, frame))
-        if (recorded.kind === "leases") leases.learn(recorded);
+      for await (const records of readRecorded(repository, frame)) {
+        for (const recorded of records) if (recorded.kind === "leases") leases.learn(recorded);
+      }
       if (frame.header.frame >= lastFrame + LOOK_AHEAD_FRAMES) return;
     }
   } catch (error) {
@@ -153,18 +176,19 @@ function* rowsOf(base: Store, changes: Spool): Generator<Row> {
 
 /**
  * Returns the rows that etcd keeps after a compaction; without that, a day of changes could exceed the quota. Reads all
- * rows once before it returns, and shows them to `leases`.
+ * rows once before it returns, and shows them to `leases` and `keys`.
  */
-function compacted(rows: () => Iterable<Row>, compactRevision: number, leases: Leases): Iterable<Row> {
-  /** For each key: the position of its newest row up to the compaction. */
-  const newest = new KeyTable(1);
+function compacted(rows: () => Iterable<Row>, compactRevision: number, leases: Leases, keys: KeyCount): Iterable<Row> {
+  /** For each key: the position of its newest row up to the compaction, and 1 if it exists after its last row. */
+  const newest = new KeyTable(2);
   let position = 0;
   for (const [rowKey, stored] of rows()) {
     const { key, lease } = readKeyValue(stored);
     leases.keyChanged(key, lease);
-    if (mainOfRevisionKey(rowKey) > compactRevision) continue;
-    const at = newest.at(key);
-    newest.numbers[at] = position++;
+    const [at, revision, exists] = [newest.at(key), mainOfRevisionKey(rowKey), isTombstoneKey(rowKey) ? 0 : 1];
+    keys.add(revision, exists - newest.numbers[at + 1]!);
+    newest.numbers[at + 1] = exists;
+    if (revision <= compactRevision) newest.numbers[at] = position++;
   }
   return (function* (): Generator<Row> {
     position = 0;

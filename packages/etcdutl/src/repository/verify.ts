@@ -7,11 +7,12 @@ import {
   type Checkpoint,
   chainFolder,
   decodeFrames,
-  lastMomentText,
+  endText,
   newestChainProblem,
   type Repository,
   readFrames,
   type Span,
+  snapshotProblem,
   timeText,
   UnusableObjectError,
 } from "@etcd-ts/backup";
@@ -43,16 +44,17 @@ export function verifyRepository(context: CommandContext, location: string): Pro
         const found = await runJob(context, (job) => verifyBase(repository, span, base, job, problems));
         if (found) checked.push(found);
       }
-      const last = lastMomentText(span.lastRevision, span.periods.at(-1)!.untilMs);
-      if (span.missing !== undefined) problems.add(`${repository.pathOf(span.missing)} is missing; ${last}`);
+      if (span.missing !== undefined) problems.add(`${repository.pathOf(span.missing)} is missing; ${endText(span)}`);
     }
     for (const base of chains.flatMap(({ bases }) => bases)) {
       if (spans.some(({ bases }) => bases.includes(base))) continue;
-      problems.add(`${repository.pathOf(base.name)} cannot be restored: the changes that complete it are missing`);
+      const loss = snapshotProblem(repository, catalog, base);
+      if (loss) problems.add(`${loss}; no moment before the next base can be restored`);
+      else problems.add(`${repository.pathOf(base.name)} cannot be restored: the changes that complete it are missing`);
     }
     const later = newestChainProblem(repository, catalog);
     const end = spans.at(-1);
-    if (later && end) problems.add(`${later}; ${lastMomentText(end.lastRevision, end.periods.at(-1)!.untilMs)}`);
+    if (later && end) problems.add(`${later}; ${endText(end)}`);
     for (const chain of chains) {
       if ((later && chain.number > end!.chain) || !(await hasLostFirstBase(repository, chain))) continue;
       const lost = chain.bases[0] ? `its revisions before ${chain.bases[0].revision}` : "its revisions";
@@ -76,11 +78,14 @@ export function verifyRepository(context: CommandContext, location: string): Pro
 
 /** Frames before the first base are normal while it is saved. But hashes are recorded only after a base. */
 async function hasLostFirstBase(repository: Repository, { bases, segments }: Chain): Promise<boolean> {
+  // A lifecycle rule, or a prune that was interrupted, leaves changes without their base too, but not the first frame.
+  if (segments[0]?.firstFrame !== 1) return false;
   for (const { name, lastFrame } of segments) {
     if (bases[0] && lastFrame >= bases[0].frame) break;
-    const bytes = await repository.readBytes(name);
     try {
-      if (bytes && [...decodeFrames(bytes, name)].some(({ header }) => header.checkpoint)) return true;
+      for await (const { header } of decodeFrames((await repository.store.read(name)) ?? [], name)) {
+        if (header.checkpoint) return true;
+      }
     } catch (error) {
       // No restore reads this segment.
       if (!(error instanceof UnusableObjectError)) throw error;

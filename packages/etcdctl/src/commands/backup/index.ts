@@ -1,7 +1,8 @@
-import { flag, onlyArgument, readerFlags, storeFlag } from "@etcd-ts/cli";
+import { badArgs, flag, onlyArgument, readerFlags, storeFlag } from "@etcd-ts/cli";
 import { command } from "../../context.ts";
 import { givenFlags, runEtcdutl } from "../../etcdutl.ts";
-import { PERIODS } from "./periods.ts";
+import { keepFlags } from "./flags.ts";
+import { isJson } from "./format.ts";
 
 const repositoryOf = (name: string, args: readonly string[]): string =>
   onlyArgument(args, `backup ${name} takes one repository: a directory or s3://BUCKET/FOLDER`);
@@ -14,7 +15,7 @@ export const backup = () =>
       "etcdutl snapshot restore /backup/etcd --to-time='10m ago' --data-dir=d",
     )
     .extra()
-    .subcommands(backupRun(), backupList(), backupVerify(), backupPrune());
+    .subcommands(backupRun(), backupList(), backupStatus(), backupVerify(), backupPrune());
 
 const backupRun = () =>
   command("run", "[options] <repository>")
@@ -23,16 +24,21 @@ const backupRun = () =>
       "Saves a base snapshot, then appends every change until it is stopped. It",
       "continues where an earlier run has ended. The repository is a directory or",
       "s3://BUCKET/FOLDER. With authentication, the user needs the role root.",
+      "The --keep flags are those of backup prune; without them nothing is removed.",
+      "Each flag but --once may be a variable, such as ETCDCTL_RECIPIENT.",
     )
     .examples("etcdctl backup run /backup/etcd", "etcdctl backup run s3://backups/etcd --recipient=age1... --once")
     .flags(
       flag.bool("once", "exit when the repository is up to date"),
+      flag.bool("standby", "if another backup is writing, wait and take over when it is gone"),
       flag.duration("base-interval", "time between two base snapshots", { default: "24h" }),
       flag.duration("flush-interval", "time between two writes of changes", { default: "1s" }),
       flag.duration("hash-interval", "time between two records of the cluster's hashkv", { default: "5m" }),
       flag.strings("recipient", "encrypt a new repository for these age public keys"),
       flag.string("listen-metrics", "serve Prometheus metrics at HOST:PORT"),
-      storeFlag(),
+      flag.duration("verify-interval", "time between two runs of backup verify (default: never)"),
+      ...keepFlags(),
+      ...readerFlags(),
     )
     .completes("file")
     .run(async (context, args) => (await import("./run.ts")).runBackup(context, repositoryOf("run", args)));
@@ -45,6 +51,21 @@ const backupList = () =>
     .flags(storeFlag())
     .completes("file")
     .run(async (context, args) => (await import("./list.ts")).listBackup(context, repositoryOf("list", args)));
+
+const backupStatus = () =>
+  command("status", "[options] <repository>")
+    .summary("Check in one line that a recent moment can be restored")
+    .description("Exits with 1 if not. Needs no key, and does not ask the cluster.")
+    .examples("etcdctl backup status /backup/etcd --max-age=5m")
+    .flags(flag.duration("max-age", "how old the newest moment may be", { default: "5m" }), storeFlag())
+    .completes("file")
+    .run(async (context, args) => {
+      const { flags, io } = context;
+      const maxAgeMs = flags.milliseconds("max-age");
+      if (maxAgeMs <= 0) throw badArgs("--max-age must be positive");
+      const place = { location: repositoryOf("status", args), s3Endpoint: flags.string("s3-endpoint") };
+      await (await import("./status.ts")).printStatus(io, { ...place, maxAgeMs, isJson: isJson(context) });
+    });
 
 const backupVerify = () =>
   command("verify", "[options] <repository>")
@@ -59,16 +80,17 @@ const backupVerify = () =>
 
 const backupPrune = () =>
   command("prune", "[options] <repository>")
-    .summary("Remove old base snapshots and their changes")
+    .summary("Remove old moments")
     .descriptionLines(
-      "Keeps each base that a --keep flag selects, with the changes up to the next",
-      "base. The newest base is always kept. It may run beside backup run.",
+      "Keeps each moment that a --keep flag selects. With --keep-daily or a longer",
+      "period, every moment of the last 24 hours stays too. So does the newest",
+      "moment, and the last one of a cluster that was wiped, restored or replaced.",
+      "It may run beside backup run, and removes nothing while a restore is reading.",
     )
     .examples("etcdctl backup prune /backup/etcd --keep-daily=7 --keep-weekly=4 --dry-run")
     .flags(
-      flag.uint("keep-last", "keep this many of the newest bases"),
-      ...PERIODS.map(({ name, unit }) => flag.uint(`keep-${name}`, `keep the last base of this many ${unit}s`)),
-      flag.string("keep-within", "keep every moment of this time before the newest one, such as 36h or 7d"),
+      ...keepFlags(),
+      flag.strings("drop-chain", "remove these chains whole, even the last history of a replaced cluster"),
       flag.bool("dry-run", "print what would be removed"),
       storeFlag(),
     )

@@ -3,16 +3,17 @@ import { type Colors, ERROR, exitSilently, humanBytes, openColors, terminalText 
 import {
   type Catalog,
   type Coverage,
+  isAlive,
   newestChainProblem,
   Repository,
   readCatalog,
   type Span,
   snapshotProblem,
+  timesOf,
   timeText,
 } from "@etcd-ts/backup";
 import type { CommandContext } from "../../context.ts";
 import { isJson } from "./format.ts";
-import { isAlive } from "./writer-lock.ts";
 
 /** Runs from cron leave one period each. */
 const PERIODS_LISTED_MAX = 6;
@@ -40,7 +41,7 @@ export async function listBackup(context: CommandContext, location: string): Pro
     io.out.write(textOf(repository, catalog, colors));
   }
   const { spans, writer } = catalog;
-  const bases = spans.flatMap((span) => span.bases);
+  const bases = catalog.chains.flatMap((chain) => chain.bases);
   const problems = [...catalog.problems, ...bases.flatMap((base) => snapshotProblem(repository, catalog, base) ?? [])];
   for (const problem of problems) io.err.write(`Warning: ${terminalText(problem)}\n`);
   // A running writer is still saving the base of its new chain.
@@ -58,7 +59,7 @@ function jsonOf(repository: Repository, catalog: Catalog): object {
       clusterId: span.bases[0]!.clusterId,
       firstRevision: span.firstRevision,
       lastRevision: span.lastRevision,
-      times: span.periods.map(({ sinceMs, untilMs }) => ({ from: new Date(sinceMs), to: new Date(untilMs) })),
+      times: timesOf(catalog, span).map(({ sinceMs, untilMs }) => ({ from: new Date(sinceMs), to: new Date(untilMs) })),
       bases: span.bases.map(({ snapshot, revision, timeMs, reason }) => ({
         object: snapshot.name,
         revision,
@@ -74,7 +75,8 @@ function jsonOf(repository: Repository, catalog: Catalog): object {
 function textOf(repository: Repository, catalog: Catalog, colors: Colors): string {
   const { spans, writer } = catalog;
   const lines = spans.flatMap((span) => {
-    const { bases, periods } = span;
+    const { bases } = span;
+    const periods = timesOf(catalog, span);
     const gap = gapAfter(repository, catalog, span);
     const times = periods.map(({ sinceMs, untilMs }) => `  ${timeText(sinceMs)}  to  ${timeText(untilMs)}`);
     const hidden = times.length - PERIODS_LISTED_MAX;
@@ -85,7 +87,7 @@ function textOf(repository: Repository, catalog: Catalog, colors: Colors): strin
       `${revisions} (chain ${span.chain}, cluster ${bases[0]!.clusterId}, ${size})`,
       ...times,
       ...(periods.length > 1
-        ? [colors.faint("  between these times: only by revision, as the backup was not running")]
+        ? [colors.faint("  between these times: only by revision, as the backup was not running or its clock jumped")]
         : []),
       ...(gap === undefined ? [] : [colors.bad(`gap: ${terminalText(gap)}`)]),
     ];

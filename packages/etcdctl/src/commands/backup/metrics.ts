@@ -1,22 +1,11 @@
 // The Prometheus metrics of `backup run`.
 import { once } from "node:events";
 import http from "node:http";
+import type { Figures } from "@etcd-ts/backup/writer";
 import { badArgs, ERROR, ExitError } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/cli/go/errno";
 
-export interface Figures {
-  readonly startMs: number;
-  /** End of the newest time that is durable; with a base, it can be restored. 0 if there is none. */
-  readonly durableMs: number;
-  readonly goodMs: number;
-  readonly baseMs: number;
-  readonly revision: number;
-  readonly clusterRevision: number;
-  readonly errors: number;
-  readonly gaps: number;
-}
-
-export function metricsText(figures: Figures, nowMs: number): string {
+function metricsText(figures: Figures, nowMs: number): string {
   // Before the first success, an age counts from the start, so that an alert on it fires too.
   const age = (ms: number): number => Math.max(0, nowMs - (ms || figures.startMs)) / 1000;
   const rows: readonly (readonly [name: string, value: number, help: string])[] = [
@@ -24,6 +13,8 @@ export function metricsText(figures: Figures, nowMs: number): string {
     ["lag_revisions", Math.max(0, figures.clusterRevision - figures.revision), "Revisions that are not stored yet."],
     ["last_good_age_seconds", age(figures.goodMs), "Age of the newest moment that can be restored."],
     ["base_age_seconds", age(figures.baseMs), "Age of the newest base snapshot."],
+    ["last_verified_age_seconds", age(figures.verifiedMs), "Time since a scheduled verification last found nothing."],
+    ["active", Number(figures.isActive), "1 for the writer, 0 for a standby."],
     ["revision", figures.revision, "Newest revision in the repository."],
     ["errors_total", figures.errors, "Failed attempts to read the cluster or write the repository."],
     ["gaps_total", figures.gaps, "Times that the history could not be continued, and a new chain began."],
@@ -37,13 +28,13 @@ export function metricsText(figures: Figures, nowMs: number): string {
 }
 
 /** @param address `HOST:PORT`, `:PORT` or an `http://` URL; empty serves nothing */
-export async function serveMetrics(address: string, figures: () => Figures): Promise<Disposable | undefined> {
+export async function serveMetrics(address: string, figures: Figures): Promise<Disposable | undefined> {
   if (address === "") return undefined;
   const [, host, port] = /^(?:http:\/\/)?\[?([^[\]/]*?)\]?:(\d{1,5})\/?$/.exec(address) ?? [];
   if (port === undefined || Number(port) > 65_535) throw badArgs(`--listen-metrics takes HOST:PORT, not "${address}"`);
   const server = http.createServer((request, response) => {
     if (request.url?.split("?")[0] !== "/metrics") return void response.writeHead(404).end();
-    response.writeHead(200, { "Content-Type": "text/plain; version=0.0.4" }).end(metricsText(figures(), Date.now()));
+    response.writeHead(200, { "Content-Type": "text/plain; version=0.0.4" }).end(metricsText(figures, Date.now()));
   });
   await once(server.listen(Number(port), host || undefined), "listening").catch((error: unknown) => {
     throw new ExitError(ERROR, `cannot serve metrics at ${address}: ${errnoText(error)}`, { cause: error });

@@ -1,67 +1,83 @@
 // `backup prune`
-import { badArgs, ERROR, ExitError, humanBytes } from "@etcd-ts/cli";
-import { parseName, parseSpan, Repository, readCatalog, snapshotProblem, timeText } from "@etcd-ts/backup";
+import { hasRule, type Pruned, type PruneOptions, parseSpan, prune, Repository, timeText } from "@etcd-ts/backup";
+import { badArgs, humanBytes, terminalText } from "@etcd-ts/cli";
 import type { CommandContext } from "../../context.ts";
+import { CALENDAR } from "./flags.ts";
 import { isJson } from "./format.ts";
-import { PERIODS } from "./periods.ts";
-import { keptBases, type Policy, removalOf } from "./retention.ts";
 
-function policyOf({ flags }: CommandContext): Policy {
-  const names = ["last", ...PERIODS.map(({ name }) => name)];
+/** More than a century of months is meant as minutes. */
+const MONTHS_MAX = 1200;
+
+/** Reads the flags of `keepFlags`. */
+export function retentionOf({ flags, io }: CommandContext): PruneOptions {
+  const names = ["last", ...Object.keys(CALENDAR)];
   const counts = Object.fromEntries(names.map((name) => [name, flags.number(`keep-${name}`)]));
-  const withinMs = parseSpan(flags.string("keep-within"));
+  const text = flags.string("keep-within");
+  const withinMs = parseSpan(text);
   if (flags.changed("keep-within") && withinMs === undefined) {
-    throw badArgs(`--keep-within "${flags.string("keep-within")}" is not a time such as 36h or 7d`);
+    throw badArgs(`--keep-within "${text}" is not a time such as 90min, 36h, 7d or 6mo`);
   }
-  if (withinMs === undefined && !Object.values(counts).some((count) => count > 0)) {
-    throw badArgs("say what to keep, for example with --keep-daily=7 or --keep-within=36h");
-  }
-  return { counts, withinMs };
+  const [, bare] = /([\d.]+) ?m(?![a-z])/i.exec(text) ?? [];
+  if (bare === undefined) return { counts, withinMs };
+  const advice = `write ${bare}min, or ${bare}mo for months`;
+  io.err.write(`Warning: in --keep-within ${text}, m means minutes, unlike in restic: ${advice}\n`);
+  return { counts, withinMs, ambiguousWithin: Number(bare) <= MONTHS_MAX ? text : undefined };
 }
 
 export async function pruneBackup(context: CommandContext, location: string): Promise<void> {
   const { flags, io } = context;
-  const policy = policyOf(context);
+  const droppedChains = flags.list("drop-chain").map((text) => {
+    if (!/^\d+$/.test(text)) throw badArgs(`--drop-chain "${text}" is not the number of a chain`);
+    return Number(text);
+  });
+  const options = { ...retentionOf(context), droppedChains, isDryRun: flags.bool("dry-run") };
+  if (!hasRule(options) && droppedChains.length === 0) {
+    throw badArgs("say what to keep, for example with --keep-daily=7 or --keep-within=36h");
+  }
   const wantsJson = isJson(context);
-  const repository = await Repository.open({ location, s3Endpoint: flags.string("s3-endpoint") });
-  const catalog = await readCatalog(repository);
-  // An unreadable description may be that of a base which should stay.
-  const [problem] = catalog.problems;
-  if (problem) throw new ExitError(ERROR, `${problem}; nothing was removed: remove that object first`);
-  const kept = keptBases(catalog, policy);
-  for (const base of kept.keys()) {
-    // It would be kept in place of one that can be restored.
-    const loss = snapshotProblem(repository, catalog, base);
-    if (loss) throw new ExitError(ERROR, `${loss}; nothing was removed: remove ${repository.pathOf(base.name)} first`);
+  const pruned = await prune(await Repository.open({ location, s3Endpoint: flags.string("s3-endpoint") }), options);
+  const reader = pruned.postponedFor;
+  if (reader) {
+    const who = `process ${reader.pid} on ${terminalText(reader.host)}`;
+    io.err.write(`Warning: ${who} is reading the repository; its data stays until the next prune\n`);
   }
-  const { markers, descriptions, objects } = removalOf(catalog, kept);
-  const isDryRun = flags.bool("dry-run");
-  if (!isDryRun) {
-    const names = objects.map(({ name }) => name);
-    const isSnapshot = (name: string): boolean => parseName(name)?.kind === "snapshot";
-    await repository.store.remove(descriptions);
-    // On a full disk, this makes room for the markers.
-    await repository.store.remove(names.filter(isSnapshot));
-    for (const name of markers) await repository.store.write(name, Buffer.from("\n"));
-    await repository.store.remove(names.filter((name) => !isSnapshot(name)));
-  }
-  const bases = catalog.chains
-    .flatMap((chain) => chain.bases)
-    .filter((base) => kept.has(base) || descriptions.includes(base.name))
-    .map((base) => ({ time: base.timeMs, revision: base.revision, chain: base.chain, keptAs: kept.get(base) ?? [] }));
-  const bytes = objects.reduce((sum, object) => sum + object.bytes, 0);
-  const count = descriptions.length + objects.length;
-  if (wantsJson) {
-    const listed = bases.map((base) => ({ ...base, time: new Date(base.time) }));
-    io.out.write(
-      `${JSON.stringify({ dryRun: isDryRun, bases: listed, removedObjects: count, removedBytes: bytes })}\n`,
-    );
-    return;
-  }
-  for (const { time, revision, keptAs } of bases) {
+  io.out.write(wantsJson ? `${JSON.stringify(jsonOf(pruned, options.isDryRun))}\n` : textOf(pruned, options.isDryRun));
+}
+
+const keptRanges = ({ remaining }: Pruned) =>
+  remaining.spans.map(({ chain, firstRevision, lastRevision, periods }) => ({
+    chain,
+    firstRevision,
+    lastRevision,
+    from: new Date(periods[0]!.sinceMs),
+    to: new Date(periods.at(-1)!.untilMs),
+  }));
+
+const jsonOf = (pruned: Pruned, dryRun: boolean): object => ({
+  dryRun,
+  postponed: pruned.postponedFor !== undefined,
+  bases: pruned.bases.map(({ base: { timeMs, revision, chain }, keptAs }) => ({
+    time: new Date(timeMs),
+    revision,
+    chain,
+    keptAs,
+  })),
+  ranges: keptRanges(pruned),
+  removedObjects: pruned.postponedFor ? 0 : pruned.objects,
+  removedBytes: pruned.postponedFor ? 0 : pruned.bytes,
+});
+
+function textOf(pruned: Pruned, isDryRun: boolean): string {
+  const { bases, objects, bytes, postponedFor } = pruned;
+  const lines = bases.map(({ base, keptAs }) => {
     const reasons = keptAs.length > 0 ? ` (${keptAs.join(", ")})` : "";
-    io.out.write(`${reasons ? "keep  " : "remove"}  ${timeText(time)}  revision ${revision}${reasons}\n`);
+    return `${reasons ? "keep  " : "remove"}  ${timeText(base.timeMs)}  revision ${base.revision}${reasons}`;
+  });
+  for (const { chain, firstRevision, lastRevision, from, to } of keptRanges(pruned)) {
+    const times = `${timeText(from.getTime())} to ${timeText(to.getTime())}`;
+    lines.push(`Stays: ${times} (revisions ${firstRevision} to ${lastRevision} of chain ${chain})`);
   }
-  const what = `${descriptions.length} of ${bases.length} bases: ${count} objects, ${humanBytes(bytes)}`;
-  io.out.write(`${isDryRun ? "Would remove" : "Removed"} ${what}.\n`);
+  const removed = bases.filter(({ keptAs }) => keptAs.length === 0).length;
+  const what = `${removed} of ${bases.length} bases: ${objects} objects, ${humanBytes(bytes)}`;
+  return `${[...lines, `${isDryRun || postponedFor ? "Would remove" : "Removed"} ${what}.`].join("\n")}\n`;
 }

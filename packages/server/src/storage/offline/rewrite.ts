@@ -1,4 +1,5 @@
 /** Writes a snapshot that has the keys and leases of the caller, and everything else from another snapshot. */
+import { AlarmMember, AlarmType } from "@etcd-ts/client/wire";
 import { asBuffer } from "../../lib/bytes.ts";
 import { Lease } from "../../pb/leasepb.ts";
 import { copyRows, type Row, RowCursor } from "../pages/rows.ts";
@@ -19,6 +20,8 @@ export interface RewriteOptions extends JobOptions {
   /** Rows of the `key` bucket, in order. They may come from a cursor of `base`. */
   readonly keyRows: Iterable<Row>;
   readonly leases: readonly StoredLease[];
+  /** Default: those of `base`. */
+  readonly alarms?: readonly { readonly memberId: bigint; readonly alarm: "NOSPACE" | "CORRUPT" }[] | undefined;
   /** The revision up to which `keyRows` are compacted; -1 if they are not. */
   readonly compactRevision: number;
   readonly path: string;
@@ -50,7 +53,7 @@ function leaseRow(lease: StoredLease): Row {
 }
 
 export async function rewriteSnapshot(options: RewriteOptions): Promise<void> {
-  const { base, keyRows, leases, compactRevision, path } = options;
+  const { base, keyRows, leases, alarms, compactRevision, path } = options;
   const job = jobOf(options);
   const store: Store = {
     path: base.path,
@@ -70,6 +73,14 @@ export async function rewriteSnapshot(options: RewriteOptions): Promise<void> {
     replaced: new Map([["lease", leases.map(leaseRow)]]),
     set: new Map([["meta", compactions.map((key): Row => [key, revisionKey(compactRevision, 0)])]]),
   };
+  const alarmKeys = alarms?.map(({ memberId, alarm }) =>
+    AlarmMember.encode({ memberId, alarm: alarm === "NOSPACE" ? AlarmType.NoSpace : AlarmType.Corrupt }),
+  );
+  if (alarmKeys)
+    changes.replaced.set(
+      "alarm",
+      alarmKeys.sort(Buffer.compare).map((key): Row => [key, new Uint8Array(0)]),
+    );
   const { sizeBytes } = await convert(store, { to: "bbolt", path, job, what: "replaying", changes });
   await appendHash(path, sizeBytes, job);
 }

@@ -1,19 +1,24 @@
-// Finds where an earlier run has ended.
+// Finds where an earlier run has ended, and whether what a running one has written is still there.
 import {
   type Base,
+  chainFolder,
+  type FrameHeader,
+  parseName,
   type Checkpoint,
   decodeFrames,
   type Frame,
+  UnusableObjectError,
   type Repository,
   readCatalog,
+  segmentPattern,
   snapshotProblem,
-} from "@etcd-ts/backup";
+} from "../index.ts";
 
 export interface Resumption {
   /** Number for the next chain. */
   readonly nextChain: number;
   /** The frame to continue from, and otherwise the reason for a new chain. */
-  readonly last: Frame | undefined;
+  readonly last: Pick<Frame, "header" | "checksum"> | undefined;
   readonly reason: string;
   /** The newest base, if all changes after it are there. */
   readonly base: Base | undefined;
@@ -34,20 +39,41 @@ export async function findResumption(repository: Repository): Promise<Resumption
   if (segment?.chain !== nextChain - 1 || segment.lastFrame < knownFrame) {
     return anew(`the last segment of chain ${nextChain - 1} was missing`);
   }
-  const bytes = await repository.readBytes(segment.name);
-  let frames: Frame[];
+  let last: Resumption["last"];
+  let checkpoint: Checkpoint | undefined;
   try {
-    frames = bytes ? [...decodeFrames(bytes, segment.name)] : [];
+    for await (const { header, checksum } of decodeFrames(
+      (await repository.store.read(segment.name)) ?? [],
+      segment.name,
+    )) {
+      last = { header, checksum };
+      checkpoint = header.checkpoint ?? checkpoint;
+    }
   } catch (error) {
-    return anew((error as Error).message);
+    if (!(error instanceof UnusableObjectError)) throw error;
+    return anew(error.message);
   }
-  const last = frames.at(-1);
   if (last?.header.id !== repository.id || last.header.frame !== segment.lastFrame) {
     return anew(`${segment.name} had the content of another segment`);
   }
   const span = spans.at(-1);
   const newest = span?.segments.at(-1) === segment ? span.bases.at(-1) : undefined;
   const base = newest && snapshotProblem(repository, catalog, newest) === undefined ? newest : undefined;
-  const checkpoint = frames.findLast(({ header }) => header.checkpoint)?.header.checkpoint;
   return { nextChain, last, reason: "", base, checkpoint };
+}
+
+/** Names an object that is needed to get from a base to the last frame, and is gone, as after a lifecycle rule. */
+export async function findLoss(repository: Repository, base: Base, last: FrameHeader): Promise<string | undefined> {
+  const objects = await repository.store.list(`${chainFolder(base.chain)}/`);
+  for (const wanted of [base.name, base.snapshot.name]) {
+    const found = objects.find(({ name }) => name === wanted);
+    if (!found) return `${repository.pathOf(wanted)} is missing`;
+    if (wanted !== base.name && found.bytes !== base.snapshot.bytes) return `${repository.pathOf(wanted)} is damaged`;
+  }
+  let next = base.frame;
+  for (const name of objects.map((object) => object.name).sort()) {
+    const named = parseName(name);
+    if (named?.kind === "segment" && named.firstFrame <= next) next = Math.max(next, named.lastFrame + 1);
+  }
+  return next > last.frame ? undefined : `${repository.pathOf(segmentPattern(base.chain, next))} is missing`;
 }

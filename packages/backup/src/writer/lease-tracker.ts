@@ -1,11 +1,12 @@
 // Leases have no revisions and no watch. So the backup asks for each new lease that a key has, and lists all of them
 // after deletions and every few seconds.
 import { setTimeout as delay } from "node:timers/promises";
-import type { LeaseRecord } from "@etcd-ts/backup";
+import type { LeaseRecord } from "../index.ts";
+import type { Client } from "@etcd-ts/client";
 import { Lease } from "@etcd-ts/client/wire";
-import type { CallClient } from "../../context.ts";
 import type { Batch } from "./follower.ts";
 
+/** With more than LISTED_OFTEN_MAX leases it grows in proportion, so that the cost for the member does not. */
 const LIST_INTERVAL_MS = 5_000;
 /** With more leases than this, a deletion does not cause a listing. */
 const LISTED_OFTEN_MAX = 10_000;
@@ -15,12 +16,12 @@ const ROUND_MS_MAX = 500;
 const RETRY_MS = 20;
 
 export class LeaseTracker {
-  readonly #client: CallClient;
+  readonly #client: Pick<Client, "call">;
   readonly #recorded = new Set<bigint>();
   readonly #unasked = new Set<bigint>();
   #listedMs: number | undefined;
 
-  constructor(client: CallClient) {
+  constructor(client: Pick<Client, "call">) {
     this.#client = client;
   }
 
@@ -29,11 +30,14 @@ export class LeaseTracker {
   }
 
   /** Returns what has changed; undefined if nothing has. A call that fails is made again in a later round. */
-  async update(batch: Batch, { isFinal }: { readonly isFinal: boolean }): Promise<LeaseRecord | undefined> {
-    const timeMs = Date.now();
+  async update(
+    batch: Batch,
+    { isFinal, timeMs }: { readonly isFinal: boolean; readonly timeMs: number },
+  ): Promise<LeaseRecord | undefined> {
+    const intervalMs = LIST_INTERVAL_MS * Math.max(1, this.#recorded.size / LISTED_OFTEN_MAX);
     const sinceListMs = performance.now() - (this.#listedMs ?? Number.NEGATIVE_INFINITY);
     const isDue =
-      isFinal || sinceListMs >= LIST_INTERVAL_MS || (batch.hasDeletions && this.#recorded.size <= LISTED_OFTEN_MAX);
+      isFinal || sinceListMs >= intervalMs || (batch.hasDeletions && this.#recorded.size <= LISTED_OFTEN_MAX);
     const alive = isDue ? await this.#list(batch.revision) : undefined;
     const all = alive && this.#listedMs === undefined ? [...alive].map(String) : undefined;
     const ended = alive ? [...this.#recorded].filter((id) => !alive.has(id)) : [];

@@ -3,27 +3,30 @@
 import { promisify } from "node:util";
 import { constants, gzip } from "node:zlib";
 import {
+  type ContentWriter,
   type Coverage,
   encodeFrame,
   type Frame,
   type FrameHeader,
   type Repository,
   segmentName,
-} from "@etcd-ts/backup";
-import type { WriterLock } from "./writer-lock.ts";
+} from "../index.ts";
+import type { WriterLock } from "./lock.ts";
 
 const JOINED_FRAMES_MAX = 300;
 const JOINED_BYTES_MAX = 8 * 2 ** 20;
 
 export type FrameFields = Omit<FrameHeader, "id" | "chain" | "frame" | "previous" | "afterRevision">;
-type Last = Omit<Frame, "content">;
+type Last = Pick<Frame, "header" | "checksum">;
 
+/** A segment as it is first written: one frame, or the two of a fence. */
 interface Encoded {
+  readonly first: FrameHeader;
   readonly header: FrameHeader;
   readonly bytes: Uint8Array;
 }
 
-const nameOf = ({ header: first }: Encoded, { header: last }: Encoded): string =>
+const nameOf = ({ first }: Encoded, { header: last }: Encoded): string =>
   segmentName({ ...last, firstFrame: first.frame, lastFrame: last.frame, afterRevision: first.afterRevision });
 
 export class Appender {
@@ -49,6 +52,15 @@ export class Appender {
     this.durable = last?.header;
     const { head } = lock;
     this.#coverage = head?.chain === last?.header.chain && head?.frame === last?.header.frame ? head : last?.header;
+    if (last && lock.wasContested) this.#fence();
+  }
+
+  /** A write of the writer before may still arrive, with the next frame's number. Readers prefer the longer segment. */
+  #fence(): void {
+    this.appendEmpty();
+    this.appendEmpty();
+    const [one, two] = this.#queue.splice(0) as [Encoded, Encoded];
+    this.#queue.push({ first: one.header, header: two.header, bytes: Buffer.concat([one.bytes, two.bytes]) });
   }
 
   /** The newest frame, durable or not. */
@@ -66,14 +78,15 @@ export class Appender {
   }
 
   /** Queues a frame, unless it would only extend the coverage. */
-  async append(fields: FrameFields, pieces: readonly Uint8Array[]): Promise<void> {
+  async append(fields: FrameFields, content: ContentWriter): Promise<void> {
     const { sinceMs, untilMs } = fields;
+    const hasNewAlarms = JSON.stringify(fields.alarms) !== JSON.stringify(this.last?.alarms);
     if (sinceMs !== this.#coverage?.sinceMs) this.#storeCoverage();
-    else if (pieces.length === 0 && !fields.checkpoint) {
+    else if (content.bytes === 0 && !fields.checkpoint && !hasNewAlarms) {
       this.#coverage = { sinceMs, untilMs };
       return;
     }
-    const packed = await promisify(gzip)(Buffer.concat(pieces), { level: constants.Z_BEST_SPEED });
+    const packed = await promisify(gzip)(Buffer.concat(content.pieces), { level: constants.Z_BEST_SPEED });
     this.#continueChain(fields, await this.#repository.cipher.bytes(packed));
   }
 
@@ -96,7 +109,7 @@ export class Appender {
   #enqueue(fields: Omit<FrameHeader, "id">, content: Uint8Array): void {
     const header = { ...fields, id: this.#repository.id };
     const { bytes, checksum } = encodeFrame(header, content);
-    this.#queue.push({ header, bytes });
+    this.#queue.push({ first: header, header, bytes });
     this.#last = { header, checksum };
     this.#coverage = header;
   }
@@ -110,7 +123,8 @@ export class Appender {
       const { header } = frame;
       const first = this.#unjoined[0]?.header;
       // A segment's name has one chain and one coverage.
-      if (first && (first.chain !== header.chain || first.sinceMs !== header.sinceMs)) void this.join();
+      const isOther = first && (first.chain !== header.chain || first.sinceMs !== header.sinceMs);
+      if (isOther || frame.bytes.length >= JOINED_BYTES_MAX) void this.join();
       this.durable = header;
       const count = this.#unjoined.push(frame);
       const bytes = this.#unjoined.reduce((sum, each) => sum + each.bytes.length, 0);
@@ -120,10 +134,16 @@ export class Appender {
         void this.join();
       }
     }
-    if (!this.durable || !this.#coverage) return;
-    const { sinceMs, untilMs } = this.#coverage;
-    this.#lock.head = { chain: this.durable.chain, frame: this.durable.frame, sinceMs, untilMs };
-    await this.#lock.confirm();
+    if (this.durable && this.#coverage) {
+      const { sinceMs, untilMs } = this.#coverage;
+      this.#lock.head = { chain: this.durable.chain, frame: this.durable.frame, sinceMs, untilMs };
+    }
+    await this.#lock.keepAlive();
+  }
+
+  /** Resolves when no segments are being joined. */
+  get joined(): Promise<void> {
+    return this.#joining;
   }
 
   /** Joins the durable frames. Never rejects: after a failure they remain valid as they are. */

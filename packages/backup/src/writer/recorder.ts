@@ -1,29 +1,44 @@
 // One round of a backup: asks where the cluster is, waits for the watch to get there, and stores what has arrived.
 // Bases and hashes are fetched meanwhile, and stored by a later round.
+import { setTimeout as delay } from "node:timers/promises";
 import { hexId } from "@etcd-ts/cli";
-import { addLeases, type Base, type Checkpoint, type Coverage, type Repository } from "@etcd-ts/backup";
 import type { ResponseHeader } from "@etcd-ts/client/wire";
-import { readHeader } from "../../cluster/healthy-member.ts";
-import type { Connected, CtlClient } from "../../context.ts";
-import { withContext } from "../../errors.ts";
+import {
+  type Alarm,
+  AUTH_CHANGED,
+  type Base,
+  type Checkpoint,
+  CLOCK_JUMPED,
+  ContentWriter,
+  type Coverage,
+  DAY_MS,
+  HOUR_MS,
+  type Repository,
+} from "../index.ts";
 import { Appender } from "./appender.ts";
+import { Clock } from "./clock.ts";
 import { Follower } from "./follower.ts";
 import { LeaseTracker } from "./lease-tracker.ts";
-import { outageText } from "./outage.ts";
-import type { Resumption } from "./resume.ts";
-import { contradicts, readAuth, readCheckpoint, saveBase } from "./source.ts";
+import type { WriterLock } from "./lock.ts";
+import { findLoss, type Resumption } from "./resume.ts";
+import { type Cluster, contradicts, readAuth, readCheckpoint, saveBase } from "./source.ts";
 import { Task } from "./task.ts";
-import type { WriterLock } from "./writer-lock.ts";
 
 /** Changes that may have waited longer than this for the backup have no reliable time. */
 const LATE_MS = 5_000;
 const CATCH_UP_WAIT_MS = 500;
 /** The changes that have arrived are stored even if the cluster does not answer. */
 const PROBE_MS_MAX = 2_000;
-const AUTH_INTERVAL_MS = 5_000;
+/** The question goes through raft, so an idle cluster is asked less often. */
+const AUTH_INTERVAL_MS = { idle: 5_000, busy: 900 };
+/** An unchanged cluster proves the time between two runs only up to this length: a longer one may be a wrong clock. */
+const BRIDGED_MS_MAX = 2 * DAY_MS;
+const LOSS_CHECK_MS_MAX = 5 * 60_000;
+/** A backup that is told to stop takes this long for a base with the last change of users. Supervisors wait 30 s. */
+const LAST_BASE_MS_MAX = 20_000;
 
 export interface RecorderOptions {
-  readonly connected: Connected<CtlClient>;
+  readonly cluster: Cluster;
   readonly repository: Repository;
   readonly lock: WriterLock;
   readonly baseIntervalMs: number;
@@ -50,7 +65,12 @@ interface Current {
   /** Whether this process has seen the changes since the end of the coverage. */
   isUninterrupted: boolean;
   base: Base | undefined;
-  auth: { readonly text: string; readonly readMs: number } | undefined;
+  /** Why a base is needed out of turn. */
+  wantedBase: string | undefined;
+  auth: { readonly text: string; readonly readMs: number; readonly revision: number } | undefined;
+  /** When users and roles were last seen to be those of the base. */
+  authUnchanged: Base["authUnchanged"];
+  alarms: readonly Alarm[] | undefined;
   /** The last checkpoint of this run. */
   hashed: { readonly revision: number; readonly atMs: number } | undefined;
 }
@@ -60,7 +80,9 @@ export class Recorder {
   readonly #appender: Appender;
   readonly #saving = new Task<Base>();
   readonly #hashing = new Task<Checkpoint>();
+  readonly #clock: Clock;
   readonly #startMs = Date.now();
+  #checkedMs = performance.now();
   #current: Current | undefined;
   /** A hash from the run before, until the cluster has been compared with it. */
   #earlierHash: Checkpoint | undefined;
@@ -69,10 +91,13 @@ export class Recorder {
   /** The cluster's revision when it was last asked. */
   clusterRevision = 0;
   chainsBegun = 0;
+  /** Whether this run has stored a hash. */
+  hasHash = false;
 
   constructor(options: RecorderOptions, { last, base, checkpoint, nextChain, reason }: Resumption) {
     this.#options = options;
     this.#appender = new Appender(options.repository, options.lock, last, options.warn);
+    this.#clock = new Clock(this.#appender.coverage?.untilMs);
     this.#earlierHash = checkpoint;
     this.#nextChain = nextChain;
     this.#nextReason = reason;
@@ -106,11 +131,18 @@ export class Recorder {
     return this.#saving.isPausing || this.#hashing.isPausing;
   }
 
+  /** Makes the next base replace this one, if it is the newest. */
+  distrust(base: Base): void {
+    if (this.#current?.base === base) this.#current.base = undefined;
+  }
+
   #open(base: Base | undefined, reason: string): Current {
-    const { connected, repository } = this.#options;
-    const { chain, clusterId, raftTerm, lastRevision, digest } = this.#appender.last!;
-    const follower = new Follower(connected.client, { revision: lastRevision, digest }, repository.isEncrypted);
-    const leases = new LeaseTracker(connected.client);
+    const { cluster, repository } = this.#options;
+    const { client } = cluster;
+    const { chain, clusterId, raftTerm, lastRevision, digest, alarms } = this.#appender.last!;
+    const options = { client, clock: this.#clock, hidesValues: repository.isEncrypted };
+    const follower = new Follower(options, { revision: lastRevision, digest });
+    const leases = new LeaseTracker(client);
     const { sinceMs, untilMs } = this.#appender.coverage!;
     const covered = { coverage: { sinceMs, untilMs }, coveredRevision: lastRevision, isUninterrupted: false };
     this.#current = {
@@ -121,7 +153,10 @@ export class Recorder {
       leases,
       raftTerm,
       base,
+      wantedBase: undefined,
       auth: undefined,
+      authUnchanged: { revision: lastRevision, timeMs: untilMs },
+      alarms,
       hashed: undefined,
       ...covered,
     };
@@ -132,15 +167,14 @@ export class Recorder {
   async round({ isFinal = false } = {}): Promise<boolean> {
     let failure: unknown;
     const isCaughtUp = await this.#follow().catch((error: unknown) => {
-      const text = outageText(error, this.#options.connected.client.endpoints);
-      failure = new Error(`cannot follow the cluster: ${text}`, { cause: error });
+      failure = new Error(`cannot follow the cluster: ${this.#options.cluster.outageText(error)}`, { cause: error });
       return false;
     });
     // While the repository fails, nothing more is taken from the watch, which then applies backpressure.
     await this.#appender.flush();
     const current = this.#current;
     if (current) {
-      await this.#store(current, { isFinal, asksLeases: failure === undefined });
+      await this.#store(current, { isFinal, isCaughtUp, asksLeases: failure === undefined });
       await this.#completeBase(current);
       if (current.follower.ending !== undefined) this.#endChain(current.follower.ending);
       else if (isCaughtUp && !isFinal) await this.#startTasks(current);
@@ -149,18 +183,22 @@ export class Recorder {
     // All that has arrived is stored, so a backup that is told to stop has not failed.
     if (failure !== undefined) this.#options.warn(failure);
     const baseFailure = this.#saving.takeFailure();
-    if (baseFailure !== undefined) throw withContext("cannot save a base snapshot", baseFailure);
+    if (baseFailure !== undefined) throw this.#failure("cannot save a base snapshot", baseFailure);
     const hashFailure = this.#hashing.takeFailure();
-    if (hashFailure !== undefined) throw withContext("cannot read the cluster's hash", hashFailure);
+    if (hashFailure !== undefined) throw this.#failure("cannot read the cluster's hash", hashFailure);
     return isCaughtUp && this.#current === current;
   }
 
+  #failure(doing: string, error: unknown): Error {
+    return new Error(`${doing}: ${this.#options.cluster.errorText(error)}`, { cause: error });
+  }
+
   async #follow(): Promise<boolean> {
-    const { connected, intervalMs } = this.#options;
+    const { cluster, intervalMs } = this.#options;
     const knownRevision = this.#current?.follower.revision ?? 0;
-    const askedMs = Date.now();
-    const timeoutMs = this.clusterRevision === 0 ? connected.timeoutMs : Math.min(connected.timeoutMs, PROBE_MS_MAX);
-    const header = await readHeader(connected.client, { timeoutMs });
+    const askedMs = this.#clock.now();
+    const timeoutMs = this.clusterRevision === 0 ? cluster.timeoutMs : Math.min(cluster.timeoutMs, PROBE_MS_MAX);
+    const header = await cluster.readHeader({ timeoutMs });
     this.clusterRevision = header.revision;
     const current = this.#current ?? this.#beginChain(header);
     const { follower, coverage } = current;
@@ -169,27 +207,35 @@ export class Recorder {
     this.#earlierHash = undefined;
     if (earlierHash && follower.ending === undefined) {
       // The watch compares only the last revision, which a restored cluster may well repeat, such as a heartbeat.
-      if (!(await contradicts(connected, current.clusterId, earlierHash))) return this.#follow();
+      if (!(await contradicts(cluster, current.clusterId, earlierHash))) return this.#follow();
       follower.ending = `the cluster has another history at revision ${earlierHash.revision}, as after a restore`;
     }
     if (!(await follower.reach(header.revision, CATCH_UP_WAIT_MS))) return false;
-    const nowMs = Math.max(Date.now(), coverage.untilMs);
+    const nowMs = this.#clock.now();
     const isTimely = current.isUninterrupted && askedMs - coverage.untilMs <= intervalMs + LATE_MS;
-    const isContinuous = isTimely || header.revision === current.coveredRevision;
-    current.coverage = { sinceMs: isContinuous ? coverage.sinceMs : nowMs, untilMs: nowMs };
+    const isUnchanged = header.revision === current.coveredRevision && nowMs - coverage.untilMs <= BRIDGED_MS_MAX;
+    // A machine that has slept shows as a step too, so the time around one is not claimed.
+    if (!this.#clock.hasStepped) {
+      current.coverage = { sinceMs: isTimely || isUnchanged ? coverage.sinceMs : nowMs, untilMs: nowMs };
+    }
     current.coveredRevision = follower.revision;
     current.isUninterrupted = true;
     current.raftTerm = header.raftTerm;
+    current.alarms = await cluster.readAlarms({ timeoutMs }).catch(() => current.alarms);
     return true;
   }
 
   #beginChain({ clusterId: id, raftTerm, revision }: ResponseHeader): Current {
-    const [chain, reason, clusterId, nowMs] = [this.#nextChain++, this.#nextReason, hexId(id), Date.now()];
+    const isStepLong = Math.abs(this.#clock.follow()) > HOUR_MS;
+    const [chain, reason, clusterId, nowMs] = [this.#nextChain++, this.#nextReason, hexId(id), this.#clock.now()];
     const start = { clusterId, raftTerm, lastRevision: revision, digest: "", sinceMs: nowMs, untilMs: nowMs };
     this.#appender.beginChain(chain, start);
     this.chainsBegun++;
     this.#options.log(`chain ${chain} begins at revision ${revision} of cluster ${clusterId}: ${reason}`);
-    return Object.assign(this.#open(undefined, reason), { isUninterrupted: true });
+    return Object.assign(this.#open(undefined, reason), {
+      isUninterrupted: true,
+      wantedBase: isStepLong ? CLOCK_JUMPED : undefined,
+    });
   }
 
   #endChain(reason: string): void {
@@ -199,22 +245,40 @@ export class Recorder {
     this.#nextReason = reason;
   }
 
-  async #store(current: Current, options: { readonly isFinal: boolean; readonly asksLeases: boolean }): Promise<void> {
-    const { clusterId, raftTerm, coverage, follower } = current;
+  async #store(current: Current, options: Record<"isFinal" | "isCaughtUp" | "asksLeases", boolean>): Promise<void> {
+    const { clusterId, raftTerm, coverage, alarms, follower } = current;
     const batch = follower.take();
+    const timeMs = this.#clock.now();
+    // Together with the batch, so that it has all changes with a time of the old clock.
+    if (options.isCaughtUp && this.#clock.hasStepped) this.#followClock(current);
     // After the end of its history, the cluster's leases say nothing about this chain.
     const asks = follower.ending === undefined && (options.asksLeases || batch.leases.size > 0 || batch.hasDeletions);
-    const leases = asks ? await current.leases.update(batch, options) : undefined;
-    if (leases) addLeases(batch.pieces, leases);
+    const leases = asks ? await current.leases.update(batch, { ...options, timeMs }) : undefined;
+    if (leases) batch.content.addLeases(leases);
     const hash = this.#hashing.result;
     const checkpoint = hash && hash.revision <= batch.revision && follower.ending === undefined ? hash : undefined;
-    const fields = { clusterId, raftTerm, ...coverage, lastRevision: batch.revision, digest: batch.digest, checkpoint };
-    await this.#appender.append(fields, batch.pieces);
+    const fields = { clusterId, raftTerm, lastRevision: batch.revision, digest: batch.digest, alarms };
+    await this.#appender.append({ ...fields, ...coverage, checkpoint }, batch.content);
+    if (current.coverage !== coverage)
+      await this.#appender.append({ ...fields, ...current.coverage }, new ContentWriter());
     if (checkpoint) {
       current.hashed = { revision: checkpoint.revision, atMs: performance.now() };
+      this.hasHash = true;
       this.#hashing.reset();
     }
     await this.#appender.flush();
+  }
+
+  /** Begins a period with the new time. */
+  #followClock(current: Current): void {
+    const stepMs = this.#clock.follow();
+    const nowMs = this.#clock.now();
+    current.coverage = { sinceMs: nowMs, untilMs: nowMs };
+    // Its time could be of either clock.
+    this.#saving.reset();
+    if (Math.abs(stepMs) > HOUR_MS) current.wantedBase = CLOCK_JUMPED;
+    const seconds = Math.round(Math.abs(stepMs) / 1000);
+    this.#options.log(`the clock has jumped ${stepMs < 0 ? "back" : "forward"} by ${seconds} s`);
   }
 
   /** Describes a saved snapshot once the frames that it needs are durable, which makes it a base. */
@@ -225,37 +289,59 @@ export class Recorder {
     // The description names a frame, and that must exist even if the cluster is idle.
     if (this.#appender.last!.frame < base.frame) this.#appender.appendEmpty();
     await this.#appender.flush();
-    await repository.store.write(base.name, repository.encodeJson(base));
     await lock.refresh();
+    await repository.store.write(base.name, repository.encodeJson(base));
+    await repository.renewDescription().catch(this.#options.warn);
     this.#saving.reset();
     this.#hashing.reset();
-    Object.assign(current, { base, hashed: undefined, auth: undefined });
+    Object.assign(current, { base, wantedBase: undefined, hashed: undefined, auth: undefined });
+    current.authUnchanged = { revision: base.earliestRevision, timeMs: base.timeMs };
     log(`saved the base ${base.snapshot.name} at revision ${base.revision}: ${base.reason}`);
   }
 
-  #baseReason({ base, auth }: Current): string | undefined {
+  #baseReason({ base, wantedBase, auth }: Current): string | undefined {
+    if (wantedBase !== undefined) return wantedBase;
     if (!base) return "the chain has no base";
-    if (auth && auth.text !== base.auth) return "users or roles have changed";
+    if (auth && auth.text !== base.auth) return AUTH_CHANGED;
     // A single run saves at most one scheduled base, however long that takes.
-    const nowMs = this.#options.isOnce ? this.#startMs : Date.now();
-    return nowMs - base.timeMs >= this.#options.baseIntervalMs ? "scheduled" : undefined;
+    const ageMs = this.#options.isOnce ? this.#startMs - base.timeMs : Math.abs(this.#clock.now() - base.timeMs);
+    return ageMs >= this.#options.baseIntervalMs ? "scheduled" : undefined;
+  }
+
+  async #checkAuth(current: Current): Promise<void> {
+    const { client, timeoutMs } = this.#options.cluster;
+    const seen = { revision: current.follower.revision, timeMs: this.#clock.now() };
+    const text = await readAuth(client, { timeoutMs: Math.min(timeoutMs, PROBE_MS_MAX) }).catch((error: unknown) =>
+      Promise.reject(this.#failure("cannot check users and roles", error)),
+    );
+    current.auth = { text, readMs: performance.now(), revision: seen.revision };
+    if (text === current.base?.auth) current.authUnchanged = seen;
+  }
+
+  async #checkObjects(current: Current): Promise<void> {
+    const { repository, hashIntervalMs, warn } = this.#options;
+    if (!current.base || performance.now() - this.#checkedMs < Math.min(hashIntervalMs, LOSS_CHECK_MS_MAX)) return;
+    this.#checkedMs = performance.now();
+    await this.#appender.joined;
+    const loss = await findLoss(repository, current.base, this.#appender.durable!);
+    if (loss === undefined) return;
+    warn(new Error(`${loss}; saving a new base`));
+    current.base = undefined;
   }
 
   async #startTasks(current: Current): Promise<void> {
-    const { connected, repository, hashIntervalMs } = this.#options;
-    const { chain, clusterId, hashed, follower } = current;
-    if (!current.auth || performance.now() - current.auth.readMs >= AUTH_INTERVAL_MS) {
-      const text = await readAuth(connected.client, { timeoutMs: Math.min(connected.timeoutMs, PROBE_MS_MAX) }).catch(
-        (error: unknown) => Promise.reject(withContext("cannot check users and roles", error)),
-      );
-      current.auth = { text, readMs: performance.now() };
-    }
+    const { hashIntervalMs } = this.#options;
+    const { chain, clusterId, hashed, follower, auth } = current;
+    const authIntervalMs = AUTH_INTERVAL_MS[auth?.revision === follower.revision ? "idle" : "busy"];
+    if (!auth || performance.now() - auth.readMs >= authIntervalMs) await this.#checkAuth(current);
+    await this.#checkObjects(current);
     const reason = this.#baseReason(current);
     if (reason !== undefined && this.#saving.isIdle) {
       // A segment that ends before the base can be pruned without it.
       void this.#appender.join();
-      const plan = { chain, clusterId, frame: this.#appender.last!.frame + 1, reason, chainReason: current.reason };
-      this.#saving.start((signal) => saveBase(connected, repository, plan, signal));
+      const { reason: chainReason, authUnchanged } = current;
+      const plan = { chain, clusterId, frame: this.#appender.last!.frame + 1, reason, chainReason, authUnchanged };
+      this.#saving.start((signal) => saveBase({ ...this.#options, clock: this.#clock }, plan, signal));
     }
     const isHashDue =
       !hashed || (hashed.revision < follower.revision && performance.now() - hashed.atMs >= hashIntervalMs);
@@ -263,13 +349,14 @@ export class Recorder {
   }
 
   #startHash(clusterId: string): void {
-    this.#hashing.start((signal) => readCheckpoint(this.#options.connected, clusterId, signal));
+    this.#hashing.start((signal) => readCheckpoint(this.#options.cluster, clusterId, signal));
   }
 
   /** Stores the last changes together with a hash, so that all of them can be verified. */
   async finish(): Promise<void> {
     const current = this.#current;
     if (!current) return;
+    if (!this.#options.isOnce) await this.#saveLastAuth(current).catch(this.#options.warn);
     if (current.base && current.hashed?.revision !== current.follower.revision) {
       this.#hashing.reset();
       this.#startHash(current.clusterId);
@@ -278,6 +365,16 @@ export class Recorder {
       clearTimeout(timer);
     }
     await this.round({ isFinal: true });
+  }
+
+  async #saveLastAuth(current: Current): Promise<void> {
+    // If the cluster does not answer, the last round says so.
+    await this.#checkAuth(current).catch(() => {});
+    const endMs = performance.now() + LAST_BASE_MS_MAX;
+    while (this.#current === current && this.#baseReason(current) === AUTH_CHANGED && performance.now() < endMs) {
+      await this.round();
+      await delay(50);
+    }
   }
 
   #stopWork(): void {

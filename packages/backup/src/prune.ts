@@ -1,0 +1,112 @@
+// Applies a retention policy to a repository, beside a writer and readers.
+import { type Base, type Catalog, readCatalog, spansOf } from "./catalog.ts";
+import { snapshotProblem } from "./losses.ts";
+import { parseName } from "./names.ts";
+import { START_OF } from "./periods.ts";
+import { findReaders, type Presence } from "./presence.ts";
+import { type Removal, removalOf } from "./removal.ts";
+import type { Repository } from "./repository.ts";
+import { keptBases, type Policy } from "./retention.ts";
+import { RepositoryError } from "./store/object-store.ts";
+import { DAY_MS, timeText } from "./time.ts";
+
+/** A time that may have been meant as months removes nothing older than this. */
+const AMBIGUOUS_AGE_MS_MAX = 3 * DAY_MS;
+
+export interface PruneOptions extends Policy {
+  /** The text of --keep-within, if it has a bare `m`, which is minutes here and months in restic. */
+  readonly ambiguousWithin?: string | undefined;
+  readonly isDryRun?: boolean | undefined;
+}
+
+export interface Pruned {
+  /** The bases that stay, with their reasons, and those that go, with none. */
+  readonly bases: readonly { readonly base: Base; readonly keptAs: readonly string[] }[];
+  readonly objects: number;
+  readonly bytes: number;
+  /** The reader because of which the objects are still there. */
+  readonly postponedFor: Presence | undefined;
+  /** What can be restored afterwards. */
+  readonly remaining: Catalog;
+}
+
+export async function prune(repository: Repository, options: PruneOptions): Promise<Pruned> {
+  const catalog = await readCatalog(repository);
+  const nowMs = Date.now();
+  const kept = keptBases(catalog, options, nowMs);
+  const removal = removalOf(catalog, kept, nowMs);
+  const bases = catalog.chains
+    .flatMap((chain) => chain.bases)
+    .filter((base) => kept.has(base) || removal.descriptions.includes(base.name))
+    .map((base) => ({ base, keptAs: kept.get(base) ?? [] }));
+  const removed = bases.flatMap(({ base }) => (kept.has(base) ? [] : base));
+  const problem = obstacle(repository, catalog, options) ?? ambiguity(catalog, options, removed, nowMs);
+  if (problem) throw new RepositoryError(problem);
+  const objects = removal.descriptions.length + removal.objects.length;
+  const postponedFor = options.isDryRun ? undefined : await remove(repository, removal);
+  const bytes = removal.objects.reduce((sum, object) => sum + object.bytes, 0);
+  return { bases, objects, bytes, postponedFor, remaining: catalogWithout(catalog, removal) };
+}
+
+function obstacle(repository: Repository, catalog: Catalog, { droppedChains = [] }: Policy): string | undefined {
+  // An unreadable description may be that of a base which should stay.
+  if (catalog.problems[0]) return `${catalog.problems[0]}; nothing was removed: remove that object first`;
+  const newest = catalog.chains.flatMap(({ bases }) => bases).at(-1);
+  const loss = newest && snapshotProblem(repository, catalog, newest);
+  if (loss) return `${loss}; nothing was removed: remove ${repository.pathOf(newest.name)} first`;
+  const newestChain = catalog.spans.at(-1)?.chain ?? 0;
+  const wrong = droppedChains.find((chain) => chain >= newestChain || chain < 1);
+  if (wrong === undefined) return undefined;
+  return `--drop-chain=${wrong} is not a chain before the newest, ${newestChain}; nothing was removed`;
+}
+
+function ambiguity(catalog: Catalog, options: PruneOptions, removed: Base[], nowMs: number): string | undefined {
+  const { ambiguousWithin: text, counts, droppedChains } = options;
+  if (text === undefined) return undefined;
+  const limitMs = nowMs - AMBIGUOUS_AGE_MS_MAX;
+  // In a job that runs regularly, bases leave the calendar's rules one by one, whatever --keep-within means.
+  const isPruned = catalog.chains[0]?.number !== 1 || catalog.chains[0].segments[0]?.firstFrame !== 1;
+  const earlier = keptBases(catalog, { counts }, limitMs);
+  const hasAged = (base: Base): boolean => isPruned && (earlier.get(base) ?? []).some((reason) => reason in START_OF);
+  const old = removed.find((base) => base.timeMs < limitMs && !hasAged(base) && !droppedChains?.includes(base.chain));
+  if (!old) return undefined;
+  const problem = `--keep-within ${text} would remove the history from ${timeText(old.timeMs)}`;
+  return `${problem}, and may mean minutes or months; nothing was removed: write min or mo for m`;
+}
+
+/**
+ * Returns the reader for which it has stopped. A reader announces itself before it reads the descriptions, and this looks
+ * for readers after it has removed them. So either the reader does not choose a removed base, or its data stays.
+ */
+async function remove(repository: Repository, removal: Removal): Promise<Presence | undefined> {
+  const { store } = repository;
+  const { active, gone } = await findReaders(repository);
+  await store.remove(gone);
+  if (removal.descriptions.length + removal.objects.length === 0) return undefined;
+  if (active) return active;
+  const mark = async (): Promise<true> => {
+    for (const name of removal.markers) await store.write(name, Buffer.from("\n"));
+    return true;
+  };
+  const isMarked = await mark().catch(() => false);
+  await store.remove(removal.descriptions);
+  const { active: late } = await findReaders(repository);
+  if (late) return late;
+  const names = removal.objects.map(({ name }) => name);
+  const isSnapshot = (name: string): boolean => parseName(name)?.kind === "snapshot";
+  // On a full disk, this makes room for the markers.
+  await store.remove(names.filter(isSnapshot));
+  if (!isMarked) await mark();
+  await store.remove(names.filter((name) => !isSnapshot(name)));
+  return undefined;
+}
+
+function catalogWithout(catalog: Catalog, { descriptions, objects }: Removal): Catalog {
+  const names = new Set([...descriptions, ...objects.map(({ name }) => name)]);
+  const chains = catalog.chains.map((chain) => ({
+    ...chain,
+    bases: chain.bases.filter(({ name }) => !names.has(name)),
+    segments: chain.segments.filter(({ name }) => !names.has(name)),
+  }));
+  return { ...catalog, chains, spans: chains.flatMap((chain) => spansOf(chain, catalog.writer)) };
+}

@@ -1,0 +1,123 @@
+// Sets up the S3 library from the variables and the profile that Amazon's tools read.
+import { createHash } from "node:crypto";
+import https from "node:https";
+import type { Duplex } from "node:stream";
+import { S3Client } from "@aws-sdk/client-s3";
+import { ClientTls, dial, hostAndPort, proxyOf, readTlsFile } from "@etcd-ts/client/net";
+import { getProfileName, parseKnownFiles } from "@smithy/core/config";
+import { RepositoryError } from "./object-store.ts";
+
+export const ATTEMPTS_MAX = 5;
+const CONNECT_TIMEOUT_MS = 10_000;
+const SILENCE_TIMEOUT_MS = 60_000;
+
+export interface S3Place {
+  readonly bucket: string;
+  /** Empty: from the environment or the profile. */
+  readonly endpoint: string;
+  /** The service has refused an address of the form HOST/BUCKET. */
+  needsVirtualHost: boolean;
+}
+
+/** The part of the library's request that is changed here. */
+interface HttpRequest {
+  protocol: string;
+  hostname: string;
+  port?: number;
+  path: string;
+  headers: Record<string, string>;
+  body?: unknown;
+}
+
+/** Connects as the rest of etcdctl does: with the system's CAs, and through HTTPS_PROXY. */
+class Agent extends https.Agent {
+  readonly #tls: ClientTls;
+
+  constructor(tls: ClientTls) {
+    super({ keepAlive: true });
+    this.#tls = tls;
+  }
+
+  override createConnection(
+    { host, port }: https.RequestOptions,
+    done?: (error: Error | null, socket: Duplex) => void,
+  ): undefined {
+    const options = { tls: this.#tls, signal: AbortSignal.timeout(CONNECT_TIMEOUT_MS) };
+    dial({ host: host ?? "", port: Number(port) }, options).then(
+      (socket) => done?.(null, socket),
+      (error: Error) => done?.(error, undefined as never),
+    );
+  }
+}
+
+/** Reads the files anew, also for the library, which takes the credentials from the same cache. */
+export async function openClient(place: S3Place): Promise<S3Client> {
+  const { env } = process;
+  // The library would look for an instance role whenever credentials are missing, and wait for that outside of EC2.
+  env["AWS_EC2_METADATA_DISABLED"] ??= "true";
+  env["AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED"] ??= "true";
+  const profiles = await parseKnownFiles({ ignoreCache: true });
+  const profile = profiles[getProfileName({})] ?? {};
+  const configured =
+    env["AWS_ENDPOINT_URL_S3"] ||
+    env["AWS_ENDPOINT_URL"] ||
+    profiles[`services.${profile["services"]}`]?.["s3.endpoint_url"] ||
+    profile["endpoint_url"];
+  const ignoresConfigured = env["AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"] ?? profile["ignore_configured_endpoint_urls"];
+  const endpoint = place.endpoint || (ignoresConfigured === "true" ? undefined : configured);
+  if (endpoint && !/^https?:\/\/./i.test(endpoint)) {
+    throw new RepositoryError(`the S3 endpoint ${endpoint} must start with http:// or https://`);
+  }
+  const style = place.needsVirtualHost ? "virtual" : profile["s3.addressing_style"];
+  const caFile = env["AWS_CA_BUNDLE"] || profile["ca_bundle"];
+  const client = new S3Client({
+    region: env["AWS_REGION"] || env["AWS_DEFAULT_REGION"] || profile["region"] || "us-east-1",
+    followRegionRedirects: true,
+    ...(endpoint && { endpoint }),
+    forcePathStyle: style === "path" || (Boolean(endpoint) && style !== "virtual"),
+    maxAttempts: ATTEMPTS_MAX,
+    expectContinueHeader: false,
+    requestChecksumCalculation: "WHEN_REQUIRED",
+    responseChecksumValidation: "WHEN_REQUIRED",
+    requestHandler: {
+      connectionTimeout: CONNECT_TIMEOUT_MS,
+      socketTimeout: SILENCE_TIMEOUT_MS,
+      httpsAgent: new Agent(new ClientTls(caFile ? { ca: readTlsFile(caFile).bytes } : {})),
+    },
+  });
+  client.middlewareStack.add(
+    (next) => (args) => {
+      addMd5(args.request as HttpRequest);
+      return next(args);
+    },
+    { step: "build", priority: "low" },
+  );
+  // This step comes after the signature, which is for the service's own address.
+  client.middlewareStack.add(
+    (next) => (args) => next({ ...args, request: viaHttpProxy(args.request as HttpRequest) }),
+    {
+      step: "deserialize",
+      priority: "low",
+    },
+  );
+  return client;
+}
+
+/** Object Lock and bulk removal need a checksum. Every service knows Content-MD5, and many refuse Amazon's newer ones. */
+function addMd5({ headers, body }: HttpRequest): void {
+  if (typeof body !== "string" && !(body instanceof Uint8Array)) return;
+  for (const name of Object.keys(headers)) if (/^x-amz-(sdk-)?checksum-/i.test(name)) delete headers[name];
+  headers["content-md5"] = createHash("md5").update(body).digest("base64");
+}
+
+/** Addresses a request without TLS to the proxy in HTTP_PROXY, if there is one for its host. */
+function viaHttpProxy(request: HttpRequest): HttpRequest {
+  if (request.protocol !== "http:") return request;
+  const { env } = process;
+  const target = { host: request.hostname.replace(/^\[(.*)\]$/, "$1"), port: request.port ?? 80 };
+  const proxy = proxyOf(target, { ...env, HTTPS_PROXY: env["HTTP_PROXY"], https_proxy: env["http_proxy"] });
+  if (!proxy) return request;
+  const headers = { ...request.headers, ...(proxy.authorization && { "proxy-authorization": proxy.authorization }) };
+  const path = `http://${hostAndPort(target)}${request.path}`;
+  return { ...request, hostname: proxy.host, port: proxy.port, path, headers };
+}

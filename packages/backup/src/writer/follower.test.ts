@@ -1,0 +1,77 @@
+import { Code, type Init, WatchResponse } from "@etcd-ts/client/wire";
+import { expect, it } from "vitest";
+import { decodeContent } from "../content.ts";
+import { Follower } from "./follower.ts";
+
+const event = (modRevision: number, value = "v") => ({
+  kv: { key: Buffer.from("k"), value: Buffer.from(value), modRevision },
+});
+
+/** Each watch gets the next list of responses, and then breaks. An error among them is thrown. */
+function follow(watches: (Init<WatchResponse> | Error)[][], hidesValues = false) {
+  const requests: { startRevision: number; fragment: boolean }[] = [];
+  const duplex = async () => ({
+    write: ({ requestUnion }: { requestUnion: { value: (typeof requests)[0] } }) => requests.push(requestUnion.value),
+    cancel() {},
+    async *[Symbol.asyncIterator]() {
+      for (const response of watches.shift() ?? []) {
+        if (response instanceof Error) throw response;
+        yield WatchResponse.decode(WatchResponse.encode(response));
+      }
+    },
+  });
+  const options = { client: { duplex } as never, clock: { now: () => 1 }, hidesValues };
+  return { follower: new Follower(options, { revision: 1, digest: "" }), requests };
+}
+
+async function revisionsIn(follower: Follower) {
+  const found: [number, number][] = [];
+  for await (const records of decodeContent(follower.take().content.pieces)) {
+    for (const each of records) if (each.kind === "change") found.push([each.revision, each.events.length]);
+  }
+  return found;
+}
+
+it.each([
+  ["same", undefined],
+  ["else", "the cluster has another history at revision 2, as after a restore"],
+])("with encryption, a new watch compares the value of the last revision: %s", async (again, ending) => {
+  const { follower, requests } = follow([[{ events: [event(2, "same")] }], [{ events: [event(2, again)] }]], true);
+  await follower.reach(3, 10_000);
+  await follower.reach(3, 10_000);
+  expect([requests.length, follower.revision, follower.ending]).toEqual([2, 2, ending]);
+});
+
+it("a watch asks for fragments only after a response was too large, and only until it has caught up", async () => {
+  const tooLarge = Object.assign(new Error("larger than max"), { code: Code.ResourceExhausted });
+  const header = { revision: 3 };
+  const fragments = [
+    { header, events: [event(2), event(3)], fragment: true },
+    { header, events: [event(3)] },
+  ];
+  const { follower, requests } = follow([[tooLarge], fragments]);
+  await follower.reach(4, 10_000);
+  await follower.reach(4, 10_000);
+  expect(requests).toMatchObject([
+    { startRevision: 1, fragment: false },
+    { startRevision: 1, fragment: true },
+    { startRevision: 3, fragment: false },
+  ]);
+  expect(await revisionsIn(follower)).toEqual([
+    [2, 1],
+    [3, 2],
+  ]);
+});
+
+it("a revision whose last fragment does not arrive is not stored in part", async () => {
+  const { follower } = follow([[{ events: [event(2), event(3)], fragment: true }]]);
+  await follower.reach(3, 10_000);
+  expect(await revisionsIn(follower)).toEqual([[2, 1]]);
+});
+
+it("a watch that fails again and again is reported", async () => {
+  const { follower } = follow([1, 2, 3].map(() => [new Error("permission denied")]));
+  await follower.reach(2, 10_000);
+  await follower.reach(2, 10_000);
+  await expect(follower.reach(2, 10_000)).rejects.toThrow("permission denied");
+});

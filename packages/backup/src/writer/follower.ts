@@ -1,0 +1,198 @@
+// Follows all changes of one history with a watch, and notices when the cluster no longer continues that history.
+//
+// Every revision changes a key, so the revisions must arrive without a gap. Each watch starts at the last revision that
+// is already known, not after it: that revision must still have the same changes, which a restored cluster's has not.
+// It also avoids starting at a compacted revision, of which older releases of etcd omit the deletions.
+import { createHash } from "node:crypto";
+import { setTimeout as delay } from "node:timers/promises";
+import type { Client } from "@etcd-ts/client";
+import { Code, type Event, EventType, KeyValue } from "@etcd-ts/client/wire";
+import { ContentWriter } from "../index.ts";
+import type { Clock } from "./clock.ts";
+import { CompactedError, watchRevisions } from "./watch.ts";
+
+/** The client must refuse a larger message. The watch then asks for fragments until it has caught up. */
+export const WATCH_BYTES_MAX = 256 * 2 ** 20;
+/** Above this, the watch is not read until the changes have been taken. */
+const PENDING_BYTES_MAX = 8 * 2 ** 20;
+/**
+ * A watch that delivers nothing for this long, although the cluster is ahead, is opened again. The time then doubles,
+ * because a member may need long for one response, and each new watch makes it start over.
+ */
+const STALL_MS = 30_000;
+/** A compaction may have removed all changes of the known revision, so the wait for them ends. */
+const RECOGNITION_WAIT_MS = 2_000;
+/** A watch fails when a member stops, is a learner, or has forgotten the token. The next one usually works. */
+const SILENT_FAILURES_MAX = 2;
+const POLL_MS = 5;
+
+export interface Position {
+  readonly revision: number;
+  /** Of the changes of `revision`; empty if they are unknown. */
+  readonly digest: string;
+}
+
+export interface Batch extends Position {
+  readonly content: ContentWriter;
+  /** The leases of the keys that were put. */
+  readonly leases: ReadonlySet<bigint>;
+  readonly hasDeletions: boolean;
+}
+
+export interface FollowerOptions {
+  readonly client: Pick<Client, "duplex">;
+  readonly clock: Pick<Clock, "now">;
+  /** Whether the digest must not reveal values, because it is stored unencrypted. */
+  readonly hidesValues: boolean;
+}
+
+export class Follower {
+  readonly #options: FollowerOptions;
+  #revision: number;
+  /** The changes of `#revision`, until their digests are needed. `exact` covers the values, and is never stored. */
+  #last: readonly Event[] | { readonly stored: string; readonly exact?: string };
+  #content = new ContentWriter();
+  #leases = new Set<bigint>();
+  #hasDeletions = false;
+  #watch: AbortController | undefined;
+  #isAnswered = false;
+  #needsFragments = false;
+  /** Since when the watch has been behind and silent. */
+  #waitingMs: number | undefined;
+  #stallMs = STALL_MS;
+  #recognizedByMs = 0;
+  #failures = 0;
+  #failure: unknown;
+  /** Why this history cannot be followed further. */
+  ending: string | undefined;
+
+  constructor(options: FollowerOptions, { revision, digest }: Position) {
+    this.#options = options;
+    this.#revision = revision;
+    this.#last = { stored: digest };
+  }
+
+  get revision(): number {
+    return this.#revision;
+  }
+
+  get isFull(): boolean {
+    return this.#content.bytes >= PENDING_BYTES_MAX;
+  }
+
+  /** Watches, and waits until a revision has arrived. Returns false after `waitMs`; throws if the watch has failed. */
+  async reach(revision: number, waitMs: number): Promise<boolean> {
+    if (this.isFull) this.#waitingMs = undefined;
+    this.#waitingMs ??= performance.now();
+    if (performance.now() - this.#waitingMs > this.#stallMs) {
+      this.stop();
+      this.#stallMs *= 2;
+    }
+    if (!this.#watch && this.ending === undefined) this.#start();
+    for (const endMs = performance.now() + waitMs; ; await delay(POLL_MS)) {
+      const failure = this.#failure;
+      this.#failure = undefined;
+      if (failure !== undefined) throw failure;
+      if (this.ending !== undefined || !this.#watch) return false;
+      if (this.#revision >= revision && this.#isAnswered && performance.now() >= this.#recognizedByMs) {
+        [this.#waitingMs, this.#stallMs, this.#failures] = [undefined, STALL_MS, 0];
+        return true;
+      }
+      if (this.isFull || performance.now() > endMs) return false;
+    }
+  }
+
+  take(): Batch {
+    const batch = { content: this.#content, leases: this.#leases, hasDeletions: this.#hasDeletions };
+    this.#content = new ContentWriter();
+    this.#leases = new Set();
+    this.#hasDeletions = false;
+    return { ...batch, revision: this.#revision, digest: this.#digests().stored };
+  }
+
+  stop(): void {
+    this.#watch?.abort();
+    this.#watch = undefined;
+  }
+
+  #start(): void {
+    const watch = new AbortController();
+    this.#watch = watch;
+    this.#isAnswered = false;
+    this.#waitingMs = performance.now();
+    this.#recognizedByMs = this.#digests().stored === "" ? 0 : performance.now() + RECOGNITION_WAIT_MS;
+    void this.#follow(watch.signal)
+      .catch((error: unknown) => {
+        if (watch.signal.aborted) return;
+        if (error instanceof CompactedError) {
+          this.ending = `the cluster has compacted up to revision ${error.revision}, while the backup was at ${this.#revision}`;
+          return;
+        }
+        this.#needsFragments ||= (error as { code?: number }).code === Code.ResourceExhausted;
+        if (++this.#failures > SILENT_FAILURES_MAX) this.#failure = error;
+      })
+      .finally(() => {
+        if (this.#watch === watch) this.stop();
+      });
+  }
+
+  async #follow(signal: AbortSignal): Promise<void> {
+    const onResponse = (): void => {
+      this.#isAnswered = true;
+      this.#waitingMs = undefined;
+    };
+    for (; ; this.#needsFragments = false) {
+      const options = { startRevision: this.#revision, fragment: this.#needsFragments, signal, onResponse };
+      for await (const events of watchRevisions(this.#options.client, options)) {
+        if (signal.aborted) return;
+        this.#add(events);
+        if (this.ending !== undefined) return;
+        this.#recognizedByMs = 0;
+        while (this.isFull) await delay(POLL_MS, undefined, { signal });
+      }
+    }
+  }
+
+  #add(events: readonly Event[]): void {
+    const revision = events[0]!.kv!.modRevision;
+    if (revision === this.#revision && this.#isLast(events)) {
+      this.#last = events;
+      return;
+    }
+    if (revision !== this.#revision + 1) {
+      this.ending = `the cluster has another history at revision ${this.#revision}, as after a restore`;
+      return;
+    }
+    this.#content.addRevision(revision, this.#options.clock.now());
+    for (const { type, kv } of events) {
+      const isDeletion = type === EventType.Delete;
+      this.#content.addChange({ isDeletion, stored: KeyValue.encode(isDeletion ? { key: kv!.key } : kv!) });
+      this.#hasDeletions ||= isDeletion;
+      if (kv!.lease !== 0n) this.#leases.add(kv!.lease);
+    }
+    this.#revision = revision;
+    this.#last = events;
+  }
+
+  #isLast(events: readonly Event[]): boolean {
+    const { stored, exact } = this.#digests();
+    if (exact !== undefined) return exact === digestOf(events, false);
+    return stored === "" || stored === digestOf(events, this.#options.hidesValues);
+  }
+
+  #digests(): { readonly stored: string; readonly exact?: string } {
+    const last = this.#last;
+    if ("stored" in last) return last;
+    const exact = digestOf(last, false);
+    this.#last = { exact, stored: this.#options.hidesValues ? digestOf(last, true) : exact };
+    return this.#last;
+  }
+}
+
+function digestOf(events: readonly Event[], hidesValues: boolean): string {
+  const hash = createHash("sha256");
+  for (const { kv } of events) {
+    hash.update(KeyValue.encode(hidesValues ? { ...kv, value: Buffer.from(String(kv!.value.length)) } : kv!));
+  }
+  return hash.digest("hex").substring(0, 16);
+}

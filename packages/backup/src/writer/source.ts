@@ -1,0 +1,117 @@
+// The calls of a backup beside its watch. Snapshots and hashes come from a healthy follower if the endpoints include one.
+import { createHash } from "node:crypto";
+import { EndingHash } from "@etcd-ts/cli";
+import type { CallOptions, Client } from "@etcd-ts/client";
+import { Auth, KV, Maintenance, type ResponseHeader } from "@etcd-ts/client/wire";
+import { type Alarm, type Base, baseName, type Checkpoint, type Repository } from "../index.ts";
+import type { Clock } from "./clock.ts";
+import { EVERY_KEY } from "./watch.ts";
+
+/** The cluster, and what the writer shares with the other commands of etcdctl. */
+export interface Cluster {
+  readonly client: Pick<Client, "call" | "serverStream" | "duplex">;
+  readonly timeoutMs: number;
+  /** Returns the current revision, confirmed by the leader. */
+  readHeader(options: CallOptions): Promise<ResponseHeader>;
+  /** Returns a healthy member that has applied everything committed so far, and its revision. */
+  chooseMember(clusterId: string, signal: AbortSignal): Promise<{ endpoint: string; revision: number }>;
+  readAlarms(options: CallOptions): Promise<readonly Alarm[]>;
+  compress(snapshot: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array>;
+  errorText(error: unknown): string;
+  /** Like `errorText`, but names the endpoints that have not answered. */
+  outageText(error: unknown): string;
+  /** Returns the error for the user if the cluster has refused the backup's user. */
+  refusal(error: unknown): Error | undefined;
+}
+
+/** A snapshot that delivers nothing for this long is given up. */
+const SILENCE_MS_MAX = 60_000;
+/** The changes and the refresh of the lock wait for the comparison with an earlier hash. */
+const COMPARISON_MS_MAX = 10_000;
+
+/** Returns a text that changes with every change of users and roles. */
+export async function readAuth(client: Cluster["client"], options: CallOptions): Promise<string> {
+  const { enabled, authRevision } = await client.call(Auth.methods.authStatus, {}, options);
+  return `${enabled ? "enabled" : "disabled"} ${authRevision}`;
+}
+
+/** @param revision 0 for the current one */
+export async function readCheckpoint(
+  cluster: Cluster,
+  clusterId: string,
+  signal: AbortSignal,
+  revision = 0,
+): Promise<Checkpoint> {
+  const { endpoint } = await cluster.chooseMember(clusterId, signal);
+  const options = { endpoint, signal, timeoutMs: Math.max(cluster.timeoutMs, 10 * SILENCE_MS_MAX) };
+  const { header, hash, hashRevision, compactRevision } = await cluster.client.call(
+    Maintenance.methods.hashKv,
+    { revision },
+    options,
+  );
+  return { revision: hashRevision || header!.revision, compactRevision, hash };
+}
+
+/** Returns whether the cluster has another hash than it had at that revision; false if that cannot be told. */
+export async function contradicts(cluster: Cluster, clusterId: string, recorded: Checkpoint): Promise<boolean> {
+  const signal = AbortSignal.timeout(COMPARISON_MS_MAX);
+  const found = await readCheckpoint(cluster, clusterId, signal, recorded.revision).catch(() => undefined);
+  return found?.compactRevision === recorded.compactRevision && found.hash !== recorded.hash;
+}
+
+export type BasePlan = Pick<Base, "chain" | "clusterId" | "frame" | "reason" | "chainReason" | "authUnchanged">;
+
+/** Stores a snapshot, and returns its description, which the caller stores once it has the changes up to the base. */
+export async function saveBase(
+  { cluster, repository, clock }: { readonly cluster: Cluster; readonly repository: Repository; readonly clock: Clock },
+  plan: BasePlan,
+  outer: AbortSignal,
+): Promise<Base> {
+  const { client, timeoutMs } = cluster;
+  const stem = baseName(plan.chain, clock.now());
+  const auth = await readAuth(client, { timeoutMs, signal: outer });
+  const { endpoint, revision: earliestRevision } = await cluster.chooseMember(plan.clusterId, outer);
+  const options = { endpoint, timeoutMs, signal: outer };
+  // A base is worth more than these two facts about it.
+  const counted = await client
+    .call(KV.methods.range, { ...EVERY_KEY, countOnly: true }, options)
+    .catch(() => undefined);
+  const alarms = await cluster.readAlarms(options).catch(() => undefined);
+  const failed = new AbortController();
+  const signal = AbortSignal.any([outer, failed.signal]);
+  const silence = setTimeout(
+    () => failed.abort(new Error(`the snapshot from ${endpoint} has stalled`)),
+    SILENCE_MS_MAX,
+  );
+  let moment: Pick<Base, "revision" | "timeMs"> | undefined;
+  async function* download(): AsyncGenerator<Uint8Array> {
+    const check = new EndingHash();
+    for await (const { blob } of client.serverStream(Maintenance.methods.snapshot, {}, { endpoint, signal })) {
+      silence.refresh();
+      // The member has fixed the snapshot's content before it sends the first byte.
+      moment ??= { revision: (await cluster.readHeader({ ...options, signal })).revision, timeMs: clock.now() };
+      check.update(blob);
+      yield blob;
+    }
+    if (check.result() !== "matches") throw new Error(`the snapshot from ${endpoint} has a wrong sha256`);
+  }
+  const hash = createHash("sha256");
+  let bytes = 0;
+  async function* measured(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    for await (const piece of pieces) {
+      hash.update(piece);
+      bytes += piece.length;
+      yield piece;
+    }
+  }
+  const name = `${stem}.db.gz${repository.isEncrypted ? ".age" : ""}`;
+  try {
+    await repository.store.write(name, measured(await repository.cipher.stream(cluster.compress(download()))));
+  } finally {
+    clearTimeout(silence);
+    failed.abort();
+  }
+  const snapshot = { name, bytes, sha256: hash.digest("hex") };
+  const facts = { earliestRevision, auth, alarms, keys: counted?.count, recipients: repository.recipients };
+  return { ...plan, ...moment!, name: `${stem}.json`, snapshot, ...facts };
+}

@@ -1,0 +1,62 @@
+// One watch of all keys on one connection. The client's own watcher would resume by itself, perhaps on a restored
+// cluster, and would hold all fragments of a response in memory.
+import { type Client, throwIfCanceled } from "@etcd-ts/client";
+import { type Event, Watch } from "@etcd-ts/client/wire";
+
+export const EVERY_KEY = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
+
+/** A whole response above this ends the watch: the connection would read ahead many more of them. */
+const READ_AHEAD_BYTES_MAX = 8 * 2 ** 20;
+
+export class CompactedError extends Error {
+  readonly revision: number;
+
+  constructor(revision: number) {
+    super(`compacted up to revision ${revision}`);
+    this.revision = revision;
+  }
+}
+
+export interface WatchOptions {
+  readonly startRevision: number;
+  /** Asks for large responses in parts. etcd cuts them in quadratic time, which takes minutes for many small events. */
+  readonly fragment: boolean;
+  readonly signal: AbortSignal;
+  /** Called for each response, also for one that completes no revision. */
+  onResponse(): void;
+}
+
+/** Yields the events of one revision at a time. Ends without an error if it should be opened again at once. */
+export async function* watchRevisions(client: Pick<Client, "duplex">, options: WatchOptions): AsyncGenerator<Event[]> {
+  const { startRevision, fragment, signal } = options;
+  const stream = await client.duplex(Watch.methods.watch, { signal, requireLeader: true });
+  stream.write({ requestUnion: { kind: "createRequest", value: { ...EVERY_KEY, startRevision, fragment } } });
+  let pending: Event[] = [];
+  for await (const response of stream) {
+    if (response.compactRevision > 0) throw new CompactedError(response.compactRevision);
+    throwIfCanceled(response);
+    options.onResponse();
+    const { events, header } = response;
+    const lastRevision = events.at(-1)?.kv?.modRevision ?? 0;
+    const isLast = fragment
+      ? !response.fragment && lastRevision >= header!.revision && lastRevision > startRevision
+      : lastRevision > (events[0]?.kv?.modRevision ?? 0) && bytesOf(events) > READ_AHEAD_BYTES_MAX;
+    if (isLast) stream.cancel();
+    for (const event of events) {
+      if (pending[0] && pending[0].kv!.modRevision !== event.kv!.modRevision) {
+        yield pending;
+        pending = [];
+      }
+      pending.push(event);
+    }
+    if (!response.fragment && pending.length > 0) {
+      yield pending;
+      pending = [];
+    }
+    if (isLast) return;
+  }
+  throw new Error("the member has ended the watch");
+}
+
+const bytesOf = (events: readonly Event[]): number =>
+  events.reduce((sum, { kv }) => sum + kv!.key.length + kv!.value.length, 0);

@@ -1,0 +1,45 @@
+// Connects the backup's writer to the cluster.
+import type { Alarm } from "@etcd-ts/backup";
+import { type Cluster, WATCH_BYTES_MAX } from "@etcd-ts/backup/writer";
+import { ExitError } from "@etcd-ts/cli";
+import type { Client } from "@etcd-ts/client";
+import { Maintenance } from "@etcd-ts/client/wire";
+import { alarmsIn } from "../../cluster/alarms.ts";
+import { chooseMember, readHeader } from "../../cluster/healthy-member.ts";
+import type { CommandContext } from "../../context.ts";
+import { errorText, isRefused, isTransient, withConsequence } from "../../errors.ts";
+import { compressed } from "../snapshot/save.ts";
+import { outageText } from "./outage.ts";
+
+/** With --user, this logs in, and so fails if the cluster does not answer. */
+export async function openCluster(context: CommandContext): Promise<Cluster & AsyncDisposable> {
+  const { flags } = context;
+  if (!flags.changed("max-recv-bytes")) {
+    flags.setFromEnvironment("max-recv-bytes", String(Math.max(WATCH_BYTES_MAX, flags.number("max-request-bytes"))));
+  }
+  const connected = await context.connectFully({ isProbe: true }).catch(async (error: unknown) => {
+    if (!(error instanceof ExitError) || !isTransient(error)) throw error;
+    throw new ExitError(error.exitCode, outageText(error, await context.endpoints()), { cause: error });
+  });
+  // `connectFully` always opens the library's client.
+  const client = connected.client as Client;
+  return {
+    client,
+    timeoutMs: connected.timeoutMs,
+    readHeader: (options) => readHeader(client, options),
+    chooseMember: (clusterId, signal) => chooseMember(connected, clusterId, signal),
+    // Unlike the list of alarms, the status does not go through raft.
+    readAlarms: async (options) =>
+      alarmsIn([await client.call(Maintenance.methods.status, {}, options)])
+        .flatMap(({ memberId, alarm }): Alarm[] =>
+          alarm === "NOSPACE" || alarm === "CORRUPT" ? [{ memberId: String(memberId), alarm }] : [],
+        )
+        .sort((a, b) => (a.memberId + a.alarm).localeCompare(b.memberId + b.alarm)),
+    compress: compressed,
+    errorText,
+    outageText: (error) => outageText(error, client.endpoints),
+    refusal: (error) =>
+      isRefused(error) ? withConsequence(error, "a backup needs a user with the role root") : undefined,
+    [Symbol.asyncDispose]: () => connected[Symbol.asyncDispose](),
+  };
+}

@@ -1,0 +1,46 @@
+// What a user must know about a moment before relying on it.
+import { type Catalog, isFarFewer, type Moment, replacedSpans, timeText } from "@etcd-ts/backup";
+import type { Replayed } from "./replay.ts";
+
+/** @param isLatest whether the user has named no moment */
+export function remarksOn(catalog: Catalog, moment: Moment, replayed: Replayed, isLatest: boolean): string[] {
+  const alarms = [...new Set(replayed.alarms?.map(({ alarm }) => alarm))].join(" and ");
+  return [
+    isLatest && otherCluster(catalog),
+    isLatest && fewerKeys(catalog, replayed),
+    unsureUsers(moment, replayed),
+    alarms &&
+      `the cluster had the alarm ${alarms} at that moment, and so will a restored one until \`etcdctl alarm disarm\``,
+  ].filter((line): line is string => Boolean(line));
+}
+
+function otherCluster(catalog: Catalog): string | undefined {
+  const span = replacedSpans(catalog).at(-1);
+  if (!span) return undefined;
+  const { chain, lastRevision, periods, bases } = span;
+  const last = `the last moment of cluster ${bases[0]!.clusterId} before that is ${timeText(periods.at(-1)!.untilMs)}`;
+  return `the latest moment is of a cluster that was wiped, restored or replaced after chain ${chain}; ${last}: --chain=${chain} --to-revision=${lastRevision}`;
+}
+
+function fewerKeys({ spans }: Catalog, { keys }: Replayed): string | undefined {
+  // The newest base may have been saved and compacted after the loss.
+  const bases = spans.flatMap((span) => span.bases).slice(-2);
+  const earlier = [
+    ...bases.map(({ chain, revision, keys: count = 0 }) => ({ chain, revision, count })),
+    ...(keys.full ? [{ chain: spans.at(-1)!.chain, ...keys.full }] : []),
+  ].findLast(({ count }) => isFarFewer(keys.count, count));
+  if (!earlier) return undefined;
+  const { chain, revision, count } = earlier;
+  return `the latest moment has ${keys.count} keys, far fewer than the ${count} before: --chain=${chain} --to-revision=${revision}`;
+}
+
+/** etcd does not tell when users change, so the backup knows only two times between which they did. */
+function unsureUsers({ span, bases, period, timeMs }: Moment, { revision }: Replayed): string | undefined {
+  const base = bases[0]!;
+  const next = span.bases[span.bases.indexOf(base) + 1];
+  const seen = next?.auth === base.auth ? undefined : next?.authUnchanged;
+  if (!next || !seen || revision < seen.revision || (period ? timeMs <= seen.timeMs : revision === seen.revision))
+    return undefined;
+  const times = `between ${timeText(seen.timeMs)} and ${timeText(next.timeMs)}`;
+  return `users or roles changed ${times}, and this moment has those from before; the new ones begin at revision ${next.revision}`;
+}
