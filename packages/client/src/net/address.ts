@@ -41,13 +41,12 @@ export function alternativeNames(certificate: Named): {
 }
 
 /** Matches a host name against a certificate name as Go does: exactly, or with a leading `*.` for one label. */
-function matchesName(pattern: string, host: string): boolean {
+export function matchesName(pattern: string, host: string): boolean {
   const wanted = host.toLowerCase().replace(/\.$/, "");
-  const name = pattern.toLowerCase().replace(/\.$/, "");
-  if (name === wanted) return true;
-  if (!name.startsWith("*.")) return false;
-  const dot = wanted.indexOf(".");
-  return dot > 0 && wanted.substring(dot) === name.substring(1);
+  const name = pattern.toLowerCase();
+  if (!/^\w[\w-]*(?:\.\w[\w-]*)*$/.test(wanted) || name.endsWith("."))
+    return wanted !== "" && name === host.toLowerCase();
+  return name === wanted || name === wanted.replace(/^[^.]+\./, "*.");
 }
 
 /** Returns whether a certificate is for this host name or IP address. */

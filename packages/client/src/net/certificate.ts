@@ -1,6 +1,7 @@
 /** The fields of a certificate that decide whether a chain is valid (RFC 5280, section 4). */
 import { X509Certificate } from "node:crypto";
 import { DerReader, Tag } from "./der.ts";
+import { countOf, isTrue } from "./extensions.ts";
 
 export interface Extension {
   readonly isCritical: boolean;
@@ -17,6 +18,8 @@ export class Certificate {
   readonly signatureAlgorithm: Buffer;
   readonly issuer: Buffer;
   readonly subject: Buffer;
+  /** @internal */
+  readonly publicKey: Buffer;
   readonly notBeforeMs: number;
   readonly notAfterMs: number;
   /** By object identifier. */
@@ -30,7 +33,7 @@ export class Certificate {
     if (outer.tag !== undefined) throw new Error("x509: trailing data");
     this.der = der;
     const version = fields.optional(0xa0);
-    this.version = version ? new DerReader(version.content).next(Tag.integer).content.readUInt8() + 1 : 1;
+    this.version = (countOf(version && new DerReader(version.content).next(Tag.integer)) ?? 0) + 1;
     this.serial = fields.next(Tag.integer).content;
     this.signatureAlgorithm = fields.next(Tag.sequence).content;
     this.issuer = fields.next(Tag.sequence).content;
@@ -38,7 +41,7 @@ export class Certificate {
     this.notBeforeMs = readTime(validity);
     this.notAfterMs = readTime(validity);
     this.subject = fields.next(Tag.sequence).content;
-    fields.sequence(); // public key
+    this.publicKey = fields.next(Tag.sequence).content;
     fields.optional(0x81); // unique IDs
     fields.optional(0x82);
     this.extensions = readExtensions(fields.optional(0xa3)?.content);
@@ -64,7 +67,8 @@ function readTime(reader: DerReader): number {
   const century = tag !== Tag.utcTime ? "" : text < "5" ? "20" : "19";
   const form = /^(\d{4})(\d\d)(\d\d)(\d\d)(\d\d)(\d\d)Z$/;
   const ms = form.test(century + text) ? Date.parse((century + text).replace(form, "$1-$2-$3T$4:$5:$6Z")) : Number.NaN;
-  if (Number.isNaN(ms)) throw new Error("x509: malformed time");
+  // Date.parse() takes the 30th of February for a day in March.
+  if (new Date(ms).getUTCDate() !== Number((century + text).substring(6, 8))) throw new Error("x509: malformed time");
   return ms;
 }
 
@@ -74,7 +78,7 @@ function readExtensions(bytes: Buffer | undefined): Map<string, Extension> {
     const fields = list.sequence();
     const oid = fields.oid();
     if (extensions.has(oid)) throw new Error(`x509: certificate contains duplicate extension ${oid}`);
-    const isCritical = Boolean(fields.optional(Tag.boolean)?.content[0]);
+    const isCritical = isTrue(fields.optional(Tag.boolean));
     extensions.set(oid, { isCritical, value: fields.next(Tag.octets).content });
   }
   return extensions;

@@ -2,8 +2,8 @@
 import { constants } from "node:crypto";
 import { isIP } from "node:net";
 import tls, { type ConnectionOptions, type PeerCertificate, type SecureContextOptions, type TLSSocket } from "node:tls";
-import { isCertificateFor } from "./address.ts";
-import type { VerifyError } from "./chain.ts";
+import { alternativeNames, canonicalIp, isCertificateFor, matchesName } from "./address.ts";
+import { VerifyError } from "./chain.ts";
 import { parseAuthorities, parseKeyPair } from "./credentials.ts";
 import { cacheLast } from "./tls-files.ts";
 import { Trust } from "./trust.ts";
@@ -17,8 +17,8 @@ export type TlsOptions = Credentials &
 export interface ClientTlsSettings extends TlsOptions {
   readonly protocol?: Pick<SecureContextOptions, "ciphers" | "minVersion" | "maxVersion">;
   /**
-   * Keeps the CAs from OpenSSL, so that only the verification in chain.ts can accept a server. That accepts fewer
-   * chains, such as none with name constraints. It saves Node 20 from parsing its own list of CAs, which takes 50 ms.
+   * Keeps the CAs from OpenSSL, which saves Node 20 from parsing its own list of CAs for 50 ms. For short programs:
+   * each connection to a server with intermediates then costs memory for good.
    */
   readonly isLean?: boolean;
   /** Further checks of a verified certificate; throws to refuse it. */
@@ -27,11 +27,14 @@ export interface ClientTlsSettings extends TlsOptions {
   readonly prepare?: (socket: TLSSocket) => void;
 }
 
+/** Unlike Go, also accepts the common name of a certificate that has no DNS names. */
 function checkHost(certificate: PeerCertificate, host: string): void {
   if (isCertificateFor(certificate, host)) return;
-  // Node also accepts the common name of a certificate that has no DNS names.
-  const mismatch = tls.checkServerIdentity(host, certificate);
-  if (mismatch) throw mismatch;
+  const hasOnlyCommonName = canonicalIp(host) === undefined && alternativeNames(certificate).dns.length === 0;
+  if (hasOnlyCommonName && [certificate.subject?.CN ?? []].flat().some((name) => matchesName(name, host))) return;
+  // Node's error has the text, but it accepts more forms of names.
+  const text = `Hostname/IP does not match certificate's altnames: Host: ${host}. is not in the cert's altnames: ${certificate.subjectaltname}`;
+  throw tls.checkServerIdentity(host, certificate) ?? new VerifyError("ERR_TLS_CERT_ALTNAME_INVALID", text);
 }
 
 export class ClientTls {
@@ -90,8 +93,8 @@ export class ClientTls {
       if (event !== "secureConnect") return Reflect.apply(emit, socket, [event, ...args]) as boolean;
       socket.emit = emit;
       try {
-        const certificate = trust.verify(socket, "serverAuth");
-        checkHost(certificate, name);
+        const certificate = trust.verify(socket, "serverAuth", canonicalIp(name) === undefined ? name : undefined);
+        checkHost(certificate, serverName || options.host);
         checkCertificate?.(certificate);
       } catch (error) {
         Object.assign(socket, { authorized: false, authorizationError: (error as VerifyError).code ?? error });

@@ -46,6 +46,7 @@ export class DerReader {
       let bytes = length & 0x7f;
       if (bytes === 0 || bytes > 4) throw new Error("asn1: syntax error: length too large");
       for (length = 0; bytes > 0; bytes--) length = length * 256 + this.#byte();
+      if (length < 0x80 || this.#bytes[start + 2] === 0) throw new Error("asn1: structure error: non-minimal length");
     }
     const end = this.#at + length;
     if (end > this.#bytes.length) throw new Error("asn1: syntax error: data truncated");
@@ -70,7 +71,9 @@ export class DerReader {
     let part = 0n;
     const { content } = this.next(Tag.oid);
     if (content.length > 128) throw new Error("asn1: structure error: object identifier too long");
+    if ((content.at(-1) ?? 0x80) >= 0x80) throw new Error("asn1: syntax error: truncated object identifier");
     for (const byte of content) {
+      if (part === 0n && byte === 0x80) throw new Error("asn1: structure error: non-minimal object identifier");
       part = (part << 7n) | BigInt(byte & 0x7f);
       if (byte >= 0x80) continue;
       const first = part < 80n ? part / 40n : 2n;

@@ -122,11 +122,10 @@ describe.each(["clientAuth", "serverAuth"] as const)("for %s", (side) => {
     expect(await verdict(await build({ extensions: [other] }), side)).toContain(`extendedKeyUsage lacks ${side}`);
   });
 
-  test("the second verification works with TLS 1.2", async () => {
+  test("a chain that OpenSSL refuses is accepted with TLS 1.2", async () => {
     expect(await verdict(await adding(ANY_USAGE)({}), side, "TLSv1.2")).toBe("accepted");
   });
 
-  // OpenSSL refuses each of these leaves for its usage, so only the second verification can find the defect.
   const noCertSign = new x509.KeyUsagesExtension(x509.KeyUsageFlags.cRLSign);
   test.each<[string, Shape, Shape, Shape]>([
     ["basicConstraints lacks CA:TRUE", {}, { extensions: [] }, {}],
@@ -138,7 +137,6 @@ describe.each(["clientAuth", "serverAuth"] as const)("for %s", (side) => {
     ["has expired", {}, {}, { shiftDays: -3 }],
     ["extendedKeyUsage lacks", {}, { extensions: [...CA, usage(x509.ExtendedKeyUsage.codeSigning)] }, {}],
     ["unhandled critical extension 1.2.3.4", { extensions: [raw("1.2.3.4", "0500", true)] }, {}, {}],
-    ["nameConstraints", {}, { extensions: [...CA, ONLY_EXAMPLE_ORG] }, {}],
     ["insecure or unknown algorithm", { hash: "SHA-1" }, {}, {}],
   ])("a chain is refused with %j (%#)", async (reason, leaf, middle, top) => {
     const setup = await threeLevels({ ...leaf, extensions: [ANY_USAGE, ...(leaf.extensions ?? [])] }, middle, top);
@@ -150,7 +148,7 @@ describe.each(["clientAuth", "serverAuth"] as const)("for %s", (side) => {
     const named = async (name: string) => issue("leaf", { by: mid, extensions: [hosts("127.0.0.1", name)] });
     expect(await verdict({ anchors: [mid], chain: [await named("a.example.org")] }, side)).toBe("accepted");
     expect(await verdict({ anchors: [mid], chain: [await named("a.example.com")] }, side)).toContain(
-      "subtree violation",
+      'nameConstraints forbid "a.example.com"',
     );
   });
 
@@ -161,7 +159,7 @@ describe.each(["clientAuth", "serverAuth"] as const)("for %s", (side) => {
   });
 });
 
-test("a lean client refuses what is defective, and what only OpenSSL can verify", async () => {
+test("a lean client refuses what is defective", async () => {
   const lean = async ({ anchors, chain }: Setup) => {
     const { address } = await listen({ cert: bundle(...chain), key: chain[0].key }, (socket) => socket.end());
     const socket = new ClientTls({ ca: bundle(...anchors), isLean: true }).connect(address).resume();
@@ -175,8 +173,46 @@ test("a lean client refuses what is defective, and what only OpenSSL can verify"
   expect(await lean({ ...good, anchors: [anyone] })).toMatch(/^unable to verify/);
   expect(await lean(await threeLevels({ shiftDays: -3 }))).toBe("certificate has expired");
   expect(await lean(await threeLevels({ extensions: [usage(x509.ExtendedKeyUsage.clientAuth)] }))).toContain("usage");
-  expect(await lean(await threeLevels({}, { extensions: [...CA, ONLY_EXAMPLE_ORG] }))).toContain("nameConstraints");
 });
+
+test.each(["TLSv1.2", "TLSv1.3"] as const)(
+  "a resumed session of %s ends with each certificate of its chain",
+  async (maxVersion) => {
+    // The intermediate is the first to expire.
+    const { anchors, chain } = await threeLevels({}, { shiftDays: -0.5 });
+    const trust = new Trust(bundle(...anchors));
+    const own = { cert: anyone.cert, key: anyone.key, requestCert: true, sessionIdContext: "test" };
+    const { address } = await listen({ ...trust.contextOptions, ...own, rejectUnauthorized: false }, (socket) => {
+      try {
+        socket.end(`${trust.verify(socket, "clientAuth").subject.CN} ${socket.isSessionReused()}`);
+      } catch (error) {
+        socket.end(`${(error as Error).message} ${socket.isSessionReused()}`);
+      }
+    });
+    let session: Buffer | undefined;
+    const connect = async (cert = bundle(...chain)) => {
+      const socket = tls.connect({
+        ...address,
+        cert,
+        key: chain[0].key,
+        maxVersion,
+        session,
+        rejectUnauthorized: false,
+      });
+      socket.on("session", (newer) => {
+        session = newer;
+      });
+      return (await socket.toArray()).join("");
+    };
+    expect([await connect(), await connect()]).toEqual(["leaf false", "leaf true"]);
+    const now = vi.spyOn(Date, "now").mockReturnValue(Date.now() + 0.75 * 86_400_000);
+    onTestFinished(() => now.mockRestore());
+    expect(await connect()).toBe("certificate has expired true");
+    now.mockRestore();
+    session = undefined;
+    expect(await connect(chain[0].cert)).toBe("unable to verify the first certificate false");
+  },
+);
 
 test.each([
   ["*.etcd", "a.etcd", true],

@@ -1,12 +1,12 @@
 /**
- * Decides whether the other side of a TLS connection is trusted. OpenSSL verifies first, with every configured
- * certificate as an anchor. It reports only its last error, so no error of its may be excused: a chain that it refuses
- * is accepted only if it passes the complete verification in chain.ts.
+ * Decides whether the other side of a TLS connection is trusted. Only chain.ts does that, for new and resumed sessions.
+ * OpenSSL's verdict tells no more than where to look for the intermediates, because reading them costs memory for good.
  */
 import type { PeerCertificate, SecureContextOptions, TLSSocket } from "node:tls";
 import { Certificate } from "./certificate.ts";
-import { isIssuedBy, type Usage, VerifyError, verifyChain } from "./chain.ts";
+import { type ChainOptions, checkAny, refusal, type Usage, VerifyError, verifyChain } from "./chain.ts";
 import { DerReader } from "./der.ts";
+import { alternativeNamesOf, NameTag } from "./extensions.ts";
 import { KNOWN_INTERMEDIATES_MAX, PRESENTED_INTERMEDIATES_MAX, UNVERIFIED_BYTES_PER_HOUR } from "./limits.ts";
 import { pemBlocks } from "./pem.ts";
 import { systemAuthorities } from "./system-authorities.ts";
@@ -21,12 +21,11 @@ let system: string[] | undefined;
 const IS_BUN = process.versions["bun"] !== undefined;
 
 const handleOf = (socket: TLSSocket) =>
-  (socket as unknown as { _handle: { verifyError(): Error | null; getSession(): Buffer | undefined } })._handle;
+  (socket as unknown as { _handle: { verifyError(): VerifyError | null; getSession(): Buffer | undefined } })._handle;
 
-/** Returns why OpenSSL has refused the other side; null if it has accepted it. */
-function refusalOf(socket: TLSSocket): Error | null {
-  if (IS_BUN) return new Error("tls: failed to verify certificate");
-  return handleOf(socket).verifyError();
+/** Returns OpenSSL's last error about the other side; undefined if it has accepted it. */
+function refusalOf(socket: TLSSocket): string | undefined {
+  return IS_BUN ? "UNABLE_TO_GET_ISSUER_CERT" : handleOf(socket).verifyError()?.code;
 }
 
 /** Returns the certificate whose key has signed the handshake. Node 24 aborts if it converts a malformed name. */
@@ -65,7 +64,9 @@ export class Trust {
   #anchors: readonly Certificate[] | undefined;
   /** Intermediates of accepted chains. A resumed session does not have its own. */
   #known: readonly Certificate[] = [];
-  #budget = { bytes: 0, untilMs: 0 };
+  /** One for sides that OpenSSL has accepted, so that strangers cannot use it up, and one for all others. */
+  readonly #budgets = { accepted: { bytes: 0, untilMs: 0 }, refused: { bytes: 0, untilMs: 0 } };
+  readonly #chains = new WeakMap<TLSSocket, readonly Certificate[]>();
 
   /** @param ca the result of `parseAuthorities()`; undefined for the system's CAs */
   constructor(ca: Buffer | undefined) {
@@ -87,69 +88,52 @@ export class Trust {
   }
 
   /**
-   * Returns the other side's certificate, or throws if it is missing or not trusted. Does not check names. The
-   * handshake must be complete, or Node crashes.
+   * Returns the other side's certificate, or throws if it is missing or not trusted. Does not check names, but a server
+   * whose certificate has no DNS names must not be `host` against the constraints of its CAs. The handshake must be
+   * complete, or Node crashes.
    */
-  verify(socket: TLSSocket, usage: Usage): PeerCertificate {
-    const refused = refusalOf(socket);
-    if (!refused) {
-      const certificate = socket.getPeerCertificate();
-      if (certificate?.raw === undefined) throw new Error("tls: the other side didn't provide a certificate");
-      return certificate;
-    }
+  verify(socket: TLSSocket, usage: Usage, host?: string): PeerCertificate {
     try {
       const leaf = leafOf(socket);
-      if (!leaf) throw refused;
-      this.#remember(this.#verifyLikeGo(socket, leaf, usage).slice(1, -1));
+      if (!leaf) throw new VerifyError("CERT_REJECTED", "tls: the other side didn't provide a certificate");
+      const nowMs = Date.now();
+      checkAny(leaf, usage, nowMs);
+      const commonName = alternativeNamesOf(leaf).some(({ tag }) => tag === NameTag.dns) ? undefined : host;
+      const chain = this.#chainOf(socket, leaf, { anchors: this.#parsedAnchors, usage, nowMs, commonName });
+      this.#remember(chain.slice(1, -1));
+      this.#chains.set(socket, chain);
       return leaf.x509.toLegacyObject();
     } catch (error) {
-      if (!(error instanceof VerifyError)) throw refused;
-      if (error.code === "UNHANDLED_CRITICAL_EXTENSION") error.message += `, which reports: ${refused.message}`;
-      throw error;
+      throw error instanceof VerifyError ? error : refusal((error as Error).message.replace(/^x509: /, ""));
     }
   }
 
-  #verifyLikeGo(socket: TLSSocket, leaf: Certificate, usage: Usage): Certificate[] {
-    const nowMs = Date.now();
-    const options = { anchors: this.#parsedAnchors, usage, nowMs };
+  #chainOf(socket: TLSSocket, leaf: Certificate, options: Omit<ChainOptions, "intermediates">): Certificate[] {
+    const code = refusalOf(socket);
+    // What another connection has presented is no excuse for a chain that is incomplete.
+    const isIncomplete = /^UNABLE_TO_(?:GET_ISSUER|VERIFY_LEAF)/.test(code ?? "") && !socket.isSessionReused();
     try {
-      return verifyChain(leaf, { ...options, intermediates: this.#known });
+      return verifyChain(leaf, { ...options, intermediates: isIncomplete ? [] : this.#known });
     } catch (error) {
-      if (nowMs >= this.#budget.untilMs) this.#budget = { bytes: UNVERIFIED_BYTES_PER_HOUR, untilMs: nowMs + HOUR_MS };
-      if (this.#budget.bytes <= 0) throw error;
-      const presented = presentedBy(socket).slice(1);
+      const budget = this.#budgets[code === undefined ? "accepted" : "refused"];
+      if (options.nowMs >= budget.untilMs)
+        Object.assign(budget, { bytes: UNVERIFIED_BYTES_PER_HOUR, untilMs: options.nowMs + HOUR_MS });
+      const presented = budget.bytes > 0 ? presentedBy(socket).slice(1) : [];
       if (presented.length === 0) throw error;
-      for (const { length } of presented) this.#budget.bytes -= length;
-      return verifyChain(leaf, {
-        ...options,
-        intermediates: parseAll(presented.slice(0, PRESENTED_INTERMEDIATES_MAX)),
-      });
+      if (!IS_BUN) for (const { length } of presented) budget.bytes -= length;
+      const intermediates = parseAll(presented.slice(0, PRESENTED_INTERMEDIATES_MAX));
+      return verifyChain(leaf, { ...options, intermediates });
     }
   }
 
   #remember(intermediates: readonly Certificate[]): void {
-    const fresh = intermediates.filter(({ der }) => !this.#known.some((known) => known.der.equals(der)));
-    if (fresh.length > 0) this.#known = [...fresh, ...this.#known].slice(0, KNOWN_INTERMEDIATES_MAX);
+    const others = this.#known.filter((known) => !intermediates.some(({ der }) => der.equals(known.der)));
+    this.#known = [...intermediates, ...others].slice(0, KNOWN_INTERMEDIATES_MAX);
   }
 
   /** Returns the CAs above a certificate that {@link verify} has returned, up to the anchor, without a self-signed one. */
-  intermediatesOf(socket: TLSSocket, { raw }: PeerCertificate): Certificate[] {
-    const chain = parseAll([raw]);
-    let presented: readonly Certificate[] | undefined;
-    for (const last of chain) {
-      const issuerIn = (list: readonly Certificate[]) =>
-        list.find((issuer) => !chain.includes(issuer) && isIssuedBy(last, issuer));
-      const anchor = issuerIn(this.#parsedAnchors);
-      if (anchor) return [...chain.slice(1), ...(anchor.subject.equals(anchor.issuer) ? [] : [anchor])];
-      let issuer = issuerIn(this.#known);
-      if (!issuer) {
-        presented ??= parseAll(presentedBy(socket).slice(1));
-        issuer = issuerIn(presented);
-      }
-      if (!issuer || chain.length > PRESENTED_INTERMEDIATES_MAX) break;
-      this.#remember([issuer]);
-      chain.push(issuer);
-    }
-    return chain.slice(1);
+  intermediatesOf(socket: TLSSocket, _certificate?: PeerCertificate): Certificate[] {
+    const above = this.#chains.get(socket)?.slice(1) ?? [];
+    return above.filter((issuer) => issuer !== above.at(-1) || !issuer.subject.equals(issuer.issuer));
   }
 }

@@ -314,7 +314,7 @@ describe("createTlsAcceptor()", () => {
     const read = vi.spyOn(tls.TLSSocket.prototype, "getPeerCertificate");
     onTestFinished(() => read.mockRestore());
     const options = { cert, key: alice.key, maxVersion, ca: [], rejectUnauthorized: false };
-    expect(await refusalOf(port, options)).toBe("remote error: tls: unknown certificate authority");
+    expect(await refusalOf(port, options)).toBe("remote error: tls: bad certificate");
     expect(read).not.toHaveBeenCalled();
   });
 
