@@ -311,7 +311,12 @@ export class Client extends DeprecatedCalls implements AsyncDisposable {
       errorOf: (error) => {
         if (this.#isClosed) return closedError();
         if (reason) return reason;
-        const thrown = callError(error);
+        let thrown = callError(error);
+        const reported = statusOf(thrown);
+        // A member without peers, or of version 0.1, reports damage with the code DataLoss.
+        const asRead = { path, isRepeatable: true, hasChoice: this.hasChoice(options) };
+        if (reported?.code === Code.DataLoss && retryPolicy.after(reported, asRead, false) === "elsewhere")
+          thrown = new RpcError(Code.Unavailable, reported.details, { cause: thrown });
         const status = statusOf(thrown);
         if (status && !signal?.aborted) health.noteFailure(status);
         return thrown;

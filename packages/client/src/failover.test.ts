@@ -2,7 +2,19 @@
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { type ConnectOptions, connect, Election, toText } from "./index.ts";
 import { type CallInfo, FakeServer, Status } from "./testing/fake-server.ts";
-import { Auth, Code, EtcdError, type Init, type KeyValue, KV, Lease, Lock, Watch } from "./wire/index.ts";
+import {
+  Auth,
+  Code,
+  EtcdError,
+  EventType,
+  FilterType,
+  type Init,
+  type KeyValue,
+  KV,
+  Lease,
+  Lock,
+  Watch,
+} from "./wire/index.ts";
 
 const key = Buffer.from("k");
 const patiently = { timeout: 30_000 };
@@ -171,6 +183,49 @@ describe("logins", () => {
     });
     expect((await (await clientOf([fake], user)).watch("k").next()).value?.revision).toBe(2);
   });
+});
+
+describe.each([Code.Unavailable, Code.DataLoss])("beside a member that reports damage with code %i", (code) => {
+  async function setUp(text = "etcdserver: the database of this member is damaged") {
+    const [bad, good] = [await member(), await member()];
+    const damage = new Status(text.includes("corrupt") ? Code.DataLoss : code, text);
+    for (const method of [KV.methods.range, KV.methods.put] as const)
+      bad.on(method as never, () => Promise.reject(damage));
+    bad.onStream(Watch.methods.watch, (stream) => stream.end(damage));
+    good.on(KV.methods.range, () => ({}));
+    good.onStream(Watch.methods.watch, (stream) => stream.send({ created: true }));
+    return clientOf([bad, good]);
+  }
+
+  it("reads and watches go to another member, but a write is not repeated", async () => {
+    expect(await (await setUp()).get("k")).toBeNull();
+    const watcher = (await setUp()).kv.watch({ key }, { createdNotify: true });
+    expect((await watcher[Symbol.asyncIterator]().next()).value).toMatchObject({ created: true });
+    await expect((await setUp()).put("k", "v")).rejects.toThrow("damaged");
+  });
+
+  it("a corrupt cluster stays a final error", async () => {
+    await expect((await setUp("etcdserver: corrupt cluster")).get("k")).rejects.toThrow("corrupt cluster");
+  });
+});
+
+it.each([
+  ["puts", FilterType.NoPut, EventType.Delete, [{ key, createRevision: 8, modRevision: 8 }]],
+  ["deletions", FilterType.NoDelete, EventType.Put, []],
+])("a watch without %s goes on if one revision both put and deleted its key", async (_name, filter, type, kvs) => {
+  const fake = await member();
+  const header = { clusterId: 1n, revision: 10 };
+  fake.on(KV.methods.range, () => ({ header, kvs }));
+  let streams = 0;
+  fake.onStream(Watch.methods.watch, (stream) => {
+    stream.send({ header, created: true });
+    stream.send({ header, events: [{ type, kv: { key, modRevision: 8 + streams++ } }] });
+    if (streams === 1) stream.end(new Status(Code.Unavailable, "gone"));
+  });
+  const watcher = (await clientOf([fake])).kv.watch({ key, startRevision: 8, filters: [filter] });
+  const responses = watcher[Symbol.asyncIterator]();
+  await responses.next();
+  expect((await responses.next()).value).toMatchObject({ events: [{ kv: { modRevision: 9 } }] });
 });
 
 describe("a cluster that a watch reconnects to", () => {

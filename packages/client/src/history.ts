@@ -14,12 +14,19 @@ export function fingerprintOf(kv: Pick<KeyValue, "modRevision" | "version" | "va
   return kv ? `${kv.modRevision} ${kv.version} ${crc32(kv.value)}` : "";
 }
 
+interface Change {
+  readonly key: Uint8Array;
+  readonly revision: number;
+  /** Returns whether the key can have had this state at the end of that revision. */
+  allows(then: KeyValue | undefined): boolean;
+}
+
 /** What one watched range has seen of the cluster's history. */
 export class SeenHistory {
   #clusterId = 0n;
   /** The highest revision that is known to have existed. */
   #revision = 0;
-  #lastChange: { readonly key: Uint8Array; readonly revision: number; readonly fingerprint: string } | undefined;
+  #lastChange: Change | undefined;
 
   noteHeader(header: ResponseHeader | undefined): void {
     // etcd's gRPC proxy makes up headers, with revisions that may not exist yet. They have no cluster ID.
@@ -28,10 +35,17 @@ export class SeenHistory {
     this.#revision = Math.max(this.#revision, header.revision);
   }
 
-  noteEvent({ type, kv }: Event): void {
+  /** `isFiltered`: the watch gets only puts, or only deletions. */
+  noteEvent({ type, kv }: Event, isFiltered: boolean): void {
     if (!kv) return;
-    const fingerprint = fingerprintOf(type === EventType.Put ? kv : undefined);
-    this.#lastChange = { key: new Uint8Array(kv.key), revision: kv.modRevision, fingerprint };
+    const revision = kv.modRevision;
+    const isPut = type === EventType.Put;
+    const fingerprint = fingerprintOf(isPut ? kv : undefined);
+    // One transaction can put and delete a key, in either order. A filter then hides the change that came last.
+    const mayBeUndone = (then: KeyValue | undefined) => (isPut ? !then : then?.createRevision === revision);
+    const allows = (then: KeyValue | undefined) =>
+      fingerprintOf(then) === fingerprint || (isFiltered && mayBeUndone(then));
+    this.#lastChange = { key: new Uint8Array(kv.key), revision, allows };
   }
 
   /**
@@ -57,7 +71,7 @@ export class SeenHistory {
       });
     };
     const then = change && (await read(change.key, change.revision));
-    if (then && fingerprintOf(then.kvs[0]) !== change.fingerprint) throw new EtcdError("Restored");
+    if (then && !change.allows(then.kvs[0])) throw new EtcdError("Restored");
     // If the revision is compacted, as after `snapshot restore --mark-compacted`, the watch itself reports that.
     if ((await read(range.key, seenRevision)) && isOtherCluster) throw new EtcdError("Restored");
   }

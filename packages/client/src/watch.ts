@@ -255,7 +255,7 @@ export class Watcher implements AsyncIterable<WatchResponse> {
     if (!last) return;
     range.nextRevision = (last.kv?.modRevision ?? range.nextRevision) + 1;
     range.history.noteHeader(response.header);
-    range.history.noteEvent(last);
+    range.history.noteEvent(last, Boolean(range.create.filters?.length));
     yield { ...response, watchId: range.stableId, events };
   }
 }

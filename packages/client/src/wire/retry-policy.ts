@@ -71,6 +71,9 @@ interface Status {
   readonly details: string;
 }
 
+/** Returns whether a member of etcd-ts has met damage in its own database. The others can serve the request. */
+const isDamage = ({ details }: Status): boolean => details === "etcdserver: the database of this member is damaged";
+
 /** Decides when and where a call is sent again. */
 export const retryPolicy = {
   /** A request without a token that tells whether a member is of use: even to refuse it, it must reach a quorum. */
@@ -124,6 +127,7 @@ export const retryPolicy = {
   after(status: Status, call: Call, askedForLeader: boolean): "elsewhere" | "again" | "fail" {
     const refusal = retryPolicy.refusalOf(status);
     if (call.hasChoice && (refusal === "learner" || (refusal === "leaderless" && askedForLeader))) return "elsewhere";
+    if (call.hasChoice && call.isRepeatable && isDamage(status)) return "elsewhere";
     if (status.code !== Code.Unavailable) return "fail";
     const wasNeverSent = /^(?:No connection established|Name resolution failed)/.test(status.details);
     return call.isRepeatable || wasNeverSent ? "again" : "fail";
