@@ -3,7 +3,7 @@
  * lib/log; main.ts creates the logger from the configuration.
  *
  * Lines are sampled as in etcd: of those with the same level and message, the first hundred per second are written,
- * then every hundredth. Each line is written synchronously and completely, so that none is lost when the process ends.
+ * then every hundredth.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -13,6 +13,9 @@ import { type Clock, isoTime, zoneOffsetMinutes } from "./lib/clock.ts";
 import { fileErrorText } from "./lib/go-errors.ts";
 import { formatLogTime } from "./lib/go-format.ts";
 import type { LogFields, Logger } from "./lib/log.ts";
+import { DescriptorSink, type LogSink, standardSink } from "./log-sink.ts";
+
+export type { LogSink };
 
 const severity = { debug: 0, info: 1, warn: 2, error: 3, dpanic: 4, panic: 5, fatal: 6 } as const;
 
@@ -79,34 +82,8 @@ export function encodeConsole(entry: LogEntry): string {
   return `${columns.join("\t")}\n`;
 }
 
-export interface LogSink {
-  write(line: string): void;
-  close(): void;
-}
-
-function writeAll(fd: number, line: string): void {
-  const bytes = Buffer.from(line, "utf8");
-  let done = 0;
-  while (done < bytes.length) {
-    try {
-      done += fs.writeSync(fd, bytes, done);
-    } catch (error) {
-      // The pipe is full: its reader is slow but still there.
-      if ((error as NodeJS.ErrnoException).code === "EAGAIN") continue;
-      // The reader is gone or the disk is full. The server must continue without its log.
-      return;
-    }
-  }
-}
-
-function fdSink(fd: number): LogSink {
-  return { write: (line) => writeAll(fd, line), close: () => {} };
-}
-
-function fileSink(file: string): LogSink {
-  const fd = fs.openSync(file, "a", 0o666);
-  return { write: (line) => writeAll(fd, line), close: () => fs.closeSync(fd) };
-}
+const fileSink = (file: string, mode: number, clock: Clock): LogSink =>
+  new DescriptorSink(fs.openSync(file, "a", mode), file, clock);
 
 type RotationConfig = ReturnType<typeof parseRotationConfig>;
 
@@ -153,26 +130,26 @@ export class RotatingFileSink implements LogSink {
   readonly #file: string;
   readonly #config: RotationConfig;
   readonly #clock: Clock;
-  #fd: number;
+  #sink: LogSink;
   #size: number;
 
   constructor(file: string, config: RotationConfig, clock: Clock) {
     this.#file = file;
     this.#config = config;
     this.#clock = clock;
-    this.#fd = fs.openSync(file, "a", 0o600);
-    this.#size = fs.fstatSync(this.#fd).size;
+    this.#sink = fileSink(file, 0o600, clock);
+    this.#size = fs.statSync(file).size;
   }
 
   write(line: string): void {
     const length = Buffer.byteLength(line);
     if (this.#size > 0 && this.#size + length > this.#config.maxSizeMegabytes * 1024 * 1024) this.#rotate();
-    writeAll(this.#fd, line);
+    this.#sink.write(line);
     this.#size += length;
   }
 
   close(): void {
-    fs.closeSync(this.#fd);
+    this.#sink.close();
   }
 
   #rotate(): void {
@@ -180,9 +157,9 @@ export class RotatingFileSink implements LogSink {
     const nowMs = this.#clock.nowMs();
     const offsetMs = this.#config.isLocalTime ? zoneOffsetMinutes(nowMs) * 60_000 : 0;
     const backup = path.join(dir, `${name}-${backupStamp(nowMs + offsetMs)}${ext}`);
-    fs.closeSync(this.#fd);
+    this.#sink.close();
     if (fs.existsSync(this.#file)) fs.renameSync(this.#file, backup);
-    this.#fd = fs.openSync(this.#file, "a", 0o600);
+    this.#sink = fileSink(this.#file, 0o600, this.#clock);
     this.#size = 0;
     if (this.#config.compress) void compressFile(backup).catch(() => {});
     this.#deleteOldBackups(dir, name, ext, nowMs + offsetMs);
@@ -292,6 +269,8 @@ export class ZapLogger implements Logger {
     this.#name = name;
     this.#sampler = parent ? parent.#sampler : new Sampler();
     this.#time = parent ? parent.#time : new PreciseTime(options.clock);
+    for (const sink of parent ? [] : options.sinks)
+      sink.onDropped = (lines) => this.error("dropped log lines because their reader did not keep up", { lines });
   }
 
   get isInfoEnabled(): boolean {
@@ -343,7 +322,7 @@ export class ZapLogger implements Logger {
 
 /** Returns a logger for the proxies, and for the server until its flags are known. */
 export function stderrLogger(level: LogLevel, clock: Clock): ZapLogger {
-  return new ZapLogger({ level, sinks: [fdSink(2)], clock });
+  return new ZapLogger({ level, sinks: [standardSink(2, clock)], clock });
 }
 
 const ROTATION_NEEDS_ONE_FILE = "--log-outputs requires a single file path when --log-rotate-config-json is defined";
@@ -375,11 +354,11 @@ export function openLogger(flags: FlagSet, clock: Clock): ZapLogger {
   if (!level) throw new SetupError(`panic: unrecognized level: ${JSON.stringify(flags.text("log-level"))}`, 2);
   const sinks: LogSink[] = [];
   if (!outputs.includes("/dev/null")) {
-    if (outputs.includes("default") || outputs.includes("stderr")) sinks.push(fdSink(2));
-    if (outputs.includes("stdout")) sinks.push(fdSink(1));
+    if (outputs.includes("default") || outputs.includes("stderr")) sinks.push(standardSink(2, clock));
+    if (outputs.includes("stdout")) sinks.push(standardSink(1, clock));
     for (const file of files.toSorted()) {
       try {
-        sinks.push(rotation ? new RotatingFileSink(file, rotation, clock) : fileSink(file));
+        sinks.push(rotation ? new RotatingFileSink(file, rotation, clock) : fileSink(file, 0o666, clock));
       } catch (error) {
         for (const sink of sinks) sink.close();
         throw new Error(`open sink "${file}": ${fileErrorText("open", file, error)}`);
