@@ -45,7 +45,7 @@ export interface FileSystem {
   removeTree(path: string): Promise<void>;
   /** Creates a directory and its parents, if needed; durably unless `noSync`. New ones get `permissions`. */
   makeDirectory(path: string, permissions: number, noSync?: boolean): Promise<void>;
-  /** Makes the names in a directory durable. Does nothing where the system has no such call (Windows). */
+  /** Makes the names in a directory durable. Does nothing where there is no such call (Windows, some shares). */
   syncDirectory(path: string): Promise<void>;
 }
 
@@ -168,6 +168,9 @@ async function syncDirectory(dir: string): Promise<void> {
   const handle = await fsPromises.open(dir, "r");
   try {
     await handle.sync();
+  } catch (error) {
+    // Some network file systems have no such call.
+    if (!hasCode(error, "EINVAL") && !hasCode(error, "ENOTSUP")) throw error;
   } finally {
     await handle.close();
   }
