@@ -82,6 +82,9 @@ const EVERYWHERE = ["client/src/text", "client/src/net"];
 /** Small modules without an index.ts, whose files may be imported directly. */
 const WITHOUT_INDEX = new Set(["cli/src/go", "server/src/lib", "server/src/pb", "server/src/api/http"]);
 
+/** `internal.ts` has what other modules of the package need, where `index.ts` is a public entry. */
+const ENTRIES = new Set(["index.ts", "internal.ts"]);
+
 const modules = Object.keys(MAY_IMPORT).sort((a, b) => b.length - a.length);
 const packages = path.join(root, "packages");
 const problems = [];
@@ -137,7 +140,7 @@ for (const name of fs.readdirSync(packages)) {
       else if (module === "client/src/concurrency" && targetModule === "client/src") {
         // The library's index.ts exports this module, so importing it would be a cycle at run time.
         if (path.basename(target) === "index.ts" && !isTest) problems.push(`${where}: import the file itself`);
-      } else if (!WITHOUT_INDEX.has(targetModule) && path.basename(target) !== "index.ts" && !isTest) {
+      } else if (!WITHOUT_INDEX.has(targetModule) && !ENTRIES.has(path.basename(target)) && !isTest) {
         problems.push(`${where}: import ${targetModule} through its index.ts`);
       }
     }

@@ -6,6 +6,7 @@
 //   npm run soak -- robustness [--seed N]         random faults; checks linearizability and that no watch misses events
 //   npm run soak -- snapshots [--seed N]          kills members while they send and receive snapshots
 //   npm run soak -- flips [--seed N]              changes bytes of a stopped member's database; none may be served
+//   npm run soak -- damage [--seed N]             damages a database during a second fault; writes must go on
 //   npm run soak -- failpoints [--only REGEX]     kills a member at each failpoint, in each role
 //   npm run soak -- lag [--entries N] [--value-bytes N]    size of the follower's lag (default 200,000 and 5,120)
 //

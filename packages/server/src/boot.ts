@@ -8,7 +8,7 @@ import type { Tracing } from "./tracing.ts";
 import { dataDirPaths, walExists } from "./storage/index.ts";
 import { configFields, urlFields } from "./boot/log-fields.ts";
 import { startMember } from "./boot/member.ts";
-import type { BootDeps, RunningEtcd } from "./boot/types.ts";
+import type { BootDeps, MemberDeps, RunningEtcd } from "./boot/types.ts";
 
 export { startMember };
 export type { BootDeps, RunningEtcd, RunningMember } from "./boot/types.ts";
@@ -39,12 +39,13 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
     const started = deferred<HttpTransport["handler"]>();
     const isFounding = config.isNewCluster && config.initialCluster.size > 1 && !(await hasWal(config));
     if (isFounding) await servePeers(whileStarting(started.promise));
-    const member = await startMember(config, { ...deps, peerTls: ports.peerDialler(peerServerName), servePeers });
+    const onRepair: MemberDeps["onRepair"] = (status) => void ports.serveRepair(status).catch(onFatal);
+    const memberDeps: MemberDeps = { ...deps, peerTls: ports.peerDialler(peerServerName), servePeers, onRepair };
+    const member = await startMember(config, memberDeps);
     peerHandler = member.peerHandler;
     const { server } = member;
     // The member refuses the streams of its peers until it has applied their addition, which takes one turn.
     void yieldToEventLoop().then(() => started.resolve(member.peerHandler));
-    ports.metrics.addFamilies(() => member.metrics.families());
     try {
       logger.info("now serving peer/client/metrics", {
         "local-member-id": hexId(server.member.id),
@@ -52,6 +53,7 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
       });
       await ports.servePeers(server, member.peerHandler);
       await member.ready;
+      ports.metrics.addFamilies(() => member.metrics.families());
       await ports.serveClients(server);
     } catch (error) {
       await member.stop();

@@ -224,6 +224,7 @@ async function run(argv: readonly string[]): Promise<void> {
   // Signals without a handler do not end the first process of a container.
   if (process.pid === 1) for (const signal of signals) process.on(signal, quit);
   const start = async (repair?: RepairNeededError): Promise<RunningEtcd> => {
+    if (repair) logger.warn("starting again to repair the database");
     try {
       const config = buildConfig(flags, dirType === "member" || repair !== undefined);
       for (const { flag, reason } of config.withoutEffect)
@@ -234,6 +235,7 @@ async function run(argv: readonly string[]): Promise<void> {
     } catch (error) {
       // The member was removed from the cluster while it was down. This has been logged, and there is nothing left to do.
       if (isRemoval(error)) process.exit(0);
+      if (isRepairNeeded(error)) return start(error);
       if (dirType === "empty") logger.warn("failed to start etcd", { error });
       return exitWithFailure(logger, "discovery failed", error);
     }
@@ -263,7 +265,6 @@ async function run(argv: readonly string[]): Promise<void> {
   while (!isStopping && isRepairNeeded(stopError)) {
     await running.stop();
     if (isStopping) return;
-    logger.warn("starting again to repair the database");
     running = await start(stopError);
     stopError = await running.server.stopped;
   }

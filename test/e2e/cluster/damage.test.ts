@@ -1,24 +1,27 @@
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
+import { Code } from "@etcd-ts/client/wire";
 import { describe, expect, test } from "vitest";
+import { damageRounds, damageValue as damage, SECOND_FAULTS, tightDiskEnv, tightDiskFile } from "../harness/damage.ts";
 import { byteFlips, databaseOf } from "../harness/flips.ts";
-import { httpGet, Member, must, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import {
+  httpGet,
+  httpRequest,
+  Member,
+  must,
+  ourBin,
+  realBin,
+  run,
+  temporaryFolder,
+  until,
+} from "../harness/processes.ts";
 import { type Slot, TestCluster, threeOfOurs } from "../harness/test-cluster.ts";
 
 const DAMAGED = "etcdserver: the database of this member is damaged";
 const FAST = { heartbeatMs: 50, electionMs: 500 };
 const ctl = ({ endpoint }: Pick<Slot, "endpoint">, ...args: string[]) =>
   run("etcdctl", ["--endpoints", endpoint, ...args]);
-
-/** Overwrites in place, so that a running member sees it too. Returns false if the file lacks the text. */
-function damage(member: Pick<Slot, "dataDir">, from = "balance=1000", to = "balance=9000"): boolean {
-  const content = fs.readFileSync(databaseOf(member), "latin1");
-  const descriptor = fs.openSync(databaseOf(member), "r+");
-  for (const { index } of content.matchAll(new RegExp(from, "g"))) fs.writeSync(descriptor, to, index);
-  fs.closeSync(descriptor);
-  return content.includes(from);
-}
 
 async function fill(member: Pick<Slot, "endpoint">, keys = ["account", "b", "c"]): Promise<void> {
   for (const key of keys)
@@ -122,7 +125,7 @@ describe("a member with peers", () => {
     await c.member?.stop();
     await until("two members have a leader", () => b.member?.isHealthy());
     damage(b);
-    expect((await ctl(b, "get", "account", "--consistency=s")).stdout).toBe("");
+    expect((await ctl(b, "get", "account", "--consistency=s")).stdout).not.toContain("9000");
     await until("the repair has ended", () => b.member?.log.includes("renamed the damaged database"));
     await cluster.restart(c);
     await expectRepaired(cluster, b);
@@ -146,6 +149,49 @@ describe("a member with peers", () => {
   test("serves no changed byte, and does not diverge", async () => {
     const outcomes = await byteFlips({ rounds: 8, seed: 1, cluster: FAST, print: () => {} });
     expect([...outcomes.keys()].filter((outcome) => outcome !== "without effect")).not.toEqual([]);
+  }, 240_000);
+
+  test("keeps the cluster available through each second fault", async () => {
+    const faults = SECOND_FAULTS;
+    await damageRounds({ rounds: faults.length, faults, source: "leader", seed: 1, cluster: FAST, print: () => {} });
+  }, 240_000);
+
+  test("raises no alarm when it rebuilds more than its quota from the log", async () => {
+    const faults = ["a near quota", "a full disk"] as const;
+    await damageRounds({ rounds: 2, faults, source: "log", seed: 1, cluster: FAST, print: () => {} });
+  }, 240_000);
+
+  test("serves on while the disk has no room for a repair, and answers probes during one", async () => {
+    await using cluster = await TestCluster.start({
+      ...FAST,
+      bins: threeOfOurs,
+      flags: ["--snapshot-count=2"],
+      env: tightDiskEnv,
+    });
+    const [a, b] = cluster.slots as [Slot, Slot];
+    await fill(a);
+    await b.member?.stop();
+    await cluster.restart(b);
+    fs.writeFileSync(tightDiskFile(b), "");
+    damage(b);
+    const client = await cluster.client;
+    for (let i = 0; i < 6; i++) expect((await client.get("account"))?.string()).toBe("balance=1000");
+    const read = { key: Buffer.from("account").toString("base64") };
+    const refusal = await httpRequest(`http://${b.endpoint}/v3/kv/range`, { method: "POST" }, JSON.stringify(read));
+    expect(JSON.parse(refusal.text)).toMatchObject({ code: Code.Unavailable, message: DAMAGED });
+    await fill(b, ["d"]);
+    expect(await httpGet(`http://${b.endpoint}/health`)).toContain("free some space");
+
+    await cluster.kill(b);
+    await cluster.launch(b);
+    const probe = (route: string) => until("the member answers", () => httpRequest(`http://${b.endpoint}${route}`));
+    expect(await probe("/livez")).toEqual({ status: 200, text: "ok\n" });
+    for (const route of ["/readyz", "/health"])
+      expect(await probe(route)).toEqual({ status: 503, text: expect.stringContaining("free some space") });
+    expect((await probe("/metrics")).text).toContain("\netcd_ts_database_repairing 1\n");
+    fs.rmSync(tightDiskFile(b));
+    await expectRepaired(cluster, b);
+    expect((await probe("/metrics")).text).toContain("\netcd_ts_database_repairing 0\n");
   }, 240_000);
 
   const releases = { "3.5": realBin, "3.6": process.env["ETCD_REAL_36_BIN"], "3.7": process.env["ETCD_REAL_37_BIN"] };

@@ -1,4 +1,5 @@
 /** The long versions of the cluster tests. `scripts/suites/soak.mjs` bundles this module and documents the options. */
+import { damageRounds } from "./damage.ts";
 import { failpointKills, failpointNames } from "./failpoints.ts";
 import { byteFlips } from "./flips.ts";
 import { laggingFollower } from "./lagging.ts";
@@ -101,6 +102,13 @@ export const soaks: Readonly<Record<string, Soak>> = {
     about: "one changed byte in the database of a stopped member beside two etcd members",
     rounds: 50,
     run: (options) => byteFlips({ ...options, bins: mixed(1) }),
+    needsReal: true,
+  },
+  damage: { about: "a damaged database together with a second fault", rounds: 200, run: damageRounds },
+  "mixed-damage": {
+    about: "a damaged database together with a second fault, beside two etcd members",
+    rounds: 60,
+    run: (options) => damageRounds({ ...options, bins: mixed(1) }),
     needsReal: true,
   },
   "mixed-2-1": {

@@ -4,3 +4,4 @@
  * raft.
  */
 export { type BoundListeners, bindListeners } from "./listeners.ts";
+export type { RepairStatus } from "./http/repair-routes.ts";

@@ -23,6 +23,7 @@ import { dataDirPaths, walExists } from "../storage/index.ts";
 import { createGateway, type Gateway } from "./gateway/gateway.ts";
 import { fileDescriptors, ServerMetrics } from "./http/metrics.ts";
 import { pprofRoutes } from "./http/pprof.ts";
+import { type RepairStatus, repairHandler } from "./http/repair-routes.ts";
 import { clientHandler, type HttpDeps, metricsHandler } from "./http/routes.ts";
 import { acceptorOf, checkSchemes, diallerOf, resolveTlsSettings, type TlsPortsDeps } from "./tls-ports.ts";
 import { admitCall } from "./v3/guard.ts";
@@ -69,6 +70,7 @@ export class BoundListeners {
   #filesTimer: Timer | undefined;
   readonly metrics: ServerMetrics;
   #peerTls: TlsSettings | undefined;
+  #repair: RepairStatus | undefined;
 
   constructor(config: Config, deps: ListenersDeps) {
     this.#config = config;
@@ -237,6 +239,19 @@ export class BoundListeners {
   /** Serves only `http` on the peer ports, while there is no server yet. */
   async servePeerHttp(http: NonNullable<PortServices["http"]>): Promise<void> {
     for (const listener of this.#peers) await listener.serve({ http });
+  }
+
+  /**
+   * Answers probes with `status` until clients are served. Connections of gRPC clients are closed, so that they use
+   * other members: most of them would not repeat a write that this one had refused.
+   */
+  async serveRepair(status: RepairStatus): Promise<void> {
+    const isServed = this.#repair !== undefined;
+    this.#repair = status;
+    if (isServed) return;
+    const http = repairHandler(() => this.#repair ?? status);
+    const ports = [...this.#metricsPorts, ...this.#clients.map(({ listener }) => listener)];
+    await Promise.all(ports.map((listener) => listener.serve({ http })));
   }
 
   /** Starts serving the peer ports: `http` handles peer requests, and gRPC clients are served there too. */

@@ -6,13 +6,13 @@ import {
   bootstrap,
   type CheckedDatabase,
   checkDatabase,
+  familiesDuringRepair,
   mapBytesFor,
 } from "../etcdserver/index.ts";
-import type { DamageError } from "../lib/damage.ts";
+import { DAMAGE_TEXT, type DamageError } from "../lib/damage.ts";
 import { goDuration, humanBytes } from "../lib/go-format.ts";
 import type { Logger } from "../lib/log.ts";
 import { HttpTransport } from "../transport/index.ts";
-import { Cluster } from "../membership/index.ts";
 import {
   type Backend,
   backendMetrics,
@@ -114,18 +114,24 @@ function checkAndRepair(start: Start, paths: DataDirPaths): Promise<CheckedDatab
     random,
     paths,
     knownDamage: start.knownDamage,
+    isInline: start.backendCommits === "inline",
+    onStatus: (text) =>
+      start.onRepair?.({
+        reason: `${DAMAGE_TEXT} and is being repaired: ${text}`,
+        families: familiesDuringRepair(repairs.get(paths.dataDir) ?? 0),
+      }),
     peers: {
       remote: peerClient(start),
-      connect: async ({ memberId, clusterId, sink, received }) => {
-        const serverVersion = new Cluster({ logger, emulatedVersion: config.emulatedVersion }).serverVersion();
+      connect: ({ cluster, sink, saveDatabase }) => {
+        const { localId: memberId, id: clusterId } = cluster;
         const transport = new HttpTransport({
           ...linkOptions(start),
-          identity: { memberId, clusterId, serverVersion, peerUrls: config.advertisePeerUrls },
+          identity: { memberId, clusterId, serverVersion: cluster.serverVersion(), peerUrls: config.advertisePeerUrls },
           sink,
           openSnapshot: () => Promise.reject(new Error("the database is being repaired")),
-          saveDatabase: (source, index) => received.save(source, index),
+          saveDatabase,
         });
-        await start.servePeers?.(transport.handler);
+        start.servePeers?.(transport.handler).catch(start.onFatal);
         return transport;
       },
     },

@@ -2,11 +2,9 @@
 import type { Config } from "../config/index.ts";
 import { defaultServerConfig, EmbeddedServer, type ServerConfig } from "../deprecated.ts";
 import {
-  type Bootstrapped,
   MemberDisk,
   MemberRemovedError,
-  RAFT_INFLIGHT_MAX,
-  RAFT_MESSAGE_BYTES_MAX,
+  raftSettings,
   repairMetrics,
   serverGauges,
   serverMetrics,
@@ -83,26 +81,6 @@ export async function startMember(given: Config | ServerConfig, deps: BootDeps):
   }
 }
 
-function raftNode({ config, logger, random }: Start, booted: Bootstrapped): RawNode {
-  const { cluster, storage } = booted;
-  return new RawNode({
-    id: cluster.localId,
-    electionTicks: config.electionTicks,
-    heartbeatTicks: 1,
-    storage,
-    applied: booted.snapshotIndex,
-    asyncStorageWrites: true,
-    messageBytesMax: RAFT_MESSAGE_BYTES_MAX,
-    inflightMessagesMax: RAFT_INFLIGHT_MAX,
-    checkQuorum: true,
-    checkQuorumEachTick: true,
-    skipRepeatedAcks: true,
-    preVote: config.preVote,
-    logger: logger.named?.("raft") ?? logger,
-    random,
-  });
-}
-
 async function createServer(
   start: Start,
   files: MemberFiles,
@@ -113,7 +91,13 @@ async function createServer(
   const isInline = start.backendCommits === "inline";
   const pace = new Pace(clock);
   const { lessor, store } = await openStores(start, files, pace);
-  const node = raftNode(start, booted);
+  const node = new RawNode({
+    ...raftSettings(start),
+    id: cluster.localId,
+    storage,
+    applied: booted.snapshotIndex,
+    random: start.random,
+  });
   const transport = new HttpTransport({
     identity: {
       memberId: cluster.localId,

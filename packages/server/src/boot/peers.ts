@@ -33,6 +33,7 @@ export function answerPeers(
   transport.serve({
     members: () => cluster.members(),
     versionReport: () => cluster.versionReport(),
+    isDamaged: () => server.damage.found !== undefined,
     isDowngradeEnabled: async (signal) => {
       await server.reads.linearizable({ signal });
       return cluster.downgradeInfo().enabled;

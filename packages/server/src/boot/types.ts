@@ -1,3 +1,4 @@
+import type { RepairStatus } from "../api/index.ts";
 import type { Config } from "../config/index.ts";
 import type { EmbeddedServer } from "../deprecated.ts";
 import type { Names } from "../discovery/index.ts";
@@ -30,6 +31,12 @@ export interface BootDeps {
   readonly backendCommits?: BackendOptions["commits"];
 }
 
+/** What a member with ports gets in addition. */
+export interface MemberDeps extends BootDeps {
+  /** Gets the state of a repair, at its beginning and whenever it may have changed. */
+  readonly onRepair?: ((status: RepairStatus) => void) | undefined;
+}
+
 export interface RunningEtcd {
   readonly server: EmbeddedServer;
   /** Resolves when everything is closed. */
@@ -45,7 +52,7 @@ export interface RunningMember extends RunningEtcd {
 }
 
 /** What the steps of one start have in common. */
-export interface Start extends BootDeps {
+export interface Start extends MemberDeps {
   readonly config: Config;
   readonly metrics: Registry;
   /** Registers what the stop, or a failed start, must close; the last one is closed first. */

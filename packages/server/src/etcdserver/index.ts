@@ -10,7 +10,8 @@
 export type { EncodedAnswer, RequestContext, SnapshotStream } from "./api-types.ts";
 export { type Bootstrapped, bootstrap } from "./bootstrap/bootstrap.ts";
 export { checkInitially, type PeerHash } from "./jobs/corruption.ts";
-export { PEER_URLS_CHARS_MAX, RAFT_INFLIGHT_MAX, RAFT_MESSAGE_BYTES_MAX } from "./limits.ts";
+export { PEER_URLS_CHARS_MAX } from "./limits.ts";
+export { raftSettings } from "./consensus/local-raft.ts";
 export { MemberDisk } from "./consensus/member-disk.ts";
 export { checkPeerMessage, PeerMessageError } from "./consensus/peer-message.ts";
 export { type ResolveHost, resolveHost } from "./bootstrap/peer-urls.ts";
@@ -23,4 +24,4 @@ export { serverGauges, serverMetrics } from "./metrics.ts";
 export { RepairNeededError } from "./repair/damage.ts";
 export { type CheckedDatabase, checkDatabase } from "./repair/repair.ts";
 export { mapBytesFor } from "./apply/quota.ts";
-export { repairMetrics } from "./repair/metrics.ts";
+export { familiesDuringRepair, repairMetrics } from "./repair/metrics.ts";

@@ -14,6 +14,7 @@ import { Access } from "./access.ts";
 import type { RaftView, SnapshotStream } from "./api-types.ts";
 import { AlarmStore } from "./apply/alarms.ts";
 import { ApplyLoop } from "./apply/apply-loop.ts";
+import { CatchUp } from "./apply/catch-up.ts";
 import { createQuota } from "./apply/quota.ts";
 import { Headers } from "./headers.ts";
 import { HeartbeatWatch } from "./consensus/heartbeat-watch.ts";
@@ -95,6 +96,7 @@ export class Server {
 
   readonly #deps: ServerDeps & Components & { readonly state: StateMachine };
   readonly #apply: ApplyLoop;
+  readonly #catchUp: CatchUp;
   readonly #loop: RaftLoop;
   readonly #snapshotter: Snapshotter;
   readonly #heartbeats: HeartbeatWatch;
@@ -141,6 +143,8 @@ export class Server {
       { env, cluster, applied, readIndex, stop: this.#stop.signal, transport },
       () => this.#loop,
     );
+    const catchUp = new CatchUp({ env, state, stop: this.#stop.signal, untilCurrent: () => readIndex.wait() });
+    this.#catchUp = catchUp;
     const proposals = new Proposals(
       {
         ...env,
@@ -152,6 +156,7 @@ export class Server {
         timeoutMs,
         timeoutError: (startMs) => leadership.timeoutError(startMs),
         prefersRevocations: () => isGateOn(config.features, "PriorityRequest", cluster.release),
+        isCatchingUp: () => catchUp.running !== undefined,
       },
       () => ({ raft: this.#loop, apply: this.#apply }),
     );
@@ -166,6 +171,7 @@ export class Server {
       node: raft.node,
       proposals,
       transport,
+      catchUp,
       installSnapshot: (snapshot) =>
         installSnapshot(snapshot, { env, state, applied, apply, received, snapshotter, transport }),
       listener: {
@@ -195,6 +201,7 @@ export class Server {
       listener: {
         readStates: (states) => readIndex.receive(states),
         leaderChanged: (leaderId) => this.#leaderChanged(leaderId),
+        fellBehind: () => void catchUp.begin(),
         lostLog: (error) => this.#lostLog(error),
       },
     });
@@ -207,7 +214,15 @@ export class Server {
     this.members = new Members({ env, access, cluster, headers, leadership, proposals, reads, transport });
     const raftView = () => this.raftView();
     this.users = createUsers({ access, cluster, headers, proposals, reads });
-    const damage = new Damage({ env, cluster, leadership, storage: raft.storage });
+    const damage = new Damage({
+      env,
+      cluster,
+      backend,
+      leadership,
+      transport,
+      storage: raft.storage,
+      committedIndex: () => this.#loop.committedIndex,
+    });
     this.damage = damage;
     const components = { access, damage, headers, leadership, proposals };
     this.maintenance = new Maintenance({ env, state, ...components, exportImage, raftView });
@@ -228,6 +243,7 @@ export class Server {
       "cluster-version": shortClusterVersion(cluster.version()) ?? "to_be_decided",
     });
     addPeers(cluster, transport);
+    void this.#catchUp.begin(this.ready);
     this.#loop.run().then(
       () => this.#fail(undefined),
       (error) => this.#fail(error),
@@ -258,12 +274,12 @@ export class Server {
   /** Records damage that was found in the database. */
   reportDamage(damage: DamageError): void {
     this.damage.report(damage);
-    this.#deps.proposals.refuseWrites(damage);
+    // With other voters, the entry would reach this member anyway, and a halt is no loss of data.
+    if (!this.damage.hasPeers) this.#deps.proposals.refuseWrites(damage);
   }
 
   async #stopForRepair(): Promise<void> {
     const damage = await this.damage.untilRepairable(this.#stop.signal);
-    await this.#deps.leadership.handOver();
     this.#fail(new RepairNeededError(damage));
   }
 
@@ -287,7 +303,7 @@ export class Server {
 
   #fail(error: unknown): void {
     if (this.#stopping) return;
-    if (error instanceof DamageError && this.#isReady) {
+    if (error instanceof DamageError && (this.#isReady || this.damage.hasPeers)) {
       this.#halt(error);
       return;
     }

@@ -22,7 +22,7 @@ export interface Transport {
   memberVersion(
     id: bigint,
     failed?: (address: string, error: string) => void,
-  ): Promise<{ readonly server: string; readonly cluster: string } | undefined>;
+  ): Promise<{ readonly server: string; readonly cluster: string; readonly isDamaged?: true } | undefined>;
   /** Requests a hash from one peer URL: see CorruptionDeps.peerHashKv. */
   hashKv(url: string, revision: number, signal: AbortSignal): Promise<PeerHash>;
   /** Asks the leader to renew a lease. Returns its TTL, 0 for an unknown lease, undefined without an answer. */

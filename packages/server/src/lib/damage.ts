@@ -1,3 +1,5 @@
+export const DAMAGE_TEXT = "etcdserver: the database of this member is damaged";
+
 /**
  * Damage in the database file of this member. Clients get the message, so it names no key: they may lack the right to
  * know it. Not an EtcdError, which apply would take for the result of a request that all members share.
@@ -6,9 +8,11 @@ export class DamageError extends Error {
   override readonly name = "DamageError";
   /** What is damaged and where, for the log. */
   readonly detail: string;
+  /** Whether other members can serve what this one could not. Set by the server, which knows them. */
+  hasPeers = false;
 
   constructor(detail: string, options?: ErrorOptions) {
-    super("etcdserver: the database of this member is damaged", options);
+    super(DAMAGE_TEXT, options);
     this.detail = detail;
   }
 }

@@ -80,6 +80,9 @@ export class MvccStore {
   #compactionHashes: KeyValueHash[] = [];
   /** Queue of compactions, which run one after the other; resolves after the last one. Never rejects. */
   #compactions: Promise<void> = Promise.resolve();
+  #unfinishedCompactions = 0;
+  /** Aborted while the compactions must not wait for anything. */
+  #leisure = new AbortController();
   #longWrite: LongWrite | undefined;
   #jobs = new AbortController();
   /** Limit concurrent hashes and long listings of a lease's keys, because each pins a snapshot. */
@@ -353,16 +356,32 @@ export class MvccStore {
     return { done: this.#startCompaction({ revision, previousRevision, isHashStored: scheduled === finished }) };
   }
 
+  get isCompacting(): boolean {
+    return this.#unfinishedCompactions > 0;
+  }
+
+  /** Resolves when the requested compactions have ended. They no longer pause, or wait for reads of old revisions. */
+  finishCompactions(): Promise<void> {
+    if (this.isCompacting) this.#leisure.abort();
+    return this.#compactions;
+  }
+
+  /** Ends early if {@link finishCompactions} is called. Rejects only if `signal` is aborted. */
+  #atLeisure(signal: AbortSignal, wait: (end: AbortSignal) => Promise<void>): Promise<void> {
+    return withEitherSignal(signal, this.#leisure.signal, wait).catch(() => signal.throwIfAborted());
+  }
+
   #startCompaction(compaction: ScheduledCompaction): Promise<void> {
     const { signal } = this.#jobs;
     const run = async (): Promise<void> => {
-      if (signal.aborted) return;
       try {
-        await this.#runCompaction(compaction, signal);
+        if (!signal.aborted) await this.#runCompaction(compaction, signal);
       } catch (error) {
         if (!signal.aborted) this.#onFatal(error);
       }
+      if (--this.#unfinishedCompactions === 0) this.#leisure = new AbortController();
     };
+    this.#unfinishedCompactions++;
     this.#compactions = this.#compactions.then(run);
     return this.#compactions;
   }
@@ -393,7 +412,8 @@ export class MvccStore {
   /** Pauses between two batches: for the configured time, or else for one turn of the event loop. */
   async #pauseCompaction(signal: AbortSignal): Promise<void> {
     const { compactionPauseMs } = this.#state.limits;
-    if (compactionPauseMs > 0) await this.#clock.sleep(compactionPauseMs, signal);
+    if (compactionPauseMs > 0 && !this.#leisure.signal.aborted)
+      await this.#atLeisure(signal, (end) => this.#clock.sleep(compactionPauseMs, end));
     else await yieldToEventLoop();
     await this.#state.backend.pressure();
     if (this.longWrite) await orAborted(this.longWrite, signal);
@@ -403,8 +423,9 @@ export class MvccStore {
   async #waitForReaders(revision: number, signal: AbortSignal): Promise<void> {
     const overdue = new AbortController();
     const timer = this.#clock.after(COMPACTION_WAIT_MS, () => overdue.abort());
-    const ended = withEitherSignal(signal, overdue.signal, (end) => this.reads.untilNoneBefore(revision, end));
-    await ended.catch(() => signal.throwIfAborted());
+    await this.#atLeisure(signal, (hurried) =>
+      withEitherSignal(hurried, overdue.signal, (end) => this.reads.untilNoneBefore(revision, end)),
+    );
     timer.cancel();
   }
 

@@ -143,8 +143,12 @@ export class MemoryStorage {
   applySnapshot(snapshot: Snapshot): void {
     if (snapshotIndex(this.#snapshot) >= snapshotIndex(snapshot)) throw new RaftStorageError("snapshotOutOfDate");
     this.#snapshot = snapshot;
-    this.#offset = snapshotIndex(snapshot);
-    this.#offsetTerm = snapshotTerm(snapshot);
+    this.#startAfter(snapshotIndex(snapshot), snapshotTerm(snapshot));
+  }
+
+  #startAfter(index: number, term: number): void {
+    this.#offset = index;
+    this.#offsetTerm = term;
     this.#runs = [];
     this.#entries = [];
     this.#entriesFirst = this.#offset + 1;
@@ -183,6 +187,17 @@ export class MemoryStorage {
     if (index < this.#entriesFirst) return;
     this.#entries = this.#entries.slice(index + 1 - this.#entriesFirst);
     this.#entriesFirst = index + 1;
+  }
+
+  /** Undoes a compaction. `entries` follow `base`, and end with the last one that was discarded. */
+  prepend(base: { readonly index: number; readonly term: number }, entries: readonly Entry[]): void {
+    const { index, term } = entries.at(-1) ?? base;
+    assert(index === this.#offset && term === this.#offsetTerm, () => `entry ${index} does not precede the log`);
+    const last = this.lastIndex();
+    const later = last > index ? this.entries(index + 1, last + 1, Number.POSITIVE_INFINITY) : [];
+    this.#startAfter(base.index, base.term);
+    this.append(entries);
+    this.append(later);
   }
 
   /** Appends consecutive entries, replacing existing ones from the first index on. */

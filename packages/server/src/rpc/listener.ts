@@ -42,7 +42,11 @@ export interface PortServices {
 
 /** Terminates TLS. `accept` calls back after the handshake; a failed handshake is logged and the connection closed. */
 export interface TlsAcceptor {
-  accept(socket: Socket, onSecure: (secure: TLSSocket, commonName: string | undefined) => void): void;
+  accept(
+    socket: Socket,
+    onSecure: (secure: TLSSocket, commonName: string | undefined) => void,
+    prefersHttp1?: boolean,
+  ): void;
   /** Closes a connection that does not begin with a TLS handshake although TLS is required. */
   refusePlain(socket: Socket): void;
 }
@@ -214,10 +218,11 @@ export class OnePortListener {
       Object.assign(this.#http, { httpAllowHalfOpen: true });
       // This server never listens itself; the event makes it start its connection timeout checks.
       this.#http.emit("listening");
-    }
+    } else this.#http = undefined;
     if (services.httpOnHttp2) this.#httpOnHttp2 = containFailures(services.httpOnHttp2, this.#options);
+    const isFirst = this.#services === undefined;
     this.#services = services;
-    for (const socket of this.#undecided) this.#classify(socket);
+    if (isFirst) for (const socket of this.#undecided) this.#classify(socket);
   }
 
   /** Stops accepting connections; open ones continue. */
@@ -314,12 +319,13 @@ export class OnePortListener {
   #startHandshake(socket: Socket, decided: () => void): void {
     void backlog.next(this).then(() => {
       if (socket.destroyed) return;
-      this.#options.tls?.accept(socket, (secure, commonName) => {
+      const onSecure = (secure: TLSSocket, commonName: string | undefined): void => {
         decided();
         secure.on("error", () => {});
         const peer: PeerInfo = { address: remoteAddressOf(socket), isTls: true, commonName };
         this.#dispatch(secure, secure.alpnProtocol === "h2", peer);
-      });
+      };
+      this.#options.tls?.accept(socket, onSecure, this.#services?.grpc === undefined);
     });
   }
 

@@ -45,7 +45,9 @@ function isFault(error: unknown): error is Error {
 export function statusOf(error: unknown): StatusError {
   if (error instanceof StatusError) return error;
   if (error instanceof EtcdError) return new StatusError(error.code, error.message, { cause: error });
-  if (error instanceof DamageError) return new StatusError(Code.DataLoss, error.message, { cause: error });
+  // etcd's Go client repeats a read, or reopens a stream, on another member only after Unavailable.
+  if (error instanceof DamageError)
+    return new StatusError(error.hasPeers ? Code.Unavailable : Code.DataLoss, error.message, { cause: error });
   if (error instanceof InvariantError) throw error;
   if (isFault(error)) return new StatusError(Code.Internal, "internal error", { cause: error });
   if (error instanceof Error) return new StatusError(Code.Unknown, error.message, { cause: error });

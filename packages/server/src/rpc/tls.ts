@@ -252,7 +252,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
 
   return {
     refusePlain: (raw) => reject(raw, undefined, "tls: first record does not look like a TLS handshake"),
-    accept(raw, onSecure) {
+    accept(raw, onSecure, prefersHttp1) {
       // PacedSocket costs about 20% of the request rate, so it is avoided where clients must present a certificate.
       const isDirect = wantsCertificate && directHandshakes.size < DIRECT_HANDSHAKES_MAX;
       if (isDirect) {
@@ -271,7 +271,7 @@ export function createTlsAcceptor(options: TlsAcceptorOptions): TlsAcceptor {
           requestCert: wantsCertificate,
           // Sends an alert to clients without a certificate. Node reports other failures only after the handshake.
           rejectUnauthorized: true,
-          ALPNProtocols: options.prefersHttp2 ? ["h2", "http/1.1"] : ["http/1.1", "h2"],
+          ALPNProtocols: options.prefersHttp2 && !prefersHttp1 ? ["h2", "http/1.1"] : ["http/1.1", "h2"],
         });
       } catch (error) {
         reject(raw, undefined, (error as Error).message);

@@ -63,3 +63,6 @@ export function versionProblem(headers: IncomingHttpHeaders, identity: Identity)
 function isOlder(a: Version, b: Version): boolean {
   return compareVersions(toClusterVersion(a), toClusterVersion(b)) < 0;
 }
+
+/** In the answer to `/version` of a member that has found damage in its database. etcd does not know it. */
+export const DAMAGED_HEADER = "x-etcd-ts-damaged";

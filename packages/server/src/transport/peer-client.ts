@@ -16,7 +16,7 @@ import { dialErrorText } from "../lib/go-errors.ts";
 import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
 import { type Member, membersFromJson } from "../membership/index.ts";
 import { LeaseInternalRequest, LeaseInternalResponse } from "../pb/leasepb.ts";
-import { parseHexId, TEXT_CLUSTER_ID_MISMATCH } from "./headers.ts";
+import { DAMAGED_HEADER, parseHexId, TEXT_CLUSTER_ID_MISMATCH } from "./headers.ts";
 import { type PeerPool, type PeerResponse, request } from "./http-client.ts";
 import type { TransportDeps } from "./types.ts";
 
@@ -53,6 +53,7 @@ export interface PeerVersions {
   readonly server: string;
   /** `not_decided` until the cluster has a version. */
   readonly cluster: string;
+  readonly isDamaged?: true;
 }
 
 /** Returns the decoded body of a successful response; undefined for all others, and if `decode` throws. */
@@ -161,7 +162,8 @@ export class PeerClient {
     const value = decodeIfOk(answer, (body) => parseJson(body.toString("utf8")));
     if (!isJsonObject(value)) return undefined;
     const { etcdserver: server, etcdcluster: cluster } = value;
-    return typeof server === "string" && typeof cluster === "string" ? { server, cluster } : undefined;
+    if (typeof server !== "string" || typeof cluster !== "string") return undefined;
+    return { server, cluster, ...(answer?.headers[DAMAGED_HEADER] !== undefined && { isDamaged: true }) };
   }
 
   /** Returns undefined if the peer does not respond. Versions before 3.5 respond with 404, which means false. */

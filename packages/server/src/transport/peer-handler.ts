@@ -27,6 +27,7 @@ import { LeaseInternalRequest, LeaseInternalResponse } from "../pb/leasepb.ts";
 import { Message, MessageType, MessageTypeInfo } from "../pb/raftpb.ts";
 import type { StreamType } from "./codec.ts";
 import {
+  DAMAGED_HEADER,
   headerText,
   parseHexId,
   TEXT_CLUSTER_ID_MISMATCH,
@@ -50,6 +51,7 @@ type PeerHandlerDeps = Pick<TransportDeps, "clock" | "identity" | "logger" | "ob
 export interface PeerServices {
   members(): readonly Member[];
   versionReport(): VersionReport;
+  isDamaged?(): boolean;
   /** Linearizable. */
   isDowngradeEnabled(signal: AbortSignal): Promise<boolean>;
   /** Returns the hash up to `revision`, where 0 means the latest one. */
@@ -386,6 +388,7 @@ export class PeerHandler {
 
   #version({ services, request, response }: ServiceCall): void {
     if (!requireMethod(request, response, "GET")) return;
+    if (services.isDamaged?.()) response.setHeader(DAMAGED_HEADER, "true");
     sendJson(response, JSON.stringify(services.versionReport()));
   }
 

@@ -10,22 +10,22 @@
  */
 import { AlarmType, EtcdError, type LeaseGrantResponse } from "@etcd-ts/client/wire";
 import { assert } from "../../lib/assert.ts";
-import { hexId } from "../../lib/bytes.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { goDuration, humanBytes } from "../../lib/go-format.ts";
 import { SECTION_MS, sectionEnded } from "../../lib/scheduling/loop-watch.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
-import { decodeConfChangeContext, wasEverMember } from "../../membership/index.ts";
+import { wasEverMember } from "../../membership/index.ts";
 import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { ConfChange, ConfChangeType, type ConfState, type Entry, EntryType, type Snapshot } from "../../pb/raftpb.ts";
-import { ConfChangeError, type RawNode } from "../../raft/index.ts";
-import { type BackendTxn, writeConfStateJson, writeConsistentIndex } from "../../storage/index.ts";
+import type { RawNode } from "../../raft/index.ts";
+import { type BackendTxn, writeConsistentIndex } from "../../storage/index.ts";
 import { APPLY_CHUNK_ENTRIES, APPLY_CHUNK_MS, APPLY_GROUP_ENTRIES } from "../limits.ts";
 import type { Proposals } from "../consensus/proposals.ts";
 import { warnSlowRequest } from "../trace.ts";
 import type { Transport } from "../transport.ts";
 import { type ApplyDeps, type ApplyResult, applyMembership, applyRequest } from "./applier.ts";
-import { confStateToJson } from "./conf-state.ts";
+import type { CatchUp } from "./catch-up.ts";
+import { applyConfChange } from "./conf-change.ts";
 import { applyErrorText } from "./error-text.ts";
 import { raftRequestText, requestKind } from "./request-text.ts";
 import { applyV2Request, asV2Request } from "./v2-request.ts";
@@ -56,6 +56,7 @@ export interface ApplyLoopDeps {
   readonly transport: Pick<Transport, "addPeer" | "removePeer" | "updatePeer">;
   readonly node: Pick<RawNode, "applyConfChange">;
   readonly proposals: Pick<Proposals, "takeOwn" | "numberOf" | "resolve" | "raiseNoSpace">;
+  readonly catchUp: CatchUp;
   readonly listener: ApplyListener;
   installSnapshot(snapshot: Snapshot): Promise<void>;
 }
@@ -81,6 +82,8 @@ export class ApplyLoop {
   #queue: Work[] = [];
   #isRunning = false;
   #isStopped = false;
+  /** An entry has exceeded the quota, which is checked again once the member has caught up. */
+  #isCheckingQuota = false;
   #appliedIndex: number;
   #consistentIndex: number;
   #confState: ConfState;
@@ -197,6 +200,7 @@ export class ApplyLoop {
         this.#queue.shift();
         return deps.installSnapshot(work.snapshot);
       }
+      if (!isResumed && deps.catchUp.mustWait) return deps.state.store.finishCompactions();
       if (budget <= 0 || deps.env.clock.monotonicMs() > untilMs) return yieldToEventLoop();
       const end = Math.min(work.entries.length, work.at + (isResumed ? 1 : Math.min(APPLY_GROUP_ENTRIES, budget)));
       const next = this.#applyGroup(work.entries, work.at, end);
@@ -223,7 +227,7 @@ export class ApplyLoop {
     let i = from;
     backend.write((tx) => {
       let last: Entry | undefined;
-      for (; i < to && this.#lapMs <= endMs; i++) {
+      for (; i < to && this.#lapMs <= endMs && (i === from || !this.#deps.catchUp.mustWait); i++) {
         const entry = entries[i] as Entry; // from <= i < to <= length
         assert(
           entry.index === this.#appliedIndex + 1,
@@ -310,6 +314,7 @@ export class ApplyLoop {
       applyMembership(deps, undefined, request);
       return;
     }
+    this.#deps.catchUp.applying(entry.data?.length ?? 0, request.compaction !== undefined);
     const result = applyRequest(deps, tx, request, { index: entry.index, isAwaited: requestNumber !== undefined });
     this.#afterSlice({ request, entry, requestNumber, startMs: this.#lapMs }, result);
   }
@@ -335,7 +340,7 @@ export class ApplyLoop {
     if (error) {
       if (!(error instanceof EtcdError && error.kind === "Compacted")) this.#warnFailed(request, error, tookMs);
       if (error instanceof EtcdError && error.kind === "NoSpace" && !deps.state.alarms.has(AlarmType.NoSpace)) {
-        this.#overQuota(requestNumber, result, error);
+        this.#overQuota(requestNumber, result, error, started.entry.data?.length ?? 1);
         return;
       }
     }
@@ -359,14 +364,32 @@ export class ApplyLoop {
   }
 
   /** Answers the caller once the alarm is raised, so that its next write is refused. */
-  #overQuota(requestNumber: number | undefined, result: ApplyResult, error: Error): void {
-    const { quota } = this.#deps.state;
-    this.#deps.env.logger.warn("message exceeded backend quota; raising alarm", {
-      "quota-size-bytes": quota.limitBytes,
-      "quota-size": humanBytes(quota.limitBytes),
-      error: applyErrorText(error),
-    });
-    this.#answerLater(requestNumber, result, () => this.#deps.proposals.raiseNoSpace());
+  #overQuota(requestNumber: number | undefined, result: ApplyResult, error: Error, costBytes: number): void {
+    const { catchUp, env, proposals, state } = this.#deps;
+    const raise = (): Promise<void> => {
+      env.logger.warn("message exceeded backend quota; raising alarm", {
+        "quota-size-bytes": state.quota.limitBytes,
+        "quota-size": humanBytes(state.quota.limitBytes),
+        error: applyErrorText(error),
+      });
+      return proposals.raiseNoSpace();
+    };
+    if (requestNumber !== undefined && !catchUp.running) {
+      this.#answerLater(requestNumber, result, raise);
+      return;
+    }
+    // The entry may be old, and the others may have made room since. The write itself has succeeded.
+    this.#answer(requestNumber, { ...result, error: undefined });
+    if (this.#isCheckingQuota) return;
+    this.#isCheckingQuota = true;
+    void catchUp
+      .begin()
+      .then(() => {
+        this.#isCheckingQuota = false;
+        const isFull = !state.quota.allows(costBytes) && !state.alarms.has(AlarmType.NoSpace);
+        return isFull && !this.#isStopped ? raise() : undefined;
+      })
+      .catch(this.#deps.listener.failed);
   }
 
   /** Runs `work` after the group, and then answers the caller. */
@@ -402,50 +425,13 @@ export class ApplyLoop {
     const { logger } = deps.env;
     const { cluster } = deps.state;
     const change = ConfChange.decode(entry.data ?? new Uint8Array(0));
-    const requestNumber = deps.proposals.numberOf(change.id);
-    try {
-      cluster.validateConfChange(change, tx ? deps.env.config.maxLearners : this.#learnersMaxForReplay(change.nodeId));
-      this.#confState = deps.node.applyConfChange(change);
-    } catch (thrown) {
-      // Raft refuses to remove its last voter. (etcd crashes here, and again at each start.)
-      const error = thrown instanceof ConfChangeError ? new EtcdError("MemberNotEnoughStarted") : thrown;
-      if (!(error instanceof EtcdError)) throw error;
-      // Raft must still be notified, or it would accept no further configuration change.
-      this.#confState = deps.node.applyConfChange({ ...change, nodeId: 0n });
-      logger.error("Validation on configuration change failed", { shouldApplyV3: tx !== undefined, error });
-      if (tx) writeConfStateJson(tx, confStateToJson(this.#confState));
-      this.#answer(requestNumber, { error });
-      return;
-    }
-    if (tx) writeConfStateJson(tx, confStateToJson(this.#confState));
-    const isSelf = change.nodeId === cluster.localId;
-    switch (change.type) {
-      case ConfChangeType.ConfChangeAddNode:
-      case ConfChangeType.ConfChangeAddLearnerNode: {
-        const { member, isPromote } = decodeConfChangeContext(change.context ?? new Uint8Array(0));
-        assert(member.id === change.nodeId, () => `conf change ID ${hexId(change.nodeId)} != ${hexId(member.id)}`);
-        if (isPromote) {
-          cluster.promoteMember(tx, member.id);
-        } else {
-          cluster.addMember(tx, member);
-          if (!isSelf) deps.transport.addPeer(member.id, member.peerUrls);
-        }
-        break;
-      }
-      case ConfChangeType.ConfChangeRemoveNode:
-        cluster.removeMember(tx, change.nodeId);
-        if (isSelf) this.#after.push(() => deps.listener.removed());
-        else deps.transport.removePeer(change.nodeId);
-        break;
-      case ConfChangeType.ConfChangeUpdateNode: {
-        const { member } = decodeConfChangeContext(change.context ?? new Uint8Array(0));
-        const isLearner = cluster.member(change.nodeId)?.isLearner ?? false;
-        cluster.updateRaftAttributes(tx, change.nodeId, { peerUrls: member.peerUrls, isLearner });
-        if (!isSelf) deps.transport.updatePeer(change.nodeId, member.peerUrls);
-        break;
-      }
-    }
-    this.#answer(requestNumber, { response: cluster.members() });
+    const learnersMax = tx ? deps.env.config.maxLearners : this.#learnersMaxForReplay(change.nodeId);
+    const { confState, error } = applyConfChange({ ...deps, cluster }, tx, change, learnersMax);
+    this.#confState = confState;
+    if (error) logger.error("Validation on configuration change failed", { shouldApplyV3: tx !== undefined, error });
+    else if (change.type === ConfChangeType.ConfChangeRemoveNode && change.nodeId === cluster.localId)
+      this.#after.push(() => deps.listener.removed());
+    this.#answer(deps.proposals.numberOf(change.id), error ? { error } : { response: cluster.members() });
   }
 }
 

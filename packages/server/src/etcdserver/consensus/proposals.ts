@@ -64,6 +64,7 @@ export interface ProposalsDeps extends Pick<Environment, "clock" | "logger" | "o
   timeoutError(startMs: number): Error;
   /** Returns whether lease revocations are accepted under more load than other requests. */
   prefersRevocations?(): boolean;
+  isCatchingUp?(): boolean;
 }
 
 /** Components that a proposal passes through. */
@@ -194,9 +195,9 @@ export class Proposals {
     }
   }
 
-  /** Refuses a write that exceeds the quota, after raising the alarm. */
+  /** Refuses a write that exceeds the quota, after raising the alarm, unless the member may shrink again. */
   async refuseForSpace(): Promise<never> {
-    await this.raiseNoSpace();
+    if (!this.#deps.isCatchingUp?.()) await this.raiseNoSpace();
     throw new EtcdError("NoSpace");
   }
 

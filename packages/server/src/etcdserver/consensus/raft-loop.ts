@@ -48,6 +48,8 @@ export type RaftDisk = Pick<MemberDisk, "save" | "saveSnapshot">;
 /** With at least this many waiting callers, a batch is full once half of the callers have a proposal in it. */
 const MANY_CALLERS = 64;
 const BATCHING_TURNS_MAX = 4;
+/** After this many missed ticks, the process was paused, and old messages may be waiting. */
+const PAUSE_TICKS = 10;
 /** A batch of this size is not held back: the WAL encodes it while the disk is still busy with earlier ones. */
 export const FULL_BATCH_BYTES = 512 * 1024;
 /** Full batches do wait if this many saves are unfinished, so that a stalled disk leads to TooManyRequests. */
@@ -65,6 +67,8 @@ interface RaftListener {
   readStates(states: readonly ReadState[]): void;
   /** The leader changed; 0 if there is none. */
   leaderChanged(leaderId: bigint): void;
+  /** The cluster may have committed many entries that this member has not seen yet. */
+  fellBehind?(): void;
   /** The leader counts on entries that the log lacks. */
   lostLog?(error: Error): void;
 }
@@ -315,6 +319,7 @@ export class RaftLoop {
     if (this.#hasTick) {
       // Skip missed ticks: time in which no message could be received must not trigger an election.
       this.#hasTick = false;
+      if (!this.hasTickedWithin(PAUSE_TICKS * this.#deps.tickMs)) this.#deps.listener.fellBehind?.();
       this.#lastTickMs = this.#deps.env.clock.monotonicMs();
       this.#node.tick();
       // Without a leader, proposals stay queued. Remove those whose callers have given up, so that they do not pile up.
@@ -344,6 +349,8 @@ export class RaftLoop {
       if (isFromLeader && message.commit > this.#node.lastIndex) this.#deps.listener.lostLog?.(error);
       return;
     }
+    if (message.type === MessageType.MsgApp && message.commit > message.index + message.entries.length)
+      this.#deps.listener.fellBehind?.();
     if (proposesChange(message)) this.#holdChange(() => this.#node.step(message));
     else this.#node.step(message);
   }

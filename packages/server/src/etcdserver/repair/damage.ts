@@ -1,16 +1,19 @@
 /**
- * State of a running member whose database is damaged. From the first damaged row on, it refuses clients' writes and
- * reports the damage. If an entry needs a damaged row, it halts: it applies nothing more, and fails all reads. As soon
- * as other members can give it their state, it stops, so that its next start repairs the database (repair.ts).
+ * State of a running member whose database is damaged. It reports the damage, and serves on what does not depend on it.
+ * If an entry needs a damaged row, it halts: it applies nothing more, and fails all reads. A member with other voters
+ * stops, so that its next start repairs the database (repair.ts): when it has halted, or when the repair can succeed.
  */
+import { electionTimeoutMs } from "../../config/index.ts";
 import { hexId } from "../../lib/bytes.ts";
 import type { DamageError } from "../../lib/damage.ts";
-import { quorumOf } from "../../lib/quorum.ts";
 import { deferred, orAborted } from "../../lib/wait.ts";
 import type { Cluster } from "../../membership/index.ts";
+import { type Backend, dataDirPaths } from "../../storage/index.ts";
 import type { Leadership } from "../consensus/leadership.ts";
 import type { Environment } from "../environment.ts";
 import type { LocalRaft } from "../consensus/local-raft.ts";
+import type { Transport } from "../transport.ts";
+import { spaceShortage } from "./space.ts";
 
 /** The member has stopped because of damage that its next start repairs. */
 export class RepairNeededError extends Error {
@@ -34,8 +37,11 @@ export const adviceWithoutPeers = (hasWholeLog: boolean): string =>
 interface DamageDeps {
   readonly env: Pick<Environment, "clock" | "config" | "logger">;
   readonly cluster: Cluster;
-  readonly leadership: Pick<Leadership, "connectedVoters" | "leaderId">;
+  readonly backend: Pick<Backend, "sizeInUseBytes">;
+  readonly leadership: Pick<Leadership, "isLocal" | "leaderId" | "progress" | "transfer">;
+  readonly transport: Pick<Transport, "activeSinceMs" | "memberVersion">;
   readonly storage: LocalRaft["storage"];
+  committedIndex(): number;
 }
 
 export class Damage {
@@ -55,20 +61,32 @@ export class Damage {
   }
 
   #advice(): string {
-    const { cluster, storage } = this.#deps;
-    if (!this.#hasPeers()) return adviceWithoutPeers(storage.snapshot().metadata.index === 0);
+    if (!this.hasPeers) return adviceWithoutPeers(this.#source === "log");
     return (
-      "it repairs itself as soon as it reaches a leader; " +
-      `otherwise run \`etcdctl member replace ${hexId(cluster.localId)}\``
+      this.#shortage() ??
+      "it repairs itself as soon as a member with a sound database leads; " +
+        `otherwise run \`etcdctl member replace ${hexId(this.#deps.cluster.localId)}\``
     );
   }
 
-  #hasPeers(): boolean {
+  /** Whether there are other voters. */
+  get hasPeers(): boolean {
     const { cluster } = this.#deps;
     return cluster.votingMembers().some(({ id }) => id !== cluster.localId);
   }
 
+  get #source(): "log" | "leader" {
+    return this.#deps.storage.snapshot().metadata.index === 0 ? "log" : "leader";
+  }
+
+  #shortage(): string | undefined {
+    const { backend, env } = this.#deps;
+    const { snapDir } = dataDirPaths(env.config.dataDir, env.config.walDir);
+    return spaceShortage(snapDir, backend.sizeInUseBytes(), this.#source);
+  }
+
   report(damage: DamageError): void {
+    damage.hasPeers = this.hasPeers;
     if (this.found) return;
     this.found = damage;
     this.#deps.env.logger.error("found damage in the database", { damage: damage.detail, repair: this.#advice() });
@@ -83,14 +101,38 @@ export class Damage {
     });
   }
 
-  /** Resolves when there is damage, and a leader with a quorum to repair it from. */
+  /** Resolves when there is damage, and the member should stop for its repair. */
   async untilRepairable(stop: AbortSignal): Promise<DamageError> {
-    const { cluster, env, leadership } = this.#deps;
+    const { env, leadership } = this.#deps;
     const damage = await orAborted(this.#first.promise, stop);
     for (;;) {
       await env.clock.sleep(env.config.tickMs, stop);
-      const hasQuorum = leadership.connectedVoters(env.clock.monotonicMs()) >= quorumOf(cluster.votingMembers().length);
-      if (this.#hasPeers() && hasQuorum && leadership.leaderId !== 0n) return damage;
+      if (!this.hasPeers) continue;
+      if (leadership.isLocal) await this.#handOver(stop);
+      if (this.isHalted) return damage;
+      if (this.#shortage() !== undefined) continue;
+      if (this.#source === "log" || (await this.#isSound(leadership.leaderId))) return damage;
+    }
+  }
+
+  async #isSound(id: bigint): Promise<boolean> {
+    const { transport } = this.#deps;
+    if (transport.activeSinceMs(id) === undefined) return false;
+    // A member that is being repaired reports no version.
+    const answer = await transport.memberVersion(id);
+    return answer !== undefined && !answer.isDamaged;
+  }
+
+  /** Hands over to a sound voter that has what is committed now: writes are dropped while it gets the rest. */
+  async #handOver(stop: AbortSignal): Promise<void> {
+    const { cluster, env, leadership } = this.#deps;
+    const commit = this.#deps.committedIndex();
+    for (const { id } of cluster.votingMembers()) {
+      if (!(await this.#isSound(id)) || (leadership.progress().get(id)?.match ?? -1) < commit) continue;
+      const deadline = new AbortController();
+      const timer = env.clock.after(electionTimeoutMs(env.config), () => deadline.abort());
+      await leadership.transfer(id, deadline.signal).catch(() => stop.throwIfAborted());
+      timer.cancel();
     }
   }
 }

@@ -1,118 +1,234 @@
-/** Connects a {@link StateRequest} to the other members, before the member itself runs. */
-import { requestTimeoutMs } from "../../config/index.ts";
-import { EMPTY_BYTES } from "../../lib/bytes.ts";
+/** Runs a {@link RepairingNode} among the other members, until the member's database can be replaced. */
+import { electionTimeoutMs, requestTimeoutMs } from "../../config/index.ts";
+import { EMPTY_BYTES, hexId } from "../../lib/bytes.ts";
+import type { Random } from "../../lib/random.ts";
 import { deferred } from "../../lib/wait.ts";
-import { decodeConfChangeContext, decodeV2Store, type Member } from "../../membership/index.ts";
-import { ConfChange, ConfChangeType, type Entry, EntryType, type HardState, type Snapshot } from "../../pb/raftpb.ts";
+import { Cluster, type Member } from "../../membership/index.ts";
+import { Metadata } from "../../pb/etcdserverpb.ts";
+import { ConfChange, type Entry, EntryType, type HardState } from "../../pb/raftpb.ts";
+import { type LeaderState, MemoryStorage, RepairingNode } from "../../raft/index.ts";
 import type { SnapStore } from "../../storage/index.ts";
+import { readEntriesUpTo } from "../../storage/internal.ts";
+import { applyConfChange } from "../apply/conf-change.ts";
 import type { JoinDeps } from "../bootstrap/join.ts";
-import { WAITING_MESSAGES_MAX } from "../limits.ts";
-import { checkPeerMessage } from "../consensus/peer-message.ts";
-import { ReceivedDatabases } from "../snapshots/received-databases.ts";
-import type { Transport, TransportSink } from "../transport.ts";
-import { type LeaderState, StateRequest, type StateRequestDeps } from "./state-request.ts";
+import { type StartingPoint, stateAt } from "../bootstrap/starting-point.ts";
+import { raftSettings } from "../consensus/local-raft.ts";
+import type { MemberDisk } from "../consensus/member-disk.ts";
+import { RaftLoop } from "../consensus/raft-loop.ts";
+import type { Environment } from "../environment.ts";
 import { MemberRemovedError } from "../member-removed.ts";
+import { addPeers } from "../snapshots/install-snapshot.ts";
+import type { ReceivedDatabases } from "../snapshots/received-databases.ts";
+import type { Transport, TransportSink } from "../transport.ts";
+import { whileSpaceLasts } from "./space.ts";
 
 export interface RepairPeers {
   readonly remote: Pick<JoinDeps["remote"], "members">;
   /** Returns a transport that serves the peer ports until it is stopped. */
   connect(link: {
-    readonly memberId: bigint;
-    readonly clusterId: bigint;
+    readonly cluster: Cluster;
     readonly sink: TransportSink;
-    readonly received: ReceivedDatabases;
-  }): Promise<Pick<Transport, "activeSinceMs" | "addPeer" | "send" | "stop" | "updatePeer">>;
+    readonly saveDatabase: ReceivedDatabases["save"];
+  }): Transport;
 }
 
-interface FetchDeps extends Omit<StateRequestDeps, "send" | "activeVoters"> {
-  readonly clusterId: bigint;
-  readonly snaps: SnapStore;
+export interface FetchDeps {
+  readonly env: Pick<Environment, "clock" | "config" | "logger">;
+  readonly random: Random;
   readonly peers: RepairPeers;
+  readonly start: StartingPoint;
+  readonly walDir: string;
+  readonly snaps: SnapStore;
+  readonly disk: MemberDisk;
+  readonly received: ReceivedDatabases;
   /** The other members according to the log. */
   readonly others: readonly Member[];
+  /** Returns what keeps the repair from beginning, if anything. */
+  shortage(): string | undefined;
+  /** Gets what the repair is waiting for, again and again. */
+  onStatus(text: string): void;
 }
 
-/** Returns the members after a snapshot and its entries. Changes that apply would refuse are included. */
-export function membersOfLog(snapshot: Snapshot | undefined, entries: readonly Entry[]): Member[] {
-  const members = new Map(snapshot?.data ? decodeV2Store(snapshot.data).members : []);
-  for (const { type, data } of entries) {
-    if (type !== EntryType.EntryConfChange) continue;
-    const change = ConfChange.decode(data ?? EMPTY_BYTES);
-    if (change.type === ConfChangeType.ConfChangeRemoveNode) {
-      members.delete(change.nodeId);
-      continue;
-    }
-    const { member, isPromote } = decodeConfChangeContext(change.context ?? EMPTY_BYTES);
-    const known = members.get(change.nodeId);
-    if (change.type === ConfChangeType.ConfChangeUpdateNode) {
-      if (known) members.set(known.id, { ...known, peerUrls: member.peerUrls });
-    } else if (!isPromote) members.set(member.id, known ?? member);
-    else if (known) members.set(known.id, { ...known, isLearner: false });
+const ignore = (): void => {};
+
+class StateFetch {
+  readonly #deps: FetchDeps;
+  readonly #cluster: Cluster;
+  readonly #storage = new MemoryStorage();
+  readonly #node: RepairingNode;
+  readonly #loop: RaftLoop;
+  readonly #transport: Transport;
+  readonly #result = deferred<LeaderState | undefined>();
+  readonly #stop = new AbortController();
+  #shortage: string | undefined;
+  #transfers = 0;
+  /** Why the last transfer failed. */
+  #failure: string | undefined;
+  /** A follower that needs entries which the log no longer has. */
+  #strandedId: bigint | undefined;
+  #readingEarlier: Promise<void> | undefined;
+
+  constructor(deps: FetchDeps) {
+    const { env, disk, peers, random } = deps;
+    const { snapshot, opened } = deps.start;
+    const { nodeId: memberId, clusterId } = Metadata.decode(opened.metadata);
+    const snapshotIndex = snapshot?.metadata.index ?? 0;
+    const storage = this.#storage;
+    const cluster = new Cluster({ logger: env.logger, emulatedVersion: env.config.emulatedVersion });
+    this.#deps = deps;
+    this.#cluster = cluster;
+    this.#shortage = deps.shortage();
+    cluster.setId(memberId, clusterId);
+    cluster.recover(snapshot?.data, undefined);
+    if (snapshot) storage.applySnapshot(snapshot);
+    const commit = Math.max(opened.hardState.commit, snapshotIndex);
+    storage.setHardState({ ...stateAt(snapshot, opened.hardState), commit });
+    storage.append(opened.entries);
+    const node = new RepairingNode(
+      { ...raftSettings(env), id: memberId, storage, applied: snapshotIndex, random },
+      {
+        mayAsk: () => snapshot !== undefined && this.#shortage === undefined,
+        received: (state) => this.#result.resolve(state),
+        lacksEntriesFor: (id) => this.#readEarlierEntries(id),
+      },
+    );
+    this.#node = node;
+    this.#transport = peers.connect({
+      cluster,
+      saveDatabase: (source, index) => this.#saveDatabase(source, index),
+      sink: {
+        process: (message, channel) => this.#loop.process(message, channel),
+        reportUnreachable: (id) => this.#loop.call(() => node.reportUnreachable(id)),
+        reportSnapshot: ignore,
+        isRemoved: (id) => cluster.isRemoved(id),
+        onRemoved: () => this.#result.reject(new MemberRemovedError()),
+      },
+    });
+    this.#loop = new RaftLoop({
+      env,
+      memberId,
+      raft: { node, storage, disk },
+      transport: this.#transport,
+      tickMs: env.config.tickMs,
+      sink: { apply: (entries, done) => this.#apply(entries, done), install: ignore },
+      isRemoved: (id) => cluster.isRemoved(id),
+      proposals: { isAwaited: () => false, handOver: () => false, reject: ignore },
+      load: { isIdle: () => false, callersToBatch: () => 0 },
+      listener: { readStates: ignore, leaderChanged: ignore },
+    });
   }
-  return [...members.values()];
-}
 
-/** Waits for as long as it takes. Resolves with the state, and with the term and vote that the log has by then. */
-export async function fetchState(deps: FetchDeps): Promise<{ state: LeaderState; hardState: HardState }> {
-  const { clusterId, memberId, peers } = deps;
-  const { clock, config, logger } = deps.env;
-  const result = deferred<LeaderState>();
-  const stop = new AbortController();
-  let { others } = deps;
-  let queue: Promise<void> = Promise.resolve();
-  let queued = 0;
-  const ignore = (): void => {};
-  const sink: TransportSink = {
-    process: (message, channel) => {
-      checkPeerMessage(message, memberId, channel);
-      if (queued >= WAITING_MESSAGES_MAX) return;
-      queued++;
-      const handle = async (): Promise<void> => {
-        queued--;
-        const state = stop.signal.aborted ? undefined : await request.handle(message);
-        if (state) result.resolve(state);
-      };
-      queue = queue.then(handle).catch(result.reject);
-    },
-    reportUnreachable: ignore,
-    reportSnapshot: ignore,
-    heartbeatSent: ignore,
-    isRemoved: () => false,
-    onRemoved: () => result.reject(new MemberRemovedError()),
-  };
-  const request = new StateRequest({
-    ...deps,
-    send: (messages) => transport.send(messages),
-    activeVoters: () =>
-      others.flatMap(({ id, isLearner }) => (isLearner || transport.activeSinceMs(id) === undefined ? [] : [id])),
-  });
-  const connecting = peers.connect({ memberId, clusterId, sink, received: new ReceivedDatabases(deps.snaps, false) });
-  queue = connecting.then(ignore, ignore);
-  const transport = await connecting;
-  const addPeers = (): void => {
-    for (const { id, peerUrls } of others) transport.addPeer(id, peerUrls);
-  };
-  /** The leader may have joined or moved after the end of the log. */
-  const followMembers = async (): Promise<void> => {
+  async run(): Promise<{ state: LeaderState | undefined; hardState: HardState }> {
+    addPeers(this.#cluster, this.#transport);
+    for (const { id, peerUrls } of this.#deps.others) this.#transport.addPeer(id, peerUrls);
+    for (const job of [this.#loop.run(), this.#watch(), this.#followMembers()]) job.catch(this.#result.reject);
+    let state: LeaderState | undefined;
+    try {
+      state = await this.#result.promise;
+    } finally {
+      this.#stop.abort();
+      await this.#loop.stop();
+      await this.#transport.stop();
+      await this.#readingEarlier;
+    }
+    const { term, vote, commit } = this.#node.basicStatus();
+    return { state, hardState: { term, vote, commit } };
+  }
+
+  /** Applies only configuration changes, which decide whose votes count. */
+  #apply(entries: readonly Entry[], done: () => void): void {
+    const { maxLearners, snapshotCount } = this.#deps.env.config;
+    const deps = { cluster: this.#cluster, node: this.#node, transport: this.#transport };
+    for (const { type, data } of entries) {
+      if (type !== EntryType.EntryConfChange) continue;
+      applyConfChange(deps, undefined, ConfChange.decode(data ?? EMPTY_BYTES), maxLearners);
+    }
+    // A repair may wait for days. The entries stay on the disk.
+    const index = (entries.at(-1)?.index ?? 0) - snapshotCount;
+    if (this.#deps.start.snapshot && !this.#loop.isLeader && index > this.#storage.firstIndex() + snapshotCount) {
+      this.#storage.compact(index);
+      this.#readingEarlier = undefined;
+    }
+    done();
+  }
+
+  async #saveDatabase(source: AsyncIterable<Uint8Array>, index: number): Promise<number> {
+    const { received, snaps } = this.#deps;
+    this.#transfers++;
+    this.#failure = undefined;
+    this.#loop.call(() => this.#node.transferBegan());
+    let isSaved = false;
+    try {
+      if (this.#shortage !== undefined) throw new Error(this.#shortage);
+      const bytes = await received.save(whileSpaceLasts(snaps.dir, source), index);
+      isSaved = true;
+      return bytes;
+    } catch (error) {
+      this.#failure = (error as Error).message;
+      throw error;
+    } finally {
+      this.#transfers--;
+      this.#loop.call(() => this.#node.transferEnded(isSaved));
+    }
+  }
+
+  /** Where another leader would send a snapshot, this one goes back in its log as far as the files reach. */
+  #readEarlierEntries(followerId: bigint): void {
+    const storage = this.#storage;
+    const index = storage.firstIndex() - 1;
+    this.#strandedId = followerId;
+    this.#readingEarlier ??= readEntriesUpTo(this.#deps.walDir, { index, term: storage.term(index) }).then(
+      ({ base, entries }) => {
+        if (storage.firstIndex() === index + 1) storage.prepend(base, entries);
+      },
+      (error: unknown) => this.#deps.env.logger.warn("failed to read the log before its snapshot", { error }),
+    );
+  }
+
+  #status(): string {
+    if (this.#shortage !== undefined) return this.#shortage;
+    if (this.#transfers > 0) return "it is receiving the leader's database";
+    const { leaderId, isLeader } = this.#loop;
+    const advice = "start the other members; if none of them has a sound database, restore a snapshot";
+    if (isLeader && this.#strandedId !== undefined)
+      return `it has the longest log, and member ${hexId(this.#strandedId)} is too far behind to take it over; ${advice}`;
+    if (isLeader || leaderId === 0n) return `it is waiting for a leader; ${advice}`;
+    const failure = this.#failure === undefined ? "" : `; the last attempt failed: ${this.#failure}`;
+    return `it is waiting for the database of member ${hexId(leaderId)}${failure}`;
+  }
+
+  async #watch(): Promise<void> {
+    const { env, onStatus, shortage, start } = this.#deps;
     for (;;) {
-      await clock.sleep(requestTimeoutMs(config), stop.signal);
-      logger.warn("waiting for a leader to repair the database; if no other member is left, restore a snapshot");
-      const current = await peers.remote.members(others.flatMap(({ peerUrls }) => peerUrls));
-      if (stop.signal.aborted || current?.clusterId !== clusterId) continue;
-      others = current.members.filter(({ id }) => id !== memberId);
-      addPeers();
-      for (const { id, peerUrls } of others) transport.updatePeer(id, peerUrls);
+      onStatus(this.#status());
+      this.#strandedId = undefined;
+      await env.clock.sleep(electionTimeoutMs(env.config), this.#stop.signal);
+      // A transfer uses the space that it needs.
+      if (this.#transfers === 0) this.#shortage = shortage();
+      if (!start.snapshot && this.#shortage === undefined) this.#result.resolve(undefined);
     }
-  };
-  let state: LeaderState;
-  try {
-    addPeers();
-    followMembers().catch(result.reject);
-    state = await result.promise;
-  } finally {
-    stop.abort();
-    await queue;
-    await transport.stop();
   }
-  return { state, hardState: request.hardState };
+
+  /** The leader may have joined or moved after the end of the log. */
+  async #followMembers(): Promise<void> {
+    const { env, peers } = this.#deps;
+    let { others } = this.#deps;
+    for (;;) {
+      await env.clock.sleep(requestTimeoutMs(env.config), this.#stop.signal);
+      env.logger.warn("the database is not repaired yet", { reason: this.#status() });
+      const current = await peers.remote.members(others.flatMap(({ peerUrls }) => peerUrls));
+      if (this.#stop.signal.aborted || current?.clusterId !== this.#cluster.id) continue;
+      others = current.members.filter(({ id }) => id !== this.#cluster.localId);
+      for (const { id, peerUrls } of others) {
+        this.#transport.addPeer(id, peerUrls);
+        this.#transport.updatePeer(id, peerUrls);
+      }
+    }
+  }
 }
+
+/**
+ * Waits for as long as it takes. Resolves with the leader's state, or without one if the member's own log has every
+ * entry and there is room to apply it; and with the term, vote and commit index that the log has by then.
+ */
+export const fetchState = (deps: FetchDeps): ReturnType<StateFetch["run"]> => new StateFetch(deps).run();

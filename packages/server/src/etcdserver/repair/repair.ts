@@ -3,19 +3,20 @@
  *
  *   the keys           if only rows of the index are damaged
  *   the member's log   if it has peers and no snapshot, so that the log has every entry
- *   the leader         if it has peers: its snapshot, or the entries before the member's own (state-request.ts)
+ *   the leader         if it has peers: its snapshot, or the entries before the member's own (fetch-state.ts)
  *
  * A member without peers holds the only copy, so its operator decides. It starts if LMDB can open the file.
  *
- * A snapshot is saved like any received one, and the damaged file is renamed only afterwards; the start then installs
- * it. After a crash at any step, the database is still damaged or behind the snapshot, and the repair runs again.
+ * A snapshot is saved like any received one, and its database takes the place of the damaged file only afterwards.
+ * After a crash at any step, the database is still damaged or behind the snapshot, and the repair runs again.
  */
 import fs from "node:fs";
+import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { DamageError } from "../../lib/damage.ts";
 import type { Random } from "../../lib/random.ts";
+import { decodeConfChangeContext, decodeV2Store, type Member } from "../../membership/index.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
-import type { Entry } from "../../pb/raftpb.ts";
-import { MemoryStorage } from "../../raft/index.ts";
+import { ConfChange, ConfChangeType, type Entry, EntryType, type Snapshot } from "../../pb/raftpb.ts";
 import {
   type DataDirPaths,
   findLmdbDamage,
@@ -24,11 +25,14 @@ import {
   systemFiles,
   walExists,
 } from "../../storage/index.ts";
+import { usedBytesOfLmdb } from "../../storage/internal.ts";
 import { BootstrapError } from "../bootstrap/bootstrap-error.ts";
 import { MemberDisk } from "../consensus/member-disk.ts";
 import { openStartingPoint, type StartingPoint, stateAt } from "../bootstrap/starting-point.ts";
+import { ReceivedDatabases } from "../snapshots/received-databases.ts";
 import { adviceWithoutPeers } from "./damage.ts";
-import { fetchState, membersOfLog, type RepairPeers } from "./fetch-state.ts";
+import { fetchState, type RepairPeers } from "./fetch-state.ts";
+import { spaceShortage } from "./space.ts";
 import type { Environment } from "../environment.ts";
 
 export interface RepairDeps {
@@ -38,6 +42,10 @@ export interface RepairDeps {
   readonly peers: RepairPeers;
   /** Damage that the member found while it last ran in this process. */
   readonly knownDamage: DamageError | undefined;
+  /** Converts a received database in this thread, for tests. */
+  readonly isInline: boolean;
+  /** Gets the state of a repair, for the operator. */
+  onStatus(text: string): void;
 }
 
 /** What the rest of the start must do. */
@@ -70,6 +78,7 @@ export async function checkDatabase(deps: RepairDeps): Promise<CheckedDatabase> 
   const damage = found ? new DamageError(found.problem) : knownDamage;
   if (found?.extent === "index") {
     logger.error("found damage in the database; rebuilding its index", { path: backendFile, damage: found.problem });
+    deps.onStatus("it is rebuilding the index");
     return { isRepaired: true, discardsIndex: true };
   }
   const snaps = new SnapStore({ dir: paths.snapDir, clock, logger });
@@ -97,57 +106,76 @@ export async function checkDatabase(deps: RepairDeps): Promise<CheckedDatabase> 
   return { isRepaired: false, damage };
 }
 
+/** Returns the members after a snapshot and its entries. Changes that apply would refuse are included. */
+function membersOfLog(snapshot: Snapshot | undefined, entries: readonly Entry[]): Member[] {
+  const members = new Map(snapshot?.data ? decodeV2Store(snapshot.data).members : []);
+  for (const { type, data } of entries) {
+    if (type !== EntryType.EntryConfChange) continue;
+    const change = ConfChange.decode(data ?? EMPTY_BYTES);
+    if (change.type === ConfChangeType.ConfChangeRemoveNode) {
+      members.delete(change.nodeId);
+      continue;
+    }
+    const { member, isPromote } = decodeConfChangeContext(change.context ?? EMPTY_BYTES);
+    const known = members.get(change.nodeId);
+    if (change.type === ConfChangeType.ConfChangeUpdateNode) {
+      if (known) members.set(known.id, { ...known, peerUrls: member.peerUrls });
+    } else if (!isPromote) members.set(member.id, known ?? member);
+    else if (known) members.set(known.id, { ...known, isLearner: false });
+  }
+  return [...members.values()];
+}
+
 /** Resolves with undefined if there is no other voter. */
 async function repair(
   deps: RepairDeps,
   snaps: SnapStore,
-  { snapshot, opened }: StartingPoint,
+  start: StartingPoint,
   problem: string,
 ): Promise<CheckedDatabase | undefined> {
-  const { env, paths, peers, random } = deps;
-  const { nodeId: memberId, clusterId } = Metadata.decode(opened.metadata);
+  const { env, paths } = deps;
+  const { snapshot, opened } = start;
+  const { nodeId: memberId } = Metadata.decode(opened.metadata);
   const others = membersOfLog(snapshot, opened.entries).filter(({ id }) => id !== memberId);
   if (others.every(({ isLearner }) => isLearner)) return undefined;
-  const source = snapshot ? "the leader" : "the log";
-  env.logger.error(`found damage in the database; repairing it from ${source}`, {
+  const source = snapshot ? "leader" : "log";
+  env.logger.error(`found damage in the database; repairing it from the ${source}`, {
     path: paths.backendFile,
     damage: problem,
   });
-  if (!snapshot) {
-    await setAside(deps);
-    return { isRepaired: true };
-  }
-  const storage = new MemoryStorage();
-  storage.applySnapshot(snapshot);
-  const commit = Math.max(opened.hardState.commit, snapshot.metadata.index);
-  storage.setHardState({ ...stateAt(snapshot, opened.hardState), commit });
-  storage.append(opened.entries);
-  const disk = new MemberDisk(opened.wal, snaps, env.config);
+  // The file from an earlier repair would be replaced at the end anyway.
+  if (hasContent(paths.backendFile)) await systemFiles.removeTree(keptFile(paths));
   await snaps.removeTemporaries();
-  const { state, hardState } = await fetchState({
-    env,
-    random,
-    memberId,
-    clusterId,
-    storage,
-    disk,
-    snaps,
-    peers,
-    others,
-  });
-  if ("snapshot" in state) {
+  const databaseBytes = usedBytesOfLmdb(paths.backendFile);
+  const shortage = () => spaceShortage(paths.snapDir, databaseBytes, source);
+  const disk = new MemberDisk(opened.wal, snaps, env.config);
+  const received = new ReceivedDatabases(snaps, deps.isInline);
+  const { state, hardState } =
+    snapshot || shortage() !== undefined
+      ? await fetchState({ ...deps, walDir: paths.walDir, start, snaps, disk, received, others, shortage })
+      : { state: undefined, hardState: opened.hardState };
+  deps.onStatus("it is applying the entries that its new database lacks");
+  if (state && "snapshot" in state) {
     // The entries after it stay in the log, if they continue it.
     const { index } = state.snapshot.metadata;
-    await disk.saveSnapshot(state.snapshot, { ...hardState, commit: Math.max(hardState.commit, index) }, []);
+    const commit = Math.max(hardState.commit, index);
+    await disk.saveSnapshot(state.snapshot, { ...stateAt(state.snapshot, hardState), commit }, []);
+    const converted = await received.take(index);
+    await setAside(deps);
+    await systemFiles.rename(converted, paths.backendFile);
+    await systemFiles.syncDirectory(paths.snapDir);
+    return { isRepaired: true };
   }
   await setAside(deps);
-  return { isRepaired: true, ...("entries" in state && { earlierEntries: state.entries }) };
+  return { isRepaired: true, ...(state && { earlierEntries: state.entries }) };
 }
 
-/** Keeps the damaged file for inspection, in place of an earlier one. */
+const keptFile = ({ backendFile }: DataDirPaths): string => `${backendFile}.damaged`;
+
+/** Keeps the damaged file for inspection. */
 async function setAside({ env, paths }: RepairDeps): Promise<void> {
   if (!hasContent(paths.backendFile)) return;
-  const kept = `${paths.backendFile}.damaged`;
+  const kept = keptFile(paths);
   await systemFiles.rename(paths.backendFile, kept);
   await systemFiles.syncDirectory(paths.snapDir);
   env.logger.warn("renamed the damaged database; it is not used any more and can be deleted", { path: kept });

@@ -29,7 +29,7 @@ export function runSimulations(args: SimArguments, console: SimConsole, run = ru
   let stuck = 0;
   for (let seed = first; seed < first + count; seed++) {
     const trace = args.trace ? (line: string) => console.write(`${line}\n`) : undefined;
-    const result = run({ seed, trace });
+    const result = run({ seed, trace, plan: { damageEveryMs: seed % 3 === 0 ? 2000 : 0 } });
     virtualMs += result.virtualMs;
     events += result.events;
     committed += result.committed;

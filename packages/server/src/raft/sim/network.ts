@@ -1,6 +1,7 @@
 /** Simulated network, which loses, duplicates, delays, reorders and partitions messages. */
 import { Message, MessageType } from "../../pb/raftpb.ts";
 import { describeMessage } from "../describe.ts";
+import { RepairingNode } from "../repairing-node.ts";
 import { isLocalThread, type NodeId } from "../types.ts";
 import type { SimNode } from "./node.ts";
 import { Violation } from "./oracle.ts";
@@ -56,7 +57,10 @@ export class Network {
     if (!node?.isAlive || this.#cut.has(`${m.from}>${m.to}`)) return;
     node.later(0, () => {
       this.#world.trace?.(`${node.id} <- ${describeMessage(m)}`);
+      const transfer = m.type === MessageType.MsgSnap && node.raw instanceof RepairingNode ? node.raw : undefined;
+      transfer?.transferBegan();
       node.raw.step(m);
+      transfer?.transferEnded(true);
       arrived();
     });
   }

@@ -19,8 +19,9 @@ import { decodeConfChange } from "../confchange/conf-change.ts";
 import { describeReady } from "../describe.ts";
 import { Raft } from "../raft.ts";
 import { RawNode } from "../raw-node.ts";
+import { RepairingNode } from "../repairing-node.ts";
 import { emptyConfState, type MemoryStorage, snapshotIndex } from "../storage.ts";
-import type { NodeId, Ready } from "../types.ts";
+import type { NodeId, RaftConfig, Ready } from "../types.ts";
 import { type DiskWrite, SimDisk } from "./disk.ts";
 import { Violation } from "./oracle.ts";
 import type { World } from "./world.ts";
@@ -55,6 +56,8 @@ export class SimNode {
   readonly disk = new SimDisk();
   isAlive = false;
   isPaused = false;
+  /** Takes effect at the next start, and ends when the node has received a snapshot. */
+  isDamaged = false;
   core!: Raft;
   raw!: RawNode;
   appliedIndex = 0;
@@ -95,7 +98,7 @@ export class SimNode {
     this.#isAppending = false;
     this.#isApplying = false;
     this.#storage = this.disk.load();
-    this.raw = new RawNode({
+    const config: RaftConfig = {
       ...plan.raft,
       id: this.id,
       electionTicks: ELECTION_TICKS,
@@ -108,11 +111,39 @@ export class SimNode {
         this.#sabotage?.(this.core);
         return this.core;
       },
-    });
+    };
+    this.raw = this.isDamaged ? this.#repairingNode(config) : new RawNode(config);
     this.#restoreState(this.#storage.snapshot());
     oracle.started(this.id, this.core);
     trace?.(`${this.id} starts: ${this.core.log}, term ${this.core.term}`);
     this.later(random.fraction() * this.#tickMs, () => this.#tick());
+  }
+
+  #repairingNode(config: RaftConfig): RepairingNode {
+    const world = this.#world;
+    return new RepairingNode(
+      { ...config, applied: snapshotIndex(this.#storage.snapshot()) },
+      {
+        mayAsk: () => world.isQuiet || world.chance(0.5),
+        received: (state) => this.later(0, () => "snapshot" in state && this.#repairFrom(state.snapshot)),
+        lacksEntriesFor: () => {},
+      },
+    );
+  }
+
+  /** Records the snapshot in the log, whose later entries stay if they continue it, and starts as a sound node. */
+  #repairFrom(snapshot: Snapshot): void {
+    const { disk } = this;
+    const { index, term } = snapshot.metadata;
+    const state = this.core.hardState();
+    this.#flush(disk.write({ hardState: undefined, entries: [], snapshot: undefined }));
+    const hardState = { ...(term > state.term ? { term, vote: 0n } : state), commit: Math.max(state.commit, index) };
+    const record = disk.holds(index, term) ? { snapshot: undefined, ownSnapshot: snapshot } : { snapshot };
+    this.#flush(disk.write({ hardState, entries: [], ...record }));
+    this.#world.repairs++;
+    this.isDamaged = false;
+    this.crash();
+    this.start();
   }
 
   crash(): void {
@@ -156,6 +187,7 @@ export class SimNode {
 
   /** Returns a snapshot of the current state and configuration, which the server sends instead of raft's snapshot. */
   freshSnapshot(): Snapshot {
+    if (this.raw instanceof RepairingNode) throw new Violation(`${this.id} sends its damaged state`);
     const { appliedIndex: index, confState } = this;
     return { data: encodeDigest(this.digest), metadata: { index, term: this.core.log.term(index), confState } };
   }
@@ -336,6 +368,7 @@ export class SimNode {
   }
 
   #maybeSnapshot(): void {
+    if (this.isDamaged) return;
     const { snapshotEvery, keptEntries } = this.#world.plan;
     if (this.appliedIndex - snapshotIndex(this.#storage.snapshot()) < snapshotEvery) return;
     const snapshot = this.#storage.createSnapshot(this.appliedIndex, this.confState, encodeDigest(this.digest));

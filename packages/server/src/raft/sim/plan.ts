@@ -41,6 +41,8 @@ export interface Plan {
   /** Mean time between faults of the whole cluster; 0 disables them. */
   readonly faultEveryMs: number;
   readonly faults: readonly (typeof FAULTS)[number][];
+  /** Mean time between two losses of a node's state machine; 0 disables them. */
+  readonly damageEveryMs: number;
   readonly proposeEveryMs: number;
   readonly confChangeEveryMs: number;
   readonly snapshotEvery: number;
@@ -81,5 +83,6 @@ export function makePlan(random: Random): Plan {
     snapshotEvery: pick(random, [10, 50, 1_000_000]),
     keptEntries: pick(random, [0, 5, 30]),
     usesWire: chance(0.1),
+    damageEveryMs: 0,
   };
 }

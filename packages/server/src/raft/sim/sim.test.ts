@@ -15,6 +15,13 @@ describe("simulation", () => {
     expect(exitCode, lines.join("")).toBe(0);
   });
 
+  test("nodes that lose their state machine keep all invariants, and are repaired", () => {
+    const plan = { nodes: 3, damageEveryMs: 1500, faultyMs: 10_000, confChangeEveryMs: 0, snapshotEvery: 10 };
+    const results = [1, 2, 3, 4, 5].map((seed) => runSeed({ seed, plan }));
+    expect(results.flatMap(({ violation }) => violation ?? [])).toEqual([]);
+    expect(results.reduce((sum, { repairs = 0 }) => sum + repairs, 0)).toBeGreaterThan(5);
+  });
+
   test("a seed always produces the same trace", () => {
     const traceOf = (seed: number): string[] => {
       const lines: string[] = [];

@@ -9,7 +9,7 @@ import { assertNever } from "../../lib/assert.ts";
 import { asBuffer } from "../../lib/bytes.ts";
 import { ConfChangeTransition, ConfChangeType } from "../../pb/raftpb.ts";
 import { describeConfState } from "../describe.ts";
-import { emptyConfState } from "../storage.ts";
+import { emptyConfState, snapshotIndex, snapshotTerm } from "../storage.ts";
 import { confStateOf } from "../tracker.ts";
 import type { NodeId } from "../types.ts";
 import { Network } from "./network.ts";
@@ -34,6 +34,8 @@ export interface SimulationResult {
   readonly events: number;
   /** The highest index that any node has committed. */
   readonly committed: number;
+  /** The number of damaged nodes that got the state of a leader. */
+  readonly repairs?: number;
   /**
    * The cluster cannot make progress, and Raft provides no way out. There are two cases:
    *  - No leader can be elected: some member does not know of a removal yet and needs the removed node's vote. This
@@ -84,6 +86,7 @@ class Simulation {
       virtualMs: this.#world.queue.nowMs,
       events: this.#events,
       committed: this.#world.oracle.committedMax,
+      repairs: this.#world.repairs,
       isStuck: this.#isStuck,
       violation,
     };
@@ -136,11 +139,14 @@ class Simulation {
   }
 
   #startClients(): void {
-    const { proposeEveryMs, confChangeEveryMs, faultEveryMs } = this.#world.plan;
+    const { proposeEveryMs, confChangeEveryMs, damageEveryMs, faultEveryMs } = this.#world.plan;
     this.#every(proposeEveryMs, () => this.#withRandom(this.#alive(), (node) => this.#propose(node)));
     this.#every(300, () => this.#withRandom(this.#alive(), (node) => this.#read(node)));
     this.#every(faultEveryMs, () => {
       if (!this.#world.isQuiet) this.#fault();
+    });
+    this.#every(damageEveryMs, () => {
+      if (!this.#world.isQuiet) this.#withRandom(this.#alive(), (node) => this.#damage(node));
     });
     this.#every(confChangeEveryMs, () => {
       if (!this.#world.isQuiet) this.#withRandom(this.#leaders(), (node) => this.#reconfigure(node));
@@ -255,6 +261,29 @@ class Simulation {
     }
   }
 
+  #damage(node: SimNode): void {
+    this.#world.trace?.(`${node.id} is damaged`);
+    node.crash();
+    node.isDamaged = true;
+    this.#startLater(node);
+  }
+
+  /**
+   * Returns whether the damaged nodes can repair themselves: a sound voter must be able to continue each of their logs,
+   * and to lead them. Otherwise the operator restores a snapshot.
+   */
+  #isRepairable(): boolean {
+    const { newest, members } = this.#members();
+    const damaged = [...this.#nodes.values()].filter(({ isDamaged }) => isDamaged);
+    const sound = members.filter(({ id, isDamaged }) => !isDamaged && newest.confState.voters.includes(id));
+    return (
+      this.#world.plan.confChangeEveryMs === 0 &&
+      sound.some((voter) =>
+        damaged.every(({ disk: { snapshot } }) => voter.disk.holds(snapshotIndex(snapshot), snapshotTerm(snapshot))),
+      )
+    );
+  }
+
   #startLater(node: SimNode): void {
     this.#world.queue.after(this.#world.randomDelay(this.#world.pick([30, 1500])), () => {
       if (!node.isAlive) node.start();
@@ -278,7 +307,12 @@ class Simulation {
     this.#world.trace?.("all faults end");
     this.#world.isQuiet = true;
     this.#network.heal();
+    const isRepairable = this.#isRepairable();
     for (const node of this.#nodes.values()) {
+      if (node.isDamaged && !isRepairable) {
+        node.crash();
+        node.isDamaged = false;
+      }
       node.isPaused = false;
       if (!node.isAlive) node.start();
     }
@@ -353,6 +387,7 @@ class Simulation {
       throw new Violation(`the leader cannot commit after ${QUIET_MS} ms without faults\n${state()}`);
     }
     for (const node of members) {
+      if (node.isDamaged) throw new Violation(`${node.id} is not repaired in ${QUIET_MS} ms\n${state()}`);
       if (node.appliedIndex !== newest.appliedIndex || node.digest !== newest.digest) {
         throw new Violation(`${node.id} does not catch up in ${QUIET_MS} ms without faults\n${state()}`);
       }

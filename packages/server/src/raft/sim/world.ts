@@ -20,6 +20,7 @@ export class World {
   readonly queue = new EventQueue();
   /** The period with faults is over. */
   isQuiet = false;
+  repairs = 0;
 
   constructor({ seed, plan, trace }: WorldOptions, oracle: Oracle) {
     this.random = new SeededRandom(seed);

@@ -33,13 +33,27 @@ const MARGIN_BYTES = 128 * 1024;
 const INDEX_ROW_BYTES = 49;
 const SORT_ROW_BYTES = 52;
 
-function freeBytesOf(dir: string): number | undefined {
+export function freeBytesOf(dir: string): number | undefined {
   try {
     const { bavail, bsize } = fs.statfsSync(dir);
     return bavail * bsize;
   } catch {
     // The write itself will fail with a better message.
     return undefined;
+  }
+}
+
+/** Returns the size of the pages that the tables of an LMDB file use; at most that of the file, which may be damaged. */
+export function usedBytesOfLmdb(file: string): number {
+  const fileBytes = fs.statSync(file, { throwIfNoEntry: false })?.size ?? 0;
+  try {
+    using lmdb = new LmdbFile(file);
+    let pages = 0;
+    for (const tree of lmdb.tables.values()) pages += tree.branchPages + tree.leafPages + tree.overflowPages;
+    return Math.min(fileBytes, pages * lmdb.pageBytes);
+  } catch {
+    // The size is unknown, and the file's may be far above it.
+    return 0;
   }
 }
 

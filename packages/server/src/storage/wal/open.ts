@@ -73,7 +73,7 @@ interface Scan extends WalContent {
 
 const isTornWrite = (error: unknown): error is WalError => error instanceof WalError && error.kind === "unexpectedEof";
 
-function decodeRecord<T>(codec: { readonly typeName: string; decode(bytes: Uint8Array): T }, record: Record): T {
+export function decodeRecord<T>(codec: { readonly typeName: string; decode(bytes: Uint8Array): T }, record: Record): T {
   try {
     return codec.decode(record.data ?? new Uint8Array(0));
   } catch (error) {
@@ -185,7 +185,7 @@ async function scan(segments: readonly SegmentFile[], start: WalStart, tolerateT
   return { metadata: metadata ?? new Uint8Array(0), hardState, entries, crc, offset, lastIndex };
 }
 
-async function withSegments<T>(
+export async function withSegments<T>(
   files: FileSystem,
   dir: string,
   segments: readonly SegmentName[],

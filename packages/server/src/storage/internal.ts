@@ -1,0 +1,3 @@
+/** What only the server uses. `index.ts` is a public entry of the package, whose exports must stay for ever. */
+export { freeBytesOf, usedBytesOfLmdb } from "./offline/space.ts";
+export { readEntriesUpTo } from "./wal/earlier-entries.ts";

@@ -1,0 +1,252 @@
+/**
+ * Damages the database of a member of three while a second fault happens. Writes must succeed whenever a majority runs
+ * and one of them has a sound database. No member may serve a wrong value, lose a write, raise an alarm or diverge.
+ */
+import fs from "node:fs";
+import path from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Client } from "@etcd-ts/client";
+import { CompareTarget, KV } from "@etcd-ts/client/wire";
+import { type Random, SeededRandom } from "../../../packages/server/src/lib/random.ts";
+import { databaseOf, flipByte } from "./flips.ts";
+import { httpGet, ourBin, repoRoot, until } from "./processes.ts";
+import { type ClusterOptions, type Slot, TestCluster, threeOfOurs } from "./test-cluster.ts";
+
+export interface DamageOptions {
+  readonly rounds: number;
+  readonly seed: number;
+  /** The first member must be one of ours. */
+  readonly bins?: readonly string[] | undefined;
+  readonly cluster?: Partial<ClusterOptions> | undefined;
+  /** Takes these in turn, instead of random ones. */
+  readonly faults?: readonly SecondFault[] | undefined;
+  /** Default: a random one for each cluster. */
+  readonly source?: "leader" | "log" | undefined;
+  print(line: string): void;
+}
+
+const ROUNDS_PER_CLUSTER = 20;
+const QUOTA_BYTES = 4 * 1024 * 1024;
+const BALANCE = "balance=1000";
+
+/** Overwrites in place, so that a running member sees it too. Returns false if the file lacks the text. */
+export function damageValue(member: Pick<Slot, "dataDir">): boolean {
+  const content = fs.readFileSync(databaseOf(member), "latin1");
+  const descriptor = fs.openSync(databaseOf(member), "r+");
+  for (const { index } of content.matchAll(new RegExp(BALANCE, "g"))) fs.writeSync(descriptor, "balance=9000", index);
+  fs.closeSync(descriptor);
+  return content.includes(BALANCE);
+}
+
+/** While this file exists, a member with {@link tightDiskEnv} sees only 1 MB of free space. */
+export const tightDiskFile = ({ dataDir }: Slot): string => `${dataDir}.tight`;
+
+export const tightDiskEnv = async (slot: Slot): Promise<Record<string, string>> => ({
+  NODE_OPTIONS: `--require=${path.join(repoRoot, "test/e2e/harness/tight-disk.cjs")}`,
+  TIGHT_DISK_FILE: tightDiskFile(slot),
+});
+
+class Round {
+  readonly cluster: TestCluster;
+  readonly client: Client;
+  readonly random: Random;
+  readonly #written: string[];
+  readonly victim: Slot;
+  readonly a: Slot;
+  readonly b: Slot;
+
+  constructor(cluster: TestCluster, client: Client, random: Random, written: string[]) {
+    this.cluster = cluster;
+    this.client = client;
+    this.random = random;
+    this.#written = written;
+    const ours = cluster.slots.filter(({ bin }) => bin === ourBin);
+    this.victim = ours[random.below(ours.length)] as Slot;
+    const others = cluster.slots.filter((slot) => slot !== this.victim);
+    [this.a, this.b] = (random.below(2) === 0 ? others : others.reverse()) as [Slot, Slot];
+  }
+
+  /** Repeats a call until it succeeds: one that meets a change of leader may get no answer. */
+  persist<T>({ name, endpoint }: Slot, call: (options: { endpoint: string; timeoutMs: number }) => Promise<T>) {
+    return until(`${name} answers`, () => call({ endpoint, timeoutMs: 2 * this.cluster.electionMs }), 60_000);
+  }
+
+  /** Each write has a key of its own, so that it can be repeated. */
+  async write(via: Slot, count = 3): Promise<void> {
+    const first = this.#written.length;
+    const keys = Array.from({ length: count }, (_, i) => `written/${String(first + i).padStart(6, "0")}`);
+    await Promise.all(keys.map((key) => this.persist(via, (options) => this.client.put(key, key, options))));
+    this.#written.push(...keys);
+  }
+
+  /** Leaves the member stopped. */
+  async damageStopped(slot: Slot): Promise<void> {
+    await (this.random.below(2) === 0 ? slot.member?.stop() : slot.member?.kill());
+    if (this.random.below(4) === 0 || !damageValue(slot)) flipByte(databaseOf(slot), this.random);
+  }
+
+  /** Damages a member that runs or is restarted. A running one finds out by a read, or by an entry from `via`. */
+  async damage(slot: Slot, via: Slot): Promise<void> {
+    const how = this.random.below(3);
+    if (how === 0) {
+      await this.damageStopped(slot);
+      await this.cluster.launch(slot);
+      return;
+    }
+    await until("the value is in the file", () => damageValue(slot));
+    if (how === 1) await this.readBalance(slot);
+    else {
+      const key = Buffer.from("account");
+      const compare = [
+        { key, target: CompareTarget.Value, targetUnion: { kind: "value" as const, value: Buffer.from(BALANCE) } },
+      ];
+      const success = [{ request: { kind: "requestPut" as const, value: { key: Buffer.from("paid") } } }];
+      const { succeeded } = await this.persist(via, (options) =>
+        this.client.call(KV.methods.txn, { compare, success }, options),
+      );
+      if (!succeeded) throw new Error("a transaction saw a wrong value");
+    }
+  }
+
+  /** The read may fail. */
+  async readBalance({ name, endpoint }: Slot): Promise<void> {
+    const request = { key: Buffer.from("account"), serializable: true };
+    const answer = await this.client
+      .call(KV.methods.range, request, { endpoint, timeoutMs: 200 })
+      .catch(() => undefined);
+    const value = answer?.kvs[0] && Buffer.from(answer.kvs[0].value).toString();
+    if (value !== undefined && value !== BALANCE) throw new Error(`${name} served ${value}`);
+  }
+
+  /** Ends all faults, and checks every member. */
+  async finish(): Promise<void> {
+    const { client, cluster } = this;
+    cluster.network.heal();
+    for (const slot of cluster.slots) {
+      fs.rmSync(tightDiskFile(slot), { force: true });
+      if (slot.member?.process.exitCode) throw new Error(`${slot.name} has ended`);
+      if (!slot.member?.isRunning) await cluster.launch(slot);
+    }
+    for (const slot of cluster.slots) {
+      const { kvs } = await this.persist(slot, (options) =>
+        client.call(KV.methods.range, { key: Buffer.from("account"), rangeEnd: Buffer.from("x") }, options),
+      );
+      await slot.member?.ready();
+      const served = new Map(kvs.map(({ key, value }) => [Buffer.from(key).toString(), Buffer.from(value).toString()]));
+      if (served.get("account") !== BALANCE) throw new Error(`${slot.name} served ${served.get("account")}`);
+      const lost = this.#written.find((key) => served.get(key) !== key);
+      if (lost) throw new Error(`${slot.name} has lost ${lost}`);
+      // With an alarm, this would fail.
+      await this.write(slot, 1);
+    }
+    await cluster.settledHash();
+  }
+}
+
+const secondFaults = {
+  /** The damaged member has the longest log, perhaps with a snapshot after the end of the other's. */
+  async "the only sound member is behind"(round: Round) {
+    const { cluster, victim, a, b, random } = round;
+    await a.member?.stop();
+    for (let i = 1 + random.below(3); i > 0; i--) await round.write(victim, 1 + random.below(40));
+    await cluster.kill(b);
+    await round.damageStopped(victim);
+    await Promise.all([cluster.launch(a), cluster.launch(victim)]);
+    await round.write(a);
+  },
+  async "a member is down"(round: Round) {
+    await round.cluster.kill(round.b);
+    await round.damage(round.victim, round.a);
+    await round.write(round.a);
+  },
+  async "a partition"(round: Round) {
+    const { cluster, victim, a, b, random } = round;
+    const names = cluster.slots.map(({ name }) => name);
+    cluster.network.isolate((random.below(2) === 0 ? victim : b).name, names, random.below(2) === 0 ? "hold" : "reset");
+    await round.damage(victim, a);
+    await round.write(a);
+    await round.readBalance(victim);
+  },
+  /** The member cannot be repaired, and the quorum needs it. */
+  async "a full disk"(round: Round) {
+    const { cluster, victim, a, b } = round;
+    await round.damageStopped(victim);
+    fs.writeFileSync(tightDiskFile(victim), "");
+    await cluster.launch(victim);
+    await round.write(a);
+    await until("the member runs", () => httpGet(`http://${victim.endpoint}/livez`));
+    await cluster.kill(b);
+    await round.write(a, 40);
+  },
+  /** The member misses more than the quota, which the others have compacted. */
+  async "a near quota"(round: Round) {
+    const { client, victim, a } = round;
+    await round.damageStopped(victim);
+    for (let turn = 0; turn < 8; turn++) {
+      const { modRevision } = await round.persist(a, (options) =>
+        client.put("z", Buffer.alloc(600_000, turn), options),
+      );
+      const request = { revision: modRevision, physical: true };
+      await client.call(KV.methods.compact, request, { endpoint: a.endpoint, timeoutMs: 60_000 });
+      await client.maintenance.defragment({ endpoint: round.b.endpoint, timeoutMs: 60_000 });
+    }
+    await round.persist(a, (options) => client.put("z", "", options));
+  },
+  async "a second damaged member"(round: Round) {
+    const { victim, a, b } = round;
+    await round.damage(victim, a);
+    if (b.bin === ourBin) await round.damage(b, a);
+    await round.write(a);
+  },
+  async "a kill during the repair"(round: Round) {
+    const { cluster, victim, a, random } = round;
+    await round.damageStopped(victim);
+    for (let kills = 1 + random.below(2); kills > 0; kills--) {
+      const member = await cluster.launch(victim);
+      await until("the repair has begun", () => /repairing it|opened backend db/.test(member.log));
+      await Promise.all([round.write(a), sleep(random.below(cluster.electionMs / 2)).then(() => cluster.kill(victim))]);
+    }
+  },
+};
+
+export type SecondFault = keyof typeof secondFaults;
+export const SECOND_FAULTS = Object.keys(secondFaults) as SecondFault[];
+
+export async function damageRounds(options: DamageOptions): Promise<void> {
+  const { rounds, seed, faults, print, bins = threeOfOurs } = options;
+  const counts = new Map<string, number>();
+  for (let done = 0; done < rounds; ) {
+    const clusterSeed = seed + done;
+    const random = new SeededRandom(clusterSeed);
+    const source = options.source ?? (random.below(4) === 0 ? "log" : "leader");
+    await using cluster = await TestCluster.start({
+      ...options.cluster,
+      bins,
+      hasProxies: true,
+      flags: [`--quota-backend-bytes=${QUOTA_BYTES}`, ...(source === "leader" ? ["--snapshot-count=20"] : [])],
+      env: tightDiskEnv,
+    });
+    const client = await cluster.client;
+    const written: string[] = [];
+    const first = new Round(cluster, client, random, written);
+    await first.persist(first.a, (call) => client.put("account", BALANCE, call));
+    await first.write(first.a, 30);
+    await first.finish();
+    for (let i = 1; i <= ROUNDS_PER_CLUSTER && done < rounds; i++, done++) {
+      const fault =
+        faults?.[done % faults.length] ?? (SECOND_FAULTS[random.below(SECOND_FAULTS.length)] as SecondFault);
+      const round = new Round(cluster, client, random, written);
+      try {
+        await secondFaults[fault](round);
+        await round.finish();
+      } catch (error) {
+        const where = `seed ${clusterSeed}, round ${i}, ${round.victim.name} damaged, ${fault}`;
+        throw new Error(`${where}: ${(error as Error).message} (${(error as Error).cause})\n${cluster.logs(40)}`, {
+          cause: error,
+        });
+      }
+      counts.set(fault, (counts.get(fault) ?? 0) + 1);
+    }
+    print(`seed ${clusterSeed}, ${done} rounds: ${[...counts].map(([name, count]) => `${count} ${name}`).join(", ")}`);
+  }
+}
