@@ -1,4 +1,4 @@
-/** Tests deploy/etcd.service, and the notification that systemd waits for. Skipped if the needed tools are missing. */
+/** Tests the units in deploy/, and the notification that systemd waits for. Skipped if the needed tools are missing. */
 import { spawn, spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
@@ -7,12 +7,23 @@ import { Member, must, ourBin, repoRoot, temporaryFolder, until } from "../harne
 
 const has = (program: string): boolean => spawnSync(program, ["--version"]).status === 0;
 
-it.skipIf(!has("systemd-analyze"))("systemd-analyze verify accepts deploy/etcd.service", () => {
+const UNITS = ["etcd.service", "etcd-backup.service"];
+const deployed = (name: string): string => fs.readFileSync(path.join(repoRoot, "deploy", name), "utf8");
+
+it("the backup's unit has no setting or specifier that systemd 239 lacks", () => {
+  const known =
+    `Description Wants After WantedBy Environment EnvironmentFile ExecStart Restart RestartSec DynamicUser UMask
+    StateDirectory StateDirectoryMode CapabilityBoundingSet PrivateDevices ProtectHome RestrictAddressFamilies
+    SystemCallFilter SystemCallErrorNumber`.split(/\s+/);
+  const lines = deployed("etcd-backup.service").match(/^\w+=.*/gm)!;
+  expect(lines.filter((line) => !known.includes(line.split("=")[0]!) || line.includes("%"))).toEqual([]);
+});
+
+it.skipIf(!has("systemd-analyze")).each(UNITS)("systemd-analyze verify accepts deploy/%s", (name) => {
   using folder = temporaryFolder("unit");
-  const unit = path.join(folder.path, "etcd.service");
-  const text = fs.readFileSync(path.join(repoRoot, "deploy", "etcd.service"), "utf8");
+  const unit = path.join(folder.path, name);
   // systemd resolves a bare program name only in system folders, so use an absolute path.
-  fs.writeFileSync(unit, text.replace(/^ExecStart=etcd$/m, `ExecStart=${path.join(ourBin, "etcd")}`));
+  fs.writeFileSync(unit, deployed(name).replace(/^ExecStart=/m, `ExecStart=${ourBin}/`));
   const { status, stderr } = spawnSync("systemd-analyze", ["verify", unit], { encoding: "utf8" });
   expect([status, stderr]).toEqual([0, ""]);
 });

@@ -12,6 +12,7 @@ etcdctl del --prefix /config/
 #> "/config/color\ngreen\n"
 #> "1 key put, 0 keys deleted\n"
 #> "Using revision 3 of repository"
-#> "the nearest that can be restored is '"
+#> "OK: revision 4 can be restored, as of "
+#> "restored 3 members of the new cluster"
 #> "as the cluster had\nclean\n"
 #> "Would remove 0 of 1 bases"
