@@ -14,6 +14,13 @@ const LOAD_SECONDS = 20;
 const KEYS = 10_000;
 const VALUE_BYTES = 256;
 const PUTS_PER_TXN = 10;
+const DELETIONS = [
+  { keys: 100_000, keyBytes: 100, valueBytes: 2000 },
+  { keys: 100_000, keyBytes: 2000, valueBytes: 1 },
+  { keys: 1_000_000, keyBytes: 100, valueBytes: 1 },
+];
+
+type Deletion = (typeof DELETIONS)[number];
 
 const keyOf = (n: number): string => `/bench/${n % KEYS}`;
 const value = (): string => randomBytes(VALUE_BYTES / 2).toString("hex");
@@ -80,10 +87,42 @@ async function write(client: Client, changes: number): Promise<number> {
   return (await client.kv.get("k")).header!.revision;
 }
 
+/** Deletes keys with one request, and times how long the repository takes to have that. */
+async function largeDeletion(folder: string, bin: string, { keys, keyBytes, valueBytes }: Deletion): Promise<void> {
+  const repository = path.join(folder, "repository");
+  await using member = await Member.start({ dataDir: path.join(folder, "data"), bin, flags: ["--max-txn-ops=5000"] });
+  await using client = await connect({ endpoints: member.endpoint });
+  const perTxn = Math.min(5000, Math.floor(1e6 / (keyBytes + valueBytes)));
+  for (let n = 0; n < keys; ) {
+    const put = () => putOp(`/many/${n++}/`.padEnd(keyBytes, "k"), "v".repeat(valueBytes));
+    await client.kv
+      .txn()
+      .then(...Array.from({ length: Math.min(perTxn, keys - n) }, put))
+      .commit();
+  }
+  await using backup = new Backup([repository, "--endpoints", member.endpoint]);
+  await backup.logs("saved the base");
+  const revisionNow = async (): Promise<number> => (await client.kv.get("k")).header!.revision;
+  const revision = (await revisionNow()) + 1;
+  // etcd gives up waiting for a deletion after 7 s, and completes it all the same.
+  await client.kv.delete("/many/", { prefix: true }).catch(() => {});
+  await until("the deletion is applied", async () => (await revisionNow()) === revision);
+  const answeredMs = performance.now();
+  await until("the deletion is stored", () => storedRevision(repository) >= revision);
+  print(
+    `until a deletion of ${keys.toLocaleString("en")} keys of ${keyBytes} bytes, with values of ${valueBytes}, is durable`,
+    `${((performance.now() - answeredMs) / 1000).toFixed(1)} s, ${peakMegabytes(backup.process.pid)} MB`,
+  );
+}
+
 /** @param peer folder of the real etcd, which then is the member, and whose restore of a snapshot is the yardstick */
 export async function measure(peer: string | undefined): Promise<void> {
   using folder = temporaryFolder("bench");
   const inFolder = (name: string): string => path.join(folder.path, name);
+  for (const deletion of DELETIONS) {
+    using own = temporaryFolder("bench");
+    await largeDeletion(own.path, peer ?? ourBin, deletion);
+  }
   for (const changes of [0, 100_000, 1_000_000]) {
     const repository = inFolder(`repository-${changes}`);
     await using member = await Member.start({ dataDir: inFolder(`data-${changes}`), bin: peer ?? ourBin });

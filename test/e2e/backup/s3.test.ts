@@ -1,45 +1,26 @@
 /** Continuous backup into a real S3 server: SeaweedFS, whose `weed` must be on the PATH. */
-import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import fs from "node:fs";
 import http from "node:http";
 import path from "node:path";
 import * as s3 from "@aws-sdk/client-s3";
 import { connect } from "@etcd-ts/client";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { freePort, Member, must, run, temporaryFolder, until } from "../harness/processes.ts";
+import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
+import { S3Store } from "../../../packages/backup/src/store/s3.ts";
+import { freePort, Member, must, run, temporaryFolder } from "../harness/processes.ts";
 import { exported, rangesOf, tools } from "./harness.ts";
-
-const hasWeed = spawnSync("weed", ["version"]).status === 0;
-if (!hasWeed) console.warn("The S3 tests are skipped: they need `weed` of SeaweedFS on the PATH.");
-
-const credentials = { accessKeyId: "test", secretAccessKey: "test-secret" };
+import { hasWeed, type S3Service, s3Env, startWeed } from "./s3-services.ts";
+import { checkStore } from "./store-suite.ts";
 
 describe.skipIf(!hasWeed)("a repository in S3", () => {
   const folder = temporaryFolder("s3");
-  let weed: ChildProcess;
-  let bucket: s3.S3Client;
+  let weed: S3Service;
   let proxy: http.Server;
   let env: Record<string, string>;
   /** The requests that the proxy has passed on. */
   const requests: string[] = [];
   /** The proxy fails the next request that matches each of these. */
   let failing: RegExp[] = [];
-
-  async function startWeed(): Promise<number> {
-    const config = path.join(folder.path, "s3.json");
-    const keys = [{ accessKey: credentials.accessKeyId, secretKey: credentials.secretAccessKey }];
-    fs.writeFileSync(config, JSON.stringify({ identities: [{ name: "test", credentials: keys, actions: ["Admin"] }] }));
-    const port = await freePort();
-    const args = ["server", "-s3", `-s3.port=${port}`, `-s3.config=${config}`, `-dir=${folder.path}`];
-    for (const name of ["master", "volume", "filer"]) args.push(`-${name}.port=${await freePort()}`);
-    for (const name of ["master", "volume", "filer", "s3"]) args.push(`-${name}.port.grpc=${await freePort()}`);
-    args.push("-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-s3.port.iceberg=0");
-    args.push("-master.volumeSizeLimitMB=100", "-volume.max=30", "-master.electionTimeout=1s");
-    weed = spawn("weed", args, { stdio: "ignore", cwd: folder.path });
-    return port;
-  }
 
   function forward(port: number, request: http.IncomingMessage, response: http.ServerResponse): void {
     const line = `${request.method} ${request.url}`;
@@ -61,27 +42,17 @@ describe.skipIf(!hasWeed)("a repository in S3", () => {
   }
 
   beforeAll(async () => {
-    const port = await startWeed();
-    const endpoint = `http://127.0.0.1:${port}`;
-    bucket = new s3.S3Client({ endpoint, credentials, region: "us-east-1", forcePathStyle: true });
-    await until("the S3 server stores objects", async () => {
-      await bucket.send(new s3.CreateBucketCommand({ Bucket: "backups" })).catch(() => {});
-      return bucket.send(new s3.PutObjectCommand({ Bucket: "backups", Key: "etcd-other/file", Body: "x" }));
-    });
+    weed = await startWeed(folder.path);
     const proxyPort = await freePort();
-    proxy = http.createServer((request, response) => forward(port, request, response));
+    proxy = http.createServer((request, response) => forward(weed.port, request, response));
     await once(proxy.listen(proxyPort, "127.0.0.1"), "listening");
-    env = {
-      AWS_ENDPOINT_URL: `http://127.0.0.1:${proxyPort}`,
-      AWS_ACCESS_KEY_ID: credentials.accessKeyId,
-      AWS_SECRET_ACCESS_KEY: credentials.secretAccessKey,
-    };
+    env = s3Env(proxyPort);
   });
 
   afterAll(async () => {
     proxy?.close().closeAllConnections();
-    bucket?.destroy();
-    if (weed?.kill("SIGKILL")) await once(weed, "exit");
+    await weed?.[Symbol.asyncDispose]();
+    vi.unstubAllEnvs();
     folder[Symbol.dispose]();
   });
 
@@ -100,7 +71,7 @@ describe.skipIf(!hasWeed)("a repository in S3", () => {
     // These come before the changes in a listing, and fill its first page.
     const fillers = Array.from({ length: 1000 }, (_, i) => `etcd/a/${i}`).values();
     const fill = async () => {
-      for (const Key of fillers) await bucket.send(new s3.PutObjectCommand({ Bucket: "backups", Key, Body: "x" }));
+      for (const Key of fillers) await weed.client.send(new s3.PutObjectCommand({ Bucket: "backups", Key, Body: "x" }));
     };
     await Promise.all(Array.from({ length: 8 }, fill));
     await client.deleteAll("/large/");
@@ -116,6 +87,11 @@ describe.skipIf(!hasWeed)("a repository in S3", () => {
     await backup("run", "--once", "--base-interval=1ms");
     expect(await backup("prune", "--keep-last=1")).toContain("Removed 1 of 2 bases");
     expect(await backup("verify")).toMatch(/as the cluster had\nclean\n$/);
+  });
+
+  it("is a store", async () => {
+    for (const [name, value] of Object.entries(env)) vi.stubEnv(name, value);
+    await checkStore(new S3Store("s3://backups/suite", ""));
   });
 
   it.each([

@@ -152,6 +152,8 @@ export class Appender {
     this.#unjoined = [];
     const { store } = this.#repository;
     const work = async (): Promise<void> => {
+      // After a takeover, the last of them may be a late write that the other writer has not seen.
+      await this.#lock.confirm();
       await store.write(nameOf(frames[0]!, frames.at(-1)!), Buffer.concat(frames.map(({ bytes }) => bytes)));
       await store.remove(frames.map((frame) => nameOf(frame, frame)));
     };

@@ -1,4 +1,4 @@
-// Waits until the writer is gone or gets nowhere, and takes its place.
+// Waits until the writer is gone or keeps failing, and takes its place.
 import { setTimeout as delay } from "node:timers/promises";
 import { hasExited, isAlive, type Repository, STALE_MS, type WriterState } from "../index.ts";
 import { type Holder, holderText, LockedError, readHolder, WriterLock } from "./lock.ts";
@@ -36,7 +36,8 @@ export async function standBy(options: StandbyOptions): Promise<WriterLock | und
       holder = await readAgain(repository, holder);
       readMs = performance.now();
       const { state, names } = holder;
-      const text = JSON.stringify([names.at(-1), state?.head]);
+      // A writer without a problem may need long for one large response.
+      const text = JSON.stringify([names.at(-1), state?.head, state?.problem === undefined && state?.aliveMs]);
       if (text !== progress.text) progress = { text, sinceMs: readMs };
       const isStuck = readMs - progress.sinceMs >= (state?.staleMs ?? STALE_MS);
       if (!state || state.isStopped || hasExited(state) || isStuck || (!before && !isAlive(state))) {

@@ -1,0 +1,154 @@
+/** The events that a backup exists for: large deletions, a wiped cluster, alarms, and objects that disappear. */
+import fs from "node:fs";
+import path from "node:path";
+import { announceReader, Repository } from "@etcd-ts/backup";
+import { type Client, connect, putOp } from "@etcd-ts/client";
+import { AlarmAction, AlarmType, Maintenance } from "@etcd-ts/client/wire";
+import { generateIdentity, identityToRecipient } from "age-encryption";
+import { expect, it } from "vitest";
+import { freePort, Member, must, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import { Backup, exported, rangesOf, storedRevision, tools } from "./harness.ts";
+
+/** A member, which is the real etcd where that is installed, and a place for its repository. */
+async function stage(...flags: string[]) {
+  const folder = temporaryFolder("backup-events");
+  const inFolder = (name: string) => path.join(folder.path, name);
+  const ports = { clientPort: await freePort(), peerPort: await freePort() };
+  const start = (name: string) => Member.start({ dataDir: inFolder(name), bin: realBin ?? ourBin, flags, ...ports });
+  let member = await start("data");
+  const client = await connect({ endpoints: member.endpoint });
+  const repository = inFolder("repository");
+  const args = [repository, "--endpoints", member.endpoint, "--flush-interval=50ms"];
+  return {
+    client,
+    repository,
+    inFolder,
+    follow: (...more: string[]) => new Backup([...args, ...more]),
+    once: (...more: string[]) => must("etcdctl", ["backup", "run", ...args, "--once", ...more], { bin: tools }),
+    stores: (revision: number) => until(`revision ${revision} is stored`, () => storedRevision(repository) >= revision),
+    async restartOn(dataDir: string) {
+      await member.kill();
+      member = await start(dataDir);
+    },
+    async [Symbol.asyncDispose]() {
+      client.close();
+      await member.kill();
+      folder[Symbol.dispose]();
+    },
+  };
+}
+
+const utl = (...args: string[]) => run("etcdutl", args, { bin: tools });
+const backup = (...args: string[]) => run("etcdctl", ["backup", ...args], { bin: tools });
+
+async function putMany(client: Client, count: number, lease = 0n): Promise<number> {
+  for (let first = 0; first < count; first += 1000) {
+    const keys = Array.from({ length: Math.min(1000, count) }, (_, n) => `/many/${first + n}/`.padEnd(100, "k"));
+    await client.kv
+      .txn()
+      .then(...keys.map((key) => putOp(key, "v", { lease })))
+      .commit();
+  }
+  return (await client.kv.get("k")).header!.revision;
+}
+
+it("the end of a lease with many keys is followed, and a restore names the moment before it", async () => {
+  await using s = await stage("--max-txn-ops=1000");
+  await using running = s.follow();
+  await running.logs("saved the base");
+  const { id } = await s.client.lease.grant(600);
+  const full = await putMany(s.client, 20_000, id);
+  await s.client.lease.revoke(id);
+  await s.stores((await s.client.put("after", "1")).modRevision);
+  const { stdout, stderr } = await utl("get", s.repository, "", "--prefix");
+  expect(stdout).toBe("after\n1\n");
+  expect(stderr).toContain(`far fewer than the 20000 before: --chain=1 --to-revision=${full}\n`);
+  expect(await running.end("SIGTERM")).toBe(0);
+  expect((await backup("verify", s.repository)).stdout).toMatch(/as the cluster had\nclean\n$/);
+});
+
+it.each([
+  ["in one response", []],
+  ["in fragments", ["--max-recv-bytes=4000000"]],
+])("a long way with large values is caught up %s", async (_how, flags) => {
+  await using s = await stage();
+  await s.once();
+  for (let n = 0; n < 12; n++) await s.client.put(`/large/${n % 2}`, Buffer.alloc(1_400_000, `${n}`));
+  await s.once(...flags);
+  expect(await rangesOf(s.repository)).toMatchObject([{ firstRevision: 1, lastRevision: 13 }]);
+  expect((await backup("verify", s.repository)).stdout).toMatch(/revision 13: .*as the cluster had\nclean\n$/);
+});
+
+it("after a wipe, a restore names the last moment before it, and prune keeps that until it is dropped by name", async () => {
+  await using s = await stage();
+  const last = await putMany(s.client, 20);
+  await s.once();
+  await s.restartOn("empty");
+  await s.once("--keep-last=1");
+  expect((await utl("export", s.repository)).stderr).toMatch(
+    new RegExp(`Warning: .* wiped, restored or replaced after chain 1; .*: --chain=1 --to-revision=${last}\n`),
+  );
+  expect(Object.keys(await exported([s.repository, "--chain=1"]))).toHaveLength(20);
+  expect((await backup("prune", s.repository, "--drop-chain=1")).stdout).toContain("Removed 1 of 2 bases");
+  expect((await utl("export", s.repository)).stderr).not.toContain("Warning");
+});
+
+it("a restored cluster has the alarms of its moment, and a user who was added just before the backup stopped", async () => {
+  await using s = await stage("--bcrypt-cost=4");
+  const { memberId } = (await s.client.kv.get("k")).header!;
+  const alarm = (action: AlarmAction) =>
+    s.client.call(Maintenance.methods.alarm, { action, memberId, alarm: AlarmType.NoSpace });
+  await alarm(AlarmAction.Activate);
+  await s.once();
+  expect((await utl("export", s.repository)).stderr).toContain("had the alarm NOSPACE at that moment");
+  await alarm(AlarmAction.Deactivate);
+  await s.once();
+  expect((await utl("export", s.repository)).stderr).not.toContain("alarm");
+  await using running = s.follow();
+  await s.stores((await s.client.put("k", "v")).modRevision);
+  await s.client.auth.userAdd("late", "secret");
+  expect(await running.end("SIGTERM")).toBe(0);
+  await alarm(AlarmAction.Activate);
+  await s.once();
+  await must("etcdutl", ["snapshot", "restore", s.repository, "--data-dir", s.inFolder("restored")], { bin: tools });
+  await s.restartOn("restored");
+  expect((await s.client.auth.userList()).users).toEqual(["late"]);
+  expect((await alarm(AlarmAction.Get)).alarms).toEqual([{ memberId, alarm: AlarmType.NoSpace }]);
+});
+
+it("a base that disappears is replaced, and a lost repository.json costs neither data nor encryption", async () => {
+  await using s = await stage();
+  const identity = await generateIdentity();
+  fs.writeFileSync(s.inFolder("key.txt"), identity);
+  await s.client.put("k", "v");
+  await using running = s.follow("--hash-interval=100ms", "--recipient", await identityToRecipient(identity));
+  await running.logs("saved the base");
+  const [base] = (await rangesOf(s.repository))[0]!.bases;
+  fs.rmSync(path.join(s.repository, base!.object));
+  await running.logs(`${base!.object} is missing; saving a new base`);
+  await until("there is another base", () => running.log.split("saved the base").length === 3);
+  await running.end("SIGTERM");
+  fs.rmSync(path.join(s.repository, "repository.json"));
+  expect(await exported([s.repository, "--identity", s.inFolder("key.txt")])).toEqual({ k: "v" });
+  await s.once();
+  expect((await utl("export", s.repository)).stderr).toContain("is encrypted: give its key");
+});
+
+it("files of a NAS are ignored in every folder, and prune waits for a reader", async () => {
+  await using s = await stage();
+  const litter = (folder: string) => {
+    fs.mkdirSync(path.join(s.repository, folder, "@eaDir"), { recursive: true });
+    fs.writeFileSync(path.join(s.repository, folder, "Thumbs.db"), "\0");
+    fs.symlinkSync(".loop", path.join(s.repository, folder, ".loop"));
+  };
+  litter("");
+  await s.once();
+  for (const folder of ["writers", "readers", "chain-0001"]) litter(folder);
+  await s.once("--base-interval=1ms");
+  const reader = await announceReader(await Repository.open({ location: s.repository }));
+  expect((await backup("prune", s.repository, "--keep-last=1")).stderr).toContain(`process ${process.pid} on `);
+  expect((await rangesOf(s.repository))[0]!.bases).toHaveLength(2);
+  await reader[Symbol.asyncDispose]();
+  expect((await backup("prune", s.repository, "--keep-last=1")).stdout).toContain("Removed 1 of 2 bases");
+  expect((await backup("verify", s.repository)).code).toBe(0);
+});

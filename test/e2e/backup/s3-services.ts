@@ -1,0 +1,60 @@
+/** Real S3 servers on loopback: `minio`, and SeaweedFS's `weed`, from the PATH. */
+import { type ChildProcess, spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import fs from "node:fs";
+import path from "node:path";
+import * as s3 from "@aws-sdk/client-s3";
+import { freePort, until } from "../harness/processes.ts";
+
+export const hasMinio = spawnSync("minio", ["--version"]).status === 0;
+export const hasWeed = spawnSync("weed", ["version"]).status === 0;
+
+const credentials = { accessKeyId: "test", secretAccessKey: "test-secret" };
+
+export const s3Env = (port: number): Record<string, string> => ({
+  AWS_ENDPOINT_URL: `http://127.0.0.1:${port}`,
+  AWS_ACCESS_KEY_ID: credentials.accessKeyId,
+  AWS_SECRET_ACCESS_KEY: credentials.secretAccessKey,
+  AWS_EC2_METADATA_DISABLED: "true",
+});
+
+/** Has the bucket `backups`, with an object of somebody else. */
+export interface S3Service extends AsyncDisposable {
+  readonly port: number;
+  readonly client: s3.S3Client;
+}
+
+async function whenReady(child: ChildProcess, port: number): Promise<S3Service> {
+  const endpoint = `http://127.0.0.1:${port}`;
+  const client = new s3.S3Client({ endpoint, credentials, region: "us-east-1", forcePathStyle: true });
+  const stop = async (): Promise<void> => {
+    client.destroy();
+    if (child.kill("SIGKILL")) await once(child, "exit");
+  };
+  await until("the S3 server stores objects", async () => {
+    await client.send(new s3.CreateBucketCommand({ Bucket: "backups" })).catch(() => {});
+    return client.send(new s3.PutObjectCommand({ Bucket: "backups", Key: "etcd-other/file", Body: "x" }));
+  }).catch((error: unknown) => stop().then(() => Promise.reject(error)));
+  return { port, client, [Symbol.asyncDispose]: stop };
+}
+
+export async function startMinio(folder: string): Promise<S3Service> {
+  const port = await freePort();
+  const login = { MINIO_ROOT_USER: credentials.accessKeyId, MINIO_ROOT_PASSWORD: credentials.secretAccessKey };
+  const env = { PATH: process.env["PATH"], HOME: folder, MINIO_BROWSER: "off", MINIO_UPDATE: "off", ...login };
+  const args = ["server", "--quiet", "--address", `127.0.0.1:${port}`, path.join(folder, "minio")];
+  return whenReady(spawn("minio", args, { stdio: "ignore", env }), port);
+}
+
+export async function startWeed(folder: string): Promise<S3Service> {
+  const config = path.join(folder, "s3.json");
+  const keys = [{ accessKey: credentials.accessKeyId, secretKey: credentials.secretAccessKey }];
+  fs.writeFileSync(config, JSON.stringify({ identities: [{ name: "test", credentials: keys, actions: ["Admin"] }] }));
+  const port = await freePort();
+  const args = ["server", "-s3", `-s3.port=${port}`, `-s3.config=${config}`, `-dir=${folder}`];
+  for (const name of ["master", "volume", "filer"]) args.push(`-${name}.port=${await freePort()}`);
+  for (const name of ["master", "volume", "filer", "s3"]) args.push(`-${name}.port.grpc=${await freePort()}`);
+  args.push("-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-s3.port.iceberg=0");
+  args.push("-master.volumeSizeLimitMB=100", "-volume.max=30", "-master.electionTimeout=1s");
+  return whenReady(spawn("weed", args, { stdio: "ignore", cwd: folder }), port);
+}
