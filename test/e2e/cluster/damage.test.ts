@@ -28,6 +28,11 @@ async function fill(member: Pick<Slot, "endpoint">, keys = ["account", "b", "c"]
     expect((await ctl(member, "put", key, key === "account" ? "balance=1000" : "x")).code).toBe(0);
 }
 
+async function damageFindings(via: Pick<Slot, "endpoint">): Promise<unknown[]> {
+  const { stdout } = await ctl(via, "doctor", "--interval=50ms", "-w", "json");
+  return JSON.parse(stdout).findings.filter(({ step }: { step: string }) => step === "damage");
+}
+
 const PAY = 'value("account") = "balance=1000"\n\nput paid yes\n\n\n';
 
 describe("a member without peers", () => {
@@ -181,6 +186,7 @@ describe("a member with peers", () => {
     expect(JSON.parse(refusal.text)).toMatchObject({ code: Code.Unavailable, message: DAMAGED });
     await fill(b, ["d"]);
     expect(await httpGet(`http://${b.endpoint}/health`)).toContain("free some space");
+    expect(await damageFindings(a)).toMatchObject([{ member: b.name, next: "df -h" }]);
 
     await cluster.kill(b);
     await cluster.launch(b);
@@ -189,6 +195,9 @@ describe("a member with peers", () => {
     for (const route of ["/readyz", "/health"])
       expect(await probe(route)).toEqual({ status: 503, text: expect.stringContaining("free some space") });
     expect((await probe("/metrics")).text).toContain("\netcd_ts_database_repairing 1\n");
+    // On a busy machine, doctor may not wait long enough for the answer.
+    const finding = await until("doctor reports the repair", async () => (await damageFindings(a))[0]);
+    expect(finding).toMatchObject({ text: expect.stringContaining("is repairing"), next: "df -h" });
     fs.rmSync(tightDiskFile(b));
     await expectRepaired(cluster, b);
     expect((await probe("/metrics")).text).toContain("\netcd_ts_database_repairing 0\n");

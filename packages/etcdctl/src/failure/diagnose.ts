@@ -9,9 +9,10 @@ import type { MethodOf, TlsOptions } from "@etcd-ts/client";
 import { ClientTls, clientTlsOf, dial, type Endpoint, machineNames, parseEndpoint, proxyOf } from "@etcd-ts/client/net";
 import { Cluster, Maintenance } from "@etcd-ts/client/wire";
 import { quorumOf } from "../cluster/members.ts";
+import { fetchPage, metricsUrl } from "../cluster/metrics.ts";
 import { QuickClient } from "../connect/quick-client.ts";
 
-export type Step = "dns" | "tcp" | "tls" | "no leader" | "time-out";
+export type Step = "dns" | "tcp" | "tls" | "no leader" | "repair" | "time-out";
 
 export interface Finding {
   readonly endpoint: string;
@@ -103,6 +104,10 @@ export function quorumText(voters: readonly { readonly name: string; readonly an
 export async function diagnose(endpoint: string, options: DiagnoseOptions): Promise<Finding | undefined> {
   const found = (step: Step, problem: string, advice: string): Finding => ({ endpoint, step, problem, advice });
   const silent = found("time-out", "the port is open but etcd does not answer", PORT_ADVICE);
+  const orRepair = async (otherwise: Finding): Promise<Finding> => {
+    const state = await repairState(endpoint, options.tls);
+    return state ? found("repair", `it is repairing its damaged database: ${state}`, "use another member") : otherwise;
+  };
   const where = addressOf(endpoint, options.tls);
   const { host, path, isTls } = where;
   let socket: net.Socket;
@@ -131,7 +136,7 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
     } else if ((await protocolOf(socket)) === "tls") {
       return (await succeeds(serverCertificate(endpoint, undefined)))
         ? found("tls", "the server requires TLS", `use https://${endpoint.replace(/^[a-z]+:\/\//i, "")} and --cacert`)
-        : found("tls", "the server closed the connection immediately", PORT_ADVICE);
+        : orRepair(found("tls", "the server closed the connection immediately", PORT_ADVICE));
     }
   } finally {
     socket.destroy();
@@ -141,8 +146,16 @@ export async function diagnose(endpoint: string, options: DiagnoseOptions): Prom
     const { problem, advice } = await options.explainQuorum(endpoint);
     return found("no leader", problem, advice);
   } catch {
-    return silent;
+    return isTls ? orRepair(silent) : silent;
   }
+}
+
+/** Returns what a member of etcd-ts that is repairing its database waits for. It then serves only HTTP. */
+async function repairState(endpoint: string, tls: TlsOptions | undefined): Promise<string | undefined> {
+  const url = metricsUrl(endpoint, tls).replace(/metrics$/, "readyz");
+  const page = await fetchPage(url, tls, STEP_TIMEOUT_MS).catch(() => undefined);
+  const state = /is being repaired: (.{1,1000})/.exec(page?.text ?? "")?.[1];
+  return state && terminalText(state);
 }
 
 /** Returns why a name has no address; undefined if it has one. */

@@ -7,7 +7,7 @@ const RESERVE_BYTES = 1024 * 1024;
 
 const shortageText = (neededBytes: number, freeBytes: number): string =>
   `the repair needs ${humanBytes(neededBytes)} of free space on the disk of the data directory, which has ` +
-  `${humanBytes(freeBytes)}; free some space there, and the repair begins by itself`;
+  `${humanBytes(freeBytes)}; free some space there (see \`df -h\`), and the repair begins by itself`;
 
 /** Returns what the operator must do before a database of this size can be rebuilt; undefined if there is room. */
 export function spaceShortage(dir: string, databaseBytes: number, source: "log" | "leader"): string | undefined {

@@ -47,7 +47,7 @@ export const checkConnections = ({ members }: Examination): readonly Finding[] =
       const text = "added, but never started: start it with --initial-cluster-state existing, or remove it";
       return [{ ...finding, text, source: "member list", next: "etcdctl member list" }];
     }
-    if (!outage || outage.step === "no leader") return [];
+    if (!outage || outage.step === "no leader" || outage.step === "repair") return [];
     if (outage.step === "login") {
       const text = `it answers, but refuses to tell its status: ${outage.problem}`;
       const next = "etcdctl doctor --user root";

@@ -35,10 +35,14 @@ const learnerRemedy = (name: string, text: string, then = ""): Pick<Finding, "te
 const DAMAGE = /database of this member is damaged; ([^`]*`([^`]+)`.*)/;
 const REPAIRS = "etcd_ts_database_repairs_total";
 
-/** Finds members of etcd-ts whose database is damaged, or has been repaired. */
+/** Finds members of etcd-ts whose database is damaged, is being repaired, or has been. */
 export const checkDamage = ({ members }: Examination): readonly Finding[] =>
-  members.flatMap(({ name: member, status, metrics }): Finding[] => {
+  members.flatMap(({ name: member, status, metrics, outage }): Finding[] => {
     const finding = { step: "damage", member, nextOn: member } as const;
+    if (outage?.step === "repair") {
+      const next = /`([^`]+)`/.exec(outage.problem)?.[1] ?? "journalctl -u etcd -n 50";
+      return [{ ...finding, severity: "problem", text: outage.problem, source: "/readyz", next }];
+    }
     const [, advice, next] = DAMAGE.exec(status?.last.errors.join("\n") ?? "") ?? [];
     if (next !== undefined) {
       const text = `its database is damaged, and its log names the key; ${advice}`;
