@@ -13,18 +13,19 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 | exit code | when |
 | --- | --- |
 | 0 | success; \`verify\`: clean |
-| 1 | an error; nothing was changed |
+| 1 | an error, or an unknown or missing flag; nothing was changed |
 | 2 | \`defrag\`: there is no database |
 | 4 | unknown output format |
 | 10 | \`verify\`: damaged, but can be repaired without loss |
 | 20 | \`verify\`: data of this member is lost, or the snapshot is damaged; \`inspect\`: no directory is usable |
-| 128 | wrong arguments |
+| 128 | wrong arguments, or a flag with an unusable value |
 | 130, 143 | interrupted by SIGINT or SIGTERM; partial output was removed |
 
 - If a command was interrupted, run it again: a file gets its final name only when it is complete.
 - A command refuses a data directory that a running server uses. Where it cannot tell, it refuses too.
 - Databases may be larger than memory. On a terminal, commands that take longer than a second show their progress.
-- With \`-w json\`, every command except \`version\`, \`check v2store\`, \`help\` and \`completion\` prints one object.
+- With \`-w json\`, a command prints one object; \`export\` and \`history\` print one for each key or change. \`version\`,
+  \`check v2store\`, \`help\` and \`completion\` print text. \`get\` also has \`-w yaml\`.
 - \`--backend\`, or the variable ETCDUTL_BACKEND, selects the format of the database to write. Every etcd starts on \`bbolt\`,
   the default. \`lmdb\` is for this server only, and saves it the conversion at its first start.
 - After a command that root ran, the files belong to the owner of the data directory: see
@@ -32,7 +33,7 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 
 ## Input
 
-\`snapshot restore\`, \`snapshot status\`, \`verify\`, \`hashkv\`, \`get\`, \`diff\` and \`space\` tell a file by its content,
+\`snapshot restore\`, \`snapshot status\`, \`verify\`, \`hashkv\`, \`get\`, \`export\`, \`diff\` and \`space\` tell a file by its content,
 whatever its name. \`-\` is standard input. All but the first two also take the data directory of a stopped member.
 
 | content | notes |

@@ -7,9 +7,13 @@ export const globalFlags = () => [
     default: "simple",
     values: ["fields", "json", "simple", "table"],
   }),
-  flag.duration("timeout", "wait this long for a data directory in use; 0 means no limit (default: do not wait)", {
-    isExtra: true,
-  }),
+  flag.duration(
+    "timeout",
+    "wait this long for a data directory in use; 0s waits for ever, and without the flag there is no wait",
+    {
+      isExtra: true,
+    },
+  ),
 ];
 
 export type GlobalFlag = ReturnType<typeof globalFlags>[number];

@@ -186,10 +186,9 @@ it("--self-signed-cert-validity sets the validity in years", async () => {
   expect(Math.round(years)).toBe(3);
 });
 
-it("every announced feature in docs/internals/testing.md names an existing test", () => {
+it("every announced feature names an existing test", () => {
   const root = fileURLToPath(new URL("../../..", import.meta.url));
-  const page = fs.readFileSync(path.join(root, "docs/internals/testing.md"), "utf8");
-  const section = page.slice(page.indexOf("## Tests for the announced features"));
+  const section = fs.readFileSync(path.join(root, "test/e2e/testdata/announced-features.txt"), "utf8");
   const rows = [...section.matchAll(/^\| (\d+) \| [^|]+ \| (.+) \|$/gm)];
   expect(rows.map(([, number]) => Number(number))).toEqual(Array.from({ length: 22 }, (_, i) => i + 1));
   for (const [row, , tests = ""] of rows) {
