@@ -10,7 +10,7 @@ import {
   Member,
   type MemberOptions,
   ourBin,
-  realBin,
+  recordedBin,
   run,
   temporaryFolder,
   until,
@@ -159,8 +159,8 @@ describe("membership changes", () => {
   it("are rejected with etcd's errors", async () => {
     const ours = await trouble(ourBin);
     expect(ours).toMatchObject(expected);
-    if (!realBin) return;
-    const theirs = await trouble(realBin);
+    if (!recordedBin) return;
+    const theirs = await trouble(recordedBin);
     for (const [told, other] of [
       [ours, theirs],
       [theirs, ours],

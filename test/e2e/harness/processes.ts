@@ -20,6 +20,8 @@ export const ourBin = process.env["ETCD_TEST_BIN"] ?? path.join(repoRoot, "bin")
 export const isOnReferenceTransport = path.basename(ourBin) === "bin-grpc-js";
 /** A folder with the real etcd, etcdctl and etcdutl for comparison tests; undefined if not set. */
 export const realBin = process.env["ETCD_REAL_BIN"];
+/** The same for 3.5.16, the release of the recordings. Later ones log other fields, and may draw other tables. */
+export const recordedBin = process.env["ETCD_REAL_3516_BIN"];
 /** The folder with facts, recordings and fixtures beside the checkout; undefined if missing. */
 export const sharedFolder = ((folder) => (fs.existsSync(folder) ? folder : undefined))(
   path.join(path.dirname(repoRoot), "shared"),

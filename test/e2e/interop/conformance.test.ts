@@ -6,7 +6,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import path from "node:path";
 import { describe, expect, it } from "vitest";
-import { cleanEnvironment, ourBin, realBin, sharedFolder } from "../harness/processes.ts";
+import { cleanEnvironment, ourBin, realBin, recordedBin, sharedFolder } from "../harness/processes.ts";
 
 async function replay(args: string[]): Promise<{ code: number | null; output: string }> {
   const runner = path.join(sharedFolder as string, "conformance", "run.mjs");
@@ -48,10 +48,10 @@ describe("conformance", () => {
     900_000,
   );
 
-  it.skipIf(!sharedFolder || !realBin)(
+  it.skipIf(!sharedFolder || !recordedBin)(
     "the real etcdctl matches the recordings on our server",
     async () => {
-      const args = ["--bin", realBin as string, "--server-bin", ourBin, "--no-real", "--only", "^(?!utl-)"];
+      const args = ["--bin", recordedBin as string, "--server-bin", ourBin, "--no-real", "--only", "^(?!utl-)"];
       const { code, output } = await replay(args);
       expect(code, output.slice(-6000)).toBe(0);
     },

@@ -7,7 +7,17 @@ import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, it } from "vitest";
-import { freePort, Member, must, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import {
+  freePort,
+  Member,
+  must,
+  ourBin,
+  realBin,
+  recordedBin,
+  run,
+  temporaryFolder,
+  until,
+} from "../harness/processes.ts";
 
 const recording = fileURLToPath(new URL("../testdata/log-lines.json", import.meta.url));
 
@@ -87,8 +97,8 @@ function expectAll(told: Lines, recorded: Lines): void {
 }
 
 it("a member logs the same lines as the real one, with the same fields", async () => {
-  if (realBin) {
-    const told = await linesOf(realBin);
+  if (recordedBin) {
+    const told = await linesOf(recordedBin);
     if (process.env["UPDATE_GOLDEN"]) fs.writeFileSync(recording, `${JSON.stringify(told, undefined, 2)}\n`);
     expectAll(told, JSON.parse(fs.readFileSync(recording, "utf8")));
   }
