@@ -6,6 +6,7 @@
 //   node scripts/build.mjs --standalone    builds only the etcdctl that Bun compiles, into dist-standalone/
 //   node scripts/build.mjs --package       builds what packages/etcd-ts publishes, into its bin/ and dist/
 //                                          with --at-root, into dist/: an install from a git URL packs the root folder
+//   node scripts/build.mjs --tools         builds what packages/tools publishes, into its bin/ and dist/
 //
 // bin/ starts dist/etcd.mjs, dist/etcdctl.cjs and dist/etcdutl.cjs; files named *-worker.mjs are entry points of worker
 // threads. The new tree is built next to the old one and swapped in at the end, so that no program loads an incomplete
@@ -17,12 +18,14 @@ import path from "node:path";
 import { rolldown } from "rolldown";
 import { writeCommonJs } from "./commonjs.mjs";
 import { licensesOf } from "./licenses.mjs";
+import { programNames } from "./program-names.mjs";
 import { moduleSideEffects, quickStartPlugins } from "./quick-start.mjs";
 
 const root = path.dirname(import.meta.dirname);
 const variant = ["failpoints", "grpc-js", "standalone"].find((name) => process.argv.includes(`--${name}`));
-const published = path.join(root, "packages", "etcd-ts");
-const isPackage = process.argv.includes("--package");
+const isTools = process.argv.includes("--tools");
+const published = path.join(root, "packages", isTools ? "tools" : "etcd-ts");
+const isPackage = isTools || process.argv.includes("--package");
 const isAtRoot = !isPackage || process.argv.includes("--at-root");
 const out = !isAtRoot ? path.join(published, "dist") : path.join(root, variant ? `dist-${variant}` : "dist");
 const fresh = `${out}.new-${process.pid}`;
@@ -34,7 +37,7 @@ const version = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf
 const external = [/^node:/, "lmdb", /^@lmdb\//];
 
 const programs = {
-  etcd: "packages/server/src/main.ts",
+  ...(isTools ? {} : { etcd: "packages/server/src/main.ts" }),
   ...(variant ? {} : { etcdctl: "packages/etcdctl/src/main.ts", etcdutl: "packages/etcdutl/src/main.ts" }),
 };
 
@@ -68,7 +71,7 @@ async function bundle(input, folder) {
     platform: "node",
     external: isCommonJs ? [/^node:/, /^bun:/] : external,
     treeshake: isCommonJs ? { ...treeshake, moduleSideEffects } : treeshake,
-    plugins: isCommonJs ? [quickStartPlugins, variant === "standalone" && onlyEverydayCommands] : [],
+    plugins: isCommonJs ? [programNames, quickStartPlugins, variant === "standalone" && onlyEverydayCommands] : [],
     resolve: { alias, conditionNames: ["etcd-ts-source", "import", "node", "default"] },
     transform: { target: "node20.19", define: { __ETCD_TS_VERSION__: JSON.stringify(version) } },
     onLog(level, log, handler) {
@@ -125,11 +128,17 @@ function keepChunksOf(previous, next) {
 }
 
 /** Copies the launchers and the unbundled modules into the published package. */
-function addFilesOfPackage(modules) {
+function addFilesOfPackage() {
   if (!isAtRoot) fs.cpSync(path.join(root, "bin"), path.join(published, "bin"), { recursive: true });
   fs.cpSync(path.join(root, "scripts", "first-screen.mjs"), path.join(out, "first-screen.mjs"));
   fs.cpSync(path.join(published, "src", "member.mjs"), path.join(out, "member.mjs"));
-  fs.writeFileSync(path.join(out, "THIRD-PARTY-LICENSES"), licensesOf(modules));
+}
+
+/** Copies the launchers of the tools. Some package managers start the file and not a link, so it has both names. */
+function addLaunchersOfTools() {
+  const copy = (name, as = name) => fs.cpSync(path.join(root, "bin", name), path.join(published, "bin", as));
+  for (const name of ["load.js", "package.json", "etcdctl", "etcdutl"]) copy(name);
+  for (const name of ["etcdctl", "etcdutl"]) copy(name, `${name}-ts`);
 }
 
 /** Adds what `import "etcd-ts"` and `import "etcd-ts/client"` load. */
@@ -164,8 +173,12 @@ try {
   if (fs.existsSync(out)) fs.renameSync(out, old);
   fs.renameSync(fresh, out);
   fs.rmSync(old, { recursive: true, force: true });
-  if (isPackage) addFilesOfPackage(modules);
-  if (isPackage) await addLibraries();
+  if (isPackage) fs.writeFileSync(path.join(out, "THIRD-PARTY-LICENSES"), licensesOf(modules));
+  if (isTools) addLaunchersOfTools();
+  else if (isPackage) {
+    addFilesOfPackage();
+    await addLibraries();
+  }
 } finally {
   fs.rmSync(fresh, { recursive: true, force: true });
 }

@@ -1,11 +1,13 @@
-// Publishes the packages `etcd-ts` and `@etcd-ts/client`: packs them, installs the tarballs in an empty project outside
-// the repository, runs the programs and the examples from there, and publishes the same tarballs. Before that, it
-// builds the standalone archives into dist-archives/, and tests the one for this machine.
+// Publishes the packages `etcd-ts`, `etcd-ts-tools` and `@etcd-ts/client`: packs them, installs the tarballs in an empty
+// project outside the repository, runs the programs and the examples from there, and publishes the same tarballs. Before
+// that, it builds the standalone archives, .deb and .rpm into dist-archives/, and tests them. Each archive for Linux also
+// runs under qemu-user on glibc 2.28; CI skips that for its own CPU.
 //
 //   npm run release -- --dry-run          everything but publishing
 //   npm run release -- --version 0.2.0    sets this version in all packages, and nothing else
-//   npm run release -- --archives         builds and tests the archives, and nothing else
+//   npm run release -- --archives         builds and tests the archives and the .deb, and nothing else
 //     --platform NAME                     only this archive, such as linux-amd64; may be repeated
+//     --rpm                               also the .rpm
 //   npm run release                       publishes; a CI job with an identity token adds the provenance
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
@@ -13,6 +15,7 @@ import os from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { archiveFolder, buildArchives, hostPlatform } from "./archives/build.mjs";
+import { runEmulated } from "./archives/linux/emulate.mjs";
 import { ensure, root } from "./ensure.mjs";
 
 const { values } = parseArgs({
@@ -20,6 +23,7 @@ const { values } = parseArgs({
     "dry-run": { type: "boolean" },
     version: { type: "string" },
     archives: { type: "boolean" },
+    rpm: { type: "boolean" },
     platform: { type: "string", multiple: true },
   },
 });
@@ -68,19 +72,23 @@ function addRepositoryField(name) {
   });
 }
 
-function archives() {
+async function archives() {
   ensure();
-  const built = buildArchives(values.platform).get(hostPlatform);
-  if (built)
-    run("npx", ["vitest", "run", "--project", "e2e", "test/e2e/cli/archive.test.ts"], { ETCD_TS_ARCHIVE: built });
+  const built = await buildArchives({ platforms: values.platform, hasRpm: values.rpm || !values.archives });
+  for (const [platform, file] of built) {
+    if (platform === hostPlatform)
+      run("npx", ["vitest", "run", "--project", "e2e", "test/e2e/cli/archive.test.ts"], { ETCD_TS_ARCHIVE: file });
+    if (platform.startsWith("linux") && (platform !== hostPlatform || !process.env.CI))
+      await runEmulated(platform, file);
+  }
   process.stderr.write(`release: the archives are in ${archiveFolder}\n`);
 }
 
-function release(folder) {
+async function release(folder) {
   // A forgotten --archives must not publish.
   if (values.platform && !values["dry-run"]) throw new Error("--platform needs --archives or --dry-run");
-  archives();
-  for (const name of ["client", "etcd-ts"]) addRepositoryField(name);
+  await archives();
+  for (const name of ["client", "etcd-ts", "tools"]) addRepositoryField(name);
   run("npm", ["run", "pack", "--", "--pack-destination", folder]);
   const tests = ["--project", "unit", "packages/etcd-ts/src/package.test.ts"];
   run("npx", ["vitest", "run", ...tests], { ETCD_TS_TARBALLS: folder });
@@ -92,8 +100,8 @@ function release(folder) {
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "etcd-ts-release-"));
 try {
   if (values.version !== undefined) setVersion(values.version);
-  else if (values.archives) archives();
-  else release(folder);
+  else if (values.archives) await archives();
+  else await release(folder);
 } catch (error) {
   process.stderr.write(`release: ${error.message}\n`);
   process.exitCode = 1;

@@ -1,15 +1,22 @@
-// Builds the standalone archives, for `npm run release`. One machine with Linux or macOS builds them all.
+// Builds the standalone archives, for `npm run release`. One machine with Linux on x64 builds them all.
+//
+// On Linux, each program is one file: see linux/start.c. Elsewhere, an archive has:
 //
 //   etcd, etcdutl    launchers of lib/node
 //   etcdctl          compiled by Bun; hands most commands over to lib/node, see packages/etcdctl/src/standalone
 //   lib/             Node, the bundles of the npm package, and lmdb
-//   licenses/
+//
+// The archive of the tools lacks the server, and Bun, which would double its size.
 // @ts-check
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
 import { root } from "../ensure.mjs";
+import { writeLicenses } from "./licenses.mjs";
+import { buildLibrary, toolchain } from "./linux/native.mjs";
+import { buildDeb, buildRpm, stagePackage } from "./linux/os-packages.mjs";
+import { bundleLmdb, writeProgram } from "./linux/program.mjs";
 import { locked, unpacked, withDependencies } from "./packages.mjs";
 
 /** @typedef {Record<"bun" | "node", import("./packages.mjs").Pinned>} Runtimes */
@@ -20,8 +27,8 @@ const here = import.meta.dirname;
 /** @type {Record<string, Runtimes>} By platform, named as in etcd's releases. */
 const runtimes = readJson(path.join(here, "runtimes.json"));
 const { version } = readJson(path.join(root, "package.json"));
-/** Where Debian and Ubuntu keep the license of the JavaScript engine in Bun. */
-const LGPL = "/usr/share/common-licenses/LGPL-2.1";
+/** On macOS and Windows, Bun uploads crash reports to the first address. The second has the same length. */
+const [REPORTS, NOWHERE] = ["https://bun.report", "file:///no/reports"];
 
 export const archiveFolder = path.join(root, "dist-archives");
 export const hostPlatform = `${process.platform}-${process.arch.replace("x64", "amd64")}`;
@@ -38,96 +45,151 @@ const endingOf = (platform) => (platform.startsWith("windows") ? ".exe" : "");
 /** @param {string} platform */
 const bunOf = (platform) => path.join(unpacked(runtimesOf(platform).bun), "bin", `bun${endingOf(platform)}`);
 
+/** @param {string} name */
+const workFile = (name) => path.join(root, "dist-standalone", name);
+
 /**
+ * Returns the file of the etcdctl that runs on Bun.
  * @param {string} platform
- * @param {string} file
  */
-function compileEtcdctl(platform, file) {
+function compileEtcdctl(platform) {
+  const file = workFile(`etcdctl-${platform}${endingOf(platform)}`);
+  const runtime = fs.readFileSync(bunOf(platform));
+  if (!runtime.includes(REPORTS)) throw new Error(`Bun for ${platform} has another address for crash reports`);
+  for (let at = runtime.indexOf(REPORTS); at >= 0; at = runtime.indexOf(REPORTS, at)) runtime.write(NOWHERE, at);
+  fs.writeFileSync(workFile("bun"), runtime, { mode: 0o755 });
   const args = [
     ...["build", "dist-standalone/etcdctl.cjs", "--compile", `--outfile=${file}`],
     // Machine code takes a third less time than bytecode. Its compiler is experimental, so it is used only for the
     // archive that the release tests.
     ...(platform === hostPlatform ? ["--aot"] : ["--bytecode", "--compile-jit-policy=8"]),
     // Without the path, Bun would download its own copy.
-    ...[`--target=bun-${platform.replace("amd64", "x64")}`, `--compile-executable-path=${bunOf(platform)}`],
+    ...[`--target=bun-${platform.replace("amd64", "x64")}`, `--compile-executable-path=${workFile("bun")}`],
     // Files in the working directory must not set variables or run code.
     ...["dotenv", "bunfig", "tsconfig", "package-json"].map((name) => `--no-compile-autoload-${name}`),
   ];
   // Its warnings are shown only if it fails.
   execFileSync(bunOf(hostPlatform), args, { cwd: root, stdio: "pipe", maxBuffer: 2 ** 28 });
+  return file;
 }
 
 /** Builds the bundles that are published, and the one that Bun compiles. */
 export function buildBundles() {
-  for (const kind of ["--package", "--standalone"]) {
+  for (const kind of ["--package", "--tools", "--standalone"]) {
     execFileSync(process.execPath, ["scripts/build.mjs", kind], { cwd: root, stdio: ["ignore", 2, 2] });
   }
 }
 
 /**
- * Writes the files of an archive. Needs {@link buildBundles}.
- * @param {string} platform
- * @param {string} folder
+ * Returns the files that a program loads, by their path below lib/.
+ * @param {string} name the folder of the npm package
+ * @param {RegExp} [omitted]
  */
-export function assemble(platform, folder) {
+function bundlesOf(name, omitted = /^$/) {
+  const folder = path.join(root, "packages", name);
+  const files = ["bin", "dist", "dist/chunks"].flatMap((each) =>
+    fs.readdirSync(path.join(folder, each)).map((file) => `${each}/${file}`),
+  );
+  const loaded = files.filter((file) => /^bin\/(?!.*-ts$)|\.[cm]js$/.test(file) && !omitted.test(file));
+  return new Map(loaded.map((file) => [file, fs.readFileSync(path.join(folder, file))]));
+}
+
+/** @typedef {{ platform: string, folder: string, bun?: string | undefined, hasServer: boolean }} Contents */
+
+/** @param {Contents} contents */
+async function writeSingleFiles({ platform, folder, bun, hasServer }) {
+  const runtime = unpacked(runtimesOf(platform).node);
+  const node = workFile(`node-${platform}`);
+  if (!fs.existsSync(node)) execFileSync(toolchain(platform)("strip"), ["-o", node, path.join(runtime, "bin/node")]);
+  const library = await buildLibrary(platform, runtime);
+  const lmdb = Buffer.from(await bundleLmdb());
+  const tools = bundlesOf("tools").set("dist/lmdb.cjs", lmdb);
+  writeProgram(platform, path.join(folder, "etcdctl"), { library, node, bun }, tools);
+  fs.linkSync(path.join(folder, "etcdctl"), path.join(folder, "etcdutl"));
+  if (!hasServer) return;
+  const server = bundlesOf("etcd-ts", /etcd[cu]tl|\.cjs$/).set("dist/lmdb.cjs", lmdb);
+  writeProgram(platform, path.join(folder, "etcd"), { library, node }, server);
+}
+
+/** @param {Contents} contents */
+function writeLaunchers({ platform, folder, bun, hasServer }) {
   /** @type {(from: string, to: string, filter?: (file: string) => boolean) => void} */
   const copy = (from, to, filter = () => true) =>
     fs.cpSync(path.resolve(root, from), path.join(folder, to), { recursive: true, dereference: true, filter });
   const ending = endingOf(platform);
-  const { bun, node } = runtimesOf(platform);
-  const dist = path.join(root, "packages/etcd-ts/dist");
-  fs.rmSync(folder, { recursive: true, force: true });
-
-  copy(path.join(unpacked(node), "bin", `node${ending}`), `lib/node${ending}`);
-  copy("bin", "lib/bin", (file) => file !== path.join(root, "bin", "etcd-ts"));
-  copy(dist, "lib/dist", (file) => /^(?:chunks|.*\.[cm]js|)$/.test(path.relative(dist, file)));
+  copy(path.join(unpacked(runtimesOf(platform).node), "bin", `node${ending}`), `lib/node${ending}`);
+  for (const [file, content] of bundlesOf(hasServer ? "etcd-ts" : "tools")) {
+    fs.mkdirSync(path.dirname(path.join(folder, "lib", file)), { recursive: true });
+    fs.writeFileSync(path.join(folder, "lib", file), content);
+  }
   const native = `@lmdb/lmdb-${platform.replace("windows", "win32").replace("amd64", "x64")}`;
   copy(unpacked(locked(native)), `lib/node_modules/${native}`);
-  // Each keeps its license file.
   for (const name of withDependencies("lmdb")) {
     copy(`node_modules/${name}`, `lib/node_modules/${name}`, (file) => !path.basename(file).startsWith("."));
   }
-
-  compileEtcdctl(platform, path.join(folder, `etcdctl${ending}`));
-  for (const program of ["etcd", "etcdutl"]) {
+  if (bun) copy(bun, `etcdctl${ending}`);
+  for (const program of ["etcdutl", ...(bun ? [] : ["etcdctl"]), ...(hasServer ? ["etcd"] : [])]) {
     const launcher = fs.readFileSync(path.join(here, ending ? "launcher.cmd" : "launcher.sh"), "utf8");
     const file = path.join(folder, ending ? `${program}.cmd` : program);
-    fs.writeFileSync(file, launcher.replaceAll("PROGRAM", program), { mode: 0o755 });
+    fs.writeFileSync(file, launcher.replaceAll("@NAME@", program), { mode: 0o755 });
   }
-
-  copy("LICENSE", "LICENSE");
-  copy(path.join(here, "README.txt"), "README.txt");
-  copy(path.join(dist, "THIRD-PARTY-LICENSES"), "licenses/bundled-packages.txt");
-  // Node's package for Windows lacks the file, which is the same on all platforms.
-  copy(path.join(unpacked(ending ? runtimesOf("linux-amd64").node : node), "LICENSE"), "licenses/node.txt");
-  const notice = fs.readFileSync(path.join(here, "bun-notice.txt"), "utf8");
-  const bunVersion = String(bun.package.split("@").at(-1));
-  fs.writeFileSync(path.join(folder, "licenses/bun.txt"), notice.replaceAll("BUN_VERSION", bunVersion));
-  if (fs.existsSync(LGPL)) copy(LGPL, "licenses/LGPL-2.1.txt");
 }
 
 /**
- * Replaces the content of {@link archiveFolder} with archives and their checksums.
- * @param {readonly string[]} platforms
- * @returns {Map<string, string>} the file of each platform
+ * Writes the files of an archive. Needs {@link buildBundles}.
+ * @param {Contents} contents
  */
-export function buildArchives(platforms = Object.keys(runtimes)) {
+async function assemble(contents) {
+  const { platform, folder, bun, hasServer } = contents;
+  fs.mkdirSync(folder, { recursive: true });
+  if (platform.startsWith("linux")) await writeSingleFiles(contents);
+  else writeLaunchers(contents);
+  if (!endingOf(platform)) fs.copyFileSync(path.join(here, "install"), path.join(folder, "install"));
+  const readme = fs.readFileSync(path.join(here, "README.txt"), "utf8");
+  fs.writeFileSync(
+    path.join(folder, "README.txt"),
+    hasServer ? readme : readme.replace(/^This archive also.*?\n\n(?=\S)/ms, ""),
+  );
+  writeLicenses(folder, {
+    // Node's package for Windows lacks the license, which is the same on all platforms.
+    node: unpacked(runtimesOf(endingOf(platform) ? "linux-amd64" : platform).node),
+    bunVersion: bun && runtimesOf(platform).bun.package.split("@").at(-1),
+  });
+}
+
+/**
+ * Replaces the content of {@link archiveFolder} with archives, packages and their checksums.
+ * @param {{ platforms?: readonly string[] | undefined, hasRpm: boolean }} options
+ * @returns {Promise<Map<string, string>>} the archive of each platform that has the server
+ */
+export async function buildArchives({ platforms = Object.keys(runtimes), hasRpm }) {
   for (const platform of [hostPlatform, ...platforms]) runtimesOf(platform);
   buildBundles();
   fs.rmSync(archiveFolder, { recursive: true, force: true });
   const files = new Map();
-  let sums = "";
   for (const platform of new Set(platforms)) {
-    const name = `etcd-ts-v${version}-${platform}`;
-    const file = path.join(archiveFolder, `${name}.tar.gz`);
-    process.stderr.write(`release: building ${name}\n`);
-    assemble(platform, path.join(archiveFolder, name));
-    // Root keeps the owners when it unpacks.
-    execFileSync("tar", ["-czf", file, "--owner=0", "--group=0", "--numeric-owner", name], { cwd: archiveFolder });
-    fs.rmSync(path.join(archiveFolder, name), { recursive: true });
-    sums += `${createHash("sha256").update(fs.readFileSync(file)).digest("hex")}  ${name}.tar.gz\n`;
-    files.set(platform, file);
+    for (const hasServer of [false, true]) {
+      const name = `etcd-ts${hasServer ? "" : "-tools"}-v${version}-${platform}`;
+      const folder = path.join(archiveFolder, name);
+      process.stderr.write(`release: building ${name}\n`);
+      await assemble({ platform, folder, bun: hasServer ? compileEtcdctl(platform) : undefined, hasServer });
+      // Root keeps the owners when it unpacks.
+      execFileSync("tar", ["-czf", `${folder}.tar.gz`, "--owner=0", "--group=0", "--numeric-owner", name], {
+        cwd: archiveFolder,
+      });
+      if (hasServer) files.set(platform, `${folder}.tar.gz`);
+      if (hasServer && platform.startsWith("linux")) {
+        const staged = await stagePackage(folder, workFile(`root-${platform}`));
+        for (const build of hasRpm ? [buildRpm, buildDeb] : [buildDeb])
+          build({ staged, platform, version, out: archiveFolder });
+      }
+      fs.rmSync(folder, { recursive: true });
+    }
   }
-  fs.writeFileSync(path.join(archiveFolder, "SHA256SUMS"), sums);
+  const sums = fs.readdirSync(archiveFolder).map((name) => {
+    const hash = createHash("sha256").update(fs.readFileSync(path.join(archiveFolder, name)));
+    return `${hash.digest("hex")}  ${name}\n`;
+  });
+  fs.writeFileSync(path.join(archiveFolder, "SHA256SUMS"), sums.join(""));
   return files;
 }

@@ -1,1 +1,1 @@
-@"%~dp0lib\node.exe" "%~dp0lib\bin\PROGRAM" %*
+@"%~dp0lib\node.exe" "%~dp0lib\bin\@NAME@" %*

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs PROGRAM on the Node in lib/, in this process. Works through links, and with any PATH.
+# Runs @NAME@ on the Node in lib/, in this process. Works through links, and with any PATH.
 case $0 in
   /*) _etcd_file=$0 ;;
   *) _etcd_file=./$0 ;;
@@ -13,11 +13,14 @@ while [ -L "$_etcd_file" ]; do
 done
 # Node resolves ".." in a path without regard to linked folders.
 case $_etcd_file in
-  */../*) _etcd_file=$(cd -P "${_etcd_file%/*}" && pwd)/PROGRAM ;;
+  */../*) _etcd_file=$(cd -P "${_etcd_file%/*}" && pwd)/@NAME@ ;;
 esac
 _etcd_lib=${_etcd_file%/*}/lib
 if [ ! -e "$_etcd_lib/node" ]; then
-  echo "Error: $_etcd_lib/node is missing: keep PROGRAM in the folder of its archive, and link to it instead of copying it" >&2
+  echo "Error: $_etcd_lib/node is missing: run ./install in the archive, or link to @NAME@ instead of copying it" >&2
   exit 1
 fi
-exec "$_etcd_lib/node" "$_etcd_lib/bin/PROGRAM" "$@"
+case ${0##*/} in
+  *[cu]tl*) export ETCDTS_PROGRAM="${0##*/}" ;;
+esac
+exec "$_etcd_lib/node" "$_etcd_lib/bin/@NAME@" "$@"

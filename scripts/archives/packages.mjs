@@ -11,12 +11,30 @@ import { root } from "../ensure.mjs";
 
 const cache = path.join(root, "node_modules", ".cache", "archives");
 
+/** @param {string} key */
+const folderOf = (key) => path.join(cache, createHash("sha256").update(key).digest("hex").slice(0, 16));
+
+/**
+ * Returns a folder that `fill` has filled, now or in an earlier build with the same key.
+ * @param {string} key
+ * @param {(folder: string) => Promise<void>} fill
+ */
+export async function cached(key, fill) {
+  const folder = folderOf(key);
+  if (fs.existsSync(folder)) return folder;
+  fs.mkdirSync(cache, { recursive: true });
+  const work = fs.mkdtempSync(`${folder}-`);
+  await fill(work);
+  fs.renameSync(work, folder);
+  return folder;
+}
+
 /**
  * Returns a folder with the files of a package. Runs none of its scripts.
  * @param {Pinned} pinned
  */
 export function unpacked({ package: name, integrity }) {
-  const folder = path.join(cache, createHash("sha256").update(integrity).digest("hex").slice(0, 16));
+  const folder = folderOf(integrity);
   if (fs.existsSync(folder)) return folder;
   fs.mkdirSync(cache, { recursive: true });
   const work = fs.mkdtempSync(`${folder}-`);

@@ -61,7 +61,7 @@ describe.skipIf(!archive)("the standalone archive", () => {
   it("has a checksum, and the licenses", () => {
     execFileSync("shasum", ["--check", "--ignore-missing", "SHA256SUMS"], { cwd: path.dirname(String(archive)) });
     expect(fs.readdirSync(path.join(unpacked, "licenses"))).toEqual(
-      expect.arrayContaining(["bun.txt", "bundled-packages.txt", "node.txt"]),
+      expect.arrayContaining(["bun.txt", "bundled-packages.txt", "node.txt", "lmdb.txt", "LGPL-2.1.txt"]),
     );
   });
 
@@ -105,7 +105,7 @@ describe.skipIf(!archive)("the standalone archive", () => {
     expect([dead.status, dead.stderr.match(/ETCDCTL_NOTHING/g)?.length]).toEqual([1, 1]);
   });
 
-  it("goes on without Node when it loses its connection between two pages", async () => {
+  it("prints each key once when it loses its connection between two pages", async () => {
     const keys = Array.from({ length: 100 }, (_, i) => `paged/${100 + i}`);
     const stdin = `\n${keys.map((key) => `put ${key} v\n`).join("")}\n\n`;
     await must("etcdctl", [`--endpoints=${member.endpoint}`, "txn"], { ...options(), stdin });
@@ -121,8 +121,8 @@ describe.skipIf(!archive)("the standalone archive", () => {
     onTestFinished(() => void link.close());
     await once(link.listen(0, "127.0.0.1"), "listening");
     const args = [`--endpoints=127.0.0.1:${(link.address() as AddressInfo).port}`, "get", "--prefix", "paged/"];
-    expect(await must("etcdctl", args, options(withoutNode))).toBe(keys.map((key) => `${key}\nv\n`).join(""));
-    expect(connections).toBe(2);
+    expect(await must("etcdctl", args, options())).toBe(keys.map((key) => `${key}\nv\n`).join(""));
+    expect(connections).toBeGreaterThan(1);
   });
 
   it("runs long commands in the process that was started", async () => {
@@ -146,13 +146,68 @@ describe.skipIf(!archive)("the standalone archive", () => {
     );
   });
 
-  it("says what is missing when a program was copied out of its folder", async () => {
-    fs.mkdirSync(inFolder("copies"));
-    for (const name of ["etcdctl", "etcdutl"] as const) {
-      fs.copyFileSync(path.join(unpacked, name), inFolder(`copies/${name}`));
-      const { code, stderr } = await run(name, ["version"], { bin: inFolder("copies") });
-      expect([code, stderr]).toEqual([1, expect.stringContaining("link to it instead of copying it")]);
-    }
+  it("keeps inherited descriptors when it hands over", () => {
+    expect(shell("etcdctl lock inherited -- /bin/sh -c 'echo kept >&9' 9>&1 >/dev/null").stdout).toBe("kept\n");
+  });
+
+  it("names no address for crash reports", () => {
+    expect(fs.readFileSync(path.join(unpacked, "etcdctl")).includes("https://bun.report")).toBe(false);
+  });
+
+  describe.skipIf(process.platform !== "linux")("copied out of its folder", () => {
+    const namespace = ["--map-root-user", "--mount", "sh", "-c"];
+    const hasNamespaces = spawnSync("unshare", [...namespace, "true"]).status === 0;
+    const copy = (name: string) => inFolder(`copies/${name}`);
+    beforeAll(async () => {
+      fs.mkdirSync(inFolder("copies"));
+      for (const name of ["etcd", "etcdctl", "etcdutl"]) fs.copyFileSync(path.join(unpacked, name), copy(name));
+      await ctl("put copied yes");
+    });
+
+    it.skipIf(!hasNamespaces).each([
+      ["in a deleted folder", "mkdir gone && cd gone && rmdir ../gone"],
+      ["without /proc", "mount -t tmpfs none /proc"],
+      [
+        "without a folder to unpack into",
+        'mkdir none && mount -t tmpfs -o ro,noexec none none && export HOME="$PWD/none" TMPDIR="$PWD/none"',
+      ],
+      ["with little address space", "ulimit -v 16000000"],
+    ])("works %s", (_, setUp) => {
+      const work = fs.mkdtempSync(inFolder("work-"));
+      const script = `set -e; ${setUp}
+        etcdctl get copied
+        etcdctl snapshot save ${work}/saved.db >&2
+        etcdutl snapshot restore ${work}/saved.db --data-dir ${work}/data --backend lmdb >&2
+        etcdctl defrag --data-dir ${work}/data >&2
+        etcdutl get ${work}/data copied
+        etcd --version >&2`;
+      const env = { PATH: `${copy("")}:/usr/bin:/bin`, ETCDCTL_ENDPOINTS: member.endpoint };
+      const { stdout, stderr, status } = spawnSync("unshare", [...namespace, script], {
+        cwd: work,
+        env,
+        encoding: "utf8",
+      });
+      expect([status, stdout], stderr).toEqual([0, "copied\nyes\n".repeat(2)]);
+    });
+
+    it.skipIf(process.arch !== "x64" || spawnSync("qemu-x86_64", ["--version"]).error).each(["qemu64", "Nehalem"])(
+      "runs on the CPU %s",
+      (cpu) => {
+        const args = ["-cpu", cpu, copy("etcdctl"), "version"];
+        expect(execFileSync("qemu-x86_64", args, { encoding: "utf8", stdio: "pipe" })).toMatch(/^etcdctl version/);
+      },
+    );
+
+    it("says in one line that it is incomplete, or that there is no glibc", () => {
+      fs.copyFileSync(copy("etcd"), copy("cut"));
+      fs.truncateSync(copy("cut"), 10_000_000);
+      expect(spawnSync(copy("cut"), { encoding: "utf8" }).stderr).toMatch(/^Error: this program is incomplete.*\n$/);
+      if (!hasNamespaces) return;
+      const { stderr } = spawnSync("unshare", ["--map-root-user", `--root=${copy("")}`, "/etcdutl"], {
+        encoding: "utf8",
+      });
+      expect(stderr).toMatch(/^Error: this program needs glibc 2\.28.*\n$/);
+    });
   });
 
   describe("with TLS", async () => {
@@ -199,14 +254,13 @@ describe.skipIf(!archive)("the standalone archive", () => {
       });
     });
 
-    it("leaves a chain with name constraints to Node", async () => {
+    it("accepts a chain with name constraints", async () => {
       const onlyExample = Buffer.from(`3011a00f300d820b${Buffer.from("example.org").toString("hex")}`, "hex");
       const mid = await issue("mid", {
         by: root,
         extensions: [...CA, new x509.Extension("2.5.29.30", true, onlyExample)],
       });
       const chain = [await leaf({ by: mid, extensions: [hosts("127.0.0.1", "a.example.org")] }), mid] as const;
-      expect(await put(chain, withoutNode)).toMatchObject({ code: 9, requests: 0 });
       expect(await put(chain)).toMatchObject({ code: 0, requests: 1 });
     });
 

@@ -1,14 +1,18 @@
 // Entry point of the etcdctl in the release archives. It is compiled with Bun, which starts several times faster than
 // Node. Node, which the archive contains too, runs everything but the plain course of a short command.
-import { ERROR, processIo } from "@etcd-ts/cli";
+import { ERROR, inheritedDescriptors, processIo } from "@etcd-ts/cli";
 import { findRuntime, replaceWithNode } from "./node.ts";
 import { runOrHandOver } from "./run.ts";
 
 async function main(): Promise<number> {
+  const descriptors = inheritedDescriptors();
   const io = processIo(process.argv.slice(2));
   try {
     const runtime = findRuntime();
-    return await runOrHandOver(io, () => replaceWithNode(runtime, io.argv));
+    const replace = () => replaceWithNode(runtime, io.argv, descriptors);
+    // The first process of a container needs the signal handling of runProgram().
+    if (process.pid === 1) replace();
+    return await runOrHandOver(io, replace);
   } catch (error) {
     io.err.write(`Error: ${(error as Error).message}\n`);
     return ERROR;

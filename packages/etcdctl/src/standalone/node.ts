@@ -14,16 +14,23 @@ interface Ffi {
 
 /** Returns Node and the script that it runs. @throws if the executable was copied out of its folder */
 export function findRuntime(): readonly [node: string, script: string] {
+  // There, the program's own file holds Node: see scripts/archives/linux/start.c.
+  if (process.platform === "linux") return [process.execPath, "/$etcd-ts/bin/etcdctl"];
   const lib = path.join(path.dirname(fs.realpathSync(process.execPath)), "lib");
   const node = path.join(lib, process.platform === "win32" ? "node.exe" : "node");
   if (fs.existsSync(node)) return [node, path.join(lib, "bin", "etcdctl")];
-  throw new Error(
-    `${node} is missing: keep etcdctl in the folder of its archive, and link to it instead of copying it`,
-  );
+  throw new Error(`${node} is missing: run ./install in the archive, or link to etcdctl instead of copying it`);
 }
 
-/** Never returns, and never throws, so that no caller takes a failure here for one of the cluster. */
-export function replaceWithNode([node, script]: readonly [string, string], argv: readonly string[]): never {
+/**
+ * Never returns, and never throws, so that no caller takes a failure here for one of the cluster.
+ * @param descriptors those that the process has inherited
+ */
+export function replaceWithNode(
+  [node, script]: readonly [string, string],
+  argv: readonly string[],
+  descriptors: readonly number[],
+): never {
   let reason = "it is not executable, or not for this system";
   try {
     if (process.platform === "win32") {
@@ -33,7 +40,7 @@ export function replaceWithNode([node, script]: readonly [string, string], argv:
       const { status, error } = spawnSync(node, [script, ...argv], { stdio: "inherit" });
       if (!error) process.exit(status ?? ERROR);
     } else {
-      exec([node, script, ...argv]);
+      exec(node, [process.argv0, script, ...argv], descriptors);
     }
   } catch (error) {
     reason = (error as Error).message;
@@ -43,17 +50,29 @@ export function replaceWithNode([node, script]: readonly [string, string], argv:
 }
 
 /** Calls the C library: `process.execve()` closes the descriptor of a `<(command)`, and takes only UTF-8. */
-function exec(words: readonly string[]): void {
+function exec(file: string, words: readonly string[], descriptors: readonly number[]): void {
   const { dlopen, ptr } = require("bun:ffi") as Ffi;
   const isMac = process.platform === "darwin";
   const { execv, ioctl } = dlopen(isMac ? "libSystem.B.dylib" : "libc.so.6", {
     execv: { args: ["ptr", "ptr"], returns: "i32" },
     ioctl: { args: ["i32", "u64"], returns: "i32" },
   }).symbols;
-  // Bun marks inherited descriptors as close-on-exec.
+  // Bun marks inherited descriptors as close-on-exec. macOS has no /proc to find them in.
   const FIONCLEX = isMac ? 0x20006602 : 0x5450;
-  const texts = [...words, ...Object.values(process.env)].join("\n");
-  for (const [, descriptor] of texts.matchAll(/\/fd\/(\d{1,9})/g)) ioctl(Number(descriptor), FIONCLEX);
-  const strings = words.map((word) => Buffer.concat([toBytes(word), Buffer.of(0)]));
-  execv(strings[0], BigUint64Array.from([...strings.map((each) => ptr(each)), 0], BigInt));
+  for (const descriptor of isMac ? filesAndPipes() : descriptors) ioctl(descriptor, FIONCLEX);
+  const [name, ...strings] = [file, ...words].map((word) => Buffer.concat([toBytes(word), Buffer.of(0)]));
+  execv(name, BigUint64Array.from([...strings.map((each) => ptr(each)), 0], BigInt));
 }
+
+const filesAndPipes = (): number[] =>
+  fs
+    .readdirSync("/dev/fd")
+    .map(Number)
+    .filter((descriptor) => {
+      try {
+        const stats = fs.fstatSync(descriptor);
+        return stats.isFile() || stats.isFIFO() || stats.isDirectory();
+      } catch {
+        return false;
+      }
+    });

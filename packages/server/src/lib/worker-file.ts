@@ -2,13 +2,28 @@
 import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
-import { type MessagePort, parentPort } from "node:worker_threads";
+import { isMainThread, type MessagePort, parentPort } from "node:worker_threads";
 import { assert } from "./assert.ts";
+
+/** Like a deleted folder, this one lets no relative path create a file. */
+const DEAD_END = "/proc/self/fdinfo";
+
+/** Node starts no worker thread if the current folder was deleted, as after `rm -rf` of a data directory. */
+function leaveDeletedFolder(): void {
+  try {
+    // process.cwd() answers from a cache.
+    fs.realpathSync.native(".");
+  } catch (error) {
+    const isDeleted = (error as NodeJS.ErrnoException).code === "ENOENT";
+    if (isDeleted && isMainThread && fs.existsSync(DEAD_END)) process.chdir(DEAD_END);
+  }
+}
 
 /**
  * Returns the path of the bundle of `<name>.ts`: beside this module if bundled, in the root's dist/ if run from source.
  */
 export function workerFile(name: string): string {
+  leaveDeletedFolder();
   let folder = path.dirname(fileURLToPath(import.meta.url));
   for (;;) {
     for (const candidate of [path.join(folder, `${name}.mjs`), path.join(folder, "dist", `${name}.mjs`)]) {

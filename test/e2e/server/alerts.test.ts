@@ -1,0 +1,112 @@
+/** The alert rules and the dashboard in deploy/. */
+import { spawn, spawnSync } from "node:child_process";
+import fs from "node:fs";
+import path from "node:path";
+import { expect, it, onTestFinished } from "vitest";
+import {
+  freePort,
+  httpGet,
+  Member,
+  must,
+  ourBin,
+  realBin,
+  repoRoot,
+  temporaryFolder,
+  until,
+} from "../harness/processes.ts";
+
+const RULES = path.join(repoRoot, "deploy/prometheus-alerts.yml");
+const rules = fs.readFileSync(RULES, "utf8");
+const dashboard = JSON.parse(fs.readFileSync(path.join(repoRoot, "deploy/grafana-dashboard.json"), "utf8"));
+const queries: string[] = dashboard.panels.flatMap(({ targets = [] }) => targets.map(({ expr }) => expr));
+
+const member = (name: string, instance = "a", more = "") => `${name}{job="etcd",instance="${instance}"${more}}`;
+const backup = (name: string, instance = "writer") => `${name}{job="etcd-backup",instance="${instance}"}`;
+const fsync = (le: string) => member("etcd_disk_wal_fsync_duration_seconds_bucket", "a", `,le="${le}"`);
+/** One sample a minute. The standby writes nothing, so its age grows. */
+const HEALTHY: Record<string, string> = {
+  ...Object.fromEntries(["a", "b", "c"].map((each) => [member("up", each), "1x30"])),
+  [member("etcd_server_has_leader")]: "1x30",
+  [member("etcd_server_leader_changes_seen_total")]: "1x20 2x10",
+  ...Object.fromEntries(["0.008", "1.024", "+Inf"].map((le) => [fsync(le), "0+100x30"])),
+  [member("etcd_mvcc_db_total_size_in_bytes")]: "70x30",
+  [member("etcd_server_quota_backend_bytes")]: "100x30",
+  [member("etcd_ts_database_damaged")]: "0x30",
+  [member("etcd_ts_database_repairs_total")]: "0x30",
+  [backup("up")]: "1x30",
+  [backup("etcd_backup_active")]: "1x30",
+  [backup("etcd_backup_last_good_age_seconds")]: "5x30",
+  [backup("etcd_backup_gaps_total")]: "0x30",
+  [backup("up", "standby")]: "1x30",
+  [backup("etcd_backup_active", "standby")]: "0x30",
+  [backup("etcd_backup_last_good_age_seconds", "standby")]: "0+60x30",
+};
+const FAULTS: [alerts: string[], changes: Record<string, string>][] = [
+  [[], {}],
+  [[], { [member("etcd_server_quota_backend_bytes")]: "0x30", [backup("up", "standby")]: "0x30" }],
+  [["EtcdMemberDown"], { [member("up")]: "0x30" }],
+  [["EtcdMemberDown", "EtcdQuorumDown"], { [member("up")]: "0x30", [member("up", "b")]: "0x30" }],
+  [["EtcdNoLeader"], { [member("etcd_server_has_leader")]: "0x30" }],
+  [["EtcdLeaderChangesOften"], { [member("etcd_server_leader_changes_seen_total")]: "0+1x30" }],
+  [["EtcdSlowDisk"], { [fsync("0.008")]: "0+50x30" }],
+  [["EtcdDatabaseNearQuota"], { [member("etcd_mvcc_db_total_size_in_bytes")]: "90x30" }],
+  [["EtcdDatabaseDamaged"], { [member("etcd_ts_database_damaged")]: "1x30" }],
+  [["EtcdDatabaseDamaged"], { [member("etcd_ts_database_repairs_total")]: "0x10 1x20" }],
+  [["EtcdBackupNotRunning"], { [backup("up")]: "0x30", [backup("etcd_backup_active")]: "1 stale" }],
+  [["EtcdBackupBehind"], { [backup("etcd_backup_last_good_age_seconds")]: "0+60x30" }],
+  [["EtcdBackupGap"], { [backup("etcd_backup_gaps_total")]: "0x10 1x20" }],
+];
+
+it.skipIf(spawnSync("promtool", ["--version"]).error)(
+  "each fault fires its alerts and no others, and the dashboard's queries parse",
+  () => {
+    expect(new Set(FAULTS.flatMap(([alerts]) => alerts))).toEqual(new Set(rules.match(/(?<=alert: )\w+/g)));
+    using folder = temporaryFolder("alerts");
+    const write = (name: string, content: unknown) =>
+      fs.writeFileSync(path.join(folder.path, name), JSON.stringify(content));
+    const recorded = queries.map((expr, i) => ({
+      record: `panel_${i}`,
+      expr: expr.replaceAll("$__rate_interval", "5m"),
+    }));
+    write("panels.yml", { groups: [{ name: "panels", rules: recorded }] });
+    const tests = FAULTS.map(([alerts, changes]) => ({
+      interval: "1m",
+      input_series: Object.entries({ ...HEALTHY, ...changes }).map(([series, values]) => ({ series, values })),
+      promql_expr_test: [
+        {
+          expr: 'group by (alertname) (ALERTS{alertstate="firing"})',
+          eval_time: "25m",
+          exp_samples: alerts.map((name) => ({ labels: `{alertname="${name}"}`, value: 1 })),
+        },
+      ],
+    }));
+    write("tests.yml", { rule_files: [RULES, "panels.yml"], tests });
+    const { status, stdout, stderr } = spawnSync("promtool", ["test", "rules", "tests.yml"], {
+      cwd: folder.path,
+      encoding: "utf8",
+    });
+    expect(status, stdout + stderr).toBe(0);
+  },
+);
+
+it.for([
+  ["our server", ourBin],
+  ["etcd", realBin],
+])("%s and the backup export every metric of the rules and the dashboard", async ([, bin], { skip }) => {
+  if (!bin) return skip();
+  using folder = temporaryFolder("metrics");
+  await using server = await Member.start({ bin, dataDir: path.join(folder.path, "data") });
+  const [at, address] = [`--endpoints=${server.endpoint}`, `127.0.0.1:${await freePort()}`];
+  await must("etcdctl", [at, "put", "a", "b"]);
+  const args = [at, "backup", "run", path.join(folder.path, "repository"), `--listen-metrics=${address}`];
+  const writer = spawn(path.join(ourBin, "etcdctl"), args, { stdio: "ignore" });
+  onTestFinished(() => void writer.kill("SIGKILL"));
+  const text =
+    (await until("the backup serves metrics", () => httpGet(`http://${address}/metrics`))) +
+    (await httpGet(`${server.clientUrl}/metrics`));
+  writer.kill("SIGKILL");
+  const exported = new Set(text.match(/^\w+/gm));
+  const named = [rules, ...queries].join().match(/\b(?:etcd|grpc_server|process)_\w+/g) ?? [];
+  expect(named.length).toBeGreaterThan(20);
+  expect(named.filter((name) => !exported.has(name) && (bin === ourBin || !name.startsWith("etcd_ts_")))).toEqual([]);
+});
