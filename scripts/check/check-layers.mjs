@@ -24,7 +24,7 @@ const MAY_IMPORT = {
   "cli/src/go": [],
   "cli/src": ["cli/src/go"],
   "cli/src/table": ["cli/src"],
-  "cli/src/kubernetes": ["cli/src", "client/src/wire"],
+  "cli/src/kubernetes": ["cli/src", "cli/src/go", "client/src/wire"],
   "cli/src/yaml": ["cli/src", "cli/src/kubernetes"],
   "backup/src": ["cli/src", "cli/src/go"],
   "backup/src/writer": ["backup/src", "cli/src", "client/src", "client/src/wire"],

@@ -9,6 +9,7 @@ export {
   isCompletionRequest,
   writeCandidates,
 } from "./completion.ts";
+export { diff, diffText, type ReadObject } from "./diff.ts";
 export { EndingHash } from "./ending-hash.ts";
 export { BAD_ARGS, BAD_FEATURE, badArgs, ERROR, ExitError, exitSilently, SUCCESS } from "./exit.ts";
 export { exportLine } from "./export-line.ts";
@@ -51,6 +52,7 @@ export {
   prefixFlags,
   prefixSums,
 } from "./prefixes.ts";
+export { encryptionFlag, type ObjectOptions, objectFlags, objectOptions, RESCUE_VARIABLE } from "./kubernetes-flags.ts";
 export * as inputLimits from "./limits.ts";
 export { processIo } from "./process-io.ts";
 export { bar, type Progress, startProgress } from "./progress.ts";

@@ -12,7 +12,3 @@ export const TXN_LINES_MAX = 200_000;
 export const TXN_BYTES_MAX = 32 * 2 ** 20;
 export const PASSWORD_FILE_BYTES_MAX = 2 ** 20;
 export const CONTEXTS_FILE_BYTES_MAX = 2 ** 20;
-/** Nesting of a value that is compared field by field. */
-export const DIFF_DEPTH_MAX = 500;
-/** Total length of the paths of its fields, which repeat the names of their parents. */
-export const DIFF_PATH_CHARS_MAX = 16_000_000;

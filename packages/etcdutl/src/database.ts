@@ -3,6 +3,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import {
+  compactRevisionOf,
   currentRevision,
   damageAsError,
   databaseSizes,
@@ -38,6 +39,8 @@ export interface DatabaseFacts {
   readonly inUseBytes: number;
   /** Latest revision. */
   readonly revision: number;
+  /** Earlier revisions cannot be read; -1 without a compaction. */
+  readonly compactRevision: number;
   readonly leases: readonly StoredLease[];
 }
 
@@ -77,7 +80,8 @@ async function readDatabase(file: string, job: JobOptions, visit: (change: Chang
   using store = openStore(file, kind);
   try {
     await readRows(store, inUseBytes, job, visit);
-    return { sizeBytes: fileBytes, inUseBytes, revision: currentRevision(store), leases: storedLeases(store) };
+    const [revision, compactRevision] = [currentRevision(store), compactRevisionOf(store)];
+    return { sizeBytes: fileBytes, inUseBytes, revision, compactRevision, leases: storedLeases(store) };
   } catch (error) {
     throw damageAsError(file, error);
   }

@@ -1,6 +1,27 @@
 /**
- * Reads the values that Kubernetes stores in etcd: objects in protobuf, JSON or CBOR, and encrypted ones. Objects have the
- * fields of the Kubernetes API, as `kubectl get -o yaml` prints them. Contains large tables, so import this module
- * dynamically.
+ * All that the tools know of Kubernetes. Reads the values that it stores in etcd: objects in protobuf, JSON or CBOR, and
+ * encrypted ones. Objects have the fields of the Kubernetes API, as `kubectl get -o yaml` prints them. `rescue/` decides
+ * what to bring back, from which moment and in which order. Contains large tables, so import this module dynamically.
  */
+export type { Encryption } from "./encryption.ts";
+export { readEncryptionConfig } from "./encryption-config.ts";
+export { DEFAULT_PREFIX, isKubernetes, isKubernetesValue, keyOf, prefixesOf } from "./keys.ts";
+export { parseObjectName } from "./kinds.ts";
 export { type ReadOptions, readKubernetes } from "./object.ts";
+export { openValueReader } from "./reader.ts";
+export { Cluster, type KeyReader, type ListedKey } from "./rescue/cluster.ts";
+export {
+  beforeDeletion,
+  findMoment,
+  type History,
+  inScopeOf,
+  NoMomentError,
+  notFoundError,
+  type RescueRequest,
+  scopeOf,
+  type Target,
+  type Write,
+} from "./rescue/moment.ts";
+export { review, type ReviewOptions } from "./rescue/review.ts";
+export { findTarget, select } from "./rescue/select.ts";
+export { isSecret, readWithoutSecrets } from "./secrets.ts";

@@ -11,8 +11,8 @@ export interface ReadOptions {
   readonly managedFields?: boolean;
 }
 
-const PROTOBUF = Buffer.from("k8s\0");
-const ENCRYPTED = Buffer.from("k8s:enc:");
+export const PROTOBUF = Buffer.from("k8s\0");
+export const ENCRYPTED = Buffer.from("k8s:enc:");
 const OBJECT_START = 0x7b;
 
 /** No object of Kubernetes is nested deeper; printing a deeper one could exhaust the stack. */
@@ -25,7 +25,8 @@ const TOTAL_DEPTH_MAX = 8_000_000;
  * encrypted, and undefined if it is not a Kubernetes object. Never throws.
  */
 export function readKubernetes(value: Uint8Array, options: ReadOptions = {}): KubernetesObject | string | undefined {
-  if (startsWith(value, ENCRYPTED)) return encryptedText(value);
+  const label = encryptionLabel(value);
+  if (label !== undefined) return `encrypted by Kubernetes (${label}), ${value.length} bytes`;
   return attempt(() => {
     const stored = decode(value);
     if (!stored) return undefined;
@@ -36,6 +37,9 @@ export function readKubernetes(value: Uint8Array, options: ReadOptions = {}): Ku
     return sorted({ ...object, metadata: shown }, 0) as KubernetesObject;
   });
 }
+
+/** Returns the object in a value as it is stored; undefined if it is encrypted or no object. Never throws. */
+export const storedObject = (value: Uint8Array): KubernetesObject | undefined => attempt(() => decode(value));
 
 function decode(value: Uint8Array): KubernetesObject | undefined {
   if (startsWith(value, PROTOBUF)) return fromProtobuf(value.subarray(PROTOBUF.length));
@@ -51,10 +55,10 @@ function attempt<T>(read: () => T): T | undefined {
   }
 }
 
-/** Describes an encrypted value. Its prefix contains method, version and key name: `k8s:enc:aescbc:v1:key1:`. */
-function encryptedText(value: Uint8Array): string {
-  const [, method = "unknown method"] = /^k8s:enc:(\w+:\w+:[ -9;-~]*):/.exec(textOf(value.subarray(0, 400))) ?? [];
-  return `encrypted by Kubernetes (${method}), ${value.length} bytes`;
+/** Returns the method, version and key name of an encrypted value, such as `aescbc:v1:key1`; else undefined. */
+export function encryptionLabel(value: Uint8Array): string | undefined {
+  if (!startsWith(value, ENCRYPTED)) return undefined;
+  return /^k8s:enc:(\w+:\w+:[ -9;-~]*):/.exec(textOf(value.subarray(0, 400)))?.[1] ?? "unknown method";
 }
 
 function fromProtobuf(envelope: Uint8Array): KubernetesObject | undefined {

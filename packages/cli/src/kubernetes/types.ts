@@ -52,3 +52,10 @@ function parseField(text: string): Field {
   const [, name, number, form, type, presence] = /^(\w*)=(\d+)(\[\]|\{\}|)(\w+)([?~]?)$/.exec(text) ?? [];
   return { name, number: Number(number), form, type, presence } as Field;
 }
+
+/** Yields the API version and the name of each kind in the table. */
+export function* builtInKinds(): Generator<readonly [apiVersion: string, kind: string]> {
+  for (const [apiVersion, entries] of kinds) {
+    for (const entry of entries.split(" ")) if (entry !== "") yield [apiVersion, entry.replace(/=.*/, "")];
+  }
+}

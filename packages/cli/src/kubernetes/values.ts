@@ -29,3 +29,26 @@ export function parseJson(text: string): KubernetesJson {
     typeof value === "string" && value.startsWith(mark) ? exact(BigInt(value.slice(mark.length))) : value,
   ) as KubernetesJson;
 }
+
+/** The reverse of {@link parseJson}. */
+export function jsonText(value: KubernetesJson): string {
+  const mark = crypto.randomUUID();
+  const text = JSON.stringify(value, (_name, each: unknown) => (typeof each === "bigint" ? `${mark}${each}` : each));
+  return text.replace(new RegExp(`"${mark}(-?\\d+)"`, "g"), "$1");
+}
+
+/** Returns the field at a path of names; undefined if there is none. */
+export const fieldAt = (value: KubernetesJson | undefined, ...path: readonly string[]): KubernetesJson | undefined =>
+  path.reduce((each, name) => (isObject(each) ? each[name] : undefined), value);
+
+/** Returns the text at a path; empty if there is none. */
+export function textAt(value: KubernetesJson | undefined, ...path: readonly string[]): string {
+  const found = fieldAt(value, ...path);
+  return typeof found === "string" ? found : "";
+}
+
+/** Returns the list at a path; empty if there is none. */
+export function listAt(value: KubernetesJson | undefined, ...path: readonly string[]): readonly KubernetesJson[] {
+  const found = fieldAt(value, ...path);
+  return Array.isArray(found) ? found : [];
+}

@@ -15,6 +15,7 @@ import { Rate } from "../bulk/rate.ts";
 import { Journal } from "./journal.ts";
 import { Leases } from "./leases.ts";
 import { differences, Plan, type Span, widened } from "./plan.ts";
+import { printPreview } from "./preview.ts";
 import { rehearse } from "./rehearse.ts";
 import { Transactions } from "./transactions.ts";
 import { undoText } from "./undo.ts";
@@ -22,7 +23,7 @@ import type { WantedState } from "./wanted.ts";
 import { Writer } from "./writer.ts";
 
 export { Transactions } from "./transactions.ts";
-export { GROUP_KEYS, type WantedKey, type WantedState } from "./wanted.ts";
+export { type Arrangement, GROUP_KEYS, type KeyChange, type WantedKey, type WantedState } from "./wanted.ts";
 
 /** After a signal, the answer to the last request is awaited for this long. */
 const LAST_ANSWER_MS = 2_000;
@@ -65,24 +66,33 @@ export async function makeChanges(
   { mayAsk = true }: { readonly mayAsk?: boolean } = {},
 ): Promise<void> {
   const { flags, io } = context;
-  using plan = new Plan();
+  const isDryRun = flags.bool("dry-run");
+  using draft = new Plan({ keepsReplaced: isDryRun });
+  using arranged = new Plan({ keepsReplaced: isDryRun });
   let run: Run;
   try {
-    run = await startRun(context, connected, wanted, plan);
-    await fillPlan(run, wanted);
-    await rehearse(connected, run.transactions, plan);
+    run = await startRun(context, connected, wanted, draft);
+    await fillPlan(run);
+    const arrangement = await wanted.arrange?.(() => draft.keyChanges());
+    if (arrangement) {
+      arranged.addArranged(draft, arrangement);
+      run.plan = arranged;
+    }
+    if (isDryRun) await printPreview(connected.printer, run.plan, wanted);
+    await rehearse(connected, run.transactions, run.plan);
   } catch (error) {
     throw withConsequence(await explainedFailure(connected, error), "nothing was changed");
   }
+  const { plan } = run;
   io.err.write(run.leases.takeWarning());
-  if (plan.counts.kubernetes > 0) {
+  if (plan.counts.alone > 0) {
     io.err.write(
-      `Warning: this changes ${keyCountText(plan.counts.kubernetes)} of Kubernetes behind its API server, without ` +
-        "its checks. Each key gets its own revision, so that no watcher misses one.\n",
+      `Warning: this changes ${keyCountText(plan.counts.alone)} of Kubernetes behind its API server, without ` +
+        "its validation and webhooks. Each key gets its own revision, so that no watcher misses one.\n",
     );
   }
   const summary = `put ${keyCountText(plan.counts.put)} and delete ${keyCountText(plan.counts.deleted)}`;
-  if (flags.bool("dry-run")) {
+  if (isDryRun) {
     io.err.write(`This would ${summary}.\n`);
     return;
   }
@@ -104,7 +114,8 @@ interface Run {
   readonly transactions: Transactions;
   readonly leases: Leases;
   readonly journal: Journal;
-  readonly plan: Plan;
+  readonly wanted: WantedState;
+  plan: Plan;
   /** The revision at which this run began. */
   readonly revision: number;
   /** Keys that have changed after this revision are skipped. */
@@ -127,7 +138,7 @@ async function startRun(context: CommandContext, connected: Connected, wanted: W
   const transactions = new Transactions(connected);
   const leases = new Leases(connected, flags.string("ended-leases"));
   const unchangedSince = given || (earlierRevision ?? revision);
-  return { context, connected, transactions, leases, journal, plan, revision, unchangedSince, conflicts: 0 };
+  return { context, connected, transactions, leases, journal, wanted, plan, revision, unchangedSince, conflicts: 0 };
 }
 
 function skip(run: Run, key: Uint8Array): void {
@@ -135,30 +146,29 @@ function skip(run: Run, key: Uint8Array): void {
   run.context.io.err.write(`${keyText(key)}: skipped, because another client has changed it\n`);
 }
 
-async function fillPlan(run: Run, wanted: WantedState): Promise<void> {
-  const { context, connected, plan, journal, revision, unchangedSince } = run;
+async function fillPlan(run: Run): Promise<void> {
+  const { context, wanted, plan, journal, revision, unchangedSince } = run;
   const { flags, io } = context;
-  const isDryRun = flags.bool("dry-run");
-  const preview = isDryRun && { readObject: (await import("@etcd-ts/cli/kubernetes")).readKubernetes };
+  const { isKubernetes } = await import("@etcd-ts/cli/kubernetes");
   const wasSkipped = (key: Uint8Array): boolean => journal.wasSkipped(key);
   const onKey = (key: Uint8Array): void => {
     if (journal.earlierRevision !== undefined) run.earlierSpan = widened(run.earlierSpan, key);
   };
-  const options = { revision, unchangedSince, wasSkipped, onKey, keepsExisting: flags.bool("keep-existing") };
-  // On a terminal, the printed changes would mix with the progress line.
-  const progress = isDryRun && io.out.isTerminal ? undefined : await startProgress(io, "Comparing keys");
+  const keepsExisting = wanted.keepsExisting ?? flags.bool("keep-existing");
+  const options = { revision, unchangedSince, wasSkipped, onKey, keepsExisting };
+  const progress = await startProgress(io, "Comparing keys");
   try {
     for await (const { change, isProtected } of differences(wanted, run, options)) {
       if (isProtected) {
         skip(run, change.kv.key);
         continue;
       }
-      plan.add(change);
-      if (preview) connected.printer.print("preview", change, preview);
-      if (plan.size % 100 === 0) progress?.update(`Comparing keys: ${plan.size} to change`);
+      // A watcher of Kubernetes resumes after the last revision of which it has seen an event, and would miss the rest.
+      plan.add(change, isKubernetes(change.kv) || (change.prevKv !== undefined && isKubernetes(change.prevKv)));
+      if (plan.size % 100 === 0) progress.update(`Comparing keys: ${plan.size} to change`);
     }
   } finally {
-    progress?.stop();
+    progress.stop();
   }
 }
 
@@ -176,6 +186,7 @@ async function carryOut(run: Run): Promise<void> {
     signal,
     rate: new Rate(flags.number("rate")),
     patienceMs: connected.timeoutMs,
+    ignoresUpdates: run.wanted.ignoresUpdates ?? false,
     onProgress: (changed) => progress.update(`Changed ${changed} of ${keyCountText(plan.size)}`),
     onConflict(key) {
       skip(run, key);
@@ -222,10 +233,12 @@ async function carryOut(run: Run): Promise<void> {
 }
 
 async function undoAdvice(
-  { context, plan, earlierSpan, transactions }: Run,
+  { context, wanted, plan, earlierSpan, transactions }: Run,
   { lastRevision, revisions, unconfirmed }: Writer,
   { before, isReachable }: { readonly before: number; readonly isReachable: boolean },
 ): Promise<string> {
+  // A run that has stopped is finished first; the cluster may be out of reach.
+  if (wanted.undoText) return isReachable ? await wanted.undoText(before).catch(() => "") : "";
   const { first, last } = earlierSpan ?? (plan.span as Span);
   const isKept = !isReachable || (await transactions.readUnlessCompacted([first], before).catch(() => true));
   if (!isKept) return `This cannot be undone with revert: revision ${before} has been compacted.\n`;

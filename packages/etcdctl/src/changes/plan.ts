@@ -4,7 +4,7 @@ import { Spool } from "@etcd-ts/cli";
 import { Event, EventType, type KeyValue } from "@etcd-ts/client/wire";
 import type { Leases } from "./leases.ts";
 import type { Transactions } from "./transactions.ts";
-import type { WantedState, WantedValue } from "./wanted.ts";
+import type { Arrangement, KeyChange, WantedState, WantedValue } from "./wanted.ts";
 
 /** A put or delete of `kv.key`. `prevKv` is the state that it replaces, without its value once it is in a plan. */
 export type Change = Event & { readonly kv: KeyValue };
@@ -17,15 +17,6 @@ export const requestBytes = ({ kv }: Change): number => 2 * kv.key.length + kv.v
 export const isSameState = (a: WantedValue | undefined, b: WantedValue | undefined): boolean =>
   a && b ? a.lease === b.lease && Buffer.compare(a.value, b.value) === 0 : a === b;
 
-/** Key prefixes of Kubernetes and OpenShift, and the start of a value that they have stored under any prefix. */
-const KUBERNETES_PREFIXES = ["/registry/", "/kubernetes.io/", "/openshift.io/"].map((text) => Buffer.from(text));
-const KUBERNETES_VALUE = Buffer.from("k8s\0");
-
-const startsWith = (bytes: Uint8Array, start: Uint8Array): boolean => start.every((byte, i) => bytes[i] === byte);
-
-export const isKubernetes = ({ kv }: Change): boolean =>
-  KUBERNETES_PREFIXES.some((prefix) => startsWith(kv.key, prefix)) || startsWith(kv.value, KUBERNETES_VALUE);
-
 /** The lowest and the highest of some keys. */
 export interface Span {
   readonly first: Uint8Array;
@@ -37,32 +28,76 @@ export const widened = (span: Span | undefined, key: Uint8Array): Span => ({
   last: span && Buffer.compare(span.last, key) >= 0 ? span.last : key,
 });
 
+/** A change in a plan. */
+export interface Step {
+  readonly change: Change;
+  /** It needs a revision to itself. */
+  readonly isAlone: boolean;
+  /** Time to wait before it. */
+  readonly pauseMs: number;
+}
+
 export class Plan implements Disposable {
   readonly #spool = new Spool();
-  readonly counts = { put: 0, deleted: 0, kubernetes: 0 };
+  readonly #keepsReplaced: boolean;
+  /** The positions at which a later stage begins. */
+  readonly #stageStarts = new Set<number>();
+  readonly counts = { put: 0, deleted: 0, alone: 0 };
+  /** Undefined if the changes do not depend on each other. */
+  arrangement: Arrangement | undefined;
   /** Both are undefined for an empty plan. */
   span: Span | undefined;
   largest: Change | undefined;
   /** One of the keys that are to be attached to each lease. */
   readonly keyByLease = new Map<bigint, Uint8Array>();
 
+  /** @param options.keepsReplaced keeps the values that the changes replace, for a preview */
+  constructor({ keepsReplaced }: { readonly keepsReplaced: boolean }) {
+    this.#keepsReplaced = keepsReplaced;
+  }
+
   get size(): number {
     return this.counts.put + this.counts.deleted;
   }
 
-  add(change: Change): void {
+  add(change: Change, isAlone: boolean): void {
     const { kv, prevKv } = change;
-    const replaced = prevKv && { modRevision: prevKv.modRevision, lease: prevKv.lease };
-    this.#spool.add(Event.encode({ type: change.type, kv, prevKv: replaced }));
+    const replaced = prevKv && !this.#keepsReplaced ? { ...prevKv, key: undefined, value: undefined } : prevKv;
+    const event = Event.encode({ type: change.type, kv, prevKv: replaced });
+    this.#spool.add(Buffer.concat([Uint8Array.of(Number(isAlone)), event]));
     this.counts[isDelete(change) ? "deleted" : "put"]++;
-    if (isKubernetes(change)) this.counts.kubernetes++;
+    if (isAlone) this.counts.alone++;
     if (kv.lease !== 0n && !this.keyByLease.has(kv.lease)) this.keyByLease.set(kv.lease, Uint8Array.from(kv.key));
     this.span = widened(this.span, kv.key);
     if (!this.largest || requestBytes(change) > requestBytes(this.largest)) this.largest = change;
   }
 
-  *[Symbol.iterator](): Generator<Change> {
-    for (const record of this.#spool) yield Event.decode(record) as Change;
+  /** Fills an empty plan with the changes of another, stage by stage. */
+  addArranged(draft: Plan, arrangement: Arrangement): void {
+    const { stageOf, valueFor } = arrangement;
+    this.arrangement = arrangement;
+    const stages = Array.from(draft, ({ change }) => stageOf(change.kv.key));
+    for (const stage of [...new Set(stages)].filter((each) => each !== undefined).sort((a, b) => a - b)) {
+      if (this.size > 0) this.#stageStarts.add(this.size);
+      let position = 0;
+      for (const { change, isAlone } of draft) {
+        if (stages[position++] !== stage) continue;
+        const { kv } = change;
+        this.add(isDelete(change) ? change : { ...change, kv: { ...kv, value: valueFor(kv.key, kv.value) } }, isAlone);
+      }
+    }
+  }
+
+  *[Symbol.iterator](): Generator<Step> {
+    let position = 0;
+    for (const record of this.#spool) {
+      const pauseMs = this.#stageStarts.has(position++) ? (this.arrangement?.pauseMs ?? 0) : 0;
+      yield { change: Event.decode(record.subarray(1)) as Change, isAlone: record[0] === 1, pauseMs };
+    }
+  }
+
+  *keyChanges(): Generator<KeyChange> {
+    for (const { change } of this) yield { key: change.kv.key, value: isDelete(change) ? undefined : change.kv.value };
   }
 
   [Symbol.dispose](): void {
@@ -102,13 +137,16 @@ export async function* differences(
     /** Only the earlier state shows a deletion. The end of a lease is not another client's change. */
     const hasChanged = async (i: number): Promise<boolean> => {
       const [before, now] = [earlier?.[i], stored[i]];
+      if (now && wanted.ignoresUpdates) return now.createRevision > unchangedSince;
       if (now) return now.modRevision > unchangedSince && !(earlier && isSameState(before, now));
       return before !== undefined && (before.lease === 0n || (await leases.isLive(before.lease)));
     };
     for (const [i, { key, state }] of group.entries()) {
       onKey(key);
       const prevKv = stored[i];
-      if ((prevKv && keepsExisting) || isSameState(prevKv, state)) continue;
+      const content = (each: WantedValue | undefined): WantedValue | undefined =>
+        each && wanted.contentOf ? { ...each, value: wanted.contentOf(key, each.value) } : each;
+      if ((prevKv && keepsExisting) || isSameState(content(prevKv), content(state))) continue;
       const lease = state ? await leases.choose(state) : 0n;
       if (lease === undefined || (state && isSameState(prevKv, { ...state, lease }))) continue;
       const type = state ? EventType.Put : EventType.Delete;

@@ -17,6 +17,9 @@ const never = (key: Uint8Array) => compare(key, "mod", "<", 0);
 /** @throws ExitError if the user may not write a key, a value is too large, or the database is full */
 export async function rehearse(connected: Connected, transactions: Transactions, plan: Plan): Promise<void> {
   const { span, largest } = plan;
+  const { before = [], after = [] } = plan.arrangement ?? {};
+  const edited = [...before, ...after].map(({ key }) => key);
+  await checkKeys(transactions, edited);
   if (!span || !largest) return;
   const { first, last } = span;
   try {
@@ -35,17 +38,18 @@ export async function rehearse(connected: Connected, transactions: Transactions,
   }
 }
 
+const checkKeys = (transactions: Transactions, keys: readonly Uint8Array[]) =>
+  transactions.forKeys("write", keys, (part) => ({
+    compare: [never(part[0] as Uint8Array)],
+    success: part.map((key) => deleteOp(key)),
+  }));
+
 async function checkEachKey(transactions: Transactions, plan: Plan): Promise<void> {
   const keys: Uint8Array[] = [];
-  const check = () =>
-    transactions.forKeys("write", keys.splice(0), (part) => ({
-      compare: [never(part[0] as Uint8Array)],
-      success: part.map((key) => deleteOp(key)),
-    }));
-  for (const { kv } of plan) {
-    if (keys.push(kv.key) >= transactions.operationsMax) await check();
+  for (const { change } of plan) {
+    if (keys.push(change.kv.key) >= transactions.operationsMax) await checkKeys(transactions, keys.splice(0));
   }
-  await check();
+  await checkKeys(transactions, keys);
 }
 
 /** Attaching a key to a lease may need permission for the lease's other keys. Only a put shows that, so it is empty. */

@@ -1,19 +1,23 @@
 // Carries out a plan. Each transaction succeeds only if its keys are still as the plan found them, so it overwrites no
 // other client's change, and can be sent again if its result is unknown.
 import { setTimeout as delay } from "node:timers/promises";
+import { keyText } from "@etcd-ts/cli";
 import { compare, deleteOp, putOp } from "@etcd-ts/client";
-import type { Init, TxnRequest } from "@etcd-ts/client/wire";
+import { Event, type Init, type TxnRequest } from "@etcd-ts/client/wire";
 import { isTooLarge, isTransient, kindOf } from "../errors.ts";
 import type { Rate } from "../bulk/rate.ts";
 import type { Leases } from "./leases.ts";
-import { type Change, isDelete, isKubernetes, isSameState, requestBytes } from "./plan.ts";
+import { type Change, isDelete, isSameState, type Plan, requestBytes } from "./plan.ts";
 import type { Transactions } from "./transactions.ts";
+import type { Edit } from "./wanted.ts";
 
 /** Below etcd's default limit of 1.5 MiB for a request. */
 const REQUEST_BYTES_MAX = 1 << 20;
 const RETRY_PAUSE_MS = 200;
 /** Attempts after "lease not found". The leader may know a lease a moment longer than the member that answered. */
 const LEASE_RETRIES_MAX = 10;
+
+const mayPass = (error: unknown): boolean => isTransient(error) || kindOf(error) === "TooManyRequests";
 
 export const writeRequest = (changes: readonly Change[]): Init<TxnRequest> => ({
   compare: changes.map(({ kv, prevKv }) => compare(kv.key, "mod", "=", prevKv?.modRevision ?? 0)),
@@ -31,6 +35,8 @@ export interface WriterOptions {
   readonly patienceMs: number;
   /** Stops the writer before its next request. */
   readonly signal: AbortSignal;
+  /** See `WantedState.ignoresUpdates`. */
+  readonly ignoresUpdates: boolean;
   /** Called for a key that another client has changed. */
   readonly onConflict: (key: Uint8Array) => void;
   readonly onProgress: (changed: number) => void;
@@ -59,29 +65,52 @@ export class Writer {
     return this.#pending.filter(({ kv }) => this.#unconfirmed.has(kv.key)).length;
   }
 
-  /**
-   * A key of Kubernetes gets a transaction, and so a revision, to itself: its watchers resume after the last revision
-   * of which they have seen an event, and would miss the other events of that revision.
-   */
-  async write(plan: Iterable<Change>): Promise<void> {
-    const { transactions, rate } = this.#options;
+  async write(plan: Plan): Promise<void> {
+    const { transactions, rate, signal } = this.#options;
+    const { arrangement } = plan;
+    await arrangement?.prepare(signal);
+    for (const edit of arrangement?.before ?? []) await this.#edit(edit);
     let batch: Change[] = [];
     let bytes = 0;
-    let isAlone = false;
-    for (const change of plan) {
+    let wasAlone = false;
+    for (const { change, isAlone, pauseMs } of plan) {
       const isFull =
         batch.length >= Math.min(transactions.operationsMax, rate.stepKeys) ||
         bytes + requestBytes(change) > this.#requestBytesMax;
-      if (batch.length > 0 && (isFull || isAlone || isKubernetes(change))) {
+      if (batch.length > 0 && (isFull || wasAlone || isAlone || pauseMs > 0)) {
         await this.#settle(batch);
         batch = [];
         bytes = 0;
       }
+      if (pauseMs > 0) await delay(pauseMs, undefined, { signal });
       batch.push(change);
       bytes += requestBytes(change);
-      isAlone = isKubernetes(change);
+      wasAlone = isAlone;
     }
     await this.#settle(batch);
+    // What the edits refer to is the last stage.
+    if (plan.size > 0 && arrangement?.after.length) await delay(arrangement.pauseMs, undefined, { signal });
+    for (const edit of arrangement?.after ?? []) await this.#edit(edit);
+  }
+
+  /** Reads, changes and writes a key, until no other client has written it in between. */
+  async #edit({ key, apply }: Edit): Promise<void> {
+    const { transactions, signal, patienceMs } = this.#options;
+    const deadlineMs = performance.now() + patienceMs;
+    do {
+      signal.throwIfAborted();
+      try {
+        const [prevKv] = await transactions.read([key], 0);
+        const value = await apply(prevKv?.value);
+        if (!value) return;
+        const change = Event.create({ kv: { key, value, lease: prevKv?.lease }, prevKv }) as Change;
+        if ((await transactions.send(writeRequest([change]))).succeeded) return;
+      } catch (error) {
+        if (!mayPass(error) || performance.now() >= deadlineMs) throw error;
+        await delay(RETRY_PAUSE_MS, undefined, { signal });
+      }
+    } while (performance.now() < deadlineMs);
+    throw new Error(`${keyText(key)} could not be written within --command-timeout`);
   }
 
   /** Writes or skips each change, in as many attempts as it takes. */
@@ -104,7 +133,7 @@ export class Writer {
           if (isTooLarge(error)) this.#requestBytesMax = part.reduce((sum, each) => sum + requestBytes(each), 0) / 2;
         } else if (kindOf(error) === "LeaseNotFound" && leaseRetries++ < LEASE_RETRIES_MAX + batch.length) {
           for (const { kv } of part) leases.forget(kv.lease);
-        } else if ((isTransient(error) || kindOf(error) === "TooManyRequests") && performance.now() < deadlineMs) {
+        } else if (mayPass(error) && performance.now() < deadlineMs) {
           await delay(RETRY_PAUSE_MS, undefined, { signal });
         } else throw error;
       }
@@ -147,7 +176,7 @@ export class Writer {
 
   /** Finds out which keys of a failed transaction have changed, and keeps the others pending. */
   async #sortOut(part: readonly Change[]): Promise<void> {
-    const { transactions, leases, onConflict } = this.#options;
+    const { transactions, leases, onConflict, ignoresUpdates } = this.#options;
     const keys = part.map(({ kv }) => kv.key);
     const stored = await transactions.read(keys, 0);
     const expired = new Set<bigint>();
@@ -165,6 +194,8 @@ export class Writer {
         if (this.#unconfirmed.has(kv.key)) this.#count(change);
         this.lastRevision = Math.max(this.lastRevision, now?.modRevision ?? 0);
       } else if (!now && expired.has(prevKv?.lease ?? 0n)) kept.push({ ...change, prevKv: undefined });
+      else if (now && ignoresUpdates && now.createRevision === prevKv?.createRevision)
+        kept.push({ ...change, prevKv: now });
       else onConflict(kv.key);
     }
     this.#replace(part.length, kept);

@@ -1,4 +1,14 @@
-import { BAD_FEATURE, badArgs, ExitError, type Flags, flag, fromBytes, isPerson } from "@etcd-ts/cli";
+import {
+  BAD_FEATURE,
+  badArgs,
+  ExitError,
+  type Flags,
+  flag,
+  fromBytes,
+  isPerson,
+  objectFlags,
+  objectOptions,
+} from "@etcd-ts/cli";
 import { canPage, rangePages } from "@etcd-ts/client";
 import { type Init, type KeyValue, KV, type RangeRequest, RangeResponse } from "@etcd-ts/client/wire";
 import { consistencyFlag, isSerializable } from "../args/consistency.ts";
@@ -37,6 +47,7 @@ export const get = () =>
       flag.int64("min-mod-rev", "omit keys last modified before this revision", { isExtra: true }),
       flag.int64("max-mod-rev", "omit keys last modified after this revision", { isExtra: true }),
       flag.bool("stream", "read with one RangeStream call, which etcd has since 3.7", { isExtra: true }),
+      ...objectFlags(),
       flag.bool("show-managed-fields", "with -w yaml, keep metadata.managedFields of Kubernetes objects", {
         isExtra: true,
       }),
@@ -44,11 +55,12 @@ export const get = () =>
     .run(async (context, args) => {
       const { flags } = context;
       const request = rangeRequest(flags, args);
-      const valueOnly = flags.bool("print-value-only");
+      const valueOnly = flags.bool("print-value-only") || flags.bool("for-apply");
       const options = { valueOnly, managedFields: flags.bool("show-managed-fields") };
       const streaming = flags.bool("stream") ? await context.connectFully() : undefined;
       await using connected = streaming ?? (await context.connect());
       const { client, printer, timeoutMs } = connected;
+      const readable = await valueReader(context);
       const check = (): void => {
         if (flags.bool("count-only") && printer.format !== "fields") {
           throw badArgs("--count-only is only for `--write-out=fields`");
@@ -67,7 +79,7 @@ export const get = () =>
           ? await streamedRange(streaming, request)
           : await client.call(KV.methods.range, request, { timeoutMs });
         check();
-        printer.print("get", response, options);
+        printer.print("get", readable(response), options);
         return response.kvs[0];
       };
       const { pagedRange } = printer;
@@ -85,7 +97,7 @@ export const get = () =>
         for await (const page of rangePages(asRequested, request, { timeoutMs })) {
           if (!pages) check();
           pages ??= pagedRange(options);
-          pages.page(page);
+          pages.page(readable(page));
           first ??= page.kvs[0];
           end = page;
         }
@@ -99,6 +111,15 @@ export const get = () =>
       });
       printResultHint(context, first);
     });
+
+/** Returns a function that applies --encryption-config and --for-apply to the values of a response. */
+async function valueReader({ flags, io }: CommandContext): Promise<(range: RangeResponse) => RangeResponse> {
+  const options = objectOptions(flags);
+  if (!options) return (range) => range;
+  const read = await (await import("@etcd-ts/cli/kubernetes")).openValueReader(options);
+  const note = (line: string): void => io.err.write(`${line}\n`);
+  return (range) => ({ ...range, kvs: range.kvs.map((kv) => ({ ...kv, value: read(kv.key, kv.value, note) })) });
+}
 
 /** Merges the chunks of RangeStream. Only the last one has the header, which some formats print first. */
 async function streamedRange({ client, timeoutMs }: Connected<CtlClient>, request: Init<RangeRequest>) {

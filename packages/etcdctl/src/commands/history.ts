@@ -1,8 +1,8 @@
 // Finds the changes of one key from the newest to the oldest. Reading the key at `modRevision - 1` returns its
 // previous state. A read does not reveal the revision of a deletion, so deletions are found with a watch.
-import { ERROR, ExitError, flag, onlyArgument, quote, toBytes } from "@etcd-ts/cli";
+import { encryptionFlag, ERROR, ExitError, flag, onlyArgument, quote, toBytes } from "@etcd-ts/cli";
 import { throwIfCanceled } from "@etcd-ts/client";
-import { Event, EventType, KV } from "@etcd-ts/client/wire";
+import { Event, EventType, type KeyValue, KV } from "@etcd-ts/client/wire";
 import { type CtlClient, command } from "../context.ts";
 
 /** Initial size of the revision window that is searched for a deletion; the server reads the whole window. */
@@ -27,6 +27,7 @@ export const history = () =>
     .flags(
       flag.int64("limit", "print at most this many changes; 0 means no limit", { default: "10" }),
       flag.bool("all", "include changes from before the key was last created; reads the whole history"),
+      encryptionFlag(),
     )
     .completes("key")
     .extra()
@@ -36,14 +37,16 @@ export const history = () =>
       // A Compacted error is the expected end of the search, so failed attempts are not logged.
       await using connected = await context.connectFully({ isProbe: true });
       const { client, printer, timeoutMs } = connected;
-      const { readKubernetes: readObject } = await import("@etcd-ts/cli/kubernetes");
+      const { readEncryptionConfig, readKubernetes: readObject } = await import("@etcd-ts/cli/kubernetes");
+      const open = (await readEncryptionConfig(flags.string("encryption-config"))).opener(io.err);
+      const opened = (kv: KeyValue | undefined): KeyValue | undefined => kv && { ...kv, value: open(kv.key, kv.value) };
       const limit = flags.number("limit") || Number.POSITIVE_INFINITY;
       let printed = 0;
       let oldest: Event | undefined;
       const hasMore = await printer.holding(async () => {
         for await (const event of changesOf(client, toBytes(text), { timeoutMs, isWhole: flags.bool("all") })) {
           if (printed === limit) return true;
-          printer.print("history", event, { readObject });
+          printer.print("history", { ...event, kv: opened(event.kv), prevKv: opened(event.prevKv) }, { readObject });
           printed++;
           oldest = event;
         }
@@ -70,7 +73,8 @@ async function* changesOf(client: CtlClient, key: Uint8Array, options: Options):
   if (newer) yield newer;
 }
 
-async function* statesOf(
+/** Yields the writes and deletions of a key, newest first, as far back as the last compaction. */
+export async function* statesOf(
   client: CtlClient,
   key: Uint8Array,
   { timeoutMs, isWhole }: Options,

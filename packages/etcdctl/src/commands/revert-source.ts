@@ -10,8 +10,12 @@ import type { KeyRange } from "../args/keys.ts";
 import { listKeys } from "../bulk/listing.ts";
 import { KeyFile } from "./import/key-file.ts";
 
-/** Reads the keys of the source; they arrive in order. */
-export async function exportedKeys(context: CommandContext, key: string): Promise<KeyFile> {
+/** Reads the keys of the source; they arrive in order. @param env variables for etcdutl */
+export async function exportedKeys(
+  context: CommandContext,
+  key: string,
+  env: Readonly<Record<string, string>> = {},
+): Promise<KeyFile> {
   const { flags } = context;
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "etcdctl-"));
   const file = path.join(folder, "keys.jsonl");
@@ -23,6 +27,7 @@ export async function exportedKeys(context: CommandContext, key: string): Promis
       context,
       ["export", ...options, ...givenFlags(context, momentFlags())],
       [flags.string("from"), key],
+      env,
     );
     await keys.read(fs.createReadStream(file), () => {});
     return keys;

@@ -1,8 +1,7 @@
 // The types of all responses that etcdctl prints, and the interface of an output format.
-import type { Colors } from "@etcd-ts/cli";
+import type { Colors, ReadObject } from "@etcd-ts/cli";
 import type * as wire from "@etcd-ts/client/wire";
 import type { Json } from "../go/json.ts";
-import type { ReadObject } from "./diff.ts";
 
 export interface HeaderOnly {
   readonly header: wire.ResponseHeader | undefined;

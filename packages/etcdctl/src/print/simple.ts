@@ -1,6 +1,6 @@
 // The default format, for people and shell scripts.
 
-import { blankHex16, fromBytes, hex16, hexId, keyText, noColors, terminalText } from "@etcd-ts/cli";
+import { blankHex16, diff, diffText, fromBytes, hex16, hexId, keyText, noColors, terminalText } from "@etcd-ts/cli";
 import type { Rows } from "@etcd-ts/cli/table";
 import { prefixRangeEnd } from "@etcd-ts/client";
 import {
@@ -22,11 +22,7 @@ import {
   printOperation,
   printRange,
 } from "./answers.ts";
-import { diff } from "./diff.ts";
 import { alarmText, hashRows, memberRows, statusRows } from "./rows.ts";
-
-/** Maximum number of diff lines printed for one change. */
-const DIFF_LINES_MAX = 20;
 
 const pagedRange: PagedRange = {
   keys(target, kvs) {
@@ -149,12 +145,7 @@ function printChange(target: PrintTarget, title: string, { type, kv, prevKv }: E
   const size = `${kv.value.length} ${kv.value.length === 1 ? "byte" : "bytes"}`;
   target.out(`${name(title)}: ${good("PUT")} ${size}${lease}\n`);
   const before = prevKv?.value ?? (isFirst ? new Uint8Array(0) : undefined);
-  const lines = (before && diff(before, kv.value, target.readObject)) ?? [];
-  for (const text of lines.slice(0, DIFF_LINES_MAX)) {
-    const line = terminalText(text, { keepsLines: true });
-    target.out(`  ${line.startsWith("-") ? bad(line) : good(line)}\n`);
-  }
-  if (lines.length > DIFF_LINES_MAX) target.out(`  (${lines.length - DIFF_LINES_MAX} more lines differ)\n`);
+  target.out(diffText((before && diff(before, kv.value, target.readObject)) ?? [], target.colors));
 }
 
 function keyValue(target: PrintTarget, { key, value }: KeyValue): void {

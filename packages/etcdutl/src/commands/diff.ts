@@ -2,6 +2,7 @@ import { hash } from "node:crypto";
 import {
   alignColumns,
   badArgs,
+  encryptionFlag,
   flag,
   humanBytes,
   isRepository,
@@ -58,6 +59,7 @@ export const diff = () =>
     .flags(
       flag.bool("keys", "list the keys instead of prefixes"),
       ...prefixFlags(),
+      encryptionFlag(),
       ...momentFlags(),
       flag.string("from-time", "moment of OLD, if both sources are backup repositories"),
       flag.uint("from-revision", "revision of OLD, if both sources are backup repositories"),
@@ -70,12 +72,17 @@ export const diff = () =>
       if (before === "-" && after === "-") throw badArgs("only one of the two snapshots can come from standard input");
       requireFormat(context);
       const sums = prefixSums(flags, 5);
+      const config = flags.string("encryption-config");
+      const encryption =
+        config === "" ? undefined : await (await import("@etcd-ts/cli/kubernetes")).readEncryptionConfig(config);
+      const open = encryption?.opener(io.err);
       const table = new KeyTable(2 * SECOND);
       const read = (source: string, offset: number, flagPrefix: "from" | "to"): Promise<DatabaseFacts> =>
         readChanges(
           context,
           source,
-          ({ key, value, isDeletion }) => {
+          ({ key, value: stored, isDeletion }) => {
+            const value = open?.(key, stored) ?? stored;
             const at = table.at(key) + offset;
             table.numbers[at + BYTES] = isDeletion ? 0 : key.length + value.length;
             table.numbers[at + FINGERPRINT] = isDeletion ? 0 : fingerprint(value);

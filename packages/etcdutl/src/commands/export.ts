@@ -1,5 +1,5 @@
 import fs from "node:fs";
-import { badArgs, exportLine, flag, momentFlags, toBytes } from "@etcd-ts/cli";
+import { badArgs, exportLine, flag, momentFlags, RESCUE_VARIABLE, toBytes } from "@etcd-ts/cli";
 import { readKeyValue, withPathInError } from "@etcd-ts/server/storage";
 import { command } from "../context.ts";
 import { readCurrentKeys } from "../current-keys.ts";
@@ -27,8 +27,12 @@ export const exportKeys = () =>
       const [source, name = "", ...surplus] = args;
       if (source === undefined || surplus.length > 0)
         throw badArgs("export requires a source, and takes at most one key");
+      const rescue = io.env[RESCUE_VARIABLE];
       const selection = { key: toBytes(name), isPrefix: flags.bool("prefix") || name === "" };
-      using found = await readCurrentKeys(context, source, selection, ({ stored }) => stored);
+      using found =
+        rescue === undefined
+          ? await readCurrentKeys(context, source, selection, ({ stored }) => stored)
+          : await (await import("../rescue.ts")).readRescuedKeys(context, source, JSON.parse(rescue));
       const ttls = new Map(found.leases.map(({ id, ttl }) => [id, ttl]));
       const path = flags.string("output");
       const descriptor = path === "" ? undefined : withPathInError({ path }, () => fs.openSync(path, "wx", 0o600));

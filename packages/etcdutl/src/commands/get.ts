@@ -1,4 +1,15 @@
-import { badArgs, ERROR, ExitError, flag, momentFlags, quote, terminalText, toBytes } from "@etcd-ts/cli";
+import {
+  badArgs,
+  ERROR,
+  ExitError,
+  flag,
+  momentFlags,
+  objectFlags,
+  objectOptions,
+  quote,
+  terminalText,
+  toBytes,
+} from "@etcd-ts/cli";
 import { type CommandContext, command } from "../context.ts";
 import { type Found, readCurrentKeys } from "../current-keys.ts";
 import { requireFormat } from "../print.ts";
@@ -20,6 +31,7 @@ export const get = () =>
       "etcdutl get backup.db /config/app",
       "etcdutl get /var/lib/etcd --prefix /config/ --keys-only",
       "etcdutl get backup.db /registry/deployments/default/web -w yaml --print-value-only",
+      "etcdutl get backup.db /registry/jobs/default/migrate -w yaml --for-apply | kubectl apply -f -",
     )
     .completes("file")
     .extra()
@@ -27,6 +39,7 @@ export const get = () =>
       flag.bool("prefix", "select all keys that start with KEY"),
       flag.bool("keys-only", "omit the values"),
       flag.bool("print-value-only", "print only values, in the simple or yaml format"),
+      ...objectFlags(),
       ...momentFlags(),
     )
     .run(async (context, args) => {
@@ -38,14 +51,21 @@ export const get = () =>
       requireFormat(context, FORMATS);
       const isPrefix = flags.bool("prefix");
       const isKeysOnly = flags.bool("keys-only");
+      const options = objectOptions(flags);
+      const read = options && (await (await import("@etcd-ts/cli/kubernetes")).openValueReader(options));
       const selection = { key: toBytes(name), isPrefix };
       using keys = await readCurrentKeys(context, source, selection, ({ value }) => (isKeysOnly ? NOTHING : value));
       const layout = await layoutOf(context, keys.revision);
+      // kubectl would apply the part before a value that cannot be read.
+      if (read) keys.forEach(({ key, value }) => void read(key, value, (line) => context.io.err.write(`${line}\n`)));
       let pieces: Uint8Array[] = [];
       let bytes = 0;
       let count = 0;
       keys.forEach((found) => {
-        const entry = layout.entry(found, count++ === 0);
+        const entry = layout.entry(
+          read ? { ...found, value: Buffer.from(read(found.key, found.value)) } : found,
+          count++ === 0,
+        );
         const piece = typeof entry === "string" ? toBytes(entry) : entry;
         pieces.push(piece);
         bytes += piece.length;
@@ -67,7 +87,7 @@ interface Layout {
 }
 
 async function layoutOf({ flags, io }: CommandContext, revision: number): Promise<Layout> {
-  const isValueOnly = flags.bool("print-value-only");
+  const isValueOnly = flags.bool("print-value-only") || flags.bool("for-apply");
   const isKeysOnly = flags.bool("keys-only");
   const format = flags.string("write-out");
   const encoded = <T>({ key, value, revision }: Found, encode: (bytes: Buffer) => T) => ({

@@ -1,4 +1,4 @@
-import { badArgs, flag, readerFlags } from "@etcd-ts/cli";
+import { badArgs, encryptionFlag, flag, readerFlags } from "@etcd-ts/cli";
 import { command } from "../context.ts";
 import { requireFormat } from "../print.ts";
 
@@ -9,6 +9,7 @@ export const history = () =>
     .summary("Prints the changes of keys that a backup repository has recorded")
     .description(
       "Prints time, revision and kind of each change, oldest first; with -w json, one object per line with the whole value.\n" +
+        "Objects of Kubernetes, JSON and text are followed by what has changed in them.\n" +
         "The state before a change is that of the revision before it.",
     )
     .examples(
@@ -22,6 +23,7 @@ export const history = () =>
       flag.bool("deletions", "print only deletions"),
       flag.string("since", "omit changes before this time: '2026-01-05 14:03' or '10m ago'"),
       flag.string("until", "omit changes after this time"),
+      encryptionFlag(),
       ...readerFlags(),
     )
     .run(async (context, args) => {

@@ -1,20 +1,24 @@
 // `history`: the changes that a repository has recorded for some keys, oldest first.
 import { ERROR, ExitError, keyText, quote, terminalJson, terminalText, toBytes } from "@etcd-ts/cli";
 import { type Change, newestChainProblem, parseTime, readFrames, readRecorded, timeText } from "@etcd-ts/backup";
+import { readEncryptionConfig } from "@etcd-ts/cli/kubernetes";
 import { keyOfKeyValue, readKeyValue } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../context.ts";
 import { isJson } from "../print.ts";
+import { changedFields } from "./changed-fields.ts";
 import { withRepository } from "./open.ts";
 
 /** A longer value is shown by its size. */
 const SHOWN_VALUE_BYTES_MAX = 200;
 
-type Line = (change: Change, event: Change["events"][number], chain: number) => string;
+/** Decrypts a value of Kubernetes. */
+type Open = (key: Uint8Array, value: Uint8Array) => Uint8Array;
+type Line = (change: Change, event: Change["events"][number], chain: number, open: Open) => string;
 
-const jsonLine: Line = ({ revision, timeMs }, { isDeletion, stored }, chain) => {
+const jsonLine: Line = ({ revision, timeMs }, { isDeletion, stored }, chain, open) => {
   const { key, value, version, lease } = readKeyValue(stored);
   const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString("base64");
-  const put = isDeletion ? {} : { value: base64(value), version, lease: String(lease) };
+  const put = isDeletion ? {} : { value: base64(open(key, value)), version, lease: String(lease) };
   const line = {
     time: new Date(timeMs),
     chain,
@@ -34,7 +38,7 @@ const simpleLine: Line = ({ revision, timeMs }, { isDeletion, stored }) => {
   return `${start}  ${text === undefined || text.includes("\\x") ? `(${value.length} bytes)` : text}`;
 };
 
-export function printHistory(context: CommandContext, location: string, name: string): Promise<void> {
+export async function printHistory(context: CommandContext, location: string, name: string): Promise<void> {
   const { flags, io } = context;
   const timeOf = (flag: string): number | undefined =>
     flags.changed(flag) ? parseTime(flags.string(flag), Date.now(), flag) : undefined;
@@ -43,11 +47,12 @@ export function printHistory(context: CommandContext, location: string, name: st
   const isPrefix = flags.bool("prefix");
   const isDeletionsOnly = flags.bool("deletions");
   const lineOf = isJson(context) ? jsonLine : simpleLine;
+  const open = (await readEncryptionConfig(flags.string("encryption-config"))).opener(io.err);
   const isWanted = ({ isDeletion, stored }: Change["events"][number]): boolean => {
     const key = keyOfKeyValue(stored);
     return (isDeletion || !isDeletionsOnly) && wanted.equals(isPrefix ? key.subarray(0, wanted.length) : key);
   };
-  return withRepository(context, location, async ({ repository, catalog }) => {
+  return await withRepository(context, location, async ({ repository, catalog }) => {
     const { spans } = catalog;
     let count = 0;
     for (const [at, whole] of spans.entries()) {
@@ -60,13 +65,20 @@ export function printHistory(context: CommandContext, location: string, name: st
       // A segment's last changes may be later than the end of its coverage, but not later than that of the next one.
       const first = isInOrder ? segments.findIndex((_, i) => (segments[i + 1]?.untilMs ?? untilMs) >= sinceMs) : 0;
       const start = { ...base, frame: Math.max(base.frame, segments[first]?.firstFrame ?? 0) };
+      const selection = { key: wanted, isPrefix };
+      const fieldsOf = isJson(context)
+        ? undefined
+        : changedFields(context, { repository, catalog }, { chain: whole.chain, selection, open });
       for await (const frame of readFrames(repository, whole, start)) {
         for await (const recorded of readRecorded(repository, frame)) {
-          const lines = recorded.flatMap((change) =>
-            change.kind === "change" && sinceMs <= change.timeMs && change.timeMs <= untilMs
-              ? change.events.filter(isWanted).map((event) => `${lineOf(change, event, whole.chain)}\n`)
-              : [],
-          );
+          const lines: string[] = [];
+          for (const change of recorded) {
+            if (change.kind !== "change" || change.timeMs < sinceMs || change.timeMs > untilMs) continue;
+            for (const event of change.events.filter(isWanted)) {
+              const fields = (await fieldsOf?.(change.revision, event)) ?? "";
+              lines.push(`${lineOf(change, event, whole.chain, open)}\n${fields}`);
+            }
+          }
           count += lines.length;
           if (lines.length > 0) io.out.write(lines.join(""));
         }

@@ -9,6 +9,7 @@ import { asOperand, hex, isJson, printJson } from "../../print.ts";
 import type { Chosen } from "../../repository/moment.ts";
 import { runJob } from "../../run-job.ts";
 import { refuseMomentFlags, withDatabase } from "../../snapshot-input.ts";
+import { warnOfStaleCaches } from "./restore-warning.ts";
 
 /** Flags that describe a single member. */
 const MEMBER_FLAGS = ["name", "initial-advertise-peer-urls"];
@@ -57,7 +58,9 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
       const bumping = { bumpRevision: bump.amount, markCompacted: bump.amount > 0n };
       const restore = (job: JobOptions) =>
         restoreCluster({ ...job, ...options, ...bumping, snapshotPath, snapshotName });
-      return { ...(await runJob(context, restore)), bump };
+      const restored = await runJob(context, restore);
+      if (bump.amount === 0n) await warnOfStaleCaches(context, snapshotPath);
+      return { ...restored, bump };
     },
   );
   if (isJson(context)) {

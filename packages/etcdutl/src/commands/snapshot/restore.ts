@@ -7,6 +7,7 @@ import { hex, printDoneOrPlan } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { withDatabase } from "../../snapshot-input.ts";
 import { restoreAll } from "./restore-all.ts";
+import { warnOfStaleCaches } from "./restore-warning.ts";
 
 export const snapshotRestore = () =>
   command("restore", "<filename> --data-dir {output dir} [options]")
@@ -94,7 +95,13 @@ export const snapshotRestore = () =>
         context,
         snapshotName,
         { dataDir: options.dataDir, wrongHash: options.skipHashCheck ? "ignore" : "caller" },
-        (snapshotPath) => runJob(context, (job) => restoreSnapshot({ ...job, ...options, snapshotPath, snapshotName })),
+        async (snapshotPath) => {
+          const restored = await runJob(context, (job) =>
+            restoreSnapshot({ ...job, ...options, snapshotPath, snapshotName }),
+          );
+          if (bumpRevision === 0n) await warnOfStaleCaches(context, snapshotPath);
+          return restored;
+        },
       );
       const json = {
         ...rest,

@@ -1,10 +1,14 @@
 // Compares two values: JSON and Kubernetes objects by field, regardless of layout and order, and text line by line.
 import { isUtf8 } from "node:buffer";
-import { terminalText } from "@etcd-ts/cli";
-import { DIFF_DEPTH_MAX, DIFF_PATH_CHARS_MAX } from "../limits.ts";
+import type { Colors } from "./color.ts";
+import { DIFF_DEPTH_MAX, DIFF_PATH_CHARS_MAX } from "./limits.ts";
+import { terminalText } from "./terminal-text.ts";
 
 /** Maximum size of the LCS table. Beyond it, the diff lists all lines between the first and the last difference. */
 const CELLS_MAX = 4_000_000;
+
+/** Maximum number of lines printed for one change. */
+const LINES_MAX = 20;
 
 /** Decodes a Kubernetes object. Returns a description (string) for an encrypted value, undefined for other data. */
 export type ReadObject = (value: Uint8Array) => unknown;
@@ -32,6 +36,15 @@ export function diff(
     if (changed.length > 0) return changed;
   }
   return changedLines(linesOf(old), linesOf(next));
+}
+
+/** Returns the first lines of a {@link diff} as text, indented and safe for a terminal. */
+export function diffText(lines: readonly string[], { good, bad }: Pick<Colors, "good" | "bad">): string {
+  const shown = lines.slice(0, LINES_MAX).map((text) => {
+    const line = terminalText(text, { keepsLines: true });
+    return `  ${line.startsWith("-") ? bad(line) : good(line)}\n`;
+  });
+  return shown.join("") + (lines.length > LINES_MAX ? `  (${lines.length - LINES_MAX} more lines differ)\n` : "");
 }
 
 function textOf(value: Uint8Array): string | undefined {

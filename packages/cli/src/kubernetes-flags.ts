@@ -1,0 +1,41 @@
+// The flags for the values of Kubernetes. They are apart from its module, which is loaded only when used.
+import { badArgs } from "./exit.ts";
+import { flag } from "./flag.ts";
+import type { Flags } from "./flags.ts";
+
+export const encryptionFlag = () =>
+  flag.string("encryption-config", "decrypt values of Kubernetes with the API server's EncryptionConfiguration file", {
+    isExtra: true,
+    isPath: true,
+  });
+
+/** The flags of `get`. */
+export const objectFlags = () => [
+  encryptionFlag(),
+  flag.bool("for-apply", "with -w yaml, print only Kubernetes objects, as kubectl apply accepts them as new", {
+    isExtra: true,
+  }),
+];
+
+export interface ObjectOptions {
+  /** Empty if not given. */
+  readonly encryptionConfig: string;
+  readonly isForApply: boolean;
+}
+
+/**
+ * Reads {@link objectFlags}. Returns undefined if values are printed as they are stored, which YAML without keys never
+ * is: that is meant for kubectl.
+ * @throws ExitError
+ */
+export function objectOptions(flags: Flags): ObjectOptions | undefined {
+  const options = { encryptionConfig: flags.string("encryption-config"), isForApply: flags.bool("for-apply") };
+  const isYaml = flags.string("write-out") === "yaml";
+  if (options.isForApply && !isYaml) throw badArgs("--for-apply requires -w yaml");
+  if (options.isForApply && flags.bool("keys-only")) throw badArgs("--for-apply cannot be used with --keys-only");
+  const isForKubectl = options.isForApply || (isYaml && flags.bool("print-value-only"));
+  return isForKubectl || options.encryptionConfig !== "" ? options : undefined;
+}
+
+/** Through this variable, `etcdctl revert` asks `etcdutl export` for the keys of a rescue, as a RescueRequest in JSON. */
+export const RESCUE_VARIABLE = "ETCD_TS_RESCUE";

@@ -1,0 +1,43 @@
+// The state of a cluster after a set of changes, which the checks examine, and what they find.
+import type { Place } from "../keys.ts";
+import { shortName } from "../keys.ts";
+import type { Cluster } from "./cluster.ts";
+import type { Stored } from "./stored.ts";
+
+/** Changes a key that others write too, starting from whatever value it has. */
+export interface Edit {
+  readonly key: Uint8Array;
+  /** Returns the new value; undefined to change nothing. May be called again if the key changes meanwhile. */
+  apply(value: Uint8Array | undefined): Promise<Uint8Array | undefined>;
+}
+
+export class Outcome {
+  readonly cluster: Cluster;
+  /** The objects that are written, and the keys that are deleted. */
+  readonly puts = new Map<string, Stored>();
+  readonly deletes = new Set<string>();
+  /** Keys that an edit writes instead. */
+  readonly replaced = new Set<string>();
+  /** Reasons to refuse, each with its cure. */
+  readonly problems: string[] = [];
+  readonly warnings: string[] = [];
+
+  constructor(cluster: Cluster) {
+    this.cluster = cluster;
+  }
+
+  putsOf(resource: string): Stored[] {
+    return [...this.puts.values()].filter(({ place }) => place.resource === resource);
+  }
+
+  isChanged(key: string): boolean {
+    return this.puts.has(key) || this.deletes.has(key);
+  }
+
+  async object(key: string): Promise<Stored | undefined> {
+    return this.isChanged(key) ? this.puts.get(key) : await this.cluster.object(key);
+  }
+}
+
+/** The cure that always works. */
+export const orExclude = (place: Place): string => `or leave it out with --exclude ${shortName(place)}`;

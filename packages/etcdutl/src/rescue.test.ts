@@ -1,0 +1,116 @@
+import { createCipheriv } from "node:crypto";
+import fs from "node:fs";
+import path from "node:path";
+import { RESCUE_VARIABLE } from "@etcd-ts/cli";
+import { expect, it } from "vitest";
+import { parse } from "yaml";
+import { run, temporaryFolder, writeChanges } from "./testing/harness.ts";
+
+const object = (kind: string, metadata = {}, rest = {}) =>
+  JSON.stringify({ apiVersion: "v1", kind, metadata, ...rest });
+const NAMESPACE = "/registry/namespaces/shop";
+const MAP = "/registry/configmaps/shop/a";
+
+const WHOLE = [
+  [NAMESPACE, object("Namespace")],
+  [MAP, object("ConfigMap")],
+  ["/registry/configmaps/shop-db/a", object("ConfigMap")],
+  ["/registry/events/shop/a", object("Event")],
+] as const;
+const DELETION = [
+  [NAMESPACE, object("Namespace", { deletionTimestamp: "2026-01-01T00:00:00Z" })],
+  [MAP],
+  [NAMESPACE],
+] as const;
+
+function snapshot(changes: Parameters<typeof writeChanges>[1]): string {
+  const file = path.join(temporaryFolder(), "s.db");
+  writeChanges(file, changes);
+  return file;
+}
+
+async function rescued(changes: Parameters<typeof writeChanges>[1], isPresent = false, place = {}) {
+  const target = {
+    place: { prefix: "/registry", resource: "namespaces", namespace: "", name: "shop", ...place },
+    isPresent,
+  };
+  const env = { [RESCUE_VARIABLE]: JSON.stringify({ target, encryptionConfig: "" }) };
+  const { code, out, err } = await run(["export", snapshot(changes)], env);
+  return { code, err, keys: out.split("\n").flatMap((line) => (line ? JSON.parse(line).key : [])) };
+}
+
+it("a rescue takes a namespace from before the deletion that a snapshot has recorded, or else its latest state", async () => {
+  for (let count = 0; count <= DELETION.length; count++) {
+    const { keys, err } = await rescued([...WHOLE, ...DELETION.slice(0, count)]);
+    expect(keys).toEqual([MAP, NAMESPACE]);
+    expect(err).toContain(`as of revision 5, ${count === 0 ? "the latest in" : "just before its deletion"}`);
+  }
+  expect(await rescued(WHOLE.slice(2))).toMatchObject({ code: 1, keys: [], err: expect.stringContaining("is not in") });
+});
+
+it("a rescue goes back to an earlier deletion only if the cluster has the namespace that was made since", async () => {
+  const changes = [...WHOLE, ...DELETION, WHOLE[0]];
+  expect((await rescued(changes, true)).keys).toEqual([MAP, NAMESPACE]);
+  expect((await rescued(changes, false)).keys).toEqual([NAMESPACE]);
+});
+
+it("a rescue takes an object that went with its namespace from before that began", async () => {
+  const { err } = await rescued([...WHOLE, ...DELETION], false, {
+    resource: "configmaps",
+    namespace: "shop",
+    name: "a",
+  });
+  expect(err).toContain("as of revision 5, just before the deletion of namespaces/shop began");
+});
+
+it("snapshot restore warns if the revision of the data of Kubernetes goes back", async () => {
+  const warns = async (value: string, ...flags: string[]) => {
+    const dataDir = path.join(temporaryFolder(), "restored");
+    const { code, err } = await run([
+      "snapshot",
+      "restore",
+      snapshot([["/x/y", value]]),
+      "--data-dir",
+      dataDir,
+      ...flags,
+    ]);
+    expect(code, err).toBe(0);
+    return /Warning: .*--bump-revision \d+ --mark-compacted/.test(err);
+  };
+  const all = ["--all", "--initial-cluster=a=http://127.0.0.1:1"];
+  expect(await warns("k8s\0")).toBe(true);
+  expect(await warns("k8s\0", "--dry-run")).toBe(true);
+  expect(await warns("k8s\0", ...all, "--bump-revision=0")).toBe(true);
+  expect(await warns("k8s\0", ...all)).toBe(false);
+  expect(await warns("k8s\0", "--bump-revision=9", "--mark-compacted")).toBe(false);
+  expect(await warns("other")).toBe(false);
+});
+
+it("get decrypts with --encryption-config, prints nothing for kubectl without it, and diff compares the content", async () => {
+  const key = "/registry/secrets/shop/a";
+  const secret = Buffer.alloc(16, 1);
+  const sealed = (iv: Buffer) => {
+    const cipher = createCipheriv("aes-128-cbc", secret, iv);
+    const plain = object("Secret", { name: "a", uid: "1" }, { data: { a: "Yg==" } });
+    return Buffer.concat([Buffer.from("k8s:enc:aescbc:v1:one:"), iv, cipher.update(plain), cipher.final()]);
+  };
+  const [file, other] = [0, 1].map((fill) => snapshot([WHOLE[1], [key, sealed(Buffer.alloc(16, fill)) as never]])) as [
+    string,
+    string,
+  ];
+  const config = path.join(temporaryFolder(), "config.yaml");
+  const providers = `[{aescbc: {keys: [{name: one, secret: ${secret.toString("base64")}}]}}]`;
+  fs.writeFileSync(
+    config,
+    `kind: EncryptionConfiguration\nresources: [{resources: [secrets], providers: ${providers}}]`,
+  );
+  for (const flag of ["--print-value-only", "--for-apply"]) {
+    const { code, out, err } = await run(["get", file, "/", "--prefix", "-w", "yaml", flag]);
+    expect([code, out, err]).toEqual([1, "", expect.stringContaining("add --encryption-config")]);
+  }
+  const { out } = await run(["get", file, key, "-w", "yaml", "--for-apply", "--encryption-config", config]);
+  expect(parse(out)).toEqual({ apiVersion: "v1", kind: "Secret", metadata: { name: "a" }, data: { a: "Yg==" } });
+  expect((await run(["get", file, key, "--for-apply"])).code).toBe(128);
+  expect((await run(["diff", file, other, "--keys"])).out).toBe(`~ ${key}\n`);
+  expect(await run(["diff", file, other, "--keys", "--encryption-config", config])).toMatchObject({ code: 0, out: "" });
+});
