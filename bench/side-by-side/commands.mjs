@@ -24,12 +24,12 @@ function packaged() {
   return packageBin;
 }
 
-function standalone() {
+async function standalone() {
   if (archive) return archive;
   const folder = fs.mkdtempSync(path.join(os.tmpdir(), "etcd-bench-archive-"));
   process.on("exit", () => fs.rmSync(folder, { recursive: true, force: true }));
   packaged();
-  assemble(hostPlatform, folder);
+  await assemble(hostPlatform, folder);
   archive = folder;
   return folder;
 }
@@ -102,9 +102,9 @@ for (const hasTls of [false, true]) {
       ...duration,
       title: `${title}, standalone`,
       hasTls,
-      run(/** @type {Run} */ run) {
+      async run(/** @type {Run} */ run) {
         const { kind } = run.cluster;
-        const [ms] = timeEach(run, [etcdctl(run, kind.name === "ours" ? standalone() : kind.bin, args)]);
+        const [ms] = timeEach(run, [etcdctl(run, kind.name === "ours" ? await standalone() : kind.bin, args)]);
         return { ms };
       },
       goal: 1,

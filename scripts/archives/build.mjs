@@ -137,10 +137,12 @@ function writeLaunchers({ platform, folder, bun, hasServer }) {
 
 /**
  * Writes the files of an archive. Needs {@link buildBundles}.
- * @param {Contents} contents
+ * @param {string} platform
+ * @param {string} folder
  */
-async function assemble(contents) {
-  const { platform, folder, bun, hasServer } = contents;
+export async function assemble(platform, folder, { hasServer = true } = {}) {
+  const bun = hasServer ? compileEtcdctl(platform) : undefined;
+  const contents = { platform, folder, bun, hasServer };
   fs.mkdirSync(folder, { recursive: true });
   if (platform.startsWith("linux")) await writeSingleFiles(contents);
   else writeLaunchers(contents);
@@ -172,7 +174,7 @@ export async function buildArchives({ platforms = Object.keys(runtimes), hasRpm 
       const name = `etcd-ts${hasServer ? "" : "-tools"}-v${version}-${platform}`;
       const folder = path.join(archiveFolder, name);
       process.stderr.write(`release: building ${name}\n`);
-      await assemble({ platform, folder, bun: hasServer ? compileEtcdctl(platform) : undefined, hasServer });
+      await assemble(platform, folder, { hasServer });
       // Root keeps the owners when it unpacks.
       execFileSync("tar", ["-czf", `${folder}.tar.gz`, "--owner=0", "--group=0", "--numeric-owner", name], {
         cwd: archiveFolder,

@@ -33,7 +33,7 @@ import type { RepairNeededError } from "./etcdserver/index.ts";
 import { systemClock } from "./lib/clock.ts";
 import { DamageError } from "./lib/damage.ts";
 import { serveFailpoints } from "./lib/failpoint-control.ts";
-import { fileErrorText } from "./lib/go-errors.ts";
+import { fileErrorText, lmdbErrorText } from "./lib/go-errors.ts";
 import type { Logger } from "./lib/log.ts";
 import { systemRandom } from "./lib/random.ts";
 import { ETCD_VERSION, OWN_VERSION } from "./lib/version.ts";
@@ -292,13 +292,10 @@ function isRemoval(error: unknown): boolean {
   return error instanceof Error && error.name === "MemberRemovedError";
 }
 
-/** Rethrows the error of an import. Replaces lmdb's long error about a missing native module with instructions. */
+/** Rethrows the error of an import. Replaces lmdb's long error about its native module with instructions. */
 function explainMissingLmdb(error: Error): never {
-  if (!error.message.startsWith("No native build was found")) throw error;
-  throw new Error(
-    `lmdb has no native module for ${process.platform}-${process.arch} in node_modules: install again on this ` +
-      "machine, without --omit=optional",
-  );
+  const text = lmdbErrorText(error);
+  throw text === undefined ? error : new Error(text);
 }
 
 /** Refuses to start with too few file descriptors. Without /proc, nothing is checked. */

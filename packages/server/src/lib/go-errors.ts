@@ -2,6 +2,8 @@
 import { alertName, errnoText } from "@etcd-ts/cli/go/errno";
 import { joinHostPort } from "@etcd-ts/cli/go/url";
 
+export { lmdbErrorText } from "@etcd-ts/cli/go/lmdb-error";
+
 export { errnoText };
 
 interface SystemError extends Error {

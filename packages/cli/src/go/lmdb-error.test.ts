@@ -1,0 +1,8 @@
+import { expect, it } from "vitest";
+import { lmdbErrorText } from "./lmdb-error.ts";
+
+it("lmdbErrorText() names the glibc that the native module needs, and leaves other errors alone", () => {
+  const old = new Error("/lib64/libc.so.6: version `GLIBC_2.33' not found (required by /x/node.napi.glibc.node)");
+  expect(lmdbErrorText(old)).toMatch(/needs glibc 2\.33: install the standalone archive/);
+  expect(lmdbErrorText(new Error("out of memory"))).toBeUndefined();
+});
