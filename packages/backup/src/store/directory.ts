@@ -26,6 +26,8 @@ async function syncFolder(folder: string): Promise<void> {
   await handle.sync().catch(ignoring("EINVAL", "ENOTSUP", "ENOSYS", "EBADF"));
 }
 
+const hasEntries = async (folder: string): Promise<boolean> => (await fs.readdir(folder).catch(() => [])).length > 0;
+
 export class DirectoryStore implements ObjectStore {
   readonly isMetered = false;
   readonly #root: string;
@@ -48,6 +50,8 @@ export class DirectoryStore implements ObjectStore {
           const link = await fs.lstat(path.join(this.#root, folder, name)).catch(ignoring("ENOENT"));
           if (link && !link.isSymbolicLink()) ignoring("ENOENT")(error);
         });
+        // One entry stands for another program's folder, unless that is empty or closed.
+        if (stat?.isDirectory() && !(await hasEntries(path.join(this.#root, folder, name)))) continue;
         if (stat) found.push({ name: folder + name + (stat.isDirectory() ? "/" : ""), bytes: stat.size });
       }
       return found;
