@@ -51,11 +51,18 @@ it.each(samples.filter((name) => name !== "format-1.tar.gz"))("import reads the 
   expect((await client.kv.get("", { prefix: true })).kvs.map(describePair)).toEqual(stored.served.pairs);
 });
 
-it.each(samples.filter((name) => name.startsWith("repository-")))("the backup in %s is restored", async (sample) => {
-  using stored = unpack(sample);
-  await must("etcdutl", ["verify", "repository"], { cwd: stored.path });
-  await must("etcdutl", ["snapshot", "restore", "repository", "--data-dir=restored"], { cwd: stored.path });
-  await using member = await Member.start({ dataDir: path.join(stored.path, "restored") });
-  await using client = await connect({ endpoints: member.endpoint, ...ROOT_LOGIN });
-  expect(await readEverything(client)).toEqual(stored.served);
-});
+it.each(samples.filter((name) => name.startsWith("repository-")))(
+  "the backup in %s is restored and continued",
+  async (sample) => {
+    using stored = unpack(sample);
+    await must("etcdutl", ["verify", "repository"], { cwd: stored.path });
+    await must("etcdutl", ["snapshot", "restore", "repository", "--data-dir=restored"], { cwd: stored.path });
+    await using member = await Member.start({ dataDir: path.join(stored.path, "restored") });
+    await using client = await connect({ endpoints: member.endpoint, ...ROOT_LOGIN });
+    expect(await readEverything(client)).toEqual(stored.served);
+    const login = `--user=${ROOT_LOGIN.username}:${ROOT_LOGIN.password}`;
+    const backup = ["backup", "run", "repository", "--once", "--endpoints", member.endpoint, login];
+    await must("etcdctl", backup, { cwd: stored.path });
+    await must("etcdutl", ["verify", "repository"], { cwd: stored.path });
+  },
+);

@@ -20,7 +20,11 @@ function follow(watches: (Init<WatchResponse> | Error)[][], hidesValues = false)
       }
     },
   });
-  const options = { client: { duplex } as never, clock: { now: () => 1 }, hidesValues };
+  const options = {
+    client: { duplex, call: async () => ({ dbSize: 2 ** 30 }) } as never,
+    clock: { now: () => 1 },
+    hidesValues,
+  };
   return { follower: new Follower(options, { revision: 1, digest: "" }), requests };
 }
 
@@ -61,6 +65,14 @@ it("a watch asks for fragments only after a response was too large, and only unt
     [2, 1],
     [3, 2],
   ]);
+});
+
+it("a watch far behind in a large database tries fragments, and gives them up for many small events", async () => {
+  const events = Array.from({ length: 3000 }, () => event(2));
+  const { follower, requests } = follow([[{ events, fragment: true }], [{ events }]]);
+  await follower.reach(100, 10_000);
+  expect(requests.map(({ fragment }) => fragment)).toEqual([true, false]);
+  expect(await revisionsIn(follower)).toEqual([[2, 3000]]);
 });
 
 it("a revision whose last fragment does not arrive is not stored in part", async () => {

@@ -6,13 +6,18 @@
 import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Client } from "@etcd-ts/client";
-import { Code, type Event, EventType, KeyValue } from "@etcd-ts/client/wire";
+import { Code, type Event, EventType, KeyValue, Maintenance, type WatchResponse } from "@etcd-ts/client/wire";
 import { ContentWriter } from "../index.ts";
 import type { Clock } from "./clock.ts";
 import { CompactedError, watchRevisions } from "./watch.ts";
 
 /** The client must refuse a larger message. The watch then asks for fragments until it has caught up. */
 export const WATCH_BYTES_MAX = 256 * 2 ** 20;
+/**
+ * etcd sends up to 1,000 missed revisions in one response. So a watch that starts this far behind in a database of this size
+ * tries fragments, which need little memory, unless one has events in a number that the member takes long to cut.
+ */
+const TRIED_FRAGMENTS = { revisionsMin: 20, databaseBytesMin: 64 * 2 ** 20, eventsMax: 2_000, statusTimeoutMs: 2_000 };
 /** Above this, the watch is not read until the changes have been taken. */
 const PENDING_BYTES_MAX = 8 * 2 ** 20;
 /**
@@ -40,7 +45,7 @@ export interface Batch extends Position {
 }
 
 export interface FollowerOptions {
-  readonly client: Pick<Client, "duplex">;
+  readonly client: Pick<Client, "duplex" | "call">;
   readonly clock: Pick<Clock, "now">;
   /** Whether the digest must not reveal values, because it is stored unencrypted. */
   readonly hidesValues: boolean;
@@ -56,7 +61,9 @@ export class Follower {
   #hasDeletions = false;
   #watch: AbortController | undefined;
   #isAnswered = false;
-  #needsFragments = false;
+  /** What responses have shown since the watch was last up to date. */
+  #fragments: "needed" | "costly" | undefined;
+  #target = 0;
   /** Since when the watch has been behind and silent. */
   #waitingMs: number | undefined;
   #stallMs = STALL_MS;
@@ -82,6 +89,7 @@ export class Follower {
 
   /** Watches, and waits until a revision has arrived. Returns false after `waitMs`; throws if the watch has failed. */
   async reach(revision: number, waitMs: number): Promise<boolean> {
+    this.#target = revision;
     if (this.isFull) this.#waitingMs = undefined;
     this.#waitingMs ??= performance.now();
     if (performance.now() - this.#waitingMs > this.#stallMs) {
@@ -96,6 +104,7 @@ export class Follower {
       if (this.ending !== undefined || !this.#watch) return false;
       if (this.#revision >= revision && this.#isAnswered && performance.now() >= this.#recognizedByMs) {
         [this.#waitingMs, this.#stallMs, this.#failures] = [undefined, STALL_MS, 0];
+        if (this.#fragments === "costly") this.#fragments = undefined;
         return true;
       }
       if (this.isFull || performance.now() > endMs) return false;
@@ -128,7 +137,7 @@ export class Follower {
           this.ending = `the cluster has compacted up to revision ${error.revision}, while the backup was at ${this.#revision}`;
           return;
         }
-        this.#needsFragments ||= (error as { code?: number }).code === Code.ResourceExhausted;
+        if ((error as { code?: number }).code === Code.ResourceExhausted) this.#fragments = "needed";
         if (++this.#failures > SILENT_FAILURES_MAX) this.#failure = error;
       })
       .finally(() => {
@@ -137,12 +146,16 @@ export class Follower {
   }
 
   async #follow(signal: AbortSignal): Promise<void> {
-    const onResponse = (): void => {
+    const onResponse = ({ fragment, events }: WatchResponse): boolean => {
       this.#isAnswered = true;
       this.#waitingMs = undefined;
+      if (!fragment || events.length <= TRIED_FRAGMENTS.eventsMax || this.#fragments === "needed") return true;
+      this.#fragments = "costly";
+      return false;
     };
-    for (; ; this.#needsFragments = false) {
-      const options = { startRevision: this.#revision, fragment: this.#needsFragments, signal, onResponse };
+    for (;;) {
+      const fragment = this.#fragments ? this.#fragments === "needed" : await this.#expectsLargeResponse(signal);
+      const options = { startRevision: this.#revision, fragment, signal, onResponse };
       for await (const events of watchRevisions(this.#options.client, options)) {
         if (signal.aborted) return;
         this.#add(events);
@@ -150,7 +163,15 @@ export class Follower {
         this.#recognizedByMs = 0;
         while (this.isFull) await delay(POLL_MS, undefined, { signal });
       }
+      if (this.#fragments === "needed") this.#fragments = undefined;
     }
+  }
+
+  async #expectsLargeResponse(signal: AbortSignal): Promise<boolean> {
+    if (this.#target - this.#revision < TRIED_FRAGMENTS.revisionsMin) return false;
+    const options = { signal, timeoutMs: TRIED_FRAGMENTS.statusTimeoutMs };
+    const status = await this.#options.client.call(Maintenance.methods.status, {}, options).catch(() => undefined);
+    return (status?.dbSize ?? 0) >= TRIED_FRAGMENTS.databaseBytesMin;
   }
 
   #add(events: readonly Event[]): void {

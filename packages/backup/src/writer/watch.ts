@@ -1,7 +1,7 @@
 // One watch of all keys on one connection. The client's own watcher would resume by itself, perhaps on a restored
 // cluster, and would hold all fragments of a response in memory.
 import { type Client, throwIfCanceled } from "@etcd-ts/client";
-import { type Event, Watch } from "@etcd-ts/client/wire";
+import { type Event, Watch, type WatchResponse } from "@etcd-ts/client/wire";
 
 export const EVERY_KEY = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
 
@@ -22,8 +22,8 @@ export interface WatchOptions {
   /** Asks for large responses in parts. etcd cuts them in quadratic time, which takes minutes for many small events. */
   readonly fragment: boolean;
   readonly signal: AbortSignal;
-  /** Called for each response, also for one that completes no revision. */
-  onResponse(): void;
+  /** Called for each response, also for one that completes no revision. Returns false to end the watch before it. */
+  onResponse(response: WatchResponse): boolean;
 }
 
 /** Yields the events of one revision at a time. Ends without an error if it should be opened again at once. */
@@ -35,7 +35,7 @@ export async function* watchRevisions(client: Pick<Client, "duplex">, options: W
   for await (const response of stream) {
     if (response.compactRevision > 0) throw new CompactedError(response.compactRevision);
     throwIfCanceled(response);
-    options.onResponse();
+    if (!options.onResponse(response)) return;
     const { events, header } = response;
     const lastRevision = events.at(-1)?.kv?.modRevision ?? 0;
     const isLast = fragment
