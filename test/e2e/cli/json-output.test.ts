@@ -65,6 +65,7 @@ const COMMANDS: Readonly<Record<string, readonly Use[] | string>> = {
   "etcdctl snapshot status": [{ args: "s.db" }],
   "etcdctl backup run": NO_RESULT,
   "etcdctl backup list": [{ args: "repository" }],
+  "etcdctl backup status": [{ args: "repository" }],
   "etcdctl backup verify": [{ args: "repository" }],
   "etcdctl backup prune": [{ args: "repository --keep-last=1 --dry-run" }],
   "etcdctl export": OWN_FORMAT,

@@ -44,16 +44,23 @@ it("all shell blocks of README.md work in order", async () => {
     for (const name of fs.readdirSync(repoRoot)) {
       if (!/^\.|\.(etcd|log|tgz)$/.test(name)) fs.symlinkSync(path.join(repoRoot, name), path.join(folder, name));
     }
-    const script = [OTHER_TERMINAL, ...codeBlocks("README.md", "sh"), "bin/etcdctl get foo"]
+    const canInstall = hasRegistry(folder);
+    const script = [
+      OTHER_TERMINAL,
+      "PATH=$PWD/global/bin:$PATH",
+      ...codeBlocks("README.md", "sh"),
+      "bin/etcdctl get /demo/color",
+    ]
       .join("\n")
       .replaceAll(/^npm start/gm, "serve npm start")
-      .replaceAll(/^npm install/gm, hasRegistry(folder) ? "npm install" : "# npm install");
+      .replaceAll(/^npm install/gm, canInstall ? "npm install" : "# npm install")
+      .replaceAll(/^(etcd[cu]tl)-ts/gm, canInstall ? "$&" : "bin/$1");
     const env = { ...(await onFreePorts()), npm_config_prefix: path.join(folder, "global") };
     return { script, env };
   });
   expect(output).toMatch(/exit code 0$/);
-  // The key is read twice: before the backup, and from the restored data.
-  expect(output.match(/^foo\nbar$/gm)).toHaveLength(2);
+  // The key is read twice: after the revert, and from the restored data.
+  expect(output.match(/^\/demo\/color\nblue$/gm)).toHaveLength(2);
 }, 900_000);
 
 it("the shell blocks of the package READMEs, and the etcd3 examples, work in a new project", async ({ skip }) => {
