@@ -7,6 +7,7 @@ export const encryptionFlag = () =>
   flag.string("encryption-config", "decrypt values of Kubernetes with the API server's EncryptionConfiguration file", {
     isExtra: true,
     isPath: true,
+    needsValue: true,
   });
 
 /** The flags of `get`. */

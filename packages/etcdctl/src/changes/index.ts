@@ -78,8 +78,9 @@ export async function makeChanges(
       arranged.addArranged(draft, arrangement);
       run.plan = arranged;
     }
-    if (isDryRun) await printPreview(connected.printer, run.plan, wanted);
     await rehearse(connected, run.transactions, run.plan);
+    // Last, because a reader may pause the output for longer than the connection lasts.
+    if (isDryRun) await printPreview(connected.printer, run.plan, wanted);
   } catch (error) {
     throw withConsequence(await explainedFailure(connected, error), "nothing was changed");
   }
