@@ -14,8 +14,6 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
-import { archiveFolder, buildArchives, hostPlatform } from "./archives/build.mjs";
-import { runEmulated } from "./archives/linux/emulate.mjs";
 import { ensure, root } from "./ensure.mjs";
 
 const { values } = parseArgs({
@@ -74,6 +72,9 @@ function addRepositoryField(name) {
 
 async function archives() {
   ensure();
+  // These need the dependencies, which a fresh clone has only now.
+  const { archiveFolder, buildArchives, hostPlatform } = await import("./archives/build.mjs");
+  const { runEmulated } = await import("./archives/linux/emulate.mjs");
   const built = await buildArchives({ platforms: values.platform, hasRpm: values.rpm || !values.archives });
   for (const [platform, file] of built) {
     if (platform === hostPlatform)
