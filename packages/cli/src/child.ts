@@ -74,13 +74,23 @@ export async function runChild(
   );
   const stdio: StdioOptions = [given.hasInput ? "inherit" : "ignore", "inherit", "inherit", ...further];
   return new Promise((resolve) => {
-    const child = spawn(command, args, { stdio, env: { ...process.env, ...given.env } });
-    child.on("error", (error: NodeJS.ErrnoException) => {
-      const reason = command.includes("/")
-        ? `fork/exec ${command}: ${error.code === "EACCES" ? "permission denied" : "no such file or directory"}`
-        : `exec: "${command}": executable file not found in $PATH`;
+    const fail = ({ code }: NodeJS.ErrnoException): void => {
+      const cause = { EACCES: "permission denied", E2BIG: "argument list too long" }[code ?? ""];
+      const reason =
+        command.includes("/") || code === "E2BIG"
+          ? `fork/exec ${command}: ${cause ?? "no such file or directory"}`
+          : `exec: "${command}": executable file not found in $PATH`;
       resolve({ kind: "notStarted", reason });
-    });
+    };
+    let child: ChildProcess;
+    try {
+      child = spawn(command, args, { stdio, env: { ...process.env, ...given.env } });
+    } catch (error) {
+      if (command !== "" && (error as NodeJS.ErrnoException).code !== "E2BIG") throw error;
+      fail(error as NodeJS.ErrnoException);
+      return;
+    }
+    child.on("error", fail);
     child.on("exit", (code, killedBy) => {
       resolve(killedBy === null ? { kind: "exited", code: code ?? 1 } : { kind: "killed", signal: killedBy });
     });

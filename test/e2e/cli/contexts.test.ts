@@ -79,6 +79,11 @@ it("a script changes a protected cluster only with its name", async () => {
   expect(imported.stdout + imported.stderr).toContain(": etcdctl --context=prod revert --rev=");
 });
 
+it.each(["snapshot save -", "get k -w yaml"])("%s keeps the password prompt out of its output", async (line) => {
+  const { code, stdout, stderr } = await ctl(`--user=root ${line}`, "top\n");
+  expect([code, stdout.includes("Password"), stderr.includes("Password")]).toEqual([0, false, true]);
+});
+
 it("an empty --confirm is refused", async () => {
   expect(await ctl("del k --confirm=")).toMatchObject({ code: 128, stderr: expect.stringContaining("is empty") });
 });

@@ -25,6 +25,7 @@ it.each([
   ["get --prefix /k/", /^\/k\//gm, KEYS, { TMPDIR: "/nonexistent" }],
   ["get --prefix /k/ -w json", /"key"/g, KEYS, {}],
   ["export --prefix /k/", /^\{"key"/gm, KEYS, {}],
+  ["revert --prefix /k/ --rev=1 --dry-run", /DELETE/g, KEYS, {}],
   ["history /changing --limit=0", /^revision/gm, 200, {}],
 ])(
   "%s prints everything, although the cluster is lost while its reader pauses (%#)",

@@ -32,6 +32,12 @@ export interface Trace {
 
 export type ContextMaker = (command: Command<CommandContext>, flags: Flags, io: Io, trace?: Trace) => CommandContext;
 
+/** Returns whether the command prints something that etcd's etcdctl does not have. */
+const hasOwnOutput = (command: Command<CommandContext>, flags: Flags): boolean =>
+  command.path.some(({ isExtra }) => isExtra) ||
+  ["yaml", "jsonl"].includes(flags.string("write-out")) ||
+  (command.fullName === "etcdctl snapshot save" && command.args[0] === "-");
+
 export function makeContext(
   command: Command<CommandContext>,
   flags: Flags,
@@ -80,7 +86,7 @@ export function makeContext(
   /** Gets the credentials. Called once, regardless of the number of clients. */
   const askLogin = (): Promise<Credentials | undefined> =>
     // etcdctl prompts on standard output, where it would end up in the file of a command such as export.
-    credentialsFromFlags(flags, command.isExtra ? { ...io, out: io.err } : io, savedContext()?.title);
+    credentialsFromFlags(flags, hasOwnOutput(command, flags) ? { ...io, out: io.err } : io, savedContext()?.title);
 
   /** Why the quick client failed to connect. */
   let dialError: string | undefined;

@@ -75,3 +75,13 @@ test.skipIf(process.platform === "win32")("snapshot save replaces only regular f
   expect(fs.readFileSync(link).equals(snapshot)).toBe(true);
   expect(fs.readFileSync(path.join(folder, "out")).length).toBe(0);
 });
+
+test("of two overlapping saves to one name, only the one with a whole file succeeds", async () => {
+  const file = path.join(folder, "s.db");
+  const saves = [["--compress"], []].map((flags) => etcdctl(["snapshot", "save", ...flags, file], { stream }));
+  const [first, second] = await Promise.all(saves);
+  expect([first?.exit, second?.exit].sort()).toEqual([0, 5]);
+  const saved = fs.readFileSync(file);
+  expect((first?.exit === 0 ? gunzipSync(saved) : saved).equals(snapshot)).toBe(true);
+  expect(fs.readdirSync(folder)).toEqual(["s.db"]);
+});

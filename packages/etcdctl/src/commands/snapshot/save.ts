@@ -1,3 +1,4 @@
+import { randomUUID } from "node:crypto";
 import fs from "node:fs";
 import { pipeline } from "node:stream";
 import { constants, createGzip } from "node:zlib";
@@ -8,6 +9,7 @@ import {
   ExitError,
   flag,
   humanBytes,
+  isTty,
   onlyArgument,
   startProgress,
   writeLog,
@@ -42,7 +44,7 @@ export const snapshotSave = () =>
         throw new ExitError(INTERRUPTED, text);
       }
       if (file === "-") {
-        if (io.out.isTerminal) throw badArgs("standard output is a terminal: redirect it to a file or a pipe");
+        if (isTty(io.out)) throw badArgs("standard output is a terminal: redirect it to a file or a pipe");
       } else refuseSpecialFile(file);
       const endpoints = listed.length === 1 ? listed : [await healthyEndpoint(context)];
       await using connected = await connect(context, { endpoints, logger: "client" });
@@ -53,21 +55,22 @@ export const snapshotSave = () =>
       const part = `${file}.part`;
       const start = io.now();
       const opened = open(part);
+      const { ino } = fs.fstatSync(opened, { bigint: true });
+      const isOwn = (name: string): boolean => fs.statSync(name, { bigint: true, throwIfNoEntry: false })?.ino === ino;
       try {
-        try {
-          writeLog(io, "info", "snapshot/v3_snapshot.go:65", "created temporary db file", { path: part });
-          const size = await save(context, connected, (piece) => writeFully(opened, piece, part));
-          fs.fsyncSync(opened);
-          const fields = { endpoint: endpoints[0], size: humanBytes(size), took: ago(io.now() - start) };
-          writeLog(io, "info", "snapshot/v3_snapshot.go:88", "fetched snapshot", fields);
-        } finally {
-          fs.closeSync(opened);
-        }
-        rename(part, file);
+        writeLog(io, "info", "snapshot/v3_snapshot.go:65", "created temporary db file", { path: part });
+        const size = await save(context, connected, (piece) => writeFully(opened, piece, part));
+        fs.fsyncSync(opened);
+        const fields = { endpoint: endpoints[0], size: humanBytes(size), took: ago(io.now() - start) };
+        writeLog(io, "info", "snapshot/v3_snapshot.go:88", "fetched snapshot", fields);
+        publish(part, file, isOwn);
         writeLog(io, "info", "snapshot/v3_snapshot.go:97", "saved", { path: file });
       } catch (error) {
-        fs.rmSync(part, { force: true });
+        if (isOwn(part)) fs.rmSync(part, { force: true });
         throw error;
+      } finally {
+        // Last, so that no other file gets the same inode number meanwhile.
+        fs.closeSync(opened);
       }
       io.out.write(`Snapshot saved at ${file}\n`);
     });
@@ -191,7 +194,9 @@ function ago(ms: number): string {
 
 function open(part: string): number {
   try {
-    return fs.openSync(part, "w", 0o600);
+    // A file of that name may belong to a save that still runs, and must not get the bytes of both.
+    fs.rmSync(part, { force: true });
+    return fs.openSync(part, "wx", 0o600);
   } catch (error) {
     throw new ExitError(INTERRUPTED, `could not open ${part} (open ${part}: ${errnoText(error)})`, { cause: error });
   }
@@ -205,10 +210,19 @@ function writeFully(opened: number, piece: Uint8Array, part: string): void {
   }
 }
 
-function rename(from: string, to: string): void {
+/** Renames the part, unless a later save to the same name has replaced it. */
+function publish(from: string, to: string, isOwn: (name: string) => boolean): void {
+  const replaced = new ExitError(INTERRUPTED, `another snapshot save has replaced ${from}; this one saved nothing`);
+  if (!isOwn(from)) throw replaced;
+  // Under a name of its own, the file cannot be replaced between the check and the rename.
+  const checked = `${to}.${randomUUID().slice(0, 8)}`;
   try {
-    fs.renameSync(from, to);
+    fs.renameSync(from, checked);
+    if (!isOwn(checked)) throw replaced;
+    fs.renameSync(checked, to);
   } catch (error) {
+    fs.rmSync(checked, { force: true });
+    if (error === replaced) throw error;
     // Go reports a directory at the destination as EEXIST.
     const reason = (error as NodeJS.ErrnoException).code === "EISDIR" ? "file exists" : errnoText(error);
     const text = `could not rename ${from} to ${to} (rename ${from} ${to}: ${reason})`;
