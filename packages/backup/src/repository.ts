@@ -35,7 +35,7 @@ const unchanged: Cipher = { bytes: async (input) => input, stream: async (input)
 
 async function storeAt({ location, s3Endpoint = "" }: Place): Promise<ObjectStore> {
   if (/^s3:\/\//i.test(location)) return new (await import("./store/s3.ts")).S3Store(location, s3Endpoint);
-  if (location === "" || /^\w+:\/\//.test(location)) {
+  if (location === "" || /^(\w+:\/\/|s3:)/i.test(location)) {
     throw new RepositoryError(`a repository is a directory or s3://BUCKET/FOLDER, not "${location}"`);
   }
   return new DirectoryStore(location);
