@@ -4,6 +4,7 @@ import { snapshotProblem } from "./losses.ts";
 import { parseName } from "./names.ts";
 import { START_OF } from "./periods.ts";
 import { findReaders, type Presence } from "./presence.ts";
+import { isIntact } from "./read.ts";
 import { type Removal, removalOf } from "./removal.ts";
 import type { Repository } from "./repository.ts";
 import { keptBases, type Policy } from "./retention.ts";
@@ -17,6 +18,8 @@ export interface PruneOptions extends Policy {
   /** The text of --keep-within, if it has a bare `m`, which is minutes here and months in restic. */
   readonly ambiguousWithin?: string | undefined;
   readonly isDryRun?: boolean | undefined;
+  /** Ends the reading of snapshots, before anything is removed. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface Pruned {
@@ -42,10 +45,24 @@ export async function prune(repository: Repository, options: PruneOptions): Prom
   const removed = bases.flatMap(({ base }) => (kept.has(base) ? [] : base));
   const problem = obstacle(repository, catalog, options) ?? ambiguity(catalog, options, removed, nowMs);
   if (problem) throw new RepositoryError(problem);
+  for (const base of successors(bases)) {
+    if (await isIntact(repository, base, options.signal)) continue;
+    const damage = `${repository.pathOf(base.snapshot.name)} is damaged: its checksum does not match`;
+    throw new RepositoryError(`${damage}; nothing was removed: remove ${repository.pathOf(base.name)} first`);
+  }
   const objects = removal.descriptions.length + removal.objects.length;
   const postponedFor = options.isDryRun ? undefined : await remove(repository, removal);
   const bytes = removal.objects.reduce((sum, object) => sum + object.bytes, 0);
   return { bases, objects, bytes, postponedFor, remaining: catalogWithout(catalog, removal) };
+}
+
+/** Returns the bases that must be good before others go: the newest, and each that loses the one it falls back on. */
+function successors(bases: Pruned["bases"]): Base[] {
+  const goes = (at: number): boolean => bases[at]?.keptAs.length === 0;
+  if (!bases.some((_, at) => goes(at))) return [];
+  const isChecked = (base: Base, at: number): boolean =>
+    at === bases.length - 1 || (goes(at - 1) && bases[at - 1]!.base.chain === base.chain);
+  return bases.flatMap(({ base }, at) => (!goes(at) && isChecked(base, at) ? base : []));
 }
 
 function obstacle(repository: Repository, catalog: Catalog, { droppedChains = [] }: Policy): string | undefined {

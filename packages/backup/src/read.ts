@@ -56,6 +56,16 @@ export async function readBase(repository: Repository, base: Base, write: (piece
   }
 }
 
+/** Returns whether the stored snapshot of a base has its checksum, which needs no key. */
+export async function isIntact(repository: Repository, { snapshot }: Base, signal?: AbortSignal): Promise<boolean> {
+  const hash = createHash("sha256");
+  for await (const piece of (await repository.store.read(snapshot.name)) ?? []) {
+    signal?.throwIfAborted();
+    hash.update(piece);
+  }
+  return hash.digest("hex") === snapshot.sha256;
+}
+
 export interface PlacedFrame extends Frame {
   /** The segment, for messages. */
   readonly path: string;

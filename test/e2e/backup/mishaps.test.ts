@@ -89,6 +89,19 @@ it("a base without its whole snapshot is named by list, is not kept in place of 
   expect((await backup("verify", repository)).code).toBe(0);
 });
 
+it.each([1, 2])("prune --keep-last=%i removes nothing for a damaged base of the right size", async (count) => {
+  const repository = inFolder(`overwritten-${count}`);
+  const snapshots = await withBases(repository, count + 1);
+  const damaged = snapshots[1]!;
+  fs.writeFileSync(damaged, fs.readFileSync(damaged).fill("harm", 100, 104));
+  const { code, stderr } = await backup("prune", repository, `--keep-last=${count}`);
+  expect([code, snapshots.every((each) => fs.existsSync(each))]).toEqual([1, true]);
+  expect(stderr).toContain(`${damaged} is damaged: its checksum does not match; nothing was removed`);
+  fs.rmSync(descriptionOf(damaged));
+  expect((await backup("prune", repository, `--keep-last=${count}`)).code).toBe(0);
+  expect(await exported([repository])).toEqual({ k: `base ${count}` });
+});
+
 it("prune frees the space of snapshots before it writes anything", async () => {
   const location = inFolder("full");
   const clock = new ShiftedClock(folder.path);

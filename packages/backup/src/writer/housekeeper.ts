@@ -54,7 +54,9 @@ export class Housekeeper implements AsyncDisposable {
     // Verification comes first, so that a damaged base is known before an older one is removed. But they take turns.
     if (verification && hasHash && sinceVerifiedMs >= verification.intervalMs && !finish) {
       task.start((signal) => this.#verify(verification.run(signal), base));
-    } else if (retention && isPruneDue && this.damaged !== base) task.start(() => this.#prune(retention, base));
+    } else if (retention && isPruneDue && this.damaged !== base) {
+      task.start((signal) => this.#prune({ ...retention, signal }, base));
+    }
     return !task.isIdle;
   }
 
