@@ -14,6 +14,7 @@ import {
   offlineErrorText,
   openStore,
   refuseIfBehindLog,
+  refuseIfDatabaseInUse,
 } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
 import { ArchiveError, CHUNK_BYTES } from "./input/byte-stream.ts";
@@ -80,6 +81,7 @@ export async function withDatabase<T>(
     };
     return await withUnpacked(context, input, options, use);
   }
+  if (stat?.isFile()) await refuseIfDatabaseInUse(source);
   if (options.wrongHash === "refuse") requireRightHash(source);
   else if (options.wrongHash === "warn" && stat && hasWrongHash(source, { acceptsDamagedHash: true })) {
     logger.warn("the snapshot is damaged: its sha256 does not match its content", { path: source });

@@ -4,12 +4,36 @@ import fs from "node:fs";
 import path from "node:path";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { defragDataDir } from "../../../packages/server/src/storage/offline/defrag.ts";
-import { Member, ourBin, realBin, temporaryFolder } from "../harness/processes.ts";
+import { Member, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
 
 const NAMESPACES = ["--map-root-user", "--mount", "--pid", "--fork", "--mount-proc"];
 const hasNamespaces = spawnSync("unshare", [...NAMESPACES, "true"]).status === 0;
 const NO_PROC = "mount -t tmpfs none /proc";
 const NO_FLOCK = 'mount --bind /dev/null "$(command -v flock)"';
+
+it.for([
+  ["our server", ourBin, "db.lmdb"],
+  ["etcd", realBin, "db"],
+])("the database file of %s is refused while it runs, also through a link", async ([, bin, name], { skip }) => {
+  if (!bin) return skip();
+  using folder = temporaryFolder("running-file");
+  const at = (file: string) => path.join(folder.path, file);
+  await using member = await Member.start({ bin, dataDir: at("data") });
+  const file = at(`data/member/snap/${name}`);
+  fs.symlinkSync(file, at("link"));
+  for (const args of [
+    ["snapshot", "status", file],
+    ["snapshot", "restore", file, "--skip-hash-check", "--data-dir", at("never")],
+    ["verify", file],
+    ["hashkv", at("link")],
+  ]) {
+    const stderr = expect.stringMatching(/^Error: .* is (?:locked|in use) by another process/);
+    expect(await run("etcdutl", args), args.join(" ")).toMatchObject({ code: 1, stdout: "", stderr });
+  }
+  expect(fs.existsSync(at("never"))).toBe(false);
+  await member.stop();
+  expect(await run("etcdutl", ["hashkv", file])).toMatchObject({ code: 0 });
+});
 
 describe.skipIf(!realBin)("the files of an original etcd", () => {
   let folder: ReturnType<typeof temporaryFolder>;

@@ -7,7 +7,7 @@ export * from "./bolt/index.ts";
 export * from "./schema/index.ts";
 export { type DataDirPaths, dataDirPaths, prepareDataDir } from "./data-dir/data-dir.ts";
 export { systemFiles, writeFully } from "./file-system.ts";
-export { lockDataDir } from "./data-dir/lock.ts";
+export { lockDataDir, refuseIfDatabaseInUse } from "./data-dir/lock.ts";
 export { writeMigrationNote } from "./data-dir/migration-note.ts";
 export * from "./offline/index.ts";
 export * from "./snap/index.ts";

@@ -102,6 +102,15 @@ export async function refuseIfInUse(target: LockTarget): Promise<void> {
   await refuseIfFilesAreLocked(target);
 }
 
+/** Calls {@link refuseIfInUse} if `file` is a member's database, by its name or through a link. */
+export async function refuseIfDatabaseInUse(file: string): Promise<void> {
+  for (const name of new Set([path.resolve(file), await fs.realpath(file)])) {
+    if (!/^db(?:\.lmdb)?$/.test(path.basename(name)) || path.basename(path.dirname(name)) !== "snap") continue;
+    const memberDir = path.join(name, "..", "..");
+    await refuseIfInUse({ memberDir, walDir: path.join(memberDir, "wal") });
+  }
+}
+
 export async function refuseIfFilesAreLocked(target: LockTarget): Promise<void> {
   const problem = await findLockedFile(target);
   if (problem !== undefined) throw new DataDirLockedError(problem);
