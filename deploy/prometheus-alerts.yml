@@ -1,5 +1,6 @@
 # Alerts for a stock etcd or etcd-ts, and for `etcdctl backup run --listen-metrics`. Scrape each cluster as one job whose
-# name contains "etcd", and its backup as another whose name also contains "backup".
+# name contains "etcd", and its backup as another whose name also contains "backup". A job whose targets have all
+# vanished from service discovery alerts for a day.
 groups:
   - name: etcd-members
     rules:
@@ -14,10 +15,18 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "The member has no leader, so it takes no writes. Run etcdctl doctor." }
       - alert: EtcdQuorumDown
-        expr: sum by (job) (up{job=~".*etcd.*", job!~".*backup.*"}) <= count by (job) (up) / 2
+        # The share of the voters that answer.
+        expr: >-
+          avg by (job) (up{job=~".*etcd.*", job!~".*backup.*"}
+          unless on (job, instance) last_over_time(etcd_server_is_learner[1d]) == 1) <= 0.5
         for: 1m
         labels: { severity: critical }
         annotations: { summary: "No majority of the members answers." }
+      - alert: EtcdMembersVanished
+        expr: group by (job) (last_over_time(up{job=~".*etcd.*", job!~".*backup.*"}[1d])) unless on (job) up
+        for: 3m
+        labels: { severity: critical }
+        annotations: { summary: "Prometheus no longer finds any member." }
       - alert: EtcdLeaderChangesOften
         expr: increase(etcd_server_leader_changes_seen_total[15m]) > 4
         for: 5m
@@ -41,7 +50,9 @@ groups:
   - name: etcd-backup
     rules:
       - alert: EtcdBackupNotRunning
-        expr: sum by (job) (up{job=~".*etcd.*", job=~".*backup.*"}) unless sum by (job) (etcd_backup_active) > 0
+        expr: >-
+          group by (job) (last_over_time(up{job=~".*etcd.*", job=~".*backup.*"}[1d]))
+          unless sum by (job) (etcd_backup_active) > 0
         for: 5m
         labels: { severity: critical }
         annotations: { summary: "No process writes the backup." }
@@ -50,6 +61,10 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations: { summary: "A restore would lose more than five minutes. See the log of the backup." }
+      - alert: EtcdBackupVerificationFailed
+        expr: etcd_backup_verification_failed == 1 and etcd_backup_active == 1
+        labels: { severity: critical }
+        annotations: { summary: "The last scheduled verification has failed. Run etcdctl backup status." }
       - alert: EtcdBackupGap
         expr: increase(etcd_backup_gaps_total[1h]) > 0
         labels: { severity: warning }

@@ -111,8 +111,12 @@ it("status is one line, and fails for an old moment and after a failed verificat
   expect([old.code, JSON.parse(old.stdout)]).toMatchObject([1, { ok: false, revision: storedRevision(repository) }]);
   const snapshot = path.join(repository, (await rangesOf(repository))[0]!.bases[0]!.object);
   fs.writeFileSync(snapshot, fs.readFileSync(snapshot).fill("x", 40, 44));
-  await using running = new Backup([repository, ...flags(), "--verify-interval=1h"]);
+  const address = `127.0.0.1:${await freePort()}`;
+  await using running = new Backup([repository, ...flags(), "--verify-interval=1h", `--listen-metrics=${address}`]);
   await running.logs(`verification has failed: ${snapshot} is `);
+  await until("the metrics report it", async () =>
+    String(await httpGet(`http://${address}/metrics`)).includes("\netcd_backup_verification_failed 1\n"),
+  );
   await running.logs("saved the base");
   await running.end("SIGTERM");
   expect((await backup(["status", repository])).stdout).toMatch(/^FAILED: the last verification has failed: .*\n$/);

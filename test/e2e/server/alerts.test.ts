@@ -37,15 +37,27 @@ const HEALTHY: Record<string, string> = {
   [backup("etcd_backup_active")]: "1x30",
   [backup("etcd_backup_last_good_age_seconds")]: "5x30",
   [backup("etcd_backup_gaps_total")]: "0x30",
+  [backup("etcd_backup_verification_failed")]: "0x30",
   [backup("up", "standby")]: "1x30",
   [backup("etcd_backup_active", "standby")]: "0x30",
   [backup("etcd_backup_last_good_age_seconds", "standby")]: "0+60x30",
 };
+const vanished = (job: string) =>
+  Object.fromEntries(
+    Object.keys(HEALTHY)
+      .filter((series) => series.includes(`job="${job}"`))
+      .map((series) => [series, `${Number.parseInt(HEALTHY[series]!, 10)}x3 stale`]),
+  );
+const LEARNER_DOWN = { [member("up", "d")]: "1x3 0x27", [member("etcd_server_is_learner", "d")]: "1x3 stale" };
 const FAULTS: [alerts: string[], changes: Record<string, string>][] = [
   [[], {}],
   [[], { [member("etcd_server_quota_backend_bytes")]: "0x30", [backup("up", "standby")]: "0x30" }],
   [["EtcdMemberDown"], { [member("up")]: "0x30" }],
   [["EtcdMemberDown", "EtcdQuorumDown"], { [member("up")]: "0x30", [member("up", "b")]: "0x30" }],
+  [["EtcdMemberDown"], { ...LEARNER_DOWN, [member("up")]: "0x30" }],
+  [["EtcdMembersVanished"], vanished("etcd")],
+  [["EtcdBackupNotRunning"], vanished("etcd-backup")],
+  [["EtcdBackupVerificationFailed"], { [backup("etcd_backup_verification_failed")]: "0x10 1x20" }],
   [["EtcdNoLeader"], { [member("etcd_server_has_leader")]: "0x30" }],
   [["EtcdLeaderChangesOften"], { [member("etcd_server_leader_changes_seen_total")]: "0+1x30" }],
   [["EtcdSlowDisk"], { [fsync("0.008")]: "0+50x30" }],

@@ -9,6 +9,7 @@ export const newFigures = () => ({
   goodMs: 0,
   baseMs: 0,
   verifiedMs: 0,
+  hasVerificationFailed: false,
   revision: 0,
   clusterRevision: 0,
   errors: 0,

@@ -31,7 +31,7 @@ export interface Outcome {
 export async function writeBackup(options: WriterOptions): Promise<Outcome | undefined> {
   const { repository, isStandby, figures } = options;
   const observe = ({ head, ages, verified }: WriterState): void =>
-    void Object.assign(figures, ages, { durableMs: head?.untilMs ?? 0, verifiedMs: verified?.cleanMs ?? 0 });
+    void Object.assign(figures, ages, { durableMs: head?.untilMs ?? 0, ...verificationFigures(verified) });
   for (;;) {
     const lock = isStandby ? await standBy({ ...options, observe }) : await WriterLock.acquire(repository);
     if (!lock) return undefined;
@@ -61,7 +61,7 @@ async function writeWith(lock: WriterLock, options: WriterOptions): Promise<Outc
     const { base, revision, clusterRevision, chainsBegun } = recorder;
     const durableMs = lock.head?.untilMs ?? 0;
     const gaps = earlierGaps + Math.max(0, chainsBegun - (resumption.nextChain === 1 ? 1 : 0));
-    Object.assign(figures, { revision, clusterRevision, durableMs, gaps, verifiedMs: lock.verified?.cleanMs ?? 0 });
+    Object.assign(figures, { revision, clusterRevision, durableMs, gaps, ...verificationFigures(lock.verified) });
     if (base) Object.assign(figures, { goodMs: durableMs, baseMs: base.timeMs });
     lock.ages = { goodMs: figures.goodMs, baseMs: figures.baseMs };
   };
@@ -103,4 +103,8 @@ async function writeWith(lock: WriterLock, options: WriterOptions): Promise<Outc
   }
   await recorder.finish();
   return { revision: recorder.revision, hasBase: recorder.base !== undefined };
+}
+
+function verificationFigures(verified: WriterState["verified"]) {
+  return { verifiedMs: verified?.cleanMs ?? 0, hasVerificationFailed: verified?.problem !== undefined };
 }

@@ -14,6 +14,7 @@ function metricsText(figures: Figures, nowMs: number): string {
     ["last_good_age_seconds", age(figures.goodMs), "Age of the newest moment that can be restored."],
     ["base_age_seconds", age(figures.baseMs), "Age of the newest base snapshot."],
     ["last_verified_age_seconds", age(figures.verifiedMs), "Time since a scheduled verification last found nothing."],
+    ["verification_failed", Number(figures.hasVerificationFailed), "1 if the last scheduled verification has failed."],
     ["active", Number(figures.isActive), "1 for the writer, 0 for a standby."],
     ["revision", figures.revision, "Newest revision in the repository."],
     ["errors_total", figures.errors, "Failed attempts to read the cluster or write the repository."],
