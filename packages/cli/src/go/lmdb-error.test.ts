@@ -6,3 +6,8 @@ it("lmdbErrorText() names the glibc that the native module needs, and leaves oth
   expect(lmdbErrorText(old)).toMatch(/needs glibc 2\.33: install the standalone archive/);
   expect(lmdbErrorText(new Error("out of memory"))).toBeUndefined();
 });
+
+it("lmdbErrorText() names noexec if the native module cannot be mapped", () => {
+  const error = new Error("/x/node.napi.glibc.node: failed to map segment from shared object");
+  expect(lmdbErrorText(error)).toMatch(/^[^\n]* mounted noexec, install elsewhere[^\n]*$/);
+});
