@@ -134,8 +134,9 @@ function addFilesOfPackage() {
   fs.cpSync(path.join(published, "src", "member.mjs"), path.join(out, "member.mjs"));
 }
 
-/** Copies the launchers of the tools. Some package managers start the file and not a link, so it has both names. */
-function addLaunchersOfTools() {
+/** Copies deploy/ and the launchers. Some package managers start the file and not a link, so it has both names. */
+function addFilesOfTools() {
+  fs.cpSync(path.join(root, "deploy"), path.join(out, "deploy"), { recursive: true });
   const copy = (name, as = name) => fs.cpSync(path.join(root, "bin", name), path.join(published, "bin", as));
   for (const name of ["load.js", "package.json", "etcdctl", "etcdutl"]) copy(name);
   for (const name of ["etcdctl", "etcdutl"]) copy(name, `${name}-ts`);
@@ -174,7 +175,7 @@ try {
   fs.renameSync(fresh, out);
   fs.rmSync(old, { recursive: true, force: true });
   if (isPackage) fs.writeFileSync(path.join(out, "THIRD-PARTY-LICENSES"), licensesOf(modules));
-  if (isTools) addLaunchersOfTools();
+  if (isTools) addFilesOfTools();
   else if (isPackage) {
     addFilesOfPackage();
     await addLibraries();

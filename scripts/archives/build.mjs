@@ -147,6 +147,7 @@ export async function assemble(platform, folder, { hasServer = true } = {}) {
   if (platform.startsWith("linux")) await writeSingleFiles(contents);
   else writeLaunchers(contents);
   if (!endingOf(platform)) fs.copyFileSync(path.join(here, "install"), path.join(folder, "install"));
+  fs.cpSync(path.join(root, "deploy"), path.join(folder, "deploy"), { recursive: true });
   const readme = fs.readFileSync(path.join(here, "README.txt"), "utf8");
   fs.writeFileSync(
     path.join(folder, "README.txt"),

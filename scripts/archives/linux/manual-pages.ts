@@ -6,7 +6,7 @@ import { etcdutl } from "../../../packages/etcdutl/src/program.ts";
 /** Returns text for roff, with the installed names in its commands. */
 const roff = (text: string): string =>
   text
-    .replace(/(?<![\w/.-])(?<!etcd's )etcd[cu]tl(?=$| (?!\d))/gm, "$&-ts")
+    .replace(/(?<![\w/.-])(?<!etcd's )etcd[cu]tl(?=$|\)| (?!\d))|\/_etcd[cu]tl\b/gm, "$&-ts")
     .replaceAll("\\", "\\e")
     .replaceAll("-", "\\-")
     .replaceAll("'", "\\(aq")

@@ -48,6 +48,7 @@ export async function stagePackage(archive, staged) {
   }
   fs.copyFileSync(path.join(archive, "LICENSE"), place(`share/doc/${NAME}/copyright`));
   fs.cpSync(path.join(archive, "licenses"), place(`share/doc/${NAME}/licenses`), { recursive: true });
+  fs.cpSync(path.join(archive, "deploy"), place(`share/${NAME}/deploy`), { recursive: true });
   execFileSync("chmod", ["-R", "u=rwX,go=rX", staged]);
   return staged;
 }
@@ -108,6 +109,7 @@ cp -al "${staged}/usr" "%{buildroot}/"
 /usr/share/fish/vendor_completions.d/*
 /usr/share/zsh/site-functions/*
 /usr/share/man/man1/*
+/usr/share/${NAME}
 %license /usr/share/doc/${NAME}
 `,
   );

@@ -36,6 +36,7 @@ async function check(bin: string): Promise<void> {
     expect(shell("etcdctl-ts put k 'run etcdctl get' && etcdctl-ts get k")).toBe("OK\nk\nrun etcdctl get\n");
     expect(shell("etcdctl-ts version")).toMatch(/^etcdctl version: /);
     expect(shell("etcdctl-ts get --help")).toContain("etcdctl-ts get [options]");
+    expect(shell("etcdctl-ts snapshot --help")).toContain("etcdutl-ts)");
     expect(shell("etcdctl-ts completion bash")).toContain("complete -F _etcdctl-ts etcdctl-ts\n");
     expect(shell("etcdctl-ts snapshot save s.db && etcdctl-ts snapshot status s.db")).toContain(
       "Use `etcdutl-ts snapshot status`",
@@ -62,7 +63,7 @@ describe.skipIf(!realBin)("the tools work beside a stock etcd", { timeout: 600_0
 
   it("from their npm package", async () => {
     // Another test packs in the checkout, so this one builds in a copy.
-    for (const name of ["package.json", "tsconfig.json", "bin", "scripts", "packages"]) {
+    for (const name of ["package.json", "tsconfig.json", "bin", "deploy", "scripts", "packages"]) {
       const filter = (file: string) => !/^(dist.*|testdata)$/.test(path.basename(file));
       fs.cpSync(path.join(repoRoot, name), inFolder("clone", name), { recursive: true, filter });
     }
@@ -76,6 +77,9 @@ describe.skipIf(!realBin)("the tools work beside a stock etcd", { timeout: 600_0
       inFolder("prefix"),
       inFolder("clone", packed.trim()),
     ]);
+    expect(fs.readdirSync(inFolder("prefix/lib/node_modules/etcd-ts-tools/dist/deploy"))).toContain(
+      "etcd-backup.service",
+    );
     await check(inFolder("prefix/bin"));
   });
 

@@ -19,11 +19,26 @@ it("the backup's unit has no setting or specifier that systemd 239 lacks", () =>
   expect(lines.filter((line) => !known.includes(line.split("=")[0]!) || line.includes("%"))).toEqual([]);
 });
 
+it.each([
+  ["etcdctl-ts", ["etcdctl", "etcdctl-ts"]],
+  ["etcdctl", ["etcdctl"]],
+])("the backup's unit runs %s, given %j", (chosen, installed) => {
+  using folder = temporaryFolder("unit");
+  for (const name of installed) {
+    fs.writeFileSync(path.join(folder.path, name), `#!/bin/sh\nprintf '%s|' ${name} "$@"`, { mode: 0o755 });
+  }
+  const script = /^ExecStart=\/bin\/sh -c '(.*)'$/m.exec(deployed("etcd-backup.service"))![1]!;
+  const env = { PATH: folder.path, REPOSITORY: "/my backups" };
+  // systemd turns $$ into $.
+  const { stdout } = spawnSync("/bin/sh", ["-c", script.split("$$").join("$")], { env, encoding: "utf8" });
+  expect(stdout).toBe(`${chosen}|backup|run|/my backups|`);
+});
+
 it.skipIf(!has("systemd-analyze")).each(UNITS)("systemd-analyze verify accepts deploy/%s", (name) => {
   using folder = temporaryFolder("unit");
   const unit = path.join(folder.path, name);
   // systemd resolves a bare program name only in system folders, so use an absolute path.
-  fs.writeFileSync(unit, deployed(name).replace(/^ExecStart=/m, `ExecStart=${ourBin}/`));
+  fs.writeFileSync(unit, deployed(name).replace(/^ExecStart=(?!\/)/m, `ExecStart=${ourBin}/`));
   const { status, stderr } = spawnSync("systemd-analyze", ["verify", unit], { encoding: "utf8" });
   expect([status, stderr]).toEqual([0, ""]);
 });
