@@ -152,3 +152,39 @@ it("files of a NAS are ignored in every folder, and prune waits for a reader", a
   expect((await backup("prune", s.repository, "--keep-last=1")).stdout).toContain("Removed 1 of 2 bases");
   expect((await backup("verify", s.repository)).code).toBe(0);
 });
+
+it.each(["before", "after"])(
+  "a running backup notices another history that differs only %s its start",
+  async (when) => {
+    await using s = await stage();
+    const beat = async () => (await s.client.put("heartbeat", "alive")).modRevision;
+    const configure = async (value: string, now: string) => {
+      if (now === when) await s.client.put("config", value);
+      return beat();
+    };
+    for (const now of ["before", "between", "after"]) await configure("restored", now);
+    await s.client.put("more", "1");
+    await s.restartOn("original");
+    await configure("original", "before");
+    await s.once();
+    await using running = s.follow();
+    for (const now of ["between", "after"]) await s.stores(await configure("original", now));
+    await s.restartOn("data");
+    await running.logs("the cluster has another history");
+    await running.logs("saved the base");
+    expect(await exported([s.repository])).toEqual({ config: "restored", heartbeat: "alive", more: "1" });
+    expect(await exported([s.repository, "--chain=1"])).toEqual({ config: "original", heartbeat: "alive" });
+  },
+);
+
+it("a running backup continues its chain after a restart of a member that has compacted", async () => {
+  await using s = await stage();
+  await using running = s.follow();
+  await running.logs("saved the base");
+  for (const value of ["1", "2", "3", "4"]) await s.stores((await s.client.put("k", value)).modRevision);
+  await s.client.kv.compact(3, { physical: true });
+  await s.restartOn("data");
+  await s.stores((await s.client.put("k", "later")).modRevision);
+  expect(await running.end("SIGTERM")).toBe(0);
+  expect(await rangesOf(s.repository), running.log).toMatchObject([{ firstRevision: 1, lastRevision: 6 }]);
+});

@@ -46,6 +46,22 @@ it.each([
   expect([requests.length, follower.revision, follower.ending]).toEqual([2, 2, ending]);
 });
 
+it.each([
+  ["v", 5, undefined],
+  ["else", 4, "the cluster has another history at revision 3, as after a restore"],
+])("a new watch compares the recent revisions that are not compacted: %s", async (again, revision, ending) => {
+  const { follower, requests } = follow([
+    [{ events: [event(2), event(3), event(4)] }],
+    [{ compactRevision: 2 }],
+    [{ events: [event(3, again), event(4), event(5)] }],
+  ]);
+  await follower.reach(6, 10_000);
+  await follower.reach(6, 10_000);
+  expect(requests.map(({ startRevision }) => startRevision)).toEqual([1, 2, 3]);
+  expect([follower.revision, follower.ending]).toEqual([revision, ending]);
+  expect(await revisionsIn(follower)).toHaveLength(revision - 1);
+});
+
 it("a watch asks for fragments only after a response was too large, and only until it has caught up", async () => {
   const tooLarge = Object.assign(new Error("larger than max"), { code: Code.ResourceExhausted });
   const header = { revision: 3 };

@@ -1,7 +1,7 @@
 // Follows all changes of one history with a watch, and notices when the cluster no longer continues that history.
 //
-// Every revision changes a key, so the revisions must arrive without a gap. Each watch starts at the last revision that
-// is already known, not after it: that revision must still have the same changes, which a restored cluster's has not.
+// Every revision changes a key, so the revisions must arrive without a gap. Each watch starts at revisions that are
+// already known, not after them: they must still have the same changes, which a restored cluster's have not.
 // It also avoids starting at a compacted revision, of which older releases of etcd omit the deletions.
 import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
@@ -9,7 +9,7 @@ import type { Client } from "@etcd-ts/client";
 import { Code, type Event, EventType, KeyValue, Maintenance, type WatchResponse } from "@etcd-ts/client/wire";
 import { ContentWriter } from "../index.ts";
 import type { Clock } from "./clock.ts";
-import { CompactedError, watchRevisions } from "./watch.ts";
+import { bytesOf, CompactedError, watchRevisions } from "./watch.ts";
 
 /** The client must refuse a larger message. The watch then asks for fragments until it has caught up. */
 export const WATCH_BYTES_MAX = 256 * 2 ** 20;
@@ -29,6 +29,8 @@ const STALL_MS = 30_000;
 const RECOGNITION_WAIT_MS = 2_000;
 /** A watch fails when a member stops, is a learner, or has forgotten the token. The next one usually works. */
 const SILENT_FAILURES_MAX = 2;
+/** How much a new watch reads again. A restored cluster may well repeat the last few revisions, such as heartbeats. */
+const RECENT = { revisionsMax: 1_000, bytesMax: 4 * 2 ** 20 };
 const POLL_MS = 5;
 
 export interface Position {
@@ -56,6 +58,9 @@ export class Follower {
   #revision: number;
   /** The changes of `#revision`, until their digests are needed. `exact` covers the values, and is never stored. */
   #last: readonly Event[] | { readonly stored: string; readonly exact?: string };
+  /** The revisions up to `#revision`, without a gap. */
+  readonly #recent: { readonly revision: number; readonly exact: string; readonly bytes: number }[] = [];
+  #recentBytes = 0;
   #content = new ContentWriter();
   #leases = new Set<bigint>();
   #hasDeletions = false;
@@ -81,6 +86,10 @@ export class Follower {
 
   get revision(): number {
     return this.#revision;
+  }
+
+  get isWatching(): boolean {
+    return this.#watch !== undefined;
   }
 
   get isFull(): boolean {
@@ -153,15 +162,23 @@ export class Follower {
       this.#fragments = "costly";
       return false;
     };
-    for (;;) {
+    for (let startRevision = this.#recent[0]?.revision ?? this.#revision; ; ) {
       const fragment = this.#fragments ? this.#fragments === "needed" : await this.#expectsLargeResponse(signal);
-      const options = { startRevision: this.#revision, fragment, signal, onResponse };
-      for await (const events of watchRevisions(this.#options.client, options)) {
-        if (signal.aborted) return;
-        this.#add(events);
-        if (this.ending !== undefined) return;
-        this.#recognizedByMs = 0;
-        while (this.isFull) await delay(POLL_MS, undefined, { signal });
+      const options = { startRevision, fragment, signal, onResponse };
+      try {
+        for await (const events of watchRevisions(this.#options.client, options)) {
+          if (signal.aborted) return;
+          this.#add(events);
+          if (this.ending !== undefined) return;
+          startRevision = events[0]!.kv!.modRevision;
+          this.#recognizedByMs = startRevision < this.#revision ? performance.now() + RECOGNITION_WAIT_MS : 0;
+          while (this.isFull) await delay(POLL_MS, undefined, { signal });
+        }
+      } catch (error) {
+        if (!(error instanceof CompactedError) || error.revision > this.#revision) throw error;
+        if (startRevision === this.#revision) throw error;
+        startRevision = Math.min(error.revision + 1, this.#revision);
+        continue;
       }
       if (this.#fragments === "needed") this.#fragments = undefined;
     }
@@ -176,12 +193,14 @@ export class Follower {
 
   #add(events: readonly Event[]): void {
     const revision = events[0]!.kv!.modRevision;
+    const known = revision < this.#revision ? this.#recent.at(revision - this.#revision - 1) : undefined;
+    if (known && known.exact === digestOf(events, false)) return;
     if (revision === this.#revision && this.#isLast(events)) {
       this.#last = events;
       return;
     }
     if (revision !== this.#revision + 1) {
-      this.ending = `the cluster has another history at revision ${this.#revision}, as after a restore`;
+      this.ending = `the cluster has another history at revision ${known?.revision ?? this.#revision}, as after a restore`;
       return;
     }
     this.#content.addRevision(revision, this.#options.clock.now());
@@ -193,6 +212,18 @@ export class Follower {
     }
     this.#revision = revision;
     this.#last = events;
+    this.#remember(events);
+  }
+
+  #remember(events: readonly Event[]): void {
+    const bytes = bytesOf(events);
+    // One that is too large is dropped at once, and needs no digest.
+    const exact = bytes > RECENT.bytesMax ? "" : digestOf(events, false);
+    this.#recent.push({ revision: this.#revision, exact, bytes });
+    this.#recentBytes += bytes;
+    while (this.#recent.length > RECENT.revisionsMax || this.#recentBytes > RECENT.bytesMax) {
+      this.#recentBytes -= this.#recent.shift()!.bytes;
+    }
   }
 
   #isLast(events: readonly Event[]): boolean {

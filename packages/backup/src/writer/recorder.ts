@@ -29,6 +29,8 @@ const LATE_MS = 5_000;
 const CATCH_UP_WAIT_MS = 500;
 /** The changes that have arrived are stored even if the cluster does not answer. */
 const PROBE_MS_MAX = 2_000;
+/** The changes and the refresh of the lock wait for the comparison with a hash, and must not be late for a lost member. */
+const COMPARISON_MS_MAX = { atStart: 10_000, later: 2_000 };
 /** The question goes through raft, so an idle cluster is asked less often. */
 const AUTH_INTERVAL_MS = { idle: 5_000, busy: 900 };
 /** An unchanged cluster proves the time between two runs only up to this length: a longer one may be a wrong clock. */
@@ -84,8 +86,10 @@ export class Recorder {
   readonly #startMs = Date.now();
   #checkedMs = performance.now();
   #current: Current | undefined;
-  /** A hash from the run before, until the cluster has been compared with it. */
-  #earlierHash: Checkpoint | undefined;
+  /** The last hash of the current chain. */
+  #lastHash: Checkpoint | undefined;
+  /** Whether the cluster has been compared with it since the watch last worked. */
+  #isCompared = false;
   #nextChain: number;
   #nextReason: string;
   /** The cluster's revision when it was last asked. */
@@ -98,7 +102,7 @@ export class Recorder {
     this.#options = options;
     this.#appender = new Appender(options.repository, options.lock, last, options.warn);
     this.#clock = new Clock(this.#appender.coverage?.untilMs);
-    this.#earlierHash = checkpoint;
+    this.#lastHash = checkpoint;
     this.#nextChain = nextChain;
     this.#nextReason = reason;
     if (last) this.#open(base, base?.chainReason ?? "the backup was interrupted");
@@ -203,14 +207,16 @@ export class Recorder {
     const current = this.#current ?? this.#beginChain(header);
     const { follower, coverage } = current;
     follower.ending ??= discontinuity(current, knownRevision, header);
-    const earlierHash = this.#earlierHash;
-    this.#earlierHash = undefined;
-    if (earlierHash && follower.ending === undefined) {
-      // The watch compares only the last revision, which a restored cluster may well repeat, such as a heartbeat.
-      if (!(await contradicts(cluster, current.clusterId, earlierHash))) return this.#follow();
+    const earlierHash = this.#lastHash;
+    if (earlierHash && !follower.isWatching && !this.#isCompared && follower.ending === undefined) {
+      // A new watch compares only the recent revisions of this run.
+      this.#isCompared = true;
+      const waitMs = COMPARISON_MS_MAX[current.isUninterrupted ? "later" : "atStart"];
+      if (!(await contradicts(cluster, current.clusterId, earlierHash, waitMs))) return this.#follow();
       follower.ending = `the cluster has another history at revision ${earlierHash.revision}, as after a restore`;
     }
     if (!(await follower.reach(header.revision, CATCH_UP_WAIT_MS))) return false;
+    this.#isCompared = false;
     const nowMs = this.#clock.now();
     const isTimely = current.isUninterrupted && askedMs - coverage.untilMs <= intervalMs + LATE_MS;
     const isUnchanged = header.revision === current.coveredRevision && nowMs - coverage.untilMs <= BRIDGED_MS_MAX;
@@ -242,6 +248,7 @@ export class Recorder {
     this.#options.log(`gap after revision ${this.revision}: ${reason}`);
     this.#stopWork();
     this.#current = undefined;
+    this.#lastHash = undefined;
     this.#nextReason = reason;
   }
 
@@ -263,6 +270,7 @@ export class Recorder {
       await this.#appender.append({ ...fields, ...current.coverage }, new ContentWriter());
     if (checkpoint) {
       current.hashed = { revision: checkpoint.revision, atMs: performance.now() };
+      this.#lastHash = checkpoint;
       this.hasHash = true;
       this.#hashing.reset();
     }

@@ -26,8 +26,6 @@ export interface Cluster {
 
 /** A snapshot that delivers nothing for this long is given up. */
 const SILENCE_MS_MAX = 60_000;
-/** The changes and the refresh of the lock wait for the comparison with an earlier hash. */
-const COMPARISON_MS_MAX = 10_000;
 
 /** Returns a text that changes with every change of users and roles. */
 export async function readAuth(client: Cluster["client"], options: CallOptions): Promise<string> {
@@ -53,8 +51,13 @@ export async function readCheckpoint(
 }
 
 /** Returns whether the cluster has another hash than it had at that revision; false if that cannot be told. */
-export async function contradicts(cluster: Cluster, clusterId: string, recorded: Checkpoint): Promise<boolean> {
-  const signal = AbortSignal.timeout(COMPARISON_MS_MAX);
+export async function contradicts(
+  cluster: Cluster,
+  clusterId: string,
+  recorded: Checkpoint,
+  timeoutMs: number,
+): Promise<boolean> {
+  const signal = AbortSignal.timeout(timeoutMs);
   const found = await readCheckpoint(cluster, clusterId, signal, recorded.revision).catch(() => undefined);
   return found?.compactRevision === recorded.compactRevision && found.hash !== recorded.hash;
 }

@@ -58,5 +58,5 @@ export async function* watchRevisions(client: Pick<Client, "duplex">, options: W
   throw new Error("the member has ended the watch");
 }
 
-const bytesOf = (events: readonly Event[]): number =>
+export const bytesOf = (events: readonly Event[]): number =>
   events.reduce((sum, { kv }) => sum + kv!.key.length + kv!.value.length, 0);
