@@ -1,4 +1,4 @@
-import { expect, it } from "vitest";
+import { expect, it, vi } from "vitest";
 import { VirtualClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
 import { type LeaderRequest, Leadership } from "./leadership.ts";
@@ -7,8 +7,10 @@ import { configFromArguments } from "../../config/index.ts";
 import { APPLIED_INDEX_WAIT_MS, FORWARD_RETRY_MS, FORWARDED_REQUESTS_MAX } from "../limits.ts";
 import { IndexWaiters } from "./waiters.ts";
 
+const SOUND = { server: "3.5.30", cluster: "3.5.0" };
+
 /** Creates member 1 of three; `active` maps each connected peer's ID to the time at which it connected. */
-function setUp(active: Readonly<Record<string, number>> = {}) {
+function setUp(active: Readonly<Record<string, number>> = {}, memberVersion = async (_id: bigint) => SOUND as never) {
   const clock = new VirtualClock();
   const raft = { leaderId: 0n, isLeader: false, committedIndex: 0, term: 5, hasTickedWithin: () => true };
   const config = { ...configFromArguments([]), tickMs: 100, electionTicks: 10 };
@@ -21,7 +23,7 @@ function setUp(active: Readonly<Record<string, number>> = {}) {
       cluster: { localId: 1n, votingMembers: () => members, member: () => undefined } as never,
       readIndex: { confirmLeader: () => Promise.resolve() },
       stop: new AbortController().signal,
-      transport: { activeSinceMs: (id) => active[String(id)] },
+      transport: { activeSinceMs: (id) => active[String(id)], memberVersion },
     },
     () => raft as unknown as RaftLoop,
   );
@@ -119,6 +121,28 @@ it("stops waiting for a silent leader when another one is elected", async () => 
   await run(100);
   lead(3n);
   expect(await answer).toBe("yes");
+});
+
+it.each([
+  ["is sound", async () => SOUND, 2n],
+  ["is under repair", async () => undefined, 3n],
+  ["is damaged", async () => ({ ...SOUND, isDamaged: true }), 3n],
+  ["hangs", () => new Promise(() => {}), 3n],
+])("handOver() chooses a sound voter if the one connected longest %s", async (_state, answer, successor) => {
+  const { lead, leadership, run } = setUp({ 2: 0, 3: 1 }, async (id) => (id === 2n ? answer() : SOUND) as never);
+  const transfer = vi.spyOn(leadership, "transfer").mockResolvedValue();
+  lead(1n);
+  await Promise.all([leadership.handOver(), run(1_000)]);
+  expect(transfer.mock.calls.map(([id]) => id)).toEqual([successor]);
+});
+
+it("handOver() gives up after one election timeout if the only connected voter is under repair", async () => {
+  const { lead, leadership, run } = setUp({ 2: 0 }, async () => undefined as never);
+  const transfer = vi.spyOn(leadership, "transfer").mockReturnValue(new Promise(() => {}));
+  lead(1n);
+  void leadership.handOver();
+  await run(1_200);
+  expect(transfer.mock.calls[0]?.[1]?.aborted).toBe(true);
 });
 
 it("waits until everything committed has been applied", async () => {

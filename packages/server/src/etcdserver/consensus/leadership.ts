@@ -6,7 +6,7 @@ import { failpoint } from "../../lib/failpoint.ts";
 import { goDuration } from "../../lib/go-format.ts";
 import type { Logger } from "../../lib/log.ts";
 import { quorumOf } from "../../lib/quorum.ts";
-import { Slots, withEitherSignal } from "../../lib/wait.ts";
+import { orAborted, Slots, withEitherSignal } from "../../lib/wait.ts";
 import type { Cluster } from "../../membership/index.ts";
 import type { Status } from "../../raft/index.ts";
 import type { RequestContext } from "../api-types.ts";
@@ -21,7 +21,7 @@ import type { Environment } from "../environment.ts";
 export interface LeadershipDeps {
   readonly env: Pick<Environment, "clock" | "config" | "logger">;
   readonly cluster: Cluster;
-  readonly transport: Pick<Transport, "activeSinceMs">;
+  readonly transport: Pick<Transport, "activeSinceMs" | "memberVersion">;
   readonly readIndex: Pick<ReadIndex, "confirmLeader">;
   readonly applied: IndexWaiters;
   /** Aborted when the server stops. */
@@ -247,9 +247,9 @@ export class Leadership {
     });
   }
 
-  /** Transfers leadership before a stop, to the voter that has been connected longest. */
+  /** Transfers leadership before a stop, to the sound voter that has been connected longest. */
   async handOver(): Promise<void> {
-    const { cluster, transport } = this.#deps;
+    const { cluster } = this.#deps;
     const { clock, config, logger } = this.#deps.env;
     const fields = {
       "local-member-id": hexId(this.#localId),
@@ -264,13 +264,11 @@ export class Leadership {
       logger.info("skipped leadership transfer for single voting member cluster", fields);
       return;
     }
-    let target: { readonly id: bigint; readonly sinceMs: number } | undefined;
-    for (const { id } of others) {
-      const sinceMs = transport.activeSinceMs(id);
-      if (sinceMs !== undefined && (!target || sinceMs < target.sinceMs)) target = { id, sinceMs };
-    }
+    const target = await this.#successor(others);
+    if (!this.isLocal) return;
     const deadline = new AbortController();
-    const timer = clock.after(requestTimeoutMs(config), () => deadline.abort());
+    const timeoutMs = target?.hasAnswered ? requestTimeoutMs(config) : electionTimeoutMs(config);
+    const timer = clock.after(timeoutMs, () => deadline.abort());
     try {
       if (!target) throw new EtcdError("Unhealthy");
       await this.transfer(target.id, deadline.signal);
@@ -279,5 +277,27 @@ export class Leadership {
     } finally {
       timer.cancel();
     }
+  }
+
+  /** A member under repair is connected, but reports no version and does not take over. */
+  async #successor(voters: readonly { id: bigint }[]): Promise<{ id: bigint; hasAnswered: boolean } | undefined> {
+    const { env, transport } = this.#deps;
+    const deadline = new AbortController();
+    const timer = env.clock.after(electionTimeoutMs(env.config) / 2, () => deadline.abort());
+    const connected = voters
+      .flatMap(({ id }) => {
+        const sinceMs = transport.activeSinceMs(id);
+        if (sinceMs === undefined) return [];
+        return { id, sinceMs, version: orAborted(transport.memberVersion(id), deadline.signal).catch(() => undefined) };
+      })
+      .sort((a, b) => a.sinceMs - b.sinceMs);
+    let best = connected[0] && { id: connected[0].id, hasAnswered: false };
+    for (const { id, version } of connected) {
+      const answer = await version;
+      if (answer) best = { id, hasAnswered: true };
+      if (answer && !answer.isDamaged) break;
+    }
+    timer.cancel();
+    return best;
   }
 }
