@@ -22,8 +22,8 @@ import {
 } from "../../convert/member-dir.ts";
 import { type DatabaseContent, verifyBoltFile } from "./bolt-file.ts";
 import { verifyLmdbFile } from "./lmdb-file.ts";
-import { type LogContent, membersAt, type SnapContent, verifyLog, verifySnaps } from "./log.ts";
-import { type FileReport, type Finding, LOST, Report, type Verdict } from "./report.ts";
+import { hasOtherVoters, type LogContent, membersAt, type SnapContent, verifyLog, verifySnaps } from "./log.ts";
+import { type FileReport, type Finding, LOST, LOST_UNTIL_START, Report, type Verdict, withAdvice } from "./report.ts";
 
 export interface Verified {
   readonly verdict: Verdict;
@@ -119,11 +119,7 @@ export async function verifyDatabaseFile(file: string, options: JobOptions = {})
   const { size } = fs.statSync(file);
   const { progress } = jobOf(options);
   const report = new Report();
-  const inFile = report.on(file);
-  const onFile: FileReport = {
-    ...inFile,
-    lost: (problem, consequence) => inFile.lost(problem, consequence.replace(LOST, "lost: use another snapshot")),
-  };
+  const onFile = withAdvice(report.on(file), "lost: use another snapshot");
   if (!hasHash) onFile.note("the file has no sha256", "`snapshot restore` needs --skip-hash-check");
   else if (!hasRightHash(file)) onFile.lost("the sha256 does not match the content", `the changed data is ${LOST}`);
   const verify = kind === "lmdb" ? verifyLmdbFile : verifyBoltFile;
@@ -140,9 +136,10 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
   if (backend && !fs.statSync(database).isFile()) throw new OfflineError(`${database} is not a regular file`);
   await refuseIfInUse(paths);
   const report = new Report();
-  const onDatabase = report.on(database);
   const log = await verifyLog(paths.walDir, report);
   const snap = fs.existsSync(paths.snapDir) ? verifySnaps(paths.snapDir, log, report) : undefined;
+  const repairsItself = backend !== "bbolt" && log && !report.isLost(paths.walDir) && hasOtherVoters(snap, log);
+  const onDatabase = withAdvice(report.on(database), repairsItself ? LOST_UNTIL_START : LOST);
   const size = backend ? fs.statSync(database).size : 0;
   const onProgress = (bytes: number) => progress("verifying", bytes, size);
   const content =
@@ -154,10 +151,12 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
   const index = content?.facts.consistentIndex ?? 0;
   const newer = backend && newerUnusedDatabase(paths, backend);
   if (content && log && log.entries > 0 && index > log.lastIndex) {
-    onDatabase.lost(
-      `the database is at index ${index}, but the log ends at index ${log.lastIndex}`,
-      `the later log entries are ${LOST}`,
-    );
+    report
+      .on(database)
+      .lost(
+        `the database is at index ${index}, but the log ends at index ${log.lastIndex}`,
+        `the later log entries are ${LOST}`,
+      );
   }
   if (report.isLost(database)) reportReplacement(paths, backend, { log, snap }, report);
   if (newer) {

@@ -302,6 +302,18 @@ function verifyMembershipOf(snap: SnapContent, report: FileReport): void {
   for (const id of members) add(`member ${hexId(id)} is in the member list but not in the Raft configuration`);
 }
 
+/** Returns whether the cluster has a voter besides this member. */
+export function hasOtherVoters(snap: SnapContent | undefined, log: LogContent): boolean {
+  const voters = new Set([...(snap?.store.members.values() ?? [])].filter((m) => !m.isLearner).map(({ id }) => id));
+  for (const { index, type, nodeId } of log.confEntries) {
+    if (index <= (snap?.index ?? 0)) continue;
+    if (type === ConfChangeType.ConfChangeRemoveNode) voters.delete(nodeId);
+    else if (type === ConfChangeType.ConfChangeAddNode) voters.add(nodeId);
+  }
+  voters.delete(log.memberId);
+  return voters.size > 0;
+}
+
 /** Returns the members after applying the entries up to `index`. */
 export function membersAt(index: number, snap: SnapContent | undefined, log: LogContent): Set<bigint> {
   const members = new Set(snap?.store.members.keys() ?? []);

@@ -19,11 +19,21 @@ export interface Finding {
 /** Suffix for `consequence` texts that report lost data. */
 export const LOST = "lost on this member: restore a snapshot, or remove the member and add it again";
 
+/** Replaces {@link LOST} for the database of a member that has a sound log and other voters. */
+export const LOST_UNTIL_START =
+  "lost on this member: start it, and it repairs itself; if it does not, remove the member and add it again";
+
 /** Maximum number of findings listed per file; a damaged file may have any number, so further ones are only counted. */
 const FINDINGS_PER_FILE_MAX = 50;
 
 /** Adds findings about one file or directory. */
 export type FileReport = Readonly<Record<Severity, (problem: string, consequence: string) => void>>;
+
+/** Returns a report that gives other advice in place of {@link LOST}. */
+export const withAdvice = (report: FileReport, advice: string): FileReport => ({
+  ...report,
+  lost: (problem, consequence) => report.lost(problem, consequence.replace(LOST, advice)),
+});
 
 export class Report {
   readonly findings: Finding[] = [];
