@@ -23,6 +23,8 @@ const FAST = { heartbeatMs: 50, electionMs: 500 };
 const ctl = ({ endpoint }: Pick<Slot, "endpoint">, ...args: string[]) =>
   run("etcdctl", ["--endpoints", endpoint, ...args]);
 
+const verify = ({ dataDir }: Pick<Slot, "dataDir">) => run("etcdutl", ["verify", "--data-dir", dataDir]);
+
 async function fill(member: Pick<Slot, "endpoint">, keys = ["account", "b", "c"]): Promise<void> {
   for (const key of keys)
     expect((await ctl(member, "put", key, key === "account" ? "balance=1000" : "x")).code).toBe(0);
@@ -43,6 +45,7 @@ describe("a member without peers", () => {
     await fill(first);
     await first.stop();
     expect(damage(first)).toBe(true);
+    expect((await verify(first)).stdout).toContain("lost on this member: restore a snapshot");
     await using member = await Member.launch({ dataDir });
     await until("the member serves", async () => (await ctl(member, "get", "c")).stdout === "c\nx\n");
     expect(member.log).toContain('revision 2 of key \\"account\\" is damaged');
@@ -136,7 +139,10 @@ describe("a member with peers", () => {
     await expectRepaired(cluster, b);
 
     await cluster.kill(b);
+    damage(b);
+    expect((await verify(b)).stdout).toContain("start it, and it repairs itself");
     fs.rmSync(databaseOf(b));
+    expect(await verify(b)).toMatchObject({ code: 20, stdout: expect.stringContaining("it repairs itself") });
     await cluster.launch(b);
     await expectRepaired(cluster, b);
 
@@ -149,6 +155,25 @@ describe("a member with peers", () => {
     await wiped.ended();
     expect(wiped.process.exitCode).toBe(1);
     expect(wiped.log).toMatch(/"fatal".*has lost log entries that it had acknowledged.*etcdctl member replace/);
+  }, 240_000);
+
+  test("names a leader that is damaged too, and is repaired once a sound member leads", async () => {
+    await using cluster = await TestCluster.start({ ...FAST, bins: threeOfOurs, flags: ["--snapshot-count=2"] });
+    const [a, b, c] = cluster.slots as [Slot, Slot, Slot];
+    await fill(a);
+    for (const slot of [a, b]) {
+      await slot.member?.stop();
+      await cluster.restart(slot);
+    }
+    await c.member?.stop();
+    await a.member?.stop();
+    expect([damage(a), damage(b)]).toEqual([true, true]);
+    await cluster.launch(a);
+    await until("the member names the cause", async () =>
+      (await httpGet(`http://${a.endpoint}/health`)).includes("is damaged too; start the other members"),
+    );
+    await cluster.launch(c);
+    await expectRepaired(cluster, a);
   }, 240_000);
 
   test("serves no changed byte, and does not diverge", async () => {

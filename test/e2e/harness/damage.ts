@@ -154,6 +154,17 @@ const secondFaults = {
     await Promise.all([cluster.launch(a), cluster.launch(victim)]);
     await round.write(a);
   },
+  /** The member finds the damage while it leads, when the other one needs a snapshot. */
+  async "the leader owes a snapshot"(round: Round) {
+    const { cluster, victim, a, b } = round;
+    await a.member?.stop();
+    for (let i = 0; i < 3; i++) await round.write(victim, 25);
+    await cluster.kill(b);
+    await until("the value is in the file", () => damageValue(victim));
+    await cluster.launch(a);
+    await round.write(victim);
+    await round.readBalance(victim);
+  },
   async "a member is down"(round: Round) {
     await round.cluster.kill(round.b);
     await round.damage(round.victim, round.a);
@@ -224,6 +235,7 @@ export async function damageRounds(options: DamageOptions): Promise<void> {
       bins,
       hasProxies: true,
       flags: [`--quota-backend-bytes=${QUOTA_BYTES}`, ...(source === "leader" ? ["--snapshot-count=20"] : [])],
+      flagsOf: async ({ bin }) => (bin === ourBin ? ["--experimental-snapshot-catchup-entries=10"] : []),
       env: tightDiskEnv,
     });
     const client = await cluster.client;

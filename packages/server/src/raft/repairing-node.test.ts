@@ -111,6 +111,18 @@ test("a leader that may know the node's log is made to start a term, ever more r
   expect(askedAt).toEqual([0, 40, 200]);
 });
 
+test("the pause after failed transfers ends with a new leader, but not with an earlier one", () => {
+  const { node, after, step, tick } = setUp();
+  const asks = (from: bigint, term: number) => {
+    step(MsgApp, { from, term, index: 5, logTerm: 2 });
+    const isAsked = tick().includes(`MsgTimeoutNow to ${from} term ${term + 1} index 0`);
+    after(() => [node.transferBegan(), node.transferEnded(false)]);
+    for (let i = 0; i < 10; i++) after(() => [step(MsgHeartbeat, { from, term }), node.tick()]);
+    return isAsked;
+  };
+  expect([asks(2n, 2), asks(2n, 4), asks(3n, 6), asks(2n, 8)]).toEqual([true, false, true, false]);
+});
+
 test("a node that fails to store a snapshot which the leader must send answers no heartbeat for a while", () => {
   const { node, after, step } = setUp(false);
   expect(step(MsgHeartbeat, {})).toHaveLength(1);

@@ -47,6 +47,8 @@ export class RepairingNode extends RawNode {
   #asksAgainAt = 0;
   #endsTermAt = 0;
   #doublings = 0;
+  /** Each leader ends the pause only once, so that leaders that take turns do not defeat it. */
+  readonly #seenLeaders = new Set<NodeId>();
   #transfers = 0;
   /** Until this tick, heartbeats get no answer, because the leader would reply with another snapshot. */
   #silentUntil = 0;
@@ -85,6 +87,12 @@ export class RepairingNode extends RawNode {
     this.#held = this.#held.filter(({ until }) => this.#ticks < until);
     if (this.#isLeader) this.#handOver();
     if (this.#isLeader || this.lead === NONE) return;
+    if (!this.#seenLeaders.has(this.lead)) {
+      this.#seenLeaders.add(this.lead);
+      this.#doublings = 0;
+      this.#asksAgainAt = 0;
+      this.#silentUntil = 0;
+    }
     for (const { proposal } of this.#held.splice(0)) super.step(proposal);
     if (this.term > this.#knownTerm || this.#ticks < this.#endsTermAt || !this.#wantsState()) return;
     this.#endsTermAt = this.#ticks + this.#electionTicks;

@@ -1,7 +1,7 @@
 /**
  * State of a running member whose database is damaged. It reports the damage, and serves on what does not depend on it.
  * If an entry needs a damaged row, it halts: it applies nothing more, and fails all reads. A member with other voters
- * stops, so that its next start repairs the database (repair.ts): when it has halted, or when the repair can succeed.
+ * stops, so that its next start repairs the database (repair.ts): when the repair can succeed, or it is of no more use.
  */
 import { electionTimeoutMs } from "../../config/index.ts";
 import { hexId } from "../../lib/bytes.ts";
@@ -108,31 +108,38 @@ export class Damage {
     for (;;) {
       await env.clock.sleep(env.config.tickMs, stop);
       if (!this.hasPeers) continue;
-      if (leadership.isLocal) await this.#handOver(stop);
-      if (this.isHalted) return damage;
+      const owesSnapshot = leadership.isLocal && (await this.#handOver(stop)) === "owes a snapshot";
+      // It cannot send one, but during its repair it sends the entries that are only in its files.
+      if (this.isHalted || owesSnapshot) return damage;
       if (this.#shortage() !== undefined) continue;
       if (this.#source === "log" || (await this.#isSound(leadership.leaderId))) return damage;
     }
   }
 
   async #isSound(id: bigint): Promise<boolean> {
-    const { transport } = this.#deps;
-    if (transport.activeSinceMs(id) === undefined) return false;
+    const { leadership, transport } = this.#deps;
+    // A failed snapshot marks the peer as inactive, although it answers heartbeats.
+    if (transport.activeSinceMs(id) === undefined && !leadership.progress().get(id)?.isRecentlyActive) return false;
     // A member that is being repaired reports no version.
     const answer = await transport.memberVersion(id);
     return answer !== undefined && !answer.isDamaged;
   }
 
   /** Hands over to a sound voter that has what is committed now: writes are dropped while it gets the rest. */
-  async #handOver(stop: AbortSignal): Promise<void> {
-    const { cluster, env, leadership } = this.#deps;
+  async #handOver(stop: AbortSignal): Promise<"owes a snapshot" | undefined> {
+    const { cluster, env, leadership, storage } = this.#deps;
     const commit = this.#deps.committedIndex();
+    let owesSnapshot = false;
     for (const { id } of cluster.votingMembers()) {
-      if (!(await this.#isSound(id)) || (leadership.progress().get(id)?.match ?? -1) < commit) continue;
+      const progress = (await this.#isSound(id)) ? leadership.progress().get(id) : undefined;
+      if (!progress) continue;
+      owesSnapshot ||= progress.state === "snapshot" || progress.next < storage.firstIndex();
+      if (progress.match < commit) continue;
       const deadline = new AbortController();
       const timer = env.clock.after(electionTimeoutMs(env.config), () => deadline.abort());
       await leadership.transfer(id, deadline.signal).catch(() => stop.throwIfAborted());
       timer.cancel();
     }
+    return owesSnapshot && leadership.isLocal ? "owes a snapshot" : undefined;
   }
 }

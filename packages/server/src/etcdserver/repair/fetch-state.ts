@@ -62,8 +62,8 @@ class StateFetch {
   readonly #stop = new AbortController();
   #shortage: string | undefined;
   #transfers = 0;
-  /** Why the last transfer failed. */
-  #failure: string | undefined;
+  /** Why the last transfer failed, and whether its sender has reported damage since. */
+  #failure: { readonly leaderId: bigint; readonly reason: string; isDamaged?: boolean } | undefined;
   /** A follower that needs entries which the log no longer has. */
   #strandedId: bigint | undefined;
   #readingEarlier: Promise<void> | undefined;
@@ -87,7 +87,7 @@ class StateFetch {
     const node = new RepairingNode(
       { ...raftSettings(env), id: memberId, storage, applied: snapshotIndex, random },
       {
-        mayAsk: () => snapshot !== undefined && this.#shortage === undefined,
+        mayAsk: () => snapshot !== undefined && this.#shortage === undefined && !this.#leaderFailure()?.isDamaged,
         received: (state) => this.#result.resolve(state),
         lacksEntriesFor: (id) => this.#readEarlierEntries(id),
       },
@@ -121,7 +121,8 @@ class StateFetch {
   async run(): Promise<{ state: LeaderState | undefined; hardState: HardState }> {
     addPeers(this.#cluster, this.#transport);
     for (const { id, peerUrls } of this.#deps.others) this.#transport.addPeer(id, peerUrls);
-    for (const job of [this.#loop.run(), this.#watch(), this.#followMembers()]) job.catch(this.#result.reject);
+    const jobs = [this.#loop.run(), this.#watch(), this.#followMembers(), this.#followFailedLeader()];
+    for (const job of jobs) job.catch(this.#result.reject);
     let state: LeaderState | undefined;
     try {
       state = await this.#result.promise;
@@ -154,17 +155,20 @@ class StateFetch {
 
   async #saveDatabase(source: AsyncIterable<Uint8Array>, index: number): Promise<number> {
     const { received, snaps } = this.#deps;
+    const { leaderId } = this.#loop;
     this.#transfers++;
     this.#failure = undefined;
     this.#loop.call(() => this.#node.transferBegan());
     let isSaved = false;
     try {
       if (this.#shortage !== undefined) throw new Error(this.#shortage);
+      if (index < (this.#deps.start.snapshot?.metadata.index ?? 0))
+        throw new Error("the leader has not yet applied the entries before this member's log");
       const bytes = await received.save(whileSpaceLasts(snaps.dir, source), index);
       isSaved = true;
       return bytes;
     } catch (error) {
-      this.#failure = (error as Error).message;
+      this.#failure = { leaderId, reason: (error as Error).message };
       throw error;
     } finally {
       this.#transfers--;
@@ -193,8 +197,24 @@ class StateFetch {
     if (isLeader && this.#strandedId !== undefined)
       return `it has the longest log, and member ${hexId(this.#strandedId)} is too far behind to take it over; ${advice}`;
     if (isLeader || leaderId === 0n) return `it is waiting for a leader; ${advice}`;
-    const failure = this.#failure === undefined ? "" : `; the last attempt failed: ${this.#failure}`;
-    return `it is waiting for the database of member ${hexId(leaderId)}${failure}`;
+    const failure = this.#leaderFailure();
+    if (failure?.isDamaged) return `the database of the leader, member ${hexId(leaderId)}, is damaged too; ${advice}`;
+    const attempt = failure ? `; the last attempt failed: ${failure.reason}` : "";
+    return `it is waiting for the database of member ${hexId(leaderId)}${attempt}`;
+  }
+
+  #leaderFailure() {
+    return this.#failure?.leaderId === this.#loop.leaderId ? this.#failure : undefined;
+  }
+
+  /** Asking a damaged leader again would only cost an election. */
+  async #followFailedLeader(): Promise<void> {
+    const { env } = this.#deps;
+    for (;;) {
+      await env.clock.sleep(electionTimeoutMs(env.config), this.#stop.signal);
+      const failure = this.#leaderFailure();
+      if (failure) failure.isDamaged = (await this.#transport.memberVersion(failure.leaderId))?.isDamaged === true;
+    }
   }
 
   async #watch(): Promise<void> {
