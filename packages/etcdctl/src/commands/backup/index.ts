@@ -1,7 +1,7 @@
 import { badArgs, flag, onlyArgument, readerFlags, storeFlag } from "@etcd-ts/cli";
 import { command } from "../../context.ts";
 import { givenFlags, runEtcdutl } from "../../etcdutl.ts";
-import { keepFlags } from "./flags.ts";
+import { keepFlags, longDuration } from "./flags.ts";
 import { isJson } from "./format.ts";
 
 const repositoryOf = (name: string, args: readonly string[]): string =>
@@ -31,12 +31,12 @@ const backupRun = () =>
     .flags(
       flag.bool("once", "exit when the repository is up to date"),
       flag.bool("standby", "if another backup is writing, wait and take over when it is gone"),
-      flag.duration("base-interval", "time between two base snapshots", { default: "24h" }),
+      longDuration("base-interval", "time between two base snapshots", { default: "24h" }),
       flag.duration("flush-interval", "time between two writes of changes", { default: "1s" }),
       flag.duration("hash-interval", "time between two records of the cluster's hashkv", { default: "5m" }),
       flag.strings("recipient", "encrypt a new repository for these age public keys"),
       flag.string("listen-metrics", "serve Prometheus metrics at HOST:PORT"),
-      flag.duration("verify-interval", "time between two runs of backup verify (default: never)"),
+      longDuration("verify-interval", "time between two runs of backup verify (default: never)"),
       ...keepFlags(),
       ...readerFlags(),
     )
@@ -57,7 +57,7 @@ const backupStatus = () =>
     .summary("Check in one line that a recent moment can be restored")
     .description("Exits with 1 if not. Needs no key, and does not ask the cluster.")
     .examples("etcdctl backup status /backup/etcd --max-age=5m")
-    .flags(flag.duration("max-age", "how old the newest moment may be", { default: "5m" }), storeFlag())
+    .flags(longDuration("max-age", "how old the newest moment may be", { default: "5m" }), storeFlag())
     .completes("file")
     .run(async (context, args) => {
       const { flags, io } = context;
