@@ -319,6 +319,13 @@ test.for([["--namespace=shop"], ["/registry/secrets/shop/login", "--rev=2"]])(
   },
 );
 
+test("revert keeps the cluster's key if the file is ahead of the API server", async () => {
+  const cluster = new Kubernetes({ "secrets/shop/login": encrypted("old"), "secrets/x/y": encrypted("old") });
+  const { exit, err } = await cluster.deleteShop().revert("--namespace=shop", configFlag("new", "old"));
+  expect([exit, err]).toEqual([0, expect.stringContaining("last used the key aescbc:v1:old, as this command does")]);
+  expect(`${cluster.value("secrets/shop/login")}`).toMatch(/^k8s:enc:aescbc:v1:old:/);
+});
+
 test("revert refuses a plain Secret where all are encrypted, and a key of which only the name is current", async () => {
   const plain = new Kubernetes({ "secrets/shop/login": SECRET, "secrets/x/y": encrypted("new") }).deleteShop();
   expect(await plain.refusal("--namespace=shop")).toContain("stored with no encryption");

@@ -73,7 +73,7 @@ export async function checkVolumes(outcome: Outcome): Promise<void> {
     if (claim && textAt(claim, "uid") !== uid) {
       const other = `${textAt(claim, "namespace")}/${textAt(claim, "name")}`;
       const free = shellCommand(["kubectl", "patch", "pv", name, "-p", '{"spec":{"claimRef":null}}']);
-      const cure = `if that does not need it, free the volume (${free})`;
+      const cure = `if that does not need it, see that the volume has the policy Retain, delete that claim, and free the volume (${free})`;
       outcome.problems.push(`${subject} is bound to another claim, ${other}: ${cure}, ${orExclude(place)}`);
     } else if (claim && !outcome.puts.has(volume.key) && isDeletedWhenReleased(volume)) {
       outcome.warnings.push(`${subject} has the reclaim policy Delete, so its disk may be gone already`);

@@ -48,8 +48,8 @@ export async function chooseKeys(outcome: Outcome): Promise<Map<Stored, Encrypti
     const current = first && encryption.file ? encryption.currentKey(plural, groupOf(first.apiVersion)) : undefined;
     const canWrite = current !== undefined && !isKms(current.label);
     if (canWrite) {
-      await checkCurrentKey(outcome, readable, current);
-      for (const each of readable) chosen.set(each, current);
+      const key = await provenKey(outcome, readable, current);
+      for (const each of readable) chosen.set(each, key);
     }
     const unchanged = canWrite ? objects.filter(({ isOpaque }) => isOpaque) : objects;
     for (const same of groupBy(unchanged, ({ label }) => label).values()) await checkUnchanged(outcome, same);
@@ -57,8 +57,11 @@ export async function chooseKeys(outcome: Outcome): Promise<Map<Stored, Encrypti
   return chosen;
 }
 
-/** Finds an outdated file: its first key is in no value of the cluster, and is not newer than the one in use. */
-async function checkCurrentKey(outcome: Outcome, objects: readonly Stored[], current: EncryptionKey): Promise<void> {
+/**
+ * Returns the file's first key if a value of the cluster has it. Otherwise the file may be ahead of the running API
+ * server, or be another one: returns the key that the cluster last used, or reports a problem.
+ */
+async function provenKey(outcome: Outcome, objects: readonly Stored[], current: EncryptionKey): Promise<EncryptionKey> {
   const { cluster } = outcome;
   const [first] = objects as readonly [Stored];
   const keyOf = ({ key, value }: Sample): EncryptionKey | undefined => cluster.encryption.open(key, value)?.by;
@@ -67,15 +70,23 @@ async function checkCurrentKey(outcome: Outcome, objects: readonly Stored[], cur
     return by?.label === current.label && Buffer.compare(secretOf(by), secretOf(current)) === 0;
   };
   const { newest, isFound } = await search(cluster, first, isCurrent);
-  if (isFound || !newest) return;
-  const isKnown = keyOf(newest) !== undefined || isKms(labelOf(newest.value));
-  if (isKnown && objects.every(({ label }) => label !== current.label)) return;
   const { resource } = first.place;
+  const isChange = objects.some(({ label }) => label !== current.label);
+  const says = `${cluster.encryption.file} says to write ${resource} with ${wayOf(current.label)}`;
+  if (!newest && isChange) outcome.warnings.push(`${says}; no other value shows whether the API server does so`);
+  if (isFound || !newest) return current;
+  const [last, label] = [keyOf(newest), labelOf(newest.value)];
+  const way = label === current.label ? "another key of that name" : wayOf(label);
+  const mismatch = `${says}, but the cluster has none written so, and last used ${way}`;
+  if (last && objects.every((each) => each.label !== current.label)) {
+    outcome.warnings.push(`${mismatch}, as this command does`);
+    return last;
+  }
   outcome.problems.push(
-    `${cluster.encryption.file} says to write ${resource} with ${wayOf(current.label)}, but the cluster has none ` +
-      `written so, and last used ${wayOf(labelOf(newest.value))}: pass the API server's current file, with older keys ` +
-      `after its first one. If this is that file, create one of the ${resource} with kubectl first`,
+    `${mismatch}: pass the API server's current file, with older keys after its first one. ` +
+      `If this is that file, create one of the ${resource} with kubectl first`,
   );
+  return current;
 }
 
 const secretOf = ({ cipher }: EncryptionKey): Uint8Array => cipher?.secret ?? new Uint8Array(0);
