@@ -94,6 +94,14 @@ it.skipIf(process.platform === "win32")("commands read a named pipe", async () =
   expect(await run(["snapshot", "status", pipe])).toEqual(await run(["snapshot", "status", file]));
 });
 
+it.runIf(process.platform === "linux")("commands read a file that has only a descriptor", async () => {
+  const { file } = snapshots();
+  const expected = await run(["snapshot", "status", file]);
+  const fd = fs.openSync(file, "r");
+  fs.rmSync(file);
+  expect(await run(["snapshot", "status", `/proc/self/fd/${fd}`]).finally(() => fs.closeSync(fd))).toEqual(expected);
+});
+
 it("diff reads only one of its snapshots from standard input", async () => {
   expect(await run(["diff", "-", "-"])).toMatchObject({ code: 128 });
 });

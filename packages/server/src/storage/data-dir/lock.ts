@@ -104,7 +104,9 @@ export async function refuseIfInUse(target: LockTarget): Promise<void> {
 
 /** Calls {@link refuseIfInUse} if `file` is a member's database, by its name or through a link. */
 export async function refuseIfDatabaseInUse(file: string): Promise<void> {
-  for (const name of new Set([path.resolve(file), await fs.realpath(file)])) {
+  // A descriptor's file may have no name.
+  const real = await fs.realpath(file).catch(() => path.resolve(file));
+  for (const name of new Set([path.resolve(file), real])) {
     if (!/^db(?:\.lmdb)?$/.test(path.basename(name)) || path.basename(path.dirname(name)) !== "snap") continue;
     const memberDir = path.join(name, "..", "..");
     await refuseIfInUse({ memberDir, walDir: path.join(memberDir, "wal") });
