@@ -9,6 +9,7 @@ const hasRecordings = fs.existsSync(path.join(root, "..", "shared"));
 /** @type {readonly (readonly [cause: string, test: RegExp, applies?: boolean])[]} */
 const CAUSES = [
   ["no package repository has etcd 3.6 or 3.7", /interop\/(?:releases|upgrade)\.test|\b3\.[67]\b/],
+  ["this machine has no FUSE device", /power\.test/, !fs.existsSync("/dev/fuse")],
   ["the test needs a user other than root", /if the directory is read-only/, process.getuid?.() === 0],
   [
     "the recordings of etcd are not beside the checkout",
