@@ -1,7 +1,10 @@
 // A repository that consists of names and descriptions alone, for tests of the catalog and of retention.
+import { createHash } from "node:crypto";
 import type { Base } from "../catalog.ts";
 import { baseName, segmentName } from "../names.ts";
 import type { Repository } from "../repository.ts";
+
+const SNAPSHOT = Uint8Array.of(0);
 
 export class Timeline {
   readonly objects = new Map<string, object | undefined>();
@@ -40,7 +43,7 @@ export class Timeline {
   base(reason = "scheduled"): this {
     const [chain, timeMs, { revision }] = [this.#chain, this.nowMs, this];
     const stem = `${baseName(chain, timeMs).replace("Z", "")}${this.#frame}Z`;
-    const snapshot = { name: `${stem}.db.gz`, bytes: 1, sha256: "" };
+    const snapshot = { name: `${stem}.db.gz`, bytes: 1, sha256: createHash("sha256").update(SNAPSHOT).digest("hex") };
     const moment = { earliestRevision: revision, revision, timeMs, frame: this.#frame + 1 };
     const facts = { clusterId: "1", auth: "", reason, chainReason: this.#chainReason };
     const base: Base = { name: `${stem}.json`, snapshot, chain, ...moment, ...facts };
@@ -57,6 +60,7 @@ export class Timeline {
   get repository(): Repository {
     const { objects } = this;
     const store = {
+      read: async () => [SNAPSHOT],
       list: async (folder = "") =>
         [...objects.keys()].flatMap((name) => (name.startsWith(folder) ? { name, bytes: 1 } : [])),
       write: async (name: string) => void objects.set(name, undefined),
