@@ -5,6 +5,7 @@
  *     lines before the first heading   run first, after `stages/machines.sh`
  *     ## Heading                       the lines below it run before the blocks under that heading of the page
  *     @block                           runs the next of those blocks here; the others follow at the end
+ *     @page FILE#Heading               runs the blocks under that heading of another page here
  *     #> "text"                        a text, in JSON, that the output must contain
  */
 import fs from "node:fs";
@@ -37,7 +38,14 @@ function onThisMachine(script: string): string {
 
 export function stagePage(page: string): StagedPage {
   const read = (file: string): string => fs.readFileSync(path.join(repoRoot, file), "utf8");
-  const stage = read(`test/e2e/docs/stages/${page.replace(/\.md$/, ".sh")}`);
+  const stage = read(`test/e2e/docs/stages/${page.replace(/\.md$/, ".sh")}`).replaceAll(
+    /^@page (.*)#(.*)\n/gm,
+    (_, other: string, heading: string) => {
+      const text = sections(read(`docs/operating/${other}`)).get(heading);
+      if (text === undefined) throw new Error(`${other} has no heading "${heading}"`);
+      return blocksIn(text, "sh").join("");
+    },
+  );
   const [shown, staged] = [sections(read(`docs/operating/${page}`)), sections(stage)];
   for (const heading of staged.keys()) if (!shown.has(heading)) throw new Error(`${page} has no heading "${heading}"`);
   const steps = [...shown].map(([heading, text]) => {
