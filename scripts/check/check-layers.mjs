@@ -4,7 +4,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { root } from "../ensure.mjs";
 
-const CLI = ["cli/src", "cli/src/go", "cli/src/table", "cli/src/kubernetes", "cli/src/yaml"];
+const CLI = ["cli/src", "cli/src/go", "cli/src/table", "cli/src/kubernetes", "cli/src/yaml", "cli/src/browse"];
 /** Helpers and message types. */
 const BASE = ["server/src/lib", "server/src/pb", "client/src/wire"];
 const STORAGE = ["server/src/storage", ...BASE];
@@ -23,6 +23,7 @@ const MAY_IMPORT = {
   // Go's formats and error texts, which the server and the tools have in common.
   "cli/src/go": [],
   "cli/src": ["cli/src/go"],
+  "cli/src/browse": ["cli/src", "client/src", "client/src/wire"],
   "cli/src/table": ["cli/src"],
   "cli/src/kubernetes": ["cli/src", "cli/src/go", "client/src/wire"],
   "cli/src/yaml": ["cli/src", "cli/src/kubernetes"],
