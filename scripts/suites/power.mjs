@@ -4,6 +4,7 @@
 //
 //   npm run power                                 all scenarios with 100 cuts each
 //   npm run power -- member cluster [--cuts N]    only these scenarios, with N cuts each
+//   npm run power -- --list                       prints the scenarios
 //   npm run power -- faults faults-of-three       only I/O errors and full disks
 //   npm run power -- --seed N                     the same cuts on new recordings
 //   npm run power -- member --seed N --cut N --recording DIR    one cut of a recording kept after a failure
@@ -20,6 +21,7 @@ import { ensure } from "../ensure.mjs";
 const { values, positionals } = parseCommandLine(import.meta.url, {
   allowPositionals: true,
   options: {
+    list: { type: "boolean", default: false },
     cuts: { type: "integer", default: 100 },
     seed: { type: "integer" },
     cut: { type: "integer" },
@@ -30,6 +32,11 @@ const { values, positionals } = parseCommandLine(import.meta.url, {
 
 ensure();
 const { runPower, scenarios, mountUnsupportedReason } = await importBundled("test/e2e/power/run.ts");
+if (values.list) {
+  for (const [name, { about }] of Object.entries(scenarios)) process.stdout.write(`${name.padEnd(22)}${about}\n`);
+  process.exit(0);
+}
+
 exitOnSignals();
 const problem = mountUnsupportedReason();
 if (problem) exitWithUsageError(problem);

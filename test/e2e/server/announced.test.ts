@@ -186,6 +186,16 @@ it("--self-signed-cert-validity sets the validity in years", async () => {
   expect(Math.round(years)).toBe(3);
 });
 
+it("every fix of a later 3.5 release names an existing test file", () => {
+  const root = fileURLToPath(new URL("../../..", import.meta.url));
+  const list = fs.readFileSync(path.join(root, "test/e2e/testdata/fixes-of-3.5.txt"), "utf8");
+  const files = [...list.matchAll(/`([^`]+\.test\.ts)` \|$/gm)].map(([, file = ""]) =>
+    /^(test|packages)\//.test(file) ? file : `packages/server/src/${file}`,
+  );
+  expect(files).toHaveLength(list.match(/^\| (?!release )/gm)!.length);
+  expect(files.filter((file) => !fs.existsSync(path.join(root, file)))).toEqual([]);
+});
+
 it("every announced feature names an existing test", () => {
   const root = fileURLToPath(new URL("../../..", import.meta.url));
   const section = fs.readFileSync(path.join(root, "test/e2e/testdata/announced-features.txt"), "utf8");

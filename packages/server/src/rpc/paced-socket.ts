@@ -1,6 +1,9 @@
 /**
  * Passes the input of a connection to Node's HTTP/1 parser or TLS library in bounded pieces. Given the socket itself,
  * they handle everything that has arrived at once: up to 2 MB of tiny requests or records, on every connection.
+ *
+ * With TLS, this costs 10 to 25% of the request rate. So ports that require client certificates skip it, unless
+ * DIRECT_HANDSHAKES_MAX handshakes are in progress.
  */
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";

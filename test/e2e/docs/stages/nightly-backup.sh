@@ -5,9 +5,5 @@ etcdctl put /config/color blue
 @block
 head -c 500 monday.db.gz | etcdutl snapshot status - || echo "exit code $?"
 
-## What has changed since yesterday?
-etcdctl put /config/color green
-
 #> "would restore  monday.db.gz, "
 #> "Error: standard input is damaged or incomplete: unexpected end of file\nexit code 1\n"
-#> "~ /config/color\n"

@@ -1,7 +1,8 @@
 /**
  * Shares the event loop among connections and streams that have many requests to handle. Each one handles requests for
  * one time slice, then waits in the backlog. So an event-loop turn takes about as long no matter how many clients
- * flood the member. Occasional calls wait only if the turn is already full; see {@link InputGate}.
+ * flood the member. Occasional calls wait only if the turn is already full; see {@link InputGate}. Small inputs have
+ * a queue of their own. TLS handshakes and large groups of linearizable reads also wait in the backlog.
  */
 import { type Clock, systemClock } from "../clock.ts";
 import { yieldToEventLoop } from "../wait.ts";
