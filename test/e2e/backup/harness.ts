@@ -37,6 +37,13 @@ export class Backup implements AsyncDisposable {
     if (!this.log.includes(text)) throw new Error(`the backup has ended: ${this.log}`);
   }
 
+  /** Waits until a directory has a revision. A failure shows the log. */
+  async stores(repository: string, revision: number): Promise<void> {
+    await until("the backup is up to date", () => storedRevision(repository) >= revision).catch((error) => {
+      throw new Error(`${error.message}: ${this.log}`);
+    });
+  }
+
   /** Returns the exit code. */
   async end(signal: NodeJS.Signals): Promise<unknown> {
     this.process.kill(signal);

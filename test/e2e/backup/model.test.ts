@@ -12,7 +12,7 @@ import { SeededRandom } from "../../../packages/server/src/lib/random.ts";
 import { Authority } from "../harness/certificates.ts";
 import { freePort, Member, must, ourBin, realBin, temporaryFolder, until } from "../harness/processes.ts";
 import { TestCluster } from "../harness/test-cluster.ts";
-import { Backup, rangesOf, storedRevision, tools } from "./harness.ts";
+import { Backup, rangesOf, tools } from "./harness.ts";
 
 const RESTORES = Number(process.env["ETCD_TS_RESTORES"] ?? 4);
 const SEED = Number(process.env["ETCD_TS_SEED"] ?? 1);
@@ -118,8 +118,7 @@ it.each(servers)(
       await backup.logs("saved the base");
       for (let step = 1; step <= STEPS; step++) {
         await workload.step();
-        if (step % 25 === 0)
-          await until("the backup is up to date", () => storedRevision(repository) >= workload.revision);
+        if (step % 25 === 0) await backup.stores(repository, workload.revision);
         if (step % 50 === 0) await client.kv.compact(workload.revision - 3, CALL);
         if (step % 75 === 30) await backup.end("SIGKILL");
         if (step % 75 === 40) backup = start();
@@ -129,7 +128,7 @@ it.each(servers)(
         await cluster.kill(slot);
         await cluster.launch(slot);
       }
-      await until("the backup is up to date", () => storedRevision(repository) >= workload.revision);
+      await backup.stores(repository, workload.revision);
       expect(await backup.end("SIGTERM"), backup.log).toBe(0);
     } finally {
       await backup.end("SIGKILL");

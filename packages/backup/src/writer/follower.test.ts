@@ -1,5 +1,5 @@
-import { Code, type Init, WatchResponse } from "@etcd-ts/client/wire";
-import { expect, it } from "vitest";
+import { Code, EtcdError, type Init, WatchResponse } from "@etcd-ts/client/wire";
+import { expect, it, vi } from "vitest";
 import { decodeContent } from "../content.ts";
 import { Follower } from "./follower.ts";
 
@@ -20,12 +20,14 @@ function follow(watches: (Init<WatchResponse> | Error)[][], hidesValues = false)
       }
     },
   });
+  const renewLogin = vi.fn(async () => {});
+  const isStaleLogin = (error: unknown) => error instanceof EtcdError && error.kind === "InvalidAuthToken";
   const options = {
-    client: { duplex, call: async () => ({ dbSize: 2 ** 30 }) } as never,
+    client: { duplex, isStaleLogin, renewLogin, call: async () => ({ dbSize: 2 ** 30 }) } as never,
     clock: { now: () => 1 },
     hidesValues,
   };
-  return { follower: new Follower(options, { revision: 1, digest: "" }), requests };
+  return { follower: new Follower(options, { revision: 1, digest: "" }), requests, renewLogin };
 }
 
 async function revisionsIn(follower: Follower) {
@@ -102,4 +104,11 @@ it("a watch that fails again and again is reported", async () => {
   await follower.reach(2, 10_000);
   await follower.reach(2, 10_000);
   await expect(follower.reach(2, 10_000)).rejects.toThrow("permission denied");
+});
+
+it("a watch whose member has forgotten the token logs in again", async () => {
+  const cancelReason = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
+  const { follower, renewLogin } = follow([[{ canceled: true, cancelReason }]]);
+  await follower.reach(2, 10_000);
+  expect(renewLogin).toHaveBeenCalledOnce();
 });

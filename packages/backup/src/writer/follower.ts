@@ -9,7 +9,7 @@ import type { Client } from "@etcd-ts/client";
 import { Code, type Event, EventType, KeyValue, Maintenance, type WatchResponse } from "@etcd-ts/client/wire";
 import { ContentWriter } from "../index.ts";
 import type { Clock } from "./clock.ts";
-import { bytesOf, CompactedError, watchRevisions } from "./watch.ts";
+import { bytesOf, CompactedError, type WatchClient, watchRevisions } from "./watch.ts";
 
 /** The client must refuse a larger message. The watch then asks for fragments until it has caught up. */
 export const WATCH_BYTES_MAX = 256 * 2 ** 20;
@@ -47,7 +47,7 @@ export interface Batch extends Position {
 }
 
 export interface FollowerOptions {
-  readonly client: Pick<Client, "duplex" | "call">;
+  readonly client: WatchClient & Pick<Client, "call">;
   readonly clock: Pick<Clock, "now">;
   /** Whether the digest must not reveal values, because it is stored unencrypted. */
   readonly hidesValues: boolean;

@@ -5,11 +5,11 @@ import type { CallOptions, Client } from "@etcd-ts/client";
 import { Auth, KV, Maintenance, type ResponseHeader } from "@etcd-ts/client/wire";
 import { type Alarm, type Base, baseName, type Checkpoint, type Repository } from "../index.ts";
 import type { Clock } from "./clock.ts";
-import { EVERY_KEY } from "./watch.ts";
+import { EVERY_KEY, type WatchClient } from "./watch.ts";
 
 /** The cluster, and what the writer shares with the other commands of etcdctl. */
 export interface Cluster {
-  readonly client: Pick<Client, "call" | "serverStream" | "duplex">;
+  readonly client: WatchClient & Pick<Client, "call" | "serverStream">;
   readonly timeoutMs: number;
   /** Returns the current revision, confirmed by the leader. */
   readHeader(options: CallOptions): Promise<ResponseHeader>;

@@ -1,7 +1,7 @@
 // One watch of all keys on one connection. The client's own watcher would resume by itself, perhaps on a restored
 // cluster, and would hold all fragments of a response in memory.
-import { type Client, throwIfCanceled } from "@etcd-ts/client";
-import { type Event, Watch, type WatchResponse } from "@etcd-ts/client/wire";
+import { type Client, type Duplex, throwIfCanceled } from "@etcd-ts/client";
+import { type Event, type Init, Watch, type WatchRequest, type WatchResponse } from "@etcd-ts/client/wire";
 
 export const EVERY_KEY = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
 
@@ -17,6 +17,8 @@ export class CompactedError extends Error {
   }
 }
 
+export type WatchClient = Pick<Client, "duplex" | "isStaleLogin" | "renewLogin">;
+
 export interface WatchOptions {
   readonly startRevision: number;
   /** Asks for large responses in parts. etcd cuts them in quadratic time, which takes minutes for many small events. */
@@ -27,10 +29,24 @@ export interface WatchOptions {
 }
 
 /** Yields the events of one revision at a time. Ends without an error if it should be opened again at once. */
-export async function* watchRevisions(client: Pick<Client, "duplex">, options: WatchOptions): AsyncGenerator<Event[]> {
+export async function* watchRevisions(client: WatchClient, options: WatchOptions): AsyncGenerator<Event[]> {
   const { startRevision, fragment, signal } = options;
   const stream = await client.duplex(Watch.methods.watch, { signal, requireLeader: true });
   stream.write({ requestUnion: { kind: "createRequest", value: { ...EVERY_KEY, startRevision, fragment } } });
+  try {
+    yield* revisionsOf(stream, options);
+  } catch (error) {
+    // A restarted member has forgotten the token, and the other calls may all reach members that still know it.
+    if (client.isStaleLogin(error)) await client.renewLogin(stream.logins);
+    throw error;
+  }
+}
+
+async function* revisionsOf(
+  stream: Duplex<Init<WatchRequest>, WatchResponse>,
+  options: WatchOptions,
+): AsyncGenerator<Event[]> {
+  const { startRevision, fragment } = options;
   let pending: Event[] = [];
   for await (const response of stream) {
     if (response.compactRevision > 0) throw new CompactedError(response.compactRevision);
