@@ -51,6 +51,19 @@ test.each([[DEFRAG], [RECOVER], [["member", "replace", "3"]]])("%s needs root, a
   }
 });
 
+test.each([[DEFRAG], [RECOVER]])("%s refuses a member that has the right ID in another cluster", async (words) => {
+  const foreign = { header: { ...header(1), clusterId: 0xbadn, memberId: 3n }, leader: 3n };
+  const MemberList = () => ({ header: header(7), ...membersWith(() => ({})).MemberList() });
+  const answers = withStatus((i) => (i === 2 ? foreign : undefined), { MemberList });
+  for (const more of [[], ["--dry-run"]]) {
+    const { err, calls } = await etcdctl([...words, ...more], { answers });
+    expect(err).toBe(
+      `Error: member 3 (m2) does not answer at ${urls[2]}: a member of another cluster (bad) answers there; nothing was changed\n`,
+    );
+    expect(changes(calls)).toEqual([]);
+  }
+});
+
 test("a member that dies after its turn stops the next step, and is named", async () => {
   // The surveys are: the first, before the first step, after it, and before the second step.
   let surveys = 0;

@@ -45,14 +45,21 @@ export async function survey(
   givenUp: readonly Silent[] = [],
 ): Promise<Survey> {
   const { client, timeoutMs } = connected;
-  const { members } = await client
+  const { header, members } = await client
     .call(Cluster.methods.memberList, { linearizable: true }, { timeoutMs })
     .catch(async (error: unknown) => {
       throw isRefused(error) ? rootNeeded(error) : await explainedFailure(connected, error);
     });
+  const askStatus = async (endpoint: string): Promise<StatusResponse> => {
+    const status = await client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint });
+    // A member's ID comes from its peer URLs and the token, so a new cluster on its machine has the same one.
+    const clusterId = status.header?.clusterId ?? 0n;
+    if (header === undefined || clusterId === header.clusterId) return status;
+    throw new Error(`a member of another cluster (${hexId(clusterId)}) answers there`);
+  };
   const asked = new Map<string, Promise<StatusResponse>>();
   const statusAt = (endpoint: string): Promise<StatusResponse> => {
-    const status = asked.get(endpoint) ?? client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint });
+    const status = asked.get(endpoint) ?? askStatus(endpoint);
     asked.set(endpoint, status);
     return status;
   };
