@@ -275,6 +275,9 @@ export class Command<Context, Known extends Flag = AnyFlag> extends CommanderCom
     if (flag.needsValue && text.trim() === "") throw badArgs(`--${name} is empty: give it a value, or leave it out`);
     // Repeating a list flag appends to it; the first use replaces the default.
     const isFirst = owner.getOptionValueSource(name) === "default";
+    if (flag.isSingle && !isFirst && text !== owner.getOptionValue(name)) {
+      throw badArgs(`--${name} takes one value: run the command once for each`);
+    }
     try {
       owner.setOptionValueWithSource(name, flag.parse(text, isFirst ? undefined : owner.getOptionValue(name)), "cli");
     } catch (error) {

@@ -33,6 +33,8 @@ export interface FlagOptions {
   readonly isExtra?: boolean;
   /** Refuses an empty value. For a flag that protects something: the value is most often an unset variable. */
   readonly needsValue?: boolean;
+  /** Refuses a second value, which otherwise replaces the first. For a flag that users may take for a list. */
+  readonly isSingle?: boolean;
 }
 
 export class Flag<Name extends string = string, Type extends FlagType = FlagType> extends Option {
@@ -45,6 +47,7 @@ export class Flag<Name extends string = string, Type extends FlagType = FlagType
   readonly isPath: boolean;
   readonly isExtra: boolean;
   readonly needsValue: boolean;
+  readonly isSingle: boolean;
 
   constructor(type: Type, name: Name, usage: string, options: FlagOptions = {}) {
     super(`${options.short ? `-${options.short}, ` : ""}--${name}${type === "bool" ? "" : " <value>"}`, usage);
@@ -58,6 +61,7 @@ export class Flag<Name extends string = string, Type extends FlagType = FlagType
     this.isPath = options.isPath ?? false;
     this.isExtra = options.isExtra ?? false;
     this.needsValue = options.needsValue ?? false;
+    this.isSingle = options.isSingle ?? false;
     this.default(types[type].parse(this.defaultText));
   }
 

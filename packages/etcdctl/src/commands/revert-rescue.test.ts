@@ -366,3 +366,15 @@ test.for([
   const { exit, created } = await new Kubernetes().deleteShop().revert(...words);
   expect([exit, created]).toEqual([128, []]);
 });
+
+test.each([
+  ["object", "cm/a", "cm/b"],
+  ["namespace", "shop", "mail"],
+  ["undo", "5-6", "8-9"],
+])("revert refuses a second --%s instead of dropping the first", async (name, first, second) => {
+  expect(await etcdctl(["revert", `--${name}`, first, `--${name}`, second])).toMatchObject({
+    exit: 128,
+    err: `Error: --${name} takes one value: run the command once for each\n`,
+    calls: [],
+  });
+});

@@ -53,12 +53,14 @@ export const revert = () =>
       flag.string("from", "read the keys from this snapshot or backup repository", { isPath: true }),
       ...momentFlags(),
       flag.bool("prefix", "select all keys that start with KEY"),
-      flag.string("namespace", "bring back this namespace of Kubernetes, or find --object in it"),
-      flag.string("object", "bring back the object KIND/NAME of Kubernetes, with what it owned"),
+      flag.string("namespace", "bring back this namespace of Kubernetes, or find --object in it", { isSingle: true }),
+      flag.string("object", "bring back the object KIND/NAME of Kubernetes, with what it owned", { isSingle: true }),
       flag.strings("exclude", "leave out these objects of Kubernetes, KIND or KIND/NAME, with what they own"),
       flag.string("etcd-prefix", "the API server's --etcd-prefix (default: found in the cluster)"),
       encryptionFlag(),
-      flag.string("undo", "delete the objects that a run created at these revisions, as that run prints them"),
+      flag.string("undo", "delete the objects that a run created at these revisions, as that run prints them", {
+        isSingle: true,
+      }),
       ...changeFlags("detach", "grant"),
     )
     .completes("key")
