@@ -47,6 +47,7 @@ export const globalFlags = () => [
   flag.string("password-file", "read the password from the first line of this file", {
     isExtra: true,
     isPath: true,
+    needsValue: true,
   }),
   flag.string("auth-jwt-token", "authenticate with this token, in place of --user and a password", { isExtra: true }),
   flag.string("errors", "error format: text, or json for one JSON object on standard error", {
