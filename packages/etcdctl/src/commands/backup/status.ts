@@ -10,6 +10,7 @@ import {
   timeText,
 } from "@etcd-ts/backup";
 import { ERROR, exitSilently, formatDuration, type Io, terminalText } from "@etcd-ts/cli";
+import { errorText } from "../../errors.ts";
 
 /** The clocks of two machines may differ by this. */
 const SKEW_MS = 60_000;
@@ -21,9 +22,21 @@ export interface StatusOptions extends Place {
 
 const durationText = (ms: number): string => formatDuration(BigInt(Math.round(ms / 1000)) * 1_000_000_000n);
 
+/** The JSON has these fields even if nothing is known. */
+const UNKNOWN = { chain: null, revision: null, time: null, ageSeconds: null, lastVerified: null, writer: null };
+
+async function read(io: Io, options: StatusOptions): Promise<{ repository: Repository; catalog: Catalog }> {
+  try {
+    const repository = await Repository.open(options);
+    return { repository, catalog: await readCatalog(repository) };
+  } catch (error) {
+    if (options.isJson) io.out.write(`${JSON.stringify({ ok: false, problem: errorText(error), ...UNKNOWN })}\n`);
+    throw error;
+  }
+}
+
 export async function printStatus(io: Io, options: StatusOptions): Promise<void> {
-  const repository = await Repository.open(options);
-  const catalog = await readCatalog(repository);
+  const { repository, catalog } = await read(io, options);
   const { writer } = catalog;
   const span = catalog.spans.at(-1);
   const endMs = span?.periods.at(-1)?.untilMs;
