@@ -45,10 +45,6 @@ export const withConsequence = (error: unknown, consequence: string): ExitError 
     cause: error,
   });
 
-/** Prefixes an error with what was being done. Unlike an ExitError, the result need not end the command. */
-export const withContext = (doing: string, error: unknown): Error =>
-  new Error(`${doing}: ${errorText(error)}`, { cause: error });
-
 /** Returns the gRPC code of an error or of its cause. */
 export function rpcCodeOf(error: unknown): number | undefined {
   for (let at = error; at instanceof Error; at = at.cause) {

@@ -55,8 +55,6 @@ interface Call {
 export interface QuickOptions extends ClientOptions {
   /** Called with the reason when a connection attempt fails; the full client then tries again. */
   readonly onDialFailed?: ((message: string) => void) | undefined;
-  /** Also accepts the chains that only OpenSSL can verify. Otherwise they are left to the full client. */
-  readonly asksOpenSsl?: boolean;
 }
 
 export class QuickClient implements CallClient {
@@ -73,7 +71,7 @@ export class QuickClient implements CallClient {
   constructor(options: QuickOptions, openFully: () => Promise<Client>) {
     this.#options = options;
     this.#openFully = openFully;
-    this.#tls = new ClientTls({ ...options.tls, isLean: !options.asksOpenSsl });
+    this.#tls = new ClientTls({ ...options.tls, isLean: true });
     if (typeof options.token === "string") this.#token = options.token;
     const start = Math.floor(Math.random() * options.endpoints.length);
     this.#order = [...options.endpoints.slice(start), ...options.endpoints.slice(0, start)];

@@ -48,7 +48,7 @@ export async function diagnoseAll(
     requireLeader = false,
   ): Promise<Response> => {
     const noAnswer = () => Promise.reject(new Error("no answer"));
-    await using client = new QuickClient({ endpoints: [endpoint], tls: options, asksOpenSsl: true }, noAnswer);
+    await using client = new QuickClient({ endpoints: [endpoint], tls: options }, noAnswer);
     return await client.call(method, request, { timeoutMs: STEP_TIMEOUT_MS, requireLeader });
   };
   const hasLeader = async (endpoint: string): Promise<boolean> => {
