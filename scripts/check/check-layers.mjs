@@ -4,7 +4,16 @@ import fs from "node:fs";
 import path from "node:path";
 import { root } from "../ensure.mjs";
 
-const CLI = ["cli/src", "cli/src/go", "cli/src/table", "cli/src/kubernetes", "cli/src/yaml", "cli/src/browse"];
+const CLI = [
+  "cli/src",
+  "cli/src/go",
+  "cli/src/table",
+  "cli/src/kubernetes",
+  "cli/src/yaml",
+  "cli/src/browse",
+  "cli/src/audit-history",
+  "cli/src/defrag-rule",
+];
 /** Helpers and message types. */
 const BASE = ["server/src/lib", "server/src/pb", "client/src/wire"];
 const STORAGE = ["server/src/storage", ...BASE];
@@ -24,6 +33,9 @@ const MAY_IMPORT = {
   "cli/src/go": [],
   "cli/src": ["cli/src/go"],
   "cli/src/browse": ["cli/src", "client/src", "client/src/wire"],
+  "cli/src/audit": ["cli/src/go"],
+  "cli/src/audit-history": ["cli/src", "cli/src/go", "cli/src/audit"],
+  "cli/src/defrag-rule": [],
   "cli/src/table": ["cli/src"],
   "cli/src/kubernetes": ["cli/src", "cli/src/go", "client/src/wire"],
   "cli/src/yaml": ["cli/src", "cli/src/kubernetes"],
@@ -40,8 +52,15 @@ const MAY_IMPORT = {
   "server/src/lease": STORAGE,
   "server/src/auth": STORAGE,
   "server/src/membership": STORAGE,
-  "server/src/config": ["cli/src/go", "server/src/lib"],
-  "server/src/etcdserver": ["server/src/config", "server/src/raft", ...STORES, ...STORAGE],
+  "server/src/config": ["cli/src/go", "cli/src/defrag-rule", "server/src/lib"],
+  "server/src/etcdserver": [
+    "cli/src/audit",
+    "cli/src/defrag-rule",
+    "server/src/config",
+    "server/src/raft",
+    ...STORES,
+    ...STORAGE,
+  ],
   "server/src/transport": ["server/src/etcdserver", "server/src/raft", "server/src/membership", ...STORAGE],
   "server/src/rpc/http2": ["server/src/lib"],
   "server/src/rpc": ["server/src/rpc/http2", "server/src/lib", "client/src/wire"],

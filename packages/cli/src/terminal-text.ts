@@ -2,9 +2,9 @@
 // changes the direction of the text around it.
 import { fromBytes } from "./go/bytes.ts";
 import { escapeRune } from "./go/quote.ts";
+import { UNSAFE_CHARACTERS } from "./go/unsafe-text.ts";
 
-/** Control characters, Unicode's line ends and direction marks, and bytes that are not UTF-8 (see go/bytes.ts). */
-export const UNSAFE_CHARACTERS = /[\p{Cc}\p{Cs}\p{Bidi_Control}\u2028\u2029]/gu;
+export { terminalJson, UNSAFE_CHARACTERS } from "./go/unsafe-text.ts";
 
 export interface TerminalTextOptions {
   /** Keeps tabs and line ends (LF and CRLF), for text that may span lines. */
@@ -22,9 +22,3 @@ export function terminalText(value: string | Uint8Array, { keepsLines = false }:
     return keepsLines && isLayout ? character : escapeRune(character, '"');
   });
 }
-
-/** Escapes the unsafe characters that JSON allows in strings. The result parses to the same value. */
-export const terminalJson = (json: string): string =>
-  json.replace(UNSAFE_CHARACTERS, (character) =>
-    character < " " ? character : `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
-  );

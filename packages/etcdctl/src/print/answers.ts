@@ -53,7 +53,11 @@ export interface Answers {
   txn: wire.TxnResponse;
   watch: WatchAnswer;
   /** A past change of a key. */
-  history: wire.Event;
+  /** `audit`: who made the change. `isCompacted`: only the audit log tells of it, without the value. */
+  history: wire.Event & {
+    readonly audit?: { readonly line: object | undefined; readonly text: string } | undefined;
+    readonly isCompacted?: boolean;
+  };
   /** A change that a command would make. */
   preview: wire.Event;
   changed: ChangedKeys;

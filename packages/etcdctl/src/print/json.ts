@@ -64,7 +64,11 @@ export const jsonOf: { readonly [K in keyof Answers]: (answer: Answers[K], hex: 
     Canceled: r.canceled,
     Created: r.created,
   }),
-  history: eventJson,
+  history: (event) => ({
+    ...eventJson(event),
+    ...(event.isCompacted && { compacted: true }),
+    ...(event.audit && { audit: (event.audit.line as JsonObject | undefined) ?? null }),
+  }),
   preview: eventJson,
   changed: (counts) => ({ ...counts }),
   leaseGrant: (r) => ({ ...headerJson(r.header), ID: r.id, TTL: r.ttl, Error: r.error }),

@@ -3,14 +3,7 @@
 import { blankHex16, diff, diffText, fromBytes, hex16, hexId, keyText, noColors, terminalText } from "@etcd-ts/cli";
 import type { Rows } from "@etcd-ts/cli/table";
 import { prefixRangeEnd } from "@etcd-ts/client";
-import {
-  type Event,
-  EventType,
-  EventTypeInfo,
-  type KeyValue,
-  type Permission,
-  PermissionType,
-} from "@etcd-ts/client/wire";
+import { EventType, EventTypeInfo, type KeyValue, type Permission, PermissionType } from "@etcd-ts/client/wire";
 import { keyCountText } from "../args/keys.ts";
 import {
   type Answers,
@@ -135,15 +128,18 @@ const memberLine = (target: PrintTarget, { id, header }: HeaderOnly & { id: bigi
   target.out(`Member ${blankHex16(id)} ${change} cluster ${blankHex16(header?.clusterId ?? 0n)}\n`);
 
 /** Prints a summary line and a diff of the old and new value. With `isFirst`, a missing old value counts as empty. */
-function printChange(target: PrintTarget, title: string, { type, kv, prevKv }: Event, isFirst: boolean): void {
+function printChange(target: PrintTarget, title: string, change: Answers["history"], isFirst: boolean): void {
+  const { type, kv, prevKv, audit, isCompacted } = change;
+  const author = audit?.text ?? "";
   const { name, good, bad } = target.colors;
-  if (type === EventType.Delete || !kv) {
-    target.out(`${name(title)}: ${bad("DELETE")}\n`);
+  if (type === EventType.Delete || !kv || isCompacted) {
+    const kind = isCompacted && type === EventType.Put ? good("PUT") : bad("DELETE");
+    target.out(`${name(title)}: ${kind}${isCompacted ? " (compacted)" : ""}\n${author}`);
     return;
   }
   const lease = kv.lease === 0n ? "" : `, lease ${hex16(kv.lease)}`;
   const size = `${kv.value.length} ${kv.value.length === 1 ? "byte" : "bytes"}`;
-  target.out(`${name(title)}: ${good("PUT")} ${size}${lease}\n`);
+  target.out(`${name(title)}: ${good("PUT")} ${size}${lease}\n${author}`);
   const before = prevKv?.value ?? (isFirst ? new Uint8Array(0) : undefined);
   target.out(diffText((before && diff(before, kv.value, target.readObject)) ?? [], target.colors));
 }

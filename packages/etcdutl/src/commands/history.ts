@@ -15,6 +15,7 @@ export const history = () =>
     .examples(
       "etcdutl history /backup/etcd /config/app",
       "etcdutl history /backup/etcd --prefix /registry/namespaces/ --deletions --since '2h ago'",
+      "etcdutl history /backup/etcd /config/app --audit m1/audit*.log* m2/audit*.log*",
     )
     .completes("file")
     .extra()
@@ -23,14 +24,21 @@ export const history = () =>
       flag.bool("deletions", "print only deletions"),
       flag.string("since", "omit changes before this time: '2026-01-05 14:03' or '10m ago'"),
       flag.string("until", "omit changes after this time"),
+      flag.strings(
+        "audit",
+        "show who made each change, from the members' audit logs: files, also compressed, or folders",
+        { isPath: true, needsValue: true },
+      ),
       encryptionFlag(),
       ...readerFlags(),
     )
     .run(async (context, args) => {
-      const [location, key, ...surplus] = args;
+      const audit = context.flags.changed("audit") ? await import("@etcd-ts/cli/audit-history") : undefined;
+      const given = audit?.splitAuditFiles(context.flags.list("audit"), args, 2);
+      const [location, key, ...surplus] = given?.args ?? args;
       if (location === undefined || key === undefined || surplus.length > 0) {
         throw badArgs("history requires a backup repository and a key");
       }
       requireFormat(context, FORMATS);
-      await (await import("../repository/history.ts")).printHistory(context, location, key);
+      await (await import("../repository/history.ts")).printHistory(context, location, key, given?.files);
     });

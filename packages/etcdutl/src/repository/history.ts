@@ -1,6 +1,7 @@
 // `history`: the changes that a repository has recorded for some keys, oldest first.
 import { ERROR, ExitError, keyText, quote, terminalJson, terminalText, toBytes } from "@etcd-ts/cli";
 import { type Change, newestChainProblem, parseTime, readFrames, readRecorded, timeText } from "@etcd-ts/backup";
+import { type AuditLine, readAuthors } from "@etcd-ts/cli/audit-history";
 import { readEncryptionConfig } from "@etcd-ts/cli/kubernetes";
 import { keyOfKeyValue, readKeyValue } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../context.ts";
@@ -13,9 +14,15 @@ const SHOWN_VALUE_BYTES_MAX = 200;
 
 /** Decrypts a value of Kubernetes. */
 type Open = (key: Uint8Array, value: Uint8Array) => Uint8Array;
-type Line = (change: Change, event: Change["events"][number], chain: number, open: Open) => string;
+type Line = (
+  change: Change,
+  event: Change["events"][number],
+  chain: number,
+  open: Open,
+  audit?: AuditLine | null,
+) => string;
 
-const jsonLine: Line = ({ revision, timeMs }, { isDeletion, stored }, chain, open) => {
+const jsonLine: Line = ({ revision, timeMs }, { isDeletion, stored }, chain, open, audit) => {
   const { key, value, version, lease } = readKeyValue(stored);
   const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString("base64");
   const put = isDeletion ? {} : { value: base64(open(key, value)), version, lease: String(lease) };
@@ -26,6 +33,7 @@ const jsonLine: Line = ({ revision, timeMs }, { isDeletion, stored }, chain, ope
     type: isDeletion ? "DELETE" : "PUT",
     key: base64(key),
     ...put,
+    audit,
   };
   return terminalJson(JSON.stringify(line));
 };
@@ -38,7 +46,12 @@ const simpleLine: Line = ({ revision, timeMs }, { isDeletion, stored }) => {
   return `${start}  ${text === undefined || text.includes("\\x") ? `(${value.length} bytes)` : text}`;
 };
 
-export async function printHistory(context: CommandContext, location: string, name: string): Promise<void> {
+export async function printHistory(
+  context: CommandContext,
+  location: string,
+  name: string,
+  auditFiles?: readonly string[],
+): Promise<void> {
   const { flags, io } = context;
   const timeOf = (flag: string): number | undefined =>
     flags.changed(flag) ? parseTime(flags.string(flag), Date.now(), flag) : undefined;
@@ -48,6 +61,7 @@ export async function printHistory(context: CommandContext, location: string, na
   const isDeletionsOnly = flags.bool("deletions");
   const lineOf = isJson(context) ? jsonLine : simpleLine;
   const open = (await readEncryptionConfig(flags.string("encryption-config"))).opener(io.err);
+  const authors = auditFiles && (await readAuthors(auditFiles, { key: wanted, isPrefix }, io.err));
   const isWanted = ({ isDeletion, stored }: Change["events"][number]): boolean => {
     const key = keyOfKeyValue(stored);
     return (isDeletion || !isDeletionsOnly) && wanted.equals(isPrefix ? key.subarray(0, wanted.length) : key);
@@ -76,7 +90,14 @@ export async function printHistory(context: CommandContext, location: string, na
             if (change.kind !== "change" || change.timeMs < sinceMs || change.timeMs > untilMs) continue;
             for (const event of change.events.filter(isWanted)) {
               const fields = (await fieldsOf?.(change.revision, event)) ?? "";
-              lines.push(`${lineOf(change, event, whole.chain, open)}\n${fields}`);
+              const audit = authors?.of({
+                ...change,
+                cluster: base.clusterId,
+                key: keyOfKeyValue(event.stored),
+                isDeletion: event.isDeletion,
+              });
+              const author = authors && !isJson(context) ? authors.text(audit) : "";
+              lines.push(`${lineOf(change, event, whole.chain, open, authors && (audit ?? null))}\n${author}${fields}`);
             }
           }
           count += lines.length;

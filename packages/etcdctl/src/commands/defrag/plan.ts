@@ -1,14 +1,19 @@
-import { alignColumns, ERROR, ExitError, humanBytes, percent, terminalText } from "@etcd-ts/cli";
+import { alignColumns, badArgs, ERROR, ExitError, humanBytes, percent, terminalText } from "@etcd-ts/cli";
+import { needsQuota, parseRule, type Rule } from "@etcd-ts/cli/defrag-rule";
 import { Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext } from "../../context.ts";
 import { defragmentSteps, learnerNotes } from "../../maintenance/defragment.ts";
 import { allVotersAnswer, MaintainedCluster } from "../../maintenance/plan.ts";
 import type { Answering, Survey } from "../../maintenance/survey.ts";
 import { quotaBytes } from "../../cluster/members.ts";
-import { parseRule } from "./rule.ts";
 
-/** Matches a comparison of `size` with a percentage, which requires the quota. */
-const QUOTA_SHARE = /size[^&|]*%/;
+function ruleOf(text: string): Rule {
+  try {
+    return parseRule(text);
+  } catch (error) {
+    throw badArgs(`--when: ${(error as Error).message}`);
+  }
+}
 
 /**
  * Runs `defrag --cluster` with --when, --pause, --move-leader or --dry-run: chooses members, prints the plan and,
@@ -16,18 +21,17 @@ const QUOTA_SHARE = /size[^&|]*%/;
  */
 export async function defragmentByPlan(context: CommandContext): Promise<void> {
   const { flags, io } = context;
-  const rule = flags.changed("when") ? parseRule(flags.string("when")) : () => true;
+  const rule = flags.changed("when") ? ruleOf(flags.string("when")) : () => true;
   context.prepare();
   const printer = await context.printer();
   printer.require("report");
   await using cluster = await MaintainedCluster.open(context);
   const { client, timeoutMs } = cluster.connected;
   const found = await cluster.validate(allVotersAnswer);
-  const needsQuota = QUOTA_SHARE.test(flags.string("when"));
   const plan = await Promise.all(
     found.voters.map(async (voter) => {
       const { dbSize: size, dbSizeInUse: used } = voter.status;
-      const quota = needsQuota ? await quotaBytes(cluster.connected, voter) : Number.NaN;
+      const quota = needsQuota(flags.string("when")) ? await quotaBytes(cluster.connected, voter) : Number.NaN;
       if (quota === undefined) {
         const text = `${terminalText(voter.endpoint)} does not report its quota: compare the size with bytes instead`;
         throw new ExitError(ERROR, text);

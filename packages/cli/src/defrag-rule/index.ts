@@ -1,5 +1,4 @@
 // Rules that select members by the sizes of their databases: `free > 200MiB && free > 30% || size > 80%`.
-import { badArgs } from "@etcd-ts/cli";
 
 export interface DatabaseSizes {
   /** Size of the file, including free pages. */
@@ -15,7 +14,10 @@ export type Rule = (sizes: DatabaseSizes) => boolean;
 const COMPARISON = /^(size|used|free)\s*(>=|<=|>|<)\s*(\d+(?:\.\d+)?)\s*(%|B|([kKMGT])(i?)B)?$/;
 const POWERS = " KMGT";
 
-/** `&&` binds more tightly than `||`. @throws ExitError 128 */
+/** Returns whether the rule compares `size` with a percentage, which is one of the quota. */
+export const needsQuota = (text: string): boolean => /size[^&|]*%/.test(text);
+
+/** `&&` binds more tightly than `||`. Throws for a malformed rule. */
 export function parseRule(text: string): Rule {
   const choices = text.split("||").map((all) => all.split("&&").map((each) => parseComparison(each.trim())));
   return (sizes) => choices.some((all) => all.every((isTrue) => isTrue(sizes)));
@@ -24,8 +26,8 @@ export function parseRule(text: string): Rule {
 function parseComparison(text: string): Rule {
   const [, name, operator, digits, unit = "B", prefix = " ", binary] = COMPARISON.exec(text) ?? [];
   if (name === undefined) {
-    throw badArgs(
-      `--when: "${text}" is not a comparison such as "free > 200MiB", "free > 30%", "used < 1GB" or "size >= 80%"`,
+    throw new Error(
+      `"${text}" is not a comparison such as "free > 200MiB", "free > 30%", "used < 1GB" or "size >= 80%"`,
     );
   }
   const number = Number(digits) * (binary ? 1024 : 1000) ** POWERS.indexOf(prefix.toUpperCase());

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { parseRule } from "./rule.ts";
+import { parseRule } from "./index.ts";
 
 const sizes = { size: 1_000_000_000, used: 600_000_000, free: 400_000_000, quota: 2_000_000_000 };
 
@@ -29,6 +29,6 @@ test("a comparison with a percentage of the quota is false if the quota is unkno
 test.each(["", "free", "free > 200M", "fre > 1", "free > 1 &&", "free > 1 & size > 1", "free == 1"])(
   "parseRule(%j) is refused",
   (text) => {
-    expect(() => parseRule(text)).toThrow("--when: ");
+    expect(() => parseRule(text)).toThrow("is not a comparison");
   },
 );
