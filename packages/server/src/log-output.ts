@@ -9,13 +9,21 @@ import fs from "node:fs";
 import path from "node:path";
 import { type FlagSet, SetupError } from "./config/index.ts";
 import { asBuffer } from "./lib/bytes.ts";
-import { type Clock, isoTime, zoneOffsetMinutes } from "./lib/clock.ts";
+import type { Clock } from "./lib/clock.ts";
 import { fileErrorText } from "./lib/go-errors.ts";
 import { formatLogTime } from "./lib/go-format.ts";
 import type { LogFields, Logger } from "./lib/log.ts";
+import {
+  backupPath,
+  compressFile,
+  expiredBackups,
+  mustRotate,
+  parseRotationConfig,
+  type RotationConfig,
+} from "./log-rotation.ts";
 import { DescriptorSink, type LogSink, standardSink } from "./log-sink.ts";
 
-export type { LogSink };
+export { type LogSink, parseRotationConfig };
 
 const severity = { debug: 0, info: 1, warn: 2, error: 3, dpanic: 4, panic: 5, fatal: 6 } as const;
 
@@ -85,46 +93,6 @@ export function encodeConsole(entry: LogEntry): string {
 const fileSink = (file: string, mode: number, clock: Clock): LogSink =>
   new DescriptorSink(fs.openSync(file, "a", mode), file, clock);
 
-type RotationConfig = ReturnType<typeof parseRotationConfig>;
-
-/** Parses `--log-rotation-config-json`. Throws etcd's error text for malformed JSON or wrong types. */
-export function parseRotationConfig(json: string) {
-  let parsed: unknown;
-  try {
-    parsed = JSON.parse(json);
-  } catch (error) {
-    throw new Error(`improperly formatted log rotation config: ${(error as Error).message}`);
-  }
-  const found = new Map(Object.entries(Object(parsed)).map(([key, value]) => [key.toLowerCase(), value]));
-  const take = <T extends number | boolean>(key: string, fallback: T): T => {
-    const value = found.get(key);
-    if (value === undefined || value === null) return fallback;
-    if (typeof value !== typeof fallback) {
-      const goType = typeof fallback === "number" ? "int" : "bool";
-      throw new Error(
-        `invalid log rotation config: json: cannot unmarshal ${typeof value === "boolean" ? "bool" : typeof value} into Go struct field logRotationConfig.${key} of type ${goType}`,
-      );
-    }
-    return value as T;
-  };
-  const maxSize = take<number>("maxsize", 0);
-  return {
-    /** Size at which the file is rotated, in units of 2^20 bytes. */
-    maxSizeMegabytes: maxSize > 0 ? maxSize : 100,
-    /** Days to keep rotated files; 0 means no limit. */
-    maxAgeDays: take<number>("maxage", 0),
-    /** Number of rotated files to keep; 0 means all. */
-    maxBackups: take<number>("maxbackups", 0),
-    isLocalTime: take<boolean>("localtime", false),
-    compress: take<boolean>("compress", false),
-  };
-}
-
-const BACKUP = /^-(\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3})$/;
-
-/** Formats a time for the name of a rotated file: `2026-11-23T07-52-22.325`. */
-const backupStamp = (ms: number): string => isoTime(ms).substring(0, 23).replaceAll(":", "-");
-
 /** Log file that is renamed to `name-<time>.ext` before it would exceed its size limit. Old files are deleted. */
 export class RotatingFileSink implements LogSink {
   readonly #file: string;
@@ -143,7 +111,7 @@ export class RotatingFileSink implements LogSink {
 
   write(line: string): void {
     const length = Buffer.byteLength(line);
-    if (this.#size > 0 && this.#size + length > this.#config.maxSizeMegabytes * 1024 * 1024) this.#rotate();
+    if (mustRotate(this.#size, length, this.#config)) this.#rotate();
     this.#sink.write(line);
     this.#size += length;
   }
@@ -153,43 +121,17 @@ export class RotatingFileSink implements LogSink {
   }
 
   #rotate(): void {
-    const { dir, name, ext } = path.parse(this.#file);
     const nowMs = this.#clock.nowMs();
-    const offsetMs = this.#config.isLocalTime ? zoneOffsetMinutes(nowMs) * 60_000 : 0;
-    const backup = path.join(dir, `${name}-${backupStamp(nowMs + offsetMs)}${ext}`);
+    const backup = backupPath(this.#file, this.#config, nowMs);
     this.#sink.close();
     if (fs.existsSync(this.#file)) fs.renameSync(this.#file, backup);
     this.#sink = fileSink(this.#file, 0o600, this.#clock);
     this.#size = 0;
     if (this.#config.compress) void compressFile(backup).catch(() => {});
-    this.#deleteOldBackups(dir, name, ext, nowMs + offsetMs);
+    if (this.#config.maxAgeDays === 0 && this.#config.maxBackups === 0) return;
+    const entries = fs.readdirSync(path.dirname(this.#file));
+    for (const old of expiredBackups(this.#file, entries, this.#config, nowMs)) fs.rmSync(old, { force: true });
   }
-
-  #deleteOldBackups(dir: string, name: string, ext: string, nowMs: number): void {
-    const { maxAgeDays, maxBackups } = this.#config;
-    if (maxAgeDays === 0 && maxBackups === 0) return;
-    const backups: { readonly file: string; readonly stamp: string }[] = [];
-    for (const entry of fs.readdirSync(dir === "" ? "." : dir)) {
-      const base = entry.endsWith(".gz") ? entry.substring(0, entry.length - 3) : entry;
-      if (!base.startsWith(name) || !base.endsWith(ext)) continue;
-      const stamp = BACKUP.exec(base.substring(name.length, base.length - ext.length))?.[1];
-      if (stamp) backups.push({ file: path.join(dir, entry), stamp });
-    }
-    backups.sort((a, b) => (a.stamp < b.stamp ? 1 : -1));
-    const oldest = backupStamp(nowMs - maxAgeDays * 86_400_000);
-    backups.forEach(({ file, stamp }, i) => {
-      const isTooMany = maxBackups > 0 && i >= maxBackups;
-      const isTooOld = maxAgeDays > 0 && stamp < oldest;
-      if (isTooMany || isTooOld) fs.rmSync(file, { force: true });
-    });
-  }
-}
-
-async function compressFile(file: string): Promise<void> {
-  const { createGzip } = await import("node:zlib");
-  const { pipeline } = await import("node:stream/promises");
-  await pipeline(fs.createReadStream(file), createGzip(), fs.createWriteStream(`${file}.gz`));
-  fs.rmSync(file, { force: true });
 }
 
 const SAMPLE_FIRST = 100;
@@ -344,7 +286,8 @@ export function openLogger(flags: FlagSet, clock: Clock): ZapLogger {
   const files = outputs.filter((output) => !standard.has(output));
   let rotation: RotationConfig | undefined;
   if (flags.bool("enable-log-rotation")) {
-    if ((outputs.length === 1 && files.length === 0) || files.length > 1) throw new Error(ROTATION_NEEDS_ONE_FILE);
+    const hasNoFile = outputs.length === 1 && files.length === 0 && flags.text("audit-log") === "";
+    if (hasNoFile || files.length > 1) throw new Error(ROTATION_NEEDS_ONE_FILE);
     rotation = parseRotationConfig(flags.text("log-rotation-config-json"));
   }
   if (outputs.includes("systemd/journal")) {

@@ -1,4 +1,5 @@
 /** The long versions of the cluster tests. `scripts/suites/soak.mjs` bundles this module and documents the options. */
+import { autoDefragUnderLoad } from "./auto-defrag.ts";
 import { damageRounds } from "./damage.ts";
 import { failpointKills, failpointNames } from "./failpoints.ts";
 import { byteFlips } from "./flips.ts";
@@ -133,6 +134,13 @@ export const soaks: Readonly<Record<string, Soak>> = {
     about: "random faults on etcd members, to test the checks themselves",
     rounds: 10,
     run: (options) => randomFaults({ ...options, bins: mixed(0) }),
+    needsReal: true,
+  },
+  "auto-defrag": {
+    about: "automatic defragmentation beside an etcd member, under writes and compactions; a round is a minute",
+    rounds: 10,
+    run: ({ rounds, print }) =>
+      autoDefragUnderLoad({ bins: mixed(2), minutes: rounds, pauseMs: 1000, writePauseMs: 40, print }),
     needsReal: true,
   },
   lag: { about: "a follower that catches up from a snapshot", rounds: 1, run: lag },

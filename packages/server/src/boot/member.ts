@@ -18,6 +18,7 @@ import { Registry } from "../lib/metrics.ts";
 import { storeFamilies } from "../mvcc/index.ts";
 import { RawNode } from "../raft/index.ts";
 import { exportBolt } from "../storage/index.ts";
+import { defragmentAutomatically } from "./auto-defrag.ts";
 import { type MemberFiles, openFiles } from "./files.ts";
 import { answerPeers, linkOptions } from "./peers.ts";
 import { openAuth, openStores } from "./stores.ts";
@@ -124,8 +125,9 @@ async function createServer(
     ...repairMetrics(metrics, () => server.damage.found !== undefined, files.repairCount),
     proposed: () => pace.recordRequest(),
   };
+  const audit = config.auditLog === "" ? undefined : await (await import("./audit.ts")).openAudit(start, booted, store);
   const server: EmbeddedServer = new EmbeddedServer({
-    env: { clock, logger, config, observer },
+    env: { clock, logger, config, observer, audit },
     state: { backend, store, lessor, auth, cluster },
     raft: { node, storage, disk: new MemberDisk(booted.wal, booted.snaps, config) },
     start: booted,
@@ -137,6 +139,10 @@ async function createServer(
   for (const { id, peerUrls } of booted.remotes) transport.addRemote(id, peerUrls);
   const watching = new AbortController();
   watchLoop(clock, logger, metrics, watching.signal);
+  if (config.autoDefragWhen !== "") {
+    const job = defragmentAutomatically(start, { server, files, store }, watching.signal).catch(start.fail);
+    start.onClose(() => job);
+  }
   start.onClose(() => watching.abort());
   metrics.collect(() => [...serverGauges(server), ...storeFamilies(store)]);
   return { created: server, peerHandler: transport.handler };

@@ -2,6 +2,7 @@
 import { EtcdError } from "@etcd-ts/client/wire";
 import { type Config, electionTimeoutMs } from "../config/index.ts";
 import type { EmbeddedServer } from "../deprecated.ts";
+import { turnText } from "../etcdserver/index.ts";
 import { type HttpTransport, PeerClient } from "../transport/index.ts";
 import type { Cluster } from "../membership/index.ts";
 import type { MvccStore } from "../mvcc/index.ts";
@@ -34,6 +35,7 @@ export function answerPeers(
     members: () => cluster.members(),
     versionReport: () => cluster.versionReport(),
     isDamaged: () => server.damage.found !== undefined,
+    defragTurn: () => turnText(server.maintenance.turn.report),
     isDowngradeEnabled: async (signal) => {
       await server.reads.linearizable({ signal });
       return cluster.downgradeInfo().enabled;

@@ -4,7 +4,9 @@
  * cluster) are reported then.
  */
 import { isIP } from "node:net";
+import { resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
+import { needsQuota, parseRule } from "@etcd-ts/cli/defrag-rule";
 import { featureStates, isSetByGate, resolveAliases } from "./aliases.ts";
 import { gateValue, SET_MEMBER_LOCAL_ADDR } from "./feature-gates.ts";
 import { flagsAndAliases } from "./flags.ts";
@@ -17,6 +19,7 @@ import {
   parseInitialCluster,
   splitHostPort,
 } from "../lib/net/listen-url.ts";
+import { parseDailyWindow } from "../lib/daily-window.ts";
 import type { LogFields } from "../lib/log.ts";
 import { goDuration, parseGoDuration } from "../lib/go-format.ts";
 import { checkTlsVersion, checkTlsVersions } from "../lib/net/tls-versions.ts";
@@ -146,6 +149,40 @@ export function validate(flags: FlagSet, warn: (message: string) => void): void 
     failIf(rate < 0, wrap("tracing sampling rate must be positive"));
     failIf(rate > 1_000_000, wrap("tracing sampling rate must be less than 1000000"));
   }
+  validateAutoDefrag(flags);
+  validateAuditLog(flags);
+}
+
+function validateAutoDefrag(flags: FlagSet): void {
+  const [rule, window] = [flags.text("auto-defrag-when"), flags.text("auto-defrag-window")];
+  failIf(rule === "" && window !== "", "--auto-defrag-window requires --auto-defrag-when");
+  if (rule === "") return;
+  asConfigError(
+    () => parseRule(rule),
+    (reason) => `--auto-defrag-when: ${reason}`,
+  );
+  if (window !== "")
+    asConfigError(
+      () => parseDailyWindow(window),
+      (reason) => `--auto-defrag-window: ${reason}`,
+    );
+  failIf(flags.number("auto-defrag-pause") < 0, "--auto-defrag-pause must not be negative");
+  failIf(
+    needsQuota(rule) && flags.number("quota-backend-bytes") < 0,
+    "--auto-defrag-when: there is no quota, so compare the size with bytes instead",
+  );
+}
+
+function validateAuditLog(flags: FlagSet): void {
+  const file = flags.text("audit-log");
+  failIf(
+    file === "" && flags.list("audit-log-read-prefixes").length > 0,
+    "--audit-log-read-prefixes requires --audit-log",
+  );
+  failIf(
+    file !== "" && flags.list("log-outputs").some((output) => resolve(output) === resolve(file)),
+    "--audit-log must not be one of --log-outputs",
+  );
 }
 
 /**
@@ -308,6 +345,13 @@ export function buildConfig(flags: FlagSet, isInitialized = false) {
      * only in a config file, etcd does not compact.
      */
     autoCompactionRetention: mode === "" ? 0 : retention,
+    /** Empty: no automatic defragmentation. */
+    autoDefragWhen: flags.text("auto-defrag-when"),
+    autoDefragWindow: flags.text("auto-defrag-window"),
+    autoDefragPauseMs: flags.number("auto-defrag-pause"),
+    /** Path of the audit log; empty: none. */
+    auditLog: flags.text("audit-log"),
+    auditLogReadPrefixes: flags.list("audit-log-read-prefixes"),
     compactionBatchLimit: positiveOr(flags.number("experimental-compaction-batch-limit"), 1000),
     compactionSleepIntervalMs: positiveOr(flags.number("experimental-compaction-sleep-interval"), 10),
     leaseCheckpoint: flags.bool("experimental-enable-lease-checkpoint"),

@@ -69,6 +69,8 @@ const peerTls: typeof flag = (kind, name, help, options) =>
 
 const discoveryKey = (key: string) => ({ fileKey: `discovery-config.${key}`, since: "3.6" as const });
 
+const OWN = { since: "etcd-ts" } as const;
+
 const GATEWAY_IN_PROCESS = "the JSON gateway calls the services directly, without a connection";
 const NO_V2_API = "the v2 API is not served";
 const NO_V2_PROXY = "the v2 proxy is not served";
@@ -203,6 +205,22 @@ const clustering = section("Clustering", [
     "Unit of the retention: periodic (a duration) or revision (a number of revisions).",
     { default: "periodic" },
   ),
+  flag(
+    "string",
+    "auto-defrag-when",
+    "Defragment this member when its sizes meet this rule, such as 'free > 100MiB && free > 30%'; see etcdctl defrag --when.",
+    OWN,
+  ),
+  flag(
+    "string",
+    "auto-defrag-window",
+    "Daily time in which an automatic defragmentation may start, such as '22:00-04:00 Europe/Berlin'; the default zone is UTC.",
+    OWN,
+  ),
+  flag("duration", "auto-defrag-pause", "Least time between a defragmentation of any member and an automatic one.", {
+    default: "10m0s",
+    ...OWN,
+  }),
   flag(
     "enum",
     "emulated-version",
@@ -355,13 +373,20 @@ const logging = section("Logging", [
   ),
   flag("string", "log-level", "Minimum level to log: debug, info, warn, error, panic or fatal.", { default: "info" }),
   flag("string", "log-format", "Format of log lines: json or console.", { default: "json", since: "3.6" }),
-  flag("bool", "enable-log-rotation", "Rotate the log file."),
+  flag("bool", "enable-log-rotation", "Rotate the log file and the audit log."),
   flag(
     "string",
     "log-rotation-config-json",
     "Log rotation settings as JSON: when to rotate, and which old files to keep.",
     { default: '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}' },
   ),
+  flag(
+    "string",
+    "audit-log",
+    "File that gets a JSON line for each change, snapshot download and refused request.",
+    OWN,
+  ),
+  flag("strings", "audit-log-read-prefixes", "Key prefixes whose reads and watches go into the audit log too.", OWN),
 ]);
 
 const tracing = section("Experimental distributed tracing", [

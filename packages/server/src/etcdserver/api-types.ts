@@ -12,6 +12,18 @@ export interface RequestContext extends Credentials {
   whenOver?(callback: () => void): void;
   /** Identifies the connection; long reads are scheduled fairly among connections. */
   readonly client?: string | undefined;
+  readonly source?: RequestSource | undefined;
+}
+
+/** The call behind a request, for the audit log. */
+export interface RequestSource {
+  /** `/package.Service/Method` */
+  readonly path: string;
+  readonly peer: {
+    readonly address: string;
+    readonly commonName: string | undefined;
+    readonly gatewayCommonName?: string | undefined;
+  };
 }
 
 /** The backend as a `.db` file of etcd. The receiver closes it. */

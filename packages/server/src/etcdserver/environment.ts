@@ -2,6 +2,7 @@
 import type { Clock } from "../lib/clock.ts";
 import type { Logger } from "../lib/log.ts";
 import type { Config } from "../config/index.ts";
+import type { Audit } from "./audit/audit.ts";
 
 /** Time, logging, settings and metrics of a member. */
 export interface Environment {
@@ -9,6 +10,8 @@ export interface Environment {
   readonly logger: Logger;
   readonly config: Config;
   readonly observer?: ServerObserver | undefined;
+  /** Undefined unless the audit log is on. */
+  readonly audit?: Audit | undefined;
 }
 
 /** Callbacks for recording metrics. */

@@ -25,3 +25,8 @@ export { RepairNeededError } from "./repair/damage.ts";
 export { type CheckedDatabase, checkDatabase } from "./repair/repair.ts";
 export { mapBytesFor } from "./apply/quota.ts";
 export { familiesDuringRepair, repairMetrics } from "./repair/metrics.ts";
+export { Audit, isDenial, LOGGED_AT_APPLY } from "./audit/audit.ts";
+export { electionKeys, type Keys, txnItems } from "./audit/fields.ts";
+export { AutoDefrag } from "./defrag/auto-defrag.ts";
+export { PROBE } from "./defrag/probe.ts";
+export { parseTurn, turnText } from "./defrag/turn.ts";

@@ -140,3 +140,10 @@ export const FORWARD_RETRY_MS = 250;
 
 /** How long a member waits for the version of a follower before it chooses the format of a cluster request. */
 export const PEER_VERSION_WAIT_MS = 1000;
+
+/** Keys that one line of the audit log lists; the default of `--max-txn-ops`. */
+export const AUDIT_KEYS_MAX = 128;
+/** Longer keys and names are cut in the audit log, which clients without a login can write to. */
+export const AUDIT_TEXT_BYTES_MAX = 1024;
+/** The audit log remembers the client of at least this many proposals that have not been applied. */
+export const AUDIT_SOURCES_MAX = 50_000;

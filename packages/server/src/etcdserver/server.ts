@@ -92,6 +92,7 @@ export class Server {
   readonly versions: VersionMonitor;
   /** For the metrics that the API records. */
   readonly observer: ServerObserver | undefined;
+  readonly audit: Environment["audit"];
   readonly damage: Damage;
 
   readonly #deps: ServerDeps & Components & { readonly state: StateMachine };
@@ -117,6 +118,7 @@ export class Server {
     const applied = new IndexWaiters();
     this.member = { id: memberId, clusterId: cluster.id, name: config.name };
     this.observer = env.observer;
+    this.audit = env.audit;
     this.stopped = this.#stoppedResult.promise;
     this.ready = this.#readyResult.promise;
     this.ready.catch(() => {}); // avoids an unhandled rejection if nothing awaits it

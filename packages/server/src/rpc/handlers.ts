@@ -106,6 +106,8 @@ export interface PeerInfo {
   readonly isTls: boolean;
   /** Subject CN of the verified client certificate; undefined if the client presented none. */
   readonly commonName: string | undefined;
+  /** The same for a client of the JSON gateway, where it grants no rights. */
+  readonly gatewayCommonName?: string | undefined;
 }
 
 export interface CallMetadata {

@@ -31,6 +31,7 @@ export {
   listenErrorText,
   OnePortListener,
   type PortServices,
+  commonNameOn,
   remoteAddressOf,
   type TlsAcceptor,
 } from "./listener.ts";

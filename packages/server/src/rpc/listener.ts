@@ -116,6 +116,11 @@ export function remoteAddressOf(socket: Socket): string {
   return joinHostPort(host, remotePort);
 }
 
+const commonNames = new WeakMap<object, string>();
+
+/** Returns the subject CN of the verified certificate of an HTTP request's client. */
+export const commonNameOn = (socket: Socket): string | undefined => commonNames.get(socket);
+
 /** Returns Go's error text for an address that cannot be bound. */
 export function listenErrorText(network: "tcp" | "unix", address: string, error: unknown): string {
   return `listen ${network} ${address}: bind: ${errnoText(error)}`;
@@ -331,10 +336,13 @@ export class OnePortListener {
 
   #dispatch(socket: Socket, isHttp2: boolean, peer: PeerInfo): void {
     if (isHttp2 && this.#services?.grpc) {
+      if (peer.commonName !== undefined) commonNames.set(socket, peer.commonName);
       this.#services.grpc.accept(socket, peer, this.#httpOnHttp2);
     } else if (!isHttp2 && this.#http) {
       const onFault = (error: unknown) => this.#options.logger.warn("failed to serve an HTTP request", { error });
-      this.#http.emit("connection", new PacedSocket(socket, splitLines, onFault));
+      const paced = new PacedSocket(socket, splitLines, onFault);
+      if (peer.commonName !== undefined) commonNames.set(paced, peer.commonName);
+      this.#http.emit("connection", paced);
     } else {
       this.#options.logger.debug("closing connection: protocol not served", { address: peer.address });
       socket.destroy();

@@ -66,3 +66,6 @@ function isOlder(a: Version, b: Version): boolean {
 
 /** In the answer to `/version` of a member that has found damage in its database. etcd does not know it. */
 export const DAMAGED_HEADER = "x-etcd-ts-damaged";
+
+/** In the answer to `/version`: whether the member is defragmenting, or about to (etcdserver/defrag/turn.ts). */
+export const DEFRAG_HEADER = "x-etcd-ts-defrag";

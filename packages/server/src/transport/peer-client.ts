@@ -16,7 +16,7 @@ import { dialErrorText } from "../lib/go-errors.ts";
 import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
 import { type Member, membersFromJson } from "../membership/index.ts";
 import { LeaseInternalRequest, LeaseInternalResponse } from "../pb/leasepb.ts";
-import { DAMAGED_HEADER, parseHexId, TEXT_CLUSTER_ID_MISMATCH } from "./headers.ts";
+import { DAMAGED_HEADER, DEFRAG_HEADER, parseHexId, TEXT_CLUSTER_ID_MISMATCH } from "./headers.ts";
 import { type PeerPool, type PeerResponse, request } from "./http-client.ts";
 import type { TransportDeps } from "./types.ts";
 
@@ -54,6 +54,7 @@ export interface PeerVersions {
   /** `not_decided` until the cluster has a version. */
   readonly cluster: string;
   readonly isDamaged?: true;
+  readonly defragTurn?: string;
 }
 
 /** Returns the decoded body of a successful response; undefined for all others, and if `decode` throws. */
@@ -163,7 +164,13 @@ export class PeerClient {
     if (!isJsonObject(value)) return undefined;
     const { etcdserver: server, etcdcluster: cluster } = value;
     if (typeof server !== "string" || typeof cluster !== "string") return undefined;
-    return { server, cluster, ...(answer?.headers[DAMAGED_HEADER] !== undefined && { isDamaged: true }) };
+    const defragTurn = answer?.headers[DEFRAG_HEADER];
+    return {
+      server,
+      cluster,
+      ...(answer?.headers[DAMAGED_HEADER] !== undefined && { isDamaged: true }),
+      ...(typeof defragTurn === "string" && { defragTurn }),
+    };
   }
 
   /** Returns undefined if the peer does not respond. Versions before 3.5 respond with 404, which means false. */

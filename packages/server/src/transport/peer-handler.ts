@@ -28,6 +28,7 @@ import { Message, MessageType, MessageTypeInfo } from "../pb/raftpb.ts";
 import type { StreamType } from "./codec.ts";
 import {
   DAMAGED_HEADER,
+  DEFRAG_HEADER,
   headerText,
   parseHexId,
   TEXT_CLUSTER_ID_MISMATCH,
@@ -52,6 +53,7 @@ export interface PeerServices {
   members(): readonly Member[];
   versionReport(): VersionReport;
   isDamaged?(): boolean;
+  defragTurn?(): string;
   /** Linearizable. */
   isDowngradeEnabled(signal: AbortSignal): Promise<boolean>;
   /** Returns the hash up to `revision`, where 0 means the latest one. */
@@ -389,6 +391,7 @@ export class PeerHandler {
   #version({ services, request, response }: ServiceCall): void {
     if (!requireMethod(request, response, "GET")) return;
     if (services.isDamaged?.()) response.setHeader(DAMAGED_HEADER, "true");
+    if (services.defragTurn) response.setHeader(DEFRAG_HEADER, services.defragTurn());
     sendJson(response, JSON.stringify(services.versionReport()));
   }
 

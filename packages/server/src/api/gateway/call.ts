@@ -5,6 +5,7 @@ import { type MemoryAccount, requestMemory } from "../../lib/scheduling/memory-b
 import {
   type CallContext,
   type CallMetadata,
+  commonNameOn,
   HeldRequest,
   type HttpRequest,
   type MethodDescriptor,
@@ -52,6 +53,7 @@ export class GatewayCall implements CallContext {
       address: remoteAddressOf(request.socket),
       isTls: (request.socket as Partial<TLSSocket>).encrypted === true,
       commonName: undefined,
+      gatewayCommonName: commonNameOn(request.socket),
     };
   }
 

@@ -38,6 +38,10 @@ class CallerContext implements RequestContext {
     return this.#call.peer.address;
   }
 
+  get source(): CallContext {
+    return this.#call;
+  }
+
   get token(): string | undefined {
     return this.#call.metadata.get("token") ?? this.#call.metadata.get("authorization");
   }

@@ -91,8 +91,8 @@ export class LocalClient {
    */
   #as(authenticatedAs: string | undefined): LocalClient {
     if (authenticatedAs === undefined) return this;
-    const { signal, client } = this.#caller;
-    return new LocalClient(this.#server, { authenticatedAs, signal, client });
+    const { signal, client, source } = this.#caller;
+    return new LocalClient(this.#server, { authenticatedAs, signal, client, source });
   }
 
   /** Checks that the caller may read the prefix, and returns a client that can follow it for any length of time. */
@@ -108,9 +108,9 @@ export class LocalClient {
    */
   async enqueue(request: TxnRequest): Promise<{ readonly client: LocalClient; readonly response: TxnResponse }> {
     const username = await this.#server.reads.usernameOf(this.#caller);
-    const { token, certCommonName, isFromGateway, signal } = this.#caller;
+    const { token, certCommonName, isFromGateway, signal, source } = this.#caller;
     signal?.throwIfAborted();
-    const detached = new LocalClient(this.#server, { token, certCommonName, isFromGateway });
+    const detached = new LocalClient(this.#server, { token, certCommonName, isFromGateway, source });
     return { response: await detached.txn(request), client: this.#as(username) };
   }
 
@@ -123,7 +123,7 @@ export class LocalClient {
       compare: [createdAt(key, createRevision)],
       success: [{ request: { kind: "requestDeleteRange", value: DeleteRangeRequest.create({ key }) } }],
     });
-    const member = new LocalClient(this.#server, { asRoot: true });
+    const member = new LocalClient(this.#server, { asRoot: true, source: this.#caller.source });
     await despiteElections(() => member.txn(request)).catch(() => {});
   }
 

@@ -1,6 +1,7 @@
 /** All gRPC services of a member, with the checks around every call. */
 import { Election, Lock } from "@etcd-ts/client/wire";
 import type { ServiceRegistration } from "../../rpc/index.ts";
+import { withAudit } from "./audit.ts";
 import { authService } from "./auth.ts";
 import { clusterService } from "./cluster.ts";
 import type { ApiDeps } from "./context.ts";
@@ -31,7 +32,7 @@ export function apiServices(
   const serving = new ServingState();
   const monitor = new LeaderMonitor(deps);
   const guarded = (registration: ServiceRegistration) =>
-    withRequestStats(withLeaderWatch(around(registration), monitor), deps);
+    withRequestStats(withLeaderWatch(withAudit(around(registration), deps), monitor), deps);
   return {
     onAllPorts: [
       kvService(deps),

@@ -30,6 +30,7 @@ import {
   type ServiceRegistration,
   serve,
 } from "../../rpc/index.ts";
+import { auditCall } from "./audit.ts";
 import { type ApiDeps, callerOf } from "./context.ts";
 import { OutputBudget } from "./output-budget.ts";
 
@@ -87,6 +88,7 @@ class WatchSession {
   readonly #deps: SessionDeps;
   readonly #out: Sink;
   readonly #caller: RequestContext;
+  readonly #audit: (request: WatchCreateRequest, error?: unknown) => void;
   readonly #signal: AbortSignal;
   /** Cheaper to read than the signal. */
   #isAborted = false;
@@ -105,6 +107,7 @@ class WatchSession {
     this.#headers = shared.headers;
     this.#out = out;
     this.#caller = callerOf(call);
+    this.#audit = (request, error) => auditCall(deps, "Watch", call, request, error);
     this.#signal = call.signal;
     this.#stream = deps.server.watch.newStream();
     this.#stream.onReadable = () => this.#wake.resolve();
@@ -162,6 +165,7 @@ class WatchSession {
     const key = request.key.length === 0 ? new Uint8Array(1) : request.key;
     const forbidden = (error: unknown) => {
       if (!(error instanceof EtcdError)) throw error;
+      this.#audit(request, error);
       // Report all other auth errors as PermissionDenied.
       const { code, message } = REPORTED_AUTH_ERRORS.has(error.kind) ? error : new EtcdError("PermissionDenied");
       return refusedWatch(this.#header(), cancelReasonOf(code, message));
@@ -176,6 +180,7 @@ class WatchSession {
   }
 
   #open(request: WatchCreateRequest, key: Uint8Array): Partial<WatchResponse> {
+    this.#audit(request);
     const header = this.#header();
     let watchId: bigint;
     try {

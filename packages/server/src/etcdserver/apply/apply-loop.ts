@@ -315,6 +315,7 @@ export class ApplyLoop {
       return;
     }
     this.#deps.catchUp.applying(entry.data?.length ?? 0, request.compaction !== undefined);
+    this.#deps.env.audit?.applying(request);
     const result = applyRequest(deps, tx, request, { index: entry.index, isAwaited: requestNumber !== undefined });
     this.#afterSlice({ request, entry, requestNumber, startMs: this.#lapMs }, result);
   }
@@ -333,6 +334,7 @@ export class ApplyLoop {
     if (sliceMs >= SECTION_MS) reportSlice(started, sliceMs);
     this.#resume = result.resume && this.#nextSlice(started, result.resume);
     if (this.#resume) return;
+    deps.env.audit?.applied(started.entry, request, result, requestNumber);
     const tookMs = now - startMs;
     if (deps.env.observer) observeApplied(deps.env.observer, request, result, tookMs);
     if (tookMs > deps.env.config.warningApplyDurationMs) this.#warnSlow(request, result, tookMs);
@@ -428,6 +430,7 @@ export class ApplyLoop {
     const learnersMax = tx ? deps.env.config.maxLearners : this.#learnersMaxForReplay(change.nodeId);
     const { confState, error } = applyConfChange({ ...deps, cluster }, tx, change, learnersMax);
     this.#confState = confState;
+    if (tx) deps.env.audit?.appliedChange(entry, change, error);
     if (error) logger.error("Validation on configuration change failed", { shouldApplyV3: tx !== undefined, error });
     else if (change.type === ConfChangeType.ConfChangeRemoveNode && change.nodeId === cluster.localId)
       this.#after.push(() => deps.listener.removed());

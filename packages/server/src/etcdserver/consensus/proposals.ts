@@ -53,7 +53,7 @@ class LocalRequest {
 }
 Object.assign(LocalRequest.prototype, InternalRaftRequest.create());
 
-export interface ProposalsDeps extends Pick<Environment, "clock" | "logger" | "observer"> {
+export interface ProposalsDeps extends Pick<Environment, "audit" | "clock" | "logger" | "observer"> {
   readonly access: Access;
   readonly headers: Headers;
   readonly ids: RequestIds;
@@ -108,24 +108,29 @@ export class Proposals {
   /** Proposes a request with the caller's rights. The response header has the revision right after its apply. */
   ask<T>(body: Body, ctx: RequestContext, finish: Finish<T> = this.responseOf as Finish<T>): Answer<T> {
     const { access } = this.#deps;
-    if (access.isEnabled) return this.#askAs<T>(body, access.caller(ctx), finish);
-    return this.submit<T>(body, undefined, finish);
+    if (access.isEnabled) return this.#askAs<T>(body, access.caller(ctx), finish, ctx);
+    return this.submit<T>(body, undefined, finish, ctx);
   }
 
   /** Like {@link ask}, for requests that any authenticated user may make. */
   askAsUser<T extends WithHeader>(body: Body, ctx: RequestContext): Answer<T> {
     const { access } = this.#deps;
-    if (access.isEnabled) return this.#askAs<T>(body, access.requireUser(ctx), this.responseOf as Finish<T>);
-    return this.submit<T>(body, undefined, this.responseOf);
+    if (access.isEnabled) return this.#askAs<T>(body, access.requireUser(ctx), this.responseOf as Finish<T>, ctx);
+    return this.submit<T>(body, undefined, this.responseOf, ctx);
   }
 
-  async #askAs<T>(body: Body, caller: Caller | undefined | Promise<Caller | undefined>, finish: Finish<T>): Promise<T> {
-    return this.submit<T>(body, await caller, finish);
+  async #askAs<T>(
+    body: Body,
+    caller: Caller | undefined | Promise<Caller | undefined>,
+    finish: Finish<T>,
+    ctx: RequestContext,
+  ): Promise<T> {
+    return this.submit<T>(body, await caller, finish, ctx);
   }
 
   /** Like {@link ask}, but returns the complete result of apply. */
   async propose(body: Body, ctx: RequestContext): Promise<Applied> {
-    return this.submit(body, await this.#deps.access.caller(ctx), asApplied);
+    return this.submit(body, await this.#deps.access.caller(ctx), asApplied, ctx);
   }
 
   /** Proposes a request of the member itself, with the rights of `caller`. */
@@ -135,9 +140,10 @@ export class Proposals {
 
   /**
    * Settles once the request has been applied here: with what `finish` returns, or with the error of the request.
+   * @param ctx for the audit log; undefined for a request of the member itself
    * @throws EtcdError, synchronously, if the request is refused before it is proposed
    */
-  submit<T>(body: Body, caller: Caller | undefined, finish: Finish<T>): CallbackResult<T> {
+  submit<T>(body: Body, caller: Caller | undefined, finish: Finish<T>, ctx?: RequestContext): CallbackResult<T> {
     const { ids, observer, requestBytesMax } = this.#deps;
     const { raft } = this.#checkLoad(body);
     const number = ids.next();
@@ -151,6 +157,7 @@ export class Proposals {
     if (data.length > requestBytesMax) throw new EtcdError("RequestTooLarge");
     const applied = this.#pending.register(number, { data, request }, finish);
     observer?.proposed?.();
+    this.#deps.audit?.proposed(number, ctx);
     raft.propose({ kind: "entry", requestNumber: number, data });
     return applied;
   }
@@ -178,9 +185,12 @@ export class Proposals {
 
   /** Proposes a configuration change. An abort withdraws it only if {@link handOver} has not been called for it yet. */
   async change(change: Omit<ConfChange, "id">, ctx: RequestContext): Promise<Applied> {
+    const { access, audit, ids } = this.#deps;
+    // Unlike other entries, this one does not name its user.
+    const caller = audit && (await access.caller(ctx));
     if (this.#stopError) throw this.#stopError();
-    const { ids } = this.#deps;
     const number = ids.next();
+    audit?.proposed(number, ctx, caller?.username);
     const applied = Promise.resolve(this.#pending.register(number, undefined, asApplied));
     this.#path().raft.propose({
       kind: "confChange",

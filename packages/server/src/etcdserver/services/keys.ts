@@ -114,7 +114,7 @@ export class Keys {
     const caller = await this.#checkPermissions(request, ctx);
     while (store.longWrite) await store.longWrite;
     store.checkTxn(request);
-    return proposals.submit<T>({ txn: request }, caller, finish);
+    return proposals.submit<T>({ txn: request }, caller, finish, ctx);
   }
 
   async compact(request: CompactionRequest, ctx: RequestContext): Promise<CompactionResponse> {

@@ -18,6 +18,7 @@ import { goDuration, humanBytes } from "../../lib/go-format.ts";
 import { type BoltExport, type ExportOptions, readStorageVersion } from "../../storage/index.ts";
 import type { RaftView, RequestContext, SnapshotStream } from "../api-types.ts";
 import { alarmName } from "../apply/alarms.ts";
+import { DefragTurn } from "../defrag/turn.ts";
 import { SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_WARNING_MS } from "../limits.ts";
 import type { Damage } from "../repair/damage.ts";
 import type { Access } from "../access.ts";
@@ -40,10 +41,12 @@ export interface MaintenanceDeps {
 }
 
 export class Maintenance {
+  readonly turn: DefragTurn;
   readonly #deps: MaintenanceDeps;
 
   constructor(deps: MaintenanceDeps) {
     this.#deps = deps;
+    this.turn = new DefragTurn(deps.env.clock);
   }
 
   async alarm(request: AlarmRequest, ctx: RequestContext): Promise<AlarmResponse> {
@@ -99,7 +102,7 @@ export class Maintenance {
   async defragment(ctx: RequestContext, started?: () => void): Promise<DefragmentResponse> {
     await this.#deps.access.requireAdminWithInternalErrors(ctx);
     started?.();
-    await this.#deps.state.backend.defragment();
+    await this.turn.run(() => this.#deps.state.backend.defragment());
     return { header: undefined };
   }
 

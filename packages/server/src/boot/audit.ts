@@ -1,0 +1,29 @@
+/** Connects the audit log of a member with its file and its metrics. */
+import { AuditFile } from "../audit-file.ts";
+import { Audit, type Bootstrapped } from "../etcdserver/index.ts";
+import { counter } from "../lib/metrics.ts";
+import { parseRotationConfig } from "../log-rotation.ts";
+import type { MvccStore } from "../mvcc/index.ts";
+import type { Start } from "./types.ts";
+
+export async function openAudit(start: Start, { cluster, storage }: Bootstrapped, store: MvccStore): Promise<Audit> {
+  const { clock, config, logger, metrics } = start;
+  const file = await AuditFile.open({
+    file: config.auditLog,
+    rotation: config.enableLogRotation ? parseRotationConfig(config.logRotationConfigJson) : undefined,
+    clock,
+    logger,
+    marker: (lines) => audit.lostMarker(lines),
+  });
+  start.onClose(() => file.close());
+  const { name, auditLogReadPrefixes: readPrefixes } = config;
+  const audit: Audit = new Audit({ clock, name, readPrefixes, cluster, store, write: (line) => file.write(line) });
+  const index = storage.lastIndex();
+  audit.start(file.tail, { index, term: storage.term(index) });
+  file.tail = "";
+  metrics.collect(() => [
+    counter("etcd_ts_audit_lines_total", "Lines written to the audit log.", file.writtenLines),
+    counter("etcd_ts_audit_lost_lines_total", "Lines of the audit log that could not be written.", file.lostLines),
+  ]);
+  return audit;
+}
