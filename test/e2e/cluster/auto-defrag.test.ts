@@ -2,14 +2,15 @@ import fs from "node:fs";
 import path from "node:path";
 import { type Client, connect } from "@etcd-ts/client";
 import { expect, it } from "vitest";
-import { autoDefragUnderLoad, runsOf, untilWaiting } from "../harness/auto-defrag.ts";
+import { autoDefragUnderLoad, runsOf, untilFilesHave, untilWaiting } from "../harness/auto-defrag.ts";
 import { Member, must, ourBin, realBin, temporaryFolder, until } from "../harness/processes.ts";
 import { TestCluster } from "../harness/test-cluster.ts";
 
 const RULE = ["--auto-defrag-when", "free > 2MB"];
 
-async function freeSpace(client: Client): Promise<void> {
+async function freeSpace(client: Client, members: readonly { dataDir: string }[]): Promise<void> {
   for (let i = 0; i < 4; i++) await client.kv.put("large", Buffer.alloc(1_000_000));
+  await untilFilesHave(members, 4_000_000);
   await client.kv.delete("large");
   const { header } = await client.kv.put("kept", "value");
   await client.kv.compact(header?.revision ?? 0, { physical: true });
@@ -36,7 +37,7 @@ it("a single member waits for disk space, keeps a NOSPACE alarm, and keeps its p
   {
     await using member = await Member.start({ dataDir, env, flags: [...RULE, "--auto-defrag-pause=1s"] });
     await using client = await connect({ endpoints: member.endpoint });
-    await freeSpace(client);
+    await freeSpace(client, [member]);
     await untilWaiting(member, "disk");
     const before = await client.maintenance.status();
     await client.maintenance.alarm(1, 1, before.header?.memberId ?? 0n);
@@ -57,12 +58,14 @@ it("a voter and a learner defragment with authentication on", async () => {
   await using cluster = await TestCluster.start({ bins: [ourBin], flags: [...RULE, "--auto-defrag-pause=0s"] });
   const learner = await cluster.addMember(ourBin, { isLearner: true });
   await cluster.launch(learner);
+  // A member that is still catching up would defragment for that reason.
+  await until("the learner serves", async () => (await runsOf(learner)) === 0);
   const admin = await cluster.client;
   await admin.auth.userAdd("root", "secret");
   await admin.auth.userGrantRole("root", "root");
   await admin.auth.enable();
   await using client = await connect({ endpoints: cluster.slots[0]?.endpoint, username: "root", password: "secret" });
-  await freeSpace(client);
+  await freeSpace(client, cluster.slots);
   for (const slot of cluster.slots) await until(`${slot.name} has run`, async () => (await runsOf(slot)) > 0);
   expect((await client.kv.get("", { prefix: true })).kvs.map(({ key }) => `${Buffer.from(key)}`)).toEqual(["kept"]);
 });

@@ -145,7 +145,13 @@ export class Server {
       { env, cluster, applied, readIndex, stop: this.#stop.signal, transport },
       () => this.#loop,
     );
-    const catchUp = new CatchUp({ env, state, stop: this.#stop.signal, untilCurrent: () => readIndex.wait() });
+    const catchUp = new CatchUp({
+      env,
+      state,
+      stop: this.#stop.signal,
+      untilCurrent: () => readIndex.wait(),
+      defragment: () => this.maintenance.turn.run(() => backend.defragment()),
+    });
     this.#catchUp = catchUp;
     const proposals = new Proposals(
       {

@@ -82,10 +82,8 @@ class Headers {
   }
 }
 
-type SessionDeps = Omit<ApiDeps, "logger">;
-
 class WatchSession {
-  readonly #deps: SessionDeps;
+  readonly #deps: ApiDeps;
   readonly #out: Sink;
   readonly #caller: RequestContext;
   readonly #audit: (request: WatchCreateRequest, error?: unknown) => void;
@@ -101,7 +99,7 @@ class WatchSession {
   /** Rejected by errors outside the send loop. */
   readonly #failed = deferred<never>();
 
-  constructor(deps: SessionDeps, shared: { budget: OutputBudget; headers: Headers }, out: Sink, call: CallContext) {
+  constructor(deps: ApiDeps, shared: { budget: OutputBudget; headers: Headers }, out: Sink, call: CallContext) {
     this.#deps = deps;
     this.#budget = shared.budget;
     this.#headers = shared.headers;

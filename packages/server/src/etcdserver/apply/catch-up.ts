@@ -13,6 +13,7 @@ export interface CatchUpDeps {
   readonly stop: AbortSignal;
   /** Resolves when everything that the cluster had committed at the call is applied; may reject. */
   untilCurrent(): Promise<void>;
+  defragment(): Promise<void>;
 }
 
 export class CatchUp {
@@ -73,7 +74,7 @@ export class CatchUp {
       await store.finishCompactions();
       stop.throwIfAborted();
       const unusedBytes = backend.sizeBytes() - backend.sizeInUseBytes();
-      if (unusedBytes > (isOverQuota() ? 0 : 2 * slackBytes())) await backend.defragment();
+      if (unusedBytes > (isOverQuota() ? 0 : 2 * slackBytes())) await this.#deps.defragment();
     } catch (error) {
       if (!stop.aborted) env.logger.warn("failed to defragment after catching up", { error });
     }
