@@ -18,6 +18,7 @@ import path from "node:path";
 import { rolldown } from "rolldown";
 import { writeCommonJs } from "./commonjs.mjs";
 import { licensesOf } from "./licenses.mjs";
+import { bundlePage } from "./page.mjs";
 import { programNames } from "./program-names.mjs";
 import { moduleSideEffects, quickStartPlugins } from "./quick-start.mjs";
 
@@ -65,6 +66,7 @@ function workers() {
 async function bundle(input, folder) {
   // etcdctl and etcdutl are short-lived, and Node loads CommonJS faster.
   const isCommonJs = "etcdctl" in input || "etcdutl" in input;
+  const page = "etcdctl" in input && !variant ? await bundlePage(root) : { files: {}, modules: [] };
   const build = await rolldown({
     input,
     cwd: root,
@@ -73,7 +75,10 @@ async function bundle(input, folder) {
     treeshake: isCommonJs ? { ...treeshake, moduleSideEffects } : treeshake,
     plugins: isCommonJs ? [programNames, quickStartPlugins, variant === "standalone" && onlyEverydayCommands] : [],
     resolve: { alias, conditionNames: ["etcd-ts-source", "import", "node", "default"] },
-    transform: { target: "node20.19", define: { __ETCD_TS_VERSION__: JSON.stringify(version) } },
+    transform: {
+      target: "node20.19",
+      define: { __ETCD_TS_VERSION__: JSON.stringify(version), __UI_FILES__: JSON.stringify(page.files) },
+    },
     onLog(level, log, handler) {
       // Suppress harmless warnings about the code of protobuf and grpc; errors still throw.
       if (level === "warn") return;
@@ -106,7 +111,7 @@ async function bundle(input, folder) {
     const { fileName } = output.find(({ isEntry }) => isEntry);
     fs.appendFileSync(path.join(folder, fileName), `\n// build ${hash.digest("hex").slice(0, 20)}\n`);
   }
-  return output.flatMap(({ moduleIds = [] }) => moduleIds);
+  return [...output.flatMap(({ moduleIds = [] }) => moduleIds), ...page.modules];
 }
 
 /**

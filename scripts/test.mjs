@@ -72,6 +72,7 @@ check("words", process.execPath, [path.join(root, "scripts", "check", "check-wor
 check("layers", process.execPath, [path.join(root, "scripts", "check", "check-layers.mjs")]);
 check("lock file", process.execPath, [path.join(root, "scripts", "check", "check-lock.mjs")]);
 check("types", bin("tsc"), ["-p", "tsconfig.json"]);
+check("types of the page", bin("tsc"), ["-p", "packages/etcdctl/src/commands/ui/page"]);
 process.env.ETCD_TS_LEVEL = options.all ? "all" : "quick";
 tests("unit", "e2e", ...(options.all ? ["conformance"] : []));
 

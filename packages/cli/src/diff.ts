@@ -47,7 +47,8 @@ export function diffText(lines: readonly string[], { good, bad }: Pick<Colors, "
   return shown.join("") + (lines.length > LINES_MAX ? `  (${lines.length - LINES_MAX} more lines differ)\n` : "");
 }
 
-function textOf(value: Uint8Array): string | undefined {
+/** Returns undefined for a value that is not text. */
+export function textOf(value: Uint8Array): string | undefined {
   const text = isUtf8(value) ? Buffer.from(value).toString() : undefined;
   // biome-ignore lint/suspicious/noControlCharactersInRegex: control characters show that the value is not text
   return text === undefined || /[\0-\x08\x0b\x0c\x0e-\x1f\x7f]/.test(text) ? undefined : text;

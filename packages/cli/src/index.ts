@@ -9,7 +9,7 @@ export {
   isCompletionRequest,
   writeCandidates,
 } from "./completion.ts";
-export { diff, diffText, type ReadObject } from "./diff.ts";
+export { diff, diffText, type ReadObject, textOf } from "./diff.ts";
 export { EndingHash } from "./ending-hash.ts";
 export { BAD_ARGS, BAD_FEATURE, badArgs, ERROR, ExitError, exitSilently, SUCCESS } from "./exit.ts";
 export { exportLine } from "./export-line.ts";
@@ -47,6 +47,7 @@ export {
   alignColumns,
   keyText,
   type PrefixSum,
+  PrefixSums,
   percent,
   prefixCell,
   prefixFlags,
@@ -58,6 +59,7 @@ export { processIo } from "./process-io.ts";
 export { bar, type Progress, startProgress } from "./progress.ts";
 export { commandReference } from "./reference.ts";
 export { isRepository, momentFlags, REPOSITORY_FILE, readerFlags, storeFlag } from "./repository-flags.ts";
+export * as rowFile from "./row-file.ts";
 export { runProgram } from "./run-program.ts";
 export { shellCommand } from "./shell.ts";
 export { Spool } from "./spool.ts";

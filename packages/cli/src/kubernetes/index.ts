@@ -25,3 +25,4 @@ export {
 export { review, type ReviewOptions } from "./rescue/review.ts";
 export { findTarget, select } from "./rescue/select.ts";
 export { isSecret, readWithoutSecrets } from "./secrets.ts";
+export { jsonText, parseJson } from "./values.ts";

@@ -11,7 +11,7 @@ import type { Answers } from "../print/answers.ts";
 const SEARCH_REVISIONS = 10_000;
 const SEARCH_GROWTH = 8;
 /** Interval between progress requests. The server answers one only after it has sent all events. */
-const PROGRESS_INTERVAL_MS = 50;
+export const PROGRESS_INTERVAL_MS = 50;
 
 export const history = () =>
   command("history", "[options] <key>")

@@ -1,8 +1,9 @@
 import fs from "node:fs";
-import { badArgs, exportLine, flag, momentFlags, RESCUE_VARIABLE, toBytes } from "@etcd-ts/cli";
+import { badArgs, exportLine, flag, momentFlags, RESCUE_VARIABLE, rowFile, toBytes } from "@etcd-ts/cli";
 import { readKeyValue, withPathInError } from "@etcd-ts/server/storage";
 import { command } from "../context.ts";
 import { readCurrentKeys } from "../current-keys.ts";
+import { readChanges } from "../database.ts";
 
 /** Output is written in pieces of about this many characters. */
 const OUTPUT_CHARS = 64 * 1024;
@@ -27,6 +28,9 @@ export const exportKeys = () =>
       const [source, name = "", ...surplus] = args;
       if (source === undefined || surplus.length > 0)
         throw badArgs("export requires a source, and takes at most one key");
+      if (io.env[rowFile.VARIABLE] !== undefined) {
+        return await rowFile.write(flags.string("output"), (visit) => readChanges(context, source, visit));
+      }
       const rescue = io.env[RESCUE_VARIABLE];
       const selection = { key: toBytes(name), isPrefix: flags.bool("prefix") || name === "" };
       using found =

@@ -1,10 +1,11 @@
 import { badArgs, ERROR, exitSilently, flag, openColors, shellCommand, startProgress } from "@etcd-ts/cli";
 import { openObserver } from "../../cluster/observer.ts";
-import { command } from "../../context.ts";
+import { type CommandContext, command } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { checks } from "./checks/index.ts";
 import { examine } from "./examine.ts";
-import { bySeverity } from "./finding.ts";
+import { bySeverity, type Finding } from "./finding.ts";
+import type { Examination } from "./measurements.ts";
 import { pageJson, pageText } from "./page.ts";
 
 export const doctor = () =>
@@ -33,14 +34,18 @@ export const doctor = () =>
       const observer = await openObserver(context, context.connect);
       const progress = await startProgress(io, "measuring the members");
       const examination = await examine(context, observer, intervalMs).finally(() => progress.stop());
-      const program = shellCommand(programWords(context));
-      const findings = bySeverity(checks.flatMap((check) => check(examination))).map((finding) => ({
-        ...finding,
-        next: finding.next.replace(/^etcdctl\b/, () => program),
-      }));
+      const findings = findingsOf(context, examination);
       const colors = await openColors(flags.string("color"), io.out.isTerminal, io.env);
       const text = pageText(examination, findings, colors);
       printer.print("report", { text, json: pageJson(examination, findings) });
       if (findings.some(({ severity }) => severity === "problem"))
         throw exitSilently(ERROR, "the cluster has problems");
     });
+
+export function findingsOf(context: CommandContext, examination: Examination): readonly Finding[] {
+  const program = shellCommand(programWords(context));
+  return bySeverity(checks.flatMap((check) => check(examination))).map((finding) => ({
+    ...finding,
+    next: finding.next.replace(/^etcdctl\b/, () => program),
+  }));
+}

@@ -68,7 +68,7 @@ export const top = () =>
     });
 
 /** @throws an error of the client if no endpoint answers */
-async function findMembers({ connected, loginError }: Observer<Connected>): Promise<readonly Target[]> {
+export async function findMembers({ connected, loginError }: Observer<Connected>): Promise<readonly Target[]> {
   const { client, timeoutMs } = connected;
   await client
     .call(Cluster.methods.memberList, { linearizable: false }, { timeoutMs })

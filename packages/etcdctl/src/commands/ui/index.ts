@@ -1,0 +1,46 @@
+import { badArgs, encryptionFlag, flag, momentFlags, toBytes } from "@etcd-ts/cli";
+import { command } from "../../context.ts";
+import { givenFlags } from "../../etcdutl.ts";
+
+const PORT_MAX = 65_535;
+
+export const ui = () =>
+  command("ui", "[options] [prefix]")
+    .summary("Browse keys, their past and the cluster in a web page")
+    .descriptionLines(
+      "Serves one page on 127.0.0.1 until it is interrupted, and prints its",
+      "address. The address holds a random token: anyone on this machine who",
+      "knows it has your access to the cluster. From another machine, forward",
+      "the port with ssh -L. Without --write, the page changes nothing.",
+    )
+    .examples("etcdctl ui", "etcdctl ui /config/ --write", "etcdctl ui --from=/backup/etcd --port=8379")
+    .completes("key")
+    .extra()
+    .flags(
+      flag.uint("port", "port on 127.0.0.1; 0 means any free one"),
+      flag.bool("write", "let the page edit values and bring keys back"),
+      flag.string("from", "show this snapshot or backup repository instead of a cluster", { isPath: true }),
+      ...momentFlags(),
+      flag.string("separator", "separator that ends a key prefix", { default: "/" }),
+      encryptionFlag(),
+      flag.strings("metrics-urls", "metrics pages of members that do not serve them at their client URLs"),
+    )
+    .run(async (context, [prefix = "", ...surplus]) => {
+      const { flags } = context;
+      if (surplus.length > 0) throw badArgs("ui takes at most one prefix");
+      if (flags.number("port") > PORT_MAX) throw badArgs(`--port must be at most ${PORT_MAX}`);
+      if (flags.string("separator") === "") throw badArgs("--separator must not be empty");
+      const from = flags.changed("from") ? flags.string("from") : undefined;
+      if (from === "") throw badArgs("--from must not be empty");
+      const [moment] = givenFlags(context, momentFlags());
+      if (from === undefined && moment !== undefined) throw badArgs(`${moment.split("=")[0]} requires --from`);
+      const { serve } = await import("./serve.ts");
+      await serve(context, {
+        root: toBytes(prefix),
+        separator: toBytes(flags.string("separator")),
+        port: flags.number("port"),
+        mayWrite: flags.bool("write"),
+        from,
+        encryptionConfig: flags.string("encryption-config"),
+      });
+    });

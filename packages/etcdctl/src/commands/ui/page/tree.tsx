@@ -1,0 +1,213 @@
+// The tree of keys, which reads a folder when it is opened and one page at a time; and the search.
+import { useContext, useEffect, useRef, useState } from "preact/hooks";
+import { type Address, go, href, selecting } from "./address.ts";
+import { type Request, useCall } from "./calls.ts";
+import { count, Fate, Session, Status } from "./parts.tsx";
+
+/** A scan goes on by itself until it has found this many keys. */
+const FOUND_ENOUGH = 200;
+
+interface Shown {
+  readonly address: Address;
+  /** 0 is now. */
+  readonly moment: number;
+}
+
+export function Browser({ address, moment }: Shown) {
+  const { root } = useContext(Session);
+  const { find = "", values } = address;
+  const search = (event: Event & { currentTarget: HTMLFormElement }): void => {
+    event.preventDefault();
+    const form = new FormData(event.currentTarget);
+    go({ find: String(form.get("find")) || undefined, values: form.has("values") ? "1" : undefined });
+  };
+  const request = { prefix: root, revision: moment, text: find, inValues: values !== undefined };
+  return (
+    <section class="browser" aria-label="Keys">
+      <form onSubmit={search} key={`${find} ${values}`}>
+        <input
+          type="search"
+          name="find"
+          aria-label="Search"
+          placeholder="Search keys: web, or /config/*.json"
+          defaultValue={find}
+          onInput={({ currentTarget }) => currentTarget.value === "" && go({ find: undefined })}
+        />
+        <label title="Searches keys and values with a regular expression">
+          <input
+            type="checkbox"
+            name="values"
+            defaultChecked={values !== undefined}
+            onChange={({ currentTarget }) => currentTarget.form?.requestSubmit()}
+          />
+          values
+        </label>
+      </form>
+      <div role="tree" onKeyDown={moveFocus}>
+        {find ? (
+          <Found
+            key={JSON.stringify(request)}
+            name="search"
+            request={request}
+            none="No key matches."
+            selected={address.key}
+          />
+        ) : (
+          <Level prefix={root} depth={0} address={address} moment={moment} />
+        )}
+      </div>
+    </section>
+  );
+}
+
+function moveFocus(event: KeyboardEvent & { currentTarget: HTMLElement }): void {
+  const rows = [...event.currentTarget.querySelectorAll<HTMLElement>(".row")];
+  const row = event.target as HTMLElement;
+  const at = rows.indexOf(row);
+  const parent = rows.slice(0, at).findLast((each) => Number(each.ariaLevel) < Number(row.ariaLevel));
+  const steps: Record<string, HTMLElement | undefined> = {
+    ArrowDown: rows[at + 1],
+    ArrowUp: rows[at - 1],
+    ArrowRight: rows[at + 1],
+    ArrowLeft: parent,
+    Home: rows[0],
+    End: rows.at(-1),
+  };
+  if (!(event.key in steps) || event.altKey || event.metaKey) return;
+  event.preventDefault();
+  if (event.key === { true: "ArrowLeft", false: "ArrowRight" }[row.ariaExpanded ?? ""]) row.click();
+  else steps[event.key]?.focus();
+}
+
+function Level({ prefix, from, depth, ...shown }: Shown & { prefix: string; from?: string; depth: number }) {
+  const loaded = useCall("level", { prefix, revision: shown.moment, from }, { under: prefix });
+  const [hasMore, setHasMore] = useState(false);
+  const { entries = [], next } = loaded.answer ?? {};
+  const style = { "--depth": depth };
+  return (
+    <>
+      <Status of={loaded} />
+      {loaded.answer && entries.length === 0 && depth === 0 && <p class="faint">There are no keys.</p>}
+      {entries.map((entry) => (
+        <Row {...shown} key={entry.key} entry={entry} prefix={prefix} depth={depth} isOnly={entries.length === 1} />
+      ))}
+      {next && hasMore && <Level {...shown} prefix={prefix} from={next} depth={depth} />}
+      {next && !hasMore && (
+        <button type="button" class="row more" style={style} onClick={() => setHasMore(true)}>
+          Show more
+        </button>
+      )}
+    </>
+  );
+}
+
+interface RowProps extends Shown {
+  readonly entry: { key: string; counts: number[] | undefined; fate: string | undefined };
+  readonly prefix: string;
+  readonly depth: number;
+  readonly isOnly: boolean;
+}
+
+function Row({ entry: { key, counts, fate }, prefix, depth, isOnly, ...shown }: RowProps) {
+  const { address } = shown;
+  const selected = address.key ?? address.folder;
+  const isSelected = key === (counts ? address.folder : address.key);
+  const isWanted = counts !== undefined && (isOnly || (selected?.startsWith(key) ?? false));
+  // A folder opens when something in it is selected, and stays as it is until it is clicked.
+  const [state, setState] = useState({ isOpen: isWanted, selected });
+  if (state.selected !== selected) Object.assign(state, { isOpen: state.isOpen || (isWanted && !isOnly), selected });
+  const link = useRef<HTMLAnchorElement>(null);
+  useEffect(() => {
+    // Unlike scrollIntoView(), this leaves a narrow window where it is.
+    const [row, tree] = [link.current!, link.current!.parentElement!];
+    const top = row.offsetTop - tree.scrollTop;
+    if (isSelected && (top < 0 || top > tree.clientHeight - row.clientHeight))
+      tree.scrollTop += top - tree.clientHeight / 4;
+  }, [isSelected]);
+  const [then = 0, now = then] = counts ?? [];
+  return (
+    <>
+      <a
+        class={`row ${fate ?? ""}`}
+        ref={link}
+        role="treeitem"
+        style={{ "--depth": depth }}
+        href={href(selecting(key, counts !== undefined))}
+        tabIndex={isSelected || depth === 0 ? 0 : -1}
+        aria-level={depth + 1}
+        aria-selected={isSelected}
+        aria-expanded={counts && state.isOpen}
+        title={key}
+        onClick={(event) => {
+          if (!counts || event.ctrlKey || event.metaKey) return;
+          event.preventDefault();
+          go(selecting(key, true));
+          setState({ isOpen: !state.isOpen, selected: key });
+        }}
+      >
+        <span class="name">{key.slice(prefix.length) || "(this key)"}</span>
+        <Fate fate={fate} />
+        {counts && (
+          <span class={now < then && !fate ? "count deleted" : "count"}>
+            {then === now || fate ? count(then || now) : `${count(then)} → ${count(now)}`}
+          </span>
+        )}
+      </a>
+      {counts && state.isOpen && <Level {...shown} prefix={key} depth={depth + 1} />}
+    </>
+  );
+}
+
+interface FoundProps {
+  readonly name: "search" | "differences";
+  readonly request: Request<"search" | "differences">;
+  readonly none: string;
+  readonly selected?: string | undefined;
+  /** Number of keys that earlier parts have found; undefined in the first. */
+  readonly before?: number;
+}
+
+/** Shows one part of a scan, and then the next. */
+export function Found(props: FoundProps) {
+  const { name, request, none, selected, before } = props;
+  const isFirst = before === undefined;
+  const loaded = useCall(name, request, {
+    under: request.prefix,
+    // A long scan is not repeated with each change.
+    unless: ({ next }) => !isFirst || next !== undefined,
+  });
+  const [hasMore, setHasMore] = useState(false);
+  const { entries = [], next } = loaded.answer ?? {};
+  const found = (before ?? 0) + entries.length;
+  return (
+    <>
+      <Status of={loaded} />
+      {loaded.answer && !next && found === 0 && <p class="faint">{none}</p>}
+      {entries.map(({ key, fate }) => (
+        <a
+          class={`row flat ${fate ?? ""}`}
+          role="treeitem"
+          aria-selected={key === selected}
+          href={href(selecting(key, false))}
+        >
+          <span class="name">{key}</span>
+          <Fate fate={fate} />
+        </a>
+      ))}
+      {next && (found < FOUND_ENOUGH || hasMore) ? (
+        <Found
+          {...props}
+          request={{ ...request, from: next }}
+          before={hasMore ? 0 : found}
+          none={found > 0 ? "" : none}
+        />
+      ) : (
+        next && (
+          <button type="button" class="row more" onClick={() => setHasMore(true)}>
+            Show more
+          </button>
+        )
+      )}
+    </>
+  );
+}

@@ -1,0 +1,22 @@
+import { expect, test } from "vitest";
+import { formatted } from "./values.ts";
+
+test.each([
+  [
+    '{"b":1.50,"a":["x, \\"y\\": {",{}]}',
+    ["JSON", "YAML", "Text", "Hex"],
+    '{\n  "b": 1.50,\n  "a": [\n    "x, \\"y\\": {",\n    {}\n  ]\n}',
+  ],
+  ["# note\na: 1\n", ["YAML", "Text", "Hex"], "# note\na: 1\n"],
+  ["{broken", ["Text", "Hex"], "{broken"],
+  ["", ["Text", "Hex"], ""],
+  ['{"kind":"Widget","apiVersion":"x/v1"}', ["Kubernetes", "JSON", "Text", "Hex"], "apiVersion: x/v1\nkind: Widget\n"],
+  ["\0A", ["Text", "Hex"], `000000  ${"00 41".padEnd(48)} .A`],
+])("formatted() shows %j in the best of its formats", (value, formats, shown) => {
+  expect(formatted(Buffer.from(value), undefined)).toMatchObject({ formats, shown });
+});
+
+test("formatted() offers no editing of text that a text field would change", () => {
+  expect(formatted(Buffer.from("a\r\nb"), "Text").editable).toBeUndefined();
+  expect(formatted(Buffer.from("a\nb"), "Hex").editable).toBe("a\nb");
+});

@@ -1,0 +1,72 @@
+// The formats in which the page shows a value.
+import { fromBytes, textOf } from "@etcd-ts/cli";
+import { jsonText, parseJson, readKubernetes } from "@etcd-ts/cli/kubernetes";
+import { yamlText } from "@etcd-ts/cli/yaml";
+
+/** A browser lays out longer texts too slowly. */
+const SHOWN_CHARS_MAX = 2 << 20;
+const HEX_LINE_BYTES = 16;
+/** Deeper levels of JSON are not indented further, which would take quadratic space. */
+const INDENT_MAX = 40;
+
+/** Returns the formats that suit a value, the best first, and the value in the wanted one or else the best. */
+export function formatted(value: Uint8Array, wanted: string | undefined) {
+  const text = textOf(value);
+  const object = readKubernetes(value);
+  const json = typeof object === "object" ? object : attempt(() => /^\s*[{[]/.test(text ?? "") && parseJson(text!));
+  const isYaml = /^[\w"'./-]+:(?:\s|$)|^- /m.test(text ?? "");
+  const all: Record<string, unknown> = {
+    Kubernetes: object && (() => (typeof object === "string" ? object : yamlText(object))),
+    JSON: json && (() => indented(text ?? jsonText(json))),
+    YAML: !object && (json ? () => yamlText(json) : isYaml && (() => text)),
+    Text: text !== undefined && (() => text),
+    Hex: () => hexDump(value.subarray(0, SHOWN_CHARS_MAX / 4)),
+    // Binary values often have readable parts.
+    ...(text === undefined && { Text: () => fromBytes(value).replace(/[^\P{C}\n]/gu, "·") }),
+  };
+  const formats = Object.keys(all).filter((name) => all[name]);
+  const best = text === undefined && !object ? "Hex" : formats[0]!;
+  const format = formats.find((name) => name === wanted) ?? best;
+  const shown = (all[format] as () => string)();
+  return {
+    formats,
+    format,
+    shown: shown.slice(0, SHOWN_CHARS_MAX),
+    isCut: shown.length > SHOWN_CHARS_MAX,
+    // A text field would change carriage returns, and Kubernetes' objects are edited through its API.
+    editable: object || text?.includes("\r") ? undefined : text,
+  };
+}
+
+function attempt<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}
+
+/** Changes only white space, so that numbers, escapes and the order of fields stay as they are stored. */
+function indented(json: string): string {
+  let depth = 0;
+  const newLine = (): string => `\n${"  ".repeat(Math.min(depth, INDENT_MAX))}`;
+  return json.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, (token) => {
+    if (token === "{" || token === "[") depth++;
+    if (token === "}" || token === "]") {
+      depth--;
+      return newLine() + token;
+    }
+    return ["{", "[", ","].includes(token) ? token + newLine() : token === ":" ? ": " : token.trim();
+  });
+}
+
+function hexDump(bytes: Uint8Array): string {
+  const lines: string[] = [];
+  for (let at = 0; at < bytes.length; at += HEX_LINE_BYTES) {
+    const part = Buffer.from(bytes.subarray(at, at + HEX_LINE_BYTES));
+    const hex = part.toString("hex").replace(/../g, "$& ");
+    const letters = part.toString("latin1").replace(/[^ -~]/g, ".");
+    lines.push(`${at.toString(16).padStart(6, "0")}  ${hex.padEnd(3 * HEX_LINE_BYTES)} ${letters}`);
+  }
+  return lines.join("\n");
+}
