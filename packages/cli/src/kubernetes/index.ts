@@ -22,7 +22,8 @@ export {
   type Target,
   type Write,
 } from "./rescue/moment.ts";
-export { review, type ReviewOptions } from "./rescue/review.ts";
+export type { Edit } from "./rescue/outcome.ts";
+export { type Arrangement, type KeyChange, review, type ReviewOptions } from "./rescue/review.ts";
 export { findTarget, select } from "./rescue/select.ts";
 export { isSecret, readWithoutSecrets } from "./secrets.ts";
 export { jsonText, parseJson } from "./values.ts";

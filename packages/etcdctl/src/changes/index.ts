@@ -23,7 +23,7 @@ import type { WantedState } from "./wanted.ts";
 import { Writer } from "./writer.ts";
 
 export { Transactions } from "./transactions.ts";
-export { type Arrangement, GROUP_KEYS, type KeyChange, type WantedKey, type WantedState } from "./wanted.ts";
+export { GROUP_KEYS, type WantedKey, type WantedState } from "./wanted.ts";
 
 /** After a signal, the answer to the last request is awaited for this long. */
 const LAST_ANSWER_MS = 2_000;

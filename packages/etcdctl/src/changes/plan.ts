@@ -1,10 +1,11 @@
 // Compares the wanted state with the stored one, and keeps the resulting puts and deletes. Once it is complete, a plan
 // needs neither its source nor the cluster's history.
 import { Spool } from "@etcd-ts/cli";
+import type { Arrangement, KeyChange } from "@etcd-ts/cli/kubernetes";
 import { Event, EventType, type KeyValue } from "@etcd-ts/client/wire";
 import type { Leases } from "./leases.ts";
 import type { Transactions } from "./transactions.ts";
-import type { Arrangement, KeyChange, WantedState, WantedValue } from "./wanted.ts";
+import type { WantedState, WantedValue } from "./wanted.ts";
 
 /** A put or delete of `kv.key`. `prevKv` is the state that it replaces, without its value once it is in a plan. */
 export type Change = Event & { readonly kv: KeyValue };

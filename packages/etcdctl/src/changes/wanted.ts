@@ -1,4 +1,5 @@
 // What a source of keys, such as a file or an earlier revision, gives to `makeChanges`.
+import type { Arrangement, KeyChange } from "@etcd-ts/cli/kubernetes";
 
 export interface WantedValue {
   readonly value: Uint8Array;
@@ -36,33 +37,6 @@ export interface WantedState {
   arrange?(changes: () => Iterable<KeyChange>): Promise<Arrangement | undefined>;
   /** Returns lines that say how to take back what was written after a revision, in place of a revert of the range. */
   undoText?(before: number): Promise<string>;
-}
-
-export interface KeyChange {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array | undefined;
-}
-
-/** How to make changes that depend on each other. */
-export interface Arrangement {
-  /** Lower stages are written first; undefined leaves a key out. */
-  stageOf(key: Uint8Array): number | undefined;
-  /** Returns what to write in place of a wanted value. */
-  valueFor(key: Uint8Array, value: Uint8Array): Uint8Array;
-  /** Called after the confirmation, before all writes. @throws to stop the run */
-  prepare(signal: AbortSignal): Promise<void>;
-  /** Time between two stages. */
-  readonly pauseMs: number;
-  /** Made before the first stage, and after the last. */
-  readonly before: readonly Edit[];
-  readonly after: readonly Edit[];
-}
-
-/** Changes a key that others write too, starting from whatever value it has. */
-export interface Edit {
-  readonly key: Uint8Array;
-  /** Returns the new value, or undefined if none is needed, as for its own result. @throws to stop the run */
-  apply(value: Uint8Array | undefined): Promise<Uint8Array | undefined>;
 }
 
 /** Keys in a group. A single value may be larger than a megabyte. */

@@ -2,6 +2,7 @@
 // other client's change, and can be sent again if its result is unknown.
 import { setTimeout as delay } from "node:timers/promises";
 import { keyText } from "@etcd-ts/cli";
+import type { Edit } from "@etcd-ts/cli/kubernetes";
 import { compare, deleteOp, putOp } from "@etcd-ts/client";
 import { Event, type Init, type TxnRequest } from "@etcd-ts/client/wire";
 import { isTooLarge, isTransient, kindOf } from "../errors.ts";
@@ -9,7 +10,6 @@ import type { Rate } from "../bulk/rate.ts";
 import type { Leases } from "./leases.ts";
 import { type Change, isDelete, isSameState, type Plan, requestBytes } from "./plan.ts";
 import type { Transactions } from "./transactions.ts";
-import type { Edit } from "./wanted.ts";
 
 /** Below etcd's default limit of 1.5 MiB for a request. */
 const REQUEST_BYTES_MAX = 1 << 20;

@@ -4,6 +4,7 @@ import {
   Cluster,
   DEFAULT_PREFIX,
   isKubernetes,
+  type KeyChange,
   type KeyReader,
   type ListedKey,
   parseObjectName,
@@ -15,7 +16,7 @@ import {
 import { deleteOp, putOp } from "@etcd-ts/client";
 import { prefixRange } from "../args/keys.ts";
 import { listKeys } from "../bulk/listing.ts";
-import { type KeyChange, Transactions, type WantedState } from "../changes/index.ts";
+import { Transactions, type WantedState } from "../changes/index.ts";
 import type { Connected } from "../context.ts";
 import { errorText, isDenied } from "../errors.ts";
 

@@ -7,7 +7,10 @@ import type { Stored } from "./stored.ts";
 /** Changes a key that others write too, starting from whatever value it has. */
 export interface Edit {
   readonly key: Uint8Array;
-  /** Returns the new value; undefined to change nothing. May be called again if the key changes meanwhile. */
+  /**
+   * Returns the new value, or undefined if none is needed, as for its own result. Called again if the key changes meanwhile.
+   * @throws to stop the run
+   */
   apply(value: Uint8Array | undefined): Promise<Uint8Array | undefined>;
 }
 

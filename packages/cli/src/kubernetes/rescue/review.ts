@@ -36,21 +36,23 @@ export interface ReviewOptions {
   readonly selection?: Selection | undefined;
 }
 
-export interface Review {
-  /** Returns when to change a key; undefined to leave it out. */
+/** How to make changes that depend on each other. */
+export interface Arrangement {
+  /** Lower stages are written first; undefined leaves a key out. */
   stageOf(key: Uint8Array): number | undefined;
-  /** Returns what to write in place of a value. */
+  /** Returns what to write in place of a wanted value. */
   valueFor(key: Uint8Array, value: Uint8Array): Uint8Array;
-  /** Waits until the cluster is ready for the changes. */
+  /** Waits until the cluster is ready. Called after the confirmation, before all writes. @throws to stop the run */
   prepare(signal: AbortSignal): Promise<void>;
+  /** Time between two stages. */
   readonly pauseMs: number;
-  /** To be made before the first stage, and after the last. */
+  /** Made before the first stage, and after the last. */
   readonly before: readonly Edit[];
   readonly after: readonly Edit[];
 }
 
 /** @throws ExitError if there is a reason to refuse */
-export async function review(changes: Iterable<KeyChange>, options: ReviewOptions): Promise<Review> {
+export async function review(changes: Iterable<KeyChange>, options: ReviewOptions): Promise<Arrangement> {
   const { cluster, selection } = options;
   const { encryption } = cluster;
   const outcome = new Outcome(cluster);
@@ -84,12 +86,12 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
   );
   if (selection) after.push(...(await examineExisting(outcome, selection)));
 
-  const stageOf: Review["stageOf"] = (key) => {
+  const stageOf: Arrangement["stageOf"] = (key) => {
     const name = fromBytes(key);
     if (outcome.replaced.has(name) || (planned.has(name) && !outcome.isChanged(name))) return undefined;
     return stages.get(outcome.puts.get(name) as Stored) ?? 0;
   };
-  const valueFor: Review["valueFor"] = (key, value) => {
+  const valueFor: Arrangement["valueFor"] = (key, value) => {
     const object = outcome.puts.get(fromBytes(key));
     const opened = object && encryption.open(key, value);
     if (!object || !opened) return value;
@@ -100,7 +102,7 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
   };
   for (const line of [...(selection?.warnings ?? []), ...outcome.warnings])
     options.report(`Warning: ${terminalText(line)}`);
-  const prepare: Review["prepare"] = (signal) =>
+  const prepare: Arrangement["prepare"] = (signal) =>
     awaitCollector(outcome, { selected: selection?.objects ?? [], report: options.report, signal });
   return { prepare, stageOf, valueFor, pauseMs: STAGE_PAUSE_MS, before, after };
 }
