@@ -52,7 +52,10 @@ const alias = variant === "grpc-js" ? { "./grpc/server.ts": reference } : {};
 /** The standalone etcdctl has handed over to Node before it would load these modules. */
 const onlyEverydayCommands = {
   name: "only-everyday-commands",
-  load: { filter: { id: /etcdctl[\\/]src[\\/](?:program|complete)\.ts$/ }, handler: () => "export {};" },
+  load: {
+    filter: { id: /etcdctl[\\/]src[\\/](?:program|complete|browse[\\/]search)\.ts$/ },
+    handler: () => "export {};",
+  },
 };
 
 /** Returns the entry points of the worker threads, by name. */

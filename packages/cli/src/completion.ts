@@ -111,34 +111,57 @@ export function completionCommand<Context extends { readonly flags: Flags; reado
 
 const scripts: Readonly<Record<Shell, (program: string, request: string) => string>> = {
   bash: (program, request) => `_${program}() {
-  local line next=done
-  local words=("\${COMP_WORDS[@]:1:COMP_CWORD}")
-  # Bash splits words at ':' and '='; ${program} does not.
-  if declare -F _get_comp_words_by_ref >/dev/null; then
-    local cur prev cwords cword
-    _get_comp_words_by_ref -n "=:" -w cwords -i cword cur 2>/dev/null && words=("\${cwords[@]:1:cword}")
-  fi
-  COMPREPLY=()
-  while IFS= read -r line; do
-    case $line in
-      :*) next=\${line#:} ;;
-      *) COMPREPLY+=("$(printf '%q' "\${line%%$'\\t'*}")") ;;
+  local line word head next i last=-1 words=() lines=()
+  # Bash splits words at ':' and '=', and keeps their quotes; ${program} needs the words of the command.
+  local rest=\${COMP_LINE:-\${COMP_WORDS[*]}}
+  rest=\${rest:0:\${COMP_POINT:-\${#rest}}}
+  for ((i = 0; i <= COMP_CWORD; i++)); do
+    if [[ $i == 0 || $rest == [[:space:]]* ]]; then words[++last]=; fi
+    rest=\${rest#"\${rest%%[![:space:]]*}"}
+    if ((i < COMP_CWORD)); then word=\${COMP_WORDS[i]}; else word=$rest; fi
+    words[last]+=$word
+    rest=\${rest#"$word"}
+  done
+  # Bash replaces only $2: what follows a colon, an equals sign or an open quote.
+  word=\${words[last]}
+  word=\${word%"\${2-$word}"}
+  words+=("$word")
+  for i in "\${!words[@]}"; do
+    case \${words[i]} in
+      \\'*) words[i]=\${words[i]//\\'/} ;;
+      \\"* | *=\\"*\\") words[i]=\${words[i]//\\"/} ;;
+      *=\\'*\\') words[i]=\${words[i]//\\'/} ;;
+      *\\\\*) IFS= read line <<<"\${words[i]}"; words[i]=$line ;;
     esac
-  done < <("\${COMP_WORDS[0]}" ${request} "\${words[@]}" 2>/dev/null)
+  done
+  head=\${words[last + 1]}
+  while IFS= read -r line; do lines+=("$line"); done < <("\${COMP_WORDS[0]}" ${request} "\${words[@]:1:last}" 2>/dev/null)
+  COMPREPLY=()
+  for ((i = 0; i < \${#lines[@]} - 1; i++)); do
+    line=\${lines[i]%%$'\\t'*}
+    line=\${line#"$head"}
+    case $word in
+      *\\') line=\${line//\\'/\\'\\\\\\'\\'} ;;
+      *\\") [[ $line == *[\\"\\$\\\`\\\\!]* ]] && continue ;;
+      *) [[ $line ]] && printf -v line %q "$line" ;;
+    esac
+    COMPREPLY+=("$line")
+  done
+  next=\${lines[i]#:}
   [[ $next == nospace ]] && compopt -o nospace
   [[ $next == files ]] && compopt -o default
-  declare -F __ltrim_colon_completions >/dev/null && __ltrim_colon_completions "\${words[-1]}"
   return 0
 }
 complete -F _${program} ${program}
 `,
   zsh: (program, request) => `#compdef ${program}
 _${program}() {
-  local line next=done
-  local -a plain described options
-  for line in "\${(@f)$("\${words[1]}" ${request} "\${(@)words[2,CURRENT]}" 2>/dev/null)}"; do
+  local line next
+  local -a lines plain described options
+  lines=("\${(@f)$("\${words[1]}" ${request} "\${(@Q)words[2,CURRENT-1]}" "\${(Q)PREFIX}" 2>/dev/null)}")
+  next=\${lines[-1]#:}
+  for line in "\${(@)lines[1,-2]}"; do
     case $line in
-      :*) next=\${line#:} ;;
       *$'\\t'*) described+=("\${\${line%%$'\\t'*}//:/\\\\:}:\${line#*$'\\t'}") ;;
       ?*) plain+=("$line") ;;
     esac
@@ -152,11 +175,13 @@ if [[ \${funcstack[1]} == _${program} ]]; then _${program} "$@"; else compdef _$
 `,
   fish: (program, request) => `function __${program}_complete
     set -l words (commandline -opc) (commandline -ct)
+    set -l typed (string unescape -- $words[-1]); and set words[-1] "$typed"
     set -l lines ($words[1] ${request} $words[2..-1] 2>/dev/null)
     if test "$lines[-1]" = ":files"
         __fish_complete_path $words[-1]
     else
-        string match -v -r '^:' -- $lines
+        set -e lines[-1]
+        string join \\n -- $lines
     end
 end
 complete -c ${program} -e

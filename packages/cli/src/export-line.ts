@@ -15,7 +15,7 @@ interface Line {
   readonly ttl?: number | undefined;
 }
 
-const encode = (bytes: Uint8Array): Text => {
+export const jsonBytes = (bytes: Uint8Array): Text => {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   return isUtf8(buffer) ? buffer.toString() : { base64: buffer.toString("base64") };
 };
@@ -25,6 +25,10 @@ export function exportLine(
   { key, value, lease }: { readonly key: Uint8Array; readonly value: Uint8Array; readonly lease: bigint },
   ttl: number | undefined,
 ): string {
-  const line: Line = { key: encode(key), value: encode(value), ...(lease === 0n ? {} : { lease: hex16(lease), ttl }) };
+  const line: Line = {
+    key: jsonBytes(key),
+    value: jsonBytes(value),
+    ...(lease === 0n ? {} : { lease: hex16(lease), ttl }),
+  };
   return `${terminalJson(JSON.stringify(line))}\n`;
 }

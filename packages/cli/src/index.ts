@@ -12,7 +12,7 @@ export {
 export { diff, diffText, type ReadObject, textOf } from "./diff.ts";
 export { EndingHash } from "./ending-hash.ts";
 export { BAD_ARGS, BAD_FEATURE, badArgs, ERROR, ExitError, exitSilently, SUCCESS } from "./exit.ts";
-export { exportLine } from "./export-line.ts";
+export { exportLine, jsonBytes } from "./export-line.ts";
 export { type Flag, type FlagOptions, flag } from "./flag.ts";
 export { Flags } from "./flags.ts";
 export { fromBytes, toBytes } from "./go/bytes.ts";
@@ -45,6 +45,7 @@ export {
 } from "./io.ts";
 export {
   alignColumns,
+  commonLength,
   keyText,
   type PrefixSum,
   PrefixSums,

@@ -122,7 +122,7 @@ function addTo(sums: number[], amounts: readonly number[]): void {
   for (let i = 0; i < amounts.length; i++) sums[i] = (sums[i] as number) + (amounts[i] as number);
 }
 
-function commonLength(a: Uint8Array, b: Uint8Array): number {
+export function commonLength(a: Uint8Array, b: Uint8Array): number {
   let length = 0;
   while (length < b.length && a[length] === b[length]) length++;
   return length;

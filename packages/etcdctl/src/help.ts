@@ -19,7 +19,7 @@ type EtcdctlCommand = Command<CommandContext>;
 const groups: readonly CommandGroup[] = [
   {
     title: "Keys",
-    names: ["get", "put", "del", "txn", "watch", "history", "revert", "export", "import", "compaction"],
+    names: ["get", "ls", "put", "edit", "del", "txn", "watch", "history", "revert", "export", "import", "compaction"],
   },
   {
     title: "Cluster",

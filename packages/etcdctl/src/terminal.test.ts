@@ -4,7 +4,6 @@ import tls from "node:tls";
 import { noColors, terminalHelp, terminalOptions } from "@etcd-ts/cli";
 import { expect, test } from "vitest";
 import { makeAuthority } from "../../client/src/testing/certificates.ts";
-import { keyCandidates } from "./complete.ts";
 import { diagnose, quorumText } from "./failure/diagnose.ts";
 import { etcdctl as program } from "./program.ts";
 import { etcdctl, etcdError, header, kv, rpcError } from "./testing/harness.ts";
@@ -243,7 +242,7 @@ test("completion requests keys, users, roles, leases, members and endpoints from
       members: [{ id: 31n, name: "m", peerUrls: [], clientUrls: ["http://a:2379"], isLearner: false }],
     }),
   };
-  expect(await complete(["get", "a"], answers)).toBe("a/\t2 keys\nab\n:nospace\n");
+  expect(await complete(["get", "a"], answers)).toBe("a/\nab\n:nospace\n");
   expect(await complete(["user", "get", "a"], answers)).toBe("alice\n:done\n");
   expect(await complete(["user", "grant-role", "alice", ""], answers)).toBe("reader\n:done\n");
   expect(await complete(["lease", "revoke", ""], answers)).toBe("000000000000001f\n:done\n");
@@ -255,13 +254,6 @@ test("completion requests keys, users, roles, leases, members and endpoints from
 test("completion offers no candidates if the cluster is unreachable", async () => {
   const { out, err, exit } = await etcdctl(["__complete", "get", "a"], { answers: fail(rpcError(14, "gone")) });
   expect({ out, err, exit }).toEqual({ out: ":done\n", err: "", exit: 0 });
-});
-
-test("keyCandidates() completes one path segment at a time", () => {
-  expect(keyCandidates(["a/b/1", "a/b/2", "a/c"], "a/").words).toEqual([
-    ["a/b/", "2 keys"],
-    ["a/c", ""],
-  ]);
 });
 
 const listening = async (onConnection: (socket: net.Socket) => void): Promise<net.Server & AsyncDisposable> => {

@@ -22,13 +22,18 @@ export interface CurrentKeys extends DatabaseFacts, Disposable {
   forEach(visit: (found: Found) => void): void;
 }
 
+export interface IndexedKeys extends CurrentKeys {
+  /** Returns the keys that exist, by their position in byte order. */
+  sorted(): { readonly length: number; keyAt(position: number): Uint8Array; at(position: number): Found };
+}
+
 /** @param keep returns the bytes to keep of a put */
 export async function readCurrentKeys(
   context: CommandContext,
   source: string,
   { key: name, isPrefix }: { readonly key: Uint8Array; readonly isPrefix: boolean },
   keep: (change: Change) => Uint8Array,
-): Promise<CurrentKeys> {
+): Promise<IndexedKeys> {
   const wanted = Buffer.from(name);
   const table = new KeyTable(3);
   const values = new ValueSpool();
@@ -45,10 +50,18 @@ export async function readCurrentKeys(
     dispose();
     throw error;
   });
-  const forEach = (visit: (found: Found) => void): void =>
-    table.forEach((key, at) => {
-      const [revision = 0, position = 0, length = 0] = table.numbers.subarray(at, at + 3);
-      if (revision !== 0) visit({ key: Buffer.from(key), value: values.read(position, length), revision });
-    });
-  return { ...facts, forEach, [Symbol.dispose]: dispose };
+  const sorted: IndexedKeys["sorted"] = () => {
+    const order = table.sorted().filter((at) => table.numbers[at + REVISION] !== 0);
+    const keyAt = (index: number): Uint8Array => table.keyAt(order[index] as number);
+    const at = (index: number): Found => {
+      const [revision = 0, position = 0, length = 0] = table.numbers.subarray(order[index], (order[index] ?? 0) + 3);
+      return { key: Buffer.from(keyAt(index)), value: values.read(position, length), revision };
+    };
+    return { length: order.length, keyAt, at };
+  };
+  const forEach = (visit: (found: Found) => void): void => {
+    const { length, at } = sorted();
+    for (let index = 0; index < length; index++) visit(at(index));
+  };
+  return { ...facts, forEach, sorted, [Symbol.dispose]: dispose };
 }

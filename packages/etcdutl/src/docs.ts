@@ -33,7 +33,7 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 
 ## Input
 
-\`snapshot restore\`, \`snapshot status\`, \`verify\`, \`hashkv\`, \`get\`, \`export\`, \`diff\` and \`space\` tell a file by its content,
+\`snapshot restore\`, \`snapshot status\`, \`verify\`, \`hashkv\`, \`ls\`, \`get\`, \`export\`, \`diff\` and \`space\` tell a file by its content,
 whatever its name. \`-\` is standard input. All but the first two also take the data directory of a stopped member.
 
 | content | notes |
@@ -48,7 +48,7 @@ Packed and piped input is unpacked to a temporary file, within [limits](limits.m
 \`snapshot restore\`, on the disk of the data directory. On Linux, this file has no name and disappears with the process.
 \`get\` keeps the selected keys in memory, and their values in such a file.
 
-A wrong sha256 is an error, except that \`hashkv\`, \`get\`, \`diff\` and \`space\` read a plain file with a warning. The older
+A wrong sha256 is an error, except that \`hashkv\`, \`ls\`, \`get\`, \`diff\` and \`space\` read a plain file with a warning. The older
 of a member's \`db\` and \`db.lmdb\` is refused. So is a database that lacks committed writes of the log in \`member/wal\`,
 in a directory or an archive: start and stop the member, or do without these writes and use a copy of the file alone.
 `;

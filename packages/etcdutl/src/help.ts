@@ -3,7 +3,7 @@ import { type Command, type CommandGroup, openColors, terminalHelp, usageText } 
 import type { CommandContext, ToolIo } from "./context.ts";
 
 const groups: readonly CommandGroup[] = [
-  { title: "Snapshots and backups", names: ["snapshot", "get", "history", "export", "hashkv", "diff", "backup"] },
+  { title: "Snapshots and backups", names: ["snapshot", "ls", "get", "history", "export", "hashkv", "diff", "backup"] },
   { title: "Files of a stopped member", names: ["inspect", "verify", "space", "defrag", "migrate", "check"] },
 ];
 

@@ -46,10 +46,21 @@ export class KeyTable {
 
   /** Visits the keys in byte order. */
   forEach(visit: (key: Uint8Array, at: number) => void): void {
+    for (const at of this.sorted()) visit(this.keyAt(at), at);
+  }
+
+  /** Returns the keys' offsets in `numbers`, in the byte order of the keys. */
+  sorted(): Uint32Array {
     const bytes = this.#bytes;
     const order = Uint32Array.from({ length: this.#size }, (_, i) => i);
     order.sort((a, b) => bytes.compare(bytes, this.#start(b), this.#ends[b], this.#start(a), this.#ends[a]));
-    for (const i of order) visit(bytes.subarray(this.#start(i), this.#ends[i]), i * this.#width);
+    return order.map((i) => i * this.#width);
+  }
+
+  /** Returns a view of the key that has this offset in `numbers`. */
+  keyAt(at: number): Uint8Array {
+    const i = at / this.#width;
+    return this.#bytes.subarray(this.#start(i), this.#ends[i]);
   }
 
   #start(i: number): number {

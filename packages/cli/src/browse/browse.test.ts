@@ -8,6 +8,7 @@ import {
   type KeySource,
   type Level,
   type Patterns,
+  levelBatches,
   listLevel,
   measure,
   openFilter,
@@ -39,7 +40,7 @@ const name = (minLength: number, maxLength: number) =>
   fc.string({ unit: fc.constantFrom("/", "/", "0", "a", "b", "\0", "\xff"), minLength, maxLength });
 
 test("listLevel() gives each key and folder once, in order, however it is continued", async () => {
-  const keys = fc.array(name(1, 6), { maxLength: 600, size: "max" });
+  const keys = fc.array(name(1, 6), { maxLength: 1_500, size: "max" });
   const property = fc.asyncProperty(
     keys,
     name(0, 2),
@@ -67,7 +68,27 @@ test("listLevel() gives each key and folder once, in order, however it is contin
       expect(found).toEqual([...expected]);
     },
   );
-  await fc.assert(property, { numRuns: 60 });
+  await fc.assert(property, { numRuns: 30 });
+});
+
+test("levelBatches() gives each folder before its entries, down to a depth", async () => {
+  const keys = fc.array(name(1, 6), { maxLength: 1_000, size: "max" });
+  const property = fc.asyncProperty(keys, name(0, 1), fc.integer({ min: 1, max: 4 }), async (names, prefix, depth) => {
+    const source = sourceOf(names, 1e6);
+    const expected = new Set<string>();
+    for (const key of source.keys.filter((key) => key.startsWith(prefix))) {
+      const parts = key.slice(prefix.length).split("/");
+      for (let i = 1; i < parts.length && i <= depth; i++)
+        expected.add(`true ${prefix}${parts.slice(0, i).join("/")}/`);
+      if (parts.length <= depth) expected.add(`false ${key}`);
+    }
+    const found: string[] = [];
+    for await (const { entries } of levelBatches(source, { prefix: bytes(prefix), separator: bytes("/"), depth })) {
+      found.push(...entries.map(({ key, stored }) => `${!stored} ${text(key)}`));
+    }
+    expect(found).toEqual([...expected]);
+  });
+  await fc.assert(property, { numRuns: 30 });
 });
 
 type NameOf = (digits: string, i: number) => string;
@@ -79,13 +100,14 @@ const WORDS =
 test.each<[string, NameOf, number, number]>([
   ["numbered folders", (n, i) => `/folder-${String(i % 20).padStart(2, "0")}/${n}`, 20, 60],
   ["named folders", (n, i) => `/${WORDS.split(" ")[i % 20]}/${n}`, 20, 60],
+  ["small folders", (n) => `/${n.slice(0, 4)}/${n}`, 1_000, 100],
   ["plain keys", (n) => `/${n}`, 100_000, 60],
 ])("listLevel() makes etcd count each key only a few times: %s", async (_, nameOf, length, requestsMax) => {
   const source = sourceOf(numbered(100_000, nameOf), 1e6);
   const { entries } = await listLevel(source, { prefix: bytes("/"), separator: bytes("/"), limit: 1e6 });
   expect(entries.length).toBe(length);
-  expect(source.cost.counted).toBeLessThan(400_000);
-  expect(source.cost.returned).toBeLessThanOrEqual(32 * length);
+  expect(source.cost.counted).toBeLessThan(300_000);
+  expect(source.cost.returned).toBeLessThanOrEqual(Math.min(128 * length, 100_000));
   expect(source.cost.requests).toBeLessThan(requestsMax);
 });
 

@@ -1,10 +1,16 @@
 // Lists one level of keys: those directly under a prefix, and the folders that hold the others.
 import { keyAndEnd } from "@etcd-ts/client";
+import { commonLength } from "../index.ts";
 import { Scan } from "./scan.ts";
 import { type KeySource, keyAfter, type StoredKey } from "./source.ts";
 
-/** A page has this many keys for each entry that the page before gave, within these bounds. */
-const PAGE = { keysPerEntry: 16, keysMin: 32, keysMax: 10_000 };
+/**
+ * A page has this many keys for each entry that the page before gave, within these bounds. Reading through a smaller
+ * folder is faster than a request that skips it.
+ */
+const PAGE = { keysPerEntry: 128, keysMin: 128, keysMax: 10_000 };
+/** Number of folders whose keys are counted concurrently. */
+const COUNTS_AT_ONCE = 8;
 
 export interface Entry {
   /** The whole key, or the prefix of the folder, which ends with the separator. */
@@ -34,26 +40,41 @@ export interface Level {
   readonly next: Uint8Array | undefined;
 }
 
+interface BatchOptions extends Omit<LevelOptions, "limit"> {
+  /** Number of entries that the caller expects to take. */
+  readonly limit?: number;
+  /** Number of levels, 1 by default. A folder is followed by its entries. */
+  readonly depth?: number;
+}
+
 /** Yields the entries in byte order, in batches with their revision; at least one batch. */
 export async function* levelBatches(
   source: KeySource,
-  { prefix, separator, revision = 0, from, limit = PAGE.keysMax }: Omit<LevelOptions, "limit"> & { limit?: number },
+  { prefix, separator, revision = 0, from, limit = PAGE.keysMax, depth = 1 }: BatchOptions,
 ): AsyncGenerator<Omit<Level, "next">> {
   const all = keyAndEnd(prefix, { prefix: true });
   const scan = new Scan(source, from && Buffer.compare(from, all.key) > 0 ? { ...all, key: from } : all, revision);
   let pageKeys = PAGE.keysMin;
+  let previous: Uint8Array = prefix;
   do {
     const kvs = await scan.next(pageKeys, true);
     const entries: Entry[] = [];
+    let closedFolder: Uint8Array | undefined;
     for (const stored of kvs) {
-      const { key } = stored;
-      const at = Buffer.from(key.buffer, key.byteOffset, key.length).indexOf(separator, prefix.length);
-      const entry = at < 0 ? { key, stored } : { key: key.subarray(0, at + separator.length) };
-      const last = entries.at(-1);
-      if (at < 0 || !last || Buffer.compare(last.key, entry.key) !== 0) entries.push(entry);
+      const key = Buffer.from(stored.key.buffer, stored.key.byteOffset, stored.key.length);
+      const listedLength = commonLength(previous, key);
+      previous = key;
+      let level = 0;
+      let end = prefix.length;
+      for (let at = key.indexOf(separator, end); at >= 0 && level < depth; at = key.indexOf(separator, end)) {
+        level++;
+        end = at + separator.length;
+        if (end > listedLength) entries.push({ key: key.subarray(0, end) });
+      }
+      closedFolder = level === depth ? key.subarray(0, end) : undefined;
+      if (!closedFolder) entries.push({ key, stored });
     }
-    const last = entries.at(-1);
-    if (last && !last.stored) scan.skip(last.key);
+    if (closedFolder) scan.skip(closedFolder);
     if (kvs.length === pageKeys) {
       pageKeys = Math.max(Math.min(entries.length * PAGE.keysPerEntry, limit + 1, PAGE.keysMax), PAGE.keysMin);
     }
@@ -80,19 +101,22 @@ export async function countKeys(source: KeySource, prefix: Uint8Array, revision:
   return (await source.read({ ...keyAndEnd(prefix, { prefix: true }), revision, limit: 1, keysOnly: true })).count;
 }
 
-/** Returns, for each of a level's consecutive entries, the keys in the folder or the bytes of the value. */
+/** Returns, for each of a listing's consecutive entries, the keys in the folder or the bytes of the value. */
 export async function measure(source: KeySource, entries: readonly Entry[], revision: number): Promise<number[]> {
   const sizes: number[] = [];
   while (sizes.length < entries.length) {
     const { key, stored } = entries[sizes.length] as Entry;
     if (!stored) {
-      sizes.push(await countKeys(source, key, revision));
+      const next = entries.slice(sizes.length, sizes.length + COUNTS_AT_ONCE);
+      const firstKey = next.findIndex((entry) => entry.stored);
+      const folders = firstKey < 0 ? next : next.slice(0, firstKey);
+      sizes.push(...(await Promise.all(folders.map((folder) => countKeys(source, folder.key, revision)))));
       continue;
     }
     let last = sizes.length;
     while (entries[last + 1]?.stored) last++;
     const scan = new Scan(source, { key, rangeEnd: keyAfter((entries[last] as Entry).key) }, revision);
-    for await (const kvs of scan.pages(false)) for (const { value } of kvs) sizes.push(value.length);
+    for await (const kvs of scan.pages(false)) for (const each of kvs) sizes.push(each.valueBytes ?? each.value.length);
     // Keys are missing only if the user has lost a permission meanwhile.
     while (sizes.length <= last) sizes.push(0);
   }

@@ -4,6 +4,7 @@
 // large range would cost pages times keys. Instead a request ends where its keys are likely to end: as far after the
 // last key as that is from the page before. If that finds too few keys, the next requests reach further.
 import { prefixRangeEnd } from "@etcd-ts/client";
+import { commonLength } from "../index.ts";
 import { isBeforeEnd, isNoEnd, type KeySource, type KeySpan, keyAfter, overlap, type StoredKey } from "./source.ts";
 
 /** etcd counts so many keys in about the time of a request. */
@@ -20,6 +21,8 @@ export class Scan {
   #ends: Uint8Array[] = [];
   /** The last key of the last full page. */
   #previous: Uint8Array | undefined;
+  /** The byte at which `#previous` differs from the page before it. */
+  #stepAt = 0;
   /** Length of the prefix that all keys of the range have. */
   readonly #sharedLength: number;
   /** 0 until the first page has been read, unless one was given. */
@@ -28,7 +31,9 @@ export class Scan {
   constructor(source: KeySource, span: KeySpan, revision: number) {
     this.#source = source;
     this.#rest = span;
-    this.#sharedLength = commonLength(span.key, span.rangeEnd);
+    const { key, rangeEnd } = span;
+    const isPrefix = Buffer.compare(prefixRangeEnd(key.subarray(0, rangeEnd.length)), rangeEnd) === 0;
+    this.#sharedLength = isPrefix ? rangeEnd.length : commonLength(key, rangeEnd);
     this.revision = revision;
   }
 
@@ -50,7 +55,9 @@ export class Scan {
       const [first, last] = [kvs[0]?.key, kvs.at(-1)?.key];
       if (first && last && count > kvs.length) {
         this.#rest = { ...rest, key: keyAfter(last) };
-        this.#ends = likelyEnds(this.#previous ?? first, last, this.#sharedLength);
+        const previous = this.#previous ?? first;
+        const at = Math.min(commonLength(previous, last), last.length - 1);
+        this.#aim(last, at, Math.max((last[at] as number) - (previous[at] ?? 0), 1));
         this.#previous = last;
       } else this.#skipTo(span.rangeEnd);
       if (kvs.length > 0) return kvs;
@@ -72,6 +79,24 @@ export class Scan {
   /** Skips the remaining keys with this prefix. */
   skip(prefix: Uint8Array): void {
     this.#skipTo(prefixRangeEnd(prefix));
+    // A step inside a folder says nothing about the next one. Guess that only the last byte of the name differs.
+    if (this.#stepAt >= prefix.length) this.#aim(prefix, Math.max(prefix.length - 2, 0), 1);
+  }
+
+  /** Sets the next ends: one step after `last` in its byte `at`, and then ever further. */
+  #aim(last: Uint8Array, at: number, step: number): void {
+    const after = (position: number, distance: number): Uint8Array => {
+      const prefix = Uint8Array.from(last.subarray(0, position + 1));
+      prefix[position] = Math.min((last[position] as number) + distance, 0xff);
+      return prefixRangeEnd(prefix);
+    };
+    // After a carry, such as from 09 to 10, the steps are small again.
+    const ends = this.#stepAt > at && this.#stepAt < last.length ? [after(this.#stepAt, 1)] : [];
+    ends.push(after(at, step), after(at, 4 * step));
+    for (let up = 1; at - up > this.#sharedLength; up *= 2) ends.push(after(at - up, 1));
+    if (at > this.#sharedLength) ends.push(after(this.#sharedLength, 1), after(this.#sharedLength, 4));
+    this.#ends = ends;
+    this.#stepAt = at;
   }
 
   #skipTo(end: Uint8Array): void {
@@ -79,25 +104,4 @@ export class Scan {
     if (!rest || !isBeforeEnd(rest.key, end)) return;
     this.#rest = isNoEnd(end) ? undefined : overlap(rest, { ...rest, key: end });
   }
-}
-
-function commonLength(a: Uint8Array, b: Uint8Array): number {
-  let length = 0;
-  while (length < b.length && a[length] === b[length]) length++;
-  return length;
-}
-
-/** Returns ends of ranges that go on after `last`, in steps like that from `previous` to `last`, and then larger ones. */
-function likelyEnds(previous: Uint8Array, last: Uint8Array, sharedLength: number): Uint8Array[] {
-  const at = Math.min(commonLength(previous, last), last.length - 1);
-  const step = Math.max((last[at] as number) - (previous[at] ?? 0), 1);
-  const after = (position: number, distance: number): Uint8Array => {
-    const prefix = Uint8Array.from(last.subarray(0, position + 1));
-    prefix[position] = Math.min((last[position] as number) + distance, 0xff);
-    return prefixRangeEnd(prefix);
-  };
-  const ends = [after(at, step), after(at, 4 * step)];
-  for (let up = 1; at - up > sharedLength; up *= 2) ends.push(after(at - up, 1));
-  if (at > sharedLength) ends.push(after(sharedLength, 1), after(sharedLength, 4));
-  return ends;
 }

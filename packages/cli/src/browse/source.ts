@@ -1,9 +1,12 @@
 // What listings and searches read from: a cluster, or the keys of a file.
+import { ExitError } from "../index.ts";
 
 export interface StoredKey {
   readonly key: Uint8Array;
   /** May be empty if the request had `keysOnly`. */
   readonly value: Uint8Array;
+  /** Size of the value, from a source that keeps no values. */
+  readonly valueBytes?: number;
   readonly createRevision: number;
   readonly modRevision: number;
   readonly version: number;
@@ -36,6 +39,9 @@ export interface KeyResponse {
 export interface KeySource {
   read(request: KeyRequest): Promise<KeyResponse>;
 }
+
+/** The user may read no part of a range. */
+export class UnreadableError extends ExitError {}
 
 export const isNoEnd = (rangeEnd: Uint8Array): boolean => rangeEnd.length === 1 && rangeEnd[0] === 0;
 

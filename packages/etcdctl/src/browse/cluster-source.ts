@@ -1,6 +1,6 @@
 // A cluster as a source of keys for listings and searches. etcd refuses a whole range if the user may not read all of
 // it; this source then reads the parts that the user's roles permit.
-import { ERROR, ExitError, type Flags, quote } from "@etcd-ts/cli";
+import { ERROR, ExitError, type Flags, type Io, quote, terminalText } from "@etcd-ts/cli";
 import {
   isBeforeEnd,
   type KeyRequest,
@@ -10,29 +10,34 @@ import {
   keyAfter,
   overlap,
   type StoredKey,
+  UnreadableError,
 } from "@etcd-ts/cli/browse";
-import { Auth, KV, PermissionType } from "@etcd-ts/client/wire";
+import { Auth, KV, PermissionType, type ResponseHeader } from "@etcd-ts/client/wire";
 import { isOpen, rangeText } from "../args/keys.ts";
 import { listableRange } from "../bulk/listing.ts";
 import type { Connected } from "../context.ts";
-import { isDenied, kindOf } from "../errors.ts";
+import { errorText, isDenied, isTransient, kindOf } from "../errors.ts";
 
 export interface ClusterSource extends KeySource {
   /** The ranges that the user may read, in order; undefined unless the cluster has refused a request. */
   readonly readable: readonly KeySpan[] | undefined;
+  /** That of the first response. */
+  readonly header: ResponseHeader | undefined;
 }
 
 type Connection = Pick<Connected, "client" | "timeoutMs" | "tls">;
 
 /**
- * `read` throws an ExitError of one sentence for a missing permission and for a compacted or future revision; its
- * cause is the client's error. The source keeps the permissions that it has read, so use one for each listing.
+ * `read` throws an ExitError of one sentence for a lost connection, a missing permission, and a compacted or future
+ * revision; its cause is the client's error. The source keeps the permissions that it has read, so use one for each listing.
  */
 export function clusterSource(flags: Flags, connection: Connection, { serializable = false } = {}): ClusterSource {
   const { client, timeoutMs } = connection;
   let readable: readonly KeySpan[] | undefined;
+  let firstHeader: ResponseHeader | undefined;
   const readWhole = async (request: KeyRequest): Promise<KeyResponse> => {
     const { header, kvs, count } = await client.call(KV.methods.range, { ...request, serializable }, { timeoutMs });
+    firstHeader ??= header;
     return { revision: request.revision || (header?.revision ?? 0), kvs, count };
   };
   const readParts = async (request: KeyRequest, spans: readonly KeySpan[]): Promise<KeyResponse> => {
@@ -48,12 +53,19 @@ export function clusterSource(flags: Flags, connection: Connection, { serializab
     return { revision, kvs, count };
   };
   const read = async (request: KeyRequest): Promise<KeyResponse> => {
-    if (readable) return readParts(request, readable);
+    if (readable) {
+      // Without a part, only an earlier request can give the revision.
+      if (request.revision === 0 && partsOf(request, readable).length === 0) throw denial(request, readable, undefined);
+      return readParts(request, readable);
+    }
     try {
       return await readWhole(request);
     } catch (error) {
       if (!isDenied(error)) throw error;
-      const spans = await readableSpans(flags, connection).catch(() => undefined);
+      const spans = await readableSpans(flags, connection).catch((cause: unknown) => {
+        if (isTransient(cause)) throw cause;
+        return undefined;
+      });
       if (!spans || partsOf(request, spans).length === 0) throw denial(request, spans, error);
       readable = spans;
       return readParts(request, spans);
@@ -63,12 +75,32 @@ export function clusterSource(flags: Flags, connection: Connection, { serializab
     get readable() {
       return readable;
     },
+    get header() {
+      return firstHeader;
+    },
     read: (request) =>
       read(request).catch((error: unknown) => {
         const reason = REVISION_ERRORS[kindOf(error) ?? ""];
-        throw reason ? new ExitError(ERROR, `revision ${request.revision} ${reason}`, { cause: error }) : error;
+        throw reason
+          ? new ExitError(ERROR, `revision ${request.revision} ${reason}`, { cause: error })
+          : explainSilence(error, connection);
       }),
   };
+}
+
+/** Returns one sentence in place of a timeout or a lost connection, and other errors unchanged. */
+export function explainSilence(error: unknown, { client }: Pick<Connection, "client">): unknown {
+  if (!isTransient(error)) return error;
+  const address = client.endpoints.join(",");
+  const text = errorText(error).endsWith("not supported for learner")
+    ? `${address} is a learner; choose another member, or read with --consistency=s`
+    : `the cluster at ${address} is unreachable or has no leader: ${errorText(error)}`;
+  return new ExitError(ERROR, text, { cause: error });
+}
+
+/** Tells the user if a result may lack keys. */
+export function noteUnreadable({ err }: Io, { readable }: ClusterSource): void {
+  if (readable) err.write(`Other keys may exist: this user may read only ${terminalText(spansText(readable))}.\n`);
 }
 
 const REVISION_ERRORS: Readonly<Record<string, string>> = {
@@ -98,7 +130,7 @@ function denial(request: KeySpan, spans: readonly KeySpan[] | undefined, cause: 
     : spans.length === 0
       ? "has no role that may read keys"
       : `may read only ${spansText(spans)}`;
-  return new ExitError(ERROR, `permission denied: this user ${advice}`, { cause });
+  return new UnreadableError(ERROR, `permission denied: this user ${advice}`, { cause });
 }
 
 /** Returns the name of --user, or else the common name of the client's certificate. */

@@ -1,6 +1,7 @@
 // Lists ranges of any size at one revision. For each request etcd counts all keys up to the end of the range, even if
 // it returns only a few. So keys are listed in large pages without values; callers then read the values of each page's
 // range in smaller requests.
+import { keyAfter } from "@etcd-ts/cli/browse";
 import { KV, type KeyValue, ResponseHeader } from "@etcd-ts/client/wire";
 import type { CommandContext, Connected } from "../context.ts";
 import type { KeyRange } from "../args/keys.ts";
@@ -16,8 +17,7 @@ export interface KeyPage {
   readonly part: KeyRange;
 }
 
-/** Returns the key that follows `key` immediately. */
-export const keyAfter = (key: Uint8Array): Uint8Array => Buffer.concat([key, Uint8Array.of(0)]);
+export { keyAfter };
 
 /** Converts a single key to a one-key range, so that it can be listed. Returns a range unchanged. */
 export const listableRange = ({ key, rangeEnd }: KeyRange): KeyRange => ({

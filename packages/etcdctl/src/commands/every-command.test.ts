@@ -73,6 +73,11 @@ const etcdutl = { child: () => ({ kind: "exited", code: 0 }) as const, calls: []
 
 const rows: readonly Row[] = [
   row(["get", "k"], { Range: () => ({ header: header(5), kvs: [kv("k", "v")], count: 1 }) }, "k\nv\n"),
+  row(["ls"], { Range: () => ({ header: header(5), kvs: [kv("a/1", ""), kv("k", "")], count: 2 }) }, "a/\nk\n"),
+  row(["edit", "k"], { Range: () => ({ header: header(5), kvs: [kv("k", "v")], count: 1 }), Txn: done }, "", {
+    env: { EDITOR: "true" },
+    err: "Nothing was changed.\n",
+  }),
   row(["put", "k", "v"], { Put: done }, "OK\n"),
   row(["del", "k"], { DeleteRange: () => ({ header: header(5), deleted: 1 }) }, "1\n"),
   row(["txn"], { Txn: () => ({ header: header(5), succeeded: true, responses: [] }) }, "SUCCESS\n", {

@@ -25,6 +25,7 @@ export const get = () =>
     .examples(
       "etcdctl get foo",
       "etcdctl get --prefix /config/ --keys-only",
+      "etcdctl get --match '/config/*/port' --grep '^80'",
       "etcdctl get foo --rev=4 -w json",
       "etcdctl get /registry/pods/default/web -w yaml",
     )
@@ -47,6 +48,18 @@ export const get = () =>
       flag.int64("min-mod-rev", "omit keys last modified before this revision", { isExtra: true }),
       flag.int64("max-mod-rev", "omit keys last modified after this revision", { isExtra: true }),
       flag.bool("stream", "read with one RangeStream call, which etcd has since 3.7", { isExtra: true }),
+      flag.string(
+        "match",
+        "select the keys that match a glob as a whole; * matches / too. KEY is then an optional prefix",
+        {
+          isExtra: true,
+          needsValue: true,
+        },
+      ),
+      flag.string("grep", "select the keys whose name or value has a match of a regular expression, in Go's syntax", {
+        isExtra: true,
+        needsValue: true,
+      }),
       ...objectFlags(),
       flag.bool("show-managed-fields", "with -w yaml, keep metadata.managedFields of Kubernetes objects", {
         isExtra: true,
@@ -54,21 +67,32 @@ export const get = () =>
     )
     .run(async (context, args) => {
       const { flags } = context;
-      const request = rangeRequest(flags, args);
+      const patterns = { match: flags.string("match") || undefined, grep: flags.string("grep") || undefined };
+      const isSearch = patterns.match !== undefined || patterns.grep !== undefined;
+      const request = rangeRequest(flags, isSearch && args.length === 0 ? [""] : args, isSearch);
       const valueOnly = flags.bool("print-value-only") || flags.bool("for-apply");
       const options = { valueOnly, managedFields: flags.bool("show-managed-fields") };
+      const check = (format: string): void => {
+        if (flags.bool("count-only") && format !== "fields") {
+          throw badArgs("--count-only is only for `--write-out=fields`");
+        }
+        if (valueOnly && format !== "simple" && format !== "yaml") {
+          throw badArgs("print-value-only is only for `--write-out=simple`");
+        }
+      };
+      if (isSearch) {
+        if (flags.bool("stream")) throw badArgs("--match and --grep read in pages; omit --stream");
+        context.io.handOver?.();
+        context.savedContext();
+        const job = { patterns, options, check, encryptionConfig: flags.string("encryption-config") };
+        const { printSearch } = await import("../browse/search.ts");
+        const first = await printSearch(context, request, { ...job, readable: await valueReader(context) });
+        return flags.bool("count-only") ? undefined : printResultHint(context, first);
+      }
       const streaming = flags.bool("stream") ? await context.connectFully() : undefined;
       await using connected = streaming ?? (await context.connect());
       const { client, printer, timeoutMs } = connected;
       const readable = await valueReader(context);
-      const check = (): void => {
-        if (flags.bool("count-only") && printer.format !== "fields") {
-          throw badArgs("--count-only is only for `--write-out=fields`");
-        }
-        if (valueOnly && printer.format !== "simple" && printer.format !== "yaml") {
-          throw badArgs("print-value-only is only for `--write-out=simple`");
-        }
-      };
       // With --consistency=s the next page may come from a member that has not reached the revision of the first.
       const mayChangeMember = request.serializable === true && client.endpoints.length > 1;
       // With revision filters, the server would read the whole remaining range for each page.
@@ -78,7 +102,7 @@ export const get = () =>
         const response = streaming
           ? await streamedRange(streaming, request)
           : await client.call(KV.methods.range, request, { timeoutMs });
-        check();
+        check(printer.format);
         printer.print("get", readable(response), options);
         return response.kvs[0];
       };
@@ -95,7 +119,7 @@ export const get = () =>
         let end = { more: false, count: 0 };
         let first: KeyValue | undefined;
         for await (const page of rangePages(asRequested, request, { timeoutMs })) {
-          if (!pages) check();
+          if (!pages) check(printer.format);
           pages ??= pagedRange(options);
           pages.page(readable(page));
           first ??= page.kvs[0];
@@ -144,8 +168,11 @@ function printResultHint({ flags, io }: CommandContext, first: KeyValue | undefi
 const ORDERS: Readonly<Record<string, number>> = { "": 0, ASCEND: 1, DESCEND: 2 };
 const TARGETS: Readonly<Record<string, number>> = { "": 0, KEY: 0, VERSION: 1, CREATE: 2, MODIFY: 3, VALUE: 4 };
 
-/** Returns the request for the arguments and flags of `get`. @throws ExitError */
-export function rangeRequest(flags: Flags, args: readonly string[]): Init<RangeRequest> {
+/** Returns the request for the arguments and flags of `get`. A search takes a single key as a prefix. @throws ExitError */
+export function rangeRequest(flags: Flags, args: readonly string[], isSearch = false): Init<RangeRequest> {
+  if (!isSearch && (flags.changed("match") || flags.changed("grep"))) {
+    throw badArgs("--match and --grep cannot be used in a transaction");
+  }
   const [key, end] = args;
   if (key === undefined) throw badArgs("get command needs one argument as key and an optional argument as range_end");
   const prefix = flags.bool("prefix");
@@ -161,7 +188,7 @@ export function rangeRequest(flags: Flags, args: readonly string[]): Init<RangeR
   const [minCreateRevision, maxCreateRevision] = revisionLimits(flags, "create");
   const [minModRevision, maxModRevision] = revisionLimits(flags, "mod");
   return {
-    ...keyRange(key, end, prefix, fromKey),
+    ...keyRange(key, end, prefix || (isSearch && !fromKey && !end), fromKey),
     limit: flags.number("limit"),
     revision: Math.max(flags.number("rev"), 0),
     // Keys are returned in ascending order by default; requesting it explicitly would make the server sort.

@@ -18,7 +18,7 @@ type Guard = Pick<ActiveContext, "name" | "access" | "title">;
 
 /** A command that is missing here counts as a change. `txn` and `make-mirror` ask for permission themselves. */
 const READING_COMMANDS: ReadonlySet<string> = new Set([
-  ...["get", "watch", "history", "export", "txn", "make-mirror", "doctor", "top", "space"],
+  ...["get", "ls", "watch", "history", "export", "txn", "make-mirror", "doctor", "top", "space"],
   ...["endpoint health", "endpoint status", "endpoint hashkv", "member list", "alarm list", "downgrade validate"],
   ...["lease list", "lease timetolive", "auth status", "user get", "user list", "role get", "role list"],
   ...["snapshot save", "backup run"],

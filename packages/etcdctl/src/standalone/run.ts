@@ -1,12 +1,12 @@
 // Decides what the standalone etcdctl does itself. Bun differs from Node in TLS, HTTP, signals and error texts, so it
 // runs only short commands through the quick client. At the first thing that is unusual, the command line starts again
 // on Node. Until then nothing may happen that would happen twice: output is held back, and no input is read.
-import fs from "node:fs";
 import { type Io, type Output, SUCCESS } from "@etcd-ts/cli";
 import { parseEndpoint, proxyOf } from "@etcd-ts/client/net";
 import { everyday } from "../commands/everyday.ts";
 import { type ContextMaker, makeContext } from "../connect/make-context.ts";
-import type { CallClient, CommandContext } from "../context.ts";
+import { namesPipe } from "../connect/pipes.ts";
+import type { CallClient } from "../context.ts";
 import { rootCommand } from "../root-command.ts";
 import { runCli } from "../run.ts";
 
@@ -91,9 +91,3 @@ export async function runOrHandOver(
 
 /** Returns `object` with some members replaced. Spreading it would evaluate its getters. */
 const overriding = <T extends object>(object: T, members: Partial<T>): T => Object.setPrototypeOf(members, object) as T;
-
-/** Returns whether a flag names a file that can be read only once. */
-function namesPipe({ command, flags }: CommandContext): boolean {
-  const paths = command.inheritedFlags.filter(({ isPath }) => isPath).map((each) => flags.text(each.name()));
-  return paths.some((file) => file !== "" && fs.statSync(file, { throwIfNoEntry: false })?.isFile() !== true);
-}

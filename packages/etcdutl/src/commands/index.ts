@@ -9,6 +9,7 @@ export { hashKv } from "./hashkv.ts";
 export { help } from "./help.ts";
 export { history } from "./history.ts";
 export { inspect } from "./inspect.ts";
+export { ls } from "./ls.ts";
 export { migrate } from "./migrate.ts";
 export { snapshot } from "./snapshot/index.ts";
 export { space } from "./space.ts";
