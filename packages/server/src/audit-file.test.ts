@@ -58,7 +58,7 @@ test.skipIf(process.platform !== "linux")(
     const reader = fs.openSync(file, fs.constants.O_RDWR | fs.constants.O_NONBLOCK);
     const log = await open();
     const line = `${"x".repeat(1023)}\n`;
-    for (let i = 0; i < 16 * 1024 + 5; i++) log.write(line);
+    for (let i = 0; i < 32 * 1024 + 5; i++) log.write(line);
     expect(log.lostLines).toBe(5);
     const { Socket } = await import("node:net");
     const socket = new Socket({ fd: reader, writable: false });
@@ -74,6 +74,17 @@ test.skipIf(process.platform !== "linux")(
   },
   30_000,
 );
+
+test("lines go to a new file after another program has moved the old one", async () => {
+  const log = await open();
+  fs.renameSync(file, `${file}.1`);
+  await eventually(() => {
+    log.write("line\n");
+    expect(fs.readFileSync(file, "utf8")).toContain("line\n");
+  });
+  await log.close();
+  expect(log.lostLines).toBe(0);
+}, 30_000);
 
 test("rotation keeps every line, in files that only their owner reads", async () => {
   const log = await open('{"maxsize": 1, "compress": true}');

@@ -12,10 +12,10 @@ import { backupPath, compressFile, expiredBackups, mustRotate, type RotationConf
 
 /** Lines are collected for this long, and then written together. */
 const BATCH_MS = 10;
-/** A longer backlog is written in pieces of about this size. */
-const BATCH_CHARS = 256 * 1024;
+/** Text is encoded once it has this length. Kept longer, its many pieces would burden the garbage collector. */
+const TEXT_CHARS = 8 * 1024;
 /** Lines beyond this size are dropped until the disk has caught up. */
-const WAITING_CHARS_MAX = 16 * 1024 * 1024;
+const WAITING_BYTES_MAX = 32 * 1024 * 1024;
 /** Interval of attempts after a failed write, and of checks whether another program has moved the file. */
 const RETRY_MS = 1000;
 /** A stop waits this long for the disk. */
@@ -36,11 +36,10 @@ export interface AuditFileOptions {
   marker(lines: number): string;
 }
 
-/** Lines to be written, and the number of those that were lost just before them. */
-interface Batch {
-  text: string;
+/** Encoded lines. */
+interface Piece {
+  bytes: Buffer;
   lines: number;
-  lostBefore: number;
 }
 
 export class AuditFile {
@@ -50,10 +49,14 @@ export class AuditFile {
   tail = "";
   readonly #options: AuditFileOptions;
   #open: { readonly handle: FileHandle; readonly stats: Stats; bytes: number; checkedMs: number } | undefined;
-  readonly #batches: Batch[] = [];
-  #waitingChars = 0;
-  /** Lines lost after the last batch. */
-  #dropped = 0;
+  /** The waiting lines: first the pieces, then the text. */
+  #pieces: Piece[] = [];
+  #waitingBytes = 0;
+  #text = "";
+  #textLines = 0;
+  /** Lost lines without a marker in the file: before the waiting ones, and after them. */
+  #lostBefore = 0;
+  #lostAfter = 0;
   /** The file ends within a line. */
   #isCutOff = false;
   #isFailing = false;
@@ -83,20 +86,14 @@ export class AuditFile {
 
   /** `line` ends with a newline. */
   write(line: string): void {
-    if (this.#waitingChars >= WAITING_CHARS_MAX) {
-      if (this.#dropped++ === 0) this.#report(new Error("the disk does not keep up"));
+    if (this.#waitingBytes >= WAITING_BYTES_MAX) {
+      if (this.#lostAfter++ === 0) this.#report(new Error("the disk does not keep up"));
       this.lostLines++;
       return;
     }
-    const batches = this.#batches;
-    let batch = batches.length > 0 ? batches[batches.length - 1] : undefined;
-    if (!batch || this.#dropped > 0 || batch.text.length >= BATCH_CHARS) {
-      batch = this.#addBatch();
-      this.#schedule(BATCH_MS);
-    }
-    batch.text += line;
-    batch.lines++;
-    this.#waitingChars += line.length;
+    this.#text += line;
+    if (this.#textLines++ === 0) this.#schedule(BATCH_MS);
+    if (this.#text.length >= TEXT_CHARS) this.#encode();
   }
 
   /** Writes what is waiting, unless the disk takes too long. */
@@ -114,11 +111,13 @@ export class AuditFile {
     over.abort();
   }
 
-  #addBatch(): Batch {
-    const batch = { text: "", lines: 0, lostBefore: this.#dropped };
-    this.#dropped = 0;
-    this.#batches.push(batch);
-    return batch;
+  #encode(): void {
+    if (this.#textLines === 0) return;
+    const bytes = Buffer.from(this.#text);
+    this.#pieces.push({ bytes, lines: this.#textLines });
+    this.#waitingBytes += bytes.length;
+    this.#text = "";
+    this.#textLines = 0;
   }
 
   #schedule(delayMs: number): void {
@@ -127,56 +126,71 @@ export class AuditFile {
       this.#timer = undefined;
       this.#writing = this.#writeWaiting().then(() => {
         this.#writing = undefined;
-        if (this.#batches.length > 0) this.#schedule(BATCH_MS);
-        else if (this.#dropped > 0) this.#schedule(this.#isFailing ? RETRY_MS : BATCH_MS);
+        if (this.#textLines > 0 || this.#pieces.length > 0) this.#schedule(BATCH_MS);
+        else if (this.#lostBefore > 0) this.#schedule(RETRY_MS);
       });
     });
   }
 
-  /** Writes the batches that are waiting now. Never rejects. */
+  /** Writes the waiting lines with few calls, as each call takes a turn of a busy event loop. Never rejects. */
   async #writeWaiting(): Promise<void> {
-    if (this.#dropped > 0) this.#addBatch();
-    for (let count = this.#batches.length; count > 0; count--) {
-      const batch = this.#batches.shift() as Batch; // only this loop removes batches
-      const lost = await this.#writeBatch(batch);
-      this.#waitingChars -= batch.text.length;
-      const [next] = this.#batches;
-      if (next) next.lostBefore += lost;
-      else this.#dropped += lost;
-    }
-  }
-
-  /** Returns the number of lost lines that no marker in the file tells of. */
-  async #writeBatch({ text, lines, lostBefore }: Batch): Promise<number> {
-    const { clock, logger, marker } = this.#options;
-    const head = `${this.#isCutOff ? "\n" : ""}${lostBefore > 0 ? marker(lostBefore) : ""}`;
-    const bytes = Buffer.from(head + text);
-    let at = 0;
+    const { logger, marker } = this.#options;
+    this.#encode();
+    const markerOf = (lost: number): Piece[] => (lost > 0 ? [{ bytes: Buffer.from(marker(lost)), lines: 0 }] : []);
+    const [before, after] = [markerOf(this.#lostBefore), markerOf(this.#lostAfter)];
+    const [lostBefore, lostAfter] = [this.#lostBefore, this.#lostAfter];
+    const left = [
+      ...(this.#isCutOff ? [{ bytes: Buffer.of(NEWLINE), lines: 0 }] : []),
+      ...before,
+      ...this.#pieces,
+      ...after,
+    ];
+    [this.#pieces, this.#waitingBytes, this.#lostBefore, this.#lostAfter] = [[], 0, 0, 0];
     try {
-      const open = await this.#fileFor(bytes.length);
-      while (at < bytes.length) {
-        const { bytesWritten } = await open.handle.write(bytes, at).catch(async (error: NodeJS.ErrnoException) => {
-          if (error.code !== "EAGAIN" || this.#isClosed) throw error;
-          await clock.sleep(BATCH_MS);
-          return { bytesWritten: 0 };
-        });
-        at += bytesWritten;
-        open.bytes += bytesWritten;
-      }
-      if (this.#isFailing) logger.info("the audit log is written again", { "lost-lines": this.lostLines });
-      this.#isFailing = false;
+      while (left.length > 0) await this.#writeSome(left);
+      if (this.#isFailing && lostAfter === 0)
+        logger.info("the audit log is written again", { "lost-lines": this.lostLines });
+      this.#isFailing = lostAfter > 0;
     } catch (error) {
+      const lost = left.reduce((sum, { lines }) => sum + lines, 0);
+      this.lostLines += lost;
+      this.#lostBefore = (before.some((piece) => left.includes(piece)) ? lostBefore : 0) + lost + lostAfter;
       this.#report(error);
       await this.#closeFile();
     }
-    if (at > 0) this.#isCutOff = bytes[at - 1] !== NEWLINE;
-    let lost = 0;
-    const headBytes = Buffer.byteLength(head);
-    for (let end = bytes.indexOf(NEWLINE, Math.max(at, headBytes)); end >= 0; end = bytes.indexOf(NEWLINE, end + 1))
-      lost++;
-    this.lostLines += lost;
-    this.writtenLines += lines - lost;
-    return at < headBytes ? lostBefore + lost : lost;
+  }
+
+  /** Writes as many pieces as fit before the next rotation, and removes what was written. */
+  async #writeSome(pieces: Piece[]): Promise<void> {
+    const { clock, rotation } = this.#options;
+    const open = await this.#fileFor(pieces[0]?.bytes.length ?? 0);
+    const buffers: Buffer[] = [];
+    let size = open.bytes;
+    for (const { bytes } of pieces) {
+      if (buffers.length > 0 && rotation && open.stats.isFile() && mustRotate(size, bytes.length, rotation)) break;
+      buffers.push(bytes);
+      size += bytes.length;
+    }
+    let { bytesWritten } = await open.handle.writev(buffers).catch(async (error: NodeJS.ErrnoException) => {
+      if (error.code !== "EAGAIN" || this.#isClosed) throw error;
+      await clock.sleep(BATCH_MS);
+      return { bytesWritten: 0 };
+    });
+    open.bytes += bytesWritten;
+    let whole = 0;
+    for (const piece of pieces) {
+      if (bytesWritten === 0) break;
+      const written = piece.bytes.subarray(0, bytesWritten);
+      const isWhole = written.length === piece.bytes.length;
+      const lines = isWhole || piece.lines === 0 ? piece.lines : written.filter((byte) => byte === NEWLINE).length;
+      this.writtenLines += lines;
+      this.#isCutOff = written.at(-1) !== NEWLINE;
+      bytesWritten -= written.length;
+      if (isWhole) whole++;
+      piece.bytes = piece.bytes.subarray(written.length);
+      piece.lines -= lines;
+    }
+    pieces.splice(0, whole);
   }
 
   #report(error: unknown): void {
@@ -211,7 +225,7 @@ export class AuditFile {
       else await this.#closeFile();
       open = await this.#opened();
     }
-    if (rotation && mustRotate(open.bytes, addedBytes, rotation)) await this.#rotate(rotation);
+    if (rotation && !this.#isCutOff && mustRotate(open.bytes, addedBytes, rotation)) await this.#rotate(rotation);
     return this.#opened();
   }
 

@@ -249,7 +249,7 @@ it("every entrance is logged with its client, as are refusals, chosen reads, sna
   await expect(bob.cluster.memberRemove(1n)).rejects.toThrow();
   await httpRequest(
     `${member.clientUrl}/v3/kv/range`,
-    { method: "POST", headers: { authorization: `${SECRET}token` } },
+    { method: "POST", timeout: 30_000, headers: { authorization: `${SECRET}token` } },
     body("k/0"),
   );
   await run("etcdctl", ["--endpoints", member.endpoint, `--user=bob:${SECRET}bob`, "watch", "other"]);

@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { errorSummary, pause, WriteLoad } from "./load.ts";
-import { httpGet, ourBin, until } from "./processes.ts";
+import { httpRequest, ourBin, until } from "./processes.ts";
 import type { Print } from "./scenarios.ts";
 import { type Slot, TestCluster } from "./test-cluster.ts";
 
@@ -14,7 +14,8 @@ const RULE = "free > 1MB && free > 30%";
 
 /** Returns the value of a metric, such as `name{label="x"}`. */
 export async function metricOf({ endpoint }: { readonly endpoint: string }, sample: string): Promise<number> {
-  const line = (await httpGet(`http://${endpoint}/metrics`)).split("\n").find((each) => each.startsWith(`${sample} `));
+  const { text } = await httpRequest(`http://${endpoint}/metrics`, { timeout: 30_000 });
+  const line = text.split("\n").find((each) => each.startsWith(`${sample} `));
   return Number(line?.substring(sample.length));
 }
 

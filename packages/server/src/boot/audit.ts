@@ -8,9 +8,11 @@ import type { Start } from "./types.ts";
 
 export async function openAudit(start: Start, { cluster, storage }: Bootstrapped, store: MvccStore): Promise<Audit> {
   const { clock, config, logger, metrics } = start;
+  // Such as /dev/stdout, which may lead to a regular file.
+  const isDevice = /^\/(dev\/(std|fd\/)|proc\/)/.test(config.auditLog);
   const file = await AuditFile.open({
     file: config.auditLog,
-    rotation: config.enableLogRotation ? parseRotationConfig(config.logRotationConfigJson) : undefined,
+    rotation: config.enableLogRotation && !isDevice ? parseRotationConfig(config.logRotationConfigJson) : undefined,
     clock,
     logger,
     marker: (lines) => audit.lostMarker(lines),

@@ -145,5 +145,5 @@ export const PEER_VERSION_WAIT_MS = 1000;
 export const AUDIT_KEYS_MAX = 128;
 /** Longer keys and names are cut in the audit log, which clients without a login can write to. */
 export const AUDIT_TEXT_BYTES_MAX = 1024;
-/** The audit log remembers the client of at least this many proposals that have not been applied. */
-export const AUDIT_SOURCES_MAX = 50_000;
+/** The audit log remembers the client of a proposal for this many further request IDs; a power of two. */
+export const AUDIT_SOURCES_MAX = 2 ** 17;

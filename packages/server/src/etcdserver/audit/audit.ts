@@ -6,7 +6,7 @@
  */
 import { AUDIT_VERSION, parseAuditLine } from "@etcd-ts/cli/audit";
 import { AlarmAction, type ErrorKind, EtcdError } from "@etcd-ts/client/wire";
-import { concatBytes, EMPTY_BYTES, hexId, utf8Bytes } from "../../lib/bytes.ts";
+import { concatBytes, EMPTY_BYTES, hexId, utf8Bytes, utf8Text } from "../../lib/bytes.ts";
 import { type Clock, isoTime } from "../../lib/clock.ts";
 import { type Cluster, decodeConfChangeContext } from "../../membership/index.ts";
 import type { MvccStore } from "../../mvcc/index.ts";
@@ -78,6 +78,9 @@ export const LOGGED_AT_APPLY: ReadonlySet<string> = new Set([
   ...["MemberAdd", "MemberRemove", "MemberUpdate", "MemberPromote"],
 ]);
 
+/** Returns text in one piece. V8 would otherwise walk its parts again for each line that includes it. */
+const flat = (text: string): string => utf8Text(utf8Bytes(text));
+
 /** Stands in for the client of a request that the member makes itself. */
 const INTERNAL = ',"internal":true';
 
@@ -98,10 +101,11 @@ export class Audit {
   readonly hasReadPrefixes: boolean;
   readonly #deps: AuditDeps;
   readonly #ids: RequestIds;
+  readonly #writer: string;
   readonly #ownOrigin: string;
-  /** Client fields of this member's proposals, by request number. They outlive the call, as the entry may too. */
-  #sources = new Map<number, string>();
-  #olderSources = new Map<number, string>();
+  /** Ring of this member's last proposals, with their client fields. They outlive the call, as the entry may too. */
+  readonly #sourceNumbers = new Float64Array(AUDIT_SOURCES_MAX);
+  readonly #sources = new Array<string>(AUDIT_SOURCES_MAX).fill("");
   readonly #peerFields = new WeakMap<RequestSource["peer"], string>();
   /** `origin` fields, by the part of a request's ID that names the member. */
   readonly #origins = new Map<number, string>();
@@ -121,7 +125,9 @@ export class Audit {
   constructor(deps: AuditDeps) {
     this.#deps = deps;
     this.#ids = new RequestIds(deps.cluster.localId, 0);
-    this.#ownOrigin = `,"origin":"${hexId(deps.cluster.localId)}"`;
+    const member = hexId(deps.cluster.localId);
+    this.#writer = flat(`,"cluster":"${hexId(deps.cluster.id)}","member":"${member}"${textField("name", deps.name)}`);
+    this.#ownOrigin = flat(`,"origin":"${member}"`);
     this.isReadLogged = readFilter(deps.readPrefixes.map(utf8Bytes));
     this.hasReadPrefixes = deps.readPrefixes.length > 0;
   }
@@ -153,12 +159,13 @@ export class Audit {
 
   /** Remembers who has made a proposal; without `ctx`, the member itself. */
   proposed(requestNumber: number, ctx: RequestContext | undefined, username?: string): void {
-    if (this.#sources.size >= AUDIT_SOURCES_MAX) [this.#olderSources, this.#sources] = [this.#sources, new Map()];
     const source = ctx?.source;
     let fields = !ctx || ctx.asRoot ? INTERNAL : this.#clientFields(source);
     if (source?.path.startsWith("/v3"))
       fields += textField("call", source.path.substring(source.path.lastIndexOf("/") + 1));
-    this.#sources.set(requestNumber, username === undefined ? fields : this.#userField(username) + fields);
+    const slot = requestNumber & (AUDIT_SOURCES_MAX - 1);
+    this.#sourceNumbers[slot] = requestNumber;
+    this.#sources[slot] = username === undefined ? fields : this.#userField(username) + fields;
   }
 
   /** Must be called right before a request is applied. */
@@ -177,7 +184,7 @@ export class Audit {
   applied(entry: Entry, request: InternalRaftRequest, { error, response }: ApplyResult, awaited?: number): void {
     const id = request.header?.id ?? request.id;
     const number = awaited ?? this.#ids.numberOf(id);
-    const source = this.#takeSource(number);
+    const source = this.#sourceOf(number);
     const operation = OPERATIONS.find(({ key }) => request[key] !== undefined);
     if (!operation || entry.index <= this.#loggedIndex) return;
     if (request.alarm?.action === AlarmAction.Get || isProbe(request)) return;
@@ -192,7 +199,7 @@ export class Audit {
   appliedChange(entry: Entry, change: ConfChange, error: Error | undefined): void {
     this.#origins.clear();
     this.#revisionBefore = this.#deps.store.currentRevision;
-    const source = this.#takeSource(this.#ids.numberOf(change.id));
+    const source = this.#sourceOf(this.#ids.numberOf(change.id));
     // No request is behind the entries that found a cluster.
     if (change.id === 0n || entry.index <= this.#loggedIndex) return;
     const { op, request } = memberRequest(change);
@@ -237,29 +244,22 @@ export class Audit {
   }
 
   #begin(op: string): string {
-    const { clock, cluster, name } = this.#deps;
-    const timeMs = clock.nowMs();
+    const timeMs = this.#deps.clock.nowMs();
     if (timeMs !== this.#head.timeMs) {
-      const ids = `"cluster":"${hexId(cluster.id)}","member":"${hexId(cluster.localId)}"`;
-      this.#head = {
-        timeMs,
-        text: `{"v":${AUDIT_VERSION},"time":"${isoTime(timeMs)}",${ids}${textField("name", name)},"op":"`,
-      };
+      this.#head = { timeMs, text: flat(`{"v":${AUDIT_VERSION},"time":"${isoTime(timeMs)}"${this.#writer},"op":"`) };
     }
     return `${this.#head.text}${op}"`;
   }
 
-  #takeSource(requestNumber: number | undefined): string {
+  #sourceOf(requestNumber: number | undefined): string {
     if (requestNumber === undefined) return "";
-    const source = this.#sources.get(requestNumber);
-    if (source === undefined) return this.#olderSources.get(requestNumber) ?? "";
-    this.#sources.delete(requestNumber);
-    return source;
+    const slot = requestNumber & (AUDIT_SOURCES_MAX - 1);
+    return this.#sourceNumbers[slot] === requestNumber ? (this.#sources[slot] ?? "") : "";
   }
 
   #userField(name: string | undefined): string {
     if (!name) return "";
-    if (name !== this.#user.name) this.#user = { name, field: textField("user", name) };
+    if (name !== this.#user.name) this.#user = { name, field: flat(textField("user", name)) };
     return this.#user.field;
   }
 
@@ -270,6 +270,7 @@ export class Audit {
     if (fields === undefined) {
       const certificate = peer.commonName ?? peer.gatewayCommonName;
       fields = `${certificate === undefined ? "" : textField("certificate", certificate)}${textField("client", peer.address)}`;
+      fields = flat(fields);
       this.#peerFields.set(peer, fields);
     }
     return fields;
@@ -282,7 +283,7 @@ export class Audit {
     if (field === undefined) {
       const [member, other] = this.#deps.cluster.members().filter(({ id }) => Number(id & 0xffffn) === bits);
       if (!member || other) return "";
-      field = `,"origin":"${hexId(member.id)}"`;
+      field = flat(`,"origin":"${hexId(member.id)}"`);
       this.#origins.set(bits, field);
     }
     return field;

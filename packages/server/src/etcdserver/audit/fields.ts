@@ -6,7 +6,7 @@ import { isUtf8 } from "node:buffer";
 import { auditString } from "@etcd-ts/cli/audit";
 import type * as wire from "@etcd-ts/client/wire";
 import { AlarmAction, PermissionType } from "@etcd-ts/client/wire";
-import { asBuffer, compareBytes, hex16, hexId, prefixEnd } from "../../lib/bytes.ts";
+import { asBuffer, compareBytes, hex16, hexId, keyString, prefixEnd } from "../../lib/bytes.ts";
 import { alarmName } from "../apply/alarms.ts";
 import { AUDIT_KEYS_MAX, AUDIT_TEXT_BYTES_MAX } from "../limits.ts";
 
@@ -14,16 +14,16 @@ export const textField = (name: string, text: string): string =>
   `,"${name}":${auditString(text.length > AUDIT_TEXT_BYTES_MAX ? `${text.substring(0, AUDIT_TEXT_BYTES_MAX)}...` : text)}`;
 
 function bytesField(name: string, whole: Uint8Array): string {
-  const bytes = asBuffer(whole.length > AUDIT_TEXT_BYTES_MAX ? whole.subarray(0, AUDIT_TEXT_BYTES_MAX) : whole);
+  const bytes = whole.length > AUDIT_TEXT_BYTES_MAX ? whole.subarray(0, AUDIT_TEXT_BYTES_MAX) : whole;
   let isPlain = true;
   for (let at = 0; isPlain && at < bytes.length; at++) {
     const byte = bytes[at] as number;
     isPlain = byte >= 0x20 && byte < 0x7f && byte !== 0x22 && byte !== 0x5c;
   }
-  if (isPlain) return `"${name}":"${bytes.toString("latin1")}"`;
+  if (isPlain) return `"${name}":"${keyString(bytes)}"`;
   return isUtf8(bytes)
-    ? `"${name}":${auditString(bytes.toString("utf8"))}`
-    : `"${name}Base64":"${bytes.toString("base64")}"`;
+    ? `"${name}":${auditString(asBuffer(bytes).toString("utf8"))}`
+    : `"${name}Base64":"${asBuffer(bytes).toString("base64")}"`;
 }
 
 export interface Keys {
