@@ -343,3 +343,24 @@ it("history tells the changes before and after a restore apart, and reaches behi
     [2, "Put", true],
   ]);
 });
+
+it("history claims no compacted deletion that the logs do not prove, and leaves none out", async () => {
+  using folder = temporaryFolder("audit");
+  const file = path.join(folder.path, "audit.log");
+  await using member = await Member.start({ dataDir: path.join(folder.path, "data"), flags: ["--audit-log", file] });
+  await using client = await connect({ endpoints: member.endpoint });
+  const { id: lease } = await client.lease.grant(600);
+  await Promise.all(Array.from({ length: 130 }, (_, i) => client.kv.put(`/leased/${100 + i}`, "", { lease })));
+  await client.kv.put("/leased/kept-lease", "", { lease });
+  await client.kv.put("/leased/kept-lease", "", { ignoreLease: true });
+  await client.lease.revoke(lease);
+  await client.kv.put("/range/a", "");
+  await client.kv.delete("/range/", { prefix: true });
+  await client.kv.compact((await client.kv.put("/end", "")).header?.revision ?? 0);
+  await untilLine(file, { op: "Compact" });
+  const history = (key: string) => run("etcdctl", ["--endpoints", member.endpoint, "history", key, "--audit", file]);
+  expect((await history("/range/a")).stdout).toMatch(/^revision \d+: DELETE/);
+  expect((await history("/range/never")).stdout).toMatch(/^revision \d+: a range was deleted; it is unknown whether/);
+  expect((await history("/leased/229")).stdout).toMatch(/^revision \d+: DELETE .*\n.*revocation of lease/);
+  expect((await history("/leased/kept-lease")).stderr).toContain("no line in the audit logs names that deletion");
+});

@@ -33,9 +33,14 @@ it("a single member waits for disk space, keeps a NOSPACE alarm, and keeps its p
     TIGHT_DISK_FILE: tight,
     TIGHT_DISK_BYTES: "60000000",
   };
+  const auditLog = path.join(folder.path, "audit.log");
   const dataDir = path.join(folder.path, "data");
   {
-    await using member = await Member.start({ dataDir, env, flags: [...RULE, "--auto-defrag-pause=1s"] });
+    await using member = await Member.start({
+      dataDir,
+      env,
+      flags: [...RULE, "--auto-defrag-pause=1s", "--audit-log", auditLog],
+    });
     await using client = await connect({ endpoints: member.endpoint });
     await freeSpace(client, [member]);
     await untilWaiting(member, "disk");
@@ -43,6 +48,10 @@ it("a single member waits for disk space, keeps a NOSPACE alarm, and keeps its p
     await client.maintenance.alarm(1, 1, before.header?.memberId ?? 0n);
     fs.rmSync(tight);
     await until("it has run", async () => (await runsOf(member)) === 1);
+    await until("the run has an audit line", () =>
+      fs.readFileSync(auditLog, "utf8").includes('"op":"Defragment","internal":true'),
+    );
+    expect(fs.readFileSync(auditLog, "utf8")).not.toContain("probe");
     const after = await client.maintenance.status();
     expect(after.dbSize).toBeLessThan(before.dbSize - 2_000_000);
     expect(after.header?.revision).toBe(before.header?.revision);

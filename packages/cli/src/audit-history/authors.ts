@@ -14,6 +14,13 @@ export interface KeyChange {
   readonly timeMs?: number | undefined;
 }
 
+export interface LoggedChange {
+  readonly revision: number;
+  readonly isDeletion: boolean;
+  /** A range was deleted, and no earlier line shows that the key existed. */
+  readonly isUncertain: boolean;
+}
+
 interface Selection {
   readonly key: Uint8Array;
   readonly isPrefix: boolean;
@@ -98,16 +105,23 @@ export class Authors {
   }
 
   /** Returns the changes of the selected key before a revision, newest first, as far as the logs alone tell them. */
-  changesBefore(cluster: string, before: number): { readonly revision: number; readonly isDeletion: boolean }[] {
+  changesBefore(cluster: string, before: number): LoggedChange[] {
     const { key } = this.#selection;
-    const changes: { revision: number; isDeletion: boolean }[] = [];
+    const changes: LoggedChange[] = [];
+    let lease: string | undefined;
     for (const revision of [...this.#byRevision.keys()].sort((a, b) => a - b)) {
       const line = revision < before ? this.#best({ cluster, revision }, () => true) : undefined;
-      const item = line && writesOf(line).findLast((each) => covers(each, key));
-      const isDeletion = item?.type === "delete";
-      // A range may be deleted again while the key does not exist.
-      const isRepeated = isDeletion && (item.end ?? item.endBase64) !== undefined && changes.at(-1)?.isDeletion;
-      if (item && !isRepeated) changes.push({ revision, isDeletion });
+      if (!line) continue;
+      const item = writesOf(line).findLast((each) => covers(each, key));
+      // The line of a lease lists only its first keys.
+      if (!item && !(line.op === "LeaseRevoke" && lease !== undefined && line.lease === lease)) continue;
+      const isDeletion = item?.type !== "put";
+      const isRange = (item?.end ?? item?.endBase64) !== undefined;
+      const last = changes.at(-1);
+      lease = item?.lease;
+      // A range may be deleted while the key does not exist.
+      if (!(isRange && last?.isDeletion && !last.isUncertain))
+        changes.push({ revision, isDeletion, isUncertain: isRange && last?.isDeletion !== false });
     }
     return changes.reverse();
   }

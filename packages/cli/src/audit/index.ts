@@ -13,6 +13,7 @@ export interface AuditKey {
   /** Key or end has only its first bytes. */
   readonly cut?: boolean;
   readonly deleted?: number;
+  readonly lease?: string;
 }
 
 /** The fields that programs of this project read. */

@@ -56,7 +56,9 @@ export const history = () =>
       const limit = flags.number("limit") || Number.POSITIVE_INFINITY;
       let printed = 0;
       const options = { timeoutMs, isWhole: flags.bool("all") };
-      const changes = authors ? auditedChangesOf(client, key, authors, options) : changesOf(client, key, options);
+      const changes = authors
+        ? auditedChangesOf(client, key, authors, { ...options, warn: (line) => io.err.write(line) })
+        : changesOf(client, key, options);
       let oldest: Change | undefined;
       const hasMore = await printer.holding(async () => {
         for await (const event of changes) {
@@ -85,7 +87,7 @@ async function* auditedChangesOf(
   client: CtlClient,
   key: Uint8Array,
   authors: Authors,
-  options: Options,
+  options: Options & { warn(text: string): void },
 ): AsyncGenerator<Change, void> {
   const read = (revision: number) =>
     client.call(KV.methods.range, { key, revision, countOnly: true }, { timeoutMs: options.timeoutMs });
@@ -104,7 +106,7 @@ async function* auditedChangesOf(
   for await (oldest of changesOf(client, key, options)) yield withAuthor(oldest);
   if (oldest?.kv?.version === 1 && !options.isWhole) return;
   let isCompacted = false;
-  for (const { revision, isDeletion } of authors.changesBefore(
+  for (const { revision, isDeletion, isUncertain } of authors.changesBefore(
     cluster,
     oldest?.kv?.modRevision ?? (header?.revision ?? 0) + 1,
   )) {
@@ -115,8 +117,13 @@ async function* auditedChangesOf(
     );
     if (!isCompacted) continue;
     if (isDeletion && oldest && !options.isWhole) return;
+    if (!isDeletion && (!oldest || oldest.kv?.version === 1)) {
+      options.warn(
+        `The key was deleted after revision ${revision}, but no line in the audit logs names that deletion.\n`,
+      );
+    }
     oldest = Event.create({ type: isDeletion ? EventType.Delete : EventType.Put, kv: { key, modRevision: revision } });
-    yield { ...withAuthor(oldest), isCompacted };
+    yield { ...withAuthor(oldest), isCompacted, isUncertain };
   }
 }
 

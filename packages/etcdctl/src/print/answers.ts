@@ -57,6 +57,8 @@ export interface Answers {
   history: wire.Event & {
     readonly audit?: { readonly line: object | undefined; readonly text: string } | undefined;
     readonly isCompacted?: boolean;
+    /** A range around the key was deleted; the key may not have existed. */
+    readonly isUncertain?: boolean;
   };
   /** A change that a command would make. */
   preview: wire.Event;

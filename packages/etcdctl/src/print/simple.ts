@@ -134,7 +134,8 @@ function printChange(target: PrintTarget, title: string, change: Answers["histor
   const { name, good, bad } = target.colors;
   if (type === EventType.Delete || !kv || isCompacted) {
     const kind = isCompacted && type === EventType.Put ? good("PUT") : bad("DELETE");
-    target.out(`${name(title)}: ${kind}${isCompacted ? " (compacted)" : ""}\n${author}`);
+    const what = change.isUncertain ? "a range was deleted; it is unknown whether this key existed in it" : kind;
+    target.out(`${name(title)}: ${what}${isCompacted ? " (compacted)" : ""}\n${author}`);
     return;
   }
   const lease = kv.lease === 0n ? "" : `, lease ${hex16(kv.lease)}`;

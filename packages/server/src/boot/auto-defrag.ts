@@ -79,7 +79,13 @@ export async function defragmentAutomatically(
     async defragment() {
       // Also before the run: if that kills the member, it must not be repeated at each start.
       await fs.writeFile(stamp, "", { mode: 0o600 });
-      await server.maintenance.defragment({ asRoot: true });
+      try {
+        await server.maintenance.defragment({ asRoot: true });
+        server.audit?.called("Defragment", {});
+      } catch (error) {
+        server.audit?.called("Defragment", { error });
+        throw error;
+      }
       await fs.writeFile(stamp, "");
     },
   });

@@ -212,14 +212,14 @@ export class Audit {
     return this.#loggedErrors.has(causeOf(error) as object);
   }
 
-  /** Logs a call that has no entry in the raft log. */
+  /** Logs a call that has no entry in the raft log; without `source`, one of the member itself. */
   called(
     op: string,
-    call: { source: RequestSource; username: string | undefined; request: unknown; error: unknown },
+    call: { source?: RequestSource; username?: string | undefined; request?: unknown; error?: unknown },
   ): void {
     const { source, username, request, error } = call;
     const fields = requestFields(op, request, undefined, error === undefined ? this.isReadLogged : () => true);
-    const who = this.#userField(username) + this.#clientFields(source);
+    const who = this.#userField(username) + (source ? this.#clientFields(source) : INTERNAL);
     const at = this.#deps.store.currentRevision;
     this.#deps.write(`${this.#begin(op)}${who}${fields}${resultFields(error)},"atRevision":${at}}\n`);
   }
