@@ -167,7 +167,7 @@ it.skipIf(!realBin)(
       `--user=bob:${SECRET}bob`,
     ];
     expect(await must("etcdctl", history)).toMatch(
-      /DELETE\n {2}by user alice at \S+ \(DeleteRange on member \w+, whose line .* is missing\)\n.*PUT.*\n {2}by user bob from 127\.0\.0\.1:\d+ at \S+ \(Put on member m2\)/,
+      /DELETE\n {2}by user alice (at|before) \S+ \(DeleteRange on member \w+, whose line .* is missing\)\n.*PUT.*\n {2}by user bob from 127\.0\.0\.1:\d+ at \S+ \(Put on member m2\)/,
     );
   },
   120_000,
@@ -363,4 +363,18 @@ it("history claims no compacted deletion that the logs do not prove, and leaves 
   expect((await history("/range/never")).stdout).toMatch(/^revision \d+: a range was deleted; it is unknown whether/);
   expect((await history("/leased/229")).stdout).toMatch(/^revision \d+: DELETE .*\n.*revocation of lease/);
   expect((await history("/leased/kept-lease")).stderr).toContain("no line in the audit logs names that deletion");
+});
+
+it("a member that joins does not date earlier changes to its arrival", async () => {
+  await using cluster = await TestCluster.start({ bins: [ourBin] });
+  await (await cluster.client).kv.put("early", "");
+  const learner = await cluster.addMember(ourBin, { isLearner: true });
+  const logs = path.join(cluster.folder.path, "logs");
+  const file = path.join(logs, "learner/audit.log");
+  fs.mkdirSync(path.dirname(file), { recursive: true });
+  learner.flags = [...learner.flags, "--audit-log", file];
+  await cluster.launch(learner);
+  await untilLine(file, { revision: 2, replayed: true });
+  const args = ["--endpoints", cluster.slots[0]?.endpoint as string, "history", "early", "--audit", logs];
+  expect(await must("etcdctl", args)).toContain("by a client without a name before 2");
 });

@@ -44,7 +44,7 @@ const writesOf = ({ keys = [] }: AuditLine): AuditKey[] =>
 
 const timeOf = (line: AuditLine): number => Date.parse(line.time);
 
-/** The line of the member that took the request knows most, and one written at a restart has a late time. */
+/** The line of the member that took the request knows most, and one written at a restart or catch-up has a late time. */
 const rankOf = (line: AuditLine): number => (line.client !== undefined || line.internal ? 0 : line.replayed ? 2 : 1);
 
 export class Authors {

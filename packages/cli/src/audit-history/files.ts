@@ -90,13 +90,13 @@ async function readFile(file: string, take: (line: AuditLine) => void, warn: (te
     }
     warn(`${name} is damaged after line ${number}: ${(error as Error).message}`);
   }
-  if (bad > 0 && good === 0) warn(`${name} has no line of an audit log`);
+  if (bad > 0 && good === 0) warn(`${name} is not an audit log, plain or compressed with gzip`);
   else if (bad > 0)
     warn(`${name}: skipped ${bad} cut-off or damaged ${bad === 1 ? "line" : "lines"}, first line ${firstBad}`);
   return good;
 }
 
-/** Passes on each line of the files; a folder stands for the files in it. @throws ExitError */
+/** Passes on each line of the files; a folder stands for the files below it. @throws ExitError */
 export async function readAuditLogs(
   paths: readonly string[],
   take: (line: AuditLine) => void,
@@ -107,7 +107,7 @@ export async function readAuditLogs(
     const isFolder = statOf(given)?.isDirectory();
     const files = isFolder
       ? fs
-          .readdirSync(given)
+          .readdirSync(given, { recursive: true, encoding: "utf8" })
           .map((name) => path.join(given, name))
           .filter(isFile)
       : [given];

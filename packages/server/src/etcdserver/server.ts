@@ -153,6 +153,7 @@ export class Server {
       defragment: () => this.maintenance.turn.run(() => backend.defragment()),
     });
     this.#catchUp = catchUp;
+    if (env.audit) env.audit.isCatchingUp = () => catchUp.running !== undefined;
     const proposals = new Proposals(
       {
         ...env,

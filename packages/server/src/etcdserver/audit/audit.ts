@@ -99,6 +99,8 @@ export interface AuditDeps {
 export class Audit {
   readonly isReadLogged: ReadFilter;
   readonly hasReadPrefixes: boolean;
+  /** Returns whether the member applies entries that the others may have applied long ago. Set by the server. */
+  isCatchingUp = (): boolean => false;
   readonly #deps: AuditDeps;
   readonly #ids: RequestIds;
   readonly #writer: string;
@@ -193,7 +195,7 @@ export class Audit {
     // The member itself acts as root.
     const user = source.startsWith(INTERNAL) ? "" : this.#userField(request.header?.username);
     const origin = number === undefined ? this.#originOf(id) : this.#ownOrigin;
-    this.#writeApplied(entry, operation.op, `${user}${source}${origin}${fields}`, error);
+    this.#writeApplied(entry, operation.op, `${user}${source}${origin}${fields}`, error, source);
   }
 
   appliedChange(entry: Entry, change: ConfChange, error: Error | undefined): void {
@@ -204,7 +206,7 @@ export class Audit {
     if (change.id === 0n || entry.index <= this.#loggedIndex) return;
     const { op, request } = memberRequest(change);
     const fields = requestFields(op, request, undefined, this.isReadLogged);
-    this.#writeApplied(entry, op, `${source}${this.#originOf(change.id)}${fields}`, error);
+    this.#writeApplied(entry, op, `${source}${this.#originOf(change.id)}${fields}`, error, source);
   }
 
   /** Returns whether the error is the result of an entry, and thus has a line. */
@@ -224,13 +226,13 @@ export class Audit {
     this.#deps.write(`${this.#begin(op)}${who}${fields}${resultFields(error)},"atRevision":${at}}\n`);
   }
 
-  #writeApplied({ index, term }: Entry, op: string, fields: string, error: Error | undefined): void {
+  #writeApplied({ index, term }: Entry, op: string, fields: string, error: Error | undefined, source: string): void {
     const revision = this.#deps.store.currentRevision;
     this.#markGap(this.#revisionBefore);
     this.#coveredRevision = revision;
     if (error) this.#loggedErrors.add(error);
     const name = revision > this.#revisionBefore ? ',"revision":' : ',"atRevision":';
-    const end = index <= this.#replayedIndex ? ',"replayed":true}\n' : "}\n";
+    const end = index <= this.#replayedIndex || (source === "" && this.isCatchingUp()) ? ',"replayed":true}\n' : "}\n";
     this.#deps.write(
       `${this.#begin(op)}${fields}${resultFields(error)}${name}${revision},"term":${term},"index":${index}${end}`,
     );
