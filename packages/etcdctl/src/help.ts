@@ -27,6 +27,7 @@ const groups: readonly CommandGroup[] = [
       "context",
       "doctor",
       "top",
+      "ui",
       "endpoint",
       "member",
       "move-leader",

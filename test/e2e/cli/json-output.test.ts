@@ -55,6 +55,7 @@ const COMMANDS: Readonly<Record<string, readonly Use[] | string>> = {
   "etcdctl space": [{}, { args: "/absent/" }],
   "etcdctl space recover": [{ args: "--dry-run" }],
   "etcdctl top": [{ args: "--once --interval=500ms" }],
+  "etcdctl ui": [{ isEndless: true }],
   "etcdctl doctor": [{ args: "--interval=50ms", has: ['"MEMBER"'], judges: true }],
   "etcdctl endpoint health": [{}],
   "etcdctl endpoint status": [{ has: ["DECIMAL_MEMBER"] }],

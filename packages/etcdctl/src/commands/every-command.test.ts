@@ -144,6 +144,7 @@ const rows: readonly Row[] = [
   ),
   row(["space recover"], { Alarm: () => ({ alarms: [] }) }, "There is no NOSPACE alarm: nothing to do.\n"),
   row(["top", "/a/", "/b/"], {}, "", { exit: 128, err: "Error: top takes at most one prefix\n" }),
+  row(["ui", "/a/", "/b/"], {}, "", { exit: 128, err: "Error: ui takes at most one prefix\n" }),
   row(["version"], {}, "etcdctl version: 3.5.36\nAPI version: 3.5\n"),
   row(
     ["lease grant", "10"],

@@ -32,6 +32,7 @@ export { snapshot } from "./snapshot/index.ts";
 export { space } from "./space/index.ts";
 export { top } from "./top/index.ts";
 export { txn } from "./txn.ts";
+export { ui } from "./ui/index.ts";
 export { user } from "./user.ts";
 export { version } from "./version.ts";
 export { watch } from "./watch.ts";

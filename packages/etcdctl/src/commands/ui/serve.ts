@@ -2,7 +2,7 @@
 import { readEncryptionConfig } from "@etcd-ts/cli/kubernetes";
 import { ERROR, ExitError, keyText } from "@etcd-ts/cli";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
-import { errorText, isDenied, isRefused, isTransient } from "../../errors.ts";
+import { errorText, isDenied, isRefused } from "../../errors.ts";
 import { aborted } from "../../failure/aborted.ts";
 import { explainedFailure } from "../../failure/outage.ts";
 import { changeCalls } from "./change-calls.ts";
@@ -80,9 +80,10 @@ export async function serve(context: CommandContext, options: ServeOptions): Pro
   };
   const explain = async (error: unknown): Promise<string> => {
     if (isRefused(error) && !isDenied(error)) return "this cluster requires a login: start etcdctl ui with --user";
-    if (!isTransient(error)) return errorText(error);
-    const cause = errorText(connected ? await explainedFailure(connected, error) : error);
-    return `the cluster does not answer: ${cause.replace(`${errorText(error)}: `, "")}`;
+    if (isDenied(error)) return "permission denied: no role of this user grants that access to all of these keys";
+    const explained = connected ? await explainedFailure(connected, error) : error;
+    if (explained === error) return errorText(error);
+    return errorText(explained).replace(errorText(error), "the cluster does not answer");
   };
   try {
     const file = from === undefined ? undefined : new FileSource(from, separator);
@@ -92,7 +93,7 @@ export async function serve(context: CommandContext, options: ServeOptions): Pro
     await source.poll(0, new AbortController().signal).catch(async (error: unknown) => {
       const text = await explain(error);
       // The page still shows the members of a cluster that has lost its quorum.
-      if (!text.includes("has no leader")) throw new ExitError(ERROR, text, { cause: error });
+      if (!text.includes("the quorum is lost")) throw new ExitError(ERROR, text, { cause: error });
     });
     const stop = io.catchSignals();
     const calls: Calls = {

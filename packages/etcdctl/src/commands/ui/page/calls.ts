@@ -96,7 +96,7 @@ export function useCall<Name extends keyof Calls>(
         if (signal.aborted) return;
         setState((old) => ({ ...(old.id === id && old), problem: undefined, ...loaded, id }));
         if (loaded.answer !== undefined && unless?.(loaded.answer)) return;
-        const repeatMs = everyMs ?? (loaded.problem && under !== undefined ? RETRY_MS : 0);
+        const repeatMs = everyMs ?? (loaded.problem ? RETRY_MS : 0);
         await (repeatMs
           ? pause(repeatMs)
           : Promise.all([changed, pause(PAUSE_FACTOR * (performance.now() - startMs))]));

@@ -168,7 +168,7 @@ function Findings() {
       <p class={isHealthy ? "added" : "deleted"}>{verdict}</p>
       {findings.map(({ severity, step, member, text, next, nextOn }) => (
         <div class="card">
-          <b class={severity === "problem" ? "deleted" : "changed"}>{member ? `${member}: ${step}` : step}</b> {text}
+          <b class={severity === "problem" ? "deleted" : "changed"}>{member ? `${member}, ${step}` : step}:</b> {text}
           {nextOn && <p class="faint">Run on {nextOn}:</p>}
           <pre class="command">{next}</pre>
         </div>

@@ -26,7 +26,7 @@ function App() {
   const { problem, answer: { revision = 0, limits } = {} } = state;
   const alert = problem && <p role="alert">{problem}</p>;
   // Keys are read only after the first poll, so that no change falls between the two.
-  if (!about || !(state.answer || problem)) return alert;
+  if (!about || !(state.answer || problem)) return alert || <p class="faint">Connecting…</p>;
   const { view, key, folder = about.root } = address;
   const moment = view === "time" ? revisionOf(address.rev) : 0;
   document.title = `${key ?? (folder || "etcd")} · ${about.title}`;

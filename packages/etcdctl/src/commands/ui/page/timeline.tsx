@@ -33,8 +33,6 @@ export function Timeline({ address }: { address: Address }) {
             aria-label="Moment"
             min={from}
             max={to}
-            defaultValue={String(moment || to)}
-            key={moment ? 0 : to}
             ref={(input) => {
               if (input && input !== document.activeElement) input.value = String(moment || to);
             }}

@@ -29,7 +29,7 @@ export function Browser({ address, moment }: Shown) {
           type="search"
           name="find"
           aria-label="Search"
-          placeholder="Search keys: web, or /config/*.json"
+          placeholder="Search: web, or /a/*.json"
           defaultValue={find}
           onInput={({ currentTarget }) => currentTarget.value === "" && go({ find: undefined })}
         />
