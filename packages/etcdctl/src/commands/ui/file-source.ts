@@ -46,9 +46,9 @@ export class FileSource implements Source {
     this.timeline = new Timeline(separator);
   }
 
-  /** @throws ExitError */
-  async load(context: CommandContext): Promise<void> {
-    if (isRepository(this.title)) await this.#loadRepository(context);
+  /** Ends early at a signal. @throws ExitError */
+  async load(context: CommandContext, signal: AbortSignal): Promise<void> {
+    if (isRepository(this.title)) await this.#loadRepository(context, signal);
     else await this.#loadDatabase(context, givenFlags(context, momentFlags()));
     this.#sorted = [...this.#lastRows.keys()].sort();
   }
@@ -70,7 +70,7 @@ export class FileSource implements Source {
     for (this.#size = rowFile.HEAD_BYTES; this.#size < size; ) this.#index(rowFile.read(this.#descriptor, this.#size));
   }
 
-  async #loadRepository(context: CommandContext): Promise<void> {
+  async #loadRepository(context: CommandContext, signal: AbortSignal): Promise<void> {
     const { flags } = context;
     const repository = await Repository.open({ location: this.title, s3Endpoint: flags.string("s3-endpoint") });
     await repository.unlock(flags.string("identity"));
@@ -90,6 +90,7 @@ export class FileSource implements Source {
     // A repository gives revert no revision before its first base.
     this.timeline.dropUpTo(span.firstRevision);
     for await (const frame of readFrames(repository, span, base)) {
+      if (signal.aborted) return;
       const hasLimit = frame.header.frame >= (moment.period?.firstFrame ?? 0);
       for await (const records of readRecorded(repository, frame)) {
         for (const change of records) {

@@ -23,6 +23,7 @@ const PAGE_KEYS = 200;
 const SCAN_MS = 1_000;
 const HISTORY_CHANGES = 20;
 const DIFF_LINES_MAX = 200;
+const DIFF_LINE_CHARS_MAX = 2_000;
 const TREEMAP_PREFIXES = 150;
 
 export function keyOf(text: string): Uint8Array {
@@ -63,7 +64,10 @@ export function keyCalls(
   const difference = (before: StoredKey | undefined, after: StoredKey | undefined): readonly string[] => {
     const lines = diff(opened(before), opened(after), readKubernetes) ?? ["(binary)"];
     const more = lines.length - DIFF_LINES_MAX;
-    return more > 0 ? [...lines.slice(0, DIFF_LINES_MAX), `(${more} more lines differ)`] : lines;
+    const shown = lines
+      .slice(0, DIFF_LINES_MAX)
+      .map((line) => (line.length > DIFF_LINE_CHARS_MAX ? `${line.slice(0, DIFF_LINE_CHARS_MAX)}…` : line));
+    return more > 0 ? [...shown, `(${more} more lines differ)`] : shown;
   };
   return {
     /** Lists one level. For an earlier revision, it also has what was added since. */

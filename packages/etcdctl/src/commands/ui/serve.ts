@@ -88,14 +88,18 @@ export async function serve(context: CommandContext, options: ServeOptions): Pro
   try {
     const file = from === undefined ? undefined : new FileSource(from, separator);
     using source: Source = file ?? new LiveSource(context, await connect(), root, separator);
-    await file?.load(context);
     if (mayWrite) await connect();
-    await source.poll(0, new AbortController().signal).catch(async (error: unknown) => {
+    // After the prompts. From here on, Ctrl-C must not leave a temporary file behind.
+    const stop = io.catchSignals();
+    await file?.load(context, stop);
+    await source.poll(0, stop).catch(async (error: unknown) => {
+      if (stop.aborted) return;
       const text = await explain(error);
       // The page still shows the members of a cluster that has lost its quorum.
       if (!text.includes("the quorum is lost")) throw new ExitError(ERROR, text, { cause: error });
     });
-    const stop = io.catchSignals();
+    if (stop.aborted) return;
+    if (file) io.err.write(`The page shows revisions ${file.timeline.first} to ${file.revision}.\n`);
     const calls: Calls = {
       ...sourceCalls(source, options),
       ...keyCalls(source, separator, open),

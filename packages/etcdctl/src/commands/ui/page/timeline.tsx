@@ -57,7 +57,7 @@ export function Timeline({ address }: { address: Address }) {
           {address.to && <a href={href({ from: undefined, to: undefined })}>Zoom out</a>}
           {!view.hasEarlier && from > 1 && (
             <span class="faint">
-              {isLive ? "Compacted" : "Nothing"} before {count(from)}
+              {isLive ? "Compacted before" : "Starts at"} {count(from)}
             </span>
           )}
         </div>
