@@ -6,6 +6,7 @@ import { type Client, compare, connect, deleteOp, getOp, putOp } from "@etcd-ts/
 import { EventType, Lock, TxnRequest } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
 import { WebSocket } from "ws";
+import { parseAuditLine } from "../../../packages/cli/src/audit/index.ts";
 import { SEED } from "../../seed.ts";
 import { Authority } from "../harness/certificates.ts";
 import {
@@ -27,12 +28,12 @@ const base64 = (text: string) => Buffer.from(text).toString("base64");
 
 // biome-ignore lint/suspicious/noExplicitAny: JSON
 type Line = any;
+/** Leaves out a line that a kill has cut off. */
 const linesOf = (file: string): Line[] =>
   fs
     .readFileSync(file, "utf8")
     .split("\n")
-    .slice(0, -1)
-    .map((line) => JSON.parse(line));
+    .flatMap((line) => parseAuditLine(line) ?? []);
 const untilLine = (file: string, wanted: object): Promise<Line> =>
   until(`${file} has ${JSON.stringify(wanted)}`, () =>
     linesOf(file).find((line) => expect.objectContaining(wanted).asymmetricMatch(line)),
@@ -136,10 +137,17 @@ it.skipIf(!realBin)(
     }
     for (const slot of [m1, m2]) {
       await untilLine(logOf(slot), { revision: last });
-      const lines = linesOf(logOf(slot)).filter((line) => line.revision);
+      // The killed member may have stored its last revisions, but not their lines. It must say so.
+      const marked = ({ fromRevision, toRevision }: Line) =>
+        Array.from({ length: toRevision - fromRevision + 1 }, (_, i) => ({ revision: fromRevision + i, isLost: true }));
+      const lines = linesOf(logOf(slot)).flatMap((line) =>
+        line.revision ? [line] : slot === m1 && line.fromRevision ? marked(line) : [],
+      );
+      expect(lines.filter(({ isLost }) => isLost).length).toBeLessThan(last / 2);
       expect(lines.map((line) => line.revision)).toEqual(Array.from({ length: last - 1 }, (_, i) => i + 2));
       for (const [revision, { user, slot: taker }] of model) {
         const line = lines[revision - 2];
+        if (line.isLost) continue;
         expect([line.user, line.origin]).toEqual([user, taker.id?.toString(16)]);
         if (taker === slot && !line.replayed) expect(line.client).toMatch(/^127\.0\.0\.1:\d+$/);
       }
@@ -150,7 +158,8 @@ it.skipIf(!realBin)(
           (item.end
             ? `${wanted}` >= item.key && `${wanted}` < item.end
             : wanted.equals(item.keyBase64 ? Buffer.from(item.keyBase64, "base64") : Buffer.from(item.key)));
-        expect(lines[(kv?.modRevision ?? 0) - 2].keys.some(isNamed)).toBe(true);
+        const line = lines[(kv?.modRevision ?? 0) - 2];
+        expect(line.isLost || line.keys.some(isNamed)).toBe(true);
       }
       const text = fs.readFileSync(logOf(slot), "utf8");
       for (const secret of [SECRET, base64(SECRET).slice(0, 8), "$2", base64("$2a"), "k/never"])
