@@ -175,6 +175,7 @@ function validateAutoDefrag(flags: FlagSet): void {
 
 function validateAuditLog(flags: FlagSet): void {
   const file = flags.text("audit-log");
+  failIf(["-", "default", "stdout", "stderr"].includes(file), "--audit-log takes a path, such as /dev/stdout");
   failIf(
     file === "" && flags.list("audit-log-read-prefixes").length > 0,
     "--audit-log-read-prefixes requires --audit-log",

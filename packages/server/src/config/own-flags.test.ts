@@ -7,6 +7,7 @@ test.each([
   [["--auto-defrag-when=free>1", "--auto-defrag-window=02:00-03:00 Berlin"], '"Berlin" is not a time zone'],
   [["--auto-defrag-when=free>1", "--auto-defrag-pause=-1s"], "must not be negative"],
   [["--auto-defrag-when=size>80%", "--quota-backend-bytes=-1"], "there is no quota"],
+  [["--audit-log=-"], "takes a path, such as /dev/stdout"],
   [["--audit-log-read-prefixes=/a"], "--audit-log-read-prefixes requires --audit-log"],
   [["--audit-log=./etcd.log", "--log-outputs=etcd.log"], "must not be one of --log-outputs"],
 ])("the flags %j are refused", (args, message) => {

@@ -83,17 +83,15 @@ test("the pause holds between members, and the one that has waited longest goes 
   expect(runs).toEqual([0, 1, 2, 0, 1, 2]);
 });
 
-test("a rule that stays true does not repeat a run that can gain nothing", async () => {
+test("a rule that stays true starts no run that can gain nothing", async () => {
   let free = 0;
   const sizes = () => ({ size: 100 * MB, used: 100 * MB - free, free, quota: Number.NaN });
-  const { clock, first, runs } = cluster(1, { rule: parseRule("size > 1MB"), sizes });
+  const { first, runs } = cluster(1, { rule: parseRule("size > 1MB"), sizes });
   await first.check();
-  clock.advance(5000);
-  await first.check();
-  expect([runs.length, first.waiting()]).toEqual([1, "no-gain"]);
+  expect([runs.length, first.waiting()]).toEqual([0, "no-gain"]);
   free = 10 * MB;
   await first.check();
-  expect(runs).toHaveLength(2);
+  expect(runs).toHaveLength(1);
 });
 
 const other = (answer: object | undefined) => ({

@@ -18,7 +18,9 @@ const CHECK_MS_MAX = 5000;
 const RESERVE_BYTES = 64 * 1024 * 1024;
 /** The new file also takes the writes that arrive during the copy. */
 const COPY_FACTOR = 1.2;
-/** If a run leaves the rule true, the next one waits until this share of the file, and GAIN_BYTES_MIN, has become free. */
+/** About what is free right after a run. */
+const LEFT_FREE_BYTES = 64 * 1024;
+/** A run that would leave the rule true must release this share of the file, and GAIN_BYTES_MIN. */
 const GAIN_SHARE_MIN = 0.05;
 const GAIN_BYTES_MIN = 1024 * 1024;
 
@@ -62,8 +64,6 @@ export class AutoDefrag {
   readonly #runs;
   readonly #waiting;
   #obstacle: Obstacle | undefined;
-  /** Free bytes after the last run, if the rule was still true then. */
-  #freeAfterBytes: number | undefined;
 
   constructor(deps: AutoDefragDeps) {
     this.#deps = deps;
@@ -98,7 +98,6 @@ export class AutoDefrag {
   async check(stop: AbortSignal): Promise<void> {
     const { rule, sizes, turn } = this.#deps;
     const isWanted = rule(sizes());
-    if (!isWanted) this.#freeAfterBytes = undefined;
     let obstacle = isWanted ? this.#ownObstacle() : undefined;
     turn.stage = isWanted && !obstacle ? "due" : "idle";
     if (turn.stage === "due") obstacle = (await this.#othersObstacle()) ?? (await this.#claim());
@@ -109,17 +108,14 @@ export class AutoDefrag {
 
   #ownObstacle(): Obstacle | undefined {
     const deps = this.#deps;
-    const { size, used, free } = deps.sizes();
-    const gainBytesMin = Math.max(GAIN_BYTES_MIN, size * GAIN_SHARE_MIN);
-    if (this.#freeAfterBytes !== undefined && free < this.#freeAfterBytes + gainBytesMin) {
-      return {
-        reason: "no-gain",
-        detail: "the rule was still true after the last run, and little has become free since",
-      };
-    }
+    const { size, used, free, quota } = deps.sizes();
     if (!deps.isInWindow(deps.clock.nowMs())) return { reason: "window", detail: "outside the maintenance window" };
     const resting = this.#notRested("this member", deps.turn.report);
     if (resting) return resting;
+    const staysTrue = deps.rule({ size: used + LEFT_FREE_BYTES, used, free: LEFT_FREE_BYTES, quota });
+    if (staysTrue && free < Math.max(GAIN_BYTES_MIN, size * GAIN_SHARE_MIN)) {
+      return { reason: "no-gain", detail: "a run would release little, and leave the rule true" };
+    }
     const trouble = deps.trouble();
     if (trouble !== undefined) return { reason: "unhealthy", detail: trouble };
     if (deps.isCompacting()) return { reason: "compaction", detail: "a compaction is still freeing space" };
@@ -168,14 +164,13 @@ export class AutoDefrag {
   }
 
   async #defragment(): Promise<void> {
-    const { clock, defragment, logger, rule, sizes, turn } = this.#deps;
+    const { clock, defragment, logger, sizes, turn } = this.#deps;
     const { size, free } = sizes();
     const startMs = clock.monotonicMs();
     logger.info("starting automatic defragmentation", { "size-bytes": size, "free-bytes": free });
     try {
       await defragment();
       const after = sizes();
-      this.#freeAfterBytes = rule(after) ? after.free : undefined;
       this.#runs.add({ result: "ok" });
       logger.info("finished automatic defragmentation", {
         "size-bytes": after.size,
