@@ -17,7 +17,7 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 | 2 | \`defrag\`: there is no database |
 | 4 | unknown output format |
 | 10 | \`verify\`: damaged, but can be repaired without loss |
-| 20 | \`verify\`: data of this member is lost, or the snapshot is damaged; \`inspect\`: no directory is usable |
+| 20 | \`verify\`: data of this member is lost, or the snapshot is damaged; \`inspect\`: no directory is usable, though each holds a member |
 | 128 | wrong arguments, or a flag with an unusable value |
 | 130, 143 | interrupted by SIGINT or SIGTERM; partial output was removed |
 
@@ -48,7 +48,7 @@ Packed and piped input is unpacked to a temporary file, within [limits](limits.m
 \`snapshot restore\`, on the disk of the data directory. On Linux, this file has no name and disappears with the process.
 \`get\` keeps the selected keys in memory, and their values in such a file.
 
-A wrong sha256 is an error, except that \`hashkv\`, \`ls\`, \`get\`, \`diff\` and \`space\` read a plain file with a warning. The older
+A wrong sha256 is an error, except that \`hashkv\`, \`ls\`, \`get\`, \`export\`, \`diff\` and \`space\` read a plain file with a warning. The older
 of a member's \`db\` and \`db.lmdb\` is refused. So is a database that lacks committed writes of the log in \`member/wal\`,
 in a directory or an archive: start and stop the member, or do without these writes and use a copy of the file alone.
 `;

@@ -1,6 +1,6 @@
 import fs from "node:fs";
 import path from "node:path";
-import { expect, it } from "vitest";
+import { expect, it, onTestFinished, vi } from "vitest";
 import { run, temporaryFolder, writeSnapshot } from "../testing/harness.ts";
 
 const CLUSTER = "a=http://127.0.0.1:1,b=http://127.0.0.1:2,c=http://127.0.0.1:3";
@@ -60,6 +60,22 @@ it("inspect includes a separate WAL directory in the commands that it prints", a
   ]);
   fs.truncateSync(path.join(dataDir, "member", "snap", "db"), 4_096);
   expect((await run(words)).out).toContain(`etcdutl verify ${dirFlags}\n`);
+}, 120_000);
+
+it("inspect offers --force-new-cluster for a directory that has lost only its log", async () => {
+  const dataDir = path.join(await cluster(), "a");
+  fs.rmSync(path.join(dataDir, "member", "wal"), { recursive: true });
+  const { code, out } = await run(["inspect", dataDir]);
+  expect(code).toBe(20);
+  expect(out).toMatch(/Directory 1 has a sound database, .* --force-new-cluster\.\nOtherwise, restore the latest/s);
+}, 120_000);
+
+it("restores within one second create clusters with different IDs", async () => {
+  vi.useFakeTimers({ toFake: ["Date"] });
+  onTestFinished(() => void vi.useRealTimers());
+  const clusterId = async () =>
+    JSON.parse((await run(["inspect", path.join(await cluster(), "a"), "-w", "json"])).out).clusterId;
+  expect(await clusterId()).not.toBe(await clusterId());
 }, 120_000);
 
 it("inspect exits with 20 if no directory is usable", async () => {

@@ -74,18 +74,27 @@ function describe(copy: Copy, i: number): string {
   return `${i + 1}: ${terminalText(name === "" ? dataDir : `${dataDir} (${name})`)}${problem ? `: ${details[problem]}` : ""}\n`;
 }
 
+const hasOnlyDatabase = ({ problem, verified: { backend, database, findings } }: Copy): boolean =>
+  problem === "damaged" &&
+  backend !== "none" &&
+  !findings.some(({ severity, path }) => severity === "lost" && path === database);
+
 function nextStep({ copies, clusterId, voters, quorum }: Inspected): { text: string; commands: string[] } {
   const [newest] = copies;
   if (!newest || newest.problem !== undefined) {
+    const at = copies.findIndex(hasOnlyDatabase);
+    const otherWay =
+      `Directory ${at + 1} has a sound database, which may be newer than any snapshot. To continue from it, copy the\n` +
+      "directory, move its log away, and start the member once with --force-new-cluster.\nOtherwise, restore";
     return {
-      text: "None of these directories is usable. Restore the latest snapshot of the cluster:",
+      text: `None of these directories is usable${at < 0 ? ". Restore" : ` as it is.\n${otherWay}`} the latest snapshot of the cluster:`,
       commands: ["etcdutl snapshot restore SNAPSHOT --all --initial-cluster NAME=URL,... --data-dir NEW_DIR"],
     };
   }
   const ofCluster = `of the ${voters.length} voting members of cluster ${idText(clusterId)}`;
   if (quorum) {
     return {
-      text: `These are ${quorum.length} ${ofCluster}, which is a quorum.\nStart them with their usual flags; nothing is lost:`,
+      text: `These are ${quorum.length} ${ofCluster}, which is a quorum.\nStart them with their usual flags; nothing is lost, unless one is an older copy:`,
       commands: quorum.map(startCommand),
     };
   }

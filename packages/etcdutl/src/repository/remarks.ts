@@ -31,7 +31,7 @@ function fewerKeys({ spans }: Catalog, { keys }: Replayed): string | undefined {
   ].findLast(({ count }) => isFarFewer(keys.count, count));
   if (!earlier) return undefined;
   const { chain, revision, count } = earlier;
-  return `the latest moment has ${keys.count} keys, far fewer than the ${count} before: --chain=${chain} --to-revision=${revision}`;
+  return `the latest moment has ${keys.count} ${keys.count === 1 ? "key" : "keys"}, far fewer than the ${count} before: --chain=${chain} --to-revision=${revision}`;
 }
 
 /** etcd does not tell when users change, so the backup knows only two times between which they did. */

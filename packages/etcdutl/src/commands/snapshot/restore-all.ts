@@ -24,7 +24,7 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
   if (!flags.changed("initial-cluster")) throw badArgs("--all requires --initial-cluster NAME=URL,...");
   const initialClusterToken = flags.changed("initial-cluster-token")
     ? flags.string("initial-cluster-token")
-    : `restored-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}`;
+    : `restored-${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}-${crypto.randomUUID().slice(0, 8)}`;
   if (flags.bool("print-commands")) {
     // Every machine must restore the same revision, even if the repository grows meanwhile.
     const chosen = isRepository(snapshotName)

@@ -23,7 +23,16 @@ import {
 import { type DatabaseContent, verifyBoltFile } from "./bolt-file.ts";
 import { verifyLmdbFile } from "./lmdb-file.ts";
 import { hasOtherVoters, type LogContent, membersAt, type SnapContent, verifyLog, verifySnaps } from "./log.ts";
-import { type FileReport, type Finding, LOST, LOST_UNTIL_START, Report, type Verdict, withAdvice } from "./report.ts";
+import {
+  type FileReport,
+  type Finding,
+  LOST,
+  LOST_UNTIL_REBUILD,
+  LOST_UNTIL_START,
+  Report,
+  type Verdict,
+  withAdvice,
+} from "./report.ts";
 
 export interface Verified {
   readonly verdict: Verdict;
@@ -72,6 +81,9 @@ function hasLog(walDir: string): boolean {
 const receivedDatabase = (paths: DataDirPaths, snap: SnapContent): string =>
   path.join(paths.snapDir, snapDatabaseName(snap.index));
 
+const hasEveryEntry = (log: LogContent | undefined, snap: SnapContent | undefined): boolean =>
+  !snap && log?.firstIndex === 1 && log.snapshots.every(({ index }) => index === 0);
+
 function reportNoDatabase(
   paths: DataDirPaths,
   log: LogContent | undefined,
@@ -82,7 +94,7 @@ function reportNoDatabase(
   const problem = "the database is missing";
   if (received !== undefined && fs.existsSync(received)) {
     report.repairable(problem, `the next start rebuilds it from ${received} and the log`);
-  } else if (!snap && log?.firstIndex === 1 && log.snapshots.every(({ index }) => index === 0)) {
+  } else if (hasEveryEntry(log, snap)) {
     report.repairable(problem, "the log is complete, and the next start rebuilds the database from it");
   } else {
     const from = snap ? snap.index : (log?.firstIndex ?? 1) - 1;
@@ -139,7 +151,9 @@ export async function verifyDataDir(options: JobOptions & MemberDirs): Promise<V
   const log = await verifyLog(paths.walDir, report);
   const snap = fs.existsSync(paths.snapDir) ? verifySnaps(paths.snapDir, log, report) : undefined;
   const repairsItself = backend !== "bbolt" && log && !report.isLost(paths.walDir) && hasOtherVoters(snap, log);
-  const onDatabase = withAdvice(report.on(database), repairsItself ? LOST_UNTIL_START : LOST);
+  const canRebuild = backend === "lmdb" && !report.isLost(paths.walDir) && hasEveryEntry(log, snap);
+  const advice = repairsItself ? LOST_UNTIL_START : canRebuild ? LOST_UNTIL_REBUILD : LOST;
+  const onDatabase = withAdvice(report.on(database), advice);
   const size = backend ? fs.statSync(database).size : 0;
   const onProgress = (bytes: number) => progress("verifying", bytes, size);
   const content =

@@ -23,6 +23,10 @@ export const LOST = "lost on this member: restore a snapshot, or remove the memb
 export const LOST_UNTIL_START =
   "lost on this member: start it, and it repairs itself; if it does not, remove the member and add it again";
 
+/** Replaces {@link LOST} for the database of an only voter whose log still has every entry. */
+export const LOST_UNTIL_REBUILD =
+  "lost in this file: rename it to db.lmdb.damaged, and start the member, which rebuilds it from its log";
+
 /** Maximum number of findings listed per file; a damaged file may have any number, so further ones are only counted. */
 const FINDINGS_PER_FILE_MAX = 50;
 
