@@ -13,7 +13,7 @@ const NEEDED: Record<string, string[]> = {
   "deploy.md": [
     "etcdctl put /_etcd/registry/TOKEN/_config/size 3",
     "etcdctl put /config/color blue",
-    "kill -9 $(jobs -p) && wait || true",
+    "kill -9 $MEMBERS && wait $MEMBERS || true",
     "rm -r data/b data/c",
   ],
   // Both files were written by earlier steps of the page.

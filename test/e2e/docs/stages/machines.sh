@@ -24,6 +24,9 @@ stop() { signal TERM "$@"; }
 crash() { signal KILL "$@"; }
 healthy() { until command etcdctl endpoint health "$@"; do sleep 0.2; done; }
 
+# Lays out the data directories as the unit's DynamicUser does.
+link_data() { for name in "$@"; do mkdir -p $name/var/lib/private/etcd && ln -s private/etcd $name/var/lib/etcd; done; }
+
 cluster() {
   CLUSTER=$(for name in "$@"; do echo $name=${PEER[$name]}; done | paste -sd,)
   for name in "$@"; do start $name; done

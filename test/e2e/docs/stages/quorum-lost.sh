@@ -1,3 +1,4 @@
+link_data a b c
 cluster a b c
 HERE=b
 export ETCDCTL_ENDPOINTS=${CLIENT[b]}
@@ -9,7 +10,10 @@ etcdctl put /config/color green
 etcdctl get /config/color
 crash a
 rm -r a
-mkdir b/mnt && cp -a c/var/lib/etcd b/mnt/etcd-of-c
+mkdir b/mnt && cp -aH c/var/lib/etcd b/mnt/etcd-of-c
+
+## 2. See whether the quorum is really lost
+[ ! -L b/var/lib/etcd.* ]
 
 ## 3. Continue with the most recent data directory
 # The disk of c is lost as well.

@@ -1,3 +1,4 @@
+link_data a b c
 cluster a b c
 etcdctl put /config/color blue
 etcdctl snapshot save --compress backup.db.gz
@@ -9,9 +10,10 @@ for HERE in a b c; do
   @block
 done
 HERE=a
+ls a/var/lib/etcd.*/member/wal
 
 ## 3. Start the members
-for name in a b c; do cp -a restored/$name $name/var/lib/etcd; done
+for name in a b c; do cp -a restored/$name/member $name/var/lib/etcd/; done
 start b
 start c
 @block

@@ -4,11 +4,14 @@ as root put /config/color blue
 as app get /secrets/key || echo "exit code $?"
 
 ## Renew a certificate or a CA
+cp root.crt old.crt && cp root.key old.key
 @block
 @block
-as root get /config/color --command-timeout 1s || echo "root needs a new certificate"
+as app get /config/color
+as old get /config/color --command-timeout 1s || echo "the old certificate is refused"
 
 #> "Authentication Enabled\n"
 #> "Error: etcdserver: permission denied\n"
 #> "/config/color\nblue\n"
-#> "root needs a new certificate\n"
+#> "app\nroot\n"
+#> "the old certificate is refused\n"
