@@ -44,11 +44,13 @@ async function measureOn(name: string, bin: string, before?: string): Promise<vo
     const output = await must("etcdctl", args, { env });
     if (output.trimEnd().split("\n").length !== lines) throw new Error(`${args.join(" ")} has printed:\n${output}`);
   };
-  const commands = [get(ourBin), listing(["ls", "/"], FOLDERS), listing(["ls", "-l", "/"], FOLDERS + 1)];
-  const [getMs = 0, lsMs = 0, longMs = 0] = await timeEach(ROUNDS.listing, commands);
+  const count = () => must("etcdctl", ["get", "/", "--prefix", "--count-only", "-w", "fields"], { env });
+  const commands = [get(ourBin), count, listing(["ls", "/"], FOLDERS), listing(["ls", "-l", "/"], FOLDERS + 1)];
+  const [getMs = 0, countMs = 0, lsMs = 0, longMs = 0] = await timeEach(ROUNDS.listing, commands);
   const more = (ms: number): string => `${(ms - getMs).toFixed(0)} ms more than a \`get\` of ${getMs.toFixed(0)} ms`;
   print(`${name}: \`ls /\` over ${KEYS} keys in ${FOLDERS} folders`, more(lsMs));
   print(`${name}: the same with \`-l\``, more(longMs));
+  print(`${name}: for comparison, one request that counts these keys`, more(countMs));
 }
 
 export async function measure({ peer, before }: { readonly peer?: string; readonly before?: string }): Promise<void> {
