@@ -52,6 +52,9 @@ it("ls lists one level, with odd names escaped", async () => {
   expect(await out("ls /")).toBe("/app\n/app/\n/apple\n/bin\\xff/\n/esc\\x1b\\n\n/many/\n/z/\n");
   expect(await out("ls /app")).toBe("/app\n/app/\n/app/a b/\n/app/db/\n/app/leased\n");
   expect(await out("ls /appl")).toBe("/apple\n");
+  expect(await out("ls -r /z")).toBe("/z/last\n");
+  expect(await out("ls --recursive /app/")).toContain("/app/db/\n/app/db/host\n");
+  expect((await ctl("ls /app/*/port")).stderr).toContain("get --match");
   expect(await out("ls a --separator=:")).toBe("a:b:\n");
   expect(await out("ls / --rev=3")).toBe("/app\n/app/\n");
   expect(new Set((await out("ls /many/")).trim().split("\n")).size).toBe(MANY);
@@ -191,9 +194,16 @@ it.each([
   expect([code, await text("/edit/c")]).toEqual([1, left]);
   expect(stderr).toContain(reason);
   const file = /--resume (\S+)\n$/.exec(stderr)?.[1] ?? "";
-  await out(["edit", "/edit/c", "--resume", file], { EDITOR: "true" });
+  const resume = ["edit", "/edit/c", "--resume", file];
+  if (left !== "old") {
+    const refused = await ctl(resume, { EDITOR: "true" });
+    expect(refused.stderr).toMatch(/^Someone else has changed .*\n {2}- old\n[\s\S]*does not merge/m);
+    expect(await text("/edit/c")).toBe(left);
+    resume.push("--yes");
+  }
+  await out(resume, { EDITOR: "true" });
   expect(await text("/edit/c")).toBe("mine");
-  fs.rmSync(path.dirname(file), { recursive: true });
+  for (const name of drafts()) fs.rmSync(path.join(folder.path, name), { recursive: true });
 });
 
 it("edit writes nothing for an unchanged or empty file, a binary or Kubernetes value, or a read-only context", async () => {

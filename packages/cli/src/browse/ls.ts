@@ -7,6 +7,7 @@ import {
   ExitError,
   type Flags,
   flag,
+  fromBytes,
   HeldOutput,
   hex16,
   humanBytes,
@@ -24,6 +25,7 @@ import { type KeySource, keyAfter, UnreadableError } from "./source.ts";
 export const lsFlags = () => [
   flag.bool("long", "also print the number of keys of a folder, and size, revision and lease of a key", { short: "l" }),
   flag.bool("tree", "draw all levels, or those of --depth, as a tree"),
+  flag.bool("recursive", "list all levels, or those of --depth", { short: "r" }),
   flag.uint("depth", "number of levels to list; 0 means all", { default: "1" }),
   flag.string("separator", "text that ends the name of a folder", { default: "/" }),
 ];
@@ -47,10 +49,11 @@ export function lsOptions(flags: Flags, prefix: string, revision = 0): LsOptions
     throw new ExitError(BAD_FEATURE, `${format} not supported as output format`);
   }
   const isTree = flags.bool("tree");
+  const isDeep = isTree || flags.bool("recursive");
   return {
     prefix: toBytes(prefix),
     separator,
-    depth: (isTree && !flags.changed("depth") ? 0 : flags.number("depth")) || Number.POSITIVE_INFINITY,
+    depth: (isDeep && !flags.changed("depth") ? 0 : flags.number("depth")) || Number.POSITIVE_INFINITY,
     isLong: flags.bool("long"),
     format: format === "json" ? "json" : isTree ? "tree" : "lines",
     revision,
@@ -91,7 +94,10 @@ export async function printListing(
   }
   layout.end();
   out.release();
-  if (count === 0 && format !== "json" && isPerson(io)) io.err.write("No keys found.\n");
+  if (count > 0 || format === "json") return;
+  if (/[*?[]/.test(fromBytes(prefix))) {
+    io.err.write("No keys found. ls takes a prefix; to search by a glob, use `etcdctl get --match`.\n");
+  } else if (isPerson(io)) io.err.write("No keys found.\n");
 }
 
 /** Takes `/app` for the folder `/app/` if that has keys. The key `/app` is then the folder's `namesake`. */

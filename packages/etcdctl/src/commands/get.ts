@@ -56,10 +56,14 @@ export const get = () =>
           needsValue: true,
         },
       ),
-      flag.string("grep", "select the keys whose name or value has a match of a regular expression, in Go's syntax", {
-        isExtra: true,
-        needsValue: true,
-      }),
+      flag.string(
+        "grep",
+        "select the keys whose name or value matches a regular expression in Go's syntax; ^ and $ match at each line",
+        {
+          isExtra: true,
+          needsValue: true,
+        },
+      ),
       ...objectFlags(),
       flag.bool("show-managed-fields", "with -w yaml, keep metadata.managedFields of Kubernetes objects", {
         isExtra: true,

@@ -33,12 +33,27 @@ export function readDraft(file: string): Uint8Array {
   }
 }
 
+/** A text to edit, and the value from which it was made. */
+export interface DraftText {
+  readonly text: Uint8Array;
+  /** Undefined for a file that no edit has left. */
+  readonly base: Uint8Array | undefined;
+}
+
+const baseFileOf = (file: string): string => `${file}.base`;
+
+/** @throws ExitError */
+export const readKeptDraft = (file: string): DraftText => ({
+  text: readDraft(file),
+  base: fs.existsSync(baseFileOf(file)) ? readDraft(baseFileOf(file)) : undefined,
+});
+
 /** A file in a folder that only the user can open, so that the editor's swap files are private too. */
 export class Draft {
   readonly file: string;
 
   /** Names the file after the key, so that the editor knows its syntax. @throws ExitError */
-  constructor(key: string, text: Uint8Array) {
+  constructor(key: string, { text, base }: DraftText) {
     const name = key
       .replace(/.*\//s, "")
       .replace(/[^\w.-]/g, "_")
@@ -50,6 +65,7 @@ export class Draft {
       folder = fs.mkdtempSync(path.resolve(os.tmpdir(), "etcdctl-edit-"));
       this.file = path.join(folder, name + ending);
       fs.writeFileSync(this.file, text, { mode: 0o600 });
+      if (base) fs.writeFileSync(baseFileOf(this.file), base, { mode: 0o600 });
     } catch (error) {
       if (folder) fs.rmSync(folder, { recursive: true, force: true });
       throw new ExitError(ERROR, `cannot write a temporary file in ${os.tmpdir()}: ${errnoText(error)}`);

@@ -16,11 +16,11 @@ import {
 } from "@etcd-ts/cli";
 import { compare, deleteOp } from "@etcd-ts/client";
 import { type Init, type KeyValue, KV, PutResponse, type TxnRequest } from "@etcd-ts/client/wire";
-import { isConfirmed, shouldConfirm } from "../../args/confirm.ts";
+import { canAsk, isConfirmed, shouldConfirm } from "../../args/confirm.ts";
 import { explainSilence } from "../../browse/cluster-source.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { errorText, isDenied, isTransient } from "../../errors.ts";
-import { Draft, editorOf, isJson, readDraft, withoutAdditions } from "./draft.ts";
+import { Draft, type DraftText, editorOf, isJson, readDraft, readKeptDraft, withoutAdditions } from "./draft.ts";
 
 const NOTHING = new Uint8Array(0);
 /** No person saves a file sooner. */
@@ -38,7 +38,7 @@ export const edit = () =>
     .flags(
       flag.bool("yes", "do not ask before writing"),
       flag.bool("raw", "write the file as it is saved: even if empty, and with line ends that the editor has added"),
-      flag.string("resume", "start with the text of this file, which an earlier edit has left", {
+      flag.string("resume", "start with the text of this file, which an earlier edit has left; does not merge", {
         isPath: true,
         needsValue: true,
       }),
@@ -54,7 +54,8 @@ export const edit = () =>
         name,
         editor: editorOf(io),
         isRaw: flags.bool("raw"),
-        resumed: resume === "" ? undefined : readDraft(resume),
+        resumed: resume === "" ? undefined : readKeptDraft(resume),
+        isForced: flags.bool("yes"),
       });
     });
 
@@ -62,7 +63,9 @@ interface EditOptions {
   readonly name: string;
   readonly editor: string;
   readonly isRaw: boolean;
-  readonly resumed: Uint8Array | undefined;
+  readonly resumed: DraftText | undefined;
+  /** A resumed text may replace a value that has changed since, even if nobody can be asked. */
+  readonly isForced: boolean;
 }
 
 const isSame = (a: Uint8Array, b: Uint8Array): boolean => Buffer.compare(a, b) === 0;
@@ -70,7 +73,10 @@ const isText = (value: Uint8Array): boolean => diff(value, value) !== undefined;
 const unwritten = (reason: string, cause?: unknown) =>
   new ExitError(ERROR, `nothing was changed: ${reason}`, { cause });
 
-async function editKey(context: CommandContext, { name, editor, isRaw, resumed }: EditOptions): Promise<void> {
+async function editKey(
+  context: CommandContext,
+  { name, editor, isRaw, resumed, isForced }: EditOptions,
+): Promise<void> {
   const { flags, io } = context;
   const key = toBytes(name);
   const stored = await readForEditing(context, key);
@@ -78,7 +84,8 @@ async function editKey(context: CommandContext, { name, editor, isRaw, resumed }
   if (!stored) io.err.write(`${quote(key)} does not exist; saving a text creates it.\n`);
   // Ctrl-C in the editor reaches this process too, which must outlive it.
   const interrupted = io.catchSignals();
-  const draft = new Draft(name, resumed ?? before);
+  const base = resumed?.base ?? before;
+  const draft = new Draft(name, { text: resumed?.text ?? before, base });
   const startMs = io.now();
   const problem = await draft.edit(io, editor);
   const saved = readDraft(draft.file);
@@ -96,6 +103,12 @@ async function editKey(context: CommandContext, { name, editor, isRaw, resumed }
     if (problem) throw unwritten(problem);
     if (interrupted.aborted && interrupted.reason !== "SIGINT") throw unwritten(`received ${interrupted.reason}`);
     if (!isRaw && !isText(value)) throw unwritten("the file is not text in UTF-8; --raw writes it as it is");
+    if (!isSame(base, before)) {
+      await printOtherChange(context, base, before);
+      if (!isForced && !canAsk(io))
+        throw unwritten("--resume does not merge; add that change to your text, and use --yes");
+      io.err.write("Your text replaces the value as it is now:\n");
+    }
     const out = flags.string("write-out") === "simple" ? io.out : io.err;
     out.write(changeText(before, value, await openColors(flags.string("color"), out.isTerminal, io.env)));
     if (isJson(before) && !isJson(value))
@@ -143,6 +156,11 @@ function changeText(before: Uint8Array, after: Uint8Array, colors: Colors): stri
   return lines.map((line) => diffText([line], colors)).join("") || "  (only the last newline differs)\n";
 }
 
+async function printOtherChange({ flags, io }: CommandContext, base: Uint8Array, now: Uint8Array): Promise<void> {
+  const colors = await openColors(flags.string("color"), io.err.isTerminal, io.env);
+  io.err.write(`Someone else has changed this since your edit began:\n${changeText(base, now, colors)}`);
+}
+
 /** Like `isConfirmed`, while signals are caught: a blocking read would not notice Ctrl-C. */
 function asks(context: CommandContext, question: string): Promise<boolean> {
   const { io } = context;
@@ -164,7 +182,6 @@ interface Change {
 }
 
 async function write(context: CommandContext, { key, value, stored }: Change): Promise<void> {
-  const { flags, io } = context;
   // The first connection and its token may not have lasted through the edit.
   await using connected = await context.connect({ isProbe: true });
   const { client, printer, timeoutMs } = connected;
@@ -184,9 +201,6 @@ async function write(context: CommandContext, { key, value, stored }: Change): P
   if (succeeded || (now && isSame(now.value, value))) return printer.print("put", PutResponse.create({ header }));
   if (!now) throw unwritten(`${quote(key)} was deleted meanwhile${stored?.lease ? ", or its lease has ended" : ""}`);
   const before = stored?.value ?? NOTHING;
-  if (!isSame(before, now.value)) {
-    const colors = await openColors(flags.string("color"), io.err.isTerminal, io.env);
-    io.err.write(`The other change, which your text lacks:\n${changeText(before, now.value, colors)}`);
-  }
+  if (!isSame(before, now.value)) await printOtherChange(context, before, now.value);
   throw unwritten(`${quote(key)} was written meanwhile, at revision ${now.modRevision}`);
 }
