@@ -1,7 +1,9 @@
 // `npm run bench`: compares the server with the real etcd, row by row, on the same machine with the same load
 // generator. The order of the servers alternates between rounds: A B, B A, A B.
 //
-//   npm run bench -- --peer DIR            DIR contains the real etcd; without it only this server is measured
+//   npm run bench -- --peer DIR            DIR contains the real etcd; without it only this server is measured. With the
+//                      bin/ of an earlier release instead, it ends with the rows that have become more than 15% worse
+//     --archive DIR    also measure the programs of an unpacked archive, which has its own Node
 //     --only REGEX     rows whose name or title matches (see --list)
 //     --rounds N       measurements of each row per server, alternating (default 3)
 //     --seconds N      length of one measurement (default 5)
@@ -18,6 +20,7 @@
 // into `anonymous` and `mapped` (file-backed). `CPU us/op` also shows the generator's CPU time: on a machine with few
 // cores, the generator competes with the server. `CPU ratio` compares the servers' CPU time per operation; it is the
 // value least affected by other load on the machine.
+import { execFileSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
@@ -27,13 +30,14 @@ import { ensure, root } from "../scripts/ensure.mjs";
 import { commandRows } from "./side-by-side/commands.mjs";
 import { h2loadRange, hasH2load } from "./side-by-side/h2load.mjs";
 import { inTurns } from "./side-by-side/processes.mjs";
-import { markdown, median, number, plain, summarize, svg } from "./side-by-side/report.mjs";
+import { markdown, median, number, plain, regressions, summarize, svg } from "./side-by-side/report.mjs";
 import { fixtures, rows } from "./side-by-side/rows.mjs";
 import { Cluster, generate, memoryOf } from "./side-by-side/servers.mjs";
 
 const { values } = parseArgs({
   options: {
     peer: { type: "string" },
+    archive: { type: "string" },
     only: { type: "string", default: "" },
     rounds: { type: "string" },
     seconds: { type: "string" },
@@ -77,10 +81,12 @@ const kinds = {
     flags: values["ours-flags"]?.split(" "),
   },
   ...(values.peer ? { peer: { name: "peer", bin: path.resolve(values.peer) } } : {}),
+  ...(values.archive ? { archive: { name: "archive", bin: path.resolve(values.archive) } } : {}),
 };
 for (const { bin } of Object.values(kinds)) {
   if (!fs.existsSync(path.join(bin, "etcd"))) throw new Error(`${bin} does not contain etcd`);
 }
+const isPeerOurs = kinds.peer && execFileSync(path.join(kinds.peer.bin, "etcd"), ["--version"]).includes("etcd-ts");
 
 /** Returns a fixture's data dir and number of keys. On first use, fills the dir through a server of this kind. */
 async function fixtureDir(kind, name) {
@@ -191,7 +197,7 @@ for (const [name, row] of wanted) {
     }
   }
   all[name] = runs;
-  summaries[name] = summarize(turnMs > 0 ? { ...row, goal: undefined } : row, runs);
+  summaries[name] = summarize(turnMs > 0 || isPeerOurs ? { ...row, goal: undefined } : row, runs);
   const each = Object.entries(runs).map(
     ([kind, list]) => `${kind} ${list.map((run) => number(row.figure(run))).join(" ")}${row.unit}`,
   );
@@ -208,3 +214,4 @@ console.log(
   `${met.filter((row) => row.isMet).length} of ${met.length} goals met; the generator took ${number(100 * (median(shares) ?? 0))}% of a core (median of the rows)`,
 );
 console.log(`results: ${path.relative(process.cwd(), write())}.{md,json,svg}`);
+if (isPeerOurs) console.log(`\n${regressions(summaries)}`);

@@ -1,7 +1,7 @@
 // The kinds of jobs of the load generator. Each one receives its description and returns its results.
 //
 //   unary      calls in a closed loop: connections x streams, one call in flight each; optionally on a new connection
-//              for each call, or while other calls and watchers run
+//              for each call, through the leader, or while other calls and watchers run
 //   paced      watched puts at a fixed rate
 //   fill       writes a number of keys as fast as the server accepts them
 //   keepAlive  renews one lease on each of many streams in a closed loop
@@ -9,10 +9,12 @@
 //   stall      measures the latency of one reader during a maintenance call, such as defragment
 //   firstRead  repeats a linearizable read until it succeeds, and returns the time
 //   snapshot   reads the Snapshot stream and writes it to a file
+//   failover   kills the leader, and measures the time until a write succeeds
 import { randomInt } from "node:crypto";
 import { closeSync, fsyncSync, openSync, writeSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Connection, framed } from "./connection.mjs";
+import { failover, leaderAmong } from "./leader.mjs";
 import { Latencies, startCostWindow, window } from "./measure.mjs";
 import {
   fields,
@@ -196,7 +198,8 @@ class Watchers {
 }
 
 async function unary(job) {
-  const links = await connections(job);
+  const endpoints = job.through === "leader" ? [job.endpoints[await leaderAmong(job.endpoints)]] : job.endpoints;
+  const links = await connections({ ...job, endpoints });
   if (job.lease) await links[0].call(paths.leaseGrant, leaseGrant({ ttl: 3600, id: job.lease }));
   const loops = [new ClosedLoop(links, job, mixed(job.operations))];
   for (const beside of job.beside ?? []) {
@@ -468,4 +471,4 @@ async function snapshot(job) {
   return { bytes, perSecond: (bytes / spent.tookMs) * 1000, ...spent };
 }
 
-export const jobs = { unary, paced, fill, keepAlive, watch, stall, firstRead, snapshot };
+export const jobs = { unary, paced, fill, keepAlive, watch, stall, firstRead, snapshot, failover };

@@ -111,6 +111,7 @@ export const paths = {
   watch: "/etcdserverpb.Watch/Watch",
   leaseGrant: "/etcdserverpb.Lease/LeaseGrant",
   leaseKeepAlive: "/etcdserverpb.Lease/LeaseKeepAlive",
+  status: "/etcdserverpb.Maintenance/Status",
   defragment: "/etcdserverpb.Maintenance/Defragment",
   snapshot: "/etcdserverpb.Maintenance/Snapshot",
 };

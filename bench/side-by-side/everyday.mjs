@@ -76,8 +76,8 @@ const perWrite = { unit: " ms", figure: (/** @type {Phase} */ it) => it.serverCp
 const memory = { unit: " MB", figure: (/** @type {Phase} */ it) => it.memory.anonymous / 1e6 };
 
 export const everydayRows = {
-  "everyday-idle-fresh": row("freshIdle", "fresh: CPU when idle", perSecond),
-  "everyday-40-fresh": row("fresh40", "fresh: CPU per watched write of 2 kB, at 40 a second", perWrite),
+  "everyday-idle-fresh": row("freshIdle", "fresh: CPU when idle", perSecond, 1),
+  "everyday-40-fresh": row("fresh40", "fresh: CPU per watched write of 2 kB, at 40 a second", perWrite, 1.2),
   "everyday-400-fresh": row("fresh400", "fresh: CPU per write at 400 a second", perWrite),
   "everyday-idle": row("warmIdle", "warmed up: CPU when idle", perSecond, 1),
   "everyday-40": row("warm40", "warmed up: CPU per write at 40 a second", perWrite, 1),

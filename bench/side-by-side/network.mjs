@@ -138,6 +138,6 @@ export const networkRows = {
         await cluster.launch();
         await Promise.all(cluster.members.map(({ port }) => served(port)));
       }),
-    goal: 1.5,
+    goal: 1,
   },
 };

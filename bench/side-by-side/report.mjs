@@ -37,9 +37,9 @@ export function summarize(row, runs) {
       errors: list.reduce((sum, run) => sum + (run.errors ?? 0), 0),
     };
   }
-  const { ours, peer } = runs;
-  const pairs = (read) =>
-    peer ? median(ours.map((run, i) => (peer[i] && read(peer[i]) ? read(run) / read(peer[i]) : null))) : undefined;
+  const { ours, peer, archive } = runs;
+  const pairs = (read, list = ours) =>
+    peer ? median(list.map((run, i) => (peer[i] && read(peer[i]) ? read(run) / read(peer[i]) : null))) : undefined;
   const ratio = pairs(row.figure);
   const p99Ratio = pairs((run) => run.latencyMs?.p99);
   const cpuRatio = pairs((run) => (run.count > 0 ? run.serverCpuMs / run.count : undefined));
@@ -59,6 +59,7 @@ export function summarize(row, runs) {
     ratio,
     p99Ratio,
     cpuRatio,
+    archiveRatio: archive && pairs(row.figure, archive),
     isMet,
     ...kinds,
   };
@@ -88,6 +89,8 @@ const COLUMNS = [
   ["p99 ms", ({ peer }) => number(peer?.p99)],
   ["ratio", ({ ratio }) => times(ratio)],
   ["p99 ratio", ({ p99Ratio }) => times(p99Ratio)],
+  ["archive", ({ archive, unit }) => figureText(archive, unit)],
+  ["ratio", ({ archiveRatio }) => times(archiveRatio)],
   ["goal", goalText],
   ["met", ({ isMet }) => (isMet === undefined ? "" : isMet ? "yes" : "no")],
   ["ours anonymous / mapped MB", ({ ours }) => memoryText(ours)],
@@ -113,6 +116,20 @@ export function plain(summaries) {
   return table
     .map((line) => line.map((cell, i) => (i === 0 ? cell.padEnd(widths[i]) : cell.padStart(widths[i]))).join("  "))
     .join("\n");
+}
+
+/** By this share, a row may be worse than with an earlier release before it is reported. */
+const TOLERANCE = 0.15;
+
+/** Lists the rows that are worse than with the peer, which is an earlier release. */
+export function regressions(summaries) {
+  const lines = Object.entries(summaries).flatMap(([name, { title, better, ratio }]) => {
+    const loss = better === "less" ? ratio - 1 : 1 - ratio;
+    return loss > TOLERANCE ? [`  ${name}: ${Math.round(100 * loss)}% worse (${title})`] : [];
+  });
+  const than = `more than ${100 * TOLERANCE}% worse than with the earlier release`;
+  if (lines.length === 0) return `no row is ${than}`;
+  return `${than}; repeat these with --only and --rounds 5, as one round is noisy:\n${lines.join("\n")}`;
 }
 
 const ROW_HEIGHT = 26;

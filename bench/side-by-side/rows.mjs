@@ -4,6 +4,7 @@
 // peer's value or, with `goalIs: "limit"`, an absolute limit.
 import { everydayRows } from "./everyday.mjs";
 import { networkRows } from "./network.mjs";
+import { threeRows } from "./three.mjs";
 
 const KEYS_WRITTEN = 100_000;
 const VALUE_BYTES = 300;
@@ -192,8 +193,7 @@ export const rows = {
   },
   "restart-1m": restart("1m", {
     title: "restart to first linearizable read, 1 million keys",
-    goal: 500,
-    goalIs: "limit",
+    goal: 0.25,
   }),
   "restart-100k": restart("100k", {
     title: "restart to first linearizable read, 100,000 keys",
@@ -257,7 +257,7 @@ export const rows = {
   }),
   "apiserver-write-1": closedLoop(ONE, [apiServerPut], {
     title: "API server's transaction with 2 kB, 1 client",
-    goal: 1,
+    goal: 1.2,
   }),
   "apiserver-write": closedLoop(MANY, [apiServerPut], {
     title: "API server's transaction with 2 kB, 100 x 10",
@@ -325,7 +325,7 @@ export const rows = {
     hasTls: true,
     goal: 4,
   }),
-  "put-three": closedLoop(MANY, [put], { title: "three members, put 100 x 10", members: 3, goal: 1.5 }),
+  ...threeRows,
   ...networkRows,
   ...everydayRows,
 };

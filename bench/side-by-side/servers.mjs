@@ -57,7 +57,7 @@ export class Cluster {
   }
 
   get pids() {
-    return this.members.map((member) => member.child.pid);
+    return this.members.filter(({ child }) => child.signalCode === null).map(({ child }) => child.pid);
   }
 
   get endpoints() {
