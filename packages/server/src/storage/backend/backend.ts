@@ -31,6 +31,7 @@ import { InlineCommitter, WorkerCommitter } from "./committer.ts";
 import { DatabaseFile, openDatabaseFile, writeFailureReason, settingsOf } from "./database-file.ts";
 import { defragment, type Replay } from "./defragment.ts";
 import { Environment, type FileSizes } from "./environment.ts";
+import { KeyFilter } from "./key-filter.ts";
 import { ChunkPool, Layer, type ReservedSpace } from "./layer.ts";
 import { createDatabaseAtomically, prepareEnvironmentFiles } from "./prepare.ts";
 import { indexOf, TableReader } from "./reader.ts";
@@ -64,6 +65,7 @@ const UNPAUSED_BYTES_MIN = budgetBytes(24 * 1024 * 1024);
 /** Limit for data waiting to be written to the new file of a defragmentation. */
 const REPLAY_BYTES_MAX = budgetBytes(128 * 1024 * 1024);
 const OPEN_SNAPSHOTS_MAX = 512;
+const LIVE = indexOf("live");
 
 interface FlushWaiter {
   /** Number of the layer that must be durable. */
@@ -78,6 +80,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   readonly #batchIntervalMs: number;
   readonly #batchOperationsMax: number;
   readonly #pool = new ChunkPool();
+  readonly #liveKeys: KeyFilter;
   /** Reused result of `reserve`. */
   readonly #space: ReservedSpace = { bytes: EMPTY_BYTES, keyAt: 0, valueAt: 0 };
 
@@ -128,6 +131,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     this.#open = new Layer(this.#pool);
     this.layers = [this.#open];
     this.#sizes = file.environment.sizes();
+    this.#liveKeys = new KeyFilter(this, options.clock, () => this.#file.environment.countRows(LIVE));
   }
 
   reportDamage(damage: DamageError): void {
@@ -143,6 +147,14 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   override peek(table: Table, key: Uint8Array): Uint8Array | undefined {
     this.#requireWholeWrites();
     return super.peek(table, key);
+  }
+
+  protected override peekFile(table: number, key: Uint8Array): Uint8Array | undefined {
+    if (table !== LIVE) return super.peekFile(table, key);
+    if (this.#liveKeys.isAbsent(key)) return undefined;
+    const value = super.peekFile(table, key);
+    if (!value) this.#liveKeys.missed();
+    return value;
   }
 
   override count(table: Table, range: Pick<ScanOptions, "start" | "end">): number {
@@ -270,6 +282,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
         this.readFrom(this.#file.environment.stores);
         this.#sizes = sizes;
         this.#durable = number;
+        this.#liveKeys.add(layer.hashes(LIVE));
         this.#committing = undefined;
         this.layers = [this.#open];
         this.#delayNextCommit(Math.max(durationMs, PAUSE_INTERVALS * this.#batchIntervalMs));
@@ -479,6 +492,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
       throw error;
     }
     void this.adopt(fresh);
+    this.#liveKeys.reset();
     this.#open.release();
     this.#open = new Layer(this.#pool);
     this.layers = [this.#open];
@@ -515,6 +529,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
       failure = error;
     }
     this.#isClosed = true;
+    this.#liveKeys.reset();
     this.#timer?.cancel();
     this.#commitDelay?.cancel();
     await this.#file.close();

@@ -162,6 +162,10 @@ export class Environment {
     (this.root as unknown as UntypedRootMethods).resetReadTxn();
   }
 
+  countRows(table: number): number {
+    return ((this.stores[table] as Store).getStats() as { readonly entryCount: number }).entryCount;
+  }
+
   sizes(): FileSizes {
     const tables = this.stores.map((store) => store.getStats() as EnvironmentStats);
     const { root, free, lastPageNumber, pageSize } = tables.at(-1) as EnvironmentStats;

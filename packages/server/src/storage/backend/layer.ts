@@ -85,7 +85,7 @@ function grown(array: Float64Array<ArrayBuffer>): Float64Array<ArrayBuffer> {
 const HASH_SEED = systemRandom.below(2 ** 31);
 
 /** Computes FNV-1a and folds the upper bits into the lower ones, which select the slot. */
-function hashBytes(bytes: Uint8Array, start: number, end: number): number {
+export function hashBytes(bytes: Uint8Array, start: number, end: number): number {
   let hash = 0x811c9dc5 ^ HASH_SEED;
   for (let i = start; i < end; i++) hash = Math.imul(hash ^ (bytes[i] as number), 0x01000193);
   return hash ^ (hash >>> 15);
@@ -131,6 +131,11 @@ class LayerTable implements SortedKeys {
     if (this.#entries === 0) return NO_ENTRY;
     const slot = this.#slotOf(key, 0, key.length, hashBytes(key, 0, key.length));
     return (this.#slots[slot] as number) - 1;
+  }
+
+  hashes(mayMark: boolean): Float64Array {
+    this.#index(mayMark);
+    return this.#hashes.subarray(0, this.#entries);
   }
 
   /** Returns the position of an entry's newest record. */
@@ -367,6 +372,11 @@ export class Layer {
   /** Returns all keys of a table in this layer, including deleted ones, in order. Valid until the next write to it. */
   keys(table: number): SortedKeys {
     return this.#tables[table]?.sort(!this.#isFrozen) ?? NO_KEYS;
+  }
+
+  /** Returns {@link hashBytes} of each key of a table, including deleted ones. */
+  hashes(table: number): Iterable<number> {
+    return this.#tables[table]?.hashes(!this.#isFrozen) ?? [];
   }
 
   /** Returns the memory to the pool; the layer must not be read afterwards. */

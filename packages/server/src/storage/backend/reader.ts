@@ -154,7 +154,11 @@ export class TableReader implements BackendReader {
       if (value === null) return undefined;
       if (value !== undefined) return value;
     }
-    return (this.#stores[index] as CheckedStore).peek(key);
+    return this.peekFile(index, key);
+  }
+
+  protected peekFile(table: number, key: Uint8Array): Uint8Array | undefined {
+    return (this.#stores[table] as CheckedStore).peek(key);
   }
 
   has(table: Table, key: Uint8Array): boolean {
