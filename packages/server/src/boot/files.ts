@@ -28,6 +28,7 @@ import {
   type SnapStore,
   snapMetrics,
   systemFiles,
+  type WalOptions,
   walMetrics,
   writeMigrationNote,
 } from "../storage/index.ts";
@@ -55,7 +56,10 @@ export async function openFiles(start: Start, onDamage: (damage: DamageError) =>
   start.onClose(() => lock.release());
   const { isRestored } = await prepareMemberFiles(paths);
   await importBoltFileOnce(paths, logger);
-  const checked = await checkAndRepair(start, paths);
+  const walOptions = { clock, logger, unsafeNoFsync: config.unsafeNoFsync, observer: walMetrics(metrics) };
+  const checked = await checkAndRepair(start, paths, walOptions);
+  const earlyWal = checked.start?.opened.wal;
+  start.onClose(() => earlyWal?.close());
   if (checked.isRepaired) repairs.set(paths.dataDir, (repairs.get(paths.dataDir) ?? 0) + 1);
   let isDamaged = false;
   const reportDamage = (found: DamageError): void => {
@@ -90,7 +94,8 @@ export async function openFiles(start: Start, onDamage: (damage: DamageError) =>
     backend,
     walDir: paths.walDir,
     snapDir: paths.snapDir,
-    walOptions: { clock, logger, unsafeNoFsync: config.unsafeNoFsync, observer: walMetrics(metrics) },
+    walOptions,
+    start: checked.start,
     snapObserver: snapMetrics(metrics),
     earlierEntries: checked.earlierEntries,
     adoptDatabase: async (snaps, snapshotIndex) => {
@@ -107,12 +112,13 @@ export async function openFiles(start: Start, onDamage: (damage: DamageError) =>
   return { backend, booted, received, isRestored, repairCount: repairs.get(paths.dataDir) ?? 0 };
 }
 
-function checkAndRepair(start: Start, paths: DataDirPaths): Promise<CheckedDatabase> {
+function checkAndRepair(start: Start, paths: DataDirPaths, walOptions: WalOptions): Promise<CheckedDatabase> {
   const { config, clock, logger, random } = start;
   return checkDatabase({
     env: { clock, config, logger },
     random,
     paths,
+    walOptions,
     knownDamage: start.knownDamage,
     isInline: start.backendCommits === "inline",
     onStatus: (text) =>

@@ -26,7 +26,7 @@ import { BootstrapError } from "./bootstrap-error.ts";
 import { type JoinDeps, joinRunningCluster, verifyInitialCluster, verifyLearnerCount } from "./join.ts";
 import { MemberDisk } from "../consensus/member-disk.ts";
 import type { Config } from "../../config/index.ts";
-import { openStartingPoint, stateAt } from "./starting-point.ts";
+import { openStartingPoint, type StartingPoint, stateAt } from "./starting-point.ts";
 import { replaceLog, standAlone } from "./stand-alone.ts";
 
 export interface BootstrapDeps extends JoinDeps {
@@ -37,6 +37,8 @@ export interface BootstrapDeps extends JoinDeps {
   readonly snapObserver?: SnapObserver | undefined;
   /** Entries up to the member's snapshot, if the backend is to be rebuilt from them (repair/repair.ts). */
   readonly earlierEntries?: readonly Entry[] | undefined;
+  /** The log, if it is already open. */
+  readonly start?: StartingPoint | undefined;
   /** Replaces the backend's content with the database received with the leader's snapshot at this index. */
   adoptDatabase(snaps: SnapStore, snapshotIndex: number): Promise<void>;
   /** Returns the configuration with the discovered cluster, for repeating an interrupted first start. */
@@ -81,7 +83,7 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
     else remotes = await joinCluster(deps);
   }
 
-  const startingPoint = await openStartingPoint(deps, snaps, applied.index);
+  const startingPoint = deps.start ?? (await openStartingPoint(deps, snaps, applied.index));
   let { opened, snapshot } = startingPoint;
   if (deps.earlierEntries && snapshot) {
     const commit = Math.max(opened.hardState.commit, snapshot.metadata.index);

@@ -19,13 +19,14 @@ import { Metadata } from "../../pb/etcdserverpb.ts";
 import { ConfChange, ConfChangeType, type Entry, EntryType, type Snapshot } from "../../pb/raftpb.ts";
 import {
   type DataDirPaths,
-  findLmdbDamage,
+  type LmdbDamage,
   indexOfDatabase,
   SnapStore,
   systemFiles,
+  type WalOptions,
   walExists,
 } from "../../storage/index.ts";
-import { usedBytesOfLmdb } from "../../storage/internal.ts";
+import { startFindingDamage, usedBytesOfLmdb } from "../../storage/internal.ts";
 import { BootstrapError } from "../bootstrap/bootstrap-error.ts";
 import { MemberDisk } from "../consensus/member-disk.ts";
 import { openStartingPoint, type StartingPoint, stateAt } from "../bootstrap/starting-point.ts";
@@ -42,7 +43,8 @@ export interface RepairDeps {
   readonly peers: RepairPeers;
   /** Damage that the member found while it last ran in this process. */
   readonly knownDamage: DamageError | undefined;
-  /** Converts a received database in this thread, for tests. */
+  readonly walOptions: WalOptions;
+  /** Checks and converts databases in this thread, for tests. */
   readonly isInline: boolean;
   /** Gets the state of a repair, for the operator. */
   onStatus(text: string): void;
@@ -57,6 +59,8 @@ export interface CheckedDatabase {
   readonly discardsIndex?: boolean;
   /** Entries before the member's snapshot, from which the database must be rebuilt. */
   readonly earlierEntries?: readonly Entry[];
+  /** The log, if it was opened during the check and is still valid. The caller must close it. */
+  readonly start?: StartingPoint | undefined;
 }
 
 const hasContent = (file: string): boolean => {
@@ -70,24 +74,51 @@ async function isBehindSnapshot(paths: DataDirPaths, snaps: SnapStore, index: nu
   return [paths.backendFile, paths.boltFile].every((file) => (indexOfDatabase(file) ?? 0) < index);
 }
 
+async function openLog({ paths, walOptions }: RepairDeps, snaps: SnapStore): Promise<StartingPoint | undefined> {
+  const { backendFile, walDir } = paths;
+  if (!(await walExists(walDir))) return undefined;
+  return openStartingPoint({ walDir, walOptions }, snaps, indexOfDatabase(backendFile) ?? 0);
+}
+
 export async function checkDatabase(deps: RepairDeps): Promise<CheckedDatabase> {
   const { paths, knownDamage } = deps;
-  const { clock, config, logger } = deps.env;
-  const { backendFile, walDir } = paths;
-  const found = hasContent(backendFile) ? findLmdbDamage(backendFile) : undefined;
-  const damage = found ? new DamageError(found.problem) : knownDamage;
+  const snaps = new SnapStore({ dir: paths.snapDir, clock: deps.env.clock, logger: deps.env.logger });
+  const isBehind = async () => isBehindSnapshot(paths, snaps, (await snaps.newest())?.metadata.index);
+  if (!hasContent(paths.backendFile)) {
+    return knownDamage || (await isBehind()) ? repairIfPossible(deps, snaps, undefined) : { isRepaired: false };
+  }
+  const finding = startFindingDamage(paths.backendFile, !deps.isInline);
+  // An error in the log comes again when the log is needed.
+  const opening = openLog(deps, snaps).catch(() => undefined);
+  let found: LmdbDamage | undefined;
+  let isSound = false;
+  try {
+    found = await finding;
+    await opening;
+    isSound = !found && !knownDamage && !(await isBehind());
+  } finally {
+    if (!isSound) await (await opening)?.opened.wal.close();
+  }
+  return isSound ? { isRepaired: false, start: await opening } : repairIfPossible(deps, snaps, found);
+}
+
+async function repairIfPossible(
+  deps: RepairDeps,
+  snaps: SnapStore,
+  found: LmdbDamage | undefined,
+): Promise<CheckedDatabase> {
+  const { paths } = deps;
+  const { config, logger } = deps.env;
+  const { backendFile } = paths;
+  const damage = found ? new DamageError(found.problem) : deps.knownDamage;
   if (found?.extent === "index") {
     logger.error("found damage in the database; rebuilding its index", { path: backendFile, damage: found.problem });
     deps.onStatus("it is rebuilding the index");
     return { isRepaired: true, discardsIndex: true };
   }
-  const snaps = new SnapStore({ dir: paths.snapDir, clock, logger });
-  if (!damage && !(await isBehindSnapshot(paths, snaps, (await snaps.newest())?.metadata.index)))
-    return { isRepaired: false };
   let hasWholeLog = false;
-  if (await walExists(walDir)) {
-    const walOptions = { clock, logger, unsafeNoFsync: config.unsafeNoFsync };
-    const start = await openStartingPoint({ walDir, walOptions }, snaps, indexOfDatabase(backendFile) ?? 0);
+  const start = await openLog(deps, snaps);
+  if (start) {
     try {
       hasWholeLog = start.snapshot === undefined;
       const isNeeded = damage || (await isBehindSnapshot(paths, snaps, start.snapshot?.metadata.index));

@@ -2,6 +2,7 @@
 import { type MessagePort, workerData } from "node:worker_threads";
 import { ownPort } from "../../lib/worker-file.ts";
 import { lowerPriority } from "../../lib/scheduling/low-priority.ts";
+import { findLmdbDamage } from "../offline/verify/lmdb-file.ts";
 import { importBolt } from "./import.ts";
 import { sha256OfFile, sortRecords, type TaskAnswer, type TaskRequest } from "./tasks.ts";
 
@@ -14,6 +15,8 @@ async function perform(request: TaskRequest, port: MessagePort): Promise<unknown
       return importBolt(request);
     case "sort":
       return sortRecords(request.path, port);
+    case "findDamage":
+      return findLmdbDamage(request.path);
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * Tasks that run in another thread: the sha256 of a snapshot, the import of a received snapshot, and sorting for the
- * index of a new LMDB file. Without worker threads, they run on the calling thread.
+ * Tasks that run in another thread: the sha256 of a snapshot, the import of a received snapshot, sorting for the
+ * index of a new LMDB file, and the check of a database at a start. Without worker threads, they run on the calling thread.
  */
 import { createHash } from "node:crypto";
 import { on } from "node:events";
@@ -20,7 +20,7 @@ const READ_BYTES = 1024 * 1024;
 export type TaskRequest =
   | { readonly kind: "sha256"; readonly path: string; readonly bytes: number }
   | { readonly kind: "import"; readonly boltPath: string; readonly backendPath: string }
-  | { readonly kind: "sort"; readonly path: string };
+  | { readonly kind: "sort" | "findDamage"; readonly path: string };
 
 /** Memory that is transferred between the threads of a sorting task; the worker returns each batch that it receives. */
 export interface Batch {

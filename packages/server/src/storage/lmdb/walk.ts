@@ -7,10 +7,10 @@
  * A commit may be overwriting the older meta page, so both are read until two reads agree.
  */
 import fs from "node:fs";
-import { SUM_BYTES, SUMS_MARK, sumBytesOf } from "../backend/sums.ts";
+import { SUM_BYTES, SUMS_MARK, sumAt, sumBytesOf } from "../backend/sums.ts";
 import { TABLES, type Table } from "../backend/types.ts";
 import { crc32c } from "../../lib/crc32c.ts";
-import { compareRanges, copyRange, PageFile, viewOf } from "../pages/page-file.ts";
+import { compareRanges, PageFile, viewOf } from "../pages/page-file.ts";
 import { INDEX_MARKER_KEY } from "../schema/index-rows.ts";
 import { RowCursor, type RowStore, type SizeVisitor } from "../pages/rows.ts";
 import {
@@ -263,8 +263,11 @@ export class TreeCursor extends RowCursor {
   #next = 0;
   #low: Buffer | undefined;
   #high: Buffer | undefined;
-  #previous: Buffer = Buffer.alloc(64);
-  #previousLength = -1;
+  /** Start of the nodes, from the start of the page. */
+  #nodesFrom = 0;
+  /** The previous key of this leaf, from the start of the page. The bounds of the leaves give the order between them. */
+  #previousAt = 0;
+  #previousEnd = 0;
   /** Page number of the current leaf. */
   page = 0;
   /** The current row's value is the root record of a tree. */
@@ -342,6 +345,7 @@ export class TreeCursor extends RowCursor {
       this.#at = at;
       this.#count = count;
       this.#next = 0;
+      this.#nodesFrom = PAGE_HEADER_BYTES + upper;
       this.#low = low;
       this.#high = high;
       this.page = number;
@@ -367,15 +371,15 @@ export class TreeCursor extends RowCursor {
     const buffer = this.#buffer;
     const page = this.#at;
     const node = nodeAt(buffer, page, this.#next, this.page);
-    const size = buffer.readUInt32LE(node);
-    const flags = buffer.readUInt16LE(node + 4);
+    const size = uint16At(buffer, node) + uint16At(buffer, node + 2) * 0x1_0000;
+    const flags = uint16At(buffer, node + 4);
     this.keyIn = buffer;
     this.keyAt = node + NODE_HEADER_BYTES;
-    this.keyEnd = this.keyAt + buffer.readUInt16LE(node + 6);
+    this.keyEnd = this.keyAt + uint16At(buffer, node + 6);
     if (flags > NODE_TREE) fail(this.page, `row ${this.#next} has invalid flags ${flags}`);
     const isLong = flags === NODE_LONG;
     const end = this.keyEnd + (isLong ? LONG_VALUE_BYTES : size);
-    if (end > page + pageBytes || node < page + PAGE_HEADER_BYTES + buffer.readUInt16LE(page + 22)) {
+    if (end > page + pageBytes || node < page + this.#nodesFrom) {
       fail(this.page, `row ${this.#next} reaches beyond the page`);
     }
     this.#checkOrder();
@@ -394,8 +398,11 @@ export class TreeCursor extends RowCursor {
 
   #checkOrder(): void {
     const { keyIn, keyAt, keyEnd } = this;
-    const isFirstOfTree = this.#previousLength < 0;
-    if (!isFirstOfTree && this.#compare(this.#previous, 0, this.#previousLength, keyIn, keyAt, keyEnd) >= 0) {
+    const page = this.#at;
+    if (
+      this.#next > 0 &&
+      this.#compare(keyIn, page + this.#previousAt, page + this.#previousEnd, keyIn, keyAt, keyEnd) >= 0
+    ) {
       fail(this.page, `row ${this.#next} is out of order`);
     }
     if (this.#next === 0 && this.#low && this.#compare(keyIn, keyAt, keyEnd, this.#low, 0, this.#low.length) < 0) {
@@ -405,10 +412,8 @@ export class TreeCursor extends RowCursor {
     if (isLast && this.#high && this.#compare(keyIn, keyAt, keyEnd, this.#high, 0, this.#high.length) >= 0) {
       fail(this.page, "its last row is above its parent's next key");
     }
-    const length = keyEnd - keyAt;
-    if (length > this.#previous.length) this.#previous = Buffer.alloc(2 * length);
-    copyRange(keyIn, keyAt, keyEnd, this.#previous, 0);
-    this.#previousLength = length;
+    this.#previousAt = keyAt - page;
+    this.#previousEnd = keyEnd - page;
   }
 
   #longValue(size: number): void {
@@ -460,7 +465,7 @@ export class TreeCursor extends RowCursor {
     } else {
       sum = pages.crc(this.valueIn, this.valueAt, length, crc32c(this.key));
     }
-    return this.valueIn.readUInt32LE(this.valueEnd - SUM_BYTES) === sum;
+    return sumAt(this.valueIn, this.valueEnd - SUM_BYTES) === sum;
   }
 
   #verifySum(): void {
@@ -471,8 +476,11 @@ export class TreeCursor extends RowCursor {
   }
 }
 
+/** Faster than Buffer's method, because the caller has checked the bounds. */
+const uint16At = (bytes: Uint8Array, at: number): number => (bytes[at] as number) | ((bytes[at + 1] as number) << 8);
+
 function nodeAt(buffer: Buffer, page: number, i: number, number: number): number {
-  const offset = buffer.readUInt16LE(page + PAGE_HEADER_BYTES + 2 * i);
+  const offset = uint16At(buffer, page + PAGE_HEADER_BYTES + 2 * i);
   const node = page + PAGE_HEADER_BYTES + offset;
   if (node + NODE_HEADER_BYTES > buffer.length) fail(number, `node ${i} reaches beyond the page`);
   return node;
