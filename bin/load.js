@@ -1,6 +1,6 @@
-// Loads the CommonJS bundle of a short-lived program, with V8's bytecode of an earlier run: compiling takes longer than
-// the command itself. Node 20 has no compile cache, and bytecode is specific to a version of V8, so the package cannot
-// ship it. The cache is only an aid: whatever goes wrong with it, the program runs from its source.
+// Loads the CommonJS bundle of a program, with V8's bytecode of an earlier run: compiling takes longer than a command,
+// and a quarter of the server's start. Node 20 has no compile cache, and bytecode is specific to a version of V8, so the
+// package cannot ship it. The cache is only an aid: whatever goes wrong with it, the program runs from its source.
 "use strict";
 const fs = require("node:fs");
 const path = require("node:path");
@@ -78,7 +78,7 @@ function writeCache(file, scripts, earlier) {
 }
 
 /**
- * Runs a program.
+ * Runs a program. Returns a function that saves its bytecode if the cache lacks some, as a successful exit does.
  * @param {string} program
  * @param {string} use separates the caches of commands, because bytecode covers only the functions that have run
  */
@@ -112,7 +112,13 @@ module.exports = function load(program, use) {
     return loaded.exports;
   }
 
+  function save() {
+    if (file && isStale) writeCache(file, scripts, cached);
+    isStale = false;
+  }
+
   // A failed command has not run the functions that matter.
-  if (file) process.once("exit", (code) => isStale && code === 0 && writeCache(file, scripts, cached));
+  process.once("exit", (code) => code === 0 && save());
   run(entry);
+  return save;
 };

@@ -8,7 +8,7 @@
 //                                          with --at-root, into dist/: an install from a git URL packs the root folder
 //   node scripts/build.mjs --tools         builds what packages/tools publishes, into its bin/ and dist/
 //
-// bin/ starts dist/etcd.mjs, dist/etcdctl.cjs and dist/etcdutl.cjs; files named *-worker.mjs are entry points of worker
+// bin/ starts dist/etcd.cjs, dist/etcdctl.cjs and dist/etcdutl.cjs; files named *-worker.mjs are entry points of worker
 // threads. The new tree is built next to the old one and swapped in at the end, so that no program loads an incomplete
 // bundle.
 import { execFileSync } from "node:child_process";
@@ -67,16 +67,17 @@ function workers() {
 
 /** Writes a bundle, and returns the paths of the modules that it contains. */
 async function bundle(input, folder) {
-  // etcdctl and etcdutl are short-lived, and Node loads CommonJS faster.
-  const isCommonJs = "etcdctl" in input || "etcdutl" in input;
+  const isTool = "etcdctl" in input || "etcdutl" in input;
+  // Only CommonJS can be loaded from bytecode on Node 20.
+  const isCommonJs = isTool || "etcd" in input;
   const page = "etcdctl" in input && !variant ? await bundlePage(root) : { files: {}, modules: [] };
   const build = await rolldown({
     input,
     cwd: root,
     platform: "node",
-    external: isCommonJs ? [/^node:/, /^bun:/] : external,
-    treeshake: isCommonJs ? { ...treeshake, moduleSideEffects } : treeshake,
-    plugins: isCommonJs ? [programNames, quickStartPlugins, variant === "standalone" && onlyEverydayCommands] : [],
+    external: isTool ? [/^node:/, /^bun:/] : external,
+    treeshake: isTool ? { ...treeshake, moduleSideEffects } : treeshake,
+    plugins: isTool ? [programNames, quickStartPlugins, variant === "standalone" && onlyEverydayCommands] : [],
     resolve: { alias, conditionNames: ["etcd-ts-source", "import", "node", "default"] },
     transform: {
       target: "node20.19",
@@ -93,7 +94,7 @@ async function bundle(input, folder) {
     dir: folder,
     format: isCommonJs ? "cjs" : "esm",
     entryFileNames: `[name].${ending}`,
-    chunkFileNames: `chunks/[name]-[hash].${ending}`,
+    chunkFileNames: `chunks/${"etcd" in input ? "server." : ""}[name]-[hash].${ending}`,
     sourcemap: false,
     // Code that is loaded from bytecode cannot use import().
     dynamicImportInCjs: false,

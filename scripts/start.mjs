@@ -12,4 +12,4 @@ try {
   process.exit(1);
 }
 const etcdctl = process.platform === "win32" ? "node bin/etcdctl" : "bin/etcdctl";
-await startServer(pathToFileURL(path.join(root, "dist", "etcd.mjs")).href, etcdctl);
+await startServer(pathToFileURL(path.join(root, "dist", "etcd.cjs")).href, etcdctl);

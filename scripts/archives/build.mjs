@@ -107,7 +107,7 @@ async function writeSingleFiles({ platform, folder, bun, hasServer }) {
   writeProgram(platform, path.join(folder, "etcdctl"), { library, node, bun }, tools);
   fs.linkSync(path.join(folder, "etcdctl"), path.join(folder, "etcdutl"));
   if (!hasServer) return;
-  const server = bundlesOf("etcd-ts", /etcd[cu]tl|\.cjs$/).set("dist/lmdb.cjs", lmdb);
+  const server = bundlesOf("etcd-ts", /etcd[cu]tl|\/(?!etcd\.|server\.)[^/]*\.cjs$/).set("dist/lmdb.cjs", lmdb);
   writeProgram(platform, path.join(folder, "etcd"), { library, node }, server);
 }
 

@@ -22,7 +22,7 @@ function ownFile(...candidates: string[]): string {
 
 /** In the published package, the files are beside the ES modules and above the CommonJS module. */
 const memberScript = (): string => ownFile("./member.mjs", "../member.mjs");
-const serverBundle = (): string => ownFile("./etcd.mjs", "../etcd.mjs", "../../../dist/etcd.mjs");
+const serverBundle = (): string => ownFile("./etcd.cjs", "../etcd.cjs", "../../../dist/etcd.cjs");
 
 /** Advice for common reasons why a server does not start. */
 const ADVICE: readonly (readonly [RegExp, string])[] = [
