@@ -28,10 +28,10 @@ import { COUNT_BLOCK_KEYS } from "./limits.ts";
 import type { BlockPairs, PairCache } from "./range/pair-cache.ts";
 
 /**
- * A block is split at this multiple of its normal size. A lower limit would cause more splits, and each one scans
- * the block, which sorts its buffered rows.
+ * A block is split at these multiples of its normal size. A split scans the block, which sorts all buffered rows, so
+ * writes leave it to the reads that gain from it for as long as a read can do it in a few milliseconds.
  */
-const SPLIT_AT_BLOCKS = 4;
+const SPLIT_AT_BLOCKS = { listing: 2, count: 4, write: 32 };
 
 /** Blocks per group; a group is split at twice as many. */
 const COUNT_GROUP_BLOCKS = 512;
@@ -159,9 +159,9 @@ export class Counts {
   }
 
   /** Splits the block of a key if it has grown, to limit what a listing reads and caches at a time. */
-  splitIfLarge(reader: BackendReader, key: KeyString): boolean {
+  splitIfLarge(reader: BackendReader, key: KeyString, blocks = SPLIT_AT_BLOCKS.listing): boolean {
     const at = this.#find(key);
-    if (at.block.keys < 2 * this.#blockKeys) return false;
+    if (at.block.keys < blocks * this.#blockKeys) return false;
     this.#split(reader, at);
     return true;
   }
@@ -277,7 +277,7 @@ export class Counts {
     const count = ++at.block.keys;
     at.group.sum++;
     this.#recordChange(at.block, revision, key);
-    if (count >= SPLIT_AT_BLOCKS * this.#blockKeys && count % this.#blockKeys === 0) this.#split(reader, at);
+    if (count >= SPLIT_AT_BLOCKS.write * this.#blockKeys && count % this.#blockKeys === 0) this.#split(reader, at);
   }
 
   /** Records a row removed from `live` at a revision. */
@@ -361,6 +361,7 @@ export class Counts {
     const start = keyString(range.start);
     const end = range.end && keyString(range.end);
     if (this.#scannedTo !== undefined && (end === undefined || end > this.#scannedTo)) return countLive(reader, range);
+    for (const key of [start, end]) if (key !== undefined) this.splitIfLarge(reader, key, SPLIT_AT_BLOCKS.count);
     const from = this.#find(start);
     const to = end === undefined ? undefined : this.#find(end);
     if (from.block === to?.block) return countLive(reader, range);
