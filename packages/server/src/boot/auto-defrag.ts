@@ -80,8 +80,6 @@ export async function defragmentAutomatically(
       // Also before the run: if that kills the member, it must not be repeated at each start.
       await fs.writeFile(stamp, "", { mode: 0o600 });
       try {
-        // Buffered writes would be both copied and replayed, and so take their space twice.
-        await backend.flush();
         await server.maintenance.defragment({ asRoot: true });
         server.audit?.called("Defragment", {});
       } catch (error) {

@@ -92,6 +92,8 @@ export async function defragment(backend: LmdbBackend, options: BackendOptions, 
 /** Fills the new file while commits continue. Afterwards, commits are paused and both files have the same content. */
 async function copyWhileServing(backend: LmdbBackend, fresh: DatabaseFile): Promise<void> {
   const replay = new Replay(fresh.committer, () => backend.releaseBackpressure());
+  // Buffered writes may be both copied and replayed, and would then take their space twice.
+  await backend.flush();
   // Everything frozen before this point is in the snapshot that is copied; everything after it is replayed.
   await backend.pause();
   const copied = backend.copyTo(fresh);
