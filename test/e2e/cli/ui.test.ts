@@ -178,7 +178,10 @@ describe.skipIf(!fs.existsSync(CHROMIUM))("in a browser", () => {
     await row("/shop/config").press("ArrowDown");
     await page.keyboard.press("ArrowRight");
     await click("Show more");
+    await row("/shop/items/1249").click();
+    await page.reload();
     await row("/shop/items/1249").waitFor();
+    expect(await row("/shop/items/1248").count()).toBe(0);
     const before = await etcd.ctl("get", "--prefix", "/shop/");
     await etcd.ctl("del", "--prefix", "/shop/");
     await row("/shop/").waitFor({ state: "detached" });
@@ -204,7 +207,7 @@ describe.skipIf(!fs.existsSync(CHROMIUM))("in a browser", () => {
     await shows(region("Space"), "items/");
   });
 
-  test("the page saves a value with its lease, and keeps the text after a conflict", async () => {
+  test("the page saves a value with its lease, and keeps the text after a conflict or a look at another key", async () => {
     await using etcd = await startMember();
     const lease = (await etcd.ctl("lease", "grant", "3600")).split(" ")[1] as string;
     await etcd.ctl("put", "k", "first", `--lease=${lease}`);
@@ -212,6 +215,15 @@ describe.skipIf(!fs.existsSync(CHROMIUM))("in a browser", () => {
     await using view = await openPage(`${ui.url}#/keys?key=k`);
     await view.click("Edit");
     await view.page.getByLabel("Value", { exact: true }).fill("mine");
+    await etcd.put({ json: "{}", lines: "a\r\n" });
+    await view.row("lines").click();
+    await shows(view.selection, /use etcdctl edit.*a␍/);
+    await view.row("json").click();
+    await view.click("Edit");
+    await view.page.getByLabel("Value", { exact: true }).fill("{");
+    await shows(view.selection, "The value was JSON, but this text is not.");
+    await view.click("Cancel");
+    await view.row("k").click();
     await etcd.ctl("put", "k", "theirs", "--ignore-lease");
     await shows(view.selection.locator(".value"), "theirs");
     await view.click("Save");

@@ -20,3 +20,8 @@ test("formatted() offers no editing of text that a text field would change", () 
   expect(formatted(Buffer.from("a\r\nb"), "Text").editable).toBeUndefined();
   expect(formatted(Buffer.from("a\nb"), "Hex").editable).toBe("a\nb");
 });
+
+test("formatted() says when YAML cannot show JSON exactly", () => {
+  expect(formatted(Buffer.from('{"a": 9007199254740993}'), "YAML").shown).toBe("a: 9007199254740993\n");
+  expect(formatted(Buffer.from('{"a":1.10}'), "YAML").shown).toMatch(/^# Numbers.*\na: 1.1\n$/);
+});

@@ -8,6 +8,7 @@ const SHOWN_CHARS_MAX = 2 << 20;
 const HEX_LINE_BYTES = 16;
 /** Deeper levels of JSON are not indented further, which would take quadratic space. */
 const INDENT_MAX = 40;
+const INEXACT = "# Numbers, escapes or the order of fields differ from what is stored; JSON shows them exactly.\n";
 
 /** Returns the formats that suit a value, the best first, and the value in the wanted one or else the best. */
 export function formatted(value: Uint8Array, wanted: string | undefined) {
@@ -15,10 +16,11 @@ export function formatted(value: Uint8Array, wanted: string | undefined) {
   const object = readKubernetes(value);
   const json = typeof object === "object" ? object : attempt(() => /^\s*[{[]/.test(text ?? "") && parseJson(text!));
   const isYaml = /^[\w"'./-]+:(?:\s|$)|^- /m.test(text ?? "");
+  const isExact = (): boolean => indented(jsonText(json || null)) === indented(text ?? "");
   const all: Record<string, unknown> = {
     Kubernetes: object && (() => (typeof object === "string" ? object : yamlText(object))),
     JSON: json && (() => indented(text ?? jsonText(json))),
-    YAML: !object && (json ? () => yamlText(json) : isYaml && (() => text)),
+    YAML: !object && (json ? () => (isExact() ? "" : INEXACT) + yamlText(json) : isYaml && (() => text)),
     Text: text !== undefined && (() => text),
     Hex: () => hexDump(value.subarray(0, SHOWN_CHARS_MAX / 4)),
     // Binary values often have readable parts.
@@ -28,13 +30,18 @@ export function formatted(value: Uint8Array, wanted: string | undefined) {
   const best = text === undefined && !object ? "Hex" : formats[0]!;
   const format = formats.find((name) => name === wanted) ?? best;
   const shown = (all[format] as () => string)();
+  const notEditable = object
+    ? "Edit an object of Kubernetes with kubectl edit."
+    : text === undefined
+      ? "A binary value cannot be edited."
+      : text.includes("\r") && "A browser would change the carriage returns (␍): use etcdctl edit.";
   return {
     formats,
     format,
     shown: shown.slice(0, SHOWN_CHARS_MAX),
     isCut: shown.length > SHOWN_CHARS_MAX,
-    // A text field would change carriage returns, and Kubernetes' objects are edited through its API.
-    editable: object || text?.includes("\r") ? undefined : text,
+    editable: notEditable ? undefined : text,
+    notEditable,
   };
 }
 

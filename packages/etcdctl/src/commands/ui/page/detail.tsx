@@ -4,11 +4,15 @@ import { useContext, useState } from "preact/hooks";
 import { href } from "./address.ts";
 import { BringBack } from "./bring-back.tsx";
 import { call, useCall } from "./calls.ts";
-import { count, Fate, Lines, Session, Status } from "./parts.tsx";
+import { count, Fate, Lines, Session, Status, visible } from "./parts.tsx";
 import { Found } from "./tree.tsx";
 
 /** Longer values are shown without colours. */
 const COLOURED_CHARS_MAX = 200_000;
+
+/** Unsaved texts, by key. They outlast the choice of another key or view. */
+const drafts = new Map<string, Draft>();
+addEventListener("beforeunload", (event) => drafts.size > 0 && event.preventDefault());
 
 export function FolderDetail({ prefix, moment }: { prefix: string; moment: number }) {
   const { isLive, revision } = useContext(Session);
@@ -37,7 +41,13 @@ export function FolderDetail({ prefix, moment }: { prefix: string; moment: numbe
 export function KeyDetail({ name, moment, format }: { name: string; moment: number; format: string | undefined }) {
   const { mayWrite, isLive, revision } = useContext(Session);
   const loaded = useCall("value", { key: name, revision: moment, format }, { under: name });
-  const [draft, setDraft] = useState<Draft>();
+  const [draft, showDraft] = useState(drafts.get(name));
+  const setDraft = (next: Draft | undefined): void => {
+    if (next) drafts.set(name, next);
+    else drafts.delete(name);
+    showDraft(next);
+  };
+  const mayEdit = mayWrite && isLive && !moment;
   const { stored, fate, toNow } = loaded.answer ?? {};
   const text = stored?.editable;
   return (
@@ -63,9 +73,7 @@ export function KeyDetail({ name, moment, format }: { name: string; moment: numb
           <Lines lines={toNow} />
         </>
       )}
-      {draft && (
-        <Editor name={name} draft={draft} latest={stored?.modRevision ?? 0} close={() => setDraft(undefined)} />
-      )}
+      {draft && mayEdit && <Editor name={name} draft={draft} latest={stored?.modRevision ?? 0} setDraft={setDraft} />}
       {stored && (
         <>
           <nav aria-label="Format">
@@ -74,14 +82,18 @@ export function KeyDetail({ name, moment, format }: { name: string; moment: numb
                 {each}
               </a>
             ))}
-            {mayWrite && isLive && !moment && !draft && text !== undefined && (
-              <button type="button" onClick={() => setDraft({ text, modRevision: stored.modRevision })}>
+            {mayEdit && !draft && text !== undefined && (
+              <button
+                type="button"
+                onClick={() => setDraft({ text, modRevision: stored.modRevision, wasJson: isJson(text) })}
+              >
                 Edit
               </button>
             )}
           </nav>
+          {mayEdit && text === undefined && <p class="faint">{stored.notEditable}</p>}
           <pre class={`value ${stored.format}`}>
-            {/Text|Hex/.test(stored.format) ? stored.shown : coloured(stored.shown)}
+            {/Text|Hex/.test(stored.format) ? visible(stored.shown) : coloured(visible(stored.shown))}
           </pre>
           {stored.isCut && <p class="faint">The rest is left out; etcdctl get prints it.</p>}
         </>
@@ -100,10 +112,29 @@ const coloured = (text: string) =>
 interface Draft {
   readonly text: string;
   readonly modRevision: number;
+  readonly wasJson: boolean;
 }
 
-function Editor({ name, draft, latest, close }: { name: string; draft: Draft; latest: number; close: () => void }) {
-  const [text, setText] = useState(draft.text);
+function isJson(text: string): boolean {
+  try {
+    return typeof JSON.parse(text) === "object";
+  } catch {
+    return false;
+  }
+}
+
+interface EditorProps {
+  readonly name: string;
+  readonly draft: Draft;
+  /** The revision of the value that the page shows. */
+  readonly latest: number;
+  readonly setDraft: (draft: Draft | undefined) => void;
+}
+
+function Editor({ name, draft, latest, setDraft }: EditorProps) {
+  const { text } = draft;
+  const close = (): void => setDraft(undefined);
+  const isBroken = draft.wasJson && !isJson(text);
   const [problem, setProblem] = useState("");
   const [hasConflict, setHasConflict] = useState(false);
   const save = (): Promise<void> =>
@@ -122,11 +153,12 @@ function Editor({ name, draft, latest, close }: { name: string; draft: Draft; la
         rows={12}
         spellcheck={false}
         value={text}
-        onInput={(event) => setText(event.currentTarget.value)}
+        onInput={(event) => setDraft({ ...draft, text: event.currentTarget.value })}
       />
+      {isBroken && <p class="changed">The value was JSON, but this text is not.</p>}
       {problem && <p role="alert">{problem}</p>}
       <button type="button" class="primary" disabled={hasConflict && latest === 0} onClick={save}>
-        {hasConflict ? "Overwrite" : "Save"}
+        {hasConflict ? "Overwrite" : isBroken ? "Save anyway" : "Save"}
       </button>{" "}
       <button type="button" onClick={close}>
         Cancel

@@ -10,6 +10,9 @@ export const count = (value: number): string => value.toLocaleString("en");
 export const keysText = (value: number): string => `${count(value)} ${value === 1 ? "key" : "keys"}`;
 export const timeText = (ms: number | undefined): string => (ms ? new Date(ms).toLocaleString("sv") : "");
 
+/** A browser does not draw a carriage return. */
+export const visible = (text: string): string => text.replaceAll("\r", "␍");
+
 /** Shows why there is no answer, unless the top of the page says so already. */
 export function Status({ of }: { of: Loaded<unknown> }) {
   const { problem } = useContext(Session);
@@ -24,7 +27,7 @@ export const Fate = ({ fate }: { fate: string | undefined }) =>
 export const Lines = ({ lines }: { lines: readonly string[] }) => (
   <pre>
     {lines.map((line) => (
-      <div class={/^\s*\+ /.test(line) ? "added" : /^\s*- |: DELETE$/.test(line) ? "deleted" : ""}>{line}</div>
+      <div class={/^\s*\+ /.test(line) ? "added" : /^\s*- |: DELETE$/.test(line) ? "deleted" : ""}>{visible(line)}</div>
     ))}
   </pre>
 );

@@ -2,7 +2,7 @@
 import { useContext, useEffect, useRef, useState } from "preact/hooks";
 import { type Address, go, href, selecting } from "./address.ts";
 import { type Request, useCall } from "./calls.ts";
-import { count, Fate, Session, Status } from "./parts.tsx";
+import { count, Fate, keysText, Session, Status } from "./parts.tsx";
 
 /** A scan goes on by itself until it has found this many keys. */
 const FOUND_ENOUGH = 200;
@@ -49,7 +49,11 @@ export function Browser({ address, moment }: Shown) {
             key={JSON.stringify(request)}
             name="search"
             request={request}
-            none="No key matches."
+            none={
+              !values && /[*?]/.test(find)
+                ? "No key matches. A glob must match the whole key; begin and end it with * for a part."
+                : "No key matches."
+            }
             selected={address.key}
           />
         ) : (
@@ -84,6 +88,14 @@ function Level({ prefix, from, depth, ...shown }: Shown & { prefix: string; from
   const [hasMore, setHasMore] = useState(false);
   const { entries = [], next } = loaded.answer ?? {};
   const style = { "--depth": depth };
+  // A selection beyond this page gets a page of its own, so that those in between need not be read.
+  const { separator } = useContext(Session);
+  const selected = shown.address.key ?? shown.address.folder ?? "";
+  const end = selected.indexOf(separator, prefix.length);
+  const entry = end < 0 ? selected : selected.slice(0, end + separator.length);
+  const jump = useRef<string>(undefined);
+  if (next && entry.startsWith(prefix) && entry >= next && entry !== from && entry <= (jump.current ?? entry))
+    jump.current = entry;
   return (
     <>
       <Status of={loaded} />
@@ -96,6 +108,9 @@ function Level({ prefix, from, depth, ...shown }: Shown & { prefix: string; from
         <button type="button" class="row more" style={style} onClick={() => setHasMore(true)}>
           Show more
         </button>
+      )}
+      {next && !hasMore && jump.current && jump.current >= next && (
+        <Level {...shown} key={jump.current} prefix={prefix} from={jump.current} depth={depth} />
       )}
     </>
   );
@@ -165,6 +180,8 @@ interface FoundProps {
   readonly selected?: string | undefined;
   /** Number of keys that earlier parts have found; undefined in the first. */
   readonly before?: number;
+  /** The scan pauses at this number of keys. */
+  readonly limit?: number;
 }
 
 /** Shows one part of a scan, and then the next. */
@@ -179,10 +196,10 @@ export function Found(props: FoundProps) {
   const [hasMore, setHasMore] = useState(false);
   const { entries = [], next } = loaded.answer ?? {};
   const found = (before ?? 0) + entries.length;
+  const { limit = FOUND_ENOUGH } = props;
   return (
     <>
       <Status of={loaded} />
-      {loaded.answer && !next && found === 0 && <p class="faint">{none}</p>}
       {entries.map(({ key, fate }) => (
         <a
           class={`row flat ${fate ?? ""}`}
@@ -194,17 +211,18 @@ export function Found(props: FoundProps) {
           <Fate fate={fate} />
         </a>
       ))}
-      {next && (found < FOUND_ENOUGH || hasMore) ? (
+      {loaded.answer && !next && <p class="faint">{found === 0 ? none : `${keysText(found)} in all.`}</p>}
+      {next && (found < limit || hasMore) ? (
         <Found
           {...props}
           request={{ ...request, from: next }}
-          before={hasMore ? 0 : found}
-          none={found > 0 ? "" : none}
+          before={found}
+          limit={hasMore ? found + FOUND_ENOUGH : limit}
         />
       ) : (
         next && (
           <button type="button" class="row more" onClick={() => setHasMore(true)}>
-            Show more
+            Show more than these {keysText(found)}
           </button>
         )
       )}
