@@ -76,6 +76,7 @@ export const rows = {
   "put-1": closedLoop(ONE, [put], { title: "put, 1 client", goal: 1.2, checksP99: true }),
   "put-10": closedLoop(TEN, [put], { title: "put, 10 clients", goal: 1.5, checksP99: true }),
   "put-1000": closedLoop(MANY, [put], { title: "put, 100 connections x 10 streams", goal: 2.5, checksP99: true }),
+  "put-new": closedLoop(MANY, [{ ...put, keys: 1e9 }], { title: "put of new random keys, 100 x 10", goal: 1.5 }),
   "range-linearizable": closedLoop(MANY, [get], {
     title: "range of one key, linearizable, 100 x 10",
     fixture: "10k",
