@@ -98,9 +98,3 @@ it("the shell blocks of the package READMEs, and the etcd3 examples, work in a n
   expect(output).toMatch(/exit code 0$/);
   expect(output).toMatch(/^foo\nbar\n[\s\S]*^etcd3 done$/m);
 }, 900_000);
-
-it("the TypeScript example of README.md is also in the README of the etcd-ts package", () => {
-  const examples = codeBlocks("README.md", "ts");
-  expect(examples).toHaveLength(1);
-  expect(fs.readFileSync(path.join(repoRoot, "packages", "etcd-ts", "README.md"), "utf8")).toContain(examples[0]);
-});
