@@ -231,6 +231,14 @@ describe.skipIf(!fs.existsSync(CHROMIUM))("in a browser", () => {
     await view.click("Overwrite");
     await shows(view.selection.locator(".value"), "mine");
     expect(await etcd.ctl("lease", "timetolive", lease, "--keys")).toContain("keys([k])");
+
+    await view.page.getByLabel("Value", { exact: true }).waitFor({ state: "detached" });
+    await view.click("Edit");
+    await etcd.ctl("del", "k");
+    await view.click("Save");
+    await shows(view.page.getByRole("alert"), "another client has deleted this key");
+    await view.click("Create it again");
+    await until("the key is back", async () => (await etcd.ctl("get", "k")) === "k\nmine\n");
   });
 
   test("keys and values that look like HTML stay text, and a page of another origin can change nothing", async () => {

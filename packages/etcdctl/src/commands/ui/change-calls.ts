@@ -114,14 +114,14 @@ export function changeCalls(context: CommandContext, { connect, mayWrite, file, 
       return result;
     },
 
-    /** Keeps the lease. Returns false if the key has changed since `modRevision`. */
+    /** Keeps the lease. Returns false if the key has changed since `modRevision`, which is 0 for a new key. */
     async put(request: { readonly key: string; readonly text: string; readonly modRevision: number }) {
       requireWrite();
       const { client, timeoutMs } = await connect();
       const key = keyOf(request.key);
       const txn = {
         compare: [compare(key, "mod", "=", request.modRevision)],
-        success: [putOp(key, request.text, { ignoreLease: true })],
+        success: [putOp(key, request.text, { ignoreLease: request.modRevision > 0 })],
       };
       const { succeeded } = await client.call(KV.methods.txn, txn, { timeoutMs });
       return succeeded;

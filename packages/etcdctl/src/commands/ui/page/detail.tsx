@@ -142,7 +142,7 @@ function Editor({ name, draft, latest, setDraft }: EditorProps) {
       (isSaved) => {
         if (isSaved) return close();
         setHasConflict(true);
-        setProblem("Nothing was saved: another client has changed this key. Its current value is below.");
+        setProblem("");
       },
       (error: Error) => setProblem(error.message),
     );
@@ -156,9 +156,15 @@ function Editor({ name, draft, latest, setDraft }: EditorProps) {
         onInput={(event) => setDraft({ ...draft, text: event.currentTarget.value })}
       />
       {isBroken && <p class="changed">The value was JSON, but this text is not.</p>}
+      {hasConflict && (
+        <p role="alert">
+          Nothing was saved: another client has{" "}
+          {latest ? "changed this key. Its current value is below" : "deleted this key"}.
+        </p>
+      )}
       {problem && <p role="alert">{problem}</p>}
-      <button type="button" class="primary" disabled={hasConflict && latest === 0} onClick={save}>
-        {hasConflict ? "Overwrite" : isBroken ? "Save anyway" : "Save"}
+      <button type="button" class="primary" onClick={save}>
+        {hasConflict ? (latest ? "Overwrite" : "Create it again") : isBroken ? "Save anyway" : "Save"}
       </button>{" "}
       <button type="button" onClick={close}>
         Cancel
