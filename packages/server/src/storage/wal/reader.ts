@@ -1,7 +1,8 @@
 /**
  * Reads the records of consecutive segments and verifies every frame and the CRC chain. Distinguishes damage as etcd
  * does: an incomplete record at the end, or a damaged record in the last segment that contains a sector of zeros, is a
- * torn write ("unexpectedEof", repairable); anything else is corruption.
+ * torn write ("unexpectedEof", repairable); anything else is corruption. Unlike in etcd, so is an intact record with a
+ * wrong length: to repair that as a torn write would cut off acknowledged entries.
  *
  * A length of zero marks the end of a segment: the rest of the file is preallocated, or belongs to an incomplete write.
  */
@@ -13,6 +14,8 @@ import { FRAME_HEADER_BYTES, RecordType } from "./record-buffer.ts";
 import { WalError } from "./types.ts";
 
 const SECTOR_BYTES = 512;
+/** First byte of every record. */
+const TYPE_TAG = 0x08;
 const CHUNK_BYTES = 1024 * 1024;
 
 export interface SegmentFile {
@@ -71,6 +74,12 @@ export class RecordReader {
       const low = rest > 0 ? uint32At(this.#chunk, this.#at) : 0;
       const high = rest > 0 ? uint32At(this.#chunk, this.#at + 4) : 0;
       if (low === 0 && high === 0) {
+        // A torn write can lose a length and keep its record only if they are in different sectors.
+        const isInOneSector = (this.#validOffset + FRAME_HEADER_BYTES) % SECTOR_BYTES !== 0;
+        if (isInOneSector && this.#chunk[this.#at + FRAME_HEADER_BYTES] === TYPE_TAG) {
+          await this.#fill(segment, rest);
+          if (this.#isRecordIntact()) throw this.#wrongLength();
+        }
         this.#current++;
         if (this.#current < this.#segments.length) {
           this.#validOffset = 0;
@@ -82,6 +91,7 @@ export class RecordReader {
       const recordBytes = low + (high & 0x00ff_ffff) * 2 ** 32;
       const pad = padOf(high);
       if (recordBytes > rest - pad - FRAME_HEADER_BYTES) {
+        await this.#fill(segment, rest);
         throw this.#tornWriteError(
           `max entry size limit exceeded, recBytes: ${recordBytes}, fileSize(${segment.size}) - ` +
             `offset(${this.#validOffset}) - padBytes(${pad})`,
@@ -133,6 +143,8 @@ export class RecordReader {
       }
       this.#crc = crc;
     }
+    // With the wrong padding, the next length would be read from the wrong place.
+    if (length % 8 !== 0 && this.#chunk[this.#at + FRAME_HEADER_BYTES - 1] !== 0) throw this.#wrongLength();
     this.#at += length;
     this.#validOffset += length;
     return record;
@@ -154,7 +166,26 @@ export class RecordReader {
     return `in file '${this.#segments[this.#current]?.file.path}' at position: ${this.#validOffset}`;
   }
 
+  /** Returns whether the data after the frame's header is a record that continues the log, whatever that header says. */
+  #isRecordIntact(): boolean {
+    const record = plainRecord(this.#chunk.subarray(this.#at + FRAME_HEADER_BYTES));
+    return record?.data !== undefined && record.data.length > 0 && record.crc === crc32c(record.data, this.#crc);
+  }
+
+  /** A file may also end in the padding of an intact record. */
+  #hasWrongLength(): boolean {
+    const low = uint32At(this.#chunk, this.#at);
+    const high = uint32At(this.#chunk, this.#at + 4);
+    const frame = this.#chunk.subarray(this.#at + FRAME_HEADER_BYTES);
+    return this.#isRecordIntact() && ((high & 0x00ff_ffff) !== 0 || !plainRecord(frame, low));
+  }
+
+  #wrongLength(): WalError {
+    return new WalError("badRecord", `wal: the length of an intact record is damaged ${this.#where()}`);
+  }
+
   #tornWriteError(what: string): WalError {
+    if (this.#hasWrongLength()) return this.#wrongLength();
     return new WalError("unexpectedEof", `unexpected EOF: ${what}, ${this.#where()}`);
   }
 
@@ -163,10 +194,14 @@ export class RecordReader {
   }
 }
 
-/** Decodes a record in the usual format: type, CRC, data. Returns `undefined` if it needs the generic decoder. */
-function plainRecord(frame: Uint8Array, length: number): Record | undefined {
+/**
+ * Decodes a record in the usual format: type, CRC, data. Returns `undefined` if it needs the generic decoder. Without
+ * `recordBytes`, the record may end anywhere in `frame`.
+ */
+function plainRecord(frame: Uint8Array, recordBytes?: number): Record | undefined {
+  const length = recordBytes ?? frame.length;
   const type = frame[1] as number;
-  if (length < 4 || frame[0] !== 0x08 || type >= 0x80 || frame[2] !== 0x10) return undefined;
+  if (length < 4 || frame[0] !== TYPE_TAG || type >= 0x80 || frame[2] !== 0x10) return undefined;
   let at = 3;
   let crc = 0;
   for (let scale = 1; ; scale *= 128) {
@@ -185,7 +220,9 @@ function plainRecord(frame: Uint8Array, length: number): Record | undefined {
     bytes += (byte & 0x7f) * scale;
     if (byte < 0x80) break;
   }
-  return at + bytes === length ? ({ type, crc, data: frame.subarray(at, length) } as Record) : undefined;
+  const end = at + bytes;
+  const fits = recordBytes === undefined ? end <= length : end === length;
+  return fits ? ({ type, crc, data: frame.subarray(at, end) } as Record) : undefined;
 }
 
 /** Reads a little-endian integer. The caller has checked the bounds. */
