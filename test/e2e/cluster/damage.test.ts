@@ -157,6 +157,28 @@ describe("a member with peers", () => {
     expect(wiped.log).toMatch(/"fatal".*has lost log entries that it had acknowledged.*etcdctl member replace/);
   }, 240_000);
 
+  test("exits with advice if its log is an older copy too", async () => {
+    await using cluster = await TestCluster.start({ ...FAST, bins: threeOfOurs, flags: ["--snapshot-count=2"] });
+    const [a, b] = cluster.slots as [Slot, Slot];
+    await fill(a);
+    await cluster.settledHash();
+    await b.member?.stop();
+    fs.cpSync(b.dataDir, `${b.dataDir}.old`, { recursive: true });
+    await cluster.restart(b);
+    await cluster.moveLeader(a);
+    await fill(b, ["d", "e"]);
+    await b.member?.stop();
+    fs.rmSync(b.dataDir, { recursive: true });
+    fs.renameSync(`${b.dataDir}.old`, b.dataDir);
+    expect(damage(b)).toBe(true);
+    const member = await cluster.launch(b);
+    await until("the member ends", () => !member.isRunning);
+    await member.ended();
+    expect(member.process.exitCode).toBe(1);
+    expect(member.log).toContain("repairing it from the leader");
+    expect(member.log).toMatch(/"fatal".*has lost log entries that it had acknowledged.*etcdctl member replace/);
+  }, 240_000);
+
   test("names a leader that is damaged too, and is repaired once a sound member leads", async () => {
     await using cluster = await TestCluster.start({ ...FAST, bins: threeOfOurs, flags: ["--snapshot-count=2"] });
     const [a, b, c] = cluster.slots as [Slot, Slot, Slot];

@@ -44,6 +44,7 @@ import { shortClusterVersion, VersionMonitor } from "./services/version-monitor.
 import { IndexWaiters } from "./consensus/waiters.ts";
 import type { ReceivedDatabases } from "./snapshots/received-databases.ts";
 import type { Environment, ServerObserver } from "./environment.ts";
+import { lostLogError } from "./lost-log.ts";
 import { MemberRemovedError } from "./member-removed.ts";
 import type { ApplyStart, StateMachine } from "./apply/state-machine.ts";
 import type { LocalRaft } from "./consensus/local-raft.ts";
@@ -356,12 +357,7 @@ export class Server {
    * member that has served has its log, so the message is then ignored: anyone can send it to the peer port.
    */
   #lostLog(cause: Error): void {
-    if (this.#isReady) return;
-    const id = hexId(this.member.id);
-    const reason =
-      `member ${id} has lost log entries that it had acknowledged: its data directory was deleted, or replaced by an ` +
-      `older copy. Run "etcdctl member replace ${id}", then start it with an empty data directory (${cause.message})`;
-    this.#fail(new Error(reason, { cause }));
+    if (!this.#isReady) this.#fail(lostLogError(this.member.id, cause));
   }
 
   #removed(): void {

@@ -1,6 +1,7 @@
 /** Runs a {@link RepairingNode} among the other members, until the member's database can be replaced. */
 import { electionTimeoutMs, requestTimeoutMs } from "../../config/index.ts";
 import { EMPTY_BYTES, hexId } from "../../lib/bytes.ts";
+import type { DamageError } from "../../lib/damage.ts";
 import type { Random } from "../../lib/random.ts";
 import { deferred } from "../../lib/wait.ts";
 import { Cluster, type Member } from "../../membership/index.ts";
@@ -16,6 +17,7 @@ import { raftSettings } from "../consensus/local-raft.ts";
 import type { MemberDisk } from "../consensus/member-disk.ts";
 import { RaftLoop } from "../consensus/raft-loop.ts";
 import type { Environment } from "../environment.ts";
+import { lostLogError } from "../lost-log.ts";
 import { MemberRemovedError } from "../member-removed.ts";
 import { addPeers } from "../snapshots/install-snapshot.ts";
 import type { ReceivedDatabases } from "../snapshots/received-databases.ts";
@@ -37,6 +39,8 @@ export interface FetchDeps {
   readonly random: Random;
   readonly peers: RepairPeers;
   readonly start: StartingPoint;
+  /** Damage that the member found while it last ran in this process. */
+  readonly knownDamage: DamageError | undefined;
   readonly walDir: string;
   readonly snaps: SnapStore;
   readonly disk: MemberDisk;
@@ -114,7 +118,12 @@ class StateFetch {
       isRemoved: (id) => cluster.isRemoved(id),
       proposals: { isAwaited: () => false, handOver: () => false, reject: ignore },
       load: { isIdle: () => false, callersToBatch: () => 0 },
-      listener: { readStates: ignore, leaderChanged: ignore },
+      listener: {
+        readStates: ignore,
+        leaderChanged: ignore,
+        // A member that has just run has its log, and anyone can send such a message to the peer port.
+        lostLog: deps.knownDamage ? ignore : (cause) => this.#result.reject(lostLogError(memberId, cause)),
+      },
     });
   }
 
