@@ -1,5 +1,7 @@
 import { execFileSync } from "node:child_process";
+import { once } from "node:events";
 import fs from "node:fs";
+import net from "node:net";
 import os from "node:os";
 import path from "node:path";
 import { gunzipSync } from "node:zlib";
@@ -35,6 +37,12 @@ test("a line after a cut-off one starts on a line of its own", async () => {
 test("a folder that does not exist is an error that names the flag", async () => {
   file = path.join(folder, "missing/audit.log");
   await expect(open()).rejects.toThrow(`--audit-log: open ${file}: no such file or directory`);
+});
+
+test.skipIf(process.platform !== "linux")("a socket, such as stdout under systemd, is an error", async () => {
+  await using server = net.createServer().listen(file);
+  await once(server, "listening");
+  await expect(open()).rejects.toThrow(`--audit-log: ${file} is a socket`);
 });
 
 test.skipIf(process.platform !== "linux")(

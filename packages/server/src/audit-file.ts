@@ -77,6 +77,10 @@ export class AuditFile {
       if (stats.isFile()) log.tail = await readTail(options.file, stats.size);
       log.#isCutOff = log.tail !== "" && !log.tail.endsWith("\n");
     } catch (error) {
+      // Opening one fails like opening a pipe without a reader, but for ever.
+      if ((await fs.stat(options.file).catch(() => undefined))?.isSocket()) {
+        throw new Error(`--audit-log: ${options.file} is a socket, which cannot be opened; name a file or a pipe`);
+      }
       if (!["ENOSPC", "EDQUOT", "ENXIO"].includes((error as NodeJS.ErrnoException).code ?? "")) {
         throw new Error(`--audit-log: ${fileErrorText("open", options.file, error)}`);
       }
