@@ -116,3 +116,16 @@ test("rotation keeps every line, in files that only their owner reads", async ()
   expect(files.map(read).join("") === lines.join("")).toBe(true);
   expect(new Set(files.map((name) => fs.statSync(name).mode & 0o777))).toEqual(new Set([0o600]));
 }, 30_000);
+
+test("a file that cannot be renamed grows on, without an attempt for each write", async () => {
+  // The name of a rotated file would be too long.
+  file = path.join(folder, "a".repeat(250));
+  const warn = vi.fn();
+  const clock = Object.assign(Object.create(systemClock), { monotonicMs: () => 0 });
+  const rotation = parseRotationConfig('{"maxsize": 1}');
+  const log = await AuditFile.open({ file, rotation, clock, logger: { ...logger, warn }, marker: String });
+  for (let i = 0; i < 1500; i++) log.write(`${"x".repeat(999)}\n`);
+  await eventually(() => expect(log.writtenLines).toBe(1500));
+  await log.close();
+  expect(warn).toHaveBeenCalledOnce();
+}, 30_000);

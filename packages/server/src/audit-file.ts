@@ -233,7 +233,7 @@ export class AuditFile {
     return this.#opened();
   }
 
-  /** If the file cannot be renamed, it grows on. */
+  /** If the file cannot be renamed, it grows on, and counts as empty until its size is next checked. */
   async #rotate(rotation: RotationConfig): Promise<void> {
     const { clock, file, logger } = this.#options;
     const warn = (error: unknown): void => logger.warn("failed to rotate the audit log", { path: file, error });
@@ -243,6 +243,7 @@ export class AuditFile {
     try {
       await fs.rename(file, backup);
     } catch (error) {
+      if (this.#open) this.#open.bytes = 0;
       return warn(error);
     }
     await this.#closeFile();
