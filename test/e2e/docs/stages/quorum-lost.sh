@@ -23,10 +23,17 @@ etcdutl inspect b/var/lib/etcd
 etcdctl get /config/color
 
 ## 4. Add members again
+# A learner with a wrong peer URL is not promoted, and can be removed.
+WRONG=$(etcdctl member add c --learner --peer-urls=http://127.0.0.1:42380 | awk '/^Member/ {print $2}')
+etcdctl member promote $WRONG && exit 1
+etcdctl member remove $WRONG
 @block
+# The cluster has its quorum before the new member starts.
+etcdctl put /config/color red
 mkdir -p c/etc/default && grep ^ETCD_ new-member.txt > c/etc/default/etcd
 start c
 
 #> "These are 2 of the 3 voting members"
 #> "from directory 1, the newest"
 #> "/config/color\ngreen\n"
+#> " promoted in cluster "
