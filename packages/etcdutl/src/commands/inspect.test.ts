@@ -1,3 +1,4 @@
+import { execSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it, onTestFinished, vi } from "vitest";
@@ -54,13 +55,30 @@ it("inspect includes a separate WAL directory in the commands that it prints", a
   const words = ["inspect", dataDir, "--wal-dir", `${walDir}/`];
   const dirFlags = `--data-dir '${dataDir}' --wal-dir '${walDir}/'`;
   expect(JSON.parse((await run([...words, "-w", "json"])).out).next.commands).toEqual([
-    `cp -a '${dataDir}' '${dataDir}.kept'`,
-    `cp -a '${walDir}/' '${walDir}.kept'`,
+    `cp -a '${dataDir}/.' '${dataDir}.kept.'$(date +%s)`,
+    `cp -a '${walDir}/.' '${walDir}.kept.'$(date +%s)`,
     `etcd --name a ${dirFlags} --force-new-cluster`,
   ]);
   fs.truncateSync(path.join(dataDir, "member", "snap", "db"), 4_096);
   expect((await run(words)).out).toContain(`etcdutl verify ${dirFlags}\n`);
 }, 120_000);
+
+it.each(["a", "link"])(
+  "the cp that inspect prints for %s neither nests nor changes an earlier copy",
+  async (name) => {
+    const folder = await cluster();
+    fs.symlinkSync("a", path.join(folder, "link"));
+    const [copy] = JSON.parse((await run(["inspect", path.join(folder, name), "-w", "json"])).out).next.commands;
+    const paste = (seconds: number) => execSync(`date() { echo ${seconds}; }; ${copy}`);
+    paste(1);
+    paste(1);
+    fs.writeFileSync(path.join(folder, "a", "later"), "");
+    paste(2);
+    const copies = fs.readdirSync(folder).filter((each) => each.includes(".kept"));
+    expect(copies.map((each) => fs.readdirSync(path.join(folder, each)))).toEqual([["member"], ["later", "member"]]);
+  },
+  120_000,
+);
 
 it("inspect offers --force-new-cluster for a directory that has lost only its log", async () => {
   const dataDir = path.join(await cluster(), "a");

@@ -1,4 +1,3 @@
-import fs from "node:fs";
 import { alignColumns, badArgs, exitSilently, flag, shellCommand, terminalText } from "@etcd-ts/cli";
 import { renderTable } from "@etcd-ts/cli/table";
 import { type Copy, type Inspected, inspectDataDirs } from "@etcd-ts/server/storage";
@@ -112,11 +111,14 @@ function nextStep({ copies, clusterId, voters, quorum }: Inspected): { text: str
   };
 }
 
-/** Returns a `cp` command. Strips trailing slashes from the target, which would otherwise be inside `dir`. */
-const backupCommand = (dir: string): string =>
-  shellCommand(["cp", isLink(dir) ? "-aH" : "-a", asOperand(dir), `${asOperand(dir).replace(/\/+$/, "")}.kept`]);
-
-const isLink = (dir: string): boolean => fs.lstatSync(dir, { throwIfNoEntry: false })?.isSymbolicLink() ?? false;
+/**
+ * Returns a `cp` command that is safe to repeat: the time in the target's name protects an earlier copy. `/.` copies the
+ * content, also through a link, and never into a subdirectory of the target.
+ */
+function backupCommand(dir: string): string {
+  const name = asOperand(dir).replace(/\/+$/, "");
+  return `${shellCommand(["cp", "-a", `${name}/.`, `${name}.kept.`])}$(date +%s)`;
+}
 
 const startCommand = (copy: Copy): string =>
   shellCommand(["etcd", ...(copy.name === "" ? [] : ["--name", copy.name]), ...dirFlags(copy)]);
