@@ -17,7 +17,8 @@ const samples = [0, 0, 0];
 
 beforeAll(async () => {
   for (const i of samples.keys()) {
-    const server = http.createServer((_, response) => {
+    const server = http.createServer((request, response) => {
+      if (request.url === "/health") return void response.end('{"health":"true"}');
       const seconds = Array.from({ length: ++(samples[i] as number) }, () => (i === 2 ? 0.2 : 0.001));
       response.setHeader("Date", new Date(Date.now() + (i === 2 ? 60_000 : 0)).toUTCString());
       response.end(
@@ -138,6 +139,15 @@ test("doctor reads the metrics pages given by --metrics-urls", async () => {
   expect((await etcdctl(words, { answers: moved })).out).toMatch(/^no problem found on 1 member, but not everything/);
   const { out } = await etcdctl([...words, `--metrics-urls=${urls[2]}`], { answers: moved });
   expect(out).toMatch(/^1 problem: disk sync \(m3\)\n/);
+});
+
+test("doctor refuses --metrics-urls that are not etcd's metrics, and names those of no member", async () => {
+  const err = `Error: --metrics-urls: ${urls[0]}/health: not an etcd metrics page\n`;
+  expect(await doctor([`--metrics-urls=${urls[0]}/health`])).toMatchObject({ exit: 1, err });
+  const alone: Answers = { ...answers, MemberList: () => ({ members: [{ id: 1n, clientUrls: [urls[0]] }] }) };
+  const { exit, out } = await doctor([`--metrics-urls=${urls[0]},${urls[1]}`, "-w", "json"], alone);
+  const notChecked = [`metrics at ${urls[1]}/metrics: their server, 2, is not in the member list`];
+  expect([exit, JSON.parse(out).notChecked]).toEqual([0, notChecked]);
 });
 
 test("pageText() shows each finding's suggested command, even if the findings are similar", () => {

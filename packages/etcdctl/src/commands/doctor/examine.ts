@@ -48,7 +48,9 @@ export async function examine(
     Promise.all(targets.map((target) => measure(context, connected, target, { urlsById, durationMs }))),
     serverCertificates(targets, tls, uncheckedCertificates),
   ]);
-  const unchecked: string[] = [];
+  const unchecked = [...urlsById]
+    .filter(([id]) => !targets.some(({ member }) => member && hexId(member.id) === id))
+    .map(([id, url]) => `metrics at ${url}: their server, ${id}, is not in the member list`);
   const members = runs.map(({ target, before, after, cause, calls, readError }): MemberMeasurements => {
     const { name, member, endpoint, clusterId } = target;
     const identity = { name, id: member?.id, isLearner: member?.isLearner ?? false, endpoint };
