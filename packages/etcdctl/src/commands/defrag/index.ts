@@ -1,6 +1,7 @@
-import { badArgs, ERROR, exitSilently, flag, writeLine } from "@etcd-ts/cli";
+import { badArgs, ERROR, exitSilently, flag, hexId, terminalText, writeLine } from "@etcd-ts/cli";
+import { parseRule, type Rule } from "@etcd-ts/cli/defrag-rule";
 import { Maintenance } from "@etcd-ts/client/wire";
-import { command } from "../../context.ts";
+import { type CommandContext, command } from "../../context.ts";
 import { errorText } from "../../errors.ts";
 import { runEtcdutl } from "../../etcdutl.ts";
 import { chosenEndpoints } from "../endpoint.ts";
@@ -40,12 +41,15 @@ export const defrag = () =>
       if (PLAN_FLAGS.some((name) => flags.changed(name))) {
         if (dataDir !== "" || !flags.bool("cluster"))
           throw badArgs(`--${PLAN_FLAGS.join(", --")} are only for --cluster`);
-        return defragmentByPlan(context);
+        const rule = flags.changed("when") ? ruleOf(flags.string("when")) : () => true;
+        await warnOfSeveralClusters(context);
+        return defragmentByPlan(context, rule);
       }
       if (dataDir !== "") {
         io.err.write("Use `etcdutl defrag` instead. The --data-dir is going to be decomissioned in v3.6.\n\n");
         return runEtcdutl(context, ["defrag", "--data-dir", dataDir]);
       }
+      if (flags.bool("cluster")) await warnOfSeveralClusters(context);
       let hasFailed = false;
       const endpoints = await chosenEndpoints(context);
       await using connected = await context.connect({ endpoints });
@@ -61,3 +65,32 @@ export const defrag = () =>
       }
       if (hasFailed) throw exitSilently(ERROR, "an endpoint could not be defragmented");
     });
+
+function ruleOf(text: string): Rule {
+  try {
+    return parseRule(text);
+  } catch (error) {
+    throw badArgs(`--when: ${(error as Error).message}`);
+  }
+}
+
+async function warnOfSeveralClusters(context: CommandContext): Promise<void> {
+  const endpoints = await context.endpoints();
+  if (endpoints.length < 2) return;
+  await using connected = await context.connect({ endpoints, isProbe: true });
+  // --command-timeout is often minutes here, too long to wait for an endpoint that is down.
+  const timeoutMs = context.flags.milliseconds("dial-timeout");
+  const answers = await Promise.allSettled(
+    endpoints.map(async (endpoint) => {
+      const options = { timeoutMs, endpoint: endpoint.trim() };
+      const { header } = await connected.client.call(Maintenance.methods.status, {}, options);
+      return { endpoint, id: hexId(header?.clusterId ?? 0n) };
+    }),
+  );
+  const found = answers.flatMap((answer) => (answer.status === "fulfilled" ? [answer.value] : []));
+  if (new Set(found.map(({ id }) => id)).size < 2) return;
+  const list = found.map(({ endpoint, id }) => `${terminalText(endpoint)} is in ${id}`).join(", ");
+  context.io.err.write(
+    `Warning: the endpoints belong to different clusters, and --cluster takes only one of them: ${list}\n`,
+  );
+}

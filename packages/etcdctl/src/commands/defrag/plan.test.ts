@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { changes, fakeCluster, urls } from "../../testing/cluster.ts";
-import { type Answers, etcdctl } from "../../testing/harness.ts";
+import { type Answers, etcdctl, header } from "../../testing/harness.ts";
 
 const defrag = (...flags: readonly string[]) => ["defrag", "--cluster", ...flags];
 
@@ -55,6 +55,24 @@ test("defrag --when stops if a member does not come back", async () => {
   expect(err).toBe(
     "Error: member 2 (m1) does not answer at http://127.0.0.1:2: connection refused; stopped, with 2 members not yet defragmented\n",
   );
+});
+
+test.each([[defrag()], [defrag("--dry-run")]])("%s warns of endpoints of different clusters", async (words) => {
+  const cluster = fakeCluster();
+  const Status: Answers[string] = (request, options) => {
+    if (options.endpoint === "down") throw new Error("connection refused");
+    if (options.endpoint === "other") return { header: { ...header(1), clusterId: 0xbadn } };
+    return cluster["Status"]?.(request, options);
+  };
+  const beside = (endpoint: string | undefined) =>
+    etcdctl([...words, `--endpoints=${urls[0]},down,${endpoint}`], { answers: { ...cluster, Status } });
+  expect(await beside(urls[1])).toMatchObject({ exit: 0, err: "" });
+  expect(await beside("other")).toMatchObject({
+    exit: 0,
+    err:
+      "Warning: the endpoints belong to different clusters, and --cluster takes only one of them: " +
+      `${urls[0]} is in cdf818194e3a8c32, other is in bad\n`,
+  });
 });
 
 test("defrag refuses rules without --cluster, and percentages of an unknown quota", async () => {

@@ -1,5 +1,5 @@
-import { alignColumns, badArgs, ERROR, ExitError, humanBytes, percent, terminalText } from "@etcd-ts/cli";
-import { needsQuota, parseRule, type Rule } from "@etcd-ts/cli/defrag-rule";
+import { alignColumns, ERROR, ExitError, humanBytes, percent, terminalText } from "@etcd-ts/cli";
+import { needsQuota, type Rule } from "@etcd-ts/cli/defrag-rule";
 import { Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext } from "../../context.ts";
 import { defragmentSteps, learnerNotes } from "../../maintenance/defragment.ts";
@@ -7,21 +7,12 @@ import { allVotersAnswer, MaintainedCluster } from "../../maintenance/plan.ts";
 import type { Answering, Survey } from "../../maintenance/survey.ts";
 import { quotaBytes } from "../../cluster/members.ts";
 
-function ruleOf(text: string): Rule {
-  try {
-    return parseRule(text);
-  } catch (error) {
-    throw badArgs(`--when: ${(error as Error).message}`);
-  }
-}
-
 /**
  * Runs `defrag --cluster` with --when, --pause, --move-leader or --dry-run: chooses members, prints the plan and,
  * except in a dry run, carries it out.
  */
-export async function defragmentByPlan(context: CommandContext): Promise<void> {
+export async function defragmentByPlan(context: CommandContext, rule: Rule): Promise<void> {
   const { flags, io } = context;
-  const rule = flags.changed("when") ? ruleOf(flags.string("when")) : () => true;
   context.prepare();
   const printer = await context.printer();
   printer.require("report");
