@@ -62,7 +62,7 @@ it("the end of a lease with many keys is followed, and a restore names the momen
   await s.stores((await s.client.put("after", "1")).modRevision);
   const { stdout, stderr } = await utl("get", s.repository, "", "--prefix");
   expect(stdout).toBe("after\n1\n");
-  expect(stderr).toContain(`far fewer than the 20000 before: --chain=1 --to-revision=${full}\n`);
+  expect(stderr).toContain(`has 1 key, far fewer than the 20000 before: --chain=1 --to-revision=${full}\n`);
   expect(await running.end("SIGTERM")).toBe(0);
   expect((await backup("verify", s.repository)).stdout).toMatch(/as the cluster had\nclean\n$/);
 });

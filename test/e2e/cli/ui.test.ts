@@ -166,6 +166,7 @@ describe.skipIf(!fs.existsSync(CHROMIUM))("in a browser", () => {
     await row("plain").waitFor();
     await page.keyboard.press("/");
     await page.keyboard.type("conf\n");
+    await page.getByText("1 key in all.").waitFor();
     await page.getByRole("treeitem", { name: "/shop/config" }).click();
     await shows(selection.locator(".value"), '"id": 9007199254740993');
     await etcd.put({ "/shop/config": '{"id":2}' });
