@@ -4,6 +4,7 @@ import {
   BAD_FEATURE,
   badArgs,
   type Colors,
+  commonLength,
   ExitError,
   type Flags,
   flag,
@@ -184,7 +185,7 @@ function textLayout(out: Pick<Output, "write">, options: LsOptions, colors: Colo
           print([facts(row) + nameOf(row, 0)]);
           continue;
         }
-        while (open.length > 0 && !startsWith(key, open.at(-1) as Uint8Array)) open.pop();
+        for (let last = open.at(-1); last && commonLength(key, last) < last.length; last = open.at(-1)) open.pop();
         // A key that ends with the separator has no name inside its folder.
         const name = nameOf(row, open.at(-1)?.length ?? rootLength) || ".";
         nodes.push({ facts: facts(row), level: open.length, name });
@@ -198,9 +199,6 @@ function textLayout(out: Pick<Output, "write">, options: LsOptions, colors: Colo
     },
   };
 }
-
-const startsWith = (key: Uint8Array, prefix: Uint8Array): boolean =>
-  Buffer.compare(key.subarray(0, prefix.length), prefix) === 0;
 
 /** Returns the length of a prefix up to and including its last separator. */
 function folderLength(prefix: Uint8Array, separator: Uint8Array): number {
