@@ -320,8 +320,12 @@ it("history tells the changes before and after a restore apart, and reaches behi
     await ctl(member, "put", "/app", "unlogged");
     await member.stop();
   }
+  {
+    await using member = await Member.start({ dataDir: path.join(cwd, "new"), flags });
+    await untilLine(flags[1] as string, { op: "Lost", fromRevision: 4, toRevision: 4 });
+    await member.stop();
+  }
   await using member = await Member.start({ dataDir: path.join(cwd, "new"), flags });
-  await untilLine(flags[1] as string, { op: "Lost", fromRevision: 4, toRevision: 4 });
   const history = async () =>
     (await ctl(member, "history", "/app", "--audit=audit.log", "-w=json"))
       .trim()
@@ -346,6 +350,7 @@ it("history tells the changes before and after a restore apart, and reaches behi
   await ctl(member, "put", "/other", "");
   await ctl(member, "compact", "6");
   await untilLine(flags[1] as string, { op: "Compact" });
+  expect(linesOf(flags[1] as string).filter(({ op }) => op === "Lost")).toHaveLength(1);
   expect((await history()).map(summary)).toEqual([
     [5, "DeleteRange", true],
     [3, "Put", true],

@@ -36,6 +36,7 @@ export interface AuditLine {
   readonly expired?: boolean;
   readonly revision?: number;
   readonly atRevision?: number;
+  readonly toRevision?: number;
   readonly term?: number;
   readonly index?: number;
   readonly replayed?: boolean;
@@ -64,7 +65,7 @@ export function parseAuditLine(text: string): AuditLine | undefined {
   const isWhole =
     [line.time, line.cluster, line.member, line.name, line.op].every((field) => typeof field === "string") &&
     isAbsentOr("string", line.user, line.certificate, line.client, line.call, line.origin, line.lease) &&
-    isAbsentOr("number", line.revision, line.atRevision, line.index) &&
+    isAbsentOr("number", line.revision, line.atRevision, line.toRevision, line.index) &&
     (line.keys === undefined || (Array.isArray(line.keys) && line.keys.every(isKey)));
   return isWhole ? line : undefined;
 }

@@ -140,13 +140,15 @@ export class Audit {
     const isFirst = last.term === FIRST_TERM;
     this.#replayedIndex = last.index;
     this.#coveredRevision = store.currentRevision;
+    let marked: number | undefined;
     for (const text of isFirst ? [] : tail.split("\n").reverse()) {
       const line = parseAuditLine(text);
       if (line?.cluster !== hexId(cluster.id) || line.member !== hexId(cluster.localId)) continue;
       if (line.first) break;
+      marked ??= line.toRevision;
       if (line.index === undefined) continue;
       this.#loggedIndex = Math.min(line.index, last.index);
-      this.#coveredRevision = line.revision ?? line.atRevision ?? 0;
+      this.#coveredRevision = marked ?? line.revision ?? line.atRevision ?? 0;
       break;
     }
     this.#deps.write(
