@@ -49,6 +49,13 @@ it.each<[string, string[], string, string, [string, string]?]>([
   }
 });
 
+it("restore and backup accept a member directory that keeps only the time of its last defragmentation", async () => {
+  const { at, restore } = setUp("d/member/snap", "d/member/wal", "e/member");
+  for (const dir of ["d", "e"]) fs.writeFileSync(at(`${dir}/member/last-auto-defrag`), "");
+  expect(await restore("d")).toMatchObject({ code: 0 });
+  expect(await run(["backup", "--data-dir", at("d"), "--backup-dir", at("e")])).toMatchObject({ code: 0 });
+});
+
 it("restore --all fills an existing directory in place", async () => {
   const { at, restore } = setUp("disk/lost+found");
   fs.symlinkSync(at("disk"), at("d"));

@@ -9,13 +9,10 @@ import { parseDailyWindow } from "../lib/daily-window.ts";
 import { orAborted, withEitherSignal } from "../lib/wait.ts";
 import type { MvccStore } from "../mvcc/index.ts";
 import { dataDirPaths } from "../storage/index.ts";
-import { freeBytesOf } from "../storage/internal.ts";
+import { DEFRAG_STAMP, freeBytesOf } from "../storage/internal.ts";
 import type { MemberFiles } from "./files.ts";
 import { peerClient } from "./peers.ts";
 import type { Start } from "./types.ts";
-
-/** Its modification time is that of the last automatic run, so that a restart does not end the pause. */
-const STAMP_FILE = "last-auto-defrag";
 
 /** Runs until `stop` is aborted. */
 export async function defragmentAutomatically(
@@ -28,7 +25,7 @@ export async function defragmentAutomatically(
   const { cluster } = files.booted;
   const { turn } = server.maintenance;
   const { memberDir, snapDir } = dataDirPaths(config.dataDir, config.walDir);
-  const stamp = path.join(memberDir, STAMP_FILE);
+  const stamp = path.join(memberDir, DEFRAG_STAMP);
   const peers = peerClient(start);
   const others = () => cluster.members().filter(({ id }) => id !== cluster.localId);
   const inTime = <T>(ask: (signal: AbortSignal) => Promise<T>): Promise<T> => {

@@ -18,6 +18,9 @@ export interface DataDirPaths {
 /** Name of etcd's database once the server has imported it. A number follows if the name is taken. */
 export const IMPORTED_DATABASE = "db.imported";
 
+/** File in `member`, last modified at the last automatic defragmentation, so that a restart does not end the pause. */
+export const DEFRAG_STAMP = "last-auto-defrag";
+
 /** `walDir`: the value of `--wal-dir`, which only moves the log. */
 export function dataDirPaths(dataDir: string, walDir?: string | undefined): DataDirPaths {
   const memberDir = path.join(dataDir, "member");

@@ -10,7 +10,7 @@ import { crc32c } from "../../lib/crc32c.ts";
 import type { Logger } from "../../lib/log.ts";
 import { InternalRaftRequest, Request } from "../../pb/etcdserverpb.ts";
 import { Entry, EntryType } from "../../pb/raftpb.ts";
-import { type DataDirPaths, dataDirPaths } from "../data-dir/data-dir.ts";
+import { type DataDirPaths, DEFRAG_STAMP, dataDirPaths } from "../data-dir/data-dir.ts";
 import { LOST_AND_FOUND } from "../file-system.ts";
 import { lockForReading } from "../data-dir/lock.ts";
 import { writeMigrationNote } from "../data-dir/migration-note.ts";
@@ -128,7 +128,7 @@ export async function backupDataDir(options: BackupOptions): Promise<void> {
 
 /** Accepts an existing directory without a database. The caller checks the log directory. */
 function requireNoMember({ memberDir, snapDir }: DataDirPaths): void {
-  const accepted = ["snap", "wal", UNFINISHED, LOST_AND_FOUND];
+  const accepted = ["snap", "wal", UNFINISHED, LOST_AND_FOUND, DEFRAG_STAMP];
   for (const dir of [snapDir, memberDir]) {
     if (!fs.existsSync(dir)) continue;
     const names = fs.readdirSync(dir).filter((name) => dir !== memberDir || !accepted.includes(name));

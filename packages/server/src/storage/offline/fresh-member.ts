@@ -23,6 +23,7 @@ import {
   syncParent,
   writeFully,
 } from "../file-system.ts";
+import { DEFRAG_STAMP } from "../data-dir/data-dir.ts";
 import { type DataDirLock, isLockFile, lockDataDir } from "../data-dir/lock.ts";
 import { writeAndSync } from "../pages/page-output.ts";
 import { isLogFile } from "../wal/names.ts";
@@ -121,6 +122,7 @@ export class FreshMember {
       fs.readdirSync(dir).flatMap((name) => {
         const file = path.join(dir, name);
         if (isLockFile(name) || name === LOST_AND_FOUND || name === UNFINISHED || INPUT_FOLDER.test(name)) return [];
+        if (dir === memberDir && name === DEFRAG_STAMP) return [];
         if (isInterrupted && isLogFile(name) && realPath(dir) === realPath(log)) return [];
         if (!fs.existsSync(file) || !fs.statSync(file).isDirectory()) return [file];
         const isOurs = file === memberDir || (dir === memberDir && (name === "snap" || name === "wal"));
