@@ -33,7 +33,8 @@ it.each([
     await using cluster = await TestCluster.start({ bins: [bin] });
     const client = await cluster.client;
     await fill(client);
-    for (let i = 0; i < 200; i++) await client.put("/changing", `${i}\n`.repeat(500));
+    // Each output must exceed the pipe's buffer. Otherwise the command ends, and Node discards what is unread.
+    for (let i = 0; i < 200; i++) await client.put("/changing", `${i} ${"v".repeat(400)}\n`.repeat(50));
     const [slot] = cluster.slots;
     const args = [`--endpoints=${slot?.endpoint}`, "--command-timeout=20s", ...line.split(" ")];
     const child = spawn(path.join(ourBin, "etcdctl"), args, { env: cleanEnvironment(env) });
