@@ -3,18 +3,27 @@ import { execSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
-import { Member, must, ourBin, realBin, temporaryFolder } from "../harness/processes.ts";
+import { Member, must, ourBin, realBin, temporaryFolder, until } from "../harness/processes.ts";
 
 const NAME = "README-before-Go-etcd-run-etcdutl-migrate-to-bbolt.txt";
 const noteIn = (dataDir: string) => path.join(dataDir, "member", "snap", NAME);
 const hasNote = (dataDir: string) => fs.existsSync(noteIn(dataDir));
 const utl = (...args: string[]) => must("etcdutl", args);
+const write = (member: Member) => must("etcdctl", ["--endpoints", member.endpoint, "put", "color", "blue"]);
 
 async function writeAndKill(dataDir: string, ...flags: string[]): Promise<string> {
   await using member = await Member.start({ dataDir, flags });
-  await must("etcdctl", ["--endpoints", member.endpoint, "put", "color", "blue"]);
+  await write(member);
   await member.kill();
   return member.log;
+}
+
+/** A snapshot is saved in the background, and only a clean stop is sure to leave the write in the database. */
+async function writeWithSnapshot(dataDir: string, end: "stop" | "kill"): Promise<void> {
+  await using member = await Member.start({ dataDir, flags: ["--snapshot-count=1"] });
+  await write(member);
+  await until("a snapshot is saved", () => member.log.includes("saved snapshot"));
+  await member[end]();
 }
 
 function followNote(dataDir: string): void {
@@ -47,7 +56,7 @@ it("restore, backup and migrate leave the note only beside an LMDB database", as
   using folder = temporaryFolder("note");
   const at = (name: string) => path.join(folder.path, name);
   const dataDir = at("data");
-  await writeAndKill(dataDir, "--snapshot-count=1");
+  await writeWithSnapshot(dataDir, "stop");
   await utl("snapshot", "save", at("s.db"), "--data-dir", dataDir);
   for (const backend of ["bbolt", "lmdb"]) {
     const [restored, copy] = [at(`restored-${backend}`), at(`copy-${backend}`)];
@@ -68,7 +77,7 @@ it("restore, backup and migrate leave the note only beside an LMDB database", as
 it.skipIf(!realBin)("etcd fails on a directory with a snapshot, and starts after the note's command", async () => {
   using folder = temporaryFolder("note");
   const real = { dataDir: folder.path, bin: realBin as string };
-  await writeAndKill(folder.path, "--snapshot-count=1");
+  await writeWithSnapshot(folder.path, "kill");
   await expect(Member.start(real)).rejects.toThrow();
   followNote(folder.path);
   await using member = await Member.start(real);
