@@ -41,6 +41,8 @@ test("a revert of 10,000 deleted keys that is killed twice is completed by the n
     command.kill("SIGKILL");
     await ended;
   }
+  // The killed command's last transaction may still await its sync. A read would overtake it; a write does not.
+  await client.kv.put("barrier", "");
   const missing = KEYS - (await countKeys());
   expect(await must("etcdctl", words)).toBe(`${missing} keys put, 0 keys deleted\n`);
   expect(await list()).toEqual(before);
