@@ -3,7 +3,7 @@
 import fs from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import os from "node:os";
-import { badArgs, ExitError, isRepository, momentFlags } from "@etcd-ts/cli";
+import { badArgs, ExitError, isRepository, momentFlags, temporaryFileError } from "@etcd-ts/cli";
 import {
   DamagedFileError,
   hasRightHash,
@@ -21,7 +21,6 @@ import { ArchiveError, CHUNK_BYTES } from "./input/byte-stream.ts";
 import { isPacked, MAGIC_BYTES, type Packed, Unpacker } from "./input/unpack.ts";
 import type { Chosen } from "./repository/moment.ts";
 import { runJob } from "./run-job.ts";
-import { noSpaceError } from "./temporary-file.ts";
 
 export interface InputOptions {
   /** Directory that the command creates. If it is writable, the temporary file goes on its disk instead of in TMPDIR. */
@@ -164,13 +163,13 @@ function temporaryFolder(dataDir: string | undefined): string {
   }
 }
 
-function unpackingError(error: unknown, name: string, folder: string): OfflineError {
-  if (error instanceof OfflineError) return error;
+function unpackingError(error: unknown, name: string, folder: string): unknown {
+  const known = temporaryFileError(error, folder);
+  if (known instanceof OfflineError || known instanceof ExitError) return known;
   const { code = "", message } = error as NodeJS.ErrnoException;
   const options = { cause: error };
   if (error instanceof ArchiveError)
     return new (error.isDamage ? DamagedFileError : OfflineError)(`${name} ${message}`);
   if (code.startsWith("Z_")) return new DamagedFileError(`${name} is damaged or incomplete: ${message}`, options);
-  if (code === "ENOSPC") return noSpaceError(folder, `the content of ${name}`);
   return new OfflineError(`${name}: ${offlineErrorText(error)}`, options);
 }

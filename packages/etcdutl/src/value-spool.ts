@@ -1,7 +1,5 @@
 // Holds values for reading them back in another order: the last few megabytes in memory, the others in a temporary file.
-import fs from "node:fs";
-import os from "node:os";
-import { noSpaceError, openTemporaryFile, type TemporaryFile } from "./temporary-file.ts";
+import { openTemporaryFile, type TemporaryFile } from "@etcd-ts/cli";
 
 const BUFFER_BYTES = 8 << 20;
 
@@ -27,24 +25,15 @@ export class ValueSpool implements Disposable {
   }
 
   #write(bytes: Uint8Array): void {
-    this.#file ??= openTemporaryFile(os.tmpdir());
-    try {
-      fs.writeFileSync(this.#file.descriptor, bytes);
-    } catch (error) {
-      throw (error as NodeJS.ErrnoException).code === "ENOSPC"
-        ? noSpaceError(os.tmpdir(), "the selected values")
-        : error;
-    }
+    this.#file ??= openTemporaryFile();
+    this.#file.append(bytes);
     this.#written += bytes.length;
   }
 
   read(position: number, length: number): Buffer {
     const at = position - this.#written;
     if (at >= 0 || !this.#file) return this.#buffer.subarray(at, at + length);
-    const value = Buffer.allocUnsafe(length);
-    for (let done = 0; done < length; )
-      done += fs.readSync(this.#file.descriptor, value, done, length - done, position + done);
-    return value;
+    return this.#file.read(position, length);
   }
 
   [Symbol.dispose](): void {

@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { compareWithLog } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../context.ts";
-import type { TemporaryFile } from "../temporary-file.ts";
+import type { TemporaryFile } from "@etcd-ts/cli";
 
 export interface Unpacked {
   /** Name in the archive; empty outside of one. */

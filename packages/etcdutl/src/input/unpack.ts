@@ -13,7 +13,7 @@ import {
 } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../context.ts";
 import { asOperand } from "../print.ts";
-import { openTemporaryFile, type TemporaryFile } from "../temporary-file.ts";
+import { openTemporaryFile, type TemporaryFile } from "@etcd-ts/cli";
 import { compareWithArchivedLog, LOG_SEGMENT, type Unpacked } from "./archived-log.ts";
 import { type ArchiveEntry, ArchiveError, ByteStream, CHUNK_BYTES, through } from "./byte-stream.ts";
 import {
@@ -184,7 +184,7 @@ export class Unpacker implements Disposable {
   }
 
   async #write(stream: ByteStream, bytesMax: number): Promise<TemporaryFile> {
-    const file = openTemporaryFile(this.#folder);
+    const file = openTemporaryFile({ folder: this.#folder, needsPath: true });
     this.#files.push(file);
     for await (const piece of this.#bounded(stream, bytesMax)) {
       fs.writeFileSync(file.descriptor, piece);

@@ -1,6 +1,5 @@
 // Builds the snapshot of a moment: the rows of a base, followed by the changes after it, compacted as the cluster was.
-import fs from "node:fs";
-import { Spool } from "@etcd-ts/cli";
+import { openTemporaryFile, Spool, type TemporaryFile, temporaryFileError } from "@etcd-ts/cli";
 import {
   type Alarm,
   type Base,
@@ -27,7 +26,6 @@ import {
   tombstoneKey,
 } from "@etcd-ts/server/storage";
 import { KeyTable } from "../key-table.ts";
-import { noSpaceError, openTemporaryFile, type TemporaryFile } from "../temporary-file.ts";
 import { KeyCount } from "./key-count.ts";
 import { Leases } from "./leases.ts";
 
@@ -61,15 +59,15 @@ export class UnusableBaseError extends UnusableObjectError {}
 
 export async function replay(options: ReplayOptions): Promise<Replayed> {
   const { repository, base, folder, job } = options;
-  using baseFile = openTemporaryFile(folder);
+  using baseFile = openTemporaryFile({ folder, needsPath: true });
   let doneBytes = 0;
   await readBase(repository, base, (piece) => {
     job.signal?.throwIfAborted();
-    fs.writeFileSync(baseFile.descriptor, piece);
+    baseFile.append(piece);
     doneBytes += piece.length;
     job.onProgress?.({ what: "reading the base", doneBytes, totalBytes: 0 });
   }).catch((error: unknown) => {
-    throw error instanceof UnusableObjectError ? new UnusableBaseError(error.message) : explained(error, folder);
+    throw error instanceof UnusableObjectError ? new UnusableBaseError(error.message) : error;
   });
   using store = openStore(baseFile.path, "bbolt");
   using changes = new Spool();
@@ -79,7 +77,7 @@ export async function replay(options: ReplayOptions): Promise<Replayed> {
   const keys = new KeyCount(options.span.firstRevision);
   const keyRows = compacted(() => rowsOf(store, changes), compactRevision, leases, keys);
   await lookAheadForTtls(options, reached.frame, leases);
-  const file = openTemporaryFile(folder);
+  const file = openTemporaryFile({ folder, needsPath: true });
   try {
     const alarms = reached.alarms?.map(({ memberId, alarm }) => ({ memberId: BigInt(memberId), alarm }));
     const content = { keyRows, leases: leases.result(), alarms, compactRevision };
@@ -87,12 +85,9 @@ export async function replay(options: ReplayOptions): Promise<Replayed> {
     return { file, revision: reached.revision, timeMs: reached.timeMs, alarms: reached.alarms, keys };
   } catch (error) {
     file[Symbol.dispose]();
-    throw explained(error, folder);
+    throw temporaryFileError(error, folder);
   }
 }
-
-const explained = (error: unknown, folder: string): unknown =>
-  (error as NodeJS.ErrnoException).code === "ENOSPC" ? noSpaceError(folder, "the restored database") : error;
 
 /** Spools the rows after the base's revision, up to the moment. A row is its key's length, its key and its value. */
 async function readChanges(options: ReplayOptions, baseRevision: number, rows: Spool, leases: Leases) {

@@ -1,0 +1,81 @@
+// Temporary files. Their content may be decrypted secrets, so they have no name: the system frees them however the
+// process ends.
+import { randomUUID } from "node:crypto";
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { ERROR, ExitError } from "./exit.ts";
+import { errnoText } from "./go/errno.ts";
+
+const OWN_DESCRIPTORS = "/proc/self/fd";
+const NO_ROOM = new Set(["ENOSPC", "EDQUOT", "EFBIG"]);
+
+export interface TemporaryFile extends Disposable {
+  readonly descriptor: number;
+  /** Path by which this process can open the file, if it was created with `needsPath`. */
+  readonly path: string;
+  /** Writes after the bytes of earlier calls, and returns the position. @throws ExitError that names the folder */
+  append(bytes: Uint8Array): number;
+  read(position: number, length: number): Buffer;
+}
+
+export interface TemporaryFileOptions {
+  /** Default: TMPDIR. */
+  readonly folder?: string;
+  /** Other code opens the file by its path. On a system without /proc, the file then has a name until it is closed. */
+  readonly needsPath?: boolean;
+}
+
+function cannotWrite(error: unknown, folder: string): ExitError {
+  const advice = folder === os.tmpdir() ? "; set TMPDIR to a writable folder with enough free space" : "";
+  return new ExitError(ERROR, `cannot write a temporary file in ${folder}: ${errnoText(error)}${advice}`, {
+    cause: error,
+  });
+}
+
+/** Translates a full disk under a temporary file that was written through its descriptor. Returns other errors as is. */
+export const temporaryFileError = (error: unknown, folder: string = os.tmpdir()): unknown =>
+  NO_ROOM.has((error as NodeJS.ErrnoException | undefined)?.code ?? "") ? cannotWrite(error, folder) : error;
+
+/** @throws ExitError that names the folder, and TMPDIR if that selects it */
+export function openTemporaryFile({ folder = os.tmpdir(), needsPath }: TemporaryFileOptions = {}): TemporaryFile {
+  const name = path.join(folder, `.etcd-${randomUUID()}`);
+  const keepsName = needsPath === true && !fs.existsSync(OWN_DESCRIPTORS);
+  let descriptor: number;
+  try {
+    descriptor = fs.openSync(name, "wx+", 0o600);
+    if (!keepsName) fs.unlinkSync(name);
+  } catch (error) {
+    throw cannotWrite(error, folder);
+  }
+  let size = 0;
+  return {
+    descriptor,
+    path: keepsName ? name : `${OWN_DESCRIPTORS}/${descriptor}`,
+    append(bytes) {
+      const position = size;
+      try {
+        for (let done = 0; done < bytes.length; ) {
+          done += fs.writeSync(descriptor, bytes, done, bytes.length - done, position + done);
+        }
+      } catch (error) {
+        throw cannotWrite(error, folder);
+      }
+      size += bytes.length;
+      return position;
+    },
+    read(position, length) {
+      const bytes = Buffer.allocUnsafe(length);
+      for (let done = 0; done < length; ) {
+        const count = fs.readSync(descriptor, bytes, done, length - done, position + done);
+        if (count === 0) throw new ExitError(ERROR, `a temporary file in ${folder} was cut off`);
+        done += count;
+      }
+      return bytes;
+    },
+    [Symbol.dispose]() {
+      fs.closeSync(descriptor);
+      if (keepsName) fs.rmSync(name, { force: true });
+    },
+  };
+}
