@@ -6,13 +6,13 @@ import { root } from "../ensure.mjs";
 
 const CLI = [
   "cli/src",
-  "cli/src/go",
+  "formats/src/go",
   "cli/src/table",
-  "cli/src/kubernetes",
-  "cli/src/yaml",
-  "cli/src/browse",
-  "cli/src/audit-history",
-  "cli/src/defrag-rule",
+  "kubernetes/src",
+  "kubernetes/src/yaml",
+  "sources/src",
+  "sources/src/audit-history",
+  "formats/src/defrag-rule",
 ];
 /** Helpers and message types. */
 const BASE = ["server/src/lib", "server/src/pb", "client/src/wire"];
@@ -30,21 +30,21 @@ const MAY_IMPORT = {
   "client/src/concurrency": ["client/src", "client/src/wire"],
   "client/src": ["client/src/wire", "client/src/concurrency"],
   // Go's formats and error texts, which the server and the tools have in common.
-  "cli/src/go": [],
-  "cli/src": ["cli/src/go"],
-  "cli/src/browse": ["cli/src", "client/src", "client/src/wire"],
-  "cli/src/audit": ["cli/src/go"],
-  "cli/src/audit-history": ["cli/src", "cli/src/go", "cli/src/audit"],
-  "cli/src/defrag-rule": [],
+  "formats/src/go": [],
+  "cli/src": ["formats/src/go"],
+  "sources/src": ["cli/src", "formats/src/go", "kubernetes/src", "client/src", "client/src/wire"],
+  "formats/src/audit": ["formats/src/go"],
+  "sources/src/audit-history": ["cli/src", "formats/src/go", "formats/src/audit"],
+  "formats/src/defrag-rule": [],
   "cli/src/table": ["cli/src"],
-  "cli/src/kubernetes": ["cli/src", "cli/src/go", "client/src/wire"],
-  "cli/src/yaml": ["cli/src", "cli/src/kubernetes"],
-  "backup/src": ["cli/src", "cli/src/go"],
-  "backup/src/writer": ["backup/src", "cli/src", "client/src", "client/src/wire"],
+  "kubernetes/src": ["cli/src", "formats/src/go", "client/src/wire"],
+  "kubernetes/src/yaml": ["cli/src", "kubernetes/src"],
+  "backup/src": ["cli/src", "formats/src/go"],
+  "backup/src/writer": ["backup/src", "sources/src", "cli/src", "client/src", "client/src/wire"],
   "etcdctl/src": [...CLI, "backup/src", "backup/src/writer", "client/src", "client/src/wire", "client/src/concurrency"],
   "etcd-ts/src": ["client/src"],
   "etcdutl/src": [...CLI, "backup/src", "server/src/storage"],
-  "server/src/lib": ["cli/src/go"],
+  "server/src/lib": ["formats/src/go"],
   "server/src/pb": ["server/src/lib", "client/src/wire"],
   "server/src/storage": BASE,
   "server/src/raft": ["server/src/pb", "server/src/lib"],
@@ -52,10 +52,10 @@ const MAY_IMPORT = {
   "server/src/lease": STORAGE,
   "server/src/auth": STORAGE,
   "server/src/membership": STORAGE,
-  "server/src/config": ["cli/src/go", "cli/src/defrag-rule", "server/src/lib"],
+  "server/src/config": ["formats/src/go", "formats/src/defrag-rule", "server/src/lib"],
   "server/src/etcdserver": [
-    "cli/src/audit",
-    "cli/src/defrag-rule",
+    "formats/src/audit",
+    "formats/src/defrag-rule",
     "server/src/config",
     "server/src/raft",
     ...STORES,
@@ -100,7 +100,7 @@ const MAY_IMPORT = {
 const EVERYWHERE = ["client/src/text", "client/src/net"];
 
 /** Small modules without an index.ts, whose files may be imported directly. */
-const WITHOUT_INDEX = new Set(["cli/src/go", "server/src/lib", "server/src/pb", "server/src/api/http"]);
+const WITHOUT_INDEX = new Set(["formats/src/go", "server/src/lib", "server/src/pb", "server/src/api/http"]);
 
 /** `internal.ts` has what other modules of the package need, where `index.ts` is a public entry. */
 const ENTRIES = new Set(["index.ts", "internal.ts"]);

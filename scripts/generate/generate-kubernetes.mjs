@@ -17,7 +17,7 @@ import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { root } from "../ensure.mjs";
 
-const module = path.join(root, "packages", "cli", "src", "kubernetes");
+const module = path.join(root, "packages", "kubernetes", "src");
 
 /** Packages whose objects are only sent, never stored. */
 const NOT_STORED = /^(?:admission|apidiscovery|authentication|authorization|imagepolicy)\//;
@@ -77,7 +77,7 @@ export function parseGo(text, folder) {
 }
 
 /**
- * Returns the entry of a field, such as `replicas=1i`; see packages/cli/src/kubernetes/types.ts.
+ * Returns the entry of a field, such as `replicas=1i`; see packages/kubernetes/src/types.ts.
  * @param use returns the name of a message, by its Go type
  */
 function entryOf({ json, type, isEmbedded, number, omitsEmpty, omitsZero, isMissingSomewhere }, types, use) {

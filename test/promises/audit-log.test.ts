@@ -3,8 +3,8 @@ import fs from "node:fs";
 import path from "node:path";
 import { gzipSync } from "node:zlib";
 import { expect, it } from "vitest";
-import { readAuthors, splitAuditFiles } from "../../packages/cli/src/audit-history/index.ts";
-import { AUDIT_VERSION } from "../../packages/cli/src/audit/index.ts";
+import { readAuthors, splitAuditFiles } from "../../packages/sources/src/audit-history/index.ts";
+import { AUDIT_VERSION } from "../../packages/formats/src/audit/index.ts";
 import { temporaryFolder } from "../e2e/harness/processes.ts";
 
 const SAMPLES = path.join(import.meta.dirname, "testdata/audit-log");

@@ -2,7 +2,7 @@
 import { Readable } from "node:stream";
 import { decodeText, readSmallFile } from "@etcd-ts/client/text";
 import { Decrypter, Encrypter, identityToRecipient } from "age-encryption";
-import { errnoText } from "@etcd-ts/cli/go/errno";
+import { errnoText } from "@etcd-ts/formats/go/errno";
 import { RepositoryError } from "./store/object-store.ts";
 
 const IDENTITY_FILE_BYTES_MAX = 1024 * 1024;

@@ -1,5 +1,5 @@
 import { badArgs } from "./exit.ts";
-import { ParseError } from "./go/strconv.ts";
+import { ParseError } from "@etcd-ts/formats/go/strconv";
 
 /** Returns the only argument. @throws ExitError 128 if there are none or several */
 export function onlyArgument(args: readonly string[], message: string): string {

@@ -3,7 +3,7 @@
 import type { ChildProcess, StdioOptions } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
-import { fromBytes } from "./go/bytes.ts";
+import { fromBytes } from "@etcd-ts/formats/go/bytes";
 import type { Child, ChildEnd, Io } from "./io.ts";
 
 const DESCRIPTORS = "/proc/self/fd";

@@ -7,9 +7,9 @@ import { editDistance } from "./edit-distance.ts";
 import { badArgs } from "./exit.ts";
 import { type Flag, flag as flagOf } from "./flag.ts";
 import { type AnyFlag, Flags } from "./flags.ts";
-import { toBytes } from "./go/bytes.ts";
-import { quote, quoteRune } from "./go/quote.ts";
-import { ParseError } from "./go/strconv.ts";
+import { toBytes } from "@etcd-ts/formats/go/bytes";
+import { quote, quoteRune } from "@etcd-ts/formats/go/quote";
+import { ParseError } from "@etcd-ts/formats/go/strconv";
 
 /** An error in the flags, with pflag's message. */
 export class FlagError extends Error {

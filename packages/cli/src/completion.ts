@@ -4,7 +4,7 @@
 import { type AnyCommand, Command, FlagError } from "./command.ts";
 import { type Flag, flag } from "./flag.ts";
 import type { Flags } from "./flags.ts";
-import { quote } from "./go/quote.ts";
+import { quote } from "@etcd-ts/formats/go/quote";
 import type { Io } from "./io.ts";
 import { terminalText } from "./terminal-text.ts";
 

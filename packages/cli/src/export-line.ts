@@ -1,7 +1,7 @@
 // A line of `export`, in both tools: one JSON object for each key. Keys and values are strings if they are UTF-8, else
 // {"base64": "..."}, so that all bytes survive.
 import { isUtf8 } from "node:buffer";
-import { hex16 } from "./go/strconv.ts";
+import { hex16 } from "@etcd-ts/formats/go/strconv";
 import { terminalJson } from "./terminal-text.ts";
 
 type Text = string | { readonly base64: string };

@@ -1,7 +1,14 @@
 // Flags: commander options that parse their values as Go's pflag does.
 import { Option } from "commander";
-import { toBytes } from "./go/bytes.ts";
-import { ParseError, parseBool, parseDuration, parseInt64, parseUint32, parseUint64 } from "./go/strconv.ts";
+import { toBytes } from "@etcd-ts/formats/go/bytes";
+import {
+  ParseError,
+  parseBool,
+  parseDuration,
+  parseInt64,
+  parseUint32,
+  parseUint64,
+} from "@etcd-ts/formats/go/strconv";
 
 /** For each type: its name in pflag's help, its zero value as text, and its parser. */
 const types = {

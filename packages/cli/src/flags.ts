@@ -1,7 +1,7 @@
 // The flag values of a command, including inherited flags.
 import type { AnyCommand } from "./command.ts";
 import type { Flag, FlagType, FlagValue } from "./flag.ts";
-import { formatDuration, ParseError, saturate } from "./go/strconv.ts";
+import { formatDuration, ParseError, saturate } from "@etcd-ts/formats/go/strconv";
 
 /** Stands for flags that are not known when compiling, so that any name is accepted. */
 // biome-ignore lint/suspicious/noExplicitAny: only `any` is assignable in both directions

@@ -1,6 +1,6 @@
 // Output that waits until a command has read all that it needs from the cluster. Writing blocks while the reader
 // pauses, and meanwhile deadlines would pass and revisions would be compacted.
-import { toBytes } from "./go/bytes.ts";
+import { toBytes } from "@etcd-ts/formats/go/bytes";
 import type { Output } from "./io.ts";
 import { Spool } from "./spool.ts";
 

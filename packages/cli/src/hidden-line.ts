@@ -1,6 +1,6 @@
 // Reads a password from the terminal. Node can turn off the echo only together with the terminal's line editing, so
 // this module does that editing itself, as Linux does.
-import { fromBytes, toBytes } from "./go/bytes.ts";
+import { fromBytes, toBytes } from "@etcd-ts/formats/go/bytes";
 
 const control = (letter: string): number => letter.charCodeAt(0) - 64;
 const DELETE = 127;

@@ -15,8 +15,8 @@ export { BAD_ARGS, BAD_FEATURE, badArgs, ERROR, ExitError, exitSilently, SUCCESS
 export { exportLine, jsonBytes } from "./export-line.ts";
 export { type Flag, type FlagOptions, flag } from "./flag.ts";
 export { Flags } from "./flags.ts";
-export { fromBytes, toBytes } from "./go/bytes.ts";
-export { quote, quoteList, unquoteInside } from "./go/quote.ts";
+export { fromBytes, toBytes } from "@etcd-ts/formats/go/bytes";
+export { quote, quoteList, unquoteInside } from "@etcd-ts/formats/go/quote";
 export {
   blankHex16,
   formatDuration,
@@ -27,8 +27,8 @@ export {
   parseInt64,
   parseUint64,
   saturate,
-} from "./go/strconv.ts";
-export { closingQuote, splitWords } from "./go/words.ts";
+} from "@etcd-ts/formats/go/strconv";
+export { closingQuote, splitWords } from "@etcd-ts/formats/go/words";
 export { HeldOutput } from "./held-output.ts";
 export { explainUnknownCommand, helpTopic, mistakeText, nearest, plainText } from "./hints.ts";
 export {

@@ -1,6 +1,6 @@
 // Splits standard input into lines that may hold any bytes.
 import { ERROR, ExitError } from "./exit.ts";
-import { fromBytes } from "./go/bytes.ts";
+import { fromBytes } from "@etcd-ts/formats/go/bytes";
 import { INPUT_LINE_BYTES_MAX } from "./limits.ts";
 
 export const inputTooLong = (what: string, bytesMax: number): ExitError =>

@@ -2,8 +2,8 @@
 import { badArgs } from "./exit.ts";
 import { flag } from "./flag.ts";
 import type { Flags } from "./flags.ts";
-import { toBytes } from "./go/bytes.ts";
-import { quote } from "./go/quote.ts";
+import { toBytes } from "@etcd-ts/formats/go/bytes";
+import { quote } from "@etcd-ts/formats/go/quote";
 import { terminalText } from "./terminal-text.ts";
 
 export interface PrefixSum {

@@ -5,7 +5,7 @@ import path from "node:path";
 import tty from "node:tty";
 import { fileURLToPath } from "node:url";
 import { inheritedDescriptors, runChild } from "./child.ts";
-import { fromBytes, toBytes } from "./go/bytes.ts";
+import { fromBytes, toBytes } from "@etcd-ts/formats/go/bytes";
 import { readHiddenLine } from "./hidden-line.ts";
 import type { Input, Io, Output } from "./io.ts";
 import { ANSWER_BYTES_MAX, INPUT_BYTES_MAX } from "./limits.ts";

@@ -1,5 +1,5 @@
 // Quotes words for commands that a user is meant to paste into a shell.
-import { toBytes } from "./go/bytes.ts";
+import { toBytes } from "@etcd-ts/formats/go/bytes";
 import { terminalText, UNSAFE_CHARACTERS } from "./terminal-text.ts";
 
 /** zsh expands a word that starts with `=`. */

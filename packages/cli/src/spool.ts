@@ -4,7 +4,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { ERROR, ExitError } from "./exit.ts";
-import { errnoText } from "./go/errno.ts";
+import { errnoText } from "@etcd-ts/formats/go/errno";
 
 /** A spool that is smaller than this needs no file. */
 const BLOCK_BYTES = 4 * 2 ** 20;

@@ -5,7 +5,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { ERROR, ExitError } from "./exit.ts";
-import { errnoText } from "./go/errno.ts";
+import { errnoText } from "@etcd-ts/formats/go/errno";
 
 const OWN_DESCRIPTORS = "/proc/self/fd";
 const NO_ROOM = new Set(["ENOSPC", "EDQUOT", "EFBIG"]);

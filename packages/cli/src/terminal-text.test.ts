@@ -1,6 +1,6 @@
 import { execFileSync } from "node:child_process";
 import { expect, test } from "vitest";
-import { toBytes } from "./go/bytes.ts";
+import { toBytes } from "@etcd-ts/formats/go/bytes";
 import { shellCommand } from "./shell.ts";
 import { terminalJson, terminalText } from "./terminal-text.ts";
 

@@ -1,10 +1,10 @@
 // Makes text from users safe to print: no character of the result moves the cursor, starts an escape sequence or
 // changes the direction of the text around it.
-import { fromBytes } from "./go/bytes.ts";
-import { escapeRune } from "./go/quote.ts";
-import { UNSAFE_CHARACTERS } from "./go/unsafe-text.ts";
+import { fromBytes } from "@etcd-ts/formats/go/bytes";
+import { escapeRune } from "@etcd-ts/formats/go/quote";
+import { UNSAFE_CHARACTERS } from "@etcd-ts/formats/go/unsafe-text";
 
-export { terminalJson, UNSAFE_CHARACTERS } from "./go/unsafe-text.ts";
+export { terminalJson, UNSAFE_CHARACTERS } from "@etcd-ts/formats/go/unsafe-text";
 
 export interface TerminalTextOptions {
   /** Keeps tabs and line ends (LF and CRLF), for text that may span lines. */

@@ -12,7 +12,7 @@ import {
   toBytes,
   writeCandidates,
 } from "@etcd-ts/cli";
-import { type KeySource, listLevel } from "@etcd-ts/cli/browse";
+import { type KeySource, listLevel } from "@etcd-ts/sources";
 import { Auth, Cluster, Lease } from "@etcd-ts/client/wire";
 import type { CallClient } from "./context.ts";
 import { clusterSource } from "./browse/cluster-source.ts";

@@ -1,7 +1,7 @@
 // Takes the place of the package lmdb in etcdutl's bundle; see scripts/build.mjs. Loading lmdb takes longer than most
 // commands on a bbolt file, which do not need it.
 import fs from "node:fs";
-import { lmdbErrorText } from "@etcd-ts/cli/go/lmdb-error";
+import { lmdbErrorText } from "@etcd-ts/formats/go/lmdb-error";
 import type * as lmdb from "lmdb";
 
 /** Ends the process if the native module does not load: a caller would take an exception for a damaged database. */

@@ -15,7 +15,7 @@ import {
   readEncryptionConfig,
   type Target,
   type Write,
-} from "@etcd-ts/cli/kubernetes";
+} from "@etcd-ts/kubernetes";
 import { keyOfKeyValue, readKeyValue } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
 import type { CurrentKeys } from "./current-keys.ts";

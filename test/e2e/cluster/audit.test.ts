@@ -6,7 +6,7 @@ import { type Client, compare, connect, deleteOp, getOp, putOp } from "@etcd-ts/
 import { EventType, Lock, TxnRequest } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
 import { WebSocket } from "ws";
-import { parseAuditLine } from "../../../packages/cli/src/audit/index.ts";
+import { parseAuditLine } from "../../../packages/formats/src/audit/index.ts";
 import { SEED } from "../../seed.ts";
 import { Authority } from "../harness/certificates.ts";
 import {

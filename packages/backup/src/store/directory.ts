@@ -2,7 +2,7 @@
 import { randomUUID } from "node:crypto";
 import fs from "node:fs/promises";
 import path from "node:path";
-import { errnoText } from "@etcd-ts/cli/go/errno";
+import { errnoText } from "@etcd-ts/formats/go/errno";
 import { REPOSITORY_FILE } from "@etcd-ts/cli";
 import { isOwnFolder, WRITERS } from "../names.ts";
 import { type Content, type ObjectStore, RepositoryError, type StoredObject } from "./object-store.ts";

@@ -11,7 +11,7 @@ import {
   overlap,
   type StoredKey,
   UnreadableError,
-} from "@etcd-ts/cli/browse";
+} from "@etcd-ts/sources";
 import { Auth, KV, PermissionType, type ResponseHeader } from "@etcd-ts/client/wire";
 import { isOpen, rangeText } from "../args/keys.ts";
 import { listableRange } from "../bulk/listing.ts";

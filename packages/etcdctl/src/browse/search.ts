@@ -1,6 +1,6 @@
 // `get --match` and `--grep`: reads a range in pages, and prints the keys that match as `get` prints a range.
 import { badArgs } from "@etcd-ts/cli";
-import { openFilter, type Patterns, type StoredKey, searchKeys } from "@etcd-ts/cli/browse";
+import { openFilter, type Patterns, type StoredKey, searchKeys } from "@etcd-ts/sources";
 import { type Init, RangeRequest, RangeResponse } from "@etcd-ts/client/wire";
 import type { CommandContext } from "../context.ts";
 import type { PrintOptions } from "../print/answers.ts";
@@ -72,7 +72,7 @@ const hasRevisions = ({ createRevision, modRevision }: StoredKey, request: Range
   isWithin(modRevision, request.minModRevision, request.maxModRevision);
 
 async function decrypter(encryptionConfig: string): Promise<(stored: StoredKey) => Uint8Array> {
-  const { openValueReader } = await import("@etcd-ts/cli/kubernetes");
+  const { openValueReader } = await import("@etcd-ts/kubernetes");
   const read = await openValueReader({ encryptionConfig, isForApply: false });
   return ({ key, value }) => read(key, value);
 }

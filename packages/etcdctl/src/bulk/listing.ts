@@ -1,7 +1,7 @@
 // Lists ranges of any size at one revision. For each request etcd counts all keys up to the end of the range, even if
 // it returns only a few. So keys are listed in large pages without values; callers then read the values of each page's
 // range in smaller requests.
-import { keyAfter } from "@etcd-ts/cli/browse";
+import { keyAfter } from "@etcd-ts/sources";
 import { KV, type KeyValue, ResponseHeader } from "@etcd-ts/client/wire";
 import type { CommandContext, Connected } from "../context.ts";
 import type { KeyRange } from "../args/keys.ts";

@@ -150,7 +150,7 @@ function skip(run: Run, key: Uint8Array): void {
 async function fillPlan(run: Run): Promise<void> {
   const { context, wanted, plan, journal, revision, unchangedSince } = run;
   const { flags, io } = context;
-  const { isKubernetes } = await import("@etcd-ts/cli/kubernetes");
+  const { isKubernetes } = await import("@etcd-ts/kubernetes");
   const wasSkipped = (key: Uint8Array): boolean => journal.wasSkipped(key);
   const onKey = (key: Uint8Array): void => {
     if (journal.earlierRevision !== undefined) run.earlierSpan = widened(run.earlierSpan, key);

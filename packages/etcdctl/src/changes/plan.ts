@@ -1,7 +1,7 @@
 // Compares the wanted state with the stored one, and keeps the resulting puts and deletes. Once it is complete, a plan
 // needs neither its source nor the cluster's history.
 import { Spool } from "@etcd-ts/cli";
-import type { Arrangement, KeyChange } from "@etcd-ts/cli/kubernetes";
+import type { Arrangement, KeyChange } from "@etcd-ts/kubernetes";
 import { Event, EventType, type KeyValue } from "@etcd-ts/client/wire";
 import type { Leases } from "./leases.ts";
 import type { Transactions } from "./transactions.ts";

@@ -6,7 +6,7 @@ import type { WantedState } from "./wanted.ts";
 
 /** No format shows the data of a Secret of Kubernetes: the simple one shows its fields, and the others omit its value. */
 export async function printPreview(printer: Printer, plan: Plan, { contentOf }: WantedState): Promise<void> {
-  const { isSecret, readKubernetes, readWithoutSecrets } = await import("@etcd-ts/cli/kubernetes");
+  const { isSecret, readKubernetes, readWithoutSecrets } = await import("@etcd-ts/kubernetes");
   const withoutSecret = (kv: KeyValue | undefined): KeyValue | undefined =>
     kv && isSecret(readKubernetes(kv.value)) ? { ...kv, value: new Uint8Array(0) } : kv;
   for (const { change } of plan) {

@@ -1,5 +1,5 @@
 // What a source of keys, such as a file or an earlier revision, gives to `makeChanges`.
-import type { Arrangement, KeyChange } from "@etcd-ts/cli/kubernetes";
+import type { Arrangement, KeyChange } from "@etcd-ts/kubernetes";
 
 export interface WantedValue {
   readonly value: Uint8Array;

@@ -2,7 +2,7 @@
 // other client's change, and can be sent again if its result is unknown.
 import { setTimeout as delay } from "node:timers/promises";
 import { keyText } from "@etcd-ts/cli";
-import type { Edit } from "@etcd-ts/cli/kubernetes";
+import type { Edit } from "@etcd-ts/kubernetes";
 import { compare, deleteOp, putOp } from "@etcd-ts/client";
 import { Event, type Init, type TxnRequest } from "@etcd-ts/client/wire";
 import { isTooLarge, isTransient, kindOf } from "../errors.ts";

@@ -144,7 +144,7 @@ export const get = () =>
 async function valueReader({ flags, io }: CommandContext): Promise<(range: RangeResponse) => RangeResponse> {
   const options = objectOptions(flags);
   if (!options) return (range) => range;
-  const read = await (await import("@etcd-ts/cli/kubernetes")).openValueReader(options);
+  const read = await (await import("@etcd-ts/kubernetes")).openValueReader(options);
   const note = (line: string): void => io.err.write(`${line}\n`);
   return (range) => ({ ...range, kvs: range.kvs.map((kv) => ({ ...kv, value: read(kv.key, kv.value, note) })) });
 }

@@ -1,7 +1,7 @@
 // Finds the changes of one key from the newest to the oldest. Reading the key at `modRevision - 1` returns its
 // previous state. A read does not reveal the revision of a deletion, so deletions are found with a watch.
 import { encryptionFlag, ERROR, ExitError, flag, hexId, onlyArgument, quote, toBytes } from "@etcd-ts/cli";
-import type { Authors } from "@etcd-ts/cli/audit-history";
+import type { Authors } from "@etcd-ts/sources/audit-history";
 import { throwIfCanceled } from "@etcd-ts/client";
 import { Event, EventType, type KeyValue, KV } from "@etcd-ts/client/wire";
 import { type CtlClient, command } from "../context.ts";
@@ -42,7 +42,7 @@ export const history = () =>
     .extra()
     .run(async (context, args) => {
       const { flags, io } = context;
-      const audit = flags.changed("audit") ? await import("@etcd-ts/cli/audit-history") : undefined;
+      const audit = flags.changed("audit") ? await import("@etcd-ts/sources/audit-history") : undefined;
       const given = audit?.splitAuditFiles(flags.list("audit"), args, 1) ?? { args, files: [] };
       const text = onlyArgument(given.args, "history takes one key");
       const key = toBytes(text);
@@ -50,7 +50,7 @@ export const history = () =>
       // A Compacted error is the expected end of the search, so failed attempts are not logged.
       await using connected = await context.connectFully({ isProbe: true });
       const { client, printer, timeoutMs } = connected;
-      const { readEncryptionConfig, readKubernetes: readObject } = await import("@etcd-ts/cli/kubernetes");
+      const { readEncryptionConfig, readKubernetes: readObject } = await import("@etcd-ts/kubernetes");
       const open = (await readEncryptionConfig(flags.string("encryption-config"))).opener(io.err);
       const opened = (kv: KeyValue | undefined): KeyValue | undefined => kv && { ...kv, value: open(kv.key, kv.value) };
       const limit = flags.number("limit") || Number.POSITIVE_INFINITY;

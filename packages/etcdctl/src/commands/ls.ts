@@ -1,5 +1,5 @@
 import { badArgs, flag, openColors } from "@etcd-ts/cli";
-import { lsFlags, lsOptions, printListing } from "@etcd-ts/cli/browse";
+import { lsFlags, lsOptions, printListing } from "@etcd-ts/sources";
 import { consistencyFlag, isSerializable } from "../args/consistency.ts";
 import { clusterSource, noteUnreadable } from "../browse/cluster-source.ts";
 import { command } from "../context.ts";

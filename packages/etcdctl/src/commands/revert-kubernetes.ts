@@ -12,7 +12,7 @@ import {
   readEncryptionConfig,
   readKubernetes,
   review,
-} from "@etcd-ts/cli/kubernetes";
+} from "@etcd-ts/kubernetes";
 import { deleteOp, putOp } from "@etcd-ts/client";
 import { prefixRange } from "../args/keys.ts";
 import { listKeys } from "../bulk/listing.ts";

@@ -14,7 +14,7 @@ import {
   review,
   select,
   type Target,
-} from "@etcd-ts/cli/kubernetes";
+} from "@etcd-ts/kubernetes";
 import { EventType } from "@etcd-ts/client/wire";
 import { currentHeader } from "../bulk/listing.ts";
 import { checkChangeFlags, GROUP_KEYS, makeChanges, Transactions, type WantedKey } from "../changes/index.ts";

@@ -1,7 +1,7 @@
 // Takes a rescue back. A rescue only creates keys, so its own are those in its namespace that were created at certain
 // revisions. That needs neither history nor a file, and holds although controllers update the objects at once.
 import { badArgs, shellCommand, toBytes } from "@etcd-ts/cli";
-import { type Cluster, DEFAULT_PREFIX, prefixesOf, scopeOf, type Target } from "@etcd-ts/cli/kubernetes";
+import { type Cluster, DEFAULT_PREFIX, prefixesOf, scopeOf, type Target } from "@etcd-ts/kubernetes";
 import { checkChangeFlags, GROUP_KEYS, makeChanges } from "../changes/index.ts";
 import { type CommandContext, type Connected, connectForBulk } from "../context.ts";
 import { programWords } from "../contexts/apply.ts";

@@ -1,6 +1,6 @@
 // The log line that etcd's client writes for each failed attempt of a call; scripts search for its exact text.
 import { type Io, quote, writeLog } from "@etcd-ts/cli";
-import { alertName, errnoText } from "@etcd-ts/cli/go/errno";
+import { alertName, errnoText } from "@etcd-ts/formats/go/errno";
 import type { FailedAttempt } from "@etcd-ts/client";
 import { errorText, statusText } from "../errors.ts";
 

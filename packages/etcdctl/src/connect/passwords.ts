@@ -1,6 +1,6 @@
 // Reads passwords from flags, files, pipes and the terminal.
 import { badArgs, type Flags, type Io, terminalText, toBytes } from "@etcd-ts/cli";
-import { errnoText } from "@etcd-ts/cli/go/errno";
+import { errnoText } from "@etcd-ts/formats/go/errno";
 import { PASSWORD_FILE_BYTES_MAX } from "../limits.ts";
 
 export interface Credentials {

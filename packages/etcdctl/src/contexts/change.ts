@@ -3,7 +3,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { badArgs, ERROR, ExitError, type Io, terminalText } from "@etcd-ts/cli";
-import { errnoText } from "@etcd-ts/cli/go/errno";
+import { errnoText } from "@etcd-ts/formats/go/errno";
 import { type Contexts, contextsPath, FORMAT_VERSION, readContexts } from "./file.ts";
 
 const LOCK_ATTEMPTS = 100;

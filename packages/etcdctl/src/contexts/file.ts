@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { badArgs, type Io, terminalText } from "@etcd-ts/cli";
-import { errnoText } from "@etcd-ts/cli/go/errno";
+import { errnoText } from "@etcd-ts/formats/go/errno";
 import { decodeText, FileTooLargeError, readSmallFile, TextError } from "@etcd-ts/client/text";
 import { CONTEXTS_FILE_BYTES_MAX } from "../limits.ts";
 

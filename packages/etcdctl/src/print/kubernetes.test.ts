@@ -6,7 +6,7 @@ import { expect, test } from "vitest";
 import { parse, parseAllDocuments } from "yaml";
 import { etcdctl } from "../testing/harness.ts";
 
-const folder = new URL("../../../cli/src/kubernetes/testdata/", import.meta.url);
+const folder = new URL("../../../kubernetes/src/testdata/", import.meta.url);
 
 /** An object as etcd stores it, in base64, and as Kubernetes prints it. */
 interface Sample {

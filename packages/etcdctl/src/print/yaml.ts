@@ -1,6 +1,6 @@
 // YAML with the fields of the json format. Printable keys and values are text, others are !!binary. Kubernetes objects
 // are printed as kubectl prints them. Each response is a separate document. etcdctl 3.5 does not have this format.
-import { readableBytes, valuesText, yamlText } from "@etcd-ts/cli/yaml";
+import { readableBytes, valuesText, yamlText } from "@etcd-ts/kubernetes/yaml";
 import { type Json, mapLeaves, omitEmpty } from "../go/json.ts";
 import { type Format, type PagedRange, type PrintTarget, printRange } from "./answers.ts";
 import { formatOf, headerJson, kvJson } from "./json.ts";

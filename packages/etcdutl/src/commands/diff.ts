@@ -74,7 +74,7 @@ export const diff = () =>
       const sums = prefixSums(flags, 5);
       const config = flags.string("encryption-config");
       const encryption =
-        config === "" ? undefined : await (await import("@etcd-ts/cli/kubernetes")).readEncryptionConfig(config);
+        config === "" ? undefined : await (await import("@etcd-ts/kubernetes")).readEncryptionConfig(config);
       const open = encryption?.opener(io.err);
       const table = new KeyTable(2 * SECOND);
       const read = (source: string, offset: number, flagPrefix: "from" | "to"): Promise<DatabaseFacts> =>

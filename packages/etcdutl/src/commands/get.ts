@@ -52,7 +52,7 @@ export const get = () =>
       const isPrefix = flags.bool("prefix");
       const isKeysOnly = flags.bool("keys-only");
       const options = objectOptions(flags);
-      const read = options && (await (await import("@etcd-ts/cli/kubernetes")).openValueReader(options));
+      const read = options && (await (await import("@etcd-ts/kubernetes")).openValueReader(options));
       const selection = { key: toBytes(name), isPrefix };
       using keys = await readCurrentKeys(context, source, selection, ({ value }) => (isKeysOnly ? NOTHING : value));
       const layout = await layoutOf(context, keys.revision);
@@ -97,7 +97,7 @@ async function layoutOf({ flags, io }: CommandContext, revision: number): Promis
   });
   const { isTerminal } = io.out;
   if (format === "yaml") {
-    const { readableBytes, valuesText, yamlText } = await import("@etcd-ts/cli/yaml");
+    const { readableBytes, valuesText, yamlText } = await import("@etcd-ts/kubernetes/yaml");
     const shown = (text: string) => (isTerminal ? terminalText(text, { keepsLines: true }) : text);
     if (isValueOnly) {
       return { entry: ({ value }, isFirst) => `${isFirst ? "" : "---\n"}${shown(valuesText([value]))}`, end: () => "" };

@@ -33,7 +33,7 @@ export const history = () =>
       ...readerFlags(),
     )
     .run(async (context, args) => {
-      const audit = context.flags.changed("audit") ? await import("@etcd-ts/cli/audit-history") : undefined;
+      const audit = context.flags.changed("audit") ? await import("@etcd-ts/sources/audit-history") : undefined;
       const given = audit?.splitAuditFiles(context.flags.list("audit"), args, 2);
       const [location, key, ...surplus] = given?.args ?? args;
       if (location === undefined || key === undefined || surplus.length > 0) {

@@ -1,5 +1,5 @@
 import { badArgs, momentFlags, openColors } from "@etcd-ts/cli";
-import { lsFlags, lsOptions, printListing, type StoredKey, sortedSource } from "@etcd-ts/cli/browse";
+import { lsFlags, lsOptions, printListing, type StoredKey, sortedSource } from "@etcd-ts/sources";
 import { readKeyValue } from "@etcd-ts/server/storage";
 import { command } from "../context.ts";
 import { type Found, readCurrentKeys } from "../current-keys.ts";

@@ -2,7 +2,7 @@
 import os from "node:os";
 import { type Change, chooseMoment, RepositoryError } from "@etcd-ts/backup";
 import { diff, diffText, fromBytes, noColors } from "@etcd-ts/cli";
-import { readKubernetes } from "@etcd-ts/cli/kubernetes";
+import { readKubernetes } from "@etcd-ts/kubernetes";
 import { readKeyValue } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../context.ts";
 import { readChanges } from "../database.ts";

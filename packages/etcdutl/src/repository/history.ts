@@ -1,8 +1,8 @@
 // `history`: the changes that a repository has recorded for some keys, oldest first.
 import { ERROR, ExitError, keyText, quote, terminalJson, terminalText, toBytes } from "@etcd-ts/cli";
 import { type Change, newestChainProblem, parseTime, readFrames, readRecorded, timeText } from "@etcd-ts/backup";
-import { type AuditLine, readAuthors } from "@etcd-ts/cli/audit-history";
-import { readEncryptionConfig } from "@etcd-ts/cli/kubernetes";
+import { type AuditLine, readAuthors } from "@etcd-ts/sources/audit-history";
+import { readEncryptionConfig } from "@etcd-ts/kubernetes";
 import { keyOfKeyValue, readKeyValue } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../context.ts";
 import { isJson } from "../print.ts";

@@ -6,7 +6,7 @@
 import { isIP } from "node:net";
 import { resolve } from "node:path";
 import { isDeepStrictEqual } from "node:util";
-import { needsQuota, parseRule } from "@etcd-ts/cli/defrag-rule";
+import { needsQuota, parseRule } from "@etcd-ts/formats/defrag-rule";
 import { featureStates, isSetByGate, resolveAliases } from "./aliases.ts";
 import { gateValue, SET_MEMBER_LOCAL_ADDR } from "./feature-gates.ts";
 import { flagsAndAliases } from "./flags.ts";

@@ -20,4 +20,4 @@ export { flagsText, USAGE } from "./help.ts";
 export { applyEnvironment, ConfigError, type FlagSet, parseArguments, SetupError, UsageError } from "./parse.ts";
 export { hideSecretArguments } from "./secrets.ts";
 export { isGateOn } from "./feature-gates.ts";
-export { parseRule } from "@etcd-ts/cli/defrag-rule";
+export { parseRule } from "@etcd-ts/formats/defrag-rule";

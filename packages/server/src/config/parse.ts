@@ -2,7 +2,7 @@
  * Combines command line, environment and config file by etcd's precedence. With a config file, the other two are
  * ignored. Otherwise flags apply first, then variables for flags that are not set; setting both is a fatal error.
  */
-import { parseBool, parseInt64, parseUint32, parseUint64, saturate } from "@etcd-ts/cli/go/strconv";
+import { parseBool, parseInt64, parseUint32, parseUint64, saturate } from "@etcd-ts/formats/go/strconv";
 import { parseGoDuration } from "../lib/go-format.ts";
 import type { LogFields } from "../lib/log.ts";
 import { gateNames } from "./feature-gates.ts";

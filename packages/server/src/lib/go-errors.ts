@@ -1,8 +1,8 @@
 /** Formats file, connection and TLS errors like Go, because operators search the log for these texts. */
-import { alertName, errnoText } from "@etcd-ts/cli/go/errno";
-import { joinHostPort } from "@etcd-ts/cli/go/url";
+import { alertName, errnoText } from "@etcd-ts/formats/go/errno";
+import { joinHostPort } from "@etcd-ts/formats/go/url";
 
-export { lmdbErrorText } from "@etcd-ts/cli/go/lmdb-error";
+export { lmdbErrorText } from "@etcd-ts/formats/go/lmdb-error";
 
 export { errnoText };
 

@@ -1,9 +1,9 @@
 /** Formats and parses durations, sizes and times as Go programs do, for logs and flags. */
-import { formatDuration, parseDuration } from "@etcd-ts/cli/go/strconv";
+import { formatDuration, parseDuration } from "@etcd-ts/formats/go/strconv";
 import { isoTime, zoneOffsetMinutes } from "./clock.ts";
 
-export { quoteList } from "@etcd-ts/cli/go/quote";
-export { humanBytes } from "@etcd-ts/cli/go/strconv";
+export { quoteList } from "@etcd-ts/formats/go/quote";
+export { humanBytes } from "@etcd-ts/formats/go/strconv";
 
 const NS_PER_MS = 1e6;
 

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import http from "node:http";
 import type { Figures } from "@etcd-ts/backup/writer";
 import { badArgs, ERROR, ExitError } from "@etcd-ts/cli";
-import { errnoText } from "@etcd-ts/cli/go/errno";
+import { errnoText } from "@etcd-ts/formats/go/errno";
 
 function metricsText(figures: Figures, nowMs: number): string {
   // Before the first success, an age counts from the start, so that an alert on it fires too.

@@ -1,5 +1,5 @@
 import { badArgs, ERROR, exitSilently, flag, hexId, terminalText, writeLine } from "@etcd-ts/cli";
-import { parseRule, type Rule } from "@etcd-ts/cli/defrag-rule";
+import { parseRule, type Rule } from "@etcd-ts/formats/defrag-rule";
 import { Maintenance } from "@etcd-ts/client/wire";
 import { type CommandContext, command } from "../../context.ts";
 import { errorText } from "../../errors.ts";

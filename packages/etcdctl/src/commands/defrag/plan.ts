@@ -1,5 +1,5 @@
 import { alignColumns, ERROR, ExitError, humanBytes, percent, terminalText } from "@etcd-ts/cli";
-import { needsQuota, type Rule } from "@etcd-ts/cli/defrag-rule";
+import { needsQuota, type Rule } from "@etcd-ts/formats/defrag-rule";
 import { Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext } from "../../context.ts";
 import { defragmentSteps, learnerNotes } from "../../maintenance/defragment.ts";

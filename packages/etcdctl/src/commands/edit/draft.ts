@@ -3,7 +3,7 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { badArgs, ERROR, ExitError, fromBytes, type Io, inputLimits } from "@etcd-ts/cli";
-import { errnoText } from "@etcd-ts/cli/go/errno";
+import { errnoText } from "@etcd-ts/formats/go/errno";
 import { readSmallFile } from "@etcd-ts/client/text";
 
 const NAME_CHARS_MAX = 60;

@@ -134,7 +134,7 @@ async function readForEditing(context: CommandContext, key: Uint8Array): Promise
   };
   const [stored] = (await client.call(KV.methods.range, { key }, { timeoutMs }).catch(failure("read"))).kvs;
   const value = stored?.value ?? NOTHING;
-  const { readKubernetes } = await import("@etcd-ts/cli/kubernetes");
+  const { readKubernetes } = await import("@etcd-ts/kubernetes");
   // Other programs use /registry/ too, and store manifests. Only the API server encrypts, and gives an object its uid.
   const object = readKubernetes(value);
   if (typeof object === "string" || (object && (!isJson(value) || Object(object["metadata"]).uid))) {

@@ -1,6 +1,6 @@
 import fs from "node:fs";
 import { ERROR, ExitError, onlyArgument, terminalText } from "@etcd-ts/cli";
-import { errnoText } from "@etcd-ts/cli/go/errno";
+import { errnoText } from "@etcd-ts/formats/go/errno";
 import { changeFlags, checkChangeFlags, makeChanges } from "../../changes/index.ts";
 import { command, connectForBulk } from "../../context.ts";
 import { withConsequence } from "../../errors.ts";

@@ -1,5 +1,5 @@
 import { ERROR, ExitError, onlyArgument, parseArgument, parseUint64 } from "@etcd-ts/cli";
-import { parseEtcdUrl } from "@etcd-ts/cli/go/url";
+import { parseEtcdUrl } from "@etcd-ts/formats/go/url";
 
 /** @throws ExitError 128 */
 export function memberId(args: readonly string[]): bigint {

@@ -1,7 +1,7 @@
 // Decides whether a member can be replaced. etcd checks the new member only when it is added, which is after the old one
 // is gone, so its rules are repeated here.
 import { badArgs, ERROR, ExitError, quote } from "@etcd-ts/cli";
-import { parseEtcdUrl } from "@etcd-ts/cli/go/url";
+import { parseEtcdUrl } from "@etcd-ts/formats/go/url";
 import type { Member } from "@etcd-ts/client/wire";
 import type { Connected } from "../../context.ts";
 import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";

@@ -14,7 +14,7 @@ import {
   startProgress,
   writeLog,
 } from "@etcd-ts/cli";
-import { errnoText } from "@etcd-ts/cli/go/errno";
+import { errnoText } from "@etcd-ts/formats/go/errno";
 import { Code, Maintenance } from "@etcd-ts/client/wire";
 import { attemptText } from "../../connect/attempt-log.ts";
 import { type CommandContext, type Connected, type ConnectOptions, type CtlClient, command } from "../../context.ts";

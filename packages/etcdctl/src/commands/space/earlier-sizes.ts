@@ -1,7 +1,7 @@
 // Reads the file of `space --since`: an earlier output of `space -w json`.
 import fs from "node:fs";
 import { badArgs, terminalText } from "@etcd-ts/cli";
-import { errnoText } from "@etcd-ts/cli/go/errno";
+import { errnoText } from "@etcd-ts/formats/go/errno";
 import { TextError } from "@etcd-ts/client/text";
 import { jsonObjects } from "../../bulk/json-objects.ts";
 

@@ -1,6 +1,6 @@
 // The calls with which the page changes keys. "Bring back" runs the very command line that it shows.
 import { fromBytes, type Io, shellCommand } from "@etcd-ts/cli";
-import { DEFAULT_PREFIX } from "@etcd-ts/cli/kubernetes";
+import { DEFAULT_PREFIX } from "@etcd-ts/kubernetes";
 import { compare, putOp } from "@etcd-ts/client";
 import { KV } from "@etcd-ts/client/wire";
 import { currentHeader } from "../../bulk/listing.ts";

@@ -14,7 +14,7 @@ import {
   wantedMoment,
 } from "@etcd-ts/backup";
 import { ERROR, ExitError, isRepository, momentFlags, readerFlags, rowFile } from "@etcd-ts/cli";
-import { type KeySource, type StoredKey, sortedSource } from "@etcd-ts/cli/browse";
+import { type KeySource, type StoredKey, sortedSource } from "@etcd-ts/sources";
 import { KeyValue } from "@etcd-ts/client/wire";
 import type { CommandContext } from "../../context.ts";
 import { givenFlags, runEtcdutl } from "../../etcdutl.ts";

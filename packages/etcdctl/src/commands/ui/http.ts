@@ -5,7 +5,7 @@ import { once, setMaxListeners } from "node:events";
 import http from "node:http";
 import type { AddressInfo } from "node:net";
 import { ERROR, ExitError } from "@etcd-ts/cli";
-import { errnoText } from "@etcd-ts/cli/go/errno";
+import { errnoText } from "@etcd-ts/formats/go/errno";
 
 /** Above the largest value that etcd is configured to take, in JSON. */
 const BODY_BYTES_MAX = 32 << 20;

@@ -10,8 +10,8 @@ import {
   openFilter,
   type StoredKey,
   searchKeys,
-} from "@etcd-ts/cli/browse";
-import { readKubernetes } from "@etcd-ts/cli/kubernetes";
+} from "@etcd-ts/sources";
+import { readKubernetes } from "@etcd-ts/kubernetes";
 import { prefixRange } from "../../args/keys.ts";
 import type { KeyState, Source } from "./source.ts";
 import { latin1 } from "./timeline.ts";

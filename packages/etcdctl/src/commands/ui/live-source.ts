@@ -1,6 +1,6 @@
 // A cluster as the source of the page. One watch follows its changes; earlier ones are read only when they are shown.
 import { keyText } from "@etcd-ts/cli";
-import { type KeySpan, keyAfter, overlap } from "@etcd-ts/cli/browse";
+import { type KeySpan, keyAfter, overlap } from "@etcd-ts/sources";
 import { throwIfCanceled, type Watcher } from "@etcd-ts/client";
 import { EventType } from "@etcd-ts/client/wire";
 import { prefixRange } from "../../args/keys.ts";

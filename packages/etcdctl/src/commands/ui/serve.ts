@@ -1,5 +1,5 @@
 // Opens the source, and serves the page until a signal arrives.
-import { readEncryptionConfig } from "@etcd-ts/cli/kubernetes";
+import { readEncryptionConfig } from "@etcd-ts/kubernetes";
 import { ERROR, ExitError, keyText } from "@etcd-ts/cli";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
 import { errorText, isDenied, isRefused } from "../../errors.ts";

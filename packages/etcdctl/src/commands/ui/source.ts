@@ -1,4 +1,4 @@
-import type { KeySource, StoredKey } from "@etcd-ts/cli/browse";
+import type { KeySource, StoredKey } from "@etcd-ts/sources";
 import type { Timeline } from "./timeline.ts";
 
 /** What the page shows: a cluster, or a snapshot or backup. */

@@ -1,7 +1,7 @@
 // The formats in which the page shows a value.
 import { fromBytes, textOf } from "@etcd-ts/cli";
-import { jsonText, parseJson, readKubernetes } from "@etcd-ts/cli/kubernetes";
-import { yamlText } from "@etcd-ts/cli/yaml";
+import { jsonText, parseJson, readKubernetes } from "@etcd-ts/kubernetes";
+import { yamlText } from "@etcd-ts/kubernetes/yaml";
 
 /** A browser lays out longer texts too slowly. */
 const SHOWN_CHARS_MAX = 2 << 20;

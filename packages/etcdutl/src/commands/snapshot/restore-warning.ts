@@ -7,7 +7,7 @@ const ROWS_EXAMINED = 10_000;
 
 /** Warns if a database that is restored without an increase of its revision has data of Kubernetes. */
 export async function warnOfStaleCaches({ io }: CommandContext, file: string): Promise<void> {
-  const { isKubernetesValue } = await import("@etcd-ts/cli/kubernetes");
+  const { isKubernetesValue } = await import("@etcd-ts/kubernetes");
   if (!hasValue(file, isKubernetesValue)) return;
   io.err.write(
     "Warning: this is the data of Kubernetes, and its revision goes back. API servers and controllers that keep " +

@@ -4,7 +4,7 @@
  * has died or is etcd. That member adds what only it knows, the client's address and certificate. What never reaches
  * the raft log comes from api/v3/audit.ts.
  */
-import { AUDIT_VERSION, parseAuditLine } from "@etcd-ts/cli/audit";
+import { AUDIT_VERSION, parseAuditLine } from "@etcd-ts/formats/audit";
 import { AlarmAction, type ErrorKind, EtcdError } from "@etcd-ts/client/wire";
 import { concatBytes, EMPTY_BYTES, hexId, utf8Bytes, utf8Text } from "../../lib/bytes.ts";
 import { type Clock, isoTime } from "../../lib/clock.ts";

@@ -3,7 +3,7 @@
  * comma. Fields are picked one by one, so that no value, password or token can get into a line.
  */
 import { isUtf8 } from "node:buffer";
-import { auditString } from "@etcd-ts/cli/audit";
+import { auditString } from "@etcd-ts/formats/audit";
 import type * as wire from "@etcd-ts/client/wire";
 import { AlarmAction, PermissionType } from "@etcd-ts/client/wire";
 import { asBuffer, compareBytes, hex16, hexId, keyString, prefixEnd } from "../../lib/bytes.ts";

@@ -1,4 +1,4 @@
-import { parseRule } from "@etcd-ts/cli/defrag-rule";
+import { parseRule } from "@etcd-ts/formats/defrag-rule";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { VirtualClock } from "../../lib/clock.ts";

@@ -3,7 +3,7 @@
  * its claim, then asks all others, and starts only if all answer and none claims or runs. Of two that claim at once, at
  * least one sees the other. A member that dies or is cut off does not answer, which keeps all others from starting.
  */
-import type { DatabaseSizes, Rule } from "@etcd-ts/cli/defrag-rule";
+import type { DatabaseSizes, Rule } from "@etcd-ts/formats/defrag-rule";
 import { hexId } from "../../lib/bytes.ts";
 import type { Clock } from "../../lib/clock.ts";
 import { goDuration, humanBytes } from "../../lib/go-format.ts";

@@ -3,9 +3,9 @@
  * duplicates.
  */
 import { isIP } from "node:net";
-import { type GoUrl, parseEtcdUrl, splitHostPort } from "@etcd-ts/cli/go/url";
+import { type GoUrl, parseEtcdUrl, splitHostPort } from "@etcd-ts/formats/go/url";
 
-export { joinHostPort, parseEtcdUrl, splitHostPort } from "@etcd-ts/cli/go/url";
+export { joinHostPort, parseEtcdUrl, splitHostPort } from "@etcd-ts/formats/go/url";
 
 /**
  * `host` includes the port: `127.0.0.1:2379`, `[::1]:2379`. For Unix sockets it is the text between `//` and the path.

@@ -1,7 +1,7 @@
 // Checks for alarms, damaged or full databases and large values.
 import { humanBytes, percent } from "@etcd-ts/cli";
 import { alarmsIn } from "../../../cluster/alarms.ts";
-import { parseRule } from "@etcd-ts/cli/defrag-rule";
+import { parseRule } from "@etcd-ts/formats/defrag-rule";
 import type { Finding } from "../finding.ts";
 import { type Examination, increase, isLeader, type MemberMeasurements, quotaOf } from "../measurements.ts";
 

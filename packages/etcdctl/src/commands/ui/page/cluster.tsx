@@ -1,5 +1,5 @@
 // Members, rates, findings and space.
-import { humanBytes } from "@etcd-ts/cli/go/strconv";
+import { humanBytes } from "@etcd-ts/formats/go/strconv";
 import { useContext, useMemo, useRef, useState } from "preact/hooks";
 import type uPlot from "uplot";
 import { formatMs } from "../../doctor/finding.ts";

@@ -1,5 +1,5 @@
 // The selected key or folder.
-import { humanBytes } from "@etcd-ts/cli/go/strconv";
+import { humanBytes } from "@etcd-ts/formats/go/strconv";
 import { useContext, useState } from "preact/hooks";
 import { href } from "./address.ts";
 import { BringBack } from "./bring-back.tsx";

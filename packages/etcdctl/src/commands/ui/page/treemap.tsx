@@ -1,5 +1,5 @@
 // The space that prefixes take up, as `space` reports it.
-import { humanBytes } from "@etcd-ts/cli/go/strconv";
+import { humanBytes } from "@etcd-ts/formats/go/strconv";
 import { hierarchy, treemap } from "d3-hierarchy";
 import { useContext, useEffect, useRef, useState } from "preact/hooks";
 import { href, selecting } from "./address.ts";

@@ -1,0 +1,95 @@
+// Checks that what restored objects refer to is still there: namespaces, definitions of custom resources, and volumes.
+import { shellCommand } from "@etcd-ts/cli";
+import { clusterPlace, keyOf, namespaceKey, placeText, shortName } from "../keys.ts";
+import { fieldAt, listAt, textAt } from "../values.ts";
+import { isNamespace } from "./moment.ts";
+import { type Outcome, orExclude } from "./outcome.ts";
+import { stillTerminating } from "./select.ts";
+import { groupBy, listText, type Stored } from "./stored.ts";
+
+export async function checkNamespaces(outcome: Outcome): Promise<void> {
+  const { puts, problems, warnings } = outcome;
+  for (const { place, isTerminating } of puts.values()) {
+    if (!isTerminating) continue;
+    const text = `${placeText(place)} was terminating at that moment, and Kubernetes would delete it again`;
+    if (isNamespace(place)) problems.push(`${text}: use --namespace ${place.name}, which finds the moment before`);
+    else warnings.push(text);
+  }
+  const inside = [...puts.values()].filter(({ place }) => place.namespace !== "" && place.prefix !== "/openshift.io");
+  for (const [key, [first]] of groupBy(inside, ({ place }) => namespaceKey(place.prefix, place.namespace))) {
+    const namespace = await outcome.object(key);
+    const name = first?.place.namespace;
+    if (!namespace) warnings.push(`the namespace ${name} does not exist; --namespace ${name} brings back all of it`);
+    else if (namespace.isTerminating && !puts.has(key)) problems.push(stillTerminating(namespace.place));
+  }
+}
+
+/** An object of a version that its definition lacks makes every list of that kind fail. */
+export async function checkDefinitions(outcome: Outcome): Promise<void> {
+  const custom = [...outcome.puts.values()].filter(({ place }) => place.resource.includes("."));
+  const definitionKey = ({ place }: Stored): string =>
+    keyOf(clusterPlace(place.prefix, "customresourcedefinitions", place.resource));
+  for (const [key, objects] of groupBy(custom, definitionKey)) {
+    const { prefix, resource } = (objects[0] as Stored).place;
+    const definition = await outcome.object(key);
+    const names = listText(objects.map(({ place }) => shortName(place)));
+    const orOmit = `or leave that kind out with --exclude ${resource}`;
+    if (!definition || definition.isTerminating) {
+      // An aggregated API server may share this etcd, and needs no definition.
+      const services = outcome.cluster.keysOf({ prefix, resource: "apiservices" });
+      const group = resource.slice(resource.indexOf("."));
+      const own = services.filter(({ place }) => place.name.slice(place.name.indexOf(".")) === group);
+      const served = await Promise.all(own.map((each) => outcome.cluster.wholeObject(each.key)));
+      if (served.some((each) => fieldAt(each, "spec", "service"))) continue;
+      const cure = `install it, bring it back with --object crd/${resource}, ${orOmit}`;
+      outcome.problems.push(`the CustomResourceDefinition ${resource} of ${names} is missing: ${cure}`);
+      continue;
+    }
+    if (outcome.puts.has(key)) continue;
+    const whole = await outcome.cluster.wholeObject(key);
+    const versions = listAt(whole, "spec", "versions").map((each) => textAt(each, "name"));
+    const stored = new Set(objects.flatMap(({ apiVersion }) => apiVersion.split("/")[1] ?? []));
+    for (const version of versions.length > 0 ? stored : []) {
+      if (versions.includes(version)) continue;
+      const problem = `the CustomResourceDefinition ${resource} no longer has the version ${version} of ${names}`;
+      outcome.problems.push(`${problem}: add the version to it again, ${orOmit}`);
+    }
+  }
+}
+
+/** A claim binds again if its volume is free, or still refers to the claim's UID. Otherwise it becomes Lost. */
+export async function checkVolumes(outcome: Outcome): Promise<void> {
+  for (const { key, place, uid, object } of outcome.putsOf("persistentvolumeclaims")) {
+    const name = textAt(object, "spec", "volumeName");
+    if (name === "" || (await outcome.cluster.object(key))?.uid === uid) continue;
+    const volume = await outcome.object(keyOf(clusterPlace(place.prefix, "persistentvolumes", name)));
+    const subject = `the volume ${name} of ${placeText(place)}`;
+    if (!volume || volume.isTerminating) {
+      const cure = `if its disk still exists, bring it back with --object pv/${name}`;
+      outcome.problems.push(`${subject} is ${volume ? "being deleted" : "gone"}: ${cure}, ${orExclude(place)}`);
+      continue;
+    }
+    const claim = fieldAt(volume.object, "spec", "claimRef");
+    if (claim && textAt(claim, "uid") !== uid) {
+      const other = `${textAt(claim, "namespace")}/${textAt(claim, "name")}`;
+      const free = shellCommand(["kubectl", "patch", "pv", name, "-p", '{"spec":{"claimRef":null}}']);
+      const cure = `if that does not need it, see that the volume has the policy Retain, delete that claim, and free the volume (${free})`;
+      outcome.problems.push(`${subject} is bound to another claim, ${other}: ${cure}, ${orExclude(place)}`);
+    } else if (claim && !outcome.puts.has(volume.key) && isDeletedWhenReleased(volume)) {
+      outcome.warnings.push(`${subject} has the reclaim policy Delete, so its disk may be gone already`);
+    }
+  }
+  for (const volume of outcome.putsOf("persistentvolumes")) {
+    const claim = fieldAt(volume.object, "spec", "claimRef");
+    if (!textAt(claim, "uid") || !isDeletedWhenReleased(volume) || outcome.cluster.has(volume.key)) continue;
+    const [namespace, name] = [textAt(claim, "namespace"), textAt(claim, "name")];
+    const now = await outcome.object(keyOf({ ...volume.place, resource: "persistentvolumeclaims", namespace, name }));
+    if (now?.uid === textAt(claim, "uid") || now?.isOpaque) continue;
+    const problem = `${placeText(volume.place)} has the reclaim policy Delete and no claim, so its disk would be deleted`;
+    const cure = "print it with get -w yaml --for-apply, set the policy Retain, remove claimRef, and apply that";
+    outcome.problems.push(`${problem}: ${cure}, ${orExclude(volume.place)}`);
+  }
+}
+
+const isDeletedWhenReleased = ({ object }: Stored): boolean =>
+  textAt(object, "spec", "persistentVolumeReclaimPolicy") === "Delete";

@@ -1,0 +1,125 @@
+// The garbage collector deletes an object as soon as it sees that all its owners are missing. And an owner's controller
+// makes a substitute as soon as it sees that a dependent is missing, unless the namespace is missing too.
+import { toBytes } from "@etcd-ts/cli";
+import { withOwners } from "../encode.ts";
+import { encrypt } from "../encryption.ts";
+import { keyOf, namespaceKey, placeText, shortName } from "../keys.ts";
+import { groupOf } from "../kinds.ts";
+import { fieldAt, type KubernetesObject, textAt } from "../values.ts";
+import type { Cluster } from "./cluster.ts";
+import { isNamespace } from "./moment.ts";
+import { type Edit, type Outcome, orExclude } from "./outcome.ts";
+import { describe, listText, OwnerIndex, type Stored } from "./stored.ts";
+
+/** Other objects fail or are deleted without these, although these do not own them. */
+const FIRST_RESOURCES = new Set(["customresourcedefinitions", "serviceaccounts", "services"]);
+
+const referenceText = (owner: KubernetesObject): string => `${textAt(owner, "kind")}/${textAt(owner, "name")}`;
+
+/**
+ * Takes the objects out that the garbage collector would delete at once; with a claim, it might delete the volume.
+ * @param isRequired returns whether to refuse instead
+ */
+export async function dropOrphans(outcome: Outcome, isRequired: (object: Stored) => boolean): Promise<void> {
+  const { cluster, puts } = outcome;
+  const index = new OwnerIndex(puts.values());
+  const resources = new Map<string, string | undefined>();
+  const exists = async (dependent: Stored, reference: KubernetesObject): Promise<boolean> => {
+    const planned = index.find(dependent, reference);
+    if (planned && puts.has(planned.key)) return true;
+    const { prefix, namespace } = dependent.place;
+    const kind = `${textAt(reference, "kind")}.${groupOf(textAt(reference, "apiVersion"))}`;
+    if (!resources.has(prefix + kind)) resources.set(prefix + kind, await cluster.resourceOf(prefix, kind));
+    const resource = resources.get(prefix + kind);
+    // The garbage collector leaves an object alone if it does not know the owner's kind.
+    if (resource === undefined) return true;
+    for (const each of [namespace, ""]) {
+      const owner = await outcome.object(keyOf({ prefix, resource, namespace: each, name: textAt(reference, "name") }));
+      if (owner && (owner.isOpaque || owner.uid === textAt(reference, "uid"))) return true;
+    }
+    return false;
+  };
+  const dropped: string[] = [];
+  for (let size = -1; size !== puts.size; ) {
+    size = puts.size;
+    for (const object of puts.values()) {
+      let hasOwner = object.owners.length === 0;
+      for (const reference of object.owners) hasOwner ||= await exists(object, reference);
+      if (hasOwner) continue;
+      puts.delete(object.key);
+      const owner = referenceText(object.owners[0] as KubernetesObject);
+      if (!isRequired(object)) dropped.push(shortName(object.place));
+      else {
+        const problem = `the owner ${owner} of ${placeText(object.place)} is gone, so Kubernetes would delete it again`;
+        const cure = `bring back the owner with --object ${owner}, print this object with get -w yaml --for-apply`;
+        outcome.problems.push(`${problem}: ${cure}, ${orExclude(object.place)}`);
+      }
+    }
+  }
+  if (dropped.length > 0) outcome.warnings.push(`left out, because their owners are gone: ${listText(dropped)}`);
+}
+
+/**
+ * Returns the stage in which each object is written. Owners come first, then volumes, which are released without their
+ * claims, and the Namespace last.
+ * @param avoidsSubstitutes in a namespace that exists, writes dependents before their owners
+ */
+export function stagesOf({ puts, cluster }: Outcome, avoidsSubstitutes: boolean): Map<Stored, number> {
+  const objects = [...puts.values()];
+  const index = new OwnerIndex(objects);
+  const earlier = new Map(objects.map((each) => [each, [] as Stored[]]));
+  const isLast = ({ place }: Stored): boolean => isNamespace(place) || place.resource === "persistentvolumes";
+  for (const dependent of objects) {
+    const { prefix, namespace } = dependent.place;
+    const isReversed = avoidsSubstitutes && (namespace === "" || cluster.has(namespaceKey(prefix, namespace)));
+    for (const owner of index.ownersOf(dependent).filter((each) => !isLast(each))) {
+      if (isReversed) earlier.get(owner)?.push(dependent);
+      else earlier.get(dependent)?.push(owner);
+    }
+  }
+  const stagesFrom = (opaqueStage: number): Map<Stored, number> => {
+    const stages = new Map<Stored, number>();
+    const stageOf = (object: Stored): number => {
+      let stage = stages.get(object);
+      if (stage !== undefined) return stage;
+      stage = object.isOpaque ? opaqueStage : FIRST_RESOURCES.has(object.place.resource) ? 0 : 1;
+      // Ends a cycle of owners.
+      stages.set(object, stage);
+      for (const each of earlier.get(object) ?? []) stage = Math.max(stage, stageOf(each) + 1);
+      stages.set(object, stage);
+      return stage;
+    };
+    for (const object of objects) stageOf(object);
+    return stages;
+  };
+  const after = (stages: Map<Stored, number>): number => [...stages.values()].reduce((a, b) => Math.max(a, b), 0) + 1;
+  // The owners of an opaque value are unknown, so it follows all that can be read.
+  const stages = stagesFrom(after(stagesFrom(0)));
+  const end = after(stages);
+  for (const object of objects.filter(isLast)) stages.set(object, end + Number(isNamespace(object.place)));
+  return stages;
+}
+
+/** Returns an edit that gives an object these owners back, unless a controller has adopted it meanwhile. */
+export function ownersEdit({ encryption }: Cluster, object: Stored, owners: readonly KubernetesObject[]): Edit {
+  const key = toBytes(object.key);
+  const apply = async (value: Uint8Array | undefined): Promise<Uint8Array | undefined> => {
+    const opened = value && encryption.open(key, value);
+    const now = opened && describe(object.key, object.place, opened.plain, encryption);
+    if (!opened || !now || now.uid !== object.uid) return undefined;
+    const missing = missingOwners(now, owners);
+    if (missing.length === 0) return undefined;
+    return encrypt(opened.by, key, withOwners(opened.plain, [...now.owners, ...missing]));
+  };
+  return { key, apply };
+}
+
+/** Returns those of the owners that an object lacks and can take: it may have only one controller. */
+export function missingOwners(object: Stored, owners: readonly KubernetesObject[]): KubernetesObject[] {
+  const hasController = object.owners.some((each) => fieldAt(each, "controller"));
+  return owners.filter(
+    (owner) =>
+      !object.owners.some((each) => textAt(each, "uid") === textAt(owner, "uid")) &&
+      !(hasController && fieldAt(owner, "controller")),
+  );
+}

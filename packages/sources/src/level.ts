@@ -1,0 +1,124 @@
+// Lists one level of keys: those directly under a prefix, and the folders that hold the others.
+import { keyAndEnd } from "@etcd-ts/client";
+import { commonLength } from "@etcd-ts/cli";
+import { Scan } from "./scan.ts";
+import { type KeySource, keyAfter, type StoredKey } from "./source.ts";
+
+/**
+ * A page has this many keys for each entry that the page before gave, within these bounds. Reading through a smaller
+ * folder is faster than a request that skips it.
+ */
+const PAGE = { keysPerEntry: 128, keysMin: 128, keysMax: 10_000 };
+/** Number of folders whose keys are counted concurrently. */
+const COUNTS_AT_ONCE = 8;
+
+export interface Entry {
+  /** The whole key, or the prefix of the folder, which ends with the separator. */
+  readonly key: Uint8Array;
+  /** Undefined for a folder. Its value may be empty. */
+  readonly stored?: StoredKey;
+}
+
+export interface LevelOptions {
+  /** Taken literally: `/a` lists `/a`, `/a/` and `/ab`. */
+  readonly prefix: Uint8Array;
+  /** Not empty. */
+  readonly separator: Uint8Array;
+  /** 0 or undefined is the latest. */
+  readonly revision?: number | undefined;
+  /** Maximum number of entries; at least 1. */
+  readonly limit: number;
+  /** `next` of an earlier result. Pass its revision too. */
+  readonly from?: Uint8Array | undefined;
+}
+
+export interface Level {
+  readonly revision: number;
+  /** In byte order. */
+  readonly entries: readonly Entry[];
+  /** Where the next entry starts; undefined if there is none. */
+  readonly next: Uint8Array | undefined;
+}
+
+interface BatchOptions extends Omit<LevelOptions, "limit"> {
+  /** Number of entries that the caller expects to take. */
+  readonly limit?: number;
+  /** Number of levels, 1 by default. A folder is followed by its entries. */
+  readonly depth?: number;
+}
+
+/** Yields the entries in byte order, in batches with their revision; at least one batch. */
+export async function* levelBatches(
+  source: KeySource,
+  { prefix, separator, revision = 0, from, limit = PAGE.keysMax, depth = 1 }: BatchOptions,
+): AsyncGenerator<Omit<Level, "next">> {
+  const all = keyAndEnd(prefix, { prefix: true });
+  const scan = new Scan(source, from && Buffer.compare(from, all.key) > 0 ? { ...all, key: from } : all, revision);
+  let pageKeys = PAGE.keysMin;
+  let previous: Uint8Array = prefix;
+  do {
+    const kvs = await scan.next(pageKeys, true);
+    const entries: Entry[] = [];
+    let closedFolder: Uint8Array | undefined;
+    for (const stored of kvs) {
+      const key = Buffer.from(stored.key.buffer, stored.key.byteOffset, stored.key.length);
+      const listedLength = commonLength(previous, key);
+      previous = key;
+      let level = 0;
+      let end = prefix.length;
+      for (let at = key.indexOf(separator, end); at >= 0 && level < depth; at = key.indexOf(separator, end)) {
+        level++;
+        end = at + separator.length;
+        if (end > listedLength) entries.push({ key: key.subarray(0, end) });
+      }
+      closedFolder = level === depth ? key.subarray(0, end) : undefined;
+      if (!closedFolder) entries.push({ key, stored });
+    }
+    if (closedFolder) scan.skip(closedFolder);
+    if (kvs.length === pageKeys) {
+      pageKeys = Math.max(Math.min(entries.length * PAGE.keysPerEntry, limit + 1, PAGE.keysMax), PAGE.keysMin);
+    }
+    yield { revision: scan.revision, entries };
+  } while (scan.position);
+}
+
+/** Returns up to `limit` entries, all at one revision. */
+export async function listLevel(source: KeySource, options: LevelOptions): Promise<Level> {
+  const entries: Entry[] = [];
+  let revision = 0;
+  for await (const batch of levelBatches(source, options)) {
+    revision = batch.revision;
+    for (const entry of batch.entries) {
+      if (entries.length === options.limit) return { revision, entries, next: entry.key };
+      entries.push(entry);
+    }
+  }
+  return { revision, entries, next: undefined };
+}
+
+/** Returns the number of keys with a prefix. */
+export async function countKeys(source: KeySource, prefix: Uint8Array, revision: number): Promise<number> {
+  return (await source.read({ ...keyAndEnd(prefix, { prefix: true }), revision, limit: 1, keysOnly: true })).count;
+}
+
+/** Returns, for each of a listing's consecutive entries, the keys in the folder or the bytes of the value. */
+export async function measure(source: KeySource, entries: readonly Entry[], revision: number): Promise<number[]> {
+  const sizes: number[] = [];
+  while (sizes.length < entries.length) {
+    const { key, stored } = entries[sizes.length] as Entry;
+    if (!stored) {
+      const next = entries.slice(sizes.length, sizes.length + COUNTS_AT_ONCE);
+      const firstKey = next.findIndex((entry) => entry.stored);
+      const folders = firstKey < 0 ? next : next.slice(0, firstKey);
+      sizes.push(...(await Promise.all(folders.map((folder) => countKeys(source, folder.key, revision)))));
+      continue;
+    }
+    let last = sizes.length;
+    while (entries[last + 1]?.stored) last++;
+    const scan = new Scan(source, { key, rangeEnd: keyAfter((entries[last] as Entry).key) }, revision);
+    for await (const kvs of scan.pages(false)) for (const each of kvs) sizes.push(each.valueBytes ?? each.value.length);
+    // Keys are missing only if the user has lost a permission meanwhile.
+    while (sizes.length <= last) sizes.push(0);
+  }
+  return sizes;
+}

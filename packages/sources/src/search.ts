@@ -1,0 +1,101 @@
+// Searches keys by a glob, and keys and values by a regular expression. Both run on RE2, whose time is linear in the
+// text, so no pattern can hang a command or the server of the page.
+import { keyAndEnd } from "@etcd-ts/client";
+import { badArgs, fromBytes, toBytes } from "@etcd-ts/cli";
+import { Scan } from "./scan.ts";
+import { type KeySource, type KeySpan, keyAfter, overlap, type StoredKey } from "./source.ts";
+
+export interface Patterns {
+  /** For the whole key: `*` is any text, separators too, `?` one character, `[a-c]` and `[!a-c]` one of a set. */
+  readonly match?: string | undefined;
+  /** In Go's syntax, for a part of the key or of the value. `^` and `$` match at each line. */
+  readonly grep?: string | undefined;
+}
+
+export interface Filter {
+  /** Every key that matches starts with it. */
+  readonly prefix: Uint8Array;
+  readonly needsValues: boolean;
+  /** Tests the glob. */
+  hasKey(key: Uint8Array): boolean;
+  /** Tests the regular expression. */
+  hasText(stored: Pick<StoredKey, "key" | "value">): boolean;
+}
+
+/** An escaped character, a set, or any other character. */
+const GLOB_PART = /\\(.)|\[([!^]?)((?:\\.|[^\\])(?:\\.|[^\\\]])*)\]|./gsu;
+
+/** @throws ExitError 128 for a pattern that is not valid */
+export async function openFilter({ match, grep }: Patterns): Promise<Filter> {
+  const { RE2JS } = await import("re2js");
+  const compile = (pattern: string, flags: number, name: string) => {
+    try {
+      RE2JS.compile(pattern); // an error would quote the flags as part of the pattern
+      return RE2JS.compile(pattern, flags);
+    } catch (error) {
+      throw badArgs(`${name} is not valid: ${(error as Error).message.replace("error parsing regexp: ", "")}`);
+    }
+  };
+  const literal = (text: string): string => text.replace(/[!-/:-@[-`{-~]/g, "\\$&");
+  let pattern = "";
+  let prefix = "";
+  let isLiteral = true;
+  for (const [part, escaped, negation, set] of (match ?? "").matchAll(GLOB_PART)) {
+    if (part === "[") throw badArgs("the glob is not valid: [ has no ]; write \\[ for the character itself");
+    if (set === undefined && part !== "*" && part !== "?") {
+      pattern += literal(escaped ?? part);
+      if (isLiteral) prefix += escaped ?? part;
+      continue;
+    }
+    isLiteral = false;
+    if (set === undefined) pattern += part === "*" ? ".*" : ".";
+    else pattern += `[${negation && "^"}${set.replace(/\\(.)|[^-]/gsu, (all, one) => literal(one ?? all))}]`;
+  }
+  const glob = match === undefined ? undefined : compile(pattern, RE2JS.DOTALL, "the glob");
+  const regex = grep === undefined ? undefined : compile(grep, RE2JS.MULTILINE, "the regular expression");
+  return {
+    prefix: toBytes(prefix),
+    needsValues: regex !== undefined,
+    hasKey: (key) => !glob || glob.testExact(fromBytes(key)),
+    hasText: ({ key, value }) => !regex || regex.test(fromBytes(key)) || regex.test(fromBytes(value)),
+  };
+}
+
+export interface SearchOptions extends KeySpan {
+  readonly filter: Filter;
+  /** 0 or undefined is the latest. */
+  readonly revision?: number | undefined;
+  /** The caller needs no values. */
+  readonly keysOnly?: boolean;
+  /** Returns the value to search and to yield in place of the stored one, such as a decrypted one. */
+  readonly readValue?: ((stored: StoredKey) => Uint8Array) | undefined;
+}
+
+export interface SearchPage {
+  readonly revision: number;
+  /** The keys of this page that match; often none. */
+  readonly kvs: readonly StoredKey[];
+  /** Number of keys that were tested for this page. */
+  readonly searched: number;
+  /** The `key` with which a later search can go on, at this revision; undefined on the last page. */
+  readonly next: Uint8Array | undefined;
+}
+
+/** Searches a range at one revision. Yields after each page, so that the caller can stop; at least once. */
+export async function* searchKeys(source: KeySource, options: SearchOptions): AsyncGenerator<SearchPage> {
+  const { filter, key, revision = 0, keysOnly = false, readValue } = options;
+  const span = overlap(options, keyAndEnd(filter.prefix, { prefix: true }));
+  if (!span) {
+    const read = await source.read({ key, rangeEnd: keyAfter(key), revision, limit: 1, keysOnly: true });
+    yield { revision: read.revision, kvs: [], searched: 0, next: undefined };
+    return;
+  }
+  const scan = new Scan(source, span, revision);
+  for await (const page of scan.pages(keysOnly && !filter.needsValues)) {
+    const kvs = page
+      .filter((stored) => filter.hasKey(stored.key))
+      .map((stored) => (readValue ? { ...stored, value: readValue(stored) } : stored))
+      .filter(filter.hasText);
+    yield { revision: scan.revision, kvs, searched: page.length, next: scan.position };
+  }
+}
