@@ -42,3 +42,8 @@ test.each([
 ])("diff() compares JSON %s as text", (_, text) => {
   expect(diff(Buffer.alloc(0), Buffer.from(text))).toEqual([`+ ${text}`]);
 });
+
+test("diff() reports only the changed lines of a long text", () => {
+  const middle = Array.from({ length: 2100 }, (_, i) => `line ${i}\n`).join("");
+  expect(lines(`a\n${middle}b\n`, `c\n${middle}d\n`)).toEqual(["- a", "+ c", "- b", "+ d"]);
+});

@@ -1,11 +1,12 @@
 // Compares two values: JSON and Kubernetes objects by field, regardless of layout and order, and text line by line.
 import { isUtf8 } from "node:buffer";
+import { diffArrays } from "diff";
 import type { Colors } from "./color.ts";
 import { DIFF_DEPTH_MAX, DIFF_PATH_CHARS_MAX } from "./limits.ts";
 import { terminalText } from "./terminal-text.ts";
 
-/** Maximum size of the LCS table. Beyond it, the diff lists all lines between the first and the last difference. */
-const CELLS_MAX = 4_000_000;
+/** After this time, the diff lists all lines between the first and the last difference. */
+const TIMEOUT_MS = 1000;
 
 /** Maximum number of lines printed for one change. */
 const LINES_MAX = 20;
@@ -108,27 +109,11 @@ function changedLines(before: readonly string[], after: readonly string[]): read
   while (end < Math.min(before.length, after.length) - start && before.at(-1 - end) === after.at(-1 - end)) end++;
   const old = before.slice(start, before.length - end);
   const next = after.slice(start, after.length - end);
-  const removed = (line: string | undefined): string => `- ${line}`;
-  const added = (line: string | undefined): string => `+ ${line}`;
-  if (old.length * next.length > CELLS_MAX) return [...old.map(removed), ...next.map(added)];
-  // common(i, j): length of the longest common subsequence of `old` from i on and `next` from j on.
-  const columns = next.length + 1;
-  const cells = new Uint32Array((old.length + 1) * columns);
-  const common = (i: number, j: number): number => cells[i * columns + j] ?? 0;
-  for (let i = old.length - 1; i >= 0; i--) {
-    for (let j = next.length - 1; j >= 0; j--) {
-      cells[i * columns + j] =
-        old[i] === next[j] ? common(i + 1, j + 1) + 1 : Math.max(common(i + 1, j), common(i, j + 1));
-    }
-  }
-  const lines: string[] = [];
-  for (let i = 0, j = 0; i < old.length || j < next.length; ) {
-    if (i < old.length && j < next.length && old[i] === next[j]) {
-      i++;
-      j++;
-    } else if (j === next.length || (i < old.length && common(i + 1, j) >= common(i, j + 1))) {
-      lines.push(removed(old[i++]));
-    } else lines.push(added(next[j++]));
-  }
-  return lines;
+  const removed = (line: string): string => `- ${line}`;
+  const added = (line: string): string => `+ ${line}`;
+  const inOld = new Set(old);
+  // Values without a common line are the slowest to search, and need no search.
+  const parts = next.some((line) => inOld.has(line)) ? diffArrays(old, next, { timeout: TIMEOUT_MS }) : undefined;
+  if (!parts) return [...old.map(removed), ...next.map(added)];
+  return parts.flatMap((part) => (part.removed ? part.value.map(removed) : part.added ? part.value.map(added) : []));
 }
