@@ -22,16 +22,18 @@ export interface ObjectOptions {
   /** Empty if not given. */
   readonly encryptionConfig: string;
   readonly isForApply: boolean;
+  /** The output is YAML, which shows a value that stays encrypted as a one-line description. */
+  readonly isYaml?: boolean;
 }
 
 /**
- * Reads {@link objectFlags}. Returns undefined if values are printed as they are stored, which YAML without keys never
- * is: that is meant for kubectl.
+ * Reads {@link objectFlags}. Returns undefined if values are printed as they are stored. YAML without keys is meant for
+ * kubectl, so its encrypted values need a warning.
  * @throws ExitError
  */
 export function objectOptions(flags: Flags): ObjectOptions | undefined {
-  const options = { encryptionConfig: flags.string("encryption-config"), isForApply: flags.bool("for-apply") };
   const isYaml = flags.string("write-out") === "yaml";
+  const options = { encryptionConfig: flags.string("encryption-config"), isForApply: flags.bool("for-apply"), isYaml };
   if (options.isForApply && !isYaml) throw badArgs("--for-apply requires -w yaml");
   if (options.isForApply && flags.bool("keys-only")) throw badArgs("--for-apply cannot be used with --keys-only");
   const isForKubectl = options.isForApply || (isYaml && flags.bool("print-value-only"));

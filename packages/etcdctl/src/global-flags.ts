@@ -44,11 +44,7 @@ export const globalFlags = () => [
   }),
   flag.int("max-request-bytes", "maximum size of a request; 0 means 2 MiB", { isExtra: true }),
   flag.int("max-recv-bytes", "maximum size of a response; 0 means 2 GiB", { isExtra: true }),
-  flag.string("password-file", "read the password from the first line of this file", {
-    isExtra: true,
-    isPath: true,
-    needsValue: true,
-  }),
+  flag.string("password-file", "read the password from the first line of this file", { isExtra: true, isPath: true }),
   flag.string("auth-jwt-token", "authenticate with this token, in place of --user and a password", { isExtra: true }),
   flag.string("errors", "error format: text, or json for one JSON object on standard error", {
     default: "text",

@@ -86,7 +86,7 @@ it("snapshot restore warns if the revision of the data of Kubernetes goes back",
   expect(await warns("other")).toBe(false);
 });
 
-it("get decrypts with --encryption-config, prints nothing for kubectl without it, and diff compares the content", async () => {
+it("get decrypts with --encryption-config, warns or fails without it, and diff compares the content", async () => {
   const key = "/registry/secrets/shop/a";
   const secret = Buffer.alloc(16, 1);
   const sealed = (iv: Buffer) => {
@@ -104,10 +104,11 @@ it("get decrypts with --encryption-config, prints nothing for kubectl without it
     config,
     `kind: EncryptionConfiguration\nresources: [{resources: [secrets], providers: ${providers}}]`,
   );
-  for (const flag of ["--print-value-only", "--for-apply"]) {
-    const { code, out, err } = await run(["get", file, "/", "--prefix", "-w", "yaml", flag]);
-    expect([code, out, err]).toEqual([1, "", expect.stringContaining("add --encryption-config")]);
-  }
+  const all = ["get", file, "/", "--prefix", "-w", "yaml"];
+  const err = expect.stringContaining("add --encryption-config");
+  expect(await run([...all, "--for-apply"])).toMatchObject({ code: 1, out: "", err });
+  const described = expect.stringContaining("encrypted by Kubernetes (aescbc:v1:one)");
+  expect(await run([...all, "--print-value-only"])).toMatchObject({ code: 0, out: described, err });
   const { out } = await run(["get", file, key, "-w", "yaml", "--for-apply", "--encryption-config", config]);
   expect(parse(out)).toEqual({ apiVersion: "v1", kind: "Secret", metadata: { name: "a" }, data: { a: "Yg==" } });
   expect((await run(["get", file, key, "--for-apply"])).code).toBe(128);

@@ -5,11 +5,11 @@
  */
 export type { Encryption } from "./encryption.ts";
 export { readEncryptionConfig } from "./encryption-config.ts";
-export { DEFAULT_PREFIX, isKubernetes, isKubernetesValue, keyOf, prefixesOf } from "./keys.ts";
+export { DEFAULT_PREFIX, isApiServerValue, isKubernetes, isKubernetesValue, keyOf, prefixesOf } from "./keys.ts";
 export { parseObjectName } from "./kinds.ts";
 export { type ReadOptions, readKubernetes } from "./object.ts";
 export { openValueReader } from "./reader.ts";
-export { Cluster, type KeyReader, type ListedKey } from "./rescue/cluster.ts";
+export { Cluster, findPrefixOf, type KeyReader, type ListedKey } from "./rescue/cluster.ts";
 export {
   beforeDeletion,
   findMoment,

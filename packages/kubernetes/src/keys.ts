@@ -1,9 +1,9 @@
 // Where the API server keeps its objects: `<prefix>/<directory>/[<namespace>/]<name>`. The directory is the plural of a
 // built-in kind, and `<group>/<plural>` for a custom resource.
 import { toBytes } from "@etcd-ts/cli";
-import { ENCRYPTED, PROTOBUF } from "./object.ts";
+import { ENCRYPTED, PROTOBUF, storedObject } from "./object.ts";
 import { CBOR_PREFIX } from "./cbor.ts";
-import { startsWith } from "./values.ts";
+import { startsWith, textAt } from "./values.ts";
 
 /** The default of the API server's --etcd-prefix. */
 export const DEFAULT_PREFIX = "/registry";
@@ -81,6 +81,13 @@ const JSON_START = toBytes('{"apiVersion":"');
 /** Returns whether a value is in a format that only Kubernetes uses. */
 export const isKubernetesValue = (value: Uint8Array): boolean =>
   startsWith(value, PROTOBUF) || startsWith(value, ENCRYPTED);
+
+/** Tells the API server's JSON from that of other programs, which may have `kind` and `apiVersion` too, but no UID. */
+export function isApiServerValue(value: Uint8Array): boolean {
+  if (isKubernetesValue(value)) return true;
+  const object = storedObject(value);
+  return textAt(object, "metadata", "uid") !== "" || textAt(object, "kind") === "RangeAllocation";
+}
 
 /** Returns whether an API server seems to have stored this, under whatever prefix. Decodes nothing. */
 export function isKubernetes({ key, value }: { readonly key: Uint8Array; readonly value: Uint8Array }): boolean {

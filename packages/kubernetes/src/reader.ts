@@ -1,5 +1,6 @@
 // What `get` does to a value of Kubernetes before it prints it, in both tools.
-import type { ObjectOptions } from "@etcd-ts/cli";
+import { keyText, type ObjectOptions } from "@etcd-ts/cli";
+import { IDENTITY, isKms, labelOf } from "./encryption.ts";
 import { readEncryptionConfig } from "./encryption-config.ts";
 import { forApply } from "./for-apply.ts";
 
@@ -7,9 +8,17 @@ import { forApply } from "./for-apply.ts";
 type ValueReader = (key: Uint8Array, value: Uint8Array, note?: (line: string) => void) => Uint8Array;
 
 /** @throws ExitError */
-export async function openValueReader({ encryptionConfig, isForApply }: ObjectOptions): Promise<ValueReader> {
+export async function openValueReader({ encryptionConfig, isForApply, isYaml }: ObjectOptions): Promise<ValueReader> {
   const encryption = await readEncryptionConfig(encryptionConfig);
+  const reported = new Set<string>();
   return (key, value, note = () => {}) => {
+    const label = labelOf(value);
+    // A wrong configuration is an error. Without a configuration, or with KMS, the other objects are still of use.
+    if (isYaml && !isForApply && label !== IDENTITY && (encryptionConfig === "" || isKms(label))) {
+      if (!reported.has(label)) note(`Warning: ${keyText(key)} ${encryption.obstacle(label)}`);
+      reported.add(label);
+      return value;
+    }
     const plain = encryption.decrypt(key, value);
     return isForApply ? forApply(key, plain, note) : plain;
   };

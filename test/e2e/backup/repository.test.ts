@@ -67,6 +67,22 @@ it("a namespace that was deleted and compacted away is found with history, and b
   });
 });
 
+it("history prints one line for each change with --oneline, and needs no temporary folder", async () => {
+  const repository = inFolder("lines");
+  await put("/lines", '{"host": "db1"}');
+  await runOnce(repository);
+  await put("/lines", '{"host": "db2"}');
+  await put("/lines", '{"host": "db3"}');
+  await runOnce(repository);
+  await client.delete("/lines");
+  expect((await utl("history", repository, "/lines", "--oneline")).stdout).toMatch(/^(.* PUT +\/lines .*\n){2}$/);
+  const without = await run("etcdutl", ["history", repository, "/lines"], {
+    bin: tools,
+    env: { TMPDIR: inFolder("none") },
+  });
+  expect(without).toMatchObject({ code: 0, stdout: expect.stringContaining('+ host: "db3"') });
+});
+
 it("a second writer is refused, a new user causes a new base, and the metrics show the state", async () => {
   const repository = inFolder("writers");
   const address = `127.0.0.1:${await freePort()}`;

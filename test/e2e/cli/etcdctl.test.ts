@@ -208,6 +208,6 @@ test("the three programs show their release, and leave etcd's lines as they are"
 });
 
 test("a flag that protects something refuses an empty value", async () => {
-  const stderr = "Error: --output is empty: give it a value, or leave it out\n";
-  expect(await run("etcdutl", ["export", "s.db", "--output", ""])).toMatchObject({ code: 128, stderr });
+  const stderr = "Error: --encryption-config is empty: give it a value, or leave it out\n";
+  expect(await run("etcdutl", ["get", "s.db", "a", "--encryption-config", ""])).toMatchObject({ code: 128, stderr });
 });

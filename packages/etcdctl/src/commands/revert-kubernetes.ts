@@ -3,6 +3,8 @@ import { ERROR, ExitError, fromBytes, toBytes } from "@etcd-ts/cli";
 import {
   Cluster,
   DEFAULT_PREFIX,
+  findPrefixOf,
+  isApiServerValue,
   isKubernetes,
   type KeyChange,
   type KeyReader,
@@ -65,32 +67,56 @@ export function keyReader(connected: Connected, revision = 0): KeyReader {
   };
 }
 
-/** Lists the cluster's keys. A user who may not list all of them gets those under the default prefix. */
-export async function readCluster(connected: Connected, { prefix, encryption }: KubernetesOptions): Promise<Cluster> {
+/** The user may not read the keys that the checks need. */
+class CannotCheckError extends ExitError {}
+
+/**
+ * Lists the cluster's keys. A user who may not list all of them gets those of one control plane.
+ * @param sample a key of that control plane; without it, the default prefix is used
+ */
+export async function readCluster(
+  connected: Connected,
+  { prefix, encryption }: KubernetesOptions,
+  sample?: string,
+): Promise<Cluster> {
+  const reader = keyReader(connected);
   const read = (each: string | undefined): Promise<Cluster> =>
-    Cluster.read(keyReader(connected), encryption, each).catch((error: unknown) => {
+    Cluster.read(reader, encryption, each).catch(async (error: unknown) => {
       if (!isDenied(error)) throw error;
-      if (each === undefined) return read(DEFAULT_PREFIX);
-      const need = `objects of Kubernetes are checked against all keys under ${each}/ (see --etcd-prefix)`;
-      throw new ExitError(ERROR, `${need}: ${errorText(error)}`, { cause: error });
+      if (each === undefined) return read((sample && (await findPrefixOf(reader, sample, isDenied))) ?? DEFAULT_PREFIX);
+      const need = `Kubernetes objects are checked against all keys under ${each}/ (see --etcd-prefix)`;
+      throw new CannotCheckError(ERROR, `${need}: ${errorText(error)}`, { cause: error });
     });
   return await read(prefix);
 }
 
-/** Adds the checks and the order of writing, which apply if the changes turn out to be objects of Kubernetes. */
+/** Adds the checks and the order of writing, which apply if the changes turn out to be Kubernetes objects. */
 export function withChecks(connected: Connected, wanted: WantedState, options: KubernetesOptions): WantedState {
   const { encryption, excluded, report } = options;
-  const hasObject = (changes: Iterable<KeyChange>): boolean => {
-    for (const { key, value } of changes)
-      if (value && isKubernetes({ key, value }) && readKubernetes(value)) return true;
-    return false;
+  const firstObject = (changes: Iterable<KeyChange>): string | undefined => {
+    for (const { key, value } of changes) {
+      if (value && isKubernetes({ key, value }) && isApiServerValue(value) && readKubernetes(value))
+        return fromBytes(key);
+    }
+    return undefined;
   };
   return {
     ...wanted,
     contentOf: encryption.file === undefined ? undefined : (key, value) => encryption.opened(key, value),
     async arrange(changes) {
-      if (excluded.length === 0 && !hasObject(changes())) return undefined;
-      return await review(changes(), { cluster: await readCluster(connected, options), excluded, report });
+      const sample = firstObject(changes());
+      if (excluded.length === 0 && sample === undefined) return undefined;
+      try {
+        return await review(changes(), { cluster: await readCluster(connected, options, sample), excluded, report });
+      } catch (error) {
+        // --exclude and --encryption-config decide what is written, so they cannot be skipped with the checks.
+        if (!(error instanceof CannotCheckError) || excluded.length > 0 || encryption.file !== undefined) throw error;
+        report(
+          "Warning: the Kubernetes objects are written without checks, because this user may not read all keys under " +
+            "the API server's prefix (see --etcd-prefix)",
+        );
+        return undefined;
+      }
     },
   };
 }

@@ -378,3 +378,33 @@ test.each([
     calls: [],
   });
 });
+
+test("revert finds the prefix of a tenant's control plane, and checks the objects there", async () => {
+  const cluster = new Kubernetes({}, "/tenants/a").remove(/toys/);
+  cluster.store.readable = ["/tenants/a/"];
+  expect(await cluster.refusal("/tenants/a/example.com/toys/shop/toy", "--rev=2")).toContain("is missing");
+  cluster.remove(/deployments/);
+  const { exit, err, created } = await cluster.revert("/tenants/a/deployments/shop/web", "--rev=2");
+  expect([exit, created], err).toEqual([0, ["deployments/shop/web"]]);
+  expect(err).not.toContain("without checks");
+});
+
+test("revert warns and writes if the user may not read what the checks need, unless a flag depends on them", async () => {
+  const cluster = new Kubernetes().remove(/deployments/);
+  cluster.store.readable = ["/registry/deployments/"];
+  const words = ["--prefix", "/registry/deployments/", "--rev=2"];
+  expect(await cluster.refusal(...words, "--exclude=deployment/web")).toContain("permission denied");
+  const { exit, err, created } = await cluster.revert(...words);
+  expect([exit, created], err).toEqual([0, ["deployments/shop/web"]]);
+  expect(err).toContain("Warning: the Kubernetes objects are written without checks");
+});
+
+test("revert takes JSON without a UID for another program's, and --skip-checks writes any object", async () => {
+  const foreign = JSON.stringify({ apiVersion: "a.b/v1", kind: "Route", metadata: { name: "x" } });
+  const cluster = new Kubernetes({ "a.b/routes/x": foreign }).remove(/routes|toys|deployments/);
+  expect((await cluster.revert("--prefix", "/registry/a.b/", "--rev=2")).created).toEqual(["a.b/routes/x"]);
+  const words = ["/registry/example.com/toys/shop/toy", "--rev=2"];
+  expect(await cluster.refusal(...words)).toContain("is missing");
+  expect(await cluster.refusal(...words, "--skip-checks", "--exclude=toy")).toContain("--skip-checks and --exclude");
+  expect((await cluster.revert(...words, "--skip-checks")).created).toEqual(["example.com/toys/shop/toy"]);
+});

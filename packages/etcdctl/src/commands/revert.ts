@@ -58,6 +58,7 @@ export const revert = () =>
       flag.strings("exclude", "leave out these objects of Kubernetes, KIND or KIND/NAME, with what they own"),
       flag.string("etcd-prefix", "the API server's --etcd-prefix (default: found in the cluster)"),
       encryptionFlag(),
+      flag.bool("skip-checks", "write the keys as they were, without the checks and the order of Kubernetes objects"),
       flag.string("undo", "delete the objects that a run created at these revisions, as that run prints them", {
         isSingle: true,
       }),
@@ -67,6 +68,10 @@ export const revert = () =>
     .extra()
     .run(async (context, args) => {
       const { flags } = context;
+      const [needsChecks] = (["namespace", "object", "undo", "exclude", "encryption-config"] as const).filter((name) =>
+        flags.changed(name),
+      );
+      requireNotBoth(flags.bool("skip-checks"), needsChecks !== undefined, `--skip-checks and --${needsChecks}`);
       const kubernetes = await import("./revert-kubernetes.ts");
       const options = await kubernetes.kubernetesOptions({
         prefix: flags.changed("etcd-prefix") ? flags.string("etcd-prefix") : undefined,
@@ -101,7 +106,8 @@ export const revert = () =>
       const range = listableRange(keyRange(key, undefined, flags.bool("prefix"), false));
       await using connected = await connectForBulk(context);
       checkChangeFlags(context, connected);
-      const checked = (wanted: WantedState): WantedState => kubernetes.withChecks(connected, wanted, options);
+      const checked = (wanted: WantedState): WantedState =>
+        flags.bool("skip-checks") ? wanted : kubernetes.withChecks(connected, wanted, options);
       if (!flags.changed("from")) {
         return await makeChanges(context, connected, checked(earlierState(connected, range, flags.number("rev"))));
       }

@@ -29,13 +29,9 @@ test.each(FORMS)("a password in %s is read from a file and from standard input",
   expect(calls[0]?.request["password"]).toBe("Grüße");
 });
 
-test("an empty --password-file is refused before a password is asked for", async () => {
-  expect(await etcdctl(["--user=root", "--password-file=", "get", "a"], { stdin: "secret\n" })).toMatchObject({
-    exit: 128,
-    out: "",
-    err: "Error: --password-file is empty: give it a value, or leave it out\n",
-    calls: [],
-  });
+test("an empty --password-file counts as not given", async () => {
+  const answers = { Put: () => ({ header: header(1) }) };
+  expect(await etcdctl(["--password-file=", "put", "a", "1"], { answers })).toMatchObject({ exit: 0, err: "" });
 });
 
 test("passwordFromFile() skips empty lines, and keeps spaces", async () => {

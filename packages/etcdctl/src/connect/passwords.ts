@@ -37,6 +37,9 @@ export async function credentialsFromFlags(flags: Flags, io: Io, cluster?: strin
   }
   return credentials(flags.string("user"), password, () => {
     if (file !== "") throw badArgs(`${terminalText(file)}: the file has no password`);
+    // An empty value is most often an unset variable, and the script would wait at the prompt without a reason.
+    if (flags.changed("password-file"))
+      io.err.write("Warning: --password-file is empty, so etcdctl asks for the password\n");
     if (cluster === undefined) return askPassword(io, "Password: ");
     // Without a flag on the command line, nobody expects a prompt in the output.
     return askPassword({ ...io, out: io.err }, `Password of ${terminalText(flags.string("user"))} on ${cluster}: `);

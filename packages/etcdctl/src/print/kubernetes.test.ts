@@ -80,3 +80,14 @@ test("history shows which fields of an object have changed", async () => {
     'revision 8: PUT 1576 bytes\n  - spec.containers[0].image: "perl"\n  + spec.containers[0].image: "ruby"\n',
   );
 });
+
+test("get -w yaml --print-value-only prints the other objects beside encrypted ones, with one warning for each key", async () => {
+  const secrets = ["a", "b"].map((name) => kv(`/registry/secrets/${name}`, "k8s:enc:kms:v2:vault:sealed"));
+  const words = ["get", "--prefix", "/registry/", "-w", "yaml"];
+  const cluster = stored(kvOf(recorded[0] as Sample), ...secrets);
+  const { exit, out, err } = await etcdctl([...words, "--print-value-only"], cluster);
+  expect(exit).toBe(0);
+  expect(parseAllDocuments(out).map((document) => typeof document.toJS())).toEqual(["object", "string", "string"]);
+  expect(err).toMatch(/^Warning: \/registry\/secrets\/a is encrypted with kms:v2:vault.*\n$/);
+  expect(await etcdctl([...words, "--for-apply"], cluster)).toMatchObject({ exit: 1, out: "" });
+});

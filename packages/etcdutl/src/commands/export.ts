@@ -20,7 +20,7 @@ export const exportKeys = () =>
     .extra()
     .flags(
       flag.bool("prefix", "select all keys that start with KEY"),
-      flag.string("output", "write to this new file instead of standard output", { isPath: true, needsValue: true }),
+      flag.string("output", "write to this new file instead of standard output", { isPath: true }),
       ...momentFlags(),
     )
     .run(async (context, args) => {

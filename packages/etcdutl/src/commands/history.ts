@@ -22,6 +22,7 @@ export const history = () =>
     .flags(
       flag.bool("prefix", "select all keys that start with KEY"),
       flag.bool("deletions", "print only deletions"),
+      flag.bool("oneline", "print one line for each change, without the changed fields"),
       flag.string("since", "omit changes before this time: '2026-01-05 14:03' or '10m ago'"),
       flag.string("until", "omit changes after this time"),
       flag.strings(

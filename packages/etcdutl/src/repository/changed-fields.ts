@@ -3,7 +3,7 @@ import os from "node:os";
 import { type Change, chooseMoment, RepositoryError } from "@etcd-ts/backup";
 import { diff, diffText, fromBytes, noColors } from "@etcd-ts/cli";
 import { readKubernetes } from "@etcd-ts/kubernetes";
-import { readKeyValue } from "@etcd-ts/server/storage";
+import { OfflineError, readKeyValue } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../context.ts";
 import { readChanges } from "../database.ts";
 import { runJob } from "../run-job.ts";
@@ -60,8 +60,10 @@ export function changedFields(
         "to",
       );
     } catch (error) {
-      // The changes are listed even if the state before them is lost.
-      if (!(error instanceof RepositoryError)) throw error;
+      // The changes are listed even if the state before them is lost, or has no room.
+      if (error instanceof OfflineError) {
+        context.io.err.write(`Warning: the first change of each key is shown without its fields: ${error.message}\n`);
+      } else if (!(error instanceof RepositoryError)) throw error;
     }
   };
   return async (revision, { isDeletion, stored }) => {

@@ -80,9 +80,10 @@ export async function printHistory(
       const first = isInOrder ? segments.findIndex((_, i) => (segments[i + 1]?.untilMs ?? untilMs) >= sinceMs) : 0;
       const start = { ...base, frame: Math.max(base.frame, segments[first]?.firstFrame ?? 0) };
       const selection = { key: wanted, isPrefix };
-      const fieldsOf = isJson(context)
-        ? undefined
-        : changedFields(context, { repository, catalog }, { chain: whole.chain, selection, open });
+      const fieldsOf =
+        isJson(context) || flags.bool("oneline")
+          ? undefined
+          : changedFields(context, { repository, catalog }, { chain: whole.chain, selection, open });
       for await (const frame of readFrames(repository, whole, start)) {
         for await (const recorded of readRecorded(repository, frame)) {
           const lines: string[] = [];

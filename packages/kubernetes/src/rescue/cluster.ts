@@ -5,6 +5,7 @@ import {
   DEFAULT_PREFIX,
   directoryOf,
   isKubernetesValue,
+  namespaceKey,
   type Place,
   placeOf,
   prefixesOf,
@@ -39,7 +40,7 @@ export interface PlacedKey extends ListedKey {
 export const READ_KEYS = 64;
 
 /** Returns the prefixes of the control planes in a store. Each has the namespace `default`, which cannot be deleted. */
-export async function findPrefixes(reader: KeyReader, keys: readonly ListedKey[]): Promise<string[]> {
+export async function findPrefixes(reader: KeyReader, keys: readonly Pick<ListedKey, "key">[]): Promise<string[]> {
   const END = "/namespaces/default";
   const candidates = keys.map(({ key }) => key).filter((key) => key.endsWith(END));
   const values = await reader.read(candidates);
@@ -48,6 +49,27 @@ export async function findPrefixes(reader: KeyReader, keys: readonly ListedKey[]
     return object ? object["kind"] === "Namespace" : value !== undefined && isKubernetesValue(value);
   };
   return candidates.filter((_, i) => isNamespace(values[i])).map((key) => key.slice(0, -END.length));
+}
+
+/**
+ * Returns the prefix of the control plane that has a key, for a user who may not list all keys.
+ * @param isDenied tells a missing permission, which is expected above that prefix
+ */
+export async function findPrefixOf(
+  reader: KeyReader,
+  key: string,
+  isDenied: (error: unknown) => boolean,
+): Promise<string | undefined> {
+  for (const { index } of key.matchAll(/\//g)) {
+    const prefix = key.slice(0, index);
+    if (!placeOf(key, [prefix])) continue;
+    try {
+      if ((await findPrefixes(reader, [{ key: namespaceKey(prefix, "default") }])).length > 0) return prefix;
+    } catch (error) {
+      if (!isDenied(error)) throw error;
+    }
+  }
+  return undefined;
 }
 
 export class Cluster {

@@ -3,7 +3,7 @@
 import { badArgs, ERROR, ExitError, fromBytes, terminalText } from "@etcd-ts/cli";
 import { withOwners } from "../encode.ts";
 import { encrypt } from "../encryption.ts";
-import { placeText, shortName } from "../keys.ts";
+import { isApiServerValue, placeText, shortName } from "../keys.ts";
 import { nameAndGroup, type ObjectName, pluralOf } from "../kinds.ts";
 import type { KubernetesObject } from "../values.ts";
 import { checkDefinitions, checkNamespaces, checkVolumes } from "./checks.ts";
@@ -59,7 +59,8 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
   for (const change of changes) {
     const key = fromBytes(change.key);
     const place = cluster.placeOf(key);
-    const stored = place && change.value && describe(key, place, change.value, encryption);
+    const stored =
+      place && change.value && isApiServerValue(change.value) && describe(key, place, change.value, encryption);
     if (stored) outcome.puts.set(key, stored);
     else if (place && !change.value) outcome.deletes.add(key);
   }
