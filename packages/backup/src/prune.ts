@@ -2,7 +2,6 @@
 import { type Base, type Catalog, readCatalog, spansOf } from "./catalog.ts";
 import { snapshotProblem } from "./losses.ts";
 import { parseName } from "./names.ts";
-import { START_OF } from "./periods.ts";
 import { findReaders, type Presence } from "./presence.ts";
 import { isIntact } from "./read.ts";
 import { type Removal, removalOf } from "./removal.ts";
@@ -81,10 +80,13 @@ function ambiguity(catalog: Catalog, options: PruneOptions, removed: Base[], now
   const { ambiguousWithin: text, counts, droppedChains } = options;
   if (text === undefined) return undefined;
   const limitMs = nowMs - AMBIGUOUS_AGE_MS_MAX;
-  // In a job that runs regularly, bases leave the calendar's rules one by one, whatever --keep-within means.
+  // In a job that runs regularly, bases leave the other rules one by one, whatever --keep-within means.
   const isPruned = catalog.chains[0]?.number !== 1 || catalog.chains[0].segments[0]?.firstFrame !== 1;
-  const earlier = keptBases(catalog, { counts }, limitMs);
-  const hasAged = (base: Base): boolean => isPruned && (earlier.get(base) ?? []).some((reason) => reason in START_OF);
+  const spans = catalog.spans
+    .map((span) => ({ ...span, bases: span.bases.filter(({ timeMs }) => timeMs <= limitMs) }))
+    .filter(({ bases }) => bases.length > 0);
+  const earlier = keptBases({ ...catalog, spans }, { counts, withinMs: 0 }, limitMs);
+  const hasAged = (base: Base): boolean => isPruned && earlier.has(base);
   const old = removed.find((base) => base.timeMs < limitMs && !hasAged(base) && !droppedChains?.includes(base.chain));
   if (!old) return undefined;
   const problem = `--keep-within ${text} would remove the history from ${timeText(old.timeMs)}`;

@@ -37,6 +37,28 @@ it("--keep-daily keeps the last moment of each day, and every moment of the last
   expect(await Promise.all([1, 23.9, 30, 36.1, 45, 60.1].map(kept))).toEqual([true, true, false, true, false, false]);
 });
 
+it.each([
+  ["hourly", 5 * HOUR_MS],
+  ["daily", 7 * DAY_MS],
+  ["weekly", 20 * DAY_MS],
+  ["monthly", 70 * DAY_MS],
+  ["yearly", 800 * DAY_MS],
+])("--keep-%s keeps as many bases as it says, also if most of its periods have no base", async (rule, intervalMs) => {
+  const timeline = new Timeline(NOON_MS);
+  for (let count = 0; count < 6; count++) timeline.pass(intervalMs).base();
+  const { bases } = await pruneAt(timeline, { counts: { [rule]: 4 } });
+  expect(bases.map(({ keptAs }) => keptAs.includes(rule))).toEqual([false, false, false, true, true, true, true]);
+});
+
+it("a bare m does not stop a regular job whose bases are a week apart", async () => {
+  const timeline = new Timeline(NOON_MS);
+  const week = () => timeline.pass(7 * DAY_MS).base();
+  for (let count = 0; count < 3; count++) week();
+  await pruneAt(timeline, { counts: { last: 2 } });
+  const { bases } = await pruneAt(week(), { counts: { last: 2 }, withinMs: 1_800_000, ambiguousWithin: "30m" });
+  expect(bases.map(({ keptAs }) => keptAs.length > 0)).toEqual([false, true, true]);
+});
+
 it("a change of users costs an earlier day none of its moments", async () => {
   const timeline = new Timeline(NOON_MS).pass(HOUR_MS).base(AUTH_CHANGED).pass(HOUR_MS).base(AUTH_CHANGED).days(3);
   await pruneAt(timeline, { counts: { daily: 7 } });

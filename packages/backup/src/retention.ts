@@ -59,7 +59,9 @@ export function keptBases(catalog: Catalog, policy: Policy, nowMs: number): Map<
     return at < 0 ? all.length : at;
   };
   const rules = (Object.keys(START_OF) as CalendarRule[]).filter((rule) => counts[rule]);
-  for (const rule of rules) keep(lastOfEach(all, rule, counts[rule]!, endMs), rule);
+  for (const rule of rules) {
+    keep([...lastOfEach(all, rule, counts[rule]!, endMs), ...lastBaseOfEach(all, rule, counts[rule]!)], rule);
+  }
   if (rules.length > 0) keep(all.slice(firstSince(endMs - (rules.join() === "hourly" ? HOUR_MS : DAY_MS))), "recent");
   if (withinMs !== undefined) {
     const startMs = withoutJumps(catalog, endMs - withinMs, endMs);
@@ -100,6 +102,16 @@ function lastOfEach(all: readonly Stretch[], rule: CalendarRule, count: number, 
     while (rule === "daily" && first > 0 && isSplit(all[first]!)) first--;
     return all.slice(first, last + 1);
   });
+}
+
+/** Returns the last base of each of the last `count` hours, days, and so on, that have a base. */
+function lastBaseOfEach(all: readonly Stretch[], rule: CalendarRule, count: number): Stretch[] {
+  const ids = all.map(({ base }) => {
+    const time = new Date(base.timeMs);
+    // The hour that repeats when the clocks change counts once.
+    return rule === "hourly" ? `${START_OF.daily(time)} ${time.getHours()}` : START_OF[rule](time);
+  });
+  return all.filter((_, at) => ids[at] !== ids[at + 1]).slice(-count);
 }
 
 /** Moves the start of a time back by the jumps of the clock since then, which are not time that has passed. */

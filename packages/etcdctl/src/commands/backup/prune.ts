@@ -5,8 +5,8 @@ import type { CommandContext } from "../../context.ts";
 import { CALENDAR } from "./flags.ts";
 import { isJson } from "./format.ts";
 
-/** More than a century of months is meant as minutes. */
-const MONTHS_MAX = 1200;
+/** People count up to three years in months, and beyond that only whole years, up to ten. */
+const mayBeMonths = (count: number): boolean => count <= 36 || (count <= 120 && count % 12 === 0);
 
 /** Reads the flags of `keepFlags`. */
 export function retentionOf({ flags, io }: CommandContext): PruneOptions {
@@ -18,10 +18,12 @@ export function retentionOf({ flags, io }: CommandContext): PruneOptions {
     throw badArgs(`--keep-within "${text}" is not a time such as 90min, 36h, 7d or 6mo`);
   }
   const [, bare] = /([\d.]+) ?m(?![a-z])/i.exec(text) ?? [];
-  if (bare === undefined) return { counts, withinMs };
+  // After hours or before seconds, as in Go's 168h0m0s, m cannot mean months.
+  const isClockTime = /h ?[\d.]+ ?m(?![a-z])|\dm ?[\d.]+ ?s/i.test(text);
+  if (bare === undefined || isClockTime) return { counts, withinMs };
   const advice = `write ${bare}min, or ${bare}mo for months`;
   io.err.write(`Warning: in --keep-within ${text}, m means minutes, unlike in restic: ${advice}\n`);
-  return { counts, withinMs, ambiguousWithin: Number(bare) <= MONTHS_MAX ? text : undefined };
+  return { counts, withinMs, ambiguousWithin: mayBeMonths(Number(bare)) ? text : undefined };
 }
 
 export async function pruneBackup(context: CommandContext, location: string): Promise<void> {

@@ -45,7 +45,8 @@ export async function runBackup(context: CommandContext, location: string): Prom
   }
   const policy = retentionOf(context);
   const verification = verificationOf(context, location);
-  if (keys.identityFile !== "" && !verification) throw badArgs("--identity is needed only with --verify-interval");
+  // A settings file may keep its private key while the verification is turned off.
+  if (!verification) keys.identityFile = "";
   const figures = newFigures();
   using _metrics = await serveMetrics(flags.string("listen-metrics"), figures);
   await using cluster = await openCluster(context);
