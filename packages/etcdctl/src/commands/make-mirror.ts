@@ -9,7 +9,7 @@ import { ERROR, ExitError, flag, onlyArgument, Spool, toBytes } from "@etcd-ts/c
 import { deleteOp, putOp, rangePages } from "@etcd-ts/client";
 import { EtcdError, type Event, EventType, KeyValue, KV } from "@etcd-ts/client/wire";
 import { type CtlClient, command } from "../context.ts";
-import { guardAt, permitChange } from "../contexts/guard.ts";
+import { guardAt, hasGuards, permitChange } from "../contexts/guard.ts";
 import { clusterAddresses } from "../contexts/same-cluster.ts";
 import { kindOf } from "../errors.ts";
 import { groupConsecutive } from "../bulk/group.ts";
@@ -53,8 +53,7 @@ export const makeMirror = () =>
       if (guard) await permitChange(guard, flags, io);
       await using destination = await context.connectToDestination(endpoint);
       // A context may list only other members of the destination.
-      const byMembers =
-        !guard && context.savedContext() && (await guardAt(context, await clusterAddresses(destination)));
+      const byMembers = !guard && hasGuards(context) && (await guardAt(context, await clusterAddresses(destination)));
       if (byMembers) await permitChange(byMembers, flags, io);
       await using connected = await context.connectFully();
       const destPrefix = flags.string("dest-prefix");

@@ -5,7 +5,7 @@ import type { Client, ClientOptions, TlsOptions } from "@etcd-ts/client";
 import { logAttempt } from "./attempt-log.ts";
 import type { CallClient, CommandContext, Connected, ConnectOptions } from "../context.ts";
 import { type ActiveContext, applySavedContext } from "../contexts/apply.ts";
-import { guardAt, onlyReads, permitChange } from "../contexts/guard.ts";
+import { onlyReads, permitChangeInUse } from "../contexts/guard.ts";
 import { exitWith, isTimeout } from "../errors.ts";
 import { BAD_CONNECTION } from "../exit.ts";
 import { askPassword, type Credentials, credentials, credentialsFromFlags, tokenFromFlags } from "./passwords.ts";
@@ -58,21 +58,12 @@ export function makeContext(
   const savedContext = (): ActiveContext | undefined => {
     if (saved) return saved.active;
     prepare();
-    saved = { active: applySavedContext(flags, io) };
+    saved = { active: applySavedContext(flags, io, onlyReads(command, flags)) };
     return saved.active;
   };
   let permission: Promise<void> | undefined;
-  const askPermission = async (): Promise<void> => {
-    const active = savedContext();
-    if (active?.hasOwnEndpoints === false) {
-      // The endpoints of a flag or a variable may be those of another context.
-      const guard = await guardAt({ savedContext, flags, io }, await endpointsFromFlags(flags, io));
-      if (guard && guard.name !== active.name && guard.access !== "read-write") await permitChange(guard, flags, io);
-    }
-    await permitChange(active, flags, io);
-  };
   const permit = (): Promise<void> => {
-    permission ??= askPermission();
+    permission ??= permitChangeInUse({ savedContext, flags, io }, () => endpointsFromFlags(flags, io));
     return permission;
   };
   let login: Promise<Credentials | undefined> | undefined;

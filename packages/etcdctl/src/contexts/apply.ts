@@ -1,7 +1,7 @@
 // Gives the values of a saved context to the flags that the command line and the environment have not set.
 import { type Flags, type Io, terminalText } from "@etcd-ts/cli";
 import type { CommandContext } from "../context.ts";
-import { type Access, contextNamed, contextsPath, readContexts } from "./file.ts";
+import { type Access, type Contexts, contextNamed, contextsPath, readContexts, UnreachableError } from "./file.ts";
 
 /** The saved context that a command uses. */
 export interface ActiveContext {
@@ -16,11 +16,25 @@ export interface ActiveContext {
 /** A saved value also yields to these flags: the password of one user must not be sent for another. */
 const RIVALS: Readonly<Record<string, readonly string[]>> = { "password-file": ["user", "password"] };
 
-/** Call after the environment has been applied. @throws ExitError 128 */
-export function applySavedContext(flags: Flags, io: Io): ActiveContext | undefined {
+/** Returns whether `--context=` has turned off all contexts, and with them their guards. */
+export const ignoresContexts = (flags: Flags): boolean => flags.changed("context") && flags.string("context") === "";
+
+/**
+ * Call after the environment has been applied.
+ * @param isReading no guard applies to the command, so it may go on if the file is out of reach
+ * @throws ExitError 128
+ */
+export function applySavedContext(flags: Flags, io: Io, isReading = false): ActiveContext | undefined {
+  if (ignoresContexts(flags)) return undefined;
   const isChosen = flags.changed("context");
-  if (isChosen && flags.string("context") === "") return undefined;
-  const contexts = readContexts(contextsPath(io.env));
+  let contexts: Contexts;
+  try {
+    contexts = readContexts(contextsPath(io.env));
+  } catch (error) {
+    if (!(error instanceof UnreachableError) || isChosen || !isReading) throw error;
+    io.err.write(`Warning: ${error.message}\n`);
+    return undefined;
+  }
   const name = isChosen ? flags.string("context") : contexts.current;
   if (name === undefined) return undefined;
   const { access = "read-write", ...values } = contextNamed(contexts, name);

@@ -191,6 +191,45 @@ test("make-mirror obeys the context that lists its destination", async () => {
   }
 });
 
+test("make-mirror obeys the guard of its destination when no context is current", async () => {
+  const { run } = home(FORMAT_1);
+  await run("context use --none");
+  const answers = {
+    Range: () => Promise.reject(new Error("the copy has begun")),
+    MemberList: () => ({ members: [{ clientUrls: ["https://a:2379"] }] }),
+  };
+  for (const destination of ["b:2379", "c:2379"]) {
+    expect((await run(`make-mirror ${destination}`, { answers })).err).toContain("is protected; add --confirm=prod");
+    expect((await run(`make-mirror ${destination} --confirm=prod`, { answers })).err).toContain("the copy has begun");
+  }
+});
+
+test.each(["", "--protected"])("the advice of another context's guard works when pasted: %j", async (access) => {
+  const { run } = home(FORMAT_1);
+  await run(`context add dev --endpoints=d:2379 ${access}`.trim());
+  const options = {
+    stdin: "\nput k v\n\n\n",
+    answers: { Txn: () => ({ header: header(1), succeeded: true, responses: [] }) },
+  };
+  const line = "txn --context=dev --endpoints=b:2379";
+  const [advice] = /--confirm=\w+/.exec((await run(line, options)).err) ?? [];
+  expect(advice).toBe("--confirm=prod");
+  expect(await run(`${line} ${advice}`, options)).toMatchObject({ exit: 0, out: "SUCCESS\n" });
+  expect(await run(`${line} --confirm=dev`, options)).toMatchObject({ exit: 128, calls: [] });
+});
+
+test("behind a dangling link, a command that only reads warns and goes on", async () => {
+  const { run, folder } = home();
+  fs.symlinkSync("/unmounted", path.join(folder, ".config"));
+  const answers = { Range: () => ({ header: header(1), kvs: [] }) };
+  expect(await run("get k", { answers })).toMatchObject({
+    exit: 0,
+    err: expect.stringMatching(/^Warning: .*unmounted/),
+  });
+  expect(await run("get k --context=prod", { answers })).toMatchObject({ exit: 128, calls: [] });
+  expect(await run("txn", { stdin: "\nput k v\n\n\n" })).toMatchObject({ exit: 128, calls: [] });
+});
+
 test("make-mirror recognises a guarded cluster by an alias, a local address or another member", async () => {
   const content = FORMAT_1.replace("https://b:2379", "127.0.0.1:2379");
   const mirror = async (destination: string, ...clientUrls: string[]) => {

@@ -1,7 +1,7 @@
 // Reads the file of saved contexts; docs/operating/contexts.md has its format.
 import fs from "node:fs";
 import path from "node:path";
-import { badArgs, type Io, terminalText } from "@etcd-ts/cli";
+import { badArgs, ExitError, type Io, terminalText } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { decodeText, FileTooLargeError, readSmallFile, TextError } from "@etcd-ts/client/text";
 import { CONTEXTS_FILE_BYTES_MAX } from "../limits.ts";
@@ -32,6 +32,11 @@ export interface Contexts {
 /** The file is text, but not a file of contexts. */
 class FormatError extends Error {}
 
+class DanglingLinkError extends FormatError {}
+
+/** It is unknown whether there is a file of contexts. */
+export class UnreachableError extends ExitError {}
+
 /** Returns undefined if there is no home directory. */
 export function contextsPath(env: Io["env"]): string | undefined {
   const { XDG_CONFIG_HOME: given = "" } = env;
@@ -48,7 +53,9 @@ export function readContexts(file: string | undefined): Contexts {
     return parse(decodeText(readSmallFile(file, CONTEXTS_FILE_BYTES_MAX)));
   } catch (error) {
     const isContent = error instanceof FormatError || error instanceof TextError || error instanceof FileTooLargeError;
-    throw badArgs(terminalText(`${file}: ${isContent ? error.message : errnoText(error)}`));
+    const refusal = badArgs(terminalText(`${file}: ${isContent ? error.message : errnoText(error)}`));
+    if (!(error instanceof DanglingLinkError) && (error as NodeJS.ErrnoException).code !== "EACCES") throw refusal;
+    throw new UnreachableError(refusal.exitCode, `${refusal.message}; --context= uses no context`);
   }
 }
 
@@ -67,7 +74,9 @@ function isMissing(file: string): boolean {
       continue;
     }
     if (stat.isSymbolicLink() && !fs.existsSync(at)) {
-      throw new FormatError(`${at === file ? "it" : at} is a link to ${fs.readlinkSync(at)}, which cannot be found`);
+      throw new DanglingLinkError(
+        `${at === file ? "it" : at} is a link to ${fs.readlinkSync(at)}, which cannot be found`,
+      );
     }
     return reason === "ENOENT" || reason === "ENOTDIR" || (reason === "EACCES" && stat.uid !== process.geteuid?.());
   }

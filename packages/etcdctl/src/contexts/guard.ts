@@ -11,10 +11,11 @@ import {
 } from "@etcd-ts/cli";
 import { canAsk } from "../args/confirm.ts";
 import type { CommandContext } from "../context.ts";
-import type { ActiveContext } from "./apply.ts";
+import { type ActiveContext, ignoresContexts } from "./apply.ts";
 import { ACCESS, contextsPath, readContexts } from "./file.ts";
 
 type Guard = Pick<ActiveContext, "name" | "access" | "title">;
+type Invocation = Pick<CommandContext, "savedContext" | "flags" | "io">;
 
 /** A command that is missing here counts as a change. `txn`, `make-mirror` and `ui` ask for permission themselves. */
 const READING_COMMANDS: ReadonlySet<string> = new Set([
@@ -54,16 +55,36 @@ export async function permitChange(active: Guard | undefined, flags: Flags, io: 
   if ((await io.input.readLine(false)).trim() !== active.name) throw refusal("that is not its name");
 }
 
+/** Applies the guard of the cluster that the command's endpoints reach. @throws ExitError */
+export async function permitChangeInUse(
+  invocation: Invocation,
+  endpoints: () => Promise<readonly string[]>,
+): Promise<void> {
+  const { savedContext, flags, io } = invocation;
+  const active = savedContext();
+  // A command such as txn may have begun as a reader, without the file.
+  if (!active && !ignoresContexts(flags)) readContexts(contextsPath(io.env));
+  // The endpoints of a flag or a variable may be those of another context. One --confirm can name only one of the two.
+  const other = active?.hasOwnEndpoints === false ? await guardAt(invocation, await endpoints()) : undefined;
+  const isOtherGuard = other !== undefined && other.name !== active?.name && other.access !== "read-write";
+  await permitChange(isOtherGuard && active?.access !== "read-only" ? other : active, flags, io);
+}
+
+/** Returns whether any guard can apply to another cluster than the one in use. */
+export const hasGuards = ({ flags, io }: Invocation): boolean =>
+  !ignoresContexts(flags) &&
+  [...readContexts(contextsPath(io.env)).byName.values()].some(({ access = "read-write" }) => access !== "read-write");
+
 /**
  * Returns the guard of a cluster that the context in use may not describe. Of the contexts that list one of its
  * addresses, the one in use decides, or else the one that --confirm names, or else the most permissive.
  */
 export async function guardAt(
-  { savedContext, flags, io }: Pick<CommandContext, "savedContext" | "flags" | "io">,
+  { savedContext, flags, io }: Invocation,
   addresses: readonly string[],
 ): Promise<Guard | undefined> {
   const active = savedContext();
-  if (active === undefined) return undefined;
+  if (ignoresContexts(flags)) return undefined;
   const { isSameAddress } = await import("./same-cluster.ts");
   const matching = [...readContexts(contextsPath(io.env)).byName].map(
     async ([name, { endpoints, access = "read-write" }]): Promise<Guard[]> => {
@@ -75,6 +96,6 @@ export async function guardAt(
   const guards = (await Promise.all(matching))
     .flat()
     .sort((a, b) => ACCESS.indexOf(a.access) - ACCESS.indexOf(b.access));
-  const named = (wanted: string) => guards.find(({ name }) => name === wanted);
-  return named(active.name) ?? named(flags.string("confirm")) ?? guards[0];
+  const named = (wanted: string | undefined) => guards.find(({ name }) => name === wanted);
+  return named(active?.name) ?? named(flags.string("confirm")) ?? guards[0];
 }
