@@ -1,7 +1,7 @@
 // What `history` prints below a change: the fields or lines that differ from the key's previous value.
 import os from "node:os";
 import { type Change, chooseMoment, RepositoryError } from "@etcd-ts/backup";
-import { diff, diffText, fromBytes, noColors } from "@etcd-ts/cli";
+import { diff, diffText, ERROR, ExitError, fromBytes, noColors } from "@etcd-ts/cli";
 import { readKubernetes } from "@etcd-ts/kubernetes";
 import { OfflineError, readKeyValue } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../context.ts";
@@ -61,7 +61,7 @@ export function changedFields(
       );
     } catch (error) {
       // The changes are listed even if the state before them is lost, or has no room.
-      if (error instanceof OfflineError) {
+      if (error instanceof OfflineError || (error instanceof ExitError && error.exitCode === ERROR)) {
         context.io.err.write(`Warning: the first change of each key is shown without its fields: ${error.message}\n`);
       } else if (!(error instanceof RepositoryError)) throw error;
     }
