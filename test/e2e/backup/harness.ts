@@ -22,8 +22,8 @@ export class Backup implements AsyncDisposable {
   readonly #exit: Promise<unknown[]>;
   log = "";
 
-  constructor(args: readonly string[], env: Readonly<Record<string, string>> = {}) {
-    this.process = spawn(path.join(tools, "etcdctl"), ["backup", "run", ...args], {
+  constructor(args: readonly string[], env: Readonly<Record<string, string>> = {}, bin = tools) {
+    this.process = spawn(path.join(bin, "etcdctl"), ["backup", "run", ...args], {
       env: { PATH: process.env["PATH"], ...env },
     });
     this.process.stderr?.on("data", (piece: Buffer) => {
