@@ -1,8 +1,11 @@
 /** Limits and intervals of etcdserver. Source: etcd 3.5 `server/etcdserver`, unless noted otherwise. */
 import { budgetBytes } from "../lib/scheduling/memory-budget.ts";
 
-/** New proposals are refused while more than this many committed entries are unapplied. */
+/** New proposals are refused while more than this many committed entries wait for apply rather than for the disk. */
 export const APPLY_LAG_MAX = 5000;
+
+/** Minimum interval of log lines about such refusals. Not from etcd. */
+export const OVERLOAD_LOG_MS = 10_000;
 
 /** The same limit for lease revocations, with the feature gate `PriorityRequest`. */
 export const PRIORITY_APPLY_LAG_MAX = 2 * APPLY_LAG_MAX;

@@ -17,7 +17,7 @@ function setUp(deps = {}) {
   const proposed: Proposal[] = [];
   const raft = {
     propose: (proposal: Proposal) => void proposed.push(proposal),
-    committedIndex: 0,
+    dueIndex: 0,
     waitingProposals: 0,
     waitingProposalBytes: 0,
   };
@@ -79,7 +79,7 @@ it("refuses a request that is too large, or that arrives while apply lags too fa
   const { proposals, proposed, raft } = setUp();
   const large = { put: { key: Buffer.from("a"), value: Buffer.alloc(1_000) } } as never;
   expect(() => proposals.ask(large, {})).toThrow("etcdserver: request is too large");
-  raft.committedIndex = APPLY_LAG_MAX + 1;
+  raft.dueIndex = APPLY_LAG_MAX + 1;
   expect(() => proposals.ask(put, {})).toThrow("etcdserver: too many requests");
   expect(proposed).toEqual([]);
 });
@@ -121,9 +121,9 @@ it("raiseNoSpace() resolves if raft drops the proposal", async () => {
 
 it("PriorityRequest admits a lease revocation, and nothing else, at twice the usual apply lag", () => {
   const revoke = { leaseRevoke: { id: 1n } };
-  const isAdmitted = (isOn: boolean, committedIndex: number, body: object) => {
+  const isAdmitted = (isOn: boolean, dueIndex: number, body: object) => {
     const { proposals, proposed, raft } = setUp({ prefersRevocations: () => isOn });
-    raft.committedIndex = committedIndex;
+    raft.dueIndex = committedIndex;
     try {
       proposals.proposeLocally(body);
     } catch (error) {

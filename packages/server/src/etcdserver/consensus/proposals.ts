@@ -18,7 +18,7 @@ import type { Answer, RequestContext } from "../api-types.ts";
 import type { Applied } from "../apply/apply-loop.ts";
 import { requestKind } from "../apply/request-text.ts";
 import { EntryEncoder } from "./entry-encoder.ts";
-import { APPLY_LAG_MAX, PRIORITY_APPLY_LAG_MAX, WAITING_PROPOSAL_BYTES_MAX, WAITING_PROPOSALS_MAX } from "../limits.ts";
+import { APPLY_LAG_MAX, OVERLOAD_LOG_MS, PRIORITY_APPLY_LAG_MAX, WAITING_PROPOSAL_BYTES_MAX, WAITING_PROPOSALS_MAX } from "../limits.ts";
 import type { RaftLoop } from "./raft-loop.ts";
 import { TRACE_THRESHOLD_MS, traceIfLong } from "../trace.ts";
 import { type OwnRequest, PendingRequests } from "./waiters.ts";
@@ -69,7 +69,7 @@ export interface ProposalsDeps extends Pick<Environment, "audit" | "clock" | "lo
 
 /** Components that a proposal passes through. */
 export interface ProposalPath {
-  readonly raft: Pick<RaftLoop, "propose" | "committedIndex" | "waitingProposals" | "waitingProposalBytes">;
+  readonly raft: Pick<RaftLoop, "propose" | "dueIndex" | "waitingProposals" | "waitingProposalBytes">;
   readonly apply: { readonly appliedIndex: number };
 }
 
@@ -83,6 +83,7 @@ export class Proposals {
   readonly #pending: PendingRequests<Applied>;
   #stopError: (() => Error) | undefined;
   #writeRefusal: Error | undefined;
+  #overloadLoggedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(deps: ProposalsDeps, path: () => ProposalPath) {
     this.#deps = deps;
@@ -243,13 +244,25 @@ export class Proposals {
     const { raft, apply } = path;
     const isPreferred = body.leaseRevoke !== undefined && this.#deps.prefersRevocations?.();
     if (
-      raft.committedIndex > apply.appliedIndex + (isPreferred ? PRIORITY_APPLY_LAG_MAX : APPLY_LAG_MAX) ||
+      raft.dueIndex > apply.appliedIndex + (isPreferred ? PRIORITY_APPLY_LAG_MAX : APPLY_LAG_MAX) ||
       raft.waitingProposals > WAITING_PROPOSALS_MAX ||
       raft.waitingProposalBytes > WAITING_PROPOSAL_BYTES_MAX
     ) {
+      this.#logOverload(path);
       throw new EtcdError("TooManyRequests");
     }
     return path;
+  }
+
+  #logOverload({ raft, apply }: ProposalPath): void {
+    const nowMs = this.#deps.clock.monotonicMs();
+    if (nowMs < this.#overloadLoggedAtMs + OVERLOAD_LOG_MS) return;
+    this.#overloadLoggedAtMs = nowMs;
+    this.#deps.logger.warn("refusing writes with too many requests", {
+      "entries-to-apply": Math.max(0, raft.dueIndex - apply.appliedIndex),
+      "waiting-proposals": raft.waitingProposals,
+      "waiting-proposal-bytes": raft.waitingProposalBytes,
+    });
   }
 
   // ------------------------------------------------------------------------------- for the raft and apply loops

@@ -156,6 +156,26 @@ describe("RaftLoop", () => {
     expect(set.loop.committedIndex).toBe(3);
   });
 
+  it("counts committed entries as due only once they are on this member's disk, and forgives what waited for it", async () => {
+    const set = setUp();
+    await elect(set);
+    const append = async (index: number, count: number) => {
+      const entries = Array.from({ length: count }, (_, i) => Entry.create({ term: 3, index: index + 1 + i }));
+      const fields = { from: 2n, to: 1n, term: 3, index, logTerm: index === 2 ? 2 : 3, commit: index + count };
+      set.loop.process(Message.create({ type: MessageType.MsgApp, ...fields, entries }));
+      await settle();
+    };
+    set.state.isManual = true;
+    await append(2, 100);
+    expect([set.loop.committedIndex, set.loop.dueIndex]).toEqual([102, 2]);
+    set.slow.applies = [];
+    for (const { done } of set.saves) done.resolve();
+    await settle();
+    expect(set.loop.dueIndex).toBe(2);
+    for (const done of set.slow.applies) done();
+    expect(set.loop.dueIndex).toBe(102);
+  });
+
   it("lets a small save block the main thread when the member is idle", async () => {
     const set = setUp();
     await elect(set);

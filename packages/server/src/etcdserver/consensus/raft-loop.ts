@@ -119,6 +119,8 @@ export class RaftLoop {
   #leaderId = 0n;
   #term: number;
   #committedIndex: number;
+  /** Number of committed entries that are not applied yet because they had to wait for this member's disk. */
+  #diskBacklog = 0;
   #isWaking = false;
   #isPumping = false;
   #state: "new" | "running" | "ended" = "new";
@@ -149,6 +151,11 @@ export class RaftLoop {
 
   get committedIndex(): number {
     return this.#committedIndex;
+  }
+
+  /** The index that apply could have reached by now. A slow disk holds it back, and so delays writes without refusals. */
+  get dueIndex(): number {
+    return this.#committedIndex - this.#diskBacklog;
   }
 
   get leaderId(): bigint {
@@ -406,6 +413,7 @@ export class RaftLoop {
     if (ready.hardState) {
       this.#term = ready.hardState.term;
       this.#committedIndex = ready.hardState.commit;
+      this.#diskBacklog = Math.max(this.#diskBacklog, this.#committedIndex - this.#deps.raft.storage.lastIndex());
     }
     if (ready.softState && ready.softState.lead !== this.#leaderId) {
       this.#leaderId = ready.softState.lead;
@@ -485,6 +493,7 @@ export class RaftLoop {
 
   #apply(message: Message): void {
     this.#deps.sink.apply(message.entries, () => {
+      this.#diskBacklog = Math.min(this.#diskBacklog, this.#committedIndex - (message.entries.at(-1)?.index ?? 0));
       this.#respond(message.responses);
       // Does nothing within the pump, whose next round handles the responses.
       this.#pump();
