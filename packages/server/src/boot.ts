@@ -13,11 +13,17 @@ import type { BootDeps, MemberDeps, RunningEtcd } from "./boot/types.ts";
 export { startMember };
 export type { BootDeps, RunningEtcd, RunningMember } from "./boot/types.ts";
 
+const LOG_GONE =
+  "the write-ahead log has disappeared while the member ran, so it cannot repair its database: " +
+  'check the disk of the data directory, or run "etcdctl member replace"';
+
 /**
  * Starts a member with its ports. Resolves when clients are served. If the start fails, closes everything and rejects.
  */
 export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningEtcd> {
   const { clock, random, logger, onFatal } = deps;
+  // Without a log, the flags of the first start would found or join a cluster again.
+  if (deps.knownDamage && !(await hasWal(given))) throw new Error(LOG_GONE);
   const tracing = await openTracing(given, deps);
   let ports: BoundListeners;
   try {

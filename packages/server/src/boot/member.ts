@@ -26,9 +26,15 @@ import type { BootDeps, RunningMember, Start } from "./types.ts";
 
 const RECOMMENDED_REQUEST_BYTES_MAX = 10 * 1024 * 1024;
 
+/** What replaces the settings that are meant for one start, when a member starts again within its process. */
+const ON_RESTART = {
+  forceNewCluster: false,
+  bootstrapDefragThresholdMegabytes: 0,
+} as const satisfies Partial<Config>;
+
 /** Starts a member without ports, for tests and for embedding with another transport. */
 export async function startMember(given: Config | ServerConfig, deps: BootDeps): Promise<RunningMember> {
-  const config: Config = { ...defaultServerConfig(given.dataDir), ...given };
+  const config: Config = { ...defaultServerConfig(given.dataDir), ...given, ...(deps.knownDamage && ON_RESTART) };
   const { logger } = deps;
   if (config.maxRequestBytes > RECOMMENDED_REQUEST_BYTES_MAX) {
     logger.warn("exceeded recommended request limit", {
