@@ -22,7 +22,7 @@ const logger = { isDebugEnabled: false, debug() {}, info() {}, warn() {}, error(
 const eventually = (check: () => unknown) => vi.waitFor(check, { timeout: 20_000, interval: 10 });
 const open = (rotation?: string) =>
   AuditFile.open({
-    ...{ file, logger, clock: systemClock, marker: (lines: number) => `lost ${lines}\n` },
+    ...{ file, logger, clock: systemClock, marker: (lines: number | undefined) => `lost ${lines ?? "some"}\n` },
     rotation: rotation === undefined ? undefined : parseRotationConfig(rotation),
   });
 
@@ -83,16 +83,32 @@ test.skipIf(process.platform !== "linux")(
   30_000,
 );
 
-test("lines go to a new file after another program has moved the old one", async () => {
+test("the next line goes to a new file after another program has moved the old one", async () => {
   const log = await open();
   fs.renameSync(file, `${file}.1`);
-  await eventually(() => {
-    log.write("line\n");
-    expect(fs.readFileSync(file, "utf8")).toContain("line\n");
-  });
+  log.write("line\n");
   await log.close();
-  expect(log.lostLines).toBe(0);
-}, 30_000);
+  expect([`${file}.1`, file].map((name) => fs.readFileSync(name, "utf8"))).toEqual(["", "line\n"]);
+});
+
+test("lines are written again if the file is deleted while they are on their way", async () => {
+  const log = await open();
+  const { stat } = fs.promises;
+  vi.spyOn(fs.promises, "stat").mockImplementationOnce((name) => stat(name).finally(() => fs.rmSync(file)));
+  log.write("line\n");
+  await log.close();
+  expect([fs.readFileSync(file, "utf8"), log.writtenLines]).toEqual(["line\n", 1]);
+});
+
+test("a truncation by another program is marked", async () => {
+  const log = await open();
+  log.write("copied or not\n");
+  await eventually(() => expect(log.writtenLines).toBe(1));
+  fs.truncateSync(file);
+  log.write("line\n");
+  await log.close();
+  expect(fs.readFileSync(file, "utf8")).toBe("lost some\nline\n");
+});
 
 test("rotation keeps every line, in files that only their owner reads", async () => {
   const log = await open('{"maxsize": 1, "compress": true}');

@@ -1,6 +1,7 @@
 /**
  * Appends the lines of the audit log to a file. All I/O is asynchronous, so a slow disk does not hold up the member.
- * Lines that cannot be written or held are counted, and a marker takes their place.
+ * Lines that cannot be written or held are counted, and a marker takes their place. Another program may move or
+ * truncate the file at any time, so its path is checked before and after each write.
  */
 import { constants, type Stats } from "node:fs";
 import fs, { type FileHandle } from "node:fs/promises";
@@ -8,6 +9,7 @@ import path from "node:path";
 import type { Clock, Timer } from "./lib/clock.ts";
 import { fileErrorText } from "./lib/go-errors.ts";
 import type { Logger } from "./lib/log.ts";
+import { StartError } from "./lib/start-error.ts";
 import { backupPath, compressFile, expiredBackups, mustRotate, type RotationConfig } from "./log-rotation.ts";
 
 /** Lines are collected for this long, and then written together. */
@@ -16,13 +18,14 @@ const BATCH_MS = 10;
 const TEXT_CHARS = 8 * 1024;
 /** Lines beyond this size are dropped until the disk has caught up. */
 const WAITING_BYTES_MAX = 32 * 1024 * 1024;
-/** Interval of attempts after a failed write, and of checks whether another program has moved the file. */
+/** Interval of attempts after a failed write or rotation. */
 const RETRY_MS = 1000;
 /** A stop waits this long for the disk. */
 const CLOSE_MS = 2000;
 /** How much of the end of an existing file is read at the start. */
 const TAIL_BYTES = 1024 * 1024;
 const NEWLINE = 10;
+const OPEN_FAILED = "failed to open the audit log";
 
 /** Without O_NONBLOCK, a pipe that nobody reads would occupy a thread for ever. */
 const APPEND = constants.O_WRONLY | constants.O_APPEND | constants.O_CREAT | constants.O_NONBLOCK;
@@ -32,8 +35,8 @@ export interface AuditFileOptions {
   readonly rotation: RotationConfig | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Returns the line that stands for lost ones. */
-  marker(lines: number): string;
+  /** Returns the line that stands for lost ones; without a number, for those that a truncation may have dropped. */
+  marker(lines: number | undefined): string;
 }
 
 /** Encoded lines. */
@@ -48,7 +51,7 @@ export class AuditFile {
   /** The end of the file as it was found. */
   tail = "";
   readonly #options: AuditFileOptions;
-  #open: { readonly handle: FileHandle; readonly stats: Stats; bytes: number; checkedMs: number } | undefined;
+  #open: { readonly handle: FileHandle; readonly stats: Stats; bytes: number } | undefined;
   /** The waiting lines: first the pieces, then the text. */
   #pieces: Piece[] = [];
   #waitingBytes = 0;
@@ -59,6 +62,9 @@ export class AuditFile {
   #lostAfter = 0;
   /** The file ends within a line. */
   #isCutOff = false;
+  /** Another program has truncated the file, which has no marker for that yet. */
+  #isTruncated = false;
+  #rotatesAtMs = Number.NEGATIVE_INFINITY;
   #isFailing = false;
   #isClosed = false;
   #timer: Timer | undefined;
@@ -79,10 +85,13 @@ export class AuditFile {
     } catch (error) {
       // Opening one fails like opening a pipe without a reader, but for ever.
       if ((await fs.stat(options.file).catch(() => undefined))?.isSocket()) {
-        throw new Error(`--audit-log: ${options.file} is a socket, which cannot be opened; name a file or a pipe`);
+        throw new StartError(
+          OPEN_FAILED,
+          `--audit-log: ${options.file} is a socket, which cannot be opened; name a file or a pipe`,
+        );
       }
       if (!["ENOSPC", "EDQUOT", "ENXIO"].includes((error as NodeJS.ErrnoException).code ?? "")) {
-        throw new Error(`--audit-log: ${fileErrorText("open", options.file, error)}`);
+        throw new StartError(OPEN_FAILED, `--audit-log: ${fileErrorText("open", options.file, error)}`);
       }
     }
     return log;
@@ -151,7 +160,17 @@ export class AuditFile {
     ];
     [this.#pieces, this.#waitingBytes, this.#lostBefore, this.#lostAfter] = [[], 0, 0, 0];
     try {
-      while (left.length > 0) await this.#writeSome(left);
+      await this.#followPath();
+      for (let mayRepeat = true; left.length > 0 || this.#isTruncated; ) {
+        if (this.#isTruncated) left.unshift({ bytes: Buffer.from(marker(undefined)), lines: 0 });
+        this.#isTruncated = false;
+        const written = await this.#writeSome(left);
+        // Whoever moved the file may have compressed it before these lines arrived. Twice is better than never.
+        if ((await this.#followPath()) && mayRepeat) {
+          left.unshift(...written.map((bytes) => ({ bytes, lines: 0 })));
+          mayRepeat = false;
+        }
+      }
       if (this.#isFailing && lostAfter === 0)
         logger.info("the audit log is written again", { "lost-lines": this.lostLines });
       this.#isFailing = lostAfter > 0;
@@ -164,14 +183,14 @@ export class AuditFile {
     }
   }
 
-  /** Writes as many pieces as fit before the next rotation, and removes what was written. */
-  async #writeSome(pieces: Piece[]): Promise<void> {
-    const { clock, rotation } = this.#options;
+  /** Writes as many pieces as fit before the next rotation, and removes what was written. Returns the whole ones. */
+  async #writeSome(pieces: Piece[]): Promise<Buffer[]> {
+    const { clock } = this.#options;
     const open = await this.#fileFor(pieces[0]?.bytes.length ?? 0);
     const buffers: Buffer[] = [];
     let size = open.bytes;
     for (const { bytes } of pieces) {
-      if (buffers.length > 0 && rotation && open.stats.isFile() && mustRotate(size, bytes.length, rotation)) break;
+      if (buffers.length > 0 && this.#dueRotation(size, bytes.length)) break;
       buffers.push(bytes);
       size += bytes.length;
     }
@@ -195,6 +214,7 @@ export class AuditFile {
       piece.lines -= lines;
     }
     pieces.splice(0, whole);
+    return buffers.slice(0, whole);
   }
 
   #report(error: unknown): void {
@@ -207,7 +227,7 @@ export class AuditFile {
     if (this.#open) return this.#open;
     const handle = await fs.open(this.#options.file, APPEND, 0o600);
     const stats = await handle.stat();
-    this.#open = { handle, stats, bytes: stats.size, checkedMs: this.#options.clock.monotonicMs() };
+    this.#open = { handle, stats, bytes: stats.size };
     return this.#open;
   }
 
@@ -217,23 +237,35 @@ export class AuditFile {
     await open?.handle.close().catch((error: unknown) => this.#report(error));
   }
 
-  /** Returns the file to append to: a new one if the old one is full, or was moved or deleted. */
-  async #fileFor(addedBytes: number) {
-    const { clock, file, rotation } = this.#options;
-    let open = await this.#opened();
-    if (!open.stats.isFile()) return open;
-    if (clock.monotonicMs() - open.checkedMs >= RETRY_MS) {
-      const found = await fs.stat(file).catch(() => undefined);
-      open.checkedMs = clock.monotonicMs();
-      if (found?.ino === open.stats.ino) open.bytes = found.size;
-      else await this.#closeFile();
-      open = await this.#opened();
+  /** Notices what another program has done to the file. Returns whether it was moved or deleted. */
+  async #followPath(): Promise<boolean> {
+    const open = this.#open;
+    if (!open?.stats.isFile()) return false;
+    const found = await fs.stat(this.#options.file).catch(() => undefined);
+    if (found?.ino !== open.stats.ino) {
+      await this.#closeFile();
+      return true;
     }
-    if (rotation && !this.#isCutOff && mustRotate(open.bytes, addedBytes, rotation)) await this.#rotate(rotation);
+    // logrotate's copytruncate drops what was written between its copy and the truncation.
+    this.#isTruncated ||= found.size < open.bytes;
+    open.bytes = found.size;
+    return false;
+  }
+
+  #dueRotation(fileBytes: number, addedBytes: number): RotationConfig | undefined {
+    const { clock, rotation } = this.#options;
+    const isDue = rotation && this.#open?.stats.isFile() && mustRotate(fileBytes, addedBytes, rotation);
+    return isDue && clock.monotonicMs() >= this.#rotatesAtMs ? rotation : undefined;
+  }
+
+  /** Returns the file to append to: a new one if the old one is full. */
+  async #fileFor(addedBytes: number) {
+    const rotation = this.#dueRotation((await this.#opened()).bytes, addedBytes);
+    if (rotation && !this.#isCutOff) await this.#rotate(rotation);
     return this.#opened();
   }
 
-  /** If the file cannot be renamed, it grows on, and counts as empty until its size is next checked. */
+  /** If the file cannot be renamed, it grows on until the next attempt. */
   async #rotate(rotation: RotationConfig): Promise<void> {
     const { clock, file, logger } = this.#options;
     const warn = (error: unknown): void => logger.warn("failed to rotate the audit log", { path: file, error });
@@ -243,7 +275,7 @@ export class AuditFile {
     try {
       await fs.rename(file, backup);
     } catch (error) {
-      if (this.#open) this.#open.bytes = 0;
+      this.#rotatesAtMs = clock.monotonicMs() + RETRY_MS;
       return warn(error);
     }
     await this.#closeFile();

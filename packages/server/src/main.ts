@@ -36,6 +36,7 @@ import { serveFailpoints } from "./lib/failpoint-control.ts";
 import { fileErrorText, lmdbErrorText } from "./lib/go-errors.ts";
 import type { Logger } from "./lib/log.ts";
 import { systemRandom } from "./lib/random.ts";
+import { StartError } from "./lib/start-error.ts";
 import { ETCD_VERSION, OWN_VERSION } from "./lib/version.ts";
 import { openLogger, stderrLogger, type ZapLogger } from "./log-output.ts";
 
@@ -280,7 +281,8 @@ function exitWithFailure(logger: ZapLogger, message: string, error: unknown): ne
   if (error instanceof Error && error.name === "InvalidDowngradeError" && "fields" in error) {
     logger.fatal(error.message, error.fields as Record<string, unknown>);
   } else {
-    logger.fatal(message, error instanceof DamageError ? { error, damage: error.detail } : { error });
+    const fields = error instanceof DamageError ? { error, damage: error.detail } : { error };
+    logger.fatal(error instanceof StartError ? error.logMessage : message, fields);
   }
   process.exit(1);
 }

@@ -16,10 +16,12 @@ import {
   temporaryFolder,
   until,
 } from "../harness/processes.ts";
+import { STARTS, startAs } from "../harness/starts.ts";
 import { type Slot, TestCluster, threeOfOurs } from "../harness/test-cluster.ts";
 
 const DAMAGED = "etcdserver: the database of this member is damaged";
 const FAST = { heartbeatMs: 50, electionMs: 500 };
+const QUIET = { seed: 1, cluster: FAST, print: () => {} };
 const ctl = ({ endpoint }: Pick<Slot, "endpoint">, ...args: string[]) =>
   run("etcdctl", ["--endpoints", endpoint, ...args]);
 
@@ -134,7 +136,9 @@ describe("a member with peers", () => {
     await until("two members have a leader", () => b.member?.isHealthy());
     damage(b);
     expect((await ctl(b, "get", "account", "--consistency=s")).stdout).not.toContain("9000");
-    await until("the repair has ended", () => b.member?.log.includes("renamed the damaged database"));
+    // The quorum needs the member, which therefore goes on working until the third is back.
+    await fill(b, ["e", "f", "g"]);
+    expect(b.member?.log).not.toContain("starting again");
     await cluster.restart(c);
     await expectRepaired(cluster, b);
 
@@ -198,6 +202,77 @@ describe("a member with peers", () => {
     await expectRepaired(cluster, a);
   }, 240_000);
 
+  test("gets the leader's snapshot although its log has every entry, and uses the log if no member is intact", async () => {
+    await using cluster = await TestCluster.start({ ...FAST, bins: threeOfOurs });
+    const [a] = cluster.slots as [Slot];
+    await fill(a);
+    await cluster.settledHash();
+    await Promise.all(cluster.slots.map(({ member }) => member?.stop()));
+    expect(cluster.slots.map(damage)).toEqual([true, true, true]);
+    await Promise.all(cluster.slots.map((slot) => cluster.restart(slot)));
+    for (const slot of cluster.slots) await expectRepaired(cluster, slot);
+    expect(cluster.logs(1000)).toMatch(/rebuilding the database from the log.*verified the database/s);
+
+    await a.member?.stop();
+    expect(damage(a)).toBe(true);
+    await cluster.launch(a);
+    await expectRepaired(cluster, a);
+    expect(a.member?.log).not.toContain("from the log");
+  }, 240_000);
+
+  test("does not take the log of a restored cluster for all of its keys", async () => {
+    await using cluster = await TestCluster.start({ ...FAST, bins: threeOfOurs });
+    const [a, b, c] = cluster.slots as [Slot, Slot, Slot];
+    await fill(a);
+    await startAs("restored", cluster, threeOfOurs);
+    await a.member?.stop();
+    fs.rmSync(path.dirname(databaseOf(a)), { recursive: true });
+    await cluster.launch(a);
+    await expectRepaired(cluster, a);
+
+    await Promise.all([a, b, c].map((slot) => cluster.kill(slot)));
+    fs.rmSync(path.dirname(databaseOf(b)), { recursive: true });
+    b.flags = [...b.flags, "--force-new-cluster"];
+    const alone = await cluster.launch(b);
+    await alone.ended();
+    expect(alone.log).toMatch(/"fatal".*this cluster was restored from a snapshot/);
+  }, 240_000);
+
+  test("compares what it has rebuilt with the others before it serves, and replaces it if it differs", async () => {
+    await using cluster = await TestCluster.start({ ...FAST, bins: threeOfOurs });
+    const [a, b] = cluster.slots as [Slot, Slot];
+    await fill(a);
+    await cluster.settledHash();
+    await b.member?.stop();
+    // The database of etcd has no checksums, so the changed value gets a valid one on the way back.
+    await must("etcdutl", ["migrate", "--data-dir", b.dataDir, "--to", "bbolt"]);
+    const bolt = path.join(b.dataDir, "member/snap/db");
+    fs.writeFileSync(bolt, fs.readFileSync(bolt, "latin1").replaceAll("balance=1000", "balance=9000"), "latin1");
+    await must("etcdutl", ["migrate", "--data-dir", b.dataDir, "--to", "lmdb"]);
+    // As if it had been killed between a rebuild and the comparison.
+    const marker = `${databaseOf(b)}.unverified`;
+    fs.writeFileSync(marker, "");
+    await cluster.launch(b);
+    await expectRepaired(cluster, b);
+    expect(b.member?.log.split("ready to serve client requests")[0]).toMatch(
+      /keys differ from the cluster's.*has the hash/,
+    );
+    expect(fs.existsSync(marker)).toBe(false);
+
+    // The latest revision is compacted, and has no hash of its own.
+    await must("etcdctl", [
+      "--endpoints",
+      a.endpoint,
+      "compaction",
+      "--physical",
+      `${(await cluster.settledHash()).revision}`,
+    ]);
+    await b.member?.stop();
+    fs.writeFileSync(marker, "");
+    await cluster.restart(b);
+    expect(b.member?.log).toMatch(/verified the database against other members.*ready to serve client requests/s);
+  }, 240_000);
+
   test("serves no changed byte, and does not diverge", async () => {
     const outcomes = await byteFlips({ rounds: 8, seed: 1, cluster: FAST, print: () => {} });
     expect([...outcomes.keys()].filter((outcome) => outcome !== "without effect")).not.toEqual([]);
@@ -205,12 +280,20 @@ describe("a member with peers", () => {
 
   test("keeps the cluster available through each second fault", async () => {
     const faults = SECOND_FAULTS;
-    await damageRounds({ rounds: faults.length, faults, source: "leader", seed: 1, cluster: FAST, print: () => {} });
+    await damageRounds({ ...QUIET, rounds: faults.length, faults, hasSnapshots: true, starts: ["new"] });
   }, 240_000);
+
+  test.each(STARTS.filter((start) => start !== "new"))(
+    "keeps the members and keys of a %s cluster",
+    (start) => damageRounds({ ...QUIET, rounds: 1, hasSnapshots: false, starts: [start] }),
+    240_000,
+  );
 
   test("raises no alarm when it rebuilds more than its quota from the log", async () => {
     const faults = ["a near quota", "a full disk"] as const;
-    await damageRounds({ rounds: 2, faults, source: "log", seed: 1, cluster: FAST, print: () => {} });
+    // A leader of ours would send a snapshot.
+    const bins = realBin ? [ourBin, realBin, realBin] : threeOfOurs;
+    await damageRounds({ ...QUIET, rounds: 2, faults, bins, hasSnapshots: false, starts: ["new"] });
   }, 240_000);
 
   test("serves on while the disk has no room for a repair, and answers probes during one", async () => {

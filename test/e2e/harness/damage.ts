@@ -1,6 +1,7 @@
 /**
  * Damages the database of a member of three while a second fault happens. Writes must succeed whenever a majority runs
- * and one of them has a sound database. No member may serve a wrong value, lose a write, raise an alarm or diverge.
+ * and one of them has a sound database. No member may serve a wrong value, lose a write, raise an alarm or diverge,
+ * and the membership must not change.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -10,6 +11,7 @@ import { CompareTarget, KV } from "@etcd-ts/client/wire";
 import { type Random, SeededRandom } from "../../../packages/server/src/lib/random.ts";
 import { databaseOf, flipByte } from "./flips.ts";
 import { httpGet, ourBin, repoRoot, until } from "./processes.ts";
+import { firstBins, STARTS, type Start, startAs } from "./starts.ts";
 import { type ClusterOptions, type Slot, TestCluster, threeOfOurs } from "./test-cluster.ts";
 
 export interface DamageOptions {
@@ -20,12 +22,14 @@ export interface DamageOptions {
   readonly cluster?: Partial<ClusterOptions> | undefined;
   /** Takes these in turn, instead of random ones. */
   readonly faults?: readonly SecondFault[] | undefined;
-  /** Default: a random one for each cluster. */
-  readonly source?: "leader" | "log" | undefined;
+  /** Whether the members take raft snapshots. Default: a random choice for each cluster. */
+  readonly hasSnapshots?: boolean | undefined;
+  /** Default: all in turn. */
+  readonly starts?: readonly Start[] | undefined;
   print(line: string): void;
 }
 
-const ROUNDS_PER_CLUSTER = 20;
+const ROUNDS_PER_CLUSTER = 5;
 const QUOTA_BYTES = 4 * 1024 * 1024;
 const BALANCE = "balance=1000";
 
@@ -55,13 +59,13 @@ class Round {
   readonly a: Slot;
   readonly b: Slot;
 
-  constructor(cluster: TestCluster, client: Client, random: Random, written: string[]) {
+  constructor(cluster: TestCluster, client: Client, random: Random, written: string[], victim?: Slot) {
     this.cluster = cluster;
     this.client = client;
     this.random = random;
     this.#written = written;
     const ours = cluster.slots.filter(({ bin }) => bin === ourBin);
-    this.victim = ours[random.below(ours.length)] as Slot;
+    this.victim = victim ?? (ours[random.below(ours.length)] as Slot);
     const others = cluster.slots.filter((slot) => slot !== this.victim);
     [this.a, this.b] = (random.below(2) === 0 ? others : others.reverse()) as [Slot, Slot];
   }
@@ -124,7 +128,7 @@ class Round {
     cluster.network.heal();
     for (const slot of cluster.slots) {
       fs.rmSync(tightDiskFile(slot), { force: true });
-      if (slot.member?.process.exitCode) throw new Error(`${slot.name} has ended`);
+      if (typeof slot.member?.process.exitCode === "number") throw new Error(`${slot.name} has ended`);
       if (!slot.member?.isRunning) await cluster.launch(slot);
     }
     for (const slot of cluster.slots) {
@@ -136,6 +140,17 @@ class Round {
       if (served.get("account") !== BALANCE) throw new Error(`${slot.name} served ${served.get("account")}`);
       const lost = this.#written.find((key) => served.get(key) !== key);
       if (lost) throw new Error(`${slot.name} has lost ${lost}`);
+      const { members } = await this.persist(slot, (options) => client.cluster.memberList(options));
+      const voters = members.flatMap(({ id, isLearner }) => (isLearner ? [] : [id])).sort();
+      if (
+        voters.join() !==
+          cluster.slots
+            .map(({ id }) => id)
+            .sort()
+            .join() ||
+        members.length !== voters.length
+      )
+        throw new Error(`${slot.name} lists the members ${members.map(({ name }) => name)}`);
       // With an alarm, this would fail.
       await this.write(slot, 1);
     }
@@ -144,6 +159,17 @@ class Round {
 }
 
 const secondFaults = {
+  /** The member repairs itself within its process, which still has the flags of its start. */
+  async "no second fault"(round: Round) {
+    const { victim, a } = round;
+    const before = victim.member?.log.length;
+    await until("the value is in the file", () => damageValue(victim));
+    await until("the member is repaired", async () => {
+      await round.readBalance(victim);
+      return victim.member?.log.includes("renamed the damaged database", before);
+    });
+    await round.write(a);
+  },
   /** The damaged member has the longest log, perhaps with a snapshot after the end of the other's. */
   async "the only sound member is behind"(round: Round) {
     const { cluster, victim, a, b, random } = round;
@@ -223,42 +249,52 @@ const secondFaults = {
 export type SecondFault = keyof typeof secondFaults;
 export const SECOND_FAULTS = Object.keys(secondFaults) as SecondFault[];
 
+/** A cluster's first round damages the member whose start was special, while that process still runs. */
 export async function damageRounds(options: DamageOptions): Promise<void> {
-  const { rounds, seed, faults, print, bins = threeOfOurs } = options;
+  const { rounds, seed, faults, print, bins = threeOfOurs, starts = STARTS } = options;
   const counts = new Map<string, number>();
-  for (let done = 0; done < rounds; ) {
-    const clusterSeed = seed + done;
+  for (let done = 0, clusterSeed = seed; done < rounds; clusterSeed++) {
     const random = new SeededRandom(clusterSeed);
-    const source = options.source ?? (random.below(4) === 0 ? "log" : "leader");
+    const start = starts[clusterSeed % starts.length] as Start;
+    const hasSnapshots = options.hasSnapshots ?? random.below(4) > 0;
     await using cluster = await TestCluster.start({
       ...options.cluster,
-      bins,
+      bins: firstBins(start, bins),
       hasProxies: true,
-      flags: [`--quota-backend-bytes=${QUOTA_BYTES}`, ...(source === "leader" ? ["--snapshot-count=20"] : [])],
-      flagsOf: async ({ bin }) => (bin === ourBin ? ["--experimental-snapshot-catchup-entries=10"] : []),
-      env: tightDiskEnv,
+      flags: [
+        `--quota-backend-bytes=${QUOTA_BYTES}`,
+        "--strict-reconfig-check=false",
+        ...(hasSnapshots ? ["--snapshot-count=20"] : []),
+      ],
+      // A variable, because a member may change its program, and etcd 3.5 lacks this flag.
+      env: async (slot) => ({
+        ...(await tightDiskEnv(slot)),
+        ...(slot.bin === ourBin && { ETCD_EXPERIMENTAL_SNAPSHOT_CATCHUP_ENTRIES: "10" }),
+      }),
     });
     const client = await cluster.client;
     const written: string[] = [];
-    const first = new Round(cluster, client, random, written);
+    const first = new Round(cluster, client, random, written, cluster.slots[0]);
     await first.persist(first.a, (call) => client.put("account", BALANCE, call));
     await first.write(first.a, 30);
+    const special = await startAs(start, cluster, bins);
     await first.finish();
-    for (let i = 1; i <= ROUNDS_PER_CLUSTER && done < rounds; i++, done++) {
-      const fault =
-        faults?.[done % faults.length] ?? (SECOND_FAULTS[random.below(SECOND_FAULTS.length)] as SecondFault);
-      const round = new Round(cluster, client, random, written);
+    for (let i = 1; done < rounds && (faults || i <= ROUNDS_PER_CLUSTER); i++, done++) {
+      const anyFault = i === 1 ? "no second fault" : (SECOND_FAULTS[random.below(SECOND_FAULTS.length)] as SecondFault);
+      const fault = faults?.[done % faults.length] ?? anyFault;
+      const round = new Round(cluster, client, random, written, i === 1 ? special : undefined);
       try {
         await secondFaults[fault](round);
         await round.finish();
       } catch (error) {
-        const where = `seed ${clusterSeed}, round ${i}, ${round.victim.name} damaged, ${fault}`;
+        const where = `seed ${clusterSeed}, ${start} cluster, round ${i}, ${round.victim.name} damaged, ${fault}`;
         throw new Error(`${where}: ${(error as Error).message} (${(error as Error).cause})\n${cluster.logs(40)}`, {
           cause: error,
         });
       }
       counts.set(fault, (counts.get(fault) ?? 0) + 1);
     }
-    print(`seed ${clusterSeed}, ${done} rounds: ${[...counts].map(([name, count]) => `${count} ${name}`).join(", ")}`);
+    const summary = [...counts].map(([name, count]) => `${count} ${name}`).join(", ");
+    print(`seed ${clusterSeed}, ${start} cluster, ${done} rounds: ${summary}`);
   }
 }

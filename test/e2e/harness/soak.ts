@@ -105,7 +105,12 @@ export const soaks: Readonly<Record<string, Soak>> = {
     run: (options) => byteFlips({ ...options, bins: mixed(1) }),
     needsReal: true,
   },
-  damage: { about: "a damaged database together with a second fault", rounds: 200, run: damageRounds },
+  damage: {
+    about:
+      "a damaged database together with a second fault, in new, restored, forced and moved clusters, and after a replacement",
+    rounds: 100,
+    run: damageRounds,
+  },
   "mixed-damage": {
     about: "a damaged database together with a second fault, beside two etcd members",
     rounds: 60,

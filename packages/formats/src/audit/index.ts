@@ -29,6 +29,7 @@ export interface AuditLine {
   readonly client?: string;
   readonly call?: string;
   readonly origin?: string;
+  readonly originName?: string;
   readonly internal?: boolean;
   readonly keys?: readonly AuditKey[];
   readonly moreKeys?: boolean;
@@ -36,7 +37,11 @@ export interface AuditLine {
   readonly expired?: boolean;
   readonly revision?: number;
   readonly atRevision?: number;
+  readonly fromRevision?: number;
   readonly toRevision?: number;
+  /** So many revisions before this line's changed only keys below `excludedPrefixes`. */
+  readonly excluded?: number;
+  readonly excludedPrefixes?: readonly string[];
   readonly term?: number;
   readonly index?: number;
   readonly replayed?: boolean;
@@ -64,8 +69,27 @@ export function parseAuditLine(text: string): AuditLine | undefined {
   if (line.v > AUDIT_VERSION) return line;
   const isWhole =
     [line.time, line.cluster, line.member, line.name, line.op].every((field) => typeof field === "string") &&
-    isAbsentOr("string", line.user, line.certificate, line.client, line.call, line.origin, line.lease) &&
-    isAbsentOr("number", line.revision, line.atRevision, line.toRevision, line.index) &&
+    isAbsentOr(
+      "string",
+      line.user,
+      line.certificate,
+      line.client,
+      line.call,
+      line.origin,
+      line.originName,
+      line.lease,
+    ) &&
+    isAbsentOr(
+      "number",
+      line.revision,
+      line.atRevision,
+      line.fromRevision,
+      line.toRevision,
+      line.excluded,
+      line.index,
+    ) &&
+    (line.excludedPrefixes === undefined ||
+      (Array.isArray(line.excludedPrefixes) && line.excludedPrefixes.every((prefix) => typeof prefix === "string"))) &&
     (line.keys === undefined || (Array.isArray(line.keys) && line.keys.every(isKey)));
   return isWhole ? line : undefined;
 }

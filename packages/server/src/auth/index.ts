@@ -8,5 +8,5 @@
  */
 export { Auth } from "./auth.ts";
 export type { AuthStore } from "./auth-store.ts";
-export { checkNewName } from "./rows.ts";
+export { checkNewName, isNameTooLong } from "./rows.ts";
 export type { Caller, Credentials } from "./types.ts";

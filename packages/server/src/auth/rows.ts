@@ -37,8 +37,10 @@ export function writeRevision(tx: BackendTxn, revision: number): void {
  * accept a longer name or panic when applying it.
  */
 export function checkNewName(name: string): void {
-  if (stringBytes(name).length > NAME_BYTES_MAX) throw new EtcdError("InvalidAuthManagement");
+  if (isNameTooLong(name)) throw new EtcdError("InvalidAuthManagement");
 }
+
+export const isNameTooLong = (name: string): boolean => stringBytes(name).length > NAME_BYTES_MAX;
 
 /** Returns the accessors of a table whose rows are keyed by their name. */
 function namedRows<Row extends { readonly name: Uint8Array }>(

@@ -6,7 +6,13 @@ import { parseRotationConfig } from "../log-rotation.ts";
 import type { MvccStore } from "../mvcc/index.ts";
 import type { Start } from "./types.ts";
 
-export async function openAudit(start: Start, { cluster, storage }: Bootstrapped, store: MvccStore): Promise<Audit> {
+/** @param offAfterRevision see {@link Audit.start} */
+export async function openAudit(
+  start: Start,
+  { cluster, storage }: Bootstrapped,
+  store: MvccStore,
+  offAfterRevision: number | undefined,
+): Promise<Audit> {
   const { clock, config, logger, metrics } = start;
   // Such as /dev/stdout, which may lead to a regular file.
   const isDevice = /^\/(dev\/(std|fd\/)|proc\/)/.test(config.auditLog);
@@ -18,10 +24,19 @@ export async function openAudit(start: Start, { cluster, storage }: Bootstrapped
     marker: (lines) => audit.lostMarker(lines),
   });
   start.onClose(() => file.close());
-  const { name, auditLogReadPrefixes: readPrefixes } = config;
-  const audit: Audit = new Audit({ clock, name, readPrefixes, cluster, store, write: (line) => file.write(line) });
+  const { name, auditLogReadPrefixes: readPrefixes, auditLogExcludePrefixes: excludedPrefixes } = config;
+  const audit: Audit = new Audit({
+    clock,
+    name,
+    readPrefixes,
+    excludedPrefixes,
+    cluster,
+    store,
+    write: (line) => file.write(line),
+  });
+  start.onClose(() => audit.stop());
   const index = storage.lastIndex();
-  audit.start(file.tail, { index, term: storage.term(index) });
+  audit.start(file.tail, { index, term: storage.term(index) }, offAfterRevision);
   file.tail = "";
   metrics.collect(() => [
     counter("etcd_ts_audit_lines_total", "Lines written to the audit log.", file.writtenLines),

@@ -32,6 +32,7 @@ import {
   walMetrics,
   writeMigrationNote,
 } from "../storage/index.ts";
+import { type Markers, markersIn } from "../storage/internal.ts";
 import { linkOptions, peerClient } from "./peers.ts";
 import type { Start } from "./types.ts";
 
@@ -42,6 +43,7 @@ export interface MemberFiles {
   readonly backend: Backend;
   readonly booted: Bootstrapped;
   readonly received: ReceivedDatabases;
+  readonly markers: Markers;
   readonly isRestored: boolean;
   readonly repairCount: number;
 }
@@ -55,9 +57,10 @@ export async function openFiles(start: Start, onDamage: (damage: DamageError) =>
   const lock = await lockDataDir(paths);
   start.onClose(() => lock.release());
   const { isRestored } = await prepareMemberFiles(paths);
-  await importBoltFileOnce(paths, logger);
+  const markers = markersIn(paths.snapDir);
+  await importBoltFileOnce(paths, markers, logger);
   const walOptions = { clock, logger, unsafeNoFsync: config.unsafeNoFsync, observer: walMetrics(metrics) };
-  const checked = await checkAndRepair(start, paths, walOptions);
+  const checked = await checkAndRepair(start, paths, markers, walOptions);
   const earlyWal = checked.start?.opened.wal;
   start.onClose(() => earlyWal?.close());
   if (checked.isRepaired) repairs.set(paths.dataDir, (repairs.get(paths.dataDir) ?? 0) + 1);
@@ -109,23 +112,33 @@ export async function openFiles(start: Start, onDamage: (damage: DamageError) =>
   start.onClose(() => booted.wal.close());
   await retireBoltFile(paths, booted.storage.lastIndex(), logger);
   const received = new ReceivedDatabases(booted.snaps, isInline);
-  return { backend, booted, received, isRestored, repairCount: repairs.get(paths.dataDir) ?? 0 };
+  return { backend, booted, received, markers, isRestored, repairCount: repairs.get(paths.dataDir) ?? 0 };
 }
 
-function checkAndRepair(start: Start, paths: DataDirPaths, walOptions: WalOptions): Promise<CheckedDatabase> {
+/** Lets the member's probes and metrics say what its repair is doing. */
+export function reportRepair({ config, onRepair }: Start, text: string): void {
+  onRepair?.({
+    reason: `${DAMAGE_TEXT} and is being repaired: ${text}`,
+    families: familiesDuringRepair(repairs.get(config.dataDir) ?? 0),
+  });
+}
+
+function checkAndRepair(
+  start: Start,
+  paths: DataDirPaths,
+  markers: Markers,
+  walOptions: WalOptions,
+): Promise<CheckedDatabase> {
   const { config, clock, logger, random } = start;
   return checkDatabase({
     env: { clock, config, logger },
     random,
     paths,
+    markers,
     walOptions,
     knownDamage: start.knownDamage,
     isInline: start.backendCommits === "inline",
-    onStatus: (text) =>
-      start.onRepair?.({
-        reason: `${DAMAGE_TEXT} and is being repaired: ${text}`,
-        families: familiesDuringRepair(repairs.get(paths.dataDir) ?? 0),
-      }),
+    onStatus: (text) => reportRepair(start, text),
     peers: {
       remote: peerClient(start),
       connect: ({ cluster, sink, saveDatabase }) => {
@@ -181,9 +194,10 @@ async function checkBackendIsCurrent(paths: DataDirPaths, snaps: SnapStore, snap
 }
 
 /** Imports the database of a stopped etcd into a new backend, once. */
-async function importBoltFileOnce(paths: DataDirPaths, logger: Logger): Promise<void> {
+async function importBoltFileOnce(paths: DataDirPaths, markers: Markers, logger: Logger): Promise<void> {
   const { boltFile, backendFile } = paths;
   if ((await systemFiles.exists(backendFile)) || !(await systemFiles.exists(boltFile))) return;
+  await markers.etcdLog.set();
   const { rows, revision } = await importBolt({ boltPath: boltFile, backendPath: backendFile });
   logger.info("imported the database of another etcd", { path: boltFile, rows, revision });
 }

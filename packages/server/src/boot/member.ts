@@ -18,8 +18,9 @@ import { Registry } from "../lib/metrics.ts";
 import { storeFamilies } from "../mvcc/index.ts";
 import { RawNode } from "../raft/index.ts";
 import { exportBolt } from "../storage/index.ts";
+import { startAudit } from "./audit-state.ts";
 import { defragmentAutomatically } from "./auto-defrag.ts";
-import { type MemberFiles, openFiles } from "./files.ts";
+import { type MemberFiles, openFiles, reportRepair } from "./files.ts";
 import { answerPeers, linkOptions } from "./peers.ts";
 import { openAuth, openStores } from "./stores.ts";
 import type { BootDeps, RunningMember, Start } from "./types.ts";
@@ -29,6 +30,7 @@ const RECOMMENDED_REQUEST_BYTES_MAX = 10 * 1024 * 1024;
 /** What replaces the settings that are meant for one start, when a member starts again within its process. */
 const ON_RESTART = {
   forceNewCluster: false,
+  applyRulesOf: "",
   bootstrapDefragThresholdMegabytes: 0,
 } as const satisfies Partial<Config>;
 
@@ -131,7 +133,7 @@ async function createServer(
     ...repairMetrics(metrics, () => server.damage.found !== undefined, files.repairCount),
     proposed: () => pace.recordRequest(),
   };
-  const audit = config.auditLog === "" ? undefined : await (await import("./audit.ts")).openAudit(start, booted, store);
+  const audit = await startAudit(start, booted, store);
   const server: EmbeddedServer = new EmbeddedServer({
     env: { clock, logger, config, observer, audit },
     state: { backend, store, lessor, auth, cluster },
@@ -139,10 +141,15 @@ async function createServer(
     start: booted,
     exportImage: (options) => exportBolt(backend, { ...options, isInline }),
     received,
+    markers: files.markers,
+    onRepairStatus: (text) => reportRepair(start, text),
     transport,
   });
   answerPeers(transport, server, cluster, store);
-  for (const { id, peerUrls } of booted.remotes) transport.addRemote(id, peerUrls);
+  // A member that rebuilds its database knows the current members only at the end of its log.
+  const remotes =
+    files.markers.unverified.isSet && booted.consistentIndex === 0 ? booted.lastMembers() : booted.remotes;
+  for (const { id, peerUrls } of remotes) transport.addRemote(id, peerUrls);
   const watching = new AbortController();
   watchLoop(clock, logger, metrics, watching.signal);
   if (config.autoDefragWhen !== "") {

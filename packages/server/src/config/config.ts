@@ -149,6 +149,10 @@ export function validate(flags: FlagSet, warn: (message: string) => void): void 
     failIf(rate < 0, wrap("tracing sampling rate must be positive"));
     failIf(rate > 1_000_000, wrap("tracing sampling rate must be less than 1000000"));
   }
+  failIf(
+    !/^(|etcd-ts|3\.\d{1,2}\.\d{1,3})$/.test(flags.text("apply-rules-of")),
+    "--apply-rules-of takes a version of etcd, such as 3.5.16, or etcd-ts",
+  );
   validateAutoDefrag(flags);
   validateAuditLog(flags);
 }
@@ -173,12 +177,17 @@ function validateAutoDefrag(flags: FlagSet): void {
   );
 }
 
+/** Returns a list of key prefixes, without the spaces around its commas. */
+const prefixesOf = (flags: FlagSet, name: string): readonly string[] => flags.list(name).map((text) => text.trim());
+
 function validateAuditLog(flags: FlagSet): void {
   const file = flags.text("audit-log");
   failIf(["-", "default", "stdout", "stderr"].includes(file), "--audit-log takes a path, such as /dev/stdout");
+  for (const name of ["audit-log-read-prefixes", "audit-log-exclude-prefixes"])
+    failIf(file === "" && flags.list(name).length > 0, `--${name} requires --audit-log`);
   failIf(
-    file === "" && flags.list("audit-log-read-prefixes").length > 0,
-    "--audit-log-read-prefixes requires --audit-log",
+    prefixesOf(flags, "audit-log-exclude-prefixes").includes(""),
+    "--audit-log-exclude-prefixes has an empty prefix, which would exclude every key",
   );
   failIf(
     file !== "" && flags.list("log-outputs").some((output) => resolve(output) === resolve(file)),
@@ -279,6 +288,8 @@ export function buildConfig(flags: FlagSet, isInitialized = false) {
     initialClusterToken: flags.text("initial-cluster-token"),
     isNewCluster: flags.text("initial-cluster-state") === "new",
     forceNewCluster: flags.bool("force-new-cluster"),
+    /** A version of etcd, or `etcd-ts`; empty: the other members decide. */
+    applyRulesOf: flags.text("apply-rules-of"),
     advertisePeerUrls,
     /** Source address of connections to peers; undefined lets the system choose. */
     peerLocalAddress: gateValue(flags.list("feature-gates"), SET_MEMBER_LOCAL_ADDR)
@@ -352,7 +363,8 @@ export function buildConfig(flags: FlagSet, isInitialized = false) {
     autoDefragPauseMs: flags.number("auto-defrag-pause"),
     /** Path of the audit log; empty: none. */
     auditLog: flags.text("audit-log"),
-    auditLogReadPrefixes: flags.list("audit-log-read-prefixes"),
+    auditLogReadPrefixes: prefixesOf(flags, "audit-log-read-prefixes"),
+    auditLogExcludePrefixes: prefixesOf(flags, "audit-log-exclude-prefixes"),
     compactionBatchLimit: positiveOr(flags.number("experimental-compaction-batch-limit"), 1000),
     compactionSleepIntervalMs: positiveOr(flags.number("experimental-compaction-sleep-interval"), 10),
     leaseCheckpoint: flags.bool("experimental-enable-lease-checkpoint"),

@@ -387,6 +387,12 @@ const logging = section("Logging", [
     OWN,
   ),
   flag("strings", "audit-log-read-prefixes", "Key prefixes whose reads and watches go into the audit log too.", OWN),
+  flag(
+    "strings",
+    "audit-log-exclude-prefixes",
+    "Key prefixes whose successful changes stay out of the audit log.",
+    OWN,
+  ),
 ]);
 
 const tracing = section("Experimental distributed tracing", [
@@ -496,6 +502,12 @@ const experimental = section("Experimental", [
 
 const unsafe = section("Unsafe", [
   flag("bool", "force-new-cluster", "Keep this member's data, and start a new cluster with it as the only member."),
+  flag(
+    "string",
+    "apply-rules-of",
+    "For one start: the release, such as 3.5.16 or etcd-ts, whose results the member gives where releases disagree about an entry of its log.",
+    OWN,
+  ),
   flag("bool", "unsafe-no-fsync", "Disable fsync. Data can be lost if the machine crashes or loses power."),
 ]);
 

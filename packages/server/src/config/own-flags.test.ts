@@ -9,7 +9,15 @@ test.each([
   [["--auto-defrag-when=size>80%", "--quota-backend-bytes=-1"], "there is no quota"],
   [["--audit-log=-"], "takes a path, such as /dev/stdout"],
   [["--audit-log-read-prefixes=/a"], "--audit-log-read-prefixes requires --audit-log"],
+  [["--audit-log-exclude-prefixes=/a"], "--audit-log-exclude-prefixes requires --audit-log"],
+  [["--audit-log=a.log", "--audit-log-exclude-prefixes=/a,"], "would exclude every key"],
+  [["--apply-rules-of=3.5"], "takes a version of etcd, such as 3.5.16"],
   [["--audit-log=./etcd.log", "--log-outputs=etcd.log"], "must not be one of --log-outputs"],
 ])("the flags %j are refused", (args, message) => {
   expect(() => configFromArguments(args)).toThrow(message);
+});
+
+test("spaces around the commas of audit prefixes are ignored", () => {
+  const config = configFromArguments(["--audit-log=a.log", "--audit-log-read-prefixes=/s/, /t/"]);
+  expect(config.auditLogReadPrefixes).toEqual(["/s/", "/t/"]);
 });

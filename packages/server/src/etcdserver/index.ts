@@ -19,7 +19,7 @@ export { decodeAnswer } from "./services/reads.ts";
 export { ReceivedDatabases } from "./snapshots/received-databases.ts";
 export { Server, type Server as EtcdServer } from "./server.ts";
 export { MemberRemovedError } from "./member-removed.ts";
-export type { Transport, TransportSink } from "./transport.ts";
+export type { PeerVersion, Transport, TransportSink } from "./transport.ts";
 export { serverGauges, serverMetrics } from "./metrics.ts";
 export { RepairNeededError } from "./repair/damage.ts";
 export { type CheckedDatabase, checkDatabase } from "./repair/repair.ts";

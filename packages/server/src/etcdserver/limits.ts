@@ -81,6 +81,9 @@ export const CLUSTER_VERSION_CHECK_MS = 4000;
 export const FILE_PURGE_INTERVAL_MS = 30_000;
 export const PUBLISH_RETRY_MS = 500;
 
+/** Pause before a member that has rebuilt its database asks the others for their hashes again. Not from etcd. */
+export const VERIFICATION_RETRY_MS = 500;
+
 /** A member that catches up may apply this share of its database's size, or this many bytes, ahead of a compaction. */
 export const CATCH_UP_GROWTH = 1 / 8;
 export const CATCH_UP_BYTES_MIN = 256 * 1024;

@@ -2,19 +2,25 @@
  * Running member: creates and connects the components that serve requests, starts and stops the loops, and reacts to
  * leader changes. Its dependencies are opened by bootstrap.ts and boot.ts.
  */
+import { setMaxListeners } from "node:events";
 import { type AlarmMember, AlarmType, EtcdError, type ResponseHeader } from "@etcd-ts/client/wire";
 import { hexId } from "../lib/bytes.ts";
-import { DamageError } from "../lib/damage.ts";
+import { DamageError, DivergenceError } from "../lib/damage.ts";
+import { StartError } from "../lib/start-error.ts";
 import { deferred, withEitherSignal } from "../lib/wait.ts";
 import type { WatchHub } from "../mvcc/index.ts";
-import type { Message } from "../pb/raftpb.ts";
+import type { Member } from "../membership/index.ts";
+import { type Message, MessageType } from "../pb/raftpb.ts";
 import type { Status as RaftStatus } from "../raft/index.ts";
 import { type BoltExport, type ExportOptions, scrub } from "../storage/index.ts";
+import type { Markers } from "../storage/internal.ts";
 import { Access } from "./access.ts";
 import type { RaftView, SnapshotStream } from "./api-types.ts";
+import { disputedRefusal } from "./apply/admission.ts";
 import { AlarmStore } from "./apply/alarms.ts";
 import { ApplyLoop } from "./apply/apply-loop.ts";
 import { CatchUp } from "./apply/catch-up.ts";
+import { Disputes } from "./apply/disputes.ts";
 import { createQuota } from "./apply/quota.ts";
 import { Headers } from "./headers.ts";
 import { HeartbeatWatch } from "./consensus/heartbeat-watch.ts";
@@ -35,6 +41,7 @@ import { openRaftSnapshot } from "./snapshots/raft-snapshot.ts";
 import { ReadIndex } from "./consensus/read-index.ts";
 import { Reads } from "./services/reads.ts";
 import { Damage, RepairNeededError } from "./repair/damage.ts";
+import { Verification } from "./repair/verification.ts";
 import { RequestIds } from "./consensus/request-ids.ts";
 import { electionTimeoutMs, isGateOn, requestTimeoutMs } from "../config/index.ts";
 import { Snapshotter } from "./snapshots/snapshotter.ts";
@@ -60,6 +67,9 @@ export interface ServerDeps {
   /** Opens the current backend as a `.db` file of etcd. */
   exportImage(options: ExportOptions): Promise<BoltExport>;
   readonly received: Pick<ReceivedDatabases, "take" | "release">;
+  readonly markers: Markers;
+  /** Gets what a starting member waits for after a repair, for the operator. */
+  onRepairStatus(text: string): void;
 }
 
 /** Components that the server creates once. */
@@ -99,6 +109,8 @@ export class Server {
   readonly #deps: ServerDeps & Components & { readonly state: StateMachine };
   readonly #apply: ApplyLoop;
   readonly #catchUp: CatchUp;
+  readonly #disputes: Disputes;
+  readonly #verification: Verification;
   readonly #loop: RaftLoop;
   readonly #snapshotter: Snapshotter;
   readonly #heartbeats: HeartbeatWatch;
@@ -111,7 +123,7 @@ export class Server {
   #stopping: Promise<void> | undefined;
 
   constructor(deps: ServerDeps) {
-    const { env, exportImage, raft, received, start, transport } = deps;
+    const { env, exportImage, markers, raft, received, start, transport } = deps;
     const { clock, config, logger } = env;
     const { auth, backend, cluster, store } = deps.state;
     const memberId = cluster.localId;
@@ -151,7 +163,10 @@ export class Server {
       state,
       stop: this.#stop.signal,
       untilCurrent: () => readIndex.wait(),
-      defragment: () => this.maintenance.turn.run(() => backend.defragment()),
+      defragment: async () => {
+        await this.maintenance.turn.run(() => backend.defragment());
+        env.audit?.called("Defragment", {});
+      },
     });
     this.#catchUp = catchUp;
     if (env.audit) env.audit.isCatchingUp = () => catchUp.running !== undefined;
@@ -167,6 +182,11 @@ export class Server {
         timeoutError: (startMs) => leadership.timeoutError(startMs),
         prefersRevocations: () => isGateOn(config.features, "PriorityRequest", cluster.release),
         isCatchingUp: () => catchUp.running !== undefined,
+        screen: {
+          alarms,
+          disputedRefusal: (request) => disputedRefusal({ alarms, auth: auth.store }, request),
+          linearizable: (ctx) => this.reads.linearizable(ctx),
+        },
       },
       () => ({ raft: this.#loop, apply: this.#apply }),
     );
@@ -174,7 +194,32 @@ export class Server {
     this.#deps = { ...deps, state, access, applied, headers, ids, leadership, proposals, readIndex, reads };
     const failed = (error: unknown) => this.#fail(error);
     const snapshotter = new Snapshotter({ env, state, raft, transport, snapshotIndex: start.snapshotIndex, failed });
+    const stop = this.#stop.signal;
+    // Each job, and each request to a peer, listens.
+    setMaxListeners(0, stop);
+    this.#verification = new Verification({
+      env,
+      cluster,
+      store,
+      transport,
+      stop,
+      marker: markers.unverified,
+      leaderId: () => this.#loop.leaderId,
+      untilCurrent: () => readIndex.wait(),
+    });
+    this.#disputes = new Disputes({
+      env,
+      markers,
+      transport,
+      stop,
+      state: { alarms, auth: auth.store, store },
+      startIndex: start.lastIndex,
+      otherMembers: () => this.#witnesses(),
+      phase: () => (!this.#isReady ? "starting" : catchUp.running ? "behind" : "current"),
+      verify: () => this.#verifySoon(),
+    });
     const apply: ApplyLoop = new ApplyLoop({
+      disputes: this.#disputes,
       env,
       state,
       start,
@@ -232,6 +277,8 @@ export class Server {
       transport,
       storage: raft.storage,
       committedIndex: () => this.#loop.committedIndex,
+      otherMembers: () => this.#otherMembers(),
+      isLogWhole: () => start.isLogWhole && snapshotter.snapshotIndex === 0,
     });
     this.damage = damage;
     const components = { access, damage, headers, leadership, proposals };
@@ -320,6 +367,8 @@ export class Server {
     if (error !== undefined) {
       const { logger } = this.#deps.env;
       this.#failure = error instanceof Error ? error : new Error(String(error));
+      // Nothing is damaged, and only the operator can decide.
+      if (error instanceof DivergenceError) this.#failure = new StartError("failed to apply the log", error.detail);
       logger.warn("server error", { error: this.#failure });
       if (this.#failure instanceof MemberRemovedError) logger.warn("data-dir used by this member must be removed");
     }
@@ -348,8 +397,32 @@ export class Server {
   }
 
   async #publish(): Promise<void> {
-    this.#isReady = await publishMember(this.#deps, this.#stop.signal);
-    if (this.#isReady) this.#readyResult.resolve();
+    if (!(await publishMember(this.#deps, this.#stop.signal))) return;
+    await this.#deps.markers.etcdLog.clear();
+    if (this.#verification.isNeeded && this.damage.hasPeers)
+      this.#deps.onRepairStatus("it is comparing its hash with the other members, one of which must answer");
+    while (this.#verification.isNeeded) await this.#verification.run();
+    this.#isReady = true;
+    this.#readyResult.resolve();
+  }
+
+  /** A member that is starting verifies before it becomes ready; one that serves, in the background. */
+  async #verifySoon(): Promise<void> {
+    await this.#verification.require();
+    if (this.#isReady) this.#verification.run().catch((error) => this.#fail(error));
+  }
+
+  /** While the member replays its log, returns the members at its end: the earlier ones may be gone. */
+  #otherMembers(): readonly Member[] {
+    const { start, state } = this.#deps;
+    const members = this.#apply.appliedIndex < start.lastIndex ? start.lastMembers() : state.cluster.members();
+    return members.filter(({ id }) => id !== this.member.id);
+  }
+
+  /** Returns the members that can be asked about an entry. A new member may not have applied the leader's addition. */
+  #witnesses(): bigint[] {
+    const ids = new Set([...this.#otherMembers().map(({ id }) => id), this.#loop.leaderId]);
+    return [...ids].filter((id) => id !== 0n && id !== this.member.id);
   }
 
   /**
@@ -405,6 +478,22 @@ export class Server {
   /** See {@link RaftLoop.process}. */
   process(message: Message, channel: PeerChannel): void {
     this.#loop.process(message, channel);
+    if (message.reject && message.type === MessageType.MsgAppResp && message.rejectHint === 0)
+      this.#sawEmptyLog(message.from);
+  }
+
+  /**
+   * Lets a follower with an empty log get a snapshot, unless it is new and the log will do for it. A member that has run
+   * before claims an empty log to repair its database (raft/repairing-node.ts).
+   */
+  #sawEmptyLog(id: bigint): void {
+    const { start, state } = this.#deps;
+    const isNew = state.cluster.member(id)?.name === "";
+    // With users, the log may have entries that another release would apply differently (apply/admission.ts).
+    const hasHadUsers = this.authRevision() > 1;
+    if (!this.#loop.isLeader || this.#apply.appliedIndex === 0 || (isNew && start.isLogWhole && !hasHadUsers)) return;
+    // A damaged database cannot be sent, but its log can.
+    if (!this.damage.found || !start.isLogWhole) this.#snapshotter.dropFirstEntry(this.#apply.confState);
   }
 
   reportUnreachable(id: bigint): void {

@@ -4,6 +4,17 @@ import type { Member } from "../membership/index.ts";
 import type { Message } from "../pb/raftpb.ts";
 import type { PeerHash } from "./jobs/corruption.ts";
 
+/** A member's answer to `/version`. Only this server adds the optional fields. */
+export interface PeerVersion {
+  readonly server: string;
+  /** `not_decided` until the cluster has a version. */
+  readonly cluster: string;
+  readonly isDamaged?: true;
+  readonly defragTurn?: string;
+  /** It applies disputed entries as the other members do (apply/disputes.ts). */
+  readonly followsPeers?: true;
+}
+
 export interface Transport {
   /** Number of snapshots being sent to followers. */
   readonly snapshotsInFlight: number;
@@ -19,10 +30,9 @@ export interface Transport {
   /** Returns the monotonic time at which the peer connected; undefined if it is not connected. */
   activeSinceMs(id: bigint): number | undefined;
   /** Requests another member's version on its peer port. Undefined if no URL answered; `failed` gets each reason. */
-  memberVersion(
-    id: bigint,
-    failed?: (address: string, error: string) => void,
-  ): Promise<{ readonly server: string; readonly cluster: string; readonly isDamaged?: true } | undefined>;
+  memberVersion(id: bigint, failed?: (address: string, error: string) => void): Promise<PeerVersion | undefined>;
+  /** Asks another member, which answers after a linearizable read. Undefined without an answer. */
+  isDowngradeEnabled(id: bigint): Promise<boolean | undefined>;
   /** Requests a hash from one peer URL: see CorruptionDeps.peerHashKv. */
   hashKv(url: string, revision: number, signal: AbortSignal): Promise<PeerHash>;
   /** Asks the leader to renew a lease. Returns its TTL, 0 for an unknown lease, undefined without an answer. */

@@ -16,3 +16,9 @@ export class DamageError extends Error {
     this.detail = detail;
   }
 }
+
+/**
+ * The member's keys differ from the cluster's, or would with the next entry. Applying the log again would end the same
+ * way, so only the leader's snapshot repairs it. The detail names no key.
+ */
+export class DivergenceError extends DamageError {}

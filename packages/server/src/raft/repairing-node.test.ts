@@ -13,7 +13,7 @@ const snapshotAt = (index: number) => ({
 });
 
 /** Node 1 has a snapshot at 3 and entries up to 5, and has voted for node 2 in term 2. */
-function setUp(mayAsk = true) {
+function setUp(mayAsk = true, acceptsEntries = true) {
   const storage = new MemoryStorage();
   storage.applySnapshot(snapshotAt(3));
   storage.setHardState({ term: 2, vote: 2n, commit: 4 });
@@ -32,7 +32,12 @@ function setUp(mayAsk = true) {
       logger: silentLogger,
       random: new SeededRandom(1),
     },
-    { mayAsk: () => mayAsk, received: (state) => states.push(state), lacksEntriesFor: (id) => stranded.push(id) },
+    {
+      mayAsk: () => mayAsk,
+      acceptsEntries: () => acceptsEntries,
+      received: (state) => states.push(state),
+      lacksEntriesFor: (id) => stranded.push(id),
+    },
   );
   /** Runs an action, and returns the messages that it causes. */
   const after = (action: () => unknown): string[] => {
@@ -80,6 +85,14 @@ test("a node under repair collects the entries up to its own snapshot, and leave
   expect(step(MsgApp, { entries: entries(1, 2) })).toEqual(["MsgAppResp to 2 term 3 index 2"]);
   expect(step(MsgApp, { index: 2, entries: entries(3, 4, 5, 6) })).toEqual(["MsgAppResp to 2 term 3 index 3"]);
   expect([states, node.lastIndex]).toEqual([[{ entries: entries(1, 2, 3) }], 5]);
+});
+
+test("a node that needs a snapshot declines the leader's first entries, and counts for the quorum again", () => {
+  const { states, step } = setUp(true, false);
+  step(MsgApp, { index: 5, logTerm: 2 });
+  expect(step(MsgApp, { entries: entries(1, 2, 3) })).toEqual(["MsgAppResp to 2 term 3 index 4"]);
+  expect(step(MsgApp, { index: 5, logTerm: 2, entries: entries(6) })).toEqual(["MsgAppResp to 2 term 3 index 6"]);
+  expect(states).toEqual([]);
 });
 
 test("a node under repair stores entries while a snapshot arrives, and takes none that is older than its own", () => {

@@ -21,6 +21,8 @@ export type LeaderState = { readonly snapshot: Snapshot } | { readonly entries: 
 export interface RepairListener {
   /** Returns whether the leader's state could be stored now. */
   mayAsk(): boolean;
+  /** The leader has no snapshot, and offers its log from the first entry on. Returns whether that will do. */
+  acceptsEntries(): boolean;
   received(state: LeaderState): void;
   /** As the leader, the node lacks entries that this follower needs. */
   lacksEntriesFor(id: NodeId): void;
@@ -165,6 +167,12 @@ export class RepairingNode extends RawNode {
       super.step({ ...newMessage(MessageType.MsgHeartbeat, this.#id), from, term });
     const collected = this.#collected;
     const before = collected.length;
+    const isFirst = before === 0 && entries[0]?.index === 1;
+    if (isFirst && !this.#listener.acceptsEntries()) {
+      this.#doublings++;
+      this.#stopAsking();
+      return;
+    }
     for (const entry of entries) {
       if (entry.index === collected.length + 1 && entry.index <= this.#snapshotIndex) collected.push(entry);
     }
@@ -172,7 +180,7 @@ export class RepairingNode extends RawNode {
     this.#hasAsked = true;
     const answer = index > before ? { index, reject: true, rejectHint: before } : { index: collected.length };
     this.#outbox.push({ ...newMessage(MessageType.MsgAppResp, from), from: this.#id, term, ...answer });
-    if (collected.length > before && collected.length === this.#snapshotIndex)
+    if ((isFirst || collected.length > before) && collected.length === this.#snapshotIndex)
       this.#listener.received({ entries: collected });
   }
 

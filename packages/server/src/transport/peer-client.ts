@@ -10,13 +10,13 @@ import {
   type LeaseTimeToLiveRequest,
   type LeaseTimeToLiveResponse,
 } from "@etcd-ts/client/wire";
-import type { PeerHash } from "../etcdserver/index.ts";
+import type { PeerHash, PeerVersion } from "../etcdserver/index.ts";
 import { systemClock } from "../lib/clock.ts";
 import { dialErrorText } from "../lib/go-errors.ts";
 import { isJsonObject, parseJson, stringifyJson } from "../lib/json.ts";
 import { type Member, membersFromJson } from "../membership/index.ts";
 import { LeaseInternalRequest, LeaseInternalResponse } from "../pb/leasepb.ts";
-import { DAMAGED_HEADER, DEFRAG_HEADER, parseHexId, TEXT_CLUSTER_ID_MISMATCH } from "./headers.ts";
+import { DAMAGED_HEADER, DEFRAG_HEADER, FOLLOWS_HEADER, parseHexId, TEXT_CLUSTER_ID_MISMATCH } from "./headers.ts";
 import { type PeerPool, type PeerResponse, request } from "./http-client.ts";
 import type { TransportDeps } from "./types.ts";
 
@@ -48,14 +48,6 @@ interface MemberList {
 
 /** Wait for a member list before the next URL is asked too. */
 const NEXT_URL_MS = 100;
-
-export interface PeerVersions {
-  readonly server: string;
-  /** `not_decided` until the cluster has a version. */
-  readonly cluster: string;
-  readonly isDamaged?: true;
-  readonly defragTurn?: string;
-}
 
 /** Returns the decoded body of a successful response; undefined for all others, and if `decode` throws. */
 function decodeIfOk<T>(response: PeerResponse | undefined, decode: (body: Buffer) => T): T | undefined {
@@ -154,7 +146,7 @@ export class PeerClient {
     urls: readonly string[],
     signal?: AbortSignal,
     onFailure?: (address: string, error: string) => void,
-  ): Promise<PeerVersions | undefined> {
+  ): Promise<PeerVersion | undefined> {
     const answer = await this.#requestAny(
       urls,
       { path: "/version", method: "GET", signal, isFrequent: true },
@@ -169,6 +161,7 @@ export class PeerClient {
       server,
       cluster,
       ...(answer?.headers[DAMAGED_HEADER] !== undefined && { isDamaged: true }),
+      ...(answer?.headers[FOLLOWS_HEADER] !== undefined && { followsPeers: true }),
       ...(typeof defragTurn === "string" && { defragTurn }),
     };
   }

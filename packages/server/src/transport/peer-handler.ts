@@ -29,6 +29,7 @@ import type { StreamType } from "./codec.ts";
 import {
   DAMAGED_HEADER,
   DEFRAG_HEADER,
+  FOLLOWS_HEADER,
   headerText,
   parseHexId,
   TEXT_CLUSTER_ID_MISMATCH,
@@ -391,6 +392,7 @@ export class PeerHandler {
   #version({ services, request, response }: ServiceCall): void {
     if (!requireMethod(request, response, "GET")) return;
     if (services.isDamaged?.()) response.setHeader(DAMAGED_HEADER, "true");
+    response.setHeader(FOLLOWS_HEADER, "true");
     if (services.defragTurn) response.setHeader(DEFRAG_HEADER, services.defragTurn());
     sendJson(response, JSON.stringify(services.versionReport()));
   }

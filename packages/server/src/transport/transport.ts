@@ -2,7 +2,7 @@
 import { setMaxListeners } from "node:events";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { LeaseTimeToLiveRequest, LeaseTimeToLiveResponse } from "@etcd-ts/client/wire";
-import type { PeerHash, Transport } from "../etcdserver/index.ts";
+import type { PeerHash, PeerVersion, Transport } from "../etcdserver/index.ts";
 import { hexId } from "../lib/bytes.ts";
 import { isEtcdUrl } from "../lib/net/listen-url.ts";
 import { withEitherSignal } from "../lib/wait.ts";
@@ -12,7 +12,7 @@ import type { StreamType } from "./codec.ts";
 import { PeerPool } from "./http-client.ts";
 import { IDLE_CONNECTION_MS, IDLE_CONNECTIONS_MAX, LINK_HEARTBEATS, REMOTES_MAX } from "./limits.ts";
 import { Peer } from "./peer.ts";
-import { PeerClient, type PeerVersions } from "./peer-client.ts";
+import { PeerClient } from "./peer-client.ts";
 import { PeerHandler, type PeerServices } from "./peer-handler.ts";
 import type { TransportDeps } from "./types.ts";
 import { UrlPicker } from "./url-picker.ts";
@@ -166,8 +166,12 @@ export class HttpTransport implements Transport {
     return (this.#peers.get(id) ?? this.#remotes.get(id))?.picker.urls ?? [];
   }
 
-  memberVersion(id: bigint, failed?: (address: string, error: string) => void): Promise<PeerVersions | undefined> {
+  memberVersion(id: bigint, failed?: (address: string, error: string) => void): Promise<PeerVersion | undefined> {
     return this.#client.versions(this.#urls(id), this.#stopping.signal, failed);
+  }
+
+  isDowngradeEnabled(id: bigint): Promise<boolean | undefined> {
+    return this.#client.isDowngradeEnabled(this.#urls(id), this.#stopping.signal);
   }
 
   hashKv(url: string, revision: number, signal: AbortSignal): Promise<PeerHash> {

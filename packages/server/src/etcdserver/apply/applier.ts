@@ -13,7 +13,8 @@ import type { Logger } from "../../lib/log.ts";
 import type { Lessor } from "../../lease/index.ts";
 import type { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import type { BackendTxn } from "../../storage/index.ts";
-import { type AlarmStore, alarmName } from "./alarms.ts";
+import { checkAdmission, OWN_RULES, withoutRanges } from "./admission.ts";
+import { alarmName } from "./alarms.ts";
 import { costOfPut, costOfTxn, LEASE_OVERHEAD_BYTES } from "./quota.ts";
 import type { StateMachine } from "./state-machine.ts";
 
@@ -37,6 +38,8 @@ export interface ApplyOptions {
   readonly index: number;
   /** Whether a local caller waits for the result; some responses are computed only in that case. */
   readonly isAwaited: boolean;
+  /** The other members apply this request although this server's rules refuse it (disputes.ts). */
+  readonly isAdmitted?: boolean;
 }
 
 /** Applies one v3 request within the open backend batch. */
@@ -48,8 +51,11 @@ export function applyRequest(
 ): ApplyResult {
   try {
     if (applyMembership(deps, tx, request)) return {};
-    if (deps.auth.isEnabled) deps.auth.checkApply(request, request.header);
-    checkAlarms(deps.alarms, request);
+    if (options.isAdmitted) {
+      const admitted = request.txn ? { ...request, txn: withoutRanges(request.txn) } : request;
+      return applyOperation(deps, tx, admitted, options);
+    }
+    checkAdmission(deps, request, OWN_RULES);
     return applyOperation(deps, tx, request, options);
   } catch (error) {
     if (error instanceof EtcdError) return { error };
@@ -81,17 +87,6 @@ export function applyMembership(
     return true;
   }
   return false;
-}
-
-const REFUSED_IF_CORRUPT = ["range", "put", "deleteRange", "txn", "compaction", "leaseGrant", "leaseRevoke"] as const;
-
-function checkAlarms(alarms: AlarmStore, request: InternalRaftRequest): void {
-  if (alarms.has(AlarmType.Corrupt) && REFUSED_IF_CORRUPT.some((key) => request[key])) throw new EtcdError("Corrupt");
-  if (alarms.has(AlarmType.NoSpace)) {
-    if (request.put || request.leaseGrant || (request.txn && costOfTxn(request.txn) > 0)) {
-      throw new EtcdError("NoSpace");
-    }
-  }
 }
 
 function applyOperation(

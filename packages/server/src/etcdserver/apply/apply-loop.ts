@@ -15,7 +15,7 @@ import { goDuration, humanBytes } from "../../lib/go-format.ts";
 import { SECTION_MS, sectionEnded } from "../../lib/scheduling/loop-watch.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import { wasEverMember } from "../../membership/index.ts";
-import { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
+import { InternalRaftRequest, type Request } from "../../pb/etcdserverpb.ts";
 import { ConfChange, ConfChangeType, type ConfState, type Entry, EntryType, type Snapshot } from "../../pb/raftpb.ts";
 import type { RawNode } from "../../raft/index.ts";
 import { type BackendTxn, writeConsistentIndex } from "../../storage/index.ts";
@@ -23,9 +23,11 @@ import { APPLY_CHUNK_ENTRIES, APPLY_CHUNK_MS, APPLY_GROUP_ENTRIES } from "../lim
 import type { Proposals } from "../consensus/proposals.ts";
 import { warnSlowRequest } from "../trace.ts";
 import type { Transport } from "../transport.ts";
+import { disputedRefusal } from "./admission.ts";
 import { type ApplyDeps, type ApplyResult, applyMembership, applyRequest } from "./applier.ts";
 import type { CatchUp } from "./catch-up.ts";
 import { applyConfChange } from "./conf-change.ts";
+import type { Disputes } from "./disputes.ts";
 import { applyErrorText } from "./error-text.ts";
 import { raftRequestText, requestKind } from "./request-text.ts";
 import { applyV2Request, asV2Request } from "./v2-request.ts";
@@ -57,6 +59,7 @@ export interface ApplyLoopDeps {
   readonly node: Pick<RawNode, "applyConfChange">;
   readonly proposals: Pick<Proposals, "takeOwn" | "numberOf" | "resolve" | "raiseNoSpace">;
   readonly catchUp: CatchUp;
+  readonly disputes: Pick<Disputes, "memberStarted" | "settle">;
   readonly listener: ApplyListener;
   installSnapshot(snapshot: Snapshot): Promise<void>;
 }
@@ -99,6 +102,9 @@ export class ApplyLoop {
   #after: (() => void)[] = [];
   /** Runs the next slice of the first queued entry, if that is partly applied. */
   #resume: (() => void) | undefined;
+  /** The first queued entry, if it waits for a decision whether to apply it. */
+  #disputed: { readonly index: number; readonly request: InternalRaftRequest } | undefined;
+  #settled: { readonly index: number; readonly isApplied: boolean } | undefined;
 
   constructor(deps: ApplyLoopDeps) {
     this.#deps = deps;
@@ -191,6 +197,7 @@ export class ApplyLoop {
     while (!this.#isStopped) {
       const work = this.#queue[0];
       if (!work) return undefined;
+      if (this.#disputed) return this.#settle(this.#disputed.index, this.#disputed.request);
       const isResumed = this.#resume !== undefined;
       const pressure = isResumed
         ? undefined
@@ -218,6 +225,11 @@ export class ApplyLoop {
     return undefined;
   }
 
+  async #settle(index: number, request: InternalRaftRequest): Promise<void> {
+    this.#settled = { index, isApplied: await this.#deps.disputes.settle(index, request) };
+    this.#disputed = undefined;
+  }
+
   /** Applies entries until `to`, or until APPLY_CHUNK_MS have passed. Returns the position of the next entry. */
   #applyGroup(entries: readonly Entry[], from: number, to: number): number {
     if (from === to) return to;
@@ -240,7 +252,7 @@ export class ApplyLoop {
         }
         if (this.#resume) this.#resume();
         else this.#applyEntry(isReplayed ? undefined : tx, entry);
-        if (this.#resume) break;
+        if (this.#resume || this.#disputed) break;
         this.#appliedIndex = entry.index;
         if (!isReplayed) last = entry;
       }
@@ -288,19 +300,24 @@ export class ApplyLoop {
     }
     const v2 = asV2Request(data);
     if (v2) {
-      applyV2Request(this.#deps.state.cluster, tx, v2);
+      this.#applyV2(tx, v2);
       this.#answer(own?.requestNumber ?? this.#deps.proposals.numberOf(v2.id), { response: {} });
       return;
     }
     if (!tx && !mayConcernMembership(data)) return;
     const request = InternalRaftRequest.decode(data);
     if (request.v2) {
-      applyV2Request(this.#deps.state.cluster, tx, request.v2);
+      this.#applyV2(tx, request.v2);
       this.#answer(this.#deps.proposals.numberOf(request.v2.id), { response: {} });
       return;
     }
     const id = request.id !== 0n ? request.id : (request.header?.id ?? 0n);
     this.#applyV3(tx, request, entry, this.#deps.proposals.numberOf(id));
+  }
+
+  #applyV2(tx: BackendTxn | undefined, request: Request): void {
+    const change = applyV2Request(this.#deps.state.cluster, tx, request);
+    if (tx && change?.kind === "attributes") this.#deps.disputes.memberStarted(change.memberId);
   }
 
   #applyV3(
@@ -316,8 +333,18 @@ export class ApplyLoop {
     }
     this.#deps.catchUp.applying(entry.data?.length ?? 0, request.compaction !== undefined);
     this.#deps.env.audit?.applying(request);
-    const result = applyRequest(deps, tx, request, { index: entry.index, isAwaited: requestNumber !== undefined });
-    this.#afterSlice({ request, entry, requestNumber, startMs: this.#lapMs }, result);
+    const { index } = entry;
+    const settled = this.#settled?.index === index ? this.#settled : undefined;
+    const isAdmitted = settled?.isApplied === true;
+    // The caller may not see the response, nor be told of a refusal. Its timeout says that the outcome is unknown.
+    const answered = isAdmitted ? undefined : requestNumber;
+    const result = applyRequest(deps, tx, request, { index, isAwaited: answered !== undefined, isAdmitted });
+    if (result.error && !result.response && !result.resume && !settled && disputedRefusal(deps, request)) {
+      this.#disputed = { index, request };
+      return;
+    }
+    if (request.clusterMemberAttrSet) this.#deps.disputes.memberStarted(request.clusterMemberAttrSet.memberId);
+    this.#afterSlice({ request, entry, requestNumber: answered, startMs: this.#lapMs }, result);
   }
 
   /** A separate method, so that single-slice entries do not allocate the closure's context. */

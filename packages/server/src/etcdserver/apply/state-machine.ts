@@ -20,4 +20,7 @@ export interface StateMachine {
 }
 
 /** Position in the log at which apply resumes after a start. */
-export type ApplyStart = Pick<Bootstrapped, "snapshotIndex" | "confState" | "consistentIndex">;
+export type ApplyStart = Pick<
+  Bootstrapped,
+  "snapshotIndex" | "confState" | "consistentIndex" | "isLogWhole" | "lastIndex" | "lastMembers"
+>;

@@ -49,9 +49,10 @@ export function v2ChangeOf(request: Request): V2Change | undefined {
   return { kind: "attributes", memberId: BigInt(`0x${match[1]}`), attributes: attributesFromJson(attributes) };
 }
 
-export function applyV2Request(cluster: Cluster, tx: BackendTxn | undefined, request: Request): void {
+export function applyV2Request(cluster: Cluster, tx: BackendTxn | undefined, request: Request): V2Change | undefined {
   const change = v2ChangeOf(request);
   if (change?.kind === "version") cluster.setVersion(tx, change.version);
   else if (change) cluster.updateAttributes(tx, change.memberId, change.attributes);
   cluster.appliedV2Request();
+  return change;
 }

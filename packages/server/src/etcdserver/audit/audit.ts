@@ -4,7 +4,7 @@
  * has died or is etcd. That member adds what only it knows, the client's address and certificate. What never reaches
  * the raft log comes from api/v3/audit.ts.
  */
-import { AUDIT_VERSION, parseAuditLine } from "@etcd-ts/formats/audit";
+import { AUDIT_VERSION, auditString, parseAuditLine } from "@etcd-ts/formats/audit";
 import { AlarmAction, type ErrorKind, EtcdError } from "@etcd-ts/client/wire";
 import { concatBytes, EMPTY_BYTES, hexId, utf8Bytes, utf8Text } from "../../lib/bytes.ts";
 import { type Clock, isoTime } from "../../lib/clock.ts";
@@ -17,7 +17,7 @@ import type { ApplyResult } from "../apply/applier.ts";
 import { RequestIds } from "../consensus/request-ids.ts";
 import { isProbe } from "../defrag/probe.ts";
 import { AUDIT_KEYS_MAX, AUDIT_SOURCES_MAX } from "../limits.ts";
-import { keyItem, keysField, type ReadFilter, readFilter, requestFields, textField } from "./fields.ts";
+import { keyItem, keysField, prefixFilter, type ReadFilter, readFilter, requestFields, textField } from "./fields.ts";
 
 const DENIALS: ReadonlySet<ErrorKind> = new Set([
   "AuthFailed",
@@ -91,6 +91,7 @@ export interface AuditDeps {
   readonly clock: Clock;
   readonly name: string;
   readonly readPrefixes: readonly string[];
+  readonly excludedPrefixes: readonly string[];
   readonly cluster: Pick<Cluster, "id" | "localId" | "members">;
   readonly store: Pick<MvccStore, "currentRevision" | "firstKeyOfLease">;
   write(line: string): void;
@@ -103,6 +104,8 @@ export class Audit {
   isCatchingUp = (): boolean => false;
   readonly #deps: AuditDeps;
   readonly #ids: RequestIds;
+  readonly #isExcluded: ((request: InternalRaftRequest) => boolean) | undefined;
+  readonly #excludedPrefixes: string;
   readonly #writer: string;
   readonly #ownOrigin: string;
   /** Ring of this member's last proposals, with their client fields. They outlive the call, as the entry may too. */
@@ -121,6 +124,8 @@ export class Audit {
   #loggedIndex = 0;
   /** Every revision up to this one has a line, or a marker. */
   #coveredRevision = 0;
+  /** So many of the last covered revisions are excluded ones, which no line has reported yet. */
+  #excluded = 0;
   #revisionBefore = 0;
   #leaseKeys = "";
 
@@ -132,20 +137,27 @@ export class Audit {
     this.#ownOrigin = flat(`,"origin":"${member}"`);
     this.isReadLogged = readFilter(deps.readPrefixes.map(utf8Bytes));
     this.hasReadPrefixes = deps.readPrefixes.length > 0;
+    const { excludedPrefixes } = deps;
+    if (excludedPrefixes.length > 0)
+      this.#isExcluded = prefixFilter(excludedPrefixes.map(utf8Bytes), this.isReadLogged);
+    this.#excludedPrefixes = flat(`,"excludedPrefixes":[${excludedPrefixes.map(auditString).join(",")}]`);
   }
 
-  /** Continues after `tail`, the end of the existing log. `last` is the last entry of the raft log. */
-  start(tail: string, last: Pick<Entry, "index" | "term">): void {
+  /**
+   * Continues after `tail`, the end of the existing log. `last` is the last entry of the raft log.
+   * @param offAfterRevision given if the member has run without the log since it last had one
+   */
+  start(tail: string, last: Pick<Entry, "index" | "term">, offAfterRevision: number | undefined): void {
     const { cluster, store } = this.#deps;
     const isFirst = last.term === FIRST_TERM;
     this.#replayedIndex = last.index;
-    this.#coveredRevision = store.currentRevision;
+    this.#coveredRevision = offAfterRevision ?? store.currentRevision;
     let marked: number | undefined;
     for (const text of isFirst ? [] : tail.split("\n").reverse()) {
       const line = parseAuditLine(text);
       if (line?.cluster !== hexId(cluster.id) || line.member !== hexId(cluster.localId)) continue;
       if (line.first) break;
-      marked ??= line.toRevision;
+      marked ??= line.op === "Stop" ? line.atRevision : line.toRevision;
       if (line.index === undefined) continue;
       this.#loggedIndex = Math.min(line.index, last.index);
       this.#coveredRevision = marked ?? line.revision ?? line.atRevision ?? 0;
@@ -157,8 +169,14 @@ export class Audit {
     this.#markGap(store.currentRevision);
   }
 
-  lostMarker(lines: number): string {
-    return `${this.#begin("Lost")},"lines":${lines}}\n`;
+  /** Accounts for excluded revisions after the last line, which the next start would otherwise mark as lost. */
+  stop(): void {
+    if (this.#excluded === 0) return;
+    this.#deps.write(`${this.#begin("Stop")}${this.#takeExcluded()},"atRevision":${this.#coveredRevision}}\n`);
+  }
+
+  lostMarker(lines: number | undefined): string {
+    return `${this.#begin("Lost")},${lines === undefined ? '"truncated":true' : `"lines":${lines}`}}\n`;
   }
 
   /** Remembers who has made a proposal; without `ctx`, the member itself. */
@@ -192,6 +210,12 @@ export class Audit {
     const operation = OPERATIONS.find(({ key }) => request[key] !== undefined);
     if (!operation || entry.index <= this.#loggedIndex) return;
     if (request.alarm?.action === AlarmAction.Get || isProbe(request)) return;
+    if (!error && this.#isExcluded?.(request)) {
+      this.#markGap(this.#revisionBefore);
+      this.#coveredRevision = this.#deps.store.currentRevision;
+      this.#excluded += this.#coveredRevision - this.#revisionBefore;
+      return;
+    }
     let fields = requestFields(operation.op, request[operation.key], response, this.isReadLogged);
     if (request.leaseRevoke && !error) fields += `${source === INTERNAL ? ',"expired":true' : ""}${this.#leaseKeys}`;
     // The member itself acts as root.
@@ -233,17 +257,25 @@ export class Audit {
     this.#markGap(this.#revisionBefore);
     this.#coveredRevision = revision;
     if (error) this.#loggedErrors.add(error);
-    const name = revision > this.#revisionBefore ? ',"revision":' : ',"atRevision":';
+    const name = revision > this.#revisionBefore ? `${this.#takeExcluded()},"revision":` : ',"atRevision":';
     const end = index <= this.#replayedIndex || (source === "" && this.isCatchingUp()) ? ',"replayed":true}\n' : "}\n";
     this.#deps.write(
       `${this.#begin(op)}${fields}${resultFields(error)}${name}${revision},"term":${term},"index":${index}${end}`,
     );
   }
 
+  #takeExcluded(): string {
+    if (this.#excluded === 0) return "";
+    const fields = `,"excluded":${this.#excluded}${this.#excludedPrefixes}`;
+    this.#excluded = 0;
+    return fields;
+  }
+
   /** Marks revisions that came with a snapshot, or were applied while the log was off. */
   #markGap(revision: number): void {
     if (revision <= this.#coveredRevision) return;
-    this.#deps.write(`${this.#begin("Lost")},"fromRevision":${this.#coveredRevision + 1},"toRevision":${revision}}\n`);
+    const range = `,"fromRevision":${this.#coveredRevision + 1},"toRevision":${revision}`;
+    this.#deps.write(`${this.#begin("Lost")}${this.#takeExcluded()}${range}}\n`);
     this.#coveredRevision = revision;
   }
 
@@ -287,7 +319,8 @@ export class Audit {
     if (field === undefined) {
       const [member, other] = this.#deps.cluster.members().filter(({ id }) => Number(id & 0xffffn) === bits);
       if (!member || other) return "";
-      field = flat(`,"origin":"${hexId(member.id)}"`);
+      const isNamed = member.id !== this.#deps.cluster.localId && member.name !== "";
+      field = flat(`,"origin":"${hexId(member.id)}"${isNamed ? textField("originName", member.name) : ""}`);
       this.#origins.set(bits, field);
     }
     return field;

@@ -7,6 +7,7 @@ import { auditString } from "@etcd-ts/formats/audit";
 import type * as wire from "@etcd-ts/client/wire";
 import { AlarmAction, PermissionType } from "@etcd-ts/client/wire";
 import { asBuffer, compareBytes, hex16, hexId, keyString, prefixEnd } from "../../lib/bytes.ts";
+import type { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import { alarmName } from "../apply/alarms.ts";
 import { AUDIT_KEYS_MAX, AUDIT_TEXT_BYTES_MAX } from "../limits.ts";
 
@@ -62,6 +63,29 @@ export function readFilter(prefixes: readonly Uint8Array[]): ReadFilter {
       ({ start, end }) =>
         isBelow(key, end) && (rangeEnd?.length ? isBelow(start, rangeEnd) : compareBytes(start, key) <= 0),
     );
+}
+
+/** Returns whether all keys that a put, deletion or Txn may touch lie below one of the prefixes. */
+export function prefixFilter(prefixes: readonly Uint8Array[], isLogged: ReadFilter) {
+  const intervals = prefixes.map((prefix) => ({ start: prefix, end: prefixEnd(prefix) }));
+  const isWithin = ({ key, rangeEnd }: Keys): boolean =>
+    intervals.some(
+      ({ start, end }) =>
+        compareBytes(start, key) <= 0 &&
+        compareBytes(key, end) < 0 &&
+        (!rangeEnd?.length || (compareBytes(key, rangeEnd) < 0 && compareBytes(rangeEnd, end) <= 0)),
+    );
+  const isReadWithin = (keys: Keys): boolean => isWithin(keys) && !isLogged(keys);
+  const isOperationWithin = ({ request }: wire.RequestOp): boolean => {
+    if (request?.kind === "requestTxn") return isTxnWithin(request.value);
+    return request !== undefined && (request.kind === "requestRange" ? isReadWithin : isWithin)(request.value);
+  };
+  const isTxnWithin = ({ compare, success, failure }: wire.TxnRequest): boolean =>
+    compare.every(isReadWithin) && success.every(isOperationWithin) && failure.every(isOperationWithin);
+  return ({ put, deleteRange, txn }: InternalRaftRequest): boolean => {
+    const keys = put ?? deleteRange;
+    return keys ? isWithin(keys) : txn !== undefined && isTxnWithin(txn);
+  };
 }
 
 /** With a response, lists the operations that have run; without one, those of both branches. */

@@ -10,7 +10,15 @@ import { hexId } from "../../lib/bytes.ts";
 import { humanBytes } from "../../lib/go-format.ts";
 import { Cluster, encodeConfChangeContext, type Member } from "../../membership/index.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
-import { ConfChange, ConfChangeType, type ConfState, Entry, EntryType, type HardState } from "../../pb/raftpb.ts";
+import {
+  ConfChange,
+  ConfChangeType,
+  type ConfState,
+  Entry,
+  EntryType,
+  type HardState,
+  type Snapshot,
+} from "../../pb/raftpb.ts";
 import { emptyConfState, MemoryStorage } from "../../raft/index.ts";
 import {
   type Backend,
@@ -27,6 +35,7 @@ import { type JoinDeps, joinRunningCluster, verifyInitialCluster, verifyLearnerC
 import { MemberDisk } from "../consensus/member-disk.ts";
 import type { Config } from "../../config/index.ts";
 import { openStartingPoint, type StartingPoint, stateAt } from "./starting-point.ts";
+import { membersOfLog } from "./members-of-log.ts";
 import { replaceLog, standAlone } from "./stand-alone.ts";
 
 export interface BootstrapDeps extends JoinDeps {
@@ -57,6 +66,12 @@ export interface Bootstrapped {
   /** Index of the last entry that the backend contains. */
   readonly consistentIndex: number;
   readonly isNew: boolean;
+  /** Whether the log has every change since the cluster was founded, with nothing restored before it. */
+  readonly isLogWhole: boolean;
+  /** Index of the log's last entry. */
+  readonly lastIndex: number;
+  /** Returns the members after that entry. */
+  lastMembers(): readonly Member[];
   /** Members of the cluster being joined, to be contacted before the log contains the membership. */
   readonly remotes: readonly Member[];
 }
@@ -114,6 +129,11 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
         "backend-size-in-use-bytes": backend.sizeInUseBytes(),
         "backend-size-in-use": humanBytes(backend.sizeInUseBytes()),
       });
+    } else if (!deps.earlierEntries && applied.index < startingPoint.baseIndex) {
+      throw new BootstrapError(
+        `the database in ${deps.snapDir} is missing or too old, and the write-ahead log cannot replace it, because ` +
+          "this cluster was restored from a snapshot: restore a snapshot again",
+      );
     } else if (!isNew) {
       logger.info("No snapshot found. Recovering WAL from scratch!");
     }
@@ -167,6 +187,7 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
     if (snapshot) storage.applySnapshot(snapshot);
     storage.setHardState({ ...stateAt(snapshot, hardState), commit });
     storage.append(entries);
+    const changes = entries.filter(({ type }) => type === EntryType.EntryConfChange);
     return {
       cluster,
       storage,
@@ -176,6 +197,9 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
       confState: snapshot?.metadata.confState ?? emptyConfState(),
       consistentIndex: applied.index,
       isNew,
+      isLogWhole: startingPoint.baseIndex === 0 && snapshotIndex === 0,
+      lastIndex,
+      lastMembers: lazyMembers(snapshot, changes),
       remotes,
     };
   } catch (error) {
@@ -183,6 +207,10 @@ export async function bootstrap(deps: BootstrapDeps): Promise<Bootstrapped> {
     throw error;
   }
 }
+
+/** A function of its own, so that the result keeps no other entries in memory. */
+const lazyMembers = (snapshot: Snapshot | undefined, changes: readonly Entry[]) => (): Member[] =>
+  membersOfLog(snapshot, changes);
 
 const logBehindError = (appliedIndex: number, log: string): BootstrapError =>
   new BootstrapError(

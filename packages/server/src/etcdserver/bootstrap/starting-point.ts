@@ -16,7 +16,15 @@ export interface StartingPoint {
   /** Undefined if the log is read from its beginning. */
   readonly snapshot: Snapshot | undefined;
   readonly opened: OpenedWal;
+  /**
+   * A database must have reached this index, because the log cannot supply what came before. 0 if the log has
+   * everything. It is above 0 even without a snapshot if the log began with a restore, whose keys are in no entry.
+   */
+  readonly baseIndex: number;
 }
+
+/** Term of the entries with which a cluster begins. A restore records a snapshot right after them. */
+const FIRST_TERM = 1;
 
 type WalLocation = Pick<BootstrapDeps, "walDir" | "walOptions">;
 
@@ -46,7 +54,7 @@ async function openAtNewest(
   const { index, term } = snapshot.metadata;
   try {
     const opened = await openWal(walDir, { index, term }, walOptions);
-    if (await isUsable(index, opened.hardState.commit)) return { snapshot, opened };
+    if (await isUsable(index, opened.hardState.commit)) return { snapshot, opened, baseIndex: index };
     await opened.wal.close();
   } catch (error) {
     if (!(error instanceof WalError)) throw error;
@@ -75,7 +83,8 @@ async function openAtRecorded(
       `the write-ahead log continues a snapshot whose file is missing or damaged: ${snapFileName(later)}`,
     );
   }
-  return { snapshot, opened };
+  const restored = snapshots.filter((recorded) => recorded.term === FIRST_TERM).map((recorded) => recorded.index);
+  return { snapshot, opened, baseIndex: Math.max(index, ...restored) };
 }
 
 /** Returns the initial hard state. A crash may keep the record of a received snapshot but lose the newer term. */

@@ -123,7 +123,7 @@ it("PriorityRequest admits a lease revocation, and nothing else, at twice the us
   const revoke = { leaseRevoke: { id: 1n } };
   const isAdmitted = (isOn: boolean, dueIndex: number, body: object) => {
     const { proposals, proposed, raft } = setUp({ prefersRevocations: () => isOn });
-    raft.dueIndex = committedIndex;
+    raft.dueIndex = dueIndex;
     try {
       proposals.proposeLocally(body);
     } catch (error) {

@@ -18,7 +18,13 @@ import type { Answer, RequestContext } from "../api-types.ts";
 import type { Applied } from "../apply/apply-loop.ts";
 import { requestKind } from "../apply/request-text.ts";
 import { EntryEncoder } from "./entry-encoder.ts";
-import { APPLY_LAG_MAX, OVERLOAD_LOG_MS, PRIORITY_APPLY_LAG_MAX, WAITING_PROPOSAL_BYTES_MAX, WAITING_PROPOSALS_MAX } from "../limits.ts";
+import {
+  APPLY_LAG_MAX,
+  OVERLOAD_LOG_MS,
+  PRIORITY_APPLY_LAG_MAX,
+  WAITING_PROPOSAL_BYTES_MAX,
+  WAITING_PROPOSALS_MAX,
+} from "../limits.ts";
 import type { RaftLoop } from "./raft-loop.ts";
 import { TRACE_THRESHOLD_MS, traceIfLong } from "../trace.ts";
 import { type OwnRequest, PendingRequests } from "./waiters.ts";
@@ -53,6 +59,15 @@ class LocalRequest {
 }
 Object.assign(LocalRequest.prototype, InternalRaftRequest.create());
 
+/** Keeps requests out of the log on whose result the releases of etcd disagree (apply/admission.ts). */
+interface Screen {
+  readonly alarms: { readonly isAnyActive: boolean };
+  disputedRefusal(request: InternalRaftRequest): Error | undefined;
+  linearizable(ctx: RequestContext): Promise<void>;
+}
+
+type Identify = () => Caller | undefined | Promise<Caller | undefined>;
+
 export interface ProposalsDeps extends Pick<Environment, "audit" | "clock" | "logger" | "observer"> {
   readonly access: Access;
   readonly headers: Headers;
@@ -65,6 +80,7 @@ export interface ProposalsDeps extends Pick<Environment, "audit" | "clock" | "lo
   /** Returns whether lease revocations are accepted under more load than other requests. */
   prefersRevocations?(): boolean;
   isCatchingUp?(): boolean;
+  readonly screen?: Screen;
 }
 
 /** Components that a proposal passes through. */
@@ -72,6 +88,12 @@ export interface ProposalPath {
   readonly raft: Pick<RaftLoop, "propose" | "dueIndex" | "waitingProposals" | "waitingProposalBytes">;
   readonly apply: { readonly appliedIndex: number };
 }
+
+const headerOf = (id: bigint, caller: Caller | undefined): InternalRaftRequest["header"] => ({
+  id,
+  username: caller?.username ?? "",
+  authRevision: caller?.authRevision ?? 0,
+});
 
 const changesKeys = ({ put, deleteRange, txn, compaction }: Body): boolean =>
   (put ?? deleteRange ?? txn ?? compaction) !== undefined;
@@ -108,25 +130,36 @@ export class Proposals {
 
   /** Proposes a request with the caller's rights. The response header has the revision right after its apply. */
   ask<T>(body: Body, ctx: RequestContext, finish: Finish<T> = this.responseOf as Finish<T>): Answer<T> {
-    const { access } = this.#deps;
-    if (access.isEnabled) return this.#askAs<T>(body, access.caller(ctx), finish, ctx);
+    const { access, screen } = this.#deps;
+    if (access.isEnabled || screen?.alarms.isAnyActive)
+      return this.#askAs<T>(body, () => access.caller(ctx), finish, ctx);
     return this.submit<T>(body, undefined, finish, ctx);
   }
 
   /** Like {@link ask}, for requests that any authenticated user may make. */
   askAsUser<T extends WithHeader>(body: Body, ctx: RequestContext): Answer<T> {
-    const { access } = this.#deps;
-    if (access.isEnabled) return this.#askAs<T>(body, access.requireUser(ctx), this.responseOf as Finish<T>, ctx);
+    const { access, screen } = this.#deps;
+    if (access.isEnabled || screen?.alarms.isAnyActive)
+      return this.#askAs<T>(body, () => access.requireUser(ctx), this.responseOf as Finish<T>, ctx);
     return this.submit<T>(body, undefined, this.responseOf, ctx);
   }
 
-  async #askAs<T>(
-    body: Body,
-    caller: Caller | undefined | Promise<Caller | undefined>,
-    finish: Finish<T>,
-    ctx: RequestContext,
-  ): Promise<T> {
-    return this.submit<T>(body, await caller, finish, ctx);
+  async #askAs<T>(body: Body, identify: Identify, finish: Finish<T>, ctx: RequestContext): Promise<T> {
+    let caller = await identify();
+    if (this.#screen(body, caller)) {
+      // This member may not have applied a new permission yet, or the end of an alarm.
+      await this.#deps.screen?.linearizable(ctx);
+      caller = await identify();
+      const refusal = this.#screen(body, caller);
+      if (refusal) throw refusal;
+    }
+    return this.submit<T>(body, caller, finish, ctx);
+  }
+
+  #screen(body: Body, caller: Caller | undefined): Error | undefined {
+    const { screen } = this.#deps;
+    if (!screen || !(body.txn || screen.alarms.isAnyActive)) return undefined;
+    return screen.disputedRefusal(LocalRequest.of(headerOf(0n, caller), body));
   }
 
   /** Like {@link ask}, but returns the complete result of apply. */
@@ -148,12 +181,7 @@ export class Proposals {
     const { ids, observer, requestBytesMax } = this.#deps;
     const { raft } = this.#checkLoad(body);
     const number = ids.next();
-    const header = {
-      id: ids.idOf(number),
-      username: caller?.username ?? "",
-      authRevision: caller?.authRevision ?? 0,
-    };
-    const request = LocalRequest.of(header, body);
+    const request = LocalRequest.of(headerOf(ids.idOf(number), caller), body);
     const data = this.#encoder.encode(request);
     if (data.length > requestBytesMax) throw new EtcdError("RequestTooLarge");
     const applied = this.#pending.register(number, { data, request }, finish);

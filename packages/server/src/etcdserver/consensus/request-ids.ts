@@ -11,6 +11,9 @@ const NUMBER_MASK = (1n << NUMBER_BITS) - 1n;
 /** Request numbers wrap around to 0 here. */
 export const NUMBER_END = 2 ** 48;
 
+/** Returns whether a member may have created this ID. */
+export const isRequestOf = (memberId: bigint, id: bigint): boolean => id >> NUMBER_BITS === (memberId & 0xffffn);
+
 export class RequestIds {
   readonly #prefix: bigint;
   #number: number;

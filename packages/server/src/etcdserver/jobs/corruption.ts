@@ -248,8 +248,8 @@ function requestHashes(deps: InitialCheckDeps, revision: number, signal?: AbortS
   );
 }
 
-async function requestHash(
-  deps: InitialCheckDeps,
+export async function requestHash(
+  deps: Pick<CorruptionDeps, "clock" | "peerHashKv" | "requestTimeoutMs">,
   url: string,
   revision: number,
   signal: AbortSignal | undefined,

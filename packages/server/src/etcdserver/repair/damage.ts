@@ -1,13 +1,15 @@
 /**
  * State of a running member whose database is damaged. It reports the damage, and serves on what does not depend on it.
  * If an entry needs a damaged row, it halts: it applies nothing more, and fails all reads. A member with other voters
- * stops, so that its next start repairs the database (repair.ts): when the repair can succeed, or it is of no more use.
+ * stops, so that its next start repairs the database (repair.ts): when the repair can succeed without
+ * a pause of the cluster's writes, or when the member is of no more use.
  */
 import { electionTimeoutMs } from "../../config/index.ts";
 import { hexId } from "../../lib/bytes.ts";
-import type { DamageError } from "../../lib/damage.ts";
+import { type DamageError, DivergenceError } from "../../lib/damage.ts";
+import { quorumOf } from "../../lib/quorum.ts";
 import { deferred, orAborted } from "../../lib/wait.ts";
-import type { Cluster } from "../../membership/index.ts";
+import type { Cluster, Member } from "../../membership/index.ts";
 import { type Backend, dataDirPaths } from "../../storage/index.ts";
 import type { Leadership } from "../consensus/leadership.ts";
 import type { Environment } from "../environment.ts";
@@ -42,6 +44,9 @@ interface DamageDeps {
   readonly transport: Pick<Transport, "activeSinceMs" | "memberVersion">;
   readonly storage: LocalRaft["storage"];
   committedIndex(): number;
+  otherMembers(): readonly Member[];
+  /** Returns whether the database could be rebuilt from the log alone. */
+  isLogWhole(): boolean;
 }
 
 export class Damage {
@@ -57,11 +62,12 @@ export class Damage {
 
   /** Text for `/health` and Status; undefined without damage. It names no key. */
   get text(): string | undefined {
-    return this.found && `${this.found.message}; ${this.#advice()}`;
+    const cause = this.found instanceof DivergenceError ? `: ${this.found.detail}` : "";
+    return this.found && `${this.found.message}${cause}; ${this.#advice()}`;
   }
 
   #advice(): string {
-    if (!this.hasPeers) return adviceWithoutPeers(this.#source === "log");
+    if (!this.hasPeers) return adviceWithoutPeers(this.#deps.isLogWhole());
     return (
       this.#shortage() ??
       "it repairs itself as soon as a member with a sound database leads; " +
@@ -71,18 +77,22 @@ export class Damage {
 
   /** Whether there are other voters. */
   get hasPeers(): boolean {
-    const { cluster } = this.#deps;
-    return cluster.votingMembers().some(({ id }) => id !== cluster.localId);
+    return this.#deps.otherMembers().some(({ isLearner }) => !isLearner);
   }
 
-  get #source(): "log" | "leader" {
-    return this.#deps.storage.snapshot().metadata.index === 0 ? "log" : "leader";
+  /** Whether writes would pause while this member restarts, because another voter is down. */
+  get #standsInForVoter(): boolean {
+    const { cluster, transport } = this.#deps;
+    const voters = cluster.votingMembers();
+    const others = voters.filter(({ id }) => id !== cluster.localId);
+    const active = others.filter(({ id }) => transport.activeSinceMs(id) !== undefined);
+    return active.length < Math.min(others.length, quorumOf(voters.length));
   }
 
   #shortage(): string | undefined {
     const { backend, env } = this.#deps;
     const { snapDir } = dataDirPaths(env.config.dataDir, env.config.walDir);
-    return spaceShortage(snapDir, backend.sizeInUseBytes(), this.#source);
+    return spaceShortage(snapDir, backend.sizeInUseBytes());
   }
 
   report(damage: DamageError): void {
@@ -111,8 +121,8 @@ export class Damage {
       const owesSnapshot = leadership.isLocal && (await this.#handOver(stop)) === "owes a snapshot";
       // It cannot send one, but during its repair it sends the entries that are only in its files.
       if (this.isHalted || owesSnapshot) return damage;
-      if (this.#shortage() !== undefined) continue;
-      if (this.#source === "log" || (await this.#isSound(leadership.leaderId))) return damage;
+      if (this.#shortage() !== undefined || this.#standsInForVoter) continue;
+      if (this.#deps.isLogWhole() || (await this.#isSound(leadership.leaderId))) return damage;
     }
   }
 

@@ -1,7 +1,7 @@
 /** Runs a {@link RepairingNode} among the other members, until the member's database can be replaced. */
 import { electionTimeoutMs, requestTimeoutMs } from "../../config/index.ts";
 import { EMPTY_BYTES, hexId } from "../../lib/bytes.ts";
-import type { DamageError } from "../../lib/damage.ts";
+import { type DamageError, DivergenceError } from "../../lib/damage.ts";
 import type { Random } from "../../lib/random.ts";
 import { deferred } from "../../lib/wait.ts";
 import { Cluster, type Member } from "../../membership/index.ts";
@@ -62,7 +62,7 @@ class StateFetch {
   readonly #node: RepairingNode;
   readonly #loop: RaftLoop;
   readonly #transport: Transport;
-  readonly #result = deferred<LeaderState | undefined>();
+  readonly #result = deferred<LeaderState>();
   readonly #stop = new AbortController();
   #shortage: string | undefined;
   #transfers = 0;
@@ -91,7 +91,8 @@ class StateFetch {
     const node = new RepairingNode(
       { ...raftSettings(env), id: memberId, storage, applied: snapshotIndex, random },
       {
-        mayAsk: () => snapshot !== undefined && this.#shortage === undefined && !this.#leaderFailure()?.isDamaged,
+        mayAsk: () => this.#shortage === undefined && !this.#leaderFailure()?.isDamaged,
+        acceptsEntries: () => this.#acceptsEntries(),
         received: (state) => this.#result.resolve(state),
         lacksEntriesFor: (id) => this.#readEarlierEntries(id),
       },
@@ -127,12 +128,12 @@ class StateFetch {
     });
   }
 
-  async run(): Promise<{ state: LeaderState | undefined; hardState: HardState }> {
+  async run(): Promise<{ state: LeaderState; hardState: HardState }> {
     addPeers(this.#cluster, this.#transport);
     for (const { id, peerUrls } of this.#deps.others) this.#transport.addPeer(id, peerUrls);
     const jobs = [this.#loop.run(), this.#watch(), this.#followMembers(), this.#followFailedLeader()];
     for (const job of jobs) job.catch(this.#result.reject);
-    let state: LeaderState | undefined;
+    let state: LeaderState;
     try {
       state = await this.#result.promise;
     } finally {
@@ -160,6 +161,15 @@ class StateFetch {
       this.#readingEarlier = undefined;
     }
     done();
+  }
+
+  #acceptsEntries(): boolean {
+    const { knownDamage, start } = this.#deps;
+    if (!(knownDamage instanceof DivergenceError) && (start.snapshot || start.baseIndex === 0)) return true;
+    const reason =
+      "it has no snapshot to send; restart that member with a lower --snapshot-count, so that it takes one";
+    this.#failure = { leaderId: this.#loop.leaderId, reason };
+    return false;
   }
 
   async #saveDatabase(source: AsyncIterable<Uint8Array>, index: number): Promise<number> {
@@ -227,15 +237,27 @@ class StateFetch {
   }
 
   async #watch(): Promise<void> {
-    const { env, onStatus, shortage, start } = this.#deps;
+    const { env, knownDamage, onStatus, shortage } = this.#deps;
+    const cause = knownDamage instanceof DivergenceError ? `${knownDamage.detail}; ` : "";
     for (;;) {
-      onStatus(this.#status());
+      onStatus(cause + this.#status());
       this.#strandedId = undefined;
       await env.clock.sleep(electionTimeoutMs(env.config), this.#stop.signal);
       // A transfer uses the space that it needs.
       if (this.#transfers === 0) this.#shortage = shortage();
-      if (!start.snapshot && this.#shortage === undefined) this.#result.resolve(undefined);
+      if (await this.#isOwnLogTheOnlySource()) this.#result.resolve({ entries: [] });
     }
+  }
+
+  /** Returns whether the log has everything, and a quorum runs in which no other voter could send a snapshot. */
+  async #isOwnLogTheOnlySource(): Promise<boolean> {
+    const { knownDamage, others, start } = this.#deps;
+    if (start.baseIndex > 0 || knownDamage instanceof DivergenceError) return false;
+    if (this.#shortage !== undefined || this.#transfers > 0 || this.#loop.leaderId === 0n) return false;
+    const voters = new Set([...others.filter(({ isLearner }) => !isLearner).map(({ id }) => id), this.#loop.leaderId]);
+    // A member that is being repaired reports no version.
+    const answers = await Promise.all([...voters].map((id) => this.#transport.memberVersion(id)));
+    return answers.every((answer) => answer === undefined || answer.isDamaged);
   }
 
   /** The leader may have joined or moved after the end of the log. */
@@ -257,7 +279,7 @@ class StateFetch {
 }
 
 /**
- * Waits for as long as it takes. Resolves with the leader's state, or without one if the member's own log has every
- * entry and there is room to apply it; and with the term, vote and commit index that the log has by then.
+ * Waits for as long as it takes. Resolves with the leader's snapshot, or else with the entries that precede the member's
+ * log, which may be none; and with the term, vote and commit index that the log has by then.
  */
 export const fetchState = (deps: FetchDeps): ReturnType<StateFetch["run"]> => new StateFetch(deps).run();

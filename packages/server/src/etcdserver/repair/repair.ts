@@ -1,22 +1,21 @@
 /**
  * Checks the database before LMDB opens it, and repairs it from the first source that applies:
  *
- *   the keys           if only rows of the index are damaged
- *   the member's log   if it has peers and no snapshot, so that the log has every entry
- *   the leader         if it has peers: its snapshot, or the entries before the member's own (fetch-state.ts)
+ *   its own keys            if only rows of the index are damaged
+ *   the leader's snapshot   if the member has other voters (fetch-state.ts)
+ *   the log                 if no other voter can send a snapshot, and the log is known to have everything
  *
- * A member without peers holds the only copy, so its operator decides. It starts if LMDB can open the file.
+ * What a member rebuilds itself, it compares with the others before it serves (verification.ts). A member without peers
+ * holds the only copy, so its operator decides. It starts if LMDB can open the file.
  *
  * A snapshot is saved like any received one, and its database takes the place of the damaged file only afterwards.
- * After a crash at any step, the database is still damaged or behind the snapshot, and the repair runs again.
+ * After a crash at any step, the database is still damaged, missing or behind the log, and the repair runs again.
  */
 import fs from "node:fs";
-import { EMPTY_BYTES } from "../../lib/bytes.ts";
 import { DamageError } from "../../lib/damage.ts";
 import type { Random } from "../../lib/random.ts";
-import { decodeConfChangeContext, decodeV2Store, type Member } from "../../membership/index.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
-import { ConfChange, ConfChangeType, type Entry, EntryType, type Snapshot } from "../../pb/raftpb.ts";
+import type { Entry } from "../../pb/raftpb.ts";
 import {
   type DataDirPaths,
   type LmdbDamage,
@@ -26,8 +25,9 @@ import {
   type WalOptions,
   walExists,
 } from "../../storage/index.ts";
-import { startFindingDamage, usedBytesOfLmdb } from "../../storage/internal.ts";
+import { type Markers, startFindingDamage, usedBytesOfLmdb } from "../../storage/internal.ts";
 import { BootstrapError } from "../bootstrap/bootstrap-error.ts";
+import { membersOfLog } from "../bootstrap/members-of-log.ts";
 import { MemberDisk } from "../consensus/member-disk.ts";
 import { openStartingPoint, type StartingPoint, stateAt } from "../bootstrap/starting-point.ts";
 import { ReceivedDatabases } from "../snapshots/received-databases.ts";
@@ -40,6 +40,7 @@ export interface RepairDeps {
   readonly env: Pick<Environment, "clock" | "config" | "logger">;
   readonly random: Random;
   readonly paths: DataDirPaths;
+  readonly markers: Markers;
   readonly peers: RepairPeers;
   /** Damage that the member found while it last ran in this process. */
   readonly knownDamage: DamageError | undefined;
@@ -68,10 +69,10 @@ const hasContent = (file: string): boolean => {
   return stat?.isFile() === true && stat.size > 0;
 };
 
-/** Returns whether the log starts after the database's last entry, and no other database can fill the gap. */
-async function isBehindSnapshot(paths: DataDirPaths, snaps: SnapStore, index: number | undefined): Promise<boolean> {
-  if (index === undefined || (await snaps.hasDatabase(index))) return false;
-  return [paths.backendFile, paths.boltFile].every((file) => (indexOfDatabase(file) ?? 0) < index);
+/** Returns whether the log cannot continue the database, and no other database can fill the gap. */
+async function isBehindLog(paths: DataDirPaths, snaps: SnapStore, baseIndex: number): Promise<boolean> {
+  if (baseIndex === 0 || (await snaps.hasDatabase(baseIndex))) return false;
+  return [paths.backendFile, paths.boltFile].every((file) => (indexOfDatabase(file) ?? 0) < baseIndex);
 }
 
 async function openLog({ paths, walOptions }: RepairDeps, snaps: SnapStore): Promise<StartingPoint | undefined> {
@@ -83,10 +84,7 @@ async function openLog({ paths, walOptions }: RepairDeps, snaps: SnapStore): Pro
 export async function checkDatabase(deps: RepairDeps): Promise<CheckedDatabase> {
   const { paths, knownDamage } = deps;
   const snaps = new SnapStore({ dir: paths.snapDir, clock: deps.env.clock, logger: deps.env.logger });
-  const isBehind = async () => isBehindSnapshot(paths, snaps, (await snaps.newest())?.metadata.index);
-  if (!hasContent(paths.backendFile)) {
-    return knownDamage || (await isBehind()) ? repairIfPossible(deps, snaps, undefined) : { isRepaired: false };
-  }
+  if (!hasContent(paths.backendFile)) return repairIfPossible(deps, snaps, undefined);
   const finding = startFindingDamage(paths.backendFile, !deps.isInline);
   // An error in the log comes again when the log is needed.
   const opening = openLog(deps, snaps).catch(() => undefined);
@@ -94,8 +92,8 @@ export async function checkDatabase(deps: RepairDeps): Promise<CheckedDatabase> 
   let isSound = false;
   try {
     found = await finding;
-    await opening;
-    isSound = !found && !knownDamage && !(await isBehind());
+    const baseIndex = (await opening)?.baseIndex ?? 0;
+    isSound = !found && !knownDamage && !(await isBehindLog(paths, snaps, baseIndex));
   } finally {
     if (!isSound) await (await opening)?.opened.wal.close();
   }
@@ -107,54 +105,35 @@ async function repairIfPossible(
   snaps: SnapStore,
   found: LmdbDamage | undefined,
 ): Promise<CheckedDatabase> {
-  const { paths } = deps;
+  const { markers, paths } = deps;
   const { config, logger } = deps.env;
   const { backendFile } = paths;
   const damage = found ? new DamageError(found.problem) : deps.knownDamage;
   if (found?.extent === "index") {
     logger.error("found damage in the database; rebuilding its index", { path: backendFile, damage: found.problem });
     deps.onStatus("it is rebuilding the index");
+    await markers.unverified.set();
     return { isRepaired: true, discardsIndex: true };
   }
-  let hasWholeLog = false;
   const start = await openLog(deps, snaps);
   if (start) {
     try {
-      hasWholeLog = start.snapshot === undefined;
-      const isNeeded = damage || (await isBehindSnapshot(paths, snaps, start.snapshot?.metadata.index));
+      const isRebuilt = !hasContent(backendFile) && start.baseIndex === 0 && start.opened.hardState.commit > 0;
+      const isNeeded = damage || isRebuilt || (await isBehindLog(paths, snaps, start.baseIndex));
       const problem = damage?.detail ?? "it is missing, or older than the start of the log";
       const repaired = isNeeded && !config.forceNewCluster && (await repair(deps, snaps, start, problem));
       if (repaired) return repaired;
+      if (isRebuilt) await markers.unverified.set();
     } finally {
       await start.opened.wal.close();
     }
   }
   if (!damage) return { isRepaired: false };
-  const text = `${backendFile} is damaged: ${damage.detail}; ${adviceWithoutPeers(hasWholeLog)}`;
+  const text = `${backendFile} is damaged: ${damage.detail}; ${adviceWithoutPeers(start?.baseIndex === 0)}`;
   if (found?.extent === "structure") throw new BootstrapError(text);
   // The start still fails if it needs the damaged row.
   logger.warn("starting with a damaged database", { error: text });
   return { isRepaired: false, damage };
-}
-
-/** Returns the members after a snapshot and its entries. Changes that apply would refuse are included. */
-function membersOfLog(snapshot: Snapshot | undefined, entries: readonly Entry[]): Member[] {
-  const members = new Map(snapshot?.data ? decodeV2Store(snapshot.data).members : []);
-  for (const { type, data } of entries) {
-    if (type !== EntryType.EntryConfChange) continue;
-    const change = ConfChange.decode(data ?? EMPTY_BYTES);
-    if (change.type === ConfChangeType.ConfChangeRemoveNode) {
-      members.delete(change.nodeId);
-      continue;
-    }
-    const { member, isPromote } = decodeConfChangeContext(change.context ?? EMPTY_BYTES);
-    const known = members.get(change.nodeId);
-    if (change.type === ConfChangeType.ConfChangeUpdateNode) {
-      if (known) members.set(known.id, { ...known, peerUrls: member.peerUrls });
-    } else if (!isPromote) members.set(member.id, known ?? member);
-    else if (known) members.set(known.id, { ...known, isLearner: false });
-  }
-  return [...members.values()];
 }
 
 /** Resolves with undefined if there is no other voter. */
@@ -164,13 +143,11 @@ async function repair(
   start: StartingPoint,
   problem: string,
 ): Promise<CheckedDatabase | undefined> {
-  const { env, paths } = deps;
-  const { snapshot, opened } = start;
-  const { nodeId: memberId } = Metadata.decode(opened.metadata);
-  const others = membersOfLog(snapshot, opened.entries).filter(({ id }) => id !== memberId);
+  const { env, markers, paths } = deps;
+  const { nodeId: memberId } = Metadata.decode(start.opened.metadata);
+  const others = membersOfLog(start.snapshot, start.opened.entries).filter(({ id }) => id !== memberId);
   if (others.every(({ isLearner }) => isLearner)) return undefined;
-  const source = snapshot ? "leader" : "log";
-  env.logger.error(`found damage in the database; repairing it from the ${source}`, {
+  env.logger.error("found damage in the database; repairing it from the leader", {
     path: paths.backendFile,
     damage: problem,
   });
@@ -178,27 +155,28 @@ async function repair(
   if (hasContent(paths.backendFile)) await systemFiles.removeTree(keptFile(paths));
   await snaps.removeTemporaries();
   const databaseBytes = usedBytesOfLmdb(paths.backendFile);
-  const shortage = () => spaceShortage(paths.snapDir, databaseBytes, source);
-  const disk = new MemberDisk(opened.wal, snaps, env.config);
+  const shortage = () => spaceShortage(paths.snapDir, databaseBytes);
+  const disk = new MemberDisk(start.opened.wal, snaps, env.config);
   const received = new ReceivedDatabases(snaps, deps.isInline);
-  const { state, hardState } =
-    snapshot || shortage() !== undefined
-      ? await fetchState({ ...deps, walDir: paths.walDir, start, snaps, disk, received, others, shortage })
-      : { state: undefined, hardState: opened.hardState };
+  const { walDir } = paths;
+  const { state, hardState } = await fetchState({ ...deps, walDir, start, snaps, disk, received, others, shortage });
   deps.onStatus("it is applying the entries that its new database lacks");
-  if (state && "snapshot" in state) {
-    // The entries after it stay in the log, if they continue it.
-    const { index } = state.snapshot.metadata;
-    const commit = Math.max(hardState.commit, index);
-    await disk.saveSnapshot(state.snapshot, { ...stateAt(state.snapshot, hardState), commit }, []);
-    const converted = await received.take(index);
+  if ("entries" in state) {
+    env.logger.warn("no member can send a snapshot; rebuilding the database from the log");
+    await markers.unverified.set();
     await setAside(deps);
-    await systemFiles.rename(converted, paths.backendFile);
-    await systemFiles.syncDirectory(paths.snapDir);
-    return { isRepaired: true };
+    return { isRepaired: true, earlierEntries: state.entries };
   }
+  // The entries after it stay in the log, if they continue it.
+  const { index } = state.snapshot.metadata;
+  const commit = Math.max(hardState.commit, index);
+  await disk.saveSnapshot(state.snapshot, { ...stateAt(state.snapshot, hardState), commit }, []);
+  const converted = await received.take(index);
   await setAside(deps);
-  return { isRepaired: true, ...(state && { earlierEntries: state.entries }) };
+  await systemFiles.rename(converted, paths.backendFile);
+  await systemFiles.syncDirectory(paths.snapDir);
+  await markers.unverified.clear();
+  return { isRepaired: true };
 }
 
 const keptFile = ({ backendFile }: DataDirPaths): string => `${backendFile}.damaged`;

@@ -9,10 +9,10 @@ const shortageText = (neededBytes: number, freeBytes: number): string =>
   `the repair needs ${humanBytes(neededBytes)} of free space on the disk of the data directory, which has ` +
   `${humanBytes(freeBytes)}; free some space there (see \`df -h\`), and the repair begins by itself`;
 
-/** Returns what the operator must do before a database of this size can be rebuilt; undefined if there is room. */
-export function spaceShortage(dir: string, databaseBytes: number, source: "log" | "leader"): string | undefined {
+/** Returns what the operator must do before a database of this size can be replaced; undefined if there is room. */
+export function spaceShortage(dir: string, databaseBytes: number): string | undefined {
   // The leader's database is stored as it arrives, and then converted.
-  const neededBytes = (source === "log" ? 1 : 2) * databaseBytes + RESERVE_BYTES;
+  const neededBytes = 2 * databaseBytes + RESERVE_BYTES;
   const freeBytes = freeBytesOf(dir) ?? neededBytes;
   return freeBytes < neededBytes ? shortageText(neededBytes, freeBytes) : undefined;
 }

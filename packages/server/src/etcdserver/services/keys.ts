@@ -9,7 +9,6 @@ import {
   type TxnRequest,
   TxnResponse,
 } from "@etcd-ts/client/wire";
-import type { Caller } from "../../auth/index.ts";
 import { runSlices } from "../../lib/scheduling/slices.ts";
 import { orAborted, yieldToEventLoop } from "../../lib/wait.ts";
 import {
@@ -78,12 +77,10 @@ export class Keys {
     return this.#txn(request, ctx, encoded);
   }
 
-  async #checkPermissions(request: TxnRequest, ctx: RequestContext): Promise<Caller | undefined> {
+  async #checkPermissions(request: TxnRequest, ctx: RequestContext): Promise<void> {
     const { access, reads } = this.#deps;
     if (!isTxnSerializable(request)) await reads.linearizable(ctx);
-    const caller = await access.caller(ctx);
-    access.auth.store.checkTxn(caller, request);
-    return caller;
+    access.auth.store.checkTxn(await access.caller(ctx), request);
   }
 
   #txn<T>(
@@ -111,10 +108,10 @@ export class Keys {
    */
   async #txnAtRevision<T>(request: TxnRequest, ctx: RequestContext, finish: Finish<T>): Promise<T> {
     const { proposals, store } = this.#deps;
-    const caller = await this.#checkPermissions(request, ctx);
+    await this.#checkPermissions(request, ctx);
     while (store.longWrite) await store.longWrite;
     store.checkTxn(request);
-    return proposals.submit<T>({ txn: request }, caller, finish, ctx);
+    return proposals.ask<T>({ txn: request }, ctx, finish);
   }
 
   async compact(request: CompactionRequest, ctx: RequestContext): Promise<CompactionResponse> {

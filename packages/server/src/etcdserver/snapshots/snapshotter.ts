@@ -77,6 +77,15 @@ export class Snapshotter {
     this.#running = running;
   }
 
+  /** Drops the first entry from memory, after which raft answers an empty log with a snapshot instead of entries. */
+  dropFirstEntry(confState: ConfState): void {
+    const { storage } = this.#deps.raft;
+    if (storage.firstIndex() > 1) return;
+    // Raft needs some snapshot. The one that is sent is always the current state (raft-snapshot.ts).
+    if (storage.snapshot().metadata.index === 0) storage.createSnapshot(1, confState, undefined);
+    storage.compact(1);
+  }
+
   /** Records that a snapshot from the leader was installed. */
   installed(index: number): void {
     this.#snapshotIndex = Math.max(this.#snapshotIndex, index);

@@ -125,6 +125,7 @@ export class SimNode {
       { ...config, applied: snapshotIndex(this.#storage.snapshot()) },
       {
         mayAsk: () => world.isQuiet || world.chance(0.5),
+        acceptsEntries: () => true,
         received: (state) => this.later(0, () => "snapshot" in state && this.#repairFrom(state.snapshot)),
         lacksEntriesFor: () => {},
       },

@@ -14,6 +14,7 @@ import { Snapshot as RaftSnapshot } from "../../pb/raftpb.ts";
 import { Snapshot as SnapFile } from "../../pb/snappb.ts";
 import { IMPORTED_DATABASE } from "../data-dir/data-dir.ts";
 import { type FileSystem, hasCode, systemFiles, writeFully } from "../file-system.ts";
+import { AUDIT_STATE, ETCD_LOG_MARKER, UNVERIFIED_MARKER } from "../data-dir/marker.ts";
 import { MIGRATION_NOTE } from "../data-dir/migration-note.ts";
 import type { WalSnapshot } from "../wal/index.ts";
 
@@ -44,6 +45,9 @@ const KNOWN_FILES: ReadonlySet<string> = new Set([
   "db.lmdb",
   "db.lmdb-lock",
   "db.lmdb.damaged",
+  UNVERIFIED_MARKER,
+  ETCD_LOG_MARKER,
+  AUDIT_STATE,
   IMPORTED_DATABASE,
   MIGRATION_NOTE,
 ]);

@@ -1,0 +1,55 @@
+/** Small files beside the database that record a fact about it across restarts. A marker is empty. */
+import fs from "node:fs";
+import path from "node:path";
+import { systemFiles } from "../file-system.ts";
+
+/** The database has content that the member derived itself, and has not yet compared with the other members. */
+export const UNVERIFIED_MARKER = "db.lmdb.unverified";
+
+/** The database came from etcd, whose log may have further entries that the member has not applied yet. */
+export const ETCD_LOG_MARKER = "db.lmdb.etcd-log";
+
+/** Whether the audit log is on: see boot/audit-state.ts. */
+export const AUDIT_STATE = "audit-log.state";
+
+export class Marker {
+  readonly #file: string;
+  #isSet: boolean;
+  #writing = Promise.resolve();
+
+  constructor(snapDir: string, name: string) {
+    this.#file = path.join(snapDir, name);
+    this.#isSet = fs.existsSync(this.#file);
+  }
+
+  get isSet(): boolean {
+    return this.#isSet;
+  }
+
+  /** Resolves when the marker is durable. */
+  set(): Promise<void> {
+    return this.#change(true, () => fs.promises.writeFile(this.#file, "", { mode: 0o600 }));
+  }
+
+  clear(): Promise<void> {
+    return this.#change(false, () => fs.promises.rm(this.#file, { force: true }));
+  }
+
+  #change(isSet: boolean, write: () => Promise<void>): Promise<void> {
+    if (isSet !== this.#isSet) {
+      this.#writing = this.#writing.then(write).then(() => systemFiles.syncDirectory(path.dirname(this.#file)));
+    }
+    this.#isSet = isSet;
+    return this.#writing;
+  }
+}
+
+export interface Markers {
+  readonly unverified: Marker;
+  readonly etcdLog: Marker;
+}
+
+export const markersIn = (snapDir: string): Markers => ({
+  unverified: new Marker(snapDir, UNVERIFIED_MARKER),
+  etcdLog: new Marker(snapDir, ETCD_LOG_MARKER),
+});
