@@ -24,13 +24,19 @@ function leaveDeletedFolder(): void {
  */
 export function workerFile(name: string): string {
   leaveDeletedFolder();
-  let folder = path.dirname(fileURLToPath(import.meta.url));
+  const ownFile = fileURLToPath(import.meta.url);
+  let folder = path.dirname(ownFile);
   for (;;) {
     for (const candidate of [path.join(folder, `${name}.mjs`), path.join(folder, "dist", `${name}.mjs`)]) {
       if (fs.existsSync(candidate)) return candidate;
     }
     const parent = path.dirname(folder);
-    if (parent === folder) throw new Error(`${name}.mjs is missing: the programs have not been built`);
+    if (parent === folder) {
+      const cause = fs.existsSync(ownFile)
+        ? "the programs have not been built"
+        : "the program was moved or deleted while it ran, so restart it";
+      throw new Error(`${name}.mjs is missing: ${cause}`);
+    }
     folder = parent;
   }
 }
