@@ -392,3 +392,45 @@ it("a member that joins does not date earlier changes to its arrival", async () 
   const args = ["--endpoints", cluster.slots[0]?.endpoint as string, "history", "early", "--audit", logs];
   expect(await must("etcdctl", args)).toContain("by a client without a name before 2");
 });
+
+it("a member marks the time without its log after a rotation, but not the changes that it excludes", async () => {
+  using folder = temporaryFolder("audit");
+  const file = path.join(folder.path, "audit.log");
+  const on = ["--audit-log", file, "--audit-log-exclude-prefixes=/noisy/"];
+  const session = async (flags: string[], work: (client: Client) => Promise<unknown>) => {
+    await using member = await Member.start({ dataDir: path.join(folder.path, "data"), flags });
+    await using client = await connect({ endpoints: member.endpoint });
+    await work(client);
+    await member.stop();
+  };
+  const summary = () =>
+    linesOf(file).map(({ op, revision, excluded, fromRevision, toRevision }) =>
+      [op, revision, fromRevision, toRevision, excluded && `after ${excluded} excluded`].filter(Boolean).join(" "),
+    );
+  await session(on, async ({ kv }) => {
+    await kv.put("/noisy/a", "");
+    await kv
+      .txn()
+      .if(compare("/noisy/a", "version", ">", 0))
+      .then(putOp("/noisy/a", ""))
+      .else(getOp("/noisy/a"))
+      .commit();
+    await kv.txn().then(putOp("/noisy/a", ""), putOp("/quiet", "")).commit();
+    await kv.delete("/no", { prefix: true });
+    await expect(kv.put("/noisy/a", "", { lease: 1n })).rejects.toThrow();
+    await kv.put("/noisy/a", "");
+  });
+  await session(on, async () => {});
+  expect(summary()).toEqual([
+    "Start",
+    "Txn 4 after 2 excluded",
+    "DeleteRange 5",
+    "Put",
+    "Stop after 1 excluded",
+    "Start",
+  ]);
+  await session([], ({ kv }) => kv.put("/unlogged", ""));
+  fs.rmSync(file);
+  await session(on, async () => {});
+  expect(summary()).toEqual(["Start", "Lost 7 7"]);
+});

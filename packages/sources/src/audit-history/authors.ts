@@ -2,6 +2,7 @@
 // also name the key, and lie on the same side of each restore as the change.
 import type { AuditKey, AuditLine } from "@etcd-ts/formats/audit";
 import { type Output, terminalText } from "@etcd-ts/cli";
+import { Coverage, type Revisions } from "./coverage.ts";
 import { readAuditLogs } from "./files.ts";
 
 export interface KeyChange {
@@ -17,8 +18,10 @@ export interface KeyChange {
 export interface LoggedChange {
   readonly revision: number;
   readonly isDeletion: boolean;
-  /** A range was deleted, and no earlier line shows that the key existed. */
+  /** The line may concern other keys only: the logs do not prove that the key existed, or have only its first bytes. */
   readonly isUncertain: boolean;
+  /** Revisions between this change and the next one that the logs do not account for. */
+  readonly gaps: readonly Revisions[];
 }
 
 interface Selection {
@@ -53,6 +56,8 @@ export class Authors {
   /** First starts of members of a new or restored cluster. */
   readonly #beginnings: AuditLine[] = [];
   readonly #names = new Map<string, string>();
+  readonly #coverage = new Coverage();
+  #last: AuditLine | undefined;
 
   /** Keeps only the lines that may concern the selected keys. */
   constructor(selection: Selection) {
@@ -62,12 +67,30 @@ export class Authors {
   add(line: AuditLine): void {
     const { key, isPrefix } = this.#selection;
     this.#names.set(line.member, line.name);
-    if (line.first) this.#beginnings.push(line);
+    if (line.origin !== undefined && line.originName !== undefined) this.#names.set(line.origin, line.originName);
+    if (!this.#last || line.time >= this.#last.time) this.#last = line;
+    if (line.first) {
+      this.#beginnings.push(line);
+      this.#coverage.restarted(line);
+    }
+    if (line.excluded && line.excludedPrefixes?.every((prefix) => !startsWith(key, Buffer.from(prefix)))) {
+      const next = line.revision ?? line.fromRevision ?? (line.atRevision ?? 0) + 1;
+      this.#coverage.add(line, next - line.excluded, next - 1);
+    }
     if (line.revision === undefined) return;
+    // The keys of a lease are known from their puts.
+    if (!line.moreKeys || line.op === "LeaseRevoke" || writesOf(line).some((item) => covers(item, key)))
+      this.#coverage.add(line, line.revision, line.revision);
     const isSelected = (item: AuditKey): boolean =>
       covers(item, key) || (isPrefix && startsWith(bytesOf(item.key, item.keyBase64), key));
     if (!line.moreKeys && !writesOf(line).some(isSelected)) return;
     this.#byRevision.set(line.revision, [...(this.#byRevision.get(line.revision) ?? []), line]);
+  }
+
+  /** The cluster and revision of the newest line. */
+  get latest(): { readonly cluster: string; readonly revision: number } {
+    const last = this.#last;
+    return { cluster: last?.cluster ?? "", revision: last?.revision ?? last?.toRevision ?? last?.atRevision ?? 0 };
   }
 
   /** Returns the line that tells most about the change; undefined if there is none. */
@@ -107,7 +130,12 @@ export class Authors {
   /** Returns the changes of the selected key before a revision, newest first, as far as the logs alone tell them. */
   changesBefore(cluster: string, before: number): LoggedChange[] {
     const { key } = this.#selection;
-    const changes: LoggedChange[] = [];
+    const allGaps = this.#coverage.gaps((line, revision) => this.#isOfHistory(line, { cluster, revision }));
+    const gapsBetween = (older: number, newer: number): Revisions[] =>
+      allGaps
+        .map(({ from, to }) => ({ from: Math.max(from, older + 1), to: Math.min(to, newer - 1) }))
+        .filter(({ from, to }) => from <= to);
+    const changes: Omit<LoggedChange, "gaps">[] = [];
     let lease: string | undefined;
     for (const revision of [...this.#byRevision.keys()].sort((a, b) => a - b)) {
       const line = revision < before ? this.#best({ cluster, revision }, () => true) : undefined;
@@ -116,14 +144,17 @@ export class Authors {
       // The line of a lease lists only its first keys.
       if (!item && !(line.op === "LeaseRevoke" && lease !== undefined && line.lease === lease)) continue;
       const isDeletion = item?.type !== "put";
-      const isRange = (item?.end ?? item?.endBase64) !== undefined;
       const last = changes.at(-1);
       lease = item?.lease;
-      // A range may be deleted while the key does not exist.
-      if (!(isRange && last?.isDeletion && !last.isUncertain))
-        changes.push({ revision, isDeletion, isUncertain: isRange && last?.isDeletion !== false });
+      // Neither a range nor a lease names the key, which it deletes only if the key is still as its last line left it.
+      const isInferred = !item || (item.end ?? item.endBase64) !== undefined;
+      const known = last && !last.isUncertain && gapsBetween(last.revision, revision).length === 0 ? last : undefined;
+      if (isInferred && known?.isDeletion) continue;
+      changes.push({ revision, isDeletion, isUncertain: isInferred ? !known : item.cut === true });
     }
-    return changes.reverse();
+    return changes
+      .map((change, i) => ({ ...change, gaps: gapsBetween(change.revision, changes[i + 1]?.revision ?? before) }))
+      .reverse();
   }
 
   /** Returns who made a change, as an indented line. */
@@ -157,4 +188,13 @@ export async function readAuthors(files: readonly string[], selection: Selection
     (text) => err.write(`Warning: ${text}\n`),
   );
   return authors;
+}
+
+/** Returns the warning for revisions that the logs do not account for; empty if there are none. */
+export function gapsText(gaps: readonly Revisions[]): string {
+  const [first, last] = [gaps[0], gaps.at(-1)];
+  if (!first || !last) return "";
+  const count = gaps.reduce((sum, { from, to }) => sum + to - from + 1, 0);
+  const which = count === 1 ? `revision ${first.from}` : `${count} revisions from ${first.from} to ${last.to}`;
+  return `The audit logs have a gap: they lack the keys of ${which}, where the key may have changed.`;
 }
