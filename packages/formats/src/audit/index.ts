@@ -39,7 +39,7 @@ export interface AuditLine {
   readonly atRevision?: number;
   readonly fromRevision?: number;
   readonly toRevision?: number;
-  /** So many revisions before this line's changed only keys below `excludedPrefixes`. */
+  /** Number of revisions right before this line that changed only keys below `excludedPrefixes`. */
   readonly excluded?: number;
   readonly excludedPrefixes?: readonly string[];
   readonly term?: number;

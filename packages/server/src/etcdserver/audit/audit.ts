@@ -124,7 +124,7 @@ export class Audit {
   #loggedIndex = 0;
   /** Every revision up to this one has a line, or a marker. */
   #coveredRevision = 0;
-  /** So many of the last covered revisions are excluded ones, which no line has reported yet. */
+  /** Number of excluded revisions since the last line that reported such. They are the last covered ones. */
   #excluded = 0;
   #revisionBefore = 0;
   #leaseKeys = "";
