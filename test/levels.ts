@@ -2,7 +2,7 @@
 export const QUICK_E2E: readonly string[] = [
   "test/promises/*.test.ts",
   "test/e2e/interop/main-job.test.ts",
-  "test/e2e/docs/{readme,links,safe-to-paste}.test.ts",
+  "test/e2e/docs/{demo,readme,links,safe-to-paste}.test.ts",
 ];
 
 /** Each takes more than five seconds. */

@@ -1,0 +1,153 @@
+// `npm run demo`: backs up a temporary server, loses keys, brings them back, and restores a new member, with the real
+// tools. Installs and builds first if necessary. Exits with 1 if a result is wrong, and leaves nothing behind.
+// @ts-check
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import fs from "node:fs";
+import os from "node:os";
+import path from "node:path";
+import { ensure, root } from "./ensure.mjs";
+import { freePorts } from "./free-ports.mjs";
+
+/** Generous, for a busy machine. */
+const STEP_MS_MAX = 120_000;
+
+try {
+  ensure();
+} catch (error) {
+  process.stderr.write(`etcd-ts: ${/** @type {Error} */ (error).message}\n`);
+  process.exit(1);
+}
+
+/** @type {Set<import("node:child_process").ChildProcess>} */
+const children = new Set();
+let isEnding = false;
+// The handlers come before the folder, so that no signal can leave it behind.
+for (const signal of /** @type {const} */ (["SIGINT", "SIGTERM", "SIGHUP"])) {
+  process.on(signal, () => void end(128 + os.constants.signals[signal]));
+}
+process.stdout.on("error", () => void end(1));
+const folder = fs.mkdtempSync(path.join(os.tmpdir(), "etcd-ts-demo-"));
+
+/** The programs get none of the user's contexts, ETCDCTL_ variables or proxies, so they cannot reach a real cluster. */
+const env = {
+  PATH: process.env.PATH,
+  SystemRoot: process.env.SystemRoot,
+  TZ: process.env.TZ,
+  HOME: folder,
+  TMPDIR: folder,
+  ETCDCTL_ENDPOINTS: "",
+  ETCDCTL_COMMAND_TIMEOUT: "60s",
+  ETCDCTL_DIAL_TIMEOUT: "60s",
+};
+
+/** @param {number} exitCode */
+async function end(exitCode) {
+  if (isEnding) return;
+  isEnding = true;
+  await Promise.all([...children].map((child) => child.kill("SIGKILL") && once(child, "close")));
+  fs.rmSync(folder, { recursive: true, force: true, maxRetries: 10 });
+  process.exit(exitCode);
+}
+
+/** @param {string} text */
+const print = (text) => isEnding || process.stdout.write(`${text}\n`);
+/** @param {string} text */
+const explain = (text) => print(`\n# ${text}`);
+
+/** Starts a program of bin/, and collects what it prints. @param {string} line words without quotes */
+function start(line) {
+  if (isEnding) throw new Error("interrupted");
+  const [program = "", ...words] = line.split(" ");
+  const child = spawn(process.execPath, [path.join(root, "bin", program), ...words], {
+    cwd: folder,
+    env: program === "etcd" ? { PATH: env.PATH, SystemRoot: env.SystemRoot, HOME: folder, TMPDIR: folder } : env,
+    stdio: ["ignore", "pipe", "pipe"],
+    timeout: program === "etcd" ? undefined : STEP_MS_MAX,
+  });
+  children.add(child);
+  const output = { all: "", out: "" };
+  for (const stream of [child.stdout, child.stderr])
+    stream.setEncoding("utf8").on("data", (text) => (output.all += text));
+  child.stdout.on("data", (text) => (output.out += text));
+  const closed = once(child, "close").finally(() => children.delete(child));
+  return { child, output, closed };
+}
+
+/**
+ * Prints a command line and its output, and checks the result.
+ * @param {string} line
+ * @param {string | RegExp} expected its standard output
+ */
+async function run(line, expected) {
+  print(`$ ${line}`);
+  const { output, closed } = start(line);
+  const [code] = await closed;
+  // In a pipe, the tools also write etcd's log lines.
+  for (const each of output.all.split("\n")) if (each !== "" && !each.includes("\tinfo\t")) print(each);
+  if (code !== 0) throw new Error(`this command ended with exit code ${code}`);
+  const isRight = typeof expected === "string" ? output.out === expected : expected.test(output.out);
+  if (!isRight) throw new Error(`this command should have printed: ${expected}`);
+}
+
+/** Starts a server on free ports, and points etcdctl at it. Returns a function that stops it. @param {string} dataDir */
+async function serve(dataDir) {
+  const [client, peer] = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`);
+  print(`$ etcd --data-dir ${dataDir} &`);
+  const { child, output, closed } = start(
+    `etcd --data-dir ${dataDir} --listen-client-urls ${client} --advertise-client-urls ${client} --listen-peer-urls ${peer}`,
+  );
+  // Only the server's own log proves that the port is the server's.
+  await new Promise((resolve, reject) => {
+    child.stderr.on("data", () => output.all.includes("ready to serve client requests") && resolve(undefined));
+    const fail = () => reject(new Error(`the server did not start:\n${output.all}`));
+    closed.then(fail, reject);
+    setTimeout(fail, STEP_MS_MAX).unref();
+  });
+  env.ETCDCTL_ENDPOINTS = `${client}`;
+  print(`(listening on ${client})`);
+  return async () => {
+    child.kill("SIGTERM");
+    await closed;
+  };
+}
+
+async function demo() {
+  const keys = "/config/color\ngreen\n/config/replicas\n3\n";
+  print("# Start a temporary server, and write two keys.");
+  const stop = await serve("demo.etcd");
+  await run("etcdctl put /config/color blue", "OK\n");
+  await run("etcdctl put /config/replicas 3", "OK\n");
+
+  explain("Back up the cluster. Without --once, the backup keeps recording every change.");
+  await run("etcdctl backup run backup --once", /^Backed up to revision 3 /);
+
+  explain("Change a key. Then delete both keys by accident.");
+  await run("etcdctl put /config/color green", "OK\n");
+  await run("etcdctl del --prefix /config/", "2\n");
+  await run("etcdctl backup run backup --once", /^Backed up to revision 5 /);
+
+  explain("The backup shows the deletion at revision 5. Bring back the keys of revision 4.");
+  await run("etcdutl history backup --prefix /config/", / 5 +DELETE +\/config\/replicas\n/);
+  await run("etcdctl revert --prefix /config/ --from backup --to-revision 4", "2 keys put, 0 keys deleted\n");
+  await run("etcdctl get --prefix /config/", keys);
+
+  explain("Defragment the database, to release unused disk space.");
+  await run("etcdctl defrag", /^Finished defragmenting/);
+
+  explain("Stop the server, as if it were lost. Restore a new member from the backup, as of revision 4.");
+  await stop();
+  await run("etcdutl snapshot restore backup --to-revision 4 --data-dir restored.etcd", /^/);
+  await serve("restored.etcd");
+  await run("etcdctl get --prefix /config/", keys);
+
+  explain("All results are right. The manual starts at docs/README.md.");
+}
+
+try {
+  await demo();
+  await end(0);
+} catch (error) {
+  if (!isEnding) process.stderr.write(`The demo has failed: ${/** @type {Error} */ (error).message}\n`);
+  await end(1);
+}
