@@ -3,6 +3,7 @@
 //
 //   npm test -- --all               all tests; those that need a missing program are skipped
 //   npm test -- --all --no-skips    a skip is a failure, unless check/skips.mjs has its cause
+//   npm test -- --slow-disk         each sync of our members takes 30 ms longer, which exposes races in tests
 import { spawnSync } from "node:child_process";
 import fs from "node:fs";
 import os from "node:os";
@@ -13,7 +14,9 @@ import { ensure, root } from "./ensure.mjs";
 
 let options;
 try {
-  options = parseArgs({ options: { all: { type: "boolean" }, "no-skips": { type: "boolean" } } }).values;
+  options = parseArgs({
+    options: { all: { type: "boolean" }, "no-skips": { type: "boolean" }, "slow-disk": { type: "boolean" } },
+  }).values;
   ensure();
 } catch (error) {
   process.stdout.write(`${error.message}\n0 passed, 1 failed\n`);
@@ -74,6 +77,7 @@ check("lock file", process.execPath, [path.join(root, "scripts", "check", "check
 check("types", bin("tsc"), ["-p", "tsconfig.json"]);
 check("types of the page", bin("tsc"), ["-p", "packages/etcdctl/src/commands/ui/page"]);
 process.env.ETCD_TS_LEVEL = options.all ? "all" : "quick";
+if (options["slow-disk"]) process.env.ETCD_TS_SLOW_DISK_MS ??= "30";
 tests("unit", "e2e", ...(options.all ? ["conformance"] : []));
 
 if (options["no-skips"]) {

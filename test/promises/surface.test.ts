@@ -12,9 +12,14 @@ import { sortUnions } from "./sort-unions.ts";
 
 const UPDATE = "run UPDATE_GOLDEN=1 npx vitest run test/promises/surface";
 
-function compareWithList(name: string, current: Surface): void {
+/** A member reads these metrics from /proc, which macOS and Windows lack. */
+const NEEDS_PROC = /^(os_fd_|process_(?!cpu_|resident_))/;
+
+/** @param absent matches what this machine cannot offer */
+function compareWithList(name: string, current: Surface, absent?: RegExp): void {
   const file = path.join(import.meta.dirname, "testdata", "surface", `${name}.txt`);
   const listed = fs.readFileSync(file, "utf8").split("\n").filter(Boolean);
+  for (const line of listed) if (absent?.test(line)) current.set(...(line.split(": ") as [string, string]));
   const removed = listed.filter((line) => !current.has(line.split(": ")[0]!));
   expect(removed, "a release offers these, so they must stay").toEqual([]);
   const lines = [...current].map(([key, type]) => (type === "" ? key : `${key}: ${type}`)).sort();
@@ -44,6 +49,6 @@ it("every released route and metric is still there", async () => {
   for (const args of ["put a b", "get a", "lease grant 60", "defrag"]) {
     await must("etcdctl", ["--endpoints", member.endpoint, "--command-timeout=60s", ...args.split(" ")]);
   }
-  compareWithList("metrics", await listMetrics(member));
+  compareWithList("metrics", await listMetrics(member), fs.existsSync("/proc/self") ? undefined : NEEDS_PROC);
   compareWithList("routes", await listRoutes(member));
 });

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import path from "node:path";
 import { expect, test } from "vitest";
 import { connect, putOp } from "../../../packages/client/src/index.ts";
-import { freePort, Member, must, ourBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import { freePort, Member, must, ourBin, run, temporaryFolder, until, writeBarrier } from "../harness/processes.ts";
 
 const KEYS = 10_000;
 const KEYS_PER_TXN = 100;
@@ -41,8 +41,7 @@ test("a revert of 10,000 deleted keys that is killed twice is completed by the n
     command.kill("SIGKILL");
     await ended;
   }
-  // The killed command's last transaction may still await its sync. A read would overtake it; a write does not.
-  await client.kv.put("barrier", "");
+  await writeBarrier(client);
   const missing = KEYS - (await countKeys());
   expect(await must("etcdctl", words)).toBe(`${missing} keys put, 0 keys deleted\n`);
   expect(await list()).toEqual(before);

@@ -6,7 +6,7 @@ import path from "node:path";
 import { expect, it } from "vitest";
 import { Authority } from "../harness/certificates.ts";
 import { WriteLoad } from "../harness/load.ts";
-import { freePort, Member, ourBin, repoRoot, run, temporaryFolder, until } from "../harness/processes.ts";
+import { freePort, Member, ourBin, run, slowDisk, temporaryFolder, until } from "../harness/processes.ts";
 import { TestCluster } from "../harness/test-cluster.ts";
 
 interface Finding {
@@ -28,13 +28,7 @@ it("doctor names the member with a slow disk, both ends of a slow link, and lost
     bins: [ourBin, ourBin, ourBin],
     hasProxies: true,
     electionMs: 5_000,
-    env: async ({ name }): Promise<Record<string, string>> => {
-      if (name !== "m2") return {};
-      return {
-        NODE_OPTIONS: `--require=${path.join(repoRoot, "test/e2e/harness/slow-disk.cjs")}`,
-        SLOW_DISK_MS: "100",
-      };
-    },
+    env: async ({ name }) => (name === "m2" ? slowDisk(100) : {}),
     // The other members skip fsync, so that their disks are never reported as slow.
     flagsOf: ({ name }) => Promise.resolve(name === "m2" ? [] : ["--unsafe-no-fsync"]),
   });

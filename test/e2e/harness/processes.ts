@@ -104,6 +104,16 @@ export function cleanEnvironment(extra: Record<string, string>): NodeJS.ProcessE
   return { ...Object.fromEntries(kept), ...extra };
 }
 
+/** `npm test -- --slow-disk` sets this, to expose tests that assume a write or a snapshot is on disk at once. */
+const slowDiskMs = process.env["ETCD_TS_SLOW_DISK_MS"];
+
+/** Returns the variables with which each sync of our server takes longer. The real etcd ignores them. */
+export const slowDisk = (delayMs: number, env: Record<string, string> = {}): Record<string, string> => ({
+  SLOW_DISK_MS: String(delayMs),
+  ...env,
+  NODE_OPTIONS: `${env["NODE_OPTIONS"] ?? ""} --require="${path.join(repoRoot, "test/e2e/harness/slow-disk.cjs")}"`,
+});
+
 export interface Ended {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
@@ -186,7 +196,7 @@ export class Member implements AsyncDisposable {
         ...(options.flags ?? []),
       ],
       {
-        env: cleanEnvironment(options.env ?? {}),
+        env: cleanEnvironment(slowDiskMs ? slowDisk(Number(slowDiskMs), options.env) : (options.env ?? {})),
         stdio: ["ignore", "pipe", "pipe"],
         cwd: path.dirname(options.dataDir),
       },
@@ -246,6 +256,11 @@ export class Member implements AsyncDisposable {
     if (!this.isRunning) throw new Error(`the server ended early:\n${this.#log.slice(-3000)}`);
   }
 
+  /** Waits for a raft snapshot, which the server saves in the background after the write that caused it. */
+  async untilSnapshot(): Promise<void> {
+    await until("a snapshot is saved", () => this.#log.includes("saved snapshot"));
+  }
+
   async #end(signal: NodeJS.Signals): Promise<void> {
     if (this.isRunning) this.process.kill(signal);
     await this.#ended;
@@ -294,6 +309,14 @@ export function httpRequest(
 }
 
 export const httpGet = async (url: string): Promise<string> => (await httpRequest(url)).text;
+
+/**
+ * Waits until the writes that have reached the cluster are applied, such as the last one of a killed client. A read would
+ * overtake a write that awaits its sync. This deletion of an absent key does not, and leaves the revision as it is.
+ */
+export async function writeBarrier(client: { delete(key: string): Promise<unknown> }): Promise<void> {
+  await client.delete("\0write barrier");
+}
 
 /** The value of `etcdctl endpoint hashkv` at the current revision. */
 export async function hashKv(member: Member, bin = ourBin): Promise<number> {

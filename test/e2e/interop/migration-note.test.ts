@@ -3,7 +3,7 @@ import { execSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
-import { Member, must, ourBin, realBin, temporaryFolder, until } from "../harness/processes.ts";
+import { Member, must, ourBin, realBin, temporaryFolder } from "../harness/processes.ts";
 
 const NAME = "README-before-Go-etcd-run-etcdutl-migrate-to-bbolt.txt";
 const noteIn = (dataDir: string) => path.join(dataDir, "member", "snap", NAME);
@@ -22,7 +22,7 @@ async function writeAndKill(dataDir: string, ...flags: string[]): Promise<string
 async function writeWithSnapshot(dataDir: string, end: "stop" | "kill"): Promise<void> {
   await using member = await Member.start({ dataDir, flags: ["--snapshot-count=1"] });
   await write(member);
-  await until("a snapshot is saved", () => member.log.includes("saved snapshot"));
+  await member.untilSnapshot();
   await member[end]();
 }
 

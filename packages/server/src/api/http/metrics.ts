@@ -297,6 +297,17 @@ export function fileDescriptors():
   }
 }
 
+/** Like `process.memoryUsage()`, which throws on Linux without /proc. The peak then stands in for the resident size. */
+export function memoryUsage(): Pick<NodeJS.MemoryUsage, "rss" | "heapTotal" | "heapUsed" | "external"> {
+  try {
+    return process.memoryUsage();
+  } catch {
+    const heap = process.getBuiltinModule("node:v8").getHeapStatistics();
+    const rss = process.resourceUsage().maxRSS * 1024;
+    return { rss, heapTotal: heap.total_heap_size, heapUsed: heap.used_heap_size, external: heap.external_memory };
+  }
+}
+
 /**
  * Returns the `process_*` families of the official Prometheus clients. Without /proc, those that need it are omitted.
  */
@@ -308,7 +319,7 @@ function processFamilies(): Family[] {
       "Total user and system CPU time spent in seconds.",
       (usage.userCPUTime + usage.systemCPUTime) / 1e6,
     ),
-    gauge("process_resident_memory_bytes", "Resident memory size in bytes.", process.memoryUsage.rss()),
+    gauge("process_resident_memory_bytes", "Resident memory size in bytes.", memoryUsage().rss),
   ];
   const files = fileDescriptors();
   if (files) {

@@ -1,9 +1,10 @@
+import { existsSync } from "node:fs";
 import { createServer, type IncomingHttpHeaders, request, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { createGunzip } from "node:zlib";
 import { AlarmType } from "@etcd-ts/client/wire";
-import { afterEach, describe, expect, it } from "vitest";
+import { afterEach, describe, expect, it, vi } from "vitest";
 import type { EtcdServer } from "../../etcdserver/index.ts";
 import { systemClock } from "../../lib/clock.ts";
 import { silentLogger } from "../../lib/log.ts";
@@ -232,7 +233,15 @@ describe("metrics listeners", () => {
     expect(body).toContain("etcd_server_has_leader 1\n");
     expect(body).toContain('etcd_server_id{server_id="8e9e"} 1\n');
     expect(body).toContain('etcd_cluster_version{cluster_version="3.5"} 1\n');
-    expect(body).toMatch(/^process_open_fds \d+$/m);
+    expect(/^process_open_fds \d+$/m.test(body)).toBe(existsSync("/proc/self/fd"));
+  });
+
+  it("/metrics and /debug/vars answer on Linux without /proc, where Node cannot tell the resident size", async () => {
+    using _ = vi.spyOn(process, "memoryUsage").mockImplementation(() => {
+      throw new Error("ENOENT: no such file or directory, uv_resident_set_memory");
+    });
+    expect((await ask("/metrics")).body).toMatch(/^process_resident_memory_bytes [1-9]/m);
+    expect((await ask("/debug/vars")).status).toBe(200);
   });
 });
 

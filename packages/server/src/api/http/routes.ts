@@ -14,7 +14,7 @@ import { METRICS_CONTENT_TYPE } from "../../lib/metrics.ts";
 import { yieldToEventLoop } from "../../lib/wait.ts";
 import { type HttpHandler, type HttpRequest, type HttpResponse, requestTarget } from "../../rpc/index.ts";
 import { type CheckType, checkHealth, healthChecks } from "./health.ts";
-import { fileDescriptors, type ServerMetrics } from "./metrics.ts";
+import { fileDescriptors, memoryUsage, type ServerMetrics } from "./metrics.ts";
 import { unknownProfile } from "./pprof.ts";
 import {
   allowMethod,
@@ -145,7 +145,7 @@ function varsRoute({ server, argv }: HttpDeps): Route {
   return (request, response) => {
     if (!allowMethod(request, response, "GET")) return;
     const status = server.raftStatus();
-    const memory = process.memoryUsage();
+    const memory = memoryUsage();
     const variables: Readonly<Record<string, unknown>> = {
       cmdline: argv,
       file_descriptor_limit: fileDescriptors()?.limit ?? 0,

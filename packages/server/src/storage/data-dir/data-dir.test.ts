@@ -42,6 +42,8 @@ describe("prepareDataDir()", () => {
     fs.writeFileSync(path.join(dir, "file"), "");
     const attempt = (dataDir: string) => prepareDataDir(dataDirPaths(dataDir), logger);
     await expect(attempt(path.join(dir, "file/x"))).rejects.toThrow(DataDirError);
+    // Only /proc answers "no such file" for a folder whose parent exists.
+    if (!fs.existsSync("/proc/self")) return;
     await expect(attempt("/proc/nope")).rejects.toThrow(
       "cannot access data directory: mkdir /proc/nope: no such file or directory",
     );
