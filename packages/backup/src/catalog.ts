@@ -30,6 +30,8 @@ export interface Base {
   /** When users and roles were last seen to be those of the base before. */
   readonly authUnchanged?: { readonly revision: number; readonly timeMs: number } | undefined;
   readonly recipients?: readonly string[] | undefined;
+  /** The member's quota; -1 if it is disabled. */
+  readonly quotaBytes?: number | undefined;
 }
 
 /** Reasons for a base that retention looks at. */

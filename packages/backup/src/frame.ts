@@ -43,6 +43,8 @@ export interface FrameHeader extends Coverage {
   /** Digest of the changes of `lastRevision`, by which the writer recognizes the same history; empty if unknown. */
   readonly digest: string;
   readonly checkpoint?: Checkpoint | undefined;
+  /** How far the cluster was compacted at the end of the frame; absent if it was not, or if that is unknown. */
+  readonly compactRevision?: number | undefined;
   /** The alarms at the end of the frame; absent if they are unknown. */
   readonly alarms?: readonly Alarm[] | undefined;
 }

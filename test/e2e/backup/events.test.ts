@@ -188,3 +188,16 @@ it("a running backup continues its chain after a restart of a member that has co
   expect(await running.end("SIGTERM")).toBe(0);
   expect(await rangesOf(s.repository), running.log).toMatchObject([{ firstRevision: 1, lastRevision: 6 }]);
 });
+
+it("a restore is compacted as far as the cluster was, long before the next hash", async () => {
+  await using s = await stage();
+  await using running = s.follow();
+  await running.logs("saved the base");
+  let revision = 0;
+  for (let i = 0; i < 40; i++) revision = (await s.client.put("big", Buffer.alloc(100_000, i))).modRevision;
+  await s.stores(revision);
+  await s.client.kv.compact(revision - 1);
+  const status = async () => JSON.parse((await utl("snapshot", "status", s.repository, "-w", "json")).stdout);
+  await until("the repository has the compaction", async () => (await status()).totalSize < 400_000);
+  expect(JSON.parse((await utl("hashkv", s.repository, "-w", "json")).stdout).compactRevision).toBe(revision - 1);
+});

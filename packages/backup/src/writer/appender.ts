@@ -80,9 +80,11 @@ export class Appender {
   /** Queues a frame, unless it would only extend the coverage. */
   async append(fields: FrameFields, content: ContentWriter): Promise<void> {
     const { sinceMs, untilMs } = fields;
-    const hasNewAlarms = JSON.stringify(fields.alarms) !== JSON.stringify(this.last?.alarms);
+    const hasNewState =
+      fields.compactRevision !== this.last?.compactRevision ||
+      JSON.stringify(fields.alarms) !== JSON.stringify(this.last?.alarms);
     if (sinceMs !== this.#coverage?.sinceMs) this.#storeCoverage();
-    else if (content.bytes === 0 && !fields.checkpoint && !hasNewAlarms) {
+    else if (content.bytes === 0 && !fields.checkpoint && !hasNewState) {
       this.#coverage = { sinceMs, untilMs };
       return;
     }

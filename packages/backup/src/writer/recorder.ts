@@ -17,6 +17,7 @@ import {
 } from "../index.ts";
 import { Appender } from "./appender.ts";
 import { Clock } from "./clock.ts";
+import { findCompaction } from "./compaction.ts";
 import { Follower } from "./follower.ts";
 import { LeaseTracker } from "./lease-tracker.ts";
 import type { WriterLock } from "./lock.ts";
@@ -73,6 +74,7 @@ interface Current {
   /** When users and roles were last seen to be those of the base. */
   authUnchanged: Base["authUnchanged"];
   alarms: readonly Alarm[] | undefined;
+  compactRevision: number | undefined;
   /** The last checkpoint of this run. */
   hashed: { readonly revision: number; readonly atMs: number } | undefined;
 }
@@ -135,6 +137,10 @@ export class Recorder {
     return this.#saving.isPausing || this.#hashing.isPausing;
   }
 
+  get isSavingBase(): boolean {
+    return this.#saving.isRunning;
+  }
+
   /** Makes the next base replace this one, if it is the newest. */
   distrust(base: Base): void {
     if (this.#current?.base === base) this.#current.base = undefined;
@@ -143,7 +149,7 @@ export class Recorder {
   #open(base: Base | undefined, reason: string): Current {
     const { cluster, repository } = this.#options;
     const { client } = cluster;
-    const { chain, clusterId, raftTerm, lastRevision, digest, alarms } = this.#appender.last!;
+    const { chain, clusterId, raftTerm, lastRevision, digest, alarms, compactRevision } = this.#appender.last!;
     const options = { client, clock: this.#clock, hidesValues: repository.isEncrypted };
     const follower = new Follower(options, { revision: lastRevision, digest });
     const leases = new LeaseTracker(client);
@@ -161,6 +167,7 @@ export class Recorder {
       auth: undefined,
       authUnchanged: { revision: lastRevision, timeMs: untilMs },
       alarms,
+      compactRevision,
       hashed: undefined,
       ...covered,
     };
@@ -197,11 +204,17 @@ export class Recorder {
     return new Error(`${doing}: ${this.#options.cluster.errorText(error)}`, { cause: error });
   }
 
+  /** A single run ends at repeated failures, so it gives a slow member the whole --command-timeout. */
+  get #probeMs(): number {
+    const { cluster, isOnce } = this.#options;
+    return isOnce ? cluster.timeoutMs : Math.min(cluster.timeoutMs, PROBE_MS_MAX);
+  }
+
   async #follow(): Promise<boolean> {
     const { cluster, intervalMs } = this.#options;
     const knownRevision = this.#current?.follower.revision ?? 0;
     const askedMs = this.#clock.now();
-    const timeoutMs = this.clusterRevision === 0 ? cluster.timeoutMs : Math.min(cluster.timeoutMs, PROBE_MS_MAX);
+    const timeoutMs = this.clusterRevision === 0 ? cluster.timeoutMs : this.#probeMs;
     const header = await cluster.readHeader({ timeoutMs });
     this.clusterRevision = header.revision;
     const current = this.#current ?? this.#beginChain(header);
@@ -228,6 +241,10 @@ export class Recorder {
     current.isUninterrupted = true;
     current.raftTerm = header.raftTerm;
     current.alarms = await cluster.readAlarms({ timeoutMs }).catch(() => current.alarms);
+    const revisions = { known: current.compactRevision, latest: follower.revision };
+    current.compactRevision = await findCompaction(cluster.client, revisions, { timeoutMs }).catch(
+      () => revisions.known,
+    );
     return true;
   }
 
@@ -253,7 +270,7 @@ export class Recorder {
   }
 
   async #store(current: Current, options: Record<"isFinal" | "isCaughtUp" | "asksLeases", boolean>): Promise<void> {
-    const { clusterId, raftTerm, coverage, alarms, follower } = current;
+    const { clusterId, raftTerm, coverage, alarms, compactRevision, follower } = current;
     const batch = follower.take();
     const timeMs = this.#clock.now();
     // Together with the batch, so that it has all changes with a time of the old clock.
@@ -264,7 +281,7 @@ export class Recorder {
     if (leases) batch.content.addLeases(leases);
     const hash = this.#hashing.result;
     const checkpoint = hash && hash.revision <= batch.revision && follower.ending === undefined ? hash : undefined;
-    const fields = { clusterId, raftTerm, lastRevision: batch.revision, digest: batch.digest, alarms };
+    const fields = { clusterId, raftTerm, lastRevision: batch.revision, digest: batch.digest, alarms, compactRevision };
     await this.#appender.append({ ...fields, ...coverage, checkpoint }, batch.content);
     if (current.coverage !== coverage)
       await this.#appender.append({ ...fields, ...current.coverage }, new ContentWriter());
@@ -317,9 +334,9 @@ export class Recorder {
   }
 
   async #checkAuth(current: Current): Promise<void> {
-    const { client, timeoutMs } = this.#options.cluster;
+    const { client } = this.#options.cluster;
     const seen = { revision: current.follower.revision, timeMs: this.#clock.now() };
-    const text = await readAuth(client, { timeoutMs: Math.min(timeoutMs, PROBE_MS_MAX) }).catch((error: unknown) =>
+    const text = await readAuth(client, { timeoutMs: this.#probeMs }).catch((error: unknown) =>
       Promise.reject(this.#failure("cannot check users and roles", error)),
     );
     current.auth = { text, readMs: performance.now(), revision: seen.revision };

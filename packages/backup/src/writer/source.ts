@@ -5,6 +5,7 @@ import type { CallOptions, Client } from "@etcd-ts/client";
 import { Auth, KV, Maintenance, type ResponseHeader } from "@etcd-ts/client/wire";
 import { type Alarm, type Base, baseName, type Checkpoint, type Repository } from "../index.ts";
 import type { Clock } from "./clock.ts";
+import { readAhead } from "./read-ahead.ts";
 import { EVERY_KEY, type WatchClient } from "./watch.ts";
 
 /** The cluster, and what the writer shares with the other commands of etcdctl. */
@@ -16,6 +17,8 @@ export interface Cluster {
   /** Returns a healthy member that has applied everything committed so far, and its revision. */
   chooseMember(clusterId: string, signal: AbortSignal): Promise<{ endpoint: string; revision: number }>;
   readAlarms(options: CallOptions): Promise<readonly Alarm[]>;
+  /** Returns a member's quota: infinite if it is disabled, undefined if the member does not report it. */
+  readQuota(endpoint: string, signal: AbortSignal): Promise<number | undefined>;
   compress(snapshot: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array>;
   errorText(error: unknown): string;
   /** Like `errorText`, but names the endpoints that have not answered. */
@@ -64,9 +67,16 @@ export async function contradicts(
 
 export type BasePlan = Pick<Base, "chain" | "clusterId" | "frame" | "reason" | "chainReason" | "authUnchanged">;
 
+interface Saver {
+  readonly cluster: Cluster;
+  readonly repository: Repository;
+  readonly clock: Clock;
+  log(line: string): void;
+}
+
 /** Stores a snapshot, and returns its description, which the caller stores once it has the changes up to the base. */
 export async function saveBase(
-  { cluster, repository, clock }: { readonly cluster: Cluster; readonly repository: Repository; readonly clock: Clock },
+  { cluster, repository, clock, log }: Saver,
   plan: BasePlan,
   outer: AbortSignal,
 ): Promise<Base> {
@@ -75,27 +85,30 @@ export async function saveBase(
   const auth = await readAuth(client, { timeoutMs, signal: outer });
   const { endpoint, revision: earliestRevision } = await cluster.chooseMember(plan.clusterId, outer);
   const options = { endpoint, timeoutMs, signal: outer };
-  // A base is worth more than these two facts about it.
+  // A base is worth more than these facts about it.
   const counted = await client
     .call(KV.methods.range, { ...EVERY_KEY, countOnly: true }, options)
     .catch(() => undefined);
   const alarms = await cluster.readAlarms(options).catch(() => undefined);
+  const quota = await cluster.readQuota(endpoint, outer).catch(() => undefined);
   const failed = new AbortController();
   const signal = AbortSignal.any([outer, failed.signal]);
-  const silence = setTimeout(
-    () => failed.abort(new Error(`the snapshot from ${endpoint} has stalled`)),
-    SILENCE_MS_MAX,
-  );
+  const awaitMember = (): NodeJS.Timeout =>
+    setTimeout(() => failed.abort(new Error(`the snapshot from ${endpoint} has stalled`)), SILENCE_MS_MAX).unref();
+  let silence: NodeJS.Timeout | undefined;
   let moment: Pick<Base, "revision" | "timeMs"> | undefined;
   async function* download(): AsyncGenerator<Uint8Array> {
     const check = new EndingHash();
+    silence = awaitMember();
     for await (const { blob } of client.serverStream(Maintenance.methods.snapshot, {}, { endpoint, signal })) {
-      silence.refresh();
+      clearTimeout(silence);
       // The member has fixed the snapshot's content before it sends the first byte.
       moment ??= { revision: (await cluster.readHeader({ ...options, signal })).revision, timeMs: clock.now() };
       check.update(blob);
       yield blob;
+      silence = awaitMember();
     }
+    clearTimeout(silence);
     if (check.result() !== "matches") throw new Error(`the snapshot from ${endpoint} has a wrong sha256`);
   }
   const hash = createHash("sha256");
@@ -108,13 +121,20 @@ export async function saveBase(
     }
   }
   const name = `${stem}.db.gz${repository.isEncrypted ? ".age" : ""}`;
+  const onNoRoom = (reason: string): void =>
+    log(
+      `the upload is slower than ${endpoint}, and the snapshot cannot be buffered: ${reason}. Until the upload ends, ` +
+        "that member cannot reuse freed pages, and a defragmentation of it would block all its requests",
+    );
   try {
-    await repository.store.write(name, measured(await repository.cipher.stream(cluster.compress(download()))));
+    const stored = await repository.cipher.stream(cluster.compress(download()));
+    await repository.store.write(name, measured(readAhead(stored, { onNoRoom })));
   } finally {
     clearTimeout(silence);
     failed.abort();
   }
   const snapshot = { name, bytes, sha256: hash.digest("hex") };
-  const facts = { earliestRevision, auth, alarms, keys: counted?.count, recipients: repository.recipients };
+  const quotaBytes = quota === Number.POSITIVE_INFINITY ? -1 : quota;
+  const facts = { earliestRevision, auth, alarms, quotaBytes, keys: counted?.count, recipients: repository.recipients };
   return { ...plan, ...moment!, name: `${stem}.json`, snapshot, ...facts };
 }

@@ -17,6 +17,10 @@ export class Task<T> {
     return !this.#controller && !this.isPausing;
   }
 
+  get isRunning(): boolean {
+    return this.#controller !== undefined && this.result === undefined;
+  }
+
   get isPausing(): boolean {
     return performance.now() < this.#retryAtMs;
   }

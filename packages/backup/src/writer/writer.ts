@@ -93,7 +93,8 @@ async function writeWith(lock: WriterLock, options: WriterOptions): Promise<Outc
       if (refusal && !hasWorked) throw refusal;
       failures++;
       lock.problem = cluster.errorText(refusal ?? error);
-      if (!isOnce) warn(refusal ?? error);
+      // A base ends by itself if its member fails, and may be all that keeps the member from answering.
+      if (!isOnce || recorder.isSavingBase) warn(refusal ?? error);
       else if (failures >= ONCE_FAILURES_MAX || recorder.isWaitingToRetry) throw refusal ?? error;
     }
     measure();

@@ -4,7 +4,6 @@ import type { CallOptions } from "@etcd-ts/client";
 import { KV, Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
 import type { CallClient, CommandContext, Connected } from "../context.ts";
 import { errorText, exitWith } from "../errors.ts";
-import { readMetric } from "./metrics.ts";
 
 export interface MemberStatus {
   readonly endpoint: string;
@@ -13,7 +12,6 @@ export interface MemberStatus {
 }
 
 const READ_KEY = Buffer.from("health");
-const QUOTA_METRIC = "etcd_server_quota_backend_bytes";
 
 export const quorumOf = (voters: number): number => Math.floor(voters / 2) + 1;
 
@@ -56,7 +54,3 @@ export async function confirmRead(client: CallClient, options: CallOptions): Pro
     if (errorText(error) !== "etcdserver: permission denied") throw error;
   }
 }
-
-/** Returns a member's quota: from its status since etcd 3.6, else from its metrics, if it serves them there. */
-export const quotaBytes = async ({ tls }: Connected, { endpoint, status }: MemberStatus): Promise<number | undefined> =>
-  status.dbSizeQuota || (await readMetric(QUOTA_METRIC, endpoint, tls).catch(() => undefined));

@@ -86,6 +86,15 @@ export function metricsUrl(endpoint: string, tls: TlsOptions | undefined): strin
   return `${path === undefined ? `${isTls ? "https" : "http"}://${authority}` : endpoint}/metrics`;
 }
 
+/** Returns undefined if the member does not serve its metrics at this client endpoint. */
+export async function readMetrics(
+  { tls, timeoutMs }: { readonly tls: TlsOptions | undefined; readonly timeoutMs: number },
+  endpoint: string,
+): Promise<Metrics | undefined> {
+  const page = await fetchPage(metricsUrl(endpoint, tls), tls, timeoutMs).catch(() => undefined);
+  return page?.status === 200 ? new Metrics(page.text) : undefined;
+}
+
 /** Returns the value of a metric, which must be positive. @throws Error whose message is one line for the user */
 export async function readMetric(name: string, endpoint: string, tls: TlsOptions | undefined): Promise<number> {
   const { text } = await fetchPage(metricsUrl(endpoint, tls), tls).catch((error: unknown) => {

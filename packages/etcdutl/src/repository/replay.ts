@@ -103,7 +103,7 @@ async function readChanges(options: ReplayOptions, baseRevision: number, rows: S
   const totalBytes = span.segments.reduce((sum, { lastFrame, bytes }) => sum + (lastFrame < base.frame ? 0 : bytes), 0);
   let doneBytes = 0;
   for await (const frame of readFrames(repository, span, base)) {
-    const { frame: number, checkpoint, untilMs, alarms } = frame.header;
+    const { frame: number, checkpoint, compactRevision = -1, untilMs, alarms } = frame.header;
     const untilLimitMs = limitMs(number);
     let isBeyond = false;
     let hasPut = false;
@@ -134,7 +134,10 @@ async function readChanges(options: ReplayOptions, baseRevision: number, rows: S
     if (hasPut) reached.alarms = [];
     const isWhole = !isBeyond && untilMs <= untilLimitMs && reached.revision < options.revision;
     if (alarms && isWhole) reached.alarms = alarms;
-    if (checkpoint && checkpoint.revision <= reached.revision) reached.compactRevision = checkpoint.compactRevision;
+    // Earlier releases recorded a compaction only with the next hash.
+    const hashed = checkpoint && checkpoint.revision <= reached.revision ? checkpoint.compactRevision : -1;
+    const recorded = compactRevision <= reached.revision ? compactRevision : -1;
+    reached.compactRevision = Math.max(reached.compactRevision, hashed, recorded);
     reached.frame = number;
     doneBytes += frame.contentBytes;
     job.onProgress?.({ what: "reading changes", doneBytes, totalBytes });

@@ -6,6 +6,7 @@ import type { Client } from "@etcd-ts/client";
 import { Maintenance } from "@etcd-ts/client/wire";
 import { alarmsIn } from "../../cluster/alarms.ts";
 import { chooseMember, readHeader } from "../../cluster/healthy-member.ts";
+import { quotaBytes } from "../../cluster/quota.ts";
 import type { CommandContext } from "../../context.ts";
 import { errorText, isRefused, isTransient, withConsequence } from "../../errors.ts";
 import { compressed } from "../snapshot/save.ts";
@@ -35,6 +36,14 @@ export async function openCluster(context: CommandContext): Promise<Cluster & As
           alarm === "NOSPACE" || alarm === "CORRUPT" ? [{ memberId: String(memberId), alarm }] : [],
         )
         .sort((a, b) => (a.memberId + a.alarm).localeCompare(b.memberId + b.alarm)),
+    async readQuota(endpoint, signal) {
+      const status = await client.call(
+        Maintenance.methods.status,
+        {},
+        { endpoint, signal, timeoutMs: connected.timeoutMs },
+      );
+      return quotaBytes(connected, { endpoint, status });
+    },
     compress: compressed,
     errorText,
     outageText: (error) => outageText(error, client.endpoints),

@@ -2,6 +2,7 @@
 import type { StatusResponse } from "@etcd-ts/client/wire";
 import type { Finding as Diagnosis } from "../../failure/diagnose.ts";
 import { durationsSince, type Metrics } from "../../cluster/metrics.ts";
+import { limitOf, QUOTA_METRIC } from "../../cluster/quota.ts";
 
 export interface Examination {
   readonly members: readonly MemberMeasurements[];
@@ -107,6 +108,6 @@ export function timing(
   return { count, meanMs: (seconds / count) * 1000, slowestMs: (below?.bound ?? 0) * 1000, isRecent };
 }
 
-/** Returns the quota of a member's database in bytes; undefined if the member does not report it. */
+/** Returns the quota of a member's database in bytes; undefined if it is disabled or not reported. */
 export const quotaOf = ({ status, metrics }: MemberMeasurements): number | undefined =>
-  status?.last.dbSizeQuota || metrics?.last.value("etcd_server_quota_backend_bytes") || undefined;
+  limitOf(status?.last, metrics?.last.value(QUOTA_METRIC));

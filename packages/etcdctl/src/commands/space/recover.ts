@@ -12,7 +12,7 @@ import {
   type Step,
 } from "../../maintenance/plan.ts";
 import { rootNeeded, type Survey, titleOf } from "../../maintenance/survey.ts";
-import { quotaBytes } from "../../cluster/members.ts";
+import { quotaBytes } from "../../cluster/quota.ts";
 import { explainedFailure } from "../../failure/outage.ts";
 
 export const spaceRecover = () =>

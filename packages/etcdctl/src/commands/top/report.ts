@@ -3,6 +3,7 @@ import { hexId } from "@etcd-ts/cli";
 import { alarmsIn } from "../../cluster/alarms.ts";
 import { quorumOf } from "../../cluster/members.ts";
 import { type Durations, durationsSince } from "../../cluster/metrics.ts";
+import { limitOf } from "../../cluster/quota.ts";
 import type { MemberMetrics, Sample } from "./sample.ts";
 
 /** A member with its recent samples. */
@@ -108,7 +109,7 @@ function memberReport(
     readSeconds: readMs === undefined ? undefined : readMs / 1000,
     dbSize: status.dbSize,
     dbSizeInUse: status.dbSizeInUse,
-    quotaBytes: status.dbSizeQuota || metrics?.quotaBytes,
+    quotaBytes: limitOf(status, metrics?.quotaBytes),
     watchers: metrics?.watchers,
   };
 }

@@ -1,6 +1,7 @@
 // The values that are kept from each refresh. Keeping a whole metrics page would take hundreds of kilobytes.
 import type { StatusResponse } from "@etcd-ts/client/wire";
 import type { Metrics } from "../../cluster/metrics.ts";
+import { QUOTA_METRIC } from "../../cluster/quota.ts";
 
 export interface Sample {
   readonly atMs: number;
@@ -26,7 +27,7 @@ export function selectMetrics(metrics: Metrics) {
     fsync: metrics.durations("etcd_disk_wal_fsync_duration_seconds"),
     commit: metrics.durations("etcd_disk_backend_commit_duration_seconds"),
     roundTrip: metrics.durations("etcd_network_peer_round_trip_time_seconds"),
-    quotaBytes: metrics.value("etcd_server_quota_backend_bytes"),
+    quotaBytes: metrics.value(QUOTA_METRIC),
     watchers: metrics.value("etcd_debugging_mvcc_watcher_total"),
   };
 }

@@ -1,0 +1,32 @@
+// A member's quota, as every command must understand it.
+import type { StatusResponse } from "@etcd-ts/client/wire";
+import type { Connected } from "../context.ts";
+import { readMetrics } from "./metrics.ts";
+
+export const QUOTA_METRIC = "etcd_server_quota_backend_bytes";
+
+/**
+ * Returns the quota in bytes: infinite if it is disabled, and undefined if it is unknown. The status has it since etcd 3.6.
+ * @param measured the value of {@link QUOTA_METRIC}
+ */
+export function quotaOf(status: StatusResponse | undefined, measured: number | undefined): number | undefined {
+  const reported = status?.dbSizeQuota || measured || undefined;
+  return reported !== undefined && reported < 0 ? Number.POSITIVE_INFINITY : reported;
+}
+
+/** Like {@link quotaOf}, but undefined for a disabled quota too. */
+export function limitOf(status: StatusResponse | undefined, measured: number | undefined): number | undefined {
+  const quota = quotaOf(status, measured);
+  return Number.isFinite(quota) ? quota : undefined;
+}
+
+/** Like {@link quotaOf}, and reads the member's metrics if they are needed. */
+export async function quotaBytes(
+  connected: Connected,
+  { endpoint, status }: { readonly endpoint: string; readonly status: StatusResponse },
+): Promise<number | undefined> {
+  return quotaOf(
+    status,
+    status.dbSizeQuota ? undefined : (await readMetrics(connected, endpoint))?.value(QUOTA_METRIC),
+  );
+}
