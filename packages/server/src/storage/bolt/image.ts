@@ -52,13 +52,13 @@ export class BoltImage {
       },
       { pageSizeBytes, fill },
     );
-    for (const { name, leafRows } of buckets) {
+    for (const { name, leaves } of buckets) {
       const bucket = writer.bucket(name);
       const rows = this.#source.cursor(name);
-      if (leafRows) {
-        for (const count of leafRows) {
+      if (leaves) {
+        for (let at = 0; at < leaves.length; at += 2) {
           if (!rows.next()) throw new BoltError("found fewer rows than planned");
-          bucket.putLeaf(rows, count);
+          bucket.putLeaf(rows, leaves[at] as number, leaves[at + 1]);
           yield;
         }
         if (rows.next()) throw new BoltError("found more rows than planned");

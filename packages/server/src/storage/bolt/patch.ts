@@ -7,7 +7,8 @@ import { type FileSystem, writeFully } from "../file-system.ts";
 import { writeAndSync } from "../pages/page-output.ts";
 import { BUCKET_HEADER_BYTES, encodeLeaf, encodeMetaPage, FLAG_LEAF, writePageNumber } from "./format.ts";
 import { BoltPages, bucketRoot, leafElement, type Page } from "./pages.ts";
-import { inlineBytesMax, pagesOf } from "./writer.ts";
+import { pagesOf } from "./leaves.ts";
+import { inlineBytesMax } from "./writer.ts";
 
 const elementsOf = (page: Page) => Array.from({ length: page.count }, (_, i) => leafElement(page, i));
 

@@ -5,7 +5,8 @@
 import type { SizeVisitor } from "../pages/rows.ts";
 import { TreeLevels } from "../pages/tree-levels.ts";
 import { BUCKET_HEADER_BYTES, ELEMENT_BYTES, PAGE_HEADER_BYTES } from "./format.ts";
-import { type BoltWriterOptions, encodeMetaPages, inlineBytesMax, NODE_ELEMENTS_MAX, pagesOf } from "./writer.ts";
+import { NODE_ELEMENTS_MAX, pagesOf, RowBatch } from "./leaves.ts";
+import { type BoltWriterOptions, encodeMetaPages, inlineBytesMax } from "./writer.ts";
 
 export interface RowSizes {
   /** Visits the lengths of a bucket's rows, in order. */
@@ -14,8 +15,8 @@ export interface RowSizes {
 
 interface BucketPlan {
   readonly name: string;
-  /** Number of rows in each leaf; undefined for an inline bucket. */
-  readonly leafRows: Uint16Array | undefined;
+  /** For each leaf, the number of its rows and then that of its pages; undefined for an inline bucket. */
+  readonly leaves: Uint32Array | undefined;
 }
 
 export interface BoltPlan {
@@ -32,7 +33,7 @@ interface KeyLength {
   readonly length: number;
 }
 
-/** Plans the file. `buckets` must be sorted in ascending order. Uses two bytes of memory per leaf. */
+/** Plans the file. `buckets` must be sorted in ascending order. Uses eight bytes of memory per leaf. */
 export function planBolt(
   source: RowSizes,
   buckets: readonly string[],
@@ -48,10 +49,10 @@ export function planBolt(
   const plans: BucketPlan[] = [];
   let rootBytes = PAGE_HEADER_BYTES;
   for (const name of buckets) {
-    const layout = new BucketLayout(nodeBytesMax, allocate);
+    const layout = new BucketLayout({ pageSizeBytes, nodeBytesMax }, allocate);
     source.eachSize(name, (keyBytes, valueBytes) => layout.row(keyBytes, valueBytes));
     const inlineBytes = layout.finish(inlineBytesMax(pageSizeBytes));
-    plans.push({ name, leafRows: inlineBytes === undefined ? layout.leafRows() : undefined });
+    plans.push({ name, leaves: inlineBytes === undefined ? layout.leaves() : undefined });
     rootBytes += ELEMENT_BYTES + Buffer.byteLength(name) + BUCKET_HEADER_BYTES + (inlineBytes ?? 0);
   }
   const root = allocate(rootBytes);
@@ -66,17 +67,19 @@ export function planBolt(
 
 /** Closes leaves and branches at the same points as BucketWriter. */
 class BucketLayout {
-  readonly #nodeBytesMax: number;
+  readonly #pageSizeBytes: number;
   readonly #allocate: (bytes: number) => number;
   readonly #levels: TreeLevels<KeyLength>;
-  #leafRows = new Uint16Array(1024);
-  #leaves = 0;
-  #bytes = PAGE_HEADER_BYTES;
-  #count = 0;
-  #firstKeyBytes = 0;
+  readonly #rows: RowBatch;
+  #leaves = new Uint32Array(1024);
+  #used = 0;
 
-  constructor(nodeBytesMax: number, allocate: (bytes: number) => number) {
-    this.#nodeBytesMax = nodeBytesMax;
+  constructor(
+    { pageSizeBytes, nodeBytesMax }: { readonly pageSizeBytes: number; readonly nodeBytesMax: number },
+    allocate: (bytes: number) => number,
+  ) {
+    this.#pageSizeBytes = pageSizeBytes;
+    this.#rows = new RowBatch(pageSizeBytes, nodeBytesMax);
     this.#allocate = allocate;
     const childBytes = ({ key }: { readonly key: KeyLength }) => ELEMENT_BYTES + key.length;
     this.#levels = new TreeLevels<KeyLength>({
@@ -88,37 +91,35 @@ class BucketLayout {
   }
 
   row(keyBytes: number, valueBytes: number): void {
-    const bytes = ELEMENT_BYTES + keyBytes + valueBytes;
-    if (this.#count > 0 && (this.#bytes + bytes > this.#nodeBytesMax || this.#count === NODE_ELEMENTS_MAX)) {
-      this.#closeLeaf();
-    }
-    if (this.#count === 0) this.#firstKeyBytes = keyBytes;
-    this.#count++;
-    this.#bytes += bytes;
+    this.#rows.add(keyBytes, valueBytes);
+    if (this.#rows.isFull) this.#closeLeaves();
   }
 
   /** Returns the size of the bucket if it is inline. */
   finish(inlineMax: number): number | undefined {
-    if (this.#leaves === 0 && this.#bytes <= inlineMax) return this.#bytes;
-    this.#closeLeaf();
+    const bytes = this.#rows.leafBytes(0, this.#rows.count);
+    if (this.#used === 0 && bytes <= inlineMax) return bytes;
+    this.#closeLeaves();
     this.#levels.close();
     return undefined;
   }
 
-  leafRows(): Uint16Array {
-    return this.#leafRows.subarray(0, this.#leaves);
+  leaves(): Uint32Array {
+    return this.#leaves.subarray(0, this.#used);
   }
 
-  #closeLeaf(): void {
-    if (this.#leaves === this.#leafRows.length) {
-      const larger = new Uint16Array(2 * this.#leaves);
-      larger.set(this.#leafRows);
-      this.#leafRows = larger;
-    }
-    this.#leafRows[this.#leaves++] = this.#count;
-    const page = this.#allocate(this.#bytes);
-    this.#bytes = PAGE_HEADER_BYTES;
-    this.#count = 0;
-    this.#levels.addLeaf({ key: { length: this.#firstKeyBytes }, page });
+  #closeLeaves(): void {
+    const rows = this.#rows;
+    rows.takeLeaves((first, end) => {
+      if (this.#used === this.#leaves.length) {
+        const larger = new Uint32Array(2 * this.#used);
+        larger.set(this.#leaves);
+        this.#leaves = larger;
+      }
+      const bytes = rows.leafBytes(first, end);
+      this.#leaves[this.#used++] = end - first;
+      this.#leaves[this.#used++] = pagesOf(bytes, this.#pageSizeBytes);
+      this.#levels.addLeaf({ key: { length: rows.keyLengths[first] as number }, page: this.#allocate(bytes) });
+    });
   }
 }

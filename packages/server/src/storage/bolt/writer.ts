@@ -1,5 +1,5 @@
 /**
- * Writes a compact bbolt file in one pass from sorted rows. Each leaf is written as soon as it is full; at most two
+ * Writes a compact bbolt file in one pass from sorted rows. One batch of rows (leaves.ts) and at most two
  * branches per level are kept in memory. The meta pages, which make the file valid, are written last.
  */
 import {
@@ -14,6 +14,7 @@ import {
   PAGE_HEADER_BYTES,
   writePageNumber,
 } from "./format.ts";
+import { NODE_ELEMENTS_MAX, pagesOf, RowBatch } from "./leaves.ts";
 import { compareRanges, copyRange, viewOf } from "../pages/page-file.ts";
 import type { RowCursor } from "../pages/rows.ts";
 import { type Child, TreeLevels } from "../pages/tree-levels.ts";
@@ -39,15 +40,11 @@ export interface BoltWriterOptions {
 }
 
 const KEY_BYTES_MAX = 32768;
-export const NODE_ELEMENTS_MAX = 0xfffe;
 /** Even, so that etcd's first commit overwrites the older of the two meta pages. */
 const TRANSACTION_ID = 2n;
 
 /** Returns the size up to which a bucket is stored inline, in its parent's leaf page. */
 export const inlineBytesMax = (pageSizeBytes: number): number => Math.floor(pageSizeBytes / 4);
-
-/** Returns the number of pages for a node of `bytes`. */
-export const pagesOf = (bytes: number, pageSizeBytes: number): number => Math.max(1, Math.ceil(bytes / pageSizeBytes));
 
 /** Encodes both meta pages of a file with `highWater` pages whose bucket tree has its root at page `root`. */
 export function encodeMetaPages(pageSizeBytes: number, root: number, highWater: number): readonly [Buffer, Buffer] {
@@ -59,62 +56,47 @@ export function encodeMetaPages(pageSizeBytes: number, root: number, highWater: 
   ];
 }
 
-/** Leaf being filled: contiguous keys and values, and their lengths. */
-class Leaf {
-  data = Buffer.allocUnsafeSlow(16 * 1024);
-  readonly keyLengths: number[] = [];
-  readonly valueLengths: number[] = [];
-  count = 0;
-  dataBytes = 0;
+/** The rows that are not in a leaf yet: their lengths, and their contiguous keys and values. */
+class PendingRows extends RowBatch {
+  #data = Buffer.allocUnsafeSlow(16 * 1024);
 
-  get bytes(): number {
-    return PAGE_HEADER_BYTES + this.count * ELEMENT_BYTES + this.dataBytes;
+  copy(keyIn: Uint8Array, keyAt: number, keyEnd: number, valueIn: Uint8Array, valueAt: number, valueEnd: number): void {
+    const at = this.dataBytes;
+    this.add(keyEnd - keyAt, valueEnd - valueAt);
+    if (this.dataBytes > this.#data.length) {
+      const larger = Buffer.allocUnsafeSlow(Math.max(2 * this.#data.length, this.dataBytes));
+      this.#data.copy(larger, 0, 0, at);
+      this.#data = larger;
+    }
+    // In the leaves of both formats, the value directly follows the key.
+    if (keyIn === valueIn && keyEnd === valueAt) copyRange(keyIn, keyAt, valueEnd, this.#data, at);
+    else {
+      copyRange(keyIn, keyAt, keyEnd, this.#data, at);
+      copyRange(valueIn, valueAt, valueEnd, this.#data, at + keyEnd - keyAt);
+    }
   }
 
-  add(keyIn: Uint8Array, keyAt: number, keyEnd: number, valueIn: Uint8Array, valueAt: number, valueEnd: number): void {
-    const keyLength = keyEnd - keyAt;
-    const length = keyLength + valueEnd - valueAt;
-    if (this.dataBytes + length > this.data.length) this.#grow(length);
-    copyRange(keyIn, keyAt, keyEnd, this.data, this.dataBytes);
-    copyRange(valueIn, valueAt, valueEnd, this.data, this.dataBytes + keyLength);
-    this.keyLengths[this.count] = keyLength;
-    this.valueLengths[this.count] = valueEnd - valueAt;
-    this.count++;
-    this.dataBytes += length;
+  keyOf(row: number): Buffer {
+    const at = this.dataEnds[row] as number;
+    return Buffer.from(this.#data.subarray(at, at + (this.keyLengths[row] as number)));
   }
 
-  #grow(length: number): void {
-    const larger = Buffer.allocUnsafeSlow(Math.max(2 * this.data.length, this.dataBytes + length));
-    larger.set(this.data.subarray(0, this.dataBytes));
-    this.data = larger;
-  }
-
-  firstKey(): Buffer {
-    return Buffer.from(this.data.subarray(0, this.keyLengths[0]));
-  }
-
-  clear(): void {
-    this.count = 0;
-    this.dataBytes = 0;
-    // Do not keep a buffer that grew for one huge value.
-    if (this.data.length > 1024 * 1024) this.data = Buffer.allocUnsafeSlow(16 * 1024);
-  }
-
-  /** Writes the page without its number: header, elements, then keys and values. */
-  writeTo(page: Buffer, at: number): void {
-    page.writeUInt16LE(FLAG_LEAF, at + 8);
-    page.writeUInt16LE(this.count, at + 10);
-    let data = PAGE_HEADER_BYTES + this.count * ELEMENT_BYTES;
-    this.data.copy(page, at + data, 0, this.dataBytes);
-    for (let i = 0; i < this.count; i++) {
-      const element = PAGE_HEADER_BYTES + i * ELEMENT_BYTES;
-      const keyLength = this.keyLengths[i] as number;
-      const valueLength = this.valueLengths[i] as number;
-      page.writeUInt32LE(0, at + element);
-      page.writeUInt32LE(data - element, at + element + 4);
-      page.writeUInt32LE(keyLength, at + element + 8);
-      page.writeUInt32LE(valueLength, at + element + 12);
-      data += keyLength + valueLength;
+  /** Writes a leaf without its number: header, elements, then keys and values. */
+  writeLeaf(first: number, end: number, page: Buffer, at: number): void {
+    const { dataEnds, keyLengths } = this;
+    const view = viewOf(page);
+    const dataAt = at + PAGE_HEADER_BYTES + (end - first) * ELEMENT_BYTES;
+    const start = dataEnds[first] as number;
+    view.setUint16(at + 8, FLAG_LEAF, true);
+    view.setUint16(at + 10, end - first, true);
+    this.#data.copy(page, dataAt, start, dataEnds[end]);
+    for (let row = first, element = at + PAGE_HEADER_BYTES; row < end; row++, element += ELEMENT_BYTES) {
+      const rowAt = dataEnds[row] as number;
+      const keyLength = keyLengths[row] as number;
+      view.setUint32(element, 0, true);
+      view.setUint32(element + 4, dataAt + rowAt - start - element, true);
+      view.setUint32(element + 8, keyLength, true);
+      view.setUint32(element + 12, (dataEnds[row + 1] as number) - rowAt - keyLength, true);
     }
   }
 }
@@ -165,16 +147,16 @@ class NodeWriter {
     return this.#nextPage * this.pageSizeBytes;
   }
 
-  writeLeaf(leaf: Leaf): number {
-    const allocation = this.#allocate(leaf.bytes);
-    leaf.writeTo(allocation.page, allocation.at);
+  writeLeaf(rows: PendingRows, first: number, end: number): number {
+    const allocation = this.#allocate(rows.leafBytes(first, end));
+    rows.writeLeaf(first, end, allocation.page, allocation.at);
     return this.#commit(allocation);
   }
 
   /** Writes a leaf with `count` rows, starting with the cursor's current row; leaves the cursor at the last one. */
-  writeRows(rows: RowCursor, count: number): number {
+  writeRows(rows: RowCursor, count: number, bytes: number): number {
     let data = PAGE_HEADER_BYTES + count * ELEMENT_BYTES;
-    const allocation = this.#allocate(data + rowBytes(rows), false);
+    const allocation = this.#allocate(bytes, false);
     const { page, at } = allocation;
     const view = viewOf(page);
     const end = at + allocation.length;
@@ -254,8 +236,6 @@ interface Allocation {
   readonly number: number;
 }
 
-const rowBytes = ({ keyAt, keyEnd, valueAt, valueEnd }: RowCursor): number => keyEnd - keyAt + valueEnd - valueAt;
-
 function checkKeyLength(bytes: number): void {
   if (bytes === 0 || bytes > KEY_BYTES_MAX) throw new BoltError(`invalid key length of ${bytes} bytes`);
 }
@@ -263,7 +243,7 @@ function checkKeyLength(bytes: number): void {
 export class BucketWriter {
   readonly #nodes: NodeWriter;
   readonly #done: (header: Buffer) => void;
-  readonly #leaf = new Leaf();
+  readonly #rows: PendingRows;
   readonly #levels: TreeLevels;
   #leaves = 0;
   #lastKey: Buffer = Buffer.alloc(64);
@@ -272,6 +252,7 @@ export class BucketWriter {
   constructor(nodes: NodeWriter, done: (header: Buffer) => void) {
     this.#nodes = nodes;
     this.#done = done;
+    this.#rows = new PendingRows(nodes.pageSizeBytes, nodes.nodeBytesMax);
     this.#levels = new TreeLevels({
       bytesMax: nodes.nodeBytesMax - PAGE_HEADER_BYTES,
       childrenMax: NODE_ELEMENTS_MAX,
@@ -305,43 +286,43 @@ export class BucketWriter {
     if (keyLength > this.#lastKey.length) this.#lastKey = Buffer.alloc(2 * keyLength);
     copyRange(keyIn, keyAt, keyEnd, this.#lastKey, 0);
     this.#lastKeyLength = keyLength;
-    const leaf = this.#leaf;
-    const bytes = ELEMENT_BYTES + keyLength + valueEnd - valueAt;
-    if (leaf.count > 0 && (leaf.bytes + bytes > this.#nodes.nodeBytesMax || leaf.count === NODE_ELEMENTS_MAX)) {
-      this.#closeLeaf();
-    }
-    leaf.add(keyIn, keyAt, keyEnd, valueIn, valueAt, valueEnd);
+    this.#rows.copy(keyIn, keyAt, keyEnd, valueIn, valueAt, valueEnd);
+    if (this.#rows.isFull) this.#writeLeaves();
   }
 
   /**
    * Writes a complete leaf in place, with `count` rows starting at the cursor's current row, as planned by planBolt.
    * The cursor is responsible for the key order. Do not mix with the other put methods.
+   * @param pages size of the leaf; by default enough for its first row
    */
-  putLeaf(rows: RowCursor, count: number): void {
+  putLeaf(rows: RowCursor, count: number, pages?: number): void {
     const key = Buffer.from(rows.key);
-    const page = this.#nodes.writeRows(rows, count);
+    const firstBytes = PAGE_HEADER_BYTES + count * ELEMENT_BYTES + key.length + rows.valueEnd - rows.valueAt;
+    const page = this.#nodes.writeRows(rows, count, pages ? pages * this.#nodes.pageSizeBytes : firstBytes);
     this.#leaves++;
     this.#levels.addLeaf({ key, page });
   }
 
   finish(): void {
     const header = Buffer.alloc(BUCKET_HEADER_BYTES);
-    if (this.#leaves === 0 && this.#leaf.bytes <= inlineBytesMax(this.#nodes.pageSizeBytes)) {
-      const inline = Buffer.alloc(this.#leaf.bytes);
-      this.#leaf.writeTo(inline, 0);
+    const rows = this.#rows;
+    const bytes = rows.leafBytes(0, rows.count);
+    if (this.#leaves === 0 && bytes <= inlineBytesMax(this.#nodes.pageSizeBytes)) {
+      const inline = Buffer.alloc(bytes);
+      rows.writeLeaf(0, rows.count, inline, 0);
       this.#done(Buffer.concat([header, inline]));
       return;
     }
-    if (this.#leaf.count > 0 || this.#leaves === 0) this.#closeLeaf();
+    this.#writeLeaves();
     header.writeBigUInt64LE(BigInt(this.#levels.close()), 0);
     this.#done(header);
   }
 
-  #closeLeaf(): void {
-    const key = this.#leaf.firstKey();
-    const page = this.#nodes.writeLeaf(this.#leaf);
-    this.#leaf.clear();
-    this.#leaves++;
-    this.#levels.addLeaf({ key, page });
+  #writeLeaves(): void {
+    const rows = this.#rows;
+    rows.takeLeaves((first, end) => {
+      this.#leaves++;
+      this.#levels.addLeaf({ key: rows.keyOf(first), page: this.#nodes.writeLeaf(rows, first, end) });
+    });
   }
 }
