@@ -45,6 +45,7 @@ export async function defragmentAutomatically(
       return { size, used, free: size - used, quota: server.quotaBytes || Number.NaN };
     },
     isCompacting: () => store.isCompacting,
+    copiedBytes: () => backend.fileSizes().inUseBytes,
     freeDiskBytes: () => freeBytesOf(snapDir),
     trouble() {
       if (server.damage.found) return "this member has a damaged database";

@@ -16,6 +16,11 @@ export function storeFamilies(store: MvccStore): Family[] {
       "Total size of the underlying database logically in use in bytes.",
       backend.sizeInUseBytes(),
     ),
+    gauge(
+      "etcd_ts_database_file_bytes",
+      "Size of the database file on the disk, with the index and the padding that the quota does not count.",
+      backend.fileSizes().fileBytes,
+    ),
     counter("etcd_mvcc_range_total", "Total number of ranges seen by this member.", stats.ranges),
     counter("etcd_debugging_mvcc_range_total", "Total number of ranges seen by this member.", stats.ranges),
     counter("etcd_mvcc_put_total", "Total number of puts seen by this member.", stats.puts),

@@ -360,6 +360,11 @@ export class MvccStore {
     return this.#unfinishedCompactions > 0;
   }
 
+  /** Resolves when the requested compactions have ended. */
+  get compacted(): Promise<void> {
+    return this.#compactions;
+  }
+
   /** Resolves when the requested compactions have ended. They no longer pause, or wait for reads of old revisions. */
   finishCompactions(): Promise<void> {
     if (this.isCompacting) this.#leisure.abort();

@@ -6,7 +6,7 @@ import { InternalRaftRequest, Request } from "../../pb/etcdserverpb.ts";
 import { alarmName } from "./alarms.ts";
 import { confStateToJson } from "./conf-state.ts";
 import { applyErrorText } from "./error-text.ts";
-import { costOfTxn, createQuota, LAYOUT_ALLOWANCE_BYTES } from "./quota.ts";
+import { costOfTxn, createQuota } from "./quota.ts";
 import { raftRequestText } from "./request-text.ts";
 import { asV2Request } from "./v2-request.ts";
 
@@ -76,20 +76,12 @@ describe("quota", () => {
     expect(costOfTxn(txn)).toBe(258);
   });
 
-  it("does not count the space that an empty LMDB database needs beyond bbolt", () => {
-    let size = LAYOUT_ALLOWANCE_BYTES;
-    const quota = createQuota(1000, () => size, silentLogger);
-    expect(quota.allows(999)).toBe(true);
-    size += 1;
-    expect(quota.allows(999)).toBe(false);
-  });
-
   it("allows zero-cost requests over quota", () => {
     let size = 0;
     const quota = createQuota(1000, () => size, silentLogger);
     expect(quota.allows(999)).toBe(true);
     expect(quota.allows(1000)).toBe(false);
-    size = LAYOUT_ALLOWANCE_BYTES + 5000;
+    size = 5000;
     expect(quota.allows(0)).toBe(true);
     expect(quota.allows(1)).toBe(false);
     expect(createQuota(-1, () => size, silentLogger).allows(1)).toBe(true);

@@ -11,12 +11,6 @@ import { DEFAULT_QUOTA_BYTES, RECOMMENDED_QUOTA_BYTES_MAX } from "../limits.ts";
 const KEY_OVERHEAD_BYTES = 256;
 export const LEASE_OVERHEAD_BYTES = 64;
 
-/**
- * Extra size of an empty LMDB database compared with bbolt: its meta pages, the additional tables, and pages freed by
- * the first commits. The quota excludes these bytes, so that a small quota allows as many keys as in etcd.
- */
-export const LAYOUT_ALLOWANCE_BYTES = 48 * 1024;
-
 const MAP_QUOTAS = 2;
 const MAP_BYTES_MIN = 2 ** 30;
 
@@ -46,8 +40,7 @@ export function createQuota(configuredBytes: number, sizeBytes: () => number, lo
   logger.info(`enabled backend quota${configuredBytes === 0 ? " with default value" : ""}`, { ...name, ...size });
   return {
     limitBytes,
-    allows: (costBytes) =>
-      costBytes === 0 || Math.max(0, sizeBytes() - LAYOUT_ALLOWANCE_BYTES) + costBytes < limitBytes,
+    allows: (costBytes) => costBytes === 0 || sizeBytes() + costBytes < limitBytes,
   };
 }
 

@@ -31,6 +31,7 @@ function cluster(size: number, more: Partial<AutoDefragDeps> = {}, step = async 
       sizes: () => ({ size: 100 * MB, used: 50 * MB, free: 50 * MB, quota: Number.NaN }),
       isInWindow: () => true,
       isCompacting: () => false,
+      copiedBytes: () => 50 * MB,
       freeDiskBytes: () => undefined,
       trouble: () => undefined,
       askOthers: () => Promise.all(turns.flatMap((other, id) => (id === at ? [] : [ask(other, id)]))),

@@ -50,6 +50,8 @@ export interface AutoDefragDeps {
   isInWindow(timeMs: number): boolean;
   sizes(): DatabaseSizes;
   isCompacting(): boolean;
+  /** Returns the size of the pages in use, which a defragmentation copies. */
+  copiedBytes(): number;
   freeDiskBytes(): number | undefined;
   /** Returns what this member knows to be wrong with itself or the cluster. */
   trouble(): string | undefined;
@@ -119,7 +121,7 @@ export class AutoDefrag {
     const trouble = deps.trouble();
     if (trouble !== undefined) return { reason: "unhealthy", detail: trouble };
     if (deps.isCompacting()) return { reason: "compaction", detail: "a compaction is still freeing space" };
-    const neededBytes = Math.ceil(used * COPY_FACTOR) + RESERVE_BYTES;
+    const neededBytes = Math.ceil(deps.copiedBytes() * COPY_FACTOR) + RESERVE_BYTES;
     if ((deps.freeDiskBytes() ?? neededBytes) >= neededBytes) return undefined;
     return { reason: "disk", detail: `the disk of the data directory has less than ${humanBytes(neededBytes)} free` };
   }

@@ -39,7 +39,7 @@ export const adviceWithoutPeers = (hasWholeLog: boolean): string =>
 interface DamageDeps {
   readonly env: Pick<Environment, "clock" | "config" | "logger">;
   readonly cluster: Cluster;
-  readonly backend: Pick<Backend, "sizeInUseBytes">;
+  readonly backend: Pick<Backend, "fileSizes">;
   readonly leadership: Pick<Leadership, "isLocal" | "leaderId" | "progress" | "transfer">;
   readonly transport: Pick<Transport, "activeSinceMs" | "memberVersion">;
   readonly storage: LocalRaft["storage"];
@@ -92,7 +92,7 @@ export class Damage {
   #shortage(): string | undefined {
     const { backend, env } = this.#deps;
     const { snapDir } = dataDirPaths(env.config.dataDir, env.config.walDir);
-    return spaceShortage(snapDir, backend.sizeInUseBytes());
+    return spaceShortage(snapDir, backend.fileSizes().inUseBytes);
   }
 
   report(damage: DamageError): void {

@@ -1,5 +1,6 @@
 // Writes of keys, and their compaction.
 import {
+  EtcdError,
   type CompactionRequest,
   type CompactionResponse,
   type DeleteRangeRequest,
@@ -118,7 +119,14 @@ export class Keys {
     const { access, backend, clock, proposals } = this.#deps;
     await access.requireAdmin(ctx);
     const startMs = clock.monotonicMs();
-    const applied = await proposals.propose({ compaction: request }, ctx);
+    const applied = await proposals.propose({ compaction: request }, ctx).catch(async (error: unknown) => {
+      // As in etcd, a physical request that comes too late still waits for the compaction that has overtaken it.
+      if (request.physical && error instanceof EtcdError && error.kind === "Compacted") {
+        await orAborted(this.#deps.store.compacted, ctx.signal);
+        await backend.flush();
+      }
+      throw error;
+    });
     const steps: TraceStep[] = [
       { text: "process raft request", endMs: applied.appliedAtMs },
       { text: "check and update compact revision", endMs: clock.monotonicMs() },

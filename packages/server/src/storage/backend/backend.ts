@@ -28,9 +28,10 @@ import { budgetBytes } from "../../lib/scheduling/memory-budget.ts";
 import { deferred } from "../../lib/wait.ts";
 import { systemFiles } from "../file-system.ts";
 import { InlineCommitter, WorkerCommitter } from "./committer.ts";
+import { countedInUse, countedRowBytes, countedSize } from "./counted-size.ts";
 import { DatabaseFile, openDatabaseFile, writeFailureReason, settingsOf } from "./database-file.ts";
 import { defragment, type Replay } from "./defragment.ts";
-import { Environment, type FileSizes } from "./environment.ts";
+import { Environment, type FileSizes, type Sizes } from "./environment.ts";
 import { KeyFilter } from "./key-filter.ts";
 import { ChunkPool, Layer, type ReservedSpace } from "./layer.ts";
 import { createDatabaseAtomically, prepareEnvironmentFiles } from "./prepare.ts";
@@ -66,6 +67,8 @@ const UNPAUSED_BYTES_MIN = budgetBytes(24 * 1024 * 1024);
 const REPLAY_BYTES_MAX = budgetBytes(128 * 1024 * 1024);
 const OPEN_SNAPSHOTS_MAX = 512;
 const LIVE = indexOf("live");
+const KEY = indexOf("key");
+const LEASE = indexOf("lease");
 
 interface FlushWaiter {
   /** Number of the layer that must be durable. */
@@ -111,7 +114,10 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   #lastCommit: Promise<void> = Promise.resolve();
   #closing: Promise<void> | undefined;
   #isClosed = false;
-  #sizes: FileSizes;
+  #sizes: Sizes;
+  /** Counted size of the keys and leases in the open layer, and in the one that is being committed. */
+  #openRowBytes = 0;
+  #committingRowBytes = 0;
   #defragmenting: Promise<Defragmented> | undefined;
   #defragmentations = 0;
   /** Resolves when the last queued replacement of the file has succeeded or failed. */
@@ -228,6 +234,9 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     const index = indexOf(table);
     assert(this.#scanning !== index, "cannot write to a table that is being scanned");
     this.#open.reserve(index, keyBytes, valueBytes, this.#space);
+    if ((index === KEY || index === LEASE) && valueBytes !== undefined) {
+      this.#openRowBytes += countedRowBytes(keyBytes, valueBytes);
+    }
     return this.#space;
   }
 
@@ -271,6 +280,8 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     layer.freeze();
     failpoint("commitAfterPreCommitHook");
     this.#committing = layer;
+    this.#committingRowBytes = this.#openRowBytes;
+    this.#openRowBytes = 0;
     this.#open = new Layer(this.#pool);
     this.layers = [this.#open, layer];
     const replayed = this.#replay?.commit(layer);
@@ -281,6 +292,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
         this.#file.environment.renew();
         this.readFrom(this.#file.environment.stores);
         this.#sizes = sizes;
+        this.#committingRowBytes = 0;
         this.#durable = number;
         this.#liveKeys.add(layer.hashes(LIVE));
         this.#committing = undefined;
@@ -494,6 +506,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     void this.adopt(fresh);
     this.#liveKeys.reset();
     this.#open.release();
+    this.#openRowBytes = 0;
     this.#open = new Layer(this.#pool);
     this.layers = [this.#open];
     this.#timer?.cancel();
@@ -508,11 +521,16 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
   // ---- sizes, close
 
   sizeBytes(): number {
-    return Math.max(this.#sizes.fileBytes, this.sizeInUseBytes());
+    return Math.max(countedSize(this.#sizes.peakBytes, this.#sizes.fileBytes), this.sizeInUseBytes());
   }
 
   sizeInUseBytes(): number {
-    return this.#sizes.inUseBytes + this.#open.bytes + (this.#committing?.bytes ?? 0);
+    return countedInUse(this.#sizes.rowBytes + this.#openRowBytes + this.#committingRowBytes);
+  }
+
+  fileSizes(): FileSizes {
+    const { fileBytes, inUseBytes } = this.#sizes;
+    return { fileBytes, inUseBytes: inUseBytes + this.#open.bytes + (this.#committing?.bytes ?? 0) };
   }
 
   close(): Promise<void> {

@@ -7,12 +7,12 @@ import { assert } from "../../lib/assert.ts";
 import { DamageError } from "../../lib/damage.ts";
 import { workerFile } from "../../lib/worker-file.ts";
 import { copyRows } from "./copy.ts";
-import type { Environment, FileSizes } from "./environment.ts";
+import type { Environment, Sizes } from "./environment.ts";
 import type { Layer } from "./layer.ts";
 import { TABLE_LIST } from "./types.ts";
 
 export interface Committed {
-  readonly sizes: FileSizes;
+  readonly sizes: Sizes;
   readonly durationMs: number;
 }
 

@@ -2,8 +2,9 @@
 import { DamageError } from "../../lib/damage.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { describeRow } from "../schema/describe-row.ts";
+import { countedRowBytes } from "./counted-size.ts";
 import type { Environment, Store } from "./environment.ts";
-import { hasRightSum, withSum } from "./sums.ts";
+import { hasRightSum, isBucket, withSum } from "./sums.ts";
 import { TABLES } from "./types.ts";
 
 /** Limits per transaction, so that transactions do not grow with the database. */
@@ -12,7 +13,7 @@ const BATCH_BYTES_MAX = 32 * 1024 * 1024;
 
 /** Copies a consistent state of `source` to the empty `target`. Synchronous. Throws DamageError. */
 export function copyRows(source: Environment, target: Environment): void {
-  target.requireSpace(source.sizes().inUseBytes);
+  target.requireSpace(source.fileSizes().inUseBytes);
   const transaction = source.root.useReadTransaction();
   try {
     failpoint("defragdbFail");
@@ -22,20 +23,21 @@ export function copyRows(source: Environment, target: Environment): void {
       const addsSums = to.sumBytes > 0 && from.sumBytes === 0;
       const rows = from.getRange({ transaction })[Symbol.iterator]();
       for (let more = true; more; ) {
-        more = target.root.transactionSync(() => {
+        target.transact(() => {
           let bytes = 0;
           for (let count = 0; count < BATCH_ROWS_MAX && bytes < BATCH_BYTES_MAX; count++) {
             const next = rows.next();
-            if (next.done) return false;
+            more = !next.done;
+            if (next.done) break;
             const { key, value } = next.value;
             if (from.sumBytes > 0 && !hasRightSum(key, value)) {
               throw new DamageError(`${describeRow(name, key, value)} is damaged: its checksum is wrong`);
             }
             to.putSync(key, addsSums ? withSum(key, value) : value, APPEND);
-            bytes += key.length + value.length;
+            bytes += countedRowBytes(key.length, value.length - from.sumBytes);
           }
-          return true;
-        }, 2);
+          return isBucket(name) ? bytes : 0;
+        });
       }
     }
   } finally {

@@ -9,9 +9,11 @@ import { assert } from "../../lib/assert.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import { failpoint } from "../../lib/failpoint.ts";
 import { PAGE_BYTES_MAX } from "../lmdb/format.ts";
+import { LmdbFile } from "../lmdb/walk.ts";
+import { COUNTS_KEY, countedRowBytes, decodeCounts, encodeCounts, type RowCounts } from "./counted-size.ts";
 import { type BatchRows, splitIntoParts, NO_VALUE } from "./batch-rows.ts";
-import { hasRightSum, isBucket, SUM_BYTES, SUMS_MARK, sumAt, sumBytesOf } from "./sums.ts";
-import { TABLES, type Table } from "./types.ts";
+import { hasRightSum, isBucket, SUM_BYTES, SUMS_MARK, sumAt, sumBytesOf, withSum } from "./sums.ts";
+import { BUCKETS, TABLES, type Table } from "./types.ts";
 
 /** One LMDB table. Stored values are followed by `sumBytes` of checksum, which do not belong to the row. */
 export type Store = Database<Uint8Array, Uint8Array> & {
@@ -46,6 +48,8 @@ export interface FileSizes {
   readonly fileBytes: number;
   readonly inUseBytes: number;
 }
+
+export type Sizes = FileSizes & RowCounts;
 
 /** Appends after the last row of the table; returns false if the key is not greater than it. */
 const APPEND = { append: true } as const;
@@ -103,10 +107,13 @@ export class Environment {
   readonly hasSums: boolean;
   /** Descriptor of the file, valid after a rename; for reading pages that a read transaction pins. */
   readonly descriptor: number;
-  readonly #folder: string;
+  readonly #path: string;
+  /** The table with the row of counts; undefined in a file without checksums. */
+  readonly #countsTable: Database<Uint8Array, Uint8Array> | undefined;
+  #counts: RowCounts | undefined;
 
   constructor(options: EnvironmentOptions) {
-    this.#folder = path.dirname(options.path);
+    this.#path = options.path;
     this.root = open<Uint8Array, Uint8Array>({
       path: options.path,
       encoding: "binary",
@@ -140,7 +147,10 @@ export class Environment {
         withoutSums: Object.assign(this.root.openDB<Uint8Array, Uint8Array>(copying), { readKey }),
       });
     };
-    this.stores = this.root.transactionSync(() => TABLES.map(openTable), 2);
+    [this.stores, this.#countsTable] = this.root.transactionSync(
+      () => [TABLES.map(openTable), this.hasSums ? openStore(SUMS_MARK) : undefined] as const,
+      2,
+    );
   }
 
   /** Empties the index tables if their rows have no checksums, as before format 3, or if `isForced`. */
@@ -166,10 +176,48 @@ export class Environment {
     return ((this.stores[table] as Store).getStats() as { readonly entryCount: number }).entryCount;
   }
 
-  sizes(): FileSizes {
+  /** No other thread may commit meanwhile. */
+  sizes(): Sizes {
+    return { ...this.fileSizes(), ...this.#currentCounts() };
+  }
+
+  #currentCounts(): RowCounts {
+    const transaction = (this.root.getStats() as EnvironmentStats).lastTxnId;
+    if (this.#counts?.transaction === transaction) return this.#counts;
+    this.renew();
+    const stored = decodeCounts(this.#countsTable?.getBinary(COUNTS_KEY));
+    this.#counts = stored?.transaction === transaction ? stored : this.#recount(transaction, stored?.peakBytes);
+    return this.#counts;
+  }
+
+  /** Without a recorded peak, the free pages count as they are. */
+  #recount(transaction: number, peakBytes: number | undefined): RowCounts {
+    const file = new LmdbFile(this.#path, this.descriptor);
+    let rowBytes = 0;
+    const add = (keyBytes: number, valueBytes: number): void => {
+      rowBytes += countedRowBytes(keyBytes, valueBytes);
+    };
+    for (const bucket of BUCKETS) file.eachSize(bucket, add);
+    const freeBytes = rowBytes === 0 ? 0 : file.sizeBytes - file.inUseBytes;
+    return { transaction, rowBytes, peakBytes: Math.max(rowBytes, peakBytes ?? rowBytes + freeBytes) };
+  }
+
+  /** Runs `write` in one durable transaction. It returns by how much it has changed the size that the quota counts. */
+  transact(write: () => number): void {
+    const before = this.#currentCounts();
+    this.#counts = this.root.transactionSync(() => {
+      const rowBytes = before.rowBytes + write();
+      const counts = { transaction: before.transaction + 1, rowBytes, peakBytes: Math.max(before.peakBytes, rowBytes) };
+      this.#countsTable?.putSync(COUNTS_KEY, withSum(COUNTS_KEY, encodeCounts(counts)));
+      return counts;
+    }, 2);
+  }
+
+  fileSizes(): FileSizes {
     const tables = this.stores.map((store) => store.getStats() as EnvironmentStats);
     const { root, free, lastPageNumber, pageSize } = tables.at(-1) as EnvironmentStats;
-    const pages = [...tables, root, free].reduce((sum, stats) => sum + pagesOf(stats), META_PAGES);
+    const others = [root, free, ...(this.#countsTable ? [this.#countsTable.getStats() as DbStats] : [])];
+    const pages = [...tables, ...others].reduce((sum, stats) => sum + pagesOf(stats), META_PAGES);
     const filePages = lastPageNumber + 1;
     return { fileBytes: filePages * pageSize, inUseBytes: Math.min(pages, filePages) * pageSize };
   }
@@ -179,8 +227,8 @@ export class Environment {
    * only in the middle of a commit.
    */
   requireSpace(bytes: number): void {
-    const { fileBytes, inUseBytes } = this.sizes();
-    const { bavail, bsize } = fs.statfsSync(this.#folder);
+    const { fileBytes, inUseBytes } = this.fileSizes();
+    const { bavail, bsize } = fs.statfsSync(path.dirname(this.#path));
     if (bavail * bsize + fileBytes - inUseBytes >= bytes) return;
     throw Object.assign(new Error("no space left on device"), { code: "ENOSPC" });
   }
@@ -192,13 +240,15 @@ export class Environment {
   commit(chunks: readonly Uint8Array[], used: readonly number[]): void {
     this.requireSpace(used.reduce((sum, bytes) => sum + bytes, 0));
     failpoint("beforeStartDBTxn");
-    this.root.transactionSync(() => {
+    this.transact(() => {
       failpoint("afterStartDBTxn");
+      let growthBytes = 0;
       for (const batch of splitIntoParts(chunks, used)) {
-        for (const [table, store] of this.stores.entries()) writeTable(store, batch, table);
+        for (const [table, store] of this.stores.entries()) growthBytes += writeTable(store, batch, table);
       }
       failpoint("beforeCommit");
-    }, 2);
+      return growthBytes;
+    });
     failpoint("afterCommit");
   }
 
@@ -218,21 +268,31 @@ interface DbStats {
 
 interface EnvironmentStats extends DbStats {
   readonly lastPageNumber: number;
+  readonly lastTxnId: number;
   readonly root: DbStats;
   readonly free: DbStats;
 }
 
 const pagesOf = (stats: DbStats): number => stats.treeBranchPageCount + stats.treeLeafPageCount + stats.overflowPages;
 
-/** Writes one table within a transaction. Keys and values are passed in place; a row is represented by its number. */
-function writeTable(store: Store, batch: BatchRows, table: number): void {
+/**
+ * Writes one table within a transaction. Keys and values are passed in place; a row is represented by its number.
+ * Returns the change of the size that the quota counts.
+ */
+function writeTable(store: Store, batch: BatchRows, table: number): number {
   const rows = batch.inOrder(table);
-  if (rows.length === 0) return;
+  if (rows.length === 0) return 0;
   const { keyAt, keyBytes, valueBytes } = batch;
   const bytes: PartOfBuffer = batch.bytes;
   // lmdb interprets `start` and `end` relative to the underlying memory.
   assert(bytes.byteOffset === 0, "a batch must start at the beginning of its buffer");
-  const keyed = store as unknown as { writeKey: WriteKey; putSync: PutSync };
+  const keyed = store as unknown as { writeKey: WriteKey; putSync: PutSync; lastSize: number };
+  const isCounted = isBucket(TABLES[table] as Table);
+  const storedBytes = (row: number): number =>
+    isCounted && store.getBinaryFast(row as unknown as Uint8Array)
+      ? countedRowBytes(keyBytes[row] as number, keyed.lastSize - store.sumBytes)
+      : 0;
+  let growthBytes = 0;
   const { writeKey } = keyed;
   keyed.writeKey = (key, target, at) => {
     const row = key as number;
@@ -248,6 +308,7 @@ function writeTable(store: Store, batch: BatchRows, table: number): void {
     for (const row of rows) {
       const length = valueBytes[row] as number;
       if (length === NO_VALUE) {
+        growthBytes -= storedBytes(row);
         store.removeSync(row as unknown as Uint8Array);
         continue;
       }
@@ -261,8 +322,12 @@ function writeTable(store: Store, batch: BatchRows, table: number): void {
       bytes.start = start;
       bytes.end = end;
       isAtEnd = isAtEnd && keyed.putSync(row, bytes, APPEND);
-      if (!isAtEnd && !keyed.putSync(row, bytes)) throw new Error("LMDB refused to store a row");
+      if (isCounted) growthBytes += countedRowBytes(keyBytes[row] as number, length);
+      if (isAtEnd) continue;
+      growthBytes -= storedBytes(row);
+      if (!keyed.putSync(row, bytes)) throw new Error("LMDB refused to store a row");
     }
+    return growthBytes;
   } finally {
     keyed.writeKey = writeKey;
   }

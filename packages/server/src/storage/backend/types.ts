@@ -161,10 +161,12 @@ export interface Backend extends BackendReader, AsyncDisposable {
    * Rejects, without any change, if the file cannot be opened or renamed.
    */
   replaceWith(file: string): Promise<void>;
-  /** Returns the file size, including buffered writes; reported as `dbSize` in Status and compared with the quota. */
+  /** Returns the size that the quota counts (counted-size.ts), including buffered writes; reported as `dbSize`. */
   sizeBytes(): number;
-  /** Returns `sizeBytes()` without free pages; reported as `dbSizeInUse`. */
+  /** Returns `sizeBytes()` without what a defragmentation frees; reported as `dbSizeInUse`. */
   sizeInUseBytes(): number;
+  /** Returns the sizes on the disk. The part in use includes buffered writes. */
+  fileSizes(): { readonly fileBytes: number; readonly inUseBytes: number };
   /** Flushes, then stops the worker and closes the file. Open snapshots remain readable until they are closed. */
   close(): Promise<void>;
 }

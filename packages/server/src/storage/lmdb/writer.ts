@@ -6,7 +6,8 @@
 import { assert } from "../../lib/assert.ts";
 import { asBuffer, EMPTY_BYTES } from "../../lib/bytes.ts";
 import { crc32c } from "../../lib/crc32c.ts";
-import { SUMS_MARK, sumBytesOf } from "../backend/sums.ts";
+import { COUNTS_KEY, countedRowBytes, encodeCounts } from "../backend/counted-size.ts";
+import { isBucket, SUM_BYTES, SUMS_MARK, sumBytesOf } from "../backend/sums.ts";
 import { TABLES, type Table } from "../backend/types.ts";
 import { type OpenFile, writeFully } from "../file-system.ts";
 import { compareRanges, copyRange, type PageFile, viewOf } from "../pages/page-file.ts";
@@ -77,8 +78,18 @@ export class LmdbWriter {
     return table;
   }
 
+  /** Size of the rows of etcd's buckets so far, as the quota counts it. */
+  get rowBytes(): number {
+    return [...this.#tables].reduce((sum, [name, table]) => sum + (isBucket(name) ? table.rowBytes : 0), 0);
+  }
+
   /** Writes the remaining pages. Returns the file size. */
   async finish(): Promise<number> {
+    const { rowBytes } = this;
+    const counts = new TableWriter(this.output, SUM_BYTES, 0);
+    counts.put(COUNTS_KEY, encodeCounts({ transaction: PAGE_TRANSACTION, rowBytes, peakBytes: rowBytes }));
+    counts.finish();
+    this.#tables.set(SUMS_MARK, counts);
     const root = new TableWriter(this.output, 0, NODE_TREE);
     for (const name of [...TABLES, SUMS_MARK].sort()) {
       root.put(Buffer.from(`${name}\0`, "latin1"), encodeTree(this.#tables.get(name)?.tree ?? EMPTY_TREE));
@@ -95,6 +106,7 @@ export class LmdbWriter {
 class TableWriter {
   /** Root record; set by `finish`. */
   tree = EMPTY_TREE;
+  rowBytes = 0;
   readonly #output: PageOutput;
   readonly #sumBytes: number;
   readonly #nodeFlags: number;
@@ -177,6 +189,7 @@ class TableWriter {
     this.#lastEnd = data;
     if (isFirst) this.#firstKey = Buffer.from(page.subarray(at, data));
     this.#counts.entries++;
+    this.rowBytes += countedRowBytes(keyLength, valueLength);
     if (!isLong) {
       if (!isContiguous) copyRange(valueIn, valueAt, valueEnd, page, data);
       if (this.#sumBytes > 0) {
