@@ -55,6 +55,8 @@ function readCache(file) {
 function writeCache(file, scripts, earlier) {
   const folder = path.dirname(file);
   const temporary = `${file}.${process.pid}`;
+  // The home of etcd's user is often its data directory, which a restore requires to be empty.
+  if (fs.existsSync(path.join(folder, "..", "..", "member", "snap"))) return;
   try {
     for (const each of [path.dirname(folder), folder]) {
       if (fs.existsSync(each)) continue;

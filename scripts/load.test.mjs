@@ -67,3 +67,9 @@ it("the program runs without a usable cache folder, and writes none with NODE_DI
   expect(run({ XDG_CACHE_HOME: inFolder("cache"), NODE_DISABLE_COMPILE_CACHE: "1" })).toBe("one\n");
   expect(fs.existsSync(inFolder("cache"))).toBe(false);
 });
+
+it("a home that is a member's data directory gets no cache", () => {
+  fs.mkdirSync(inFolder("home/member/snap"), { recursive: true });
+  run({ HOME: inFolder("home") });
+  expect(fs.readdirSync(inFolder("home"))).toEqual(["member"]);
+});

@@ -56,6 +56,12 @@ it("restore and backup accept a member directory that keeps only the time of its
   expect(await run(["backup", "--data-dir", at("d"), "--backup-dir", at("e")])).toMatchObject({ code: 0 });
 });
 
+it("restore accepts our bytecode cache in a data directory that is also a home, but no other cache", async () => {
+  const { restore } = setUp("d/.cache/etcd-ts", "e/.cache/photos");
+  expect(await restore("d")).toMatchObject({ code: 0 });
+  expect((await restore("e")).err).toContain("not empty");
+});
+
 it("restore --all fills an existing directory in place", async () => {
   const { at, restore } = setUp("disk/lost+found");
   fs.symlinkSync(at("disk"), at("d"));

@@ -45,7 +45,7 @@ export async function runCli(io: ToolIo): Promise<number> {
     const { command, rest } = program.resolve(io.argv);
     program.hook("preAction", () => waitForMembers(command, io));
     // `snapshot save` is deprecated except with --data-dir, which etcd's tool never supported.
-    if (command.deprecation !== undefined && !rest.some((word) => word.startsWith("--data-dir"))) {
+    if (command.deprecation !== undefined && !rest.some((word) => /^--(data-dir|from)/.test(word))) {
       io.err.write(`Command "${command.name()}" is deprecated, ${command.deprecation}\n`);
     }
     await program.parseAsync(io.argv, { from: "user" });

@@ -201,3 +201,15 @@ it("a restore is compacted as far as the cluster was, long before the next hash"
   await until("the repository has the compaction", async () => (await status()).totalSize < 400_000);
   expect(JSON.parse((await utl("hashkv", s.repository, "-w", "json")).stdout).compactRevision).toBe(revision - 1);
 });
+
+it("a restore by revision has the compaction that came while that revision was the current one", async () => {
+  await using s = await stage();
+  await s.once();
+  await s.client.put("key", "old");
+  const { modRevision } = await s.client.put("key", "new");
+  await s.once();
+  await s.client.kv.compact(modRevision);
+  await s.once();
+  const { stdout } = await utl("hashkv", s.repository, `--to-revision=${modRevision}`, "-w", "json");
+  expect(JSON.parse(stdout).compactRevision).toBe(modRevision);
+});

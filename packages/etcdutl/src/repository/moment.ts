@@ -11,6 +11,8 @@ export interface Chosen {
   readonly chain: number;
   readonly revision: number;
   readonly timeMs: number;
+  /** The cluster's quota, if the backup has recorded it; -1 if it was disabled. */
+  readonly quotaBytes?: number | undefined;
 }
 
 /**
@@ -38,7 +40,7 @@ export function withMoment<T>(
     const isLatest = (wanted.timeMs ?? wanted.revision ?? wanted.chain) === undefined;
     for (const line of remarksOn(opened.catalog, moment, replayed, isLatest))
       io.err.write(`Warning: ${terminalText(line)}\n`);
-    return await use(file.path, { chain, revision, timeMs });
+    return await use(file.path, { chain, revision, timeMs, quotaBytes: moment.bases[0]?.quotaBytes });
   });
 }
 

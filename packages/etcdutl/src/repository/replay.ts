@@ -73,7 +73,10 @@ export async function replay(options: ReplayOptions): Promise<Replayed> {
   using changes = new Spool();
   const leases = new Leases(storedLeases(store));
   const reached = await readChanges(options, Math.max(1, currentRevision(store)), changes, leases);
-  const compactRevision = Math.max(compactRevisionOf(store), options.compactRevision ?? reached.compactRevision);
+  const compactRevision = Math.max(
+    compactRevisionOf(store),
+    options.compactRevision ?? (await lastCompaction(options, reached)),
+  );
   const keys = new KeyCount(options.span.firstRevision);
   const keyRows = compacted(() => rowsOf(store, changes), compactRevision, leases, keys);
   await lookAheadForTtls(options, reached.frame, leases);
@@ -144,6 +147,28 @@ async function readChanges(options: ReplayOptions, baseRevision: number, rows: S
     if (isBeyond || isComplete(number, untilMs)) break;
   }
   return reached;
+}
+
+/** Includes the compactions that came while the wanted revision was still the current one. */
+async function lastCompaction(
+  { repository, span, base, revision }: ReplayOptions,
+  reached: { readonly frame: number; readonly revision: number; readonly compactRevision: number },
+): Promise<number> {
+  let { compactRevision } = reached;
+  if (reached.revision < revision) return compactRevision;
+  try {
+    for await (const { header } of readFrames(repository, span, {
+      ...base,
+      frame: Math.max(base.frame, reached.frame),
+    })) {
+      if (header.lastRevision > revision) break;
+      compactRevision = Math.max(compactRevision, header.compactRevision ?? -1);
+    }
+  } catch (error) {
+    // Damage after the restore point must not stop its restore.
+    if (!(error instanceof UnusableObjectError)) throw error;
+  }
+  return compactRevision;
 }
 
 /** The writer may have got a lease's time to live only some frames later, for example after an election. */

@@ -28,6 +28,12 @@ for name in a b c; do
 done
 etcdutl inspect machine-{a,b,c}/var/lib/etcd
 
+## Write a snapshot file from a backup repository
+etcdctl backup run backup.etcd --once
+@block
+etcdutl get restore.db /config/color -w json
+
+#> "\"value\":\"Ymx1ZQ==\""
 #> "would restore 3 members of the new cluster "
 #> "restored 3 members of the new cluster "
 #> "revision 1000000002: 1000000000 above the snapshot"

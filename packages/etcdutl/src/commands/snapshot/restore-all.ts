@@ -9,7 +9,8 @@ import { asOperand, hex, isJson, printJson } from "../../print.ts";
 import type { Chosen } from "../../repository/moment.ts";
 import { runJob } from "../../run-job.ts";
 import { refuseMomentFlags, withDatabase } from "../../snapshot-input.ts";
-import { warnOfStaleCaches } from "./restore-warning.ts";
+import { reportSize } from "./restore-size.ts";
+import { warnOfAlarms, warnOfStaleCaches } from "./restore-warning.ts";
 
 /** Flags that describe a single member. */
 const MEMBER_FLAGS = ["name", "initial-advertise-peer-urls"];
@@ -45,11 +46,12 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
     skipHashCheck: flags.bool("skip-hash-check"),
     initialMemoryMapSize: flags.bigint("initial-memory-map-size"),
     backend: chosenBackend(context),
+    compacts: flags.bool("compact"),
     // Drop the info lines of each member, which would bury the result.
     logger: { ...logger, info: () => {} },
     isDryRun: flags.bool("dry-run"),
   };
-  const { clusterId, revision, backend, members, pendingChown, bump } = await withDatabase(
+  const { clusterId, revision, backend, dbSize, members, pendingChown, bump } = await withDatabase(
     context,
     snapshotName,
     { dataDir: options.dataDir, wrongHash: options.skipHashCheck ? "ignore" : "caller" },
@@ -60,6 +62,8 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
         restoreCluster({ ...job, ...options, ...bumping, snapshotPath, snapshotName });
       const restored = await runJob(context, restore);
       if (bump.amount === 0n) await warnOfStaleCaches(context, snapshotPath);
+      if (!chosen) warnOfAlarms(context, snapshotPath);
+      reportSize(context, restored.dbSize, chosen);
       return { ...restored, bump };
     },
   );
@@ -70,6 +74,7 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
       initialClusterToken,
       backend,
       revision,
+      dbSize,
       bumpRevision: Number(bump.amount),
       members: members.map(({ id, name, peerUrls, dataDir }) => ({ id: hex(id), name, peerURLs: peerUrls, dataDir })),
       ...(pendingChown && { chown: chownCommand(pendingChown) }),
@@ -111,7 +116,7 @@ function chosenBump({ flags }: CommandContext, snapshotName: string, chosen: Cho
 }
 
 /**
- * Prints a shell script of comments and one command for each member. Without --backend, the commands also work with
+ * Prints a shell script of comments and one command for each member. Without our own flags, the commands also work with
  * etcdutl 3.5 and 3.6.
  */
 function printCommands(
@@ -127,9 +132,15 @@ function printCommands(
   if (snapshotName === "-")
     throw badArgs("--print-commands requires a snapshot file, because each machine needs a copy");
   const initialCluster = flags.string("initial-cluster");
-  const passed = ["wal-dir", "backend", "skip-hash-check", "identity", "s3-endpoint"].filter((name) =>
-    flags.changed(name),
-  );
+  const passed = [
+    "wal-dir",
+    "backend",
+    "compact",
+    "quota-backend-bytes",
+    "skip-hash-check",
+    "identity",
+    "s3-endpoint",
+  ].filter((name) => flags.changed(name));
   const commands = [...parseInitialCluster(initialCluster)].map(([name, peerUrls]) => ({
     name,
     command: shellCommand([

@@ -7,7 +7,8 @@ import { hex, printDoneOrPlan } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
 import { withDatabase } from "../../snapshot-input.ts";
 import { restoreAll } from "./restore-all.ts";
-import { warnOfStaleCaches } from "./restore-warning.ts";
+import { compactFlag, quotaFlag, reportSize } from "./restore-size.ts";
+import { warnOfAlarms, warnOfStaleCaches } from "./restore-warning.ts";
 
 export const snapshotRestore = () =>
   command("restore", "<filename> --data-dir {output dir} [options]")
@@ -39,6 +40,8 @@ export const snapshotRestore = () =>
       flag.bool("skip-hash-check", "Ignore snapshot integrity hash value (required if copied from data directory)"),
       flag.string("wal-dir", "Path to the WAL directory (use --data-dir if none given)", { isPath: true }),
       backendFlag(),
+      compactFlag(),
+      quotaFlag(),
       ...momentFlags(),
       flag.bool("dry-run", "Only print what would be done", { isExtra: true }),
       flag.bool("all", "Restore every member of --initial-cluster, each into a subdirectory of --data-dir", {
@@ -52,7 +55,8 @@ export const snapshotRestore = () =>
       "The snapshot may be packed with gzip, zip or tar, or come from standard input (-). Its sha256 must match. The data\n" +
         "directory must be missing or empty, except for lost+found, and --wal-dir must have no log. Use --bump-revision\n" +
         "with --mark-compacted so that clients never see the revision decrease.\n" +
-        "The source may also be a repository of `etcdctl backup run`; --to-time or --to-revision selects its moment.\n" +
+        "The source may also be a repository of `etcdctl backup run`; --to-time or --to-revision selects the restore point.\n" +
+        "The command warns if the database exceeds the quota. --compact then makes it smaller.\n" +
         "--all restores a whole cluster. By default it generates a new cluster token, and increases the revision by one\n" +
         "billion per week of the snapshot's age, rounded up to whole weeks. Override these with\n" +
         "--initial-cluster-token and --bump-revision.\n" +
@@ -85,6 +89,7 @@ export const snapshotRestore = () =>
         skipHashCheck: flags.bool("skip-hash-check"),
         bumpRevision,
         markCompacted,
+        compacts: flags.bool("compact"),
         initialMemoryMapSize: flags.bigint("initial-memory-map-size"),
         backend: chosenBackend(context),
         logger,
@@ -95,11 +100,13 @@ export const snapshotRestore = () =>
         context,
         snapshotName,
         { dataDir: options.dataDir, wrongHash: options.skipHashCheck ? "ignore" : "caller" },
-        async (snapshotPath) => {
+        async (snapshotPath, chosen) => {
           const restored = await runJob(context, (job) =>
             restoreSnapshot({ ...job, ...options, snapshotPath, snapshotName }),
           );
           if (bumpRevision === 0n) await warnOfStaleCaches(context, snapshotPath);
+          if (!chosen) warnOfAlarms(context, snapshotPath);
+          reportSize(context, restored.dbSize, chosen);
           return restored;
         },
       );

@@ -1,23 +1,46 @@
-import { badArgs, flag, onlyArgument } from "@etcd-ts/cli";
+import { badArgs, flag, momentFlags, onlyArgument } from "@etcd-ts/cli";
 import { saveSnapshot } from "@etcd-ts/server/storage";
 import { command } from "../../context.ts";
 import { printDone } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
+import { refuseMomentFlags, withDatabase } from "../../snapshot-input.ts";
+import { compactFlag, quotaFlag, reportSize } from "./restore-size.ts";
 
 export const snapshotSave = () =>
   command("save", "<filename>")
     .summary("Stores an etcd node backend snapshot to a given file")
-    .flags(flag.string("data-dir", "Path to the data directory of a stopped member", { isPath: true, isExtra: true }))
-    .description(
-      "For a running server use `etcdctl snapshot save`; with --data-dir, reads the database of a stopped member.",
+    .flags(
+      flag.string("data-dir", "Path to the data directory of a stopped member", { isPath: true, isExtra: true }),
+      flag.string("from", "Backup repository, or a snapshot that may be packed", { isPath: true, isExtra: true }),
+      compactFlag(),
+      quotaFlag(),
+      ...momentFlags(),
     )
+    .description(
+      "For a running server use `etcdctl snapshot save`; with --data-dir, reads the database of a stopped member.\n" +
+        "With --from, writes one restore point of a backup repository as a plain snapshot file, which etcd, k3s and RKE2\n" +
+        "can restore. --to-time or --to-revision selects the restore point.",
+    )
+    .examples("etcdutl snapshot save restore.db --from /backup/etcd --to-time '2026-01-05 14:03'")
     .completes("file")
     .deprecated("Use `etcdctl snapshot save` to download snapshot")
     .run(async (context, args) => {
       const { flags, logger } = context;
-      const dataDir = flags.string("data-dir");
-      if (dataDir === "") throw badArgs("In order to download snapshot use: `etcdctl snapshot save ...`");
+      const [dataDir, from] = [flags.string("data-dir"), flags.string("from")];
+      if (dataDir === "" && from === "")
+        throw badArgs("In order to download snapshot use: `etcdctl snapshot save ...`");
+      if (dataDir !== "" && from !== "") throw badArgs("use either --data-dir or --from");
       const snapshotPath = onlyArgument(args, "snapshot save requires exactly one argument");
-      const saved = await runJob(context, (job) => saveSnapshot({ ...job, dataDir, snapshotPath, logger }));
+      const options = { dataDir, snapshotPath, logger, compacts: flags.bool("compact") };
+      const save = (databasePath?: string) =>
+        runJob(context, (job) => saveSnapshot({ ...job, ...options, databasePath }));
+      if (from === "") refuseMomentFlags(context, dataDir);
+      const { saved, chosen } =
+        from === ""
+          ? { saved: await save(), chosen: undefined }
+          : await withDatabase(context, from, { wrongHash: "refuse", takesDataDir: true }, async (file, chosen) => {
+              return { saved: await save(file), chosen };
+            });
+      reportSize(context, saved.sizeBytes, chosen);
       printDone(context, saved);
     });

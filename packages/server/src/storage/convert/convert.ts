@@ -6,13 +6,15 @@
 import { utf8Bytes } from "../../lib/bytes.ts";
 import { crc32c } from "../../lib/crc32c.ts";
 import type { Logger } from "../../lib/log.ts";
+import { countedInUse, countedRowBytes } from "../backend/counted-size.ts";
 import { BUCKETS, TABLES } from "../backend/types.ts";
+import { planBolt } from "../bolt/plan.ts";
 import { BoltWriter } from "../bolt/writer.ts";
 import { type OpenFile, writeFully } from "../file-system.ts";
 import { LmdbBuckets } from "../lmdb/buckets.ts";
 import { LmdbWriter } from "../lmdb/writer.ts";
 import { PageOutput, writeAndSync } from "../pages/page-output.ts";
-import type { RowCursor } from "../pages/rows.ts";
+import type { RowCursor, SizeVisitor } from "../pages/rows.ts";
 import { IndexBuilder } from "./index-build.ts";
 import type { Job } from "./job.ts";
 import type { BackendKind } from "./member-dir.ts";
@@ -28,9 +30,6 @@ export function warnSkippedBuckets(store: Store, to: BackendKind, logger: Logger
   logger.warn("skipped unknown buckets", { path: store.path, buckets });
 }
 
-/** Fraction of a page that etcd's own defragmentation fills. */
-export const DEFRAG_FILL = 0.9;
-
 export interface ConvertOptions {
   readonly to: BackendKind;
   /** Overwritten if it exists; durable when the promise resolves. */
@@ -39,8 +38,6 @@ export interface ConvertOptions {
   readonly job: Job;
   /** Label in progress reports, such as `restoring`. */
   readonly what: string;
-  /** Fraction of each bbolt page to fill. */
-  readonly fill?: number | undefined;
   /** Whether to compute the hash of the rows. */
   readonly wantsHash?: boolean | undefined;
   /** Bytes written between two syncs of the new file. */
@@ -49,6 +46,8 @@ export interface ConvertOptions {
 
 export interface Converted {
   readonly sizeBytes: number;
+  /** The size that a member reports, and compares with its quota. */
+  readonly dbSize: number;
   /** Hash of etcd's buckets as in `snapshot status`; 0 if not requested. */
   readonly hash: number;
   readonly rows: number;
@@ -60,14 +59,28 @@ export async function convert(store: Store, options: ConvertOptions): Promise<Co
   return writeAndSync(file, () => write(store, file, options));
 }
 
+/** Returns the `dbSize` that {@link convert} would, and writes nothing. */
+export function plannedDbSize(store: Store, { to, changes = {} }: Pick<ConvertOptions, "to" | "changes">): number {
+  const eachSize = (bucket: string, visit: SizeVisitor): void => {
+    for (const rows = changedCursor(store, bucket, changes); rows.next(); ) {
+      visit(rows.keyEnd - rows.keyAt, rows.valueEnd - rows.valueAt);
+    }
+  };
+  if (to === "bbolt") return planBolt({ eachSize }, allBuckets(store), { pageSizeBytes: BOLT_PAGE_BYTES }).sizeBytes;
+  let rowBytes = 0;
+  for (const bucket of BUCKETS) {
+    eachSize(bucket, (keyBytes, valueBytes) => {
+      rowBytes += countedRowBytes(keyBytes, valueBytes);
+    });
+  }
+  return countedInUse(rowBytes);
+}
+
 async function toBolt(store: Store, file: OpenFile, options: ConvertOptions): Promise<Converted> {
   const output = new PageOutput(file, 2 * BOLT_PAGE_BYTES, options.syncIntervalBytes);
   try {
     const metas: Uint8Array[] = [];
-    const writer = new BoltWriter(
-      { output, write: (bytes) => metas.push(bytes) },
-      { pageSizeBytes: BOLT_PAGE_BYTES, fill: options.fill },
-    );
+    const writer = new BoltWriter({ output, write: (bytes) => metas.push(bytes) }, { pageSizeBytes: BOLT_PAGE_BYTES });
     const totals = await eachRow(store, allBuckets(store), output, options, (bucket, rows) => {
       const into = writer.bucket(bucket);
       return { put: () => into.putRow(rows), finish: () => into.finish() };
@@ -76,7 +89,7 @@ async function toBolt(store: Store, file: OpenFile, options: ConvertOptions): Pr
     await output.finish();
     const head = Buffer.concat(metas);
     await writeFully(file, head, head.length, 0);
-    return { ...totals, sizeBytes };
+    return { ...totals, sizeBytes, dbSize: sizeBytes };
   } finally {
     await output.settle();
   }
@@ -102,7 +115,7 @@ async function toLmdb(store: Store, file: OpenFile, options: ConvertOptions): Pr
       return { put, finish: () => into.finish() };
     });
     await builder.write(writer, thread);
-    return { ...totals, sizeBytes: await writer.finish() };
+    return { ...totals, sizeBytes: await writer.finish(), dbSize: countedInUse(writer.rowBytes) };
   } finally {
     await thread?.stop();
     await writer.output.settle();

@@ -88,6 +88,21 @@ export function withBoundedNames(cursor: RowCursor): RowCursor {
   return sortedCursor(copyRows(cursor).map(([name, value]) => [nameKey(name), value]));
 }
 
+/** Returns a view of `base` whose cursors come from `cursor`. It is valid while `base` is open. */
+export const withCursors = (base: Store, cursor: (bucket: string) => RowCursor): Store => ({
+  path: base.path,
+  sizeBytes: base.sizeBytes,
+  buckets: base.buckets,
+  get bytesRead() {
+    return base.bytesRead;
+  },
+  cursor,
+  get: (bucket, key) => base.get(bucket, key),
+  lastKey: (bucket) => base.lastKey(bucket),
+  rowCrc: (row, previous) => base.rowCrc(row, previous),
+  [Symbol.dispose]: () => {},
+});
+
 /** Changes applied to a database while it is copied. */
 export interface Changes {
   /** Buckets whose rows are replaced, in key order. */

@@ -12,10 +12,10 @@ import { BoltPages } from "../bolt/pages.ts";
 import { bucketRoots, LeafWalk } from "../bolt/walk.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { logDefragmentation } from "../defrag-log.ts";
-import { isLink, realPath } from "../file-system.ts";
+import { isLink, type OpenFile, realPath } from "../file-system.ts";
 import { LmdbFile } from "../lmdb/walk.ts";
 import { type LockTarget, lockDataDir, lockForReading, refuseIfFilesAreLocked } from "../data-dir/lock.ts";
-import { convert, DEFRAG_FILL, rewriteLmdb } from "../convert/convert.ts";
+import { convert, plannedDbSize, rewriteLmdb } from "../convert/convert.ts";
 import { type Job, type JobOptions, jobOf, keepModeAndOwner } from "../convert/job.ts";
 import {
   type BackendKind,
@@ -39,7 +39,7 @@ export interface DefragResult {
   readonly backend: BackendKind;
   readonly beforeBytes: number;
   readonly beforeInUseBytes: number;
-  /** With `isDryRun`, an estimate. */
+  /** With `isDryRun`, the size that the run would give. */
   readonly afterBytes: number;
 }
 
@@ -61,11 +61,12 @@ export async function defragDataDir(options: DefragOptions): Promise<DefragResul
   const needed =
     backend === "lmdb"
       ? before.inUseBytes
-      : bytesToWrite({ path: file, from: backend, to: backend, fill: DEFRAG_FILL, usedBytes: before.inUseBytes });
+      : bytesToWrite({ path: file, from: backend, to: backend, usedBytes: before.inUseBytes });
   requireSpace(path.dirname(file), needed, options);
-  if (options.isDryRun) return { ...result, afterBytes: before.inUseBytes };
+  const old = { file, backend, beforeBytes: before.fileBytes };
+  if (options.isDryRun) return { ...result, afterBytes: await plan(old, job) };
   const finished = logDefragmentation(file, before, { clock: systemClock, logger });
-  const afterBytes = await rewrite(file, backend, job, paths);
+  const afterBytes = await rewrite(old, job, paths);
   finished({ fileBytes: afterBytes, inUseBytes: afterBytes });
   return { ...result, afterBytes };
 }
@@ -92,7 +93,39 @@ function boltSizes(path: string): FileSizes {
   return { fileBytes: highWater * pageSizeBytes, inUseBytes: (2 + pages.reachedPages) * pageSizeBytes };
 }
 
-async function rewrite(file: string, backend: BackendKind, job: Job, member: LockTarget): Promise<number> {
+/** Returns the size of the new file, and writes nothing. */
+async function plan({ file, backend, beforeBytes }: Old, job: Job): Promise<number> {
+  try {
+    if (backend === "bbolt") {
+      using store = openStore(file, "bbolt");
+      return Math.min(beforeBytes, plannedDbSize(store, { to: "bbolt" }));
+    }
+    const done = async (): Promise<void> => {};
+    // The writer uses only these methods.
+    const discarded: Partial<OpenFile> = {
+      write: async (_, _at, length) => length,
+      datasync: done,
+      sync: done,
+      close: done,
+    };
+    const files = { ...job.files, open: async () => discarded as OpenFile };
+    return await rewriteLmdb(file, { path: "", job: { ...job, files }, what: "measuring" });
+  } catch (error) {
+    throw damageAsError(file, error);
+  }
+}
+
+interface Old {
+  readonly file: string;
+  readonly backend: BackendKind;
+  readonly beforeBytes: number;
+}
+
+/**
+ * Returns the new size. A bbolt file stays if the new one is larger. An LMDB file is always replaced: it grows only if it
+ * is from an earlier release and gets its checksums.
+ */
+async function rewrite({ file, backend, beforeBytes }: Old, job: Job, member: LockTarget): Promise<number> {
   const temporary = `${file}.tmp.defrag`;
   const { files } = job;
   const work = { path: temporary, job, what: "defragmenting" };
@@ -101,7 +134,11 @@ async function rewrite(file: string, backend: BackendKind, job: Job, member: Loc
     if (backend === "lmdb") sizeBytes = await rewriteLmdb(file, work);
     else {
       using store = openStore(file, "bbolt");
-      ({ sizeBytes } = await convert(store, { ...work, to: "bbolt", fill: DEFRAG_FILL }));
+      ({ sizeBytes } = await convert(store, { ...work, to: "bbolt" }));
+    }
+    if (sizeBytes > beforeBytes && backend === "bbolt") {
+      await files.removeTree(temporary);
+      return beforeBytes;
     }
     keepModeAndOwner(file, temporary);
     job.signal?.throwIfAborted();

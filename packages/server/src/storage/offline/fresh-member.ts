@@ -64,6 +64,12 @@ export interface FreshTarget extends MemberDirs {
   readonly ownedLike?: string | undefined;
 }
 
+/** Where the data directory is also the home of etcd's user, our programs may have put their bytecode cache into it. */
+const isOwnCache = (file: string): boolean =>
+  path.basename(file) === ".cache" &&
+  fs.statSync(file).isDirectory() &&
+  namesIn(file).every((name) => name === "etcd-ts");
+
 export class FreshMember {
   /** Directory for the database and the snapshots; does not exist yet. */
   readonly snapDir: string;
@@ -123,6 +129,7 @@ export class FreshMember {
         const file = path.join(dir, name);
         if (isLockFile(name) || name === LOST_AND_FOUND || name === UNFINISHED || INPUT_FOLDER.test(name)) return [];
         if (dir === memberDir && name === DEFRAG_STAMP) return [];
+        if (dir === dataDir && isOwnCache(file)) return [];
         if (isInterrupted && isLogFile(name) && realPath(dir) === realPath(log)) return [];
         if (!fs.existsSync(file) || !fs.statSync(file).isDirectory()) return [file];
         const isOurs = file === memberDir || (dir === memberDir && (name === "snap" || name === "wal"));

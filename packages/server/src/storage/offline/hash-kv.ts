@@ -48,7 +48,7 @@ export function hashKeyValues(source: RowStore, at: number, compactRevision: num
 }
 
 /** Returns the row keys of the newest revision, up to `revision`, of every user key that exists at `revision`. */
-function newestOfEachKey(source: RowStore, revision: number): ReadonlySet<string> {
+export function newestOfEachKey(source: RowStore, revision: number): ReadonlySet<string> {
   const newest = new Map<string, string>();
   for (const rows = source.cursor("key"); rows.next(); ) {
     const { key, value } = rows;

@@ -732,7 +732,7 @@ describe("disk space and dry runs", () => {
         );
       }
       const { snapDir, boltFile } = dataDirPaths(path.join(folder, "lmdb"));
-      const filled = bytesToWrite({ path: boltFile, from: "bbolt", to: "bbolt", fill: 0.9 });
+      const filled = bytesToWrite({ path: boltFile, from: "bbolt", to: "bbolt" });
       await defragDataDir({ dataDir: path.join(folder, "lmdb"), logger });
       expect(filled).toBeGreaterThanOrEqual(fs.statSync(boltFile).size);
       expect(namesIn(snapDir)).toEqual(["db"]);

@@ -37,11 +37,16 @@ export async function restoreCluster(options: ClusterRestoreOptions) {
   const [first] = cluster;
   if (!first) throw new OfflineError("the initial cluster has no members");
   // A dry run fails early, before anything is written, if the snapshot or the description of the cluster is wrong.
-  const { clusterId, revision, members } = await restoreSnapshot({ ...optionsOf(first, dataDir), isDryRun: true });
+  const { clusterId, revision, members, dbSize } = await restoreSnapshot({
+    ...optionsOf(first, dataDir),
+    isDryRun: true,
+  });
   const inGivenOrder = cluster.flatMap(([name]) => members.filter((member) => member.name === name));
   const withDirs = inGivenOrder.map((member) => ({ ...member, dataDir: path.join(options.dataDir, member.name) }));
-  const result = { clusterId, revision, backend, members: withDirs };
-  const perMember = bytesToWrite({ path: snapshotPath, from: kindOfFile(snapshotPath), to: backend });
+  const result = { clusterId, revision, backend, dbSize, members: withDirs };
+  const perMember = options.compacts
+    ? dbSize
+    : bytesToWrite({ path: snapshotPath, from: kindOfFile(snapshotPath), to: backend });
   requireSpace(dataDir, cluster.length * perMember, options);
   if (isDryRun) return { ...result, pendingChown: undefined };
 

@@ -13,8 +13,9 @@ import { writeMigrationNote } from "../data-dir/migration-note.ts";
 import { emptyV2Content, encodeV2Store, type Member, revisionKey } from "../schema/index.ts";
 import { SnapStore } from "../snap/index.ts";
 import { createWal } from "../wal/index.ts";
-import { convert, warnSkippedBuckets } from "../convert/convert.ts";
+import { convert, plannedDbSize, warnSkippedBuckets } from "../convert/convert.ts";
 import { metaKeys } from "../schema/meta.ts";
+import { withoutHistory } from "./compact.ts";
 import { type SnapshotFile, startHashCheck } from "./database-file.ts";
 import { OfflineError } from "../convert/errors.ts";
 import { FreshMember } from "./fresh-member.ts";
@@ -35,6 +36,8 @@ export interface RestoreOptions extends JobOptions, MemberDirs, ClusterOptions {
   /** Amount added to the revision; more than 0 only with `markCompacted`. */
   readonly bumpRevision: bigint;
   readonly markCompacted: boolean;
+  /** Leaves out the history, as a compaction at the latest revision and a defragmentation would. */
+  readonly compacts?: boolean | undefined;
   /** Only logged: the size of the memory map has no effect here. */
   readonly initialMemoryMapSize: bigint;
   readonly backend: BackendKind;
@@ -57,6 +60,8 @@ export interface Restored {
   readonly revision: number;
   /** Size of the new database; with `isDryRun`, of the snapshot. */
   readonly sizeBytes: number;
+  /** The size that the member will report, and compare with its quota. */
+  readonly dbSize: number;
   readonly pendingChown?: PendingChown;
 }
 
@@ -72,6 +77,7 @@ interface Database {
   /** Latest revision of the snapshot. */
   readonly latest: number;
   readonly sizeBytes: number;
+  readonly dbSize: number;
 }
 
 const TERM = 1;
@@ -99,7 +105,7 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
   const { kind } = identifyDatabase(options.snapshotPath, { acceptsDamagedHash: options.skipHashCheck });
   const snapshot = startHashCheck(options.snapshotPath, { isRequired: !options.skipHashCheck, job });
   try {
-    const result = ({ latest, sizeBytes }: Database): Restored => ({
+    const result = ({ latest, sizeBytes, dbSize }: Database): Restored => ({
       dataDir,
       walDir: paths.walDir,
       database: databaseFile(paths, options.backend),
@@ -109,12 +115,19 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
       members: cluster.members,
       revision: latest + Number(options.bumpRevision),
       sizeBytes,
+      dbSize,
     });
-    requireSpace(dataDir, bytesToWrite({ path: options.snapshotPath, from: kind, to: options.backend }), options);
+    // The size without the history is not known yet.
+    const neededBytes = options.compacts
+      ? 0
+      : bytesToWrite({ path: options.snapshotPath, from: kind, to: options.backend });
+    requireSpace(dataDir, neededBytes, options);
     if (isDryRun) {
       await snapshot.verified();
       using store = openStore(options.snapshotPath, kind);
-      return result({ latest: revisionToBump(store, options), sizeBytes: snapshot.bytes });
+      const latest = revisionToBump(store, options);
+      const plan = { to: options.backend, changes: changesFor({ options, cluster }, store, latest) };
+      return result({ latest, sizeBytes: snapshot.bytes, dbSize: plannedDbSize(keptRows(store, options), plan) });
     }
     const database = await fresh.withCleanup(() => build({ options, cluster, fresh, job, snapshot }));
     const pendingChown = fresh.pendingChown();
@@ -124,6 +137,8 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
     await snapshot.stop();
   }
 }
+
+const keptRows = (store: Store, { compacts }: RestoreOptions): Store => (compacts ? withoutHistory(store) : store);
 
 /** Returns the revision of the snapshot. Throws if the bump takes it beyond what the server can count. */
 function revisionToBump(store: Store, { bumpRevision }: RestoreOptions): number {
@@ -176,14 +191,14 @@ async function writeDatabase(restore: Restore): Promise<Database> {
     using store = openStore(options.snapshotPath, kindOfFile(options.snapshotPath));
     const latest = revisionToBump(store, options);
     warnSkippedBuckets(store, options.backend, options.logger);
-    const { sizeBytes } = await convert(store, {
+    const { sizeBytes, dbSize } = await convert(keptRows(store, options), {
       to: options.backend,
       path: fresh.databaseFile(options.backend),
       changes: changesFor(restore, store, latest),
       job,
       what: "restoring",
     });
-    return { latest, sizeBytes };
+    return { latest, sizeBytes, dbSize };
   } finally {
     // If the hash is wrong, report that instead of any error caused by it. An aborted restore is abandoned anyway.
     if (!job.signal?.aborted) await snapshot.verified();
@@ -212,7 +227,7 @@ function logChanges({ options, cluster }: Restore, latest: number): void {
   }
 }
 
-function changesFor({ options, cluster }: Restore, store: Store, latest: number): Changes {
+function changesFor({ options, cluster }: Pick<Restore, "options" | "cluster">, store: Store, latest: number): Changes {
   const meta = appliedRows({ index: cluster.members.length, term: TERM });
   const appended = new Map<string, Row[]>();
   if (options.bumpRevision > 0n) {

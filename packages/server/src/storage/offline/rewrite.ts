@@ -3,12 +3,11 @@ import { AlarmMember, AlarmType } from "@etcd-ts/client/wire";
 import { asBuffer } from "../../lib/bytes.ts";
 import { Lease } from "../../pb/leasepb.ts";
 import { copyRows, type Row, RowCursor } from "../pages/rows.ts";
-import { metaKeys } from "../schema/meta.ts";
-import { revisionKey } from "../schema/revision.ts";
 import { convert } from "../convert/convert.ts";
 import { type JobOptions, jobOf } from "../convert/job.ts";
 import { appendHash } from "./save.ts";
-import type { Store } from "../convert/store.ts";
+import { compactionRows } from "./compact.ts";
+import { type Store, withCursors } from "../convert/store.ts";
 
 export type StoredLease = Readonly<Lease>;
 
@@ -55,23 +54,10 @@ function leaseRow(lease: StoredLease): Row {
 export async function rewriteSnapshot(options: RewriteOptions): Promise<void> {
   const { base, keyRows, leases, alarms, compactRevision, path } = options;
   const job = jobOf(options);
-  const store: Store = {
-    path: base.path,
-    sizeBytes: base.sizeBytes,
-    buckets: base.buckets,
-    get bytesRead() {
-      return base.bytesRead;
-    },
-    cursor: (bucket) => (bucket === "key" ? new IteratorCursor(keyRows) : base.cursor(bucket)),
-    get: (bucket, key) => base.get(bucket, key),
-    lastKey: (bucket) => base.lastKey(bucket),
-    rowCrc: (row, previous) => base.rowCrc(row, previous),
-    [Symbol.dispose]: () => {},
-  };
-  const compactions = compactRevision < 0 ? [] : [metaKeys.scheduledCompactRevision, metaKeys.finishedCompactRevision];
+  const store = withCursors(base, (bucket) => (bucket === "key" ? new IteratorCursor(keyRows) : base.cursor(bucket)));
   const changes = {
     replaced: new Map([["lease", leases.map(leaseRow)]]),
-    set: new Map([["meta", compactions.map((key): Row => [key, revisionKey(compactRevision, 0)])]]),
+    set: new Map([["meta", compactRevision < 0 ? [] : compactionRows(compactRevision)]]),
   };
   const alarmKeys = alarms?.map(({ memberId, alarm }) =>
     AlarmMember.encode({ memberId, alarm: alarm === "NOSPACE" ? AlarmType.NoSpace : AlarmType.Corrupt }),

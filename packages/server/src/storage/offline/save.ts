@@ -1,4 +1,4 @@
-/** `snapshot save` for a stopped member: writes the file that `etcdctl snapshot save` would get from a running one. */
+/** `snapshot save` for files: writes the snapshot that `etcdctl snapshot save` would get from a running member. */
 import fs from "node:fs";
 import path from "node:path";
 import type { Logger } from "../../lib/log.ts";
@@ -8,46 +8,70 @@ import { pathWithin, writeFully } from "../file-system.ts";
 import { lockForReading } from "../data-dir/lock.ts";
 import { writeAndSync } from "../pages/page-output.ts";
 import { refuseIfBehindLog } from "./behind-log.ts";
+import { withoutHistory } from "./compact.ts";
 import { convert } from "../convert/convert.ts";
 import { OfflineError } from "../convert/errors.ts";
 import { type Job, type JobOptions, jobOf } from "../convert/job.ts";
-import { backendKind, databaseFile, refuseIfUnusedIsNewer } from "../convert/member-dir.ts";
+import { type BackendKind, backendKind, databaseFile, refuseIfUnusedIsNewer } from "../convert/member-dir.ts";
 import { bytesToWrite, requireSpace } from "./space.ts";
-import { damageAsError, openStore } from "../convert/store.ts";
+import { damageAsError, kindOfFile, openStore } from "../convert/store.ts";
 import { startSha256 } from "../convert/tasks.ts";
 
 export interface SaveOptions extends JobOptions {
+  /** The directory of a stopped member; ignored with `databasePath`. */
   readonly dataDir: string;
+  /** A database file in either format that no member uses. */
+  readonly databasePath?: string | undefined;
+  /** Leaves out the history. */
+  readonly compacts?: boolean | undefined;
   readonly snapshotPath: string;
   readonly logger: Logger;
 }
 
 /** Writes the snapshot; the file is complete and durable on success, absent on failure. Replaces an existing file. */
 export async function saveSnapshot(options: SaveOptions) {
-  const { snapshotPath, logger } = options;
-  const job = jobOf(options);
+  const { snapshotPath, databasePath, logger } = options;
+  if (databasePath !== undefined) {
+    requireWritable(snapshotPath);
+    return write(databasePath, kindOfFile(databasePath), options);
+  }
   const paths = dataDirPaths(options.dataDir);
   const kind = backendKind(paths);
   const source = databaseFile(paths, kind);
-  const temporary = `${snapshotPath}.part`;
-  if (fs.existsSync(snapshotPath) && !fs.statSync(snapshotPath).isFile()) {
-    throw new OfflineError(`${snapshotPath} is not a regular file`);
-  }
+  requireWritable(snapshotPath);
   if (pathWithin(paths.memberDir, snapshotPath) !== undefined) {
     throw new OfflineError(`${snapshotPath} is inside the member's own directory`);
   }
-  const folder = path.dirname(path.resolve(snapshotPath));
-  if (!fs.existsSync(folder)) throw new OfflineError(`open ${temporary}: no such file or directory`);
   await using _lock = await lockForReading(paths);
   refuseIfUnusedIsNewer(paths, kind);
   await refuseIfBehindLog(source, logger);
+  return await write(source, kind, options);
+}
+
+const folderOf = (file: string): string => path.dirname(path.resolve(file));
+
+function requireWritable(snapshotPath: string): void {
+  if (fs.existsSync(snapshotPath) && !fs.statSync(snapshotPath).isFile()) {
+    throw new OfflineError(`${snapshotPath} is not a regular file`);
+  }
+  if (!fs.existsSync(folderOf(snapshotPath))) {
+    throw new OfflineError(`open ${snapshotPath}.part: no such file or directory`);
+  }
+}
+
+async function write(source: string, kind: BackendKind, options: SaveOptions) {
+  const { snapshotPath, logger } = options;
+  const job = jobOf(options);
+  const temporary = `${snapshotPath}.part`;
+  const folder = folderOf(snapshotPath);
   using store = openStore(source, kind);
   try {
-    requireSpace(folder, bytesToWrite({ path: source, from: kind, to: "bbolt" }), options);
+    if (!options.compacts) requireSpace(folder, bytesToWrite({ path: source, from: kind, to: "bbolt" }), options);
     logger.info("saving snapshot", { path: snapshotPath, "data-dir": options.dataDir });
     const revision = latestRevision(store) ?? 0;
     const work = { path: temporary, job, what: "saving" };
-    const { sizeBytes, hash } = await convert(store, { ...work, to: "bbolt", wantsHash: true });
+    const kept = options.compacts ? withoutHistory(store) : store;
+    const { sizeBytes, hash } = await convert(kept, { ...work, to: "bbolt", wantsHash: true });
     await appendHash(temporary, sizeBytes, job);
     job.signal?.throwIfAborted();
     await job.files.rename(temporary, snapshotPath);

@@ -62,6 +62,17 @@ export function copyRows(cursor: RowCursor): Row[] {
   return rows;
 }
 
+/** Points a cursor at the current row of another. */
+function follow(cursor: RowCursor, other: RowCursor): true {
+  cursor.keyIn = other.keyIn;
+  cursor.keyAt = other.keyAt;
+  cursor.keyEnd = other.keyEnd;
+  cursor.valueIn = other.valueIn;
+  cursor.valueAt = other.valueAt;
+  cursor.valueEnd = other.valueEnd;
+  return true;
+}
+
 /** Concatenates several cursors. */
 export class ChainCursor extends RowCursor {
   readonly #cursors: RowCursor[];
@@ -73,17 +84,26 @@ export class ChainCursor extends RowCursor {
 
   next(): boolean {
     for (let cursor = this.#cursors[0]; cursor; cursor = this.#cursors[0]) {
-      if (cursor.next()) {
-        this.keyIn = cursor.keyIn;
-        this.keyAt = cursor.keyAt;
-        this.keyEnd = cursor.keyEnd;
-        this.valueIn = cursor.valueIn;
-        this.valueAt = cursor.valueAt;
-        this.valueEnd = cursor.valueEnd;
-        return true;
-      }
+      if (cursor.next()) return follow(this, cursor);
       this.#cursors.shift();
     }
+    return false;
+  }
+}
+
+/** Leaves out the rows that fail a test. */
+export class FilterCursor extends RowCursor {
+  readonly #rows: RowCursor;
+  readonly #isKept: (row: RowCursor) => boolean;
+
+  constructor(rows: RowCursor, isKept: (row: RowCursor) => boolean) {
+    super();
+    this.#rows = rows;
+    this.#isKept = isKept;
+  }
+
+  next(): boolean {
+    while (this.#rows.next()) if (this.#isKept(this.#rows)) return follow(this, this.#rows);
     return false;
   }
 }

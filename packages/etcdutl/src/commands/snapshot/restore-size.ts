@@ -1,0 +1,46 @@
+// Compares the size of a restored database with the quota.
+import { flag, humanBytes, percent } from "@etcd-ts/cli";
+import type { CommandContext } from "../../context.ts";
+import type { Chosen } from "../../repository/moment.ts";
+
+const DEFAULT_QUOTA_BYTES = 2 * 2 ** 30;
+
+export const compactFlag = () =>
+  flag.bool("compact", "Leave out the history: keep only the current value of each key", { isExtra: true });
+
+export const quotaFlag = () =>
+  flag.int64(
+    "quota-backend-bytes",
+    "Warn if the database exceeds this quota (default: the one in the backup, or 2 GiB)",
+    {
+      isExtra: true,
+    },
+  );
+
+function quotaOf(
+  { flags }: CommandContext,
+  chosen: Chosen | undefined,
+): { readonly bytes: number; readonly text: string } {
+  const given = flags.number("quota-backend-bytes");
+  const bytes = given || chosen?.quotaBytes || DEFAULT_QUOTA_BYTES;
+  const name = given ? "the quota" : chosen?.quotaBytes ? "the cluster's quota" : "etcd's default quota";
+  return { bytes, text: `${name} of ${humanBytes(bytes)}` };
+}
+
+/** Shows the size on a terminal, and warns everywhere if it exceeds the quota. */
+export function reportSize(context: CommandContext, dbSize: number, chosen: Chosen | undefined): void {
+  const { command, flags, io } = context;
+  const quota = quotaOf(context, chosen);
+  const isDone = command.name() === "restore" && !flags.bool("dry-run");
+  const size = `the restored database ${isDone ? "takes" : "will take"} ${humanBytes(dbSize)}`;
+  if (quota.bytes > 0 && dbSize >= quota.bytes) {
+    const remedy = flags.bool("compact") ? "Start" : "Add --compact to leave out the history, or start";
+    io.err.write(
+      `Warning: ${size}, more than ${quota.text}. With that quota, the member refuses writes (NOSPACE). ` +
+        `${remedy} all members with a larger --quota-backend-bytes.\n`,
+    );
+  } else if (io.err.isTerminal) {
+    const share = quota.bytes > 0 ? `, ${percent(dbSize, quota.bytes)} of ${quota.text}` : "";
+    io.err.write(`${size.replace(/^t/, "T")}${share}.\n`);
+  }
+}

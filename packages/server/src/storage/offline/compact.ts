@@ -1,0 +1,25 @@
+/** A view of a database without its history, as after a compaction at its latest revision. */
+import { keyString } from "../../lib/bytes.ts";
+import { currentRevision, changedCursor, type Store, withCursors } from "../convert/store.ts";
+import { FilterCursor, type Row, type RowCursor } from "../pages/rows.ts";
+import { metaKeys } from "../schema/meta.ts";
+import { isTombstoneKey, mainOfRevisionKey, revisionKey } from "../schema/revision.ts";
+import { newestOfEachKey } from "./hash-kv.ts";
+
+/** Returns the rows of `meta` that record a finished compaction. */
+export const compactionRows = (revision: number): Row[] =>
+  [metaKeys.scheduledCompactRevision, metaKeys.finishedCompactRevision].map((key) => [key, revisionKey(revision, 0)]);
+
+/** Reads all rows once before it returns. The view is valid while `store` is open. */
+export function withoutHistory(store: Store): Store {
+  const revision = currentRevision(store);
+  if (revision === 0) return store;
+  const newest = newestOfEachKey(store, revision);
+  // As in etcd, the deletions of the last revision stay, so that a watch from that revision still gets them.
+  const isKept = ({ key }: RowCursor): boolean =>
+    isTombstoneKey(key) ? mainOfRevisionKey(key) === revision : newest.has(keyString(key));
+  const changes = { set: new Map([["meta", compactionRows(revision)]]) };
+  return withCursors(store, (bucket) =>
+    bucket === "key" ? new FilterCursor(store.cursor(bucket), isKept) : changedCursor(store, bucket, changes),
+  );
+}
