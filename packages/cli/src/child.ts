@@ -4,6 +4,7 @@ import type { ChildProcess, StdioOptions } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { fromBytes } from "@etcd-ts/formats/go/bytes";
+import { errnoText } from "@etcd-ts/formats/go/errno";
 import type { Child, ChildEnd, Io } from "./io.ts";
 
 const DESCRIPTORS = "/proc/self/fd";
@@ -74,8 +75,9 @@ export async function runChild(
   );
   const stdio: StdioOptions = [given.hasInput ? "inherit" : "ignore", "inherit", "inherit", ...further];
   return new Promise((resolve) => {
-    const fail = ({ code }: NodeJS.ErrnoException): void => {
-      const cause = { EACCES: "permission denied", E2BIG: "argument list too long" }[code ?? ""];
+    const fail = (error: NodeJS.ErrnoException): void => {
+      const { code } = error;
+      const cause = code === undefined || code === "ENOENT" ? undefined : errnoText(error);
       const reason =
         command.includes("/") || code === "E2BIG"
           ? `fork/exec ${command}: ${cause ?? "no such file or directory"}`
@@ -86,7 +88,7 @@ export async function runChild(
     try {
       child = spawn(command, args, { stdio, env: { ...process.env, ...given.env } });
     } catch (error) {
-      if (command !== "" && (error as NodeJS.ErrnoException).code !== "E2BIG") throw error;
+      // Node reports only some failures as an event, and throws the others.
       fail(error as NodeJS.ErrnoException);
       return;
     }

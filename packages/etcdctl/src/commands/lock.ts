@@ -35,8 +35,7 @@ export const lock = () =>
           ETCD_LOCK_REV: String(mutex.header?.revision ?? 0),
         };
         // As in etcd's tool, a signal is not passed on to the command; on a terminal Ctrl-C reaches both.
-        const end = await io.run({ words: command, env });
-        await mutex.unlock(release);
+        const end = await io.run({ words: command, env }).finally(() => mutex.unlock(release));
         const problem = childErrorText(end);
         if (problem === undefined) return;
         throw new ExitError(end.kind === "exited" ? end.code : end.kind === "killed" ? KILLED : ERROR, problem);
