@@ -29,10 +29,12 @@ export function fakeCluster(answers: Answers = {}, afterBytes = 100_000): Answer
   };
 }
 
+/** A compaction up to revision -1 only waits for the running ones. */
 export const changes = (calls: readonly Recorded[]) =>
   calls
     .filter(
       ({ method, request }) =>
-        /Compact|Defragment|MoveLeader/.test(method) || (method === "Alarm" && request["action"] !== 0),
+        (/Compact|Defragment|MoveLeader/.test(method) && request["revision"] !== -1) ||
+        (method === "Alarm" && request["action"] !== 0),
     )
     .map(({ method, endpoint }) => [method, ...(endpoint ? [urls.indexOf(endpoint)] : [])].join(" "));

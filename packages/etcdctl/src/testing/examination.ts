@@ -46,6 +46,7 @@ export function examined(
     intervalMs: 5_000,
     nowMs: Date.parse("2026-01-02T03:04:05Z"),
     certificates: [],
+    differences: [],
     unchecked: [],
     ...rest,
   };

@@ -109,7 +109,10 @@ test("doctor counts a full database once, and does not advise to defragment a ru
 });
 
 test("doctor exits with 0 if it finds nothing", async () => {
-  const healthy: Answers = { ...answers, MemberList: () => ({ members: [] }) };
+  const healthy: Answers = {
+    ...answers,
+    MemberList: () => ({ members: [{ id: 1n, name: "m1", clientUrls: [urls[0]] }] }),
+  };
   const { exit, out } = await doctor([], healthy);
   expect([exit, out.split("\n")[0]]).toEqual([0, "no problem found on 1 member"]);
 });

@@ -11,6 +11,7 @@ import { fetchPage, Metrics, metricsUrl } from "../../cluster/metrics.ts";
 import { type Observer, refusalAdvice } from "../../cluster/observer.ts";
 import { findTargets, type Target } from "../../cluster/targets.ts";
 import { clockRange, commonRange } from "./checks/clock.ts";
+import { compareMembers } from "./compare.ts";
 import type { CallTimes, Certificate, Examination, MemberMeasurements, Range, Outage } from "./measurements.ts";
 
 /** Number of timed reads between the two samples. */
@@ -35,6 +36,7 @@ export async function examine(
   context: CommandContext,
   observer: Observer<Connected>,
   durationMs: number,
+  { comparesHashes = false } = {},
 ): Promise<Examination> {
   await using connected = observer.connected;
   const { tls } = connected;
@@ -80,12 +82,14 @@ export async function examine(
       clock: commonRange(before.clock, after.clock),
     };
   });
+  const comparison = await compareMembers(connected, members, { comparesHashes });
   return {
     members,
+    differences: comparison.differences,
     intervalMs: Math.max(durationMs, ...runs.map(({ intervalMs }) => intervalMs)),
     nowMs: Date.now(),
     certificates: [...clientCertificate(context, connected), ...certificates],
-    unchecked: [...unchecked, ...uncheckedCertificates],
+    unchecked: [...unchecked, ...uncheckedCertificates, ...comparison.unchecked],
   };
 }
 

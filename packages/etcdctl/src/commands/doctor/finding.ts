@@ -5,6 +5,7 @@ export const steps = [
   "connection",
   "permission",
   "alarm",
+  "data",
   "damage",
   "certificate",
   "quota",

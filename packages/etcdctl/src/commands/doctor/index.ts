@@ -14,13 +14,20 @@ export const doctor = () =>
     .descriptionLines(
       "Measures all members and names the member and the step that cause a problem:",
       "disk, network, apply, big requests, clocks, certificates, quota, alarms,",
-      "elections. Changes nothing. Exits with 1 if it finds a problem. The JSON",
-      "output contains no passwords, so it can be attached to a ticket.",
+      "elections, and members whose data differs. Changes nothing. Exits with 1 if",
+      "it finds a problem. The JSON output contains no passwords, so it can be",
+      "attached to a ticket.",
     )
-    .examples("etcdctl doctor", "etcdctl doctor --interval 30s", "etcdctl doctor -w json >ticket.json")
+    .examples(
+      "etcdctl doctor",
+      "etcdctl doctor --interval 30s",
+      "etcdctl doctor --hashes",
+      "etcdctl doctor -w json >ticket.json",
+    )
     .extra()
     .flags(
       flag.duration("interval", "duration of the measurement", { default: "5s" }),
+      flag.bool("hashes", "also compare the hashes of all keys; each member in turn reads its whole database"),
       flag.strings("metrics-urls", "metrics pages of members that do not serve them at their client URLs"),
     )
     .run(async (context, args) => {
@@ -33,7 +40,9 @@ export const doctor = () =>
       // The login comes first: a spinner would erase its prompt for the password.
       const observer = await openObserver(context, context.connect);
       const progress = await startProgress(io, "measuring the members");
-      const examination = await examine(context, observer, intervalMs).finally(() => progress.stop());
+      const examination = await examine(context, observer, intervalMs, {
+        comparesHashes: flags.bool("hashes"),
+      }).finally(() => progress.stop());
       const findings = findingsOf(context, examination);
       const colors = await openColors(flags.string("color"), io.out.isTerminal, io.env);
       const text = pageText(examination, findings, colors);

@@ -11,14 +11,23 @@ export interface Examination {
   /** Wall-clock time of the examination. */
   readonly nowMs: number;
   readonly certificates: readonly Certificate[];
+  readonly differences: readonly Difference[];
   /** What could not be checked, and why. */
   readonly unchecked: readonly string[];
+}
+
+/** Two members whose data is proved to differ. */
+export interface Difference {
+  readonly names: readonly [string, string];
+  readonly by: "revision" | "hash";
+  /** The values that prove it, as a part of a sentence. */
+  readonly evidence: string;
 }
 
 export interface MemberMeasurements {
   /** The member's name, or its ID or endpoint if it has none. */
   readonly name: string;
-  /** Undefined for an endpoint that did not answer and belongs to no known member. */
+  /** Undefined for an endpoint that belongs to no known member. */
   readonly id: bigint | undefined;
   readonly isLearner: boolean;
   /** Endpoint to which the requests were sent; undefined if the member has never started, and so has no client URL. */
@@ -73,6 +82,14 @@ export interface Certificate {
 /** Returns whether a member has answered, if only to refuse the user. */
 export const answers = ({ status, outage }: MemberMeasurements): boolean =>
   status !== undefined || outage?.step === "login" || outage?.step === "no leader";
+
+/** Returns whether no endpoint has listed the members, as a learner does not. */
+export const isUnlisted = (members: readonly MemberMeasurements[]): boolean =>
+  members.every(({ id }) => id === undefined);
+
+/** Returns whether every member of the cluster has told its status. */
+export const isComplete = (members: readonly MemberMeasurements[]): boolean =>
+  !isUnlisted(members) && members.every(({ status }) => status !== undefined);
 
 export const isLeader = ({ id, status, metrics }: MemberMeasurements): boolean =>
   status ? id !== undefined && status.last.leader === id : metrics?.last.value("etcd_server_is_leader") === 1;

@@ -6,7 +6,9 @@ import { measuredSteps, medianReadMs, ROUND_TRIP } from "./checks/latency.ts";
 import {
   answers,
   type Examination,
+  isComplete,
   isLeader,
+  isUnlisted,
   type MemberMeasurements,
   quotaOf,
   type Timing,
@@ -22,7 +24,7 @@ export function pageText(examination: Examination, findings: readonly Finding[],
   const unchecked = examination.unchecked.map((line) => wrapped(line, "  "));
   return withoutSecrets(
     [
-      `${problems.length > 0 ? colors.bad(verdict) : colors.good(verdict)}\n`,
+      `${problems.length > 0 ? colors.bad(verdict) : isComplete(examination.members) ? colors.good(verdict) : verdict}\n`,
       ...groupConsecutive(findings, isSimilar).map((similar) => paragraph(similar, colors)),
       `\n${measurementsTable(examination)}`,
       ...(unchecked.length > 0 ? ["\nNot checked:\n", ...unchecked] : []),
@@ -52,6 +54,9 @@ function verdictOf({ members, unchecked }: Examination, problems: readonly Findi
     });
     return `${causes.length} ${causes.length === 1 ? "problem" : "problems"}: ${[...new Set(places)].join(", ")}`;
   }
+  if (isUnlisted(members)) return "incomplete: the list of members is not available";
+  const unseen = members.flatMap(({ name, status }) => (status ? [] : name));
+  if (unseen.length > 0) return `incomplete: ${unseen.join(", ")} could not be examined`;
   const scope = unchecked.length > 0 ? ", but not everything could be checked" : "";
   return `no problem found on ${members.length} ${members.length === 1 ? "member" : "members"}${scope}`;
 }
@@ -88,6 +93,7 @@ export function pageJson(examination: Examination, findings: readonly Finding[])
   const problems = findings.filter(({ severity }) => severity === "problem");
   const page = {
     isHealthy: problems.length === 0,
+    isComplete: isComplete(members),
     verdict: verdictOf(examination, problems),
     time: new Date(nowMs).toISOString(),
     intervalMs,

@@ -2,7 +2,7 @@
 import { hexId, shellCommand, terminalText } from "@etcd-ts/cli";
 import { quorumOf } from "../../../cluster/members.ts";
 import { type Finding, formatMs } from "../finding.ts";
-import { answers, type Examination, increase, type Outage } from "../measurements.ts";
+import { answers, type Examination, increase, isUnlisted, type Outage } from "../measurements.ts";
 
 /** Finds a lost quorum, and members without a leader. */
 export function checkQuorum({ members }: Examination): readonly Finding[] {
@@ -77,6 +77,22 @@ export const checkConnections = ({ members }: Examination): readonly Finding[] =
     const text = `no answer: ${outage.step}: ${outage.problem}; ${outage.advice}`;
     return [{ ...finding, text, source: `a request to ${endpoint}`, ...nextOf(outage.step, name, endpoint) }];
   });
+
+/** Finds that the members are unknown. The metrics of a learner still show which of them it cannot reach. */
+export function checkListing({ members }: Examination): readonly Finding[] {
+  const answering = members.filter(({ status }) => status !== undefined);
+  if (!isUnlisted(members) || answering.length === 0) return [];
+  const finding = { step: "cluster", next: "etcdctl doctor --endpoints VOTER" } as const;
+  const peers = answering.flatMap(({ metrics }) => [...(metrics?.last.valuesBy("Remote", ACTIVE_PEERS) ?? [])]);
+  const lost = [...new Set(peers.flatMap(([id, active]) => (active === 0 ? id : [])))];
+  const reason = answering.every(({ status }) => status?.last.isLearner)
+    ? "a learner does not list the members"
+    : "no endpoint has listed the members";
+  const text = `${reason}, so only the given endpoints were examined: add a voter to --endpoints`;
+  if (lost.length === 0) return [{ ...finding, severity: "notice", text, source: "member list" }];
+  const source = `metrics page: ${ACTIVE_PEERS}`;
+  return [{ ...finding, severity: "problem", text: `member ${lost.join(", ")} is not connected; ${text}`, source }];
+}
 
 function nextOf(step: Outage["step"], name: string, endpoint: string): Pick<Finding, "next" | "nextOn"> {
   const host = endpoint.replace(/^([a-z]+:\/\/)?([^/]*@)?/, "");

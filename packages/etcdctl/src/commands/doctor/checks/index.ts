@@ -3,14 +3,17 @@ import type { Examination } from "../measurements.ts";
 import type { Finding } from "../finding.ts";
 import { checkCertificates } from "./certificates.ts";
 import { checkClocks } from "./clock.ts";
-import { checkConnections, checkLag, checkLeaderChanges, checkQuorum, checkVersions } from "./cluster.ts";
+import { checkConnections, checkLag, checkLeaderChanges, checkListing, checkQuorum, checkVersions } from "./cluster.ts";
+import { checkData } from "./data.ts";
 import { checkDurations, checkNetwork, checkReads } from "./latency.ts";
 import { checkAlarms, checkDamage, checkRequests, checkSpace } from "./storage.ts";
 
 export const checks: readonly ((examination: Examination) => readonly Finding[])[] = [
   checkQuorum,
   checkConnections,
+  checkListing,
   checkAlarms,
+  checkData,
   checkDamage,
   checkCertificates,
   checkSpace,

@@ -1,0 +1,135 @@
+// Compares the data of the members: always their revisions, and on request the hashes of their keys.
+import { setTimeout as delay } from "node:timers/promises";
+import { type HashKVResponse, Maintenance, type StatusResponse } from "@etcd-ts/client/wire";
+import type { Connected } from "../../context.ts";
+import { errorText } from "../../errors.ts";
+import type { Difference, MemberMeasurements } from "./measurements.ts";
+import { areLevel, progressOf, proveBehind } from "./progress.ts";
+
+/** Under constant writes, the members are asked until a round falls between two writes. */
+const ROUNDS_MAX = 200;
+const ROUND_PAUSE_MS = 5;
+const SAMPLING_MS_MAX = 3_000;
+/** A compaction between the hashes of two members makes them incomparable. */
+const HASH_ATTEMPTS = 4;
+const HASH_RETRY_MS = 500;
+const HASH_TIMEOUT_MS = 600_000;
+
+export interface Comparison {
+  readonly differences: readonly Difference[];
+  readonly unchecked: readonly string[];
+}
+
+interface Compared {
+  readonly name: string;
+  readonly id: bigint;
+  readonly endpoint: string;
+  readonly isLearner: boolean;
+}
+
+const pairsOf = <T>(list: readonly T[]): (readonly [T, T])[] =>
+  list.flatMap((a, i) => list.slice(i + 1).map((b) => [a, b] as const));
+
+export async function compareMembers(
+  connected: Connected,
+  measured: readonly MemberMeasurements[],
+  { comparesHashes }: { readonly comparesHashes: boolean },
+): Promise<Comparison> {
+  const members = measured.flatMap(({ name, id, endpoint, isLearner, status }) =>
+    id !== undefined && endpoint !== undefined && status?.last.header?.memberId === id
+      ? { name, id, endpoint, isLearner }
+      : [],
+  );
+  if (members.length < 2) return { differences: [], unchecked: [] };
+  const revisions = await compareRevisions(connected, members);
+  if (!comparesHashes || revisions.differences.length > 0) return revisions;
+  return compareHashes(connected, members);
+}
+
+/** Returns undefined if the member does not answer, or if a load balancer has chosen another. */
+async function statusOf(
+  { client, timeoutMs }: Connected,
+  { id, endpoint }: Compared,
+): Promise<StatusResponse | undefined> {
+  const status = await client.call(Maintenance.methods.status, {}, { timeoutMs, endpoint }).catch(() => undefined);
+  return status?.header?.memberId === id ? status : undefined;
+}
+
+async function compareRevisions(connected: Connected, members: readonly Compared[]): Promise<Comparison> {
+  const samples = members.map((member) => ({ member, statuses: [] as StatusResponse[] }));
+  const differences: Difference[] = [];
+  let open = pairsOf(samples);
+  const endMs = performance.now() + SAMPLING_MS_MAX;
+  for (let round = 0; round < ROUNDS_MAX && open.length > 0 && performance.now() < endMs; round++) {
+    if (round > 0) await delay(ROUND_PAUSE_MS);
+    await Promise.all(
+      samples.map(async ({ member, statuses }) => {
+        for (let i = 0; i < 2; i++) {
+          const status = await statusOf(connected, member);
+          if (!status) return;
+          statuses.push(status);
+        }
+      }),
+    );
+    open = open.filter(([a, b]) => {
+      const [first, second] = [progressOf(a.statuses), progressOf(b.statuses)];
+      const firstGap = proveBehind(first, second);
+      const gap = firstGap ?? proveBehind(second, first);
+      if (!gap) return !areLevel(first, second);
+      const [behind, ahead] = firstGap ? [a.member.name, b.member.name] : [b.member.name, a.member.name];
+      const evidence = `at log index ${gap.lower.index}, ${behind} has revision ${gap.lower.revision} and ${ahead} has ${gap.higher.revision}`;
+      differences.push({ names: [behind, ahead], by: "revision", evidence });
+      return false;
+    });
+  }
+  const names = [...new Set(open.flat().map(({ member }) => member.name))].join(", ");
+  const unchecked = `revisions of ${names}: the members were never seen at the same log index; --hashes compares their data`;
+  return { differences, unchecked: open.length > 0 && differences.length === 0 ? [unchecked] : [] };
+}
+
+type Hashed = HashKVResponse & { readonly name: string };
+
+/** Asks one member after the other, because each reads its whole database. */
+async function readHashes(connected: Connected, members: readonly Compared[]): Promise<readonly Hashed[]> {
+  const statuses = await Promise.all(members.map((member) => statusOf(connected, member)));
+  const lowest = Math.min(...statuses.flatMap((status) => status?.header?.revision ?? []));
+  const hash = ({ endpoint }: Compared, revision: number): Promise<HashKVResponse> =>
+    connected.client.call(Maintenance.methods.hashKv, { revision }, { endpoint, timeoutMs: HASH_TIMEOUT_MS });
+  const hashes: Hashed[] = [];
+  for (const member of members) {
+    // Some releases refuse the revision of the last compaction, even if it is the current one, or answer from a cache.
+    const isCurrent = (await statusOf(connected, member))?.header?.revision === lowest && hashes.every(isAtHead);
+    let answer = await hash(member, isCurrent ? 0 : lowest);
+    if (isCurrent && (answer.hashRevision || answer.header?.revision) !== lowest) answer = await hash(member, lowest);
+    hashes.push({ ...answer, hashRevision: lowest, name: member.name });
+  }
+  return hashes;
+}
+
+const isAtHead = ({ header, hashRevision }: Hashed): boolean => header?.revision === hashRevision;
+
+async function compareHashes(connected: Connected, all: readonly Compared[]): Promise<Comparison> {
+  const unchecked = all.flatMap(({ name, isLearner }) =>
+    isLearner ? `hash of ${name}: a learner does not report it` : [],
+  );
+  const voters = all.filter(({ isLearner }) => !isLearner);
+  let problem = "";
+  let wasDifferent = false;
+  for (let attempt = 0; attempt < HASH_ATTEMPTS; attempt++) {
+    if (attempt > 0) await delay(HASH_RETRY_MS);
+    const hashes = await readHashes(connected, voters).catch((error: unknown) => errorText(error));
+    if (typeof hashes === "string" || new Set(hashes.map(({ compactRevision }) => compactRevision)).size > 1) {
+      problem = typeof hashes === "string" ? hashes : "the members are compacted up to different revisions";
+      continue;
+    }
+    const differences = pairsOf(hashes).flatMap(([a, b]): Difference[] => {
+      const evidence = `at revision ${a.hashRevision}, ${a.name} has the hash ${a.hash} and ${b.name} has ${b.hash}`;
+      return a.hash === b.hash ? [] : [{ names: [a.name, b.name], by: "hash", evidence }];
+    });
+    // The rows that a running compaction has not removed yet can change a hash for a moment.
+    if (differences.length === 0 || wasDifferent) return { differences, unchecked };
+    wasDifferent = true;
+    problem = "they differed once, and could not be compared again";
+  }
+  return { differences: [], unchecked: [...unchecked, `hashes: ${problem}`] };
+}
