@@ -21,6 +21,8 @@ const PATIENCE_MS = 1_000;
 const CONTROL_BYTES_MAX = 1024;
 /** The most that the header grpc-timeout can say in milliseconds: 27 hours. */
 const TIMEOUT_MS_MAX = 99_999_999;
+/** The server may have got the request, and begun to count, a little before this process does. */
+const DEADLINE_SLACK_MS = 5;
 const LENGTH_PREFIX_BYTES = 5;
 
 /** Returns whether this client can be used: all endpoints are TCP addresses, and no message size limit is set. */
@@ -205,6 +207,7 @@ export class QuickClient implements CallClient {
         stream.close(constants.NGHTTP2_CANCEL);
       };
       const timeout = { code: Code.DeadlineExceeded, details: DEADLINE_TEXT };
+      const deadlineMs = performance.now() + (timeoutMs ?? Number.POSITIVE_INFINITY);
       const timer = timeoutMs === undefined ? undefined : setTimeout(giveUp, timeoutMs, timeout);
       signal?.addEventListener("abort", () => giveUp({ code: Code.Unavailable, details: "the member is of no use" }));
       const onHeaders = (headers: IncomingHttpHeaders): void => {
@@ -220,6 +223,8 @@ export class QuickClient implements CallClient {
       });
       stream.on("close", () => {
         clearTimeout(timer);
+        // etcd resets the stream at the deadline, and may do so before the timer fires.
+        if (!end && performance.now() >= deadlineMs - DEADLINE_SLACK_MS) return resolve(timeout);
         const { code, details } = end ?? { code: Code.Unavailable, details: "the connection was closed" };
         if (code !== Code.Ok) return resolve(code === Code.DeadlineExceeded ? timeout : { code, details });
         const all = Buffer.concat(chunks);

@@ -2,11 +2,11 @@
 import { ERROR, humanBytes, terminalText } from "@etcd-ts/cli";
 import { Maintenance } from "@etcd-ts/client/wire";
 import { exitWith } from "../errors.ts";
+import { REWRITE_TIMEOUT_MS, untilCompacted, untilSnapshotsEnd } from "./idle.ts";
 import { allVotersAnswer, type MaintainedCluster, type Step } from "./plan.ts";
 import { type Answering, type Survey, titleOf } from "./survey.ts";
 
-/** Timeout for operations that rewrite a database. */
-export const REWRITE_TIMEOUT_MS = 3_600_000;
+const RECHECK_AFTER_MS = 2_000;
 
 export type Defragmented = {
   readonly endpoint: string;
@@ -36,7 +36,13 @@ export function defragmentSteps(
     // Otherwise the remaining members have been removed meanwhile.
     if (!voter) return;
     const { member, endpoint, status } = voter;
+    const startMs = performance.now();
     try {
+      await untilCompacted(cluster.connected, endpoint);
+      const onWaiting = (): void => log(terminalText(`${endpoint}: waiting until it has sent a snapshot`));
+      await untilSnapshotsEnd(cluster.connected, endpoint, onWaiting);
+      // Both may have taken minutes, in which another voter can have failed.
+      if (performance.now() - startMs > RECHECK_AFTER_MS) await cluster.healthy(allVotersAnswer);
       await prepare?.(voter, found);
       const options = { timeoutMs: REWRITE_TIMEOUT_MS, endpoint };
       await cluster.connected.client.call(Maintenance.methods.defragment, {}, options);

@@ -65,10 +65,10 @@ test.each([[DEFRAG], [RECOVER]])("%s refuses a member that has the right ID in a
 });
 
 test("a member that dies after its turn stops the next step, and is named", async () => {
-  // The surveys are: the first, before the first step, after it, and before the second step.
+  // The surveys are: the first, after compactions, before the first step, after it, and before the second step.
   let surveys = 0;
   const answers = withStatus((i) => {
-    if (i === 1 && ++surveys > 3) throw new Error("connection refused");
+    if (i === 1 && ++surveys > 4) throw new Error("connection refused");
     return undefined;
   });
   const outcome = await etcdctl([...DEFRAG, "--pause=1ms"], { answers });

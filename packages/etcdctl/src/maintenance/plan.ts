@@ -68,9 +68,18 @@ export class MaintainedCluster implements AsyncDisposable {
     return new MaintainedCluster(context, connected, { given, initial, avoidedId });
   }
 
-  /** Checks the cluster as before a step, so that a dry run fails where the first step would. @throws ExitError */
-  validate(requirement: Requirement): Promise<Survey> {
-    return unchangedOnFailure(() => this.healthy(requirement, this.initial));
+  /**
+   * Checks the cluster as before a step, so that a dry run fails where the first step would.
+   * @param settle waits for something in the healthy cluster, which is then checked again
+   * @throws ExitError
+   */
+  validate(requirement: Requirement, settle?: (cluster: Survey) => Promise<void>): Promise<Survey> {
+    return unchangedOnFailure(async () => {
+      const found = await this.healthy(requirement, this.initial);
+      if (!settle) return found;
+      await settle(found);
+      return this.healthy(requirement);
+    });
   }
 
   /** On a terminal, asks unless --yes is set. @throws ExitError if the answer is no */

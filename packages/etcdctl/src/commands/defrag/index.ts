@@ -2,8 +2,9 @@ import { badArgs, ERROR, exitSilently, flag, hexId, terminalText, writeLine } fr
 import { parseRule, type Rule } from "@etcd-ts/formats/defrag-rule";
 import { Maintenance } from "@etcd-ts/client/wire";
 import { type CommandContext, command } from "../../context.ts";
-import { errorText } from "../../errors.ts";
+import { errorText, isTransient, withConsequence } from "../../errors.ts";
 import { runEtcdutl } from "../../etcdutl.ts";
+import { untilDefragmented } from "../../maintenance/idle.ts";
 import { chosenEndpoints } from "../endpoint.ts";
 import { defragmentByPlan } from "./plan.ts";
 
@@ -13,11 +14,12 @@ export const defrag = () =>
   command("defrag")
     .summary("Defragment members and release disk space")
     .descriptionLines(
-      "A member of etcd 3.5 does not answer while it is defragmented. With",
-      "--when, --pause, --move-leader or --dry-run, the command first checks that",
-      "all voters answer, and checks again before each one. It defragments the",
-      "leader last, waits for each member to catch up with the others, and skips",
-      "learners. These flags require --cluster.",
+      "A member of etcd 3.5 does not answer while it is defragmented. So --cluster",
+      "waits until one member has finished, even after a timeout. With --when,",
+      "--pause, --move-leader or --dry-run, the command also checks before each",
+      "member that all voters answer, and waits for compactions and snapshot",
+      "downloads. It then defragments the leader last, and skips learners. These",
+      "flags require --cluster.",
       "A rule compares free, used or size with bytes (200MiB, 1GB) or a percentage.",
       "For free and used, 100% is the database size; for size, it is the quota.",
     )
@@ -54,13 +56,20 @@ export const defrag = () =>
       const endpoints = await chosenEndpoints(context);
       await using connected = await context.connect({ endpoints });
       const { client, timeoutMs } = connected;
-      for (const endpoint of endpoints) {
+      for (const [at, endpoint] of endpoints.entries()) {
         try {
           await client.call(Maintenance.methods.defragment, {}, { timeoutMs, endpoint: endpoint.trim() });
           writeLine(io.out, `Finished defragmenting etcd member[${endpoint}]`);
         } catch (error) {
           writeLine(io.err, `Failed to defragment etcd member[${endpoint}] (${errorText(error)})`);
           hasFailed = true;
+          const left = endpoints.slice(at + 1);
+          if (!flags.bool("cluster") || left.length === 0 || !isTransient(error)) continue;
+          const onWaiting = (): void =>
+            writeLine(io.err, `Waiting until ${endpoint} has finished, because two busy members can stop the cluster`);
+          await untilDefragmented(connected, endpoint.trim(), onWaiting).catch((failure: unknown) => {
+            throw withConsequence(failure, `not defragmented: ${left.join(", ")}`);
+          });
         }
       }
       if (hasFailed) throw exitSilently(ERROR, "an endpoint could not be defragmented");

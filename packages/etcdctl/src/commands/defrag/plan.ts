@@ -3,6 +3,7 @@ import { needsQuota, type Rule } from "@etcd-ts/formats/defrag-rule";
 import { Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext } from "../../context.ts";
 import { defragmentSteps, learnerNotes } from "../../maintenance/defragment.ts";
+import { untilCompacted } from "../../maintenance/idle.ts";
 import { allVotersAnswer, MaintainedCluster } from "../../maintenance/plan.ts";
 import type { Answering, Survey } from "../../maintenance/survey.ts";
 import { quotaBytes } from "../../cluster/quota.ts";
@@ -18,7 +19,10 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
   printer.require("report");
   await using cluster = await MaintainedCluster.open(context);
   const { client, timeoutMs } = cluster.connected;
-  const found = await cluster.validate(allVotersAnswer);
+  const found = await cluster.validate(allVotersAnswer, async ({ voters }) => {
+    // The sizes are final only then.
+    await Promise.all(voters.map(({ endpoint }) => untilCompacted(cluster.connected, endpoint)));
+  });
   const plan = await Promise.all(
     found.voters.map(async (voter) => {
       const { dbSize: size, dbSizeInUse: used } = voter.status;

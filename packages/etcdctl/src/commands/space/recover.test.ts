@@ -5,12 +5,10 @@ import { etcdctl } from "../../testing/harness.ts";
 test("space recover compacts, defragments the leader last and disarms the alarm", async () => {
   const { exit, out, calls } = await etcdctl(["space", "recover", "-w", "json"], { answers: fakeCluster() });
   expect(exit).toBe(0);
-  expect(changes(calls)).toEqual([
-    "Compact",
-    ...[1, 2, 0].flatMap((i) => [`Compact ${i}`, `Defragment ${i}`]),
-    "Alarm",
-  ]);
+  expect(changes(calls)).toEqual(["Compact", ...[1, 2, 0].map((i) => `Defragment ${i}`), "Alarm"]);
   expect(calls.find(({ method }) => method === "Compact")?.request).toEqual({ revision: 7, physical: true });
+  const waits = calls.filter(({ request }) => request["revision"] === -1);
+  expect(waits.map(({ endpoint }) => endpoint)).toEqual([urls[1], urls[2], urls[0]]);
   expect(JSON.parse(out)).toMatchObject({
     disarmed: 1,
     defragmented: [{ endpoint: urls[1], afterBytes: 100_000 }, {}, {}],
@@ -62,7 +60,7 @@ test("space recover stops at the first member that cannot be defragmented", asyn
   expect(err).toBe(
     "Error: member 2 (m1) at http://127.0.0.1:2: disk full; stopped, with 3 members not yet defragmented\n",
   );
-  expect(changes(calls)).toEqual(["Compact", "Compact 1", "Defragment 1"]);
+  expect(changes(calls)).toEqual(["Compact", "Defragment 1"]);
 });
 
 test("on a terminal, the 'database space exceeded' error suggests space recover", async () => {

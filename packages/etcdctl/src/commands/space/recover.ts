@@ -1,9 +1,10 @@
 import { badArgs, ERROR, ExitError, flag, hexId, humanBytes, terminalText } from "@etcd-ts/cli";
-import { AlarmType, KV } from "@etcd-ts/client/wire";
+import { AlarmType } from "@etcd-ts/client/wire";
 import { alarmsIn, disarm, listAlarms } from "../../cluster/alarms.ts";
 import { type CommandContext, type Connected, command } from "../../context.ts";
-import { isRefused, kindOf, withConsequence } from "../../errors.ts";
-import { defragmentSteps, learnerNotes, REWRITE_TIMEOUT_MS } from "../../maintenance/defragment.ts";
+import { isRefused, withConsequence } from "../../errors.ts";
+import { defragmentSteps, learnerNotes } from "../../maintenance/defragment.ts";
+import { compact } from "../../maintenance/idle.ts";
 import {
   allVotersAnswer,
   MaintainedCluster,
@@ -68,10 +69,12 @@ async function recover(context: CommandContext): Promise<void> {
     quotas.set(each.member.id, (await quotaBytes(connected, each)) ?? largest);
   }
   const members = found.voters.map(({ member, endpoint, isLeader, status: { dbSize, dbSizeInUse } }) => {
-    return { endpoint, isLeader, dbSize, dbSizeInUse, quota: quotas.get(member.id) ?? largest };
+    const quota = quotas.get(member.id) ?? largest;
+    return { endpoint, isLeader, dbSize, dbSizeInUse, quota: Number.isFinite(quota) ? quota : undefined };
   });
   for (const { endpoint, isLeader, dbSize, dbSizeInUse, quota } of members) {
-    const sizes = `${humanBytes(dbSize)} of ${humanBytes(quota)}, ${humanBytes(dbSizeInUse)} in use`;
+    const limit = quota === undefined ? "without a quota" : `of ${humanBytes(quota)}`;
+    const sizes = `${humanBytes(dbSize)} ${limit}, ${humanBytes(dbSizeInUse)} in use`;
     log(`${endpoint}: ${sizes}${isLeader ? ", leader" : ""}`);
   }
   log(`1. Compact up to revision ${revision}: earlier values can no longer be read or restored.`);
@@ -95,9 +98,7 @@ async function recover(context: CommandContext): Promise<void> {
       log(`compacted up to revision ${revision}`);
     },
   };
-  // Each member compacts at its own pace. Repeating the request waits until this one has finished.
-  const prepare = ({ endpoint }: { readonly endpoint: string }) => compact(connected, revision, endpoint);
-  const { steps, done } = defragmentSteps(cluster, { chosen: found.voters, log, prepare });
+  const { steps, done } = defragmentSteps(cluster, { chosen: found.voters, log });
   let disarmed = 0;
   const disarming: Step = {
     title: "disarming the alarm",
@@ -155,12 +156,3 @@ const fullLearnerWarnings = ({ learners }: Survey, quotas: ReadonlyMap<bigint, n
       `start it, or run \`etcdctl member remove ${hexId(member.id)}\`; then disarm the alarm if it is back.`
     );
   });
-
-async function compact({ client }: Connected, revision: number, endpoint?: string): Promise<void> {
-  const options = { timeoutMs: REWRITE_TIMEOUT_MS, ...(endpoint === undefined ? {} : { endpoint }) };
-  try {
-    await client.call(KV.methods.compact, { revision, physical: true }, options);
-  } catch (error) {
-    if (kindOf(error) !== "Compacted") throw error;
-  }
-}
