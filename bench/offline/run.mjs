@@ -1,43 +1,46 @@
-// Compares etcdutl with the original on the same file: status, restore, defrag and migrate, in alternating runs. Prints
-// medians, ratios and peak resident memory.
+// Compares etcdutl with the original on the production-shaped data set: status, restore, defrag and migrate, in
+// alternating runs. Prints medians, ratios, peak resident memory and the sizes of the resulting databases.
 //
-//   node bench/offline/run.mjs --real DIR [--keys 1000000] [--value-bytes 650] [--rounds 3] [--dir DIR] [--keep]
-//     [--only REGEX]
+//   node bench/offline/run.mjs --real DIR [--megabytes 1000] [--rounds 3] [--dir DIR] [--only REGEX]
 //
-// --real is the folder of the original etcdutl. With the default options, the snapshot is 1 GB, and the disk needs
-// 6 GB of free space. etcdutl 3.5 has no `migrate`, so ours is compared with its `defrag`, which also rewrites the
+// --real is the folder of the original programs. --dir keeps the snapshot for later runs. The disk needs seven times the
+// snapshot's size. etcdutl 3.5 has no `migrate`, so ours is compared with its `defrag`, which also rewrites the
 // database. Uses the bundles in dist/, so build first.
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { text } from "node:stream/consumers";
 import { parseArgs } from "node:util";
-import { bundle } from "../../scripts/bundled.mjs";
+import { importBundled } from "../../scripts/bundled.mjs";
 import { root } from "../../scripts/ensure.mjs";
 import { cpuOf } from "../generator/measure.mjs";
 
 const { values: options } = parseArgs({
   options: {
     real: { type: "string" },
-    keys: { type: "string", default: "1000000" },
-    "value-bytes": { type: "string", default: "650" },
+    megabytes: { type: "string", default: "1000" },
     rounds: { type: "string", default: "3" },
     dir: { type: "string" },
-    keep: { type: "boolean", default: false },
     only: { type: "string", default: "" },
   },
 });
-if (!options.real) throw new Error("--real DIR is required: the folder of the original etcdutl");
+if (!options.real) throw new Error("--real DIR is required: the folder of the original programs");
 const ours = path.join(root, "bin", "etcdutl");
 const real = path.join(options.real, "etcdutl");
-const folder = options.dir ?? fs.mkdtempSync(path.join(os.tmpdir(), "bench-offline-"));
-fs.mkdirSync(folder, { recursive: true });
-const snapshot = path.join(folder, `${options.keys}-${options["value-bytes"]}.db`);
+const folder = fs.mkdtempSync(path.join(os.tmpdir(), "bench-offline-"));
+process.on("exit", () => fs.rmSync(folder, { recursive: true, force: true }));
+const { productionSnapshot } = await importBundled("test/e2e/harness/production-snapshot.ts");
+const snapshot = await productionSnapshot(path.resolve(options.dir ?? folder), {
+  bin: options.real,
+  bytes: Number(options.megabytes) * 1e6,
+});
 
 /** Returns the duration in seconds and the peak resident memory of one run. */
 async function measure(program, args) {
+  // Writes of the run before must not count for this one.
+  execFileSync("sync");
   const started = process.hrtime.bigint();
   const child = spawn(program, args, { stdio: ["ignore", "ignore", "pipe"], cwd: folder });
   let peakBytes = 0;
@@ -57,61 +60,95 @@ async function measure(program, args) {
   return { seconds: Number(process.hrtime.bigint() - started) / 1e9, cpuSeconds, peakBytes };
 }
 
-async function ensureSnapshot() {
-  if (fs.existsSync(snapshot)) return;
-  const script = path.join(folder, "make-snapshot.mjs");
-  await bundle("bench/offline/make-snapshot.ts", script);
-  await measure(process.execPath, [script, snapshot, options.keys, options["value-bytes"]]);
-}
-
-const cleared = (name) => {
-  fs.rmSync(path.join(folder, name), { recursive: true, force: true });
-  return name;
-};
-
-const restore = (dir, ...flags) => ["snapshot", "restore", snapshot, "--data-dir", cleared(dir), ...flags];
-const defrag = (dir) => ["defrag", "--data-dir", dir];
-const migrate = (dir, backend) => ["migrate", "--data-dir", dir, "--to", backend];
+const DATA_DIR = "member.etcd";
+const database = path.join(folder, DATA_DIR, "member", "snap", "db");
+const HASH_BYTES = 32;
+const restore = (...flags) => ["snapshot", "restore", snapshot, "--data-dir", DATA_DIR, ...flags];
+const defrag = ["defrag", "--data-dir", DATA_DIR];
+const migrate = (backend) => ["migrate", "--data-dir", DATA_DIR, "--to", backend];
 const status = ["snapshot", "status", snapshot];
 
-/**
- * Each row returns the arguments for our etcdutl and for the original. An optional third argument list undoes the
- * effect of the first.
- */
+const nothing = () => {};
+/** Lays out a member with the snapshot's database as it is, with its free and half-empty pages. */
+function boltMember() {
+  fs.mkdirSync(path.dirname(database), { recursive: true });
+  fs.copyFileSync(snapshot, database);
+  fs.truncateSync(database, fs.statSync(database).size - HASH_BYTES);
+}
+const restoredMember = (backend) => () =>
+  execFileSync(ours, restore("--backend", backend), { cwd: folder, stdio: "ignore" });
+
+/** For each row, how to prepare and run our etcdutl and the original. */
 const rows = {
-  status: () => [status, status],
-  "restore (lmdb)": () => [restore("ours", "--backend", "lmdb"), restore("real")],
-  "restore (bbolt)": () => [restore("ours-bbolt", "--backend", "bbolt"), restore("real")],
-  "defrag (lmdb)": () => [defrag("ours"), defrag("real")],
-  "defrag (bbolt)": () => [defrag("ours-bbolt"), defrag("real")],
-  "migrate --to bbolt": () => [migrate("ours", "bbolt"), defrag("real"), migrate("ours", "lmdb")],
-  "migrate --to lmdb": () => [migrate("ours-bbolt", "lmdb"), defrag("real"), migrate("ours-bbolt", "bbolt")],
+  status: [
+    [nothing, status],
+    [nothing, status],
+  ],
+  "restore (bbolt)": [
+    [nothing, restore()],
+    [nothing, restore()],
+  ],
+  "restore (lmdb)": [
+    [nothing, restore("--backend", "lmdb")],
+    [nothing, restore()],
+  ],
+  "defrag (bbolt)": [
+    [boltMember, defrag],
+    [boltMember, defrag],
+  ],
+  "defrag (lmdb)": [
+    [restoredMember("lmdb"), defrag],
+    [boltMember, defrag],
+  ],
+  "migrate --to bbolt": [
+    [restoredMember("lmdb"), migrate("bbolt")],
+    [boltMember, defrag],
+  ],
+  "migrate --to lmdb": [
+    [restoredMember("bbolt"), migrate("lmdb")],
+    [boltMember, defrag],
+  ],
 };
+
+/** Returns the size without the space that etcd allocates in advance; 0 if the command has written no database. */
+function databaseBytes() {
+  if (fs.existsSync(`${database}.lmdb`)) return fs.statSync(`${database}.lmdb`).size;
+  if (!fs.existsSync(database)) return 0;
+  return JSON.parse(execFileSync(real, ["snapshot", "status", database, "-w", "json"])).totalSize;
+}
+
+async function runOnce(program, [prepare, args]) {
+  fs.rmSync(path.join(folder, DATA_DIR), { recursive: true, force: true });
+  prepare();
+  return { ...(await measure(program, args)), fileBytes: databaseBytes() };
+}
 
 const median = (numbers) => numbers.toSorted((a, b) => a - b)[numbers.length >> 1];
 
-await ensureSnapshot();
 const { size } = fs.statSync(snapshot);
+console.log(`snapshot of ${(size / 1e6).toFixed(0)} MB, ${options.rounds} rounds, load ${os.loadavg()[0].toFixed(1)}`);
 console.log(
-  `${options.keys} keys, ${(size / 1e9).toFixed(2)} GB, ${options.rounds} rounds, load ${os.loadavg()[0].toFixed(1)}`,
+  "| command | ours, s | real, s | ratio | CPU s ours, real | MB resident ours, real | MB of the file ours, real |",
 );
-console.log(
-  "| command | ours, s | real, s | ratio | ours, CPU s | real, CPU s | ours, MB resident | real, MB resident |\n|---|---|---|---|---|---|---|---|",
-);
-for (const [name, prepare] of Object.entries(rows)) {
-  // The defrag and migrate rows need the data dirs that the restore rows create.
+console.log("|---|--:|--:|--:|--:|--:|--:|");
+for (const [name, [ourRun, realRun]] of Object.entries(rows)) {
   if (!new RegExp(options.only).test(name)) continue;
   const [mine, theirs] = [[], []];
   for (let round = 0; round < Number(options.rounds); round++) {
-    const [ourArgs, realArgs, undoArgs] = prepare();
-    mine.push(await measure(ours, ourArgs));
-    theirs.push(await measure(real, realArgs));
-    if (undoArgs) await measure(ours, undoArgs);
+    mine.push(await runOnce(ours, ourRun));
+    theirs.push(await runOnce(real, realRun));
   }
-  const seconds = [mine, theirs].map((runs) => median(runs.map((run) => run.seconds)));
-  const cpu = [mine, theirs].map((runs) => median(runs.map((run) => run.cpuSeconds)));
-  const megabytes = [mine, theirs].map((runs) => Math.max(...runs.map((run) => run.peakBytes)) / 1e6);
-  const times = [...seconds, seconds[0] / seconds[1], ...cpu].map((value) => value.toFixed(2));
-  console.log(`| ${[name, ...times, ...megabytes.map((value) => value.toFixed(0))].join(" | ")} |`);
+  const both = (field, pick = median) => [mine, theirs].map((runs) => pick(runs.map((run) => run[field])));
+  const megabytes = (bytes) => bytes.map((each) => (each / 1e6).toFixed(0)).join(", ");
+  const seconds = both("seconds");
+  const cells = [
+    ...seconds.map((each) => each.toFixed(2)),
+    `${(seconds[0] / seconds[1]).toFixed(2)}x`,
+    both("cpuSeconds")
+      .map((each) => each.toFixed(2))
+      .join(", "),
+    megabytes(both("peakBytes", (peaks) => Math.max(...peaks))),
+    megabytes(both("fileBytes")),
+  ];
+  console.log(`| ${[name, ...cells].join(" | ")} |`);
 }
-if (!options.keep && !options.dir) fs.rmSync(folder, { recursive: true, force: true });

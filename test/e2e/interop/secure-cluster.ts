@@ -1,0 +1,108 @@
+/** Three members with TLS and authentication, which can be restored and started again under another name. */
+import fs from "node:fs";
+import path from "node:path";
+import { gunzipSync } from "node:zlib";
+import { type Client, connect } from "@etcd-ts/client";
+import { Authority } from "../harness/certificates.ts";
+import { allocateMembers } from "../harness/cluster.ts";
+import { freePort, Member, must, sharedFolder, temporaryFolder, until } from "../harness/processes.ts";
+
+/** The snapshot of a control plane of Kubernetes 1.34. Without it, a job runs on the keys that it writes. */
+const KUBERNETES = sharedFolder && path.join(sharedFolder, "cases/kubernetes/files/k8s-1.34.3.db.gz");
+
+export interface Running extends AsyncDisposable {
+  /** Stops a member, calls `meanwhile`, and waits until the member serves again. */
+  restart(index: number, meanwhile: () => Promise<unknown>): Promise<void>;
+}
+
+/** @param bins the folders of the tools and of the server */
+export async function secureCluster({ tools, server }: { readonly tools: string; readonly server: string }) {
+  const folder = temporaryFolder("main-job");
+  const cwd = folder.path;
+  const authority = await Authority.create(cwd);
+  const { certFile, keyFile } = await authority.issue("member", "member");
+  const configs = await allocateMembers(cwd, [server, server, server]);
+  const urls = await Promise.all(configs.map(async () => `https://127.0.0.1:${await freePort()}`));
+  const peers = configs.map(({ peerPort }) => `https://127.0.0.1:${peerPort}`);
+  const initial = `--initial-cluster=${configs.map(({ name }, i) => `${name}=${peers[i]}`)}`;
+  const identity = (i: number, round: string): string[] => [
+    ...[`--name=${configs[i]?.name}`, `--data-dir=${round}-${i}`, `--initial-advertise-peer-urls=${peers[i]}`],
+    ...[initial, `--initial-cluster-token=${round}`],
+  ];
+  const tls = ["", "peer-"].flatMap((side) => [
+    ...[`--${side}cert-file=${certFile}`, `--${side}key-file=${keyFile}`],
+    ...[`--${side}trusted-ca-file=${authority.caFile}`, `--${side}client-cert-auth`],
+  ]);
+  const env: Record<string, string> = {
+    ETCDCTL_CACERT: authority.caFile,
+    ETCDCTL_CERT: certFile,
+    ETCDCTL_KEY: keyFile,
+  };
+  const words = (endpoints = urls): string[] => [
+    `--endpoints=${endpoints}`,
+    "--dial-timeout=30s",
+    "--command-timeout=120s",
+  ];
+  const ctl = (line: string, endpoints = urls, bin = tools): Promise<string> =>
+    must("etcdctl", [...words(endpoints), ...line.split(" ")], { bin, cwd, env });
+  const utl = (...args: string[]): Promise<string> => must("etcdutl", args, { bin: tools, cwd });
+  const hasKubernetes = KUBERNETES !== undefined && fs.existsSync(KUBERNETES);
+  if (hasKubernetes) fs.writeFileSync(path.join(cwd, "input.db"), gunzipSync(fs.readFileSync(KUBERNETES)));
+
+  /** Starts the members of a round, after restoring them from `source` if that is given. */
+  async function start(round: string, source: string | undefined, more: readonly string[] = []): Promise<Running> {
+    const launch = (i: number): Promise<Member> => {
+      const config = configs[i] as (typeof configs)[number];
+      // The plain port is for the harness's health check.
+      const listen = `--listen-client-urls=${urls[i]},http://127.0.0.1:${config.clientPort}`;
+      const addresses = [listen, `--advertise-client-urls=${urls[i]}`, `--listen-peer-urls=${peers[i]}`];
+      return Member.launch({
+        ...config,
+        flags: [...identity(i, round), ...addresses, ...tls, "--bcrypt-cost=4", ...more],
+      });
+    };
+    if (source) for (const i of configs.keys()) await utl("snapshot", "restore", source, ...identity(i, round));
+    const members: Member[] = [];
+    for (const i of configs.keys()) members.push(await launch(i));
+    await Promise.all(members.map((member) => member.ready()));
+    return {
+      async restart(i, meanwhile) {
+        await members[i]?.stop();
+        await meanwhile();
+        members[i] = await launch(i);
+        await members[i].ready();
+      },
+      [Symbol.asyncDispose]: () => Promise.all(members.map((member) => member.kill())).then(() => {}),
+    };
+  }
+
+  return {
+    cwd,
+    urls,
+    env,
+    words,
+    ctl,
+    utl,
+    start,
+    /** The snapshot of Kubernetes in `cwd`, if there is one. */
+    input: hasKubernetes ? "input.db" : undefined,
+    async enableAuth(): Promise<void> {
+      for (const line of ["user add root:top", "user grant-role root root", "auth enable"]) await ctl(line);
+      env["ETCDCTL_USER"] = "root:top";
+    },
+    connect(): Promise<Client> {
+      const [ca, cert, key] = [authority.caFile, certFile, keyFile].map((file) => fs.readFileSync(file));
+      return connect({ endpoints: urls, tls: { ca: ca!, cert: cert!, key: key! }, username: "root", password: "top" });
+    },
+    /** Returns the one hash of all members. Leases may expire meanwhile, so it is read at a given revision. */
+    hash: (revision: number): Promise<number> =>
+      until("the members have the same hash", async () => {
+        const answers: { HashKV: { hash: number } }[] = JSON.parse(
+          await ctl(`endpoint hashkv --rev=${revision} -w json`),
+        );
+        const hashes = new Set(answers.map(({ HashKV }) => HashKV.hash));
+        return answers.length === 3 && hashes.size === 1 && [...hashes][0];
+      }),
+    [Symbol.dispose]: () => folder[Symbol.dispose](),
+  };
+}
