@@ -7,7 +7,7 @@ import { expect, it } from "vitest";
 import { BoltWriter } from "../../../packages/server/src/storage/bolt/writer.ts";
 import { encodeKeyValue } from "../../../packages/server/src/storage/schema/key-value.ts";
 import { revisionKey } from "../../../packages/server/src/storage/schema/revision.ts";
-import { Member, must, ourBin, realBin, run, temporaryFolder } from "../harness/processes.ts";
+import { Member, must, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
 import { fillProduction, PRODUCTION_BYTES } from "../harness/production-data.ts";
 
 const real = { bin: realBin ?? "" };
@@ -174,4 +174,18 @@ it("a restore takes the quota from the backup, and snapshot save --from writes a
   await must("etcdutl", ["snapshot", "restore", saved, "--data-dir", dataDir], { bin });
   await using restored = await Member.start({ bin, dataDir });
   expect(await ctl(restored, "get", "key")).toBe("key\nearly\n");
+});
+
+it("a restore warns of the alarm that makes the new cluster refuse writes", async () => {
+  using folder = temporaryFolder("file-sizes");
+  const saved = path.join(folder.path, "saved.db");
+  await using member = await Member.start({
+    dataDir: path.join(folder.path, "old"),
+    flags: ["--quota-backend-bytes=1000"],
+  });
+  await expect(ctl(member, "put", "a", "1")).rejects.toThrow("database space exceeded");
+  await until("the alarm is raised", async () => (await ctl(member, "alarm", "list")) !== "");
+  await ctl(member, "snapshot", "save", saved);
+  const { stderr } = await run("etcdutl", ["snapshot", "restore", saved, "--data-dir", path.join(folder.path, "new")]);
+  expect(stderr).toContain("Warning: the snapshot has the alarm NOSPACE.");
 });

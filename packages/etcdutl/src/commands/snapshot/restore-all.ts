@@ -62,7 +62,7 @@ export async function restoreAll(context: CommandContext, snapshotName: string):
         restoreCluster({ ...job, ...options, ...bumping, snapshotPath, snapshotName });
       const restored = await runJob(context, restore);
       if (bump.amount === 0n) await warnOfStaleCaches(context, snapshotPath);
-      if (!chosen) warnOfAlarms(context, snapshotPath);
+      if (!chosen) warnOfAlarms(context, restored.alarms);
       reportSize(context, restored.dbSize, chosen);
       return { ...restored, bump };
     },

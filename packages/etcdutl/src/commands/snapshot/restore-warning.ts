@@ -1,6 +1,5 @@
 // Warnings about the content of a restored database.
-import { AlarmMember, AlarmType } from "@etcd-ts/client/wire";
-import { identifyDatabase, openStore, readKeyValue, type Store } from "@etcd-ts/server/storage";
+import { identifyDatabase, openStore, readKeyValue } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../../context.ts";
 
 /** The oldest rows of a store of Kubernetes are the objects that it creates at its first start. */
@@ -18,27 +17,16 @@ export async function warnOfStaleCaches({ io }: CommandContext, file: string): P
 }
 
 /** A restore keeps the alarms, as etcd's does. */
-export function warnOfAlarms({ io }: CommandContext, file: string): void {
-  using store = open(file);
-  const names = new Set<string>();
-  for (const rows = store.cursor("alarm"); rows.next(); ) {
-    try {
-      names.add(AlarmMember.decode(rows.key).alarm === AlarmType.NoSpace ? "NOSPACE" : "CORRUPT");
-    } catch {
-      // --skip-hash-check restores damaged rows too.
-    }
-  }
-  if (names.size === 0) return;
+export function warnOfAlarms({ io }: CommandContext, alarms: readonly string[]): void {
+  if (alarms.length === 0) return;
   io.err.write(
-    `Warning: the snapshot has the alarm ${[...names].join(" and ")}. The restored cluster refuses writes until you run ` +
+    `Warning: the snapshot has the alarm ${alarms.join(" and ")}. The restored cluster refuses writes until you run ` +
       "`etcdctl alarm disarm`.\n",
   );
 }
 
-const open = (file: string): Store => openStore(file, identifyDatabase(file, { acceptsDamagedHash: true }).kind);
-
 function hasValue(file: string, test: (value: Uint8Array) => boolean): boolean {
-  using store = open(file);
+  using store = openStore(file, identifyDatabase(file, { acceptsDamagedHash: true }).kind);
   const rows = store.cursor("key");
   for (let count = 0; count < ROWS_EXAMINED && rows.next(); count++) {
     try {

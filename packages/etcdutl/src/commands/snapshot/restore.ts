@@ -105,7 +105,7 @@ export const snapshotRestore = () =>
             restoreSnapshot({ ...job, ...options, snapshotPath, snapshotName }),
           );
           if (bumpRevision === 0n) await warnOfStaleCaches(context, snapshotPath);
-          if (!chosen) warnOfAlarms(context, snapshotPath);
+          if (!chosen) warnOfAlarms(context, restored.alarms);
           reportSize(context, restored.dbSize, chosen);
           return restored;
         },

@@ -37,13 +37,13 @@ export async function restoreCluster(options: ClusterRestoreOptions) {
   const [first] = cluster;
   if (!first) throw new OfflineError("the initial cluster has no members");
   // A dry run fails early, before anything is written, if the snapshot or the description of the cluster is wrong.
-  const { clusterId, revision, members, dbSize } = await restoreSnapshot({
+  const { clusterId, revision, members, dbSize, alarms } = await restoreSnapshot({
     ...optionsOf(first, dataDir),
     isDryRun: true,
   });
   const inGivenOrder = cluster.flatMap(([name]) => members.filter((member) => member.name === name));
   const withDirs = inGivenOrder.map((member) => ({ ...member, dataDir: path.join(options.dataDir, member.name) }));
-  const result = { clusterId, revision, backend, dbSize, members: withDirs };
+  const result = { clusterId, revision, backend, dbSize, alarms, members: withDirs };
   const perMember = options.compacts
     ? dbSize
     : bytesToWrite({ path: snapshotPath, from: kindOfFile(snapshotPath), to: backend });

@@ -4,6 +4,7 @@
  * the new cluster.
  */
 import fs from "node:fs";
+import { AlarmMember, AlarmType } from "@etcd-ts/client/wire";
 import { hexId, utf8Bytes } from "../../lib/bytes.ts";
 import type { LogFields, Logger } from "../../lib/log.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
@@ -62,6 +63,8 @@ export interface Restored {
   readonly sizeBytes: number;
   /** The size that the member will report, and compare with its quota. */
   readonly dbSize: number;
+  /** Names of the alarms that the member starts with. */
+  readonly alarms: readonly string[];
   readonly pendingChown?: PendingChown;
 }
 
@@ -78,6 +81,7 @@ interface Database {
   readonly latest: number;
   readonly sizeBytes: number;
   readonly dbSize: number;
+  readonly alarms: readonly string[];
 }
 
 const TERM = 1;
@@ -105,7 +109,7 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
   const { kind } = identifyDatabase(options.snapshotPath, { acceptsDamagedHash: options.skipHashCheck });
   const snapshot = startHashCheck(options.snapshotPath, { isRequired: !options.skipHashCheck, job });
   try {
-    const result = ({ latest, sizeBytes, dbSize }: Database): Restored => ({
+    const result = ({ latest, sizeBytes, dbSize, alarms }: Database): Restored => ({
       dataDir,
       walDir: paths.walDir,
       database: databaseFile(paths, options.backend),
@@ -116,6 +120,7 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
       revision: latest + Number(options.bumpRevision),
       sizeBytes,
       dbSize,
+      alarms,
     });
     // The size without the history is not known yet.
     const neededBytes = options.compacts
@@ -127,7 +132,8 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
       using store = openStore(options.snapshotPath, kind);
       const latest = revisionToBump(store, options);
       const plan = { to: options.backend, changes: changesFor({ options, cluster }, store, latest) };
-      return result({ latest, sizeBytes: snapshot.bytes, dbSize: plannedDbSize(keptRows(store, options), plan) });
+      const dbSize = plannedDbSize(keptRows(store, options), plan);
+      return result({ latest, sizeBytes: snapshot.bytes, dbSize, alarms: alarmsOf(store) });
     }
     const database = await fresh.withCleanup(() => build({ options, cluster, fresh, job, snapshot }));
     const pendingChown = fresh.pendingChown();
@@ -136,6 +142,18 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
   } finally {
     await snapshot.stop();
   }
+}
+
+function alarmsOf(store: Store): string[] {
+  const names = new Set<string>();
+  for (const rows = store.cursor("alarm"); rows.next(); ) {
+    try {
+      names.add(AlarmMember.decode(rows.key).alarm === AlarmType.NoSpace ? "NOSPACE" : "CORRUPT");
+    } catch {
+      // Without the hash check, damaged rows are restored too.
+    }
+  }
+  return [...names];
 }
 
 const keptRows = (store: Store, { compacts }: RestoreOptions): Store => (compacts ? withoutHistory(store) : store);
@@ -198,7 +216,7 @@ async function writeDatabase(restore: Restore): Promise<Database> {
       job,
       what: "restoring",
     });
-    return { latest, sizeBytes, dbSize };
+    return { latest, sizeBytes, dbSize, alarms: alarmsOf(store) };
   } finally {
     // If the hash is wrong, report that instead of any error caused by it. An aborted restore is abandoned anyway.
     if (!job.signal?.aborted) await snapshot.verified();
