@@ -2,8 +2,11 @@ import fs from "node:fs";
 import path from "node:path";
 import { onlyArgument } from "@etcd-ts/cli";
 import {
+  DamagedFileError,
+  hasRightHashMeanwhile,
   identifyDatabase,
   OfflineError,
+  openStore,
   snapshotStatus as readStatus,
   UnknownFormatError,
 } from "@etcd-ts/server/storage";
@@ -45,9 +48,15 @@ export const snapshotStatus = () =>
 async function statusOf(context: CommandContext, source: string) {
   const { io } = context;
   try {
-    return await withDatabase(context, source, { wrongHash: "refuse" }, async (file) => {
-      const status = await withProgress(io, (onProgress) => readStatus(file, { onProgress }));
-      const { kind, hasHash } = identifyDatabase(file);
+    return await withDatabase(context, source, { wrongHash: "caller" }, async (file) => {
+      const { kind, hasHash } = identifyDatabase(file, { call: "stat" });
+      // Damage to the first pages has a more exact error than the hash, with bbolt's text.
+      if (hasHash) openStore(file, kind)[Symbol.dispose]();
+      // The hash of an unpacked file has been checked already.
+      const isRight = hasHash && file === source ? hasRightHashMeanwhile(file) : Promise.resolve(true);
+      const status = await withProgress(io, (onProgress) => readStatus(file, { onProgress })).finally(async () => {
+        if (!(await isRight)) throw new DamagedFileError(`${file} is damaged: its sha256 does not match its content`);
+      });
       if (!hasHash) {
         // A snapshot has no unused pages at its end, whereas a member's file usually does.
         if (kind === "bbolt" && fs.statSync(file).size === status.totalSize && path.basename(source) !== "db") {

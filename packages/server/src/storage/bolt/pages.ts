@@ -10,6 +10,7 @@ import {
   decodeMeta,
   ELEMENT_BYTES,
   ELEMENT_IS_BUCKET,
+  FLAG_BRANCH,
   FLAG_LEAF,
   type LeafElement,
   META_BYTES,
@@ -71,7 +72,6 @@ export class BoltPages {
   readonly meta: Meta;
   /** Undefined if pages may be reached twice. */
   readonly #reached: PageSet | undefined;
-  reachedPages = 0;
   // Location of the current page; set by `locate`.
   buffer: Buffer = Buffer.alloc(0);
   at = 0;
@@ -119,10 +119,26 @@ export class BoltPages {
     this.at = at;
     this.flags = buffer.readUInt16LE(at + 8);
     this.count = buffer.readUInt16LE(at + 10);
-    this.reachedPages += overflow + 1;
     for (let n = number; this.#reached && n <= number + overflow; n++) {
       if (!this.#reached.add(n)) throw new BoltError(`page ${n}: multiple references`);
     }
+  }
+
+  /** Returns the number of pages of a tree. Reads only the headers of its leaves. */
+  countPages(number: number, depth = 0): number {
+    if (depth >= DEPTH_MAX) throw new BoltError(`page ${number}: the tree is too deep`);
+    const isInFile = number >= 2 && number < this.meta.highWater;
+    const head = isInFile ? this.file.peek(number * this.meta.pageSizeBytes, PAGE_HEADER_BYTES) : undefined;
+    const pages = (head?.readUInt32LE(12) ?? 0) + 1;
+    if (head?.readUInt16LE(8) === FLAG_LEAF && number + pages <= this.meta.highWater) return pages;
+    const page = this.read(number);
+    if (page.flags !== FLAG_BRANCH) throw new BoltError(`page ${number}: neither branch nor leaf (${page.flags})`);
+    let count = pages;
+    for (let i = 0; i < page.count; i++) {
+      count += this.countPages(branchElement(page, i).child, depth + 1);
+      if (count > this.meta.highWater) throw new BoltError(`page ${number}: multiple references`);
+    }
+    return count;
   }
 
   /** Returns a copy of a page. */

@@ -13,6 +13,10 @@ import { isDamage, openStore } from "../convert/store.ts";
 import { sha256OfFile, startSha256 } from "../convert/tasks.ts";
 
 const HASH_BYTES = 32;
+/** A smaller file is hashed in less time than a thread needs to start. */
+const THREAD_BYTES_MIN = 32 * 2 ** 20;
+
+class WrongHashError extends OfflineError {}
 
 /** Returns the data of `snapshot status`, after bbolt's integrity check. Also accepts an LMDB file. */
 export function snapshotStatus(file: string, options: JobOptions = {}) {
@@ -101,7 +105,7 @@ export function startHashCheck(
   const verified = async (): Promise<void> => {
     const computed = await result();
     if (stored.equals(computed)) return;
-    throw new OfflineError(`expected sha256 ${decimalBytes(stored)}, got ${decimalBytes(computed)}`);
+    throw new WrongHashError(`expected sha256 ${decimalBytes(stored)}, got ${decimalBytes(computed)}`);
   };
   return { bytes, verified, stop };
 }
@@ -116,5 +120,20 @@ export function hasRightHash(file: string): boolean {
     return stored.equals(sha256OfFile(file, bytes));
   } finally {
     fs.closeSync(descriptor);
+  }
+}
+
+/** Like {@link hasRightHash}, but hashes a large file in another thread, so that the caller can read it meanwhile. */
+export async function hasRightHashMeanwhile(file: string): Promise<boolean> {
+  if (fs.statSync(file).size < THREAD_BYTES_MIN) return hasRightHash(file);
+  const check = startHashCheck(file, { isRequired: true, job: jobOf({}) });
+  try {
+    await check.verified();
+    return true;
+  } catch (error) {
+    if (error instanceof WrongHashError) return false;
+    throw error;
+  } finally {
+    await check.stop();
   }
 }

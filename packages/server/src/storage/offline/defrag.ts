@@ -9,7 +9,7 @@ import { systemClock } from "../../lib/clock.ts";
 import type { Logger } from "../../lib/log.ts";
 import type { FileSizes } from "../backend/environment.ts";
 import { BoltPages } from "../bolt/pages.ts";
-import { bucketRoots, LeafWalk } from "../bolt/walk.ts";
+import { bucketRoots } from "../bolt/walk.ts";
 import { dataDirPaths } from "../data-dir/data-dir.ts";
 import { logDefragmentation } from "../defrag-log.ts";
 import { isLink, type OpenFile, realPath } from "../file-system.ts";
@@ -85,12 +85,9 @@ export function sizesOf(file: string, backend: BackendKind): FileSizes {
 function boltSizes(path: string): FileSizes {
   using pages = new BoltPages(path);
   const { highWater, pageSizeBytes } = pages.meta;
-  for (const [, root] of bucketRoots(pages)) {
-    if (typeof root !== "number") continue;
-    const walk = new LeafWalk(pages, root);
-    while (walk.next());
-  }
-  return { fileBytes: highWater * pageSizeBytes, inUseBytes: (2 + pages.reachedPages) * pageSizeBytes };
+  let inUse = 2 + pages.countPages(pages.meta.root);
+  for (const [, root] of bucketRoots(pages)) if (typeof root === "number") inUse += pages.countPages(root);
+  return { fileBytes: highWater * pageSizeBytes, inUseBytes: inUse * pageSizeBytes };
 }
 
 /** Returns the size of the new file, and writes nothing. */

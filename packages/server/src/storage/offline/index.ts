@@ -3,7 +3,7 @@ export type { Logger } from "../../lib/log.ts";
 export { ETCD_VERSION } from "../../lib/version.ts";
 export { backupDataDir } from "./backup.ts";
 export { compareWithLog, refuseIfBehindLog } from "./behind-log.ts";
-export { hasRightHash, snapshotStatus } from "./database-file.ts";
+export { hasRightHash, hasRightHashMeanwhile, snapshotStatus } from "./database-file.ts";
 export { defragDataDir, sizesOf as databaseSizes } from "./defrag.ts";
 export {
   DamagedFileError,

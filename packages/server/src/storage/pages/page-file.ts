@@ -31,6 +31,7 @@ export class PageFile {
   readonly #slotAt = new Float64Array(SLOTS).fill(-1);
   readonly #slotLength = new Float64Array(SLOTS);
   #nextSlot = 0;
+  #large: readonly [older: Buffer, newer: Buffer] = [Buffer.alloc(0), Buffer.alloc(0)];
   /** Result of the last `locate`: `length` bytes starting at `at` in `buffer`. */
   buffer: Buffer;
   at = 0;
@@ -80,7 +81,7 @@ export class PageFile {
     }
     this.#streamBytes = STREAM_START_BYTES;
     if (length > SLOT_BYTES) {
-      this.buffer = Buffer.allocUnsafeSlow(length);
+      this.buffer = this.#largeBuffer(length);
       this.at = 0;
       return readFully(this.#fd, this.buffer, 0, length, position) === length;
     }
@@ -95,10 +96,24 @@ export class PageFile {
     return got >= length;
   }
 
+  /** Takes turns between two buffers. A new one for each read would keep the garbage collector busy. */
+  #largeBuffer(length: number): Buffer {
+    const [older, newer] = this.#large;
+    const buffer = older.length >= length ? older : Buffer.allocUnsafeSlow(Math.max(length, 2 * older.length));
+    this.#large = [newer, buffer];
+    return buffer;
+  }
+
   #read(into: number, length: number, position: number): number {
     const got = readFully(this.#fd, this.#memory, into, Math.min(length, this.fileBytes - position), position);
     this.bytesRead += got;
     return got;
+  }
+
+  /** Like {@link locate} for a few bytes, but reads nothing ahead. */
+  peek(position: number, length: number): Buffer | undefined {
+    const buffer = this.#largeBuffer(length);
+    return readFully(this.#fd, buffer, 0, length, position) === length ? buffer : undefined;
   }
 
   /** Computes the checksum of bytes that {@link locate} found. */

@@ -4,7 +4,7 @@
  */
 import { type OpenFile, writeFully } from "../file-system.ts";
 
-const BUFFER_BYTES = 2 * 1024 * 1024;
+const BUFFER_BYTES = 4 * 1024 * 1024;
 const SYNC_INTERVAL_BYTES = 64 * 1024 * 1024;
 
 /** Runs `write`, then syncs the file. Closes the file in any case. */
