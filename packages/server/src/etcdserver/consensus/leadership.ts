@@ -216,6 +216,16 @@ export class Leadership {
     }
   }
 
+  /** Tries a transfer for one election timeout, after which raft gives it up. Rejects only if the server stops. */
+  async transferInTime(to: bigint): Promise<void> {
+    const { env, stop } = this.#deps;
+    const deadline = new AbortController();
+    const timer = env.clock.after(electionTimeoutMs(env.config), () => deadline.abort());
+    await this.transfer(to, deadline.signal)
+      .catch(() => stop.throwIfAborted())
+      .finally(() => timer.cancel());
+  }
+
   /** @throws EtcdError TimeoutLeaderTransfer if the signal is aborted first */
   async transfer(to: bigint, signal: AbortSignal | undefined): Promise<void> {
     const { cluster, stop } = this.#deps;

@@ -5,6 +5,8 @@ import type { ApplyLoop } from "../apply/apply-loop.ts";
 import { runAutoCompaction } from "./auto-compaction.ts";
 import { CorruptionChecker, runCorruptionChecks } from "./corruption.ts";
 import { fastForwardElection } from "./fast-forward.ts";
+import { handOverWhileDiskStalls } from "./stalled-disk.ts";
+import type { Leadership } from "../consensus/leadership.ts";
 import type { RaftLoop } from "../consensus/raft-loop.ts";
 import { requestTimeoutMs } from "../../config/index.ts";
 import type { Proposals } from "../consensus/proposals.ts";
@@ -19,6 +21,7 @@ interface JobDeps {
   readonly env: Environment;
   readonly state: Omit<StateMachine, "alarms" | "quota">;
   readonly applied: IndexWaiters;
+  readonly leadership: Leadership;
   readonly proposals: Proposals;
   readonly reads: Reads;
   readonly transport: Transport;
@@ -32,7 +35,12 @@ const FIRST_TERM = 1;
 
 /** Starts the jobs; each runs until it is done or `stop` is aborted. */
 export function startJobs(deps: JobDeps, stop: AbortSignal): Promise<void>[] {
-  const jobs = [runFastForward(deps, stop), watchCorruption(deps, stop)];
+  const indexes = { committedIndex: () => deps.raft.committedIndex, savedIndex: () => deps.storage.lastIndex() };
+  const jobs = [
+    runFastForward(deps, stop),
+    watchCorruption(deps, stop),
+    handOverWhileDiskStalls({ ...deps, ...indexes }, stop),
+  ];
   if (deps.env.config.autoCompactionRetention > 0) jobs.push(compactAutomatically(deps, stop));
   return jobs;
 }

@@ -4,7 +4,6 @@
  * stops, so that its next start repairs the database (repair.ts): when the repair can succeed without
  * a pause of the cluster's writes, or when the member is of no more use.
  */
-import { electionTimeoutMs } from "../../config/index.ts";
 import { hexId } from "../../lib/bytes.ts";
 import { type DamageError, DivergenceError } from "../../lib/damage.ts";
 import { quorumOf } from "../../lib/quorum.ts";
@@ -40,7 +39,7 @@ interface DamageDeps {
   readonly env: Pick<Environment, "clock" | "config" | "logger">;
   readonly cluster: Cluster;
   readonly backend: Pick<Backend, "fileSizes">;
-  readonly leadership: Pick<Leadership, "isLocal" | "leaderId" | "progress" | "transfer">;
+  readonly leadership: Pick<Leadership, "isLocal" | "leaderId" | "progress" | "transferInTime">;
   readonly transport: Pick<Transport, "activeSinceMs" | "memberVersion">;
   readonly storage: LocalRaft["storage"];
   committedIndex(): number;
@@ -118,7 +117,7 @@ export class Damage {
     for (;;) {
       await env.clock.sleep(env.config.tickMs, stop);
       if (!this.hasPeers) continue;
-      const owesSnapshot = leadership.isLocal && (await this.#handOver(stop)) === "owes a snapshot";
+      const owesSnapshot = leadership.isLocal && (await this.#handOver()) === "owes a snapshot";
       // It cannot send one, but during its repair it sends the entries that are only in its files.
       if (this.isHalted || owesSnapshot) return damage;
       if (this.#shortage() !== undefined || this.#standsInForVoter) continue;
@@ -136,8 +135,8 @@ export class Damage {
   }
 
   /** Hands over to a sound voter that has what is committed now: writes are dropped while it gets the rest. */
-  async #handOver(stop: AbortSignal): Promise<"owes a snapshot" | undefined> {
-    const { cluster, env, leadership, storage } = this.#deps;
+  async #handOver(): Promise<"owes a snapshot" | undefined> {
+    const { cluster, leadership, storage } = this.#deps;
     const commit = this.#deps.committedIndex();
     let owesSnapshot = false;
     for (const { id } of cluster.votingMembers()) {
@@ -145,10 +144,7 @@ export class Damage {
       if (!progress) continue;
       owesSnapshot ||= progress.state === "snapshot" || progress.next < storage.firstIndex();
       if (progress.match < commit) continue;
-      const deadline = new AbortController();
-      const timer = env.clock.after(electionTimeoutMs(env.config), () => deadline.abort());
-      await leadership.transfer(id, deadline.signal).catch(() => stop.throwIfAborted());
-      timer.cancel();
+      await leadership.transferInTime(id);
     }
     return owesSnapshot && leadership.isLocal ? "owes a snapshot" : undefined;
   }

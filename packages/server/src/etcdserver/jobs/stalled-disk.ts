@@ -1,0 +1,36 @@
+/**
+ * Hands the leadership over while the leader's own disk hangs. Such a leader still sends heartbeats, and its followers
+ * commit without it. But it applies nothing, so it can neither renew nor expire new leases.
+ */
+import { electionTimeoutMs } from "../../config/index.ts";
+import { hexId } from "../../lib/bytes.ts";
+import type { Leadership } from "../consensus/leadership.ts";
+import type { Environment } from "../environment.ts";
+
+export interface StalledDiskDeps {
+  readonly env: Pick<Environment, "clock" | "config" | "logger">;
+  readonly leadership: Pick<Leadership, "isLocal" | "progress" | "transferInTime">;
+  committedIndex(): number;
+  /** Returns the last index that is on this member's disk. */
+  savedIndex(): number;
+}
+
+export async function handOverWhileDiskStalls(deps: StalledDiskDeps, stop: AbortSignal): Promise<void> {
+  const { env, leadership } = deps;
+  let stalledAt: number | undefined;
+  for (;;) {
+    await env.clock.sleep(electionTimeoutMs(env.config), stop);
+    const [committed, saved] = [deps.committedIndex(), deps.savedIndex()];
+    const wasStalled = stalledAt === saved;
+    stalledAt = leadership.isLocal && committed > saved ? saved : undefined;
+    if (!wasStalled || stalledAt === undefined) continue;
+    const [id] = [...leadership.progress()].find(([, { isLearner, match }]) => !isLearner && match >= committed) ?? [];
+    if (id === undefined) continue;
+    env.logger.warn("transferring leadership, because a sync of the write-ahead log hangs", {
+      "saved-index": saved,
+      "committed-index": committed,
+      "transferee-member-id": hexId(id),
+    });
+    await leadership.transferInTime(id);
+  }
+}
