@@ -391,6 +391,16 @@ it("a member that joins does not date earlier changes to its arrival", async () 
   await untilLine(file, { revision: 2, replayed: true });
   const args = ["--endpoints", cluster.slots[0]?.endpoint as string, "history", "early", "--audit", logs];
   expect(await must("etcdctl", args)).toContain("by a client without a name before 2");
+
+  const [voter] = cluster.slots as [Slot];
+  await voter.member?.stop();
+  voter.flags = [...voter.flags, "--force-new-cluster", "--audit-log", `${voter.dataDir}.audit`];
+  await cluster.restart(voter);
+  await untilLine(`${voter.dataDir}.audit`, {
+    op: "MemberRemove",
+    forced: true,
+    targetMember: learner.id?.toString(16),
+  });
 });
 
 it("a member marks the time without its log after a rotation, but not the changes that it excludes", async () => {

@@ -228,11 +228,13 @@ export class Audit {
     this.#origins.clear();
     this.#revisionBefore = this.#deps.store.currentRevision;
     const source = this.#sourceOf(this.#ids.numberOf(change.id));
-    // No request is behind the entries that found a cluster.
-    if (change.id === 0n || entry.index <= this.#loggedIndex) return;
+    // No request is behind the entries that found a cluster, nor behind the removals of --force-new-cluster.
+    const isForced = change.id === 0n && change.type === ConfChangeType.ConfChangeRemoveNode;
+    if ((change.id === 0n && !isForced) || entry.index <= this.#loggedIndex) return;
     const { op, request } = memberRequest(change);
     const fields = requestFields(op, request, undefined, this.isReadLogged);
-    this.#writeApplied(entry, op, `${source}${this.#originOf(change.id)}${fields}`, error, source);
+    const who = isForced ? ',"forced":true' : source + this.#originOf(change.id);
+    this.#writeApplied(entry, op, who + fields, error, source);
   }
 
   /** Returns whether the error is the result of an entry, and thus has a line. */
