@@ -1,3 +1,5 @@
+import { readdirSync } from "node:fs";
+import { dirname } from "node:path";
 import { alignColumns, badArgs, exitSilently, flag, shellCommand, terminalText } from "@etcd-ts/cli";
 import { renderTable } from "@etcd-ts/cli/table";
 import { type Copy, type Inspected, inspectDataDirs } from "@etcd-ts/server/storage";
@@ -48,14 +50,17 @@ export const inspect = () =>
         io.out.write(`\n${inspected.copies.map(describe).join("")}\n${next.text}\n`);
         for (const each of next.commands) io.out.write(`  ${each}\n`);
       }
-      if (inspected.copies[0]?.problem !== undefined) throw exitSilently(LOST);
+      if (!isUsable(inspected.copies[0])) throw exitSilently(LOST);
     });
+
+/** A new member that was stopped before its first entry has no problem, but no data either. */
+const isUsable = (copy: Copy | undefined): copy is Copy => copy?.problem === undefined && Boolean(copy?.committedIndex);
 
 const idText = (id: bigint | undefined): string => (id === undefined ? "unknown" : hex(id));
 
 function rowOf({ verified, committedIndex, problem, lacks }: Copy, i: number): readonly string[] {
   const { memberId, term, consistentIndex, revision } = verified;
-  const state = problem ?? (lacks === 0 ? "newest" : `${entries(lacks)} behind`);
+  const state = problem ?? (committedIndex === 0 ? "empty" : lacks === 0 ? "newest" : `${entries(lacks)} behind`);
   return [String(i + 1), idText(memberId), ...[term, committedIndex, consistentIndex, revision].map(String), state];
 }
 
@@ -78,15 +83,33 @@ const hasOnlyDatabase = ({ problem, verified: { backend, database, findings } }:
   backend !== "none" &&
   !findings.some(({ severity, path }) => severity === "lost" && path === database);
 
+/** Returns whether only the database is damaged, and no snapshot has cut off the start of the log. */
+function hasOnlyLog({ problem, verified: { backend, commit, database, findings } }: Copy): boolean {
+  if (problem !== "damaged" || backend !== "lmdb" || commit === 0) return false;
+  if (findings.some(({ severity, path }) => severity === "lost" && path !== database)) return false;
+  return !readdirSync(dirname(database)).some((name) => name.includes(".snap"));
+}
+
+/** Returns how to continue from a damaged directory, which loses less than a restore. */
+function rescueText(copies: readonly Copy[]): string | undefined {
+  const at = copies.findIndex((copy) => hasOnlyDatabase(copy) || hasOnlyLog(copy));
+  const copy = copies[at];
+  if (!copy) return undefined;
+  const [part, step] = hasOnlyDatabase(copy)
+    ? ["a sound database", "its log"]
+    : ["a complete log", "member/snap/db.lmdb"];
+  return (
+    `Directory ${at + 1} has ${part}, which may be newer than any snapshot. To continue from it, copy the\n` +
+    `directory, move ${step} away, and start the member once with --force-new-cluster.\nOtherwise, restore`
+  );
+}
+
 function nextStep({ copies, clusterId, voters, quorum }: Inspected): { text: string; commands: string[] } {
   const [newest] = copies;
-  if (!newest || newest.problem !== undefined) {
-    const at = copies.findIndex(hasOnlyDatabase);
-    const otherWay =
-      `Directory ${at + 1} has a sound database, which may be newer than any snapshot. To continue from it, copy the\n` +
-      "directory, move its log away, and start the member once with --force-new-cluster.\nOtherwise, restore";
+  if (!isUsable(newest)) {
+    const otherWay = rescueText(copies);
     return {
-      text: `None of these directories is usable${at < 0 ? ". Restore" : ` as it is.\n${otherWay}`} the latest snapshot of the cluster:`,
+      text: `None of these directories is usable${otherWay ? ` as it is.\n${otherWay}` : ". Restore"} the latest snapshot of the cluster:`,
       commands: ["etcdutl snapshot restore SNAPSHOT --all --initial-cluster NAME=URL,... --data-dir NEW_DIR"],
     };
   }
