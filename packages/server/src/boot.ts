@@ -7,7 +7,7 @@ import { deferred, yieldToEventLoop } from "./lib/wait.ts";
 import type { Tracing } from "./tracing.ts";
 import { dataDirPaths, walExists } from "./storage/index.ts";
 import { configFields, urlFields } from "./boot/log-fields.ts";
-import { startMember } from "./boot/member.ts";
+import { startMember, withoutOneTimeSettings } from "./boot/member.ts";
 import type { BootDeps, MemberDeps, RunningEtcd } from "./boot/types.ts";
 
 export { startMember };
@@ -35,7 +35,7 @@ export async function startEtcd(given: Config, deps: BootDeps): Promise<RunningE
   if (tracing) logger.info("distributed tracing setup enabled");
   try {
     const { config, peerServerName } = await discoverIfNew(given, deps);
-    logger.info("starting an etcd server", await configFields(config));
+    logger.info("starting an etcd server", await configFields(withoutOneTimeSettings(config, deps)));
     // Connections that were opened during the start or a repair must reach the member afterwards.
     let peerHandler: HttpTransport["handler"];
     const servePeers = (handler: HttpTransport["handler"]): Promise<void> => {

@@ -159,6 +159,10 @@ describe("a member with peers", () => {
     await wiped.ended();
     expect(wiped.process.exitCode).toBe(1);
     expect(wiped.log).toMatch(/"fatal".*has lost log entries that it had acknowledged.*etcdctl member replace/);
+    expect(await run("etcdutl", ["inspect", c.dataDir])).toMatchObject({
+      code: 20,
+      stdout: expect.stringMatching(/ empty\n/),
+    });
   }, 240_000);
 
   test("exits with advice if its log is an older copy too", async () => {
@@ -209,6 +213,9 @@ describe("a member with peers", () => {
     await cluster.settledHash();
     await Promise.all(cluster.slots.map(({ member }) => member?.stop()));
     expect(cluster.slots.map(damage)).toEqual([true, true, true]);
+    expect((await run("etcdutl", ["inspect", a.dataDir])).stdout).toMatch(
+      /has a complete log.*move member\/snap\/db.lmdb away/s,
+    );
     await Promise.all(cluster.slots.map((slot) => cluster.restart(slot)));
     for (const slot of cluster.slots) await expectRepaired(cluster, slot);
     expect(cluster.logs(1000)).toMatch(/rebuilding the database from the log.*verified the database/s);
@@ -271,6 +278,17 @@ describe("a member with peers", () => {
     fs.writeFileSync(marker, "");
     await cluster.restart(b);
     expect(b.member?.log).toMatch(/verified the database against other members.*ready to serve client requests/s);
+  }, 240_000);
+
+  test("founds no cluster if its log has disappeared before its repair", async () => {
+    await using cluster = await TestCluster.start({ ...FAST, bins: threeOfOurs });
+    const [a] = cluster.slots as [Slot];
+    await fill(a);
+    await until("the value is in the file", () => damage(a));
+    fs.renameSync(path.join(a.dataDir, "member/wal"), `${a.dataDir}.wal`);
+    await ctl(a, "get", "account");
+    await a.member?.ended();
+    expect(a.member?.log).toMatch(/"fatal".*the write-ahead log has disappeared/);
   }, 240_000);
 
   test("serves no changed byte, and does not diverge", async () => {

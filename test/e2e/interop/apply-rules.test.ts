@@ -5,6 +5,7 @@ import {
   httpGet,
   httpRequest,
   Member,
+  must,
   ourBin,
   realBin,
   recordedBin,
@@ -177,6 +178,8 @@ describe.each([
       await enableAuth(etcd);
       await as("sensor", etcd, "kv/txn", withPrevious("in/previous")[2]);
       await etcd.kill();
+      // One of the two ways in which the database is converted.
+      if (isLenient) await must("etcdutl", ["migrate", "--data-dir", dataDir, "--to", "lmdb"]);
       for (let attempt = 0; attempt < 2; attempt++) {
         await using refusing = await Member.launch({ dataDir });
         await refusing.ended();
@@ -211,6 +214,8 @@ describe.each([
       await enableAuth(etcd);
       await as("sensor", etcd, "kv/txn", withRange("sensor", "in/read")[2]);
       await untilSays(ours, "the other members disagree");
+      await untilSays(ours, `they have diverged, so replace those that differ from the leader`);
+      await untilSays(ours, `--apply-rules-of=${release}`);
       await untilSays(ours, "it has no snapshot to send");
       expect([await has(etcd, "in/read"), await has(other, "in/read")]).toEqual([false, true]);
       await ours.member?.stop();

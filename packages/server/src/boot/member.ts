@@ -27,16 +27,13 @@ import type { BootDeps, RunningMember, Start } from "./types.ts";
 
 const RECOMMENDED_REQUEST_BYTES_MAX = 10 * 1024 * 1024;
 
-/** What replaces the settings that are meant for one start, when a member starts again within its process. */
-const ON_RESTART = {
-  forceNewCluster: false,
-  applyRulesOf: "",
-  bootstrapDefragThresholdMegabytes: 0,
-} as const satisfies Partial<Config>;
+/** Drops the settings that are meant for one start, if the member starts again within its process. */
+export const withoutOneTimeSettings = (config: Config, { knownDamage }: BootDeps): Config =>
+  knownDamage ? { ...config, forceNewCluster: false, applyRulesOf: "", bootstrapDefragThresholdMegabytes: 0 } : config;
 
 /** Starts a member without ports, for tests and for embedding with another transport. */
 export async function startMember(given: Config | ServerConfig, deps: BootDeps): Promise<RunningMember> {
-  const config: Config = { ...defaultServerConfig(given.dataDir), ...given, ...(deps.knownDamage && ON_RESTART) };
+  const config = withoutOneTimeSettings({ ...defaultServerConfig(given.dataDir), ...given }, deps);
   const { logger } = deps;
   if (config.maxRequestBytes > RECOMMENDED_REQUEST_BYTES_MAX) {
     logger.warn("exceeded recommended request limit", {

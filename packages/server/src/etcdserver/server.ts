@@ -215,6 +215,7 @@ export class Server {
       state: { alarms, auth: auth.store, store },
       startIndex: start.lastIndex,
       otherMembers: () => this.#witnesses(),
+      leaderId: () => this.#loop.leaderId,
       phase: () => (!this.#isReady ? "starting" : catchUp.running ? "behind" : "current"),
       verify: () => this.#verifySoon(),
     });

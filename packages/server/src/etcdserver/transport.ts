@@ -11,6 +11,8 @@ export interface PeerVersion {
   readonly cluster: string;
   readonly isDamaged?: true;
   readonly defragTurn?: string;
+  /** It runs some release of this server. */
+  readonly isEtcdTs?: true;
   /** It applies disputed entries as the other members do (apply/disputes.ts). */
   readonly followsPeers?: true;
 }

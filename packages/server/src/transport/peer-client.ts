@@ -161,6 +161,8 @@ export class PeerClient {
       server,
       cluster,
       ...(answer?.headers[DAMAGED_HEADER] !== undefined && { isDamaged: true }),
+      // Earlier releases have no header of their own. But all send this answer in chunks, which etcd never does.
+      ...(answer?.headers["transfer-encoding"] === "chunked" && { isEtcdTs: true }),
       ...(answer?.headers[FOLLOWS_HEADER] !== undefined && { followsPeers: true }),
       ...(typeof defragTurn === "string" && { defragTurn }),
     };

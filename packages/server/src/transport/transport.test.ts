@@ -559,7 +559,12 @@ describe("the peer port", () => {
     const urls = ["http://127.0.0.1:1", url];
     expect(await client.members(urls)).toEqual({ clusterId: CLUSTER_ID, members });
     expect(membersFromJson(list.text)).toEqual(members);
-    expect(await client.versions(urls)).toEqual({ server: "3.5.16", cluster: "3.5.0", followsPeers: true });
+    expect(await client.versions(urls)).toEqual({
+      server: "3.5.16",
+      cluster: "3.5.0",
+      isEtcdTs: true,
+      followsPeers: true,
+    });
     expect(await client.isDowngradeEnabled(urls)).toBe(true);
     const hashKv = (at: string, revision: number, clusterId: string) =>
       client.hashKv(at, revision, clusterId, new AbortController().signal);

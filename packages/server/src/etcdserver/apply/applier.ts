@@ -13,7 +13,7 @@ import type { Logger } from "../../lib/log.ts";
 import type { Lessor } from "../../lease/index.ts";
 import type { InternalRaftRequest } from "../../pb/etcdserverpb.ts";
 import type { BackendTxn } from "../../storage/index.ts";
-import { checkAdmission, OWN_RULES, withoutRanges } from "./admission.ts";
+import { checkAdmission, OWN_RULES } from "./admission.ts";
 import { alarmName } from "./alarms.ts";
 import { costOfPut, costOfTxn, LEASE_OVERHEAD_BYTES } from "./quota.ts";
 import type { StateMachine } from "./state-machine.ts";
@@ -51,11 +51,7 @@ export function applyRequest(
 ): ApplyResult {
   try {
     if (applyMembership(deps, tx, request)) return {};
-    if (options.isAdmitted) {
-      const admitted = request.txn ? { ...request, txn: withoutRanges(request.txn) } : request;
-      return applyOperation(deps, tx, admitted, options);
-    }
-    checkAdmission(deps, request, OWN_RULES);
+    if (!options.isAdmitted) checkAdmission(deps, request, OWN_RULES);
     return applyOperation(deps, tx, request, options);
   } catch (error) {
     if (error instanceof EtcdError) return { error };

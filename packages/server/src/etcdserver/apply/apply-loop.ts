@@ -23,7 +23,7 @@ import { APPLY_CHUNK_ENTRIES, APPLY_CHUNK_MS, APPLY_GROUP_ENTRIES } from "../lim
 import type { Proposals } from "../consensus/proposals.ts";
 import { warnSlowRequest } from "../trace.ts";
 import type { Transport } from "../transport.ts";
-import { disputedRefusal } from "./admission.ts";
+import { disputedRefusal, withoutRanges } from "./admission.ts";
 import { type ApplyDeps, type ApplyResult, applyMembership, applyRequest } from "./applier.ts";
 import type { CatchUp } from "./catch-up.ts";
 import { applyConfChange } from "./conf-change.ts";
@@ -338,13 +338,14 @@ export class ApplyLoop {
     const isAdmitted = settled?.isApplied === true;
     // The caller may not see the response, nor be told of a refusal. Its timeout says that the outcome is unknown.
     const answered = isAdmitted ? undefined : requestNumber;
-    const result = applyRequest(deps, tx, request, { index, isAwaited: answered !== undefined, isAdmitted });
+    const run = isAdmitted && request.txn ? { ...request, txn: withoutRanges(request.txn) } : request;
+    const result = applyRequest(deps, tx, run, { index, isAwaited: answered !== undefined, isAdmitted });
     if (result.error && !result.response && !result.resume && !settled && disputedRefusal(deps, request)) {
       this.#disputed = { index, request };
       return;
     }
     if (request.clusterMemberAttrSet) this.#deps.disputes.memberStarted(request.clusterMemberAttrSet.memberId);
-    this.#afterSlice({ request, entry, requestNumber: answered, startMs: this.#lapMs }, result);
+    this.#afterSlice({ request: run, entry, requestNumber: answered, startMs: this.#lapMs }, result);
   }
 
   /** A separate method, so that single-slice entries do not allocate the closure's context. */

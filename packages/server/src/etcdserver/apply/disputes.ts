@@ -29,6 +29,7 @@ export interface DisputesDeps {
   readonly startIndex: number;
   readonly stop: AbortSignal;
   otherMembers(): readonly bigint[];
+  leaderId(): bigint;
   /** Returns whether the member is starting, catching up, or applying entries as they are committed. */
   phase(): "starting" | "behind" | "current";
   /** Has the hash compared with the other members. Resolves once a restart would do that too. */
@@ -39,6 +40,9 @@ interface Verdict {
   readonly isApplied: boolean;
   readonly isKnown: boolean;
 }
+
+const NAME_A_RELEASE =
+  "to decide it, start this member once with --apply-rules-of=VERSION, the release of etcd to agree with";
 
 const changesKeys = ({ put, deleteRange, txn, leaseRevoke }: InternalRaftRequest): boolean =>
   (put ?? deleteRange ?? txn ?? leaseRevoke) !== undefined;
@@ -58,16 +62,16 @@ export class Disputes {
   /** Notes that a member has published itself. Each start does that, and only a start changes the release. */
   memberStarted(id: bigint): void {
     this.#deps.state.alarms.startedSinceChange.add(id);
+    this.#versions.delete(id);
     void this.#ask();
   }
 
   /** Resolves with whether to apply the request. Rejects with DivergenceError if that cannot be known. */
   async settle(index: number, request: InternalRaftRequest): Promise<boolean> {
     const { env, verify } = this.#deps;
-    const unknown = (reason: string): DivergenceError =>
+    const unknown = (reason: string, advice = NAME_A_RELEASE): DivergenceError =>
       new DivergenceError(
-        `releases of etcd give different results for entry ${index}, a ${requestKind(request)}, and ${reason}; ` +
-          "to decide it, start this member once with --apply-rules-of=VERSION, the release of etcd to agree with",
+        `releases of etcd give different results for entry ${index}, a ${requestKind(request)}, and ${reason}; ${advice}`,
       );
     const { isApplied, isKnown } = await this.#verdict(index, request, unknown);
     if (isApplied && addsLongName(request)) {
@@ -87,7 +91,11 @@ export class Disputes {
     return isApplied;
   }
 
-  async #verdict(index: number, request: InternalRaftRequest, unknown: (reason: string) => Error): Promise<Verdict> {
+  async #verdict(
+    index: number,
+    request: InternalRaftRequest,
+    unknown: (reason: string, advice?: string) => Error,
+  ): Promise<Verdict> {
     const { env, markers, otherMembers, phase, startIndex, state } = this.#deps;
     const isAdmitted = (rules: Rules): boolean => !refusalBy(state, request, rules);
     if (env.config.applyRulesOf !== "" && phase() === "starting") {
@@ -114,7 +122,13 @@ export class Disputes {
       const texts = votes.map(
         ({ id, answer, isApplied }) => `${hexId(id)} (${answer.server}) ${isApplied ? "applies" : "refuses"} it`,
       );
-      throw unknown(`the other members disagree: ${texts.join(", ")}`);
+      const leader = votes.find(({ id }) => id === this.#deps.leaderId()) ?? first;
+      const release = leader?.isApplied ? leader.answer.server : "etcd-ts";
+      throw unknown(
+        `the other members disagree: ${texts.join(", ")}`,
+        "they have diverged, so replace those that differ from the leader; " +
+          `without the leader's snapshot, start this member once with --apply-rules-of=${release} to agree with it`,
+      );
     }
     // What etcd does for these two rules also depends on its last restart, and on whether its client still waits.
     const dependsOn = (rule: keyof Rules): boolean =>
@@ -133,7 +147,7 @@ export class Disputes {
     if (answer.followsPeers) return undefined;
     const version = parseVersion(answer.server);
     // Earlier releases of this server always apply by their own rules.
-    if (!version || answer.defragTurn !== undefined) return OWN_RULES;
+    if (!version || answer.isEtcdTs) return OWN_RULES;
     const rules = rulesOf(version);
     return {
       ...rules,

@@ -37,7 +37,7 @@ export class Verification {
   #requests = 0;
   #running: Promise<void> | undefined;
   /** Revisions of members that lacked writes of this one in the last round. */
-  readonly #behind = new Map<bigint, number>();
+  #behind = new Map<bigint, number>();
   #timeoutMs: number;
 
   constructor(deps: VerificationDeps) {
@@ -79,7 +79,9 @@ export class Verification {
     const { cluster, env, leaderId } = this.#deps;
     const others = cluster.members().filter(({ id }) => id !== cluster.localId);
     if (others.every(({ isLearner }) => isLearner)) return true;
-    const results = await Promise.allSettled(others.map((member) => this.#compare(member)));
+    const wasBehind = this.#behind;
+    this.#behind = new Map();
+    const results = await Promise.allSettled(others.map((member) => this.#compare(member, wasBehind.get(member.id))));
     const comparisons: Comparison[] = [];
     for (const result of results) {
       if (result.status === "rejected" && result.reason instanceof DamageError) throw result.reason;
@@ -97,11 +99,9 @@ export class Verification {
   }
 
   /** Returns undefined if the two members cannot be compared now. */
-  async #compare(member: Member): Promise<Comparison | undefined> {
+  async #compare(member: Member, wasBehindAt: number | undefined): Promise<Comparison | undefined> {
     const { store, stop, transport, untilCurrent } = this.#deps;
     const { id } = member;
-    const wasBehindAt = this.#behind.get(id);
-    this.#behind.delete(id);
     if (transport.activeSinceMs(id) === undefined) return undefined;
     await untilCurrent();
     const revision = store.currentRevision;
@@ -111,7 +111,7 @@ export class Verification {
     if (!theirs) return undefined;
     const differs = (text: string): Comparison => ({ id, difference: `member ${hexId(id)} ${text}` });
     if (theirs.currentRevision < revision) {
-      if (wasBehindAt !== undefined && wasBehindAt === theirs.currentRevision)
+      if (wasBehindAt === theirs.currentRevision)
         return differs(`is at revision ${theirs.currentRevision} instead of ${revision}`);
       // etcd 3.4 has no such read, and may only be late.
       this.#behind.set(id, theirs.currentRevision);

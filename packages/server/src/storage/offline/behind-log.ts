@@ -48,6 +48,12 @@ export async function compareWithLog(database: NamedPath, walDir: NamedPath, log
   });
 }
 
+/** Returns whether the log has requests that the database lacks; false if the log cannot be read. */
+export async function isBehindLog(database: string, walDir: string): Promise<boolean> {
+  const log = await lastRequests(walDir).catch(() => undefined);
+  return log !== undefined && log.last > (indexOfDatabase(database) ?? 0);
+}
+
 /** Returns the index of the last request, and of the last one that is known to be committed. */
 async function lastRequests(walDir: string): Promise<{ readonly last: number; readonly committed: number }> {
   const start = (await validSnapshots(walDir)).at(-1) ?? { index: 0, term: 0 };

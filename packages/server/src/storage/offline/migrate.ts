@@ -28,6 +28,8 @@ import { patchMeta } from "../bolt/patch.ts";
 import { type DataDirPaths, dataDirPaths } from "../data-dir/data-dir.ts";
 import { realPath } from "../file-system.ts";
 import { lockDataDir, lockForReading, refuseIfFilesAreLocked } from "../data-dir/lock.ts";
+import { markersIn } from "../data-dir/marker.ts";
+import { isBehindLog } from "./behind-log.ts";
 import { removeMigrationNote, writeMigrationNote } from "../data-dir/migration-note.ts";
 import { readWal, validSnapshots, type WalContent } from "../wal/index.ts";
 import { type Converted, convert } from "../convert/convert.ts";
@@ -269,6 +271,8 @@ export async function migrateEngine(options: MigrateEngineOptions): Promise<Engi
   requireSpace(paths.snapDir, bytesToWrite({ path: old, from, to }), options);
   if (options.isDryRun) return { ...result, afterBytes: beforeBytes, hash: 0 };
   logger.info("migrating database", { from: old, to: fresh, ...logFields });
+  // After a kill, the server must know that the rest of the log is etcd's.
+  if (to === "lmdb" && (await isBehindLog(old, paths.walDir))) await markersIn(paths.snapDir).etcdLog.set();
   const { sizeBytes: afterBytes, hash } = await writeVerified(store, paths, to, job);
   await job.files.removeTree(old);
   // LMDB's lock file is useless without its database.
