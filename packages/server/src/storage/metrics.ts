@@ -1,17 +1,41 @@
 /** Metrics of the WAL, the backend and snapshot files, with etcd's names and buckets. */
+import { systemClock } from "../lib/clock.ts";
 import { exponentialBounds, gauge, type Registry } from "../lib/metrics.ts";
 import type { BackendObserver } from "./backend/index.ts";
 import type { SnapObserver } from "./snap/index.ts";
 import type { WalObserver } from "./wal/index.ts";
 
+/** Adds a gauge of how long an operation has been running. A histogram shows one that hangs only when it ends. */
+function runningGauge(registry: Registry, name: string, what: string): { begin(): void; end(): void } {
+  let sinceMs: number | undefined;
+  const seconds = (): number => (sinceMs === undefined ? 0 : (systemClock.monotonicMs() - sinceMs) / 1000);
+  registry.collect(() => [
+    gauge(name, `Time for which the current ${what} has been running; 0 without one.`, seconds()),
+  ]);
+  return {
+    begin: () => {
+      sinceMs = systemClock.monotonicMs();
+    },
+    end: () => {
+      sinceMs = undefined;
+    },
+  };
+}
+
 export function walMetrics(registry: Registry): WalObserver {
   let written = 0;
   registry.collect(() => [gauge("etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL.", written)]);
+  const running = runningGauge(registry, "etcd_ts_wal_fsync_running_seconds", "sync of the WAL");
+  const synced = registry.duration(
+    "etcd_disk_wal_fsync_duration_seconds",
+    "The latency distributions of fsync called by WAL.",
+  );
   return {
-    synced: registry.duration(
-      "etcd_disk_wal_fsync_duration_seconds",
-      "The latency distributions of fsync called by WAL.",
-    ),
+    syncing: running.begin,
+    synced: (durationMs) => {
+      running.end();
+      synced(durationMs);
+    },
     wrote: (bytes) => {
       written += bytes;
     },
@@ -23,8 +47,13 @@ export function backendMetrics(registry: Registry): BackendObserver {
     "etcd_disk_backend_commit_duration_seconds",
     "The latency distributions of commit called by backend.",
   );
+  const running = runningGauge(registry, "etcd_ts_backend_commit_running_seconds", "commit of the database");
   return {
-    committed: ({ durationMs }) => committed(durationMs),
+    committing: running.begin,
+    committed: ({ durationMs }) => {
+      running.end();
+      committed(durationMs);
+    },
     defragmenting: registry.flag("etcd_disk_defrag_inflight", "1 during a defragmentation, otherwise 0."),
     defragmented: registry.duration(
       "etcd_disk_backend_defrag_duration_seconds",

@@ -285,6 +285,7 @@ export class LmdbBackend extends TableReader implements Backend, BackendTxn {
     this.#open = new Layer(this.#pool);
     this.layers = [this.#open, layer];
     const replayed = this.#replay?.commit(layer);
+    this.#options.observer?.committing?.();
     this.#lastCommit = this.#file.committer.commit(layer).then(
       ({ sizes, durationMs }) => {
         this.#options.observer?.committed?.({ operations: layer.operations, durationMs });

@@ -173,6 +173,8 @@ export interface Backend extends BackendReader, AsyncDisposable {
 
 /** Callbacks for recording metrics. Durations in milliseconds. */
 export interface BackendObserver {
+  /** The commit of a batch has begun. */
+  committing?(): void;
   /** A batch became durable: its number of operations, and the time for sorting, writing and syncing it. */
   committed?(batch: { readonly operations: number; readonly durationMs: number }): void;
   defragmenting?(isRunning: boolean): void;

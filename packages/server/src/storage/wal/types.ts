@@ -11,6 +11,8 @@ export const SEGMENT_BYTES = 64_000_000;
 
 /** Callbacks for recording metrics. */
 export interface WalObserver {
+  /** A sync has begun in another thread. */
+  syncing?(): void;
   /** Duration of an fdatasync (or fsync of the directory), including failed ones. */
   synced?(durationMs: number): void;
   /** Bytes written to the operating system. */

@@ -410,6 +410,7 @@ export class WalWriter implements Wal {
     const { clock } = this.#options;
     const start = clock.monotonicMs();
     failpoint("walBeforeSync");
+    this.#options.observer?.syncing?.();
     try {
       await sync();
     } finally {

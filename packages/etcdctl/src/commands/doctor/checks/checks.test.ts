@@ -31,6 +31,12 @@ test.each([
     "problem: disk sync (b): 1.6 ms on average, slowest over 512 ms (1000 times in 5 s)",
   ],
   [
+    "a sync that has not ended",
+    "b",
+    { metrics: [[], ["etcd_ts_wal_fsync_running_seconds 14"]] },
+    "problem: disk sync (b): one has been running for 14 s and has not ended, so the disk may hang",
+  ],
+  [
     "a slow disk in the past",
     "b",
     { metrics: [histogram(WAL, [0.03]), histogram(WAL, [0.03])] },

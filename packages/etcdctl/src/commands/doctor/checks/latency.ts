@@ -16,6 +16,8 @@ interface Limits {
 interface MeasuredStep extends Limits {
   readonly step: "disk sync" | "backend commit" | "apply" | "processor";
   readonly metric: string;
+  /** Gauge of the time for which the step has been running. Only etcd-ts has it. */
+  readonly running?: string;
   readonly command: string;
 }
 
@@ -27,12 +29,14 @@ export const measuredSteps: readonly MeasuredStep[] = [
     // etcd recommends 10 ms, and a disk with at least 50 syncs per second.
     ...{ step: "disk sync", noticeMs: 10, problemMs: 20, stallMs: STALL_MS },
     metric: "etcd_disk_wal_fsync_duration_seconds",
+    running: "etcd_ts_wal_fsync_running_seconds",
     command: "iostat -x 1 5",
   },
   {
     // etcd recommends 25 ms, and commits every 100 ms.
     ...{ step: "backend commit", noticeMs: 25, problemMs: 100, stallMs: 2 * STALL_MS },
     metric: "etcd_disk_backend_commit_duration_seconds",
+    running: "etcd_ts_backend_commit_running_seconds",
     command: "iostat -x 1 5",
   },
   {
@@ -51,13 +55,18 @@ export const measuredSteps: readonly MeasuredStep[] = [
 /** Finds members with a slow disk, slow requests or a busy processor. */
 export const checkDurations = ({ members, intervalMs }: Examination): readonly Finding[] =>
   members.flatMap((member) =>
-    measuredSteps.flatMap(({ step, metric, command, ...limits }): Finding[] => {
+    measuredSteps.flatMap(({ step, metric, running, command, ...limits }): Finding[] => {
+      const next = { next: command, nextOn: member.name };
+      const runningMs = 1000 * ((running && member.metrics?.last.value(running)) || 0);
+      if (runningMs >= limits.stallMs) {
+        const text = `one has been running for ${formatMs(runningMs)} and has not ended, so the disk may hang`;
+        return [{ step, severity: "problem", member: member.name, text, source: `metrics page: ${running}`, ...next }];
+      }
       const time = timing(member, metric);
       const severity = time && severityOf(time, limits);
       if (!time || !severity) return [];
       const effect = step === "disk sync" && isLeader(member) ? "; it is the leader, so each write waits for it" : "";
       const text = `${formatTiming(time, intervalMs)}${effect}`;
-      const next = { next: command, nextOn: member.name };
       return [{ step, severity, member: member.name, text, source: `metrics page: ${metric}`, ...next }];
     }),
   );
