@@ -53,7 +53,7 @@ const alias = variant === "grpc-js" ? { "./grpc/server.ts": reference } : {};
 const onlyEverydayCommands = {
   name: "only-everyday-commands",
   load: {
-    filter: { id: /etcdctl[\\/]src[\\/](?:program|complete|browse[\\/]search)\.ts$/ },
+    filter: { id: /etcdctl[\\/]src[\\/](?:program|complete|commands[\\/]get-from-source)\.ts$/ },
     handler: () => "export {};",
   },
 };

@@ -32,7 +32,14 @@ const MAY_IMPORT = {
   // Go's formats and error texts, which the server and the tools have in common.
   "formats/src/go": [],
   "cli/src": ["formats/src/go"],
-  "sources/src": ["cli/src", "formats/src/go", "kubernetes/src", "client/src", "client/src/wire"],
+  "sources/src": [
+    "cli/src",
+    "formats/src/go",
+    "kubernetes/src",
+    "kubernetes/src/yaml",
+    "client/src",
+    "client/src/wire",
+  ],
   "formats/src/audit": ["formats/src/go"],
   "sources/src/audit-history": ["cli/src", "formats/src/go", "formats/src/audit"],
   "formats/src/defrag-rule": [],

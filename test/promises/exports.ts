@@ -32,7 +32,8 @@ function entryPoints(root: string): [name: string, file: string][] {
     const { name, exports } = JSON.parse(fs.readFileSync(manifest, "utf8"));
     return Object.entries<Record<string, string>>(exports).flatMap(([subpath, conditions]): [string, string][] => {
       const source = conditions["etcd-ts-source"];
-      return source && fs.existsSync(path.join(root, "packages", folder, source))
+      // An entry without a built file is only for the other packages of this repository.
+      return source && conditions["default"] && fs.existsSync(path.join(root, "packages", folder, source))
         ? [[path.posix.join(name, subpath), path.join(root, "packages", folder, source)]]
         : [];
     });

@@ -36,6 +36,7 @@ export interface Base {
 
 /** Reasons for a base that retention looks at. */
 export const AUTH_CHANGED = "users or roles have changed";
+export const CHANGES_OUTGREW = "the changes have outgrown the last base";
 export const CLOCK_JUMPED = "the clock has jumped";
 
 /** What the writer says of itself at intervals. */
@@ -52,6 +53,9 @@ export interface WriterState extends Presence {
   /** The last frame. An idle cluster needs no new frame, so the coverage may go beyond the frame's own. */
   readonly head?: (Coverage & { readonly chain: number; readonly frame: number }) | undefined;
 }
+
+/** A description is small, so the time to read one from S3 is mostly waiting. */
+const BASES_READ_AT_ONCE = 16;
 
 export const STALE_MS = 30_000;
 
@@ -127,12 +131,19 @@ export async function readCatalog(repository: Repository): Promise<Catalog> {
     chains = await readChains(repository, readJson);
     spans = chains.flatMap((chain) => spansOf(chain, writer));
   }
-  return { chains, spans, writer, problems: [...new Set(problems)] };
+  return { chains, spans, writer, problems: [...new Set(problems)].sort() };
 }
 
 async function readChains(repository: Repository, readBase: (name: string) => Promise<Base | undefined>) {
   const chains = new Map<number, Chain>();
-  for (const object of await repository.store.list()) {
+  const objects = await repository.store.list();
+  const names = objects.flatMap(({ name }) => (parseName(name)?.kind === "base" ? name : [])).values();
+  const bases = new Map<string, Base | undefined>();
+  const readSome = async (): Promise<void> => {
+    for (const name of names) bases.set(name, await readBase(name));
+  };
+  await Promise.all(Array.from({ length: BASES_READ_AT_ONCE }, readSome));
+  for (const object of objects) {
     const named = parseName(object.name);
     if (!named) continue;
     const chain = chains.get(named.chain) ?? { number: named.chain, bases: [], segments: [], pruned: [], objects: [] };
@@ -140,7 +151,7 @@ async function readChains(repository: Repository, readBase: (name: string) => Pr
     chain.objects.push(object);
     if (named.kind === "segment") chain.segments.push({ ...named, ...object });
     if (named.kind === "pruned") chain.pruned.push(named.frame);
-    const base = named.kind === "base" ? await readBase(object.name) : undefined;
+    const base = bases.get(object.name);
     if (base) chain.bases.push(base);
   }
   return [...chains.values()]

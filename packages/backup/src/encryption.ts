@@ -1,11 +1,11 @@
 // Encryption in the age format. The writer needs only public keys; `age --decrypt` opens a base without our tools.
 import { Readable } from "node:stream";
-import { decodeText, readSmallFile } from "@etcd-ts/client/text";
+import { decodeText } from "@etcd-ts/client/text";
 import { Decrypter, Encrypter, identityToRecipient } from "age-encryption";
 import { errnoText } from "@etcd-ts/formats/go/errno";
+import { readKeyFile } from "./key-file.ts";
+import { decryptNatively, type NativeKey, nativeKey } from "./native-age.ts";
 import { RepositoryError } from "./store/object-store.ts";
-
-const IDENTITY_FILE_BYTES_MAX = 1024 * 1024;
 
 /** Encrypts or decrypts. */
 export interface Cipher {
@@ -33,11 +33,13 @@ export function encryptingFor(recipients: readonly string[]): Cipher {
 export async function decryptingWith(file: string, recipients: readonly string[], location: string): Promise<Cipher> {
   const decrypter = new Decrypter();
   const own: string[] = [];
+  const natives: NativeKey[] = [];
   for (const [number, line] of linesOf(file).entries()) {
     if (line === "" || line.startsWith("#")) continue;
     try {
       own.push(await identityToRecipient(line));
       decrypter.addIdentity(line);
+      natives.push(...[nativeKey(line)].filter((key) => key !== undefined));
     } catch (error) {
       throw new RepositoryError(`${file}: line ${number + 1} is not an age secret key`, { cause: error });
     }
@@ -46,12 +48,15 @@ export async function decryptingWith(file: string, recipients: readonly string[]
     const wanted = `${location} is encrypted for ${recipients.join(", ")}`;
     throw new RepositoryError(`${file} has the wrong key: ${wanted}; no moment can be restored without that key`);
   }
-  return { bytes: (input) => decrypter.decrypt(input), stream: (input) => decrypter.decrypt(webStream(input)) };
+  return {
+    bytes: async (input) => decryptNatively(input, natives) ?? decrypter.decrypt(input),
+    stream: (input) => decrypter.decrypt(webStream(input)),
+  };
 }
 
 function linesOf(file: string): string[] {
   try {
-    return decodeText(readSmallFile(file, IDENTITY_FILE_BYTES_MAX))
+    return decodeText(readKeyFile(file))
       .split("\n")
       .map((line) => line.trim());
   } catch (error) {

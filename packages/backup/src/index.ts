@@ -7,6 +7,7 @@ export {
   type Base,
   type Catalog,
   type Chain,
+  CHANGES_OUTGREW,
   CLOCK_JUMPED,
   isAlive,
   readCatalog,
@@ -16,8 +17,9 @@ export {
 } from "./catalog.ts";
 export { type Change, ContentWriter, type LeaseRecord, type Recorded } from "./content.ts";
 export { type Alarm, type Checkpoint, decodeFrames, encodeFrame, type Frame, type FrameHeader } from "./frame.ts";
+export { KEY_ON_INPUT, pipedKey } from "./key-file.ts";
 export { latestProblem, newestChainProblem, snapshotProblem } from "./losses.ts";
-export { chooseMoment, endText, type Moment, timesOf, wantedMoment } from "./moment.ts";
+export { chooseMoment, endText, type Moment, timesOf, type Wanted, wantedMoment } from "./moment.ts";
 export {
   baseName,
   type Coverage,
@@ -32,9 +34,9 @@ export {
 } from "./names.ts";
 export { announceReader, hasExited, ownPresence } from "./presence.ts";
 export { type Pruned, type PruneOptions, prune } from "./prune.ts";
-export { lastMomentText, readBase, readFrames, readRecorded } from "./read.ts";
+export { lastMomentText, readBase, readChanges, readFrames, readRecorded } from "./read.ts";
 export { isFarFewer, replacedSpans } from "./replaced.ts";
 export { type Place, Repository } from "./repository.ts";
 export { hasRule } from "./retention.ts";
 export { RepositoryError, UnusableObjectError } from "./store/object-store.ts";
-export { DAY_MS, HOUR_MS, parseSpan, parseTime, timeText, zoneText } from "./time.ts";
+export { DAY_MS, HOUR_MS, parseTime, timeText, zoneText } from "./time.ts";

@@ -5,7 +5,7 @@ import { pipeline } from "node:stream/promises";
 import { createGunzip, gunzipSync } from "node:zlib";
 import type { Pieces } from "./byte-reader.ts";
 import { type Base, readCatalog, type Span } from "./catalog.ts";
-import { decodeContent, type Recorded } from "./content.ts";
+import { type Change, decodeContent, type Recorded } from "./content.ts";
 import { decodeFrames, type Frame } from "./frame.ts";
 import { BUFFERED_BYTES_MAX } from "./limits.ts";
 import type { Segment } from "./names.ts";
@@ -136,6 +136,44 @@ export async function* readRecorded(repository: Repository, frame: PlacedFrame):
     if (frame.contentBytes > 0) yield* decodeContent(await unpack(repository, frame));
   } catch (error) {
     throw new UnusableObjectError(`${frame.path} cannot be read: ${(error as Error).message}`, { cause: error });
+  }
+}
+
+/** Revisions and times, all included. */
+export interface ChangeBounds {
+  /** Default: the first that the span has recorded. */
+  readonly from: number | undefined;
+  readonly to: number;
+  /** Frames that are entirely outside of these times are skipped. Those that are read yield all their changes. */
+  readonly sinceMs: number;
+  readonly untilMs: number;
+}
+
+/** Yields the changes of a span, oldest first and some at a time. Needs no base snapshot. */
+export async function* readChanges(repository: Repository, span: Span, bounds: ChangeBounds): AsyncGenerator<Change[]> {
+  const { from = 0, to, sinceMs, untilMs } = bounds;
+  const { periods, segments, bases } = span;
+  // After a clock was set back, any frame may have the time.
+  const isInOrder = periods.every((period, i) => period.sinceMs >= (periods[i - 1]?.untilMs ?? 0));
+  if (periods.every((period) => period.sinceMs > untilMs) || (isInOrder && periods.at(-1)!.untilMs < sinceMs)) return;
+  // A segment's last changes may be later than the end of its coverage, but not later than that of the next one.
+  const isLateEnough = (at: number): boolean => !isInOrder || (segments[at + 1]?.untilMs ?? sinceMs) >= sinceMs;
+  const wanted = segments.filter(
+    (each, at) => each.lastRevision >= from && each.afterRevision < to && isLateEnough(at),
+  );
+  const [first, base] = [wanted[0], bases[0]!];
+  if (!first) return;
+  const rest = { ...span, segments: segments.slice(segments.indexOf(first), segments.indexOf(wanted.at(-1)!) + 1) };
+  for await (const frame of readFrames(repository, rest, { ...base, frame: Math.max(base.frame, first.firstFrame) })) {
+    const { lastRevision, afterRevision } = frame.header;
+    if (lastRevision >= from && lastRevision > afterRevision) {
+      for await (const records of readRecorded(repository, frame)) {
+        yield records.filter(
+          (each): each is Change => each.kind === "change" && from <= each.revision && each.revision <= to,
+        );
+      }
+    }
+    if (lastRevision >= to || (isInOrder && frame.header.untilMs > untilMs)) return;
   }
 }
 

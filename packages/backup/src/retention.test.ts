@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { afterEach, expect, it, vi } from "vitest";
-import { AUTH_CHANGED, CLOCK_JUMPED, readCatalog } from "./catalog.ts";
+import { AUTH_CHANGED, CHANGES_OUTGREW, CLOCK_JUMPED, readCatalog } from "./catalog.ts";
 import { chooseMoment, timesOf } from "./moment.ts";
 import { ownPresence } from "./presence.ts";
 import { type PruneOptions, prune } from "./prune.ts";
@@ -183,3 +183,24 @@ it("pruning keeps every promised moment, and leaves no gap that looks like a los
     { seed: 1, numRuns: 150 },
   );
 });
+
+it.each<Partial<PruneOptions>>([{ counts: { last: 2 } }, { counts: { daily: 3 } }, { withinMs: 30 * HOUR_MS }])(
+  "bases that were saved for the size of the changes do not change what %j keeps",
+  async (options) => {
+    const keptHours = async (hasShortcuts: boolean) => {
+      const timeline = new Timeline(NOON_MS);
+      for (let hour = 1; hour <= 130; hour++) {
+        timeline.pass(HOUR_MS);
+        if (hour % 24 === 0) timeline.base();
+        else if (hasShortcuts && hour % 5 === 0) timeline.base(CHANGES_OUTGREW);
+      }
+      await pruneAt(timeline, options);
+      return Promise.all(
+        Array.from({ length: 130 }, (_, hour) => has(timeline, { timeMs: NOON_MS + (hour + 0.5) * HOUR_MS })),
+      );
+    };
+    const kept = await keptHours(false);
+    expect(new Set(kept).size).toBe(2);
+    expect(await keptHours(true)).toEqual(kept);
+  },
+);

@@ -1,5 +1,13 @@
 // Decides which moments stay, and so which bases. A moment needs the last base before it, and the changes since.
-import { AUTH_CHANGED, type Base, type Catalog, CLOCK_JUMPED, hasSnapshot, servesFromMs } from "./catalog.ts";
+import {
+  AUTH_CHANGED,
+  type Base,
+  type Catalog,
+  CHANGES_OUTGREW,
+  CLOCK_JUMPED,
+  hasSnapshot,
+  servesFromMs,
+} from "./catalog.ts";
 import type { Coverage } from "./names.ts";
 import { type CalendarRule, START_OF } from "./periods.ts";
 import { replacedSpans } from "./replaced.ts";
@@ -21,6 +29,8 @@ export interface Policy {
 /** A base, and the times that are restored from it. */
 interface Stretch {
   readonly base: Base;
+  /** The bases that were saved after it only to make restores faster. They count as part of it, and never on their own. */
+  readonly shortcuts: readonly Base[];
   readonly times: readonly Coverage[];
 }
 
@@ -31,13 +41,15 @@ export const hasRule = ({ counts, withinMs }: Policy): boolean =>
 function stretchesOf({ chains, spans }: Catalog): Stretch[] {
   return spans.flatMap(({ chain, bases, periods }) => {
     const intact = bases.filter((base) => hasSnapshot(chains.find(({ number }) => number === chain)!, base));
-    return intact.map((base, at) => {
-      const next = intact[at + 1];
+    const counted = intact.filter((base, at) => at === 0 || base.reason !== CHANGES_OUTGREW);
+    return counted.map((base, at) => {
+      const next = counted[at + 1];
+      const shortcuts = intact.slice(intact.indexOf(base) + 1, next && intact.indexOf(next));
       const times = periods.map((period) => ({
         sinceMs: Math.max(period.sinceMs, servesFromMs(base, period)),
         untilMs: next ? Math.min(period.untilMs, servesFromMs(next, period) - 1) : period.untilMs,
       }));
-      return { base, times: times.filter(({ sinceMs, untilMs }) => sinceMs <= untilMs) };
+      return { base, shortcuts, times: times.filter(({ sinceMs, untilMs }) => sinceMs <= untilMs) };
     });
   });
 }
@@ -48,7 +60,8 @@ export function keptBases(catalog: Catalog, policy: Policy, nowMs: number): Map<
   const all = stretchesOf(catalog).filter(({ base }) => !droppedChains.includes(base.chain));
   const kept = new Map<Base, string[]>();
   const keep = (stretches: readonly Stretch[], reason: string): void => {
-    for (const { base } of new Set(stretches)) kept.set(base, [...(kept.get(base) ?? []), reason]);
+    for (const base of new Set(stretches.flatMap((each) => [each.base, ...each.shortcuts])))
+      kept.set(base, [...(kept.get(base) ?? []), reason]);
   };
   keep(hasRule(policy) ? all.slice(-Math.max(1, counts.last ?? 0)) : all, "last");
   // Counting back from the newest moment keeps the history of a backup that has stopped, and needs no right clock here.

@@ -1,5 +1,5 @@
 import { afterEach, expect, it, vi } from "vitest";
-import { parseSpan, parseTime, timeText } from "./time.ts";
+import { parseTime, timeText } from "./time.ts";
 
 afterEach(() => vi.unstubAllEnvs());
 
@@ -49,16 +49,13 @@ it("parseTime() does not guess at a zone whose name has several meanings", () =>
   expect(() => parseInBerlin("Mon Jan  5 14:03:20 CST 2026")).toThrow("write an offset such as +01:00 for CST");
 });
 
-it("parseSpan() has plain spellings for minutes and months", () => {
-  expect(["6min", "6mo", "1y"].map(parseSpan)).toEqual([360_000, 186 * 86_400_000, 366 * 86_400_000]);
+it("parseTime() takes a duration without `ago`, but no months", () => {
+  expect(parseTime("2h", NOW, "since")).toBe(NOW - 7_200_000);
+  expect(() => parseTime("2mo", NOW, "since")).toThrow("is not a time");
 });
 
 it("timeText() is read back exactly", () => {
   vi.stubEnv("TZ", "America/St_Johns");
   expect(timeText(NOW + 7)).toBe("2026-01-05 20:00:00.007 -03:30");
   expect(parseTime(timeText(NOW + 7), 0, "to-time")).toBe(NOW + 7);
-});
-
-it("parseSpan() needs a unit", () => {
-  expect(["7d", "36h", "7", ""].map(parseSpan)).toEqual([604_800_000, 129_600_000, undefined, undefined]);
 });

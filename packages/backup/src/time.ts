@@ -1,45 +1,19 @@
 // Times as people write and read them. A time without a zone is in the zone of this machine.
-import { badArgs } from "@etcd-ts/cli";
+import { badArgs, parseSpan } from "@etcd-ts/cli";
 import { toIsoOrder } from "./time-spellings.ts";
 
 const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;
 export const DAY_MS = 24 * HOUR_MS;
 
-const UNITS: readonly (readonly [name: RegExp, ms: number])[] = [
-  [/^(s|secs?|seconds?)$/, 1000],
-  [/^(m|mins?|minutes?)$/, MINUTE_MS],
-  [/^(h|hours?)$/, HOUR_MS],
-  [/^(d|days?)$/, DAY_MS],
-  [/^(w|weeks?)$/, 7 * DAY_MS],
-];
-
-/** At their longest, so that what is kept for a month is kept for any month. */
-const LONG_UNITS: typeof UNITS = [
-  [/^(mo|months?)$/, 31 * DAY_MS],
-  [/^(y|years?)$/, 366 * DAY_MS],
-];
-
 const ABSOLUTE =
   /^(?:(\d{4}-\d\d-\d\d)(?:[t ]+|$))?(?:(\d\d?):(\d\d)(?::(\d\d)(?:[.,](\d+))?)?)? ?(z|utc|[+-]\d\d(?::?\d\d)?)?$/;
 
-/** Parses `90s`, `1h30m` or `2 days` as milliseconds; undefined for anything else. */
-export const parseSpan = (text: string): number | undefined => sumOf(text, [...UNITS, ...LONG_UNITS]);
-
-function sumOf(text: string, units: typeof UNITS): number | undefined {
-  let total = 0;
-  const rest = text.toLowerCase().replace(/(\d+(?:\.\d+)?) ?([a-z]+) ?/g, (_, count: string, unit: string) => {
-    total += Number(count) * (units.find(([name]) => name.test(unit))?.[1] ?? Number.NaN);
-    return "";
-  });
-  return text === "" || rest !== "" || Number.isNaN(total) ? undefined : total;
-}
-
-/** @param flag name of the flag, for messages @throws ExitError */
+/** Also takes a duration, with or without `ago`. @param flag name of the flag, for messages @throws ExitError */
 export function parseTime(given: string, nowMs: number, flag: string): number {
   const text = given.trim().toLowerCase();
   if (text === "now") return nowMs;
-  const agoMs = text.endsWith(" ago") ? sumOf(text.replace(/ ago$/, ""), UNITS) : undefined;
+  const agoMs = parseSpan(text.replace(/ ago$/, ""), { isExact: true });
   if (agoMs !== undefined) return nowMs - Math.round(agoMs);
   if (/^@\d{1,11}(\.\d+)?$/.test(text)) return Math.round(Number(text.substring(1)) * 1000);
   const spelled = toIsoOrder(text, wallClock(nowMs + localOffsetMs(nowMs) + DAY_MS));

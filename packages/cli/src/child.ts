@@ -5,7 +5,7 @@ import fs from "node:fs";
 import path from "node:path";
 import { fromBytes } from "@etcd-ts/formats/go/bytes";
 import { errnoText } from "@etcd-ts/formats/go/errno";
-import type { Child, ChildEnd, Io } from "./io.ts";
+import type { ChannelChild, Child, ChildChannel, ChildEnd, Io } from "./io.ts";
 
 const DESCRIPTORS = "/proc/self/fd";
 const RAW_BYTE = /[\udc80-\udcff]/gu;
@@ -67,13 +67,15 @@ export async function runChild(
   given: Child,
   descriptors: readonly number[],
   onStarted?: (child: ChildProcess) => void,
+  channel?: { readonly isFed: boolean },
 ): Promise<ChildEnd> {
   const { spawn } = await import("node:child_process");
   const [command = "", ...args] = withShell(given);
   const further = Array.from({ length: (descriptors.at(-1) ?? 2) - 2 }, (_, i) =>
     descriptors.includes(i + 3) ? i + 3 : "ignore",
   );
-  const stdio: StdioOptions = [given.hasInput ? "inherit" : "ignore", "inherit", "inherit", ...further];
+  const input = channel?.isFed ? "pipe" : given.hasInput ? "inherit" : "ignore";
+  const stdio: StdioOptions = [input, "inherit", "inherit", ...further, ...(channel ? (["ipc"] as const) : [])];
   return new Promise((resolve) => {
     const fail = (error: NodeJS.ErrnoException): void => {
       const { code } = error;
@@ -86,7 +88,7 @@ export async function runChild(
     };
     let child: ChildProcess;
     try {
-      child = spawn(command, args, { stdio, env: { ...process.env, ...given.env } });
+      child = spawn(command, args, { stdio, serialization: "advanced", env: { ...process.env, ...given.env } });
     } catch (error) {
       // Node reports only some failures as an event, and throws the others.
       fail(error as NodeJS.ErrnoException);
@@ -97,5 +99,28 @@ export async function runChild(
       resolve(killedBy === null ? { kind: "exited", code: code ?? 1 } : { kind: "killed", signal: killedBy });
     });
     onStarted?.(child);
+  });
+}
+
+export function openChild({ words, isFed }: ChannelChild, descriptors: readonly number[]): Promise<ChildChannel> {
+  return new Promise((resolve, reject) => {
+    const channelOf = (child: ChildProcess): ChildChannel => ({
+      // A failure means that the child has ended, which `closed` reports.
+      send: (message) => void child.send(message, () => {}),
+      onMessage: (listener) => void child.on("message", listener),
+      closed,
+      input: child.stdin ?? undefined,
+      async [Symbol.asyncDispose]() {
+        child.stdin?.destroy();
+        if (child.connected) child.disconnect();
+        await closed;
+      },
+    });
+    const started = (child: ChildProcess): void => void child.once("spawn", () => resolve(channelOf(child)));
+    const closed = runChild({ words, env: {}, hasInput: true }, descriptors, started, { isFed }).then((end) => {
+      if (end.kind === "notStarted") return end.reason;
+      return end.kind === "killed" ? `etcdutl was killed by ${end.signal}` : `etcdutl has exited with code ${end.code}`;
+    });
+    closed.then((reason) => reject(new Error(reason)), reject);
   });
 }

@@ -44,6 +44,8 @@ export interface FlagOptions {
   readonly isSingle?: boolean;
 }
 
+export const UNGROUPED = "Options";
+
 export class Flag<Name extends string = string, Type extends FlagType = FlagType> extends Option {
   readonly type: Type;
   /** The type name that the help prints after the flag's name. */
@@ -55,6 +57,8 @@ export class Flag<Name extends string = string, Type extends FlagType = FlagType
   readonly isExtra: boolean;
   readonly needsValue: boolean;
   readonly isSingle: boolean;
+  /** Heading under which the help on a terminal lists the flag. */
+  group: string = UNGROUPED;
 
   constructor(type: Type, name: Name, usage: string, options: FlagOptions = {}) {
     super(`${options.short ? `-${options.short}, ` : ""}--${name}${type === "bool" ? "" : " <value>"}`, usage);
@@ -101,6 +105,12 @@ export const flag = {
   uint64: flagOf("uint64"),
   duration: flagOf("duration"),
 } as const;
+
+/** Lists flags under a heading of their own, in this order. */
+export function inGroup<Grouped extends readonly Flag[]>(heading: string, ...flags: Grouped): Grouped {
+  for (const each of flags) each.group = heading;
+  return flags;
+}
 
 /** Parses one CSV record like Go's encoding/csv. */
 function parseCsv(text: string): readonly string[] {

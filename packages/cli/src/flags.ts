@@ -26,6 +26,11 @@ export class Flags<Known extends Flag = AnyFlag> {
     return this.#find(name).owner.getOptionValueSource(name) !== "default";
   }
 
+  /** Returns whether the flag was set on the command line. */
+  isTyped(name: NameOf<Known>): boolean {
+    return this.#find(name).owner.getOptionValueSource(name) === "cli";
+  }
+
   bool(name: NameOf<Known, "bool">): boolean {
     return this.#value(name) as boolean;
   }

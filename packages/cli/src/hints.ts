@@ -12,8 +12,9 @@ export const plainText = (message: string): string =>
     .replace(/strconv\.ParseBool: parsing ("[^"]*"): invalid syntax/, "$1 is neither true nor false")
     .replace(/strconv\.Parse\w+: parsing ("[^"]*"): value out of range/, "$1 is out of range");
 
-/** Returns the error with one line of advice. */
-export function mistakeText(error: FlagError | UnknownCommandError, program: AnyCommand): string {
+/** Returns the error with one line of advice. @param better replaces that advice */
+export function mistakeText(error: FlagError | UnknownCommandError, program: AnyCommand, better = ""): string {
+  if (better !== "") return `${mistakeText(error, program).split("\n")[0]}\n${better}`;
   if (!(error instanceof FlagError)) return unknownCommandText(program, error.typed);
   const { command, message } = error;
   const [, typed] = /^unknown flag: --(.+)$/.exec(message) ?? [];

@@ -1,5 +1,5 @@
 export { onlyArgument, parseArgument } from "./arguments.ts";
-export { inheritedDescriptors } from "./child.ts";
+export { inheritedDescriptors, openChild } from "./child.ts";
 export { type Colors, noColors, openColors } from "./color.ts";
 export { type AnyCommand, Command, FlagError, type Program, UnknownCommandError } from "./command.ts";
 export {
@@ -10,10 +10,12 @@ export {
   writeCandidates,
 } from "./completion.ts";
 export { diff, diffText, type ReadObject, textOf } from "./diff.ts";
+export { longDuration, parseSpan } from "./durations.ts";
+export { otherToolAdvice } from "./other-tool.ts";
 export { EndingHash } from "./ending-hash.ts";
 export { BAD_ARGS, BAD_FEATURE, badArgs, ERROR, ExitError, exitSilently, SUCCESS } from "./exit.ts";
 export { exportLine, jsonBytes } from "./export-line.ts";
-export { type Flag, type FlagOptions, flag } from "./flag.ts";
+export { type Flag, type FlagOptions, flag, inGroup } from "./flag.ts";
 export { Flags } from "./flags.ts";
 export { fromBytes, toBytes } from "@etcd-ts/formats/go/bytes";
 export { quote, quoteList, unquoteInside } from "@etcd-ts/formats/go/quote";
@@ -33,6 +35,7 @@ export { HeldOutput } from "./held-output.ts";
 export { explainUnknownCommand, helpTopic, mistakeText, nearest, plainText } from "./hints.ts";
 export {
   type Child,
+  type ChildChannel,
   type ChildEnd,
   type Input,
   type Io,
@@ -54,13 +57,19 @@ export {
   prefixFlags,
   prefixSums,
 } from "./prefixes.ts";
-export { encryptionFlag, type ObjectOptions, objectFlags, objectOptions, RESCUE_VARIABLE } from "./kubernetes-flags.ts";
+export { encryptionFlag, type ObjectOptions, objectFlags, objectOptions } from "./kubernetes-flags.ts";
 export * as inputLimits from "./limits.ts";
 export { processIo } from "./process-io.ts";
 export { bar, type Progress, startProgress } from "./progress.ts";
 export { commandReference } from "./reference.ts";
-export { isRepository, momentFlags, REPOSITORY_FILE, readerFlags, storeFlag } from "./repository-flags.ts";
-export * as rowFile from "./row-file.ts";
+export {
+  isRepository,
+  momentFlags,
+  REPOSITORY_FILE,
+  readerFlags,
+  revisionFlag,
+  storeFlag,
+} from "./repository-flags.ts";
 export { runProgram } from "./run-program.ts";
 export { shellCommand } from "./shell.ts";
 export { Spool } from "./spool.ts";

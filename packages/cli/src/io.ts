@@ -40,6 +40,21 @@ export interface Child {
   readonly hasInput?: boolean;
 }
 
+export interface ChannelChild {
+  readonly words: readonly string[];
+  readonly isFed: boolean;
+}
+
+/** A child process that exchanges messages with this one. It inherits standard error. Disposing of it waits for its end. */
+export interface ChildChannel extends AsyncDisposable {
+  send(message: object): void;
+  onMessage(listener: (message: unknown) => void): void;
+  /** Resolves, with the reason, when the process has ended. */
+  readonly closed: Promise<string>;
+  /** Its standard input, if it was opened with `isFed`. Otherwise it inherits ours. */
+  readonly input: NodeJS.WritableStream | undefined;
+}
+
 export type ScreenEvent = { readonly kind: "key"; readonly key: string } | { readonly kind: "resize" };
 
 /** Full-screen view of the terminal. Disposing of it restores the earlier content. */
@@ -66,6 +81,8 @@ export interface Io {
   readonly handOver?: () => void;
   /** Runs a command to its end; its output goes to this process's streams. */
   run(child: Child): Promise<ChildEnd>;
+  /** Starts a program of this package. Without this, the program inherits only the standard streams. @internal */
+  open?(child: ChannelChild): Promise<ChildChannel>;
   /** Makes SIGINT and SIGTERM abort the result instead of ending the process. The abort reason is the signal name. */
   catchSignals(): AbortSignal;
   /** Takes over the terminal of standard output. The terminal is restored before a signal ends the process. */

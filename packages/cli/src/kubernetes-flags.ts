@@ -39,6 +39,3 @@ export function objectOptions(flags: Flags): ObjectOptions | undefined {
   const isForKubectl = options.isForApply || (isYaml && flags.bool("print-value-only"));
   return isForKubectl || options.encryptionConfig !== "" ? options : undefined;
 }
-
-/** Through this variable, `etcdctl revert` asks `etcdutl export` for the keys of a rescue, as a RescueRequest in JSON. */
-export const RESCUE_VARIABLE = "ETCD_TS_RESCUE";

@@ -4,7 +4,7 @@ import fs from "node:fs";
 import path from "node:path";
 import tty from "node:tty";
 import { fileURLToPath } from "node:url";
-import { inheritedDescriptors, runChild } from "./child.ts";
+import { inheritedDescriptors, openChild, runChild } from "./child.ts";
 import { fromBytes, toBytes } from "@etcd-ts/formats/go/bytes";
 import { readHiddenLine } from "./hidden-line.ts";
 import type { Input, Io, Output } from "./io.ts";
@@ -23,6 +23,7 @@ export function processIo(argv: readonly string[]): Io {
     input,
     sibling,
     run: (child) => runChild(child, descriptors),
+    open: (child) => openChild(child, descriptors),
     catchSignals,
     openScreen: (onEvent) => openScreen(out, onEvent),
     now: () => performance.now(),

@@ -22,12 +22,15 @@ export const readerFlags = () => [
   flag.string("identity", "file with the age key of an encrypted backup repository", { isExtra: true, isPath: true }),
 ];
 
-/** The flags for reading one moment of a repository. */
+export const revisionFlag = (usage = "read this revision (default: the latest)") =>
+  flag.int64("rev", usage, { isExtra: true });
+
+/** The flags for reading one restore point of a repository. */
 export const momentFlags = () => [
-  flag.string("to-time", "moment in a backup repository: '2026-01-05 14:03' or '10m ago' (default: the latest)", {
+  flag.string("to-time", "time in a backup repository: '2026-01-05 14:03' or '10m ago' (default: the latest)", {
     isExtra: true,
   }),
-  flag.uint("to-revision", "revision in a backup repository (default: the latest)", { isExtra: true }),
+  flag.uint("to-revision", "revision in a backup repository; another name for --rev", { isExtra: true }),
   flag.uint("chain", "chain of a backup repository, if several have the revision", { isExtra: true }),
   ...readerFlags(),
 ];

@@ -1,21 +1,20 @@
-// A list of records that is written once and then read in order, and that may be larger than memory.
-import { randomUUID } from "node:crypto";
-import fs from "node:fs";
-import os from "node:os";
-import path from "node:path";
-import { ERROR, ExitError } from "./exit.ts";
-import { errnoText } from "@etcd-ts/formats/go/errno";
+// A list of records that may be larger than memory. They are read in order, or by their position.
+import { ExitError } from "./exit.ts";
+import { openTemporaryFile, type TemporaryFile } from "./temporary-file.ts";
 
 /** A spool that is smaller than this needs no file. */
 const BLOCK_BYTES = 4 * 2 ** 20;
 const LENGTH_BYTES = 4;
 
 export class Spool implements Disposable {
-  #fd: number | undefined;
+  #file: TemporaryFile | undefined;
+  #fileBytes = 0;
   /** Sizes of the blocks in the file. A block holds whole records, each after its length. */
   readonly #blockSizes: number[] = [];
   #block = Buffer.allocUnsafe(BLOCK_BYTES);
   #used = 0;
+  /** Size of the blocks before `#block`. */
+  #flushedBytes = 0;
   readonly #mayUseMemory: boolean;
   /** The blocks after those in the file, once that could not be written. */
   readonly #blocksInMemory: Buffer[] = [];
@@ -25,30 +24,51 @@ export class Spool implements Disposable {
     this.#mayUseMemory = mayUseMemory;
   }
 
-  /** @throws ExitError if the temporary file cannot be written */
-  add(record: Uint8Array): void {
-    const size = LENGTH_BYTES + record.length;
+  /**
+   * Returns the record's position.
+   * @param room makes the record longer, so that a larger one can overwrite it
+   * @throws ExitError if the temporary file cannot be written
+   */
+  add(record: Uint8Array, room: number = record.length): number {
+    const size = LENGTH_BYTES + room;
     if (this.#used + size > this.#block.length) {
       if (this.#used > 0) this.#flush();
       if (size > this.#block.length) this.#block = Buffer.allocUnsafe(size);
     }
-    this.#block.writeUInt32LE(record.length, this.#used);
+    this.#block.writeUInt32LE(room, this.#used);
     this.#block.set(record, this.#used + LENGTH_BYTES);
     this.#used += size;
+    return this.#flushedBytes + this.#used - room;
+  }
+
+  /** Returns a copy of the first bytes of the record at a position. */
+  read(position: number, length: number): Buffer {
+    if (position < this.#fileBytes) return (this.#file as TemporaryFile).read(position, length);
+    return Buffer.from(this.#inMemory(position).subarray(0, length));
+  }
+
+  /** Overwrites the first bytes of the record at a position. */
+  overwrite(position: number, bytes: Uint8Array): void {
+    if (position < this.#fileBytes) (this.#file as TemporaryFile).write(position, bytes);
+    else this.#inMemory(position).set(bytes);
+  }
+
+  #inMemory(position: number): Buffer {
+    if (position >= this.#flushedBytes) return this.#block.subarray(position - this.#flushedBytes);
+    let at = position - this.#fileBytes;
+    for (const block of this.#blocksInMemory) {
+      if (at < block.length) return block.subarray(at);
+      at -= block.length;
+    }
+    return Buffer.alloc(0);
   }
 
   /** Yields the records. They stay valid as long as none is added. */
   *[Symbol.iterator](): Generator<Uint8Array> {
     let position = 0;
     for (const size of this.#blockSizes) {
-      const block = Buffer.allocUnsafe(size);
-      for (let done = 0; done < size; ) {
-        const read = fs.readSync(this.#fd as number, block, done, size - done, position + done);
-        if (read === 0) throw new ExitError(ERROR, "a temporary file was cut off");
-        done += read;
-      }
+      yield* recordsOf((this.#file as TemporaryFile).read(position, size));
       position += size;
-      yield* recordsOf(block);
     }
     for (const block of this.#blocksInMemory) yield* recordsOf(block);
     yield* recordsOf(this.#block.subarray(0, this.#used));
@@ -58,29 +78,24 @@ export class Spool implements Disposable {
     const block = this.#block.subarray(0, this.#used);
     if (this.#blocksInMemory.length === 0 && this.#write(block)) this.#blockSizes.push(block.length);
     else this.#blocksInMemory.push(Buffer.from(block));
+    this.#flushedBytes += block.length;
     this.#used = 0;
   }
 
   /** Returns false if the block must stay in memory. */
   #write(block: Buffer): boolean {
     try {
-      if (this.#fd === undefined) {
-        const file = path.join(os.tmpdir(), `etcd-${randomUUID()}`);
-        this.#fd = fs.openSync(file, "wx+", 0o600);
-        // Values may be secrets. Without a name, the file goes with the process, however that ends.
-        fs.unlinkSync(file);
-      }
-      fs.writeFileSync(this.#fd, block);
+      this.#file ??= openTemporaryFile();
+      this.#fileBytes = this.#file.append(block) + block.length;
       return true;
     } catch (error) {
-      if (this.#mayUseMemory) return false;
-      const text = `cannot write a temporary file in ${os.tmpdir()} (set TMPDIR): ${errnoText(error)}`;
-      throw new ExitError(ERROR, text, { cause: error });
+      if (this.#mayUseMemory && error instanceof ExitError) return false;
+      throw error;
     }
   }
 
   [Symbol.dispose](): void {
-    if (this.#fd !== undefined) fs.closeSync(this.#fd);
+    this.#file?.[Symbol.dispose]();
   }
 }
 

@@ -16,6 +16,7 @@ export interface TemporaryFile extends Disposable {
   readonly path: string;
   /** Writes after the bytes of earlier calls, and returns the position. @throws ExitError that names the folder */
   append(bytes: Uint8Array): number;
+  write(position: number, bytes: Uint8Array): void;
   read(position: number, length: number): Buffer;
 }
 
@@ -49,21 +50,24 @@ export function openTemporaryFile({ folder = os.tmpdir(), needsPath }: Temporary
     throw cannotWrite(error, folder);
   }
   let size = 0;
+  const write = (position: number, bytes: Uint8Array): void => {
+    try {
+      for (let done = 0; done < bytes.length; ) {
+        done += fs.writeSync(descriptor, bytes, done, bytes.length - done, position + done);
+      }
+    } catch (error) {
+      throw cannotWrite(error, folder);
+    }
+  };
   return {
     descriptor,
     path: keepsName ? name : `${OWN_DESCRIPTORS}/${descriptor}`,
     append(bytes) {
-      const position = size;
-      try {
-        for (let done = 0; done < bytes.length; ) {
-          done += fs.writeSync(descriptor, bytes, done, bytes.length - done, position + done);
-        }
-      } catch (error) {
-        throw cannotWrite(error, folder);
-      }
+      write(size, bytes);
       size += bytes.length;
-      return position;
+      return size - bytes.length;
     },
+    write,
     read(position, length) {
       const bytes = Buffer.allocUnsafe(length);
       for (let done = 0; done < length; ) {

@@ -2,7 +2,7 @@
 // terminal, help has the layout of etcd's tools.
 import type { Colors } from "./color.ts";
 import type { AnyCommand } from "./command.ts";
-import type { Flag } from "./flag.ts";
+import { type Flag, UNGROUPED } from "./flag.ts";
 import { flagRows, sortedByName } from "./usage.ts";
 
 export interface CommandGroup {
@@ -15,6 +15,8 @@ export interface TerminalHelpOptions {
   readonly colors: Colors;
   /** Groups of the program's commands; commands in no group are listed under "Other". */
   readonly groups: readonly CommandGroup[];
+  /** For the help of the program itself. */
+  readonly ending?: { readonly examples: readonly string[]; readonly hint: string };
 }
 
 /** If there are more global flags than this, a command's help points to `help options` instead of listing them. */
@@ -48,13 +50,26 @@ export function terminalHelp(command: AnyCommand, options: TerminalHelpOptions):
     }
     sections.push(section("Other", rowsOf(listed.filter((each) => !grouped.has(each.name())))));
   }
-  const examples = command.exampleLines.map((line) => `${GAP}${exampleText(line, columns - GAP.length)}\n`);
-  if (command.isRunnable && examples.length > 0) sections.push(`Examples\n${examples.join("")}`);
-  sections.push(section("Options", flagRowsOf(flags)));
+  const ending = below.length === 0 ? options.ending : undefined;
+  const examples = (command.isRunnable ? command.exampleLines : (ending?.examples ?? [])).map(
+    (line) => `${GAP}${exampleText(line, columns - GAP.length)}\n`,
+  );
+  if (examples.length > 0) sections.push(`Examples\n${examples.join("")}`);
+  const headings = [...new Set(flags.map(({ group }) => group))].filter((heading) => heading !== UNGROUPED);
+  for (const heading of headings) {
+    sections.push(
+      section(
+        heading,
+        flags.flatMap((each) => (each.group === heading ? flagRowsOf([each]) : [])),
+      ),
+    );
+  }
+  sections.push(section(UNGROUPED, flagRowsOf(flags.filter(({ group }) => group === UNGROUPED))));
   const helpCommand = [program.name(), "help", ...below.map((each) => each.name())].join(" ");
   const hints: string[] = [];
   if (isGroup) hints.push(`Help for a command: ${helpCommand} <command>`);
   if (!areAllListed) hints.push(`Options for all commands: ${program.name()} help options`);
+  if (ending) hints.push(wrap(ending.hint.split(" "), columns));
   sections.push(hints.map((hint) => `${colors.faint(hint)}\n`).join(""));
   return sections.filter((each) => each !== "").join("\n");
 }
@@ -109,7 +124,7 @@ function exampleText(line: string, columns: number): string {
 /** Wraps a description. Joins its lines first, except after a full stop or a colon. */
 const paragraphs = (text: string, columns: number): string =>
   text
-    .replaceAll(/([^.:])\n/g, "$1 ")
+    .replaceAll(/([^.:\n])\n/g, "$1 ")
     .split("\n")
     .map((line) => `${wrap(line.split(" "), columns)}\n`)
     .join("");

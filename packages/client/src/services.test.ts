@@ -71,6 +71,7 @@ describe("kv.getStream()", () => {
     const { client, fake } = await pair();
     const asked: { key: string; limit: number; revision: number; serializable: boolean }[] = [];
     let revision = 100;
+    fake.on(Maintenance.methods.status, () => ({ dbSizeInUse: 2 * keys.length * valueBytes }));
     fake.on(KV.methods.range, ({ key, rangeEnd, limit, revision: at, serializable }) => {
       const [from, to] = [Buffer.from(key).toString("latin1"), Buffer.from(rangeEnd).toString("latin1")];
       asked.push({ key: from, limit, revision: at, serializable });
@@ -97,16 +98,16 @@ describe("kv.getStream()", () => {
     const { client, asked } = await stored(many);
     const { sizes, keys } = await keysOf(client.kv.getStream("k", { prefix: true, serializable: true }));
     expect(keys).toEqual(many);
-    expect(sizes).toEqual([64, 128, 256, 512, 40]);
+    expect(sizes).toEqual([40, 80, 160, 320, 400]);
     expect(asked.map(({ revision }) => revision)).toEqual([0, 100, 100, 100, 100]);
     expect(asked.map(({ serializable }) => serializable)).toEqual([true, false, false, false, false]);
-    expect(asked[1]?.key).toBe("k0063\0");
+    expect(asked[1]?.key).toBe("k0039\0");
   });
 
   it("respects the limit, and reports further keys and the total count", async () => {
     const { client } = await stored(many);
     const told: [more: boolean, count: number, revision: number | undefined][] = [];
-    for await (const { more, count, header } of client.kv.getStream("k", { prefix: true, limit: 100, revision: 7 })) {
+    for await (const { more, count, header } of client.kv.getStream("k", { prefix: true, limit: 80, revision: 7 })) {
       told.push([more, count, header?.revision]);
     }
     expect(told).toEqual([
@@ -118,10 +119,10 @@ describe("kv.getStream()", () => {
   });
 
   it("shrinks pages with large values", async () => {
-    const { client } = await stored(many.slice(0, 120), 100_000);
+    const { client } = await stored(many.slice(0, 120), 200_000);
     const { sizes, keys } = await keysOf(client.kv.getStream("k", { prefix: true }));
     expect(keys).toHaveLength(120);
-    expect(sizes.slice(0, 2)).toEqual([64, 16]);
+    expect(sizes.slice(0, 2)).toEqual([40, 10]);
   });
 
   it("stops fetching pages when the caller leaves the loop, and rejects unsupported options", async () => {

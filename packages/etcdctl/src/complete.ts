@@ -15,7 +15,7 @@ import {
 import { type KeySource, listLevel } from "@etcd-ts/sources";
 import { Auth, Cluster, Lease } from "@etcd-ts/client/wire";
 import type { CallClient } from "./context.ts";
-import { clusterSource } from "./browse/cluster-source.ts";
+import { clusterKeys } from "./sources/cluster-keys.ts";
 import type { ContextMaker } from "./connect/make-context.ts";
 import { namesPipe } from "./connect/pipes.ts";
 import { contextsPath, readContexts } from "./contexts/file.ts";
@@ -60,7 +60,7 @@ async function candidates(io: Io, contextOf: ContextMaker): Promise<Candidates> 
       const client: Caller = { call: (method, message) => connected.client.call(method, message, { timeoutMs }) };
       if (isFlag) return await endpoints(client, found.written);
       if (kind !== "key") return (await fetchers[found.argumentKind]?.(client)) ?? none;
-      const source = clusterSource(flags, { ...connected, timeoutMs }, { serializable: true });
+      const source = clusterKeys(flags, { ...connected, timeoutMs }, { serializable: true });
       return await keys(source, typed, (command.findFlag("--separator") && flags.string("separator")) || "/");
     };
     // DNS, the login and the number of calls have no short limit of their own.

@@ -10,8 +10,8 @@ import type { Printer } from "./print/printer.ts";
 export type CallClient = Pick<Client, "call" | "endpoints"> & AsyncDisposable;
 
 /** The part of a client that streaming commands use. */
-export type CtlClient = Pick<Client, "call" | "serverStream" | "kv" | "endpoints" | "setEndpoints" | "lease"> &
-  AsyncDisposable;
+export type CtlClient = CallClient &
+  Pick<Client, "serverStream" | "duplex" | "kv" | "setEndpoints" | "lease" | "isStaleLogin" | "renewLogin">;
 
 export interface Connected<C extends CallClient = CallClient> extends AsyncDisposable {
   readonly client: C;
@@ -57,7 +57,7 @@ export interface CommandContext {
 }
 
 /** Per-request timeout of bulk commands. It is long, so that a short delay does not abort the command halfway. */
-const BULK_TIMEOUT_MS = 60_000;
+export const BULK_TIMEOUT_MS = 60_000;
 
 /** Like `connect`, for commands that make many requests; --command-timeout applies to each. */
 export async function connectForBulk(context: CommandContext): Promise<Connected> {

@@ -19,23 +19,21 @@ type EtcdctlCommand = Command<CommandContext>;
 const groups: readonly CommandGroup[] = [
   {
     title: "Keys",
-    names: ["get", "ls", "put", "edit", "del", "txn", "watch", "history", "revert", "export", "import", "compaction"],
+    names: ["get", "ls", "put", "edit", "del", "txn", "watch", "history", "ui", "compaction"],
   },
+  { title: "Backup and recovery", names: ["backup", "snapshot", "revert", "export", "import"] },
   {
     title: "Cluster",
     names: [
       "context",
       "doctor",
       "top",
-      "ui",
       "endpoint",
       "member",
       "move-leader",
       "alarm",
       "space",
       "defrag",
-      "snapshot",
-      "backup",
       "check",
       "downgrade",
       "make-mirror",
@@ -45,13 +43,18 @@ const groups: readonly CommandGroup[] = [
   { title: "Coordination", names: ["lease", "lock", "elect"] },
 ];
 
+const ending = {
+  examples: ["etcdctl ls /", "etcdctl backup run /backup/etcd", "etcdctl revert /config/app --from=/backup/etcd"],
+  hint: "For snapshots and the files of a stopped member: etcdutl help",
+};
+
 export async function printHelp(io: Io, command: EtcdctlCommand): Promise<void> {
   io.out.write(io.out.isTerminal ? terminalHelp(command, await helpOptions(io, command)) : helpText(command));
 }
 
 export async function helpOptions({ env, out }: Io, command: EtcdctlCommand): Promise<TerminalHelpOptions> {
   const colors = await openColors(new Flags(command).string("color"), out.isTerminal, env);
-  return { columns: out.columns ?? 80, colors, groups };
+  return { columns: out.columns ?? 80, colors, groups, ending };
 }
 
 /** Returns the help text of a command, as `--help` prints it into a pipe. */

@@ -18,7 +18,9 @@ const BACKUP_ADVICE =
   "no backup was made: this is the backup command of the v2 API; run `etcdctl snapshot save FILE`, or `etcdutl backup` with the same flags on a stopped member";
 
 const isBackupOfV2 = (argv: readonly string[]): boolean =>
-  argv.some((word) => /^--?(?:data|backup)-dir(?:=|$)/.test(word)) && rootCommand().commandWord(argv) === "backup";
+  argv.some((word) => /^--?(?:data|backup)-dir(?:=|$)/.test(word)) &&
+  rootCommand().commandWord(argv) === "backup" &&
+  rootCommand().commandWord(argv.toSpliced(argv.indexOf("backup"), 1)) !== "restore";
 
 /** Returns the program with at least the command that `argv` names. */
 async function programFor(argv: readonly string[]): Promise<Command<CommandContext>> {

@@ -10,6 +10,9 @@ export interface CommandContext {
   readonly logger: Logger;
 }
 
+/** What code needs that reads no flag. */
+export type Tool = Pick<CommandContext, "io" | "logger">;
+
 /** The part of the process that etcdutl uses. */
 export type ToolIo = Pick<Io, "argv" | "env" | "out" | "err"> & {
   readonly input: Pick<Input, "isTerminal" | "pieces">;

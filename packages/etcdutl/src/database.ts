@@ -2,6 +2,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
+import { ERROR, ExitError, isRepository } from "@etcd-ts/cli";
 import {
   compactRevisionOf,
   currentRevision,
@@ -16,19 +17,18 @@ import {
   type Store,
   type StoredLease,
   storedLeases,
+  subOfRevisionKey,
 } from "@etcd-ts/server/storage";
+import { CompactedError, sourceName } from "@etcd-ts/sources";
 import type { CommandContext } from "./context.ts";
 import { runJob } from "./run-job.ts";
 import { type InputOptions, withDatabase } from "./snapshot-input.ts";
+import type { Row } from "./sources/row-index.ts";
 
-export interface Change {
-  /** `key` and `value` are views, valid only during the call of `visit`. */
-  readonly key: Uint8Array;
+/** Its bytes are views, valid only during the call that receives them. */
+export interface DatabaseRow extends Row {
   readonly value: Uint8Array;
-  /** The encoded KeyValue, also a view. */
-  readonly stored: Uint8Array;
-  readonly isDeletion: boolean;
-  readonly revision: number;
+  readonly lease: bigint;
   /** Size of the stored row. */
   readonly rowBytes: number;
 }
@@ -60,38 +60,74 @@ function openCollector(): () => void {
   return runInNewContext("gc") as () => void;
 }
 
-/**
- * Visits the changes in the order in which they were made. Refuses a member that is running. Changes nothing.
- * @param source anything that {@link withDatabase} opens
- */
-export const readChanges = (
-  context: CommandContext,
-  source: string,
-  visit: (change: Change) => void,
-  flagPrefix?: InputOptions["flagPrefix"],
-): Promise<DatabaseFacts> =>
-  withDatabase(context, source, { takesDataDir: true, wrongHash: "warn", flagPrefix }, (file) =>
-    runJob(context, (job) => readDatabase(file, job, visit)),
-  );
+export interface Database extends Disposable {
+  readonly path: string;
+  readonly kind: ReturnType<typeof identifyDatabase>["kind"];
+  readonly store: Store;
+  readonly facts: DatabaseFacts;
+}
 
-async function readDatabase(file: string, job: JobOptions, visit: (change: Change) => void): Promise<DatabaseFacts> {
-  const { kind } = identifyDatabase(file, { acceptsDamagedHash: true });
-  const { fileBytes, inUseBytes } = databaseSizes(file, kind);
-  using store = openStore(file, kind);
+export function openDatabase(path: string): Database {
+  const { kind } = identifyDatabase(path, { acceptsDamagedHash: true });
+  const { fileBytes: sizeBytes, inUseBytes } = databaseSizes(path, kind);
+  const store = openStore(path, kind);
   try {
-    await readRows(store, inUseBytes, job, visit);
     const [revision, compactRevision] = [currentRevision(store), compactRevisionOf(store)];
-    return { sizeBytes: fileBytes, inUseBytes, revision, compactRevision, leases: storedLeases(store) };
+    const facts = { sizeBytes, inUseBytes, revision, compactRevision, leases: storedLeases(store) };
+    return { path, kind, store, facts, [Symbol.dispose]: () => store[Symbol.dispose]() };
   } catch (error) {
-    throw damageAsError(file, error);
+    store[Symbol.dispose]();
+    throw damageAsError(path, error);
   }
 }
 
-async function readRows(
+/** @throws ExitError unless the database can show the revision */
+export function requireRevision(
+  name: string,
+  { revision: last, compactRevision }: DatabaseFacts,
+  revision: number,
+): void {
+  const text = `revision ${revision} is not in ${name}, which has the revisions ${Math.max(compactRevision, 1)} to ${Math.max(last, 1)}`;
+  if (revision > Math.max(last, 1)) throw new ExitError(ERROR, text);
+  if (revision < Math.max(compactRevision, 1)) throw new CompactedError(text);
+}
+
+/**
+ * Visits the stored rows of keys, for commands that measure a database. Refuses a member that is running.
+ * @param source anything that {@link withDatabase} opens
+ * @param options.revision later rows of a file are left out
+ */
+export const withRows = (
+  context: CommandContext,
+  source: string,
+  { flagPrefix, revision }: Pick<InputOptions, "flagPrefix"> & { readonly revision?: number | undefined },
+  visit: (row: DatabaseRow) => void,
+): Promise<DatabaseFacts> =>
+  withDatabase(context, source, { takesDataDir: true, wrongHash: "warn", flagPrefix }, async (file) => {
+    using database = openDatabase(file);
+    const last = isRepository(source) ? undefined : revision;
+    if (last !== undefined) requireRevision(sourceName(source), database.facts, last);
+    await runJob(context, (job) =>
+      readRows(database, job, (row) => {
+        // A restore with --bump-revision writes a row without a key.
+        if (row.key.length > 0 && row.revision <= (last ?? row.revision)) visit(row);
+      }),
+    );
+    return { ...database.facts, revision: last ?? database.facts.revision };
+  });
+
+/** Visits all rows, in the order in which they were written. */
+export function readRows(database: Database, job: JobOptions, visit: (row: DatabaseRow) => void): Promise<void> {
+  return visitRows(database.store, database.facts.inUseBytes, job, visit).catch((error: unknown) => {
+    throw damageAsError(database.path, error);
+  });
+}
+
+async function visitRows(
   store: Store,
   totalBytes: number,
   { signal, onProgress }: JobOptions,
-  visit: (change: Change) => void,
+  visit: (row: DatabaseRow) => void,
 ): Promise<void> {
   const rows = store.cursor("key");
   let doneBytes = 0;
@@ -101,12 +137,11 @@ async function readRows(
     signal?.throwIfAborted();
     for (let count = 0; hasRow && count < SLICE_ROWS; count++, hasRow = rows.next()) {
       const { key: revisionKey, value: stored } = rows;
-      const { key, value } = readKeyValue(stored);
+      const { key, value, lease } = readKeyValue(stored);
       const rowBytes = revisionKey.length + stored.length;
       doneBytes += rowBytes;
-      const revision = mainOfRevisionKey(revisionKey);
-      // A restore with --bump-revision writes a row without a key.
-      if (key.length > 0) visit({ key, value, stored, isDeletion: isTombstoneKey(revisionKey), revision, rowBytes });
+      const [revision, sub] = [mainOfRevisionKey(revisionKey), subOfRevisionKey(revisionKey)];
+      visit({ key, value, lease, stored, isDeletion: isTombstoneKey(revisionKey), revision, sub, rowBytes });
     }
     onProgress?.({ what: "reading", doneBytes: Math.min(doneBytes, totalBytes), totalBytes });
     if (!hasRow || doneBytes - collectedBytes > GARBAGE_BYTES_MAX) {

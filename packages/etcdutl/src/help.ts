@@ -7,11 +7,18 @@ const groups: readonly CommandGroup[] = [
   { title: "Files of a stopped member", names: ["inspect", "verify", "space", "defrag", "migrate", "check"] },
 ];
 
+const ending = {
+  examples: ["etcdutl ls backup.db /", "etcdutl snapshot restore backup.db --data-dir=restored.etcd"],
+  hint:
+    "A <source> is a snapshot, also packed or - for standard input, the data directory of a stopped member, or a " +
+    "backup repository. For a running cluster: etcdctl help",
+};
+
 export async function printHelp({ env, out }: ToolIo, command: Command<CommandContext>): Promise<void> {
   if (!out.isTerminal) {
     out.write(usageText(command));
     return;
   }
   const colors = await openColors("auto", true, env);
-  out.write(terminalHelp(command, { columns: out.columns ?? 80, colors, groups }));
+  out.write(terminalHelp(command, { columns: out.columns ?? 80, colors, groups, ending }));
 }

@@ -8,7 +8,7 @@ import { withProgress } from "./progress.ts";
 const EXIT_CODES = { SIGINT: 130, SIGTERM: 143 } as const;
 
 /** SIGINT and SIGTERM abort the job. A second signal ends the process immediately. */
-export async function runJob<T>({ io }: CommandContext, run: (job: JobOptions) => Promise<T>): Promise<T> {
+export async function runJob<T>({ io }: Pick<CommandContext, "io">, run: (job: JobOptions) => Promise<T>): Promise<T> {
   const controller = new AbortController();
   let received: keyof typeof EXIT_CODES | undefined;
   const onSignal = (signal: NodeJS.Signals): void => {

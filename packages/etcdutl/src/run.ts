@@ -10,6 +10,7 @@ import {
   isCompletionRequest,
   mistakeText,
   openColors,
+  otherToolAdvice,
   plainText,
   SUCCESS,
   shortUsage,
@@ -19,6 +20,7 @@ import {
   writeCandidates,
 } from "@etcd-ts/cli";
 import { OfflineFatal, offlineErrorText } from "@etcd-ts/server/storage";
+import { SERVE_ARGUMENT } from "@etcd-ts/sources";
 import type { CommandContext, ToolIo } from "./context.ts";
 import { printHelp } from "./help.ts";
 import { waitForMembers } from "./lock-timeout.ts";
@@ -27,6 +29,9 @@ import { etcdutl } from "./program.ts";
 
 /** Runs one command line. Never throws: failures are written to `io.err` and reported by the exit code. */
 export async function runCli(io: ToolIo): Promise<number> {
+  if (io.argv[0] === SERVE_ARGUMENT && process.send) {
+    return await (await import("./sources/serve.ts")).serveParent({ io, logger: consoleLogger(io) });
+  }
   const program = etcdutl();
   if (isCompletionRequest(io.argv)) {
     const found = completing(program, io.argv.slice(1, -1), io.argv.at(-1) ?? "");
@@ -65,12 +70,13 @@ async function reportFailure(io: ToolIo, error: unknown, command: Command<Comman
     if (error.exitCode === BAD_ARGS && io.err.isTerminal) io.err.write(`Usage: ${shortUsage(command)}\n`);
     return error.exitCode;
   }
+  const other = otherToolAdvice("utl", io.argv, command.path[0]?.commandWord(io.argv));
   if ((error instanceof UnknownCommandError || error instanceof FlagError) && io.err.isTerminal) {
-    io.err.write(`${label} ${mistakeText(error, command)}`);
+    io.err.write(`${label} ${mistakeText(error, command, other)}`);
   } else if (error instanceof UnknownCommandError) {
-    io.err.write(`Error: ${error.message}\nRun 'etcdutl --help' for usage.\nError: ${error.message}\n`);
+    io.err.write(`Error: ${error.message}\nRun 'etcdutl --help' for usage.\nError: ${error.message}\n${other}`);
   } else if (error instanceof FlagError) {
-    io.err.write(`Error: ${error.message}\n${usageText(error.command)}\nError: ${error.message}\n`);
+    io.err.write(`Error: ${error.message}\n${usageText(error.command)}\nError: ${error.message}\n${other}`);
   } else if (error instanceof OfflineFatal) {
     log(io, "fatal", error.message, { error: offlineErrorText(error.cause) });
   } else {

@@ -16,7 +16,8 @@ import {
   refuseIfBehindLog,
   refuseIfDatabaseInUse,
 } from "@etcd-ts/server/storage";
-import type { CommandContext } from "./context.ts";
+import { selectedRevision, sourceName } from "@etcd-ts/sources";
+import type { CommandContext, Tool } from "./context.ts";
 import { ArchiveError, CHUNK_BYTES } from "./input/byte-stream.ts";
 import { isPacked, MAGIC_BYTES, type Packed, Unpacker } from "./input/unpack.ts";
 import type { Chosen } from "./repository/moment.ts";
@@ -36,8 +37,7 @@ export interface InputOptions {
   readonly flagPrefix?: "from" | "to" | undefined;
 }
 
-/** The source as messages name it. */
-export const sourceName = (source: string): string => (source === "-" ? "standard input" : source);
+export { sourceName };
 
 /**
  * Calls `use` with the path of a bbolt or LMDB file that has the content of `source`.
@@ -50,13 +50,24 @@ export async function withDatabase<T>(
   options: InputOptions,
   use: (file: string, chosen?: Chosen) => T | Promise<T>,
 ): Promise<T> {
-  const { io, logger } = context;
   if (isRepository(source)) {
     const { withMoment } = await import("./repository/moment.ts");
     const { flagPrefix = "to", dataDir } = options;
-    return withMoment(context, source, { folder: temporaryFolder(dataDir), flagPrefix }, use);
+    const revision = flagPrefix === "to" ? revisionAlias(context) : undefined;
+    return withMoment(context, source, { folder: temporaryFolder(dataDir), flagPrefix, revision }, use);
   }
   if (options.flagPrefix === undefined) refuseMomentFlags(context, source);
+  return withFile(context, source, options, use);
+}
+
+/** Like {@link withDatabase}, for any source but a repository. */
+export async function withFile<T>(
+  context: Tool,
+  source: string,
+  options: InputOptions,
+  use: (file: string) => T | Promise<T>,
+): Promise<T> {
+  const { io, logger } = context;
   const name = sourceName(source);
   if (source === "-") {
     if (io.input.isTerminal) throw badArgs("standard input is a terminal: pass a snapshot, as in `... - <backup.db`");
@@ -89,12 +100,18 @@ export async function withDatabase<T>(
   return use(source);
 }
 
-/** Throws if a moment is selected, although the source has only one. */
+/** Returns --rev where it selects the revision to read. That of `hashkv` is etcd's own flag, with another meaning. */
+export const revisionAlias = ({ command, flags }: Pick<CommandContext, "command" | "flags">): number | undefined =>
+  command.findFlag("--rev")?.flag.isExtra && flags.changed("rev") ? selectedRevision(flags) : undefined;
+
+/** Throws if a restore point is selected, although the command can take only the whole file. */
 export function refuseMomentFlags({ command, flags }: CommandContext, source: string): void {
   const name = momentFlags()
     .map((each) => each.name())
     .find((each) => command.findFlag(`--${each}`) && flags.changed(each));
-  if (name !== undefined) throw badArgs(`--${name} applies to a backup repository, and ${sourceName(source)} is none`);
+  const refused = name ?? (revisionAlias({ command, flags }) === undefined ? undefined : "rev");
+  if (refused === undefined) return;
+  throw badArgs(`--${refused} requires a backup repository, but ${sourceName(source)} is not one`);
 }
 
 async function* piecesOf(handle: FileHandle): AsyncGenerator<Uint8Array> {
@@ -129,7 +146,7 @@ function requireRightHash(file: string): void {
 }
 
 async function withUnpacked<T>(
-  context: CommandContext,
+  context: Tool,
   input: Packed,
   options: InputOptions,
   use: (file: string) => T | Promise<T>,

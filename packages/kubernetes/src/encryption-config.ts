@@ -38,12 +38,16 @@ async function parse(bytes: Buffer): Promise<KubernetesJson> {
 function ruleOf(rule: KubernetesJson): EncryptionRule {
   const resources = listAt(rule, "resources").map(String);
   const keys = listAt(rule, "providers").flatMap((each) =>
-    isObject(each) ? Object.entries(each).flatMap(keysOf) : [],
+    isObject(each) ? Object.entries(each).filter(isSet).flatMap(keysOf) : [],
   );
   if (resources.length === 0 || keys.length === 0)
     throw new Error("each entry needs resources, and providers with keys");
   return { resources, keys };
 }
+
+/** A generated file may list the other providers as null, which the failsafe schema reads as text. */
+const isSet = ([name, settings]: [string, KubernetesJson]): boolean =>
+  name === IDENTITY ? settings !== "null" : !(settings === null || ["null", "~", ""].includes(settings as string));
 
 function keysOf([name, settings]: [string, KubernetesJson]): EncryptionKey[] {
   if (name === IDENTITY) return [{ label: IDENTITY }];

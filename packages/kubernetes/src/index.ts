@@ -8,19 +8,16 @@ export { readEncryptionConfig } from "./encryption-config.ts";
 export { DEFAULT_PREFIX, isApiServerValue, isKubernetes, isKubernetesValue, keyOf, prefixesOf } from "./keys.ts";
 export { parseObjectName } from "./kinds.ts";
 export { type ReadOptions, readKubernetes } from "./object.ts";
-export { openValueReader } from "./reader.ts";
+export { openValueReader, type ValueReader } from "./reader.ts";
 export { Cluster, findPrefixOf, type KeyReader, type ListedKey } from "./rescue/cluster.ts";
 export {
-  beforeDeletion,
   findMoment,
   type History,
   inScopeOf,
   NoMomentError,
   notFoundError,
-  type RescueRequest,
   scopeOf,
   type Target,
-  type Write,
 } from "./rescue/moment.ts";
 export type { Edit } from "./rescue/outcome.ts";
 export { type Arrangement, type KeyChange, review, type ReviewOptions } from "./rescue/review.ts";

@@ -13,7 +13,7 @@ import {
   measure,
   openFilter,
   searchKeys,
-  sortedSource,
+  readSorted,
 } from "./index.ts";
 
 const bytes = (text: string) => Buffer.from(text, "latin1");
@@ -24,11 +24,10 @@ function sourceOf(names: string[], padding = 0) {
   const keys = [...new Set(names)].sort();
   const keyAt = (i: number) => bytes(keys[i] ?? "");
   const storedAt = (i: number) => KeyValue.create({ key: keyAt(i), value: Buffer.concat([keyAt(i), keyAt(i)]) });
-  const source = sortedSource({ length: keys.length, keyAt, storedAt }, 7);
   const cost = { requests: 0, counted: 0, returned: 0 };
   const read = async (request: KeyRequest) => {
     expect(request.revision).toBe(cost.requests++ === 0 ? request.revision : 7);
-    const response = await source.read(request);
+    const response = readSorted({ length: keys.length, keyAt, storedAt }, request, 7);
     cost.counted += response.count;
     cost.returned += response.kvs.length;
     return { ...response, count: response.count + (response.count > request.limit ? padding : 0) };
@@ -63,8 +62,8 @@ test("listLevel() gives each key and folder once, in order, however it is contin
         level = await listLevel(source, { prefix: bytes(prefix), separator: bytes(separator), limit, from, revision });
         entries.push(...level.entries);
       } while (level.next);
-      const sizes = await measure(sourceOf(names), entries, 7);
-      const found = entries.map(({ key, stored }, i) => [`${stored ? "key" : "folder"} ${text(key)}`, sizes[i]]);
+      const measured = await measure(sourceOf(names), entries, 7);
+      const found = measured.map(({ key, stored, size }) => [`${stored ? "key" : "folder"} ${text(key)}`, size]);
       expect(found).toEqual([...expected]);
     },
   );
@@ -157,4 +156,39 @@ test("openFilter() names what is wrong with a pattern", async () => {
     "the regular expression is not valid: missing closing ): `(a`",
   );
   await expect(openFilter({ match: "a[b" })).rejects.toThrow("the glob is not valid: [ has no ]");
+});
+
+const valuesOf = (values: Record<string, string>): KeySource => {
+  const kvs = Object.entries(values).map(([key, value]) => KeyValue.create({ key: bytes(key), value: bytes(value) }));
+  const keys = { length: kvs.length, keyAt: (i: number) => kvs[i]!.key, storedAt: (i: number) => kvs[i]! };
+  return { read: async (request) => readSorted(keys, request, 7) };
+};
+
+test.each([
+  ['"replicas":4', true],
+  ['"replicas": 4', true],
+  ["^  replicas: \\d+$", true],
+  ["replicass?: 4", true],
+  ["(?i)REPLICAS: 4", true],
+  ["replicas: 5", false],
+])("searchKeys() tests %s against a value as it is stored and as it is displayed", async (grep, isFound) => {
+  const source = valuesOf({ a: '{"spec":{"replicas":4}}', b: "{not JSON" });
+  expect(await search(source, { grep })).toEqual(isFound ? ["a"] : []);
+});
+
+test("a search says how many encrypted values it has passed over", async () => {
+  const filter = await openFilter({ grep: "password" });
+  expect(filter.hasText({ key: bytes("a"), value: bytes("k8s:enc:aescbc:v1:key1:\x01\x02") })).toBe(false);
+  expect(filter.note()).toMatch(/^1 encrypted value was not searched/);
+});
+
+test("measure() gives the leases that a listing of keys omits, as in etcd 3.7", async () => {
+  const stored = KeyValue.create({ key: bytes("a"), value: bytes("12"), lease: 5n });
+  const read = async ({ keysOnly }: KeyRequest) => ({
+    revision: 7,
+    count: 1,
+    kvs: [keysOnly ? KeyValue.create({ key: stored.key }) : stored],
+  });
+  const { entries } = await listLevel({ read }, { prefix: bytes(""), separator: bytes("/"), limit: 9 });
+  expect(await measure({ read }, entries, 7)).toMatchObject([{ size: 2, stored: { lease: 5n } }]);
 });

@@ -1,16 +1,61 @@
+/**
+ * One way to read keys and their history. A {@link Source} is a cluster (etcdctl/src/sources), or a database file or a
+ * backup repository (etcdutl/src/sources). Listings, searches, exports and histories here work on any of them.
+ */
+export { isBeforeEnd, type KeyRequest, type KeySpan, keyAfter, overlap, Scan } from "@etcd-ts/client/internal";
+export { findCompaction } from "./compaction.ts";
+export { comparedKeys, eachKey } from "./compare.ts";
+export { exportLines, type LeasedKey, leasedKeys } from "./export.ts";
+export {
+  changeOf,
+  eachChange,
+  inBatches,
+  keyHistory,
+  partsOf,
+  rangeHistory,
+  reversed,
+  withoutValues,
+} from "./history.ts";
+export {
+  changeRequestOf,
+  gapWarnings,
+  type HistoryFilter,
+  historyFilter,
+  historyFlags,
+  isKeyHistory,
+  selectedChanges,
+} from "./history-filter.ts";
 export { countKeys, type Entry, type Level, type LevelOptions, levelBatches, listLevel, measure } from "./level.ts";
 export { lsFlags, lsOptions, printListing } from "./ls.ts";
-export { type Filter, openFilter, type Patterns, type SearchOptions, type SearchPage, searchKeys } from "./search.ts";
+export { type Channel, remoteSource, SERVE_ARGUMENT, serveSource } from "./remote.ts";
 export {
-  isBeforeEnd,
-  type KeyRequest,
+  type Filter,
+  openFilter,
+  type Patterns,
+  type SearchOptions,
+  type SearchPage,
+  searchFlags,
+  searchKeys,
+} from "./search.ts";
+export { type Needs, type Selection, selectedRevision, selectionOf, sourceName } from "./selection.ts";
+export { indented } from "./shown-text.ts";
+export { readSorted, type SortedKeys, withoutValue } from "./sorted-keys.ts";
+export {
+  type About,
+  ALL_KEYS,
+  type Change,
+  type ChangeRequest,
+  CompactedError,
   type KeyResponse,
   type KeySource,
-  type KeySpan,
-  keyAfter,
-  overlap,
-  type SortedKeys,
+  isInSpan,
+  onlyKey,
+  prefixSpan,
+  type Revisions,
+  readKey,
+  type Source,
+  type StateSource,
   type StoredKey,
-  sortedSource,
   UnreadableError,
 } from "./source.ts";
+export { bytesOf, FRAGMENTS, type WatchClient, WatchCompactedError, watchRevisions } from "./watch.ts";

@@ -1,8 +1,9 @@
 // Lists one level of keys: those directly under a prefix, and the folders that hold the others.
 import { keyAndEnd } from "@etcd-ts/client";
 import { commonLength } from "@etcd-ts/cli";
-import { Scan } from "./scan.ts";
-import { type KeySource, keyAfter, type StoredKey } from "./source.ts";
+import { keyAfter, Scan } from "@etcd-ts/client/internal";
+import { withoutValue } from "./sorted-keys.ts";
+import type { KeySource, StoredKey } from "./source.ts";
 
 /**
  * A page has this many keys for each entry that the page before gave, within these bounds. Reading through a smaller
@@ -101,24 +102,39 @@ export async function countKeys(source: KeySource, prefix: Uint8Array, revision:
   return (await source.read({ ...keyAndEnd(prefix, { prefix: true }), revision, limit: 1, keysOnly: true })).count;
 }
 
-/** Returns, for each of a listing's consecutive entries, the keys in the folder or the bytes of the value. */
-export async function measure(source: KeySource, entries: readonly Entry[], revision: number): Promise<number[]> {
-  const sizes: number[] = [];
-  while (sizes.length < entries.length) {
-    const { key, stored } = entries[sizes.length] as Entry;
+export interface MeasuredEntry extends Entry {
+  /** The keys in the folder, or the bytes of the value. */
+  readonly size: number;
+}
+
+/** Measures a listing's consecutive entries. Keys are read again with their values, which also gives their leases. */
+export async function measure(
+  source: KeySource,
+  entries: readonly Entry[],
+  revision: number,
+): Promise<MeasuredEntry[]> {
+  const measured: MeasuredEntry[] = [];
+  while (measured.length < entries.length) {
+    const { key, stored } = entries[measured.length] as Entry;
     if (!stored) {
-      const next = entries.slice(sizes.length, sizes.length + COUNTS_AT_ONCE);
+      const next = entries.slice(measured.length, measured.length + COUNTS_AT_ONCE);
       const firstKey = next.findIndex((entry) => entry.stored);
       const folders = firstKey < 0 ? next : next.slice(0, firstKey);
-      sizes.push(...(await Promise.all(folders.map((folder) => countKeys(source, folder.key, revision)))));
+      const count = async (folder: Entry) => ({ ...folder, size: await countKeys(source, folder.key, revision) });
+      measured.push(...(await Promise.all(folders.map(count))));
       continue;
     }
-    let last = sizes.length;
+    let last = measured.length;
     while (entries[last + 1]?.stored) last++;
     const scan = new Scan(source, { key, rangeEnd: keyAfter((entries[last] as Entry).key) }, revision);
-    for await (const kvs of scan.pages(false)) for (const each of kvs) sizes.push(each.valueBytes ?? each.value.length);
+    for await (const { kvs } of scan.pages({ keysOnly: false })) {
+      for (const each of kvs) {
+        const listed = withoutValue(each);
+        measured.push({ key: listed.key, stored: listed, size: each.valueBytes ?? each.value.length });
+      }
+    }
     // Keys are missing only if the user has lost a permission meanwhile.
-    while (sizes.length <= last) sizes.push(0);
+    while (measured.length <= last) measured.push({ ...(entries[measured.length] as Entry), size: 0 });
   }
-  return sizes;
+  return measured;
 }

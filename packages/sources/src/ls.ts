@@ -21,7 +21,8 @@ import {
   toBytes,
 } from "@etcd-ts/cli";
 import { type Entry, levelBatches, measure } from "./level.ts";
-import { type KeySource, keyAfter, UnreadableError } from "./source.ts";
+import { keyAfter } from "@etcd-ts/client/internal";
+import { type KeySource, UnreadableError } from "./source.ts";
 
 export const lsFlags = () => [
   flag.bool("long", "also print the number of keys of a folder, and size, revision and lease of a key", { short: "l" }),
@@ -63,7 +64,7 @@ export function lsOptions(flags: Flags, prefix: string, revision = 0): LsOptions
 
 /** An entry with what {@link measure} has found, if that was asked for. */
 interface Row extends Entry {
-  readonly size: number | undefined;
+  readonly size?: number;
 }
 
 interface Layout {
@@ -84,9 +85,7 @@ export async function printListing(
   const layout = format === "json" ? jsonLayout(out) : textLayout(out, { ...options, prefix }, colors);
   let count = 0;
   const add = async (entries: readonly Entry[], at: number): Promise<void> => {
-    const sizes = isLong ? await measure(source, entries, at) : [];
-    const rows = entries.map((entry, i) => ({ ...entry, size: sizes[i] }));
-    layout.add(rows, at);
+    layout.add(isLong ? await measure(source, entries, at) : entries, at);
     count += entries.length;
   };
   if (namesake) await add([namesake], revision);

@@ -1,16 +1,33 @@
 // Searches keys by a glob, and keys and values by a regular expression. Both run on RE2, whose time is linear in the
 // text, so no pattern can hang a command or the server of the page.
 import { keyAndEnd } from "@etcd-ts/client";
-import { badArgs, fromBytes, toBytes } from "@etcd-ts/cli";
-import { Scan } from "./scan.ts";
-import { type KeySource, type KeySpan, keyAfter, overlap, type StoredKey } from "./source.ts";
+import { badArgs, flag, fromBytes, toBytes } from "@etcd-ts/cli";
+import { type KeySpan, keyAfter, overlap, Scan } from "@etcd-ts/client/internal";
+import { openShownTexts, requiredWords } from "./shown-text.ts";
+import type { KeySource, StoredKey } from "./source.ts";
 
 export interface Patterns {
   /** For the whole key: `*` is any text, separators too, `?` one character, `[a-c]` and `[!a-c]` one of a set. */
   readonly match?: string | undefined;
-  /** In Go's syntax, for a part of the key or of the value. `^` and `$` match at each line. */
+  /** In Go's syntax, for a part of the key, the value, or the value as it is displayed. `^` and `$` match at each line. */
   readonly grep?: string | undefined;
 }
+
+export const searchFlags = () => [
+  flag.string(
+    "match",
+    "select the keys that match a glob as a whole; * matches / too. KEY is then an optional prefix",
+    {
+      isExtra: true,
+      needsValue: true,
+    },
+  ),
+  flag.string(
+    "grep",
+    "select the keys whose name or value, as stored or as displayed, matches a regular expression in Go's syntax; ^ and $ match at each line",
+    { isExtra: true, needsValue: true },
+  ),
+];
 
 export interface Filter {
   /** Every key that matches starts with it. */
@@ -20,13 +37,24 @@ export interface Filter {
   hasKey(key: Uint8Array): boolean;
   /** Tests the regular expression. */
   hasText(stored: Pick<StoredKey, "key" | "value">): boolean;
+  /** Says which values could not be searched so far; undefined if all could. */
+  note(): string | undefined;
 }
+
+const EVERYTHING: Filter = {
+  prefix: new Uint8Array(0),
+  needsValues: false,
+  hasKey: () => true,
+  hasText: () => true,
+  note: () => undefined,
+};
 
 /** An escaped character, a set, or any other character. */
 const GLOB_PART = /\\(.)|\[([!^]?)((?:\\.|[^\\])(?:\\.|[^\\\]])*)\]|./gsu;
 
 /** @throws ExitError 128 for a pattern that is not valid */
 export async function openFilter({ match, grep }: Patterns): Promise<Filter> {
+  if ((match ?? grep) === undefined) return EVERYTHING;
   const { RE2JS } = await import("re2js");
   const compile = (pattern: string, flags: number, name: string) => {
     try {
@@ -53,11 +81,21 @@ export async function openFilter({ match, grep }: Patterns): Promise<Filter> {
   }
   const glob = match === undefined ? undefined : compile(pattern, RE2JS.DOTALL, "the glob");
   const regex = grep === undefined ? undefined : compile(grep, RE2JS.MULTILINE, "the regular expression");
+  const shown = grep === undefined ? undefined : await openShownTexts(requiredWords(grep));
   return {
     prefix: toBytes(prefix),
     needsValues: regex !== undefined,
     hasKey: (key) => !glob || glob.testExact(fromBytes(key)),
-    hasText: ({ key, value }) => !regex || regex.test(fromBytes(key)) || regex.test(fromBytes(value)),
+    hasText({ key, value }) {
+      if (!regex || regex.test(fromBytes(key)) || regex.test(fromBytes(value))) return true;
+      for (const text of shown?.of(value) ?? []) if (regex.test(text)) return true;
+      return false;
+    },
+    note() {
+      const count = shown?.encrypted ?? 0;
+      const values = count === 1 ? "1 encrypted value was" : `${count} encrypted values were`;
+      return count === 0 ? undefined : `${values} not searched; see --encryption-config.`;
+    },
   };
 }
 
@@ -91,11 +129,11 @@ export async function* searchKeys(source: KeySource, options: SearchOptions): As
     return;
   }
   const scan = new Scan(source, span, revision);
-  for await (const page of scan.pages(keysOnly && !filter.needsValues)) {
+  for await (const { kvs: page, next } of scan.pages({ keysOnly: keysOnly && !filter.needsValues })) {
     const kvs = page
       .filter((stored) => filter.hasKey(stored.key))
       .map((stored) => (readValue ? { ...stored, value: readValue(stored) } : stored))
       .filter(filter.hasText);
-    yield { revision: scan.revision, kvs, searched: page.length, next: scan.position };
+    yield { revision: scan.revision, kvs, searched: page.length, next };
   }
 }

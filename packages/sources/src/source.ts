@@ -1,5 +1,13 @@
-// What listings and searches read from: a cluster, or the keys of a file.
-import { ExitError } from "@etcd-ts/cli";
+// What every reading command reads from: a cluster, a database file, or a backup repository.
+import { ERROR, ExitError } from "@etcd-ts/cli";
+import { keyAndEnd } from "@etcd-ts/client";
+import {
+  isBeforeEnd,
+  type KeySpan,
+  keyAfter,
+  type RangeReader,
+  type KeyResponse as Response,
+} from "@etcd-ts/client/internal";
 
 export interface StoredKey {
   readonly key: Uint8Array;
@@ -10,78 +18,107 @@ export interface StoredKey {
   readonly createRevision: number;
   readonly modRevision: number;
   readonly version: number;
+  /** Not reliable with `keysOnly`: etcd 3.7 omits it. */
   readonly lease: bigint;
 }
 
-/** The keys from `key` up to, but not including, `rangeEnd`. As in etcd, an end of one zero byte is no end. */
-export interface KeySpan {
+export type KeyResponse = Response<StoredKey>;
+
+/** Reads a range at a revision. `read` throws {@link CompactedError} for a revision that the source no longer has. */
+export type KeySource = RangeReader<StoredKey>;
+
+export interface Change {
+  readonly revision: number;
   readonly key: Uint8Array;
-  readonly rangeEnd: Uint8Array;
+  /** Undefined for a deletion. */
+  readonly stored: StoredKey | undefined;
+  /** The key before the change, if that was requested, the key existed, and the source still has that state. */
+  readonly previous?: StoredKey | undefined;
+  /** When a backup received the change. Other sources have no times. */
+  readonly timeMs?: number | undefined;
 }
 
-export interface KeyRequest extends KeySpan {
-  /** 0 is the latest. */
-  readonly revision: number;
-  /** At least 1. */
-  readonly limit: number;
-  readonly keysOnly: boolean;
+export interface ChangeRequest extends KeySpan {
+  /** The first revision. Default: the oldest whose changes the source has. */
+  readonly from?: number | undefined;
+  /** The last revision. The source must have reached it. */
+  readonly to: number;
+  /** A function says for which changes `previous` is needed; the source may give it for others too. */
+  readonly withPrevious?: boolean | ((change: Change) => boolean) | undefined;
+  /** The caller needs no values. */
+  readonly keysOnly?: boolean | undefined;
+  /** Only for a source with times. */
+  readonly sinceMs?: number | undefined;
+  readonly untilMs?: number | undefined;
+  /** Ends a wait for a cluster. */
+  readonly signal?: AbortSignal | undefined;
 }
 
-export interface KeyResponse {
-  /** The revision that was read. */
-  readonly revision: number;
-  /** The first `limit` keys, in byte order. */
-  readonly kvs: readonly StoredKey[];
-  /** Number of keys in the range, whatever the limit. */
-  readonly count: number;
+/** The oldest and the newest revision that can be read. */
+export interface Revisions {
+  readonly first: number;
+  readonly last: number;
 }
 
-export interface KeySource {
-  read(request: KeyRequest): Promise<KeyResponse>;
+export interface About {
+  readonly kind: "cluster" | "file" | "repository";
+  /** For messages. */
+  readonly name: string;
+  /** Of a repository. */
+  readonly chain?: number | undefined;
+  /** Of a repository, in hexadecimal. */
+  readonly clusterId?: string | undefined;
+  /** Of a repository: lines about changes that are missing after this part. */
+  readonly gaps?: readonly string[] | undefined;
+  readonly isNewest?: boolean | undefined;
+  /** Of a repository: the times that this part covers. */
+  readonly sinceMs?: number | undefined;
+  readonly untilMs?: number | undefined;
+  /** Of a file. */
+  readonly sizeBytes?: number | undefined;
+  readonly inUseBytes?: number | undefined;
+}
+
+export interface StateSource extends KeySource {
+  /** Returns the granted time to live, in seconds, of the leases of keys at a revision; 0 for one that has ended. */
+  grantedTtls(leases: readonly bigint[], revision: number): Promise<readonly number[]>;
+}
+
+/** One history without gaps. */
+export interface Source extends StateSource {
+  readonly about: About;
+  revisions(): Promise<Revisions>;
+  /** Yields the changes of a range, oldest first. A revision may span batches. @throws CompactedError */
+  changes(request: ChangeRequest): AsyncIterable<readonly Change[]>;
+  /** Of a repository: returns the part before the last gap or restore. */
+  earlier?(): Promise<Source | undefined>;
+  /**
+   * Of a repository: tells the user the time of a revision, and what they must know before they rely on it.
+   * @param revision 0 for the one that the user has selected
+   */
+  announce?(revision: number): Promise<void>;
 }
 
 /** The user may read no part of a range. */
 export class UnreadableError extends ExitError {}
 
-export const isNoEnd = (rangeEnd: Uint8Array): boolean => rangeEnd.length === 1 && rangeEnd[0] === 0;
-
-export const isBeforeEnd = (key: Uint8Array, rangeEnd: Uint8Array): boolean =>
-  isNoEnd(rangeEnd) || Buffer.compare(key, rangeEnd) < 0;
-
-/** Returns the keys that both spans have; undefined if there can be none. */
-export function overlap(one: KeySpan, other: KeySpan): KeySpan | undefined {
-  const key = Buffer.compare(one.key, other.key) > 0 ? one.key : other.key;
-  const rangeEnd = !isNoEnd(one.rangeEnd) && isBeforeEnd(one.rangeEnd, other.rangeEnd) ? one.rangeEnd : other.rangeEnd;
-  return isBeforeEnd(key, rangeEnd) ? { key, rangeEnd } : undefined;
+/** The source no longer has a revision. */
+export class CompactedError extends ExitError {
+  constructor(message: string, options?: ErrorOptions) {
+    super(ERROR, message, options);
+  }
 }
 
-/** Returns the key that follows `key` immediately. */
-export const keyAfter = (key: Uint8Array): Uint8Array => Buffer.concat([key, Uint8Array.of(0)]);
+export const ALL_KEYS: KeySpan = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
 
-/** Keys in byte order, by position. */
-export interface SortedKeys {
-  readonly length: number;
-  keyAt(position: number): Uint8Array;
-  storedAt(position: number): StoredKey;
-}
+export const prefixSpan = (prefix: Uint8Array): KeySpan => keyAndEnd(prefix, { prefix: true });
 
-/** Returns a source of keys that have one revision only. */
-export function sortedSource(keys: SortedKeys, revision: number): KeySource {
-  const countWhile = (holds: (key: Uint8Array) => boolean): number => {
-    let low = 0;
-    for (let high = keys.length; low < high; ) {
-      const middle = (low + high) >>> 1;
-      if (holds(keys.keyAt(middle))) low = middle + 1;
-      else high = middle;
-    }
-    return low;
-  };
-  return {
-    read({ key, rangeEnd, limit }) {
-      const start = countWhile((each) => Buffer.compare(each, key) < 0);
-      const count = Math.max(countWhile((each) => isBeforeEnd(each, rangeEnd)) - start, 0);
-      const kvs = Array.from({ length: Math.min(count, limit) }, (_, i) => keys.storedAt(start + i));
-      return Promise.resolve({ revision, kvs, count });
-    },
-  };
+export const isInSpan = (key: Uint8Array, span: KeySpan): boolean =>
+  Buffer.compare(key, span.key) >= 0 && isBeforeEnd(key, span.rangeEnd);
+
+export const onlyKey = (key: Uint8Array): KeySpan => ({ key, rangeEnd: keyAfter(key) });
+
+/** @param revision 0 for the latest */
+export async function readKey(source: KeySource, key: Uint8Array, revision: number): Promise<StoredKey | undefined> {
+  return (await source.read({ ...onlyKey(key), revision, limit: 1, keysOnly: false })).kvs[0];
 }

@@ -70,6 +70,7 @@ const COMMANDS: Readonly<Record<string, readonly Use[] | string>> = {
   "etcdctl backup run": NO_RESULT,
   "etcdctl backup list": [{ args: "repository" }],
   "etcdctl backup status": [{ args: "repository" }],
+  "etcdctl backup restore": [{ args: "repository --data-dir=unused --dry-run" }],
   "etcdctl backup verify": [{ args: "repository" }],
   "etcdctl backup prune": [{ args: "repository --keep-last=1 --dry-run" }],
   "etcdctl export": OWN_FORMAT,

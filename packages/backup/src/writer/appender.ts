@@ -42,6 +42,8 @@ export class Appender {
   #joining: Promise<void> = Promise.resolve();
   /** The newest durable frame. */
   durable: FrameHeader | undefined;
+  /** Size of the frames that this process has stored. */
+  storedBytes = 0;
 
   /** @param last the frame to continue from */
   constructor(repository: Repository, lock: WriterLock, last: Last | undefined, warn: (error: unknown) => void) {
@@ -128,6 +130,7 @@ export class Appender {
       const isOther = first && (first.chain !== header.chain || first.sinceMs !== header.sinceMs);
       if (isOther || frame.bytes.length >= JOINED_BYTES_MAX) void this.join();
       this.durable = header;
+      this.storedBytes += frame.bytes.length;
       const count = this.#unjoined.push(frame);
       const bytes = this.#unjoined.reduce((sum, each) => sum + each.bytes.length, 0);
       if (count >= JOINED_FRAMES_MAX || bytes >= JOINED_BYTES_MAX) {

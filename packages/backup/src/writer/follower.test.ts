@@ -1,4 +1,5 @@
-import { Code, EtcdError, type Init, WatchResponse } from "@etcd-ts/client/wire";
+import { Code, EtcdError, type Init, KeyValue, WatchResponse } from "@etcd-ts/client/wire";
+import type { Change, ChangeRequest } from "@etcd-ts/sources";
 import { expect, it, vi } from "vitest";
 import { decodeContent } from "../content.ts";
 import { Follower } from "./follower.ts";
@@ -8,7 +9,7 @@ const event = (modRevision: number, value = "v") => ({
 });
 
 /** Each watch gets the next list of responses, and then breaks. An error among them is thrown. */
-function follow(watches: (Init<WatchResponse> | Error)[][], hidesValues = false) {
+function follow(watches: (Init<WatchResponse> | Error)[][], hidesValues = false, history: Change[][] = []) {
   const requests: { startRevision: number; fragment: boolean }[] = [];
   const duplex = async () => ({
     write: ({ requestUnion }: { requestUnion: { value: (typeof requests)[0] } }) => requests.push(requestUnion.value),
@@ -20,14 +21,22 @@ function follow(watches: (Init<WatchResponse> | Error)[][], hidesValues = false)
       }
     },
   });
+  const asked: unknown[] = [];
   const renewLogin = vi.fn(async () => {});
   const isStaleLogin = (error: unknown) => error instanceof EtcdError && error.kind === "InvalidAuthToken";
   const options = {
     client: { duplex, isStaleLogin, renewLogin, call: async () => ({ dbSize: 2 ** 30 }) } as never,
     clock: { now: () => 1 },
     hidesValues,
+    openHistory: () => ({
+      async *changes({ from, to }: ChangeRequest) {
+        asked.push([from, to]);
+        yield* history;
+      },
+      async [Symbol.asyncDispose]() {},
+    }),
   };
-  return { follower: new Follower(options, { revision: 1, digest: "" }), requests, renewLogin };
+  return { follower: new Follower(options, { revision: 1, digest: "" }), requests, renewLogin, asked };
 }
 
 async function revisionsIn(follower: Follower) {
@@ -111,4 +120,37 @@ it("a watch whose member has forgotten the token logs in again", async () => {
   const { follower, renewLogin } = follow([[{ canceled: true, cancelReason }]]);
   await follower.reach(2, 10_000);
   expect(renewLogin).toHaveBeenCalledOnce();
+});
+
+const put = (revision: number): Change => ({
+  revision,
+  key: Buffer.from("k"),
+  stored: KeyValue.create(event(revision).kv),
+});
+const puts = (from: number, to: number) => Array.from({ length: to - from + 1 }, (_, i) => put(from + i));
+
+it("a follower that is far behind reads the history, and watches only from its end", async () => {
+  // The revision 3000 spans two batches.
+  const history = [puts(2, 3000), puts(3000, 5000)];
+  const { follower, requests, asked } = follow([[{ created: true }, { events: [event(5001)] }]], false, history);
+  await follower.reach(5001, 10_000);
+  expect([asked, requests.map(({ startRevision }) => startRevision)]).toEqual([[[1, 5001]], [5000]]);
+  const found = await revisionsIn(follower);
+  expect([new Set(found.map(([revision]) => revision)).size, follower.ending]).toEqual([5000, undefined]);
+  expect(found.filter(([, events]) => events > 1)).toEqual([[3000, 2]]);
+});
+
+it("a watch that has fallen far behind ends after one response", async () => {
+  const behind = { header: { revision: 5000 }, events: [event(2)] };
+  const { follower, requests, asked } = follow([[behind, { events: [event(3, "unread")] }]], false, [puts(2, 5000)]);
+  await follower.reach(2, 0);
+  await vi.waitUntil(() => requests.length === 2);
+  expect([asked, follower.revision, follower.ending]).toEqual([[[2, 5000]], 5000, undefined]);
+});
+
+it("a follower notices another history in a snapshot as it does in a watch", async () => {
+  const { follower } = follow([[{ events: [event(2, "first")] }]], false, [puts(2, 5000)]);
+  await follower.reach(3, 10_000);
+  await follower.reach(5000, 10_000);
+  expect([follower.revision, follower.ending]).toEqual([2, expect.stringContaining("another history at revision 2")]);
 });

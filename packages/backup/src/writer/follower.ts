@@ -7,17 +7,24 @@ import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Client } from "@etcd-ts/client";
 import { Code, type Event, EventType, KeyValue, Maintenance, type WatchResponse } from "@etcd-ts/client/wire";
+import {
+  ALL_KEYS,
+  bytesOf,
+  CompactedError,
+  FRAGMENTS,
+  type Source,
+  type WatchClient,
+  WatchCompactedError,
+  watchRevisions,
+} from "@etcd-ts/sources";
 import { ContentWriter } from "../index.ts";
 import type { Clock } from "./clock.ts";
-import { bytesOf, CompactedError, type WatchClient, watchRevisions } from "./watch.ts";
 
 /** The client must refuse a larger message. The watch then asks for fragments until it has caught up. */
 export const WATCH_BYTES_MAX = 256 * 2 ** 20;
-/**
- * etcd sends up to 1,000 missed revisions in one response. So a watch that starts this far behind in a database of this size
- * tries fragments, which need little memory, unless one has events in a number that the member takes long to cut.
- */
-const TRIED_FRAGMENTS = { revisionsMin: 20, databaseBytesMin: 64 * 2 ** 20, eventsMax: 2_000, statusTimeoutMs: 2_000 };
+const STATUS_TIMEOUT_MS = 2_000;
+/** Further behind, a watch would block the member's writes. The changes then come from the cluster's {@link Source}. */
+const WATCHED_REVISIONS_MAX = 2_000;
 /** Above this, the watch is not read until the changes have been taken. */
 const PENDING_BYTES_MAX = 8 * 2 ** 20;
 /**
@@ -25,6 +32,8 @@ const PENDING_BYTES_MAX = 8 * 2 ** 20;
  * because a member may need long for one response, and each new watch makes it start over.
  */
 const STALL_MS = 30_000;
+/** A snapshot must arrive whole before its first change does. */
+const HISTORY_STALL_FACTOR = 20;
 /** A compaction may have removed all changes of the known revision, so the wait for them ends. */
 const RECOGNITION_WAIT_MS = 2_000;
 /** A watch fails when a member stops, is a learner, or has forgotten the token. The next one usually works. */
@@ -48,6 +57,8 @@ export interface Batch extends Position {
 
 export interface FollowerOptions {
   readonly client: WatchClient & Pick<Client, "call">;
+  /** Opens the history of all keys, which is read without harm to the member however long it is. */
+  openHistory(): Pick<Source, "changes"> & AsyncDisposable;
   readonly clock: Pick<Clock, "now">;
   /** Whether the digest must not reveal values, because it is stored unencrypted. */
   readonly hidesValues: boolean;
@@ -66,6 +77,7 @@ export class Follower {
   #hasDeletions = false;
   #watch: AbortController | undefined;
   #isAnswered = false;
+  #isReadingHistory = false;
   /** What responses have shown since the watch was last up to date. */
   #fragments: "needed" | "costly" | undefined;
   #target = 0;
@@ -101,7 +113,7 @@ export class Follower {
     this.#target = revision;
     if (this.isFull) this.#waitingMs = undefined;
     this.#waitingMs ??= performance.now();
-    if (performance.now() - this.#waitingMs > this.#stallMs) {
+    if (performance.now() - this.#waitingMs > this.#stallMs * (this.#isReadingHistory ? HISTORY_STALL_FACTOR : 1)) {
       this.stop();
       this.#stallMs *= 2;
     }
@@ -142,7 +154,7 @@ export class Follower {
     void this.#follow(watch.signal)
       .catch((error: unknown) => {
         if (watch.signal.aborted) return;
-        if (error instanceof CompactedError) {
+        if (error instanceof WatchCompactedError) {
           this.ending = `the cluster has compacted up to revision ${error.revision}, while the backup was at ${this.#revision}`;
           return;
         }
@@ -158,24 +170,43 @@ export class Follower {
     const onResponse = ({ fragment, events }: WatchResponse): boolean => {
       this.#isAnswered = true;
       this.#waitingMs = undefined;
-      if (!fragment || events.length <= TRIED_FRAGMENTS.eventsMax || this.#fragments === "needed") return true;
+      if (!fragment || events.length <= FRAGMENTS.eventsMax || this.#fragments === "needed") return true;
       this.#fragments = "costly";
       return false;
     };
-    for (let startRevision = this.#recent[0]?.revision ?? this.#revision; ; ) {
+    let startRevision = this.#recent[0]?.revision ?? this.#revision;
+    /** The cluster's revision according to the watch. */
+    let latest = 0;
+    // A watch falls behind while the repository does not take the changes.
+    const endsAfter = ({ fragment, events, header }: WatchResponse): boolean => {
+      latest = header?.revision ?? latest;
+      return !fragment && latest - (events.at(-1)?.kv?.modRevision ?? latest) > WATCHED_REVISIONS_MAX;
+    };
+    /** Returns false if following has ended. */
+    const addAll = async (revisions: AsyncIterable<readonly Event[]>): Promise<boolean> => {
+      for await (const events of revisions) {
+        if (signal.aborted) return false;
+        this.#add(events);
+        if (this.ending !== undefined) return false;
+        startRevision = events[0]!.kv!.modRevision;
+        this.#recognizedByMs = startRevision < this.#revision ? performance.now() + RECOGNITION_WAIT_MS : 0;
+        while (this.isFull) await delay(POLL_MS, undefined, { signal });
+      }
+      return true;
+    };
+    for (;;) {
+      const [from, to] = [startRevision, Math.max(this.#target, latest)];
+      if (to - from > WATCHED_REVISIONS_MAX) {
+        if (!(await addAll(this.#history(from, to, signal)))) return;
+        // Without progress the first revision is compacted, which the watch reports exactly.
+        if (startRevision > from) continue;
+      }
       const fragment = this.#fragments ? this.#fragments === "needed" : await this.#expectsLargeResponse(signal);
-      const options = { startRevision, fragment, signal, onResponse };
+      const options = { ...ALL_KEYS, startRevision, fragment, signal, onResponse, endsAfter };
       try {
-        for await (const events of watchRevisions(this.#options.client, options)) {
-          if (signal.aborted) return;
-          this.#add(events);
-          if (this.ending !== undefined) return;
-          startRevision = events[0]!.kv!.modRevision;
-          this.#recognizedByMs = startRevision < this.#revision ? performance.now() + RECOGNITION_WAIT_MS : 0;
-          while (this.isFull) await delay(POLL_MS, undefined, { signal });
-        }
+        if (!(await addAll(watchRevisions(this.#options.client, options)))) return;
       } catch (error) {
-        if (!(error instanceof CompactedError) || error.revision > this.#revision) throw error;
+        if (!(error instanceof WatchCompactedError) || error.revision > this.#revision) throw error;
         if (startRevision === this.#revision) throw error;
         startRevision = Math.min(error.revision + 1, this.#revision);
         continue;
@@ -184,11 +215,33 @@ export class Follower {
     }
   }
 
+  /** Yields the events of one revision at a time. Ends early at a compaction. */
+  async *#history(from: number, to: number, signal: AbortSignal): AsyncGenerator<readonly Event[]> {
+    await using source = this.#options.openHistory();
+    const events: Event[] = [];
+    this.#isReadingHistory = true;
+    try {
+      for await (const changes of source.changes({ ...ALL_KEYS, from, to, signal })) {
+        this.#waitingMs = undefined;
+        for (const { revision, key, stored } of changes) {
+          if (events[0] && events[0].kv!.modRevision !== revision) yield events.splice(0);
+          const kv = stored ?? KeyValue.create({ key, modRevision: revision });
+          events.push({ type: stored ? EventType.Put : EventType.Delete, kv, prevKv: undefined });
+        }
+      }
+      if (events.length > 0) yield events;
+    } catch (error) {
+      if (!(error instanceof CompactedError)) throw error;
+    } finally {
+      this.#isReadingHistory = false;
+    }
+  }
+
   async #expectsLargeResponse(signal: AbortSignal): Promise<boolean> {
-    if (this.#target - this.#revision < TRIED_FRAGMENTS.revisionsMin) return false;
-    const options = { signal, timeoutMs: TRIED_FRAGMENTS.statusTimeoutMs };
+    if (this.#target - this.#revision < FRAGMENTS.revisionsMin) return false;
+    const options = { signal, timeoutMs: STATUS_TIMEOUT_MS };
     const status = await this.#options.client.call(Maintenance.methods.status, {}, options).catch(() => undefined);
-    return (status?.dbSize ?? 0) >= TRIED_FRAGMENTS.databaseBytesMin;
+    return (status?.dbSize ?? 0) >= FRAGMENTS.databaseBytesMin;
   }
 
   #add(events: readonly Event[]): void {

@@ -3,10 +3,12 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { hexId } from "@etcd-ts/cli";
 import type { ResponseHeader } from "@etcd-ts/client/wire";
+import { findCompaction } from "@etcd-ts/sources";
 import {
   type Alarm,
   AUTH_CHANGED,
   type Base,
+  CHANGES_OUTGREW,
   type Checkpoint,
   CLOCK_JUMPED,
   ContentWriter,
@@ -17,7 +19,6 @@ import {
 } from "../index.ts";
 import { Appender } from "./appender.ts";
 import { Clock } from "./clock.ts";
-import { findCompaction } from "./compaction.ts";
 import { Follower } from "./follower.ts";
 import { LeaseTracker } from "./lease-tracker.ts";
 import type { WriterLock } from "./lock.ts";
@@ -39,6 +40,9 @@ const BRIDGED_MS_MAX = 2 * DAY_MS;
 const LOSS_CHECK_MS_MAX = 5 * 60_000;
 /** A backup that is told to stop takes this long for a base with the last change of users. Supervisors wait 30 s. */
 const LAST_BASE_MS_MAX = 20_000;
+
+/** Fewer changes than this are replayed so fast that they need no new base, however small the last one is. */
+const OUTGROWN_BYTES_MIN = 32 * 2 ** 20;
 
 export interface RecorderOptions {
   readonly cluster: Cluster;
@@ -92,6 +96,10 @@ export class Recorder {
   #lastHash: Checkpoint | undefined;
   /** Whether the cluster has been compared with it since the watch last worked. */
   #isCompared = false;
+  /** The appender's `storedBytes` at the first frame of the current base, and of the one that is being saved. */
+  readonly #baseStartBytes: { current: number; saving: number };
+  /** Time of the last base that was not saved for the size of the changes. Those leave the schedule as it is. */
+  #scheduleMs: number | undefined;
   #nextChain: number;
   #nextReason: string;
   /** The cluster's revision when it was last asked. */
@@ -100,7 +108,10 @@ export class Recorder {
   /** Whether this run has stored a hash. */
   hasHash = false;
 
-  constructor(options: RecorderOptions, { last, base, checkpoint, nextChain, reason }: Resumption) {
+  constructor(options: RecorderOptions, resumption: Resumption) {
+    const { last, base, checkpoint, nextChain, reason, changeBytes = 0 } = resumption;
+    this.#baseStartBytes = { current: -changeBytes, saving: 0 };
+    this.#scheduleMs = resumption.scheduleMs;
     this.#options = options;
     this.#appender = new Appender(options.repository, options.lock, last, options.warn);
     this.#clock = new Clock(this.#appender.coverage?.untilMs);
@@ -150,7 +161,8 @@ export class Recorder {
     const { cluster, repository } = this.#options;
     const { client } = cluster;
     const { chain, clusterId, raftTerm, lastRevision, digest, alarms, compactRevision } = this.#appender.last!;
-    const options = { client, clock: this.#clock, hidesValues: repository.isEncrypted };
+    const openHistory = () => cluster.openHistory(clusterId, (text) => this.#options.warn(new Error(text)));
+    const options = { client, openHistory, clock: this.#clock, hidesValues: repository.isEncrypted };
     const follower = new Follower(options, { revision: lastRevision, digest });
     const leases = new LeaseTracker(client);
     const { sinceMs, untilMs } = this.#appender.coverage!;
@@ -320,6 +332,8 @@ export class Recorder {
     this.#saving.reset();
     this.#hashing.reset();
     Object.assign(current, { base, wantedBase: undefined, hashed: undefined, auth: undefined });
+    this.#baseStartBytes.current = this.#baseStartBytes.saving;
+    if (base.reason !== CHANGES_OUTGREW) this.#scheduleMs = base.timeMs;
     current.authUnchanged = { revision: base.earliestRevision, timeMs: base.timeMs };
     log(`saved the base ${base.snapshot.name} at revision ${base.revision}: ${base.reason}`);
   }
@@ -329,8 +343,13 @@ export class Recorder {
     if (!base) return "the chain has no base";
     if (auth && auth.text !== base.auth) return AUTH_CHANGED;
     // A single run saves at most one scheduled base, however long that takes.
-    const ageMs = this.#options.isOnce ? this.#startMs - base.timeMs : Math.abs(this.#clock.now() - base.timeMs);
-    return ageMs >= this.#options.baseIntervalMs ? "scheduled" : undefined;
+    const sinceMs = this.#scheduleMs ?? base.timeMs;
+    const ageMs = this.#options.isOnce ? this.#startMs - sinceMs : Math.abs(this.#clock.now() - sinceMs);
+    if (ageMs >= this.#options.baseIntervalMs) return "scheduled";
+    const changeBytes = this.#appender.storedBytes - this.#baseStartBytes.current;
+    // A single run must end, even if the cluster writes more during a base than the base holds.
+    const maySave = !this.#options.isOnce || base.timeMs < this.#startMs;
+    return maySave && changeBytes > Math.max(base.snapshot.bytes, OUTGROWN_BYTES_MIN) ? CHANGES_OUTGREW : undefined;
   }
 
   async #checkAuth(current: Current): Promise<void> {
@@ -365,6 +384,7 @@ export class Recorder {
       // A segment that ends before the base can be pruned without it.
       void this.#appender.join();
       const { reason: chainReason, authUnchanged } = current;
+      this.#baseStartBytes.saving = this.#appender.storedBytes;
       const plan = { chain, clusterId, frame: this.#appender.last!.frame + 1, reason, chainReason, authUnchanged };
       this.#saving.start((signal) => saveBase({ ...this.#options, clock: this.#clock }, plan, signal));
     }

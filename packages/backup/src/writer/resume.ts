@@ -1,6 +1,7 @@
 // Finds where an earlier run has ended, and whether what a running one has written is still there.
 import {
   type Base,
+  CHANGES_OUTGREW,
   chainFolder,
   type FrameHeader,
   parseName,
@@ -24,6 +25,10 @@ export interface Resumption {
   readonly base: Base | undefined;
   /** The last hash, if the last segment has one, as it does after a run that has ended in order. */
   readonly checkpoint?: Checkpoint | undefined;
+  /** Size of the changes after `base`, as stored. */
+  readonly changeBytes?: number | undefined;
+  /** The time from which the next scheduled base is counted. */
+  readonly scheduleMs?: number | undefined;
 }
 
 export async function findResumption(repository: Repository): Promise<Resumption> {
@@ -59,7 +64,10 @@ export async function findResumption(repository: Repository): Promise<Resumption
   const span = spans.at(-1);
   const newest = span?.segments.at(-1) === segment ? span.bases.at(-1) : undefined;
   const base = newest && snapshotProblem(repository, catalog, newest) === undefined ? newest : undefined;
-  return { nextChain, last, reason: "", base, checkpoint };
+  const after = span?.segments.filter(({ lastFrame }) => base && lastFrame >= base.frame) ?? [];
+  const changeBytes = after.reduce((sum, { bytes }) => sum + bytes, 0);
+  const scheduleMs = span?.bases.findLast(({ reason }) => reason !== CHANGES_OUTGREW)?.timeMs;
+  return { nextChain, last, reason: "", base, checkpoint, changeBytes, scheduleMs };
 }
 
 /** Names an object that is needed to get from a base to the last frame, and is gone, as after a lifecycle rule. */

@@ -3,10 +3,10 @@ import { createHash } from "node:crypto";
 import { EndingHash } from "@etcd-ts/cli";
 import type { CallOptions, Client } from "@etcd-ts/client";
 import { Auth, KV, Maintenance, type ResponseHeader } from "@etcd-ts/client/wire";
+import { ALL_KEYS, type Source, type WatchClient } from "@etcd-ts/sources";
 import { type Alarm, type Base, baseName, type Checkpoint, type Repository } from "../index.ts";
 import type { Clock } from "./clock.ts";
 import { readAhead } from "./read-ahead.ts";
-import { EVERY_KEY, type WatchClient } from "./watch.ts";
 
 /** The cluster, and what the writer shares with the other commands of etcdctl. */
 export interface Cluster {
@@ -19,6 +19,8 @@ export interface Cluster {
   readAlarms(options: CallOptions): Promise<readonly Alarm[]>;
   /** Returns a member's quota: infinite if it is disabled, undefined if the member does not report it. */
   readQuota(endpoint: string, signal: AbortSignal): Promise<number | undefined>;
+  /** Opens the history of all keys, for a backup that is far behind. */
+  openHistory(clusterId: string, warn: (text: string) => void): Source & AsyncDisposable;
   compress(snapshot: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array>;
   errorText(error: unknown): string;
   /** Like `errorText`, but names the endpoints that have not answered. */
@@ -86,9 +88,7 @@ export async function saveBase(
   const { endpoint, revision: earliestRevision } = await cluster.chooseMember(plan.clusterId, outer);
   const options = { endpoint, timeoutMs, signal: outer };
   // A base is worth more than these facts about it.
-  const counted = await client
-    .call(KV.methods.range, { ...EVERY_KEY, countOnly: true }, options)
-    .catch(() => undefined);
+  const counted = await client.call(KV.methods.range, { ...ALL_KEYS, countOnly: true }, options).catch(() => undefined);
   const alarms = await cluster.readAlarms(options).catch(() => undefined);
   const quota = await cluster.readQuota(endpoint, outer).catch(() => undefined);
   const failed = new AbortController();

@@ -1,5 +1,6 @@
 import { badArgs, keyText, toBytes } from "@etcd-ts/cli";
 import { keyAndEnd, prefixRangeEnd } from "@etcd-ts/client";
+import { keyAfter } from "@etcd-ts/client/internal";
 
 /** Returns whether a range with this end has no upper bound. */
 export const isOpen = (rangeEnd: Uint8Array): boolean => rangeEnd.length === 1 && rangeEnd[0] === 0;
@@ -17,6 +18,12 @@ export interface KeyRange {
 
 /** Returns the range of all keys that begin with `key`; an empty `key` selects all keys. */
 export const prefixRange = (key: Uint8Array): KeyRange => keyAndEnd(key, { prefix: true });
+
+/** Converts a single key to a one-key range, so that it can be listed. Returns a range unchanged. */
+export const listableRange = ({ key, rangeEnd }: KeyRange): KeyRange => ({
+  key,
+  rangeEnd: rangeEnd.length > 0 ? rangeEnd : keyAfter(key),
+});
 
 /** Describes a range for messages, such as `under /config/` in "Delete 3 keys under /config/?". */
 export function rangeText({ key, rangeEnd }: KeyRange): string {

@@ -1,15 +1,15 @@
 // Brings keys to a wanted state, wherever that comes from. First reads and checks everything and makes a plan; then
 // prints the plan or, after confirmation, writes it. A run either finishes or says what it has done.
 import { setTimeout as delay } from "node:timers/promises";
-import { badArgs, ERROR, ExitError, exitSilently, flag, keyText, startProgress } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, exitSilently, type Flags, flag, keyText, startProgress } from "@etcd-ts/cli";
 import { aborted } from "../failure/aborted.ts";
 import { isConfirmed, shouldConfirm } from "../args/confirm.ts";
-import type { CommandContext, Connected } from "../context.ts";
+import { type CommandContext, type Connected, connectForBulk } from "../context.ts";
 import { programWords } from "../contexts/apply.ts";
 import { errorText, withConsequence } from "../errors.ts";
 import { INTERRUPTED } from "../exit.ts";
 import { keyCountText, requireNotBoth } from "../args/keys.ts";
-import { currentHeader } from "../bulk/listing.ts";
+import { currentHeader } from "../bulk/current-header.ts";
 import { explainedFailure } from "../failure/outage.ts";
 import { Rate } from "../bulk/rate.ts";
 import { Journal } from "./journal.ts";
@@ -44,34 +44,73 @@ export const changeFlags = (...leaseChoices: readonly string[]) => [
   flag.bool("yes", "do not ask for confirmation on a terminal"),
 ];
 
-/** Checks {@link changeFlags} and the output format. Call it before reading a source. @throws ExitError */
-export function checkChangeFlags({ command, flags }: CommandContext, { printer }: Connected): void {
-  const choice = flags.string("ended-leases");
-  if (!command.findFlag("--ended-leases")?.flag.values.includes(choice)) {
-    throw badArgs(`unknown value for --ended-leases: ${choice}`);
-  }
-  requireNotBoth(flags.bool("overwrite"), flags.changed("unchanged-since"), "--overwrite and --unchanged-since");
-  printer.require(flags.bool("dry-run") ? "preview" : "changed");
+export interface ChangeOptions {
+  readonly isDryRun: boolean;
+  readonly keepsExisting: boolean;
+  /** A value of --ended-leases. */
+  readonly endedLeases: string;
+  /** Keys per second; 0 for no limit. */
+  readonly rate: number;
+  /** Keys that have changed after this revision are skipped. */
+  readonly unchangedSince: number | undefined;
+  readonly overwrites: boolean;
+  /** Whether the user is asked before the first write. */
+  readonly asks: boolean;
 }
 
 /**
- * Makes the changes or, with --dry-run, prints them.
- * @param options.mayAsk false if standard input was the source, and so cannot answer a question
+ * Reads {@link changeFlags}.
+ * @param mayAsk false if standard input is the source, and so cannot answer a question
+ * @throws ExitError
+ */
+export function changeOptions(context: CommandContext, { mayAsk }: { readonly mayAsk: boolean }): ChangeOptions {
+  const { command } = context;
+  const flags: Flags<ReturnType<typeof changeFlags>[number]> = context.flags;
+  const endedLeases = flags.string("ended-leases");
+  if (!command.findFlag("--ended-leases")?.flag.values.includes(endedLeases)) {
+    throw badArgs(`unknown value for --ended-leases: ${endedLeases}`);
+  }
+  requireNotBoth(flags.bool("overwrite"), flags.changed("unchanged-since"), "--overwrite and --unchanged-since");
+  return {
+    isDryRun: flags.bool("dry-run"),
+    keepsExisting: flags.bool("keep-existing"),
+    endedLeases,
+    rate: flags.number("rate"),
+    unchangedSince: flags.changed("unchanged-since") ? flags.number("unchanged-since") : undefined,
+    overwrites: flags.bool("overwrite"),
+    asks: mayAsk && shouldConfirm(context),
+  };
+}
+
+/** Connects, and checks the output format. Call it before reading a source. @throws ExitError */
+export async function connectForChanges(context: CommandContext, { isDryRun }: ChangeOptions): Promise<Connected> {
+  const connected = await connectForBulk(context);
+  try {
+    connected.printer.require(isDryRun ? "preview" : "changed");
+    return connected;
+  } catch (error) {
+    await connected[Symbol.asyncDispose]();
+    throw error;
+  }
+}
+
+/**
+ * Makes the changes or, in a dry run, prints them.
  * @throws ExitError if the run stops early, or skips keys that other clients have changed
  */
 export async function makeChanges(
   context: CommandContext,
   connected: Connected,
   wanted: WantedState,
-  { mayAsk = true }: { readonly mayAsk?: boolean } = {},
+  options: ChangeOptions,
 ): Promise<void> {
-  const { flags, io } = context;
-  const isDryRun = flags.bool("dry-run");
+  const { io } = context;
+  const { isDryRun } = options;
   using draft = new Plan({ keepsReplaced: isDryRun });
   using arranged = new Plan({ keepsReplaced: isDryRun });
   let run: Run;
   try {
-    run = await startRun(context, connected, wanted, draft);
+    run = await startRun({ context, connected, wanted, options, plan: draft });
     await fillPlan(run);
     const arrangement = await wanted.arrange?.(() => draft.keyChanges());
     if (arrangement) {
@@ -97,12 +136,7 @@ export async function makeChanges(
     io.err.write(`This would ${summary}.\n`);
     return;
   }
-  if (
-    plan.size > 0 &&
-    mayAsk &&
-    shouldConfirm(context) &&
-    !(await isConfirmed(context, `Do you want to ${summary}?`))
-  ) {
+  if (plan.size > 0 && options.asks && !(await isConfirmed(context, `Do you want to ${summary}?`))) {
     io.err.write("Nothing was changed.\n");
     throw exitSilently(ERROR, "nothing was changed");
   }
@@ -116,6 +150,7 @@ interface Run {
   readonly leases: Leases;
   readonly journal: Journal;
   readonly wanted: WantedState;
+  readonly options: ChangeOptions;
   plan: Plan;
   /** The revision at which this run began. */
   readonly revision: number;
@@ -126,20 +161,21 @@ interface Run {
   earlierSpan?: Span;
 }
 
-async function startRun(context: CommandContext, connected: Connected, wanted: WantedState, plan: Plan): Promise<Run> {
-  const { flags, io } = context;
+async function startRun(start: Pick<Run, "context" | "connected" | "wanted" | "options" | "plan">): Promise<Run> {
+  const { context, connected, wanted, options } = start;
+  const { io } = context;
   const { clusterId, revision } = await currentHeader(context, connected, wanted.readableKey);
-  const given = flags.number("unchanged-since");
+  const given = options.unchangedSince ?? 0;
   if (given > revision) throw badArgs(`--unchanged-since=${given} is after the current revision, ${revision}`);
-  const journal = new Journal(io.env, { id: `${clusterId} ${wanted.id}`, revision, isNew: flags.bool("overwrite") });
+  const journal = new Journal(io.env, { id: `${clusterId} ${wanted.id}`, revision, isNew: options.overwrites });
   const { earlierRevision } = journal;
   if (earlierRevision !== undefined) {
     io.err.write(`Continuing the run that began at revision ${earlierRevision}; --overwrite starts anew.\n`);
   }
   const transactions = new Transactions(connected);
-  const leases = new Leases(connected, flags.string("ended-leases"));
+  const leases = new Leases(connected, options.endedLeases);
   const unchangedSince = given || (earlierRevision ?? revision);
-  return { context, connected, transactions, leases, journal, wanted, plan, revision, unchangedSince, conflicts: 0 };
+  return { ...start, transactions, leases, journal, revision, unchangedSince, conflicts: 0 };
 }
 
 function skip(run: Run, key: Uint8Array): void {
@@ -149,13 +185,13 @@ function skip(run: Run, key: Uint8Array): void {
 
 async function fillPlan(run: Run): Promise<void> {
   const { context, wanted, plan, journal, revision, unchangedSince } = run;
-  const { flags, io } = context;
+  const { io } = context;
   const { isKubernetes } = await import("@etcd-ts/kubernetes");
   const wasSkipped = (key: Uint8Array): boolean => journal.wasSkipped(key);
   const onKey = (key: Uint8Array): void => {
     if (journal.earlierRevision !== undefined) run.earlierSpan = widened(run.earlierSpan, key);
   };
-  const keepsExisting = wanted.keepsExisting ?? flags.bool("keep-existing");
+  const keepsExisting = wanted.keepsExisting ?? run.options.keepsExisting;
   const options = { revision, unchangedSince, wasSkipped, onKey, keepsExisting };
   const progress = await startProgress(io, "Comparing keys");
   try {
@@ -175,7 +211,7 @@ async function fillPlan(run: Run): Promise<void> {
 
 async function carryOut(run: Run): Promise<void> {
   const { context, connected, transactions, leases, journal, plan } = run;
-  const { flags, io } = context;
+  const { io } = context;
   const before = journal.earlierRevision ?? run.revision;
   if (plan.size + run.conflicts > 0) journal.begin(Math.min(before, run.unchangedSince));
   if (plan.size >= LONG_PLAN_KEYS) io.err.write(`Changing ${keyCountText(plan.size)} of revision ${before}.\n`);
@@ -185,7 +221,7 @@ async function carryOut(run: Run): Promise<void> {
     transactions,
     leases,
     signal,
-    rate: new Rate(flags.number("rate")),
+    rate: new Rate(run.options.rate),
     patienceMs: connected.timeoutMs,
     ignoresUpdates: run.wanted.ignoresUpdates ?? false,
     onProgress: (changed) => progress.update(`Changed ${changed} of ${keyCountText(plan.size)}`),
@@ -225,11 +261,12 @@ async function carryOut(run: Run): Promise<void> {
     throw new ExitError(signal.aborted ? INTERRUPTED : ERROR, text, { cause: failure.error });
   }
   if (run.conflicts === 0) return;
-  const advice = flags.changed("unchanged-since")
-    ? ""
-    : journal.isSaved
-      ? "; to write them too, add --overwrite"
-      : `; to keep them, add ${guard} to any further run`;
+  const advice =
+    run.options.unchangedSince !== undefined
+      ? ""
+      : journal.isSaved
+        ? "; to write them too, add --overwrite"
+        : `; to keep them, add ${guard} to any further run`;
   throw new ExitError(ERROR, `skipped ${keyCountText(run.conflicts)} that other clients have changed${advice}`);
 }
 

@@ -7,7 +7,7 @@ import { AlarmType, type Init, TxnRequest } from "@etcd-ts/client/wire";
 import { listAlarms } from "../cluster/alarms.ts";
 import type { Connected } from "../context.ts";
 import { errorText, isDenied, isTooLarge } from "../errors.ts";
-import { keyAfter } from "../bulk/listing.ts";
+import { keyAfter } from "@etcd-ts/sources";
 import type { Change, Plan } from "./plan.ts";
 import type { Transactions } from "./transactions.ts";
 import { writeRequest } from "./writer.ts";

@@ -6,6 +6,8 @@ import { errorText, isDenied, kindOf } from "../errors.ts";
 
 /** etcd's default for --max-txn-ops. */
 const OPERATIONS_MAX = 128;
+/** So many values of etcd's largest default size fit into a response of 64 MB. */
+const READS_MAX = 40;
 
 export class Transactions {
   readonly #connected: Connected;
@@ -56,7 +58,7 @@ export class Transactions {
     requestFor: (keys: readonly Uint8Array[]) => Init<TxnRequest>,
   ): Promise<TxnResponse["responses"]> {
     const responses: TxnResponse["responses"][number][] = [];
-    let size = keys.length;
+    let size = access === "read" ? READS_MAX : keys.length;
     for (let at = 0; at < keys.length; ) {
       const part = keys.slice(at, at + Math.min(size, this.#operationsMax));
       try {

@@ -1,8 +1,16 @@
 import { badArgs, ERROR, exitSilently, type Flags, flag, type Output } from "@etcd-ts/cli";
-import { type DeleteRangeRequest, type Init, KV } from "@etcd-ts/client/wire";
+import { type DeleteRangeRequest, Event, EventType, type Init, KV } from "@etcd-ts/client/wire";
 import { isConfirmed, shouldConfirm } from "../args/confirm.ts";
 import { type CommandContext, type Connected, command } from "../context.ts";
-import { keyCountText, type KeyRange, keyRange, rangeText, requireNotBoth, requireNoRangeFlag } from "../args/keys.ts";
+import {
+  keyCountText,
+  type KeyRange,
+  keyRange,
+  listableRange,
+  rangeText,
+  requireNotBoth,
+  requireNoRangeFlag,
+} from "../args/keys.ts";
 
 const RANGE_WARNING =
   "In etcd v3.6, the operation will be suspended for a few seconds to provide the user time to verify range.\n";
@@ -10,7 +18,7 @@ const RANGE_WARNING =
 export const del = () =>
   command("del", "[options] <key> [range_end]")
     .summary("Delete a key or a range of keys")
-    .examples("etcdctl del foo", "etcdctl del --prefix /tmp/", "etcdctl del a c --range --prev-kv")
+    .examples("etcdctl del foo", "etcdctl del --prefix /tmp/ --dry-run", "etcdctl del a c --range --prev-kv")
     .completes("key", "key")
     .flags(
       flag.bool("prefix", "delete all keys that start with KEY"),
@@ -18,10 +26,12 @@ export const del = () =>
       flag.bool("from-key", "delete KEY and all keys after it, in byte order"),
       flag.bool("range", "suppress the warning about deleting a range"),
       flag.bool("yes", "on a terminal, delete a range without asking", { isExtra: true }),
+      flag.bool("dry-run", "print the keys that would be deleted, without deleting them", { isExtra: true }),
     )
     .run(async (context, args) => {
       const { flags, io } = context;
       const request = deleteRequest(flags, args, io.err);
+      if (flags.bool("dry-run")) return await previewDeletion(context, request);
       await using connected = await context.connect();
       const { client, printer, timeoutMs } = connected;
       const isRange = request.rangeEnd.length > 0;
@@ -47,6 +57,24 @@ export function deleteRequest(flags: Flags, args: readonly string[], err: Output
     if (!flags.bool("range")) err.write(RANGE_WARNING);
   }
   return { ...keyRange(key, end, prefix, fromKey), prevKv: flags.bool("prev-kv") };
+}
+
+async function previewDeletion(context: CommandContext, range: KeyRange & Init<DeleteRangeRequest>): Promise<void> {
+  context.io.handOver?.();
+  const [{ eachKey }, { memberKeys }] = [await import("@etcd-ts/sources"), await import("../sources/cluster-keys.ts")];
+  await using connected = await context.connect({ isProbe: true });
+  const { printer } = connected;
+  printer.require("preview");
+  let count = 0;
+  await printer.holding(async () => {
+    const keys = eachKey(memberKeys(connected), listableRange(range), { revision: 0, keysOnly: !range.prevKv });
+    for await (const stored of keys) {
+      const prevKv = range.prevKv ? stored : undefined;
+      printer.print("preview", Event.create({ type: EventType.Delete, kv: { key: stored.key }, prevKv }));
+      count++;
+    }
+  });
+  context.io.err.write(`This would delete ${keyCountText(count)}.\n`);
 }
 
 /** @throws ExitError if the user declines */

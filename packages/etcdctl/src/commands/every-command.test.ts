@@ -85,7 +85,7 @@ const rows: readonly Row[] = [
   }),
   row(["history", "k"], past.answers, "revision 2: PUT 1 byte\n  + 1\n", { calls: ["Range", "Range"] }),
   row(["revert", "k", "--rev=2"], past.answers, "0 keys put, 0 keys deleted\n", { calls: ["Range", "Range", "Range"] }),
-  row(["export"], past.answers, '{"key":"k","value":"1"}\n', { calls: ["Range", "Range", "Range"] }),
+  row(["export"], past.answers, '{"key":"k","value":"1"}\n', { calls: ["Range", "Range"] }),
   row(["import", exported], past.answers, "0 keys put, 0 keys deleted\n", { calls: ["Range", "Txn"] }),
   row(["compaction", "4"], { Compact: done }, "compacted revision 4\n"),
   row(
@@ -277,6 +277,7 @@ ETCD_INITIAL_CLUSTER_STATE="existing"
     exit: 1,
     err: "Error: absent is not a backup repository: it has no repository.json\n",
   }),
+  row(["backup restore", "s3://bucket/etcd"], {}, "", etcdutl),
   row(["backup verify", "repository"], {}, "", etcdutl),
   row(["backup prune", "repository"], {}, "", {
     exit: 128,

@@ -9,13 +9,16 @@ import {
   objectFlags,
   objectOptions,
 } from "@etcd-ts/cli";
-import { canPage, rangePages } from "@etcd-ts/client";
-import { type Init, type KeyValue, KV, type RangeRequest, RangeResponse } from "@etcd-ts/client/wire";
+import { type Client, canPage, rangePages } from "@etcd-ts/client";
+import { type Init, type KeyValue, KV, Maintenance, type RangeRequest, RangeResponse } from "@etcd-ts/client/wire";
+import type { ValueReader } from "@etcd-ts/kubernetes";
+import { searchFlags } from "@etcd-ts/sources";
 import { consistencyFlag, isSerializable } from "../args/consistency.ts";
 import { type CommandContext, type Connected, type CtlClient, command } from "../context.ts";
 import { keyRange, requireNotBoth, requireNoRangeFlag } from "../args/keys.ts";
 import { kindOf } from "../errors.ts";
 import type { RangePages } from "../print/printer.ts";
+import { fromFlags, selectedSource } from "../sources/flags.ts";
 
 /** Large ranges are read page by page, at the revision of the first page, and printed once they are complete. */
 export const get = () =>
@@ -27,6 +30,7 @@ export const get = () =>
       "etcdctl get --prefix /config/ --keys-only",
       "etcdctl get --match '/config/*/port' --grep '^80'",
       "etcdctl get foo --rev=4 -w json",
+      "etcdctl get --prefix /config/ --from=/backup/etcd --to-time='1h ago'",
       "etcdctl get /registry/pods/default/web -w yaml",
     )
     .completes("key", "key")
@@ -48,32 +52,19 @@ export const get = () =>
       flag.int64("min-mod-rev", "omit keys last modified before this revision", { isExtra: true }),
       flag.int64("max-mod-rev", "omit keys last modified after this revision", { isExtra: true }),
       flag.bool("stream", "read with one RangeStream call, which etcd has since 3.7", { isExtra: true }),
-      flag.string(
-        "match",
-        "select the keys that match a glob as a whole; * matches / too. KEY is then an optional prefix",
-        {
-          isExtra: true,
-          needsValue: true,
-        },
-      ),
-      flag.string(
-        "grep",
-        "select the keys whose name or value matches a regular expression in Go's syntax; ^ and $ match at each line",
-        {
-          isExtra: true,
-          needsValue: true,
-        },
-      ),
+      ...searchFlags(),
       ...objectFlags(),
       flag.bool("show-managed-fields", "with -w yaml, keep metadata.managedFields of Kubernetes objects", {
         isExtra: true,
       }),
+      ...fromFlags(),
     )
     .run(async (context, args) => {
       const { flags } = context;
       const patterns = { match: flags.string("match") || undefined, grep: flags.string("grep") || undefined };
       const isSearch = patterns.match !== undefined || patterns.grep !== undefined;
-      const request = rangeRequest(flags, isSearch && args.length === 0 ? [""] : args, isSearch);
+      const selection = selectedSource(context);
+      const request = rangeRequest(flags, isSearch && args.length === 0 ? [""] : args, { isSearch });
       const valueOnly = flags.bool("print-value-only") || flags.bool("for-apply");
       const options = { valueOnly, managedFields: flags.bool("show-managed-fields") };
       const check = (format: string): void => {
@@ -84,19 +75,27 @@ export const get = () =>
           throw badArgs("print-value-only is only for `--write-out=simple`");
         }
       };
-      if (isSearch) {
-        if (flags.bool("stream")) throw badArgs("--match and --grep read in pages; omit --stream");
+      if (isSearch || selection) {
+        if (isSearch && flags.bool("stream")) throw badArgs("--match and --grep read in pages; omit --stream");
         context.io.handOver?.();
         context.savedContext();
-        const job = { patterns, options, check, encryptionConfig: flags.string("encryption-config") };
-        const { printSearch } = await import("../browse/search.ts");
-        const first = await printSearch(context, request, { ...job, readable: await valueReader(context) });
+        const reader = await valueReader(context);
+        const job = {
+          selection,
+          patterns,
+          options,
+          check,
+          plain: reader?.plain,
+          readable: readableWith(context, reader),
+        };
+        const { getFromSource } = await import("./get-from-source.ts");
+        const first = await getFromSource(context, request, job);
         return flags.bool("count-only") ? undefined : printResultHint(context, first);
       }
       const streaming = flags.bool("stream") ? await context.connectFully() : undefined;
       await using connected = streaming ?? (await context.connect());
       const { client, printer, timeoutMs } = connected;
-      const readable = await valueReader(context);
+      const readable = readableWith(context, await valueReader(context));
       // With --consistency=s the next page may come from a member that has not reached the revision of the first.
       const mayChangeMember = request.serializable === true && client.endpoints.length > 1;
       // With revision filters, the server would read the whole remaining range for each page.
@@ -114,15 +113,20 @@ export const get = () =>
       if (streaming || !pagedRange || !canPage(request) || mayChangeMember || isFiltered) {
         return printResultHint(context, await printAtOnce());
       }
-      // Pages are linearizable by default, but --consistency=s must work on a learner and without a quorum.
-      const asRequested: Pick<CtlClient, "call"> = {
-        call: (method, page, given) => client.call(method, { ...page, serializable: request.serializable }, given),
+      const call: Client["call"] = async (method, page, given) => {
+        // Pages are linearizable by default, but --consistency=s must work on a learner and without a quorum.
+        if (method.path !== Maintenance.methods.status.path) {
+          return client.call(method, { ...page, serializable: request.serializable }, given);
+        }
+        // The size of the database only allows larger pages. A refusal must not be logged.
+        await using probe = await context.connect({ isProbe: true });
+        return await probe.client.call(method, page, given);
       };
       let pages: RangePages | undefined;
       const printInPages = async (): Promise<KeyValue | undefined> => {
         let end = { more: false, count: 0 };
         let first: KeyValue | undefined;
-        for await (const page of rangePages(asRequested, request, { timeoutMs })) {
+        for await (const page of rangePages({ call }, request, { timeoutMs })) {
           if (!pages) check(printer.format);
           pages ??= pagedRange(options);
           pages.page(readable(page));
@@ -140,11 +144,14 @@ export const get = () =>
       printResultHint(context, first);
     });
 
-/** Returns a function that applies --encryption-config and --for-apply to the values of a response. */
-async function valueReader({ flags, io }: CommandContext): Promise<(range: RangeResponse) => RangeResponse> {
+/** Returns what applies --encryption-config and --for-apply; undefined if values are printed as they are stored. */
+async function valueReader({ flags }: CommandContext): Promise<ValueReader | undefined> {
   const options = objectOptions(flags);
-  if (!options) return (range) => range;
-  const read = await (await import("@etcd-ts/kubernetes")).openValueReader(options);
+  return options && (await import("@etcd-ts/kubernetes")).openValueReader(options);
+}
+
+function readableWith({ io }: CommandContext, read: ValueReader | undefined): (range: RangeResponse) => RangeResponse {
+  if (!read) return (range) => range;
   const note = (line: string): void => io.err.write(`${line}\n`);
   return (range) => ({ ...range, kvs: range.kvs.map((kv) => ({ ...kv, value: read(kv.key, kv.value, note) })) });
 }
@@ -172,11 +179,18 @@ function printResultHint({ flags, io }: CommandContext, first: KeyValue | undefi
 const ORDERS: Readonly<Record<string, number>> = { "": 0, ASCEND: 1, DESCEND: 2 };
 const TARGETS: Readonly<Record<string, number>> = { "": 0, KEY: 0, VERSION: 1, CREATE: 2, MODIFY: 3, VALUE: 4 };
 
-/** Returns the request for the arguments and flags of `get`. A search takes a single key as a prefix. @throws ExitError */
-export function rangeRequest(flags: Flags, args: readonly string[], isSearch = false): Init<RangeRequest> {
+/**
+ * Returns the request for the arguments and flags of `get`. A search takes a single key as a prefix.
+ * @param own undefined in a transaction
+ * @throws ExitError
+ */
+export function rangeRequest(flags: Flags, args: readonly string[], own?: { isSearch: boolean }): Init<RangeRequest> {
+  const isSearch = own?.isSearch ?? false;
   if (!isSearch && (flags.changed("match") || flags.changed("grep"))) {
     throw badArgs("--match and --grep cannot be used in a transaction");
   }
+  const other = !own && fromFlags().find((each) => flags.changed(each.name()));
+  if (other) throw badArgs(`--${other.name()} cannot be used in a transaction`);
   const [key, end] = args;
   if (key === undefined) throw badArgs("get command needs one argument as key and an optional argument as range_end");
   const prefix = flags.bool("prefix");

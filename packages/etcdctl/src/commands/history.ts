@@ -1,42 +1,48 @@
-// Finds the changes of one key from the newest to the oldest. Reading the key at `modRevision - 1` returns its
-// previous state. A read does not reveal the revision of a deletion, so deletions are found with a watch.
-import { encryptionFlag, ERROR, ExitError, flag, hexId, onlyArgument, quote, toBytes } from "@etcd-ts/cli";
+import { ERROR, ExitError, flag, hexId, isRepository, onlyArgument, quote } from "@etcd-ts/cli";
+import { Event, EventType } from "@etcd-ts/client/wire";
+import {
+  type Change,
+  CompactedError,
+  gapWarnings,
+  type HistoryFilter,
+  historyFilter,
+  historyFlags,
+  isKeyHistory,
+  onlyKey,
+  partsOf,
+  type Source,
+  selectedChanges,
+} from "@etcd-ts/sources";
 import type { Authors } from "@etcd-ts/sources/audit-history";
-import { throwIfCanceled } from "@etcd-ts/client";
-import { Event, EventType, type KeyValue, KV } from "@etcd-ts/client/wire";
-import { type CtlClient, command } from "../context.ts";
+import { type CommandContext, command } from "../context.ts";
 import type { Answers } from "../print/answers.ts";
-
-/** Initial size of the revision window that is searched for a deletion; the server reads the whole window. */
-const SEARCH_REVISIONS = 10_000;
-const SEARCH_GROWTH = 8;
-/** Interval between progress requests. The server answers one only after it has sent all events. */
-export const PROGRESS_INTERVAL_MS = 50;
+import type { Printer } from "../print/printer.ts";
+import { clusterSource } from "../sources/cluster.ts";
+import { noteUnreadable } from "../sources/cluster-keys.ts";
+import { fromFlags, selectedSource } from "../sources/flags.ts";
+import { openStored } from "../sources/stored.ts";
 
 export const history = () =>
   command("history", "[options] <key>")
-    .summary("Show the changes of a key, newest first")
+    .summary("Show the changes of a key or a prefix, newest first")
     .descriptionLines(
       "Shows revisions, sizes, leases, and what changed in text, JSON values and",
       "Kubernetes objects, as far back as the last compaction. etcd does not",
-      "record times. With --audit, also shows who made each change and when, and",
-      "the compacted changes that the audit logs tell of.",
+      "record times, but a backup repository does. With --audit, also shows who",
+      "made each change and when, and the compacted changes of the key that the",
+      "audit logs contain.",
     )
     .examples(
       "etcdctl history /config/app",
-      "etcdctl history /config/app --all --limit=0",
+      "etcdctl history --prefix /config/ --deletions",
+      "etcdctl history --prefix /config/ --from=/backup/etcd --since=2h",
       "etcdctl history /config/app --audit m1/audit*.log* m2/audit*.log*",
       "etcdctl revert /config/app --rev=1234",
     )
     .flags(
-      flag.int64("limit", "print at most this many changes; 0 means no limit", { default: "10" }),
-      flag.bool("all", "include changes from before the key was last created; reads the whole history"),
-      flag.strings(
-        "audit",
-        "show who made each change, from the members' audit logs: files, also compressed, or folders",
-        { isPath: true, needsValue: true },
-      ),
-      encryptionFlag(),
+      ...historyFlags({ limit: 10, isWhole: false }),
+      flag.int64("rev", "omit changes after this revision"),
+      ...fromFlags(),
     )
     .completes("key")
     .extra()
@@ -44,156 +50,131 @@ export const history = () =>
       const { flags, io } = context;
       const audit = flags.changed("audit") ? await import("@etcd-ts/sources/audit-history") : undefined;
       const given = audit?.splitAuditFiles(flags.list("audit"), args, 1) ?? { args, files: [] };
-      const text = onlyArgument(given.args, "history takes one key");
-      const key = toBytes(text);
-      const authors = await audit?.readAuthors(given.files, { key, isPrefix: false }, io.err);
+      const name = onlyArgument(given.args, "history takes one key or, with --prefix, one prefix");
+      const selection = selectedSource(context);
+      const times = selection && isRepository(selection.location) ? await import("@etcd-ts/backup") : undefined;
+      const filter = historyFilter(flags, name, times && ((text, flag) => times.parseTime(text, Date.now(), flag)));
+      const authors = await audit?.readAuthors(given.files, filter, io.err);
+      const job = {
+        name,
+        filter,
+        authors,
+        timeText: times?.timeText,
+        encryptionConfig: flags.string("encryption-config"),
+      };
+      if (selection) {
+        const printer = await context.printer();
+        printer.require("history");
+        await using source = await openStored(io, selection, { scope: filter.span, use: "history" });
+        return await printHistory(context, printer, source, { ...job, to: 0 });
+      }
       // A Compacted error is the expected end of the search, so failed attempts are not logged.
       await using connected = await context.connectFully({ isProbe: true });
-      const { client, printer, timeoutMs } = connected;
-      const { readEncryptionConfig, readKubernetes: readObject } = await import("@etcd-ts/kubernetes");
-      const open = (await readEncryptionConfig(flags.string("encryption-config"))).opener(io.err);
-      const opened = (kv: KeyValue | undefined): KeyValue | undefined => kv && { ...kv, value: open(kv.key, kv.value) };
-      const limit = flags.number("limit") || Number.POSITIVE_INFINITY;
-      let printed = 0;
-      const options = { timeoutMs, isWhole: flags.bool("all") };
-      const changes = authors
-        ? auditedChangesOf(client, key, authors, { ...options, warn: (line) => io.err.write(line) })
-        : changesOf(client, key, options);
-      let oldest: Change | undefined;
-      const hasMore = await printer.holding(async () => {
-        for await (const event of changes) {
-          if (printed === limit) return true;
-          printer.print("history", { ...event, kv: opened(event.kv), prevKv: opened(event.prevKv) }, { readObject });
-          printed++;
-          oldest = event;
-        }
-        return false;
-      });
-      if (hasMore) return io.err.write("There are older changes; --limit=0 prints all.\n");
-      if (!oldest) throw new ExitError(ERROR, `${quote(text)} has not existed since the last compaction`);
-      if (!oldest.prevKv && oldest.kv?.version !== 1) io.err.write("Older changes have been compacted.\n");
+      await using source = clusterSource(context, connected, { scope: filter.span, isStrict: !filter.isPrefix });
+      const to = Math.max(flags.number("rev"), 0);
+      if (to > 0 || authors) await source.read({ ...filter.span, revision: to, limit: 1, keysOnly: true });
+      const cluster = hexId(source.header?.clusterId ?? 0n);
+      await printHistory(context, connected.printer, source, { ...job, to, cluster });
+      noteUnreadable(io, source);
     });
 
-type Change = Answers["history"];
+type Shown = Answers["history"];
 
-interface Options {
-  readonly timeoutMs: number;
-  /** Whether to search for changes before the key's creation. */
-  readonly isWhole: boolean;
+interface Job {
+  readonly name: string;
+  readonly filter: HistoryFilter;
+  readonly authors: Authors | undefined;
+  /** The last revision; 0 for the latest. */
+  readonly to: number;
+  /** The ID of a live cluster. */
+  readonly cluster?: string;
+  readonly timeText: ((ms: number) => string) | undefined;
+  readonly encryptionConfig: string;
 }
 
-/** Yields the changes of a key with their authors, and then the compacted ones that the audit logs tell of. */
-async function* auditedChangesOf(
-  client: CtlClient,
-  key: Uint8Array,
-  authors: Authors,
-  options: Options & { warn(text: string): void },
-): AsyncGenerator<Change, void> {
-  const read = (revision: number) =>
-    client.call(KV.methods.range, { key, revision, countOnly: true }, { timeoutMs: options.timeoutMs });
-  const { header } = await read(0);
-  const cluster = hexId(header?.clusterId ?? 0n);
-  const withAuthor = (event: Event): Change => {
-    const line = authors.of({
-      cluster,
-      key,
-      revision: event.kv?.modRevision ?? 0,
-      isDeletion: event.type === EventType.Delete,
-    });
-    return { ...event, audit: { line, text: authors.text(line) } };
-  };
-  let oldest: Event | undefined;
-  for await (oldest of changesOf(client, key, options)) yield withAuthor(oldest);
-  if (oldest?.kv?.version === 1 && !options.isWhole) return;
+async function printHistory({ io }: CommandContext, printer: Printer, source: Source, job: Job): Promise<void> {
+  const { name, filter } = job;
+  const { readEncryptionConfig, readKubernetes: readObject } = await import("@etcd-ts/kubernetes");
+  const open = (await readEncryptionConfig(job.encryptionConfig)).opener(io.err);
+  const opened = (kv: Event["kv"]): Event["kv"] => kv && { ...kv, value: open(kv.key, kv.value) };
+  let printed = 0;
+  let oldest: Shown | undefined;
+  const hasMore = await printer.holding(async () => {
+    for await (const event of eventsOf(source, job, (text) => io.err.write(text))) {
+      if (printed++ === filter.limit) return true;
+      printer.print("history", { ...event, kv: opened(event.kv), prevKv: opened(event.prevKv) }, { readObject });
+      oldest = event;
+    }
+    return false;
+  });
+  if (hasMore) return io.err.write("There are older changes; --limit=0 prints all.\n");
+  const isRepository = source.about.kind === "repository";
+  if (!oldest) {
+    const since = isRepository ? `in ${source.about.name}` : "since the last compaction";
+    const text = isKeyHistory(filter) ? `${quote(name)} has not existed` : `there is no ${filter.text}`;
+    throw new ExitError(ERROR, `${text} ${since}`);
+  }
+  if (!isKeyHistory(filter) || oldest.prevKv || oldest.kv?.version === 1) return;
+  io.err.write(isRepository ? "Older changes are from before the backup.\n" : "Older changes have been compacted.\n");
+}
+
+/** Yields the selected changes of all parts of a source, newest first. */
+async function* eventsOf(source: Source, job: Job, warn: (text: string) => void): AsyncGenerator<Shown> {
+  const { filter, authors, timeText } = job;
+  let oldest: Change | undefined;
+  for await (const part of partsOf(source)) {
+    if (isKeyHistory(filter) && oldest?.stored?.version === 1 && !filter.isWhole) break;
+    warn(gapWarnings(part, filter));
+    // The part after a gap begins with the state of the key, which the part before may have as a change.
+    const repeated = isKeyHistory(filter) ? oldest?.revision : undefined;
+    for await (const change of selectedChanges(part, filter, job.to)) {
+      if (change.revision === repeated) continue;
+      oldest = change;
+      const { key, revision, stored, previous, timeMs } = change;
+      const cluster = job.cluster ?? part.about.clusterId;
+      const line = authors?.of({ cluster, key, revision, timeMs, isDeletion: !stored });
+      const type = stored ? EventType.Put : EventType.Delete;
+      yield {
+        ...Event.create({ type, kv: stored ?? { key, modRevision: revision }, prevKv: previous }),
+        audit: authors && { line, text: authors.text(line) },
+        time: timeMs === undefined || !timeText ? undefined : { ms: timeMs, text: timeText(timeMs) },
+        showsKey: filter.isPrefix,
+      };
+    }
+  }
+  if (!authors || job.cluster === undefined || !isKeyHistory(filter)) return;
+  if (oldest?.stored?.version !== 1 || filter.isWhole) yield* loggedChanges(source, { ...job, authors }, oldest, warn);
+}
+
+/** Yields the compacted changes of a key that the audit logs contain. @param known the oldest that the cluster has */
+async function* loggedChanges(
+  source: Source,
+  { filter: { key, isWhole }, authors, cluster = "", to }: Job & { readonly authors: Authors },
+  known: Change | undefined,
+  warn: (text: string) => void,
+): AsyncGenerator<Shown> {
+  const read = (revision: number) => source.read({ ...onlyKey(key), revision, limit: 1, keysOnly: true });
   let isCompacted = false;
-  for (const { revision, isDeletion, isUncertain } of authors.changesBefore(
-    cluster,
-    oldest?.kv?.modRevision ?? (header?.revision ?? 0) + 1,
-  )) {
+  let hasLater = known !== undefined;
+  let isBeforeCreation = !known || known.stored?.version === 1;
+  const before = known?.revision ?? (await read(to)).revision + 1;
+  for (const { revision, isDeletion, isUncertain } of authors.changesBefore(cluster, before)) {
     // Where the cluster still has its history, that counts: a deleted range need not have held the key.
     isCompacted ||= await read(revision - 1).then(
       () => false,
-      (error: { kind?: unknown }) => error.kind === "Compacted" || Promise.reject(error),
+      (error: unknown) => error instanceof CompactedError || Promise.reject(error),
     );
     if (!isCompacted) continue;
-    if (isDeletion && oldest && !options.isWhole) return;
-    if (!isDeletion && (!oldest || oldest.kv?.version === 1)) {
-      options.warn(
-        `The key was deleted after revision ${revision}, but no line in the audit logs names that deletion.\n`,
-      );
+    if (isDeletion && hasLater && !isWhole) return;
+    if (!isDeletion && isBeforeCreation) {
+      warn(`The key was deleted after revision ${revision}, but no line in the audit logs names that deletion.\n`);
     }
-    oldest = Event.create({ type: isDeletion ? EventType.Delete : EventType.Put, kv: { key, modRevision: revision } });
-    yield { ...withAuthor(oldest), isCompacted, isUncertain };
-  }
-}
-
-/** Yields the changes of a key, newest first, each with the previous state. */
-async function* changesOf(client: CtlClient, key: Uint8Array, options: Options): AsyncGenerator<Event, void> {
-  let newer: Event | undefined;
-  for await (const event of statesOf(client, key, options)) {
-    if (newer) yield event.type === EventType.Put ? { ...newer, prevKv: event.kv } : newer;
-    newer = event;
-  }
-  if (newer) yield newer;
-}
-
-/** Yields the writes and deletions of a key, newest first, as far back as the last compaction. */
-export async function* statesOf(
-  client: CtlClient,
-  key: Uint8Array,
-  { timeoutMs, isWhole }: Options,
-): AsyncGenerator<Event, void> {
-  let revision = 0;
-  let hasExisted = false;
-  try {
-    for (;;) {
-      const { header, kvs } = await client.call(KV.methods.range, { key, revision }, { timeoutMs });
-      const [kv] = kvs;
-      if (kv) {
-        yield Event.create({ type: EventType.Put, kv });
-        hasExisted = true;
-        revision = kv.modRevision - 1;
-        continue;
-      }
-      if (hasExisted && !isWhole) return;
-      const deletion = await lastDeletion(client, key, revision || (header?.revision ?? 0));
-      if (deletion === undefined) return;
-      yield Event.create({ type: EventType.Delete, kv: { key, modRevision: deletion } });
-      revision = deletion - 1;
-    }
-  } catch (error) {
-    if ((error as { kind?: unknown }).kind !== "Compacted") throw error;
-  }
-}
-
-/** Returns the revision of a key's last deletion up to `before`. The key must not exist at `before`. */
-async function lastDeletion(client: CtlClient, key: Uint8Array, before: number): Promise<number | undefined> {
-  let from = before + 1;
-  for (let count = SEARCH_REVISIONS; from > 1; count *= SEARCH_GROWTH) {
-    from = Math.max(1, from - count);
-    const { deletion, isOldest } = await searchFrom(from);
-    if (deletion !== undefined || isOldest) return deletion;
-  }
-  return undefined;
-
-  async function searchFrom(startRevision: number): Promise<{ deletion?: number | undefined; isOldest?: boolean }> {
-    const watcher = client.kv.watch({ key, startRevision });
-    const timer = setInterval(() => watcher.requestProgress(), PROGRESS_INTERVAL_MS);
-    let deletion: number | undefined;
-    try {
-      for await (const response of watcher) {
-        if (response.compactRevision > 0) return { ...(await searchFrom(response.compactRevision)), isOldest: true };
-        throwIfCanceled(response);
-        for (const { type, kv } of response.events) {
-          const revision = kv?.modRevision ?? 0;
-          if (revision > before) return { deletion };
-          if (type === EventType.Delete) deletion = revision;
-        }
-        if (response.events.length === 0 && (response.header?.revision ?? 0) >= before) return { deletion };
-      }
-      return { deletion };
-    } finally {
-      clearInterval(timer);
-    }
+    [hasLater, isBeforeCreation] = [true, false];
+    const line = authors.of({ cluster, key, revision, isDeletion });
+    const event = Event.create({
+      type: isDeletion ? EventType.Delete : EventType.Put,
+      kv: { key, modRevision: revision },
+    });
+    yield { ...event, audit: { line, text: authors.text(line) }, isCompacted, isUncertain };
   }
 }

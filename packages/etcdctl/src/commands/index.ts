@@ -26,7 +26,7 @@ export { member } from "./member/index.ts";
 export { moveLeader } from "./move-leader.ts";
 export { options } from "./options.ts";
 export { put } from "./put.ts";
-export { revert } from "./revert.ts";
+export { revert } from "./revert/index.ts";
 export { role } from "./role.ts";
 export { snapshot } from "./snapshot/index.ts";
 export { space } from "./space/index.ts";

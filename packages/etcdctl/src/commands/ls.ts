@@ -1,15 +1,28 @@
 import { badArgs, flag, openColors } from "@etcd-ts/cli";
 import { lsFlags, lsOptions, printListing } from "@etcd-ts/sources";
 import { consistencyFlag, isSerializable } from "../args/consistency.ts";
-import { clusterSource, noteUnreadable } from "../browse/cluster-source.ts";
+import { prefixRange } from "../args/keys.ts";
 import { command } from "../context.ts";
+import { clusterKeys, noteUnreadable } from "../sources/cluster-keys.ts";
+import { fromFlags, selectedSource } from "../sources/flags.ts";
+import { openStored } from "../sources/stored.ts";
 
 export const ls = () =>
   command("ls", "[options] [prefix]")
     .summary("List the keys and folders under a prefix")
     .descriptionLines("A folder is the start of some keys, up to a separator. The keys in it are", "skipped, not read.")
-    .examples("etcdctl ls /", "etcdctl ls -l /config/", "etcdctl ls --tree --depth=2 /registry/")
-    .flags(...lsFlags(), flag.int64("rev", "list the keys as they were at this revision"), consistencyFlag())
+    .examples(
+      "etcdctl ls /",
+      "etcdctl ls -l /config/",
+      "etcdctl ls --tree --depth=2 /registry/",
+      "etcdctl ls /config/ --from=backup.db",
+    )
+    .flags(
+      ...lsFlags(),
+      flag.int64("rev", "list the keys as they were at this revision"),
+      consistencyFlag(),
+      ...fromFlags(),
+    )
     .completes("key")
     .extra()
     .run(async (context, [prefix = "", ...surplus]) => {
@@ -17,11 +30,18 @@ export const ls = () =>
       if (surplus.length > 0) throw badArgs("ls takes at most one prefix");
       // A saved context or a variable may set the output format.
       context.savedContext();
-      const options = lsOptions(flags, prefix, Math.max(flags.number("rev"), 0));
+      const selection = selectedSource(context);
+      const options = lsOptions(flags, prefix, selection ? 0 : Math.max(flags.number("rev"), 0));
       const serializable = isSerializable(flags);
+      const colors = await openColors(flags.string("color"), io.out.isTerminal, io.env);
+      if (selection) {
+        const scope = prefixRange(options.prefix);
+        await using stored = await openStored(io, selection, { scope, use: "state", omitsValues: true });
+        return await printListing(stored, options, io, colors);
+      }
       // A refusal is expected for a user who may read only some keys, so failed attempts are not logged.
       await using connected = await context.connect({ isProbe: true });
-      const source = clusterSource(flags, connected, { serializable });
-      await printListing(source, options, io, await openColors(flags.string("color"), io.out.isTerminal, io.env));
+      const source = clusterKeys(flags, connected, { serializable });
+      await printListing(source, options, io, colors);
       noteUnreadable(io, source);
     });

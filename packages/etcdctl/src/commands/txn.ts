@@ -169,6 +169,7 @@ async function parseRequest(line: string, err: Output): Promise<Init<RequestOp>>
     case "put":
       return { request: { kind: "requestPut", value: await putRequest(flags, args) } };
     case "del":
+      if (flags.bool("dry-run")) throw badArgs("--dry-run cannot be used in a transaction");
       return { request: { kind: "requestDeleteRange", value: deleteRequest(flags, args, err) } };
   }
 }

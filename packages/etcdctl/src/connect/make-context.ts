@@ -66,6 +66,7 @@ export function makeContext(
     permission ??= permitChangeInUse({ savedContext, flags, io }, () => endpointsFromFlags(flags, io));
     return permission;
   };
+  let tlsOfFlags: Promise<TlsOptions | undefined> | undefined;
   let login: Promise<Credentials | undefined> | undefined;
   const printer = async (): Promise<Printer> => {
     const { out, err } = io;
@@ -135,12 +136,14 @@ export function makeContext(
     const user = options.isAnonymous ? undefined : (token ?? (await login));
     const openedPrinter = await printer();
     trace.step = "tls files";
-    const tls = await tlsOptions({
+    // A pipe can be read only once.
+    tlsOfFlags ??= tlsOptions({
       ...files,
       insecureTransport: flags.bool("insecure-transport"),
       insecureSkipVerify: flags.bool("insecure-skip-tls-verify"),
       serverName: flags.bool("insecure-discovery") ? "" : flags.string("discovery-srv"),
     });
+    const tls = await tlsOfFlags;
     trace.target = { endpoints: [...new Set([...(trace.target?.endpoints ?? []), ...endpoints])], tls };
     const client = await open({ endpoints, tls, ...user }, options);
     return {

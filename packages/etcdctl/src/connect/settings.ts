@@ -30,19 +30,26 @@ const YIELDS_TO_FLAG = new Set(["ETCDCTL_CONTEXT", "ETCDCTL_CONFIRM"]);
 const globalFlagsOf = ({ path: [program] }: AnyCommand): readonly Flag[] =>
   (program?.options ?? []).filter((each) => each.name() !== "help");
 
+/** These say how a repository is reached, so every command that has the flag takes them. */
+const REPOSITORY_FLAGS = ["s3-endpoint", "identity"];
+
 /**
- * Sets the flags of a service from its settings file. A flag on the command line wins. A wrong or empty value is an
- * error: ignoring it could leave a backup without encryption.
+ * Sets flags from the settings file of a backup. A flag on the command line wins. For `backup run`, a wrong or empty
+ * value is an error: ignoring it could leave a backup without encryption.
  */
-function applyOwnFlags({ options }: AnyCommand, flags: Flags, io: Io, used: Set<string>): void {
-  for (const option of options) {
-    const [name, key] = [option.name(), envName(option.name())];
+function applyBackupSettings(command: AnyCommand, flags: Flags, io: Io, used: Set<string>): void {
+  const run =
+    command.parent?.name() === "backup" ? command.parent.commands.find((each) => each.name() === "run") : undefined;
+  const own = command.options.map((each) => each.name());
+  const applied = command === run ? own : own.filter((name) => REPOSITORY_FLAGS.includes(name));
+  for (const name of new Set([...applied, ...(run?.options.map((each) => each.name()) ?? [])])) {
+    const key = envName(name);
     const value = io.env[key];
     if (value === undefined || name === "once" || name === "help") continue;
     used.add(key);
-    if (flags.changed(name)) continue;
+    if (!applied.includes(name) || flags.changed(name)) continue;
     if (value !== "") flags.setFromEnvironment(name, value);
-    if (!flags.changed(name))
+    if (command === run && !flags.changed(name))
       throw badArgs(`${key} ${value === "" ? "is empty" : "is not valid"}: correct or remove it`);
   }
 }
@@ -66,7 +73,7 @@ export function applyEnvironment(command: AnyCommand, flags: Flags, io: Io): voi
     // commands set their deadline before the variable is read.
     if (name === "command-timeout" && flags.milliseconds(name) <= 0) flags.reset(name);
   }
-  if (command.name() === "run" && command.parent?.name() === "backup") applyOwnFlags(command, flags, io, used);
+  applyBackupSettings(command, flags, io, used);
   for (const [key, value] of Object.entries(io.env)) {
     if (!key.startsWith("ETCDCTL_") || used.has(key) || READ_BY_WATCH.has(key)) continue;
     if (shadowed.has(key)) {

@@ -11,6 +11,7 @@ import {
   isPerson,
   mistakeText,
   openColors,
+  otherToolAdvice,
   plainText,
   shortUsage,
   terminalJson,
@@ -69,13 +70,14 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
   const colors = await openColors(flags?.string("color") ?? "auto", io.err.isTerminal, io.env);
   const label = colors.bad("Error:");
   const isUsageError = error instanceof UnknownCommandError || error instanceof FlagError;
+  const other = error instanceof UnknownCommandError ? otherToolAdvice("ctl", io.argv, error.typed) : "";
   if (isUsageError && isPerson(io)) {
-    io.err.write(`${label} ${mistakeText(error, command)}`);
+    io.err.write(`${label} ${mistakeText(error, command, other)}`);
     return exitCode;
   }
   if (error instanceof UnknownCommandError) {
     // In etcdctl 3.5 cobra prints the message, and then etcdctl prints it again.
-    io.err.write(`${label} ${error.message}\nRun 'etcdctl --help' for usage.\n${label} ${error.message}\n`);
+    io.err.write(`${label} ${error.message}\nRun 'etcdctl --help' for usage.\n${label} ${error.message}\n${other}`);
     return exitCode;
   }
   if (error instanceof FlagError) {

@@ -56,6 +56,10 @@ export interface Answers {
   /** `audit`: who made the change. `isCompacted`: only the audit log tells of it, without the value. */
   history: wire.Event & {
     readonly audit?: { readonly line: object | undefined; readonly text: string } | undefined;
+    /** From a backup repository. */
+    readonly time?: { readonly ms: number; readonly text: string } | undefined;
+    /** The changes are those of several keys. */
+    readonly showsKey?: boolean;
     readonly isCompacted?: boolean;
     /** A range around the key was deleted; the key may not have existed. */
     readonly isUncertain?: boolean;

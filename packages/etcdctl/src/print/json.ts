@@ -66,6 +66,7 @@ export const jsonOf: { readonly [K in keyof Answers]: (answer: Answers[K], hex: 
   }),
   history: (event) => ({
     ...eventJson(event),
+    ...(event.time && { time: new Date(event.time.ms).toISOString() }),
     ...(event.isCompacted && { compacted: true }),
     ...(event.isUncertain && { uncertain: true }),
     ...(event.audit && { audit: (event.audit.line as JsonObject | undefined) ?? null }),

@@ -1,8 +1,11 @@
 // Runs command lines in tests with the real flags, commands and printers, in-memory I/O, and a fake client whose
 // responses the test supplies.
-import { type Child, type ChildEnd, fromBytes, type Io, toBytes } from "@etcd-ts/cli";
+import { once } from "node:events";
+import { MessageChannel, type MessagePort } from "node:worker_threads";
+import { type Child, type ChildChannel, type ChildEnd, fromBytes, type Io, toBytes } from "@etcd-ts/cli";
 import type { MethodOf, WatchInit, WatchOptions } from "@etcd-ts/client";
 import type { WatchResponse } from "@etcd-ts/client/wire";
+import { serveSource } from "@etcd-ts/sources";
 import type { Connected, CtlClient } from "../context.ts";
 import { type ContextMaker, makeContext } from "../connect/make-context.ts";
 import { runCli } from "../run.ts";
@@ -32,6 +35,8 @@ export interface FakeOptions {
   /** Width of the terminal. */
   readonly columns?: number;
   readonly child?: (child: Child) => ChildEnd;
+  /** Opens what --from names. */
+  readonly source?: Parameters<typeof serveSource>[1];
   /** Aborted to simulate a signal sent to the process. */
   readonly signal?: AbortSignal;
 }
@@ -121,6 +126,7 @@ function fakeIo(
       children.push(child);
       return Promise.resolve(options.child?.(child) ?? { kind: "exited", code: 0 });
     },
+    open: async () => sourceChild(options.source),
     catchSignals: () => options.signal ?? new AbortController().signal,
     openScreen: () => {
       throw new Error("the test has no screen");
@@ -128,6 +134,19 @@ function fakeIo(
     now: () => (clock += 1.5),
     timestamp: () => "2026-01-02T03:04:05.123456Z",
   };
+}
+
+/** Serves a source in this process, as the child etcdutl would. */
+function sourceChild(open: FakeOptions["source"]): ChildChannel {
+  const { port1, port2 } = new MessageChannel();
+  const closed = once(port1, "close").then(() => "closed");
+  const channelOf = (port: MessagePort) => ({
+    send: (message: object) => port.postMessage(message),
+    onMessage: (listener: (message: unknown) => void) => void port.on("message", listener),
+    closed,
+  });
+  void serveSource(channelOf(port2), open ?? (() => Promise.reject(new Error("the test has no source"))), String);
+  return { ...channelOf(port1), input: undefined, [Symbol.asyncDispose]: async () => port1.close() };
 }
 
 function fakeClient(options: FakeOptions, calls: Recorded[]): CtlClient {
@@ -155,6 +174,20 @@ function fakeClient(options: FakeOptions, calls: Recorded[]): CtlClient {
     call,
     async *serverStream(method: MethodOf<unknown, unknown>) {
       yield* options.stream?.(method.path.slice(method.path.lastIndexOf("/") + 1)) ?? [];
+    },
+    isStaleLogin: () => false,
+    async duplex() {
+      let request: WatchInit | undefined;
+      return {
+        write({ requestUnion }: { requestUnion: { value: WatchInit } }) {
+          request ??= requestUnion.value;
+        },
+        cancel() {},
+        async *[Symbol.asyncIterator]() {
+          calls.push({ method: "Watch", request: request as unknown as Recorded["request"] });
+          yield* options.watch?.(request as WatchInit) ?? [];
+        },
+      };
     },
     kv: {
       watch(request: WatchInit, watchOptions: WatchOptions = {}) {

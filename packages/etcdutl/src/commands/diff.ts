@@ -14,7 +14,7 @@ import {
   terminalText,
 } from "@etcd-ts/cli";
 import { type CommandContext, command } from "../context.ts";
-import { type DatabaseFacts, readChanges } from "../database.ts";
+import { type DatabaseFacts, withRows } from "../database.ts";
 import { KeyTable } from "../key-table.ts";
 import { isJson, printJson, requireFormat } from "../print.ts";
 import { refuseMomentFlags } from "../snapshot-input.ts";
@@ -35,7 +35,7 @@ function oldFlagPrefix(context: CommandContext, before: string, after: string): 
   const hasOwn = ["from-time", "from-revision"].some((name) => context.flags.changed(name));
   const [isOldRepository, isNewRepository] = [before, after].map(isRepository);
   if (hasOwn && !isOldRepository)
-    throw badArgs(`--from-time and --from-revision apply to a backup repository, and ${before} is none`);
+    throw badArgs(`--from-time and --from-revision require a backup repository, but ${before} is not one`);
   if (
     !isNewRepository &&
     (hasOwn || !isOldRepository) &&
@@ -78,17 +78,12 @@ export const diff = () =>
       const open = encryption?.opener(io.err);
       const table = new KeyTable(2 * SECOND);
       const read = (source: string, offset: number, flagPrefix: "from" | "to"): Promise<DatabaseFacts> =>
-        readChanges(
-          context,
-          source,
-          ({ key, value: stored, isDeletion }) => {
-            const value = open?.(key, stored) ?? stored;
-            const at = table.at(key) + offset;
-            table.numbers[at + BYTES] = isDeletion ? 0 : key.length + value.length;
-            table.numbers[at + FINGERPRINT] = isDeletion ? 0 : fingerprint(value);
-          },
-          flagPrefix,
-        );
+        withRows(context, source, { flagPrefix }, ({ key, value: stored, isDeletion }) => {
+          const value = open?.(key, stored) ?? stored;
+          const at = table.at(key) + offset;
+          table.numbers[at + BYTES] = isDeletion ? 0 : key.length + value.length;
+          table.numbers[at + FINGERPRINT] = isDeletion ? 0 : fingerprint(value);
+        });
       const old = await read(before, 0, oldFlagPrefix(context, before, after));
       const fresh = await read(after, SECOND, "to");
       const keys: string[] = [];

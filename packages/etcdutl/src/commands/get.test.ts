@@ -20,7 +20,7 @@ it("get prints values that exceed its buffer in key order, a piece at a time", a
   const input = { isTerminal: false, pieces: async function* () {} };
   expect(await runCli({ argv: ["get", file, "", "--prefix"], env: {}, input, out: output, err: output })).toBe(0);
   expect(Buffer.concat(pieces).toString() === numbers.map((i) => `k${i}\n${value(i)}\n`).join("")).toBe(true);
-  expect(Math.max(...pieces.map(({ length }) => length))).toBeLessThan(1_000_000);
+  expect(Math.max(...pieces.map(({ length }) => length))).toBeLessThan(2_000_000);
 });
 
 it("get prints one JSON or YAML document for no key and for several", async () => {

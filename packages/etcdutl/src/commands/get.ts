@@ -3,26 +3,33 @@ import {
   ERROR,
   ExitError,
   flag,
+  HeldOutput,
   momentFlags,
   objectFlags,
   objectOptions,
   quote,
+  revisionFlag,
   terminalText,
   toBytes,
 } from "@etcd-ts/cli";
+import {
+  onlyKey,
+  openFilter,
+  prefixSpan,
+  searchFlags,
+  searchKeys,
+  selectionOf,
+  type StoredKey,
+} from "@etcd-ts/sources";
 import { type CommandContext, command } from "../context.ts";
-import { type Found, readCurrentKeys } from "../current-keys.ts";
 import { requireFormat } from "../print.ts";
+import { withSource } from "../sources/open.ts";
 
 const FORMATS = new Set(["json", "simple", "yaml"]);
 
-/** Output is written in pieces of about this size. */
-const OUTPUT_BYTES = 64 * 1024;
-const NOTHING = new Uint8Array(0);
-
 export const get = () =>
-  command("get", "<filename or data dir> <key>")
-    .summary("Prints keys of a snapshot or of a stopped member")
+  command("get", "<source> <key>")
+    .summary("Prints keys of a snapshot, a backup or a stopped member")
     .description(
       "Prints the current keys and their values, as `etcdctl get` does. With -w yaml, the objects of a Kubernetes cluster are\n" +
         "printed as by kubectl.",
@@ -30,6 +37,7 @@ export const get = () =>
     .examples(
       "etcdutl get backup.db /config/app",
       "etcdutl get /var/lib/etcd --prefix /config/ --keys-only",
+      "etcdutl get backup.db /config/ --grep 'port: 80' --rev=1234",
       "etcdutl get backup.db /registry/deployments/default/web -w yaml --print-value-only",
       "etcdutl get backup.db /registry/jobs/default/migrate -w yaml --for-apply | kubectl apply -f -",
     )
@@ -39,46 +47,64 @@ export const get = () =>
       flag.bool("prefix", "select all keys that start with KEY"),
       flag.bool("keys-only", "omit the values"),
       flag.bool("print-value-only", "print only values, in the simple or yaml format"),
+      ...searchFlags(),
       ...objectFlags(),
+      revisionFlag(),
       ...momentFlags(),
     )
     .run(async (context, args) => {
-      const { flags } = context;
-      const [source, name, ...surplus] = args;
-      if (source === undefined || name === undefined || surplus.length > 0) {
+      const { flags, io } = context;
+      const patterns = { match: flags.string("match") || undefined, grep: flags.string("grep") || undefined };
+      const isSearch = (patterns.match ?? patterns.grep) !== undefined;
+      const [location, name = isSearch ? "" : undefined, ...surplus] = args;
+      if (location === undefined || name === undefined || surplus.length > 0) {
         throw badArgs("get requires a file or data directory and a key");
       }
       requireFormat(context, FORMATS);
-      const isPrefix = flags.bool("prefix");
-      const isKeysOnly = flags.bool("keys-only");
+      const isPrefix = flags.bool("prefix") || isSearch;
+      const keysOnly = flags.bool("keys-only");
       const options = objectOptions(flags);
       const read = options && (await (await import("@etcd-ts/kubernetes")).openValueReader(options));
-      const selection = { key: toBytes(name), isPrefix };
-      using keys = await readCurrentKeys(context, source, selection, ({ value }) => (isKeysOnly ? NOTHING : value));
-      const layout = await layoutOf(context, keys.revision);
-      // kubectl would apply the part before a value that cannot be read.
-      if (read) keys.forEach(({ key, value }) => void read(key, value, (line) => context.io.err.write(`${line}\n`)));
-      let pieces: Uint8Array[] = [];
-      let bytes = 0;
-      let count = 0;
-      keys.forEach((found) => {
-        const entry = layout.entry(
-          read ? { ...found, value: Buffer.from(read(found.key, found.value)) } : found,
-          count++ === 0,
-        );
-        const piece = typeof entry === "string" ? toBytes(entry) : entry;
-        pieces.push(piece);
-        bytes += piece.length;
-        if (bytes < OUTPUT_BYTES) return;
-        context.io.out.write(Buffer.concat(pieces));
-        pieces = [];
-        bytes = 0;
+      const filter = await openFilter(patterns);
+      const scope = (isPrefix ? prefixSpan : onlyKey)(toBytes(name));
+      const needs = { scope, use: "state", omitsValues: keysOnly && !filter.needsValues } as const;
+      await withSource(context, selectionOf(flags, location), needs, async (source) => {
+        const { last: revision } = await source.revisions();
+        const layout = await layoutOf(context, revision);
+        const readValue =
+          read && filter.needsValues ? ({ key, value }: StoredKey) => read.plain(key, value) : undefined;
+        // kubectl would apply the part before a value that cannot be read.
+        using held = read && new HeldOutput(io.out);
+        const out = held ?? io.out;
+        let count = 0;
+        for await (const { kvs } of searchKeys(source, { ...scope, filter, keysOnly, readValue })) {
+          const entries = kvs.map(({ key, value, modRevision }) => {
+            const shown = keysOnly ? NOTHING : (read?.(key, value, (line) => io.err.write(`${line}\n`)) ?? value);
+            const entry = layout.entry(
+              { key: asBuffer(key), value: asBuffer(shown), revision: modRevision },
+              count++ === 0,
+            );
+            return typeof entry === "string" ? toBytes(entry) : entry;
+          });
+          if (entries.length > 0) out.write(Buffer.concat(entries));
+        }
+        if (!isPrefix && count === 0)
+          throw new ExitError(ERROR, `${quote(name)} does not exist at revision ${revision}`);
+        out.write(toBytes(layout.end(count === 0)));
+        held?.release();
+        const note = filter.note();
+        if (note) io.err.write(`${note}\n`);
       });
-      if (!isPrefix && count === 0) {
-        throw new ExitError(ERROR, `${quote(name)} does not exist at revision ${keys.revision}`);
-      }
-      context.io.out.write(Buffer.concat([...pieces, toBytes(layout.end(count === 0))]));
     });
+
+const NOTHING = new Uint8Array(0);
+const asBuffer = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+
+interface Found {
+  readonly key: Buffer;
+  readonly value: Buffer;
+  readonly revision: number;
+}
 
 /** An output format, printed one key at a time. */
 interface Layout {

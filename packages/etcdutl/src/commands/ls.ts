@@ -1,12 +1,10 @@
-import { badArgs, momentFlags, openColors } from "@etcd-ts/cli";
-import { lsFlags, lsOptions, printListing, type StoredKey, sortedSource } from "@etcd-ts/sources";
-import { readKeyValue } from "@etcd-ts/server/storage";
+import { badArgs, momentFlags, openColors, revisionFlag } from "@etcd-ts/cli";
+import { lsFlags, lsOptions, prefixSpan, printListing, selectionOf } from "@etcd-ts/sources";
 import { command } from "../context.ts";
-import { type Found, readCurrentKeys } from "../current-keys.ts";
-import type { Change } from "../database.ts";
+import { withSource } from "../sources/open.ts";
 
 export const ls = () =>
-  command("ls", "<filename or data dir> [prefix]")
+  command("ls", "<source> [prefix]")
     .summary("Lists the keys and folders of a snapshot, a backup or a stopped member")
     .description("Prints what `etcdctl ls` prints for a cluster.")
     .examples(
@@ -16,38 +14,14 @@ export const ls = () =>
     )
     .completes("file")
     .extra()
-    .flags(...lsFlags(), ...momentFlags())
+    .flags(...lsFlags(), revisionFlag(), ...momentFlags())
     .run(async (context, [file, prefix = "", ...surplus]) => {
       const { flags, io } = context;
       if (file === undefined || surplus.length > 0) {
         throw badArgs("ls requires a file or data directory, and at most one prefix");
       }
       const options = lsOptions(flags, prefix);
-      using keys = await readCurrentKeys(context, file, { key: options.prefix, isPrefix: true }, factsOf);
-      const { length, keyAt, at } = keys.sorted();
-      const source = sortedSource({ length, keyAt, storedAt: (position) => storedKey(at(position)) }, keys.revision);
-      await printListing(source, options, io, await openColors("auto", io.out.isTerminal, io.env));
+      const colors = await openColors("auto", io.out.isTerminal, io.env);
+      const needs = { scope: prefixSpan(options.prefix), use: "state", omitsValues: true } as const;
+      await withSource(context, selectionOf(flags, file), needs, (source) => printListing(source, options, io, colors));
     });
-
-const facts = Buffer.alloc(32);
-const NO_VALUE = new Uint8Array(0);
-
-/** Returns what a listing shows of a key, in place of its value. The result is valid until the next call. */
-function factsOf({ stored }: Change): Uint8Array {
-  const { createRevision, version, value, lease } = readKeyValue(stored);
-  facts.writeDoubleLE(createRevision, 0);
-  facts.writeDoubleLE(version, 8);
-  facts.writeDoubleLE(value.length, 16);
-  facts.writeBigInt64LE(lease, 24);
-  return facts;
-}
-
-const storedKey = ({ key, value, revision }: Found): StoredKey => ({
-  key,
-  value: NO_VALUE,
-  modRevision: revision,
-  createRevision: value.readDoubleLE(0),
-  version: value.readDoubleLE(8),
-  valueBytes: value.readDoubleLE(16),
-  lease: value.readBigInt64LE(24),
-});

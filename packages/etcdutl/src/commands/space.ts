@@ -8,10 +8,12 @@ import {
   prefixCell,
   prefixFlags,
   prefixSums,
+  revisionFlag,
   terminalText,
 } from "@etcd-ts/cli";
+import { selectionOf } from "@etcd-ts/sources";
 import { command } from "../context.ts";
-import { readChanges } from "../database.ts";
+import { withRows } from "../database.ts";
 import { KeyTable } from "../key-table.ts";
 import { isJson, printJson, requireFormat } from "../print.ts";
 
@@ -30,8 +32,8 @@ interface BusyKey {
 }
 
 export const space = () =>
-  command("space", "<filename or data dir>")
-    .summary("Shows the space used by each key prefix in a snapshot or a stopped member")
+  command("space", "<source>")
+    .summary("Shows the space used by each key prefix in a snapshot, a backup or a stopped member")
     .description(
       "STORED is the size of all revisions. HISTORY is the part that a compaction would remove: old values and deletions.\n" +
         "Free pages are released by a defragmentation.",
@@ -43,7 +45,7 @@ export const space = () =>
     )
     .completes("file")
     .extra()
-    .flags(...prefixFlags(), ...momentFlags())
+    .flags(...prefixFlags(), revisionFlag(), ...momentFlags())
     .run(async (context, args) => {
       const { flags, io } = context;
       const source = onlyArgument(args, "space requires exactly one argument");
@@ -51,7 +53,8 @@ export const space = () =>
       const sums = prefixSums(flags, 4);
       const table = new KeyTable(3);
       let tombstones = 0;
-      const facts = await readChanges(context, source, ({ key, rowBytes, isDeletion }) => {
+      const { revision } = selectionOf(flags, source);
+      const facts = await withRows(context, source, { flagPrefix: "to", revision }, ({ key, rowBytes, isDeletion }) => {
         const at = table.at(key);
         const { numbers } = table;
         numbers[at + STORED] = (numbers[at + STORED] as number) + rowBytes;

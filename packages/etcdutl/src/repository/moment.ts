@@ -1,11 +1,22 @@
 // A moment of a repository as the source of a command.
-import { terminalText } from "@etcd-ts/cli";
-import { chooseMoment, endText, type Moment, RepositoryError, timeText, wantedMoment, zoneText } from "@etcd-ts/backup";
-import type { CommandContext } from "../context.ts";
+import { badArgs, terminalText } from "@etcd-ts/cli";
+import {
+  type Base,
+  chooseMoment,
+  endText,
+  type Moment,
+  RepositoryError,
+  timeText,
+  type Wanted,
+  wantedMoment,
+  zoneText,
+} from "@etcd-ts/backup";
+import type { JobOptions } from "@etcd-ts/server/storage";
+import type { CommandContext, Tool } from "../context.ts";
 import { runJob } from "../run-job.ts";
-import { type Opened, withRepository } from "./open.ts";
+import { type Opened, placeOf, withRepository } from "./open.ts";
 import { remarksOn } from "./remarks.ts";
-import { type Replayed, replay, UnusableBaseError } from "./replay.ts";
+import { type Reached, replay, UnusableBaseError } from "./replay.ts";
 
 export interface Chosen {
   readonly chain: number;
@@ -22,38 +33,55 @@ export interface Chosen {
 export function withMoment<T>(
   context: CommandContext,
   location: string,
-  { folder, flagPrefix }: { readonly folder: string; readonly flagPrefix: string },
+  options: { readonly folder: string; readonly flagPrefix: string; readonly revision: number | undefined },
   use: (file: string, chosen: Chosen) => T | Promise<T>,
 ): Promise<T> {
-  const { command, flags, io } = context;
-  const wanted = command.findFlag("--to-time") ? wantedMoment(flags, flagPrefix) : {};
-  return withRepository(context, location, async (opened) => {
-    const moment = chooseMoment(opened.repository, opened.catalog, wanted);
-    const replayed = await replayFromNewestBase(context, opened, moment, folder);
-    const { revision, timeMs } = replayed;
-    using file = replayed.file;
-    const { chain, bases, periods } = moment.span;
-    const endMs = (moment.period ?? periods.at(-1)!).untilMs;
-    const asOfMs = wanted.revision === undefined ? Math.min(moment.timeMs, endMs) : timeMs;
-    const source = `${terminalText(location)} (chain ${chain}, cluster ${bases[0]!.clusterId})`;
-    io.err.write(`Using revision ${revision} of ${source}, as of ${timeText(asOfMs)} (time zone ${zoneText()}).\n`);
-    const isLatest = (wanted.timeMs ?? wanted.revision ?? wanted.chain) === undefined;
-    for (const line of remarksOn(opened.catalog, moment, replayed, isLatest))
-      io.err.write(`Warning: ${terminalText(line)}\n`);
+  const { command, flags } = context;
+  const { folder, flagPrefix } = options;
+  const flagged = command.findFlag("--to-time") ? wantedMoment(flags, flagPrefix) : {};
+  if (options.revision !== undefined && flagged.timeMs !== undefined)
+    throw badArgs("--to-time and --rev cannot be used together");
+  const wanted = { ...flagged, revision: options.revision ?? flagged.revision };
+  return withRepository(context, placeOf(context, location), async (opened) => {
+    const { repository, catalog } = opened;
+    const moment = chooseMoment(repository, catalog, wanted);
+    const reached = await fromNewestBase(context, opened, moment, (base, job) =>
+      replay({ ...moment, repository, base, folder, job }),
+    );
+    using file = reached.file;
+    announceMoment(context, opened, { wanted, moment, reached });
+    const [{ revision, timeMs }, { chain }] = [reached, moment.span];
     return await use(file.path, { chain, revision, timeMs, quotaBytes: moment.bases[0]?.quotaBytes });
   });
 }
 
+/** Says on standard error which restore point is used, and what the user must know about it. */
+export function announceMoment(
+  { io }: Tool,
+  { repository, catalog }: Opened,
+  { wanted, moment, reached }: { readonly wanted: Wanted; readonly moment: Moment; readonly reached: Reached },
+): void {
+  const { chain, bases, periods } = moment.span;
+  const endMs = (moment.period ?? periods.at(-1)!).untilMs;
+  const asOfMs = wanted.revision === undefined ? Math.min(moment.timeMs, endMs) : reached.timeMs;
+  const source = `${terminalText(repository.location)} (chain ${chain}, cluster ${bases[0]!.clusterId})`;
+  io.err.write(
+    `Using revision ${reached.revision} of ${source}, as of ${timeText(asOfMs)} (time zone ${zoneText()}).\n`,
+  );
+  const isLatest = (wanted.timeMs ?? wanted.revision ?? wanted.chain) === undefined;
+  for (const line of remarksOn(catalog, moment, reached, isLatest)) io.err.write(`Warning: ${terminalText(line)}\n`);
+}
+
 /** An earlier base and its changes lead to the same keys, so a damaged one need not stop a restore. */
-async function replayFromNewestBase(
-  context: CommandContext,
+export async function fromNewestBase<T>(
+  context: Tool,
   { repository, catalog }: Opened,
   moment: Moment,
-  folder: string,
-): Promise<Replayed> {
+  read: (base: Base, job: JobOptions) => Promise<T>,
+): Promise<T> {
   for (const [at, base] of moment.bases.entries()) {
     try {
-      return await runJob(context, (job) => replay({ ...moment, repository, base, folder, job }));
+      return await runJob(context, (job) => read(base, job));
     } catch (error) {
       if (!(error instanceof UnusableBaseError)) throw error;
       const earlier = moment.bases[at + 1];

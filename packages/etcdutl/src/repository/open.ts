@@ -1,28 +1,39 @@
 // Opens the repository that the user names.
 import { ERROR, ExitError, terminalText } from "@etcd-ts/cli";
 import { announceReader, type Catalog, Repository, RepositoryError, readCatalog } from "@etcd-ts/backup";
-import type { CommandContext } from "../context.ts";
+import type { Selection } from "@etcd-ts/sources";
+import type { CommandContext, Tool } from "../context.ts";
 
 export interface Opened {
   readonly repository: Repository;
   readonly catalog: Catalog;
+  /** Stops keeping `prune` from removing objects. */
+  allowPruning(): Promise<void>;
+}
+
+export type RepositoryPlace = Pick<Selection, "location" | "s3Endpoint" | "identityFile">;
+
+/** Reads the flags of `readerFlags`, if the command has them. */
+export function placeOf({ command, flags }: CommandContext, location: string): RepositoryPlace {
+  const text = (name: string): string => (command.findFlag(`--${name}`) ? flags.string(name) : "");
+  return { location, s3Endpoint: text("s3-endpoint"), identityFile: text("identity") };
 }
 
 /** Calls `use` with a repository whose content can be read. Its errors end the command with one line. */
 export async function withRepository<T>(
-  { command, flags, io }: CommandContext,
-  location: string,
+  { io }: Tool,
+  place: RepositoryPlace & { readonly reportsProblems?: boolean },
   use: (opened: Opened) => Promise<T>,
 ): Promise<T> {
-  const text = (name: string): string => (command.findFlag(`--${name}`) ? flags.string(name) : "");
   try {
-    const repository = await Repository.open({ location, s3Endpoint: text("s3-endpoint") });
-    await repository.unlock(text("identity"));
-    await using _reader = await announceReader(repository);
+    // The settings of a backup serve its restore too.
+    const s3Endpoint = place.s3Endpoint || io.env["ETCDCTL_S3_ENDPOINT"] || "";
+    const repository = await Repository.open({ location: place.location, s3Endpoint });
+    await repository.unlock(place.identityFile || io.env["ETCDCTL_IDENTITY"] || "");
+    await using reader = await announceReader(repository);
     const catalog = await readCatalog(repository);
-    if (command.name() !== "verify")
-      for (const line of catalog.problems) io.err.write(`Warning: ${terminalText(line)}\n`);
-    return await use({ repository, catalog });
+    for (const line of place.reportsProblems ? [] : catalog.problems) io.err.write(`Warning: ${terminalText(line)}\n`);
+    return await use({ repository, catalog, allowPruning: async () => reader[Symbol.asyncDispose]() });
   } catch (error) {
     throw error instanceof RepositoryError ? new ExitError(ERROR, error.message, { cause: error }) : error;
   }

@@ -1,9 +1,9 @@
 // What a user must know about a moment before relying on it.
 import { type Catalog, isFarFewer, type Moment, replacedSpans, timeText } from "@etcd-ts/backup";
-import type { Replayed } from "./replay.ts";
+import type { Reached } from "./replay.ts";
 
 /** @param isLatest whether the user has named no moment */
-export function remarksOn(catalog: Catalog, moment: Moment, replayed: Replayed, isLatest: boolean): string[] {
+export function remarksOn(catalog: Catalog, moment: Moment, replayed: Reached, isLatest: boolean): string[] {
   const alarms = [...new Set(replayed.alarms?.map(({ alarm }) => alarm))].join(" and ");
   return [
     isLatest && otherCluster(catalog),
@@ -22,7 +22,7 @@ function otherCluster(catalog: Catalog): string | undefined {
   return `the latest moment is of a cluster that was wiped, restored or replaced after chain ${chain}; ${last}: --chain=${chain} --to-revision=${lastRevision}`;
 }
 
-function fewerKeys({ spans }: Catalog, { keys }: Replayed): string | undefined {
+function fewerKeys({ spans }: Catalog, { keys }: Reached): string | undefined {
   // The newest base may have been saved and compacted after the loss.
   const bases = spans.flatMap((span) => span.bases).slice(-2);
   const earlier = [
@@ -35,7 +35,7 @@ function fewerKeys({ spans }: Catalog, { keys }: Replayed): string | undefined {
 }
 
 /** etcd does not tell when users change, so the backup knows only two times between which they did. */
-function unsureUsers({ span, bases, period, timeMs }: Moment, { revision }: Replayed): string | undefined {
+function unsureUsers({ span, bases, period, timeMs }: Moment, { revision }: Reached): string | undefined {
   const base = bases[0]!;
   const next = span.bases[span.bases.indexOf(base) + 1];
   const seen = next?.auth === base.auth ? undefined : next?.authUnchanged;

@@ -1,5 +1,4 @@
-// Builds the snapshot of a moment: the rows of a base, followed by the changes after it, compacted as the cluster was.
-import { openTemporaryFile, Spool, type TemporaryFile, temporaryFileError } from "@etcd-ts/cli";
+// Rebuilds the database of a restore point: the rows of a base, followed by the changes after it.
 import {
   type Alarm,
   type Base,
@@ -10,90 +9,160 @@ import {
   readRecorded,
   UnusableObjectError,
 } from "@etcd-ts/backup";
-import {
-  compactRevisionOf,
-  currentRevision,
-  isTombstoneKey,
-  type JobOptions,
-  keyOfKeyValue,
-  mainOfRevisionKey,
-  openStore,
-  readKeyValue,
-  revisionKey,
-  rewriteSnapshot,
-  type Store,
-  storedLeases,
-  tombstoneKey,
-} from "@etcd-ts/server/storage";
+import { openTemporaryFile, type TemporaryFile, temporaryFileError } from "@etcd-ts/cli";
+import { type JobOptions, readKeyValue, rewriteSnapshot, type Store, type StoredLease } from "@etcd-ts/server/storage";
+import { isInSpan, type KeySpan } from "@etcd-ts/sources";
+import { openDatabase, readRows } from "../database.ts";
 import { KeyTable } from "../key-table.ts";
+import { type Row, RowIndex } from "../sources/row-index.ts";
 import { KeyCount } from "./key-count.ts";
 import { Leases } from "./leases.ts";
 
 const LOOK_AHEAD_FRAMES = 30;
 
-type Row = readonly [key: Uint8Array, value: Uint8Array];
-
 export interface ReplayOptions extends Pick<Moment, "span" | "timeMs" | "revision" | "period"> {
   readonly repository: Repository;
   readonly base: Base;
-  /** Where the temporary files go. */
+  /** Where the base and the result go. */
   readonly folder: string;
   readonly job: JobOptions;
-  /** Replaces the compaction that the frames up to the moment have recorded. */
+  /** Replaces the compaction that the frames up to the restore point have recorded. */
   readonly compactRevision?: number;
 }
 
-export interface Replayed {
-  /** A snapshot with its sha256. The caller disposes of it. */
-  readonly file: TemporaryFile;
+export interface RebuildOptions extends ReplayOptions {
+  /** Default: all rows. */
+  readonly scope?: KeySpan;
+  /** Which earlier revisions are kept: none, those that the cluster had, or all since the base. */
+  readonly keeps: "nothing" | "uncompacted" | "everything";
+  readonly omitsValues?: boolean | undefined;
+}
+
+export interface Reached {
   readonly revision: number;
   /** When the backup received that revision; the time of the base if the base has it. */
   readonly timeMs: number;
   /** Undefined if they are those of a base that does not list them. */
   readonly alarms: readonly Alarm[] | undefined;
+  /** Counts all keys, whatever the scope. */
   readonly keys: KeyCount;
+}
+
+export interface Rebuilt extends Reached, Disposable {
+  readonly index: RowIndex;
+  readonly base: Store;
+  /** -1 without a compaction. */
+  readonly compactRevision: number;
+  readonly leases: readonly StoredLease[];
+}
+
+export interface Replayed extends Reached {
+  /** A snapshot with its sha256. The caller disposes of it. */
+  readonly file: TemporaryFile;
 }
 
 /** The base cannot be used, but an earlier one may be. */
 export class UnusableBaseError extends UnusableObjectError {}
 
+/** Writes the snapshot of a restore point, compacted as the cluster was: a day of changes could exceed the quota. */
 export async function replay(options: ReplayOptions): Promise<Replayed> {
-  const { repository, base, folder, job } = options;
-  using baseFile = openTemporaryFile({ folder, needsPath: true });
-  let doneBytes = 0;
-  await readBase(repository, base, (piece) => {
-    job.signal?.throwIfAborted();
-    baseFile.append(piece);
-    doneBytes += piece.length;
-    job.onProgress?.({ what: "reading the base", doneBytes, totalBytes: 0 });
-  }).catch((error: unknown) => {
-    throw error instanceof UnusableObjectError ? new UnusableBaseError(error.message) : error;
-  });
-  using store = openStore(baseFile.path, "bbolt");
-  using changes = new Spool();
-  const leases = new Leases(storedLeases(store));
-  const reached = await readChanges(options, Math.max(1, currentRevision(store)), changes, leases);
-  const compactRevision = Math.max(
-    compactRevisionOf(store),
-    options.compactRevision ?? (await lastCompaction(options, reached)),
-  );
-  const keys = new KeyCount(options.span.firstRevision);
-  const keyRows = compacted(() => rowsOf(store, changes), compactRevision, leases, keys);
-  await lookAheadForTtls(options, reached.frame, leases);
+  const { folder, job } = options;
+  using rebuilt = await rebuild({ ...options, keeps: "uncompacted" });
+  const { index, base, leases, compactRevision, revision, timeMs, keys } = rebuilt;
   const file = openTemporaryFile({ folder, needsPath: true });
   try {
-    const alarms = reached.alarms?.map(({ memberId, alarm }) => ({ memberId: BigInt(memberId), alarm }));
-    const content = { keyRows, leases: leases.result(), alarms, compactRevision };
-    await rewriteSnapshot({ ...job, ...content, base: store, path: file.path });
-    return { file, revision: reached.revision, timeMs: reached.timeMs, alarms: reached.alarms, keys };
+    const alarms = rebuilt.alarms?.map(({ memberId, alarm }) => ({ memberId: BigInt(memberId), alarm }));
+    const keyRows = { [Symbol.iterator]: () => index.storedRows() };
+    await rewriteSnapshot({ ...job, keyRows, leases, alarms, compactRevision, base, path: file.path });
+    return { file, revision, timeMs, alarms: rebuilt.alarms, keys };
   } catch (error) {
     file[Symbol.dispose]();
     throw temporaryFileError(error, folder);
   }
 }
 
-/** Spools the rows after the base's revision, up to the moment. A row is its key's length, its key and its value. */
-async function readChanges(options: ReplayOptions, baseRevision: number, rows: Spool, leases: Leases) {
+/** Indexes the rows of a restore point. The temporary files hold the base, and the changes that are kept. */
+export async function rebuild(options: RebuildOptions): Promise<Rebuilt> {
+  const opened: Disposable[] = [];
+  const own = <T extends Disposable>(resource: T): T => {
+    opened.unshift(resource);
+    return resource;
+  };
+  const dispose = (): void => {
+    for (const each of opened.splice(0)) each[Symbol.dispose]();
+  };
+  try {
+    const { scope, keeps, omitsValues, job } = options;
+    const baseFile = own(openTemporaryFile({ folder: options.folder, needsPath: true }));
+    await unpackBase(options, baseFile);
+    const database = own(openDatabase(baseFile.path));
+    const { store, facts } = database;
+    const index = own(new RowIndex({ store, omitsValues }));
+    const [leases, keys] = [new Leases(facts.leases), new KeyCount(options.span.firstRevision)];
+    const add = (row: Row, lease: bigint, isInStore: boolean): void => {
+      if (scope && !isInSpan(row.key, scope)) return;
+      leases.keyChanged(row.key, lease);
+      index.add(row, { isInStore });
+      if (keeps === "nothing") index.compact(row.revision + 1);
+    };
+    // The base lacks the earlier versions of a key, so only a table tells whether a row creates it.
+    let existing: KeyTable | undefined = new KeyTable(1);
+    await readRows(database, job, (row) => {
+      const [at, exists] = [existing!.at(row.key), row.isDeletion ? 0 : 1];
+      keys.add(row.revision, exists - existing!.numbers[at]!);
+      existing!.numbers[at] = exists;
+      add(row, row.lease, true);
+    });
+    existing = undefined;
+    const compaction = (recorded: number): number =>
+      Math.max(facts.compactRevision, keeps === "everything" ? -1 : (options.compactRevision ?? recorded));
+    const reached = await readChanges(options, Math.max(1, facts.revision), leases, {
+      onRow(revision, sub, isDeletion, stored) {
+        const { key, lease, version } = readKeyValue(stored);
+        keys.add(revision, isDeletion ? -1 : Number(version === 1));
+        add({ revision, sub, isDeletion, key, stored }, lease, false);
+      },
+      onFrame: ({ revision, compactRevision }) => index.compact(Math.min(compaction(compactRevision), revision)),
+    });
+    const isRecorded = keeps === "uncompacted" && options.compactRevision === undefined;
+    const compactRevision = compaction(isRecorded ? await lastCompaction(options, reached) : -1);
+    index.compact(compactRevision);
+    await lookAheadForTtls(options, reached.frame, leases);
+    const { revision, timeMs, alarms } = reached;
+    return {
+      index,
+      base: store,
+      compactRevision,
+      leases: leases.result(),
+      revision,
+      timeMs,
+      alarms,
+      keys,
+      [Symbol.dispose]: dispose,
+    };
+  } catch (error) {
+    dispose();
+    throw error;
+  }
+}
+
+async function unpackBase({ repository, base, job }: ReplayOptions, file: TemporaryFile): Promise<void> {
+  await readBase(repository, base, (piece) => {
+    job.signal?.throwIfAborted();
+    const doneBytes = file.append(piece) + piece.length;
+    job.onProgress?.({ what: "reading the base", doneBytes, totalBytes: 0 });
+  }).catch((error: unknown) => {
+    throw error instanceof UnusableObjectError ? new UnusableBaseError(error.message) : error;
+  });
+}
+
+interface Visitor {
+  onRow(revision: number, sub: number, isDeletion: boolean, stored: Uint8Array): void;
+  onFrame(reached: { readonly revision: number; readonly compactRevision: number }): void;
+}
+
+/** Visits the rows after the base's revision, up to the restore point. */
+async function readChanges(options: ReplayOptions, baseRevision: number, leases: Leases, visitor: Visitor) {
   const { repository, span, base, job } = options;
   const start = { revision: baseRevision, timeMs: base.timeMs, compactRevision: -1, frame: base.frame - 1 };
   const reached = { ...start, alarms: base.alarms };
@@ -126,8 +195,7 @@ async function readChanges(options: ReplayOptions, baseRevision: number, rows: S
           throw new UnusableObjectError(`${frame.path} has revision ${revision} where ${expected} should be`);
         }
         for (const [at, { isDeletion, stored }] of events.entries()) {
-          const key = (isDeletion ? tombstoneKey : revisionKey)(revision, skipped + at);
-          rows.add(Buffer.concat([Uint8Array.of(key.length), key, stored]));
+          visitor.onRow(revision, skipped + at, isDeletion, stored);
           hasPut ||= !isDeletion;
         }
         Object.assign(reached, { revision, timeMs });
@@ -142,6 +210,7 @@ async function readChanges(options: ReplayOptions, baseRevision: number, rows: S
     const recorded = compactRevision <= reached.revision ? compactRevision : -1;
     reached.compactRevision = Math.max(reached.compactRevision, hashed, recorded);
     reached.frame = number;
+    visitor.onFrame(reached);
     doneBytes += frame.contentBytes;
     job.onProgress?.({ what: "reading changes", doneBytes, totalBytes });
     if (isBeyond || isComplete(number, untilMs)) break;
@@ -189,39 +258,4 @@ async function lookAheadForTtls(
     // Damage after the moment must not stop its restore.
     if (!(error instanceof UnusableObjectError)) throw error;
   }
-}
-
-/** The bytes of a row are valid until the next one. */
-function* rowsOf(base: Store, changes: Spool): Generator<Row> {
-  for (const rows = base.cursor("key"); rows.next(); ) yield [rows.key, rows.value];
-  for (const record of changes) yield [record.subarray(1, 1 + record[0]!), record.subarray(1 + record[0]!)];
-}
-
-/**
- * Returns the rows that etcd keeps after a compaction; without that, a day of changes could exceed the quota. Reads all
- * rows once before it returns, and shows them to `leases` and `keys`.
- */
-function compacted(rows: () => Iterable<Row>, compactRevision: number, leases: Leases, keys: KeyCount): Iterable<Row> {
-  /** For each key: the position of its newest row up to the compaction, and 1 if it exists after its last row. */
-  const newest = new KeyTable(2);
-  let position = 0;
-  for (const [rowKey, stored] of rows()) {
-    const { key, lease } = readKeyValue(stored);
-    leases.keyChanged(key, lease);
-    const [at, revision, exists] = [newest.at(key), mainOfRevisionKey(rowKey), isTombstoneKey(rowKey) ? 0 : 1];
-    keys.add(revision, exists - newest.numbers[at + 1]!);
-    newest.numbers[at + 1] = exists;
-    if (revision <= compactRevision) newest.numbers[at] = position++;
-  }
-  return (function* (): Generator<Row> {
-    position = 0;
-    for (const row of rows()) {
-      const revision = mainOfRevisionKey(row[0]);
-      const isKept =
-        revision > compactRevision ||
-        (newest.numbers[newest.at(keyOfKeyValue(row[1]))] === position++ &&
-          (revision === compactRevision || !isTombstoneKey(row[0])));
-      if (isKept) yield row;
-    }
-  })();
 }

@@ -21,7 +21,7 @@ import type { CommandContext } from "../context.ts";
 import { LOST } from "../exit.ts";
 import { isJson, printJson } from "../print.ts";
 import { runJob } from "../run-job.ts";
-import { withRepository } from "./open.ts";
+import { placeOf, withRepository } from "./open.ts";
 import { replay, UnusableBaseError } from "./replay.ts";
 
 interface Checked {
@@ -35,45 +35,50 @@ interface Checked {
 
 export function verifyRepository(context: CommandContext, location: string): Promise<void> {
   const { io } = context;
-  return withRepository(context, location, async ({ repository, catalog }) => {
-    const problems = new Set(catalog.problems);
-    const checked: Checked[] = [];
-    const { spans, chains } = catalog;
-    for (const span of spans) {
-      for (const base of span.bases) {
-        const found = await runJob(context, (job) => verifyBase(repository, span, base, job, problems));
-        if (found) checked.push(found);
+  return withRepository(
+    context,
+    { ...placeOf(context, location), reportsProblems: true },
+    async ({ repository, catalog }) => {
+      const problems = new Set(catalog.problems);
+      const checked: Checked[] = [];
+      const { spans, chains } = catalog;
+      for (const span of spans) {
+        for (const base of span.bases) {
+          const found = await runJob(context, (job) => verifyBase(repository, span, base, job, problems));
+          if (found) checked.push(found);
+        }
+        if (span.missing !== undefined) problems.add(`${repository.pathOf(span.missing)} is missing; ${endText(span)}`);
       }
-      if (span.missing !== undefined) problems.add(`${repository.pathOf(span.missing)} is missing; ${endText(span)}`);
-    }
-    for (const base of chains.flatMap(({ bases }) => bases)) {
-      if (spans.some(({ bases }) => bases.includes(base))) continue;
-      const loss = snapshotProblem(repository, catalog, base);
-      if (loss) problems.add(`${loss}; no moment before the next base can be restored`);
-      else problems.add(`${repository.pathOf(base.name)} cannot be restored: the changes that complete it are missing`);
-    }
-    const later = newestChainProblem(repository, catalog);
-    const end = spans.at(-1);
-    if (later && end) problems.add(`${later}; ${endText(end)}`);
-    for (const chain of chains) {
-      if ((later && chain.number > end!.chain) || !(await hasLostFirstBase(repository, chain))) continue;
-      const lost = chain.bases[0] ? `its revisions before ${chain.bases[0].revision}` : "its revisions";
-      problems.add(`${repository.pathOf(chainFolder(chain.number))} has lost a base, so ${lost} cannot be restored`);
-    }
-    if (spans.length === 0) problems.add(`${location} has nothing to restore`);
-    const verdict = problems.size === 0 ? "clean" : "lost";
-    if (isJson(context)) printJson(context, { verdict, bases: checked, problems: [...problems] });
-    else {
-      for (const { time, revision, hash } of checked) {
-        const result = hash === null ? "the cluster's hash was not recorded" : `hashkv ${hash}, as the cluster had`;
-        io.out.write(`base of ${timeText(time.getTime())}: restored to revision ${revision}: ${result}\n`);
+      for (const base of chains.flatMap(({ bases }) => bases)) {
+        if (spans.some(({ bases }) => bases.includes(base))) continue;
+        const loss = snapshotProblem(repository, catalog, base);
+        if (loss) problems.add(`${loss}; no moment before the next base can be restored`);
+        else
+          problems.add(`${repository.pathOf(base.name)} cannot be restored: the changes that complete it are missing`);
       }
-      for (const problem of problems) io.out.write(`lost: ${terminalText(problem)}\n`);
-      const colors = await openColors("auto", io.out.isTerminal, io.env);
-      io.out.write(`${colors[verdict === "clean" ? "good" : "bad"](verdict)}\n`);
-    }
-    if (verdict !== "clean") throw exitSilently(LOST, verdict);
-  });
+      const later = newestChainProblem(repository, catalog);
+      const end = spans.at(-1);
+      if (later && end) problems.add(`${later}; ${endText(end)}`);
+      for (const chain of chains) {
+        if ((later && chain.number > end!.chain) || !(await hasLostFirstBase(repository, chain))) continue;
+        const lost = chain.bases[0] ? `its revisions before ${chain.bases[0].revision}` : "its revisions";
+        problems.add(`${repository.pathOf(chainFolder(chain.number))} has lost a base, so ${lost} cannot be restored`);
+      }
+      if (spans.length === 0) problems.add(`${location} has nothing to restore`);
+      const verdict = problems.size === 0 ? "clean" : "lost";
+      if (isJson(context)) printJson(context, { verdict, bases: checked, problems: [...problems] });
+      else {
+        for (const { time, revision, hash } of checked) {
+          const result = hash === null ? "the cluster's hash was not recorded" : `hashkv ${hash}, as the cluster had`;
+          io.out.write(`base of ${timeText(time.getTime())}: restored to revision ${revision}: ${result}\n`);
+        }
+        for (const problem of problems) io.out.write(`lost: ${terminalText(problem)}\n`);
+        const colors = await openColors("auto", io.out.isTerminal, io.env);
+        io.out.write(`${colors[verdict === "clean" ? "good" : "bad"](verdict)}\n`);
+      }
+      if (verdict !== "clean") throw exitSilently(LOST, verdict);
+    },
+  );
 }
 
 /** Frames before the first base are normal while it is saved. But hashes are recorded only after a base. */

@@ -27,8 +27,8 @@ export interface History {
   readonly name: string;
   /** The latest revision. */
   readonly revision: number;
-  /** Yields the writes of a key, newest first. */
-  writesOf(key: string): Writes;
+  /** Yields the writes of a key up to a revision, newest first. */
+  writesOf(key: string, revision: number): Writes;
   /** Returns false if the revision has been compacted. */
   has(revision: number): boolean | Promise<boolean>;
 }
@@ -81,7 +81,7 @@ function isWhole(place: Place, { value }: Write, encryption: Encryption): boolea
  * Returns the revision just before the last deletion began; undefined if the writes show none. Unless the target is
  * present, a deletion counts only if the object has not been made again since.
  */
-export async function beforeDeletion(
+async function beforeDeletion(
   writes: Writes,
   { place, isPresent }: Target,
   encryption: Encryption,
@@ -92,10 +92,6 @@ export async function beforeDeletion(
     else if (found !== undefined || !isPresent) break;
   }
   return found;
-}
-
-async function* upTo(writes: Writes, revision: number): AsyncGenerator<Write> {
-  for await (const write of writes) if (write.revision <= revision) yield write;
 }
 
 /**
@@ -111,18 +107,20 @@ export async function findMoment(
   const { place } = target;
   const name = placeText(place);
   const before = (each: Place, revision: number, isPresent = false): Promise<number | undefined> =>
-    beforeDeletion(upTo(history.writesOf(keyOf(each)), revision), { place: each, isPresent }, encryption);
+    beforeDeletion(history.writesOf(keyOf(each), revision), { place: each, isPresent }, encryption);
   const end = given ?? history.revision;
   const own = await before(place, end, target.isPresent && given === undefined);
   const around = { ...place, resource: "namespaces", namespace: "", name: place.namespace };
-  const found = (place.namespace === "" ? undefined : await before(around, own ?? end)) ?? own;
+  // A source cannot show the namespace at a revision that it no longer has.
+  const canLook = place.namespace !== "" && (own === undefined || (await history.has(own)));
+  const found = (canLook ? await before(around, own ?? end) : undefined) ?? own;
   if (found === undefined) {
     const reason = given === undefined ? `, the latest in ${history.name}, which shows no deletion of it` : "";
     return { revision: end, text: terminalText(`Restoring ${name} as of revision ${end}${reason}.`) };
   }
   const subject = found === own ? name : placeText(around);
   if (given !== undefined) {
-    const cure = `its deletion began at revision ${found + 1} or earlier; leave the moment out, and it is found`;
+    const cure = `its deletion began at revision ${found + 1} or earlier; omit --rev and --to-time to restore the state just before the deletion`;
     throw new ExitError(ERROR, terminalText(`${subject} was terminating or gone at revision ${given}: ${cure}`));
   }
   if (!(await history.has(found))) {
@@ -139,10 +137,4 @@ export function notFoundError({ place }: Target, history: Pick<History, "name">,
   const hint = scopeOf(place) === "" ? "; an object in a namespace needs --namespace" : "";
   const cure = "check the name, or use --from with a backup or snapshot from before the deletion";
   return new NoMomentError(`${placeText(place)} is not in ${history.name} at revision ${revision}: ${cure}${hint}`);
-}
-
-/** What `etcdctl revert` asks of `etcdutl export`, which reads snapshots and repositories for it. */
-export interface RescueRequest {
-  readonly target: Target;
-  readonly encryptionConfig: string;
 }

@@ -6,8 +6,8 @@ import { Coverage, type Revisions } from "./coverage.ts";
 import { readAuditLogs } from "./files.ts";
 
 export interface KeyChange {
-  /** ID in hexadecimal. */
-  readonly cluster: string;
+  /** ID in hexadecimal; undefined for a snapshot, which does not name its cluster. */
+  readonly cluster: string | undefined;
   readonly revision: number;
   readonly key: Uint8Array;
   readonly isDeletion: boolean;
@@ -118,6 +118,7 @@ export class Authors {
     { cluster, revision }: Pick<KeyChange, "cluster" | "revision">,
     timeMs = Number.POSITIVE_INFINITY,
   ): boolean {
+    if (cluster === undefined) return true;
     const beginnings = this.#beginnings.filter((start) => start.cluster === cluster);
     const isInherited = (start: AuditLine): boolean => revision <= (start.atRevision ?? 0);
     if (line.cluster !== cluster) return beginnings.some((start) => isInherited(start) && timeOf(line) < timeOf(start));

@@ -4,11 +4,13 @@ import { type Cluster, WATCH_BYTES_MAX } from "@etcd-ts/backup/writer";
 import { ExitError } from "@etcd-ts/cli";
 import type { Client } from "@etcd-ts/client";
 import { Maintenance } from "@etcd-ts/client/wire";
+import { ALL_KEYS } from "@etcd-ts/sources";
 import { alarmsIn } from "../../cluster/alarms.ts";
 import { chooseMember, readHeader } from "../../cluster/healthy-member.ts";
 import { quotaBytes } from "../../cluster/quota.ts";
 import type { CommandContext } from "../../context.ts";
 import { errorText, isRefused, isTransient, withConsequence } from "../../errors.ts";
+import { clusterSource } from "../../sources/cluster.ts";
 import { compressed } from "../snapshot/save.ts";
 import { outageText } from "./outage.ts";
 
@@ -44,6 +46,14 @@ export async function openCluster(context: CommandContext): Promise<Cluster & As
       );
       return quotaBytes(connected, { endpoint, status });
     },
+    openHistory: (clusterId, warn) =>
+      clusterSource(context, connected, {
+        scope: ALL_KEYS,
+        isStrict: true,
+        chooseEndpoint: async (signal = new AbortController().signal) =>
+          (await chooseMember(connected, clusterId, signal)).endpoint,
+        warn,
+      }),
     compress: compressed,
     errorText,
     outageText: (error) => outageText(error, client.endpoints),

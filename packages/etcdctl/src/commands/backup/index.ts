@@ -1,8 +1,9 @@
-import { badArgs, flag, onlyArgument, readerFlags, storeFlag } from "@etcd-ts/cli";
+import { badArgs, flag, longDuration, onlyArgument, readerFlags, storeFlag } from "@etcd-ts/cli";
 import { command } from "../../context.ts";
 import { givenFlags, runEtcdutl } from "../../etcdutl.ts";
-import { keepFlags, longDuration } from "./flags.ts";
+import { keepFlags } from "./flags.ts";
 import { isJson } from "./format.ts";
+import { backupRestore } from "./restore.ts";
 
 const repositoryOf = (name: string, args: readonly string[]): string =>
   onlyArgument(args, `backup ${name} takes one repository: a directory or s3://BUCKET/FOLDER`);
@@ -10,12 +11,9 @@ const repositoryOf = (name: string, args: readonly string[]): string =>
 export const backup = () =>
   command("backup", "<subcommand>")
     .summary("Back up every change, to restore any moment")
-    .examples(
-      "etcdctl backup run /backup/etcd",
-      "etcdutl snapshot restore /backup/etcd --to-time='10m ago' --data-dir=d",
-    )
+    .examples("etcdctl backup run /backup/etcd", "etcdctl backup restore /backup/etcd --to-time='10m ago' --data-dir=d")
     .extra()
-    .subcommands(backupRun(), backupList(), backupStatus(), backupVerify(), backupPrune());
+    .subcommands(backupRun(), backupList(), backupStatus(), backupRestore(), backupVerify(), backupPrune());
 
 const backupRun = () =>
   command("run", "[options] <repository>")
@@ -32,8 +30,8 @@ const backupRun = () =>
       flag.bool("once", "exit when the repository is up to date"),
       flag.bool("standby", "if another backup is writing, wait and take over when it is gone"),
       longDuration("base-interval", "time between two base snapshots", { default: "24h" }),
-      flag.duration("flush-interval", "time between two writes of changes", { default: "1s" }),
-      flag.duration("hash-interval", "time between two records of the cluster's hashkv", { default: "5m" }),
+      longDuration("flush-interval", "time between two writes of changes", { default: "1s" }),
+      longDuration("hash-interval", "time between two records of the cluster's hashkv", { default: "5m" }),
       flag.strings("recipient", "encrypt a new repository for these age public keys"),
       flag.string("listen-metrics", "serve Prometheus metrics at HOST:PORT"),
       longDuration("verify-interval", "time between two runs of backup verify (default: never)"),
@@ -61,6 +59,7 @@ const backupStatus = () =>
     .completes("file")
     .run(async (context, args) => {
       const { flags, io } = context;
+      context.prepare();
       const maxAgeMs = flags.milliseconds("max-age");
       if (maxAgeMs <= 0) throw badArgs("--max-age must be positive");
       const place = { location: repositoryOf("status", args), s3Endpoint: flags.string("s3-endpoint") };
@@ -75,6 +74,7 @@ const backupVerify = () =>
     .flags(...readerFlags())
     .completes("file")
     .run(async (context, args) => {
+      context.prepare();
       await runEtcdutl(context, ["verify", ...givenFlags(context, readerFlags())], [repositoryOf("verify", args)]);
     });
 

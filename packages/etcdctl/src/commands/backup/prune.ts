@@ -1,6 +1,6 @@
 // `backup prune`
-import { hasRule, type Pruned, type PruneOptions, parseSpan, prune, Repository, timeText } from "@etcd-ts/backup";
-import { badArgs, humanBytes, terminalText } from "@etcd-ts/cli";
+import { hasRule, type Pruned, type PruneOptions, prune, Repository, timeText } from "@etcd-ts/backup";
+import { badArgs, humanBytes, terminalText, parseSpan } from "@etcd-ts/cli";
 import type { CommandContext } from "../../context.ts";
 import { CALENDAR } from "./flags.ts";
 import { isJson } from "./format.ts";

@@ -1,5 +1,5 @@
 // `backup run`: reads the flags, and gives the writer its cluster, its repository and its log.
-import { hasRule, Repository, timeText } from "@etcd-ts/backup";
+import { hasRule, KEY_ON_INPUT, pipedKey, Repository, timeText } from "@etcd-ts/backup";
 import { newFigures, type WriterOptions, writeBackup } from "@etcd-ts/backup/writer";
 import { badArgs, ERROR, ExitError, readerFlags, terminalText } from "@etcd-ts/cli";
 import type { CommandContext } from "../../context.ts";
@@ -29,8 +29,17 @@ function intervalsOf({ flags }: CommandContext) {
 function verificationOf(context: CommandContext, location: string): WriterOptions["verification"] {
   const intervalMs = context.flags.milliseconds("verify-interval");
   if (intervalMs < 0) throw badArgs("--verify-interval must not be negative");
-  const args = [...givenFlags(context, readerFlags()), "--", location];
-  return intervalMs === 0 ? undefined : { intervalMs, run: (signal) => verifyInChild(context.io, args, signal) };
+  const run = (signal: AbortSignal) => {
+    const key = pipedKey(context.flags.string("identity"));
+    const args = [
+      ...givenFlags(context, readerFlags()),
+      ...(key ? [`--identity=${KEY_ON_INPUT}`] : []),
+      "--",
+      location,
+    ];
+    return verifyInChild(context.io, args, { signal, input: key });
+  };
+  return intervalMs === 0 ? undefined : { intervalMs, run };
 }
 
 export async function runBackup(context: CommandContext, location: string): Promise<void> {

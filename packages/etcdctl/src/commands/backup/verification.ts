@@ -7,7 +7,11 @@ import type { Io } from "@etcd-ts/cli";
 const OUTPUT_BYTES_MAX = 64 * 2 ** 20;
 
 /** @param args the flags and the repository @throws if etcdutl ends without a verdict */
-export function verifyInChild(io: Io, args: readonly string[], signal: AbortSignal): Promise<Verdict> {
+export function verifyInChild(
+  io: Io,
+  args: readonly string[],
+  { signal, input }: { readonly signal: AbortSignal; readonly input: Uint8Array | undefined },
+): Promise<Verdict> {
   const [program, ...words] = [...io.sibling("etcdutl"), "verify", "--write-out=json", ...args];
   return new Promise((resolve, reject) => {
     const child = execFile(program!, words, { signal, maxBuffer: OUTPUT_BYTES_MAX }, (error, stdout, stderr) => {
@@ -23,6 +27,8 @@ export function verifyInChild(io: Io, args: readonly string[], signal: AbortSign
         reject(new Error(said || `etcdutl has ended with ${error?.signal ?? error?.code}`));
       }
     });
+    // If the child has ended early, its own error says why.
+    child.stdin?.on("error", () => {}).end(input);
     try {
       // It may run beside a member.
       if (child.pid !== undefined) os.setPriority(child.pid, os.constants.priority.PRIORITY_LOW);

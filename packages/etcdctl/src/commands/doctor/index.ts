@@ -1,4 +1,13 @@
-import { badArgs, ERROR, exitSilently, flag, openColors, shellCommand, startProgress } from "@etcd-ts/cli";
+import {
+  badArgs,
+  ERROR,
+  exitSilently,
+  flag,
+  openColors,
+  shellCommand,
+  startProgress,
+  longDuration,
+} from "@etcd-ts/cli";
 import { openObserver } from "../../cluster/observer.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
@@ -26,7 +35,7 @@ export const doctor = () =>
     )
     .extra()
     .flags(
-      flag.duration("interval", "duration of the measurement", { default: "5s" }),
+      longDuration("interval", "duration of the measurement", { default: "5s" }),
       flag.bool("hashes", "also compare the hashes of all keys; each member in turn reads its whole database"),
       flag.strings("metrics-urls", "metrics pages of members that do not serve them at their client URLs"),
     )

@@ -17,7 +17,7 @@ import {
 import { compare, deleteOp } from "@etcd-ts/client";
 import { type Init, type KeyValue, KV, PutResponse, type TxnRequest } from "@etcd-ts/client/wire";
 import { canAsk, isConfirmed, shouldConfirm } from "../../args/confirm.ts";
-import { explainSilence } from "../../browse/cluster-source.ts";
+import { explainSilence } from "../../sources/cluster-keys.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { errorText, isDenied, isTransient } from "../../errors.ts";
 import { Draft, type DraftText, editorOf, isJson, readDraft, readKeptDraft, withoutAdditions } from "./draft.ts";

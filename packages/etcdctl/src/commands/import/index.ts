@@ -1,8 +1,8 @@
 import fs from "node:fs";
 import { ERROR, ExitError, onlyArgument, terminalText } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
-import { changeFlags, checkChangeFlags, makeChanges } from "../../changes/index.ts";
-import { command, connectForBulk } from "../../context.ts";
+import { changeFlags, changeOptions, connectForChanges, makeChanges } from "../../changes/index.ts";
+import { command } from "../../context.ts";
 import { withConsequence } from "../../errors.ts";
 import { INVALID_INPUT } from "../../exit.ts";
 
@@ -27,9 +27,9 @@ export const importKeys = () =>
       const { io } = context;
       const file = onlyArgument(args, "import takes one file, or - for standard input");
       const name = file === "-" ? "standard input" : terminalText(file);
+      const changes = changeOptions(context, { mayAsk: file !== "-" });
       // Connect first: a password may precede the keys on standard input.
-      await using connected = await connectForBulk(context);
-      checkChangeFlags(context, connected);
+      await using connected = await connectForChanges(context, changes);
       const { KeyFile } = await import("./key-file.ts");
       using keys = new KeyFile();
       const warn = (line: string): void => io.err.write(`Warning: ${name}: ${line}\n`);
@@ -38,9 +38,9 @@ export const importKeys = () =>
       } catch (error) {
         throw withConsequence(readError(name, error), "nothing was changed");
       }
-      if (keys.count > 0) return await makeChanges(context, connected, keys, { mayAsk: file !== "-" });
+      if (keys.count > 0) return await makeChanges(context, connected, keys, changes);
       warn("it has no keys");
-      if (!context.flags.bool("dry-run")) connected.printer.print("changed", { put: 0, deleted: 0, conflicts: 0 });
+      if (!changes.isDryRun) connected.printer.print("changed", { put: 0, deleted: 0, conflicts: 0 });
     });
 
 function readError(name: string, error: unknown): unknown {

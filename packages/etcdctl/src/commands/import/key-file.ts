@@ -2,7 +2,8 @@
 import { createHash } from "node:crypto";
 import { keyText, Spool } from "@etcd-ts/cli";
 import { TextError } from "@etcd-ts/client/text";
-import { KeyValue } from "@etcd-ts/client/wire";
+import { type Init, KeyValue } from "@etcd-ts/client/wire";
+import type { LeasedKey } from "@etcd-ts/sources";
 import { GROUP_KEYS, type WantedKey, type WantedState } from "../../changes/index.ts";
 import { isGetResponse, keyOfRecord } from "../../bulk/json-lines.ts";
 import { jsonObjects } from "../../bulk/json-objects.ts";
@@ -34,16 +35,32 @@ export class KeyFile implements WantedState, Disposable {
         hasValues ||= value !== undefined;
         isAscending &&= last === undefined || Buffer.compare(last, key) < 0;
         last = key;
-        if (this.count++ === 0) this.readableKey = key;
-        const bytes = KeyValue.encode({ key, value, lease, createRevision: record.line, version: ttl });
-        this.#spool.add(bytes);
-        hash.update(bytes);
+        hash.update(this.#add({ key, value, lease, createRevision: record.line, version: ttl }));
       }
     }
     // get omits empty values, so importing this would erase those in the cluster.
     if (this.count > 0 && !hasValues) throw new TextError(1, "no key has a value, as in the output of get --keys-only");
     this.id = `import ${hash.digest("hex")}`;
     if (!isAscending) this.#findRepeated(warn);
+  }
+
+  /** Takes the keys of a source, which are in order. */
+  async copy(pages: AsyncIterable<{ readonly keys: readonly LeasedKey[] }>): Promise<void> {
+    const hash = createHash("sha256");
+    for await (const { keys } of pages) {
+      for (const { stored, ttl } of keys) {
+        const { key, value, lease } = stored;
+        hash.update(this.#add({ key, value, lease, createRevision: this.count + 1, version: ttl }));
+      }
+    }
+    this.id = `import ${hash.digest("hex")}`;
+  }
+
+  #add(record: Init<KeyValue> & { readonly key: Uint8Array }): Uint8Array {
+    if (this.count++ === 0) this.readableKey = record.key;
+    const bytes = KeyValue.encode(record);
+    this.#spool.add(bytes);
+    return bytes;
   }
 
   #findRepeated(warn: (line: string) => void): void {

@@ -15,12 +15,14 @@ import {
   terminalText,
   toBytes,
 } from "@etcd-ts/cli";
-import { type Client, rangePages } from "@etcd-ts/client";
+import { type KeySource, Scan, type Selection } from "@etcd-ts/sources";
 import { type CommandContext, command } from "../../context.ts";
 import { prefixRange } from "../../args/keys.ts";
 import { type MemberStatus, memberStatuses } from "../../cluster/members.ts";
-import { throttled } from "../../bulk/throttle.ts";
 import { isTransient } from "../../errors.ts";
+import { memberKeys } from "../../sources/cluster-keys.ts";
+import { fromFlags, selectedSource } from "../../sources/flags.ts";
+import { openStored } from "../../sources/stored.ts";
 import { spaceRecover } from "./recover.ts";
 
 /** Long, so that a page delayed by a busy disk does not make the whole command fail. */
@@ -40,12 +42,15 @@ export const space = () =>
       "etcdctl space /registry/ --depth 1",
       "etcdctl space --top 1000 -w json >monday.json",
       "etcdctl space --since monday.json",
+      "etcdctl space --from=backup.db",
     )
     .completes("key")
     .extra()
     .flags(
       ...prefixFlags(),
       flag.string("since", "compare with an earlier output of -w json in this file", { isPath: true }),
+      flag.int64("rev", "measure the keys as they were at this revision"),
+      ...fromFlags(),
     )
     .subcommands(spaceRecover())
     .run(async (context, args) => {
@@ -57,39 +62,63 @@ export const space = () =>
       prefixSums(flags, 2, root);
       const since = flags.string("since");
       const before = since === "" ? undefined : await (await import("./earlier-sizes.ts")).earlierSizes(since);
-      await using connected = await context.connect();
-      const { client, printer } = connected;
-      printer.require("report");
-      const members = await memberStatuses(context, connected, client.endpoints);
-      const progress = await startProgress(io, "reading keys");
-      const sumsOf = async (endpoint: string) => {
+      const selection = selectedSource(context);
+      const sumsOf = async (source: KeySource, revision: number) => {
         const sums = prefixSums(flags, 2, root);
-        // Each page is read at the latest revision, not at that of the first page, which could be compacted meanwhile.
-        await using reader = await context.connect({ endpoints: [endpoint] });
-        const throttledClient = throttled(reader.client, io.now);
-        const latest: Pick<Client, "call"> = {
-          call: (method, request, options) =>
-            throttledClient.call(method, { ...request, revision: 0, serializable: true }, options),
-        };
+        const progress = await startProgress(io, "reading keys");
         let keys = 0;
-        for await (const { kvs, count } of rangePages(latest, prefixRange(root), { timeoutMs: PAGE_TIMEOUT_MS })) {
-          for (const { key, value } of kvs) sums.add(key, key.length + value.length, 1);
-          keys += kvs.length;
-          progress.update(`read ${keys} of ${count} keys`);
+        try {
+          for await (const { kvs } of new Scan(source, prefixRange(root), revision).pages({ keysOnly: false })) {
+            for (const { key, value, valueBytes = value.length } of kvs) sums.add(key, key.length + valueBytes, 1);
+            keys += kvs.length;
+            progress.update(`read ${keys} keys`);
+          }
+        } finally {
+          progress.stop();
         }
         return sums;
       };
-      const { endpoint, status, sums } = await firstSuccess(members, async (member) => ({
-        ...member,
-        sums: await sumsOf(member.endpoint),
-      })).finally(() => progress.stop());
-      const { dbSize, dbSizeInUse } = status;
+      const measureStored = async (selected: Selection) => {
+        const printer = await context.printer();
+        printer.require("report");
+        await using source = await openStored(io, selected, {
+          scope: prefixRange(root),
+          use: "state",
+          omitsValues: true,
+        });
+        const { name, sizeBytes, inUseBytes } = source.about;
+        return { printer, endpoint: name, dbSize: sizeBytes, dbSizeInUse: inUseBytes, sums: await sumsOf(source, 0) };
+      };
+      const measureCluster = async () => {
+        await using connected = await context.connect();
+        const { client, printer } = connected;
+        printer.require("report");
+        const revision = Math.max(flags.number("rev"), 0);
+        return await firstSuccess(await memberStatuses(context, connected, client.endpoints), async (member) => {
+          const { endpoint, status } = member;
+          await using reader = await context.connect({ endpoints: [endpoint] });
+          const keys = memberKeys(
+            { ...reader, timeoutMs: PAGE_TIMEOUT_MS },
+            { serializable: true, throttledBy: io.now },
+          );
+          const source: KeySource = {
+            // Without --rev, each page is read at the latest revision, because that of the first could be compacted.
+            read: (request) => keys.read({ ...request, revision }),
+            responseBytesMax: async () => status.dbSizeInUse || status.dbSize,
+          };
+          const { dbSize, dbSizeInUse } = status;
+          return { printer, endpoint, dbSize, dbSizeInUse, sums: await sumsOf(source, revision) };
+        });
+      };
+      const { printer, endpoint, dbSize, dbSizeInUse, sums } = await (selection
+        ? measureStored(selection)
+        : measureCluster());
       const list = sums.finish();
       const isMisspelt = !"recover".startsWith(prefix) && nearest(["recover"], prefix).length > 0;
       if (isMisspelt && (list[0]?.sums[1] ?? 0) === 0) {
         throw badArgs(`no key starts with "${prefix}"; did you mean: etcdctl space recover`);
       }
-      if (printer.format === "simple") {
+      if (printer.format === "simple" && dbSize !== undefined && dbSizeInUse !== undefined) {
         const parts = `${humanBytes(dbSizeInUse)} in use, ${humanBytes(dbSize - dbSizeInUse)} free`;
         io.out.write(`database of ${terminalText(endpoint)}: ${humanBytes(dbSize)}, ${parts}\n`);
       }

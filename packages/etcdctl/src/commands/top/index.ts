@@ -1,5 +1,5 @@
 import { setTimeout as delay } from "node:timers/promises";
-import { badArgs, flag, keyText, prefixFlags, toBytes } from "@etcd-ts/cli";
+import { badArgs, flag, keyText, prefixFlags, toBytes, longDuration } from "@etcd-ts/cli";
 import { Cluster } from "@etcd-ts/client/wire";
 import { type Connected, command } from "../../context.ts";
 import { isRefused } from "../../errors.ts";
@@ -33,7 +33,7 @@ export const top = () =>
     .completes("key")
     .extra()
     .flags(
-      flag.duration("interval", "time between two refreshes; at least 500ms", { default: "2s" }),
+      longDuration("interval", "time between two refreshes; at least 500ms", { default: "2s" }),
       flag.bool("once", "print one report after one interval"),
       flag.bool("writes", "count writes by prefix, using a watch", { default: "true" }),
       ...prefixFlags(),

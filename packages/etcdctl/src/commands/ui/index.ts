@@ -1,6 +1,6 @@
-import { badArgs, encryptionFlag, flag, momentFlags, toBytes } from "@etcd-ts/cli";
+import { badArgs, encryptionFlag, flag, toBytes } from "@etcd-ts/cli";
 import { command } from "../../context.ts";
-import { givenFlags } from "../../etcdutl.ts";
+import { fromFlags, selectedSource } from "../../sources/flags.ts";
 
 const PORT_MAX = 65_535;
 
@@ -19,8 +19,8 @@ export const ui = () =>
     .flags(
       flag.uint("port", "port on 127.0.0.1; 0 means any free one"),
       flag.bool("write", "let the page edit values and bring keys back"),
-      flag.string("from", "show this snapshot or backup repository instead of a cluster", { isPath: true }),
-      ...momentFlags(),
+      flag.int64("rev", "open the page at this revision; with --from, also omit later ones"),
+      ...fromFlags("show this snapshot, data directory or backup repository instead of the cluster"),
       flag.string("separator", "separator that ends a key prefix", { default: "/" }),
       encryptionFlag(),
       flag.strings("metrics-urls", "metrics pages of members that do not serve them at their client URLs"),
@@ -30,17 +30,15 @@ export const ui = () =>
       if (surplus.length > 0) throw badArgs("ui takes at most one prefix");
       if (flags.number("port") > PORT_MAX) throw badArgs(`--port must be at most ${PORT_MAX}`);
       if (flags.string("separator") === "") throw badArgs("--separator must not be empty");
-      const from = flags.changed("from") ? flags.string("from") : undefined;
-      if (from === "") throw badArgs("--from must not be empty");
-      const [moment] = givenFlags(context, momentFlags());
-      if (from === undefined && moment !== undefined) throw badArgs(`${moment.split("=")[0]} requires --from`);
+      const selection = selectedSource(context);
       const { serve } = await import("./serve.ts");
       await serve(context, {
         root: toBytes(prefix),
         separator: toBytes(flags.string("separator")),
         port: flags.number("port"),
         mayWrite: flags.bool("write"),
-        from,
+        selection,
+        revision: selection ? 0 : Math.max(flags.number("rev"), 0),
         encryptionConfig: flags.string("encryption-config"),
       });
     });

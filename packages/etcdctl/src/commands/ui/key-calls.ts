@@ -1,19 +1,23 @@
 // The calls with which the page reads keys. It names keys as the commands print them, with Go's escapes.
 import { diff, hex16, keyText, PrefixSums, toBytes, unquoteInside } from "@etcd-ts/cli";
 import {
+  type Change,
+  comparedKeys,
   countKeys,
   type Entry,
   type KeySource,
   type KeySpan,
-  keyAfter,
+  eachKey,
+  keyHistory,
   listLevel,
   openFilter,
+  readKey,
   type StoredKey,
   searchKeys,
 } from "@etcd-ts/sources";
 import { readKubernetes } from "@etcd-ts/kubernetes";
 import { prefixRange } from "../../args/keys.ts";
-import type { KeyState, Source } from "./source.ts";
+import type { Shown } from "./source.ts";
 import { latin1 } from "./timeline.ts";
 import { formatted } from "./values.ts";
 
@@ -49,14 +53,9 @@ const spanOf = ({ prefix, from }: Part): KeySpan => ({
   ...(from && { key: keyOf(from) }),
 });
 
-async function* eachKey(keys: KeySource, span: KeySpan, revision: number, keysOnly = true): AsyncGenerator<StoredKey> {
-  for await (const { kvs } of searchKeys(keys, { ...span, revision, keysOnly, filter: await openFilter({}) }))
-    yield* kvs;
-}
-
 /** @param open decrypts a value of Kubernetes */
 export function keyCalls(
-  source: Source,
+  source: Shown,
   separator: Uint8Array,
   open: (key: Uint8Array, value: Uint8Array) => Uint8Array,
 ) {
@@ -106,35 +105,29 @@ export function keyCalls(
         if (found.length >= PAGE_KEYS || Date.now() > untilMs) break;
       }
       const entries = found.slice(0, PAGE_KEYS).map(({ key }) => ({ key: keyText(key), fate: undefined }));
-      return { entries, next: next && keyText(next) };
+      return { entries, next: next && keyText(next), note: filter.note() };
     },
 
     /** Lists the keys that differ between a revision and now. */
     async differences(part: Part, signal: AbortSignal) {
-      const [before, after] = [part.revision, 0].map((at) => eachKey(source.keys(signal), spanOf(part), at));
-      const take = async (keys: typeof before) => (await keys!.next()).value as StoredKey | undefined;
-      let [then, now] = [await take(before), await take(after)];
-      const untilMs = Date.now() + SCAN_MS;
+      const compared = comparedKeys(source.keys(signal), spanOf(part), { earlier: part.revision, later: 0 });
+      let untilMs: number | undefined;
       const entries = [];
-      while (then || now) {
-        const order = then && now ? Buffer.compare(then.key, now.key) : then ? -1 : 1;
-        const { key } = (order > 0 ? now : then)!;
-        if (entries.length === PAGE_KEYS || Date.now() > untilMs) return { entries, next: keyText(key) };
-        const fate = fateOf(order <= 0 ? then : undefined, order >= 0 ? now : undefined);
+      for await (const { key, earlier, later } of compared) {
+        untilMs ??= Date.now() + SCAN_MS;
+        if (entries.length === PAGE_KEYS || Date.now() > untilMs)
+          return { entries, next: keyText(key), note: undefined };
+        const fate = fateOf(earlier, later);
         if (fate) entries.push({ key: keyText(key), fate });
-        if (order <= 0) then = await take(before);
-        if (order >= 0) now = await take(after);
       }
-      return { entries, next: undefined };
+      return { entries, next: undefined, note: undefined };
     },
 
     async value(request: { key: string; revision: number; format?: string | undefined }, signal: AbortSignal) {
       const key = keyOf(request.key);
       const keys = source.keys(signal);
-      const read = async (revision: number): Promise<StoredKey | undefined> =>
-        (await keys.read({ key, rangeEnd: keyAfter(key), revision, limit: 1, keysOnly: false })).kvs[0];
-      const then = await read(request.revision);
-      const now = request.revision ? await read(0) : then;
+      const then = await readKey(keys, key, request.revision);
+      const now = request.revision ? await readKey(keys, key, 0) : then;
       const fate = then || now ? fateOf(then, now) : undefined;
       return {
         fate,
@@ -152,8 +145,12 @@ export function keyCalls(
     },
 
     async history({ key }: { key: string }, signal: AbortSignal) {
-      const states: KeyState[] = [];
-      for await (const state of source.statesOf(keyOf(key), signal)) if (states.push(state) > HISTORY_CHANGES) break;
+      // The search for an earlier deletion may take a snapshot of a cluster, or read a whole backup.
+      const { kind } = source.source.about;
+      const options = { to: 0, isWhole: kind === "file", signal };
+      const states: Change[] = [];
+      for await (const state of keyHistory(source.source, keyOf(key), options))
+        if (states.push(state) > HISTORY_CHANGES) break;
       return states.slice(0, HISTORY_CHANGES).map(({ revision, stored }, i) => ({
         revision,
         kind: !stored ? "deleted" : stored.version === 1 ? "added" : "changed",
@@ -166,8 +163,8 @@ export function keyCalls(
       const sums = new PrefixSums(2, { root, separator, top: TREEMAP_PREFIXES, depth: Number.POSITIVE_INFINITY });
       const keys = source.keys(signal, { isThrottled: true });
       // Each page is read at the latest revision, because that of the first could be compacted meanwhile.
-      const latest: KeySource = { read: (request) => keys.read({ ...request, revision: 0 }) };
-      for await (const { key, value } of eachKey(latest, prefixRange(root), 0, false)) {
+      const latest: KeySource = { ...keys, read: (request) => keys.read({ ...request, revision: 0 }) };
+      for await (const { key, value } of eachKey(latest, prefixRange(root), { revision: 0, keysOnly: false })) {
         sums.add(key, key.length + value.length, 1);
       }
       return sums

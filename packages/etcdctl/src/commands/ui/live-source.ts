@@ -1,34 +1,25 @@
 // A cluster as the source of the page. One watch follows its changes; earlier ones are read only when they are shown.
 import { keyText } from "@etcd-ts/cli";
-import { type KeySpan, keyAfter, overlap } from "@etcd-ts/sources";
 import { throwIfCanceled, type Watcher } from "@etcd-ts/client";
 import { EventType } from "@etcd-ts/client/wire";
+import { type KeySpan, keyAfter, overlap } from "@etcd-ts/sources";
 import { prefixRange } from "../../args/keys.ts";
-import { type ClusterSource, clusterSource, spansText } from "../../browse/cluster-source.ts";
-import { throttled } from "../../bulk/throttle.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
 import { kindOf } from "../../errors.ts";
-import { PROGRESS_INTERVAL_MS, statesOf } from "../history.ts";
-import type { KeyState, Polled, Source } from "./source.ts";
+import { type ClusterSource, clusterSource } from "../../sources/cluster.ts";
+import { type ClusterKeys, clusterKeys, spansText } from "../../sources/cluster-keys.ts";
+import type { Polled, Shown } from "./source.ts";
 import { Timeline } from "./timeline.ts";
 
 /** Number of changed keys that are kept for the next poll. */
 const RECENT_MAX = 1_000;
+/** A watch that is further behind, as after the machine has slept, starts anew: catching up would block writes. */
+const BEHIND_REVISIONS_MAX = 2_000;
 
-/** Returns a connection whose calls and watches end with a signal. */
-export function abortable<C extends Connected>(connected: C, signal: AbortSignal): C {
-  const client = connected.client as CtlClient;
-  const parts: Partial<CtlClient> = {
-    endpoints: client.endpoints,
-    call: (method, request, options) => client.call(method, request, { signal, ...options }),
-    kv: { watch: (requests, options) => client.kv.watch(requests, { signal, ...options }) } as CtlClient["kv"],
-  };
-  return { ...connected, client: parts };
-}
-
-export class LiveSource implements Source {
+export class LiveSource implements Shown {
   readonly title: string;
   timeline: Timeline;
+  source: ClusterSource;
   readonly #context: CommandContext;
   readonly #connected: Connected<CtlClient>;
   readonly #root: KeySpan;
@@ -40,7 +31,6 @@ export class LiveSource implements Source {
   #recent: string[] = [];
   /** Counts the changes, up to the last of `#recent`. */
   #cursor = 0;
-  #hasOldest = false;
 
   constructor(context: CommandContext, connected: Connected<CtlClient>, root: Uint8Array, separator: Uint8Array) {
     this.title = context.savedContext()?.title ?? connected.client.endpoints.join(", ");
@@ -49,22 +39,16 @@ export class LiveSource implements Source {
     this.#connected = connected;
     this.#root = prefixRange(root);
     this.#separator = separator;
+    this.source = this.#openSource();
   }
 
-  keys(signal: AbortSignal, { isThrottled = false } = {}): ClusterSource {
+  #openSource(): ClusterSource {
+    return clusterSource(this.#context, this.#connected, { scope: this.#root });
+  }
+
+  keys(signal: AbortSignal, { isThrottled = false } = {}): ClusterKeys {
     const { flags, io } = this.#context;
-    const connected = abortable(this.#connected, signal);
-    return clusterSource(
-      flags,
-      isThrottled ? { ...connected, client: throttled(connected.client, io.now) } : connected,
-    );
-  }
-
-  async *statesOf(key: Uint8Array, signal: AbortSignal): AsyncGenerator<KeyState> {
-    const { client, timeoutMs } = abortable(this.#connected, signal);
-    for await (const { type, kv } of statesOf(client, key, { timeoutMs, isWhole: false })) {
-      yield { revision: kv?.modRevision ?? 0, stored: type === EventType.Put ? kv : undefined };
-    }
+    return clusterKeys(flags, this.#connected, { signal, throttledBy: isThrottled ? io.now : undefined });
   }
 
   get #spans(): readonly KeySpan[] {
@@ -77,7 +61,7 @@ export class LiveSource implements Source {
     // The whole range shows what the user may read. One key is enough later, and spares the cluster the counting.
     const span = this.#watcher ? { key, rangeEnd: keyAfter(key) } : this.#root;
     const { revision } = await keys.read({ ...span, revision: 0, limit: 1, keysOnly: true }).catch((error: unknown) => {
-      if (kindOf(error) === "PermissionDenied") this[Symbol.dispose]();
+      if (kindOf(error) === "PermissionDenied") this.#watcher?.close();
       throw error;
     });
     if (!this.#watcher) {
@@ -93,23 +77,23 @@ export class LiveSource implements Source {
     };
   }
 
-  #watch(startRevision: number, signal?: AbortSignal): Watcher {
-    return this.#connected.client.kv.watch(
-      this.#spans.map((span) => ({ ...span, startRevision })),
-      { signal },
-    );
-  }
-
   async #follow(revision: number): Promise<void> {
-    this.timeline = Object.assign(new Timeline(this.#separator), { first: revision });
-    this.#hasOldest = false;
+    this.timeline = new Timeline(this.#separator, revision);
+    // Its snapshot and its permissions may be those of another history.
+    void this.source[Symbol.asyncDispose]();
+    this.source = this.#openSource();
     this.#recent = [];
     this.#cursor++;
-    this.#watcher = this.#watch(revision + 1);
+    this.#watcher = this.#connected.client.kv.watch(
+      this.#spans.map((span) => ({ ...span, startRevision: revision + 1 })),
+    );
     try {
       for await (const response of this.#watcher) {
         throwIfCanceled(response);
-        const { events } = response;
+        const { events, header } = response;
+        const last = events.at(-1)?.kv?.modRevision;
+        if (last !== undefined && events.length >= RECENT_MAX && (header?.revision ?? 0) - last > BEHIND_REVISIONS_MAX)
+          break;
         const nowMs = Date.now();
         for (const { type, kv } of events)
           this.timeline.add(kv!.modRevision, kv!.key, type === EventType.Delete, nowMs);
@@ -124,37 +108,8 @@ export class LiveSource implements Source {
     }
   }
 
-  async reach(wanted: number, signal: AbortSignal, isOldest = wanted <= 1): Promise<boolean> {
-    const { timeline } = this;
-    const last = timeline.first;
-    if (wanted >= last || this.#hasOldest) return !this.#hasOldest && last > 1;
-    const earlier = Object.assign(new Timeline(this.#separator), { first: Math.max(wanted, 1) });
-    const watcher = this.#watch(earlier.first, signal);
-    const timer = setInterval(() => watcher.requestProgress(), PROGRESS_INTERVAL_MS);
-    try {
-      for await (const response of watcher) {
-        const { compactRevision, events, header } = response;
-        if (compactRevision >= last) break;
-        if (compactRevision > 0) return await this.reach(compactRevision, signal, true);
-        throwIfCanceled(response);
-        for (const { type, kv } of events) {
-          const { modRevision: revision, key } = kv!;
-          if (revision > earlier.first && revision <= last) earlier.add(revision, key, type === EventType.Delete);
-        }
-        if (events.length > 0 || (header?.revision ?? 0) < last) continue;
-        // Another tab may have read the same revisions meanwhile.
-        if (timeline.first === last) timeline.prepend(earlier);
-        this.#hasOldest = isOldest;
-        return !isOldest;
-      }
-      this.#hasOldest = true;
-      return false;
-    } finally {
-      clearInterval(timer);
-    }
-  }
-
-  [Symbol.dispose](): void {
+  async [Symbol.asyncDispose](): Promise<void> {
     this.#watcher?.close();
+    await this.source[Symbol.asyncDispose]();
   }
 }

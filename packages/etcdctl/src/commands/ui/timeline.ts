@@ -32,10 +32,16 @@ export class Timeline {
   #steps: Step[] = [];
   readonly #separator: string;
   /** The oldest revision that can be shown; all changes after it are known. */
-  first = 1;
+  first: number;
 
-  constructor(separator: Uint8Array) {
+  constructor(separator: Uint8Array, first = 1) {
     this.#separator = latin1(separator);
+    this.first = first;
+  }
+
+  /** Returns an empty timeline that begins at a revision, for {@link prepend}. */
+  before(revision: number): Timeline {
+    return new Timeline(Buffer.from(this.#separator, "latin1"), revision);
   }
 
   add(revision: number, key: Uint8Array, isDeletion: boolean, timeMs?: number): void {
@@ -47,12 +53,12 @@ export class Timeline {
     else {
       step = { revision, timeMs, puts: 0, deletions: 0, place: latin1(key) };
       steps.splice(at + 1, 0, step);
-      if (steps.length > STEPS_MAX) this.dropUpTo(steps[STEPS_MAX / 10]!.revision);
+      if (steps.length > STEPS_MAX) this.#dropUpTo(steps[STEPS_MAX / 10]!.revision);
     }
     step[isDeletion ? "deletions" : "puts"]++;
   }
 
-  dropUpTo(revision: number): void {
+  #dropUpTo(revision: number): void {
     this.#steps = this.#steps.filter((step) => step.revision > revision);
     this.first = Math.max(this.first, revision);
   }

@@ -2,12 +2,11 @@
 import { fromBytes, textOf } from "@etcd-ts/cli";
 import { jsonText, parseJson, readKubernetes } from "@etcd-ts/kubernetes";
 import { yamlText } from "@etcd-ts/kubernetes/yaml";
+import { indented } from "@etcd-ts/sources";
 
 /** A browser lays out longer texts too slowly. */
 const SHOWN_CHARS_MAX = 2 << 20;
 const HEX_LINE_BYTES = 16;
-/** Deeper levels of JSON are not indented further, which would take quadratic space. */
-const INDENT_MAX = 40;
 const INEXACT = "# Numbers, escapes or the order of fields differ from what is stored; JSON shows them exactly.\n";
 
 /** Returns the formats that suit a value, the best first, and the value in the wanted one or else the best. */
@@ -51,20 +50,6 @@ function attempt<T>(read: () => T): T | undefined {
   } catch {
     return undefined;
   }
-}
-
-/** Changes only white space, so that numbers, escapes and the order of fields stay as they are stored. */
-function indented(json: string): string {
-  let depth = 0;
-  const newLine = (): string => `\n${"  ".repeat(Math.min(depth, INDENT_MAX))}`;
-  return json.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, (token) => {
-    if (token === "{" || token === "[") depth++;
-    if (token === "}" || token === "]") {
-      depth--;
-      return newLine() + token;
-    }
-    return ["{", "[", ","].includes(token) ? token + newLine() : token === ":" ? ": " : token.trim();
-  });
 }
 
 function hexDump(bytes: Uint8Array): string {

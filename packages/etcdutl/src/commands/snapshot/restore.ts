@@ -1,4 +1,4 @@
-import { badArgs, flag, momentFlags, onlyArgument } from "@etcd-ts/cli";
+import { badArgs, flag, momentFlags, onlyArgument, revisionFlag } from "@etcd-ts/cli";
 import { restoreSnapshot } from "@etcd-ts/server/storage";
 import { backendFlag, chosenBackend } from "../../backend-flag.ts";
 import { chownFields, printChown } from "../../chown-advice.ts";
@@ -42,6 +42,7 @@ export const snapshotRestore = () =>
       backendFlag(),
       compactFlag(),
       quotaFlag(),
+      revisionFlag("Revision in a backup repository (default: the latest)"),
       ...momentFlags(),
       flag.bool("dry-run", "Only print what would be done", { isExtra: true }),
       flag.bool("all", "Restore every member of --initial-cluster, each into a subdirectory of --data-dir", {
@@ -55,7 +56,7 @@ export const snapshotRestore = () =>
       "The snapshot may be packed with gzip, zip or tar, or come from standard input (-). Its sha256 must match. The data\n" +
         "directory must be missing or empty, except for lost+found, and --wal-dir must have no log. Use --bump-revision\n" +
         "with --mark-compacted so that clients never see the revision decrease.\n" +
-        "The source may also be a repository of `etcdctl backup run`; --to-time or --to-revision selects the restore point.\n" +
+        "The source may also be a repository of `etcdctl backup run`; --to-time or --rev selects the restore point.\n" +
         "The command warns if the database exceeds the quota. --compact then makes it smaller.\n" +
         "--all restores a whole cluster. By default it generates a new cluster token, and increases the revision by one\n" +
         "billion per week of the snapshot's age, rounded up to whole weeks. Override these with\n" +

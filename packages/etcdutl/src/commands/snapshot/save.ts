@@ -1,4 +1,4 @@
-import { badArgs, flag, momentFlags, onlyArgument } from "@etcd-ts/cli";
+import { badArgs, flag, momentFlags, onlyArgument, revisionFlag } from "@etcd-ts/cli";
 import { saveSnapshot } from "@etcd-ts/server/storage";
 import { command } from "../../context.ts";
 import { printDone } from "../../print.ts";
@@ -14,12 +14,13 @@ export const snapshotSave = () =>
       flag.string("from", "Backup repository, or a snapshot that may be packed", { isPath: true, isExtra: true }),
       compactFlag(),
       quotaFlag(),
+      revisionFlag("Revision in a backup repository (default: the latest)"),
       ...momentFlags(),
     )
     .description(
       "For a running server use `etcdctl snapshot save`; with --data-dir, reads the database of a stopped member.\n" +
         "With --from, writes one restore point of a backup repository as a plain snapshot file, which etcd, k3s and RKE2\n" +
-        "can restore. --to-time or --to-revision selects the restore point.",
+        "can restore. --to-time or --rev selects the restore point.",
     )
     .examples("etcdutl snapshot save restore.db --from /backup/etcd --to-time '2026-01-05 14:03'")
     .completes("file")

@@ -180,6 +180,8 @@ interface FoundProps {
   readonly selected?: string | undefined;
   /** Number of keys that earlier parts have found; undefined in the first. */
   readonly before?: number;
+  /** Whether an earlier part has said that it could not search some values. */
+  readonly hasNote?: boolean;
   /** The scan pauses at this number of keys. */
   readonly limit?: number;
 }
@@ -194,7 +196,7 @@ export function Found(props: FoundProps) {
     unless: ({ next }) => !isFirst || next !== undefined,
   });
   const [hasMore, setHasMore] = useState(false);
-  const { entries = [], next } = loaded.answer ?? {};
+  const { entries = [], next, note } = loaded.answer ?? {};
   const found = (before ?? 0) + entries.length;
   const { limit = FOUND_ENOUGH } = props;
   return (
@@ -212,11 +214,13 @@ export function Found(props: FoundProps) {
         </a>
       ))}
       {loaded.answer && !next && <p class="faint">{found === 0 ? none : `${keysText(found)} in all.`}</p>}
+      {note && !props.hasNote && <p class="faint">{note}</p>}
       {next && (found < limit || hasMore) ? (
         <Found
           {...props}
           request={{ ...request, from: next }}
           before={found}
+          hasNote={props.hasNote || note !== undefined}
           limit={hasMore ? found + FOUND_ENOUGH : limit}
         />
       ) : (

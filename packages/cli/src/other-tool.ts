@@ -1,0 +1,67 @@
+// Recognizes a command line that was typed into the wrong one of the two tools.
+import fs from "node:fs";
+import { isRepository } from "./repository-flags.ts";
+import { shellCommand } from "./shell.ts";
+
+const ONLY_ON_FILES = ["diff", "hashkv", "inspect", "migrate", "verify"];
+const ONLY_ON_CLUSTERS = [
+  ...["alarm", "auth", "compaction", "context", "del", "doctor", "downgrade", "edit", "elect", "endpoint", "import"],
+  ...[
+    "lease",
+    "lock",
+    "make-mirror",
+    "member",
+    "move-leader",
+    "put",
+    "revert",
+    "role",
+    "top",
+    "txn",
+    "ui",
+    "user",
+    "watch",
+  ],
+];
+/** etcdctl has these too, and reads a file with --from. */
+const READING = ["export", "get", "history", "ls", "space"];
+const OF_BACKUP = ["list", "prune", "restore", "run", "status", "verify"];
+
+const isSource = (word: string): boolean => !word.startsWith("-") && (isRepository(word) || fs.existsSync(word));
+
+/** The advice may go to a log. */
+const withoutPasswords = (words: readonly string[]): string[] =>
+  words.flatMap((word, at) => {
+    if (/^--password(=|$)/.test(word) || words[at - 1] === "--password") return [];
+    return word.startsWith("--user=") || words[at - 1] === "--user" ? word.replace(/:.*/s, "") : word;
+  });
+
+function forEtcdctl(before: readonly string[], name: string, rest: readonly string[]): readonly string[] | undefined {
+  if (ONLY_ON_FILES.includes(name)) return ["etcdutl", name, ...before, ...rest];
+  if (name !== "restore") return undefined;
+  return [...(rest.some(isRepository) ? ["etcdctl", "backup"] : ["etcdutl", "snapshot"]), name, ...before, ...rest];
+}
+
+function forEtcdutl(before: readonly string[], name: string, rest: readonly string[]): readonly string[] | undefined {
+  const [first = "", ...further] = rest;
+  const hasFlag = (pattern: RegExp): boolean => [...before, ...rest].some((word) => pattern.test(word));
+  if (name === "restore") return ["etcdutl", "snapshot", name, ...before, ...rest];
+  if ((name === "revert" || name === "ui") && isSource(first) && !hasFlag(/^--from(=|$)/)) {
+    return ["etcdctl", name, ...before, `--from=${first}`, ...further];
+  }
+  const isOfEtcdctl =
+    ONLY_ON_CLUSTERS.includes(name) ||
+    (name === "backup" && OF_BACKUP.includes(first)) ||
+    (READING.includes(name) && hasFlag(/^--(from|endpoints)(=|$)/));
+  return isOfEtcdctl ? ["etcdctl", name, ...before, ...rest] : undefined;
+}
+
+/**
+ * Returns a line with the command line that does what was meant; empty if there is none. Call it after a usage error.
+ * @param name the word of `argv` that names a command
+ */
+export function otherToolAdvice(tool: "ctl" | "utl", argv: readonly string[], name: string | undefined): string {
+  const at = argv.indexOf(name ?? "");
+  if (name === undefined || at < 0) return "";
+  const words = (tool === "ctl" ? forEtcdctl : forEtcdutl)(argv.slice(0, at), name, argv.slice(at + 1));
+  return words ? `Run this instead: ${shellCommand(withoutPasswords(words))}\n` : "";
+}

@@ -1,0 +1,4 @@
+/** What the tools share with the library. The published package does not contain this entry. */
+export { isBeforeEnd, isNoEnd, type KeySpan, keyAfter, overlap } from "./key-span.ts";
+export { type KeyRequest, type KeyResponse, type RangeReader, Scan } from "./range-scan.ts";
+export { databaseBytes } from "./range-pages.ts";

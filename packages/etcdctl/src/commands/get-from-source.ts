@@ -1,0 +1,132 @@
+// `get` with --match, --grep or --from: reads a range from a source, and prints it as `get` prints etcd's response.
+import { badArgs, ERROR, ExitError } from "@etcd-ts/cli";
+import { type Init, RangeRequest, RangeResponse, ResponseHeader, SortOrder } from "@etcd-ts/client/wire";
+import {
+  type KeySource,
+  openFilter,
+  type Patterns,
+  type Selection,
+  type StoredKey,
+  searchKeys,
+  withoutValue,
+} from "@etcd-ts/sources";
+import { listableRange } from "../args/keys.ts";
+import type { CommandContext } from "../context.ts";
+import type { PrintOptions } from "../print/answers.ts";
+import type { Printer } from "../print/printer.ts";
+import { clusterKeys, noteUnreadable } from "../sources/cluster-keys.ts";
+import { openStored } from "../sources/stored.ts";
+
+interface Job {
+  /** Undefined for the cluster. */
+  readonly selection: Selection | undefined;
+  readonly patterns: Patterns;
+  /** Decrypts a value for the search. */
+  readonly plain: ((key: Uint8Array, value: Uint8Array) => Uint8Array) | undefined;
+  readonly options: PrintOptions;
+  /** Prepares the values that are printed. */
+  readonly readable: (range: RangeResponse) => RangeResponse;
+  /** Checks the flags against the output format. */
+  readonly check: (format: string) => void;
+}
+
+/** Comparisons, by etcd's number for --sort-by. */
+const SORT_TARGETS: readonly ((a: StoredKey, b: StoredKey) => number)[] = [
+  (a, b) => Buffer.compare(a.key, b.key),
+  (a, b) => a.version - b.version,
+  (a, b) => a.createRevision - b.createRevision,
+  (a, b) => a.modRevision - b.modRevision,
+  (a, b) => Buffer.compare(a.value, b.value),
+];
+
+/** Returns the first key that it has found. */
+export async function getFromSource(
+  context: CommandContext,
+  given: Init<RangeRequest>,
+  job: Job,
+): Promise<StoredKey | undefined> {
+  const { selection, patterns, plain, options, readable, check } = job;
+  const request = RangeRequest.create({ ...given, ...listableRange(RangeRequest.create(given)) });
+  const isSearch = (patterns.match ?? patterns.grep) !== undefined;
+  const isSorted = request.sortOrder !== 0 || request.sortTarget !== 0;
+  if (isSearch && isSorted)
+    throw badArgs("--match and --grep print keys in ascending order only; omit --order and --sort-by");
+  if (request.key.length === 0) throw new ExitError(ERROR, "etcdserver: key is not provided");
+  const filter = await openFilter(patterns);
+  const readValue = plain && filter.needsValues ? ({ key, value }: StoredKey) => plain(key, value) : undefined;
+  const limit = request.limit > 0 && !request.countOnly ? request.limit : Number.POSITIVE_INFINITY;
+  const keysOnly = request.keysOnly || request.countOnly;
+  const total = { count: 0, more: false };
+  let first: StoredKey | undefined;
+
+  const print = async (
+    printer: Printer,
+    source: KeySource,
+    revision: number,
+    header: () => ResponseHeader | undefined,
+  ) => {
+    const pages = isSorted ? undefined : printer.pagedRange?.(options);
+    const all: StoredKey[] = [];
+    const responseOf = (kvs: StoredKey[]) => {
+      const shown = request.countOnly ? [] : keysOnly ? kvs.map(withoutValue) : kvs;
+      first ??= shown[0];
+      return readable(RangeResponse.create({ header: header(), kvs: shown, ...total }));
+    };
+    // etcd counts the whole range, whatever the limit. A search counts what it prints.
+    if (!isSearch) total.count = (await source.read({ ...request, revision, limit: 1, keysOnly: true })).count;
+    let taken = 0;
+    const search = { ...request, revision, filter, keysOnly: keysOnly && !isSorted, readValue };
+    for await (const page of isSearch || !request.countOnly ? searchKeys(source, search) : []) {
+      const found = page.kvs.filter((stored) => hasRevisions(stored, request));
+      const kvs = isSorted ? found : found.slice(0, limit - taken);
+      taken += kvs.length;
+      if (isSearch) total.count = taken;
+      total.more = kvs.length < found.length;
+      // Without a copy, each key would keep its whole page in memory.
+      if (pages) pages.page(responseOf(kvs));
+      else for (const each of kvs) all.push({ ...each, key: Buffer.from(each.key), value: Buffer.from(each.value) });
+      if (total.more) break;
+    }
+    if (isSorted) {
+      const sign = request.sortOrder === SortOrder.Descend ? -1 : 1;
+      total.more = all.sort((a, b) => sign * SORT_TARGETS[request.sortTarget]!(a, b)).splice(limit).length > 0;
+    }
+    if (pages && (isSearch || !request.countOnly)) pages.end(total);
+    else printer.print("get", responseOf(all), options);
+  };
+  const checked = (printer: Printer): Printer => {
+    check(printer.format);
+    printer.require("get");
+    return printer;
+  };
+
+  if (selection) {
+    const printer = checked(await context.printer());
+    const scope = { key: request.key, rangeEnd: request.rangeEnd };
+    const omitsValues = keysOnly && !isSorted && !filter.needsValues;
+    await using source = await openStored(context.io, selection, { scope, use: "state", omitsValues });
+    const { clusterId = "0" } = source.about;
+    const header = ResponseHeader.create({
+      revision: (await source.revisions()).last,
+      clusterId: BigInt(`0x${clusterId}`),
+    });
+    await printer.holding(() => print(printer, source, 0, () => header));
+  } else {
+    // A refusal is expected for a user who may read only some keys, so failed attempts are not logged.
+    await using connected = await context.connect({ isProbe: true });
+    const printer = checked(connected.printer);
+    const source = clusterKeys(context.flags, connected, { serializable: request.serializable });
+    await printer.holding(() => print(printer, source, request.revision, () => source.header));
+    noteUnreadable(context.io, source);
+  }
+  const note = filter.note();
+  if (note) context.io.err.write(`${note}\n`);
+  return first;
+}
+
+const isWithin = (revision: number, min: number, max: number): boolean =>
+  revision >= min && (max === 0 || revision <= max);
+
+const hasRevisions = ({ createRevision, modRevision }: StoredKey, request: RangeRequest): boolean =>
+  isWithin(createRevision, request.minCreateRevision, request.maxCreateRevision) &&
+  isWithin(modRevision, request.minModRevision, request.maxModRevision);

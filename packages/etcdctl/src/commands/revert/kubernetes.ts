@@ -1,0 +1,120 @@
+// Connects `revert` to the module that knows Kubernetes.
+import { ERROR, ExitError, fromBytes, toBytes } from "@etcd-ts/cli";
+import {
+  Cluster,
+  DEFAULT_PREFIX,
+  findPrefixOf,
+  isApiServerValue,
+  isKubernetes,
+  type KeyChange,
+  type KeyReader,
+  type ListedKey,
+  parseObjectName,
+  type ReviewOptions,
+  readEncryptionConfig,
+  readKubernetes,
+  review,
+} from "@etcd-ts/kubernetes";
+import { deleteOp, putOp } from "@etcd-ts/client";
+import { eachKey } from "@etcd-ts/sources";
+import { prefixRange } from "../../args/keys.ts";
+import { Transactions, type WantedState } from "../../changes/index.ts";
+import type { Connected } from "../../context.ts";
+import { errorText, isDenied } from "../../errors.ts";
+import { memberKeys } from "../../sources/cluster-keys.ts";
+
+export interface KubernetesOptions {
+  /** The API server's --etcd-prefix; undefined to find it. */
+  readonly prefix: string | undefined;
+  readonly excluded: ReviewOptions["excluded"];
+  readonly encryption: Cluster["encryption"];
+  readonly report: ReviewOptions["report"];
+}
+
+/** Checks the values of the flags, and reads the encryption configuration. @throws ExitError */
+export async function kubernetesOptions(given: {
+  readonly prefix: string | undefined;
+  readonly excluded: readonly string[];
+  readonly encryptionConfig: string;
+  readonly report: ReviewOptions["report"];
+}): Promise<KubernetesOptions> {
+  return {
+    report: given.report,
+    // The API server also accepts a prefix without the first slash, or with a last one.
+    prefix: given.prefix === undefined ? undefined : `/${given.prefix}`.replace(/\/+/g, "/").replace(/\/$/, ""),
+    excluded: given.excluded.map((text) => parseObjectName(text, { flag: "exclude", needsName: false })),
+    encryption: await readEncryptionConfig(given.encryptionConfig),
+  };
+}
+
+function keyReader(connected: Connected): KeyReader {
+  const transactions = new Transactions(connected);
+  return {
+    async list(prefix) {
+      const keys: ListedKey[] = [];
+      const listed = eachKey(memberKeys(connected), prefixRange(toBytes(prefix)), { revision: 0, keysOnly: true });
+      for await (const { key, createRevision, modRevision } of listed) {
+        keys.push({ key: fromBytes(key), createRevision, modRevision });
+      }
+      return keys;
+    },
+    read: async (keys) => (await transactions.read(keys.map(toBytes), 0)).map((kv) => kv?.value),
+    async write(key, value) {
+      await transactions.send({ success: [value ? putOp(toBytes(key), value) : deleteOp(toBytes(key))] });
+    },
+  };
+}
+
+/** The user may not read the keys that the checks need. */
+class CannotCheckError extends ExitError {}
+
+/**
+ * Lists the cluster's keys. A user who may not list all of them gets those of one control plane.
+ * @param sample a key of that control plane; without it, the default prefix is used
+ */
+export async function readCluster(
+  connected: Connected,
+  { prefix, encryption }: KubernetesOptions,
+  sample?: string,
+): Promise<Cluster> {
+  const reader = keyReader(connected);
+  const read = (each: string | undefined): Promise<Cluster> =>
+    Cluster.read(reader, encryption, each).catch(async (error: unknown) => {
+      if (!isDenied(error)) throw error;
+      if (each === undefined) return read((sample && (await findPrefixOf(reader, sample, isDenied))) ?? DEFAULT_PREFIX);
+      const need = `Kubernetes objects are checked against all keys under ${each}/ (see --etcd-prefix)`;
+      throw new CannotCheckError(ERROR, `${need}: ${errorText(error)}`, { cause: error });
+    });
+  return await read(prefix);
+}
+
+/** Adds the checks and the order of writing, which apply if the changes turn out to be Kubernetes objects. */
+export function withChecks(connected: Connected, wanted: WantedState, options: KubernetesOptions): WantedState {
+  const { encryption, excluded, report } = options;
+  const firstObject = (changes: Iterable<KeyChange>): string | undefined => {
+    for (const { key, value } of changes) {
+      if (value && isKubernetes({ key, value }) && isApiServerValue(value) && readKubernetes(value))
+        return fromBytes(key);
+    }
+    return undefined;
+  };
+  return {
+    ...wanted,
+    contentOf: encryption.file === undefined ? undefined : (key, value) => encryption.opened(key, value),
+    async arrange(changes) {
+      const sample = firstObject(changes());
+      if (excluded.length === 0 && sample === undefined) return undefined;
+      try {
+        return await review(changes(), { cluster: await readCluster(connected, options, sample), excluded, report });
+      } catch (error) {
+        // --exclude and --encryption-config decide what is written, so they cannot be skipped with the checks.
+        if (!(error instanceof CannotCheckError) || excluded.length > 0 || encryption.file !== undefined) throw error;
+        report(
+          "Warning: the Kubernetes objects are written without checks, because this user may not read all keys under " +
+            "the API server's prefix (see --etcd-prefix)",
+        );
+        return undefined;
+      }
+    },
+  };
+}

@@ -1,0 +1,93 @@
+// Finds the keys of a deleted namespace or Kubernetes object in a source, as they were before the deletion began.
+import { ERROR, ExitError, fromBytes, toBytes } from "@etcd-ts/cli";
+import {
+  type Encryption,
+  findMoment,
+  type History,
+  inScopeOf,
+  keyOf,
+  NoMomentError,
+  notFoundError,
+  prefixesOf,
+  type Target,
+} from "@etcd-ts/kubernetes";
+import { CompactedError, eachKey, keyHistory, partsOf, readKey, type Source, type StoredKey } from "@etcd-ts/sources";
+import { prefixRange } from "../../args/keys.ts";
+import { GROUP_KEYS, type WantedKey } from "../../changes/index.ts";
+
+export interface Search {
+  readonly target: Target;
+  readonly encryption: Encryption;
+  /** The revision that the user has chosen, 0 for the one at which the source was opened; undefined to find it. */
+  readonly given: number | undefined;
+  report(line: string): void;
+}
+
+/** Returns the keys that a rescue may need, and says of which revision they are. @throws ExitError */
+export async function rescuedKeys(source: Source, search: Search): Promise<WantedKey[]> {
+  let failure: NoMomentError | undefined;
+  // The deletion may have happened in a gap of a backup; the part before it then has the last known state.
+  for await (const part of partsOf(source)) {
+    try {
+      return await keysOfPart(part, search, part === source);
+    } catch (error) {
+      if (!(error instanceof NoMomentError) || search.given !== undefined) throw error;
+      failure ??= error;
+    }
+  }
+  throw failure;
+}
+
+async function keysOfPart(source: Source, search: Search, isLatest: boolean): Promise<WantedKey[]> {
+  const { target, encryption, report } = search;
+  const own = keyOf(target.place);
+  const { first, last } = await source.revisions();
+  const given = search.given === 0 ? last : search.given;
+  const history: History = {
+    name: isLatest ? source.about.name : `${source.about.name} before a gap`,
+    revision: last,
+    async *writesOf(key, to) {
+      // A repository must load a base snapshot to read a revision, and the deletion has not named that revision yet.
+      const searchesChanges = source.about.kind === "repository" && key === own && given === undefined;
+      for await (const { revision, stored } of keyHistory(source, toBytes(key), {
+        to,
+        isWhole: true,
+        searchesChanges,
+      })) {
+        yield { revision, value: stored?.value };
+      }
+    },
+    has: (revision) => revision >= first,
+  };
+  try {
+    const { revision, text } = await findMoment(history, target, { encryption, given });
+    await source.announce?.(isLatest && revision === last ? 0 : revision);
+    if (!(await readKey(source, toBytes(own), revision))) throw notFoundError(target, history, revision);
+    report(text);
+    return await keysInScope(source, target, revision);
+  } catch (error) {
+    if (!(error instanceof CompactedError) || source.about.kind !== "cluster") throw error;
+    const what = given === undefined ? "the revision before the deletion" : `revision ${given}`;
+    throw new ExitError(ERROR, `${what} has been compacted: use --from with a backup or snapshot`);
+  }
+}
+
+async function keysInScope(source: Source, { place }: Target, revision: number): Promise<WantedKey[]> {
+  const isInScope = inScopeOf(place);
+  const keys: Uint8Array[] = [];
+  for (const prefix of prefixesOf(place.prefix)) {
+    for await (const { key } of eachKey(source, prefixRange(toBytes(`${prefix}/`)), { revision, keysOnly: true })) {
+      if (isInScope(fromBytes(key))) keys.push(Buffer.from(key));
+    }
+  }
+  const found: StoredKey[] = [];
+  for (let at = 0; at < keys.length; at += GROUP_KEYS) {
+    const states = await Promise.all(keys.slice(at, at + GROUP_KEYS).map((key) => readKey(source, key, revision)));
+    found.push(...states.filter((each) => each !== undefined));
+  }
+  // The cluster's own leases cannot be granted again.
+  const leases = source.about.kind === "cluster" ? [] : [...new Set(found.map(({ lease }) => lease))];
+  const granted = await source.grantedTtls(leases, revision);
+  const ttls = new Map(leases.map((id, at) => [id, granted[at] || undefined]));
+  return found.map(({ key, value, lease }) => ({ key, state: { value, lease, grantedTtl: ttls.get(lease) } }));
+}

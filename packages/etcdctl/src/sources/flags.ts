@@ -1,0 +1,25 @@
+// --from, with which a command reads a snapshot or a backup instead of the cluster.
+import { badArgs, flag, momentFlags } from "@etcd-ts/cli";
+import { type Selection, selectionOf } from "@etcd-ts/sources";
+import type { CommandContext } from "../context.ts";
+
+/** The command must also have --rev. */
+export const fromFlags = (usage = "read this snapshot, data directory or backup repository instead of the cluster") => [
+  flag.string("from", usage, { isPath: true, isExtra: true }),
+  ...momentFlags(),
+];
+
+/** Returns what --from and its flags select; undefined for the cluster. @throws ExitError */
+export function selectedSource(context: CommandContext): Selection | undefined {
+  const { flags, io } = context;
+  if (!flags.changed("from")) {
+    const other = momentFlags().find((each) => flags.isTyped(each.name()));
+    if (other) throw badArgs(`--${other.name()} requires --from`);
+    return undefined;
+  }
+  if (flags.string("from") === "") throw badArgs("--from must not be empty");
+  io.handOver?.();
+  // Environment variables may name the S3 service, the key and the output format.
+  context.savedContext();
+  return selectionOf(flags, flags.string("from"));
+}

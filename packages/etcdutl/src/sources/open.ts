@@ -1,0 +1,31 @@
+// Opens a file or a repository as a source.
+import { isRepository } from "@etcd-ts/cli";
+import type { Needs, Selection, Source } from "@etcd-ts/sources";
+import type { Tool } from "../context.ts";
+import { withFileSource } from "./file.ts";
+
+/** Calls `use` with the source. For a state of a repository, says on standard error which one that is. */
+export async function withSource<T>(
+  tool: Tool,
+  selection: Selection,
+  needs: Needs,
+  use: (source: Source) => Promise<T>,
+): Promise<T> {
+  if (!isRepository(selection.location)) return await withFileSource(tool, selection, needs, use);
+  const [{ parseTime }, { withRepository }, { Bases, RepositorySource }] = [
+    await import("@etcd-ts/backup"),
+    await import("../repository/open.ts"),
+    await import("./repository.ts"),
+  ];
+  const { time, revision, chain } = selection;
+  const nowMs = Date.now();
+  const wanted = { timeMs: time === undefined ? undefined : parseTime(time, nowMs, "to-time"), revision, chain, nowMs };
+  return await withRepository(tool, selection, async (opened) => {
+    using bases = new Bases(tool, opened, needs);
+    const source = await RepositorySource.open(bases, wanted);
+    if (needs.use !== "history") await source.announce(0);
+    // A web page may stay open for days, and must not keep the backup from pruning.
+    if (needs.use === "browsing") await opened.allowPruning();
+    return await use(source);
+  });
+}

@@ -1,0 +1,32 @@
+// The command `export` of both tools, apart from where its keys come from and where its lines go.
+import { exportLine } from "@etcd-ts/cli";
+import { type KeySpan, Scan } from "@etcd-ts/client/internal";
+import type { StateSource, StoredKey } from "./source.ts";
+
+export interface LeasedKey {
+  readonly stored: StoredKey;
+  /** The granted time to live of its lease in seconds; undefined without a lease, or if that has ended. */
+  readonly ttl: number | undefined;
+}
+
+/** Yields the keys of a range at one revision, in pages; at least one. @param revision 0 for the latest */
+export async function* leasedKeys(
+  source: StateSource,
+  span: KeySpan,
+  revision: number,
+): AsyncGenerator<{ readonly revision: number; readonly keys: readonly LeasedKey[] }> {
+  const ttls = new Map([[0n, 0]]);
+  const scan = new Scan(source, span, revision);
+  for await (const { kvs } of scan.pages({ keysOnly: false })) {
+    const leases = [...new Set(kvs.map(({ lease }) => lease))].filter((id) => !ttls.has(id));
+    const granted = leases.length === 0 ? [] : await source.grantedTtls(leases, scan.revision);
+    for (const [at, id] of leases.entries()) ttls.set(id, granted[at] ?? 0);
+    yield {
+      revision: scan.revision,
+      keys: kvs.map((stored) => ({ stored, ttl: ttls.get(stored.lease) || undefined })),
+    };
+  }
+}
+
+export const exportLines = (keys: readonly LeasedKey[]): string =>
+  keys.map(({ stored, ttl }) => exportLine(stored, ttl)).join("");

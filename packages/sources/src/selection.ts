@@ -1,0 +1,61 @@
+// The flags with which every command selects a snapshot or a backup, and a revision of it.
+import { badArgs, type Flags, isRepository, type momentFlags, type revisionFlag } from "@etcd-ts/cli";
+import type { KeySpan } from "@etcd-ts/client/internal";
+
+/** A database file or a repository, and the newest revision of it that a command reads. */
+export interface Selection {
+  /** A file, `-` for standard input, a data directory, or a repository. */
+  readonly location: string;
+  /** Undefined for the latest. */
+  readonly revision?: number | undefined;
+  /** As the user wrote it. */
+  readonly time?: string | undefined;
+  readonly chain?: number | undefined;
+  readonly s3Endpoint?: string | undefined;
+  readonly identityFile?: string | undefined;
+}
+
+/** What a command is going to read. A source keeps nothing else. */
+export interface Needs {
+  readonly scope: KeySpan;
+  /**
+   * `state`: only the selected revision. `history`: changes, and a few earlier revisions. `browsing`: many revisions,
+   * in any order.
+   */
+  readonly use: "state" | "history" | "browsing";
+  /** The sizes of the values are enough. */
+  readonly omitsValues?: boolean;
+}
+
+/** The source as messages name it. */
+export const sourceName = (location: string): string => (location === "-" ? "standard input" : location);
+
+type SelectionFlags = Flags<ReturnType<typeof momentFlags>[number] | ReturnType<typeof revisionFlag>>;
+
+/** Returns --rev, or its other name --to-revision; undefined for the latest. @throws ExitError */
+export function selectedRevision(flags: SelectionFlags): number | undefined {
+  if (!flags.changed("to-revision")) return flags.number("rev") > 0 ? flags.number("rev") : undefined;
+  if (flags.changed("rev")) throw badArgs("--rev and --to-revision cannot be set at the same time, choose one");
+  return flags.number("to-revision");
+}
+
+/** Reads the flags of `momentFlags`. @throws ExitError if one does not apply to the source */
+export function selectionOf(flags: SelectionFlags, location: string): Selection {
+  const revision = selectedRevision(flags);
+  if (flags.changed("to-time") && revision !== undefined) {
+    throw badArgs(`--to-time and --${flags.changed("rev") ? "rev" : "to-revision"} cannot be used together`);
+  }
+  if (!isRepository(location)) {
+    const name = (["to-time", "chain", "s3-endpoint", "identity"] as const).find((each) => flags.isTyped(each));
+    if (name === undefined) return { location, revision };
+    throw badArgs(`--${name} requires a backup repository, but ${sourceName(location)} is not one`);
+  }
+  return {
+    location,
+    revision,
+    time: flags.changed("to-time") ? flags.string("to-time") : undefined,
+    chain: flags.changed("chain") ? flags.number("chain") : undefined,
+    s3Endpoint: flags.string("s3-endpoint"),
+    identityFile: flags.string("identity"),
+  };
+}

@@ -1,0 +1,95 @@
+// One watch of a range on one connection. The client's own watcher would resume by itself, perhaps on a restored
+// cluster, and would hold all fragments of a response in memory.
+import { type Client, type Duplex, throwIfCanceled } from "@etcd-ts/client";
+import type { KeySpan } from "@etcd-ts/client/internal";
+import { type Event, type Init, Watch, type WatchRequest, type WatchResponse } from "@etcd-ts/client/wire";
+
+/**
+ * etcd sends up to 1,000 missed revisions in one response. So a watch that starts this far behind in a database of this size
+ * tries fragments, which need little memory, unless one has events in a number that the member takes long to cut.
+ */
+export const FRAGMENTS = { revisionsMin: 20, databaseBytesMin: 48e6, eventsMax: 2_000 };
+/** Interval between progress requests. The member answers one only after it has sent all events. */
+const PROGRESS_INTERVAL_MS = 50;
+
+/** A whole response above this ends the watch: the connection would read ahead many more of them. */
+const READ_AHEAD_BYTES_MAX = 8 * 2 ** 20;
+
+export class WatchCompactedError extends Error {
+  readonly revision: number;
+
+  constructor(revision: number) {
+    super(`compacted up to revision ${revision}`);
+    this.revision = revision;
+  }
+}
+
+export type WatchClient = Pick<Client, "duplex" | "isStaleLogin" | "renewLogin">;
+
+export interface WatchOptions extends KeySpan {
+  readonly prevKv?: boolean;
+  /** Asks for a response without events, which shows that the watch has caught up. */
+  readonly asksForProgress?: boolean;
+  readonly startRevision: number;
+  /** Asks for large responses in parts. etcd cuts them in quadratic time, which takes minutes for many small events. */
+  readonly fragment: boolean;
+  readonly signal: AbortSignal;
+  /** Called for each response, also for one that completes no revision. Returns false to end the watch before it. */
+  onResponse(response: WatchResponse): boolean;
+  /** Returns true to end the watch with this response, before its events are processed. */
+  endsAfter?(response: WatchResponse): boolean;
+}
+
+/** Yields the events of one revision at a time. Ends without an error if it should be opened again at once. */
+export async function* watchRevisions(client: WatchClient, options: WatchOptions): AsyncGenerator<Event[]> {
+  const { key, rangeEnd, startRevision, fragment, prevKv, signal } = options;
+  const stream = await client.duplex(Watch.methods.watch, { signal, requireLeader: true });
+  stream.write({ requestUnion: { kind: "createRequest", value: { key, rangeEnd, startRevision, fragment, prevKv } } });
+  const askForProgress = (): unknown => stream.write({ requestUnion: { kind: "progressRequest", value: {} } });
+  const timer = options.asksForProgress ? setInterval(askForProgress, PROGRESS_INTERVAL_MS) : undefined;
+  try {
+    yield* revisionsOf(stream, options);
+  } catch (error) {
+    // A restarted member has forgotten the token, and the other calls may all reach members that still know it.
+    if (client.isStaleLogin(error)) await client.renewLogin(stream.logins);
+    throw error;
+  } finally {
+    clearInterval(timer);
+  }
+}
+
+async function* revisionsOf(
+  stream: Duplex<Init<WatchRequest>, WatchResponse>,
+  options: WatchOptions,
+): AsyncGenerator<Event[]> {
+  const { startRevision, fragment } = options;
+  let pending: Event[] = [];
+  for await (const response of stream) {
+    if (response.compactRevision > 0) throw new WatchCompactedError(response.compactRevision);
+    throwIfCanceled(response);
+    if (!options.onResponse(response)) return;
+    const { events, header } = response;
+    const lastRevision = events.at(-1)?.kv?.modRevision ?? 0;
+    const isDone = fragment
+      ? !response.fragment && lastRevision >= header!.revision && lastRevision > startRevision
+      : lastRevision > (events[0]?.kv?.modRevision ?? 0) && bytesOf(events) > READ_AHEAD_BYTES_MAX;
+    const isLast = isDone || options.endsAfter?.(response);
+    if (isLast) stream.cancel();
+    for (const event of events) {
+      if (pending[0] && pending[0].kv!.modRevision !== event.kv!.modRevision) {
+        yield pending;
+        pending = [];
+      }
+      pending.push(event);
+    }
+    if (!response.fragment && pending.length > 0) {
+      yield pending;
+      pending = [];
+    }
+    if (isLast) return;
+  }
+  throw new Error("the member has ended the watch");
+}
+
+export const bytesOf = (events: readonly Event[]): number =>
+  events.reduce((sum, { kv }) => sum + kv!.key.length + kv!.value.length, 0);
