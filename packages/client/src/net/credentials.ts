@@ -1,5 +1,6 @@
 /** Checks certificates, keys and CAs, and rewrites them as the plain PEM that OpenSSL reads. Errors start as Go's do. */
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
+import { DerReader, Tag } from "./der.ts";
 import { describeContent, fileError, type PemBlock, pemBlocks, type TlsFile, TlsFileError, toPem } from "./pem.ts";
 
 const isCertificate = ({ type }: PemBlock): boolean => /^(?:X509 |TRUSTED )?CERTIFICATE$/.test(type);
@@ -88,5 +89,24 @@ export function parseAuthorities(file: TlsFile): Buffer {
     throw fileError(goText, file, blocks[0]?.line, describeContent(file, blocks));
   }
   for (const block of certificates) certificateOf(file, block);
-  return Buffer.from(certificates.map(toPem).join(""));
+  return Buffer.from(certificates.map((block) => toPem(withoutTrustSettings(file, block))).join(""));
+}
+
+/** The OIDs serverAuth and anyExtendedKeyUsage. */
+const TLS_USES = ["2b06010505070301", "551d2500"];
+const REJECTED_USES = 0xa0;
+
+/** Turns OpenSSL's TRUSTED CERTIFICATE into a plain one. @throws TlsFileError if its settings restrict its use for TLS */
+function withoutTrustSettings(file: TlsFile, block: PemBlock): PemBlock {
+  if (!block.type.startsWith("TRUSTED")) return block;
+  const reader = new DerReader(block.der);
+  const { whole: der } = reader.next(Tag.sequence);
+  for (const settings = reader.tag === undefined ? reader : reader.sequence(); settings.tag !== undefined; ) {
+    const { tag, content } = settings.next();
+    const lacksTls = tag === Tag.sequence && !TLS_USES.some((oid) => content.includes(oid, 0, "hex"));
+    if (tag !== REJECTED_USES && !lacksTls) continue;
+    const cause = "its trust settings restrict its use; to trust it anyway, convert it with openssl x509";
+    throw fileError("x509: malformed certificate", file, block.line, cause);
+  }
+  return { ...block, type: "CERTIFICATE", der };
 }

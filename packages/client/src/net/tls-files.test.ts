@@ -1,9 +1,11 @@
-import { createPrivateKey } from "node:crypto";
+import { createPrivateKey, X509Certificate } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test, vi } from "vitest";
+import { parseAuthorities } from "./credentials.ts";
 import { followTlsFiles } from "./index.ts";
+import { toPem } from "./pem.ts";
 import { bundle, CA, issue } from "./testing/pki.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "pem-"));
@@ -15,6 +17,18 @@ const mid = await issue("mid", { by: root, extensions: CA });
 const leaf = await issue("leaf", { by: mid });
 const clean = { ca: bundle(root, mid), cert: bundle(leaf, mid), key: leaf.key };
 type Contents = Partial<Record<keyof typeof clean, string | Buffer>>;
+
+test("OpenSSL's TRUSTED CERTIFICATE counts as a CA, unless its settings restrict it", () => {
+  const trusted = (settings: string): string =>
+    toPem({
+      type: "TRUSTED CERTIFICATE",
+      der: Buffer.concat([new X509Certificate(root.cert).raw, Buffer.from(settings, "hex")]),
+    });
+  const read = (settings: string) => parseAuthorities({ name: "ca", bytes: Buffer.from(trusted(settings)) }).toString();
+  const serverAuth = "0a06082b06010505070301";
+  for (const settings of ["", `300c30${serverAuth}`]) expect(read(settings).trim()).toBe(root.cert.toString().trim());
+  expect(() => read(`300ca0${serverAuth}`)).toThrow("its trust settings restrict its use");
+});
 
 function write(change: Contents = {}) {
   const { ca, cert, key } = { ...clean, ...change };
