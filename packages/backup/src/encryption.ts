@@ -34,8 +34,9 @@ export async function decryptingWith(file: string, recipients: readonly string[]
   const decrypter = new Decrypter();
   const own: string[] = [];
   const natives: NativeKey[] = [];
-  for (const [number, line] of linesOf(file).entries()) {
-    if (line === "" || line.startsWith("#")) continue;
+  const lines = linesOf(file);
+  for (const [number, line] of lines.entries()) {
+    if (line === "" || line.startsWith("#") || isPluginKey(line)) continue;
     try {
       own.push(await identityToRecipient(line));
       decrypter.addIdentity(line);
@@ -43,6 +44,12 @@ export async function decryptingWith(file: string, recipients: readonly string[]
     } catch (error) {
       throw new RepositoryError(`${file}: line ${number + 1} is not an age secret key`, { cause: error });
     }
+  }
+  if (own.length === 0) {
+    const cause = lines.some(isPluginKey)
+      ? "has only keys of age plugins, which are not supported"
+      : "has no private key";
+    throw new RepositoryError(`${file} ${cause}: give the file that age-keygen has written`);
   }
   if (recipients.length > 0 && !own.some((recipient) => recipients.includes(recipient))) {
     const wanted = `${location} is encrypted for ${recipients.join(", ")}`;
@@ -54,9 +61,18 @@ export async function decryptingWith(file: string, recipients: readonly string[]
   };
 }
 
+const isPluginKey = (line: string): boolean => line.startsWith("AGE-PLUGIN-");
+
+/** `age --passphrase` has encrypted such a file. It must not be taken for text in a wrong encoding, and saved anew. */
+function refuseEncrypted(file: string, content: Buffer): Buffer {
+  if (!/^\s*(age-encryption\.org\/|-----BEGIN AGE ENCRYPTED FILE)/.test(content.toString("latin1", 0, 64)))
+    return content;
+  throw new Error(`it is encrypted with a passphrase; leave it as it is, and use --identity <(age --decrypt ${file})`);
+}
+
 function linesOf(file: string): string[] {
   try {
-    return decodeText(readKeyFile(file))
+    return decodeText(refuseEncrypted(file, readKeyFile(file)))
       .split("\n")
       .map((line) => line.trim());
   } catch (error) {
