@@ -1,8 +1,10 @@
 /** Real S3 servers on loopback: `minio`, and SeaweedFS's `weed`, from the PATH. */
-import { type ChildProcess, spawn, spawnSync } from "node:child_process";
+import { type ChildProcess, execFile, spawn, spawnSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import fs from "node:fs";
 import path from "node:path";
+import { promisify } from "node:util";
 import * as s3 from "@aws-sdk/client-s3";
 import { freePort, until } from "../harness/processes.ts";
 
@@ -38,12 +40,45 @@ async function whenReady(child: ChildProcess, port: number): Promise<S3Service> 
   return { port, client, [Symbol.asyncDispose]: stop };
 }
 
-export async function startMinio(folder: string): Promise<S3Service> {
+/** The name of the one key of MinIO's server-side encryption. */
+export const KMS_KEY = "backup-key";
+
+export interface Minio extends S3Service {
+  /** Returns the variables of a temporary login that has only the rights of a policy. Needs curl. */
+  loginWith(policy: object): Promise<Record<string, string>>;
+}
+
+export async function startMinio(folder: string): Promise<Minio> {
   const port = await freePort();
-  const login = { MINIO_ROOT_USER: credentials.accessKeyId, MINIO_ROOT_PASSWORD: credentials.secretAccessKey };
-  const env = { PATH: process.env["PATH"], HOME: folder, MINIO_BROWSER: "off", MINIO_UPDATE: "off", ...login };
+  const { accessKeyId, secretAccessKey } = credentials;
+  const env = {
+    ...{ PATH: process.env["PATH"], HOME: folder, MINIO_BROWSER: "off", MINIO_UPDATE: "off" },
+    ...{ MINIO_ROOT_USER: accessKeyId, MINIO_ROOT_PASSWORD: secretAccessKey },
+    MINIO_KMS_SECRET_KEY: `${KMS_KEY}:${randomBytes(32).toString("base64")}`,
+  };
   const args = ["server", "--quiet", "--address", `127.0.0.1:${port}`, path.join(folder, "minio")];
-  return whenReady(spawn("minio", args, { stdio: "ignore", env }), port);
+  const loginWith: Minio["loginWith"] = async (policy) => {
+    const form = new URLSearchParams({ Action: "AssumeRole", Version: "2011-06-15", Policy: JSON.stringify(policy) });
+    const signing = ["--aws-sigv4", "aws:amz:us-east-1:sts", "--user", `${accessKeyId}:${secretAccessKey}`];
+    const request = [
+      "--silent",
+      "--fail",
+      "--noproxy",
+      "*",
+      ...signing,
+      "--data",
+      String(form),
+      `http://127.0.0.1:${port}/`,
+    ];
+    const { stdout } = await promisify(execFile)("curl", request);
+    const field = (name: string): string => new RegExp(`<${name}>(.*?)<`).exec(stdout)![1]!;
+    return {
+      AWS_ACCESS_KEY_ID: field("AccessKeyId"),
+      AWS_SECRET_ACCESS_KEY: field("SecretAccessKey"),
+      AWS_SESSION_TOKEN: field("SessionToken"),
+    };
+  };
+  return { ...(await whenReady(spawn("minio", args, { stdio: "ignore", env }), port)), loginWith };
 }
 
 export async function startWeed(folder: string): Promise<S3Service> {

@@ -2,14 +2,18 @@
 import { once } from "node:events";
 import fs from "node:fs";
 import http from "node:http";
+import https from "node:https";
+import os from "node:os";
 import path from "node:path";
 import { buffer } from "node:stream/consumers";
 import * as s3 from "@aws-sdk/client-s3";
-import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { DirectoryStore } from "../../../packages/backup/src/store/directory.ts";
-import { S3Store } from "../../../packages/backup/src/store/s3.ts";
+import { partBytes, S3Store } from "../../../packages/backup/src/store/s3.ts";
+import { Authority } from "../harness/certificates.ts";
+import { codeBlocks } from "../harness/doc-blocks.ts";
 import { freePort, temporaryFolder } from "../harness/processes.ts";
-import { hasMinio, type S3Service, s3Env, startMinio } from "./s3-services.ts";
+import { hasMinio, KMS_KEY, type Minio, s3Env, startMinio } from "./s3-services.ts";
 import { checkStore } from "./store-suite.ts";
 
 const folder = temporaryFolder("stores");
@@ -42,19 +46,45 @@ it("what root writes into another user's repository belongs to that user", async
   ]);
 });
 
+it("S3 with a private CA says what to set, and obeys Node's variables beside AWS_CA_BUNDLE", async () => {
+  const [own, other] = [await Authority.create(folder.path, "own"), await Authority.create(folder.path, "other")];
+  const { certFile, keyFile } = await own.issue("s3", "s3");
+  const server = https.createServer({ cert: fs.readFileSync(certFile), key: fs.readFileSync(keyFile) }, (_, response) =>
+    response.end("<ListBucketResult></ListBucketResult>"),
+  );
+  const port = await freePort();
+  await once(server.listen(port, "127.0.0.1"), "listening");
+  onTestFinished(() => server.close().closeAllConnections());
+  const list = (env: Record<string, string>) => {
+    vi.unstubAllEnvs();
+    for (const [name, value] of Object.entries({ ...s3Env(port), ...env })) vi.stubEnv(name, value);
+    return new S3Store("s3://bucket/etcd", `https://127.0.0.1:${port}`).list();
+  };
+  await expect(list({})).rejects.toThrow("set AWS_CA_BUNDLE");
+  expect(await list({ AWS_CA_BUNDLE: other.caFile, NODE_EXTRA_CA_CERTS: own.caFile })).toEqual([]);
+  expect(await list({ NODE_TLS_REJECT_UNAUTHORIZED: "0" })).toEqual([]);
+});
+
+it("the parts of an upload have one size up to 70 GiB, and 10,000 of them hold over 150 GiB", () => {
+  const sizes = Array.from({ length: 10_000 }, (_, index) => partBytes(index));
+  expect(new Set(sizes.slice(0, (70 * 2 ** 30) / sizes[0]!)).size).toBe(1);
+  expect(sizes.reduce((sum, bytes) => sum + bytes)).toBeGreaterThan(150 * 2 ** 30);
+});
+
 describe.skipIf(!hasMinio)("MinIO", () => {
-  let minio: S3Service;
+  let minio: Minio;
   let proxy: http.Server;
   let port: number;
-  /** Returns a status to answer with, or "lost" to pass the request on and drop the answer. */
-  let rule: (request: http.IncomingMessage) => number | "lost" | undefined;
+  /** Returns a status to answer with, "lost" to pass the request on and drop the answer, or a status with a body. */
+  let rule: (request: http.IncomingMessage) => number | "lost" | [number, string] | undefined;
 
   beforeAll(async () => {
     minio = await startMinio(folder.path);
     port = await freePort();
     proxy = http.createServer(async (request, response) => {
       const [body, fault] = [await buffer(request), rule(request)];
-      if (typeof fault === "number") return void response.writeHead(fault).end();
+      if (typeof fault === "number") return void response.writeHead(fault, { etag: "1" }).end();
+      if (Array.isArray(fault)) return void response.writeHead(fault[0]).end(fault[1]);
       const { method, url, headers } = request;
       const passed = http.request({ host: "127.0.0.1", port: minio.port, method, path: url, headers }, (answer) => {
         if (fault === "lost") answer.resume().on("end", () => response.destroy());
@@ -98,6 +128,117 @@ describe.skipIf(!hasMinio)("MinIO", () => {
     const refusing: typeof rule = ({ headers, url }) =>
       headers["if-none-match"] || url!.includes("?delete") ? 501 : undefined;
     await checkStore(storeAt("s3://backups/simple", refusing));
+  });
+
+  const errorXml = (code: string) =>
+    `<?xml version="1.0"?>\n<Error><Code>${code}</Code><Message>no</Message></Error>\n`;
+  async function* onePiece() {
+    yield Buffer.from("content");
+  }
+
+  it("is a store if it refuses bulk removal as an invalid argument", async () => {
+    const refusing: typeof rule = ({ url }) =>
+      url!.includes("?delete") ? [400, errorXml("InvalidArgument")] : undefined;
+    await checkStore(storeAt("s3://backups/invalid", refusing));
+  });
+
+  it("counts an upload only once the service has it", async () => {
+    let failures = 1;
+    const failing: typeof rule = ({ method, url }) =>
+      method === "POST" && url!.includes("uploadId") && failures-- > 0 ? [200, errorXml("InternalError")] : undefined;
+    const store = storeAt("s3://backups/confirmed", failing);
+    await store.write("again", onePiece());
+    failures = Number.POSITIVE_INFINITY;
+    await expect(store.write("never", onePiece())).rejects.toThrow("cannot write s3://backups/confirmed/never");
+    rule = ({ method }) => (method === "PUT" ? [200, "<html>Please log in</html>"] : undefined);
+    await expect(store.write("small", Buffer.from("x"))).rejects.toThrow("does not have the object");
+    expect(await store.list()).toEqual([{ name: "again", bytes: 7 }]);
+  });
+
+  it("lets one of three create an object if it ignores the condition", async () => {
+    // The signature covers the condition, so the proxy drops both, and the bucket takes anonymous writes.
+    const Statement = [
+      { Effect: "Allow", Principal: "*", Action: "s3:PutObject", Resource: "arn:aws:s3:::backups/ignoring/*" },
+    ];
+    await minio.client.send(
+      new s3.PutBucketPolicyCommand({
+        Bucket: "backups",
+        Policy: JSON.stringify({ Version: "2012-10-17", Statement }),
+      }),
+    );
+    const first = storeAt("s3://backups/ignoring", ({ headers }) => {
+      for (const name of headers["if-none-match"] ? ["if-none-match", "authorization"] : []) delete headers[name];
+    });
+    const stores = [first, ...[1, 2].map(() => new S3Store("s3://backups/ignoring", ""))];
+    const created = await Promise.all(stores.map((store, at) => store.create("repository.json", Buffer.from(`${at}`))));
+    expect(created.filter(Boolean)).toHaveLength(1);
+    expect(await new S3Store("s3://backups/ignoring", "").create("repository.json", Buffer.from("late"))).toBe(false);
+  });
+
+  it("sends the encryption header that the bucket demands, and otherwise only one that is configured", async () => {
+    const sent = new Set<string>();
+    const demanding =
+      (wanted: string | undefined): typeof rule =>
+      ({ method, url, headers }) => {
+        if (!(method === "PUT" && !url!.includes("uploadId")) && !(method === "POST" && url!.includes("?uploads")))
+          return;
+        const used = headers["x-amz-server-side-encryption"];
+        if (wanted && used !== wanted) return [403, errorXml("AccessDenied")];
+        sent.add(`${used} ${headers["x-amz-server-side-encryption-aws-kms-key-id"]}`);
+      };
+    const headersFor = async (name: string, wanted: string | undefined, env = {}) => {
+      sent.clear();
+      await checkStore(storeAt(`s3://backups/${name}`, demanding(wanted), env));
+      return [...sent];
+    };
+    expect(await headersFor("default", undefined)).toEqual(["undefined undefined"]);
+    expect(await headersFor("aes", "AES256")).toEqual(["AES256 undefined"]);
+    expect(await headersFor("kms", "aws:kms")).toEqual(["aws:kms undefined"]);
+    expect(await headersFor("key", undefined, { ETCD_TS_S3_SSE_KMS_KEY_ID: KMS_KEY })).toEqual([`aws:kms ${KMS_KEY}`]);
+  });
+
+  it("is a store with the rights that the manual lists, and needs each of them", async () => {
+    const [policy] = codeBlocks("docs/operating/backup-s3.md", "json").map((block) => JSON.parse(block));
+    const storeWith = async (name: string, omitted?: string) => {
+      const Statement = policy.Statement.map((each: { Action: string[] }) => ({
+        ...each,
+        Action: each.Action.filter((action) => action !== omitted),
+      }));
+      return storeAt(`s3://backups/etcd/${name}`, undefined, await minio.loginWith({ ...policy, Statement }));
+    };
+    await checkStore(await storeWith("all"));
+    await expect(new S3Store("s3://backups/etcd-other", "").read("file")).rejects.toThrow("AccessDenied");
+    for (const action of ["s3:ListBucket", "s3:GetObject", "s3:PutObject", "s3:DeleteObject"]) {
+      await expect(checkStore(await storeWith(action.slice(3), action)), action).rejects.toThrow(/Denied/);
+    }
+  });
+
+  it("works for a user without a home, and with names in upper case in the files of AWS", async () => {
+    fs.writeFileSync(inFolder("keys"), "[default]\nAWS_ACCESS_KEY_ID = test\nAWS_SECRET_ACCESS_KEY = test-secret\n");
+    fs.writeFileSync(inFolder("config"), "[default]\nREGION = eu-west-3\n");
+    vi.spyOn(os, "homedir").mockImplementation(
+      () => process.env["HOME"] ?? expect.fail("uv_os_homedir returned ENOENT"),
+    );
+    let region: string | undefined;
+    const noting: typeof rule = ({ headers }) => {
+      region = headers.authorization!.split("/")[2];
+      return 200;
+    };
+    const unset = { HOME: "", AWS_ACCESS_KEY_ID: "", AWS_SECRET_ACCESS_KEY: "", AWS_REGION: "", AWS_PROFILE: "" };
+    await storeAt("s3://backups/upper", noting, unset).write("file", Buffer.from("x"));
+    expect([region, process.env["HOME"]]).toEqual(["eu-west-3", "/nonexistent"]);
+  });
+
+  it("names a proxy that refuses, and a credential_process that fails", async () => {
+    const proxied = { AWS_ENDPOINT_URL: "http://s3.test", HTTP_PROXY: `http://127.0.0.1:${port}` };
+    await expect(storeAt("s3://backups/x", () => [403, "<html>Forbidden</html>"], proxied).list()).rejects.toThrow(
+      `HTTP status 403, through the proxy 127.0.0.1:${port} of HTTP_PROXY`,
+    );
+    fs.writeFileSync(inFolder("config"), "[profile vault]\ncredential_process = false\n");
+    const env = { AWS_ACCESS_KEY_ID: "", AWS_SECRET_ACCESS_KEY: "", AWS_PROFILE: "vault" };
+    await expect(storeAt("s3://backups/x", undefined, env).list()).rejects.toThrow(
+      "credential_process of the profile vault",
+    );
   });
 
   it("is reached with a profile's endpoint, region and addressing, through HTTP_PROXY, with keys that are renewed", async () => {

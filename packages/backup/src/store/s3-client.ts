@@ -1,6 +1,8 @@
 // Sets up the S3 library from the variables and the profile that Amazon's tools read.
 import { createHash } from "node:crypto";
+import fs from "node:fs";
 import https from "node:https";
+import os from "node:os";
 import type { Duplex } from "node:stream";
 import { S3Client } from "@aws-sdk/client-s3";
 import { ClientTls, dial, hostAndPort, proxyOf, readTlsFile } from "@etcd-ts/client/net";
@@ -17,6 +19,9 @@ export interface S3Place {
   readonly endpoint: string;
   /** The service has refused an address of the form HOST/BUCKET. */
   needsVirtualHost: boolean;
+  /** For messages: the profile whose `credential_process` supplies the keys, and the proxy that HTTP_PROXY has chosen. */
+  processProfile?: string | undefined;
+  proxy?: string | undefined;
 }
 
 /** The part of the library's request that is changed here. */
@@ -50,18 +55,56 @@ class Agent extends https.Agent {
   }
 }
 
+/** The library fails for a user without a home, such as a dynamic one of systemd, even if it needs no file. */
+function ensureHome(): void {
+  try {
+    os.homedir();
+  } catch {
+    process.env["HOME"] = "/nonexistent";
+  }
+}
+
+type Profile = Readonly<Record<string, string | undefined>>;
+
+/** Amazon's command line ignores the case of a setting's name, and the library does not. */
+const inLowerCase = (profile: Profile = {}): Profile =>
+  Object.fromEntries(Object.entries(profile).map(([name, value]) => [name.toLowerCase(), value]));
+
+/** Returns the keys that the library would overlook. */
+function overlookedKeys(written: Profile = {}) {
+  const { aws_access_key_id: accessKeyId, aws_secret_access_key: secretAccessKey, ...rest } = inLowerCase(written);
+  const isOverlooked = Object.keys(written).some((name) => /^aws_/i.test(name) && name !== name.toLowerCase());
+  const hasRival = (process.env["AWS_ACCESS_KEY_ID"] && !process.env["AWS_PROFILE"]) || rest["role_arn"];
+  if (!isOverlooked || hasRival || !accessKeyId || !secretAccessKey) return undefined;
+  const sessionToken = rest["aws_session_token"];
+  return { credentials: { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) } };
+}
+
+/** Obeys Node's own variables too, as the library does. */
+function tlsFor(caFile: string | undefined): ClientTls {
+  const { NODE_TLS_REJECT_UNAUTHORIZED: verifies, NODE_EXTRA_CA_CERTS: extraFile } = process.env;
+  if (verifies === "0") return new ClientTls({ skipVerify: true });
+  if (!caFile) return new ClientTls();
+  const { bytes } = readTlsFile(caFile);
+  if (!extraFile || !fs.existsSync(extraFile)) return new ClientTls({ ca: bytes });
+  return new ClientTls({ ca: Buffer.concat([bytes, Buffer.from("\n"), readTlsFile(extraFile).bytes]) });
+}
+
 /** Reads the files anew, also for the library, which takes the credentials from the same cache. */
 export async function openClient(place: S3Place): Promise<S3Client> {
   const { env } = process;
   // The library would look for an instance role whenever credentials are missing, and wait for that outside of EC2.
   env["AWS_EC2_METADATA_DISABLED"] ??= "true";
   env["AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED"] ??= "true";
+  ensureHome();
   const profiles = await parseKnownFiles({ ignoreCache: true });
-  const profile = profiles[getProfileName({})] ?? {};
+  const profileName = getProfileName({});
+  const profile = inLowerCase(profiles[profileName]);
+  place.processProfile = profile["credential_process"] && profileName;
   const configured =
     env["AWS_ENDPOINT_URL_S3"] ||
     env["AWS_ENDPOINT_URL"] ||
-    profiles[`services.${profile["services"]}`]?.["s3.endpoint_url"] ||
+    inLowerCase(profiles[`services.${profile["services"]}`])["s3.endpoint_url"] ||
     profile["endpoint_url"];
   const ignoresConfigured = env["AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"] ?? profile["ignore_configured_endpoint_urls"];
   const endpoint = place.endpoint || (ignoresConfigured === "true" ? undefined : configured);
@@ -69,9 +112,9 @@ export async function openClient(place: S3Place): Promise<S3Client> {
     throw new RepositoryError(`the S3 endpoint ${endpoint} must start with http:// or https://`);
   }
   const style = place.needsVirtualHost ? "virtual" : profile["s3.addressing_style"];
-  const caFile = env["AWS_CA_BUNDLE"] || profile["ca_bundle"];
   const client = new S3Client({
     region: env["AWS_REGION"] || env["AWS_DEFAULT_REGION"] || profile["region"] || "us-east-1",
+    ...overlookedKeys(profiles[profileName]),
     followRegionRedirects: true,
     ...(endpoint && { endpoint }),
     forcePathStyle: style === "path" || (Boolean(endpoint) && style !== "virtual"),
@@ -82,7 +125,7 @@ export async function openClient(place: S3Place): Promise<S3Client> {
     requestHandler: {
       connectionTimeout: CONNECT_TIMEOUT_MS,
       socketTimeout: SILENCE_TIMEOUT_MS,
-      httpsAgent: new Agent(new ClientTls(caFile ? { ca: readTlsFile(caFile).bytes } : {})),
+      httpsAgent: new Agent(tlsFor(env["AWS_CA_BUNDLE"] || profile["ca_bundle"])),
     },
   });
   client.middlewareStack.add(
@@ -94,7 +137,7 @@ export async function openClient(place: S3Place): Promise<S3Client> {
   );
   // This step comes after the signature, which is for the service's own address.
   client.middlewareStack.add(
-    (next) => (args) => next({ ...args, request: viaHttpProxy(args.request as HttpRequest) }),
+    (next) => (args) => next({ ...args, request: viaHttpProxy(args.request as HttpRequest, place) }),
     {
       step: "deserialize",
       priority: "low",
@@ -111,12 +154,13 @@ function addMd5({ headers, body }: HttpRequest): void {
 }
 
 /** Addresses a request without TLS to the proxy in HTTP_PROXY, if there is one for its host. */
-function viaHttpProxy(request: HttpRequest): HttpRequest {
+function viaHttpProxy(request: HttpRequest, place: S3Place): HttpRequest {
   if (request.protocol !== "http:") return request;
   const { env } = process;
   const target = { host: request.hostname.replace(/^\[(.*)\]$/, "$1"), port: request.port ?? 80 };
   const proxy = proxyOf(target, { ...env, HTTPS_PROXY: env["HTTP_PROXY"], https_proxy: env["http_proxy"] });
   if (!proxy) return request;
+  place.proxy = hostAndPort(proxy);
   const headers = { ...request.headers, ...(proxy.authorization && { "proxy-authorization": proxy.authorization }) };
   const path = `http://${hostAndPort(target)}${request.path}`;
   return { ...request, hostname: proxy.host, port: proxy.port, path, headers };

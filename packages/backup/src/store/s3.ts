@@ -1,21 +1,25 @@
 // A repository in an S3 bucket. The library signs the requests, and repeats those that fail for a passing reason.
 import { setTimeout as delay } from "node:timers/promises";
 import * as s3 from "@aws-sdk/client-s3";
+import { READERS } from "../names.ts";
 import { type Content, type ObjectStore, RepositoryError, type StoredObject } from "./object-store.ts";
 import { ATTEMPTS_MAX, openClient, type S3Place } from "./s3-client.ts";
+import { configuredEncryption, type EncryptionHeaders, requiredEncryption } from "./s3-encryption.ts";
+import { reasonOf, statusOf } from "./s3-errors.ts";
 
-/** Size of the first parts of an upload. It grows, because S3 takes at most 10,000 parts. */
 const PART_BYTES = 8 * 2 ** 20;
-const PARTS_PER_DOUBLING = 1000;
+/** Some services need parts of equal size, but S3 takes at most 10,000. So they grow only beyond 70 GiB. */
+const EQUAL_PARTS = 9000;
+const PARTS_PER_DOUBLING = 200;
+const COMPLETIONS_MAX = 3;
 const REMOVED_PER_REQUEST_MAX = 1000;
 /** Without conditional writes: how long after its write a creator looks whether another has replaced the object. */
 const SETTLE_MS = 1_000;
 /** How services refuse an address of the form HOST/BUCKET. */
 const WANTS_VIRTUAL_HOST = /PathStyle|SecondLevelDomain|InvalidPathAccess|virtual.?host/i;
 
-const NO_CREDENTIALS = "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE";
+const NOT_STORED = "the service has accepted the upload, but does not have the object";
 
-const statusOf = (error: unknown): number | undefined => (error as s3.S3ServiceException).$metadata?.httpStatusCode;
 const isNotImplemented = (error: unknown): boolean =>
   statusOf(error) === 501 || statusOf(error) === 405 || (error as Error).name === "NotImplemented";
 
@@ -25,8 +29,11 @@ export class S3Store implements ObjectStore {
   #client: Promise<s3.S3Client> | undefined;
   /** Empty, or ending in `/`. */
   readonly #prefix: string;
-  /** What the service has turned out not to implement. */
-  readonly #lacks = { conditions: false, bulkRemoval: false };
+  /** What the service has turned out to do with If-None-Match. */
+  #conditions: "unknown" | "obeyed" | "missing" = "unknown";
+  #lacksBulkRemoval = false;
+  /** Undefined until a write has shown what the bucket needs. */
+  #encryption = configuredEncryption();
 
   /** @param location `s3://BUCKET/PREFIX` */
   constructor(location: string, endpoint: string) {
@@ -112,14 +119,57 @@ export class S3Store implements ObjectStore {
 
   async write(name: string, content: Content): Promise<void> {
     if (!(content instanceof Uint8Array)) return this.#writeInParts(name, content);
-    const request = { ...this.#place(name), Body: content };
-    await this.#attempt("write", name, (client) => client.send(new s3.PutObjectCommand(request)));
+    await this.#put(name, content).catch((error: unknown) => Promise.reject(this.#failure("write", name, error)));
+  }
+
+  async #put(name: string, Body: Uint8Array, condition: { IfNoneMatch?: string } = {}): Promise<void> {
+    const request = { ...this.#place(name), Body, ...condition };
+    const { ETag } = await this.#encrypted((client, headers) =>
+      client.send(new s3.PutObjectCommand({ ...request, ...headers })),
+    );
+    // Anything on the way, such as the login page of a proxy, can answer 200.
+    if (ETag === undefined && !(await this.#has(name, Body))) throw new Error(NOT_STORED);
+  }
+
+  /** Sends a request that begins an object. If the first one is refused, finds out whether it lacks encryption headers. */
+  async #encrypted<T>(request: (client: s3.S3Client, headers: EncryptionHeaders) => Promise<T>): Promise<T> {
+    const used = this.#encryption;
+    try {
+      const answer = await this.#send((client) => request(client, used ?? {}));
+      this.#encryption ??= {};
+      return answer;
+    } catch (error) {
+      if (used || (error as Error).name !== "AccessDenied") throw error;
+      this.#encryption ??= await this.#findEncryption();
+      if (!this.#encryption) throw error;
+      return this.#encrypted(request);
+    }
+  }
+
+  async #findEncryption(): Promise<EncryptionHeaders | undefined> {
+    const client = await this.#client!;
+    const probe = this.#place(`${READERS}encryption-probe`);
+    let isWritten = false;
+    const found = await requiredEncryption(async (headers) => {
+      const answer = await client
+        .send(new s3.PutObjectCommand({ ...probe, ...headers, Body: Buffer.from("\n") }))
+        .catch((error) => {
+          // A service may lack a method. Only a refusal shows that a write needs one.
+          if (statusOf(error) !== 403 && !headers.ServerSideEncryption) throw error;
+        });
+      isWritten ||= answer !== undefined;
+      return answer !== undefined;
+    });
+    if (isWritten) await client.send(new s3.DeleteObjectCommand(probe)).catch(() => {});
+    return found;
   }
 
   async #writeInParts(name: string, content: AsyncIterable<Uint8Array>): Promise<void> {
     const attempt = <T>(work: (client: s3.S3Client) => Promise<T>): Promise<T> => this.#attempt("write", name, work);
     const place = this.#place(name);
-    const { UploadId } = await attempt((client) => client.send(new s3.CreateMultipartUploadCommand(place)));
+    const { UploadId } = await this.#encrypted((client, headers) =>
+      client.send(new s3.CreateMultipartUploadCommand({ ...place, ...headers })),
+    ).catch((error: unknown) => Promise.reject(this.#failure("write", name, error)));
     const upload = { ...place, UploadId };
     try {
       const Parts: s3.CompletedPart[] = [];
@@ -130,12 +180,7 @@ export class S3Store implements ObjectStore {
         Parts.push({ PartNumber: part.PartNumber, ETag });
         bytes += Body.length;
       }
-      const complete = new s3.CompleteMultipartUploadCommand({ ...upload, MultipartUpload: { Parts } });
-      await attempt((client) => client.send(complete)).catch(async (error: unknown) => {
-        // If only the answer was lost, the repeated request finds no upload.
-        const found = await this.list(name).catch(() => []);
-        if (!found.some((object) => object.name === name && object.bytes === bytes)) throw error;
-      });
+      await this.#complete({ name, bytes }, { ...upload, MultipartUpload: { Parts } });
     } catch (error) {
       // If this fails too, the next writer removes the parts.
       await attempt((client) => client.send(new s3.AbortMultipartUploadCommand(upload))).catch(() => {});
@@ -143,24 +188,50 @@ export class S3Store implements ObjectStore {
     }
   }
 
-  async create(name: string, content: Uint8Array): Promise<boolean> {
-    if (!this.#lacks.conditions) {
-      const request = { ...this.#place(name), Body: content, IfNoneMatch: "*" };
-      try {
-        await this.#send((client) => client.send(new s3.PutObjectCommand(request)));
-        return true;
-      } catch (error) {
-        // The object may be that of an earlier attempt, whose answer was lost.
-        if (statusOf(error) === 412 || statusOf(error) === 409) return this.#has(name, content);
-        if (!isNotImplemented(error)) throw this.#failure("write", name, error);
-        this.#lacks.conditions = true;
-      }
+  /**
+   * Only a listing tells whether an upload is complete. The service may send 200 before it fails, and after a lost answer,
+   * the repeated request finds no upload.
+   */
+  async #complete({ name, bytes }: StoredObject, request: s3.CompleteMultipartUploadCommandInput): Promise<void> {
+    for (let attempts = 1; ; attempts++) {
+      const failure = await this.#send((client) => client.send(new s3.CompleteMultipartUploadCommand(request))).then(
+        () => new Error(NOT_STORED),
+        (error: unknown) => error,
+      );
+      if ((await this.list(name)).some((object) => object.name === name && object.bytes === bytes)) return;
+      if (attempts === COMPLETIONS_MAX) throw this.#failure("write", name, failure);
+      await delay(SETTLE_MS);
     }
-    if ((await this.list(name)).some((object) => object.name === name)) return false;
-    await this.write(name, content);
+  }
+
+  async create(name: string, content: Uint8Array): Promise<boolean> {
+    // A service that ignores the condition would replace the object.
+    if (this.#conditions !== "obeyed" && (await this.list(name)).some((object) => object.name === name)) return false;
+    if (this.#conditions !== "missing") {
+      const outcome = await this.#putIfAbsent(name, content);
+      // The object may be that of an earlier attempt, whose answer was lost.
+      if (outcome === "exists") return this.#has(name, content);
+      if (outcome === "written" && this.#conditions === "obeyed") return true;
+      // The object exists now, so a second attempt shows whether the service looks at the condition.
+      const isObeyed = outcome === "written" && (await this.#putIfAbsent(name, content)) === "exists";
+      this.#conditions = isObeyed ? "obeyed" : "missing";
+      if (isObeyed) return true;
+      if (outcome === "unsupported") await this.write(name, content);
+    } else await this.write(name, content);
     // Of two that have both found nothing, the later write stays.
     await delay(SETTLE_MS);
     return this.#has(name, content);
+  }
+
+  async #putIfAbsent(name: string, content: Uint8Array): Promise<"written" | "exists" | "unsupported"> {
+    try {
+      await this.#put(name, content, { IfNoneMatch: "*" });
+      return "written";
+    } catch (error) {
+      if (statusOf(error) === 412 || statusOf(error) === 409) return "exists";
+      if (isNotImplemented(error)) return "unsupported";
+      throw this.#failure("write", name, error);
+    }
   }
 
   async #has(name: string, content: Uint8Array): Promise<boolean> {
@@ -175,8 +246,8 @@ export class S3Store implements ObjectStore {
   async remove(names: readonly string[]): Promise<void> {
     for (let at = 0; at < names.length; at += REMOVED_PER_REQUEST_MAX) {
       const some = names.slice(at, at + REMOVED_PER_REQUEST_MAX);
-      if (!this.#lacks.bulkRemoval && (await this.#removeTogether(some))) continue;
-      this.#lacks.bulkRemoval = true;
+      if (!this.#lacksBulkRemoval && (await this.#removeTogether(some))) continue;
+      this.#lacksBulkRemoval = true;
       for (const name of some) {
         await this.#send((client) => client.send(new s3.DeleteObjectCommand(this.#place(name)))).catch(
           (error: Error) => {
@@ -192,7 +263,7 @@ export class S3Store implements ObjectStore {
     const Objects = names.map((name) => ({ Key: this.#prefix + name }));
     const request = { Bucket: this.#bucket, Delete: { Objects, Quiet: true } };
     const answer = await this.#send((client) => client.send(new s3.DeleteObjectsCommand(request))).catch((error) => {
-      if (!isNotImplemented(error)) throw this.#failure("remove", names[0] ?? "", error);
+      if (!isNotImplemented(error) && statusOf(error) !== 400) throw this.#failure("remove", names[0] ?? "", error);
     });
     const refused = answer?.Errors?.find(({ Code }) => Code !== "NoSuchKey");
     if (refused) throw new RepositoryError(`cannot remove s3://${this.#bucket}/${refused.Key}: ${refused.Message}`);
@@ -217,17 +288,18 @@ export class S3Store implements ObjectStore {
 
   #failure(verb: string, name: string, error: unknown): RepositoryError {
     if (error instanceof RepositoryError) return error;
-    const { name: kind, message, code } = error as NodeJS.ErrnoException;
-    const advice = statusOf(error) === 403 ? "; check the credentials and their rights" : "";
-    const answer = statusOf(error) === undefined ? message || code : `${kind}: ${message.replace(/\.$/, "")}${advice}`;
-    const reason = kind === "CredentialsProviderError" ? NO_CREDENTIALS : answer?.split("\n")[0];
+    const reason = reasonOf(error, this.#settings);
     return new RepositoryError(`cannot ${verb} s3://${this.#bucket}/${this.#prefix}${name}: ${reason}`, {
       cause: error,
     });
   }
 }
 
-/** Cuts a stream into parts of equal size, as some services require. Each is valid until the next is requested. */
+/** @param index from 0 */
+export const partBytes = (index: number): number =>
+  PART_BYTES * 2 ** Math.max(0, 1 + Math.floor((index - EQUAL_PARTS) / PARTS_PER_DOUBLING));
+
+/** Cuts a stream into parts. Each is valid until the next is requested. */
 async function* partsOf(content: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   let part = Buffer.allocUnsafe(PART_BYTES);
   let used = 0;
@@ -238,7 +310,7 @@ async function* partsOf(content: AsyncIterable<Uint8Array>): AsyncGenerator<Uint
       piece = piece.subarray(part.length - used);
       yield part;
       used = 0;
-      if (++count % PARTS_PER_DOUBLING === 0) part = Buffer.allocUnsafe(2 * part.length);
+      if (partBytes(++count) > part.length) part = Buffer.allocUnsafe(partBytes(count));
     }
     part.set(piece, used);
     used += piece.length;
