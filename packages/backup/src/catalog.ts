@@ -41,6 +41,8 @@ export const CLOCK_JUMPED = "the clock has jumped";
 
 /** What the writer says of itself at intervals. */
 export interface WriterState extends Presence {
+  /** Random, and the same in all objects that one holder of the lock writes. */
+  readonly holder?: string | undefined;
   /** The writer counts as gone after this long without a refresh. */
   readonly staleMs?: number | undefined;
   /** Why the writer cannot work at present. */
@@ -101,6 +103,8 @@ export interface Chain {
   readonly segments: Segment[];
   /** The first frame of each gap that was made on purpose. */
   readonly pruned: number[];
+  /** The chain's last frame, as recorded when the next chain began. */
+  endFrame?: number;
   /** Everything in the chain's folder, including segments that were joined and snapshots without a description. */
   readonly objects: StoredObject[];
 }
@@ -146,10 +150,17 @@ async function readChains(repository: Repository, readBase: (name: string) => Pr
   for (const object of objects) {
     const named = parseName(object.name);
     if (!named) continue;
-    const chain = chains.get(named.chain) ?? { number: named.chain, bases: [], segments: [], pruned: [], objects: [] };
+    const chain: Chain = chains.get(named.chain) ?? {
+      number: named.chain,
+      bases: [],
+      segments: [],
+      pruned: [],
+      objects: [],
+    };
     chains.set(named.chain, chain);
     chain.objects.push(object);
     if (named.kind === "segment") chain.segments.push({ ...named, ...object });
+    if (named.kind === "end") chain.endFrame = Math.max(chain.endFrame ?? 0, named.frame);
     if (named.kind === "pruned") chain.pruned.push(named.frame);
     const base = bases.get(object.name);
     if (base) chain.bases.push(base);
@@ -179,6 +190,7 @@ export function spansOf(chain: Chain, writer: WriterState | undefined): Span[] {
   const head = writer?.head?.chain === chain.number ? writer.head : undefined;
   const lastKnownFrame = Math.max(
     head?.frame ?? 0,
+    chain.endFrame ?? 0,
     chain.segments.at(-1)?.lastFrame ?? 0,
     chain.bases.at(-1)?.frame ?? 0,
   );

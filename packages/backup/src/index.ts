@@ -18,12 +18,14 @@ export {
 export { type Change, ContentWriter, type LeaseRecord, type Recorded } from "./content.ts";
 export { type Alarm, type Checkpoint, decodeFrames, encodeFrame, type Frame, type FrameHeader } from "./frame.ts";
 export { KEY_ON_INPUT, pipedKey } from "./key-file.ts";
+export { JSON_BYTES_MAX } from "./limits.ts";
 export { latestProblem, newestChainProblem, snapshotProblem } from "./losses.ts";
 export { chooseMoment, endText, type Moment, timesOf, type Wanted, wantedMoment } from "./moment.ts";
 export {
   baseName,
   type Coverage,
   chainFolder,
+  endName,
   parseName,
   type Segment,
   segmentName,

@@ -49,6 +49,9 @@ export const baseName = (chain: number, startMs: number): string =>
 /** Returns the name of the marker which says that the frames from `frame` on were removed on purpose. */
 export const prunedName = (chain: number, frame: number): string => `${chainFolder(chain)}/pruned-${padded(frame, 10)}`;
 
+/** Returns the name of the marker which says that a chain has ended with this frame. */
+export const endName = (chain: number, frame: number): string => `${chainFolder(chain)}/end-${padded(frame, 10)}`;
+
 /** Returns the name of the marker which says that the cluster was wiped or replaced after this chain. */
 export const replacedName = (chain: number): string => `${chainFolder(chain)}/replaced`;
 
@@ -62,7 +65,7 @@ export const segmentPattern = (chain: number, firstFrame: number): string =>
 
 export type Named =
   | ({ readonly kind: "segment" } & SegmentFacts)
-  | { readonly kind: "pruned"; readonly chain: number; readonly frame: number }
+  | { readonly kind: "pruned" | "end"; readonly chain: number; readonly frame: number }
   | { readonly kind: "base" | "snapshot" | "replaced"; readonly chain: number };
 
 /** Returns undefined for an object that is not part of a chain. */
@@ -75,6 +78,7 @@ export function parseName(name: string): Named | undefined {
   const numbers = (file.match(/\d+/g) ?? []).map(Number);
   const [firstFrame = 0, lastFrame = 0, afterRevision = 0, lastRevision = 0, sinceMs = 0, untilMs = 0] = numbers;
   if (/^pruned-\d+$/.test(file)) return { kind: "pruned", chain, frame: firstFrame };
+  if (/^end-\d+$/.test(file)) return { kind: "end", chain, frame: firstFrame };
   if (!/^changes-\d+-\d+-r\d+-\d+-t\d+-\d+\.seg$/.test(file)) return undefined;
   return { kind: "segment", chain, firstFrame, lastFrame, afterRevision, lastRevision, sinceMs, untilMs };
 }

@@ -1,6 +1,6 @@
 // Finds the objects that can go without breaking the bases that stay.
 import { type Base, type Catalog, type Chain, hasSnapshot } from "./catalog.ts";
-import { baseName, parseName, prunedName, replacedName } from "./names.ts";
+import { baseName, endName, parseName, prunedName, replacedName } from "./names.ts";
 import { replacedSpans } from "./replaced.ts";
 import { DAY_MS } from "./time.ts";
 
@@ -26,6 +26,7 @@ export function removalOf(catalog: Catalog, kept: ReadonlyMap<Base, unknown>, no
       needed.add(marker);
       if (!chain.objects.some(({ name }) => name === marker)) removal.markers.push(marker);
     }
+    if (needed.size > 0 && chain.endFrame !== undefined) needed.add(endName(chain.number, chain.endFrame));
     const described = new Set(chain.bases.flatMap(({ name, snapshot }) => [name, snapshot.name]));
     // If the clock was set back, the snapshot that is being saved has an earlier name than the newest base.
     const unfinishedAfter = newest.timeMs > nowMs ? baseName(chain.number, nowMs - DAY_MS) : newest.name;

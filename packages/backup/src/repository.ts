@@ -147,6 +147,12 @@ export class Repository {
     return true;
   }
 
+  /** Returns whether another process has created the repository anew since it was opened. */
+  async wasReplaced(): Promise<boolean> {
+    const found = await this.#parse<Description>(REPOSITORY_FILE).catch(unlessUnusable);
+    return found?.id !== undefined && found.id !== this.id;
+  }
+
   get id(): string {
     return this.#description.id;
   }

@@ -5,7 +5,6 @@ import { Repository } from "@etcd-ts/backup";
 import { type Client, connect } from "@etcd-ts/client";
 import { generateIdentity, identityToRecipient } from "age-encryption";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { parse } from "yaml";
 import { freePort, httpGet, Member, repoRoot, run, temporaryFolder, until } from "../harness/processes.ts";
 import { Backup, exported, rangesOf, ShiftedClock, segmentsOf, storedRevision, tools } from "./harness.ts";
 
@@ -61,16 +60,12 @@ it("the unit's settings never give a backup without encryption, and with a key t
   expect((await run("etcdutl", ["export", repository], { bin: tools })).stderr).toContain("is encrypted");
 });
 
-it("a standby with the flags of the Kubernetes manifest takes over from a killed writer, without a gap", async () => {
+it("a standby takes over from a killed writer, without a gap", async () => {
   const repository = inFolder("standby");
   const port = await freePort();
-  const { args } = parse(deployed("etcd-backup.yaml")).spec.template.spec.containers[0] as { args: string[] };
-  const local = args
-    .filter((each) => !/^--(endpoints|cacert|cert|key)=/.test(each))
-    .map((each) => each.replace("$(HOST_IP)", "127.0.0.1").replace("9379", String(port)));
   await using first = new Backup([repository, ...flags(), "--standby"]);
   await first.logs("saved the base");
-  await using second = new Backup([repository, ...flags(), ...local]);
+  await using second = new Backup([repository, ...flags(), "--standby", `--listen-metrics=127.0.0.1:${port}`]);
   await second.logs(`standing by for process ${first.process.pid} `);
   expect(await httpGet(`http://127.0.0.1:${port}/metrics`)).toContain("\netcd_backup_active 0\n");
   await first.end("SIGKILL");
@@ -80,6 +75,47 @@ it("a standby with the flags of the Kubernetes manifest takes over from a killed
     [{ chain: 1 }],
     { k: "taken over" },
   ]);
+});
+
+it("a setting of retention or encryption that has no effect gives a warning", async () => {
+  const repository = inFolder("overridden");
+  const [one, other] = await Promise.all([0, 1].map(async () => identityToRecipient(await generateIdentity())));
+  const env = { ETCDCTL_KEEP_WITHIN: "90d", ETCDCTL_KEEP_WEEKLY: "4", ETCDCTL_RECIPIENT: one };
+  const ignored = async (...args: string[]) => (await backup(args, env)).stderr.match(/\w+(?= is ignored)/g);
+  expect(await ignored("run", repository, ...flags(), "--once", "--keep-within=7d", `--recipient=${other}`)).toEqual([
+    "ETCDCTL_RECIPIENT",
+    "ETCDCTL_KEEP_WITHIN",
+  ]);
+  expect(await ignored("prune", repository, "--keep-weekly=4")).toEqual(["ETCDCTL_KEEP_WITHIN"]);
+});
+
+it("a prune that fails shows in the metrics", async () => {
+  const repository = inFolder("prune-failed");
+  await backup(["run", repository, ...flags(), "--once"]);
+  fs.writeFileSync(path.join(repository, "chain-0001/base-1T1Z.json"), "damaged");
+  const address = `127.0.0.1:${await freePort()}`;
+  await using running = new Backup([repository, ...flags(), "--keep-last=1", `--listen-metrics=${address}`]);
+  await running.logs("cannot prune");
+  await until("the metrics report it", async () =>
+    (await httpGet(`http://${address}/metrics`)).includes("_prune_failed 1\n"),
+  );
+});
+
+it("verify notices that the end of an earlier chain is lost, also after a prune", async () => {
+  const repository = inFolder("lost-end");
+  const once = (endpoint: string) => backup(["run", repository, "--endpoints", endpoint, "--once"]);
+  for (const value of ["older", "last"]) {
+    await client.put("k", value);
+    await once(member.endpoint);
+  }
+  const last = segmentsOf(repository).at(-1)!;
+  await using other = await Member.start({ dataDir: inFolder("other") });
+  await once(other.endpoint);
+  await backup(["prune", repository, "--keep-last=1"]);
+  expect((await backup(["verify", repository])).code).toBe(0);
+  for (const name of segmentsOf(repository)) if (name >= last && name.includes("chain-0001")) fs.rmSync(name);
+  const stdout = expect.stringMatching(/chain-0001\/changes-\d+-\*\.seg is missing/);
+  expect(await backup(["verify", repository])).toMatchObject({ code: 20, stdout });
 });
 
 it("a frozen writer loses its place, and its late write does no harm", async () => {

@@ -131,6 +131,8 @@ export class Appender {
       if (isOther || frame.bytes.length >= JOINED_BYTES_MAX) void this.join();
       this.durable = header;
       this.storedBytes += frame.bytes.length;
+      // Frame by frame, so that the lock sees the last frame of a chain.
+      this.#lock.head = { chain: header.chain, frame: header.frame, sinceMs: header.sinceMs, untilMs: header.untilMs };
       const count = this.#unjoined.push(frame);
       const bytes = this.#unjoined.reduce((sum, each) => sum + each.bytes.length, 0);
       if (count >= JOINED_FRAMES_MAX || bytes >= JOINED_BYTES_MAX) {

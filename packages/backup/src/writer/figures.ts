@@ -10,6 +10,8 @@ export const newFigures = () => ({
   baseMs: 0,
   verifiedMs: 0,
   hasVerificationFailed: false,
+  hasPruneFailed: false,
+  baseIntervalMs: 0,
   revision: 0,
   clusterRevision: 0,
   errors: 0,

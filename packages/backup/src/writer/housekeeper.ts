@@ -29,6 +29,8 @@ export class Housekeeper implements AsyncDisposable {
   #pruned: { readonly base: Base; nextMs: number } | undefined;
   /** A base that verification could not restore. */
   damaged: Base | undefined;
+  /** Whether the last attempt to prune has failed. */
+  hasPruneFailed = false;
 
   constructor(options: HousekeeperOptions, lock: WriterLock) {
     this.#options = options;
@@ -81,8 +83,10 @@ export class Housekeeper implements AsyncDisposable {
     const pruned = { base, nextMs: performance.now() + PRUNE_RETRY_MS };
     this.#pruned = pruned;
     const { bases, objects, bytes, postponedFor } = await prune(repository, retention).catch((error: Error) => {
+      this.hasPruneFailed = true;
       throw new Error(`cannot prune: ${error.message}`, { cause: error });
     });
+    this.hasPruneFailed = false;
     if (!postponedFor) pruned.nextMs = performance.now() + PRUNE_INTERVAL_MS;
     const removed = bases.filter(({ keptAs }) => keptAs.length === 0).length;
     if (postponedFor) log(`not pruning while process ${postponedFor.pid} on ${postponedFor.host} reads the repository`);

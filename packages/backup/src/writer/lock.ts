@@ -1,10 +1,14 @@
 // One writer per repository. A writer creates the object `writers/N.json`, where N is one more than the highest so far,
-// and rewrites it at intervals. Only one can create a given N, and a writer stops when it sees a higher one.
+// and rewrites it at intervals. A writer stops when the highest object names another holder. So one of two writers stops
+// even on a service that lets both create the same N.
+import { randomUUID } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { ERROR, ExitError } from "@etcd-ts/cli";
 import {
+  endName,
   hasExited,
   isAlive,
+  JSON_BYTES_MAX,
   ownPresence,
   type Repository,
   STALE_MS,
@@ -18,7 +22,9 @@ import {
 /** Time between two refreshes. A writer also writes for no longer than this after it last saw that it has the lock. */
 const REFRESH_MS = 5_000;
 /** The same for an idle cluster, where requests cost money. */
-const IDLE = { refreshMs: 60_000, staleMs: 150_000, checkMs: 5 * 60_000 };
+const IDLE = { refreshMs: 60_000, staleMs: 150_000, checkMs: 10 * 60_000 };
+/** Services with versioning keep as few as 1,000 versions of an object, so the writer then moves on to the next N. */
+const WRITES_PER_OBJECT_MAX = 250;
 
 /** Another writer has the lock. */
 export class LockedError extends ExitError {
@@ -43,6 +49,8 @@ export async function readHolder(repository: Repository): Promise<Holder> {
 export const holderText = ({ pid, host, aliveMs }: WriterState): string =>
   `process ${pid} on ${host}, last seen at ${timeText(aliveMs)}`;
 
+const nameAfter = (name = "0"): string => writerName(Number(/\d+/.exec(name)) + 1);
+
 /** Measures time with both clocks: the monotonic one stands still while a machine sleeps, and the other may jump. */
 class Stopwatch {
   readonly #wallMs = Date.now();
@@ -55,7 +63,14 @@ class Stopwatch {
 
 export class WriterLock {
   readonly #repository: Repository;
-  readonly #name: string;
+  readonly #holder = randomUUID();
+  #name: string;
+  #writes = 0;
+  /** Refreshes run one at a time, because each may change the name. */
+  #refreshing: Promise<unknown> = Promise.resolve();
+  #head: WriterState["head"];
+  /** The markers of the chains that have ended since the last refresh. */
+  readonly #ends: string[] = [];
   #sinceRefresh = new Stopwatch();
   #sinceCheck = new Stopwatch();
   /** Whether frames were written since the last refresh, and whether that one has announced a long pause. */
@@ -63,8 +78,7 @@ export class WriterLock {
   #isIdle = false;
   /** Whether the writer before may still be running. */
   readonly wasContested: boolean;
-  /** Where the repository ends. This and the following fields are stored with each refresh. */
-  head: WriterState["head"];
+  /** This and the following fields are stored with each refresh. */
   verified: WriterState["verified"];
   ages: WriterState["ages"];
   problem: string | undefined;
@@ -72,9 +86,20 @@ export class WriterLock {
   private constructor(repository: Repository, name: string, before: WriterState | undefined) {
     this.#repository = repository;
     this.#name = name;
-    this.head = before?.head;
+    this.#head = before?.head;
     this.verified = before?.verified;
     this.wasContested = before !== undefined && !before.isStopped && !hasExited(before);
+  }
+
+  /** Where the repository ends. The state has room only for the newest chain, so an earlier one gets a marker. */
+  get head(): WriterState["head"] {
+    return this.#head;
+  }
+
+  set head(head: NonNullable<WriterState["head"]>) {
+    const before = this.#head;
+    if (before && before.chain < head.chain) this.#ends.push(endName(before.chain, before.frame));
+    this.#head = head;
   }
 
   /** @throws LockedError if another writer is alive */
@@ -89,7 +114,11 @@ export class WriterLock {
 
   /** @throws LockedError if another writer is faster */
   static async takeFrom(repository: Repository, { names, state }: Holder): Promise<WriterLock> {
-    const lock = new WriterLock(repository, writerName(Number(/\d+/.exec(names.at(-1) ?? "0")) + 1), state);
+    // The state of a writer with another repository ID cannot be read, so each would take over from the other for ever.
+    if (!state && (await repository.wasReplaced())) {
+      throw new ExitError(ERROR, `another backup has created ${repository.location} anew: start this backup again`);
+    }
+    const lock = new WriterLock(repository, nameAfter(names.at(-1)), state);
     if (!(await repository.store.create(lock.#name, lock.#state(false)))) {
       throw new LockedError(`another backup has just started to write to ${repository.location}`);
     }
@@ -104,21 +133,36 @@ export class WriterLock {
   #state(isStopped: boolean): Uint8Array {
     const { head, verified, ages, problem } = this;
     const staleMs = this.#isIdle ? IDLE.staleMs : undefined;
-    const state = { ...ownPresence(), isStopped, head, staleMs, verified, ages, problem };
+    const state = { ...ownPresence(), holder: this.#holder, isStopped, head, staleMs, verified, ages, problem };
     return this.#repository.encodeJson(state satisfies WriterState);
   }
 
-  async #check(): Promise<void> {
+  /** Returns the names of all writers' objects. */
+  async #check(): Promise<string[]> {
     const started = new Stopwatch();
     const { location, store } = this.#repository;
-    const newest = writerNames(await store.list(WRITERS)).at(-1);
+    const names = writerNames(await store.list(WRITERS));
+    const newest = names.at(-1);
     if (newest === undefined || newest < this.#name) {
       throw new Error(
         `${location} is gone, or was replaced: waiting for it; start the backup again to create a new one`,
       );
     }
-    if (newest > this.#name) throw new LockedError(`another backup has taken over ${location}`);
+    if (!(await this.#holds(newest))) throw new LockedError(`another backup has taken over ${location}`);
+    // The next object is this writer's too if only the answer to its creation was lost.
+    this.#name = newest;
     this.#sinceCheck = started;
+    return names;
+  }
+
+  async #holds(name: string): Promise<boolean> {
+    const bytes = await this.#repository.readBytes(name, JSON_BYTES_MAX);
+    try {
+      return (JSON.parse(String(bytes)) as WriterState).holder === this.#holder;
+    } catch {
+      // The next refresh repairs its own object.
+      return name === this.#name;
+    }
   }
 
   /** Call it before each write. @throws LockedError if another writer has taken over */
@@ -133,21 +177,51 @@ export class WriterLock {
     const { ms } = this.#sinceRefresh;
     if (ms < (isQuiet ? IDLE.refreshMs : REFRESH_MS)) return;
     // Writing its own state does no harm after a takeover.
-    if (isQuiet && ms < IDLE.staleMs && this.#sinceCheck.ms < IDLE.checkMs) await this.#write(false);
-    else await this.refresh();
+    const needsCheck = !isQuiet || ms >= IDLE.staleMs || this.#sinceCheck.ms >= IDLE.checkMs;
+    await this.#refresh({ isStopped: false, needsCheck });
   }
 
-  async refresh(isStopped = false): Promise<void> {
-    await this.#check();
-    await this.#write(isStopped);
+  /** @throws LockedError */
+  refresh(isStopped = false): Promise<void> {
+    return this.#refresh({ isStopped, needsCheck: true });
+  }
+
+  #refresh({ isStopped, needsCheck }: { readonly isStopped: boolean; readonly needsCheck: boolean }): Promise<void> {
+    const done = this.#refreshing.then(async () => {
+      if (needsCheck) await this.#check();
+      await this.#write(isStopped);
+    });
+    this.#refreshing = done.catch(() => {});
+    return done;
   }
 
   async #write(isStopped: boolean): Promise<void> {
     const started = new Stopwatch();
     const { store } = this.#repository;
+    for (let end = this.#ends[0]; end; end = this.#ends[0]) {
+      await store.write(end, Buffer.from("\n"));
+      this.#ends.shift();
+    }
     this.#isIdle = store.isMetered && !this.#hasWritten && this.problem === undefined;
-    await store.write(this.#name, this.#state(isStopped));
+    const state = this.#state(isStopped);
+    if (++this.#writes >= WRITES_PER_OBJECT_MAX) await this.#moveOn(state);
+    else {
+      // The service may allow even fewer versions. A directory has none, so its failure has another cause.
+      await store
+        .write(this.#name, state)
+        .catch((error) => (store.isMetered ? this.#moveOn(state) : Promise.reject(error)));
+    }
     this.#hasWritten = false;
     this.#sinceRefresh = started;
+  }
+
+  /** Takes the next name as another writer would. The last object stays, for a reader that has just listed it. */
+  async #moveOn(state: Uint8Array): Promise<void> {
+    const { store } = this.#repository;
+    const older = (await this.#check()).slice(0, -1);
+    await store.create(nameAfter(this.#name), state);
+    await this.#check();
+    this.#writes = 0;
+    await store.remove(older).catch(() => {});
   }
 }

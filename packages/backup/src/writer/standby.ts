@@ -1,5 +1,6 @@
 // Waits until the writer is gone or keeps failing, and takes its place.
 import { setTimeout as delay } from "node:timers/promises";
+import { ExitError } from "@etcd-ts/cli";
 import { hasExited, isAlive, type Repository, STALE_MS, type WriterState } from "../index.ts";
 import { type Holder, holderText, LockedError, readHolder, WriterLock } from "./lock.ts";
 import type { Cluster } from "./source.ts";
@@ -35,9 +36,9 @@ export async function standBy(options: StandbyOptions): Promise<WriterLock | und
       const before = holder;
       holder = await readAgain(repository, holder);
       readMs = performance.now();
-      const { state, names } = holder;
+      const { state } = holder;
       // A writer without a problem may need long for one large response.
-      const text = JSON.stringify([names.at(-1), state?.head, state?.problem === undefined && state?.aliveMs]);
+      const text = JSON.stringify([identityOf(holder), state?.head, state?.problem === undefined && state?.aliveMs]);
       if (text !== progress.text) progress = { text, sinceMs: readMs };
       const isStuck = readMs - progress.sinceMs >= (state?.staleMs ?? STALE_MS);
       if (!state || state.isStopped || hasExited(state) || isStuck || (!before && !isAlive(state))) {
@@ -45,8 +46,9 @@ export async function standBy(options: StandbyOptions): Promise<WriterLock | und
         return await WriterLock.takeFrom(repository, holder);
       }
       options.observe(state);
-      if (before?.names.at(-1) !== names.at(-1)) options.log(`standing by for ${holderText(state)}`);
+      if (!before || identityOf(before) !== identityOf(holder)) options.log(`standing by for ${holderText(state)}`);
     } catch (error) {
+      if (error instanceof ExitError && !(error instanceof LockedError)) throw error;
       // What has kept this process from looking may have kept the writer from working.
       progress = { text: "", sinceMs: 0 };
       if (!(error instanceof LockedError) && !stop.aborted) options.warn(error);
@@ -54,6 +56,9 @@ export async function standBy(options: StandbyOptions): Promise<WriterLock | und
   }
   return undefined;
 }
+
+/** A writer moves on to new names from time to time. One of an earlier release keeps its name, and names no holder. */
+const identityOf = ({ names, state }: Holder): string | undefined => state?.holder ?? names.at(-1);
 
 /** Needs one request as long as the same writer makes progress. */
 async function readAgain(repository: Repository, before: Holder | undefined): Promise<Holder> {

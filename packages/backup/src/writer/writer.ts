@@ -32,6 +32,7 @@ export async function writeBackup(options: WriterOptions): Promise<Outcome | und
   const { repository, isStandby, figures } = options;
   const observe = ({ head, ages, verified }: WriterState): void =>
     void Object.assign(figures, ages, { durableMs: head?.untilMs ?? 0, ...verificationFigures(verified) });
+  figures.baseIntervalMs = options.baseIntervalMs;
   for (;;) {
     const lock = isStandby ? await standBy({ ...options, observe }) : await WriterLock.acquire(repository);
     if (!lock) return undefined;
@@ -42,7 +43,7 @@ export async function writeBackup(options: WriterOptions): Promise<Outcome | und
       if (!isStandby || !(error instanceof LockedError)) throw error;
       options.log(error.message);
     } finally {
-      Object.assign(figures, { isActive: false, revision: 0, clusterRevision: 0 });
+      Object.assign(figures, { isActive: false, hasPruneFailed: false, revision: 0, clusterRevision: 0 });
       // If this fails, the next writer waits until the lock is stale.
       await lock.refresh(true).catch(() => {});
     }
@@ -62,6 +63,7 @@ async function writeWith(lock: WriterLock, options: WriterOptions): Promise<Outc
     const durableMs = lock.head?.untilMs ?? 0;
     const gaps = earlierGaps + Math.max(0, chainsBegun - (resumption.nextChain === 1 ? 1 : 0));
     Object.assign(figures, { revision, clusterRevision, durableMs, gaps, ...verificationFigures(lock.verified) });
+    figures.hasPruneFailed = housekeeper.hasPruneFailed;
     if (base) Object.assign(figures, { goodMs: durableMs, baseMs: base.timeMs });
     lock.ages = { goodMs: figures.goodMs, baseMs: figures.baseMs };
   };

@@ -2,7 +2,7 @@
 import { hasRule, type Pruned, type PruneOptions, prune, Repository, timeText } from "@etcd-ts/backup";
 import { badArgs, humanBytes, terminalText, parseSpan } from "@etcd-ts/cli";
 import type { CommandContext } from "../../context.ts";
-import { CALENDAR } from "./flags.ts";
+import { CALENDAR, warnOfOverridden } from "./flags.ts";
 import { isJson } from "./format.ts";
 
 /** People count up to three years in months, and beyond that only whole years, up to ten. */
@@ -11,6 +11,10 @@ const mayBeMonths = (count: number): boolean => count <= 36 || (count <= 120 && 
 /** Reads the flags of `keepFlags`. */
 export function retentionOf({ flags, io }: CommandContext): PruneOptions {
   const names = ["last", ...Object.keys(CALENDAR)];
+  warnOfOverridden(
+    { flags, io },
+    [...names, "within"].map((name) => `keep-${name}`),
+  );
   const counts = Object.fromEntries(names.map((name) => [name, flags.number(`keep-${name}`)]));
   const text = flags.string("keep-within");
   const withinMs = parseSpan(text);

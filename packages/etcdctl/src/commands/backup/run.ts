@@ -7,6 +7,7 @@ import { errorText } from "../../errors.ts";
 import { givenFlags } from "../../etcdutl.ts";
 import { INTERRUPTED } from "../../exit.ts";
 import { openCluster } from "./cluster.ts";
+import { warnOfOverridden } from "./flags.ts";
 import { serveMetrics } from "./metrics.ts";
 import { retentionOf } from "./prune.ts";
 import { verifyInChild } from "./verification.ts";
@@ -52,6 +53,7 @@ export async function runBackup(context: CommandContext, location: string): Prom
   if (flags.changed("recipient") && (keys.recipients.length === 0 || keys.recipients.includes(""))) {
     throw badArgs("--recipient is empty: give an age public key, or leave it out for a backup without encryption");
   }
+  warnOfOverridden(context, ["recipient"]);
   const policy = retentionOf(context);
   const verification = verificationOf(context, location);
   // A settings file may keep its private key while the verification is turned off.
