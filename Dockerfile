@@ -2,13 +2,15 @@
 # docker run --publish 2379:2379 --volume etcd:/data etcd-ts
 #
 # To use other flags, replace the whole CMD: docker run ... etcd-ts etcd --data-dir /data --name a ...
-FROM node:24-slim AS build
+ARG BASE=node:24-slim
+
+FROM ${BASE} AS build
 WORKDIR /src
 COPY . .
 RUN npm ci
 RUN npm pack --workspace etcd-ts --ignore-scripts=false
 
-FROM node:24-slim
+FROM ${BASE}
 COPY --from=build /src/etcd-ts-*.tgz /tmp/etcd-ts.tgz
 RUN npm install --global --ignore-scripts /tmp/etcd-ts.tgz \
  && rm -rf /tmp/etcd-ts.tgz ~/.npm \

@@ -1,58 +1,55 @@
 #!/usr/bin/env bash
-# Runs the Dockerfile without Docker: each stage uses a copy-on-write view of this machine instead of the base image.
-# Then starts the container's command in a network of its own, waits for the health check, and writes a key. Needs
-# Linux, root, Node and npm; everything disappears with the process.
+# Builds the Dockerfile with buildah, on a stand-in for its base image: a minimal Debian with this machine's Node and npm.
+# Then starts the image's command in a network of its own, waits for its health check, and runs a backup in the image.
+# Needs root on Debian, buildah, debootstrap and iproute2.
+#
+#   scripts/try-dockerfile.sh [DEBIAN]    DEBIAN: a folder that debootstrap has filled; by default a new one
 set -euo pipefail
 cd "$(dirname "$0")/.."
-if [ "${1-}" != inside ]; then exec unshare --mount --pid --fork --kill-child "$0" inside; fi
-mount -t tmpfs none /mnt
+if [ -z "${TRY_FOLDER-}" ]; then
+  TRY_FOLDER=$(mktemp -d)
+  export TRY_FOLDER
+  trap 'rm -rf "$TRY_FOLDER"' EXIT
+  # All mounts and processes end with these namespaces.
+  unshare --mount --pid --fork --mount-proc --kill-child "$0" "$@"
+  exit
+fi
+export BUILDAH_ISOLATION=chroot
+buildah() { command buildah --root "$TRY_FOLDER/images" --runroot "$TRY_FOLDER/run" --storage-driver overlay "$@"; }
 
-# Runs a command in the current stage: in_stage USER FOLDER COMMAND...
-in_stage() {
-  chroot "$root" setpriv --reuid "$1" --regid "$1" --clear-groups --reset-env \
-    env PATH="$PATH" bash -euc 'cd "$0"; exec "$@"' "${@:2}"
-}
+debian=${1:-$TRY_FOLDER/debian}
+if [ ! -d "$debian" ]; then
+  mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Origin: Debian' 'Label: Debian' | sed -n 1p)
+  debootstrap --variant=minbase --include=libstdc++6,libatomic1 trixie "$debian" "$mirror" > /dev/null
+fi
+base=$(buildah from scratch)
+root=$(buildah mount "$base")
+cp -a "$debian/." "$root"
+cp "$(realpath "$(command -v node)")" "$root/usr/local/bin/node"
+mkdir -p "$root/usr/local/lib/node_modules"
+cp -a "$(dirname "$(realpath "$(command -v npm)")")/.." "$root/usr/local/lib/node_modules/npm"
+ln -s ../lib/node_modules/npm/bin/npm-cli.js "$root/usr/local/bin/npm"
+chroot "$root" useradd --create-home --uid 1000 node
+# The build reaches npm's registry as this machine does.
+mkdir -p "$root/etc/ssl"
+cat /etc/ssl/certs/ca-certificates.crt ${NODE_EXTRA_CA_CERTS:+"$NODE_EXTRA_CA_CERTS"} > "$root/etc/ssl/machine.crt"
+buildah config --env PATH=/usr/local/bin:/usr/bin:/bin --env NODE_EXTRA_CA_CERTS=/etc/ssl/machine.crt \
+  --env npm_config_registry="$(npm config get registry)" "$base"
+buildah commit --quiet --rm --disable-compression "$base" stand-in
 
-new_stage() {
-  root=/mnt/$1/root user=root folder=/
-  mkdir -p "/mnt/$1"/{root,upper,work}
-  mount -t overlay overlay -o "lowerdir=/,upperdir=/mnt/$1/upper,workdir=/mnt/$1/work" "$root"
-  mount -t proc proc "$root/proc"
-  mount --rbind /dev "$root/dev"
-  # The user of the base image.
-  chroot "$root" sh -c 'id node || useradd --create-home node' > /mnt/log 2>&1
-}
+buildah build --pull-never --format docker --build-arg BASE=localhost/stand-in --tag etcd-ts .
 
-while read -r step rest; do
-  echo "== $step $rest"
-  case $step in
-    FROM) new_stage "${rest##* }" ;;
-    WORKDIR) folder=$rest && mkdir -p "$root$folder" ;;
-    USER) user=$rest ;;
-    COPY)
-      if [[ $rest =~ ^--from=([a-z]+)\ ([^ ]+)\ ([^ ]+)$ ]]; then
-        cp /mnt/"${BASH_REMATCH[1]}"/root${BASH_REMATCH[2]} "$root${BASH_REMATCH[3]}"
-      else
-        git ls-files -z | xargs -0 cp --parents --target-directory "$root$folder"
-      fi
-      ;;
-    RUN) in_stage "$user" "$folder" bash -euc "$rest" ;;
-    HEALTHCHECK) health=${rest#*CMD } ;;
-    CMD) command=$rest ;;
-    VOLUME | EXPOSE) ;;
-    *) echo "unknown step $step" && exit 1 ;;
-  esac
-done < <(sed -e '/^#/d' -e ':a' -e '/\\$/{N;s/\\\n//;ba' -e '}' -e '/^$/d' Dockerfile)
-
-# The container.
-words() { node -p 'JSON.parse(process.argv[1]).join("\n")' "$1"; }
-mapfile -t server < <(words "$command")
-mapfile -t check < <(words "$health")
-export -f in_stage
-export root user folder
+container=$(buildah from --pull-never localhost/etcd-ts)
+setting() { buildah inspect --type image localhost/etcd-ts | node -p "JSON.parse(fs.readFileSync(0)).Docker.config.$1.join('\n')"; }
+mapfile -t server < <(setting Cmd)
+mapfile -t check < <(setting 'Healthcheck.Test.slice(1)')
+export -f buildah
+export container
 unshare --net bash -euc '
   ip link set lo up
-  in_stage "$user" "$folder" "${@:2:$1}" > /mnt/log 2>&1 &
-  for _ in {1..60}; do in_stage "$user" "$folder" "${@:$1+2}" 2> /dev/null && break; sleep 1; done
-  in_stage "$user" "$folder" etcdctl put foo bar || { tail -3 /mnt/log; exit 1; }
+  inside() { buildah run "$container" -- "$@"; }
+  inside "${@:2:$1}" > "$TRY_FOLDER/server.log" 2>&1 &
+  for _ in {1..60}; do inside "${@:$1+2}" 2> /dev/null && break; sleep 1; done
+  inside etcdctl put foo bar || { tail -3 "$TRY_FOLDER/server.log"; exit 1; }
+  inside sh -c "etcdctl backup run /tmp/backup --once && etcdctl backup verify /tmp/backup"
 ' _ "${#server[@]}" "${server[@]}" "${check[@]}"
