@@ -3,20 +3,40 @@ import { spawn, spawnSync } from "node:child_process";
 import fs from "node:fs";
 import path from "node:path";
 import { expect, it } from "vitest";
-import { Member, must, ourBin, repoRoot, temporaryFolder, until } from "../harness/processes.ts";
+import { Member, must, repoRoot, temporaryFolder, until } from "../harness/processes.ts";
 
 const has = (program: string): boolean => spawnSync(program, ["--version"]).status === 0;
 
 const UNITS = ["etcd.service", "etcd-backup.service"];
 const deployed = (name: string): string => fs.readFileSync(path.join(repoRoot, "deploy", name), "utf8");
 
-it("the backup's unit has no setting or specifier that systemd 239 lacks", () => {
-  const known =
-    `Description Wants After WantedBy Environment EnvironmentFile ExecStart Restart RestartSec DynamicUser UMask
-    StateDirectory StateDirectoryMode CapabilityBoundingSet PrivateDevices ProtectHome RestrictAddressFamilies
-    SystemCallFilter SystemCallErrorNumber`.split(/\s+/);
-  const lines = deployed("etcd-backup.service").match(/^\w+=.*/gm)!;
-  expect(lines.filter((line) => !known.includes(line.split("=")[0]!) || line.includes("%"))).toEqual([]);
+it.each(UNITS)("%s needs no setting or specifier that systemd 239 lacks", (name) => {
+  const known = `Description Wants After WantedBy RequiresMountsFor Type NotifyAccess Environment EnvironmentFile ExecStart
+    ExecStartPre ExecStopPost SyslogIdentifier TimeoutStartSec Restart RestartSec LimitNOFILE DynamicUser UMask RuntimeDirectory
+    CacheDirectory CacheDirectoryMode ReadWritePaths TemporaryFileSystem BindPaths CapabilityBoundingSet LockPersonality
+    PrivateDevices ProtectControlGroups ProtectHome ProtectKernelModules ProtectKernelTunables RestrictAddressFamilies
+    RestrictNamespaces RestrictRealtime SystemCallArchitectures SystemCallFilter SystemCallErrorNumber`;
+  // systemd 239 ignores these with a warning. They only harden the sandbox.
+  const optional = "ProtectClock ProtectHostname ProtectKernelLogs ProtectProc";
+  const settings = deployed(name).match(/^\w+(?==)/gm)!;
+  expect(settings.filter((each) => !`${known} ${optional}`.split(/\s+/).includes(each))).toEqual([]);
+  expect(deployed(name).replaceAll(/%[%H]/g, "")).not.toContain("%");
+});
+
+it.each([
+  ["member", "/var/lib/etcd"],
+  ["default/member", "/var/lib/etcd/default"],
+  ["default.etcd/member", "/var/lib/etcd/default.etcd"],
+  ["lost+found", "/var/lib/etcd"],
+])("the server's unit takes a folder with %s for the data directory %s", (content, chosen) => {
+  using folder = temporaryFolder("unit");
+  const local = (text: string): string => text.replaceAll("/var/lib/etcd", path.join(folder.path, "data"));
+  fs.mkdirSync(local(`/var/lib/etcd/${content}`), { recursive: true });
+  fs.writeFileSync(path.join(folder.path, "etcd"), '#!/bin/sh\nprintf %s "$ETCD_DATA_DIR"', { mode: 0o755 });
+  const script = /^ExecStart=\/bin\/sh -c '([^']*)'$/m.exec(deployed("etcd.service"))![1]!;
+  const env = { PATH: folder.path, ETCD_DATA_DIR: local("/var/lib/etcd") };
+  const { stdout } = spawnSync("/bin/sh", ["-c", local(script.split("$$").join("$"))], { env, encoding: "utf8" });
+  expect(stdout).toBe(local(chosen));
 });
 
 it.each([
@@ -35,10 +55,7 @@ it.each([
 });
 
 it.skipIf(!has("systemd-analyze")).each(UNITS)("systemd-analyze verify accepts deploy/%s", (name) => {
-  using folder = temporaryFolder("unit");
-  const unit = path.join(folder.path, name);
-  // systemd resolves a bare program name only in system folders, so use an absolute path.
-  fs.writeFileSync(unit, deployed(name).replace(/^ExecStart=(?!\/)/m, `ExecStart=${ourBin}/`));
+  const unit = path.join(repoRoot, "deploy", name);
   const { status, stderr } = spawnSync("systemd-analyze", ["verify", unit], { encoding: "utf8" });
   expect([status, stderr]).toEqual([0, ""]);
 });
