@@ -1,0 +1,5 @@
+cluster a
+etcdctl backup run repository --once
+
+#> "  revision 1 (last, weekly, recent)\nStays: "
+#> "Would remove 0 of 1 bases"
