@@ -170,6 +170,8 @@ it("a restore takes the quota from the backup, and snapshot save --from writes a
   expect(JSON.parse(fs.readFileSync(path.join(repository, `${base}`), "utf8")).quotaBytes).toBe(5_000_000);
   const { stderr } = await run("etcdutl", ["snapshot", "save", saved, "--from", repository, "--to-revision=2"]);
   expect(stderr).not.toContain("deprecated");
+  for (const name of ["-", saved])
+    expect((await run("etcdutl", ["snapshot", "save", name, "--from", saved])).code).toBe(128);
   const dataDir = path.join(folder.path, "new");
   await must("etcdutl", ["snapshot", "restore", saved, "--data-dir", dataDir], { bin });
   await using restored = await Member.start({ bin, dataDir });

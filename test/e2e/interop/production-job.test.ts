@@ -60,7 +60,9 @@ it.skipIf(!realBin)(
       expect(await beside("base", () => backup.logs("saved the base"))).toEqual([]);
       expect(await beside("save", () => ctl("snapshot save saved.db", urls.slice(0, 1)))).toEqual([]);
       // A write fails if it reaches a member that is stopped, or that stays blocked for more than etcd's 7 s.
-      await beside("online defrag", () => ctl("defrag --cluster --when size>0 --move-leader"));
+      await beside("online defrag", async () => {
+        expect(await ctl("defrag --cluster --when size>0 --move-leader")).toContain("on 3 of 3 members");
+      });
       const byEtcd = Math.max(...(await dbSizes()));
       await beside("offline defrag", async () => {
         for (const i of urls.keys()) await members.restart(i, () => utl("defrag", `--data-dir=old-${i}`));

@@ -39,8 +39,7 @@ export function defragmentSteps(
     const startMs = performance.now();
     try {
       await untilCompacted(cluster.connected, endpoint);
-      const onWaiting = (): void => log(terminalText(`${endpoint}: waiting until it has sent a snapshot`));
-      await untilSnapshotsEnd(cluster.connected, endpoint, onWaiting);
+      await untilSnapshotsEnd(cluster.connected, endpoint, log);
       // Both may have taken minutes, in which another voter can have failed.
       if (performance.now() - startMs > RECHECK_AFTER_MS) await cluster.healthy(allVotersAnswer);
       await prepare?.(voter, found);

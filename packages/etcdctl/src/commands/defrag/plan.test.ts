@@ -88,3 +88,18 @@ test("defrag refuses rules without --cluster, and percentages of an unknown quot
   expect(err).toContain("does not report its quota");
   expect(changes(calls)).toEqual([]);
 });
+
+test("defrag --when does not let etcd enlarge a tight database beyond its quota, and fails if that happens anyway", async () => {
+  const withSizes = (freeBytes: number) => {
+    const cluster = fakeCluster({}, 1_200_000);
+    const Status: Answers[string] = (...args) => {
+      const status = cluster["Status"]?.(...args) as { dbSize: number };
+      return { ...status, dbSizeInUse: status.dbSize - freeBytes, dbSizeQuota: 1_100_000 };
+    };
+    return etcdctl(defrag("--when", "size > 80%"), { answers: { ...cluster, Status } });
+  };
+  const tight = await withSizes(4096);
+  expect([tight.exit, changes(tight.calls), tight.err]).toEqual([0, [], expect.stringContaining("Skipping http")]);
+  const { exit, err } = await withSizes(100_000);
+  expect([exit, err]).toEqual([1, expect.stringContaining("takes 1.2 MB, and its quota is 1.1 MB")]);
+});

@@ -1,12 +1,16 @@
-import { alignColumns, ERROR, ExitError, humanBytes, percent, terminalText } from "@etcd-ts/cli";
-import { needsQuota, type Rule } from "@etcd-ts/formats/defrag-rule";
+import { alignColumns, ERROR, ExitError, exitSilently, humanBytes, percent, terminalText } from "@etcd-ts/cli";
+import { type DatabaseSizes, needsQuota, type Rule } from "@etcd-ts/formats/defrag-rule";
 import { Maintenance } from "@etcd-ts/client/wire";
 import type { CommandContext } from "../../context.ts";
 import { defragmentSteps, learnerNotes } from "../../maintenance/defragment.ts";
-import { untilCompacted } from "../../maintenance/idle.ts";
+import { isOwnServer, untilCompacted, untilSnapshotsEnd } from "../../maintenance/idle.ts";
 import { allVotersAnswer, MaintainedCluster } from "../../maintenance/plan.ts";
 import type { Answering, Survey } from "../../maintenance/survey.ts";
 import { quotaBytes } from "../../cluster/quota.ts";
+
+/** etcd fills its pages less than `etcdutl` does. Rewriting our file can make it up to half as large again. */
+const isTight = ({ size, free, quota }: DatabaseSizes): boolean =>
+  free < 0.02 * size && size < quota && 1.5 * size > quota;
 
 /**
  * Runs `defrag --cluster` with --when, --pause, --move-leader or --dry-run: chooses members, prints the plan and,
@@ -21,18 +25,30 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
   const { client, timeoutMs } = cluster.connected;
   const found = await cluster.validate(allVotersAnswer, async ({ voters }) => {
     // The sizes are final only then.
-    await Promise.all(voters.map(({ endpoint }) => untilCompacted(cluster.connected, endpoint)));
+    const settle = async ({ endpoint }: Answering): Promise<void> => {
+      await untilCompacted(cluster.connected, endpoint);
+      if (!flags.bool("dry-run"))
+        await untilSnapshotsEnd(cluster.connected, endpoint, (line) => io.err.write(`${line}\n`));
+    };
+    await Promise.all(voters.map(settle));
   });
   const plan = await Promise.all(
     found.voters.map(async (voter) => {
       const { dbSize: size, dbSizeInUse: used } = voter.status;
-      const quota = needsQuota(flags.string("when")) ? await quotaBytes(cluster.connected, voter) : Number.NaN;
-      if (quota === undefined) {
+      const reported = await quotaBytes(cluster.connected, voter);
+      if (reported === undefined && needsQuota(flags.string("when"))) {
         const text = `${terminalText(voter.endpoint)} does not report its quota: compare the size with bytes instead`;
         throw new ExitError(ERROR, text);
       }
-      const free = size - used;
-      return { voter, size, free, isChosen: rule({ size, used, free, quota }) };
+      const sizes = { size, used, free: size - used, quota: reported ?? Number.NaN };
+      const mayOverflow = rule(sizes) && isTight(sizes) && !(await isOwnServer(cluster.connected, voter.endpoint));
+      if (mayOverflow) {
+        io.err.write(
+          `Skipping ${terminalText(voter.endpoint)}: it has almost nothing to release, and etcd's defragmentation can enlarge ` +
+            "a tightly packed database beyond its quota.\n",
+        );
+      }
+      return { voter, ...sizes, isChosen: rule(sizes) && !mayOverflow };
     }),
   );
   const chosen = plan.filter(({ isChosen }) => isChosen);
@@ -75,4 +91,15 @@ export async function defragmentByPlan(context: CommandContext, rule: Rule): Pro
   const released = defragmented.reduce((sum, { beforeBytes, afterBytes }) => sum + beforeBytes - afterBytes, 0);
   const text = `released ${humanBytes(Math.max(0, released))} on ${done.size} of ${found.members.length} members\n`;
   printer.print("report", { text, json: { ...json, defragmented, releasedBytes: released } });
+  let hasOutgrown = false;
+  for (const { voter, size, quota } of plan) {
+    const after = done.get(voter.member.id)?.afterBytes ?? size;
+    if (!(after >= quota)) continue;
+    hasOutgrown ||= size < quota;
+    io.err.write(
+      `Warning: ${terminalText(voter.endpoint)} takes ${humanBytes(after)}, and its quota is ${humanBytes(quota)}. It refuses writes ` +
+        "until you run `etcdctl space recover`, or raise --quota-backend-bytes.\n",
+    );
+  }
+  if (hasOutgrown) throw exitSilently(ERROR, "a member has outgrown its quota");
 }

@@ -27,11 +27,13 @@ function quotaOf(
   return { bytes, text: `${name} of ${humanBytes(bytes)}` };
 }
 
-/** Shows the size on a terminal, and warns everywhere if it exceeds the quota. */
+/** Shows the size on a terminal and in a dry run, and warns everywhere if it exceeds the quota. */
 export function reportSize(context: CommandContext, dbSize: number, chosen: Chosen | undefined): void {
   const { command, flags, io } = context;
   const quota = quotaOf(context, chosen);
-  const isDone = command.name() === "restore" && !flags.bool("dry-run");
+  const isRestore = command.name() === "restore";
+  const isDryRun = isRestore && flags.bool("dry-run");
+  const isDone = isRestore && !isDryRun;
   const size = `the restored database ${isDone ? "takes" : "will take"} ${humanBytes(dbSize)}`;
   if (quota.bytes > 0 && dbSize >= quota.bytes) {
     const remedy = flags.bool("compact") ? "Start" : "Add --compact to leave out the history, or start";
@@ -39,7 +41,7 @@ export function reportSize(context: CommandContext, dbSize: number, chosen: Chos
       `Warning: ${size}, more than ${quota.text}. With that quota, the member refuses writes (NOSPACE). ` +
         `${remedy} all members with a larger --quota-backend-bytes.\n`,
     );
-  } else if (io.err.isTerminal) {
+  } else if (io.err.isTerminal || isDryRun) {
     const share = quota.bytes > 0 ? `, ${percent(dbSize, quota.bytes)} of ${quota.text}` : "";
     io.err.write(`${size.replace(/^t/, "T")}${share}.\n`);
   }

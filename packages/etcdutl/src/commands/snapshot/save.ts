@@ -1,5 +1,6 @@
+import path from "node:path";
 import { badArgs, flag, momentFlags, onlyArgument, revisionFlag } from "@etcd-ts/cli";
-import { saveSnapshot } from "@etcd-ts/server/storage";
+import { identifyDatabase, saveSnapshot } from "@etcd-ts/server/storage";
 import { command } from "../../context.ts";
 import { printDone } from "../../print.ts";
 import { runJob } from "../../run-job.ts";
@@ -32,6 +33,11 @@ export const snapshotSave = () =>
         throw badArgs("In order to download snapshot use: `etcdctl snapshot save ...`");
       if (dataDir !== "" && from !== "") throw badArgs("use either --data-dir or --from");
       const snapshotPath = onlyArgument(args, "snapshot save requires exactly one argument");
+      if (from !== "" && snapshotPath === "-")
+        throw badArgs("--from writes a file, and cannot write to standard output");
+      if (from !== "" && path.resolve(from) === path.resolve(snapshotPath)) {
+        throw badArgs(`${from} is both the source and the new file: choose another name`);
+      }
       const options = { dataDir, snapshotPath, logger, compacts: flags.bool("compact") };
       const save = (databasePath?: string) =>
         runJob(context, (job) => saveSnapshot({ ...job, ...options, databasePath }));
@@ -40,6 +46,9 @@ export const snapshotSave = () =>
         from === ""
           ? { saved: await save(), chosen: undefined }
           : await withDatabase(context, from, { wrongHash: "refuse", takesDataDir: true }, async (file, chosen) => {
+              if (!identifyDatabase(file).hasHash && file === from) {
+                context.io.err.write(`Warning: ${from} has no sha256, so damage to its values cannot be detected.\n`);
+              }
               return { saved: await save(file), chosen };
             });
       reportSize(context, saved.sizeBytes, chosen);

@@ -3,7 +3,7 @@ import path from "node:path";
 import { assert } from "../../lib/assert.ts";
 import { latestRevision } from "../bolt/hash.ts";
 import { openBolt } from "../bolt/reader.ts";
-import { type FileSystem, systemFiles } from "../file-system.ts";
+import { type FileSystem, hasCode, systemFiles } from "../file-system.ts";
 import { convert } from "./convert.ts";
 import { jobOf } from "./job.ts";
 import type { Store } from "./store.ts";
@@ -59,7 +59,9 @@ export async function importStore(
     return { revision, rows };
   } catch (error) {
     await files.removeTree(temporary);
-    throw error;
+    if (!hasCode(error, "ENOSPC")) throw error;
+    const text = `cannot convert ${source.path} to ${backendPath}: no space left on device; the new file needs up to twice the old one's size`;
+    throw Object.assign(new Error(text, { cause: error }), { code: "ENOSPC" });
   }
 }
 

@@ -44,9 +44,8 @@ export async function restoreCluster(options: ClusterRestoreOptions) {
   const inGivenOrder = cluster.flatMap(([name]) => members.filter((member) => member.name === name));
   const withDirs = inGivenOrder.map((member) => ({ ...member, dataDir: path.join(options.dataDir, member.name) }));
   const result = { clusterId, revision, backend, dbSize, alarms, members: withDirs };
-  const perMember = options.compacts
-    ? dbSize
-    : bytesToWrite({ path: snapshotPath, from: kindOfFile(snapshotPath), to: backend });
+  const perMember =
+    backend === "bbolt" ? dbSize : bytesToWrite({ path: snapshotPath, from: kindOfFile(snapshotPath), to: backend });
   requireSpace(dataDir, cluster.length * perMember, options);
   if (isDryRun) return { ...result, pendingChown: undefined };
 

@@ -122,17 +122,18 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
       dbSize,
       alarms,
     });
-    // The size without the history is not known yet.
-    const neededBytes = options.compacts
-      ? 0
-      : bytesToWrite({ path: options.snapshotPath, from: kind, to: options.backend });
-    requireSpace(dataDir, neededBytes, options);
+    const plan = (): number => {
+      using store = openStore(options.snapshotPath, kind);
+      return plannedDbSize(keptRows(store, options), { to: "bbolt" });
+    };
+    const estimate = bytesToWrite({ path: options.snapshotPath, from: kind, to: options.backend });
+    requireSpace(dataDir, estimate, options, options.backend === "bbolt" ? plan : undefined);
     if (isDryRun) {
       await snapshot.verified();
       using store = openStore(options.snapshotPath, kind);
       const latest = revisionToBump(store, options);
-      const plan = { to: options.backend, changes: changesFor({ options, cluster }, store, latest) };
-      const dbSize = plannedDbSize(keptRows(store, options), plan);
+      const planned = { to: options.backend, changes: changesFor({ options, cluster }, store, latest) };
+      const dbSize = plannedDbSize(keptRows(store, options), planned);
       return result({ latest, sizeBytes: snapshot.bytes, dbSize, alarms: alarmsOf(store) });
     }
     const database = await fresh.withCleanup(() => build({ options, cluster, fresh, job, snapshot }));

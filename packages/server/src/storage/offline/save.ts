@@ -9,7 +9,7 @@ import { lockForReading } from "../data-dir/lock.ts";
 import { writeAndSync } from "../pages/page-output.ts";
 import { refuseIfBehindLog } from "./behind-log.ts";
 import { withoutHistory } from "./compact.ts";
-import { convert } from "../convert/convert.ts";
+import { convert, plannedDbSize } from "../convert/convert.ts";
 import { OfflineError } from "../convert/errors.ts";
 import { type Job, type JobOptions, jobOf } from "../convert/job.ts";
 import { type BackendKind, backendKind, databaseFile, refuseIfUnusedIsNewer } from "../convert/member-dir.ts";
@@ -66,11 +66,12 @@ async function write(source: string, kind: BackendKind, options: SaveOptions) {
   const folder = folderOf(snapshotPath);
   using store = openStore(source, kind);
   try {
-    if (!options.compacts) requireSpace(folder, bytesToWrite({ path: source, from: kind, to: "bbolt" }), options);
+    const kept = options.compacts ? withoutHistory(store) : store;
+    const estimate = bytesToWrite({ path: source, from: kind, to: "bbolt" });
+    requireSpace(folder, estimate, options, () => plannedDbSize(kept, { to: "bbolt" }));
     logger.info("saving snapshot", { path: snapshotPath, "data-dir": options.dataDir });
     const revision = latestRevision(store) ?? 0;
     const work = { path: temporary, job, what: "saving" };
-    const kept = options.compacts ? withoutHistory(store) : store;
     const { sizeBytes, hash } = await convert(kept, { ...work, to: "bbolt", wantsHash: true });
     await appendHash(temporary, sizeBytes, job);
     job.signal?.throwIfAborted();

@@ -58,10 +58,15 @@ export function nearestExisting(dir: string): string {
   return nearest;
 }
 
-/** Throws if the disk of `dir` is too full for the command. */
-export function requireSpace(dir: string, neededBytes: number, options: JobOptions): void {
+/**
+ * Throws if the disk of `dir` is too full for the command.
+ * @param plan returns the exact size of the new database. It reads all rows, so it is called only if the estimate is too high
+ */
+export function requireSpace(dir: string, estimatedBytes: number, options: JobOptions, plan?: () => number): void {
   const free = (options.freeBytes ?? freeBytesOf)(nearestExisting(dir));
-  if (free === undefined || free >= neededBytes) return;
+  if (free === undefined || free >= estimatedBytes) return;
+  const neededBytes = plan ? Math.min(estimatedBytes, plan() + MARGIN_BYTES) : estimatedBytes;
+  if (free >= neededBytes) return;
   throw new OfflineError(
     `not enough space on the disk of ${dir}: ${humanBytes(neededBytes)} are needed, ${humanBytes(free)} are free`,
   );
