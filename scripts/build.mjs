@@ -16,11 +16,11 @@ import { createHash } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
 import { rolldown } from "rolldown";
-import { writeCommonJs } from "./commonjs.mjs";
-import { licensesOf } from "./licenses.mjs";
-import { bundlePage } from "./page.mjs";
-import { programNames } from "./program-names.mjs";
-import { moduleSideEffects, quickStartPlugins } from "./quick-start.mjs";
+import { writeCommonJs } from "./build/commonjs.mjs";
+import { licensesOf } from "./build/licenses.mjs";
+import { bundlePage } from "./build/page.mjs";
+import { programNames } from "./build/program-names.mjs";
+import { moduleSideEffects, quickStartPlugins } from "./build/quick-start.mjs";
 
 const root = path.dirname(import.meta.dirname);
 const variant = ["failpoints", "grpc-js", "standalone"].find((name) => process.argv.includes(`--${name}`));
@@ -53,7 +53,7 @@ const alias = variant === "grpc-js" ? { "./grpc/server.ts": reference } : {};
 const onlyEverydayCommands = {
   name: "only-everyday-commands",
   load: {
-    filter: { id: /etcdctl[\\/]src[\\/](?:program|complete|commands[\\/]get-from-source)\.ts$/ },
+    filter: { id: /etcdctl[\\/]src[\\/](?:program|complete|commands[\\/](?:get-from-source|del-preview))\.ts$/ },
     handler: () => "export {};",
   },
 };
@@ -139,7 +139,7 @@ function keepChunksOf(previous, next) {
 /** Copies the launchers and the unbundled modules into the published package. */
 function addFilesOfPackage() {
   if (!isAtRoot) fs.cpSync(path.join(root, "bin"), path.join(published, "bin"), { recursive: true });
-  fs.cpSync(path.join(root, "scripts", "first-screen.mjs"), path.join(out, "first-screen.mjs"));
+  fs.cpSync(path.join(published, "src", "first-screen.mjs"), path.join(out, "first-screen.mjs"));
   fs.cpSync(path.join(published, "src", "member.mjs"), path.join(out, "member.mjs"));
 }
 

@@ -58,8 +58,7 @@ function sourceHash() {
       hash.update(`${path.relative(root, file)} ${stat.size} ${stat.mtimeMs}\n`);
     }
   };
-  for (const name of ["build.mjs", "page.mjs", "program-names.mjs", "quick-start.mjs"])
-    visit(path.join(root, "scripts", name));
+  for (const name of ["build.mjs", "build"]) visit(path.join(root, "scripts", name));
   visit(path.join(root, "package.json"));
   for (const name of fs.readdirSync(path.join(root, "packages")).sort()) {
     const folder = path.join(root, "packages", name, "src");

@@ -3,7 +3,7 @@
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { ensure, root } from "./ensure.mjs";
-import { startServer } from "./first-screen.mjs";
+import { startServer } from "../packages/etcd-ts/src/first-screen.mjs";
 
 try {
   ensure();

@@ -6,8 +6,8 @@ import { builtinModules } from "node:module";
 import path from "node:path";
 import { rolldown } from "rolldown";
 import { esmExternalRequirePlugin } from "rolldown/plugins";
-import { writeCommonJs } from "../../scripts/commonjs.mjs";
-import { licensesOf } from "../../scripts/licenses.mjs";
+import { writeCommonJs } from "../../scripts/build/commonjs.mjs";
+import { licensesOf } from "../../scripts/build/licenses.mjs";
 
 const root = import.meta.dirname;
 const dist = process.argv[2] ?? path.join(root, "dist");

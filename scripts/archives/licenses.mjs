@@ -3,7 +3,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import { root } from "../ensure.mjs";
-import { licensesOf } from "../licenses.mjs";
+import { licensesOf } from "../build/licenses.mjs";
 import { withDependencies } from "./packages.mjs";
 
 /** Where Debian and Ubuntu keep the texts that are too long for bun-notice.txt. */

@@ -1,5 +1,5 @@
 // The content of a frame before compression: a sequence of records, each a byte for its kind, a length, and its bytes.
-import { ByteReader, type Pieces } from "./byte-reader.ts";
+import { ByteStream, type Pieces } from "@etcd-ts/cli";
 import { RECORD_BYTES_MAX } from "./limits.ts";
 
 const REVISION = 1;
@@ -79,7 +79,7 @@ export class ContentWriter {
 
 /** Yields the records, as many at a time as the stream delivers. @throws RangeError */
 export async function* decodeContent(pieces: Pieces): AsyncGenerator<Recorded[]> {
-  await using reader = new ByteReader(pieces);
+  await using reader = new ByteStream(pieces);
   let change: Change | undefined;
   for (let needed = RECORD_START_BYTES; await reader.fill(needed); ) {
     const content = reader.buffered;

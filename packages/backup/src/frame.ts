@@ -1,8 +1,7 @@
 // A segment is a sequence of frames. A frame has a readable header, compressed and perhaps encrypted content, and a
 // checksum. So the writer can continue a chain and join segments without the secret key.
 import { createHash } from "node:crypto";
-import { Spool } from "@etcd-ts/cli";
-import { ByteReader, type Pieces } from "./byte-reader.ts";
+import { ByteStream, type Pieces, Spool } from "@etcd-ts/cli";
 import { BUFFERED_BYTES_MAX, JSON_BYTES_MAX } from "./limits.ts";
 import type { Coverage } from "./names.ts";
 import { UnusableObjectError } from "./store/object-store.ts";
@@ -70,7 +69,7 @@ export function encodeFrame(header: FrameHeader, content: Uint8Array): { bytes: 
 /** Yields the intact frames of a segment, and throws at the first other one. @param path for messages */
 export async function* decodeFrames(segment: Pieces, path: string): AsyncGenerator<Frame> {
   const damaged = (problem: string) => new UnusableObjectError(`${path} is damaged: ${problem}`);
-  await using reader = new ByteReader(segment);
+  await using reader = new ByteStream(segment);
   if (!(await reader.fill(1))) throw damaged("it is empty");
   for (let at = 0; await reader.fill(1); ) {
     const hasStart = (await reader.fill(START_BYTES)) && MAGIC.equals(reader.buffered.subarray(0, 4));

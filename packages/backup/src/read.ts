@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { createGunzip, gunzipSync } from "node:zlib";
-import type { Pieces } from "./byte-reader.ts";
+import type { Pieces } from "@etcd-ts/cli";
 import { type Base, readCatalog, type Span } from "./catalog.ts";
 import { type Change, decodeContent, type Recorded } from "./content.ts";
 import { decodeFrames, type Frame } from "./frame.ts";

@@ -1,6 +1,6 @@
 // Compares two values: JSON and Kubernetes objects by field, regardless of layout and order, and text line by line.
 import { isUtf8 } from "node:buffer";
-import { diffArrays } from "diff";
+import { diffArrays } from "diff/lib/diff/array.js";
 import type { Colors } from "./color.ts";
 import { DIFF_DEPTH_MAX, DIFF_PATH_CHARS_MAX } from "./limits.ts";
 import { terminalText } from "./terminal-text.ts";

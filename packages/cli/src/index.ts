@@ -1,4 +1,5 @@
 export { onlyArgument, parseArgument } from "./arguments.ts";
+export { ByteStream, type Pieces } from "./byte-stream.ts";
 export { inheritedDescriptors, openChild } from "./child.ts";
 export { type Colors, noColors, openColors } from "./color.ts";
 export { type AnyCommand, Command, FlagError, type Program, UnknownCommandError } from "./command.ts";

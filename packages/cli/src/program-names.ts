@@ -1,5 +1,5 @@
 // The names under which the two tools are installed, such as `etcdctl-ts` and `etcdutl-ts` beside a stock etcd. In the
-// bundles, every command in a text uses them: see scripts/program-names.mjs.
+// bundles, every command in a text uses them: see scripts/build/program-names.mjs.
 import path from "node:path";
 
 /** Tells the name to the `etcdutl` that `etcdctl` starts. */

@@ -33,7 +33,9 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 
 ## Input
 
-\`snapshot restore\`, \`snapshot status\`, \`verify\`, \`hashkv\`, \`ls\`, \`get\`, \`export\`, \`diff\` and \`space\` tell a file by its content,
+A \`<source>\` is a snapshot, the data directory of a stopped member, or a backup repository: see [sources](../operating/sources.md).
+
+\`snapshot restore\`, \`snapshot status\`, \`verify\`, \`hashkv\`, \`ls\`, \`get\`, \`history\`, \`export\`, \`diff\` and \`space\` tell a file by its content,
 whatever its name. \`-\` is standard input. All but the first two also take the data directory of a stopped member.
 
 | content | notes |
@@ -46,9 +48,9 @@ whatever its name. \`-\` is standard input. All but the first two also take the 
 
 Packed and piped input is unpacked to a temporary file, within [limits](limits.md#files-of-etcdutl): in TMPDIR or, for
 \`snapshot restore\`, on the disk of the data directory. On Linux, this file has no name and disappears with the process.
-\`get\` keeps the selected keys in memory, and their values in such a file.
+The reading commands keep the names of the selected keys in memory, and 32 bytes for each of their revisions.
 
-A wrong sha256 is an error, except that \`hashkv\`, \`ls\`, \`get\`, \`export\`, \`diff\` and \`space\` read a plain file with a warning. The older
+A wrong sha256 is an error, except that \`hashkv\`, \`ls\`, \`get\`, \`history\`, \`export\`, \`diff\` and \`space\` read a plain file with a warning. The older
 of a member's \`db\` and \`db.lmdb\` is refused. So is a database that lacks committed writes of the log in \`member/wal\`,
 in a directory or an archive: start and stop the member, or do without these writes and use a copy of the file alone.
 `;

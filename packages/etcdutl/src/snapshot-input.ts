@@ -18,7 +18,7 @@ import {
 } from "@etcd-ts/server/storage";
 import { selectedRevision, sourceName } from "@etcd-ts/sources";
 import type { CommandContext, Tool } from "./context.ts";
-import { ArchiveError, CHUNK_BYTES } from "./input/byte-stream.ts";
+import { ArchiveError, CHUNK_BYTES } from "./input/archive.ts";
 import { isPacked, MAGIC_BYTES, type Packed, Unpacker } from "./input/unpack.ts";
 import type { Chosen } from "./repository/moment.ts";
 import { runJob } from "./run-job.ts";

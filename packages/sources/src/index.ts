@@ -34,9 +34,9 @@ export {
   type Patterns,
   type SearchOptions,
   type SearchPage,
-  searchFlags,
   searchKeys,
 } from "./search.ts";
+export { searchFlags } from "./search-flags.ts";
 export { type Needs, type Selection, selectedRevision, selectionOf, sourceName } from "./selection.ts";
 export { indented } from "./shown-text.ts";
 export { readSorted, type SortedKeys, withoutValue } from "./sorted-keys.ts";

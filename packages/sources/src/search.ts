@@ -1,7 +1,7 @@
 // Searches keys by a glob, and keys and values by a regular expression. Both run on RE2, whose time is linear in the
 // text, so no pattern can hang a command or the server of the page.
 import { keyAndEnd } from "@etcd-ts/client";
-import { badArgs, flag, fromBytes, toBytes } from "@etcd-ts/cli";
+import { badArgs, fromBytes, toBytes } from "@etcd-ts/cli";
 import { type KeySpan, keyAfter, overlap, Scan } from "@etcd-ts/client/internal";
 import { openShownTexts, requiredWords } from "./shown-text.ts";
 import type { KeySource, StoredKey } from "./source.ts";
@@ -12,22 +12,6 @@ export interface Patterns {
   /** In Go's syntax, for a part of the key, the value, or the value as it is displayed. `^` and `$` match at each line. */
   readonly grep?: string | undefined;
 }
-
-export const searchFlags = () => [
-  flag.string(
-    "match",
-    "select the keys that match a glob as a whole; * matches / too. KEY is then an optional prefix",
-    {
-      isExtra: true,
-      needsValue: true,
-    },
-  ),
-  flag.string(
-    "grep",
-    "select the keys whose name or value, as stored or as displayed, matches a regular expression in Go's syntax; ^ and $ match at each line",
-    { isExtra: true, needsValue: true },
-  ),
-];
 
 export interface Filter {
   /** Every key that matches starts with it. */

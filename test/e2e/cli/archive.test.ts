@@ -70,6 +70,10 @@ describe.skipIf(!archive)("the standalone archive", () => {
     await ctl("defrag");
     await ctl("snapshot save snapshot.db");
     expect(await must("etcdutl", ["snapshot", "status", "snapshot.db"], options())).toMatch(/^[\da-f]+, 2, /);
+    // etcdctl reads a file through a socket to etcdutl.
+    expect(await must("etcdctl", ["history", "--prefix", "", "--from=snapshot.db"], options())).toMatch(
+      /^revision 2, /,
+    );
     // etcdctl passes this command on to etcdutl.
     await ctl("snapshot restore snapshot.db --data-dir=restored");
     await must("etcdutl", ["defrag", "--data-dir=restored"], options());

@@ -187,3 +187,30 @@ it("a backup saves a new base when the changes have outgrown the last one", asyn
   await out("backup prune repository --keep-last=1");
   expect(await utl(`get repository /app/color --rev=${blue}`)).toBe("/app/color\nblue\n");
 });
+
+it("a user who may not take a snapshot gets the long history of the keys that they may read", async () => {
+  for (const line of [
+    ...["user add root:r", "user grant-role root root", "user add app:a", "role add app", "user grant-role app app"],
+    ...[
+      "role grant-permission app read /app/c --prefix",
+      "role grant-permission app read /app/s --prefix",
+      "auth enable",
+    ],
+  ]) {
+    await out(line);
+  }
+  const { stdout, stderr } = await ctl("history --prefix /app/ --limit=0 --user=app:a");
+  expect(stdout.match(/^revision \d+, \S+ \w+/gm)?.slice(-4)).toEqual([
+    `revision ${blue + 1}, /app/color: DELETE`,
+    `revision ${blue}, /app/color: PUT`,
+    `revision ${blue - 1}, /app/color: PUT`,
+    `revision ${blue - 2}, /app/spec: PUT`,
+  ]);
+  expect(stderr).toMatch(/^Other keys may exist[^\n]*\n$/);
+  expect(await ctl("history /app/cx --user=app:a")).toMatchObject({
+    code: 1,
+    stderr: 'Error: "/app/cx" has not existed since the last compaction\n',
+  });
+  // An export must never be a silent part of its range.
+  expect(await ctl("export --prefix /app/ --user=app:a")).toMatchObject({ code: 1, stdout: "" });
+});

@@ -1,16 +1,8 @@
 import { badArgs, ERROR, exitSilently, type Flags, flag, type Output } from "@etcd-ts/cli";
-import { type DeleteRangeRequest, Event, EventType, type Init, KV } from "@etcd-ts/client/wire";
+import { type DeleteRangeRequest, type Init, KV } from "@etcd-ts/client/wire";
 import { isConfirmed, shouldConfirm } from "../args/confirm.ts";
 import { type CommandContext, type Connected, command } from "../context.ts";
-import {
-  keyCountText,
-  type KeyRange,
-  keyRange,
-  listableRange,
-  rangeText,
-  requireNotBoth,
-  requireNoRangeFlag,
-} from "../args/keys.ts";
+import { keyCountText, type KeyRange, keyRange, rangeText, requireNotBoth, requireNoRangeFlag } from "../args/keys.ts";
 
 const RANGE_WARNING =
   "In etcd v3.6, the operation will be suspended for a few seconds to provide the user time to verify range.\n";
@@ -31,7 +23,10 @@ export const del = () =>
     .run(async (context, args) => {
       const { flags, io } = context;
       const request = deleteRequest(flags, args, io.err);
-      if (flags.bool("dry-run")) return await previewDeletion(context, request);
+      if (flags.bool("dry-run")) {
+        io.handOver?.();
+        return await (await import("./del-preview.ts")).previewDeletion(context, request);
+      }
       await using connected = await context.connect();
       const { client, printer, timeoutMs } = connected;
       const isRange = request.rangeEnd.length > 0;
@@ -57,24 +52,6 @@ export function deleteRequest(flags: Flags, args: readonly string[], err: Output
     if (!flags.bool("range")) err.write(RANGE_WARNING);
   }
   return { ...keyRange(key, end, prefix, fromKey), prevKv: flags.bool("prev-kv") };
-}
-
-async function previewDeletion(context: CommandContext, range: KeyRange & Init<DeleteRangeRequest>): Promise<void> {
-  context.io.handOver?.();
-  const [{ eachKey }, { memberKeys }] = [await import("@etcd-ts/sources"), await import("../sources/cluster-keys.ts")];
-  await using connected = await context.connect({ isProbe: true });
-  const { printer } = connected;
-  printer.require("preview");
-  let count = 0;
-  await printer.holding(async () => {
-    const keys = eachKey(memberKeys(connected), listableRange(range), { revision: 0, keysOnly: !range.prevKv });
-    for await (const stored of keys) {
-      const prevKv = range.prevKv ? stored : undefined;
-      printer.print("preview", Event.create({ type: EventType.Delete, kv: { key: stored.key }, prevKv }));
-      count++;
-    }
-  });
-  context.io.err.write(`This would delete ${keyCountText(count)}.\n`);
 }
 
 /** @throws ExitError if the user declines */

@@ -90,6 +90,12 @@ export const get = () =>
         };
         const { getFromSource } = await import("./get-from-source.ts");
         const first = await getFromSource(context, request, job);
+        // `--match leader` finds only a key of that very name.
+        if (!first && !flags.bool("count-only") && isPerson(context.io) && /^[^*]+$/.test(patterns.match ?? "")) {
+          return context.io.err.write(
+            "No keys found. A glob must match the whole key; begin and end it with * for a part.\n",
+          );
+        }
         return flags.bool("count-only") ? undefined : printResultHint(context, first);
       }
       const streaming = flags.bool("stream") ? await context.connectFully() : undefined;

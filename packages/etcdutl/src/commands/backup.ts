@@ -9,6 +9,7 @@ import { runJob } from "../run-job.ts";
 export const backup = () =>
   command("backup")
     .summary("[legacy] offline backup of etcd directory")
+    .examples("etcdutl backup --data-dir /var/lib/etcd --backup-dir /backup/copy --with-v3")
     .flags(
       flag.string("backup-dir", "Path to the backup dir", { isPath: true, isRequired: true }),
       flag.string("backup-wal-dir", "Path to the backup wal dir", { isPath: true }),

@@ -5,6 +5,7 @@ import { command } from "../context.ts";
 const checkV2Store = () =>
   command("v2store")
     .summary("Check custom content in v2store")
+    .examples("etcdutl check v2store --data-dir /var/lib/etcd")
     .flags(
       flag.string("data-dir", "Required. A data directory not in use by etcd.", { isPath: true, isRequired: true }),
       flag.string("wal-dir", "Optional. A dedicated WAL directory.", { isPath: true }),

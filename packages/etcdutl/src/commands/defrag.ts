@@ -8,6 +8,7 @@ import { runJob } from "../run-job.ts";
 export const defrag = () =>
   command("defrag")
     .summary("Defragments the storage of the etcd")
+    .examples("etcdutl defrag --data-dir /var/lib/etcd")
     .flags(
       flag.string("data-dir", "Required. Defragments a data directory not in use by etcd.", {
         isPath: true,

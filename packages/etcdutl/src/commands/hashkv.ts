@@ -7,6 +7,7 @@ import { withDatabase } from "../snapshot-input.ts";
 export const hashKv = () =>
   command("hashkv", "<filename>")
     .summary("Prints the KV history hash of a given file")
+    .examples("etcdutl hashkv backup.db --rev 1234")
     .flags(flag.uint("rev", "maximum revision to hash (default: latest revision)"), ...momentFlags())
     .description(
       "Reads a snapshot (- for standard input), a database of either format, or the data directory of a stopped member.\n" +

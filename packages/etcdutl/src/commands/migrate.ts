@@ -8,6 +8,7 @@ import { runJob } from "../run-job.ts";
 export const migrate = () =>
   command("migrate")
     .summary("Migrates a stopped member to another storage version or database format")
+    .examples("etcdutl migrate --data-dir /var/lib/etcd --to bbolt")
     .flags(
       flag.string("data-dir", "Path to the etcd data dir", { isPath: true, isRequired: true }),
       flag.bool("force", "Ignore migration failure and forcefully override storage version. Not recommended."),

@@ -1,6 +1,7 @@
 // Reads a tar archive as a stream: v7, ustar, pax, and GNU's long names and large sizes.
 import { fromBytes } from "@etcd-ts/cli";
-import { type ArchiveEntry, ArchiveError, type ByteStream } from "./byte-stream.ts";
+import type { ByteStream } from "@etcd-ts/cli";
+import { type ArchiveEntry, ArchiveError } from "./archive.ts";
 import { TAR_HEADER_BYTES_MAX } from "./limits.ts";
 
 const BLOCK_BYTES = 512;

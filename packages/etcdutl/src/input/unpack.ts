@@ -13,9 +13,9 @@ import {
 } from "@etcd-ts/server/storage";
 import type { CommandContext } from "../context.ts";
 import { asOperand } from "../print.ts";
-import { openTemporaryFile, type TemporaryFile } from "@etcd-ts/cli";
+import { ByteStream, openTemporaryFile, type TemporaryFile } from "@etcd-ts/cli";
 import { compareWithArchivedLog, LOG_SEGMENT, type Unpacked } from "./archived-log.ts";
-import { type ArchiveEntry, ArchiveError, ByteStream, CHUNK_BYTES, through } from "./byte-stream.ts";
+import { type ArchiveEntry, ArchiveError, CHUNK_BYTES, through } from "./archive.ts";
 import {
   ARCHIVE_ENTRIES_MAX,
   LAYERS_MAX,

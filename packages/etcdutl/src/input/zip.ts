@@ -2,7 +2,7 @@
 import fs from "node:fs";
 import { crc32, createInflateRaw } from "node:zlib";
 import { fromBytes } from "@etcd-ts/cli";
-import { type ArchiveEntry, ArchiveError, CHUNK_BYTES, through } from "./byte-stream.ts";
+import { type ArchiveEntry, ArchiveError, CHUNK_BYTES, through } from "./archive.ts";
 
 const LOCAL_HEADER = 0x04034b50;
 const CENTRAL_HEADER = 0x02014b50;

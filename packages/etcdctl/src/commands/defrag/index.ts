@@ -1,4 +1,4 @@
-import { badArgs, ERROR, exitSilently, flag, hexId, terminalText, writeLine } from "@etcd-ts/cli";
+import { badArgs, ERROR, exitSilently, flag, hexId, longDuration, terminalText, writeLine } from "@etcd-ts/cli";
 import { parseRule, type Rule } from "@etcd-ts/formats/defrag-rule";
 import { Maintenance } from "@etcd-ts/client/wire";
 import { type CommandContext, command } from "../../context.ts";
@@ -33,7 +33,7 @@ export const defrag = () =>
       flag.bool("cluster", "use the client URLs of all members"),
       flag.string("data-dir", "defragment the data directory of a stopped member instead", { isPath: true }),
       flag.string("when", "defragment only members that match this rule", { isExtra: true }),
-      flag.duration("pause", "time to wait between two members", { isExtra: true }),
+      longDuration("pause", "time to wait between two members", { isExtra: true }),
       flag.bool("move-leader", "transfer leadership before the leader is defragmented", { isExtra: true }),
       flag.bool("dry-run", "only print the plan and the space that it frees", { isExtra: true }),
     )

@@ -15,7 +15,7 @@ import { keyCalls } from "./key-calls.ts";
 import { LiveSource } from "./live-source.ts";
 import { type Shown, showStored, timelineReader } from "./source.ts";
 
-/** The bundled page, by path; scripts/page.mjs defines it. */
+/** The bundled page, by path; scripts/build/page.mjs defines it. */
 declare const __UI_FILES__: Readonly<Record<string, string>> | undefined;
 
 /** The timeline first shows this many revisions. Those of a cluster cost its member time. */

@@ -18,6 +18,7 @@ import { withDatabase } from "../../snapshot-input.ts";
 export const snapshotStatus = () =>
   command("status", "<filename>")
     .summary("Gets backend snapshot status of a given file")
+    .examples("etcdutl snapshot status backup.db -w table")
     .description(
       "Reads a snapshot or a database of either format, and checks its sha256 and its structure first. A snapshot that\n" +
         "ends before its sha256 is refused. A member's database, which has none, gets a warning: `restore` takes it only\n" +

@@ -1,8 +1,8 @@
-// Takes given numbers of bytes from a stream of pieces.
+// A stream of pieces with look-ahead, from which given numbers of bytes are taken.
 
 export type Pieces = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
-export class ByteReader implements AsyncDisposable {
+export class ByteStream implements AsyncIterable<Buffer>, AsyncDisposable {
   readonly #pieces: AsyncIterator<Uint8Array> | Iterator<Uint8Array>;
   /** Read from the stream, and not taken yet. */
   buffered: Buffer = Buffer.alloc(0);
@@ -34,6 +34,29 @@ export class ByteReader implements AsyncDisposable {
     return taken;
   }
 
+  /** Returns the next `length` bytes, or all that are left, without consuming them. */
+  async peek(length: number): Promise<Buffer> {
+    await this.fill(length);
+    return this.buffered.subarray(0, length);
+  }
+
+  /** Consumes the next `length` bytes, or all that are left. */
+  async read(length: number): Promise<Buffer> {
+    await this.fill(length);
+    return this.take(length);
+  }
+
+  /** Consumes at most `lengthMax` bytes, as many as are at hand. Returns none at the end. */
+  async readSome(lengthMax: number): Promise<Buffer> {
+    await this.fill(1);
+    return this.take(lengthMax);
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<Buffer> {
+    while (await this.fill(1)) yield this.take(this.buffered.length);
+  }
+
+  /** Closes the source, which may not have been read to its end. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#pieces.return?.();
   }

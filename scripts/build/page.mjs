@@ -32,7 +32,7 @@ export async function bundlePage(root) {
 }
 
 if (process.argv[1] === path.join(import.meta.dirname, "page.mjs")) {
-  for (const [name, text] of Object.entries((await bundlePage(path.dirname(import.meta.dirname))).files)) {
+  for (const [name, text] of Object.entries((await bundlePage(path.join(import.meta.dirname, "../.."))).files)) {
     console.log(`${name || "index.html"}: ${Buffer.byteLength(text)} bytes, ${gzipSync(text).length} with gzip`);
   }
 }

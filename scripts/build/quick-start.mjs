@@ -40,7 +40,7 @@ const fieldsOnDemand = {
   },
 };
 
-const standIn = path.join(import.meta.dirname, "../packages/etcdutl/src/lmdb-on-demand.ts");
+const standIn = path.join(import.meta.dirname, "../../packages/etcdutl/src/lmdb-on-demand.ts");
 
 /** @type {Plugin} Replaces lmdb with a stand-in, which loads the real one when a database is opened. */
 const lmdbOnDemand = {

@@ -4,7 +4,7 @@
 // @ts-check
 import path from "node:path";
 
-const NAMES = path.join(import.meta.dirname, "../packages/cli/src/program-names.ts");
+const NAMES = path.join(import.meta.dirname, "../../packages/cli/src/program-names.ts");
 /** A name that starts a command. Scripts parse `etcdctl version: 3.5`, and "etcd's etcdctl" is the original. */
 const COMMAND = /(?<=^|[^\w/.-]|\\[nt])(?<!(?:etcd's|original|stock) )etcd[cu]tl(?= (?!version:|\d)|\\?`|\))/g;
 

@@ -1,0 +1,31 @@
+// What the readers of tar, zip and gzip share.
+import { pipeline, type Transform } from "node:stream";
+
+/** Returns the output of a decompressor. An error of either stream is thrown to the reader. */
+export function through(source: AsyncIterable<Uint8Array>, decompressor: Transform): AsyncIterable<Uint8Array> {
+  pipeline(source, decompressor, () => {});
+  return decompressor;
+}
+
+export const CHUNK_BYTES = 256 * 1024;
+
+/** A file or folder in an archive. */
+export interface ArchiveEntry {
+  readonly name: string;
+  /** Size that the archive declares. */
+  readonly sizeBytes: number;
+  /** Valid until the next entry is requested. Empty for a folder or a link. */
+  readonly content: AsyncIterable<Uint8Array>;
+}
+
+/** The container is damaged or cannot be read. The message follows the name of the input. */
+export class ArchiveError extends Error {
+  override readonly name = "ArchiveError";
+  /** False if the archive may be intact, but is beyond a limit or has a feature that is not supported. */
+  readonly isDamage: boolean;
+
+  constructor(message: string, { isDamage = true } = {}) {
+    super(message);
+    this.isDamage = isDamage;
+  }
+}
