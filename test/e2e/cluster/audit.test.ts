@@ -377,6 +377,25 @@ it("history claims no compacted deletion that the logs do not prove, and leaves 
   expect((await history("/range/never")).stdout).toMatch(/^revision \d+: a range was deleted; it is unknown whether/);
   expect((await history("/leased/229")).stdout).toMatch(/^revision \d+: DELETE .*\n.*revocation of lease/);
   expect((await history("/leased/kept-lease")).stderr).toContain("no line in the audit logs names that deletion");
+
+  await client.kv.put("/range/b", "");
+  const nested = TxnRequest.create({ success: [putOp("/range/late", "")] } as never);
+  const many = TxnRequest.create({ success: Array.from({ length: 64 }, (_, i) => putOp(`/many/${i}`, "")) } as never);
+  const more = TxnRequest.create({ success: Array.from({ length: 64 }, (_, i) => putOp(`/more/${i}`, "")) } as never);
+  const parts = [many, more, nested].map((value) => ({ request: { kind: "requestTxn" as const, value } }));
+  const { header } = await client.kv
+    .txn()
+    .then(...parts)
+    .commit();
+  await client.kv.delete("/range/", { prefix: true });
+  await member.stop();
+  expect(await run("etcdctl", ["history", "/range/b", "--audit", file, "--audit-only"])).toMatchObject({
+    code: 0,
+    stdout: expect.stringMatching(
+      /^revision \d+: a range was deleted; it is unknown whether.*\n.*\nrevision \d+: PUT\n {2}by a/,
+    ),
+    stderr: expect.stringContaining(`they lack the keys of revision ${header?.revision},`),
+  });
 });
 
 it("a member that joins does not date earlier changes to its arrival", async () => {

@@ -1,4 +1,4 @@
-import { ERROR, ExitError, flag, hexId, isRepository, onlyArgument, quote } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, flag, hexId, isRepository, onlyArgument, quote } from "@etcd-ts/cli";
 import { Event, EventType } from "@etcd-ts/client/wire";
 import {
   type Change,
@@ -13,7 +13,7 @@ import {
   type Source,
   selectedChanges,
 } from "@etcd-ts/sources";
-import type { Authors } from "@etcd-ts/sources/audit-history";
+import type { Authors, LoggedChange } from "@etcd-ts/sources/audit-history";
 import { type CommandContext, command } from "../context.ts";
 import type { Answers } from "../print/answers.ts";
 import type { Printer } from "../print/printer.ts";
@@ -42,6 +42,7 @@ export const history = () =>
     .flags(
       ...historyFlags({ limit: 10, isWhole: false }),
       flag.int64("rev", "omit changes after this revision"),
+      flag.bool("audit-only", "answer from the logs of --audit alone, without a cluster; shows no values"),
       ...fromFlags(),
     )
     .completes("key")
@@ -54,7 +55,12 @@ export const history = () =>
       const selection = selectedSource(context);
       const times = selection && isRepository(selection.location) ? await import("@etcd-ts/backup") : undefined;
       const filter = historyFilter(flags, name, times && ((text, flag) => times.parseTime(text, Date.now(), flag)));
+      const isAuditOnly = flags.bool("audit-only");
+      if (isAuditOnly && (!audit || selection || !isKeyHistory(filter)))
+        throw badArgs("--audit-only requires --audit and one key, without --from, --prefix or --deletions");
       const authors = await audit?.readAuthors(given.files, filter, io.err);
+      const to = Math.max(flags.number("rev"), 0);
+      if (isAuditOnly && authors) return await printLogged(context, { name, filter, authors, to });
       const job = {
         name,
         filter,
@@ -71,7 +77,6 @@ export const history = () =>
       // A Compacted error is the expected end of the search, so failed attempts are not logged.
       await using connected = await context.connectFully({ isProbe: true });
       await using source = clusterSource(context, connected, { scope: filter.span, isStrict: !filter.isPrefix });
-      const to = Math.max(flags.number("rev"), 0);
       if (to > 0 || authors) await source.read({ ...filter.span, revision: to, limit: 1, keysOnly: true });
       const cluster = hexId(source.header?.clusterId ?? 0n);
       await printHistory(context, connected.printer, source, { ...job, to, cluster });
@@ -158,23 +163,48 @@ async function* loggedChanges(
   let hasLater = known !== undefined;
   let isBeforeCreation = !known || known.stored?.version === 1;
   const before = known?.revision ?? (await read(to)).revision + 1;
-  for (const { revision, isDeletion, isUncertain } of authors.changesBefore(cluster, before)) {
+  for (const change of authors.changesBefore(cluster, before)) {
+    const { revision, isDeletion, isUncertain } = change;
     // Where the cluster still has its history, that counts: a deleted range need not have held the key.
     isCompacted ||= await read(revision - 1).then(
       () => false,
       (error: unknown) => error instanceof CompactedError || Promise.reject(error),
     );
     if (!isCompacted) continue;
+    warn(authors.gapsText(change));
     if (isDeletion && hasLater && !isWhole) return;
     if (!isDeletion && isBeforeCreation) {
       warn(`The key was deleted after revision ${revision}, but no line in the audit logs names that deletion.\n`);
     }
-    [hasLater, isBeforeCreation] = [true, false];
-    const line = authors.of({ cluster, key, revision, isDeletion });
-    const event = Event.create({
-      type: isDeletion ? EventType.Delete : EventType.Put,
-      kv: { key, modRevision: revision },
-    });
-    yield { ...event, audit: { line, text: authors.text(line) }, isCompacted, isUncertain };
+    hasLater ||= !isUncertain;
+    isBeforeCreation = false;
+    yield { ...loggedEvent(authors, cluster, key, change), isCompacted };
   }
+}
+
+function loggedEvent(authors: Authors, cluster: string, key: Uint8Array, change: LoggedChange): Shown {
+  const { revision, isDeletion, isUncertain } = change;
+  const line = authors.of({ cluster, key, revision, isDeletion });
+  const event = Event.create({
+    type: isDeletion ? EventType.Delete : EventType.Put,
+    kv: { key, modRevision: revision },
+  });
+  return { ...event, audit: { line, text: authors.text(line) }, isOnlyLogged: true, isUncertain };
+}
+
+/** Prints all changes of a key that the audit logs contain, in the cluster of their newest line. */
+async function printLogged(
+  context: CommandContext,
+  { name, filter, authors, to }: Pick<Job, "name" | "filter" | "to"> & { readonly authors: Authors },
+): Promise<void> {
+  const printer = await context.printer();
+  printer.require("history");
+  const { cluster, revision } = authors.latest;
+  const changes = authors.changesBefore(cluster, (to || revision) + 1);
+  if (changes.length === 0) throw new ExitError(ERROR, `the audit logs have no change of ${quote(name)}`);
+  for (const change of changes.slice(0, filter.limit)) {
+    context.io.err.write(authors.gapsText(change));
+    printer.print("history", loggedEvent(authors, cluster, filter.key, change));
+  }
+  if (changes.length > filter.limit) context.io.err.write("There are older changes; --limit=0 prints all.\n");
 }

@@ -53,7 +53,7 @@ export interface Answers {
   txn: wire.TxnResponse;
   watch: WatchAnswer;
   /** A past change of a key. */
-  /** `audit`: who made the change. `isCompacted`: only the audit log tells of it, without the value. */
+  /** `audit`: who made the change. `isCompacted`: the cluster no longer has it. */
   history: wire.Event & {
     readonly audit?: { readonly line: object | undefined; readonly text: string } | undefined;
     /** From a backup repository. */
@@ -61,7 +61,9 @@ export interface Answers {
     /** The changes are those of several keys. */
     readonly showsKey?: boolean;
     readonly isCompacted?: boolean;
-    /** A range around the key was deleted; the key may not have existed. */
+    /** Only an audit log tells of it, without the value. */
+    readonly isOnlyLogged?: boolean;
+    /** The logged change may have concerned other keys only. */
     readonly isUncertain?: boolean;
   };
   /** A change that a command would make. */

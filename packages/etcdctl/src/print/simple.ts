@@ -131,12 +131,15 @@ const memberLine = (target: PrintTarget, { id, header }: HeaderOnly & { id: bigi
 
 /** Prints a summary line and a diff of the old and new value. With `isFirst`, a missing old value counts as empty. */
 function printChange(target: PrintTarget, title: string, change: Answers["history"], isFirst: boolean): void {
-  const { type, kv, prevKv, audit, isCompacted } = change;
+  const { type, kv, prevKv, audit, isCompacted, isOnlyLogged } = change;
   const author = audit?.text ?? "";
   const { name, good, bad } = target.colors;
-  if (type === EventType.Delete || !kv || isCompacted) {
-    const kind = isCompacted && type === EventType.Put ? good("PUT") : bad("DELETE");
-    const what = change.isUncertain ? "a range was deleted; it is unknown whether this key existed in it" : kind;
+  if (type === EventType.Delete || !kv || isOnlyLogged) {
+    const isPut = isOnlyLogged && type === EventType.Put;
+    const doubt = isPut
+      ? "a key with the same first bytes was put; it is unknown whether it was this key"
+      : "a range was deleted; it is unknown whether this key existed in it";
+    const what = change.isUncertain ? doubt : isPut ? good("PUT") : bad("DELETE");
     target.out(`${name(title)}: ${what}${isCompacted ? " (compacted)" : ""}\n${author}`);
     return;
   }

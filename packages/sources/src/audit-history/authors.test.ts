@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Authors, gapsText } from "./authors.ts";
+import { Authors } from "./authors.ts";
 
 const put = (revision: number, key = "/app/db", more = {}) => ({
   op: "Put",
@@ -61,5 +61,5 @@ test("gapsText() counts the revisions without a line", () => {
     { from: 3, to: 4 },
     { from: 9, to: 9 },
   ];
-  expect(gapsText(gaps)).toContain("3 revisions from 3 to 9");
+  expect(new Authors({ key: Buffer.of(), isPrefix: false }).gapsText({ gaps })).toContain("3 revisions from 3 to 9");
 });

@@ -68,7 +68,8 @@ export class Authors {
     const { key, isPrefix } = this.#selection;
     this.#names.set(line.member, line.name);
     if (line.origin !== undefined && line.originName !== undefined) this.#names.set(line.origin, line.originName);
-    if (!this.#last || line.time >= this.#last.time) this.#last = line;
+    const hasRevision = (line.revision ?? line.toRevision ?? line.atRevision) !== undefined;
+    if (hasRevision && (!this.#last || line.time >= this.#last.time)) this.#last = line;
     if (line.first) {
       this.#beginnings.push(line);
       this.#coverage.restarted(line);
@@ -87,7 +88,7 @@ export class Authors {
     this.#byRevision.set(line.revision, [...(this.#byRevision.get(line.revision) ?? []), line]);
   }
 
-  /** The cluster and revision of the newest line. */
+  /** The cluster and revision of the newest line that has one. */
   get latest(): { readonly cluster: string; readonly revision: number } {
     const last = this.#last;
     return { cluster: last?.cluster ?? "", revision: last?.revision ?? last?.toRevision ?? last?.atRevision ?? 0 };
@@ -158,6 +159,15 @@ export class Authors {
       .reverse();
   }
 
+  /** Returns the warning about the revisions after a change that the logs do not account for; empty without any. */
+  gapsText({ gaps }: Pick<LoggedChange, "gaps">): string {
+    const [first, last] = [gaps[0], gaps.at(-1)];
+    if (!first || !last) return "";
+    const count = gaps.reduce((sum, { from, to }) => sum + to - from + 1, 0);
+    const which = count === 1 ? `revision ${first.from}` : `${count} revisions from ${first.from} to ${last.to}`;
+    return `The audit logs have a gap: they lack the keys of ${which}, where the key may have changed.\n`;
+  }
+
   /** Returns who made a change, as an indented line. */
   text(line: AuditLine | undefined): string {
     return `  ${line ? terminalText(this.#describe(line)) : "no line for this change in the audit logs"}\n`;
@@ -189,13 +199,4 @@ export async function readAuthors(files: readonly string[], selection: Selection
     (text) => err.write(`Warning: ${text}\n`),
   );
   return authors;
-}
-
-/** Returns the warning for revisions that the logs do not account for; empty if there are none. */
-export function gapsText(gaps: readonly Revisions[]): string {
-  const [first, last] = [gaps[0], gaps.at(-1)];
-  if (!first || !last) return "";
-  const count = gaps.reduce((sum, { from, to }) => sum + to - from + 1, 0);
-  const which = count === 1 ? `revision ${first.from}` : `${count} revisions from ${first.from} to ${last.to}`;
-  return `The audit logs have a gap: they lack the keys of ${which}, where the key may have changed.`;
 }
