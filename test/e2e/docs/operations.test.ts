@@ -4,7 +4,7 @@ import path from "node:path";
 import { expect, it } from "vitest";
 import { codeBlocks, onFreePorts, runScript } from "../harness/doc-blocks.ts";
 import { ourBin, repoRoot } from "../harness/processes.ts";
-import { stagePage } from "./stage.ts";
+import { shapeOf, stagePage } from "./stage.ts";
 
 const folder = "docs/operating";
 /** `moving.md` needs the real etcd, and has its own test. */
@@ -13,7 +13,7 @@ const pages = fs
   .filter((name) => name !== "moving.md" && codeBlocks(`${folder}/${name}`, "sh").length > 0);
 
 it.each(pages)(`all command blocks of ${folder}/%s work as described`, async (page) => {
-  const { script, outputs } = stagePage(page);
+  const { script, outputs, shownLines } = stagePage(page);
   const output = await runScript(async (home) => ({
     script: await onFreePorts(script),
     env: { PATH: `${ourBin}:${process.env["PATH"]}`, HOME: home },
@@ -21,4 +21,7 @@ it.each(pages)(`all command blocks of ${folder}/%s work as described`, async (pa
   expect(output).toMatch(/exit code 0$/);
   expect(outputs.length).toBeGreaterThan(0);
   for (const text of outputs) expect(output).toContain(text);
+  const printed = new Set(output.split("\n").map(shapeOf));
+  const missing = shownLines.filter((line) => !printed.has(shapeOf(line)));
+  expect(missing, output).toEqual([]);
 });

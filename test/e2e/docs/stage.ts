@@ -7,6 +7,9 @@
  *     @block                           runs the next of those blocks here; the others follow at the end
  *     @page FILE#Heading               runs the blocks under that heading of another page here
  *     #> "text"                        a text, in JSON, that the output must contain
+ *
+ * A page shows output in blocks of the language `text`. Each of their lines, except `...`, must be a line of the real
+ * output, apart from what `shapeOf` ignores.
  */
 import fs from "node:fs";
 import path from "node:path";
@@ -16,6 +19,17 @@ import { repoRoot } from "../harness/processes.ts";
 export interface StagedPage {
   readonly script: string;
   readonly outputs: readonly string[];
+  /** The lines of output that the page shows. */
+  readonly shownLines: readonly string[];
+}
+
+/** Returns a line without what differs between runs: lists of members, addresses, IDs, numbers, units and alignment. */
+export function shapeOf(line: string): string {
+  return line
+    .replaceAll(/(?:\w+=https?:\/\/[\d.:]+,?)+|https?:\/\/[\d.:]*\d/g, "URL")
+    .replaceAll(/\b[\da-f]{7,16}\b|\d+(?:\.\d+)?(?: ?(?:[kMG]?B|[mµ]?s)\b)?/g, "N")
+    .replaceAll(/\s+/g, " ")
+    .trim();
 }
 
 /** Returns the text under each `## ` heading. The text before the first has the heading "". */
@@ -60,5 +74,8 @@ export function stagePage(page: string): StagedPage {
   return {
     script: read("test/e2e/docs/stages/machines.sh") + steps.join(""),
     outputs: [...stage.matchAll(/^#> (.*)$/gm)].map(([, text]) => JSON.parse(`${text}`) as string),
+    shownLines: blocksIn(read(`docs/operating/${page}`), "text")
+      .flatMap((block) => block.split("\n"))
+      .filter((line) => !["", "..."].includes(line.trim())),
   };
 }

@@ -6,6 +6,7 @@ rm -r c
 
 ## 1. See the plan
 @block
+@block
 etcdctl member replace "$(etcdctl member list | grep ', b, ' | cut -d, -f1)" || echo "exit code $?"
 
 ## 3. Start the new member

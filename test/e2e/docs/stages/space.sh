@@ -16,9 +16,10 @@ etcdctl put /config/color green
 while head -c 1000000 /dev/zero | tr '\0' x | etcdctl put /jobs/report; do true; done
 @block
 @block
+@block
 etcdctl put /config/color red
 
-## Defragment on Saturday night
+## Defragment a running cluster
 for i in 1 2 3; do head -c 600000 /dev/zero | tr '\0' y | etcdctl put /jobs/report; done
 etcdctl compaction --physical "$(etcdctl put /config/color white -w json | grep -o '"revision":[0-9]*' | grep -o '[0-9]*')"
 
