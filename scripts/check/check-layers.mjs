@@ -9,9 +9,11 @@ const CLI = [
   "formats/src/go",
   "cli/src/table",
   "kubernetes/src",
+  "kubernetes/src/churn",
   "kubernetes/src/yaml",
   "sources/src",
   "sources/src/audit-history",
+  "sources/src/deletions",
   "formats/src/defrag-rule",
 ];
 /** Helpers and message types. */
@@ -42,9 +44,11 @@ const MAY_IMPORT = {
   ],
   "formats/src/audit": ["formats/src/go"],
   "sources/src/audit-history": ["cli/src", "formats/src/go", "formats/src/audit"],
+  "sources/src/deletions": ["sources/src", "cli/src", "kubernetes/src"],
   "formats/src/defrag-rule": [],
   "cli/src/table": ["cli/src"],
   "kubernetes/src": ["cli/src", "formats/src/go", "client/src/wire"],
+  "kubernetes/src/churn": ["cli/src"],
   "kubernetes/src/yaml": ["cli/src", "kubernetes/src"],
   "backup/src": ["cli/src", "formats/src/go"],
   "backup/src/writer": ["backup/src", "sources/src", "cli/src", "client/src", "client/src/wire"],

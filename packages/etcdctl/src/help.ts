@@ -21,7 +21,7 @@ const groups: readonly CommandGroup[] = [
     title: "Keys",
     names: ["get", "ls", "put", "edit", "del", "txn", "watch", "history", "ui", "compaction"],
   },
-  { title: "Backup and recovery", names: ["backup", "snapshot", "revert", "export", "import"] },
+  { title: "Backup and recovery", names: ["backup", "snapshot", "deletions", "revert", "export", "import"] },
   {
     title: "Cluster",
     names: [

@@ -58,7 +58,9 @@ function attempt<T>(read: () => T): T | undefined {
 /** Returns the method, version and key name of an encrypted value, such as `aescbc:v1:key1`; else undefined. */
 export function encryptionLabel(value: Uint8Array): string | undefined {
   if (!startsWith(value, ENCRYPTED)) return undefined;
-  return /^k8s:enc:(\w+:\w+:[ -9;-~]*):/.exec(textOf(value.subarray(0, 400)))?.[1] ?? "unknown method";
+  // The name ends at a colon, unless that is part of a time: k3s names its keys after the time of their rotation.
+  const label = /^k8s:enc:(\w+:\w+:(?:[ -9;-~]*T\d\d:\d\d:\d\d(?:[+-]\d\d:\d\d)?)?[ -9;-~]*):/;
+  return label.exec(textOf(value.subarray(0, 400)))?.[1] ?? "unknown method";
 }
 
 function fromProtobuf(envelope: Uint8Array): KubernetesObject | undefined {

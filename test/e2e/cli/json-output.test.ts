@@ -46,6 +46,7 @@ const COMMANDS: Readonly<Record<string, readonly Use[] | string>> = {
   ],
   "etcdctl ls": [{ args: "/ -l --depth=0", has: [HEX, BASE64] }, { args: "/absent --tree" }],
   "etcdctl edit": "needs an editor; prints the response of put",
+  "etcdctl deletions": [{ args: "--all", needsData: true }],
   "etcdctl history": [{ args: "/leased --all", has: [DECIMAL], needsData: true }],
   "etcdctl watch": [{ args: "--prefix / --rev=1", has: [DECIMAL], needsData: true, isEndless: true }],
   "etcdctl txn": [{ stdin: "\nget --prefix /\n\n\n", has: [DECIMAL, BASE64] }],

@@ -4,12 +4,14 @@ import { generateKeyPairSync, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import fs from "node:fs";
 import path from "node:path";
+import { promisify } from "node:util";
 import { Authority } from "../harness/certificates.ts";
 import { freePort, until } from "../harness/processes.ts";
 
-export const hasKubernetes = ["kube-apiserver", "kube-controller-manager", "kubectl"].every(
-  (program) => spawnSync("sh", ["-c", `command -v ${program}`]).status === 0,
-);
+const hasProgram = (program: string): boolean => spawnSync("sh", ["-c", `command -v ${program}`]).status === 0;
+
+export const hasKubernetes = ["kube-apiserver", "kube-controller-manager", "kubectl"].every(hasProgram);
+export const hasHelm = hasProgram("helm");
 
 /** To be killed at exit: a test that exceeds its time limit does not stop them itself. */
 const running = new Set<ChildProcess>();
@@ -82,6 +84,22 @@ export class ControlPlane implements AsyncDisposable {
       );
       child.stdin?.on("error", () => {}).end(stdin);
     });
+  }
+
+  /** Runs Helm, which keeps its files in the folder of the control plane. */
+  async helm(...args: string[]): Promise<string> {
+    const env = { PATH: process.env["PATH"], HOME: this.#folder, KUBECONFIG: path.join(this.#folder, "kubeconfig") };
+    return (await promisify(execFile)("helm", args, { env })).stdout;
+  }
+
+  /** Waits until the garbage collector has dealt with all that was written so far: it deletes a new orphan. */
+  async garbageIsCollected(apiVersion = "v1", kind = "ConfigMap"): Promise<void> {
+    const ownerReferences = [{ apiVersion: "v1", kind: "ConfigMap", name: "none", uid: crypto.randomUUID() }];
+    await this.kubectl(
+      ["create", "-f", "-"],
+      JSON.stringify({ apiVersion, kind, metadata: { name: "orphan", ownerReferences } }),
+    );
+    await this.kubectl(["wait", "--for=delete", `${kind}/orphan`, "--timeout=200s"]);
   }
 
   #write(name: string, text: string): string {

@@ -44,8 +44,11 @@ async function rescued(changes: Parameters<typeof writeChanges>[1], isPresent = 
     report: (line: string) => lines.push(line),
   };
   const tool = { io: { err: { isTerminal: false } } } as never;
-  const keys = await withSource(tool, { location: snapshot(changes) }, { scope: ALL_KEYS, use: "history" }, (source) =>
-    rescuedKeys(source, search),
+  const { keys } = await withSource(
+    tool,
+    { location: snapshot(changes) },
+    { scope: ALL_KEYS, use: "history" },
+    (source) => rescuedKeys(source, search),
   );
   return { err: lines.join("\n"), keys: keys.map(({ key }) => fromBytes(key)) };
 }

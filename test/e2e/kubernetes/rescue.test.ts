@@ -53,13 +53,6 @@ describe.skipIf(!realBin || !hasKubernetes)("under a control plane of Kubernetes
     return (await kubectl("get", KINDS, "-o", `jsonpath={range .items[*]}${line}{end}`)).trim().split("\n").sort();
   }
 
-  /** Waits until the garbage collector has dealt with all that was written so far: it deletes a new orphan. */
-  async function garbageIsCollected(): Promise<void> {
-    const ownerReferences = [{ apiVersion: "v1", kind: "ConfigMap", name: "none", uid: crypto.randomUUID() }];
-    await create({ apiVersion: "v1", kind: "ConfigMap", metadata: { name: "orphan", ownerReferences } });
-    await plane.kubectl(["wait", "--for=delete", "configmap/orphan", "--timeout=100s"]);
-  }
-
   /** Leaves the past only in the backup. */
   async function compact(): Promise<void> {
     const revision = JSON.parse((await ctl("get", "none", "-w", "json")).stdout).header.revision;
@@ -138,7 +131,7 @@ describe.skipIf(!realBin || !hasKubernetes)("under a control plane of Kubernetes
     expect(stderr).toMatch(/Restoring namespaces\/store as of revision \d+, just before its deletion began/);
     expect(stderr).toContain("Continuing the run");
     await until("the volume is bound again", async () => (await field("pv/stock", ".status.phase")) === "Bound");
-    await garbageIsCollected();
+    await plane.garbageIsCollected();
     expect(await objects()).toEqual(original);
     expect(await field("namespace/store", ".status.phase")).toBe("Active");
     expect(atob(await field("secret/login", ".data.password"))).toBe("made-up");
@@ -161,7 +154,7 @@ describe.skipIf(!realBin || !hasKubernetes)("under a control plane of Kubernetes
     for (const owner of owners) {
       await must("etcdctl", ["revert", "--namespace=store", `--object=${owner}`, keyFlag()], { bin: tools, env });
     }
-    await garbageIsCollected();
+    await plane.garbageIsCollected();
     expect(await objects()).toEqual(original);
   });
 

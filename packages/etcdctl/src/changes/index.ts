@@ -1,7 +1,17 @@
 // Brings keys to a wanted state, wherever that comes from. First reads and checks everything and makes a plan; then
 // prints the plan or, after confirmation, writes it. A run either finishes or says what it has done.
 import { setTimeout as delay } from "node:timers/promises";
-import { badArgs, ERROR, ExitError, exitSilently, type Flags, flag, keyText, startProgress } from "@etcd-ts/cli";
+import {
+  badArgs,
+  ERROR,
+  ExitError,
+  exitSilently,
+  type Flags,
+  flag,
+  fromBytes,
+  keyText,
+  startProgress,
+} from "@etcd-ts/cli";
 import { aborted } from "../failure/aborted.ts";
 import { isConfirmed, shouldConfirm } from "../args/confirm.ts";
 import { type CommandContext, type Connected, connectForBulk } from "../context.ts";
@@ -19,11 +29,11 @@ import { printPreview } from "./preview.ts";
 import { rehearse } from "./rehearse.ts";
 import { Transactions } from "./transactions.ts";
 import { undoText } from "./undo.ts";
-import type { WantedState } from "./wanted.ts";
+import type { Verdict, WantedState } from "./wanted.ts";
 import { Writer } from "./writer.ts";
 
 export { Transactions } from "./transactions.ts";
-export { GROUP_KEYS, type WantedKey, type WantedState } from "./wanted.ts";
+export { GROUP_KEYS, type Judging, type Verdict, type WantedKey, type WantedState } from "./wanted.ts";
 
 /** After a signal, the answer to the last request is awaited for this long. */
 const LAST_ANSWER_MS = 2_000;
@@ -134,6 +144,8 @@ export async function makeChanges(
   const summary = `put ${keyCountText(plan.counts.put)} and delete ${keyCountText(plan.counts.deleted)}`;
   if (isDryRun) {
     io.err.write(`This would ${summary}.\n`);
+    const verdict = await verdictOf(run);
+    io.err.write(`${verdict?.text ?? ""}${verdict?.failure ? `Warning: afterwards, ${verdict.failure}\n` : ""}`);
     return;
   }
   if (plan.size > 0 && options.asks && !(await isConfirmed(context, `Do you want to ${summary}?`))) {
@@ -209,6 +221,20 @@ async function fillPlan(run: Run): Promise<void> {
   }
 }
 
+async function verdictOf({ wanted, plan, options, connected }: Run): Promise<Verdict | undefined> {
+  if (!wanted.judge) return undefined;
+  const written = new Set(Array.from(plan.keyChanges(), ({ key }) => fromBytes(key)));
+  const excluded = plan.arrangement?.excluded ?? new Set<string>();
+  return await wanted.judge({ written, excluded, isDryRun: options.isDryRun }).catch(async (error: unknown) => {
+    const reason = errorText(await explainedFailure(connected, error));
+    return {
+      text: "",
+      json: { fulfilled: false },
+      failure: `the result cannot be read back: ${reason}; run the same command again`,
+    };
+  });
+}
+
 async function carryOut(run: Run): Promise<void> {
   const { context, connected, transactions, leases, journal, plan } = run;
   const { io } = context;
@@ -241,7 +267,8 @@ async function carryOut(run: Run): Promise<void> {
   const { counts, unconfirmed } = writer;
   const hasWritten = counts.put + counts.deleted + unconfirmed > 0;
   const isFinished = !failure || (!hasWritten && journal.earlierRevision === undefined);
-  if (isFinished && run.conflicts === 0) journal.remove();
+  const verdict = failure ? undefined : await verdictOf(run);
+  if (isFinished && (run.conflicts === 0 || verdict)) journal.remove();
   io.err.write(leases.takeWarning());
   const left = plan.size - writer.settled;
   connected.printer.print("changed", {
@@ -249,6 +276,7 @@ async function carryOut(run: Run): Promise<void> {
     conflicts: run.conflicts,
     ...(hasWritten ? { undoRevision: before } : {}),
     ...(failure ? { left, unconfirmed } : {}),
+    ...(verdict ? { verdict: verdict.json } : {}),
   });
   if (hasWritten) io.err.write(await undoAdvice(run, writer, { before, isReachable: !failure }));
 
@@ -260,7 +288,9 @@ async function carryOut(run: Run): Promise<void> {
     const text = `${reason}; stopped with ${keyCountText(left)} left${unknown}; to finish, run ${again}`;
     throw new ExitError(signal.aborted ? INTERRUPTED : ERROR, text, { cause: failure.error });
   }
-  if (run.conflicts === 0) return;
+  io.err.write(verdict?.text ?? "");
+  if (verdict?.failure) throw new ExitError(ERROR, verdict.failure);
+  if (verdict || run.conflicts === 0) return;
   const advice =
     run.options.unchangedSince !== undefined
       ? ""

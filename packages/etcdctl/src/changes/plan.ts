@@ -84,7 +84,16 @@ export class Plan implements Disposable {
       for (const { change, isAlone } of draft) {
         if (stages[position++] !== stage) continue;
         const { kv } = change;
-        this.add(isDelete(change) ? change : { ...change, kv: { ...kv, value: valueFor(kv.key, kv.value) } }, isAlone);
+        const isRecreated = change.prevKv !== undefined && arrangement.isRecreated(kv.key);
+        if (isDelete(change) || isRecreated) {
+          this.add(
+            Event.create({ type: EventType.Delete, kv: { key: kv.key }, prevKv: change.prevKv }) as Change,
+            isAlone,
+          );
+        }
+        if (isDelete(change)) continue;
+        const prevKv = isRecreated ? undefined : change.prevKv;
+        this.add({ ...change, prevKv, kv: { ...kv, value: valueFor(kv.key, kv.value) } }, isAlone);
       }
     }
   }
@@ -147,7 +156,8 @@ export async function* differences(
       const prevKv = stored[i];
       const content = (each: WantedValue | undefined): WantedValue | undefined =>
         each && wanted.contentOf ? { ...each, value: wanted.contentOf(key, each.value) } : each;
-      if ((prevKv && keepsExisting) || isSameState(content(prevKv), content(state))) continue;
+      if ((prevKv && keepsExisting && !wanted.replaces?.(key)) || isSameState(content(prevKv), content(state)))
+        continue;
       const lease = state ? await leases.choose(state) : 0n;
       if (lease === undefined || (state && isSameState(prevKv, { ...state, lease }))) continue;
       const type = state ? EventType.Put : EventType.Delete;

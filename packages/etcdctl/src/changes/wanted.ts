@@ -26,6 +26,8 @@ export interface WantedState {
   groups(revision: number): AsyncIterable<readonly WantedKey[]> | Iterable<readonly WantedKey[]>;
   /** Restores only missing keys, whatever --keep-existing says. */
   readonly keepsExisting?: boolean;
+  /** Returns whether an existing key is written in spite of `keepsExisting`. */
+  replaces?(key: Uint8Array): boolean;
   /** A key is changed even if others update it meanwhile, unless they delete it and create it again. */
   readonly ignoresUpdates?: boolean;
   /** Returns the form in which a value is compared and shown, if that is not the stored one. */
@@ -37,6 +39,23 @@ export interface WantedState {
   arrange?(changes: () => Iterable<KeyChange>): Promise<Arrangement | undefined>;
   /** Returns lines that say how to take back what was written after a revision, in place of a revert of the range. */
   undoText?(before: number): Promise<string>;
+  /** Reads back what the cluster has after a run. The verdict then decides the exit code, instead of skipped keys. */
+  judge?(run: Judging): Promise<Verdict>;
+}
+
+export interface Judging {
+  /** The keys that the run has tried to write or, in a dry run, would write. */
+  readonly written: ReadonlySet<string>;
+  readonly excluded: ReadonlySet<string>;
+  readonly isDryRun: boolean;
+}
+
+export interface Verdict {
+  readonly text: string;
+  /** The keys with each result. */
+  readonly json: Readonly<Record<string, readonly string[] | boolean>>;
+  /** What is still wrong, and the next step; undefined if the request is fulfilled. */
+  readonly failure: string | undefined;
 }
 
 /** Keys in a group. A single value may be larger than a megabyte. */

@@ -16,6 +16,7 @@ export { endpoint } from "./endpoint.ts";
 export { exportKeys } from "./export.ts";
 export { get } from "./get.ts";
 export { help } from "./help.ts";
+export { deletions } from "./deletions/index.ts";
 export { history } from "./history.ts";
 export { importKeys } from "./import/index.ts";
 export { lease } from "./lease.ts";

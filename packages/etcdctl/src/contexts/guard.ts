@@ -19,7 +19,7 @@ type Invocation = Pick<CommandContext, "savedContext" | "flags" | "io">;
 
 /** A command that is missing here counts as a change. `txn`, `make-mirror` and `ui` ask for permission themselves. */
 const READING_COMMANDS: ReadonlySet<string> = new Set([
-  ...["get", "ls", "watch", "history", "export", "txn", "make-mirror", "doctor", "top", "space", "ui"],
+  ...["get", "ls", "watch", "history", "deletions", "export", "txn", "make-mirror", "doctor", "top", "space", "ui"],
   ...["endpoint health", "endpoint status", "endpoint hashkv", "member list", "alarm list", "downgrade validate"],
   ...["lease list", "lease timetolive", "auth status", "user get", "user list", "role get", "role list"],
   ...["snapshot save", "backup run"],

@@ -25,6 +25,8 @@ export interface ChangedKeys {
   readonly deleted: number;
   /** Number of keys that were skipped because another client wrote them after the comparison. */
   readonly conflicts: number;
+  /** Of a rescue: the keys with each result. */
+  readonly verdict?: Readonly<Record<string, readonly string[] | boolean>>;
 }
 
 export interface EndpointHealth {

@@ -5,13 +5,15 @@ import {
   CompareResult,
   type ErrorKind,
   EtcdError,
+  EventType,
   type Init,
   KeyValue,
   type RangeRequest,
   type RequestOp,
   TxnRequest,
+  WatchResponse,
 } from "@etcd-ts/client/wire";
-import { type Answers, header } from "./harness.ts";
+import { type Answers, type FakeOptions, header } from "./harness.ts";
 
 type State = ReadonlyMap<string, KeyValue>;
 
@@ -91,6 +93,26 @@ export class Store {
       this.leases.add(id);
       return { id, ttl };
     },
+  };
+
+  /** Answers a watch with the revisions so far. */
+  readonly watch: NonNullable<FakeOptions["watch"]> = ({ key, rangeEnd, startRevision = 0, prevKv }) => {
+    if (startRevision < this.compactRevision) return [WatchResponse.create({ compactRevision: this.compactRevision })];
+    const responses: WatchResponse[] = [];
+    for (let at = Math.max(startRevision, this.compactRevision + 1, 2); at <= this.revision; at++) {
+      const [before, after] = [at - 1, at].map(
+        (revision) => this.#range({ key, rangeEnd, revision } as Init<RangeRequest>).kvs,
+      ) as [KeyValue[], KeyValue[]];
+      const earlier = (kv: KeyValue) => (prevKv ? before.find((each) => idOf(each.key) === idOf(kv.key)) : undefined);
+      const events = [
+        ...after.filter(({ modRevision }) => modRevision === at).map((kv) => ({ kv, prevKv: earlier(kv) })),
+        ...before
+          .filter((kv) => !this.#at(at).has(idOf(kv.key)))
+          .map((kv) => ({ type: EventType.Delete, kv: { key: kv.key, modRevision: at }, prevKv: earlier(kv) })),
+      ];
+      if (events.length > 0) responses.push(WatchResponse.create({ header: header(this.revision), events }));
+    }
+    return [...responses, WatchResponse.create({ header: header(this.revision) })];
   };
 
   #at(revision: number): State {

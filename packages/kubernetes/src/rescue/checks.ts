@@ -6,13 +6,14 @@ import { isNamespace } from "./moment.ts";
 import { type Outcome, orExclude } from "./outcome.ts";
 import { stillTerminating } from "./select.ts";
 import { groupBy, listText, type Stored } from "./stored.ts";
+import { deletableVolumes, isDeletedWhenReleased, retainCommand } from "./volumes.ts";
 
 export async function checkNamespaces(outcome: Outcome): Promise<void> {
   const { puts, problems, warnings } = outcome;
   for (const { place, isTerminating } of puts.values()) {
     if (!isTerminating) continue;
-    const text = `${placeText(place)} was terminating at that moment, and Kubernetes would delete it again`;
-    if (isNamespace(place)) problems.push(`${text}: use --namespace ${place.name}, which finds the moment before`);
+    const text = `${placeText(place)} was terminating at that revision, and Kubernetes would delete it again`;
+    if (isNamespace(place)) problems.push(`${text}: use --namespace ${place.name}, which finds the state before`);
     else warnings.push(text);
   }
   const inside = [...puts.values()].filter(({ place }) => place.namespace !== "" && place.prefix !== "/openshift.io");
@@ -20,7 +21,11 @@ export async function checkNamespaces(outcome: Outcome): Promise<void> {
     const namespace = await outcome.object(key);
     const name = first?.place.namespace;
     if (!namespace) warnings.push(`the namespace ${name} does not exist; --namespace ${name} brings back all of it`);
-    else if (namespace.isTerminating && !puts.has(key)) problems.push(stillTerminating(namespace.place));
+    else if (namespace.isTerminating && !puts.has(key)) {
+      const volumes = await deletableVolumes(outcome.cluster, namespace.place.prefix);
+      const own = volumes.filter(({ claim }) => claim.namespace === name).map((each) => each.name);
+      problems.push(stillTerminating(namespace.place, own));
+    }
   }
 }
 
@@ -65,17 +70,21 @@ export async function checkVolumes(outcome: Outcome): Promise<void> {
     const volume = await outcome.object(keyOf(clusterPlace(place.prefix, "persistentvolumes", name)));
     const subject = `the volume ${name} of ${placeText(place)}`;
     if (!volume || volume.isTerminating) {
-      const cure = `if its disk still exists, bring it back with --object pv/${name}`;
+      const cure = `if its disk still exists, bring it back first with a command of its own, --object pv/${name} without --namespace`;
       outcome.problems.push(`${subject} is ${volume ? "being deleted" : "gone"}: ${cure}, ${orExclude(place)}`);
       continue;
     }
     const claim = fieldAt(volume.object, "spec", "claimRef");
-    if (claim && textAt(claim, "uid") !== uid) {
+    const isReserved =
+      textAt(claim, "uid") === "" &&
+      textAt(claim, "namespace") === place.namespace &&
+      textAt(claim, "name") === place.name;
+    if (claim && !isReserved && textAt(claim, "uid") !== uid) {
       const other = `${textAt(claim, "namespace")}/${textAt(claim, "name")}`;
       const free = shellCommand(["kubectl", "patch", "pv", name, "-p", '{"spec":{"claimRef":null}}']);
-      const cure = `if that does not need it, see that the volume has the policy Retain, delete that claim, and free the volume (${free})`;
+      const cure = `if ${other} no longer needs the volume, first set the reclaim policy to Retain, or the disk will be deleted; then delete ${other}, and free the volume (${free})`;
       outcome.problems.push(`${subject} is bound to another claim, ${other}: ${cure}, ${orExclude(place)}`);
-    } else if (claim && !outcome.puts.has(volume.key) && isDeletedWhenReleased(volume)) {
+    } else if (claim && !isReserved && !outcome.puts.has(volume.key) && isDeletedWhenReleased(volume)) {
       outcome.warnings.push(`${subject} has the reclaim policy Delete, so its disk may be gone already`);
     }
   }
@@ -86,10 +95,20 @@ export async function checkVolumes(outcome: Outcome): Promise<void> {
     const now = await outcome.object(keyOf({ ...volume.place, resource: "persistentvolumeclaims", namespace, name }));
     if (now?.uid === textAt(claim, "uid") || now?.isOpaque) continue;
     const problem = `${placeText(volume.place)} has the reclaim policy Delete and no claim, so its disk would be deleted`;
-    const cure = "print it with get -w yaml --for-apply, set the policy Retain, remove claimRef, and apply that";
+    const print = `get ${volume.key} -w yaml --for-apply, with the same --from and --rev set to the revision above`;
+    const cure = `print it with ${print}; set the policy Retain, remove claimRef, and apply that`;
     outcome.problems.push(`${problem}: ${cure}, ${orExclude(volume.place)}`);
   }
 }
 
-const isDeletedWhenReleased = ({ object }: Stored): boolean =>
-  textAt(object, "spec", "persistentVolumeReclaimPolicy") === "Delete";
+/** A claim that is replaced releases its own volume. */
+export async function checkReplacedClaims(outcome: Outcome): Promise<void> {
+  const { cluster } = outcome;
+  const claims = outcome.putsOf("persistentvolumeclaims").filter(({ key }) => cluster.has(key));
+  for (const { name, claim, claimUid } of claims[0] ? await deletableVolumes(cluster, claims[0].place.prefix) : []) {
+    const old = claims.find(({ key }) => key === keyOf(claim));
+    if (!old || old.uid === claimUid || (await cluster.object(old.key))?.uid !== claimUid) continue;
+    const problem = `the new ${placeText(claim)} has the volume ${name} with the reclaim policy Delete, so replacing it destroys that disk`;
+    outcome.problems.push(`${problem}: first run ${retainCommand([name])}`);
+  }
+}

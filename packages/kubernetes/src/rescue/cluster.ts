@@ -2,9 +2,11 @@
 import { badArgs, ERROR, ExitError, terminalText, toBytes } from "@etcd-ts/cli";
 import type { Encryption } from "../encryption.ts";
 import {
+  clusterPlace,
   DEFAULT_PREFIX,
   directoryOf,
   isKubernetesValue,
+  keyOf,
   namespaceKey,
   type Place,
   placeOf,
@@ -28,6 +30,8 @@ export interface KeyReader {
   list(prefix: string): Promise<readonly ListedKey[]>;
   /** Returns the values of keys, undefined for a missing one. */
   read(keys: readonly string[]): Promise<readonly (Uint8Array | undefined)[]>;
+  /** Like `read`, at a revision; undefined if that has been compacted. */
+  readAt(keys: readonly string[], revision: number): Promise<readonly (Uint8Array | undefined)[] | undefined>;
   /** Puts or, without a value, deletes a key. */
   write(key: string, value: Uint8Array | undefined): Promise<void>;
 }
@@ -120,6 +124,10 @@ export class Cluster {
     return this.#keys.has(key);
   }
 
+  listed(key: string): PlacedKey | undefined {
+    return this.#keys.get(key);
+  }
+
   get keys(): Iterable<PlacedKey> {
     return this.#keys.values();
   }
@@ -144,6 +152,16 @@ export class Cluster {
 
   async object(key: string): Promise<Stored | undefined> {
     return (await this.objects([key]))[0];
+  }
+
+  /** Returns whether a source is of this cluster, by the namespace `default`. A store without one has no other claim. */
+  async isSameAs(prefix: string, readSource: (key: string) => Promise<Uint8Array | undefined>): Promise<boolean> {
+    const place = clusterPlace(prefix, "namespaces", "default");
+    const own = await this.object(keyOf(place));
+    const value = own && (await readSource(own.key));
+    if (!own || !value) return !own;
+    const other = describe(own.key, place, value, this.encryption);
+    return own.isOpaque ? own.content === other?.content : own.uid === other?.uid;
   }
 
   /** Returns the whole object at a key; undefined if it is missing or cannot be opened. */

@@ -1,12 +1,15 @@
 // After a deletion, the garbage collector works through a queue of the dependents, at 20 requests a second by default,
 // and remembers which owners it found missing. An object that is restored before its turn is deleted again, although
 // its owner is back. The queue is empty when the collector has deleted a new object without an owner.
+//
+// The collector also asks that memory whenever it sees a dependent before its owner, as it does for up to a minute after a
+// kind has been defined. The memory holds the last 500 owners, so an object with more missing owners than that clears it.
 import { randomUUID } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { ERROR, ExitError, toBytes } from "@etcd-ts/cli";
 import { encodeObject } from "../encode.ts";
 import { encrypt } from "../encryption.ts";
-import { keyOf } from "../keys.ts";
+import { clusterPlace, keyOf } from "../keys.ts";
 import type { Outcome } from "./outcome.ts";
 import { OwnerIndex, type Stored } from "./stored.ts";
 
@@ -16,16 +19,39 @@ const SILENCE_MS_MAX = 6_000;
 /** Enough for two requests for each dependent, if the collector runs at all. */
 const WAIT_MS = 60_000;
 const WAIT_PER_OBJECT_MS = 100;
+const REMEMBERED_OWNERS = 500;
+
+export const RESTART_ADVICE =
+  "If restored objects disappear again, restart kube-controller-manager, which remembers their owners as deleted, and repeat this command.";
 
 export interface Waiting {
   /** The objects of a rescue, including those that exist. */
   readonly selected: readonly Stored[];
   readonly report: (line: string) => void;
   readonly signal: AbortSignal;
+  readonly sourceRevision?: number | undefined;
+}
+
+/** Returns whether a restored owner is of a kind that has been defined since the source's state, or is only now. */
+function hasUnwatchedOwner(
+  { cluster, puts }: Outcome,
+  dependents: readonly Stored[],
+  sourceRevision: number | undefined,
+): boolean {
+  const index = new OwnerIndex(puts.values());
+  return dependents
+    .flatMap((each) => index.ownersOf(each))
+    .some(({ place: { prefix, resource } }) => {
+      const key = keyOf(clusterPlace(prefix, "customresourcedefinitions", resource));
+      return puts.has(key) || (cluster.listed(key)?.createRevision ?? 0) > (sourceRevision ?? Number.POSITIVE_INFINITY);
+    });
 }
 
 /** Returns at once if nothing with an owner is restored, or if no controller manager has a lease. @throws ExitError */
-export async function awaitCollector(outcome: Outcome, { selected, report, signal }: Waiting): Promise<void> {
+export async function awaitCollector(
+  outcome: Outcome,
+  { selected, report, signal, sourceRevision }: Waiting,
+): Promise<void> {
   const { cluster, puts } = outcome;
   const { reader, encryption } = cluster;
   const index = new OwnerIndex(puts.values());
@@ -42,7 +68,13 @@ export async function awaitCollector(outcome: Outcome, { selected, report, signa
   const [uid, namespace] = [randomUUID(), first.place.namespace || "kube-system"];
   const name = `etcdctl-revert-${uid}`;
   const key = keyOf({ ...leases, namespace, name });
-  const ownerReferences = [{ apiVersion: "v1", kind: "ConfigMap", name, uid: randomUUID() }];
+  const owners = hasUnwatchedOwner(outcome, dependents, sourceRevision) ? REMEMBERED_OWNERS + 1 : 1;
+  const ownerReferences = Array.from({ length: owners }, () => ({
+    apiVersion: "v1",
+    kind: "ConfigMap",
+    name,
+    uid: randomUUID(),
+  }));
   const probe = {
     apiVersion: "coordination.k8s.io/v1",
     kind: "Lease",
@@ -59,8 +91,8 @@ export async function awaitCollector(outcome: Outcome, { selected, report, signa
       const nowMs = performance.now();
       if (latest && renewal && Buffer.compare(latest, renewal) !== 0) [renewal, renewedMs] = [latest, nowMs];
       if (!left || nowMs - renewedMs > SILENCE_MS_MAX) break;
-      if (nowMs - startMs > WAIT_MS + WAIT_PER_OBJECT_MS * dependents.length) {
-        report("Warning: the garbage collector does not respond; if it deletes restored objects, run this again");
+      if (nowMs - startMs > WAIT_MS + WAIT_PER_OBJECT_MS * (dependents.length + owners)) {
+        report(`Warning: the garbage collector does not respond. ${RESTART_ADVICE}`);
         break;
       }
       if (isAnnounced || nowMs - startMs <= SILENCE_MS_MAX) continue;

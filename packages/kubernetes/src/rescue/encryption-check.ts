@@ -1,5 +1,6 @@
 // Chooses the key for each restored value, and checks that the API server has it: a single value that it cannot decrypt
-// fails every list of that kind, and keeps it from starting. The values in the cluster show which keys it has.
+// fails every list of that kind, and keeps it from starting. The values in the cluster show which keys it has. The name of
+// a key shows that only within one cluster: every k3s, for one, calls its key `aescbckey`.
 import { toBytes } from "@etcd-ts/cli";
 import { type EncryptionKey, IDENTITY, isKms, labelOf } from "../encryption.ts";
 import { directoryOf, shortName } from "../keys.ts";
@@ -35,6 +36,8 @@ async function search(
 }
 
 const namesOf = (objects: readonly Stored[]): string => listText(objects.map(({ place }) => shortName(place)));
+const orOmit = (objects: readonly Stored[]): string =>
+  `or leave ${objects.length === 1 ? `it out with --exclude ${namesOf(objects)}` : "them out with --exclude"}`;
 const wayOf = (label: string): string => (label === IDENTITY ? "no encryption" : `the key ${label}`);
 
 /** Returns the key to write with, for each object that is encrypted anew; the others are written as they are. */
@@ -73,7 +76,12 @@ async function provenKey(outcome: Outcome, objects: readonly Stored[], current: 
   const { resource } = first.place;
   const isChange = objects.some(({ label }) => label !== current.label);
   const says = `${cluster.encryption.file} says to write ${resource} with ${wayOf(current.label)}`;
-  if (!newest && isChange) outcome.warnings.push(`${says}; no other value shows whether the API server does so`);
+  if (!newest && current.label !== IDENTITY && !(await outcome.isOwnSource(first.place))) {
+    const cure = `create one of the ${resource} with kubectl first, ${orOmit(objects)}`;
+    outcome.problems.push(
+      `${says}, but the source is of another cluster, and no value of this one shows that key: ${cure}`,
+    );
+  } else if (!newest && isChange) outcome.warnings.push(`${says}; no other value shows whether the API server does so`);
   if (isFound || !newest) return current;
   const [last, label] = [keyOf(newest), labelOf(newest.value)];
   const way = label === current.label ? "another key of that name" : wayOf(label);
@@ -98,9 +106,16 @@ async function checkUnchanged(outcome: Outcome, objects: readonly Stored[]): Pro
   const [first] = objects as readonly [Stored];
   const { label, isOpaque, place } = first;
   const names = namesOf(objects);
-  const orOmit = `or leave ${objects.length === 1 ? `it out with --exclude ${names}` : "them out with --exclude"}`;
   if (isOpaque && !isKms(label) && (encryption.file !== undefined || MUST_OPEN.has(place.resource))) {
-    problems.push(`${names}: the value ${encryption.obstacle(label)}, ${orOmit}`);
+    problems.push(`${names}: the value ${encryption.obstacle(label)}, ${orOmit(objects)}`);
+    return;
+  }
+  if (isOpaque && !(await outcome.isOwnSource(place))) {
+    const cure = isKms(label)
+      ? "revert the keys with --skip-checks if both clusters use the same KMS key"
+      : "add --encryption-config with this API server's file, and the other cluster's key after its first one";
+    const problem = `encrypted with ${label} in another cluster, and nothing shows that this cluster has the same key`;
+    problems.push(`${names}: ${problem}; ${cure}, ${orOmit(objects)}`);
     return;
   }
   const { newest, isFound } = await search(cluster, first, ({ value }) => labelOf(value) === label);
@@ -111,7 +126,7 @@ async function checkUnchanged(outcome: Outcome, objects: readonly Stored[]): Pro
         ? "KMS cannot be used from here, so use get -w yaml --for-apply, or add the old provider to the API server"
         : "add --encryption-config with the API server's file, and any retired key after its first one";
     const problem = `stored with ${wayOf(label)}, which the cluster no longer uses (it has ${wayOf(now)})`;
-    problems.push(`${names}: ${problem}; ${cure}, ${orOmit}`);
+    problems.push(`${names}: ${problem}; ${cure}, ${orOmit(objects)}`);
   } else if (isKms(label)) {
     warnings.push(`${names}: encrypted with ${label}, so neither read nor checked, but written back unchanged`);
   } else if (!newest && label !== IDENTITY) {

@@ -11,6 +11,8 @@ export interface Target {
   readonly place: Place;
   /** The cluster has it, perhaps as a new object of the same name, so that the latest state is not the one to restore. */
   readonly isPresent: boolean;
+  /** The cluster has it, and its deletion has begun. */
+  readonly isTerminating?: boolean | undefined;
 }
 
 /** A write of a key; without a value, its deletion. */
@@ -37,6 +39,8 @@ export interface Moment {
   readonly revision: number;
   /** A line that says which moment this is. */
   readonly text: string;
+  /** The source shows no deletion of the target, so this is its latest revision. */
+  readonly isLatest?: boolean;
 }
 
 /** The source does not have the target in a state that can be restored; an earlier part of a backup may. */
@@ -116,7 +120,11 @@ export async function findMoment(
   const found = (canLook ? await before(around, own ?? end) : undefined) ?? own;
   if (found === undefined) {
     const reason = given === undefined ? `, the latest in ${history.name}, which shows no deletion of it` : "";
-    return { revision: end, text: terminalText(`Restoring ${name} as of revision ${end}${reason}.`) };
+    return {
+      revision: end,
+      text: terminalText(`Restoring ${name} as of revision ${end}${reason}.`),
+      isLatest: given === undefined,
+    };
   }
   const subject = found === own ? name : placeText(around);
   if (given !== undefined) {

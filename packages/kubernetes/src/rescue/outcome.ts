@@ -14,6 +14,9 @@ export interface Edit {
   apply(value: Uint8Array | undefined): Promise<Uint8Array | undefined>;
 }
 
+/** Returns the value that the source has for a key. */
+export type ReadSource = (key: string) => Promise<Uint8Array | undefined>;
+
 export class Outcome {
   readonly cluster: Cluster;
   /** The objects that are written, and the keys that are deleted. */
@@ -25,8 +28,20 @@ export class Outcome {
   readonly problems: string[] = [];
   readonly warnings: string[] = [];
 
-  constructor(cluster: Cluster) {
+  readonly #readSource: ReadSource | undefined;
+  #isOwnSource: Promise<boolean> | undefined;
+
+  /** @param readSource undefined if the values come from the cluster's own history */
+  constructor(cluster: Cluster, readSource: ReadSource | undefined) {
     this.cluster = cluster;
+    this.#readSource = readSource;
+  }
+
+  /** Returns whether the values come from this cluster. */
+  async isOwnSource({ prefix }: Place): Promise<boolean> {
+    if (!this.#readSource) return true;
+    this.#isOwnSource ??= this.cluster.isSameAs(prefix, this.#readSource);
+    return await this.#isOwnSource;
   }
 
   putsOf(resource: string): Stored[] {
@@ -42,5 +57,5 @@ export class Outcome {
   }
 }
 
-/** The cure that always works. */
+/** The cure that works for every object but the one that was asked for. It follows a comma. */
 export const orExclude = (place: Place): string => `or leave it out with --exclude ${shortName(place)}`;

@@ -1,20 +1,21 @@
 // Examines changes to the keys of Kubernetes before any is written: refuses what would do harm, and says in which order
 // and with which values to write the rest.
-import { badArgs, ERROR, ExitError, fromBytes, terminalText } from "@etcd-ts/cli";
+import { ERROR, ExitError, fromBytes, terminalText } from "@etcd-ts/cli";
 import { withOwners } from "../encode.ts";
 import { encrypt } from "../encryption.ts";
-import { isApiServerValue, placeText, shortName } from "../keys.ts";
-import { nameAndGroup, type ObjectName, pluralOf } from "../kinds.ts";
+import { isApiServerValue, keyOf } from "../keys.ts";
+import type { ObjectName } from "../kinds.ts";
 import type { KubernetesObject } from "../values.ts";
-import { checkDefinitions, checkNamespaces, checkVolumes } from "./checks.ts";
+import { checkDefinitions, checkNamespaces, checkReplacedClaims, checkVolumes } from "./checks.ts";
 import type { Cluster } from "./cluster.ts";
 import { awaitCollector } from "./collector.ts";
 import { chooseKeys } from "./encryption-check.ts";
-import { type Edit, Outcome } from "./outcome.ts";
+import { namedKeys } from "./named.ts";
+import { type Edit, Outcome, orExclude, type ReadSource } from "./outcome.ts";
 import { dropOrphans, missingOwners, ownersEdit, stagesOf } from "./owners.ts";
 import type { Selection } from "./select.ts";
 import { reserveForServices } from "./services.ts";
-import { describe, listText, OwnerIndex, type Stored, withDependents } from "./stored.ts";
+import { describe, OwnerIndex, type Stored, withDependents } from "./stored.ts";
 
 /** Time for the caches of the garbage collector and the controllers to see one stage before the next begins. */
 const STAGE_PAUSE_MS = 1_000;
@@ -34,6 +35,10 @@ export interface ReviewOptions {
   readonly report: (line: string) => void;
   /** Undefined for a plain revert of keys. */
   readonly selection?: Selection | undefined;
+  /** Undefined for the cluster's own history. */
+  readonly readSource?: ReadSource | undefined;
+  /** The revision of the source at which the objects were whole; undefined if that is not known. */
+  readonly sourceRevision?: number | undefined;
 }
 
 /** How to make changes that depend on each other. */
@@ -42,6 +47,10 @@ export interface Arrangement {
   stageOf(key: Uint8Array): number | undefined;
   /** Returns what to write in place of a wanted value. */
   valueFor(key: Uint8Array, value: Uint8Array): Uint8Array;
+  /** Returns whether the existing key is deleted first, so that watchers see that it is another object. */
+  isRecreated(key: Uint8Array): boolean;
+  /** The keys that --exclude has taken out. */
+  readonly excluded: ReadonlySet<string>;
   /** Waits until the cluster is ready. Called after the confirmation, before all writes. @throws to stop the run */
   prepare(signal: AbortSignal): Promise<void>;
   /** Time between two stages. */
@@ -55,7 +64,7 @@ export interface Arrangement {
 export async function review(changes: Iterable<KeyChange>, options: ReviewOptions): Promise<Arrangement> {
   const { cluster, selection } = options;
   const { encryption } = cluster;
-  const outcome = new Outcome(cluster);
+  const outcome = new Outcome(cluster, options.readSource);
   for (const change of changes) {
     const key = fromBytes(change.key);
     const place = cluster.placeOf(key);
@@ -65,14 +74,21 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
     else if (place && !change.value) outcome.deletes.add(key);
   }
   const planned = new Set([...outcome.puts.keys(), ...outcome.deletes]);
-  await exclude(outcome, options);
-  await dropOrphans(outcome, (object) => !selection || object.key === selection.target.key);
+  const excluded = await exclude(outcome, options);
+  await dropOrphans(outcome, (object) => !selection || object.key === selection.target?.key);
   await checkNamespaces(outcome);
   await checkDefinitions(outcome);
   await checkVolumes(outcome);
+  if (selection) await checkReplacedClaims(outcome);
   const before = await reserveForServices(outcome);
   const keys = await chooseKeys(outcome);
-  refuse(outcome.problems, options.report);
+  // Leaving out the object that was asked for cures nothing.
+  const pointless = selection?.target ? `, ${orExclude(selection.target.place)}` : "\n";
+  refuse(
+    outcome.problems.map((line) => line.replace(pointless, "")),
+    options.report,
+  );
+  const recreated = selection ? await recreatedKeys(outcome) : new Set<string>();
 
   const stages = stagesOf(outcome, selection !== undefined);
   const index = new OwnerIndex(outcome.puts.values());
@@ -80,7 +96,11 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
   const laterOwners = (object: Stored): KubernetesObject[] =>
     object.owners.filter((reference) => {
       const owner = index.find(object, reference);
-      return owner && !cluster.has(owner.key) && (stages.get(owner) ?? 0) >= (stages.get(object) ?? 0);
+      return (
+        owner &&
+        (!cluster.has(owner.key) || recreated.has(owner.key)) &&
+        (stages.get(owner) ?? 0) >= (stages.get(object) ?? 0)
+      );
     });
   const after = [...outcome.puts.values()].flatMap((object) =>
     laterOwners(object).length > 0 ? ownersEdit(cluster, object, laterOwners(object)) : [],
@@ -104,8 +124,26 @@ export async function review(changes: Iterable<KeyChange>, options: ReviewOption
   for (const line of [...(selection?.warnings ?? []), ...outcome.warnings])
     options.report(`Warning: ${terminalText(line)}`);
   const prepare: Arrangement["prepare"] = (signal) =>
-    awaitCollector(outcome, { selected: selection?.objects ?? [], report: options.report, signal });
-  return { prepare, stageOf, valueFor, pauseMs: STAGE_PAUSE_MS, before, after };
+    awaitCollector(outcome, { ...options, selected: selection?.objects ?? [], signal });
+  const isRecreated: Arrangement["isRecreated"] = (key) => recreated.has(fromBytes(key));
+  return { prepare, stageOf, valueFor, isRecreated, excluded, pauseMs: STAGE_PAUSE_MS, before, after };
+}
+
+/** A controller would make another at once, or delete what it holds; and no controller minds a change of their UID. */
+const UPDATED_IN_PLACE = new Set([
+  "configmaps",
+  "customresourcedefinitions",
+  "namespaces",
+  "secrets",
+  "serviceaccounts",
+]);
+
+async function recreatedKeys({ cluster, puts }: Outcome): Promise<Set<string>> {
+  const existing = await cluster.objects([...puts.keys()]);
+  const others = existing.filter(
+    ({ key, uid, place }) => uid !== puts.get(key)?.uid && !UPDATED_IN_PLACE.has(place.resource),
+  );
+  return new Set(others.map(({ key }) => key));
 }
 
 function refuse(problems: readonly string[], report: ReviewOptions["report"]): void {
@@ -116,55 +154,33 @@ function refuse(problems: readonly string[], report: ReviewOptions["report"]): v
   throw new ExitError(ERROR, `refused for ${problems.length} reasons`);
 }
 
-/** Takes out what --exclude names, with all that it owns. */
-async function exclude(outcome: Outcome, { cluster, excluded, selection }: ReviewOptions): Promise<void> {
-  const objects = [...outcome.puts.values()];
-  const places = [...objects, ...(selection?.objects ?? [])].map(({ key, place }) => ({ key, place }));
-  for (const key of outcome.deletes) places.push({ key, place: cluster.placeOf(key) as Stored["place"] });
-  const keys = new Set<string>();
-  for (const { kind, name } of excluded) {
-    const resource = await cluster.resourceOf(places[0]?.place.prefix ?? "", kind);
-    // The definition of a custom resource may be missing.
-    const [given, group] = nameAndGroup(kind);
-    const isOfKind = (each: string): boolean => {
-      const [plural, ownGroup] = nameAndGroup(each);
-      return resource
-        ? each === resource
-        : [given, pluralOf(given)].includes(plural) && (group ?? ownGroup) === ownGroup;
-    };
-    const found = places.filter(({ place }) => isOfKind(place.resource) && [place.name, ""].includes(name));
-    if (found.length === 0 && (name !== "" || !resource)) {
-      throw badArgs(terminalText(`--exclude ${kind}${name && `/${name}`} names nothing that would be restored`));
-    }
-    for (const { key } of found) keys.add(key);
+/** Takes out what --exclude names, with all that it owns, and returns those keys. */
+async function exclude(outcome: Outcome, { cluster, excluded, selection }: ReviewOptions): Promise<Set<string>> {
+  const objects = [...outcome.puts.values(), ...(selection?.objects ?? []).filter(({ key }) => !outcome.puts.has(key))];
+  const deleted = [...outcome.deletes].map((key) => ({ key, place: cluster.placeOf(key) as Stored["place"] }));
+  const keys = await namedKeys(cluster, [...objects, ...deleted], { flag: "exclude", names: excluded });
+  // Endpoints have no owner, but go with their Service.
+  const isNamed = ({ key, place }: Stored): boolean =>
+    keys.has(key) || (place.resource === "endpoints" && keys.has(keyOf({ ...place, resource: "services" })));
+  for (const { key } of withDependents(objects.filter(isNamed), objects)) keys.add(key);
+  for (const key of keys) {
+    outcome.puts.delete(key);
+    outcome.deletes.delete(key);
   }
-  const roots = objects.filter(({ key }) => keys.has(key));
-  for (const { key } of withDependents(roots, objects)) outcome.puts.delete(key);
-  for (const key of keys) outcome.deletes.delete(key);
+  return keys;
 }
 
-/** Names the objects that have a substitute, and returns edits for those that an interrupted run left without owners. */
+/** Returns edits for the objects that an interrupted run has left without their owners. */
 async function examineExisting(outcome: Outcome, { objects }: Selection): Promise<Edit[]> {
   const { cluster } = outcome;
   const existing = new Map((await cluster.objects(objects.map(({ key }) => key))).map((each) => [each.key, each]));
   const index = new OwnerIndex(objects);
   const isBack = (object: Stored | undefined): boolean =>
     object !== undefined && (outcome.puts.has(object.key) || existing.get(object.key)?.uid === object.uid);
-  const substituted: Stored[] = [];
-  const edits: Edit[] = [];
-  for (const object of objects) {
+  return objects.flatMap((object) => {
     const now = existing.get(object.key);
-    if (!now || now.isOpaque || object.isOpaque) continue;
-    if (now.isTerminating) outcome.warnings.push(`${placeText(now.place)} is being deleted; run this again afterwards`);
-    else if (now.uid !== object.uid) substituted.push(object);
-    else {
-      const owners = missingOwners(now, object.owners).filter((reference) => isBack(index.find(object, reference)));
-      if (owners.length > 0) edits.push(ownersEdit(cluster, object, owners));
-    }
-  }
-  if (substituted.length > 0) {
-    const names = listText(substituted.map(({ place }) => shortName(place)));
-    outcome.warnings.push(`not restored, because new objects have their names: ${names}`);
-  }
-  return edits;
+    if (!now || now.isOpaque || now.isTerminating || now.uid !== object.uid || outcome.puts.has(object.key)) return [];
+    const owners = missingOwners(now, object.owners).filter((reference) => isBack(index.find(object, reference)));
+    return owners.length > 0 ? ownersEdit(cluster, object, owners) : [];
+  });
 }

@@ -1,10 +1,11 @@
 // What a rescue needs to know of a stored value. It keeps this instead of the object, which may be large.
+import { createHash } from "node:crypto";
 import { toBytes } from "@etcd-ts/cli";
 import { type Encryption, labelOf } from "../encryption.ts";
 import type { Place } from "../keys.ts";
 import { pluralOf } from "../kinds.ts";
 import { storedObject } from "../object.ts";
-import { fieldAt, isObject, type KubernetesObject, listAt, textAt } from "../values.ts";
+import { fieldAt, isObject, jsonText, type KubernetesObject, listAt, textAt } from "../values.ts";
 
 /** The resources of which the checks read more than the metadata. */
 const KEPT_WHOLE = new Set(["ipaddresses", "persistentvolumeclaims", "persistentvolumes", "services"]);
@@ -14,10 +15,16 @@ export interface Stored {
   readonly place: Place;
   /** Names the key with which the value is encrypted. */
   readonly label: string;
+  /** A digest of what the user has set: labels, annotations, and all but the metadata and the status. */
+  readonly content: string;
   /** The value is encrypted and cannot be opened, so the following fields are empty. */
   readonly isOpaque: boolean;
   readonly apiVersion: string;
   readonly uid: string;
+  /** The creationTimestamp. */
+  readonly created: string;
+  /** It has more than metadata and a status. */
+  readonly hasSettings: boolean;
   /** The object has a deletionTimestamp. */
   readonly isTerminating: boolean;
   readonly owners: readonly KubernetesObject[];
@@ -30,13 +37,23 @@ export function describe(key: string, place: Place, value: Uint8Array, encryptio
   const plain = encryption.open(toBytes(key), value)?.plain;
   const object = plain && storedObject(plain);
   if (plain && !object) return undefined;
+  const { apiVersion: _, kind: _kind, metadata, status: _status, ...settings } = object ?? {};
+  const given = fieldAt(metadata, "annotations");
+  // Controllers count their rollouts in annotations.
+  const annotations = Object.entries(isObject(given) ? given : {}).filter(
+    ([name]) => !/^(deployment|deprecated)\./.test(name),
+  );
+  const content = object ? jsonText([settings, fieldAt(metadata, "labels") ?? null, annotations]) : value;
   return {
     key,
     place,
     label: labelOf(value),
+    content: createHash("md5").update(content).digest("base64"),
     isOpaque: !plain,
     apiVersion: textAt(object, "apiVersion"),
     uid: textAt(object, "metadata", "uid"),
+    created: textAt(object, "metadata", "creationTimestamp"),
+    hasSettings: Object.keys(settings).length > 0,
     isTerminating: Boolean(fieldAt(object, "metadata", "deletionTimestamp")),
     owners: listAt(object, "metadata", "ownerReferences").filter(isObject),
     object: KEPT_WHOLE.has(place.resource) ? object : undefined,

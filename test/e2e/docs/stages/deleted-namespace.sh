@@ -7,11 +7,14 @@ store namespaces/shop v1 Namespace ',"deletionTimestamp":"2026-01-01T00:00:00Z"'
 etcdctl del /registry/deployments/shop/web
 etcdctl del /registry/namespaces/shop
 
-## One object
+## Restore by name
 etcdctl del /registry/deployments/shop/web
 
+#> "Restoring namespace shop: 1 Deployment, as before revision 4.\n"
+#> "Verdict, read back from the cluster:\n  2 restored: deployments/web in shop, namespaces/shop\n"
+#> "Restoring deployments/web in shop as of revision 3, just before the deletion of namespaces/shop began.\n"
 #> "Restoring namespaces/shop as of revision 3, just before its deletion began.\n"
 #> "This would put 2 keys and delete 0 keys.\n"
 #> "2 keys put, 0 keys deleted\n"
-#> "To undo, delete the restored objects: etcdctl revert --namespace=shop --undo=7-8\n"
+#> " revert --namespace=shop --undo=7-8:"
 #> "1 key put, 0 keys deleted\n"

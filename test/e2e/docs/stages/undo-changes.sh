@@ -5,7 +5,7 @@ etcdctl put /config/db '{"host": "db1"}'
 ## Restore one key
 etcdctl put /config/app '{"image": "app:2", "replicas": 2}'
 
-## Restore a deleted prefix
+## Restore a prefix
 etcdctl del --prefix /config/
 etcdctl put /config/new 'written after the accident'
 

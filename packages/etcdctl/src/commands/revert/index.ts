@@ -1,10 +1,10 @@
 import { badArgs, ERROR, ExitError, encryptionFlag, flag, inGroup, onlyArgument } from "@etcd-ts/cli";
-import { ALL_KEYS, type Needs } from "@etcd-ts/sources";
+import { ALL_KEYS } from "@etcd-ts/sources";
 import { keyRange, listableRange, requireNotBoth } from "../../args/keys.ts";
 import { changeFlags, changeOptions, connectForChanges } from "../../changes/index.ts";
 import { type Connected, type CtlClient, command } from "../../context.ts";
 import { fromFlags, selectedSource } from "../../sources/flags.ts";
-import { openStored } from "../../sources/stored.ts";
+import { storedSources } from "./stored-sources.ts";
 
 export const revert = () =>
   command("revert", "[options] [key]")
@@ -17,13 +17,20 @@ export const revert = () =>
       "first write. With --from, the keys come from a snapshot or a backup",
       "repository, however long ago the cluster has compacted them.",
       "",
+      "--deletion restores the keys of one entry of etcdctl deletions. KEY is then",
+      "the prefix that was searched, if any.",
+      "",
       "--namespace and --object restore what is missing of a deleted Kubernetes",
       "namespace or object. Without --rev or --to-time, they restore the state",
       "just before the deletion. Kubernetes objects are checked first, and",
       "written in an order in which the controllers keep them.",
+      "",
+      "These three leave existing keys alone unless --replace names them. They end",
+      "with a verdict that is read back from the cluster, and exit with 1 if",
+      "something is not back.",
     )
     .examples(
-      "etcdctl history /config/app",
+      "etcdctl revert --deletion=1234",
       "etcdctl revert /config/app --rev=1234 --dry-run",
       "etcdctl revert --prefix /config/ --rev=1234 --keep-existing",
       "etcdctl revert --prefix /config/ --from=/backup/etcd --to-time='1h ago'",
@@ -39,9 +46,23 @@ export const revert = () =>
       ...inGroup(
         "Selection",
         flag.bool("prefix", "select all keys that start with KEY"),
-        flag.string("namespace", "restore this Kubernetes namespace, or find --object in it", { isSingle: true }),
+        flag.uint("deletion", "restore the entry of etcdctl deletions that begins at this revision", {
+          isSingle: true,
+        }),
+        flag.bool("routine", "with --deletion, the entry is a routine one, which only deletions --all lists"),
+        flag.string("since", "with --deletion, the --since with which a backup repository was searched", {
+          needsValue: true,
+        }),
+        flag.string("namespace", "restore this Kubernetes namespace, or find --object in it", {
+          isSingle: true,
+          short: "n",
+        }),
         flag.string("object", "restore the Kubernetes object KIND/NAME, with what it owned", { isSingle: true }),
         flag.strings("exclude", "leave out these Kubernetes objects, KIND or KIND/NAME, with what they own"),
+        flag.strings(
+          "replace",
+          "also write these although they exist: keys, folders that end with /, KIND or KIND/NAME",
+        ),
         flag.string("undo", "delete the objects that a run created at these revisions, as that run prints them", {
           isSingle: true,
         }),
@@ -58,9 +79,9 @@ export const revert = () =>
     .extra()
     .run(async (context, args) => {
       const { flags, io } = context;
-      const [needsChecks] = (["namespace", "object", "undo", "exclude", "encryption-config"] as const).filter((name) =>
-        flags.changed(name),
-      );
+      const [needsChecks] = (
+        ["deletion", "namespace", "object", "undo", "exclude", "encryption-config"] as const
+      ).filter((name) => flags.changed(name));
       requireNotBoth(flags.bool("skip-checks"), needsChecks !== undefined, `--skip-checks and --${needsChecks}`);
       const kubernetes = await (await import("./kubernetes.ts")).kubernetesOptions({
         prefix: flags.changed("etcd-prefix") ? flags.string("etcd-prefix") : undefined,
@@ -68,6 +89,14 @@ export const revert = () =>
         encryptionConfig: flags.string("encryption-config"),
         report: (line) => io.err.write(`${line}\n`),
       });
+      const isDeletion = flags.changed("deletion");
+      const replaced = flags.list("replace");
+      const needsDeletion = (["since", "routine"] as const).find((name) => flags.isTyped(name));
+      if (needsDeletion && !isDeletion) throw badArgs(`--${needsDeletion} requires --deletion`);
+      if (isDeletion)
+        return await (await import("./deletion.ts")).runRevertDeletion(context, args, { ...kubernetes, replaced });
+      if (replaced.length > 0 && !flags.changed("namespace") && !flags.changed("object"))
+        throw badArgs("--replace requires --deletion, --namespace or --object");
       const isRescue = (["namespace", "object", "undo"] as const).some((name) => flags.changed(name));
       if (isRescue && (args.length > 0 || flags.bool("prefix"))) {
         throw badArgs("--namespace, --object and --undo take no key");
@@ -80,10 +109,10 @@ export const revert = () =>
       if (!selection && flags.string("ended-leases") === "grant") throw badArgs("--ended-leases=grant requires --from");
       const changes = changeOptions(context, { mayAsk: selection?.location !== "-" });
       const revision = selection ? 0 : flags.number("rev");
-      const opener = (needs: Needs) => selection && (() => openStored(io, selection, needs));
+      await using stored = storedSources(io, selection);
       if (!isRescue) {
         const span = listableRange(keyRange(key, undefined, flags.bool("prefix"), false));
-        const openSource = opener({ scope: span, use: "state" });
+        const openSource = stored.opener({ scope: span, use: "state" });
         const checks = flags.bool("skip-checks") ? undefined : kubernetes;
         await using connected = await connectForChanges(context, changes);
         const { revertKeys } = await import("./keys.ts");
@@ -94,7 +123,9 @@ export const revert = () =>
         throw badArgs("--namespace takes a name of lower-case letters, digits and hyphens");
       }
       if (flags.changed("undo")) {
-        const [other] = (["from", "rev", "object", "exclude"] as const).filter((name) => flags.changed(name));
+        const [other] = (["from", "rev", "object", "exclude", "replace"] as const).filter((name) =>
+          flags.changed(name),
+        );
         requireNotBoth(true, other !== undefined, `--undo and --${other}`);
         const { undoRescue } = await import("./undo.ts");
         return await undoRescue(context, { ...kubernetes, namespace, revisions: flags.string("undo"), changes });
@@ -109,7 +140,8 @@ export const revert = () =>
         ...kubernetes,
         namespace,
         object,
-        openSource: opener({ scope: ALL_KEYS, use: "history" }),
+        replaced,
+        openSource: stored.opener({ scope: ALL_KEYS, use: "history" }),
         revision: isGiven ? revision : undefined,
         changes,
       });

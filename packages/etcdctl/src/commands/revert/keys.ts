@@ -1,6 +1,16 @@
 // Reverts a key or a prefix. The command and the web page both call this.
-import { keyText } from "@etcd-ts/cli";
-import { comparedKeys, eachKey, type KeySpan, leasedKeys, type Source } from "@etcd-ts/sources";
+import { keyText, toBytes } from "@etcd-ts/cli";
+import type { ReadSource } from "@etcd-ts/kubernetes";
+import {
+  comparedKeys,
+  eachKey,
+  type KeySpan,
+  leasedKeys,
+  onlyKey,
+  partsOf,
+  readKey,
+  type Source,
+} from "@etcd-ts/sources";
 import {
   type ChangeOptions,
   GROUP_KEYS,
@@ -14,8 +24,24 @@ import { memberKeys } from "../../sources/cluster-keys.ts";
 import { KeyFile } from "../import/key-file.ts";
 import { type KubernetesOptions, withChecks } from "./kubernetes.ts";
 
-/** Opens a snapshot or a repository. It is disposed of as soon as its keys have been read. */
-export type OpenSource = () => Promise<Source & AsyncDisposable>;
+/**
+ * Opens a snapshot or a repository. It is disposed of as soon as its keys have been read.
+ * @param scope the keys to read, if they are not those of the command
+ */
+export type OpenSource = (scope?: KeySpan) => Promise<Source & AsyncDisposable>;
+
+/** Returns a function that opens the source for a single key at a revision, 0 for the selected one. Few runs need it. */
+export const keyReaderOf = (openSource: OpenSource | undefined, revision: number): ReadSource | undefined =>
+  openSource &&
+  (async (key) => {
+    await using source = await openSource(onlyKey(toBytes(key)));
+    for await (const part of partsOf(source)) {
+      const { first, last } = await part.revisions();
+      if (revision === 0 || (first <= revision && revision <= last))
+        return (await readKey(part, toBytes(key), revision))?.value;
+    }
+    return undefined;
+  });
 
 export interface RevertOptions {
   readonly span: KeySpan;
@@ -34,7 +60,9 @@ export async function revertKeys(context: CommandContext, connected: Connected, 
   using keys = openSource && (await readKeys(openSource, span, revision));
   if (keys?.count === 0) context.io.err.write("Warning: the source has no such keys.\n");
   const wanted = keys ? exactState(connected, span, keys) : earlierState(connected, span, revision);
-  await makeChanges(context, connected, kubernetes ? withChecks(connected, wanted, kubernetes) : wanted, changes);
+  const checked =
+    kubernetes && withChecks(connected, wanted, { ...kubernetes, readSource: keyReaderOf(openSource, revision) });
+  await makeChanges(context, connected, checked ?? wanted, changes);
 }
 
 async function readKeys(openSource: OpenSource, span: KeySpan, revision: number): Promise<KeyFile> {

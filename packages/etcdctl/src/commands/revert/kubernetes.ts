@@ -59,6 +59,8 @@ function keyReader(connected: Connected): KeyReader {
       return keys;
     },
     read: async (keys) => (await transactions.read(keys.map(toBytes), 0)).map((kv) => kv?.value),
+    readAt: async (keys, revision) =>
+      (await transactions.readUnlessCompacted(keys.map(toBytes), revision))?.map((kv) => kv?.value),
     async write(key, value) {
       await transactions.send({ success: [value ? putOp(toBytes(key), value) : deleteOp(toBytes(key))] });
     },
@@ -66,7 +68,7 @@ function keyReader(connected: Connected): KeyReader {
 }
 
 /** The user may not read the keys that the checks need. */
-class CannotCheckError extends ExitError {}
+export class CannotCheckError extends ExitError {}
 
 /**
  * Lists the cluster's keys. A user who may not list all of them gets those of one control plane.
@@ -89,8 +91,12 @@ export async function readCluster(
 }
 
 /** Adds the checks and the order of writing, which apply if the changes turn out to be Kubernetes objects. */
-export function withChecks(connected: Connected, wanted: WantedState, options: KubernetesOptions): WantedState {
-  const { encryption, excluded, report } = options;
+export function withChecks(
+  connected: Connected,
+  wanted: WantedState,
+  options: KubernetesOptions & Pick<ReviewOptions, "readSource">,
+): WantedState {
+  const { encryption, excluded, report, readSource } = options;
   const firstObject = (changes: Iterable<KeyChange>): string | undefined => {
     for (const { key, value } of changes) {
       if (value && isKubernetes({ key, value }) && isApiServerValue(value) && readKubernetes(value))
@@ -105,7 +111,12 @@ export function withChecks(connected: Connected, wanted: WantedState, options: K
       const sample = firstObject(changes());
       if (excluded.length === 0 && sample === undefined) return undefined;
       try {
-        return await review(changes(), { cluster: await readCluster(connected, options, sample), excluded, report });
+        return await review(changes(), {
+          cluster: await readCluster(connected, options, sample),
+          excluded,
+          report,
+          readSource,
+        });
       } catch (error) {
         // --exclude and --encryption-config decide what is written, so they cannot be skipped with the checks.
         if (!(error instanceof CannotCheckError) || excluded.length > 0 || encryption.file !== undefined) throw error;

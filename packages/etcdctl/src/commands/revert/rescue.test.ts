@@ -2,10 +2,19 @@ import { createCipheriv, createDecipheriv } from "node:crypto";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { EventType, type RangeResponse, WatchResponse } from "@etcd-ts/client/wire";
 import { afterAll, expect, test, vi } from "vitest";
-import { etcdctl, header } from "../../testing/harness.ts";
-import { Store } from "../../testing/store.ts";
+import { etcdctl } from "../../testing/harness.ts";
+import {
+  DEFINITION,
+  definition,
+  Kubernetes,
+  object,
+  SHOP,
+  service,
+  terminating,
+  type Values,
+  volume,
+} from "../../testing/kubernetes.ts";
 
 // No controller waits for the pauses between stages.
 vi.mock("node:timers/promises", async (original) => {
@@ -15,116 +24,6 @@ vi.mock("node:timers/promises", async (original) => {
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "etcdctl-rescue-"));
 afterAll(() => fs.rmSync(folder, { recursive: true }));
-
-type Values = Record<string, string | Uint8Array | undefined>;
-
-const API_VERSIONS: Record<string, string> = { Deployment: "apps/v1", ReplicaSet: "apps/v1", Toy: "example.com/v1" };
-
-/** Returns an object as the API server stores it with --storage-media-type=application/json. Its UID is its name. */
-function object(kind: string, name: string, { metadata = {}, ...rest }: Record<string, unknown> = {}): string {
-  return JSON.stringify({
-    apiVersion: API_VERSIONS[kind] ?? "v1",
-    kind,
-    metadata: { name, uid: name, creationTimestamp: "2026-01-01T00:00:00Z", ...(metadata as object) },
-    ...rest,
-  });
-}
-
-const ownedBy = (kind: string, name: string) => ({
-  metadata: { ownerReferences: [{ apiVersion: API_VERSIONS[kind] ?? "v1", kind, name, uid: name }] },
-});
-const terminating = { metadata: { deletionTimestamp: "2026-01-01T00:00:00Z" } };
-const service = (name: string, spec: object) => object("Service", name, { spec });
-const definition = (version: string) =>
-  object("CustomResourceDefinition", "toys.example.com", {
-    spec: { names: { kind: "Toy", shortNames: ["ty"] }, versions: [{ name: version }] },
-  });
-const volume = (uid: string, more = {}) =>
-  object("PersistentVolume", "disk", { spec: { claimRef: { namespace: "shop", name: uid, uid }, ...more } });
-const DEFINITION = "apiextensions.k8s.io/customresourcedefinitions/toys.example.com";
-
-const SHOP = {
-  "configmaps/shop/made": object("ConfigMap", "made", ownedBy("Toy", "toy")),
-  "deployments/shop/web": object("Deployment", "web"),
-  "events/shop/old": object("Event", "old"),
-  "example.com/toys/shop/toy": object("Toy", "toy"),
-  "persistentvolumeclaims/shop/data": object("PersistentVolumeClaim", "data", { spec: { volumeName: "disk" } }),
-  "pods/shop/web-1-a": object("Pod", "web-1-a", ownedBy("ReplicaSet", "web-1")),
-  "replicasets/shop/web-1": object("ReplicaSet", "web-1", ownedBy("Deployment", "web")),
-  "services/specs/shop/door": service("door", { clusterIP: "10.96.0.9", ports: [{ nodePort: 30009 }] }),
-};
-
-/** At revision 2 the namespace is whole. */
-class Kubernetes {
-  readonly store = new Store();
-  readonly prefix: string;
-
-  constructor(values: Values = {}, prefix = "/registry") {
-    this.prefix = prefix;
-    this.write({
-      "namespaces/default": object("Namespace", "default"),
-      "namespaces/shop": object("Namespace", "shop"),
-      "persistentvolumes/disk": volume("data"),
-      "ranges/servicenodeports": object("RangeAllocation", "", { range: "30000-32767", data: "AQ==" }),
-      [DEFINITION]: definition("v1"),
-      ...SHOP,
-      ...values,
-    });
-  }
-
-  write(values: Values): this {
-    this.store.write(
-      Object.fromEntries(Object.entries(values).map(([key, value]) => [`${this.prefix}/${key}`, value])),
-    );
-    return this;
-  }
-
-  remove(pattern: RegExp): this {
-    return this.write(Object.fromEntries(this.keys.filter((key) => pattern.test(key)).map((key) => [key, undefined])));
-  }
-
-  deleteShop(): this {
-    this.write({ "namespaces/shop": object("Namespace", "shop", terminating) }).remove(/\/shop\//);
-    return this.write({ "namespaces/shop": object("Namespace", "shop", terminating) }).remove(/^namespaces\/shop$/);
-  }
-
-  /** In the order of their creation. */
-  get keys(): string[] {
-    return Object.keys(this.store.values).map((key) => key.slice(this.prefix.length + 1));
-  }
-
-  value(key: string): string | undefined {
-    return this.store.values[`${this.prefix}/${key}`];
-  }
-
-  /** Also returns the keys that the command has created. */
-  async revert(...words: string[]) {
-    const { store } = this;
-    const before = new Set(this.keys);
-    const exists = (key: unknown, revision: number) =>
-      (store.answers["Range"]?.({ key, revision } as never, {}) as RangeResponse | undefined)?.count === 1;
-    function* watch({ key, startRevision = 0 }: { key?: unknown; startRevision?: number | undefined }) {
-      if (startRevision < store.compactRevision) yield WatchResponse.create({ compactRevision: store.compactRevision });
-      for (let at = Math.max(startRevision, store.compactRevision + 1, 2); at <= store.revision; at++) {
-        if (!exists(key, at - 1) || exists(key, at)) continue;
-        yield WatchResponse.create({
-          events: [{ type: EventType.Delete, kv: { key: key as Uint8Array, modRevision: at } }],
-        });
-      }
-      yield WatchResponse.create({ header: header(store.revision) });
-    }
-    const outcome = await etcdctl(["revert", ...words], { answers: store.answers, watch });
-    return { ...outcome, created: this.keys.filter((key) => !before.has(key)) };
-  }
-
-  /** Returns the error, and checks that nothing is written. */
-  async refusal(...words: string[]): Promise<string> {
-    const { revision } = this.store;
-    const { exit, err } = await this.revert(...words);
-    expect([exit === 0, this.store.revision], err).toEqual([false, revision]);
-    return err;
-  }
-}
 
 test.for(["/registry", "/some/where"])(
   "revert --namespace writes exactly that namespace under %s, owners first and the Namespace last",
@@ -250,7 +149,7 @@ test("revert keeps what was made since in a new namespace of the same name, and 
   });
   const { exit, err, created } = await cluster.revert("--namespace=shop");
   expect([exit, created.filter((key) => key.includes("web")), created.length]).toEqual([0, [], 4]);
-  expect(err).toContain("new objects have their names: deployments/web, namespaces/shop\n");
+  expect(err).toContain("2 replaced by new ones that serve as well: deployments/web in shop, namespaces/shop\n");
   expect(err).toContain("their owners are gone: replicasets/web-1, pods/web-1-a\n");
 });
 
@@ -410,3 +309,23 @@ test("revert takes JSON without a UID for another program's, and --skip-checks w
   expect(await cluster.refusal(...words, "--skip-checks", "--exclude=toy")).toContain("--skip-checks and --exclude");
   expect((await cluster.revert(...words, "--skip-checks")).created).toEqual(["example.com/toys/shop/toy"]);
 });
+
+test.for([["--namespace=shop"], ["/registry/secrets/shop/login"]])(
+  "revert %s writes a value that it cannot open only into the cluster that it comes from",
+  async (words) => {
+    const label = "2026-01-05T14:03:00+01:00";
+    const secrets = (secret: Buffer<ArrayBuffer>) => ({
+      "secrets/shop/login": encrypted(label, secret),
+      "secrets/x/y": encrypted(label, secret),
+    });
+    const uid = (uid: string) => ({ "namespaces/default": object("Namespace", "default", { metadata: { uid } }) });
+    const cluster = new Kubernetes({ ...secrets(secretOf("a")), ...uid("east") }).deleteShop();
+    cluster.other = new Kubernetes({ ...secrets(secretOf("b")), ...uid("west") }).store;
+    expect(await cluster.refusal(...words, "--from=other.db")).toContain(
+      `encrypted with aescbc:v1:${label} in another cluster`,
+    );
+    cluster.other = new Kubernetes({ ...secrets(secretOf("a")), ...uid("east") }).store;
+    const { exit, err, created } = await cluster.revert(...words, "--from=other.db");
+    expect([exit, created], err).toEqual([0, expect.arrayContaining(["secrets/shop/login"])]);
+  },
+);

@@ -1,19 +1,20 @@
 // `revert --namespace` and `revert --object`: brings back what is missing of a namespace or an object of Kubernetes.
-import { createHash } from "node:crypto";
 import { fromBytes, toBytes } from "@etcd-ts/cli";
-import { findTarget, keyOf, type parseObjectName, review, select } from "@etcd-ts/kubernetes";
+import { findTarget, holdsOthers, type parseObjectName, scopeOf, select } from "@etcd-ts/kubernetes";
+import type { Source } from "@etcd-ts/sources";
+import { type Deletion, findDeletions, isOpen } from "@etcd-ts/sources/deletions";
 import { prefixRange } from "../../args/keys.ts";
-import { type ChangeOptions, GROUP_KEYS, makeChanges } from "../../changes/index.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
 import { withConsequence } from "../../errors.ts";
 import { explainedFailure } from "../../failure/outage.ts";
 import { clusterSource } from "../../sources/cluster.ts";
-import type { OpenSource } from "./keys.ts";
-import { type KubernetesOptions, readCluster } from "./kubernetes.ts";
-import { rescuedKeys } from "./rescued-keys.ts";
-import { rescueUndoText } from "./undo.ts";
+import { revertCommand } from "./deletion-command.ts";
+import { keyReaderOf, type OpenSource } from "./keys.ts";
+import { readCluster } from "./kubernetes.ts";
+import { type Rescued, rescuedKeys } from "./rescued-keys.ts";
+import { type Objects, type RestoreOptions, restoreKeys, terminatingError, warnOfVolumes } from "./restore.ts";
 
-export interface RescueOptions extends KubernetesOptions {
+export interface RescueOptions extends RestoreOptions {
   /** Empty for an object of the whole cluster. */
   readonly namespace: string;
   /** Undefined for the whole namespace. */
@@ -22,8 +23,11 @@ export interface RescueOptions extends KubernetesOptions {
   readonly openSource: OpenSource | undefined;
   /** 0 for the one at which the source was opened; undefined for the one before the deletion. */
   readonly revision: number | undefined;
-  readonly changes: ChangeOptions;
 }
+
+/** A namespace may have been emptied up to this many revisions before its own deletion. */
+const EMPTIED_REVISIONS_MAX = 2_000;
+const DELETIONS_NAMED_MAX = 5;
 
 /** @throws ExitError */
 export async function rescue(
@@ -31,38 +35,74 @@ export async function rescue(
   connected: Connected<CtlClient>,
   options: RescueOptions,
 ): Promise<void> {
-  const { namespace, object, openSource, encryption, excluded, report } = options;
+  const { namespace, object, openSource, encryption, report } = options;
   const prepare = async () => {
-    const first = await readCluster(connected, options);
-    const target = await findTarget(first, namespace, object);
-    const scope = prefixRange(toBytes(`${target.place.prefix}/`));
+    const cluster = await readCluster(connected, options);
+    const { prefix } = cluster;
+    await warnOfVolumes(cluster, prefix, namespace === "" ? undefined : new Set([namespace]), report);
+    const target = await findTarget(cluster, namespace, object);
+    const { place } = target;
+    if (target.isTerminating && (holdsOthers(place) || !options.replaced?.length))
+      throw await terminatingError(cluster, place);
+    const scope = prefixRange(toBytes(`${prefix}/`));
     await using source = (await openSource?.()) ?? clusterSource(context, connected, { scope, isStrict: true });
-    const keys = await rescuedKeys(source, { target, encryption, given: options.revision, report });
-    return { target, keys, selection: select(first, target, keys) };
+    const rescued = await rescuedKeys(source, { target, encryption, given: options.revision, report });
+    const selection = select(cluster, place, rescued.keys);
+    const selected = new Set(selection.objects.map(({ key }) => key));
+    const objects = {
+      cluster,
+      prefix,
+      selection,
+      namespace: scopeOf(place),
+      sourceRevision: rescued.revision,
+      readSource: keyReaderOf(openSource, rescued.revision),
+    };
+    const isSearched = !object && options.revision === undefined;
+    const failureAfter = isSearched
+      ? await noteEarlierDeletions(context, source, { objects, rescued, selected }, options)
+      : undefined;
+    return {
+      keys: rescued.keys.filter(({ key }) => selected.has(fromBytes(key))),
+      objects: { ...objects, ...(failureAfter && { failureAfter }) },
+    };
   };
-  const { target, keys, selection } = await prepare().catch(async (error: unknown) => {
+  const wanted = await prepare().catch(async (error: unknown) => {
     throw withConsequence(await explainedFailure(connected, error), "nothing was changed");
   });
-  const selected = new Set(selection.objects.map(({ key }) => key));
-  const wanted = keys.filter(({ key }) => selected.has(fromBytes(key)));
-  const hash = wanted.reduce((sum, { key, state }) => sum.update(key).update(state?.value ?? ""), createHash("sha256"));
-  const found = { ...options, prefix: target.place.prefix };
-  await makeChanges(
-    context,
-    connected,
-    {
-      id: `rescue ${hash.digest("hex")}`,
-      readableKey: toBytes(keyOf(target.place)),
-      keepsExisting: true,
-      contentOf: (key, value) => encryption.opened(key, value),
-      *groups() {
-        for (let at = 0; at < wanted.length; at += GROUP_KEYS) yield wanted.slice(at, at + GROUP_KEYS);
-      },
-      // Reading the source may have taken minutes.
-      arrange: async (changes) =>
-        review(changes(), { cluster: await readCluster(connected, found), excluded, report, selection }),
-      undoText: (before) => rescueUndoText(context, connected, { ...found, target, before, keys: selected }),
-    },
-    options.changes,
+  await restoreKeys(context, connected, wanted, options);
+}
+
+/** Names the deletions of a namespace's objects that its restore point is too late for, as after `helm uninstall`. */
+async function noteEarlierDeletions(
+  context: CommandContext,
+  source: Source,
+  {
+    objects,
+    rescued,
+    selected,
+  }: { readonly objects: Objects; readonly rescued: Rescued; readonly selected: ReadonlySet<string> },
+  { encryption, report }: RescueOptions,
+): Promise<Objects["failureAfter"]> {
+  const { cluster, prefix, namespace, selection } = objects;
+  const span = prefixRange(toBytes(`${prefix}/`));
+  const from = rescued.isLatest ? undefined : rescued.revision - EMPTIED_REVISIONS_MAX;
+  const { entries } = await findDeletions(source, { span, encryption, etcdPrefix: prefix, from });
+  const isLost = ({ key, state, isEssential, ...place }: Deletion["keys"][number]): boolean =>
+    isEssential &&
+    place.namespace === namespace &&
+    !selected.has(fromBytes(key)) &&
+    (state === "terminating" || !cluster.has(fromBytes(key)));
+  const earlier = entries.filter((entry) => isOpen(entry) && !entry.isCompacted && entry.keys.some(isLost));
+  for (const entry of earlier.slice(0, DELETIONS_NAMED_MAX)) {
+    report(
+      `Warning: this does not restore ${entry.summary}, deleted at revision ${entry.revision}. For that, run: ${revertCommand(context, entry)}`,
+    );
+  }
+  const [newest] = earlier;
+  const wasRestored = selection.objects.some(
+    ({ key }) => (cluster.listed(key)?.createRevision ?? 0) > rescued.revision,
   );
+  if (!newest || !rescued.isLatest || wasRestored) return undefined;
+  const failure = `the namespace ${namespace} was not deleted, but objects in it were. To restore the last of them, run: ${revertCommand(context, newest)}`;
+  return ({ written }) => (written.size === 0 ? failure : undefined);
 }

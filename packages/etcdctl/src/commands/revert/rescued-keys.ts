@@ -23,8 +23,15 @@ export interface Search {
   report(line: string): void;
 }
 
+export interface Rescued {
+  readonly keys: readonly WantedKey[];
+  readonly revision: number;
+  /** The source shows no deletion of the target. */
+  readonly isLatest: boolean;
+}
+
 /** Returns the keys that a rescue may need, and says of which revision they are. @throws ExitError */
-export async function rescuedKeys(source: Source, search: Search): Promise<WantedKey[]> {
+export async function rescuedKeys(source: Source, search: Search): Promise<Rescued> {
   let failure: NoMomentError | undefined;
   // The deletion may have happened in a gap of a backup; the part before it then has the last known state.
   for await (const part of partsOf(source)) {
@@ -38,7 +45,7 @@ export async function rescuedKeys(source: Source, search: Search): Promise<Wante
   throw failure;
 }
 
-async function keysOfPart(source: Source, search: Search, isLatest: boolean): Promise<WantedKey[]> {
+async function keysOfPart(source: Source, search: Search, isLatest: boolean): Promise<Rescued> {
   const { target, encryption, report } = search;
   const own = keyOf(target.place);
   const { first, last } = await source.revisions();
@@ -60,11 +67,12 @@ async function keysOfPart(source: Source, search: Search, isLatest: boolean): Pr
     has: (revision) => revision >= first,
   };
   try {
-    const { revision, text } = await findMoment(history, target, { encryption, given });
+    const moment = await findMoment(history, target, { encryption, given });
+    const { revision, text } = moment;
     await source.announce?.(isLatest && revision === last ? 0 : revision);
     if (!(await readKey(source, toBytes(own), revision))) throw notFoundError(target, history, revision);
     report(text);
-    return await keysInScope(source, target, revision);
+    return { keys: await keysInScope(source, target, revision), revision, isLatest: moment.isLatest ?? false };
   } catch (error) {
     if (!(error instanceof CompactedError) || source.about.kind !== "cluster") throw error;
     const what = given === undefined ? "the revision before the deletion" : `revision ${given}`;
@@ -80,6 +88,11 @@ async function keysInScope(source: Source, { place }: Target, revision: number):
       if (isInScope(fromBytes(key))) keys.push(Buffer.from(key));
     }
   }
+  return await statesOf(source, keys, revision);
+}
+
+/** Returns those of the keys that exist at a revision. */
+export async function statesOf(source: Source, keys: readonly Uint8Array[], revision: number): Promise<WantedKey[]> {
   const found: StoredKey[] = [];
   for (let at = 0; at < keys.length; at += GROUP_KEYS) {
     const states = await Promise.all(keys.slice(at, at + GROUP_KEYS).map((key) => readKey(source, key, revision)));

@@ -1,7 +1,21 @@
-// Takes a rescue back. A rescue only creates keys, so its own are those in its namespace that were created at certain
-// revisions. That needs neither history nor a file, and holds although controllers update the objects at once.
-import { badArgs, shellCommand, toBytes } from "@etcd-ts/cli";
-import { type Cluster, DEFAULT_PREFIX, prefixesOf, scopeOf, type Target } from "@etcd-ts/kubernetes";
+// Takes a rescue back. A rescue creates keys, so its own are those in its namespace that were created at certain
+// revisions. That needs neither history nor a file, and holds although controllers update the objects at once. But any
+// cluster has keys that were created at those revisions. So the command carries a digest of the restored objects; where
+// that is missing or no longer fits, the objects' own times must show that they were restored.
+import { createHash } from "node:crypto";
+import { badArgs, ERROR, ExitError, shellCommand, terminalText, toBytes } from "@etcd-ts/cli";
+import {
+  type Cluster,
+  DEFAULT_PREFIX,
+  deletableVolumes,
+  keyOf,
+  notRestored,
+  type PlacedKey,
+  prefixesOf,
+  scopeOf,
+  volumeWarning,
+} from "@etcd-ts/kubernetes";
+import { keyCountText } from "../../args/keys.ts";
 import { type ChangeOptions, connectForChanges, GROUP_KEYS, makeChanges } from "../../changes/index.ts";
 import type { CommandContext, Connected } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
@@ -16,32 +30,93 @@ const createdIn = (cluster: Cluster, namespace: string) =>
     .filter(({ place }) => place.resource !== "events" && [scopeOf(place), ""].includes(namespace))
     .sort((a, b) => a.createRevision - b.createRevision);
 
+async function digestOf(cluster: Cluster, keys: readonly PlacedKey[]): Promise<string> {
+  const hash = createHash("sha256");
+  // The digest must be the same with and without --encryption-config.
+  for (const { key, uid, label } of await cluster.objects(keys.map(({ key }) => key))) {
+    hash.update(`${key} ${cluster.listed(key)?.createRevision} ${label === "identity" ? uid : ""}\n`);
+  }
+  return hash.digest("hex").slice(0, 8);
+}
+
+interface Rescue extends KubernetesOptions {
+  readonly prefix: string;
+  /** Empty for the whole cluster. */
+  readonly namespace: string;
+  /** The revision before the rescue. */
+  readonly before: number;
+  readonly keys: ReadonlySet<string>;
+  readonly replaced: ReadonlySet<string>;
+}
+
 /** Returns the line with the command that deletes those of `keys` that were created after a revision. */
-export async function rescueUndoText(
-  context: CommandContext,
-  connected: Connected,
-  run: KubernetesOptions & { readonly target: Target; readonly before: number; readonly keys: ReadonlySet<string> },
-): Promise<string> {
-  const { prefix } = run.target.place;
-  const namespace = scopeOf(run.target.place);
+export async function rescueUndoText(context: CommandContext, connected: Connected, run: Rescue): Promise<string> {
+  const { prefix, namespace, before } = run;
+  const cluster = await readCluster(connected, run);
   const ranges: Revisions[] = [];
+  const created: PlacedKey[] = [];
   let open: Revisions | undefined;
-  for (const { key, createRevision } of createdIn(await readCluster(connected, run), namespace)) {
-    if (createRevision <= run.before || !run.keys.has(key)) open = undefined;
-    else if (open) open[1] = createRevision;
+  for (const each of createdIn(cluster, namespace)) {
+    if (each.createRevision <= before || !run.keys.has(each.key)) {
+      open = undefined;
+      continue;
+    }
+    created.push(each);
+    if (open) open[1] = each.createRevision;
     else {
-      open = [createRevision, createRevision];
+      open = [each.createRevision, each.createRevision];
       ranges.push(open);
     }
   }
-  if (ranges.length === 0) return "";
+  const replaced =
+    run.replaced.size > 0
+      ? `The objects that were replaced are in revision ${before}, from which revert KEY --rev=${before} takes one.\n`
+      : "";
+  if (ranges.length === 0) return replaced;
   const command = shellCommand([
     ...[...programWords(context), "revert"],
     ...(namespace === "" ? [] : [`--namespace=${namespace}`]),
     ...(prefix === DEFAULT_PREFIX ? [] : [`--etcd-prefix=${prefix}`]),
-    `--undo=${ranges.map((range) => range.join("-")).join(",")}`,
+    `--undo=${ranges.map((range) => range.join("-")).join(",")}:${await digestOf(cluster, created)}`,
   ]);
-  return `To undo, delete the restored objects: ${command}\n`;
+  return `To undo, delete the restored objects: ${command}\n${replaced}`;
+}
+
+/** @throws ExitError unless a rescue has written all of the keys */
+async function requireRestored(
+  cluster: Cluster,
+  keys: readonly PlacedKey[],
+  digest: string | undefined,
+): Promise<void> {
+  if (digest === (await digestOf(cluster, keys))) return;
+  const others = await notRestored(cluster, keys);
+  if (!others[0]) return;
+  const what = `${keyCountText(others.length)} of those revisions, such as ${terminalText(others[0].key)}`;
+  const cure = "use the command that the rescue printed for this cluster, or delete the objects with kubectl";
+  throw new ExitError(ERROR, `nothing shows that a rescue has written ${what}: ${cure}; nothing was changed`);
+}
+
+/** Names what Kubernetes is going to delete in consequence. */
+async function warnOfConsequences(
+  cluster: Cluster,
+  keys: readonly PlacedKey[],
+  report: KubernetesOptions["report"],
+): Promise<void> {
+  const deleted = new Set(keys.map(({ key }) => key));
+  const volumes = (await deletableVolumes(cluster, cluster.prefix)).filter(({ claim }) => deleted.has(keyOf(claim)));
+  for (const line of volumeWarning(volumes, "this deletes claims")) report(line);
+  const uids = new Set((await cluster.objects([...deleted])).map(({ uid }) => uid));
+  const namespaces = new Set(keys.map(({ place }) => place.namespace).filter(Boolean));
+  const neighbours = [...cluster.keys].filter(
+    ({ key, place }) => namespaces.has(place.namespace) && place.resource !== "events" && !deleted.has(key),
+  );
+  const owned = (await cluster.objects(neighbours.map(({ key }) => key))).filter(({ owners }) =>
+    owners.some(({ uid }) => uids.has(String(uid))),
+  );
+  if (!owned[0]) return;
+  report(
+    `Warning: Kubernetes then also deletes what these objects own: ${keyCountText(owned.length)}, such as ${terminalText(owned[0].key)}`,
+  );
 }
 
 export async function undoRescue(
@@ -52,16 +127,19 @@ export async function undoRescue(
     readonly changes: ChangeOptions;
   },
 ): Promise<void> {
-  const { namespace, revisions } = options;
-  if (!/^\d+-\d+(,\d+-\d+)*$/.test(revisions)) throw badArgs("--undo takes revisions as revert prints them: 120-158");
+  const { namespace } = options;
+  const [, revisions, digest] = /^(\d+-\d+(?:,\d+-\d+)*)(?::([\da-f]{8}))?$/.exec(options.revisions) ?? [];
+  if (revisions === undefined) throw badArgs("--undo takes revisions as revert prints them: 120-158");
   const ranges = revisions.split(",").map((range) => range.split("-").map(Number) as Revisions);
   await using connected = await connectForChanges(context, options.changes);
   const cluster = await readCluster(connected, options);
+  const created = createdIn(cluster, namespace).filter(({ createRevision }) =>
+    ranges.some(([first, last]) => first <= createRevision && createRevision <= last),
+  );
+  await requireRestored(cluster, created, digest);
+  await warnOfConsequences(cluster, created, options.report);
   // In reverse order, no controller makes a substitute.
-  const keys = createdIn(cluster, namespace)
-    .filter(({ createRevision }) => ranges.some(([first, last]) => first <= createRevision && createRevision <= last))
-    .reverse()
-    .map(({ key }) => ({ key: toBytes(key), state: undefined }));
+  const keys = created.toReversed().map(({ key }) => ({ key: toBytes(key), state: undefined }));
   await makeChanges(
     context,
     connected,

@@ -1,0 +1,139 @@
+import { expect, test, vi } from "vitest";
+import { DEFINITION, Kubernetes, object, ownedBy, SHOP, terminating, volume } from "../../testing/kubernetes.ts";
+
+// No controller waits for the pauses between stages.
+vi.mock("node:timers/promises", async (original) => {
+  const timers = await original<typeof import("node:timers/promises")>();
+  return { ...timers, setTimeout: (ms: number, ...rest: []) => timers.setTimeout(ms === 1000 ? 0 : ms, ...rest) };
+});
+
+const CLAIM = "persistentvolumeclaims/shop/data";
+const DELETE = { persistentVolumeReclaimPolicy: "Delete" };
+const RETAIN = `kubectl patch pv disk -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`;
+const markedClaim = object("PersistentVolumeClaim", "data", { ...terminating, spec: { volumeName: "disk" } });
+
+test("a terminating claim or namespace gets the command that saves its disk, before any advice to wait", async () => {
+  const cluster = new Kubernetes({ "persistentvolumes/disk": volume("data", DELETE) }).write({ [CLAIM]: markedClaim });
+  const refusal = await cluster.refusal("-n", "shop", "--object=pvc/data");
+  expect(refusal).toContain(RETAIN);
+  expect(refusal).not.toContain("wait");
+  const [entry] = await cluster.deletions();
+  expect(entry?.summary).toBe("claim data in shop");
+  expect((await cluster.revert(...entry!.words)).exit).toBe(0);
+  expect(cluster.value(CLAIM)).toBe(SHOP[CLAIM]);
+
+  cluster.write({ "namespaces/shop": object("Namespace", "shop", terminating) });
+  for (const words of [["--namespace=shop"], (await cluster.deletions())[0]!.words]) {
+    expect((await cluster.refusal(...words)).split("wait until")[0]).toContain(RETAIN);
+  }
+});
+
+test("a volume with the reclaim policy Delete is not restored without its claim", async () => {
+  const cluster = new Kubernetes({ "persistentvolumes/disk": volume("data", DELETE) }).remove(/persistentvolume/);
+  const refusal = await cluster.refusal("--object=pv/disk");
+  expect(refusal).toContain("has the reclaim policy Delete and no claim, so its disk would be deleted");
+  expect(refusal).not.toContain("--exclude");
+  const retained = new Kubernetes().remove(/persistentvolume/);
+  expect((await retained.revert("--object=pv/disk")).created).toEqual(["persistentvolumes/disk"]);
+});
+
+test("a claim is restored if its volume is reserved for it by name", async () => {
+  const reserved = object("PersistentVolume", "disk", { spec: { claimRef: { namespace: "shop", name: "data" } } });
+  const cluster = new Kubernetes().remove(/claims/).write({ "persistentvolumes/disk": reserved });
+  expect((await cluster.revert("-n", "shop", "--object=pvc/data")).created).toEqual([CLAIM]);
+});
+
+test("after a namespace was made again, the verdict names every claim and Secret, and --replace restores them", async () => {
+  const made = (uid: string) =>
+    Object.fromEntries(
+      Array.from({ length: 30 }, (_, i) => [
+        [`configmaps/shop/c${i}`, object("ConfigMap", `c${i}`, { metadata: { uid: `${uid}c${i}` }, data: { uid } })],
+        [`secrets/shop/s${i}`, object("Secret", `s${i}`, { metadata: { uid: `${uid}s${i}` }, data: { uid } })],
+      ]).flat(),
+    );
+  const newClaim = object("PersistentVolumeClaim", "data", { metadata: { uid: "new" }, spec: { volumeName: "next" } });
+  const next = (more = {}) =>
+    object("PersistentVolume", "next", {
+      spec: { claimRef: { namespace: "shop", name: "data", uid: "new" }, ...more },
+    });
+  const cluster = new Kubernetes(made("old")).deleteShop();
+  cluster.write({ "namespaces/shop": object("Namespace", "shop", { metadata: { uid: "new" } }), ...made("new") });
+  cluster.write({ [CLAIM]: newClaim, "persistentvolumes/next": next(DELETE) });
+  expect((await cluster.revert("--namespace=shop", "--dry-run")).err).toContain("persistentvolumeclaims/data in shop");
+  const { exit, err } = await cluster.revert("--namespace=shop");
+  expect(exit).toBe(1);
+  expect(err).toMatch(
+    /61 replaced by a new one:\n {4}persistentvolumeclaims\/data in shop\n( {4}secrets.*\n){30}( {4}configmaps.*\n){20} {4}and 10 more/,
+  );
+  const [replace = ""] = /--replace=\S+/.exec(err) ?? [];
+  expect(await cluster.refusal("--namespace=shop", replace)).toContain("replacing it destroys that disk");
+  cluster.write({ "persistentvolumes/next": next() });
+  expect((await cluster.revert("--namespace=shop", replace)).out).toBe("61 keys put, 1 key deleted\n");
+  expect([cluster.value(CLAIM), cluster.value("secrets/shop/s7")]).toEqual([
+    SHOP[CLAIM],
+    made("old")["secrets/shop/s7"],
+  ]);
+  expect(JSON.parse((await cluster.revert("--namespace=shop", "-w", "json")).out).verdict).toMatchObject({
+    fulfilled: true,
+    missing: [],
+  });
+});
+
+test("revert --object exits with 1 if the object has other content, until --replace names it", async () => {
+  const cluster = new Kubernetes().write({
+    "deployments/shop/web": object("Deployment", "web", { spec: { replicas: 0 } }),
+  });
+  const words = ["--namespace=shop", "--object=deploy/web", "--rev=2"];
+  expect(await cluster.refusal(...words)).toContain("repeat the command with --replace=deployments/web");
+  expect(await cluster.refusal(...words, "--replace=deploy/other")).toContain("names nothing");
+  expect((await cluster.revert(...words, "--replace=deployments/web")).exit).toBe(0);
+  cluster.write({ "deployments/shop/web": object("Deployment", "web", { status: { replicas: 1 } }) });
+  expect((await cluster.revert(...words)).exit).toBe(0);
+});
+
+test("revert --namespace of an emptied namespace exits with 1 and the command that restores its objects", async () => {
+  const cluster = new Kubernetes()
+    .remove(/deployments/)
+    .remove(/replicasets/)
+    .remove(/pods/);
+  const [, words = ""] = /Error: .* revert (.*)/.exec(await cluster.refusal("--namespace=shop")) ?? [];
+  expect((await cluster.revert(words)).created).toHaveLength(3);
+  expect((await cluster.revert("--namespace=shop")).exit).toBe(0);
+});
+
+test("an owner comes back with the contents of its namespace, and a definition names its missing resources", async () => {
+  const owned = object("Namespace", "shop", ownedBy("Toy", "tenant"));
+  const cluster = new Kubernetes({ "example.com/toys/tenant": object("Toy", "tenant"), "namespaces/shop": owned });
+  cluster.remove(/tenant/).deleteShop();
+  expect((await cluster.revert("--object=toy/tenant")).created).toContain("deployments/shop/web");
+  cluster.remove(/toys/);
+  expect((await cluster.revert("--object=crd/toys.example.com")).err).toMatch(/still missing.*toys.example.com\/toy/);
+  expect(cluster.keys).toContain(DEFINITION);
+});
+
+test("--undo deletes only what a rescue has written, with and without the digest", async () => {
+  const at = (creationTimestamp: string, name: string) => ({
+    [`configmaps/shop/${name}`]: object("ConfigMap", name, { metadata: { creationTimestamp } }),
+  });
+  const cluster = new Kubernetes().remove(/deployments/).write(at("2026-02-01T00:00:00Z", "before"));
+  const { err } = await cluster.revert("--namespace=shop", "--object=deploy/web");
+  const [, range, digest] = /--undo=(\S+):(\w+)/.exec(err) ?? [];
+  cluster.write(at("2026-02-01T00:00:01Z", "after"));
+  const { revision } = cluster.store;
+  for (const undo of [`${revision}-${revision}`, `${revision}-${revision}:${digest}`, `1-${revision}`]) {
+    expect(await cluster.refusal("--namespace=shop", `--undo=${undo}`)).toContain(
+      "nothing shows that a rescue has written",
+    );
+  }
+  const undone = await cluster.revert("--namespace=shop", `--undo=${range}`);
+  expect([undone.out, cluster.value("deployments/shop/web")]).toEqual(["0 keys put, 1 key deleted\n", undefined]);
+  expect(undone.err).toContain("Kubernetes then also deletes what these objects own");
+});
+
+test("revert --deletion names the entry that a revision is in, and refuses one that has been compacted", async () => {
+  const cluster = new Kubernetes().deleteShop();
+  expect(await cluster.refusal("--deletion=4")).toContain("which is --deletion=3");
+  expect(await cluster.refusal("--deletion=99")).toContain("no deletion begins at revision 99");
+  cluster.store.compactRevision = 3;
+  expect(await cluster.refusal("--deletion=3")).toContain("has been compacted");
+});

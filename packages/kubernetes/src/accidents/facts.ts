@@ -1,0 +1,68 @@
+// What the search for accidents needs to know of a deleted object. It keeps this for every deletion, so it is small.
+import { toBytes } from "@etcd-ts/cli";
+import type { Encryption } from "../encryption.ts";
+import type { Place } from "../keys.ts";
+import { storedObject } from "../object.ts";
+import { fieldAt, type KubernetesObject, listAt, textAt } from "../values.ts";
+
+export interface ObjectFacts {
+  readonly place: Place;
+  /** Empty if the value is encrypted and cannot be opened, as are the other fields. */
+  readonly kind: string;
+  readonly uid: string;
+  readonly ownerUids: readonly string[];
+  /** The deletionTimestamp, which marks an object whose deletion has begun. */
+  readonly markedMs: number | undefined;
+  /** `NAMESPACE/NAME` of the Helm release that has installed the object, or that the object records. */
+  readonly release: string | undefined;
+  /** For Helm's record of a release: whether it says that the release is being uninstalled. */
+  readonly isUninstalling: boolean;
+  /** Kubernetes or a tool deletes such an object when its work is done. */
+  readonly isTransient: boolean;
+}
+
+/** These never come back, even with their namespace. */
+const NEVER_RESTORED = new Set(["events", "ipaddresses", "masterleases", "peerserverleases"]);
+const TRANSIENT = new Set(["certificatesigningrequests", "jobs", "leases", "volumeattachments"]);
+const HELM_RECORD = /^sh\.helm\.release\.v1\.(.+)\.v\d+$/;
+
+export const isNeverRestored = ({ resource }: Place): boolean => NEVER_RESTORED.has(resource);
+
+/** Returns the name of the release that a Secret of Helm records. */
+export const helmRecordOf = ({ resource, name }: Place): string | undefined =>
+  resource === "secrets" ? HELM_RECORD.exec(name)?.[1] : undefined;
+
+function isTransient({ resource }: Place, object: KubernetesObject | undefined): boolean {
+  const phase = textAt(object, "status", "phase");
+  if (TRANSIENT.has(resource) || textAt(object, "metadata", "annotations", "helm.sh/hook") !== "") return true;
+  if (resource === "pods") return phase === "Succeeded" || phase === "Failed";
+  if (resource === "secrets") return textAt(object, "type") === "bootstrap.kubernetes.io/token";
+  // The controller makes these again for a Service with a selector.
+  if (resource === "endpoints")
+    return textAt(object, "metadata", "labels", "endpoints.kubernetes.io/managed-by") !== "";
+  // Its driver has destroyed the disk first.
+  const isReclaimed = phase === "Released" && textAt(object, "spec", "persistentVolumeReclaimPolicy") === "Delete";
+  return resource === "persistentvolumes" && isReclaimed;
+}
+
+/** Returns undefined if the value is neither encrypted nor an object of an API server. */
+export function factsOf(key: string, place: Place, value: Uint8Array, encryption: Encryption): ObjectFacts | undefined {
+  const plain = encryption.open(toBytes(key), value)?.plain;
+  const object = plain && storedObject(plain);
+  const uid = textAt(object, "metadata", "uid");
+  if (plain && uid === "") return undefined;
+  const annotation = (name: string): string => textAt(object, "metadata", "annotations", `meta.helm.sh/${name}`);
+  const record = helmRecordOf(place);
+  const installed = annotation("release-name") && `${annotation("release-namespace")}/${annotation("release-name")}`;
+  const marked = fieldAt(object, "metadata", "deletionTimestamp");
+  return {
+    place,
+    kind: textAt(object, "kind"),
+    uid,
+    ownerUids: listAt(object, "metadata", "ownerReferences").map((reference) => textAt(reference, "uid")),
+    markedMs: marked ? Date.parse(String(marked)) : undefined,
+    release: record ? `${place.namespace}/${record}` : installed || undefined,
+    isUninstalling: record !== undefined && textAt(object, "metadata", "labels", "status").startsWith("uninstall"),
+    isTransient: isTransient(place, object),
+  };
+}

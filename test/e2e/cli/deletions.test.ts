@@ -1,0 +1,141 @@
+/** Accidents amid lock and lease traffic, read from a cluster, a snapshot and a backup. With ETCD_REAL_BIN, the cluster is etcd's. */
+import path from "node:path";
+import { type Client, connect } from "@etcd-ts/client";
+import fc from "fast-check";
+import { afterAll, beforeAll, expect, it } from "vitest";
+import { Backup, storedRevision, tools } from "../backup/harness.ts";
+import { Member, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
+
+const folder = temporaryFolder("deletions");
+const at = (name: string) => path.join(folder.path, name);
+let member: Member;
+let client: Client;
+let backup: Backup;
+let env: Record<string, string>;
+
+interface Entry {
+  revision: number;
+  summary: string;
+  command: string;
+  keys: { key: string; state: string }[];
+}
+
+const ctl = (...words: string[]) => run("etcdctl", words, { bin: tools, env });
+const entries = async (...words: string[]): Promise<Entry[]> =>
+  JSON.parse((await ctl("deletions", "-w", "json", ...words)).stdout).deletions;
+const revert = ({ command }: Entry, ...more: string[]) =>
+  ctl(...command.split(" ").slice(command.split(" ").indexOf("revert")), ...more);
+const revision = async (): Promise<number> => (await client.kv.get("none")).header!.revision;
+
+async function state(): Promise<Record<string, string>> {
+  const { kvs } = await client.kv.get("/", { prefix: true });
+  return Object.fromEntries(
+    kvs.map(({ key, value, modRevision }) => [`${Buffer.from(key)}`, `${Buffer.from(value)} ${modRevision}`]),
+  );
+}
+
+beforeAll(async () => {
+  member = await Member.start({ dataDir: at("data"), bin: realBin ?? ourBin, flags: ["--unsafe-no-fsync"] });
+  client = await connect({ endpoints: [member.endpoint] });
+  env = { ETCDCTL_ENDPOINTS: member.endpoint, XDG_STATE_HOME: at("state") };
+  backup = new Backup([at("repository")], env);
+  await backup.logs("saved the base");
+});
+
+afterAll(async () => {
+  for (const each of [backup, client, member]) await each?.[Symbol.asyncDispose]();
+  folder[Symbol.dispose]();
+});
+
+it("all sources list exactly the accidents, and reverting one changes no other key", async () => {
+  const dice = fc.sample(fc.noBias(fc.nat(999)), 10_000);
+  const roll = (sides: number) => dice.pop()! % sides;
+  let serial = 0;
+  async function traffic(steps: number): Promise<void> {
+    for (let step = 0; step < steps; step++) {
+      const [kind, name] = [roll(4), serial++];
+      if (kind === 0) await client.put("/heartbeat", `${name}`);
+      else if (kind === 1) {
+        await client.put(`/queue/${name}`, "job");
+        await client.delete(`/queue/${name}`);
+      } else {
+        const { id } = await client.lease.grant(600);
+        const key = `${kind === 2 ? "/locks/deploy/" : "/services/web/"}${name}`;
+        await client.kv.put(key, "", { lease: id });
+        await (kind === 2 ? client.delete(key) : client.lease.revoke(id));
+      }
+    }
+  }
+  const values = new Map<string, string>();
+  const put = (key: string, value: string) => client.put(key, value).then(() => values.set(key, value));
+  const folders = ["/apisix/routes/", "/config/", "/patroni/main/", "/users/"].map((name) => ({
+    name,
+    keys: Array.from({ length: 2 + roll(30) }, (_, i) => `${name}k${i}`).sort(),
+  }));
+  for (const key of folders.flatMap(({ keys }) => keys)) await put(key, "first");
+  await traffic(60);
+  expect(await entries()).toEqual([]);
+  expect(backup.log).not.toContain("mass deletion");
+
+  for (const [index, { name, keys }] of folders.entries()) {
+    if (index % 2 === 0) await client.kv.delete(name, { prefix: true });
+    else {
+      for (const [i, key] of keys.entries()) {
+        await client.delete(key);
+        await traffic(roll(4));
+        // A key is restored with its last value, even if that was written during the accident.
+        if (keys[i + 1] && roll(5) === 0) await put(keys[i + 1]!, "changed");
+      }
+    }
+    await traffic(roll(3));
+  }
+  const last = await revision();
+  await ctl("snapshot", "save", at("saved.db"));
+  await until("the backup has caught up", () => storedRevision(at("repository")) >= last);
+  const sources = [[], [`--from=${at("saved.db")}`], [`--from=${at("repository")}`, "--since=1h"]];
+  const found = await Promise.all(sources.map((words) => entries(...words)));
+  const expected = folders.toReversed().map(({ name, keys }) => ({
+    summary: `${keys.length} keys under ${name}`,
+    keys: keys.map((key) => ({ key, state: "missing" })),
+  }));
+  for (const each of found) {
+    expect(each).toMatchObject(expected);
+    expect(each.map(({ revision }) => revision)).toEqual(found[0]!.map(({ revision }) => revision));
+  }
+
+  for (const index of [1, 2, 0, 3]) {
+    const entry = found[index % sources.length]![index]!;
+    const before = await state();
+    const { code, stderr } = await revert(entry);
+    expect([code, stderr]).toEqual([0, expect.stringContaining(`${entry.keys.length} restored`)]);
+    const changed = Object.entries(await state()).filter(([key, value]) => before[key] !== value);
+    expect(changed.map(([key, value]) => [key, value.split(" ")[0]])).toEqual(
+      entry.keys.map(({ key }) => [key, values.get(key)]),
+    );
+    expect(await state()).toMatchObject(before);
+  }
+  expect(await entries()).toEqual([]);
+  expect(await revert(found[0]![0]!)).toMatchObject({ code: 0, stdout: "0 keys put, 0 keys deleted\n" });
+});
+
+it("a key that was made again is left alone until --replace names it", async () => {
+  for (const key of ["/app/a", "/app/b"]) await client.put(key, "old");
+  await client.kv.delete("/app/", { prefix: true });
+  await client.put("/app/a", "default");
+  const [entry] = await entries("/app/");
+  expect(entry!.keys.map(({ state }) => state)).toEqual(["replaced", "missing"]);
+  expect(await revert(entry!)).toMatchObject({ code: 1, stderr: expect.stringContaining("with --replace=/app/a") });
+  expect(await client.get("/app/a").string()).toBe("default");
+  expect((await revert(entry!, "--replace=/app/a")).code).toBe(0);
+  expect(await client.get("/app/a").string()).toBe("old");
+});
+
+it("a running backup logs a mass deletion with the command that lists it", async () => {
+  await using other = new Backup([at("second")], env);
+  await other.logs("saved the base");
+  for (let i = 0; i < 40; i++) await client.put(`/many/${i}`, "value");
+  await client.kv.delete("/many/", { prefix: true });
+  await other.logs("mass deletion: 40 keys");
+  const [, words = ""] = /run: etcdctl.* deletions (.*)/.exec(other.log) ?? [];
+  expect(await entries(...words.split(" "))).toMatchObject([{ summary: "40 keys under /many/" }]);
+});
