@@ -121,3 +121,7 @@ groups:
         expr: increase(etcd_backup_gaps_total[1h]) > 0
         labels: { severity: warning }
         annotations: { summary: "Some revisions cannot be restored. Run etcdctl backup list." }
+      - alert: EtcdMassDeletion
+        expr: increase(etcd_backup_mass_deletions_total[1h]) > 0
+        labels: { severity: warning }
+        annotations: { summary: "Many keys were deleted within a minute. Run etcdctl deletions." }

@@ -96,6 +96,7 @@ const FAULTS: [alerts: string[], changes: Record<string, string>, unit?: "m" | "
     },
   ],
   [["EtcdBackupGap"], { [backup("etcd_backup_gaps_total")]: "0x10 1x20" }],
+  [["EtcdMassDeletion"], { [backup("etcd_backup_mass_deletions_total")]: "0x10 1x20" }],
 ];
 
 it.skipIf(spawnSync("promtool", ["--version"]).error)(

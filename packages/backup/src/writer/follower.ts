@@ -62,6 +62,8 @@ export interface FollowerOptions {
   readonly clock: Pick<Clock, "now">;
   /** Whether the digest must not reveal values, because it is stored unencrypted. */
   readonly hidesValues: boolean;
+  /** Called once with the changes of each new revision. */
+  onRevision?(events: readonly Event[], timeMs: number): void;
 }
 
 export class Follower {
@@ -256,7 +258,9 @@ export class Follower {
       this.ending = `the cluster has another history at revision ${known?.revision ?? this.#revision}, as after a restore`;
       return;
     }
-    this.#content.addRevision(revision, this.#options.clock.now());
+    const timeMs = this.#options.clock.now();
+    this.#content.addRevision(revision, timeMs);
+    this.#options.onRevision?.(events, timeMs);
     for (const { type, kv } of events) {
       const isDeletion = type === EventType.Delete;
       this.#content.addChange({ isDeletion, stored: KeyValue.encode(isDeletion ? { key: kv!.key } : kv!) });

@@ -22,8 +22,9 @@ import { Clock } from "./clock.ts";
 import { Follower } from "./follower.ts";
 import { LeaseTracker } from "./lease-tracker.ts";
 import type { WriterLock } from "./lock.ts";
+import { type MassDeletion, MassDeletions } from "./mass-deletions.ts";
 import { findLoss, type Resumption } from "./resume.ts";
-import { type Cluster, contradicts, readAuth, readCheckpoint, saveBase } from "./source.ts";
+import { type Cluster, contradicts, hadLease, readAuth, readCheckpoint, saveBase } from "./source.ts";
 import { Task } from "./task.ts";
 
 /** Changes that may have waited longer than this for the backup have no reliable time. */
@@ -56,6 +57,7 @@ export interface RecorderOptions {
   log(line: string): void;
   /** Reports a failure that does not stop the round. */
   warn(error: unknown): void;
+  onMassDeletion?(deletion: MassDeletion): void;
 }
 
 /** What belongs to the chain that is being written. */
@@ -65,6 +67,7 @@ interface Current {
   readonly reason: string;
   readonly follower: Follower;
   readonly leases: LeaseTracker;
+  readonly deletions: MassDeletions;
   raftTerm: number;
   coverage: Coverage;
   /** The revision at the end of the coverage. */
@@ -163,7 +166,12 @@ export class Recorder {
     const { chain, clusterId, raftTerm, lastRevision, digest, alarms, compactRevision } = this.#appender.last!;
     const openHistory = () => cluster.openHistory(clusterId, (text) => this.#options.warn(new Error(text)));
     const options = { client, openHistory, clock: this.#clock, hidesValues: repository.isEncrypted };
-    const follower = new Follower(options, { revision: lastRevision, digest });
+    const deletions = new MassDeletions({
+      isRoutine: cluster.isRoutine,
+      hadLease: (key, revision) => hadLease(cluster, key, revision, { timeoutMs: this.#probeMs }),
+    });
+    const onRevision = deletions.add.bind(deletions);
+    const follower = new Follower({ ...options, onRevision }, { revision: lastRevision, digest });
     const leases = new LeaseTracker(client);
     const { sinceMs, untilMs } = this.#appender.coverage!;
     const covered = { coverage: { sinceMs, untilMs }, coveredRevision: lastRevision, isUninterrupted: false };
@@ -173,6 +181,7 @@ export class Recorder {
       reason,
       follower,
       leases,
+      deletions,
       raftTerm,
       base,
       wantedBase: undefined,
@@ -199,6 +208,8 @@ export class Recorder {
     if (current) {
       await this.#store(current, { isFinal, isCaughtUp, asksLeases: failure === undefined });
       await this.#completeBase(current);
+      const deletion = await current.deletions.take(current.base?.keys ?? 0);
+      if (deletion) this.#options.onMassDeletion?.(deletion);
       if (current.follower.ending !== undefined) this.#endChain(current.follower.ending);
       else if (isCaughtUp && !isFinal) await this.#startTasks(current);
     }

@@ -21,6 +21,8 @@ export interface Cluster {
   readQuota(endpoint: string, signal: AbortSignal): Promise<number | undefined>;
   /** Opens the history of all keys, for a backup that is far behind. */
   openHistory(clusterId: string, warn: (text: string) => void): Source & AsyncDisposable;
+  /** Returns whether an application deletes such keys in large numbers as part of its work. */
+  isRoutine(key: Uint8Array, value: Uint8Array): boolean;
   compress(snapshot: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array>;
   errorText(error: unknown): string;
   /** Like `errorText`, but names the endpoints that have not answered. */
@@ -36,6 +38,19 @@ const SILENCE_MS_MAX = 60_000;
 export async function readAuth(client: Cluster["client"], options: CallOptions): Promise<string> {
   const { enabled, authRevision } = await client.call(Auth.methods.authStatus, {}, options);
   return `${enabled ? "enabled" : "disabled"} ${authRevision}`;
+}
+
+/** Returns false if the cluster does not tell. */
+export async function hadLease(
+  { client }: Cluster,
+  key: Uint8Array,
+  revision: number,
+  options: CallOptions,
+): Promise<boolean> {
+  const read = await client
+    .call(KV.methods.range, { key, revision, serializable: true }, options)
+    .catch(() => undefined);
+  return (read?.kvs[0]?.lease ?? 0n) !== 0n;
 }
 
 /** @param revision 0 for the current one */

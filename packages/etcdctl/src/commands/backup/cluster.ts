@@ -4,6 +4,7 @@ import { type Cluster, WATCH_BYTES_MAX } from "@etcd-ts/backup/writer";
 import { ExitError } from "@etcd-ts/cli";
 import type { Client } from "@etcd-ts/client";
 import { Maintenance } from "@etcd-ts/client/wire";
+import { churnTest } from "@etcd-ts/kubernetes/churn";
 import { ALL_KEYS } from "@etcd-ts/sources";
 import { alarmsIn } from "../../cluster/alarms.ts";
 import { chooseMember, readHeader } from "../../cluster/healthy-member.ts";
@@ -54,6 +55,7 @@ export async function openCluster(context: CommandContext): Promise<Cluster & As
           (await chooseMember(connected, clusterId, signal)).endpoint,
         warn,
       }),
+    isRoutine: churnTest(),
     compress: compressed,
     errorText,
     outageText: (error) => outageText(error, client.endpoints),

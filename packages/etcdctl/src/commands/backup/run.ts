@@ -1,8 +1,9 @@
 // `backup run`: reads the flags, and gives the writer its cluster, its repository and its log.
 import { hasRule, KEY_ON_INPUT, pipedKey, Repository, timeText } from "@etcd-ts/backup";
 import { newFigures, type WriterOptions, writeBackup } from "@etcd-ts/backup/writer";
-import { badArgs, ERROR, ExitError, readerFlags, terminalText } from "@etcd-ts/cli";
+import { badArgs, ERROR, ExitError, readerFlags, shellCommand, storeFlag, terminalText } from "@etcd-ts/cli";
 import type { CommandContext } from "../../context.ts";
+import { programWords } from "../../contexts/apply.ts";
 import { errorText } from "../../errors.ts";
 import { givenFlags } from "../../etcdutl.ts";
 import { INTERRUPTED } from "../../exit.ts";
@@ -14,6 +15,8 @@ import { verifyInChild } from "./verification.ts";
 
 /** The writer must refresh its lock well before another may take over. */
 const INTERVAL_MS_MAX = 10_000;
+/** An accident may have begun this long before it became a mass deletion. */
+const DELETION_LEAD_MS = 10 * 60_000;
 /** A failure that continues is logged again after this long. */
 const REPEAT_LOG_MS = 60_000;
 
@@ -76,8 +79,23 @@ export async function runBackup(context: CommandContext, location: string): Prom
     logged = { text, atMs: io.now() };
     log(`warning: ${text}`);
   };
+  const onMassDeletion: WriterOptions["onMassDeletion"] = ({ keys, revision, timeMs }) => {
+    figures.massDeletions++;
+    const since = `--since=${new Date(timeMs - DELETION_LEAD_MS).toISOString()}`;
+    const words = [
+      ...programWords(context),
+      "deletions",
+      `--from=${location}`,
+      ...givenFlags(context, [storeFlag()]),
+      since,
+    ];
+    const command = `${shellCommand(words)}${repository.isEncrypted ? " --identity=KEY_FILE" : ""}`;
+    log(
+      `mass deletion: ${keys} keys or more have been deleted since revision ${revision}; to see them, run: ${command}`,
+    );
+  };
   const retention = hasRule(policy) ? policy : undefined;
-  const options = { ...intervals, isOnce, isStandby, retention, verification };
+  const options = { ...intervals, isOnce, isStandby, retention, verification, onMassDeletion };
   const outcome = await writeBackup({ ...options, cluster, repository, figures, stop, log, warn });
   if (!outcome) return;
   if (!outcome.hasBase) throw new ExitError(stop.aborted ? INTERRUPTED : ERROR, "stopped before a base was complete");
