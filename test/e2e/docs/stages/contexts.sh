@@ -2,7 +2,6 @@ cluster a
 unset ETCDCTL_ENDPOINTS
 
 ## Guard a cluster
-@block
 etcdctl put /config/color red < /dev/null || true
 etcdctl put /config/color blue --confirm prod
 etcdctl --context look del /config/color || true

@@ -16,6 +16,7 @@ etcdutl verify --data-dir row.etcd || true
 [ ! -L a/var/lib/etcd.* ]
 
 #> "rename it to db.lmdb.damaged, and start the member"
+#> "/var/lib/etcd/member/snap/db.lmdb (lmdb): 11 rows, revision 6, index "
 #> "\nclean\n"
 #> "exit code 20"
 #> "saved snapshot"
