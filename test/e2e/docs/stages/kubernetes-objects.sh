@@ -9,6 +9,10 @@ azhzAAoVCgdhcHBzL3YxEgpEZXBsb3ltZW50El8KJAoDd2ViGgdkZWZhdWx0OAJCBgiAsZHSBloKCgNh
 CgNhcHASA3dlYhojCgxaCgoDYXBwEgN3ZWISExIRCgN3ZWISCm5naW54OjEuMjkaABoAIgA=
 END
 
+## Read a Deployment
+@block
+etcdctl get /registry/deployments/default/web -w yaml
+
 #> "/registry/deployments/default/web\n"
 #> "      spec:\n        replicas: 3\n"
 #> "  - spec.template.spec.containers[0].image: \"nginx:1.28\"\n  + spec.template.spec.containers[0].image: \"nginx:1.29\"\n"
