@@ -76,7 +76,7 @@ it("a script changes a protected cluster only with its name", async () => {
   expect((await ctl("del k --confirm=prod")).stderr).toContain(`the context is open (${url})\n`);
   expect((await ctl("get k")).stdout).toBe("k\nv\n");
   const imported = await ctl("--context=prod --confirm=prod import -", '{"key":"new","value":"1"}\n');
-  expect(imported.stdout + imported.stderr).toContain(": etcdctl --context=prod revert --rev=");
+  expect(imported.stdout + imported.stderr).toContain(`: etcdctl --context=prod --endpoints=${url} `);
 });
 
 it.each(["snapshot save -", "get k -w yaml"])("%s keeps the password prompt out of its output", async (line) => {

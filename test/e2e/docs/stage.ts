@@ -26,6 +26,7 @@ export interface StagedPage {
 /** Returns a line without what differs between runs: lists of members, addresses, IDs, numbers, units and alignment. */
 export function shapeOf(line: string): string {
   return line
+    .replaceAll(/(?<=etcdctl)(?: --(?:context|endpoints)=\S*)+/g, "")
     .replaceAll(/(?:\w+=https?:\/\/[\d.:]+,?)+|https?:\/\/[\d.:]*\d/g, "URL")
     .replaceAll(/\b[\da-f]{7,16}\b|\d+(?:\.\d+)?(?: ?(?:[kMG]?B|[mµ]?s)\b)?/g, "N")
     .replaceAll(/\s+/g, " ")

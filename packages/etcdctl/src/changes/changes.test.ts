@@ -133,7 +133,9 @@ test("a run that fails says what is written, what is left, and how to undo it", 
     1,
     { put: 128, deleted: 0, conflicts: 0, undoRevision: 3, left: 172, unconfirmed: 128 },
   ]);
-  expect(err).toContain("To undo, go back to revision 3: etcdctl revert --rev=3 --prefix /p/1\n");
+  expect(err).toContain(
+    "To undo, go back to revision 3: etcdctl --endpoints=127.0.0.1:2379 revert --rev=3 --prefix /p/1\n",
+  );
   expect(err).toContain("Error: broken; stopped with 172 keys left, of which 128 may have been written");
 });
 
@@ -185,7 +187,7 @@ test("the printed command undoes a continued run as a whole", async () => {
     throw new Error("broken");
   });
   await revert(store, [], options);
-  const [, command = ""] = /: etcdctl (revert .*)/.exec((await revert(store, [], options)).err) ?? [];
+  const [, command = ""] = /: etcdctl (\S+ revert .*)/.exec((await revert(store, [], options)).err) ?? [];
   expect((await etcdctl(command.split(" "), { answers: store.answers })).out).toBe("0 keys put, 129 keys deleted\n");
 });
 

@@ -4,7 +4,7 @@ import { type Command, type Flags, type Io, type Output, openColors } from "@etc
 import type { Client, ClientOptions, TlsOptions } from "@etcd-ts/client";
 import { logAttempt } from "./attempt-log.ts";
 import type { CallClient, CommandContext, Connected, ConnectOptions } from "../context.ts";
-import { type ActiveContext, applySavedContext } from "../contexts/apply.ts";
+import { type ActiveContext, applySavedContext, programWords } from "../contexts/apply.ts";
 import { onlyReads, permitChangeInUse } from "../contexts/guard.ts";
 import { exitWith, isTimeout } from "../errors.ts";
 import { BAD_CONNECTION } from "../exit.ts";
@@ -28,6 +28,8 @@ export interface Trace {
   target?: { readonly endpoints: readonly string[]; readonly tls: TlsOptions | undefined };
   /** Whether the diagnosis has been printed. */
   isExplained?: boolean;
+  /** Returns the first words of a command that reaches the same cluster. */
+  programWords?: () => string[];
 }
 
 export type ContextMaker = (command: Command<CommandContext>, flags: Flags, io: Io, trace?: Trace) => CommandContext;
@@ -59,6 +61,7 @@ export function makeContext(
     if (saved) return saved.active;
     prepare();
     saved = { active: applySavedContext(flags, io, onlyReads(command, flags)) };
+    trace.programWords = () => programWords({ savedContext, flags });
     return saved.active;
   };
   let permission: Promise<void> | undefined;

@@ -54,6 +54,12 @@ function applyBackupSettings(command: AnyCommand, flags: Flags, io: Io, used: Se
   }
 }
 
+function isSameValue(command: AnyCommand, flags: Flags, name: string, text = ""): boolean {
+  const { type } = command.findFlag(`--${name}`)?.flag ?? {};
+  if (type === "bool") return flags.bool(name) === /^(1|t|true)$/i.test(text);
+  return (type === "strings" ? flags.list(name).join(",") : flags.text(name)) === text;
+}
+
 /** Sets global flags from ETCDCTL_* variables. @throws ExitError if a flag is given both ways */
 export function applyEnvironment(command: AnyCommand, flags: Flags, io: Io): void {
   const globalNames = globalFlagsOf(command).map((each) => each.name());
@@ -62,7 +68,9 @@ export function applyEnvironment(command: AnyCommand, flags: Flags, io: Io): voi
   for (const name of globalNames) {
     const key = envName(name);
     if (flags.changed(name)) {
-      (YIELDS_TO_FLAG.has(key) ? used : shadowed).add(key);
+      // The commands that we print for pasting repeat the variables. etcd's etcdctl has no --context, and always refuses.
+      const isRepeated = flags.isTyped("context") && isSameValue(command, flags, name, io.env[key]);
+      (YIELDS_TO_FLAG.has(key) || isRepeated ? used : shadowed).add(key);
       continue;
     }
     used.add(key);

@@ -1,4 +1,5 @@
 // Gives the values of a saved context to the flags that the command line and the environment have not set.
+import path from "node:path";
 import { type Flags, type Io, terminalText } from "@etcd-ts/cli";
 import type { CommandContext } from "../context.ts";
 import { type Access, type Contexts, contextNamed, contextsPath, readContexts, UnreachableError } from "./file.ts";
@@ -11,6 +12,8 @@ export interface ActiveContext {
   readonly title: string;
   /** No flag or variable has replaced its endpoints. */
   readonly hasOwnEndpoints: boolean;
+  /** The flags that have their values from it. */
+  readonly applied: readonly string[];
 }
 
 /** A saved value also yields to these flags: the password of one user must not be sent for another. */
@@ -48,11 +51,36 @@ export function applySavedContext(flags: Flags, io: Io, isReading = false): Acti
   if (io.env["ETCDCTL_ENDPOINTS"] && endpoints !== String(values.endpoints)) {
     io.err.write(`Warning: ETCDCTL_ENDPOINTS replaces the endpoints of the context ${terminalText(name)}\n`);
   }
-  return { name, access, title: terminalText(`${name} (${endpoints})`), hasOwnEndpoints };
+  const title = terminalText(`${name} (${endpoints})`);
+  return { name, access, title, hasOwnEndpoints, applied: applied.map(([flag]) => flag) };
 }
 
-/** Returns the first words of a command for pasting, which reaches this cluster whichever context is current then. */
+const FILE_FLAGS = ["cacert", "cert", "key", "password-file"];
+const CONNECTION_FLAGS = ["insecure-transport", "insecure-skip-tls-verify", "user", ...FILE_FLAGS];
+const DISCOVERY_FLAGS = ["discovery-srv", "discovery-srv-name", "insecure-discovery"];
+
+/**
+ * Returns the first words of a command for pasting, without any password. They always name the endpoints: another shell
+ * may have another current context, or ETCDCTL_ENDPOINTS. A variable with other endpoints then makes the command fail.
+ */
 export function programWords({ savedContext, flags }: Pick<CommandContext, "savedContext" | "flags">): string[] {
-  const name = savedContext()?.name ?? (flags.changed("context") ? "" : undefined);
-  return name === undefined ? ["etcdctl"] : ["etcdctl", `--context=${name}`];
+  const active = savedContext();
+  const isDiscovered = flags.string("discovery-srv") !== "";
+  const isGiven = (name: string): boolean => flags.changed(name) && !active?.applied.includes(name);
+  const textOf = (name: string): string | undefined => {
+    const text = name === "endpoints" ? flags.list(name).join(",") : flags.text(name);
+    // A flag must repeat its variable exactly, or the command fails in this shell.
+    if (!flags.isTyped(name)) return name === "user" && text.includes(":") ? undefined : text;
+    if (name === "user") return flags.string("password") || flags.string("password-file") ? text : text.split(":")[0];
+    if (!FILE_FLAGS.includes(name) || text === "") return text;
+    return /^(-$|\/dev\/|\/proc\/)/.test(text) ? undefined : path.resolve(text);
+  };
+  const names = [
+    ...(isDiscovered ? DISCOVERY_FLAGS.filter(isGiven) : ["endpoints"]),
+    ...CONNECTION_FLAGS.filter(isGiven),
+  ].filter((name) => textOf(name) !== undefined);
+  // Only with --context may a flag repeat its variable.
+  const needsContext = flags.changed("context") || names.some((name) => isGiven(name) && !flags.isTyped(name));
+  const context = active || needsContext ? [`--context=${active?.name ?? ""}`] : [];
+  return ["etcdctl", ...context, ...names.map((name) => `--${name}=${textOf(name)}`)];
 }

@@ -155,9 +155,9 @@ test("--context and --confirm take precedence over their variables", async () =>
 test("a command for pasting keeps the choice of no context", () => {
   const flags = new Flags(program());
   const context = { flags, savedContext: () => undefined };
-  expect(programWords(context)).toEqual(["etcdctl"]);
+  expect(programWords(context)).toEqual(["etcdctl", "--endpoints=127.0.0.1:2379"]);
   flags.setFromEnvironment("context", "");
-  expect(programWords(context)).toEqual(["etcdctl", "--context="]);
+  expect(programWords(context)).toEqual(["etcdctl", "--context=", "--endpoints=127.0.0.1:2379"]);
 });
 
 test("replacing a context warns if its guard is lost", async () => {

@@ -13,6 +13,7 @@ import {
   openColors,
   otherToolAdvice,
   plainText,
+  shellCommand,
   shortUsage,
   terminalJson,
   terminalText,
@@ -97,7 +98,8 @@ export async function reportFailure(io: Io, error: unknown, context: FailureCont
     // As in etcd, the client does not log in without a password, so the server sees no user.
     io.err.write(`  ${colors.faint("try: a password for --user; it was empty, so there was no login")}\n`);
   } else if (advice !== undefined) {
-    io.err.write(`  ${colors.faint(`try: ${advice}`)}\n`);
+    const program = shellCommand(trace.programWords?.() ?? ["etcdctl"]);
+    io.err.write(`  ${colors.faint(`try: ${advice.replace(/^etcdctl\b/, () => program)}`)}\n`);
   } else if (isTransient(error) && !trace.isExplained) {
     writeFindings(io, colors, await findings(trace));
   } else if (trace.step === "authentication") {

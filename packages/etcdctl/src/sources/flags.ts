@@ -1,4 +1,5 @@
 // --from, with which a command reads a snapshot or a backup instead of the cluster.
+import path from "node:path";
 import { badArgs, flag, momentFlags } from "@etcd-ts/cli";
 import { type Selection, selectionOf } from "@etcd-ts/sources";
 import type { CommandContext } from "../context.ts";
@@ -8,6 +9,20 @@ export const fromFlags = (usage = "read this snapshot, data directory or backup 
   flag.string("from", usage, { isPath: true, isExtra: true }),
   ...momentFlags(),
 ];
+
+export const absoluteLocation = (location: string): string =>
+  /^-$|^\w+:\/\//.test(location) ? location : path.resolve(location);
+
+/** Returns the flags that name the source and open its values, for a command that may be pasted in another folder. */
+export function sourceWords({ flags, command }: Pick<CommandContext, "flags" | "command">): string[] {
+  const isGiven = (name: string): boolean =>
+    command.findFlag(`--${name}`) !== undefined && flags.changed(name) && flags.string(name) !== "";
+  const ofSource = isGiven("from") ? ["from", "s3-endpoint", "identity"] : [];
+  return [...ofSource, "encryption-config"].filter(isGiven).map((name) => {
+    const text = flags.string(name);
+    return `--${name}=${name === "s3-endpoint" ? text : absoluteLocation(text)}`;
+  });
+}
 
 /** Returns what --from and its flags select; undefined for the cluster. @throws ExitError */
 export function selectedSource(context: CommandContext): Selection | undefined {

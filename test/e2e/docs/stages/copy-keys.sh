@@ -8,6 +8,7 @@ export ETCDCTL_ENDPOINTS=${CLIENT[b]}
 
 #> "{\"key\":\"/config/icon\",\"value\":{\"base64\":\"/wA=\"}}\n"
 #> "/config/app: PUT 15 bytes\n/config/icon: PUT 2 bytes\n"
-#> "2 keys put, 0 keys deleted\nTo undo, go back to revision 1: etcdctl revert --rev=1 --unchanged-since=2 --prefix /config/\n"
+#> "2 keys put, 0 keys deleted\nTo undo, go back to revision 1: etcdctl "
+#> " revert --rev=1 --unchanged-since=2 --prefix /config/\n"
 #> "--prefix /config/\n/config/app\n\n/config/icon\n"
 #> "/copy/app\n{\"replicas\": 2}\n"

@@ -10,7 +10,8 @@ etcdctl del --prefix /config/
 etcdctl put /config/new 'written after the accident'
 
 #> "  - image: \"app:1\"\n  + image: \"app:2\"\n"
-#> "1 key put, 0 keys deleted\nTo undo, go back to revision 4: etcdctl revert --rev=4 --unchanged-since=5 /config/app\n"
+#> "1 key put, 0 keys deleted\nTo undo, go back to revision 4: etcdctl "
+#> " revert --rev=4 --unchanged-since=5 /config/app\n"
 #> "/config/app\n{\"image\": \"app:1\", \"replicas\": 2}\n"
 #> "revision 6: DELETE\n"
 #> "/config/app: PUT 33 bytes\n/config/db: PUT 15 bytes\n"

@@ -4,6 +4,7 @@ import { newFigures, type WriterOptions, writeBackup } from "@etcd-ts/backup/wri
 import { badArgs, ERROR, ExitError, readerFlags, shellCommand, storeFlag, terminalText } from "@etcd-ts/cli";
 import type { CommandContext } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
+import { absoluteLocation } from "../../sources/flags.ts";
 import { errorText } from "../../errors.ts";
 import { givenFlags } from "../../etcdutl.ts";
 import { INTERRUPTED } from "../../exit.ts";
@@ -85,7 +86,7 @@ export async function runBackup(context: CommandContext, location: string): Prom
     const words = [
       ...programWords(context),
       "deletions",
-      `--from=${location}`,
+      `--from=${absoluteLocation(location)}`,
       ...givenFlags(context, [storeFlag()]),
       since,
     ];

@@ -36,6 +36,8 @@ export interface Finding {
   readonly source: string;
   /** The command to run next. */
   readonly next: string;
+  /** `next` with the flags that reach this cluster from any shell. */
+  readonly command?: string;
   /** The member on whose machine to run it; undefined for any machine. */
   readonly nextOn?: string;
 }

@@ -61,9 +61,19 @@ export const doctor = () =>
     });
 
 export function findingsOf(context: CommandContext, examination: Examination): readonly Finding[] {
-  const program = shellCommand(programWords(context));
+  const words = programWords(context);
+  const name = context.savedContext()?.name ?? (context.flags.changed("context") ? "" : undefined);
+  const withWords = (next: string, first: readonly string[]): string =>
+    next.replace(/^etcdctl\b/, () => shellCommand(first));
+  /** A finding may advise other endpoints, or another user. */
+  const isReplaced = (word: string, next: string): boolean =>
+    next.includes(` ${word.replace("--password-file", "--user").split("=")[0]} `);
   return bySeverity(checks.flatMap((check) => check(examination))).map((finding) => ({
     ...finding,
-    next: finding.next.replace(/^etcdctl\b/, () => program),
+    next: withWords(finding.next, name === undefined ? ["etcdctl"] : ["etcdctl", `--context=${name}`]),
+    command: withWords(
+      finding.next,
+      words.filter((word) => !isReplaced(word, finding.next)),
+    ),
   }));
 }

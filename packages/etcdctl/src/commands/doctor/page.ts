@@ -36,12 +36,12 @@ const isSimilar = (a: Finding, b: Finding): boolean =>
   a.step === b.step && a.severity === b.severity && a.source === b.source && a.next === b.next;
 
 function paragraph(similar: readonly Finding[], colors: Colors): string {
-  const [{ step, severity, source, next }] = similar as [Finding];
+  const [{ step, severity, source, next, command = next }] = similar as [Finding];
   const title = severity === "problem" ? colors.bad(`Problem: ${step}`) : `Notice: ${step}`;
   const texts = similar.map(({ member, text }) => wrapped(member === undefined ? text : `${member}: ${text}`, "  "));
   const machines = [...new Set(similar.flatMap(({ nextOn }) => nextOn ?? []))];
   const where = machines.length > 0 ? `  # on ${terminalText(machines.join(", "))}` : "";
-  return `\n${title}\n${texts.join("")}${wrapped(`(${source})`, "  ")}  ${colors.name(`$ ${next}`)}${where}\n`;
+  return `\n${title}\n${texts.join("")}${wrapped(`(${source})`, "  ")}  ${colors.name(`$ ${command}`)}${where}\n`;
 }
 
 function verdictOf({ members, unchecked }: Examination, problems: readonly Finding[]): string {

@@ -166,7 +166,7 @@ test("the undo of a rescue deletes only its own keys, although others write mean
     if (cluster.value("deployments/shop/web"))
       cluster.write({ "deployments/shop/web": object("Deployment", `${count++}`) });
   };
-  const [, words = ""] = /To undo.*: etcdctl revert (.*)\n/.exec(err) ?? [];
+  const [, words = ""] = /To undo.*: etcdctl \S+ revert (.*)\n/.exec(err) ?? [];
   expect((await cluster.revert(...words.split(" "))).exit).toBe(0);
   expect(cluster.keys).toEqual(kept);
 });

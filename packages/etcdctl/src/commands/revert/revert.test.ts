@@ -16,7 +16,8 @@ const revert = (store: Store, ...flags: string[]) =>
 
 test("revert restores changed and deleted keys, and deletes those created since", async () => {
   const store = changedStore();
-  const err = "To undo, go back to revision 3: etcdctl revert --rev=3 --unchanged-since=4 --prefix ''\n";
+  const err =
+    "To undo, go back to revision 3: etcdctl --endpoints=127.0.0.1:2379 revert --rev=3 --unchanged-since=4 --prefix ''\n";
   expect(await revert(store)).toMatchObject({ exit: 0, out: "2 keys put, 1 key deleted\n", err });
   expect(store.values).toEqual({ a: "1", b: "1", c: "1" });
 });

@@ -68,6 +68,6 @@ test("on a terminal, the 'database space exceeded' error suggests space recover"
     throw Object.assign(new Error("etcdserver: mvcc: database space exceeded"), { name: "EtcdError", code: 8 });
   };
   const { err } = await etcdctl(["put", "a", "b"], { answers: { Put }, isTerminal: true, env: { NO_COLOR: "1" } });
-  expect(err).toContain("try: etcdctl space recover --dry-run");
+  expect(err).toContain("try: etcdctl --endpoints=127.0.0.1:2379 space recover --dry-run");
   expect((await etcdctl(["put", "a", "b"], { answers: { Put } })).err).not.toContain("try:");
 });
