@@ -201,9 +201,34 @@ it.each([
     expect(await text("/edit/c")).toBe(left);
     resume.push("--yes");
   }
-  await out(resume, { EDITOR: "true" });
-  expect(await text("/edit/c")).toBe("mine");
+  const resumed = await ctl(resume, { EDITOR: "true" });
+  const hasEnded = meanwhile.includes("revoke");
+  expect([resumed.code, await text("/edit/c"), (await stored("/edit/c"))?.lease]).toEqual([
+    0,
+    "mine",
+    hasEnded ? 0n : 32n,
+  ]);
+  expect(resumed.stderr.includes("has ended. Without a lease, the key will never expire.")).toBe(hasEnded);
   for (const name of drafts()) fs.rmSync(path.join(folder.path, name), { recursive: true });
+});
+
+it.skipIf(!hasScript)("edit asks before it writes a key whose lease has ended", async () => {
+  await client.call(Lease.methods.leaseGrant, { id: 33n, ttl: 3600 });
+  await client.put("/edit/leader", "", { lease: 33n });
+  const { stderr } = await ctl("edit /edit/leader", editor(`echo mine > "$1"; ${etcdctl} lease revoke 21`));
+  const resume = ["edit", "/edit/leader", "--resume", /--resume (\S+)\n$/.exec(stderr)?.[1] ?? ""];
+  expect((await ctl(resume, { EDITOR: "true" })).stderr).toContain("to write the key without a lease, use --yes");
+  const terminal = new Terminal([etcdctl, ...resume], { ...environment(), EDITOR: "true" });
+  await terminal.answer("without a lease? [y/N]", "n\n");
+  expect([await terminal.end(), await text("/edit/leader")]).toEqual([1, "absent"]);
+  for (const name of drafts()) fs.rmSync(path.join(folder.path, name), { recursive: true });
+});
+
+it("edit --indent shows JSON on several lines, and stores it on one", async () => {
+  await client.put("/edit/json", '{"a":1.0,"b":"x, y"}');
+  const shown = await out("edit /edit/json --indent", editor('cat "$1"; sed -i s/1.0/2.0/ "$1"'));
+  expect(shown).toContain('{\n  "a": 1.0,\n');
+  expect(await text("/edit/json")).toBe('{"a":2.0,"b":"x, y"}');
 });
 
 it("edit writes nothing for an unchanged or empty file, a binary or Kubernetes value, or a read-only context", async () => {

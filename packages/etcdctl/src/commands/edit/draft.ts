@@ -5,6 +5,7 @@ import path from "node:path";
 import { badArgs, ERROR, ExitError, fromBytes, type Io, inputLimits } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 import { readSmallFile } from "@etcd-ts/client/text";
+import { isJsonText } from "./layout.ts";
 
 const NAME_CHARS_MAX = 60;
 
@@ -16,13 +17,7 @@ export function editorOf({ env, input }: Io): string {
   return process.platform === "win32" ? "notepad" : "vi";
 }
 
-export function isJson(value: Uint8Array): boolean {
-  try {
-    return typeof JSON.parse(fromBytes(value)) === "object";
-  } catch {
-    return false;
-  }
-}
+export const isJson = (value: Uint8Array): boolean => isJsonText(fromBytes(value));
 
 /** @throws ExitError */
 export function readDraft(file: string): Uint8Array {
@@ -38,14 +33,24 @@ export interface DraftText {
   readonly text: Uint8Array;
   /** Undefined for a file that no edit has left. */
   readonly base: Uint8Array | undefined;
+  /** The lease that the key had; 0 for none. */
+  readonly lease: bigint;
 }
 
 const baseFileOf = (file: string): string => `${file}.base`;
+const leaseFileOf = (file: string): string => `${file}.lease`;
+
+function readLease(file: string): bigint {
+  const text = fs.existsSync(file) ? fromBytes(readDraft(file)).trim() : "0";
+  if (!/^-?\d{1,19}$/.test(text)) throw new ExitError(ERROR, `${file} does not hold the ID of a lease`);
+  return BigInt(text);
+}
 
 /** @throws ExitError */
 export const readKeptDraft = (file: string): DraftText => ({
   text: readDraft(file),
   base: fs.existsSync(baseFileOf(file)) ? readDraft(baseFileOf(file)) : undefined,
+  lease: readLease(leaseFileOf(file)),
 });
 
 /** A file in a folder that only the user can open, so that the editor's swap files are private too. */
@@ -53,7 +58,7 @@ export class Draft {
   readonly file: string;
 
   /** Names the file after the key, so that the editor knows its syntax. @throws ExitError */
-  constructor(key: string, { text, base }: DraftText) {
+  constructor(key: string, { text, base, lease }: DraftText) {
     const name = key
       .replace(/.*\//s, "")
       .replace(/[^\w.-]/g, "_")
@@ -66,6 +71,7 @@ export class Draft {
       this.file = path.join(folder, name + ending);
       fs.writeFileSync(this.file, text, { mode: 0o600 });
       if (base) fs.writeFileSync(baseFileOf(this.file), base, { mode: 0o600 });
+      if (lease !== 0n) fs.writeFileSync(leaseFileOf(this.file), `${lease}\n`, { mode: 0o600 });
     } catch (error) {
       if (folder) fs.rmSync(folder, { recursive: true, force: true });
       throw new ExitError(ERROR, `cannot write a temporary file in ${os.tmpdir()}: ${errnoText(error)}`);

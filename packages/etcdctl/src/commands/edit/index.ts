@@ -8,6 +8,8 @@ import {
   ERROR,
   ExitError,
   flag,
+  fromBytes,
+  hex16,
   onlyArgument,
   openColors,
   quote,
@@ -15,12 +17,14 @@ import {
   toBytes,
 } from "@etcd-ts/cli";
 import { compare, deleteOp } from "@etcd-ts/client";
-import { type Init, type KeyValue, KV, PutResponse, type TxnRequest } from "@etcd-ts/client/wire";
+import { type Init, type KeyValue, KV, Lease, PutResponse, type TxnRequest } from "@etcd-ts/client/wire";
 import { canAsk, isConfirmed, shouldConfirm } from "../../args/confirm.ts";
+import { requireNotBoth } from "../../args/keys.ts";
 import { explainSilence } from "../../sources/cluster-keys.ts";
 import { type CommandContext, command } from "../../context.ts";
 import { errorText, isDenied, isTransient } from "../../errors.ts";
 import { Draft, type DraftText, editorOf, isJson, readDraft, readKeptDraft, withoutAdditions } from "./draft.ts";
+import { asStored, EXACT, forEditing } from "./layout.ts";
 
 const NOTHING = new Uint8Array(0);
 /** No person saves a file sooner. */
@@ -38,6 +42,7 @@ export const edit = () =>
     .flags(
       flag.bool("yes", "do not ask before writing"),
       flag.bool("raw", "write the file as it is saved: even if empty, and with line ends that the editor has added"),
+      flag.bool("indent", "show JSON that is stored on one line with indentation, and store it on one line again"),
       flag.string("resume", "start with the text of this file, which an earlier edit has left; does not merge", {
         isPath: true,
         needsValue: true,
@@ -49,11 +54,13 @@ export const edit = () =>
       const { flags, io } = context;
       const name = onlyArgument(args, "edit takes one key");
       if (name === "") throw badArgs("the key must not be empty");
+      requireNotBoth(flags.bool("indent"), flags.bool("raw"), "--indent and --raw");
       const resume = flags.string("resume");
       await editKey(context, {
         name,
         editor: editorOf(io),
         isRaw: flags.bool("raw"),
+        indents: flags.bool("indent"),
         resumed: resume === "" ? undefined : readKeptDraft(resume),
         isForced: flags.bool("yes"),
       });
@@ -63,6 +70,7 @@ interface EditOptions {
   readonly name: string;
   readonly editor: string;
   readonly isRaw: boolean;
+  readonly indents: boolean;
   readonly resumed: DraftText | undefined;
   /** A resumed text may replace a value that has changed since, even if nobody can be asked. */
   readonly isForced: boolean;
@@ -75,7 +83,7 @@ const unwritten = (reason: string, cause?: unknown) =>
 
 async function editKey(
   context: CommandContext,
-  { name, editor, isRaw, resumed, isForced }: EditOptions,
+  { name, editor, isRaw, indents, resumed, isForced }: EditOptions,
 ): Promise<void> {
   const { flags, io } = context;
   const key = toBytes(name);
@@ -85,18 +93,22 @@ async function editKey(
   // Ctrl-C in the editor reaches this process too, which must outlive it.
   const interrupted = io.catchSignals();
   const base = resumed?.base ?? before;
-  const draft = new Draft(name, { text: resumed?.text ?? before, base });
+  const lease = stored?.lease ?? resumed?.lease ?? 0n;
+  const editing = indents ? forEditing(fromBytes(base)) : undefined;
+  const layout = editing && editing.layout.kind !== "crlf" ? editing.layout : EXACT;
+  const shown = editing && layout !== EXACT ? toBytes(editing.text) : before;
+  const draft = new Draft(name, { text: resumed?.text ?? shown, base, lease });
   const startMs = io.now();
   const problem = await draft.edit(io, editor);
   const saved = readDraft(draft.file);
-  const value = isRaw ? saved : withoutAdditions(saved, before);
+  const value = isRaw ? saved : toBytes(asStored(fromBytes(withoutAdditions(saved, shown)), layout));
   if (isSame(value, before) || (value.length === 0 && !isRaw)) {
     draft.remove();
     if (problem) throw unwritten(problem);
     if (!isSame(value, before)) throw unwritten("the file was saved empty; --raw writes an empty value");
     const isHasty = io.input.isTerminal && io.now() - startMs < HASTY_MS;
     const hint = isHasty ? " If the editor is still open, it needs a flag such as --wait in $EDITOR." : "";
-    const isTrimmed = !isSame(saved, before) && !isSame(saved, Buffer.concat([before, toBytes("\n")]));
+    const isTrimmed = !isSame(saved, shown) && !isSame(saved, Buffer.concat([shown, toBytes("\n")]));
     return io.err.write(`Nothing was changed.${isTrimmed ? " To change only line ends, use --raw." : hint}\n`);
   }
   try {
@@ -113,8 +125,14 @@ async function editKey(
     out.write(changeText(before, value, await openColors(flags.string("color"), out.isTerminal, io.env)));
     if (isJson(before) && !isJson(value))
       io.err.write("Warning: the old value is valid JSON, and the new one is not.\n");
-    if (shouldConfirm(context) && !(await asks(context, `Write ${quote(key)}?`))) throw unwritten("not confirmed");
-    await write(context, { key, value, stored });
+    const isDetached = !stored && lease !== 0n && (await hasEnded(context, lease));
+    if (isDetached) {
+      io.err.write(`Warning: the lease ${hex16(lease)} has ended. Without a lease, the key will never expire.\n`);
+      if (!isForced && !canAsk(io)) throw unwritten("to write the key without a lease, use --yes");
+    }
+    const question = `Write ${quote(key)}${isDetached ? " without a lease" : ""}?`;
+    if (shouldConfirm(context) && !(await asks(context, question))) throw unwritten("not confirmed");
+    await write(context, { key, value, stored, lease: stored || isDetached ? 0n : lease });
   } catch (error) {
     const again = shellCommand(["--resume", draft.file]);
     const text = `${errorText(error)}; your text is kept: to go on, repeat the command with ${again}`;
@@ -149,6 +167,12 @@ async function readForEditing(context: CommandContext, key: Uint8Array): Promise
   return stored;
 }
 
+async function hasEnded(context: CommandContext, id: bigint): Promise<boolean> {
+  await using connected = await context.connect({ isProbe: true });
+  const { client, timeoutMs } = connected;
+  return (await client.call(Lease.methods.leaseTimeToLive, { id }, { timeoutMs })).ttl < 0;
+}
+
 /** Returns all lines that differ. */
 function changeText(before: Uint8Array, after: Uint8Array, colors: Colors): string {
   const lines = diff(before, after);
@@ -179,15 +203,17 @@ interface Change {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
   readonly stored: KeyValue | undefined;
+  /** For a key that does not exist. */
+  readonly lease: bigint;
 }
 
-async function write(context: CommandContext, { key, value, stored }: Change): Promise<void> {
+async function write(context: CommandContext, { key, value, stored, lease }: Change): Promise<void> {
   // The first connection and its token may not have lasted through the edit.
   await using connected = await context.connect({ isProbe: true });
   const { client, printer, timeoutMs } = connected;
   const request: Init<TxnRequest> = {
     compare: [compare(key, "mod", "=", stored?.modRevision ?? 0)],
-    success: [{ request: { kind: "requestPut", value: { key, value, ignoreLease: stored !== undefined } } }],
+    success: [{ request: { kind: "requestPut", value: { key, value, lease, ignoreLease: stored !== undefined } } }],
     failure: [{ request: { kind: "requestRange", value: { key } } }],
   };
   const { header, succeeded, responses } = await client.call(KV.methods.txn, request, { timeoutMs }).catch((error) => {
