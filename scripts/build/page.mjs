@@ -24,11 +24,16 @@ export async function bundlePage(root) {
     resolve: { conditionNames: ["etcd-ts-source", "browser", "import", "default"] },
     transform: { target: "es2022" },
   });
-  const [{ code, moduleIds, imports }] = (await build.generate({ format: "esm", minify: true })).output;
+  const names = { entryFileNames: "page.js", chunkFileNames: "[name].js" };
+  const { output } = await build.generate({ format: "esm", minify: true, ...names });
   await build.close();
-  if (imports.length > 0) throw new Error(`the page cannot import ${imports.join(", ")}`);
+  const chunks = output.filter((each) => each.type === "chunk");
+  const foreign = chunks.flatMap(({ imports }) => imports).filter((name) => name.startsWith("node:"));
+  if (foreign.length > 0) throw new Error(`the page cannot import ${foreign.join(", ")}`);
+  const scripts = Object.fromEntries(chunks.map(({ fileName, code }) => [fileName, code]));
   const style = read(path.join(root, "node_modules/uplot/dist/uPlot.min.css")) + read("style.css");
-  return { files: { "": read("index.html"), "page.js": code, "page.css": style }, modules: moduleIds };
+  const modules = chunks.flatMap(({ moduleIds }) => moduleIds);
+  return { files: { "": read("index.html"), ...scripts, "page.css": style }, modules };
 }
 
 if (process.argv[1] === path.join(import.meta.dirname, "page.mjs")) {

@@ -18,13 +18,21 @@ export interface ComparedKey {
 }
 
 /** Yields each key that exists at one of two revisions, in order. */
-export async function* comparedKeys(
+export function comparedKeys(
   source: KeySource,
   span: KeySpan,
   revisions: { readonly earlier: number; readonly later: number },
 ): AsyncGenerator<ComparedKey> {
   const after = eachKey(source, span, { revision: revisions.later, keysOnly: true });
   const before = eachKey(source, span, { revision: revisions.earlier, keysOnly: true });
+  return pairedKeys(before, after);
+}
+
+/** Yields each key that one of two sorted listings has. */
+export async function* pairedKeys(
+  before: AsyncIterator<StoredKey, undefined>,
+  after: AsyncIterator<StoredKey, undefined>,
+): AsyncGenerator<ComparedKey> {
   let [later, earlier] = [(await after.next()).value, (await before.next()).value];
   while (earlier || later) {
     const order = earlier && later ? Buffer.compare(earlier.key, later.key) : earlier ? -1 : 1;

@@ -18,8 +18,9 @@ export function indented(json: string): string {
   });
 }
 
-/** Returns words that every match of a regular expression contains; none if that is not obvious. */
-export function requiredWords(pattern: string): string[] {
+/** Returns words that every match of a regular expression contains, in some case; none if that is not obvious. */
+export function requiredWords(given: string): string[] {
+  const pattern = given.replace(/^\(\?i\)/, "");
   if (/[|([{]|\\[^dswbDSWB\W]/.test(pattern)) return [];
   // YAML may quote, fold and escape a text, and write numbers in another way, but it keeps runs of letters.
   const words = pattern
@@ -40,7 +41,8 @@ export interface ShownTexts {
 export async function openShownTexts(words: readonly string[]): Promise<ShownTexts> {
   const { jsonText, parseJson, readKubernetes } = await import("@etcd-ts/kubernetes");
   const { yamlText } = await import("@etcd-ts/kubernetes/yaml");
-  const mayMatch = (json: string): boolean => json.includes("\\") || words.every((word) => json.includes(word));
+  const patterns = words.map((word) => new RegExp(word, "iu"));
+  const mayMatch = (json: string): boolean => json.includes("\\") || patterns.every((word) => word.test(json));
   const texts = {
     encrypted: 0,
     *of(value: Uint8Array): Generator<string> {

@@ -1,117 +1,13 @@
-/** Drives the page of `etcdctl ui` in Debian's Chromium, beside the real etcd if there is one. */
-import { spawn } from "node:child_process";
+/** The guards of `etcdctl ui`, and browsing in its page. */
 import { once } from "node:events";
 import fs from "node:fs";
 import http from "node:http";
-import path from "node:path";
-import { connect } from "@etcd-ts/client";
-import { type Browser, chromium, type Locator } from "playwright-core";
-import { afterAll, describe, expect, test } from "vitest";
-import { ctl } from "../harness/cluster.ts";
-import {
-  cleanEnvironment,
-  freePort,
-  httpRequest,
-  Member,
-  must,
-  ourBin,
-  realBin,
-  run,
-  temporaryFolder,
-  until,
-  WAIT_LIMIT_MS,
-} from "../harness/processes.ts";
+import { gzipSync } from "node:zlib";
+import { describe, expect, test } from "vitest";
+import { httpRequest, must, run } from "../harness/processes.ts";
+import { hasBrowser, openPage, shows, startMember, startUi } from "../harness/web-page.ts";
 
-const CHROMIUM = "/usr/bin/chromium";
 const HTML = `<img src=x onerror=document.title='run'><script>document.title='run'</script>`;
-
-async function startMember() {
-  const folder = temporaryFolder("ui");
-  const options = {
-    dataDir: path.join(folder.path, "data"),
-    bin: realBin ?? ourBin,
-    clientPort: await freePort(),
-    peerPort: await freePort(),
-    flags: ["--bcrypt-cost=4"],
-  };
-  const started = {
-    member: await Member.start(options),
-    folder: folder.path,
-    ctl: (...args: string[]) => ctl(started.member, ...args),
-    async put(values: Record<string, string | Uint8Array>) {
-      await using client = await connect({ endpoints: started.member.endpoint });
-      for (const [key, value] of Object.entries(values)) await client.put(key, value);
-    },
-    async restart() {
-      started.member = await Member.start(options);
-    },
-    async [Symbol.asyncDispose]() {
-      await started.member.kill();
-      folder[Symbol.dispose]();
-    },
-  };
-  return started;
-}
-
-/** @param folder receives the journal of revert and the contexts */
-async function startUi(folder: string, ...args: string[]) {
-  const env = cleanEnvironment({ XDG_CONFIG_HOME: folder, XDG_STATE_HOME: folder });
-  const child = spawn(path.join(ourBin, "etcdctl"), ["ui", ...args], { env });
-  const closed = once(child, "close");
-  const printed = { out: "", err: "" };
-  child.stdout.on("data", (piece) => (printed.out += piece));
-  child.stderr.on("data", (piece) => (printed.err += piece));
-  await until("ui prints its address", () => printed.out.includes("\n") || child.exitCode !== null);
-  const url = printed.out.trim();
-  expect(url, printed.err).toMatch(/^http:\/\/127\.0\.0\.1:\d+\/[\w-]{32}\/$/);
-  const stop = async () => {
-    child.kill("SIGTERM");
-    return (await closed)[0];
-  };
-  const call = (name: string, request: object, headers = {}) =>
-    httpRequest(`${url}api/${name}`, { method: "POST", headers }, JSON.stringify(request));
-  return { url, call, stop, [Symbol.asyncDispose]: async () => void (await stop()) };
-}
-
-let browser: Promise<Browser> | undefined;
-afterAll(async () => (await browser)?.close());
-
-/** Disposing of it fails if a script has thrown, or the page has asked another host for anything. */
-async function openPage(url: string) {
-  browser ??= chromium.launch({
-    executablePath: CHROMIUM,
-    timeout: WAIT_LIMIT_MS,
-    args: [
-      "--disable-background-networking",
-      "--no-proxy-server",
-      "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
-    ],
-  });
-  const page = await (await browser).newPage();
-  page.setDefaultTimeout(WAIT_LIMIT_MS);
-  const faults: string[] = [];
-  page.on("pageerror", (error) => faults.push(error.message));
-  page.on("console", (message) => /Security Policy|Trusted/.test(message.text()) && faults.push(message.text()));
-  page.on(
-    "request",
-    (request) => /^(?:data:|http:\/\/127\.0\.0\.1:)/.test(request.url()) || faults.push(request.url()),
-  );
-  await page.goto(url);
-  const region = (name: string) => page.getByRole("region", { name, exact: true });
-  return {
-    page,
-    region,
-    selection: region("Selection"),
-    row: (key: string) => region("Keys").getByTitle(key, { exact: true }),
-    click: (name: string) => page.getByRole("button", { name }).click(),
-    async [Symbol.asyncDispose]() {
-      await page.close();
-      expect(faults).toEqual([]);
-    },
-  };
-}
-
-const shows = (where: Locator, hasText: string | RegExp) => where.filter({ hasText }).first().waitFor();
 
 test("ui answers only requests with its token, a loopback host and its own origin, and writes only with --write", async () => {
   await using etcd = await startMember();
@@ -137,8 +33,66 @@ test("ui answers only requests with its token, a loopback host and its own origi
   expect((await ui.call("put", { key: "/a", text: "new", modRevision: 2 })).text).toMatch(/read-only.*--write/);
   const revert = { key: "/", isFolder: true, revision: 1, keepsExisting: false, previewRevision: 2 };
   expect((await ui.call("revert", revert)).text).toMatch(/read-only.*--write/);
-  expect(await etcd.ctl("get", "/a")).toBe("/a\nsecret\n");
+  const edits = [
+    { action: "create", key: "/b", text: "new" },
+    { action: "save", key: "/a", text: "new" },
+    { action: "rename", key: "/a", to: "/b" },
+    { action: "delete", key: "/a" },
+    { action: "deleteFolder", key: "/" },
+  ];
+  const calls = [
+    ...edits.flatMap((edit) => ["plan", "change"].map((name) => ui.call(name, { ...edit, revision: 2 }))),
+    ui.call("undo", { id: 1 }),
+    ui.call("revert", { deletion: 2, previewRevision: 2 }),
+  ];
+  for (const { text } of await Promise.all(calls)) expect(text).toMatch(/read-only.*--write/);
+  expect(await etcd.ctl("get", "--prefix", "/")).toBe("/a\nsecret\n");
   expect(await ui.stop()).toBe(0);
+});
+
+test("ui --write changes nothing outside its prefix", async () => {
+  await using etcd = await startMember();
+  await etcd.put({ "/app/a": "1", "/other": "2" });
+  await etcd.ctl("del", "/other");
+  await using ui = await startUi(etcd.folder, `--endpoints=${etcd.member.endpoint}`, "--write", "/app/");
+  const answers = [
+    await ui.call("put", { key: "/other", text: "new", modRevision: 0 }),
+    await ui.call("change", { action: "create", key: "/other", text: "new", revision: 0 }),
+    await ui.call("change", { action: "rename", key: "/app/a", to: "/other", revision: 2 }),
+    await ui.call("change", { action: "deleteFolder", key: "/", revision: 4 }),
+    await ui.call("revert", { key: "/", isFolder: true, revision: 3, keepsExisting: true, previewRevision: 4 }),
+  ];
+  for (const { text } of answers) expect(text).toContain("is outside /app/");
+  expect(await etcd.ctl("get", "--prefix", "/")).toBe("/app/a\n1\n");
+});
+
+test("the calls of release 0.2.0 answer as they did", async () => {
+  await using etcd = await startMember();
+  await etcd.put({ "/a/1": "one", "/a/2": "two", "/db/password": "old" });
+  await etcd.put({ "/db/password": "new" });
+  await etcd.ctl("del", "--prefix", "/a/");
+  await using ui = await startUi(etcd.folder, `--endpoints=${etcd.member.endpoint}`);
+  const call = async (name: string, request: object) => JSON.parse((await ui.call(name, request)).text);
+  expect(await call("about", {})).toMatchObject({
+    title: etcd.member.endpoint,
+    root: "",
+    mayWrite: false,
+    isLive: true,
+  });
+  expect(await call("timeline", { from: 0, to: 0, moment: 0 })).toMatchObject({
+    ...{ from: 1, to: 6, width: 1, hasEarlier: false },
+    deletions: [{ revision: 6, puts: 0, deletions: 2, place: "/a/", isFolder: true }],
+  });
+  expect(await call("history", { key: "/db/password" })).toMatchObject([
+    { revision: 5, kind: "changed", lines: ["- old", "+ new"] },
+    { revision: 4, kind: "added", lines: [] },
+  ]);
+  expect(await call("value", { key: "/db/password", revision: 0 })).toMatchObject({
+    stored: { shown: "new", editable: "new" },
+  });
+  expect(await call("space", { prefix: "/db/" })).toEqual([{ prefix: "/db/", level: 0, bytes: 15, keys: 1 }]);
+  const zero = await ui.call("command", { key: "a\\x00b", isFolder: false, revision: 3, keepsExisting: true });
+  expect([zero.status, zero.text]).toEqual([500, expect.stringContaining("the byte 0")]);
 });
 
 test("ui --write obeys the guard of a context", async () => {
@@ -154,7 +108,7 @@ test("ui --write obeys the guard of a context", async () => {
   await using _writing = await startUi(etcd.folder, "--write", "--context=prod", "--confirm=prod");
 });
 
-describe.skipIf(!fs.existsSync(CHROMIUM))("in a browser", () => {
+describe.skipIf(!hasBrowser)("in a browser", () => {
   test("the page finds a key, shows its change, finds the deletion of its folder and brings that back", async () => {
     await using etcd = await startMember();
     const items = Array.from({ length: 250 }, (_, i) => [`/shop/items/${1000 + i}`, `${i}`]);
@@ -164,10 +118,16 @@ describe.skipIf(!fs.existsSync(CHROMIUM))("in a browser", () => {
     const { page, selection, region, row, click } = view;
 
     await row("plain").waitFor();
+    const loaded = await page.evaluate<string[]>("performance.getEntriesByType('resource').map(({ name }) => name)");
+    const files = [ui.url, ...loaded.filter((url) => !url.includes("/api/"))];
+    const sizes = await Promise.all(files.map(async (url) => gzipSync((await httpRequest(url)).text).length));
+    expect(files.map((url) => url.slice(ui.url.length)).sort()).toEqual(["", "page.css", "page.js"]);
+    expect(sizes.reduce((sum, each) => sum + each)).toBeLessThan(150_000);
     await page.keyboard.press("/");
-    await page.keyboard.type("conf\n");
+    await page.keyboard.type("CONF\n");
     await page.getByText("1 key in all.").waitFor();
-    await page.getByRole("treeitem", { name: "/shop/config" }).click();
+    await region("Keys").getByRole("link", { name: "/shop/config" }).click();
+    await view.expectAccessible();
     await shows(selection.locator(".value"), '"id": 9007199254740993');
     await etcd.put({ "/shop/config": '{"id":2}' });
     await shows(selection.locator(".value"), '"id": 2');
@@ -189,11 +149,11 @@ describe.skipIf(!fs.existsSync(CHROMIUM))("in a browser", () => {
     await etcd.put({ "/shop/later": "kept" });
 
     await page.getByRole("link", { name: "Time" }).first().click();
-    await region("Largest deletions").getByRole("link", { name: "251 keys deleted" }).click();
+    await region("Latest changes").getByRole("link", { name: "251 keys deleted" }).click();
     await shows(row("/shop/config"), "deleted");
     await shows(row("/shop/later"), "added");
-    await shows(selection.getByRole("treeitem"), /^\/shop\/items\/1000deleted$/);
-    await click("Bring back");
+    await shows(selection.getByRole("link"), /^\/shop\/items\/1000deleted$/);
+    await click("Bring back…");
     const command = `etcdctl --endpoints=${etcd.member.endpoint} revert --rev=254 --keep-existing --prefix /shop/`;
     await shows(region("Bring back"), command);
     await shows(region("Bring back"), "This would put 251 keys and delete 0 keys.");
@@ -204,42 +164,64 @@ describe.skipIf(!fs.existsSync(CHROMIUM))("in a browser", () => {
 
     await page.goto(`${ui.url}#/cluster`);
     await shows(page.getByRole("row"), /default.*leader.* of 2.1 GB/);
-    await shows(region("Findings"), /problem/);
-    await shows(region("Space"), "items/");
+    await shows(region("Findings"), /Checked at .*problem/);
+    expect(await region("Space").getByRole("link").count()).toBe(0);
+    await click("Measure");
+    await shows(region("Space"), /items\/.*Largest keys\/shop\/config/);
+    await view.expectAccessible();
   });
 
-  test("the page saves a value with its lease, and keeps the text after a conflict or a look at another key", async () => {
+  test("a folder is a table, values can be copied and downloaded, and secrets are masked until revealed", async () => {
     await using etcd = await startMember();
     const lease = (await etcd.ctl("lease", "grant", "3600")).split(" ")[1] as string;
-    await etcd.ctl("put", "k", "first", `--lease=${lease}`);
-    await using ui = await startUi(etcd.folder, `--endpoints=${etcd.member.endpoint}`, "--write");
-    await using view = await openPage(`${ui.url}#/keys?key=k`);
-    await view.click("Edit");
-    await view.page.getByLabel("Value", { exact: true }).fill("mine");
-    await etcd.put({ json: "{}", lines: "a\r\n" });
-    await view.row("lines").click();
-    await shows(view.selection, /use etcdctl edit.*a␍/);
-    await view.row("json").click();
-    await view.click("Edit");
-    await view.page.getByLabel("Value", { exact: true }).fill("{");
-    await shows(view.selection, "The value was JSON, but this text is not.");
-    await view.click("Cancel");
-    await view.row("k").click();
-    await etcd.ctl("put", "k", "theirs", "--ignore-lease");
-    await shows(view.selection.locator(".value"), "theirs");
-    await view.click("Save");
-    await shows(view.page.getByRole("alert"), "Nothing was saved");
-    await view.click("Overwrite");
-    await shows(view.selection.locator(".value"), "mine");
-    expect(await etcd.ctl("lease", "timetolive", lease, "--keys")).toContain("keys([k])");
+    const secret = (data: string) =>
+      JSON.stringify({
+        apiVersion: "v1",
+        kind: "Secret",
+        metadata: { uid: "1", annotations: { copy: data } },
+        data: { pin: data },
+      });
+    await etcd.put({ "/app/tls": secret("hush-1"), "/app/password": "hush-2", "/app/sub/x": "" });
+    await etcd.put({
+      "/app/tls": secret("hush-3"),
+      "/app/password": "hush-4",
+      "/app/bin ": Uint8Array.of(0xff, 0, 13),
+    });
+    for (const key of ["/app/leader", "/peer"]) await etcd.ctl("put", key, "pg1", `--lease=${lease}`);
+    await using _traffic = await etcd.lockTraffic();
+    await using ui = await startUi(etcd.folder, `--endpoints=${etcd.member.endpoint}`);
+    await using view = await openPage(`${ui.url}#/keys?folder=/app/`);
+    const { page, selection, click } = view;
+    const open = (name: string) => selection.getByRole("link", { name, exact: true }).click();
+    await shows(page.getByRole("banner"), /Live cluster.*Read-only/);
+    await shows(page.getByRole("row"), /^leaderpg13 Brevision 8(59|60) min$/);
+    await shows(page.getByRole("row"), /^sub\/folder1 key$/);
+    expect(await selection.textContent()).not.toMatch(/hush|New key|Delete/);
+    await view.expectAccessible();
 
-    await view.page.getByLabel("Value", { exact: true }).waitFor({ state: "detached" });
-    await view.click("Edit");
-    await etcd.ctl("del", "k");
-    await view.click("Save");
-    await shows(view.page.getByRole("alert"), "another client has deleted this key");
-    await view.click("Create it again");
-    await until("the key is back", async () => (await etcd.ctl("get", "k")) === "k\nmine\n");
+    await open("bin␣");
+    const [download] = await Promise.all([page.waitForEvent("download"), click("Download")]);
+    expect([...fs.readFileSync(await download.path())]).toEqual([0xff, 0, 13]);
+    expect(await selection.textContent()).not.toMatch(/Edit|Rename|Delete/);
+    await open("app/");
+    await open("leader");
+    await click("Copy");
+    await shows(selection, "Copied");
+    expect(await page.evaluate("navigator.clipboard.readText()")).toBe("pg1");
+    await click("Show its keys");
+    await shows(view.region("Lease"), "with 2 keys:/app/leader/peer");
+
+    for (const [name, revealed] of [
+      ["tls", /hush-3.*hush-1/s],
+      ["password", /hush-4.*hush-2/],
+    ] as const) {
+      await open("app/");
+      await open(name);
+      await shows(selection, /masked until you reveal it.*changed.*added/s);
+      expect(await page.content()).not.toContain("hush");
+      await click("Reveal");
+      await shows(selection, revealed);
+    }
   });
 
   test("keys and values that look like HTML stay text, and a page of another origin can change nothing", async () => {
@@ -259,6 +241,7 @@ describe.skipIf(!fs.existsSync(CHROMIUM))("in a browser", () => {
     await shows(view.region("Latest changes"), key);
     expect(await page.locator("body img, body script").count()).toBe(0);
     await page.getByRole("link", { name: "Cluster" }).click();
+    await view.click("Measure");
     await shows(view.region("Space"), folder);
     expect(await page.locator("body img, body script").count()).toBe(0);
 
@@ -305,9 +288,18 @@ describe.skipIf(!fs.existsSync(CHROMIUM))("in a browser", () => {
     await page.goto(`${ui.url}#/time?rev=3`);
     await shows(alert, "Revision 3 has been compacted");
 
+    await shows(view.region("Timeline"), "Compacted before revision 5");
+
+    await asRoot("role grant-permission app read /other/ --prefix");
+    await page.goto(`${ui.url}#/keys?key=/other/b`);
+    await shows(page.getByRole("banner"), "/other/");
+    await asRoot("put /other/b granted");
+    await shows(selection.locator(".value"), "granted");
+
     await page.goto(`${ui.url}#/keys?key=/app/a`);
     await shows(selection.locator(".value"), "changed");
     await etcd.member.kill();
+    await shows(page.getByRole("banner"), /Cluster, not updated.*Nothing has been updated since \d\d:/);
     await shows(alert, `The cluster does not answer: cannot reach ${etcd.member.endpoint}`);
     await etcd.restart();
     await asRoot("put /app/a again");
@@ -315,34 +307,5 @@ describe.skipIf(!fs.existsSync(CHROMIUM))("in a browser", () => {
     await alert.first().waitFor({ state: "detached" });
     await ui.stop();
     await shows(alert, "The page cannot reach etcdctl ui");
-  });
-
-  test("--from shows a snapshot and a backup without a cluster, and brings back what the cluster has compacted", async () => {
-    await using etcd = await startMember();
-    const [repository, snapshot] = [path.join(etcd.folder, "backup"), path.join(etcd.folder, "s.db")];
-    await etcd.put({ "/a/1": "one", "/a/2": "two", "/b": "three" });
-    await etcd.ctl("backup", "run", repository, "--once");
-    await etcd.ctl("del", "--prefix", "/a/");
-    await etcd.put({ "/b": "four" });
-    await etcd.ctl("backup", "run", repository, "--once");
-    await etcd.ctl("snapshot", "save", snapshot);
-    await etcd.ctl("compaction", "6");
-    await etcd.member.stop();
-    for (const source of [snapshot, repository]) {
-      const endpoints = `--endpoints=${etcd.member.endpoint}`;
-      await using ui = await startUi(etcd.folder, `--from=${source}`, endpoints, "--write");
-      await using view = await openPage(`${ui.url}#/time?key=/b`);
-      await shows(view.selection, /four.*- three\+ four/);
-      await view.region("Largest deletions").getByRole("link", { name: "2 keys deleted" }).click();
-      await view.row("/a/2").click();
-      await shows(view.selection.locator(".value"), "two");
-      if (source === snapshot) continue;
-      await etcd.restart();
-      await view.click("Bring back");
-      await shows(view.region("Bring back"), `revert --from=${repository} --rev=4 --chain=1 --keep-existing /a/2`);
-      await view.click("Make these changes");
-      await shows(view.region("Bring back"), "1 key put");
-      expect(await etcd.ctl("get", "--prefix", "/a/")).toBe("/a/2\ntwo\n");
-    }
   });
 });

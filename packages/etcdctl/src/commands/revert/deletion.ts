@@ -19,6 +19,8 @@ import { storedSources } from "./stored-sources.ts";
 export interface DeletionOptions extends RestoreOptions {
   /** The first revision of the entry. */
   readonly revision: number;
+  /** The entry, if the caller has searched for it already. */
+  readonly entry?: Deletion;
   readonly isRoutine?: boolean | undefined;
   /** The keys among which the entry was found. */
   readonly span: KeySpan;
@@ -70,7 +72,7 @@ export async function revertDeletion(
   const prepare = async () => {
     await using source =
       (await options.openSource?.()) ?? clusterSource(context, connected, { scope: options.span, isStrict: false });
-    const entry = await findEntry(source, options);
+    const entry = options.entry ?? (await findEntry(source, options));
     options.report(`Restoring ${entry.summary}, as before revision ${entry.revision}.`);
     const keys: WantedKey[] = [];
     for (const revision of new Set(entry.keys.map(({ stateRevision }) => stateRevision))) {

@@ -31,7 +31,7 @@ export function clusterCalls(context: CommandContext, connect: () => Promise<Con
     async doctor() {
       const examination = await examine(context, await openObserver(context, context.connect), DOCTOR_MS);
       const page: unknown = pageJson(examination, findingsOf(context, examination));
-      return page as { isHealthy: boolean; verdict: string; findings: Finding[]; notChecked: string[] };
+      return page as { isHealthy: boolean; verdict: string; time: string; findings: Finding[]; notChecked: string[] };
     },
   };
 }

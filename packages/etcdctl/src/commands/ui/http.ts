@@ -4,6 +4,7 @@ import { randomBytes, timingSafeEqual } from "node:crypto";
 import { once, setMaxListeners } from "node:events";
 import http from "node:http";
 import type { AddressInfo } from "node:net";
+import { gzipSync } from "node:zlib";
 import { ERROR, ExitError } from "@etcd-ts/cli";
 import { errnoText } from "@etcd-ts/formats/go/errno";
 
@@ -48,7 +49,11 @@ export async function listen(port: number, site: Site): Promise<Disposable & { r
     void answer(request, base, site, gone.signal)
       .catch(async (error: unknown) => refusal(500, gone.signal.aborted ? "" : await site.explain(error)))
       .then(([status, type, body]) => {
-        response.writeHead(status, { ...HEADERS, "content-type": `${type}; charset=utf-8` }).end(body);
+        const headers = { ...HEADERS, "content-type": `${type}; charset=utf-8` };
+        // The page often comes through a tunnel. Only its files are compressed: they hold no secret.
+        const isPacked = request.method === "GET" && /\bgzip\b/.test(request.headers["accept-encoding"] ?? "");
+        if (isPacked) response.writeHead(status, { ...headers, "content-encoding": "gzip" }).end(gzipSync(body));
+        else response.writeHead(status, headers).end(body);
       });
   });
   await once(server.listen(port, "127.0.0.1"), "listening").catch((error: unknown) => {

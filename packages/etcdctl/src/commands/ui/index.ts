@@ -18,7 +18,7 @@ export const ui = () =>
     .extra()
     .flags(
       flag.uint("port", "port on 127.0.0.1; 0 means any free one"),
-      flag.bool("write", "let the page edit values and bring keys back"),
+      flag.bool("write", "let the page change keys under the prefix, and bring keys back"),
       flag.int64("rev", "open the page at this revision; with --from, also omit later ones"),
       ...fromFlags("show this snapshot, data directory or backup repository instead of the cluster"),
       flag.string("separator", "separator that ends a key prefix", { default: "/" }),

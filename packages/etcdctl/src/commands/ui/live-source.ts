@@ -5,19 +5,28 @@ import { EventType } from "@etcd-ts/client/wire";
 import { type KeySpan, keyAfter, overlap } from "@etcd-ts/sources";
 import { prefixRange } from "../../args/keys.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
-import { kindOf } from "../../errors.ts";
+import { isTransient, kindOf } from "../../errors.ts";
 import { type ClusterSource, clusterSource } from "../../sources/cluster.ts";
 import { type ClusterKeys, clusterKeys, spansText } from "../../sources/cluster-keys.ts";
-import type { Polled, Shown } from "./source.ts";
+import type { Polled, PollRequest, Shown } from "./source.ts";
 import { Timeline } from "./timeline.ts";
 
 /** Number of changed keys that are kept for the next poll. */
 const RECENT_MAX = 1_000;
 /** A watch that is further behind, as after the machine has slept, starts anew: catching up would block writes. */
 const BEHIND_REVISIONS_MAX = 2_000;
+/** The history that is read unasked. Up to 2,000 revisions come from a short watch, and more from a snapshot. */
+const RECENT = { revisions: 2_000, revisionsIfSmall: 10_000, smallBytes: 64 << 20 };
+/** A user who may read only some keys may be granted more. */
+const PERMISSIONS_MS = 5_000;
+
+/** Names the cluster that a command reaches. */
+export const clusterTitle = ({ savedContext, flags }: CommandContext): string =>
+  savedContext()?.title ?? (flags.string("discovery-srv") || flags.list("endpoints").join(", "));
 
 export class LiveSource implements Shown {
   readonly title: string;
+  readonly notices = [];
   timeline: Timeline;
   source: ClusterSource;
   readonly #context: CommandContext;
@@ -31,9 +40,12 @@ export class LiveSource implements Shown {
   #recent: string[] = [];
   /** Counts the changes, up to the last of `#recent`. */
   #cursor = 0;
+  #permissionsReadMs = 0;
+  /** The last poll has timed out. A member without a quorum can still answer from its own copy. */
+  #isLocal = false;
 
   constructor(context: CommandContext, connected: Connected<CtlClient>, root: Uint8Array, separator: Uint8Array) {
-    this.title = context.savedContext()?.title ?? connected.client.endpoints.join(", ");
+    this.title = clusterTitle(context);
     this.timeline = new Timeline(separator);
     this.#context = context;
     this.#connected = connected;
@@ -48,23 +60,35 @@ export class LiveSource implements Shown {
 
   keys(signal: AbortSignal, { isThrottled = false } = {}): ClusterKeys {
     const { flags, io } = this.#context;
-    return clusterKeys(flags, this.#connected, { signal, throttledBy: isThrottled ? io.now : undefined });
+    const throttledBy = isThrottled ? io.now : undefined;
+    return clusterKeys(flags, this.#connected, { signal, throttledBy, serializable: this.#isLocal });
+  }
+
+  async recentRevisions(): Promise<number> {
+    const bytes = (await this.source.responseBytesMax?.()) ?? Number.POSITIVE_INFINITY;
+    return bytes < RECENT.smallBytes ? RECENT.revisionsIfSmall : RECENT.revisions;
   }
 
   get #spans(): readonly KeySpan[] {
     return this.#readable?.flatMap((span) => overlap(span, this.#root) ?? []) ?? [this.#root];
   }
 
-  async poll(cursor: number, signal: AbortSignal): Promise<Polled> {
-    const keys = this.keys(signal);
+  async poll({ cursor }: PollRequest, signal: AbortSignal): Promise<Polled> {
+    const keys = clusterKeys(this.#context.flags, this.#connected, { signal });
+    const readsPermissions =
+      !this.#watcher || (this.#readable && Date.now() - this.#permissionsReadMs > PERMISSIONS_MS);
     const { key } = this.#spans[0] ?? this.#root;
     // The whole range shows what the user may read. One key is enough later, and spares the cluster the counting.
-    const span = this.#watcher ? { key, rangeEnd: keyAfter(key) } : this.#root;
+    const span = readsPermissions ? this.#root : { key, rangeEnd: keyAfter(key) };
     const { revision } = await keys.read({ ...span, revision: 0, limit: 1, keysOnly: true }).catch((error: unknown) => {
       if (kindOf(error) === "PermissionDenied") this.#watcher?.close();
+      this.#isLocal ||= isTransient(error);
       throw error;
     });
-    if (!this.#watcher) {
+    this.#isLocal = false;
+    if (readsPermissions) this.#permissionsReadMs = Date.now();
+    if (readsPermissions && JSON.stringify(keys.readable) !== JSON.stringify(this.#readable)) this.#watcher?.close();
+    if (readsPermissions && !this.#watcher) {
       this.#readable = keys.readable;
       void this.#follow(revision);
     }
@@ -78,7 +102,7 @@ export class LiveSource implements Shown {
   }
 
   async #follow(revision: number): Promise<void> {
-    this.timeline = new Timeline(this.#separator, revision);
+    this.timeline = new Timeline(this.#separator, revision, Date.now());
     // Its snapshot and its permissions may be those of another history.
     void this.source[Symbol.asyncDispose]();
     this.source = this.#openSource();

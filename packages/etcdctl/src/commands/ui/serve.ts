@@ -1,25 +1,32 @@
 // Opens the source, and serves the page until a signal arrives.
 import { readEncryptionConfig } from "@etcd-ts/kubernetes";
-import { ERROR, ExitError, keyText } from "@etcd-ts/cli";
+import { ERROR, ExitError, keyText, terminalText } from "@etcd-ts/cli";
 import { ALL_KEYS, type Selection } from "@etcd-ts/sources";
 import { prefixRange } from "../../args/keys.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
 import { errorText, isDenied, isRefused } from "../../errors.ts";
 import { aborted } from "../../failure/aborted.ts";
 import { explainedFailure } from "../../failure/outage.ts";
+import { type ClusterKeys, clusterKeys } from "../../sources/cluster-keys.ts";
 import { openStored } from "../../sources/stored.ts";
-import { changeCalls } from "./change-calls.ts";
 import { clusterCalls } from "./cluster-calls.ts";
+import { Comparison } from "./comparison.ts";
+import { DeletionFinder, deletionCalls } from "./deletion-calls.ts";
+import { editCalls } from "./edit-calls.ts";
+import { historyCalls } from "./history-calls.ts";
 import { listen } from "./http.ts";
 import { keyCalls } from "./key-calls.ts";
-import { LiveSource } from "./live-source.ts";
-import { type Shown, showStored, timelineReader } from "./source.ts";
+import { clusterTitle, LiveSource } from "./live-source.ts";
+import { revertCalls } from "./revert-calls.ts";
+import { type PollRequest, type Shown, timelineReader } from "./source.ts";
+import { showStored } from "./stored-source.ts";
+import { timeCalls } from "./time-calls.ts";
+import { UndoLog } from "./undo-log.ts";
+import { valueCalls } from "./value-calls.ts";
+import { Writing } from "./writing.ts";
 
 /** The bundled page, by path; scripts/build/page.mjs defines it. */
 declare const __UI_FILES__: Readonly<Record<string, string>> | undefined;
-
-/** The timeline first shows this many revisions. Those of a cluster cost its member time. */
-const FIRST_REVISIONS = { live: 10_000, stored: 200_000 };
 
 export interface ServeOptions {
   readonly root: Uint8Array;
@@ -33,37 +40,54 @@ export interface ServeOptions {
   readonly encryptionConfig: string;
 }
 
-function sourceCalls(source: Shown, { root, separator, mayWrite, selection }: ServeOptions) {
-  const reach = timelineReader(source, prefixRange(root));
-  const firstRevisions = FIRST_REVISIONS[selection ? "stored" : "live"];
+function sourceCalls(context: CommandContext, shown: Shown, { root, separator, mayWrite, selection }: ServeOptions) {
+  const { kind, untilMs } = shown.source.about;
   return {
     about: () => ({
-      title: source.title,
+      title: shown.title,
       root: keyText(root),
       separator: keyText(separator),
       mayWrite,
       isLive: selection === undefined,
+      kind,
+      /** When a backup ends, unless an earlier restore point was chosen. */
+      untilMs: (selection?.revision ?? selection?.time) === undefined ? untilMs : undefined,
+      /** The live cluster. */
+      cluster: clusterTitle(context),
+      notices: shown.notices,
     }),
+    poll: (request: PollRequest, signal: AbortSignal) => shown.poll(request, signal),
+  };
+}
 
-    poll: ({ cursor }: { cursor: number }, signal: AbortSignal) => source.poll(cursor, signal),
+interface Parts {
+  readonly shown: Shown;
+  readonly writing: Writing;
+  readonly undoLog: UndoLog;
+  readonly cluster: (signal: AbortSignal) => Promise<ClusterKeys>;
+}
 
-    /** `from` and `to` are 0 for the default; `moment` is 0 for now. */
-    async timeline(request: { from: number; to: number; moment: number }, signal: AbortSignal) {
-      const { revision } = await source.poll(0, signal);
-      const to = Math.min(request.to || revision, revision);
-      const hasMore = await reach(request.from || Math.min(source.timeline.first, revision - firstRevisions), signal);
-      const { first } = source.timeline;
-      const from = Math.min(Math.max(request.from, first), to);
-      return { from, to, hasEarlier: hasMore || from > first, ...source.timeline.view({ ...request, from, to }) };
-    },
+function callsOf(context: CommandContext, options: ServeOptions, { shown, writing, undoLog, cluster }: Parts) {
+  const { root, separator, selection } = options;
+  const { connect, encryption } = writing.options;
+  const comparison = new Comparison(shown, cluster, encryption.opener(context.io.err));
+  const reach = timelineReader(shown, prefixRange(root));
+  const finder = new DeletionFinder(shown, { root, separator, encryption, reach });
+  return {
+    ...sourceCalls(context, shown, options),
+    ...keyCalls(shown, separator, comparison),
+    ...valueCalls(shown, separator, comparison, connect),
+    ...historyCalls(shown, comparison),
+    ...timeCalls(shown, root, reach, finder),
+    ...deletionCalls(shown, finder, connect),
+    ...clusterCalls(context, connect),
+    ...revertCalls(context, { writing, shown, finder, selection }),
+    ...editCalls(writing, undoLog),
   };
 }
 
 /** What the page may call. */
-export type Calls = ReturnType<typeof sourceCalls> &
-  ReturnType<typeof keyCalls> &
-  ReturnType<typeof clusterCalls> &
-  ReturnType<typeof changeCalls>;
+export type Calls = ReturnType<typeof callsOf>;
 
 export async function serve(context: CommandContext, options: ServeOptions): Promise<void> {
   const { io } = context;
@@ -72,14 +96,19 @@ export async function serve(context: CommandContext, options: ServeOptions): Pro
   const printer = await context.printer();
   printer.require("report");
   const encryption = await readEncryptionConfig(options.encryptionConfig);
-  const open = encryption.opener(io.err);
   if (mayWrite) await context.permitChange();
-  // A snapshot or backup needs a cluster only to bring keys back.
+  // A snapshot or backup needs a cluster only to compare with it, and to bring keys back.
   let connected: Connected<CtlClient> | undefined;
+  let connecting: Promise<Connected<CtlClient>> | undefined;
   const connect = async (): Promise<Connected<CtlClient>> => {
-    connected ??= await context.connectFully({ isProbe: true });
+    connecting ??= context.connectFully({ isProbe: true }).catch((error: unknown) => {
+      connecting = undefined;
+      throw error;
+    });
+    connected = await connecting;
     return connected;
   };
+  const cluster = async (signal: AbortSignal) => clusterKeys(context.flags, await connect(), { signal });
   const explain = async (error: unknown): Promise<string> => {
     if (isRefused(error) && !isDenied(error)) return "this cluster requires a login: start etcdctl ui with --user";
     if (isDenied(error)) return "permission denied: no role of this user grants that access to all of these keys";
@@ -92,11 +121,11 @@ export async function serve(context: CommandContext, options: ServeOptions): Pro
     // After the prompts, because a password may precede a snapshot on standard input.
     // All keys, because a namespace of Kubernetes has its objects in many folders.
     const stored = selection && (await openStored(io, selection, { scope: ALL_KEYS, use: "browsing" }));
-    await using source: Shown = stored
-      ? await showStored(stored, selection.location, separator)
-      : new LiveSource(context, await connect(), root, separator);
     const stop = io.catchSignals();
-    await source.poll(0, stop).catch(async (error: unknown) => {
+    await using source: Shown = stored
+      ? await showStored(stored, { ...selection, root: prefixRange(root), separator, cluster, explain, stop })
+      : new LiveSource(context, await connect(), root, separator);
+    await source.poll({ cursor: 0 }, stop).catch(async (error: unknown) => {
       if (stop.aborted) return;
       const text = await explain(error);
       // The page still shows the members of a cluster that has lost its quorum.
@@ -106,15 +135,13 @@ export async function serve(context: CommandContext, options: ServeOptions): Pro
     if (stored) {
       const { first, last } = await stored.revisions();
       io.err.write(`The page shows revisions ${Math.max(first, 1)} to ${Math.max(last, 1)}.\n`);
+      for (const notice of source.notices) io.err.write(`${terminalText(notice)}\n`);
     } else if (options.revision > 0) {
       await source.keys(stop).read({ ...prefixRange(root), revision: options.revision, limit: 1, keysOnly: true });
     }
-    const calls: Calls = {
-      ...sourceCalls(source, options),
-      ...keyCalls(source, separator, open),
-      ...clusterCalls(context, connect),
-      ...changeCalls(context, { connect, mayWrite, stored: stored && { selection, source: stored }, encryption, stop }),
-    };
+    using undoLog = new UndoLog();
+    const writing = new Writing(context, { connect, mayWrite, root, encryption, stop });
+    const calls = callsOf(context, options, { shown: source, writing, undoLog, cluster });
     const files = typeof __UI_FILES__ === "undefined" ? {} : __UI_FILES__;
     using server = await listen(options.port, { files, calls, explain });
     const url = options.revision > 0 ? `${server.url}#/keys?rev=${options.revision}` : server.url;

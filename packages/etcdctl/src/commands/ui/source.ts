@@ -1,6 +1,6 @@
 // What the page shows: a source, and the timeline of as much of its history as the user has asked for.
 import { CompactedError, type KeySource, type KeySpan, type Source } from "@etcd-ts/sources";
-import { Timeline } from "./timeline.ts";
+import type { Timeline } from "./timeline.ts";
 
 export interface Polled {
   readonly revision: number;
@@ -8,52 +8,42 @@ export interface Polled {
   readonly changed: readonly string[] | undefined;
   /** Says what the user may read, if that is not everything. */
   readonly limits?: string | undefined;
+  /** The live cluster beside a snapshot or backup, if that was asked for. `isOther`: its ID is not that of the backup. */
+  readonly cluster?: { readonly revision?: number; readonly isOther?: boolean; readonly problem?: string } | undefined;
+}
+
+export interface PollRequest {
+  readonly cursor: number;
+  readonly withCluster?: boolean;
 }
 
 export interface Shown extends AsyncDisposable {
   readonly title: string;
+  /** What the user must know before relying on the source. */
+  readonly notices: readonly string[];
   readonly timeline: Timeline;
   /** For histories. */
   readonly source: Source;
+  /** Returns how many of the latest revisions may be read without a request of the user. */
+  recentRevisions(): Promise<number>;
   /** @param options.isThrottled pauses between requests while other clients write */
   keys(signal: AbortSignal, options?: { readonly isThrottled: boolean }): KeySource;
   /**
    * Returns the latest revision, and the keys that have changed since the call that returned `cursor`. `changed` is
    * undefined if they are too many, or not known.
    */
-  poll(cursor: number, signal: AbortSignal): Promise<Polled>;
+  poll(request: PollRequest, signal: AbortSignal): Promise<Polled>;
 }
 
-/** Shows a snapshot or a backup, and takes over its disposal. */
-export async function showStored(
-  source: Source & AsyncDisposable,
-  title: string,
-  separator: Uint8Array,
-): Promise<Shown> {
-  const revision = Math.max((await source.revisions()).last, 1);
-  return {
-    title,
-    source,
-    timeline: new Timeline(separator, revision),
-    keys: (signal) => ({
-      ...source,
-      async read(request) {
-        signal.throwIfAborted();
-        return await source.read(request);
-      },
-    }),
-    poll: async () => ({ revision, cursor: 0, changed: [] }),
-    [Symbol.asyncDispose]: () => source[Symbol.asyncDispose](),
-  };
-}
+/** Extends the timeline back to a revision, and returns the oldest revision that the source has. */
+export type Reach = (wanted: number, signal: AbortSignal) => Promise<number>;
 
-/** Returns a function that extends the timeline back to a revision, and says whether the source has earlier ones. */
-export function timelineReader(shown: Shown, root: KeySpan): (wanted: number, signal: AbortSignal) => Promise<boolean> {
-  const extend = async (wanted: number, signal: AbortSignal): Promise<boolean> => {
+export function timelineReader(shown: Shown, root: KeySpan): Reach {
+  const extend = async (wanted: number, signal: AbortSignal): Promise<number> => {
     const { source, timeline } = shown;
     const { first } = await source.revisions();
     const earlier = timeline.before(Math.max(wanted, first));
-    if (earlier.first >= timeline.first) return timeline.first > Math.max(first, 1);
+    if (earlier.first >= timeline.first) return first;
     const request = { ...root, from: earlier.first + 1, to: timeline.first, keysOnly: true, signal };
     try {
       for await (const changes of source.changes(request)) {
@@ -65,7 +55,7 @@ export function timelineReader(shown: Shown, root: KeySpan): (wanted: number, si
       throw error;
     }
     if (timeline.first === request.to) timeline.prepend(earlier);
-    return timeline.first > first;
+    return first;
   };
   // Several tabs must not each read the same revisions.
   let queue: Promise<unknown> = Promise.resolve();

@@ -7,22 +7,25 @@ function timelineOf(changes: readonly (readonly [revision: number, key: string, 
   return timeline.view({ from: 1, to: 1000, moment: 0 });
 }
 
-test("single deletions that follow closely count as one, apart from that of a range", () => {
-  const { deletions, bars } = timelineOf([
-    [2, "/pods/shop/a", true],
-    [3, "/leases/x"],
-    [4, "/pods/shop/ab", true],
-    [5, "/pods/shop/c", true],
-    [6, "/config/ab", true],
-    [6, "/config/ac", true],
-    [900, "/alone", true],
-  ]);
-  expect(deletions.map(({ revision, deletions, place }) => [revision, deletions, place])).toEqual([
-    [2, 3, "/pods/shop/"],
-    [6, 2, "/config/"],
-    [900, 1, "/alone"],
-  ]);
-  expect(bars[0]).toMatchObject({ after: 1, puts: 1, deletions: 5 });
+test("a timeline is by time only where all changes have times, and finds the revision at a time", () => {
+  const timeline = new Timeline(Buffer.from("/"), 3, 9_000);
+  const earlier = timeline.before(1);
+  earlier.add(2, Buffer.from("/a"), false);
+  timeline.prepend(earlier);
+  timeline.add(4, Buffer.from("/a"), false, 10_100);
+  timeline.add(6, Buffer.from("/a"), true, 12_500);
+  expect(timeline.view({ from: 1, to: 6, moment: 0 })).toMatchObject({ byTime: undefined, timedAfter: 3 });
+  expect(timeline.view({ from: 3, to: 6, moment: 0 }).byTime).toMatchObject({
+    startMs: 10_000,
+    widthMs: 1_000,
+    bars: [
+      { after: 3, puts: 1, deletions: 0 },
+      { after: 5, puts: 0, deletions: 0 },
+      { after: 5, puts: 0, deletions: 1 },
+    ],
+  });
+  expect([8_999, 9_000, 12_499, 12_500].map((ms) => timeline.revisionAt(ms))).toEqual([undefined, 3, 4, 6]);
+  expect([2, 4, 5].map((revision) => timeline.timeOf(revision))).toEqual([undefined, 10_100, undefined]);
 });
 
 test("changes that arrive out of order are sorted and joined by revision", () => {

@@ -1,13 +1,11 @@
 // A summary of each revision of a source: how many keys were put and deleted, and where.
 import { keyText } from "@etcd-ts/cli";
+import { latin1 } from "./names.ts";
 
 /** Older revisions are dropped. */
 const STEPS_MAX = 500_000;
 const BARS = 120;
 const LISTED_STEPS = 30;
-const LISTED_DELETIONS = 8;
-/** Deletions of single keys count as one event if they are this close, as when Kubernetes empties a namespace. */
-const RUN_GAP = { revisions: 20, ms: 15_000 };
 
 interface Step {
   readonly revision: number;
@@ -18,9 +16,6 @@ interface Step {
   /** The only key that has changed, or the common start of several, in latin1. */
   place: string;
 }
-
-export const latin1 = (key: Uint8Array): string =>
-  Buffer.from(key.buffer, key.byteOffset, key.length).toString("latin1");
 
 function commonStart(a: string, b: string): string {
   let length = 0;
@@ -34,7 +29,13 @@ export class Timeline {
   /** The oldest revision that can be shown; all changes after it are known. */
   first: number;
 
-  constructor(separator: Uint8Array, first = 1) {
+  /** When the watch of a live cluster began, and at which revision. */
+  timedSinceMs: number | undefined;
+  #timedAfter: number;
+
+  constructor(separator: Uint8Array, first = 1, timedSinceMs?: number) {
+    this.timedSinceMs = timedSinceMs;
+    this.#timedAfter = first;
     this.#separator = latin1(separator);
     this.first = first;
   }
@@ -59,6 +60,8 @@ export class Timeline {
   }
 
   #dropUpTo(revision: number): void {
+    if (this.timedSinceMs !== undefined && revision > this.#timedAfter)
+      [this.timedSinceMs, this.#timedAfter] = [this.timeOf(revision), revision];
     this.#steps = this.#steps.filter((step) => step.revision > revision);
     this.first = Math.max(this.first, revision);
   }
@@ -69,33 +72,48 @@ export class Timeline {
     this.first = earlier.first;
   }
 
+  /** Returns the last step that passes a test which all earlier steps pass too. */
+  #last(passes: (step: Step) => boolean): Step | undefined {
+    let [low, high] = [0, this.#steps.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (passes(this.#steps[middle] as Step)) low = middle + 1;
+      else high = middle;
+    }
+    return this.#steps[low - 1];
+  }
+
+  timeOf(revision: number): number | undefined {
+    const step = this.#last((each) => each.revision <= revision);
+    return step?.revision === revision ? step.timeMs : undefined;
+  }
+
+  /** Returns the revision of a live cluster at a time; undefined if the watch began later. */
+  revisionAt(timeMs: number): number | undefined {
+    if (this.timedSinceMs === undefined || timeMs < this.timedSinceMs) return undefined;
+    return Math.max(this.#last((each) => (each.timeMs ?? 0) <= timeMs)?.revision ?? 0, this.#timedAfter);
+  }
+
   /** Summarises the revisions after `from`, up to `to`, and lists those that follow `moment`, or else the last ones. */
   view({ from, to, moment }: { readonly from: number; readonly to: number; readonly moment: number }) {
     const steps = this.#steps.filter(({ revision }) => revision > from && revision <= to);
     const width = Math.max(1, Math.ceil((to - from) / BARS));
-    const bars = Array.from({ length: Math.ceil((to - from) / width) }, (_, i) => ({
-      /** The revision before the bar. */
-      after: from + i * width,
-      timeMs: undefined as number | undefined,
-      puts: 0,
-      deletions: 0,
-    }));
-    for (const { revision, timeMs, puts, deletions } of steps) {
-      const bar = bars[Math.floor((revision - from - 1) / width)]!;
-      bar.timeMs ??= timeMs;
-      bar.puts += puts;
-      bar.deletions += deletions;
-    }
+    const bars = barsOf(steps, Math.ceil((to - from) / width), ({ revision }) =>
+      Math.floor((revision - from - 1) / width),
+    );
     const listed = moment
       ? this.#steps.filter(({ revision }) => revision > moment).slice(0, LISTED_STEPS)
       : steps.slice(-LISTED_STEPS).reverse();
-    const deletions = deletionRuns(steps).sort((a, b) => b.deletions - a.deletions || b.revision - a.revision);
+    const timed = steps.find(({ timeMs }) => timeMs !== undefined);
     return {
-      bars,
+      bars: bars.map((bar, i) => ({ ...bar, after: from + i * width })),
       width,
-      momentMs: this.#steps.findLast(({ revision }) => revision <= moment)?.timeMs,
+      /** Undefined unless all changes have times. */
+      byTime: timed && timed === steps[0] ? byTime(steps) : undefined,
+      /** The revision after which the changes have times, if earlier ones have none. */
+      timedAfter: timed && timed !== steps[0] ? timed.revision - 1 : undefined,
+      momentMs: this.#last(({ revision }) => revision <= moment)?.timeMs,
       steps: listed.map((step) => this.#shown(step)),
-      deletions: deletions.slice(0, LISTED_DELETIONS).map((step) => this.#shown(step)),
     };
   }
 
@@ -107,21 +125,31 @@ export class Timeline {
   }
 }
 
-function deletionRuns(steps: readonly Step[]): Step[] {
-  const runs: Step[] = [];
-  let last: Step | undefined;
+/** Sums steps by bar. `after` is the revision before a bar's changes, or before the next change. */
+function barsOf(steps: readonly Step[], count: number, barOf: (step: Step) => number) {
+  const bars = Array.from({ length: count }, () => ({
+    after: 0,
+    timeMs: undefined as number | undefined,
+    puts: 0,
+    deletions: 0,
+  }));
+  let filled = 0;
   for (const step of steps) {
-    if (step.deletions === 0) continue;
-    const run = runs.at(-1);
-    const isNear =
-      last?.deletions === 1 &&
-      step.revision - last.revision <= RUN_GAP.revisions &&
-      (step.timeMs ?? 0) - (last.timeMs ?? 0) <= RUN_GAP.ms;
-    if (run && isNear && step.deletions === 1) {
-      run.deletions++;
-      run.place = commonStart(run.place, step.place);
-    } else runs.push({ ...step });
-    last = step;
+    // A clock may have been set back.
+    const at = Math.min(Math.max(barOf(step), filled - 1, 0), count - 1);
+    for (; filled <= at; filled++) bars[filled]!.after = step.revision - 1;
+    const bar = bars[at]!;
+    bar.timeMs ??= step.timeMs;
+    bar.puts += step.puts;
+    bar.deletions += step.deletions;
   }
-  return runs;
+  return bars;
+}
+
+function byTime(steps: readonly Step[]) {
+  const [firstMs = 0, lastMs = 0] = [steps[0]?.timeMs, steps.at(-1)?.timeMs];
+  const widthMs = Math.max(1, Math.ceil((lastMs - firstMs) / BARS / 1000)) * 1000;
+  const startMs = firstMs - (firstMs % 1000);
+  const barOf = ({ timeMs = 0 }: Pick<Step, "timeMs">): number => Math.floor((timeMs - startMs) / widthMs);
+  return { startMs, widthMs, bars: barsOf(steps, Math.max(barOf({ timeMs: lastMs }), 0) + 1, barOf) };
 }

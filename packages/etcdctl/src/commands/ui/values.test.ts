@@ -16,8 +16,10 @@ test.each([
   expect(formatted(Buffer.from(value), undefined)).toMatchObject({ formats, shown });
 });
 
-test("formatted() offers no editing of text that a text field would change", () => {
-  expect(formatted(Buffer.from("a\r\nb"), "Text").editable).toBeUndefined();
+test("formatted() offers a manifest for editing, but no object of an API server", () => {
+  const manifest = (metadata: object) => Buffer.from(JSON.stringify({ apiVersion: "v1", kind: "Pod", metadata }));
+  expect(formatted(manifest({ uid: "1" }), "Text").editable).toBeUndefined();
+  expect(formatted(manifest({ name: "a" }), "Text").editable).toContain("Pod");
   expect(formatted(Buffer.from("a\nb"), "Hex").editable).toBe("a\nb");
 });
 

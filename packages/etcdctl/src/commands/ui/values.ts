@@ -1,16 +1,18 @@
 // The formats in which the page shows a value.
 import { fromBytes, textOf } from "@etcd-ts/cli";
-import { jsonText, parseJson, readKubernetes } from "@etcd-ts/kubernetes";
+import { isApiServerValue, jsonText, parseJson, readKubernetes, readWithoutSecrets } from "@etcd-ts/kubernetes";
 import { yamlText } from "@etcd-ts/kubernetes/yaml";
 import { indented } from "@etcd-ts/sources";
+import { isKubernetesSecret } from "./masking.ts";
 
 /** A browser lays out longer texts too slowly. */
 const SHOWN_CHARS_MAX = 2 << 20;
+const SUMMARY_CHARS = 160;
 const HEX_LINE_BYTES = 16;
 const INEXACT = "# Numbers, escapes or the order of fields differ from what is stored; JSON shows them exactly.\n";
 
 /** Returns the formats that suit a value, the best first, and the value in the wanted one or else the best. */
-export function formatted(value: Uint8Array, wanted: string | undefined) {
+export function formatted(value: Uint8Array, wanted: string | undefined, charsMax = SHOWN_CHARS_MAX) {
   const text = textOf(value);
   const object = readKubernetes(value);
   const json = typeof object === "object" ? object : attempt(() => /^\s*[{[]/.test(text ?? "") && parseJson(text!));
@@ -21,7 +23,7 @@ export function formatted(value: Uint8Array, wanted: string | undefined) {
     JSON: json && (() => indented(text ?? jsonText(json))),
     YAML: !object && (json ? () => (isExact() ? "" : INEXACT) + yamlText(json) : isYaml && (() => text)),
     Text: text !== undefined && (() => text),
-    Hex: () => hexDump(value.subarray(0, SHOWN_CHARS_MAX / 4)),
+    Hex: () => hexDump(value.subarray(0, charsMax / 4)),
     // Binary values often have readable parts.
     ...(text === undefined && { Text: () => fromBytes(value).replace(/[^\P{C}\n]/gu, "·") }),
   };
@@ -29,19 +31,36 @@ export function formatted(value: Uint8Array, wanted: string | undefined) {
   const best = text === undefined && !object ? "Hex" : formats[0]!;
   const format = formats.find((name) => name === wanted) ?? best;
   const shown = (all[format] as () => string)();
-  const notEditable = object
-    ? "Edit an object of Kubernetes with kubectl edit."
-    : text === undefined
-      ? "A binary value cannot be edited."
-      : text.includes("\r") && "A browser would change the carriage returns (␍): use etcdctl edit.";
+  const notEditable =
+    object && isApiServerValue(value)
+      ? "Edit a Kubernetes object with kubectl edit."
+      : text === undefined && "A binary value cannot be edited.";
   return {
     formats,
     format,
-    shown: shown.slice(0, SHOWN_CHARS_MAX),
-    isCut: shown.length > SHOWN_CHARS_MAX,
+    shown: shown.slice(0, charsMax),
+    isCut: shown.length > charsMax || (format === "Hex" && value.length > charsMax / 4),
     editable: notEditable ? undefined : text,
     notEditable,
   };
+}
+
+/** Like {@link formatted}, for a sensitive value. A Kubernetes Secret keeps its metadata and the names of its entries. */
+export function formattedMasked(value: Uint8Array): ReturnType<typeof formatted> {
+  const secret = isKubernetesSecret(value) && readWithoutSecrets(value);
+  const [format, shown] = typeof secret === "object" ? ["Kubernetes", yamlText(secret)] : ["Text", "••••••••"];
+  return { formats: [format], format, shown, isCut: false, editable: undefined, notEditable: false };
+}
+
+/** Returns one short line for a table. */
+export function summary(value: Uint8Array): string {
+  const object = readKubernetes(value);
+  if (typeof object === "string") return object;
+  if (object && isApiServerValue(value)) return `${object["kind"]} (${object["apiVersion"]})`;
+  const text = textOf(value);
+  if (text === undefined) return "(binary)";
+  const line = text.slice(0, 8 * SUMMARY_CHARS).replace(/\s*\n\s*/g, " ");
+  return line.length > SUMMARY_CHARS || text.length > 8 * SUMMARY_CHARS ? `${line.slice(0, SUMMARY_CHARS)}…` : line;
 }
 
 function attempt<T>(read: () => T): T | undefined {

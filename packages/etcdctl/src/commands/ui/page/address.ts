@@ -1,6 +1,20 @@
 // All that selects a view is in the address: #/time?folder=/config/&rev=12
 
-const NAMES = ["key", "folder", "rev", "find", "values", "format", "from", "to"] as const;
+const NAMES = [
+  "key",
+  "folder",
+  "rev",
+  "find",
+  "values",
+  "format",
+  "from",
+  "to",
+  "deletion",
+  "lost",
+  "routine",
+  "whole",
+  "compare",
+] as const;
 
 export type Address = { readonly view: string } & { readonly [Name in (typeof NAMES)[number]]?: string | undefined };
 
@@ -22,6 +36,7 @@ export const go = (change: Partial<Address>): void => location.assign(href(chang
 export const selecting = (name: string, isFolder: boolean): Partial<Address> => ({
   key: isFolder ? undefined : name,
   folder: isFolder ? name : undefined,
+  deletion: undefined,
 });
 
 /** Returns 0 for what is not a revision. */

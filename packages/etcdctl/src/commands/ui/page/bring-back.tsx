@@ -1,73 +1,103 @@
 // Shows the command line of `revert` and its preview, and runs it if the page may write.
 import { useContext, useState } from "preact/hooks";
-import { type Answer, call, type Loaded, type Request, useCall } from "./calls.ts";
-import { Lines, Session, Status } from "./parts.tsx";
+import { type Answer, call, type Loaded, type Request, renewAll, useCall } from "./calls.ts";
+import { Button, clockText, Lines, Session, Status } from "./parts.tsx";
 
 interface Props {
-  readonly name: string;
-  readonly revision: number;
-  readonly isFolder?: boolean;
+  readonly target:
+    | { readonly deletion: number }
+    | { readonly key: string; readonly isFolder: boolean; readonly revision: number };
   /** The key exists now, with another value. */
   readonly replaces?: boolean;
 }
 
-export function BringBack({ name, revision, isFolder = false, replaces = false }: Props) {
-  const [keepsExisting, setKeepsExisting] = useState<boolean>();
-  if (keepsExisting === undefined) {
+export function BringBack({ target, replaces = false }: Props) {
+  const [choice, setChoice] = useState<{ keepsExisting: boolean; detaches: boolean }>();
+  if (!choice) {
     return (
-      <button type="button" class="primary" onClick={() => setKeepsExisting(!replaces)}>
+      <Button kind="primary" onClick={() => setChoice({ keepsExisting: !replaces, detaches: false })}>
         Bring back…
-      </button>
+      </Button>
     );
   }
+  const { keepsExisting, detaches } = choice;
   return (
     <section class="card" aria-label="Bring back">
-      <label>
-        <input type="checkbox" checked={keepsExisting} onChange={() => setKeepsExisting(!keepsExisting)} />
-        Only missing keys; leave the others as they are now
-      </label>
+      {"key" in target && (
+        <label>
+          <input
+            type="checkbox"
+            checked={keepsExisting}
+            onChange={() => setChoice({ detaches, keepsExisting: !keepsExisting })}
+          />
+          Only missing keys; leave the others as they are now
+        </label>
+      )}
       <Preview
-        key={keepsExisting}
-        request={{ key: name, isFolder, revision, keepsExisting }}
-        close={() => setKeepsExisting(undefined)}
+        key={JSON.stringify(choice)}
+        request={{ ...target, ...choice }}
+        toggleDetach={() => setChoice({ keepsExisting, detaches: !detaches })}
+        close={() => setChoice(undefined)}
       />
     </section>
   );
 }
 
-function Preview({ request, close }: { request: Request<"command">; close: () => void }) {
-  const { mayWrite } = useContext(Session);
-  const command = useCall("command", request);
-  const preview = useCall("preview", request);
+function Preview({
+  request,
+  toggleDetach,
+  close,
+}: {
+  request: Request<"command">;
+  toggleDetach: () => void;
+  close: () => void;
+}) {
+  const { mayWrite, cluster } = useContext(Session);
+  const command = useCall("command", request, { isScan: true });
+  const preview = useCall("preview", request, { isScan: true });
   const [result, setResult] = useState<Loaded<Answer<"revert">>>();
-  const apply = (): Promise<void> => {
+  const apply = async (): Promise<void> => {
     setResult({});
-    return call("revert", { ...request, previewRevision: preview.answer!.revision }).then(
+    await call("revert", { ...request, previewRevision: preview.answer!.revision }).then(
       (answer) => setResult({ answer }),
       (error: Error) => setResult({ problem: error.message }),
     );
+    renewAll();
+    dispatchEvent(new Event("restored"));
   };
   const shown = result ?? preview;
-  const { out = "", err = "", isDone = false } = shown.answer ?? {};
+  const { out = "", err = "", isDone = false, changed = 0 } = shown.answer ?? {};
   return (
     <>
       {command.answer && <pre class="command">{command.answer}</pre>}
-      <Status of={command.problem ? command : shown} />
+      {command.problem && command.problem !== preview.problem && <p class="faint">{command.problem}</p>}
+      <Status of={shown} />
       {out && <Lines lines={out.trimEnd().split("\n")} />}
       {err && (
         <p class="output" role={isDone ? "status" : "alert"}>
           {err}
         </p>
       )}
-      {!mayWrite && <p class="faint">This page is read-only: run the command, or start etcdctl ui with --write.</p>}
-      {mayWrite && !result && isDone && out && (
-        <button type="button" class="primary" onClick={apply}>
-          Make these changes
-        </button>
-      )}{" "}
-      <button type="button" onClick={close}>
-        Close
-      </button>
+      {(request.detaches || err.includes("Expired or revoked leases")) && (
+        <p>
+          <label>
+            <input type="checkbox" checked={request.detaches} onChange={toggleDetach} />
+            Also write the keys whose lease has ended. Without a lease, they will never expire.
+          </label>
+        </p>
+      )}
+      <div class="buttons">
+        {mayWrite && !result && isDone && changed > 0 && (
+          <Button kind="primary" onClick={apply}>
+            Make these changes
+          </Button>
+        )}
+        <Button onClick={close}>Close</Button>
+        <span class="faint">
+          {!result && preview.answer && `Preview for ${cluster}, as of ${clockText(preview.atMs)}. `}
+          {!mayWrite && "This page is read-only: run the command, or start etcdctl ui with --write."}
+        </span>
+      </div>
     </>
   );
 }

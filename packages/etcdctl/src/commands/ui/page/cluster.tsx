@@ -4,7 +4,7 @@ import { useContext, useMemo, useRef, useState } from "preact/hooks";
 import type uPlot from "uplot";
 import { formatMs } from "../../doctor/finding.ts";
 import { type Answer, useCall } from "./calls.ts";
-import { count, Session, Status } from "./parts.tsx";
+import { Button, clockText, count, SCROLLS, Session, Status } from "./parts.tsx";
 import { colour, Plot } from "./plot.tsx";
 import { Treemap } from "./treemap.tsx";
 
@@ -16,18 +16,16 @@ const SAMPLES_MAX = 300;
 const COLOURS = 6;
 
 export function ClusterView({ prefix }: { prefix: string }) {
-  const { isLive } = useContext(Session);
+  const { isLive, title } = useContext(Session);
   const [round, setRound] = useState(0);
   return (
-    <main class="cluster">
+    <main class="cluster" {...SCROLLS}>
+      <h1 class="prose">{isLive ? `Cluster ${title}` : title}</h1>
       {isLive ? (
         <>
           <Members />
           <h2>
-            Findings of doctor{" "}
-            <button type="button" onClick={() => setRound(round + 1)}>
-              Check again
-            </button>
+            Findings of doctor <Button onClick={() => setRound(round + 1)}>Check again</Button>
           </h2>
           <Findings key={round} />
         </>
@@ -50,11 +48,12 @@ function Members() {
   return (
     <>
       <h2>Members</h2>
+      <Status of={loaded} />
       {isKnown && !leader && <p role="alert">There is no leader{quorumProblem && `: ${quorumProblem}`}.</p>}
       {alarms.map((alarm) => (
         <p role="alert">Alarm {alarm}.</p>
       ))}
-      <div class="wide">
+      <div class="wide" {...SCROLLS}>
         <table>
           <thead>
             <tr>
@@ -160,17 +159,21 @@ function Rates({ report }: { report: Report }) {
 }
 
 function Findings() {
-  const loaded = useCall("doctor", {});
+  const { problem } = useContext(Session);
+  const loaded = useCall("doctor", {}, { isScan: true });
   if (!loaded.answer) return <Status of={loaded} />;
   const { isHealthy, verdict, findings, notChecked } = loaded.answer;
   return (
     <section aria-label="Findings">
-      <p class={isHealthy ? "added" : "deleted"}>{verdict}</p>
-      {findings.map(({ severity, step, member, text, next, nextOn }) => (
+      <p class={problem ? "faint" : isHealthy ? "added" : "deleted"}>
+        Checked at {clockText(loaded.atMs)}
+        {problem && ", and out of date"}: {verdict}
+      </p>
+      {findings.map(({ severity, step, member, text, next, command = next, nextOn }) => (
         <div class="card">
           <b class={severity === "problem" ? "deleted" : "changed"}>{member ? `${member}, ${step}` : step}:</b> {text}
           {nextOn && <p class="faint">Run on {nextOn}:</p>}
-          <pre class="command">{next}</pre>
+          <pre class="command">{command}</pre>
         </div>
       ))}
       {notChecked.map((text) => (

@@ -1,69 +1,77 @@
 import { render } from "preact";
 import { useEffect, useState } from "preact/hooks";
-import { current, href, revisionOf } from "./address.ts";
-import { type Answer, follow, type Loaded, useCall } from "./calls.ts";
+import { type Address, current, revisionOf } from "./address.ts";
+import { type Followed, follow, useCall } from "./calls.ts";
 import { ClusterView } from "./cluster.tsx";
-import { FolderDetail, KeyDetail } from "./detail.tsx";
-import { count, Session } from "./parts.tsx";
+import { DeletionDetail } from "./deletions.tsx";
+import { FolderDetail } from "./folder.tsx";
+import { Header } from "./header.tsx";
+import { KeyDetail } from "./key.tsx";
+import { Session } from "./parts.tsx";
 import { Timeline } from "./timeline.tsx";
 import { Browser } from "./tree.tsx";
-
-const VIEWS = { keys: "Keys", time: "Time", cluster: "Cluster" };
+import { UndoBar } from "./undo.tsx";
 
 function App() {
   const [address, setAddress] = useState(current);
-  const [state, setState] = useState<Loaded<Answer<"poll">>>({});
-  const about = useCall("about", {}, { under: "", unless: () => true }).answer;
+  const [state, setState] = useState<Followed>({});
+  const loaded = useCall("about", {}, { unless: () => true });
+  const about = loaded.answer;
   useEffect(() => {
     addEventListener("hashchange", () => setAddress(current()));
     addEventListener("keydown", (event) => {
-      if (event.key !== "/" || (event.target as Element).matches("input, textarea")) return;
+      // The editor is in a shadow tree.
+      const [target] = event.composedPath() as HTMLElement[];
+      if (event.key !== "/" || target?.isContentEditable || target?.matches("input")) return;
       event.preventDefault();
-      document.querySelector<HTMLElement>("[type=search]")?.focus();
+      document.querySelector<HTMLElement>(".browser [type=search]")?.focus();
     });
-    void follow(setState);
   }, []);
-  const { problem, answer: { revision = 0, limits } = {} } = state;
-  const alert = problem && <p role="alert">{problem}</p>;
+  const wantsCluster = about?.isLive === false && (address.compare ? address.compare === "1" : about.mayWrite);
+  useEffect(() => {
+    const stop = new AbortController();
+    if (about) void follow(wantsCluster, setState, stop.signal);
+    return () => stop.abort();
+  }, [about, wantsCluster]);
+  const { problem, answer: { revision = 0, cluster } = {} } = state;
   // Keys are read only after the first poll, so that no change falls between the two.
-  if (!about || !(state.answer || problem)) return alert || <p class="faint">Connecting…</p>;
-  const { view, key, folder = about.root } = address;
-  const moment = view === "time" ? revisionOf(address.rev) : 0;
-  document.title = `${key ?? (folder || "etcd")} · ${about.title}`;
+  if (!about || !(state.answer || problem))
+    return loaded.problem ? <p role="alert">{loaded.problem}</p> : <p class="faint">Connecting…</p>;
+  const withCluster = wantsCluster && cluster?.revision !== undefined;
+  const present = about.isLive
+    ? "now"
+    : withCluster
+      ? "the live cluster"
+      : `the end of the ${about.kind === "file" ? "snapshot" : "backup"}`;
+  // A folder above the prefix would lead out of it.
+  const folder = address.folder?.startsWith(about.root) ? address.folder : about.root;
+  document.title = `${address.key ?? (folder || "etcd")} · ${about.title}`;
   return (
-    <Session.Provider value={{ ...about, revision, problem }}>
-      <header>
-        <nav>
-          {Object.entries(VIEWS).map(([name, title]) => (
-            <a href={href({ view: name })} aria-current={name === view && "page"}>
-              {title}
-            </a>
-          ))}
-        </nav>
-        <strong>{about.title}</strong>
-        <span class="faint">
-          {revision > 0 && `revision ${count(revision)} · `}
-          {about.mayWrite ? "may write" : "read-only"}
-        </span>
-      </header>
-      {alert}
-      {limits && <p class="notice">{limits}</p>}
-      {view === "cluster" ? (
-        <ClusterView prefix={folder} />
-      ) : (
-        <>
-          {view === "time" && <Timeline address={address} />}
-          <main class="split">
-            <Browser address={address} moment={moment} />
-            {key === undefined ? (
-              <FolderDetail key={folder} prefix={folder} moment={moment} />
-            ) : (
-              <KeyDetail key={key} name={key} moment={moment} format={address.format} />
-            )}
-          </main>
-        </>
-      )}
+    <Session.Provider value={{ ...about, revision, problem, withCluster, present }}>
+      <Header address={address} state={state} wantsCluster={wantsCluster} />
+      {address.view === "cluster" ? <ClusterView prefix={folder} /> : <KeysView address={address} folder={folder} />}
+      {about.mayWrite && about.isLive && <UndoBar />}
     </Session.Provider>
+  );
+}
+
+function KeysView({ address, folder }: { address: Address; folder: string }) {
+  const { view, key } = address;
+  const [moment = 0, deletion = 0] = view === "time" ? [address.rev, address.deletion].map(revisionOf) : [];
+  return (
+    <main class="keys">
+      {view === "time" && <Timeline address={address} />}
+      <div class="split">
+        <Browser address={address} moment={moment} />
+        {deletion > 0 ? (
+          <DeletionDetail key={deletion} revision={deletion} address={address} />
+        ) : key === undefined ? (
+          <FolderDetail key={`${moment} ${folder}`} prefix={folder} moment={moment} />
+        ) : (
+          <KeyDetail key={`${moment} ${key}`} name={key} moment={moment} format={address.format} />
+        )}
+      </div>
+    </main>
   );
 }
 

@@ -1,31 +1,106 @@
 // Small parts that several views use.
-import { createContext } from "preact";
+import { type ComponentChildren, createContext } from "preact";
 import { useContext } from "preact/hooks";
-import type { Answer, Loaded } from "./calls.ts";
+import type { Answer, Called, Loaded } from "./calls.ts";
+
+export interface SessionState extends Answer<"about"> {
+  readonly revision: number;
+  /** Why the last poll has failed. */
+  readonly problem: string | undefined;
+  /** A snapshot or backup is compared with the live cluster. */
+  readonly withCluster: boolean;
+  /** Names the later side of a comparison: "now" only for the live cluster. */
+  readonly present: string;
+}
 
 /** What does not change while the page is open, and the latest state of the connection. */
-export const Session = createContext({} as Answer<"about"> & { revision: number; problem: string | undefined });
+export const Session = createContext({} as SessionState);
 
 export const count = (value: number): string => value.toLocaleString("en");
 export const keysText = (value: number): string => `${count(value)} ${value === 1 ? "key" : "keys"}`;
 export const timeText = (ms: number | undefined): string => (ms ? new Date(ms).toLocaleString("sv") : "");
+export const clockText = (ms: number | undefined): string => timeText(ms).slice(11);
+
+export function secondsText(seconds: number): string {
+  if (seconds < 120) return `${seconds} s`;
+  if (seconds < 7_200) return `${Math.floor(seconds / 60)} min`;
+  return seconds < 172_800 ? `${Math.floor(seconds / 3_600)} h` : `${Math.floor(seconds / 86_400)} days`;
+}
 
 /** A browser does not draw a carriage return. */
 export const visible = (text: string): string => text.replaceAll("\r", "␍");
 
-/** Shows why there is no answer, unless the top of the page says so already. */
-export function Status({ of }: { of: Loaded<unknown> }) {
+/** Marks the spaces that cannot be seen: at either end of a name, and several in a row. */
+export const nameText = (name: string): string =>
+  name.replace(/^ +| +$| {2,}| +(?=\/)/g, (spaces) => "␣".repeat(spaces.length));
+
+interface ButtonProps {
+  readonly onClick: () => void;
+  readonly kind?: "primary" | "danger" | "link";
+  readonly isDisabled?: boolean;
+  readonly children: ComponentChildren;
+}
+
+export const Button = ({ onClick, kind, isDisabled = false, children }: ButtonProps) => (
+  <button type="button" class={kind} disabled={isDisabled} onClick={() => onClick()}>
+    {children}
+  </button>
+);
+
+export const Problem = ({ text }: { text: string | undefined }) =>
+  text ? (
+    <p role="alert" class="output">
+      {text}
+    </p>
+  ) : null;
+
+/** Shows why there is no answer, unless the top of the page says so already, and the age of one that is outdated. */
+export function Status({ of }: { of: Loaded<unknown> & Partial<Called<unknown>> }) {
   const { problem } = useContext(Session);
-  if (of.problem && !problem) return <p role="alert">{of.problem}</p>;
-  return of.answer === undefined && !problem ? <p class="faint">Loading…</p> : null;
+  const { answer, atMs, reload, cancel } = of;
+  const again = (title: string) =>
+    reload && (
+      <Button kind="link" onClick={reload}>
+        {title}
+      </Button>
+    );
+  const isWaiting = (answer === undefined && !of.problem) || (of.isStale && cancel);
+  if (isWaiting) {
+    return problem && !cancel ? null : (
+      <p class="faint">
+        Loading…{" "}
+        {cancel && (
+          <Button kind="link" onClick={cancel}>
+            Cancel
+          </Button>
+        )}
+      </p>
+    );
+  }
+  if (of.problem && (!problem || cancel)) {
+    return (
+      <p role="alert">
+        {of.problem} {answer !== undefined && `What follows is as of ${clockText(atMs)}.`}{" "}
+        {cancel && again("Try again")}
+      </p>
+    );
+  }
+  return of.isOutdated && !problem ? (
+    <p class="changed outdated">
+      As of {clockText(atMs)}; keys have changed since. {again("Refresh")}
+    </p>
+  ) : null;
 }
 
 export const Fate = ({ fate }: { fate: string | undefined }) =>
   fate ? <span class={`fate ${fate}`}>{fate}</span> : null;
 
+/** A box that scrolls must be reachable with the keyboard. */
+export const SCROLLS = { tabIndex: 0 };
+
 /** Shows text in which lines that start with + or - are differences. */
 export const Lines = ({ lines }: { lines: readonly string[] }) => (
-  <pre>
+  <pre {...SCROLLS}>
     {lines.map((line) => (
       <div class={/^\s*\+ /.test(line) ? "added" : /^\s*- |: DELETE$/.test(line) ? "deleted" : ""}>{visible(line)}</div>
     ))}

@@ -1,168 +1,112 @@
-// The changes by revision, and the choice of a moment.
-import { useContext, useMemo, useRef } from "preact/hooks";
-import uPlot from "uplot";
+// The changes over time, and the choice of a revision.
+import { useContext } from "preact/hooks";
 import { type Address, go, href, revisionOf, selecting } from "./address.ts";
-import { type Answer, useCall } from "./calls.ts";
-import { count, keysText, Session, Status, timeText } from "./parts.tsx";
-import { colour, Plot } from "./plot.tsx";
+import { Bars } from "./bars.tsx";
+import { type Answer, call, useAction, useCall } from "./calls.ts";
+import { Deletions } from "./deletions.tsx";
+import { Button, clockText, count, keysText, nameText, Problem, Session, Status, timeText } from "./parts.tsx";
+import { WholeHistory } from "./whole-history.tsx";
 
-type View = Answer<"timeline">;
+type View = Answer<"chart">;
 
-/** "Earlier" shows this many times as many revisions. */
-const EARLIER_FACTOR = 4;
-const WHOLE_STEPS = Array.from({ length: 15 }, (_, power) => [1, 2, 5].map((each) => each * 10 ** power)).flat();
+/** Returns the offset of the browser's zone at a time, such as `+01:00`. */
+function offsetAt(text: string): string {
+  const minutes = -new Date(Date.parse(/^\d{4}-\d\d-\d\d/.exec(text) ? text : "") || Date.now()).getTimezoneOffset();
+  return `${minutes < 0 ? "-" : "+"}${new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16)}`;
+}
 
 export function Timeline({ address }: { address: Address }) {
   const { isLive } = useContext(Session);
   const moment = revisionOf(address.rev);
-  const request = { from: revisionOf(address.from), to: revisionOf(address.to), moment };
-  const loaded = useCall("timeline", request, { under: "" });
+  const isWhole = address.whole !== undefined;
+  const request = { from: revisionOf(address.from) || Number(isWhole), to: revisionOf(address.to), moment };
+  const loaded = useCall("chart", request, { under: isLive ? "" : undefined, isScan: isWhole || !isLive });
   const view = loaded.answer;
-  if (!view) return <Status of={loaded} />;
-  const { from, to } = view;
-  const choose = ({ currentTarget }: { currentTarget: HTMLInputElement }) =>
-    go({ rev: currentTarget.value || undefined });
+  const cancel = isWhole ? () => go({ whole: undefined }) : loaded.cancel;
   return (
     <section class="timeline" aria-label="Timeline" aria-busy={loaded.isStale}>
       <div>
-        <Status of={loaded} />
-        <Bars view={view} moment={moment} />
-        <div class="controls">
-          <input
-            type="range"
-            aria-label="Moment"
-            min={from}
-            max={to}
-            ref={(input) => {
-              if (input && input !== document.activeElement) input.value = String(moment || to);
-            }}
-            onChange={choose}
-          />
-          <label>
-            Revision{" "}
-            <input
-              type="number"
-              min={1}
-              placeholder="now"
-              defaultValue={address.rev ?? ""}
-              key={address.rev}
-              onChange={choose}
-            />
-          </label>
-          <span class="faint">{timeText(view.momentMs)}</span>
-          {moment > 0 && <a href={href({ rev: undefined })}>Now</a>}
-          {view.hasEarlier && (
-            <a href={href({ from: String(Math.max(1, to - EARLIER_FACTOR * (to - from + 1))) })}>Earlier</a>
-          )}
-          {address.to && <a href={href({ from: undefined, to: undefined })}>Zoom out</a>}
-          {!view.hasEarlier && from > 1 && (
-            <span class="faint">
-              {isLive ? "Compacted before" : "Starts at"} {count(from)}
-            </span>
-          )}
-        </div>
+        <Status of={{ ...loaded, cancel }} />
+        {view && <Bars view={view} moment={moment} kind="deletions" />}
+        {/* Nearly every revision is one put, so puts by revision would be a flat wall. */}
+        {view?.byTime && <Bars view={view} moment={moment} kind="puts" />}
+        {view && <Controls view={view} address={address} moment={moment} />}
       </div>
-      <Steps title="Largest deletions" steps={view.deletions} moment={moment} />
-      <Steps title={moment ? "Changes after this moment" : "Latest changes"} steps={view.steps} moment={moment} />
+      {view && <Deletions address={address} oldest={view.oldest} />}
+      {view && (
+        <Steps title={moment ? `Changes after revision ${count(moment)}` : "Latest changes"} steps={view.steps} />
+      )}
     </section>
   );
 }
 
-/** Each change leads to the moment just before it. */
-function Steps({ title, steps, moment }: { title: string; steps: View["steps"]; moment: number }) {
+function Controls({ view, address, moment }: { view: View; address: Address; moment: number }) {
+  const { isLive } = useContext(Session);
+  const { from, to, oldest, timedAfter } = view;
+  const { problem, run } = useAction();
+  const choose = (rev: string): void => go({ rev: rev || undefined, deletion: undefined });
+  const submit = (event: Event & { currentTarget: HTMLFormElement }): void => {
+    event.preventDefault();
+    const text = String(new FormData(event.currentTarget).get("at")).trim();
+    run(async () => {
+      if (/^[\d,]*$|^now$/.test(text)) choose(text.replace(/\D/g, ""));
+      else choose(String(await call("revisionAt", { text, offset: offsetAt(text) })));
+    });
+  };
+  const isZoomed = (address.from ?? address.to) !== undefined;
+  return (
+    <div class="controls">
+      <input
+        type="range"
+        aria-label="Revision"
+        min={from}
+        max={to}
+        ref={(input) => {
+          if (input && input !== document.activeElement) input.value = String(moment || to);
+        }}
+        onChange={({ currentTarget }) => choose(currentTarget.value)}
+      />
+      <form onSubmit={submit} key={address.rev}>
+        <label>
+          Revision or time <input name="at" placeholder="14:03, or 10m ago" defaultValue={address.rev ?? ""} />
+        </label>
+      </form>
+      <span class="faint">{timeText(view.momentMs)}</span>
+      {moment > 0 && <a href={href({ rev: undefined, deletion: undefined })}>{isLive ? "Now" : "End"}</a>}
+      {timedAfter !== undefined && (
+        <Button kind="link" onClick={() => go({ from: String(timedAfter) })}>
+          By time
+        </Button>
+      )}
+      {isZoomed && <a href={href({ from: undefined, to: undefined })}>Zoom out</a>}
+      {view.hasEarlier && !isZoomed && <WholeHistory title="Earlier…" start={() => go({ whole: "1" })} />}
+      {!view.hasEarlier && oldest > 1 && (
+        <span class="faint">
+          {isLive ? "Compacted before" : "Starts at"} revision {count(oldest)}
+        </span>
+      )}
+      <Problem text={problem} />
+    </div>
+  );
+}
+
+/** Each change leads to the revision just before it. */
+function Steps({ title, steps }: { title: string; steps: View["steps"] }) {
   return (
     <section class="steps" aria-label={title}>
       <h2>{title}</h2>
       {steps.length === 0 && <p class="faint">None.</p>}
       {steps.map(({ revision, timeMs, puts, deletions, place, isFolder }) => (
-        <a
-          href={href({ rev: String(revision - 1), ...selecting(place, isFolder) })}
-          aria-current={revision - 1 === moment}
-          title={place}
-        >
-          {deletions > 0 && <b class="deleted">{keysText(deletions)} deleted </b>}
+        <a href={href({ rev: String(revision - 1), ...selecting(place, isFolder) })} title={place}>
+          {deletions > 0 && <span class="deleted">{keysText(deletions)} deleted </span>}
           {puts > 0 && <span>{keysText(puts)} put </span>}
           <span class="faint">
-            at {count(revision)} {timeText(timeMs)}
+            at {count(revision)}
+            {timeMs && `, ${clockText(timeMs)}`}
           </span>
-          <span class="name">{place || "(several folders)"}</span>
+          <span class="name">{nameText(place) || "(several folders)"}</span>
         </a>
       ))}
     </section>
   );
-}
-
-function Bars({ view, moment }: { view: View; moment: number }) {
-  const latest = useRef({ view, moment });
-  latest.current = { view, moment };
-  const { bars, width } = view;
-  // A bar stands between the revision before its changes and the last of them.
-  const data = useMemo<uPlot.AlignedData>(
-    () => [
-      bars.map(({ after }) => after + width / 2),
-      bars.map(({ puts }) => puts),
-      bars.map(({ deletions }) => deletions),
-    ],
-    [view, moment],
-  );
-  const paths = uPlot.paths.bars!({ size: [0.85, 60, 2] });
-  const series = (label: string, name: string): uPlot.Series => ({
-    label,
-    paths,
-    width: 0,
-    fill: colour(name),
-    points: { show: false },
-  });
-  const barAt = (i: number | null | undefined) => latest.current.view.bars[i ?? -1];
-  const barText = (i: number | null): string => {
-    const bar = barAt(i);
-    return bar ? `${count(bar.after + 1)} ${timeText(bar.timeMs)}` : "--";
-  };
-  const options: Omit<uPlot.Options, "width"> = {
-    height: 150,
-    scales: {
-      x: { time: false, range: () => [latest.current.view.from, latest.current.view.to + latest.current.view.width] },
-      y: { range: (_plot, _min, max) => [0, Math.max(max ?? 0, 1)] },
-    },
-    axes: [
-      { incrs: WHOLE_STEPS, size: 30, space: 80, grid: { show: false } },
-      { incrs: WHOLE_STEPS, size: 64 },
-    ],
-    series: [
-      { label: "Revision", value: (_plot, _x, _series, i) => barText(i) },
-      series("Put", "bar"),
-      series("Deleted", "bad"),
-    ],
-    cursor: { y: false, points: { show: false }, drag: { setScale: false, dist: 8 } },
-    hooks: {
-      ready: [
-        (plot) =>
-          plot.over.addEventListener("click", () => {
-            const bar = barAt(plot.cursor.idx);
-            if (bar) go({ rev: String(bar.after) });
-          }),
-      ],
-      setSelect: [
-        (plot) => {
-          const { left, width } = plot.select;
-          const [from, to] = [left, left + width].map((x) => String(Math.round(plot.posToVal(x, "x"))));
-          plot.setSelect({ left: 0, top: 0, width: 0, height: 0 }, false);
-          if (from !== to) go({ from, to });
-        },
-      ],
-      // Behind the bars, because the moment is often next to a deletion.
-      drawAxes: [
-        (plot) => {
-          const { moment, view } = latest.current;
-          if (moment < view.from || moment > view.to) return;
-          const { ctx, bbox } = plot;
-          const [x, unit] = [plot.valToPos(moment, "x", true), devicePixelRatio];
-          ctx.fillStyle = colour("accent")();
-          ctx.fillRect(x - unit, bbox.top - 6 * unit, 2 * unit, bbox.height + 12 * unit);
-          ctx.fillRect(x - 4 * unit, bbox.top - 12 * unit, 8 * unit, 8 * unit);
-        },
-      ],
-    },
-  };
-  return <Plot label="Keys put and deleted, by revision" data={data} options={options} />;
 }

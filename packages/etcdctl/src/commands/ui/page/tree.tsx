@@ -1,11 +1,9 @@
 // The tree of keys, which reads a folder when it is opened and one page at a time; and the search.
 import { useContext, useEffect, useRef, useState } from "preact/hooks";
 import { type Address, go, href, selecting } from "./address.ts";
-import { type Request, useCall } from "./calls.ts";
-import { count, Fate, keysText, Session, Status } from "./parts.tsx";
-
-/** A scan goes on by itself until it has found this many keys. */
-const FOUND_ENOUGH = 200;
+import { useCall } from "./calls.ts";
+import { Found } from "./found.tsx";
+import { count, Fate, nameText, Session, Status } from "./parts.tsx";
 
 interface Shown {
   readonly address: Address;
@@ -21,7 +19,7 @@ export function Browser({ address, moment }: Shown) {
     const form = new FormData(event.currentTarget);
     go({ find: String(form.get("find")) || undefined, values: form.has("values") ? "1" : undefined });
   };
-  const request = { prefix: root, revision: moment, text: find, inValues: values !== undefined };
+  const request = { prefix: root, revision: moment, text: find, inValues: values !== undefined, ignoresCase: true };
   return (
     <section class="browser" aria-label="Keys">
       <form onSubmit={search} key={`${find} ${values}`}>
@@ -43,8 +41,8 @@ export function Browser({ address, moment }: Shown) {
           values
         </label>
       </form>
-      <div role="tree" onKeyDown={moveFocus}>
-        {find ? (
+      {find ? (
+        <div class="list">
           <Found
             key={JSON.stringify(request)}
             name="search"
@@ -56,11 +54,26 @@ export function Browser({ address, moment }: Shown) {
             }
             selected={address.key}
           />
-        ) : (
-          <Level prefix={root} depth={0} address={address} moment={moment} />
-        )}
-      </div>
+          {!values && (
+            <p>
+              <a href={href({ view: "time", lost: find, find: undefined })}>Search deleted keys</a>
+            </p>
+          )}
+        </div>
+      ) : (
+        <Tree address={address} moment={moment} />
+      )}
     </section>
+  );
+}
+
+/** A list of links with levels, and not an ARIA tree, which may not hold the notes and buttons between its rows. */
+function Tree({ address, moment }: Shown) {
+  const { root } = useContext(Session);
+  return (
+    <nav class="list" aria-label="Tree" onKeyDown={moveFocus}>
+      <Level prefix={root} depth={0} address={address} moment={moment} />
+    </nav>
   );
 }
 
@@ -68,7 +81,7 @@ function moveFocus(event: KeyboardEvent & { currentTarget: HTMLElement }): void 
   const rows = [...event.currentTarget.querySelectorAll<HTMLElement>(".row")];
   const row = event.target as HTMLElement;
   const at = rows.indexOf(row);
-  const parent = rows.slice(0, at).findLast((each) => Number(each.ariaLevel) < Number(row.ariaLevel));
+  const parent = rows.slice(0, at).findLast((each) => Number(each.dataset["depth"]) < Number(row.dataset["depth"]));
   const steps: Record<string, HTMLElement | undefined> = {
     ArrowDown: rows[at + 1],
     ArrowUp: rows[at - 1],
@@ -84,12 +97,12 @@ function moveFocus(event: KeyboardEvent & { currentTarget: HTMLElement }): void 
 }
 
 function Level({ prefix, from, depth, ...shown }: Shown & { prefix: string; from?: string; depth: number }) {
-  const loaded = useCall("level", { prefix, revision: shown.moment, from }, { under: prefix });
+  const { separator, withCluster } = useContext(Session);
+  const loaded = useCall("level", { prefix, revision: shown.moment, from, withCluster }, { under: prefix });
   const [hasMore, setHasMore] = useState(false);
   const { entries = [], next } = loaded.answer ?? {};
   const style = { "--depth": depth };
   // A selection beyond this page gets a page of its own, so that those in between need not be read.
-  const { separator } = useContext(Session);
   const selected = shown.address.key ?? shown.address.folder ?? "";
   const end = selected.indexOf(separator, prefix.length);
   const entry = end < 0 ? selected : selected.slice(0, end + separator.length);
@@ -145,12 +158,11 @@ function Row({ entry: { key, counts, fate }, prefix, depth, isOnly, ...shown }: 
       <a
         class={`row ${fate ?? ""}`}
         ref={link}
-        role="treeitem"
         style={{ "--depth": depth }}
         href={href(selecting(key, counts !== undefined))}
         tabIndex={isSelected || depth === 0 ? 0 : -1}
-        aria-level={depth + 1}
-        aria-selected={isSelected}
+        data-depth={depth}
+        aria-current={isSelected}
         aria-expanded={counts && state.isOpen}
         title={key}
         onClick={(event) => {
@@ -160,7 +172,7 @@ function Row({ entry: { key, counts, fate }, prefix, depth, isOnly, ...shown }: 
           setState({ isOpen: !state.isOpen, selected: key });
         }}
       >
-        <span class="name">{key.slice(prefix.length) || "(this key)"}</span>
+        <span class="name">{nameText(key.slice(prefix.length)) || "(this key)"}</span>
         <Fate fate={fate} />
         {counts && (
           <span class={now < then && !fate ? "count deleted" : "count"}>
@@ -169,67 +181,6 @@ function Row({ entry: { key, counts, fate }, prefix, depth, isOnly, ...shown }: 
         )}
       </a>
       {counts && state.isOpen && <Level {...shown} prefix={key} depth={depth + 1} />}
-    </>
-  );
-}
-
-interface FoundProps {
-  readonly name: "search" | "differences";
-  readonly request: Request<"search" | "differences">;
-  readonly none: string;
-  readonly selected?: string | undefined;
-  /** Number of keys that earlier parts have found; undefined in the first. */
-  readonly before?: number;
-  /** Whether an earlier part has said that it could not search some values. */
-  readonly hasNote?: boolean;
-  /** The scan pauses at this number of keys. */
-  readonly limit?: number;
-}
-
-/** Shows one part of a scan, and then the next. */
-export function Found(props: FoundProps) {
-  const { name, request, none, selected, before } = props;
-  const isFirst = before === undefined;
-  const loaded = useCall(name, request, {
-    under: request.prefix,
-    // A long scan is not repeated with each change.
-    unless: ({ next }) => !isFirst || next !== undefined,
-  });
-  const [hasMore, setHasMore] = useState(false);
-  const { entries = [], next, note } = loaded.answer ?? {};
-  const found = (before ?? 0) + entries.length;
-  const { limit = FOUND_ENOUGH } = props;
-  return (
-    <>
-      <Status of={loaded} />
-      {entries.map(({ key, fate }) => (
-        <a
-          class={`row flat ${fate ?? ""}`}
-          role="treeitem"
-          aria-selected={key === selected}
-          href={href(selecting(key, false))}
-        >
-          <span class="name">{key}</span>
-          <Fate fate={fate} />
-        </a>
-      ))}
-      {loaded.answer && !next && <p class="faint">{found === 0 ? none : `${keysText(found)} in all.`}</p>}
-      {note && !props.hasNote && <p class="faint">{note}</p>}
-      {next && (found < limit || hasMore) ? (
-        <Found
-          {...props}
-          request={{ ...request, from: next }}
-          before={found}
-          hasNote={props.hasNote || note !== undefined}
-          limit={hasMore ? found + FOUND_ENOUGH : limit}
-        />
-      ) : (
-        next && (
-          <button type="button" class="row more" onClick={() => setHasMore(true)}>
-            Show more than these {keysText(found)}
-          </button>
-        )
-      )}
     </>
   );
 }

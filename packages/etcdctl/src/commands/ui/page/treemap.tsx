@@ -4,7 +4,7 @@ import { hierarchy, treemap } from "d3-hierarchy";
 import { useContext, useEffect, useRef, useState } from "preact/hooks";
 import { href, selecting } from "./address.ts";
 import { type Answer, useCall } from "./calls.ts";
-import { keysText, Session, Status } from "./parts.tsx";
+import { Button, clockText, keysText, nameText, Session, Status } from "./parts.tsx";
 
 type Folder = Answer<"space">[number] & { readonly children: Folder[] };
 
@@ -23,18 +23,14 @@ function tilesOf(list: Answer<"space">, width: number) {
   return layout(hierarchy(path[0]!).sum(own)).descendants();
 }
 
+/** The folder whose tile was clicked last. */
+let measured: string | undefined;
+
 export function Treemap({ prefix }: { prefix: string }) {
-  const { root } = useContext(Session);
-  const loaded = useCall("space", { prefix });
-  const box = useRef<HTMLDivElement>(null);
-  const [width, setWidth] = useState(0);
-  useEffect(() => {
-    const sizes = new ResizeObserver(() => setWidth(box.current?.clientWidth ?? 0));
-    sizes.observe(box.current!);
-    return () => sizes.disconnect();
-  }, []);
-  const tiles = loaded.answer ? tilesOf(loaded.answer, width) : [];
-  const fork = tiles.find(({ children = [] }) => children.length > 1)?.depth ?? 0;
+  const { root, isLive } = useContext(Session);
+  // A click on a tile is a request too. Coming back to this view is none.
+  const [isWanted, setIsWanted] = useState(measured === prefix);
+  measured = undefined;
   return (
     <section aria-label="Space">
       <h2>
@@ -45,8 +41,45 @@ export function Treemap({ prefix }: { prefix: string }) {
           </>
         )}
       </h2>
+      {isWanted ? (
+        <Usage prefix={prefix} />
+      ) : (
+        <div class="buttons">
+          <Button onClick={() => setIsWanted(true)}>Measure</Button>
+          <span class="faint">
+            This reads every value{prefix && ` under ${prefix}`}.{isLive && " It pauses while other clients write."}
+          </span>
+        </div>
+      )}
+    </section>
+  );
+}
+
+function Usage({ prefix }: { prefix: string }) {
+  const loaded = useCall("usage", { prefix }, { isScan: true });
+  const box = useRef<HTMLDivElement>(null);
+  const [width, setWidth] = useState(0);
+  useEffect(() => {
+    const sizes = new ResizeObserver(() => setWidth(box.current?.clientWidth ?? 0));
+    sizes.observe(box.current!);
+    return () => sizes.disconnect();
+  }, []);
+  const tiles = loaded.answer ? tilesOf(loaded.answer.prefixes, width) : [];
+  const fork =
+    tiles.find(({ value = 0, children = [] }) => children.every((child) => (child.value ?? 0) < 0.9 * value))?.depth ??
+    0;
+  return (
+    <>
       <Status of={loaded} />
-      <div class="treemap" ref={box} style={{ height: `${HEIGHT}px` }}>
+      {loaded.answer && (
+        <p class="faint">
+          Measured at {clockText(loaded.atMs)}.{" "}
+          <Button kind="link" onClick={loaded.reload}>
+            Measure again
+          </Button>
+        </p>
+      )}
+      <div class="treemap" ref={box} style={{ height: `${loaded.answer ? HEIGHT : 0}px` }}>
         {tiles.map((tile) => {
           const { data, parent, x0, x1, y0, y1 } = tile;
           if (x1 - x0 < 4 || y1 - y0 < 4) return null;
@@ -60,6 +93,9 @@ export function Treemap({ prefix }: { prefix: string }) {
           return (
             <a
               href={href(selecting(data.prefix, true))}
+              onClick={() => {
+                measured = data.prefix;
+              }}
               title={`${data.prefix} ${humanBytes(data.bytes)}, ${keysText(data.keys)}`}
               style={{
                 left: `${x0}px`,
@@ -67,18 +103,25 @@ export function Treemap({ prefix }: { prefix: string }) {
                 width: `${x1 - x0}px`,
                 height: `${y1 - y0}px`,
                 "--tone": `var(--${tone})`,
-                "--strength": `${Math.min(18 + 12 * below.length, 60)}%`,
+                "--strength": `${Math.min(18 + 12 * below.length, 48)}%`,
               }}
             >
               {x1 - x0 > 40 && y1 - y0 >= LABEL_HEIGHT && (
                 <span>
-                  {name} <span class="faint">{humanBytes(data.bytes)}</span>
+                  <b>{name}</b> {humanBytes(data.bytes)}
                 </span>
               )}
             </a>
           );
         })}
       </div>
-    </section>
+      {loaded.answer && <h2>Largest keys</h2>}
+      {loaded.answer?.largest.map(({ key, bytes }) => (
+        <a class="row flat" href={href({ view: "keys", ...selecting(key, false) })}>
+          <span class="name">{nameText(key)}</span>
+          <span class="count">{humanBytes(bytes)}</span>
+        </a>
+      ))}
+    </>
   );
 }
