@@ -47,7 +47,8 @@ it("all shell blocks of README.md work in order", async () => {
     const canInstall = hasRegistry(folder);
     const script = [
       OTHER_TERMINAL,
-      "PATH=$PWD/global/bin:$PATH",
+      // On Windows, npm puts the programs into the prefix itself.
+      "PATH=$PWD/global/bin:$PWD/global:$PATH",
       ...codeBlocks("README.md", "sh"),
       "bin/etcdctl get /demo/color",
     ]

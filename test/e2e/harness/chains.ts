@@ -161,6 +161,8 @@ export const chains: readonly (readonly [what: string, isAccepted: boolean, chai
   ["a name that is not ASCII", false, chain([], [names(LOCAL, dns("bücher.example"))])],
   ["an address of five bytes", false, chain([], [names(LOCAL, ip("7f00000100"))])],
   ["a SPIFFE ID", true, chain([], [names(LOCAL, uri("spiffe://example.org/ns/a%20b"), uri("urn:uuid:1"))])],
+  ["a URI with an IPv6 zone", true, chain([], [names(LOCAL, uri("https://[fe80::1%25eth0]:2379/"))])],
+  ["a CA with an empty keyUsage", true, chain([extension("2.5.29.15", hex("030100"))])],
   ["a URI with a bad escape", false, chain([], [names(LOCAL, uri("spiffe://example.org/%zz"))])],
   ["a URI with an empty label", false, chain([], [names(LOCAL, uri("spiffe://example..org/a"))])],
   ["permitted names", true, limited(permits(LOCAL, dns(".Example.org")), dns("*.a.example.ORG"), ip("7f000001"))],

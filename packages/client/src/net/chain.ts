@@ -96,7 +96,8 @@ function checkAuthority(authority: Certificate, isAnchor: boolean, intermediates
   const isCa = constraints?.isCa ?? (isAnchor && authority.version < 3);
   if (!isCa) throw refusal("certificate is not authorized to sign other certificates: basicConstraints lacks CA:TRUE");
   const keyUsage = authority.extension(Oid.keyUsage)?.next(Tag.bits).content;
-  if (keyUsage && ((keyUsage[1] ?? 0) & KEY_CERT_SIGN) === 0) {
+  // Go takes a keyUsage without any bit for an absent one.
+  if (keyUsage?.subarray(1).some((bits) => bits !== 0) && ((keyUsage[1] ?? 0) & KEY_CERT_SIGN) === 0) {
     throw refusal("certificate is not authorized to sign other certificates: keyUsage lacks keyCertSign");
   }
   if (intermediates > (constraints?.pathLength ?? intermediates)) {

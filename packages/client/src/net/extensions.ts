@@ -61,7 +61,9 @@ export function hostOfUri(text: string): string {
   const [, scheme, authority, path = ""] = /^([a-z][a-z\d+.-]*:)?(?:\/\/([^/?#]*))?([^?#]*)/i.exec(text) ?? [];
   const isOpaque = scheme !== undefined && authority === undefined && !path.startsWith("/");
   const escaped = `${authority ?? ""}${isOpaque ? "" : path}${/#.*/.exec(text)?.[0] ?? ""}`;
-  const host = /^(?:[\w.:~!$&-,;=%@-]*@)?(\[[\da-f:.]+\]|[\w.~!"$&-,;<=>-]*)(?::\d*)?$/i.exec(authority ?? "")?.[1];
+  const host = /^(?:[\w.:~!$&-,;=%@-]*@)?(\[[\da-f:.]+(?:%25[\w.~-]+)?\]|[\w.~!"$&-,;<=>-]*)(?::\d*)?$/i.exec(
+    authority ?? "",
+  )?.[1];
   const lacksScheme = scheme === undefined && /^[^/]*:/.test(path);
   const isValid = host !== undefined && isDomain(host) && !lacksScheme && !/%(?![\da-f]{2})/i.test(escaped);
   demand(isValid && /^[ -~]*$/.test(text), `cannot parse URI ${JSON.stringify(text)}`);
