@@ -55,6 +55,9 @@ function fillRoot(debian: string, root: string): void {
     ["install", "--global", "--ignore-scripts", "--loglevel=error", "--prefix", inRoot("usr/local"), tarball],
     packed,
   );
+  for (const name of fs.readdirSync(packed).filter((each) => each.endsWith(".deb"))) {
+    run("dpkg-deb", ["--extract", path.join(packed, name), inRoot("opt/stock")]);
+  }
   fs.cpSync(path.join(repoRoot, "test/e2e/systemd/testdata"), inRoot("trial"), { recursive: true });
   fs.cpSync(path.join(repoRoot, "deploy"), inRoot("trial/deploy"), { recursive: true });
   fs.copyFileSync(inRoot("trial/trial.service"), inRoot("etc/systemd/system/trial.service"));
@@ -98,15 +101,20 @@ export function writeDisk(debian: string, folder: string): string {
 }
 
 /** Runs the machine until it powers off, and passes on each line of its console. */
-export async function boot(debian: string, disk: string, part: string, onLine: (line: string) => void): Promise<void> {
+export async function boot(
+  debian: string,
+  disk: string,
+  parts: readonly string[],
+  onLine: (line: string) => void,
+): Promise<void> {
   const kernel =
     "root=/dev/nvme0n1p1 rw rootwait console=ttyS0 quiet panic=-1 systemd.unit=trial.service systemd.firstboot=off systemd.mask=serial-getty@ttyS0.service";
   const args = [
-    ...["-accel", "tcg", "-cpu", "max", "-m", "2048", "-nic", "none", "-display", "none", "-monitor", "none"],
+    ...["-accel", "tcg", "-m", "2048", "-nic", "none", "-display", "none", "-monitor", "none"],
     ...["-serial", "stdio", "-no-reboot", "-kernel", path.join(debian, "vmlinuz")],
     ...[
       "-append",
-      `${kernel} systemd.default_timeout_start_sec=900 systemd.default_device_timeout_sec=900 trial_part=${part}`,
+      `${kernel} systemd.default_timeout_start_sec=900 systemd.default_device_timeout_sec=900 trial_parts=${parts.join()}`,
     ],
     ...["-drive", `file=${disk},if=none,id=disk,format=raw,cache=unsafe`, "-device", "nvme,serial=disk,drive=disk"],
   ];

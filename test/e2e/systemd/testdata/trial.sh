@@ -1,4 +1,4 @@
-# Runs in the virtual machine, once for each boot; the kernel's command line names the part.
+# Runs in the virtual machine, once for each boot; the kernel's command line names the parts.
 # Follows docs/operating/deploy.md, upgrade.md and continuous-backup.md.
 set -u
 cd /trial || exit
@@ -11,8 +11,8 @@ check() { # what, command...
   tail -n 5 last.log
   journalctl --no-pager -o cat -n 12 -u etcd -u etcd-backup | cut -c 1-300
 }
-eventually() { local end=$((SECONDS + 240)); until "$@"; do ((SECONDS < end)) || return 1; sleep 1; done; }
-start() { timeout 240 systemctl restart "$@"; }
+eventually() { local end=$((SECONDS + 600)); until "$@"; do ((SECONDS < end)) || return 1; sleep 3; done; }
+start() { timeout 600 systemctl restart "$@"; }
 units() { cp "$1" /etc/systemd/system/etcd.service; cp "$2" /etc/systemd/system/etcd-backup.service; systemctl daemon-reload; }
 # Debian's etcdctl starts faster under emulation.
 ctl() { /opt/stock/usr/bin/etcdctl "$@"; }
@@ -79,7 +79,7 @@ install_on_disks() {
   sed -i '/^ETCDCTL_RECIPIENT=/d; /^ETCDCTL_ENDPOINTS=/d' /etc/default/etcd-backup
   { env | grep ^ETCDCTL_; echo ETCDCTL_VERIFY_INTERVAL=24h; } >> /etc/default/etcd-backup
   units deploy/etcd.service deploy/etcd-backup.service
-  check "both units start with disks mounted at their directories, and TLS" timeout 240 systemctl enable --now etcd etcd-backup
+  check "both units start with disks mounted at their directories, and TLS" timeout 600 systemctl enable --now etcd etcd-backup
   check "a key is backed up" backs_up color blue
   check "the member's data is on its disk" is_on data /var/lib/etcd/member
   check "the repository is on its disk" is_on backup /var/lib/etcd-backup/repository.json
@@ -115,11 +115,12 @@ restore_after_reboot() {
 
 echo
 systemctl --version | sed -n 1p
-for package in /packages/etcd-*.deb; do dpkg-deb --extract "$package" /opt/stock; done
-case $(sed 's/.*trial_part=//' /proc/cmdline) in
-  upgrade) upgrade_from_earlier_units ;;
-  debian) take_over_from_debian ;;
-  install) install_on_disks; back_up_to_minio ;;
-  reboot) restore_after_reboot ;;
-esac
-echo "the part is complete"
+for part in $(sed 's/.*trial_parts=//; s/,/ /g' /proc/cmdline); do
+  case $part in
+    upgrade) upgrade_from_earlier_units ;;
+    debian) take_over_from_debian ;;
+    disks) install_on_disks; back_up_to_minio ;;
+    reboot) restore_after_reboot ;;
+  esac
+done
+echo "this boot is complete"
