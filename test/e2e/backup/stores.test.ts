@@ -213,6 +213,18 @@ describe.skipIf(!hasMinio)("MinIO", () => {
     }
   });
 
+  it("is a store under a policy that refuses every write without encryption, with keys that end in a line break", async () => {
+    const Resource = ["arn:aws:s3:::backups", "arn:aws:s3:::backups/*"];
+    const Condition = { Null: { "s3:x-amz-server-side-encryption": "true" } };
+    const Statement = [
+      { Effect: "Allow", Action: "s3:*", Resource },
+      { Effect: "Deny", Action: "s3:PutObject", Resource: Resource[1], Condition },
+    ];
+    const login = Object.entries(await minio.loginWith({ Version: "2012-10-17", Statement }));
+    const env = Object.fromEntries(login.map(([name, value]) => [name, `${value}\n`]));
+    await checkStore(storeAt("s3://backups/demanding", undefined, env));
+  });
+
   it("works for a user without a home, and with names in upper case in the files of AWS", async () => {
     fs.writeFileSync(inFolder("keys"), "[default]\nAWS_ACCESS_KEY_ID = test\nAWS_SECRET_ACCESS_KEY = test-secret\n");
     fs.writeFileSync(inFolder("config"), "[default]\nREGION = eu-west-3\n");

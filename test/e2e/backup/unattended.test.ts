@@ -87,6 +87,10 @@ it("a setting of retention or encryption that has no effect gives a warning", as
     "ETCDCTL_KEEP_WITHIN",
   ]);
   expect(await ignored("prune", repository, "--keep-weekly=4")).toEqual(["ETCDCTL_KEEP_WITHIN"]);
+
+  const fromFiles = { ETCDCTL_KEEP_WITHIN: "90d\n", ETCDCTL_RECIPIENT: `${other}\n` };
+  const { code, stderr } = await backup(["run", `${repository}\n`, ...flags(), "--once"], fromFiles);
+  expect([code, stderr.match(/^Warning: .*/gm)]).toEqual([0, [expect.stringContaining("a line break at one end")]]);
 });
 
 it("a prune that fails shows in the metrics", async () => {

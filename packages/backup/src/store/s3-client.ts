@@ -97,6 +97,8 @@ export async function openClient(place: S3Place): Promise<S3Client> {
   env["AWS_EC2_METADATA_DISABLED"] ??= "true";
   env["AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED"] ??= "true";
   ensureHome();
+  // A Secret of Kubernetes that was made from a file, or with `echo | base64`, ends in a line break.
+  for (const [name, value] of Object.entries(env)) if (name.startsWith("AWS_")) env[name] = value?.trim();
   const profiles = await parseKnownFiles({ ignoreCache: true });
   const profileName = getProfileName({});
   const profile = inLowerCase(profiles[profileName]);

@@ -1,5 +1,5 @@
 // The headers that ask a bucket for server-side encryption. A bucket policy may refuse every write without them.
-import type { PutObjectCommandInput, ServerSideEncryption } from "@aws-sdk/client-s3";
+import type { PutObjectCommandInput, ServerSideEncryption, UploadPartCommand } from "@aws-sdk/client-s3";
 import { RepositoryError } from "./object-store.ts";
 
 export type EncryptionHeaders = Pick<PutObjectCommandInput, "ServerSideEncryption" | "SSEKMSKeyId">;
@@ -8,7 +8,7 @@ const METHODS: readonly ServerSideEncryption[] = ["AES256", "aws:kms", "aws:kms:
 
 /** Returns undefined if the environment names no method. @throws RepositoryError */
 export function configuredEncryption(): EncryptionHeaders | undefined {
-  const { ETCD_TS_S3_SSE: given, ETCD_TS_S3_SSE_KMS_KEY_ID: keyId } = process.env;
+  const [given, keyId] = ["ETCD_TS_S3_SSE", "ETCD_TS_S3_SSE_KMS_KEY_ID"].map((name) => process.env[name]?.trim());
   if (!given && !keyId) return undefined;
   const method = METHODS.find((each) => each === (given || "aws:kms"));
   if (!method) throw new RepositoryError(`ETCD_TS_S3_SSE must be one of ${METHODS.join(", ")}, not "${given}"`);
@@ -29,4 +29,21 @@ export async function requiredEncryption(
     return (await isAccepted({})) ? undefined : { ServerSideEncryption: method };
   }
   return undefined;
+}
+
+/** Adds the headers to a request for which the library has no such parameters. */
+export function withEncryptionHeaders<Command extends { readonly middlewareStack: object }>(
+  command: Command,
+  { ServerSideEncryption: method, SSEKMSKeyId: keyId }: EncryptionHeaders,
+): Command {
+  (command.middlewareStack as UploadPartCommand["middlewareStack"]).add(
+    (next) => (args) => {
+      const { headers } = args.request as { headers: Record<string, string> };
+      if (method) headers["x-amz-server-side-encryption"] = method;
+      if (keyId) headers["x-amz-server-side-encryption-aws-kms-key-id"] = keyId;
+      return next(args);
+    },
+    { step: "build" },
+  );
+  return command;
 }

@@ -4,7 +4,12 @@ import * as s3 from "@aws-sdk/client-s3";
 import { READERS } from "../names.ts";
 import { type Content, type ObjectStore, RepositoryError, type StoredObject } from "./object-store.ts";
 import { ATTEMPTS_MAX, openClient, type S3Place } from "./s3-client.ts";
-import { configuredEncryption, type EncryptionHeaders, requiredEncryption } from "./s3-encryption.ts";
+import {
+  configuredEncryption,
+  type EncryptionHeaders,
+  requiredEncryption,
+  withEncryptionHeaders,
+} from "./s3-encryption.ts";
 import { reasonOf, statusOf } from "./s3-errors.ts";
 
 const PART_BYTES = 8 * 2 ** 20;
@@ -34,6 +39,7 @@ export class S3Store implements ObjectStore {
   #lacksBulkRemoval = false;
   /** Undefined until a write has shown what the bucket needs. */
   #encryption = configuredEncryption();
+  #partsNeedEncryption = false;
 
   /** @param location `s3://BUCKET/PREFIX` */
   constructor(location: string, endpoint: string) {
@@ -176,7 +182,7 @@ export class S3Store implements ObjectStore {
       let bytes = 0;
       for await (const Body of partsOf(content)) {
         const part = { ...upload, PartNumber: Parts.length + 1, Body };
-        const { ETag } = await attempt((client) => client.send(new s3.UploadPartCommand(part)));
+        const { ETag } = await attempt((client) => this.#uploadPart(client, part));
         Parts.push({ PartNumber: part.PartNumber, ETag });
         bytes += Body.length;
       }
@@ -188,13 +194,33 @@ export class S3Store implements ObjectStore {
     }
   }
 
+  /** Amazon refuses the encryption header on a part. MinIO applies the bucket's policy to parts too, and then needs it. */
+  async #uploadPart(client: s3.S3Client, part: s3.UploadPartCommandInput): Promise<s3.UploadPartCommandOutput> {
+    const headers = this.#encryption ?? {};
+    const send = (hasHeaders: boolean) => {
+      const command = new s3.UploadPartCommand(part);
+      return client.send(hasHeaders ? withEncryptionHeaders(command, headers) : command);
+    };
+    try {
+      return await send(this.#partsNeedEncryption);
+    } catch (error) {
+      if (this.#partsNeedEncryption || !headers.ServerSideEncryption || (error as Error).name !== "AccessDenied")
+        throw error;
+      const answer = await send(true).catch(() => Promise.reject(error));
+      this.#partsNeedEncryption = true;
+      return answer;
+    }
+  }
+
   /**
    * Only a listing tells whether an upload is complete. The service may send 200 before it fails, and after a lost answer,
    * the repeated request finds no upload.
    */
   async #complete({ name, bytes }: StoredObject, request: s3.CompleteMultipartUploadCommandInput): Promise<void> {
     for (let attempts = 1; ; attempts++) {
-      const failure = await this.#send((client) => client.send(new s3.CompleteMultipartUploadCommand(request))).then(
+      const command = new s3.CompleteMultipartUploadCommand(request);
+      if (this.#partsNeedEncryption) withEncryptionHeaders(command, this.#encryption ?? {});
+      const failure = await this.#send((client) => client.send(command)).then(
         () => new Error(NOT_STORED),
         (error: unknown) => error,
       );

@@ -5,12 +5,12 @@ import type { CommandContext } from "../../context.ts";
 export const CALENDAR = { hourly: "hours", daily: "days", weekly: "weeks", monthly: "months", yearly: "years" };
 
 /** Warns of each variable that the command line overrides. Its author expects it to decide what is kept or encrypted. */
-export function warnOfOverridden({ flags, io }: Pick<CommandContext, "flags" | "io">, names: readonly string[]): void {
+export function warnOfOverridden({ command, flags, io }: CommandContext, names: readonly string[]): void {
   for (const name of names) {
     const variable = `ETCDCTL_${name.toUpperCase().replaceAll("-", "_")}`;
     const value = io.env[variable];
     const used = flags.changed(name) ? flags.text(name).replace(/^\[(.*)\]$/, "$1") : undefined;
-    if (!value || value === used) continue;
+    if (!value || value === used || command.getOptionValueSource(name) === "env") continue;
     const reason =
       used === undefined ? `this command needs --${name}` : `--${name} on the command line takes precedence`;
     io.err.write(`Warning: ${variable} is ignored: ${reason}\n`);

@@ -9,14 +9,15 @@ import { isJson } from "./format.ts";
 const mayBeMonths = (count: number): boolean => count <= 36 || (count <= 120 && count % 12 === 0);
 
 /** Reads the flags of `keepFlags`. */
-export function retentionOf({ flags, io }: CommandContext): PruneOptions {
+export function retentionOf(context: CommandContext): PruneOptions {
+  const { flags, io } = context;
   const names = ["last", ...Object.keys(CALENDAR)];
   warnOfOverridden(
-    { flags, io },
+    context,
     [...names, "within"].map((name) => `keep-${name}`),
   );
   const counts = Object.fromEntries(names.map((name) => [name, flags.number(`keep-${name}`)]));
-  const text = flags.string("keep-within");
+  const text = flags.string("keep-within").trim();
   const withinMs = parseSpan(text);
   if (flags.changed("keep-within") && withinMs === undefined) {
     throw badArgs(`--keep-within "${text}" is not a time such as 90min, 36h, 7d or 6mo`);

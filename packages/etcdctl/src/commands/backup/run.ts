@@ -50,10 +50,19 @@ function verificationOf(context: CommandContext, location: string): WriterOption
 export async function runBackup(context: CommandContext, location: string): Promise<void> {
   const { flags, io } = context;
   context.prepare();
+  if (location !== location.trim()) {
+    const advice = "a restore must give the name in the same way; correct it if that is not intended";
+    io.err.write(
+      `Warning: the repository ${JSON.stringify(location)} has a blank or a line break at one end: ${advice}\n`,
+    );
+  }
   const intervals = intervalsOf(context);
   const [isOnce, isStandby] = [flags.bool("once"), flags.bool("standby")];
   if (isOnce && isStandby) throw badArgs("--once and --standby cannot be used together");
-  const keys = { recipients: flags.list("recipient"), identityFile: flags.string("identity") };
+  const keys = {
+    recipients: flags.list("recipient").map((each) => each.trim()),
+    identityFile: flags.string("identity"),
+  };
   if (flags.changed("recipient") && (keys.recipients.length === 0 || keys.recipients.includes(""))) {
     throw badArgs("--recipient is empty: give an age public key, or leave it out for a backup without encryption");
   }
