@@ -42,7 +42,7 @@ export async function decryptingWith(file: string, recipients: readonly string[]
       decrypter.addIdentity(line);
       natives.push(...[nativeKey(line)].filter((key) => key !== undefined));
     } catch (error) {
-      throw new RepositoryError(`${file}: line ${number + 1} is not an age secret key`, { cause: error });
+      throw new RepositoryError(`${file}: line ${number + 1} is not a private age key`, { cause: error });
     }
   }
   if (own.length === 0) {
@@ -53,7 +53,9 @@ export async function decryptingWith(file: string, recipients: readonly string[]
   }
   if (recipients.length > 0 && !own.some((recipient) => recipients.includes(recipient))) {
     const wanted = `${location} is encrypted for ${recipients.join(", ")}`;
-    throw new RepositoryError(`${file} has the wrong key: ${wanted}; no moment can be restored without that key`);
+    throw new RepositoryError(
+      `${file} has the wrong key: ${wanted}; nothing can be restored without the matching private key`,
+    );
   }
   return {
     bytes: async (input) => decryptNatively(input, natives) ?? decrypter.decrypt(input),

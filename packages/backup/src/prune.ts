@@ -73,7 +73,7 @@ function obstacle(repository: Repository, catalog: Catalog, { droppedChains = []
   const newestChain = catalog.spans.at(-1)?.chain ?? 0;
   const wrong = droppedChains.find((chain) => chain >= newestChain || chain < 1);
   if (wrong === undefined) return undefined;
-  return `--drop-chain=${wrong} is not a chain before the newest, ${newestChain}; nothing was removed`;
+  return `--drop-chain=${wrong} must be a chain before the newest, ${newestChain}; nothing was removed`;
 }
 
 function ambiguity(catalog: Catalog, options: PruneOptions, removed: Base[], nowMs: number): string | undefined {
@@ -90,7 +90,7 @@ function ambiguity(catalog: Catalog, options: PruneOptions, removed: Base[], now
   const old = removed.find((base) => base.timeMs < limitMs && !hasAged(base) && !droppedChains?.includes(base.chain));
   if (!old) return undefined;
   const problem = `--keep-within ${text} would remove the history from ${timeText(old.timeMs)}`;
-  return `${problem}, and may mean minutes or months; nothing was removed: write min or mo for m`;
+  return `${problem}, and may mean minutes or months; nothing was removed: write min for minutes or mo for months`;
 }
 
 /**

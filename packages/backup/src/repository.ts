@@ -168,7 +168,8 @@ export class Repository {
   /** Makes the content readable. @param identityFile empty if none was given */
   async unlock(identityFile: string): Promise<void> {
     if (!this.isEncrypted) return;
-    if (identityFile === "") throw new RepositoryError(`${this.location} is encrypted: give its key with --identity`);
+    if (identityFile === "")
+      throw new RepositoryError(`${this.location} is encrypted: give its private key with --identity`);
     const { decryptingWith } = await import("./encryption.ts");
     this.cipher = await decryptingWith(identityFile, this.#description.recipients, this.location);
   }

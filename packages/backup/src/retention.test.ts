@@ -69,7 +69,7 @@ it("the end of a replaced cluster stays when the chain that shows it is gone, un
   const timeline = new Timeline(NOON_MS).days(2).beginChain(RESTORED).days(2).beginChain(COMPACTED).days(2);
   for (let turn = 0; turn < 2; turn++) await pruneAt(timeline, { counts: { last: 1 } });
   expect(await chainsOf(timeline)).toEqual([1, 3]);
-  await expect(pruneAt(timeline, { droppedChains: [3] })).rejects.toThrow("is not a chain before the newest");
+  await expect(pruneAt(timeline, { droppedChains: [3] })).rejects.toThrow("must be a chain before the newest");
   await pruneAt(timeline, { droppedChains: [1] });
   expect([...timeline.objects.keys()].filter((name) => !name.startsWith("chain-0003/"))).toEqual([]);
 });

@@ -4,7 +4,7 @@ import { flag } from "./flag.ts";
 import type { Flags } from "./flags.ts";
 
 export const encryptionFlag = () =>
-  flag.string("encryption-config", "decrypt values of Kubernetes with the API server's EncryptionConfiguration file", {
+  flag.string("encryption-config", "decrypt Kubernetes values with the API server's EncryptionConfiguration file", {
     isExtra: true,
     isPath: true,
     needsValue: true,

@@ -19,7 +19,10 @@ export const storeFlag = () =>
 /** The flags for reading the content of a repository. */
 export const readerFlags = () => [
   storeFlag(),
-  flag.string("identity", "file with the age key of an encrypted backup repository", { isExtra: true, isPath: true }),
+  flag.string("identity", "file with the private age key of an encrypted backup repository", {
+    isExtra: true,
+    isPath: true,
+  }),
 ];
 
 export const revisionFlag = (usage = "read this revision (default: the latest)") =>

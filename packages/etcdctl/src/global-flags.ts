@@ -30,7 +30,7 @@ export const globalFlags = () => [
   flag.bool("insecure-discovery", "accept endpoints without TLS from SRV records", { default: "true" }),
   flag.bool("insecure-skip-tls-verify", "do not verify the server's certificate; for tests only"),
   flag.string("cert", "client certificate file", { isPath: true }),
-  flag.string("key", "client key file", { isPath: true }),
+  flag.string("key", "file with the private key of the client certificate", { isPath: true }),
   flag.string("cacert", "CA bundle to verify the server's certificate with", { isPath: true }),
   flag.string("user", "NAME[:PASSWORD]; prompts for a missing password"),
   flag.string("password", "password of the user; if set, --user must not include one"),
@@ -39,9 +39,13 @@ export const globalFlags = () => [
   flag.string("context", "use this saved context instead of the current one; an empty name uses none", {
     isExtra: true,
   }),
-  flag.string("confirm", "change the cluster only if its context has this name; a protected one does not ask then", {
-    isExtra: true,
-  }),
+  flag.string(
+    "confirm",
+    "change the cluster only if its context has this name; skips the question of a protected context",
+    {
+      isExtra: true,
+    },
+  ),
   flag.int("max-request-bytes", "maximum size of a request; 0 means 2 MiB", { isExtra: true }),
   flag.int("max-recv-bytes", "maximum size of a response; 0 means 2 GiB", { isExtra: true }),
   flag.string("password-file", "read the password from the first line of this file", { isExtra: true, isPath: true }),

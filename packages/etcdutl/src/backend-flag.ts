@@ -4,7 +4,7 @@ import type { BackendKind } from "@etcd-ts/server/storage";
 import type { CommandContext } from "./context.ts";
 
 export const backendFlag = () =>
-  flag.string("backend", "Database format to write: bbolt (default) for any etcd, lmdb for this server only", {
+  flag.string("backend", "Database format to write: bbolt (default) for any etcd, lmdb for etcd-ts only", {
     isExtra: true,
     values: ["lmdb", "bbolt"],
   });

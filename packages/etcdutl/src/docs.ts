@@ -5,7 +5,7 @@ import { etcdutl } from "./program.ts";
 const INTRODUCTION = `# etcdutl
 
 Works on the files of a stopped member, with the commands, flags, output and exit codes of etcdutl 3.5. Commands and flags
-marked with a star are additions. It reads and writes the LMDB data directories of this server and the bbolt files of etcd
+marked with a star are additions. It reads and writes the LMDB data directories of etcd-ts and the bbolt files of etcd
 3.4 to 3.7. This page is generated from the commands:
 \`UPDATE_GOLDEN=1 npx vitest run --project unit packages/etcdutl/src/docs.test.ts\`. For recovery, see
 [recovery](../operating/recovery.md).
@@ -26,8 +26,8 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 - Databases may be larger than memory. On a terminal, commands that take longer than a second show their progress.
 - With \`-w json\`, a command prints one object; \`export\` and \`history\` print one for each key or change. \`version\`,
   \`check v2store\`, \`help\` and \`completion\` print text. \`get\` also has \`-w yaml\`.
-- \`--backend\`, or the variable ETCDUTL_BACKEND, selects the format of the database to write. Every etcd starts on \`bbolt\`,
-  the default. \`lmdb\` is for this server only, and saves it the conversion at its first start.
+- \`--backend\`, or the environment variable ETCDUTL_BACKEND, selects the format of the database to write. Every etcd starts on \`bbolt\`,
+  the default. \`lmdb\` is for etcd-ts only, which then needs no conversion at its first start.
 - After a command that root ran, the files belong to the owner of the data directory: see
   [directories and owners](data-directory.md#directories-and-owners).
 
@@ -35,13 +35,13 @@ marked with a star are additions. It reads and writes the LMDB data directories 
 
 A \`<source>\` is a snapshot, the data directory of a stopped member, or a backup repository: see [sources](../operating/sources.md).
 
-\`snapshot restore\`, \`snapshot status\`, \`verify\`, \`hashkv\`, \`ls\`, \`get\`, \`history\`, \`export\`, \`diff\` and \`space\` tell a file by its content,
+\`snapshot restore\`, \`snapshot status\`, \`verify\`, \`hashkv\`, \`ls\`, \`get\`, \`history\`, \`export\`, \`diff\` and \`space\` recognise a file by its content,
 whatever its name. \`-\` is standard input. All but the first two also take the data directory of a stopped member.
 
 | content | notes |
 | --- | --- |
 | bbolt | a snapshot, or etcd's \`db\` |
-| LMDB | this server's \`db.lmdb\` |
+| LMDB | the \`db.lmdb\` of etcd-ts |
 | gzip, zip (k3s, RKE), tar, tar.gz | must hold one database; other files are skipped. Of a member's \`db\` and \`db.lmdb\`, the newer one is read |
 | zstd, xz, bzip2, lz4 | refused, with the command that decompresses it |
 | an empty or incomplete file, line ends converted to CRLF, an HTML page, base64 | refused, and named as such |
@@ -52,7 +52,7 @@ The reading commands keep the names of the selected keys in memory, and 32 bytes
 
 A wrong sha256 is an error, except that \`hashkv\`, \`ls\`, \`get\`, \`history\`, \`export\`, \`diff\` and \`space\` read a plain file with a warning. The older
 of a member's \`db\` and \`db.lmdb\` is refused. So is a database that lacks committed writes of the log in \`member/wal\`,
-in a directory or an archive: start and stop the member, or do without these writes and use a copy of the file alone.
+in a directory or an archive: start and stop the member, or use a copy of the database file alone, which lacks those writes.
 `;
 
 export const docsText = (): string => `${INTRODUCTION}\n${commandReference(etcdutl())}`;

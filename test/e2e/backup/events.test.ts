@@ -100,7 +100,7 @@ it("a restored cluster has the alarms of its moment, and a user who was added ju
     s.client.call(Maintenance.methods.alarm, { action, memberId, alarm: AlarmType.NoSpace });
   await alarm(AlarmAction.Activate);
   await s.once();
-  expect((await utl("export", s.repository)).stderr).toContain("had the alarm NOSPACE at that moment");
+  expect((await utl("export", s.repository)).stderr).toContain("had the alarm NOSPACE at that restore point");
   await alarm(AlarmAction.Deactivate);
   await s.once();
   expect((await utl("export", s.repository)).stderr).not.toContain("alarm");
@@ -131,7 +131,7 @@ it("a base that disappears is replaced, and a lost repository.json costs neither
   fs.rmSync(path.join(s.repository, "repository.json"));
   expect(await exported([s.repository, "--identity", s.inFolder("key.txt")])).toEqual({ k: "v" });
   await s.once();
-  expect((await utl("export", s.repository)).stderr).toContain("is encrypted: give its key");
+  expect((await utl("export", s.repository)).stderr).toContain("is encrypted: give its private key");
 });
 
 it("files of a NAS are ignored in every folder, and prune waits for a reader", async () => {

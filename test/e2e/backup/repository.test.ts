@@ -215,7 +215,7 @@ it("an encrypted repository is written without the secret key, and read only wit
   expect(fs.readFileSync(segmentsOf(repository).at(-1)!, "latin1")).toContain("age-encryption.org");
   expect(await exported([repository, "/secret", "--identity", inFolder("key.txt")])).toEqual({ "/secret": "value" });
   await must("etcdctl", ["backup", "verify", repository, "--identity", inFolder("key.txt")], { bin: tools });
-  expect((await utl("export", repository)).stderr).toContain("is encrypted: give its key with --identity");
+  expect((await utl("export", repository)).stderr).toContain("is encrypted: give its private key with --identity");
   expect((await utl("export", repository, "--identity", inFolder("wrong.txt"))).stderr).toContain("has the wrong key");
   const changed = await ctl("backup", "run", repository, "--once", "--recipient", await identityToRecipient(wrong));
   expect(changed.stderr).toContain("other keys need a new repository");

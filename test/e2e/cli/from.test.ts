@@ -105,7 +105,7 @@ it.each([
   ["ls --from=saved.db --to-time=1h", 128, "--to-time requires a backup repository, but saved.db is not one"],
   ["export --to-time=1h", 128, "--to-time requires --from"],
   ["export --from=absent.db", 1, "absent.db: no such file or directory"],
-  ["space --from=sealed", 1, "sealed is encrypted: give its key with --identity"],
+  ["space --from=sealed", 1, "sealed is encrypted: give its private key with --identity"],
   ["diff saved.db repository", 1, "Run this instead: etcdutl diff saved.db repository"],
 ])("%s fails with one clear error", async (line, code, text) => {
   expect(await ctl(line)).toMatchObject({ code, stdout: "", stderr: expect.stringContaining(text) });

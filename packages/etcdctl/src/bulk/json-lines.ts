@@ -63,7 +63,7 @@ function fromExport({ fields: { key, value, lease, ttl } }: JsonRecord): Importe
 function fromGet({ fields: { key, value, lease }, text }: JsonRecord): ImportedKey {
   const decode = (field: unknown): Uint8Array => {
     const bytes = bytesOf(field, "base64");
-    if (!bytes) throw new TypeError("this has the revisions that get prints, but its key or value is not in base64");
+    if (!bytes) throw new TypeError("this looks like the output of get -w json, but its key or value is not in base64");
     return bytes;
   };
   // Take the digits from the text: a lease's ID has more than a JavaScript number keeps.

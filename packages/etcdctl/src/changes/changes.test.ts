@@ -204,7 +204,7 @@ test("each key below /registry/ gets its own revision, with a warning", async ()
   const store = new Store();
   const { err } = await importKeys(store, { ...keysOf(5), ...keysOf(4, "/registry/"), ...keysOf(5, "/z/") });
   expect(store.revision).toBe(1 + 1 + 4 + 1);
-  expect(err).toContain("Warning: this changes 4 keys of Kubernetes");
+  expect(err).toContain("Warning: this changes 4 keys directly, bypassing the Kubernetes API server");
 });
 
 test("--rate writes the keys of a tenth of a second at a time", async () => {

@@ -137,7 +137,7 @@ export async function makeChanges(
   io.err.write(run.leases.takeWarning());
   if (plan.counts.alone > 0) {
     io.err.write(
-      `Warning: this changes ${keyCountText(plan.counts.alone)} of Kubernetes behind its API server, without ` +
+      `Warning: this changes ${keyCountText(plan.counts.alone)} directly, bypassing the Kubernetes API server with ` +
         "its validation and webhooks. Each key gets its own revision, so that no watcher misses one.\n",
     );
   }
@@ -182,7 +182,7 @@ async function startRun(start: Pick<Run, "context" | "connected" | "wanted" | "o
   const journal = new Journal(io.env, { id: `${clusterId} ${wanted.id}`, revision, isNew: options.overwrites });
   const { earlierRevision } = journal;
   if (earlierRevision !== undefined) {
-    io.err.write(`Continuing the run that began at revision ${earlierRevision}; --overwrite starts anew.\n`);
+    io.err.write(`Continuing the run that began at revision ${earlierRevision}; --overwrite starts over.\n`);
   }
   const transactions = new Transactions(connected);
   const leases = new Leases(connected, options.endedLeases);

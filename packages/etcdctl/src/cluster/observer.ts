@@ -39,6 +39,6 @@ export function refusalAdvice(error: string, loginError?: unknown): string {
   if (loginError !== undefined)
     return `--user could not log in, which needs a voter and a quorum: ${errorText(loginError)}`;
   return error.endsWith("permission denied")
-    ? "this etcd tells its status only to a --user with the root role"
+    ? "this etcd shows its status only to a --user with the root role"
     : "set --user; some versions of etcd need one with the root role";
 }

@@ -10,7 +10,7 @@ import { openStored } from "../sources/stored.ts";
 export const ls = () =>
   command("ls", "[options] [prefix]")
     .summary("List the keys and folders under a prefix")
-    .descriptionLines("A folder is the start of some keys, up to a separator. The keys in it are", "skipped, not read.")
+    .descriptionLines("A folder is a key prefix that ends with the separator. The keys in it are", "skipped, not read.")
     .examples(
       "etcdctl ls /",
       "etcdctl ls -l /config/",

@@ -36,7 +36,7 @@ export const makeMirror = () =>
       flag.string("dest-prefix", "prefix that replaces --prefix at the destination"),
       flag.bool("no-dest-prefix", "remove the prefix at the destination"),
       flag.string("dest-cert", "client certificate file for the destination", { isPath: true }),
-      flag.string("dest-key", "client key file for the destination", { isPath: true }),
+      flag.string("dest-key", "file with the private key of --dest-cert", { isPath: true }),
       flag.string("dest-cacert", "CA bundle to verify the destination's certificate with", { isPath: true }),
       flag.bool(
         "dest-insecure-transport",

@@ -15,7 +15,8 @@ const LOCK_PAUSE_MS = 20;
  */
 export async function changeContexts(env: Io["env"], change: (before: Contexts) => Contexts): Promise<void> {
   const given = contextsPath(env);
-  if (given === undefined) throw badArgs("there is no place for contexts: set HOME or XDG_CONFIG_HOME");
+  if (given === undefined)
+    throw badArgs("cannot find a folder for the contexts file: set the environment variable HOME or XDG_CONFIG_HOME");
   // Names a dangling link, on which mkdir would fail without a reason.
   readContexts(given);
   try {

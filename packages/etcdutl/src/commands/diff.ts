@@ -61,7 +61,7 @@ export const diff = () =>
       ...prefixFlags(),
       encryptionFlag(),
       ...momentFlags(),
-      flag.string("from-time", "moment of OLD, if both sources are backup repositories"),
+      flag.string("from-time", "point in time of OLD, if both sources are backup repositories"),
       flag.uint("from-revision", "revision of OLD, if both sources are backup repositories"),
     )
     .run(async (context, args) => {

@@ -16,7 +16,7 @@ export const migrate = () =>
         "target-version",
         'Target etcd version to migrate contents of data dir. Minimal value 3.5. Format "X.Y" for example 3.6.',
       ),
-      flag.string("to", "New database format: lmdb for this server, bbolt for the original etcd", {
+      flag.string("to", "New database format: lmdb for etcd-ts, bbolt for the original etcd", {
         values: ["lmdb", "bbolt"],
       }),
       flag.string("wal-dir", "Path to the WAL directory (use --data-dir if none given)", { isPath: true }),
@@ -24,7 +24,7 @@ export const migrate = () =>
     )
     .description(
       "--target-version changes the storage version of the database to 3.5, 3.6 or 3.7, like etcdutl 3.7.\n" +
-        "--to converts the database between LMDB (this server) and bbolt (the original etcd). The old file is removed only\n" +
+        "--to converts the database between LMDB (etcd-ts) and bbolt (the original etcd). The old file is removed only\n" +
         "after the new one has been read back with the same hash. In both cases, the member keeps its log and its ID.",
     )
     .extra()

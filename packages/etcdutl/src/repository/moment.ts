@@ -88,7 +88,9 @@ export async function fromNewestBase<T>(
       if (!earlier) {
         const span = catalog.spans[catalog.spans.indexOf(moment.span) - 1];
         const last = span && endText(span);
-        throw new RepositoryError(`${error.message}; ${last ?? "no moment before the next base can be restored"}`);
+        throw new RepositoryError(
+          `${error.message}; ${last ?? "nothing before the next base snapshot can be restored"}`,
+        );
       }
       const auth = earlier.auth === base.auth ? "" : ", with the users and roles of that time";
       context.io.err.write(
@@ -96,5 +98,5 @@ export async function fromNewestBase<T>(
       );
     }
   }
-  throw new RepositoryError(`${repository.location} has no base before that moment`);
+  throw new RepositoryError(`${repository.location} has no base snapshot before that restore point`);
 }

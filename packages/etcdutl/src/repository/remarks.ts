@@ -10,7 +10,7 @@ export function remarksOn(catalog: Catalog, moment: Moment, replayed: Reached, i
     isLatest && fewerKeys(catalog, replayed),
     unsureUsers(moment, replayed),
     alarms &&
-      `the cluster had the alarm ${alarms} at that moment, and so will a restored one until \`etcdctl alarm disarm\``,
+      `the cluster had the alarm ${alarms} at that restore point; a restored cluster has the alarm too, until you run \`etcdctl alarm disarm\``,
   ].filter((line): line is string => Boolean(line));
 }
 
@@ -18,8 +18,8 @@ function otherCluster(catalog: Catalog): string | undefined {
   const span = replacedSpans(catalog).at(-1);
   if (!span) return undefined;
   const { chain, lastRevision, periods, bases } = span;
-  const last = `the last moment of cluster ${bases[0]!.clusterId} before that is ${timeText(periods.at(-1)!.untilMs)}`;
-  return `the latest moment is of a cluster that was wiped, restored or replaced after chain ${chain}; ${last}: --chain=${chain} --to-revision=${lastRevision}`;
+  const last = `the last restore point of cluster ${bases[0]!.clusterId} before that is ${timeText(periods.at(-1)!.untilMs)}`;
+  return `the latest restore point belongs to a cluster that was wiped, restored or replaced after chain ${chain}; ${last}: --chain=${chain} --to-revision=${lastRevision}`;
 }
 
 function fewerKeys({ spans }: Catalog, { keys }: Reached): string | undefined {
@@ -31,7 +31,7 @@ function fewerKeys({ spans }: Catalog, { keys }: Reached): string | undefined {
   ].findLast(({ count }) => isFarFewer(keys.count, count));
   if (!earlier) return undefined;
   const { chain, revision, count } = earlier;
-  return `the latest moment has ${keys.count} ${keys.count === 1 ? "key" : "keys"}, far fewer than the ${count} before: --chain=${chain} --to-revision=${revision}`;
+  return `the latest restore point has ${keys.count} ${keys.count === 1 ? "key" : "keys"}, far fewer than the ${count} before: --chain=${chain} --to-revision=${revision}`;
 }
 
 /** etcd does not tell when users change, so the backup knows only two times between which they did. */
@@ -42,5 +42,5 @@ function unsureUsers({ span, bases, period, timeMs }: Moment, { revision }: Reac
   if (!next || !seen || revision < seen.revision || (period ? timeMs <= seen.timeMs : revision === seen.revision))
     return undefined;
   const times = `between ${timeText(seen.timeMs)} and ${timeText(next.timeMs)}`;
-  return `users or roles changed ${times}, and this moment has those from before; the new ones begin at revision ${next.revision}`;
+  return `users or roles changed ${times}, and this restore point has the earlier users and roles; the new ones begin at revision ${next.revision}`;
 }

@@ -14,5 +14,5 @@ mkdir -p c/etc/default && grep ^ETCD_ new-member.txt > c/etc/default/etcd
 HERE=c
 
 #> "2 of 2 voters answer, 2 are needed\n2. add c at http://"
-#> "Error: this would stop the cluster: without it, 1 of 2 voters answer, 2 are needed; member "
+#> "Error: this would stop the cluster: without that member, 1 of 2 voters answer, 2 are needed; member "
 #> "ETCD_NAME=\"c\"\n"

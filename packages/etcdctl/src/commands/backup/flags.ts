@@ -18,9 +18,9 @@ export function warnOfOverridden({ command, flags, io }: CommandContext, names: 
 }
 
 export const keepFlags = () => [
-  flag.string("keep-within", "keep every moment of this time before the newest one: 90min, 36h, 7d, 6mo or 1y"),
+  flag.string("keep-within", "keep all restore points within this duration of the newest: 90min, 36h, 7d, 6mo or 1y"),
   ...Object.entries(CALENDAR).map(([name, units]) =>
-    flag.uint(`keep-${name}`, `keep the last moment of this many ${units}`),
+    flag.uint(`keep-${name}`, `keep the last restore point of each of this many ${units}`),
   ),
-  flag.uint("keep-last", "keep every moment since this many of the newest bases"),
+  flag.uint("keep-last", "keep this many of the newest base snapshots, with all their restore points"),
 ];

@@ -10,7 +10,7 @@ const repositoryOf = (name: string, args: readonly string[]): string =>
 
 export const backup = () =>
   command("backup", "<subcommand>")
-    .summary("Back up every change, to restore any moment")
+    .summary("Back up every change, for point-in-time restore")
     .examples("etcdctl backup run /backup/etcd", "etcdctl backup restore /backup/etcd --to-time='10m ago' --data-dir=d")
     .extra()
     .subcommands(backupRun(), backupList(), backupStatus(), backupRestore(), backupVerify(), backupPrune());
@@ -22,8 +22,9 @@ const backupRun = () =>
       "Saves a base snapshot, then appends every change until it is stopped. It",
       "continues where an earlier run has ended. The repository is a directory or",
       "s3://BUCKET/FOLDER. With authentication, the user needs the role root.",
-      "The --keep flags are those of backup prune; without them nothing is removed.",
-      "Each flag but --once may be a variable, such as ETCDCTL_RECIPIENT.",
+      "The --keep flags work as in backup prune. Without them, nothing is removed.",
+      "Each flag except --once may be set by an environment variable, such as",
+      "ETCDCTL_RECIPIENT.",
     )
     .examples("etcdctl backup run /backup/etcd", "etcdctl backup run s3://backups/etcd --recipient=age1... --once")
     .flags(
@@ -31,7 +32,9 @@ const backupRun = () =>
       flag.bool("standby", "if another backup is writing, wait and take over when it is gone"),
       longDuration("base-interval", "time between two base snapshots", { default: "24h" }),
       longDuration("flush-interval", "time between two writes of changes", { default: "1s" }),
-      longDuration("hash-interval", "time between two records of the cluster's hashkv", { default: "5m" }),
+      longDuration("hash-interval", "time between two records of the cluster's hash, which backup verify uses", {
+        default: "5m",
+      }),
       flag.strings("recipient", "encrypt a new repository for these age public keys"),
       flag.string("listen-metrics", "serve Prometheus metrics at HOST:PORT"),
       longDuration("verify-interval", "time between two runs of backup verify (default: never)"),
@@ -44,7 +47,7 @@ const backupRun = () =>
 const backupList = () =>
   command("list", "[options] <repository>")
     .summary("Show which times and revisions can be restored")
-    .description("Reads only the names of the changes, so it needs no key; backup verify finds damaged content.")
+    .description("Works without the private key, and does not check file contents. To check them, use backup verify.")
     .examples("etcdctl backup list /backup/etcd", "etcdctl backup list s3://backups/etcd -w json")
     .flags(storeFlag())
     .completes("file")
@@ -52,10 +55,14 @@ const backupList = () =>
 
 const backupStatus = () =>
   command("status", "[options] <repository>")
-    .summary("Check in one line that a recent moment can be restored")
-    .description("Exits with 1 if not. Needs no key, and does not ask the cluster.")
+    .summary("Check that the backup has a recent restore point")
+    .descriptionLines(
+      "Prints one line. Exits with 1 if the newest restore point is too old or",
+      "lacks a file, or if the last scheduled verification has failed. Works",
+      "without the private key, and does not contact the cluster.",
+    )
     .examples("etcdctl backup status /backup/etcd --max-age=5m")
-    .flags(longDuration("max-age", "how old the newest moment may be", { default: "5m" }), storeFlag())
+    .flags(longDuration("max-age", "maximum age of the newest restore point", { default: "5m" }), storeFlag())
     .completes("file")
     .run(async (context, args) => {
       const { flags, io } = context;
@@ -80,17 +87,18 @@ const backupVerify = () =>
 
 const backupPrune = () =>
   command("prune", "[options] <repository>")
-    .summary("Remove old moments")
+    .summary("Remove old restore points")
     .descriptionLines(
-      "Keeps each moment that a --keep flag selects. With --keep-daily or a longer",
-      "period, every moment of the last 24 hours stays too. So does the newest",
-      "moment, and the last one of a cluster that was wiped, restored or replaced.",
-      "It may run beside backup run, and removes nothing while a restore is reading.",
+      "Keeps each restore point that a --keep flag selects. --keep-daily and longer",
+      "periods also keep all restore points of the last 24 hours. The newest restore",
+      "point always stays. So does the last restore point of a cluster that was",
+      "wiped, restored or replaced. The command may run beside backup run. It",
+      "removes nothing while a restore is reading.",
     )
     .examples("etcdctl backup prune /backup/etcd --keep-daily=7 --keep-weekly=4 --dry-run")
     .flags(
       ...keepFlags(),
-      flag.strings("drop-chain", "remove these chains whole, even the last history of a replaced cluster"),
+      flag.strings("drop-chain", "remove these chains entirely, even the last restore point of a replaced cluster"),
       flag.bool("dry-run", "print what would be removed"),
       storeFlag(),
     )

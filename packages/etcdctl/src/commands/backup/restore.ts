@@ -8,7 +8,7 @@ export const restoreFlags = () => [
   ...momentFlags(),
   flag.string("data-dir", "data directory to create (default: NAME.etcd)", { isPath: true }),
   flag.string("wal-dir", "separate WAL directory", { isPath: true }),
-  flag.string("backend", "database format: bbolt (default) for any etcd, lmdb for this server only"),
+  flag.string("backend", "database format: bbolt (default) for any etcd, lmdb for etcd-ts only"),
   flag.string("name", "name of this member (default: default)"),
   flag.string("initial-cluster", "members of the new cluster: NAME=URL, comma separated"),
   flag.string("initial-cluster-token", "token that distinguishes the new cluster from others"),

@@ -77,7 +77,7 @@ export async function runBackup(context: CommandContext, location: string): Prom
   const place = { location, s3Endpoint: flags.string("s3-endpoint") };
   const repository = await Repository.openForWriting(place, keys);
   if (verification && repository.isEncrypted && keys.identityFile === "") {
-    throw badArgs(`${location} is encrypted: --verify-interval needs its key in --identity`);
+    throw badArgs(`${location} is encrypted: --verify-interval needs its private key in --identity`);
   }
   const stop = io.catchSignals();
   const log = (line: string): void => io.err.write(`${timeText(Date.now())} ${terminalText(line)}\n`);

@@ -46,7 +46,8 @@ export const contextAdd = () =>
     )
     .run(async ({ command: self, flags, io }, args) => {
       const name = onlyArgument(args, "context add takes one name");
-      if (!NAME.test(name)) throw badArgs("a name has up to 63 letters, digits and `_.@-`, and starts with no sign");
+      if (!NAME.test(name))
+        throw badArgs("a name has up to 63 letters, digits and `_.@-`, and starts with a letter or a digit");
       applyEnvironment(self, flags, io);
       const hasAddress = flags.changed("endpoints") || flags.string("from") !== "";
       const saved = await contextFromFlags(flags, io);
@@ -56,7 +57,7 @@ export const contextAdd = () =>
         replaced = byName.get(name);
         if (replaced && !flags.bool("replace")) throw badArgs(`the context ${name} exists; add --replace`);
         if (replaced && !hasAddress)
-          throw badArgs("--replace keeps no saved value: give --endpoints and the others again");
+          throw badArgs("--replace keeps no saved value: give --endpoints and all other flags of the context again");
         return { current, byName: new Map(byName).set(name, saved) };
       });
       io.out.write(`Context ${name} saved, for ${terminalText(saved.endpoints.join(","))}\n`);
@@ -79,7 +80,9 @@ async function contextFromFlags(flags: Flags, io: Io): Promise<SavedContext> {
   }
   const malformed = endpoints.find((endpoint) => !isWellFormed(endpoint));
   if (malformed !== undefined) {
-    throw badArgs(`${terminalText(malformed)} is no endpoint: write HOST:PORT, http[s]://HOST:PORT or unix[s]://PATH`);
+    throw badArgs(
+      `${terminalText(malformed)} is not an endpoint: write HOST:PORT, http[s]://HOST:PORT or unix[s]://PATH`,
+    );
   }
   for (const endpoint of endpoints.filter((each) => !/^unixs?:|:\d+\/?$/i.test(each))) {
     io.err.write(`Warning: ${terminalText(endpoint)} has no port, so 443 is used; etcd's usual port is 2379\n`);

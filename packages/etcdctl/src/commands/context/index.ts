@@ -6,7 +6,7 @@ import { contextAdd } from "./add.ts";
 
 export const context = () =>
   command("context", "<subcommand>")
-    .summary("Save how to reach clusters, and choose among them")
+    .summary("Save connection settings, and switch between clusters")
     .examples("etcdctl context add k8s --from=kubeadm", "etcdctl context use k8s", "etcdctl --context=prod get foo")
     .extra()
     .subcommands(contextAdd(), contextUse(), contextList(), contextRemove());
@@ -32,7 +32,7 @@ const contextUse = () =>
 
 const contextList = () =>
   command("list")
-    .summary("List the contexts; a star marks the one in use")
+    .summary("List the contexts, with a star at the current one")
     .examples("etcdctl context list", "etcdctl context list -w json")
     .run(async ({ command: self, flags, io }, args) => {
       if (args.length > 0) throw badArgs("context list takes no arguments");
@@ -60,7 +60,7 @@ const contextList = () =>
 
 const contextRemove = () =>
   command("remove", "<name>")
-    .summary("Forget a context; its certificates and its cluster stay as they are")
+    .summary("Remove a context, but not its certificate files")
     .examples("etcdctl context remove staging")
     .completes("context")
     .run(async ({ io }, args) => {

@@ -43,7 +43,7 @@ export const edit = () =>
       flag.bool("yes", "do not ask before writing"),
       flag.bool("raw", "write the file as it is saved: even if empty, and with line ends that the editor has added"),
       flag.bool("indent", "show JSON that is stored on one line with indentation, and store it on one line again"),
-      flag.string("resume", "start with the text of this file, which an earlier edit has left; does not merge", {
+      flag.string("resume", "start from the draft that an earlier edit has left in this file; does not merge", {
         isPath: true,
         needsValue: true,
       }),
@@ -89,7 +89,7 @@ async function editKey(
   const key = toBytes(name);
   const stored = await readForEditing(context, key);
   const before = stored?.value ?? NOTHING;
-  if (!stored) io.err.write(`${quote(key)} does not exist; saving a text creates it.\n`);
+  if (!stored) io.err.write(`${quote(key)} does not exist; saving the file creates the key.\n`);
   // Ctrl-C in the editor reaches this process too, which must outlive it.
   const interrupted = io.catchSignals();
   const base = resumed?.base ?? before;
@@ -156,7 +156,7 @@ async function readForEditing(context: CommandContext, key: Uint8Array): Promise
   // Other programs use /registry/ too, and store manifests. Only the API server encrypts, and gives an object its uid.
   const object = readKubernetes(value);
   if (typeof object === "string" || (object && (!isJson(value) || Object(object["metadata"]).uid))) {
-    throw unwritten(`${quote(key)} is an object of Kubernetes; change it through the API server, with kubectl edit`);
+    throw unwritten(`${quote(key)} is a Kubernetes object; change it through the API server, with kubectl edit`);
   }
   if (!isText(value)) {
     throw unwritten(`the value of ${quote(key)} is not text, so an editor would damage it; use export and import`);

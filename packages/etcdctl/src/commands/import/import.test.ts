@@ -90,7 +90,7 @@ test.each([
   ['{"key":"a","value":"1"}\nExported 1 key\n', "line 2: expected a JSON object, found: Exported 1 key;"],
   ['{"name":"a"}', 'line 1: no field "key"'],
   ['{"kvs":[{"key":"YQ==","mod_revision":2}]}', "line 1: no key has a value"],
-  ['{"key":"a!","value":"1","mod_revision":2}', "line 1: this has the revisions that get prints"],
+  ['{"key":"a!","value":"1","mod_revision":2}', "line 1: this looks like the output of get -w json"],
 ])("import refuses %s", async (text, message) => {
   const { exit, err } = await importInto(new Store(), text);
   expect(exit).toBe(3);

@@ -70,9 +70,19 @@ test("member replace adds the new member as a learner if an unstarted voter woul
 });
 
 test.each([
-  ["the others have no quorum", clusterOf(3, { silent: [3] }), "2", "without it, 1 of 2 voters answer, 2 are needed"],
+  [
+    "the others have no quorum",
+    clusterOf(3, { silent: [3] }),
+    "2",
+    "without that member, 1 of 2 voters answer, 2 are needed",
+  ],
   ["only a learner is left", clusterOf(2, { learners: [2] }), "1", "it is the only voter"],
-  ["two of five are lost", clusterOf(5, { silent: [4, 5] }), "3", "without it, 2 of 4 voters answer, 3 are needed"],
+  [
+    "two of five are lost",
+    clusterOf(5, { silent: [4, 5] }),
+    "3",
+    "without that member, 2 of 4 voters answer, 3 are needed",
+  ],
   ["etcd would refuse to add a voter", clusterOf(4, { silent: [3, 4] }), "4", "etcd would refuse the new member"],
   ["the place for a learner is taken", clusterOf(3, { learners: [3] }), "2", "member 3 (m3) is one"],
   ["there is no such member", clusterOf(3), "7", "there is no member 7"],

@@ -62,7 +62,7 @@ export function checkReplacement(cluster: Survey, replacement: Replacement, need
   const silent = cluster.silent.filter(({ member }) => member.id !== old.id && !member.isLearner);
   const where = silent.map(({ member, problem }) => `${titleOf(member)} ${problem}`).join("; ");
   if (answering.length < quorumOf(count)) {
-    refuse(`this would stop the cluster: without it, ${votersText(count, answering.length)}; ${where}`);
+    refuse(`this would stop the cluster: without that member, ${votersText(count, answering.length)}; ${where}`);
   }
   if (silent.length > 0 && (needsAllVoters || answering.length < quorumOf(count + 1))) {
     refuse(`etcd would refuse the new member while ${where}; start that member, or remove it first`);

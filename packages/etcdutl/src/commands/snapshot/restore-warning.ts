@@ -10,7 +10,7 @@ export async function warnOfStaleCaches({ io }: CommandContext, file: string): P
   const { isKubernetesValue } = await import("@etcd-ts/kubernetes");
   if (!hasValue(file, isKubernetesValue)) return;
   io.err.write(
-    "Warning: this is the data of Kubernetes, and its revision goes back. API servers and controllers that keep " +
+    "Warning: this is Kubernetes data, and its revision goes back. API servers and controllers that keep " +
       "running will list objects that no longer exist. Restore with --bump-revision 1000000000 --mark-compacted, " +
       "or restart all of them.\n",
   );

@@ -69,7 +69,7 @@ export class Damage {
     if (!this.hasPeers) return adviceWithoutPeers(this.#deps.isLogWhole());
     return (
       this.#shortage() ??
-      "it repairs itself as soon as a member with a sound database leads; " +
+      "it repairs itself as soon as a member with an intact database leads; " +
         `otherwise run \`etcdctl member replace ${hexId(this.#deps.cluster.localId)}\``
     );
   }

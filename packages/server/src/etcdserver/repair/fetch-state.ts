@@ -212,7 +212,7 @@ class StateFetch {
     if (this.#shortage !== undefined) return this.#shortage;
     if (this.#transfers > 0) return "it is receiving the leader's database";
     const { leaderId, isLeader } = this.#loop;
-    const advice = "start the other members; if none of them has a sound database, restore a snapshot";
+    const advice = "start the other members; if none of them has an intact database, restore a snapshot";
     if (isLeader && this.#strandedId !== undefined)
       return `it has the longest log, and member ${hexId(this.#strandedId)} is too far behind to take it over; ${advice}`;
     if (isLeader || leaderId === 0n) return `it is waiting for a leader; ${advice}`;
