@@ -99,7 +99,7 @@ export async function measure(options: Options): Promise<void> {
     await live(`real etcdctl ${getAll}`);
     for (const line of [
       getAll,
-      "get / --grep needle",
+      "get / --grep needle --command-timeout=5m",
       "ls / -r -l",
       "export --rate=0",
       "space",
@@ -114,7 +114,9 @@ export async function measure(options: Options): Promise<void> {
   }
   if (parts.includes("cpu") || parts.includes("cluster")) {
     const realSeconds = await idleCpu(getAll, peer);
-    for (const line of [getAll, "get / --grep needle", "export", "space"].filter((each) => each.includes(only))) {
+    for (const line of [getAll, "get / --grep needle --command-timeout=5m", "export", "space"].filter((each) =>
+      each.includes(only),
+    )) {
       const seconds = await idleCpu(line, bin);
       const ratio = `${(seconds / realSeconds).toFixed(2)} times the ${realSeconds.toFixed(2)} s of etcd's get`;
       console.log(`| \`etcdctl ${line}\`, idle member | | | | ${seconds.toFixed(2)}: ${ratio} | | |`);

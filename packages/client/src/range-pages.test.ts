@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { rangePages } from "./range-pages.ts";
-import { Code, KV, RangeResponse } from "./wire/index.ts";
+import { Code, EtcdError, KV, RangeResponse } from "./wire/index.ts";
 
 const ALL = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
 const LARGEST = new Uint8Array(1.5 * 2 ** 20 - 100);
@@ -104,4 +104,17 @@ test("rangePages() asks again for a page whose time the consumer has used up", a
   };
   expect(await read(7_000)).toBe(2);
   await expect(read(0)).rejects.toBe(timeout);
+});
+
+test("rangePages() reads a later page linearizably only from a member that lacks the revision", async () => {
+  const kv = { key: Uint8Array.of(1) };
+  const answers = [{ more: true, count: 2, kvs: [kv] }, new EtcdError("FutureRevision"), { kvs: [kv] }];
+  const asked: unknown[] = [];
+  const call = async (_: unknown, { serializable = false }) => {
+    const answer = answers[asked.push(serializable) - 1];
+    if (answer instanceof Error) throw answer;
+    return RangeResponse.create(answer);
+  };
+  for await (const page of rangePages({ call } as never, ALL)) expect(page.kvs).toHaveLength(1);
+  expect(asked).toEqual([false, true, false]);
 });

@@ -6,7 +6,6 @@ import type { Client } from "./client.ts";
 import type { CallOptions } from "./options.ts";
 import { type KeyRequest, Scan } from "./range-scan.ts";
 import {
-  Code,
   type Init,
   type KeyValue,
   KV,
@@ -42,24 +41,23 @@ export async function* rangePages(
   const keysMax = request.limit !== undefined && request.limit > 0 ? request.limit : Number.POSITIVE_INFINITY;
   let first: RangeResponse | undefined;
   const read = async (part: KeyRequest) => {
-    // A later page may come from another member, which must have reached the first page's revision, so it is always
-    // linearizable.
-    const later = first && { serializable: false };
-    const page = await client.call(KV.methods.range, { ...request, ...part, ...later }, options);
+    const call = (change: Init<RangeRequest>) =>
+      client.call(KV.methods.range, { ...request, ...part, ...change }, options);
+    // A revision is the same on every member that has it, so the leader need not confirm a later page. A member that
+    // lags catches up for a linearizable read.
+    const page = await call(first ? { serializable: true } : {}).catch((error: { kind?: unknown }) =>
+      first && error.kind === "FutureRevision" ? call({ serializable: false }) : Promise.reject(error),
+    );
     first ??= page;
     return { ...page, revision: part.revision || (page.header?.revision ?? 0) };
   };
   const responseBytesMax = () => databaseBytes(client, options);
   const { key = new Uint8Array(0), rangeEnd = key, revision = 0, keysOnly = false } = request;
   const scan = new Scan<KeyValue>({ read, responseBytesMax }, { key, rangeEnd }, Math.max(revision, 0));
-  // A consumer that blocks the thread uses up the time of the next request, and keeps its response from being read.
-  const shouldRepeat = (error: unknown, heldMs: number): boolean =>
-    heldMs > (options.timeoutMs ?? Number.POSITIVE_INFINITY) / 10 &&
-    (error as { code?: unknown }).code === Code.DeadlineExceeded;
   const { minCreateRevision, maxCreateRevision, minModRevision, maxModRevision } = request;
   const isFiltered = Boolean(minCreateRevision || maxCreateRevision || minModRevision || maxModRevision);
   let keysRead = 0;
-  for await (const { kvs, next } of scan.pages({ keysOnly, keysMax, shouldRepeat })) {
+  for await (const { kvs, next } of scan.pages({ keysOnly, keysMax })) {
     const { header, count } = first as RangeResponse;
     keysRead += kvs.length;
     // A request may end before the range does. With a filter, `count` does not tell whether a key follows.

@@ -6,11 +6,17 @@
 import { prefixRangeEnd } from "./bytes.ts";
 import { isBeforeEnd, isNoEnd, type KeySpan, keyAfter, overlap } from "./key-span.ts";
 import { PageSize } from "./page-size.ts";
+import { Code } from "./wire/index.ts";
 
 /** etcd counts so many keys in about the time of a request, or of reading one key of a large page. */
 const CHEAP_COUNT = { keysMax: 10_000, perKey: 16 };
 /** A range of fewer keys needs so few requests that the size of the database is not worth another one. */
 const SHORT_RANGE_KEYS = 400;
+
+const HELD_MS = 50;
+
+const isTimeout = (error: unknown): boolean =>
+  error instanceof Error && ((error as { code?: unknown }).code === Code.DeadlineExceeded || isTimeout(error.cause));
 
 export interface KeyRequest extends KeySpan {
   /** 0 is the latest. */
@@ -46,8 +52,6 @@ export interface PagesOptions {
   readonly keysOnly: boolean;
   /** The scan stops after this many keys. */
   readonly keysMax?: number;
-  /** Decides whether a failed request is sent again. @param heldMs how long the consumer took meanwhile */
-  readonly shouldRepeat?: (error: unknown, heldMs: number) => boolean;
 }
 
 export interface Page<Kv> {
@@ -122,7 +126,7 @@ export class Scan<Kv extends Pair> {
   }
 
   /** Yields the remaining keys; at least one page. The next page is requested while the consumer has the current one. */
-  async *pages({ keysOnly, keysMax = Number.POSITIVE_INFINITY, shouldRepeat }: PagesOptions): AsyncGenerator<Page<Kv>> {
+  async *pages({ keysOnly, keysMax = Number.POSITIVE_INFINITY }: PagesOptions): AsyncGenerator<Page<Kv>> {
     const size = new PageSize();
     let keysLeft = keysMax;
     let hasAsked = false;
@@ -147,8 +151,9 @@ export class Scan<Kv extends Pair> {
       const yieldedAtMs = performance.now();
       yield page;
       const heldMs = performance.now() - yieldedAtMs;
+      // A consumer that blocks the thread uses up the time of that request, and keeps its response from being read.
       page = await coming.catch((error: unknown) =>
-        shouldRepeat?.(error, heldMs) ? readPage() : Promise.reject(error),
+        heldMs > HELD_MS && isTimeout(error) ? readPage() : Promise.reject(error),
       );
     }
     yield page;

@@ -96,11 +96,11 @@ describe("kv.getStream()", () => {
 
   it("yields all keys in growing pages at the revision of the first page", async () => {
     const { client, asked } = await stored(many);
-    const { sizes, keys } = await keysOf(client.kv.getStream("k", { prefix: true, serializable: true }));
+    const { sizes, keys } = await keysOf(client.kv.getStream("k", { prefix: true }));
     expect(keys).toEqual(many);
     expect(sizes).toEqual([40, 80, 160, 320, 400]);
     expect(asked.map(({ revision }) => revision)).toEqual([0, 100, 100, 100, 100]);
-    expect(asked.map(({ serializable }) => serializable)).toEqual([true, false, false, false, false]);
+    expect(asked.map(({ serializable }) => serializable)).toEqual([false, true, true, true, true]);
     expect(asked[1]?.key).toBe("k0039\0");
   });
 

@@ -28,5 +28,17 @@ export async function* leasedKeys(
   }
 }
 
-export const exportLines = (keys: readonly LeasedKey[]): string =>
-  keys.map(({ stored, ttl }) => exportLine(stored, ttl)).join("");
+/** A longer text is garbage that V8 collects late. */
+const PIECE_CHARS = 64 * 1024;
+
+/** Passes the lines of some keys to `write`, a few at a time. */
+export function writeExportLines(keys: readonly LeasedKey[], write: (text: string) => void): void {
+  let text = "";
+  for (const { stored, ttl } of keys) {
+    text += exportLine(stored, ttl);
+    if (text.length < PIECE_CHARS) continue;
+    write(text);
+    text = "";
+  }
+  if (text !== "") write(text);
+}

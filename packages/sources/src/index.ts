@@ -5,7 +5,7 @@
 export { isBeforeEnd, type KeyRequest, type KeySpan, keyAfter, overlap, Scan } from "@etcd-ts/client/internal";
 export { findCompaction } from "./compaction.ts";
 export { comparedKeys, eachKey, pairedKeys } from "./compare.ts";
-export { exportLines, type LeasedKey, leasedKeys } from "./export.ts";
+export { type LeasedKey, leasedKeys, writeExportLines } from "./export.ts";
 export {
   changeOf,
   eachChange,

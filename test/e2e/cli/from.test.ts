@@ -211,6 +211,7 @@ it("a user who may not take a snapshot gets the long history of the keys that th
     code: 1,
     stderr: 'Error: "/app/cx" has not existed since the last compaction\n',
   });
+  expect(await out("space /app/c --user=app:a")).toMatch(/100% +1 +\/app\/c/);
   // An export must never be a silent part of its range.
   expect(await ctl("export --prefix /app/ --user=app:a")).toMatchObject({ code: 1, stdout: "" });
 });

@@ -64,3 +64,12 @@ it.each([
   while (seen.length < expected.length) await client.call(KV.methods.range, {});
   expect(seen).toEqual(expected);
 });
+
+it("throttled() pauses after a small page for what it has cost the member, not for the time on the network", async () => {
+  const page = (revision: number, bytes: number) => ({
+    ...range(revision),
+    kvs: [{ key: Buffer.of(1), value: Buffer.alloc(bytes) }],
+  });
+  const pauses = await pausesBefore([page(5, 100), page(6, 2e6), page(7, 0)]);
+  expect(pauses.map(Math.round)).toEqual([0, 4, 190]);
+});

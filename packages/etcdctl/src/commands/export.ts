@@ -1,5 +1,5 @@
 import { badArgs, flag, HeldOutput, startProgress } from "@etcd-ts/cli";
-import { exportLines, leasedKeys, type StateSource } from "@etcd-ts/sources";
+import { leasedKeys, type StateSource, writeExportLines } from "@etcd-ts/sources";
 import { keyCountText, keyRange, listableRange } from "../args/keys.ts";
 import { currentHeader } from "../bulk/current-header.ts";
 import { Rate } from "../bulk/rate.ts";
@@ -47,7 +47,7 @@ export const exportKeys = () =>
         try {
           for await (const page of leasedKeys(source, range, wanted)) {
             await rate.wait(page.keys.length);
-            out.write(exportLines(page.keys));
+            writeExportLines(page.keys, (text) => out.write(text));
             revision = page.revision;
             count += page.keys.length;
             progress.update(`Read ${keyCountText(count)}`);

@@ -120,9 +120,9 @@ export const get = () =>
         return printResultHint(context, await printAtOnce());
       }
       const call: Client["call"] = async (method, page, given) => {
-        // Pages are linearizable by default, but --consistency=s must work on a learner and without a quorum.
+        // --consistency=s must work on a learner and without a quorum, so no page may be linearizable.
         if (method.path !== Maintenance.methods.status.path) {
-          return client.call(method, { ...page, serializable: request.serializable }, given);
+          return client.call(method, request.serializable ? { ...page, serializable: true } : page, given);
         }
         // The size of the database only allows larger pages. A refusal must not be logged.
         await using probe = await context.connect({ isProbe: true });

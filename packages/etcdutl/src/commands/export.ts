@@ -1,7 +1,7 @@
 import fs from "node:fs";
 import { badArgs, flag, momentFlags, revisionFlag, toBytes } from "@etcd-ts/cli";
 import { withPathInError } from "@etcd-ts/server/storage";
-import { exportLines, leasedKeys, onlyKey, prefixSpan, selectionOf } from "@etcd-ts/sources";
+import { leasedKeys, onlyKey, prefixSpan, selectionOf, writeExportLines } from "@etcd-ts/sources";
 import { command } from "../context.ts";
 import { withSource } from "../sources/open.ts";
 
@@ -31,10 +31,11 @@ export const exportKeys = () =>
       await withSource(context, selectionOf(flags, location), { scope, use: "state" }, async (source) => {
         const descriptor = path === "" ? undefined : withPathInError({ path }, () => fs.openSync(path, "wx", 0o600));
         try {
-          for await (const { keys } of leasedKeys(source, scope, 0)) {
-            if (descriptor === undefined) io.out.write(exportLines(keys));
-            else withPathInError({ path }, () => fs.writeFileSync(descriptor, exportLines(keys)));
-          }
+          const write = (text: string): void =>
+            descriptor === undefined
+              ? io.out.write(text)
+              : withPathInError({ path }, () => fs.writeFileSync(descriptor, text));
+          for await (const { keys } of leasedKeys(source, scope, 0)) writeExportLines(keys, write);
         } catch (error) {
           if (descriptor !== undefined) fs.rmSync(path);
           throw error;

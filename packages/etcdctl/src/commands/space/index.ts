@@ -16,10 +16,10 @@ import {
   toBytes,
 } from "@etcd-ts/cli";
 import { type KeySource, Scan, type Selection } from "@etcd-ts/sources";
-import { type CommandContext, command } from "../../context.ts";
+import { type CommandContext, type Connected, command } from "../../context.ts";
 import { prefixRange } from "../../args/keys.ts";
 import { type MemberStatus, memberStatuses } from "../../cluster/members.ts";
-import { isTransient } from "../../errors.ts";
+import { isDenied, isTransient } from "../../errors.ts";
 import { memberKeys } from "../../sources/cluster-keys.ts";
 import { fromFlags, selectedSource } from "../../sources/flags.ts";
 import { openStored } from "../../sources/stored.ts";
@@ -90,24 +90,33 @@ export const space = () =>
         return { printer, endpoint: name, dbSize: sizeBytes, dbSizeInUse: inUseBytes, sums: await sumsOf(source, 0) };
       };
       const measureCluster = async () => {
-        await using connected = await context.connect();
+        // The status is refused to a user without the role root, so failed attempts are not logged.
+        await using connected = await context.connect({ isProbe: true });
         const { client, printer } = connected;
         printer.require("report");
         const revision = Math.max(flags.number("rev"), 0);
-        return await firstSuccess(await memberStatuses(context, connected, client.endpoints), async (member) => {
-          const { endpoint, status } = member;
-          await using reader = await context.connect({ endpoints: [endpoint] });
-          const keys = memberKeys(
-            { ...reader, timeoutMs: PAGE_TIMEOUT_MS },
-            { serializable: true, throttledBy: io.now },
-          );
+        const measure = async (reader: Connected, endpoint: string, status?: MemberStatus["status"]) => {
+          const options = { serializable: true, throttledBy: io.now };
+          const keys = memberKeys({ ...reader, timeoutMs: PAGE_TIMEOUT_MS }, options);
           const source: KeySource = {
             // Without --rev, each page is read at the latest revision, because that of the first could be compacted.
             read: (request) => keys.read({ ...request, revision }),
-            responseBytesMax: async () => status.dbSizeInUse || status.dbSize,
+            responseBytesMax: async () => status?.dbSizeInUse || status?.dbSize,
           };
-          const { dbSize, dbSizeInUse } = status;
-          return { printer, endpoint, dbSize, dbSizeInUse, sums: await sumsOf(source, revision) };
+          const sums = await sumsOf(source, revision);
+          return { printer, endpoint, dbSize: status?.dbSize, dbSizeInUse: status?.dbSizeInUse, sums };
+        };
+        const members = await memberStatuses(context, connected, client.endpoints).catch((error: unknown) =>
+          isDenied(error) ? undefined : Promise.reject(error),
+        );
+        if (!members) {
+          const measured = await measure(connected, client.endpoints.join(","));
+          io.err.write("The size of the database is not shown, because the member tells it only to the role root.\n");
+          return measured;
+        }
+        return await firstSuccess(members, async ({ endpoint, status }) => {
+          await using reader = await context.connect({ endpoints: [endpoint] });
+          return await measure(reader, endpoint, status);
         });
       };
       const { printer, endpoint, dbSize, dbSizeInUse, sums } = await (selection
