@@ -96,7 +96,7 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await shows(view.preview, "151 keys:- /app/old/100");
     await etcd.put({ "/app/old/100": "theirs", "/app/old/late": "theirs" });
     await click("Delete these keys");
-    await shows(view.preview, "/app/old/100: skipped, because another client has changed it");
+    await shows(view.preview, "Left 2 keys that others have written since the preview: /app/old/100, /app/old/late");
     await shows(changes, "Deleted 150 keys under /app/old/");
     expect(await keys()).toBe("/app/old/100\ntheirs\n/app/old/late\ntheirs\n/app/older\nkept\n");
 
@@ -105,7 +105,7 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     const { header } = JSON.parse(await etcd.ctl("del", "/app/old/late", "-w", "json"));
     await etcd.ctl("compaction", `${header.revision}`);
     await click("Undo");
-    await shows(changes, "except 1 key whose lease has ended");
+    await shows(changes, "skipped 1 key whose lease has ended");
     expect(await keys()).toBe(before);
     await click("Restore without a lease");
     await shows(changes, "Undone");

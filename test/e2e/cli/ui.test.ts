@@ -4,7 +4,7 @@ import fs from "node:fs";
 import http from "node:http";
 import { gzipSync } from "node:zlib";
 import { describe, expect, test } from "vitest";
-import { httpRequest, must, run } from "../harness/processes.ts";
+import { httpRequest, must, run, until } from "../harness/processes.ts";
 import { hasBrowser, openPage, shows, startMember, startUi } from "../harness/web-page.ts";
 
 const HTML = `<img src=x onerror=document.title='run'><script>document.title='run'</script>`;
@@ -105,7 +105,10 @@ test("ui --write obeys the guard of a context", async () => {
     expect([code, stderr]).toEqual([1, expect.stringMatching(refusal)]);
     await using _reading = await startUi(etcd.folder, `--context=${name}`);
   }
-  await using _writing = await startUi(etcd.folder, "--write", "--context=prod", "--confirm=prod");
+  await using writing = await startUi(etcd.folder, "--write", "--context=prod", "--confirm=prod");
+  expect(JSON.parse((await writing.call("about", {})).text).cluster).toBe(`prod (${etcd.member.endpoint})`);
+  await using elsewhere = await startUi(etcd.folder, "--context=prod", `--endpoints=${etcd.member.endpoint}`);
+  expect(JSON.parse((await elsewhere.call("about", {})).text).cluster).toBe(etcd.member.endpoint);
 });
 
 describe.skipIf(!hasBrowser)("in a browser", () => {
@@ -254,6 +257,19 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await page.evaluate(`fetch("${ui.url}api/put", ${request}).then(() => {}, () => {})`);
     expect(await etcd.ctl("get", "bin")).not.toContain("foreign");
     expect((await ui.call("put", JSON.parse(body))).text).toBe("true");
+  });
+
+  test("without a quorum, the page shows one member's keys and says so", async () => {
+    await using etcd = await startMember();
+    await etcd.put({ "/a": "kept" });
+    await etcd.ctl("member", "add", "absent", "--peer-urls=http://127.0.0.1:1");
+    await until("the leader has stepped down", async () =>
+      (await etcd.ctl("endpoint", "status", "-w", "fields")).includes('"Leader" : 0\n'),
+    );
+    await using ui = await startUi(etcd.folder, `--endpoints=${etcd.member.endpoint}`, "--command-timeout=2s");
+    await using view = await openPage(ui.url);
+    await shows(view.page.getByRole("banner"), /the quorum is lost.*may be out of date/);
+    await shows(view.page.getByRole("row"), "kept");
   });
 
   test("a user of two prefixes browses them, and each failure has its sentence", async () => {

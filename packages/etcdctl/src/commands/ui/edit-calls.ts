@@ -43,9 +43,9 @@ export function editCalls(writing: Writing, log: UndoLog) {
 
     async undo({ id, detaches = false }: { readonly id: number; readonly detaches?: boolean }) {
       writing.requireWrite();
-      const { title, question } = await log.undo(id, detaches);
+      const { title, question, note } = await log.undo(id, detaches);
       if (question === undefined) writing.log(`Undone: ${title}.\n`);
-      return { question };
+      return { question, note };
     },
 
     /** Keeps the lease. Returns false if the key has changed since `modRevision`, which is 0 for a new key. */

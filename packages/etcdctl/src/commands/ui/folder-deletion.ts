@@ -21,6 +21,7 @@ export interface FolderDeletion {
 }
 
 const LISTED_KEYS = 200;
+const NAMED_KEYS = 10;
 
 function prefixOf(writing: Writing, { key }: FolderDeletion): Uint8Array {
   const prefix = keyOf(key);
@@ -44,38 +45,56 @@ export async function previewFolderDeletion(writing: Writing, request: FolderDel
   };
 }
 
-/** Returns the keys of a file that pass a test of their names, with their saved states or as deletions. */
-function wantedOf(saved: KeyFile, isDeletion: boolean, keeps: (key: Uint8Array) => boolean = () => true): WantedState {
+/** Returns the keys of a file with their saved states, or as deletions. */
+function wantedOf(saved: KeyFile, isDeletion: boolean): WantedState {
   return {
     // A new one each time: the page never continues an earlier run.
     id: randomUUID(),
     readableKey: saved.readableKey,
     *groups() {
-      for (const group of saved.groups()) {
-        const kept = group.filter(({ key }) => keeps(key));
-        if (kept.length > 0) yield isDeletion ? kept.map(({ key }) => ({ key, state: undefined })) : kept;
-      }
+      for (const group of saved.groups())
+        yield isDeletion ? group.map(({ key }) => ({ key, state: undefined })) : group;
     },
     undoText: async () => "",
   };
 }
 
-/** Counts the missing keys whose leases have ended. */
-async function countExpired(connected: Connected, saved: KeyFile): Promise<number> {
-  const ended = new Map<bigint, boolean>();
-  let count = 0;
-  for (const group of saved.groups()) {
-    const keys: Uint8Array[] = [];
-    for (const { key, state: { lease = 0n } = {} } of group) {
-      if (!ended.has(lease)) ended.set(lease, await hasEnded(connected, lease));
-      if (ended.get(lease)) keys.push(key);
+/** Saves the keys that have not changed since a revision, and returns the first of the others, with their number. */
+async function saveUnchanged(connected: Connected, prefix: Uint8Array, revision: number, saved: KeyFile) {
+  const spared = { count: 0, names: [] as string[] };
+  async function* unchanged() {
+    for await (const { keys } of leasedKeys(memberKeys(connected), prefixRange(prefix), 0)) {
+      for (const { stored } of keys) {
+        if (stored.modRevision > revision && spared.count++ < NAMED_KEYS) spared.names.push(keyText(stored.key));
+      }
+      yield { keys: keys.filter(({ stored }) => stored.modRevision <= revision) };
     }
-    count += (await new Transactions(connected).read(keys, 0)).filter((stored) => !stored).length;
   }
-  return count;
+  await saved.copy(unchanged());
+  return spared;
 }
 
-/** `undoable` is set if a key may have been deleted, even if the run has failed. @param revision that of the preview */
+/** Counts the saved keys that are not back: those whose leases have ended, and those with another value. */
+async function countUnrestored(connected: Connected, saved: KeyFile) {
+  const ended = new Map<bigint, boolean>();
+  const counts = { expired: 0, replaced: 0 };
+  for (const group of saved.groups()) {
+    const stored = await new Transactions(connected).read(
+      group.map(({ key }) => key),
+      0,
+    );
+    for (const [at, { state: { lease = 0n, value = Uint8Array.of() } = {} }] of group.entries()) {
+      const now = stored[at];
+      if (!now && !ended.has(lease)) ended.set(lease, await hasEnded(connected, lease));
+      if (!now && ended.get(lease)) counts.expired++;
+      // A controller updates its objects at once.
+      if (now && !isKubernetes(now) && Buffer.compare(now.value, value) !== 0) counts.replaced++;
+    }
+  }
+  return counts;
+}
+
+/** A run that has failed may have deleted keys too. @param revision that of the preview */
 export async function deleteFolder(
   writing: Writing,
   request: FolderDeletion,
@@ -92,11 +111,17 @@ export async function deleteFolder(
       return makeChanges(context, connected, wanted(connected, report), { ...CHANGE_DEFAULTS, ...options });
     });
   const saved = new KeyFile();
-  await saved.copy(leasedKeys(memberKeys(shared), prefixRange(prefix), revision)).catch((error: unknown) => {
+  const spared = await saveUnchanged(shared, prefix, revision, saved).catch((error: unknown) => {
     saved[Symbol.dispose]();
     throw error;
   });
-  const outcome = await run(() => wantedOf(saved, true), { unchangedSince: revision });
+  const nothing = { out: "", err: "", changed: 0, isDone: true };
+  let outcome = saved.count === 0 ? nothing : await run(() => wantedOf(saved, true), { unchangedSince: revision });
+  if (spared.count > 0) {
+    const names = `${spared.names.join(", ")}${spared.count > NAMED_KEYS ? ", …" : ""}`;
+    const err = `${outcome.err}Left ${keyCountText(spared.count)} that others have written since the preview: ${names}`;
+    outcome = { ...outcome, err, isDone: false };
+  }
 
   async function undo(detaches: boolean) {
     const { encryption } = writing.options;
@@ -104,10 +129,12 @@ export async function deleteFolder(
       withChecks(connected, wantedOf(saved, false), { prefix: undefined, excluded: [], encryption, report });
     const { isDone, err } = await run(restored, { keepsExisting: true, endedLeases: detaches ? "detach" : "skip" });
     if (!isDone) throw new Error(err.trim().replace(/^Error: /m, ""));
-    const expired = detaches ? 0 : await countExpired(shared, saved);
-    if (expired === 0) return {};
+    const { expired, replaced } = await countUnrestored(shared, saved);
+    const note =
+      replaced > 0 ? `Left ${keyCountText(replaced)} that others have written since the deletion.` : undefined;
+    if (expired === 0) return { note };
     const left = `${keyCountText(expired)} whose lease has ended`;
-    return { question: `All keys are back, except ${left}. Without a lease, a key will never expire.` };
+    return { question: `The undo has skipped ${left}. Without a lease, a key will never expire.` };
   }
   const title = `Deleted ${keyCountText(outcome.changed)} under ${keyText(prefix)}`;
   return { outcome, undoable: { title, undo, [Symbol.dispose]: () => saved[Symbol.dispose]() } };

@@ -20,9 +20,12 @@ const RECENT = { revisions: 2_000, revisionsIfSmall: 10_000, smallBytes: 64 << 2
 /** A user who may read only some keys may be granted more. */
 const PERMISSIONS_MS = 5_000;
 
-/** Names the cluster that a command reaches. */
-export const clusterTitle = ({ savedContext, flags }: CommandContext): string =>
-  savedContext()?.title ?? (flags.string("discovery-srv") || flags.list("endpoints").join(", "));
+/** Names the cluster that a command reaches. With other endpoints than its own, a context's name would mislead. */
+export function clusterTitle({ savedContext, flags }: CommandContext): string {
+  const active = savedContext();
+  if (active?.hasOwnEndpoints) return active.title;
+  return flags.string("discovery-srv") || flags.list("endpoints").join(", ");
+}
 
 export class LiveSource implements Shown {
   readonly title: string;

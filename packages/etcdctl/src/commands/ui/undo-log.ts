@@ -4,6 +4,8 @@ const KEPT = 20;
 export interface Undone {
   /** Undefined once the change is undone. Otherwise the user must first agree to a key without its lease. */
   readonly question?: string;
+  /** What the undo has left as it is. */
+  readonly note?: string | undefined;
 }
 
 export interface Undoable extends Partial<Disposable> {

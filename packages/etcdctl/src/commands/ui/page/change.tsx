@@ -38,7 +38,7 @@ export function Change({ edit, verb, note, onDone, onBack, back = "Cancel" }: Pr
       <Problem text={plan?.question} />
       <Problem text={problem} />
       <div class="buttons">
-        {plan && !plan.isEmpty && (
+        {plan && !plan.isEmpty && !problem && (
           <Button
             kind={edit.action.startsWith("delete") ? "danger" : "primary"}
             isDisabled={isBusy}
@@ -47,6 +47,7 @@ export function Change({ edit, verb, note, onDone, onBack, back = "Cancel" }: Pr
             {plan.question ? "Create it without a lease" : typeof verb === "string" ? verb : verb(plan)}
           </Button>
         )}
+        {problem && <Button onClick={() => run(async () => loaded.reload())}>New preview</Button>}
         <Button onClick={onBack}>{back}</Button>
         <span class="faint">This writes to {cluster}.</span>
       </div>

@@ -25,9 +25,9 @@ export function UndoBar() {
 
 function Entry({ entry: { id, title, timeMs, isUndone } }: { entry: Answer<"edits">[number] }) {
   const { isBusy, problem, run } = useAction();
-  const [question, setQuestion] = useState<string>();
+  const [{ question, note }, setAnswer] = useState<{ question?: string | undefined; note?: string | undefined }>({});
   const undo = (detaches: boolean) => () =>
-    run(async () => setQuestion((await call("undo", { id, detaches }).finally(renewAll)).question));
+    run(async () => setAnswer(await call("undo", { id, detaches }).finally(renewAll)));
   return (
     <div>
       <div class="buttons">
@@ -38,9 +38,9 @@ function Entry({ entry: { id, title, timeMs, isUndone } }: { entry: Answer<"edit
             {question ? "Restore without a lease" : "Undo"}
           </Button>
         )}
-        {question && <Button onClick={() => setQuestion(undefined)}>Leave it</Button>}
+        {question && <Button onClick={() => setAnswer({})}>Leave it</Button>}
       </div>
-      <Problem text={question ?? problem} />
+      <Problem text={problem ?? question ?? note} />
     </div>
   );
 }
