@@ -111,7 +111,7 @@ export function completionCommand<Context extends { readonly flags: Flags; reado
 
 const scripts: Readonly<Record<Shell, (program: string, request: string) => string>> = {
   bash: (program, request) => `_${program}() {
-  local line word head next i last=-1 words=() lines=()
+  local line word head next i last=-1 words=() lines=() run=()
   # Bash splits words at ':' and '=', and keeps their quotes; ${program} needs the words of the command.
   local rest=\${COMP_LINE:-\${COMP_WORDS[*]}}
   rest=\${rest:0:\${COMP_POINT:-\${#rest}}}
@@ -126,7 +126,16 @@ const scripts: Readonly<Record<Shell, (program: string, request: string) => stri
   word=\${words[last]}
   word=\${word%"\${2-$word}"}
   words+=("$word")
+  local variable='^([^$]*)[$][{]?([A-Za-z_][A-Za-z0-9_]*)[}]?([^$]*)$'
   for i in "\${!words[@]}"; do
+    # The finished words get their home folder and one plain variable. Nothing is evaluated, so nothing is run.
+    if ((i < last)) && [[ \${words[i]} != *[\\'\\\\]* ]]; then
+      [[ \${words[i]} == '~/'* ]] && words[i]=$HOME\${words[i]:1}
+      if [[ \${words[i]} =~ $variable ]]; then
+        line=\${BASH_REMATCH[2]}
+        words[i]=\${BASH_REMATCH[1]}\${!line-}\${BASH_REMATCH[3]}
+      fi
+    fi
     case \${words[i]} in
       \\'*) words[i]=\${words[i]//\\'/} ;;
       \\"* | *=\\"*\\") words[i]=\${words[i]//\\"/} ;;
@@ -135,7 +144,11 @@ const scripts: Readonly<Record<Shell, (program: string, request: string) => stri
     esac
   done
   head=\${words[last + 1]}
-  while IFS= read -r line; do lines+=("$line"); done < <("\${COMP_WORDS[0]}" ${request} "\${words[@]:1:last}" 2>/dev/null)
+  run=("\${words[0]}")
+  # An alias may name the program and its flags.
+  line=$(alias -- "\${words[0]}" 2>/dev/null) && line=\${line#*=\\'} && read -ra run <<<"\${line%\\'}"
+  [[ \${run[0]} == '~/'* ]] && run[0]=$HOME\${run[0]:1}
+  while IFS= read -r line; do lines+=("$line"); done < <("\${run[0]}" ${request} "\${run[@]:1}" "\${words[@]:1:last}" 2>/dev/null)
   COMPREPLY=()
   for ((i = 0; i < \${#lines[@]} - 1; i++)); do
     line=\${lines[i]%%$'\\t'*}

@@ -161,7 +161,11 @@ it.skipIf(!hasScript)("bash completes keys with spaces and colons, at the endpoi
   await bash.answer(/ready> [\s\S]*ready> /, `${get} /app/a\\ \t\t\n`);
   await bash.answer(/of \/app\/a b\/c d\n.*ready> /, `${get} a:\t\n`);
   await bash.answer(/of a:b:c\n.*ready> /, `${get} :\t\n`);
-  await bash.answer(/of :x\n.*ready> /, "exit\n");
+  const setUp = `HOME=${ourBin} AT=${member.clientUrl}; alias e="etcdctl --endpoints=$AT"; complete -F _etcdctl e; echo set$?`;
+  await bash.answer(/of :x\n.*ready> /, `${setUp}\n`);
+  await bash.answer(/set0\n.*ready> /, "~/etcdctl get --endpoints $AT a:\t\n");
+  await bash.answer(/set0\n[\s\S]*of a:b:c\n.*ready> /, "e get :\t\n");
+  await bash.answer(/set0\n[\s\S]*of :x\n.*ready> /, "exit\n");
   expect(await bash.end()).toBe(0);
 });
 
@@ -206,7 +210,7 @@ it.each([
   expect([resumed.code, await text("/edit/c"), (await stored("/edit/c"))?.lease]).toEqual([
     0,
     "mine",
-    hasEnded ? 0n : 32n,
+    hasEnded || left === "theirs" ? 0n : 32n,
   ]);
   expect(resumed.stderr.includes("has ended. Without a lease, the key will never expire.")).toBe(hasEnded);
   for (const name of drafts()) fs.rmSync(path.join(folder.path, name), { recursive: true });
