@@ -159,6 +159,9 @@ export function DeletionDetail({ revision, address }: { revision: number; addres
               ))}
             </tbody>
           </table>
+          {entry.keys.some(({ isEssential }) => !isEssential) && (
+            <p class="faint">Keys with a grey state are not counted, because Kubernetes makes such objects again.</p>
+          )}
           {entry.more > 0 && (
             <p class="changed">{keysText(entry.more)} more are not listed. "Find a deleted key" searches them.</p>
           )}
