@@ -1,11 +1,11 @@
 // `revert --namespace` and `revert --object`: brings back what is missing of a namespace or an object of Kubernetes.
-import { fromBytes, toBytes } from "@etcd-ts/cli";
+import { ERROR, ExitError, fromBytes, toBytes } from "@etcd-ts/cli";
 import { findTarget, holdsOthers, type parseObjectName, scopeOf, select } from "@etcd-ts/kubernetes";
 import type { Source } from "@etcd-ts/sources";
 import { type Deletion, findDeletions, isOpen } from "@etcd-ts/sources/deletions";
 import { prefixRange } from "../../args/keys.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
-import { withConsequence } from "../../errors.ts";
+import { errorText, withConsequence } from "../../errors.ts";
 import { explainedFailure } from "../../failure/outage.ts";
 import { clusterSource } from "../../sources/cluster.ts";
 import { revertCommand } from "./deletion-command.ts";
@@ -86,7 +86,14 @@ async function noteEarlierDeletions(
   const { cluster, prefix, namespace, selection } = objects;
   const span = prefixRange(toBytes(`${prefix}/`));
   const from = rescued.isLatest ? undefined : rescued.revision - EMPTIED_REVISIONS_MAX;
-  const { entries } = await findDeletions(source, { span, encryption, etcdPrefix: prefix, from });
+  // The keys have been read, so a damaged part of a backup must not stop their rescue.
+  const { entries } = await findDeletions(source, { span, encryption, etcdPrefix: prefix, from }).catch(
+    (error: unknown) => {
+      if (error instanceof ExitError && error.exitCode !== ERROR) throw error;
+      report(`Warning: cannot tell whether objects were deleted before their namespace: ${errorText(error)}`);
+      return { entries: [] };
+    },
+  );
   const isLost = ({ key, state, isEssential, ...place }: Deletion["keys"][number]): boolean =>
     isEssential &&
     place.namespace === namespace &&
