@@ -130,6 +130,16 @@ it("a key that was made again is left alone until --replace names it", async () 
   expect(await client.get("/app/a").string()).toBe("old");
 });
 
+it("keys whose lease lives on were lost by accident, but a lock is never restored", async () => {
+  const { id } = await client.lease.grant(600);
+  for (const key of ["/meta/a", "/meta/b", `/meta/lock/${id.toString(16)}`])
+    await client.kv.put(key, "", { lease: id });
+  await client.kv.delete("/meta/", { prefix: true });
+  expect(await entries("/meta/")).toMatchObject([{ keys: [{ key: "/meta/a" }, { key: "/meta/b" }] }]);
+  await client.lease.revoke(id);
+  expect(await entries("/meta/")).toEqual([]);
+});
+
 it("a running backup logs a mass deletion with the command that lists it", async () => {
   await using other = new Backup([at("second")], env);
   await other.logs("saved the base");

@@ -84,6 +84,11 @@ const rows: readonly Row[] = [
     stdin: "\n\n\n",
   }),
   row(["history", "k"], past.answers, "revision 2: PUT 1 byte\n  + 1\n", { calls: ["Range", "Range"] }),
+  row(["deletions"], past.answers, "", {
+    watch: past.watch,
+    calls: ["Range", "Range", "Range", "Range", "Watch"],
+    err: "No accident with missing keys was found in these revisions.\nSearched the cluster's history, revisions 2 to 2.\n",
+  }),
   row(["revert", "k", "--rev=2"], past.answers, "0 keys put, 0 keys deleted\n", { calls: ["Range", "Range", "Range"] }),
   row(["export"], past.answers, '{"key":"k","value":"1"}\n', { calls: ["Range", "Range"] }),
   row(["import", exported], past.answers, "0 keys put, 0 keys deleted\n", { calls: ["Range", "Txn"] }),

@@ -40,6 +40,11 @@ function isTransient({ resource }: Place, object: KubernetesObject | undefined):
   // The controller makes these again for a Service with a selector.
   if (resource === "endpoints")
     return textAt(object, "metadata", "labels", "endpoints.kubernetes.io/managed-by") !== "";
+  if (resource === "endpointslices")
+    return textAt(object, "metadata", "labels", "endpointslice.kubernetes.io/managed-by").endsWith(".k8s.io");
+  // The API server keeps one for each version of a CustomResourceDefinition.
+  if (resource === "apiservices")
+    return textAt(object, "metadata", "labels", "kube-aggregator.kubernetes.io/automanaged") !== "";
   // Its driver has destroyed the disk first.
   const isReclaimed = phase === "Released" && textAt(object, "spec", "persistentVolumeReclaimPolicy") === "Delete";
   return resource === "persistentvolumes" && isReclaimed;

@@ -8,7 +8,7 @@ import { storedObject } from "../object.ts";
 import { fieldAt, isObject, jsonText, type KubernetesObject, listAt, textAt } from "../values.ts";
 
 /** The resources of which the checks read more than the metadata. */
-const KEPT_WHOLE = new Set(["ipaddresses", "persistentvolumeclaims", "persistentvolumes", "services"]);
+const KEPT_WHOLE = new Set(["ipaddresses", "namespaces", "persistentvolumeclaims", "persistentvolumes", "services"]);
 
 export interface Stored {
   readonly key: string;
@@ -39,9 +39,9 @@ export function describe(key: string, place: Place, value: Uint8Array, encryptio
   if (plain && !object) return undefined;
   const { apiVersion: _, kind: _kind, metadata, status: _status, ...settings } = object ?? {};
   const given = fieldAt(metadata, "annotations");
-  // Controllers count their rollouts in annotations.
+  // Controllers count their rollouts in annotations, and kubectl keeps a copy of the object there.
   const annotations = Object.entries(isObject(given) ? given : {}).filter(
-    ([name]) => !/^(deployment|deprecated)\./.test(name),
+    ([name]) => !/^(deployment|deprecated|kubectl)\./.test(name),
   );
   const content = object ? jsonText([settings, fieldAt(metadata, "labels") ?? null, annotations]) : value;
   return {

@@ -1,7 +1,7 @@
 // Compares the objects that a rescue should bring back with those that the cluster has.
 import { keyOf, type Place, placeText, shortName } from "../keys.ts";
 import { groupOf } from "../kinds.ts";
-import { textAt } from "../values.ts";
+import { fieldAt, textAt } from "../values.ts";
 import type { Cluster } from "./cluster.ts";
 import { isNamespace } from "./moment.ts";
 import { holdsOthers } from "./select.ts";
@@ -44,6 +44,14 @@ export const isAlwaysRecreated = (place: Place): boolean =>
   ["endpoints", "leases"].includes(place.resource) ||
   ["configmaps/kube-root-ca.crt", "serviceaccounts/default"].includes(shortName(place));
 
+/** Returns whether an object has all labels and annotations of another, such as the Pod security level of a Namespace. */
+const hasMarksOf = (old: Stored, now: Stored | undefined): boolean =>
+  ["labels", "annotations"].every((field) =>
+    Object.entries(fieldAt(old.object, "metadata", field) ?? {}).every(
+      ([name, value]) => name.startsWith("kubectl.") || fieldAt(now?.object, "metadata", field, name) === value,
+    ),
+  );
+
 export async function judge(cluster: Cluster, judging: Judging): Promise<Judged[]> {
   const { objects, isWritten, isDryRun, exact, sourceRevision } = judging;
   const existing = new Map((await cluster.objects(objects.map(({ key }) => key))).map((each) => [each.key, each]));
@@ -79,7 +87,8 @@ export async function judge(cluster: Cluster, judging: Judging): Promise<Judged[
   for (const old of objects) {
     const { key, place } = old;
     const result = resultOf(old);
-    const isEquivalent = existing.get(key)?.content === old.content || isNamespace(place);
+    const isEquivalent =
+      existing.get(key)?.content === old.content || (isNamespace(place) && hasMarksOf(old, existing.get(key)));
     // The default ServiceAccount is made again, but without what was added to it, such as a pull secret.
     const isRecreated = isAlwaysRecreated(place) && (place.resource !== "serviceaccounts" || !old.hasSettings);
     const isFulfilled =

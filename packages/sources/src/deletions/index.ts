@@ -13,6 +13,8 @@ export interface DeletedKey {
   readonly state: "missing" | "replaced" | "restored" | "terminating";
   /** False for what Kubernetes makes again by itself, such as a Pod. */
   readonly isEssential: boolean;
+  /** A Kubernetes object that could not be decrypted. Its owner is unknown, so it may belong to another entry. */
+  readonly isEncrypted: boolean;
   /** Of a Kubernetes object: its namespace, or its own name if it is one. */
   readonly namespace: string | undefined;
 }
@@ -61,6 +63,17 @@ export interface Deletions {
   readonly routineKeys: number;
   /** The parts of the source that were examined, newest first. */
   readonly parts: readonly Source[];
+}
+
+/** Returns a warning if encrypted objects are missing, which may have been sorted into the wrong entries. */
+export function encryptionWarning(entries: readonly Deletion[]): string | undefined {
+  const { length } = entries.flatMap(({ keys }) =>
+    keys.filter(({ isEncrypted, state }) => isEncrypted && state === "missing"),
+  );
+  const cure = "run etcdctl deletions with --encryption-config to see which deletion they belong to";
+  return length > 0
+    ? `Warning: ${length} of the deleted Kubernetes objects cannot be decrypted, so their owners are unknown: ${cure}`
+    : undefined;
 }
 
 /** Returns whether a key of the deletion is still missing, or was replaced. */
@@ -232,6 +245,7 @@ function entryOf({ members, timeMs, ...rest }: Draft, last: number): Omit<Deleti
       key: toBytes(key),
       stateRevision,
       isEssential,
+      isEncrypted: object?.uid === "",
       namespace,
       state: Number.isFinite(revision) ? state : "terminating",
     };

@@ -12,8 +12,8 @@ export interface Deleted {
   readonly createRevision: number;
   readonly modRevision: number;
   readonly lease: bigint;
-  /** An event, or all keys of the revision had one lease, as when that expires or a lock is released. */
-  readonly isExpired: boolean;
+  /** Known to be routine: an event, a lock, a key whose lease has ended, or a substitute that has made way for the original. */
+  isExpired: boolean;
   readonly object: ObjectFacts | undefined;
   /** The UID of an object, or else a digest of the value. */
   readonly identity: string;
@@ -31,6 +31,11 @@ export interface ScanOptions {
 }
 
 const OPEN_MAX = 8;
+/** Of the deletions of several keys with one lease, this many of the latest are checked. */
+const LEASES_ASKED_MAX = 200;
+
+/** The key of a lock or an election ends with its lease. Its owner may have moved on, and would never delete it. */
+const isLock = ({ key, lease }: Deleted): boolean => lease !== 0n && key.endsWith(`/${lease.toString(16)}`);
 
 const identityOf = (value: Uint8Array, object: ObjectFacts | undefined): string =>
   object?.uid || createHash("md5").update(value).digest("base64");
@@ -43,6 +48,8 @@ class Recorder {
   readonly #terminating = new Map<string, Deleted>();
   /** The deletions of the current revision. */
   readonly #revision: Deleted[] = [];
+  /** Deletions of several keys with one lease. They are no expiry if the lease still exists. */
+  readonly sharingLease: Deleted[][] = [];
   routineCount = 0;
 
   constructor(options: ScanOptions) {
@@ -60,7 +67,7 @@ class Recorder {
       if (!open && !mayLinger) return;
       const now = await this.#record(key, change, stored);
       if (mayLinger && now.object?.markedMs !== undefined) this.#terminating.set(key, now);
-      else this.#terminating.delete(key);
+      else this.#takeBack(now);
       if (open) this.#settle(open, now);
       return;
     }
@@ -87,7 +94,16 @@ class Recorder {
     };
   }
 
+  /** Notes that an object that was terminating no longer is. */
+  #takeBack({ key, revision }: Deleted): void {
+    const marked = this.#terminating.get(key);
+    this.#terminating.delete(key);
+    if (marked) this.all.push({ ...marked, revision, state: "restored", backRevision: revision });
+  }
+
   #settle(open: readonly Deleted[], now: Deleted): void {
+    const original = open.findIndex(({ identity }) => identity === now.identity);
+    for (const each of original < 0 || !now.object ? [] : open.slice(original + 1)) each.isExpired = true;
     for (const each of open) {
       each.state = each.identity === now.identity ? "restored" : "replaced";
       each.recreatedRevision = now.createRevision;
@@ -103,11 +119,17 @@ class Recorder {
     const { keepsRoutine, objects } = this.#options;
     const lease = this.#revision[0]?.lease;
     const isExpired = lease !== 0n && this.#revision.every((each) => each.lease === lease);
-    for (const found of this.#revision.splice(0)) {
-      const isRoutine = isExpired || (found.object !== undefined && objects.isNeverRestored(found.object));
-      if (isRoutine) this.routineCount++;
-      if (isRoutine && !keepsRoutine) continue;
-      const deleted = { ...found, isExpired: isRoutine };
+    const isAlwaysRoutine = (each: Deleted): boolean =>
+      isLock(each) || (each.object !== undefined && objects.isNeverRestored(each.object));
+    const doubtful = isExpired ? this.#revision.filter((each) => !isAlwaysRoutine(each)) : [];
+    const isDoubtful = doubtful.length > 1;
+    if (isDoubtful && this.sharingLease.push(doubtful) > LEASES_ASKED_MAX) this.sharingLease.shift();
+    for (const deleted of this.#revision.splice(0)) {
+      deleted.isExpired = isExpired || isAlwaysRoutine(deleted);
+      if (deleted.isExpired && !keepsRoutine && !isDoubtful) {
+        this.routineCount++;
+        continue;
+      }
       this.all.push(deleted);
       this.#open.set(deleted.key, [...(this.#open.get(deleted.key) ?? []), deleted]);
     }
@@ -130,5 +152,9 @@ export async function scanDeletions(
     for (const change of batch) await recorder.add(change);
   }
   recorder.finish();
-  return { all: recorder.all, omitted: options.keepsRoutine ? 0 : recorder.routineCount };
+  const { sharingLease, all, routineCount } = recorder;
+  const leases = sharingLease.map(([first]) => first?.lease ?? 0n);
+  const ttls = leases.length > 0 ? await source.grantedTtls(leases, request.to) : [];
+  for (const each of sharingLease.filter((_, at) => ttls[at]).flat()) each.isExpired = false;
+  return { all, omitted: routineCount };
 }

@@ -2,7 +2,7 @@
 import { parseTime, timeText } from "@etcd-ts/backup";
 import { badArgs, fromBytes, isRepository, keyText, startProgress, terminalText, toBytes } from "@etcd-ts/cli";
 import { prefixSpan, type Source } from "@etcd-ts/sources";
-import { type Deletion, type Deletions, findDeletions, isOpen } from "@etcd-ts/sources/deletions";
+import { type Deletion, type Deletions, encryptionWarning, findDeletions, isOpen } from "@etcd-ts/sources/deletions";
 import { keyCountText } from "../../args/keys.ts";
 import type { CommandContext, Connected } from "../../context.ts";
 import type { Printer } from "../../print/printer.ts";
@@ -115,7 +115,9 @@ function print(
   const isCut = kind !== "repository" && firstRevision > 2;
   const notes = [
     ...parts.flatMap(({ about }) => about.gaps ?? []).map((line) => `Warning: ${line}`),
-    listed.length === 0 && (flags.bool("all") ? "Nothing was deleted." : "No deleted key is missing."),
+    encryptionWarning(listed),
+    listed.length === 0 &&
+      (flags.bool("all") ? "Nothing was deleted." : "No accident with missing keys was found in these revisions."),
     shown.length < listed.length && `There are ${listed.length - shown.length} older entries; --limit=0 prints all.`,
     `Searched ${name}, revisions ${firstRevision} to ${lastRevision}${start}.`,
     isCut && "Older revisions have been compacted; --from searches a backup or snapshot.",

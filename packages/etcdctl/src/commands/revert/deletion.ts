@@ -2,7 +2,7 @@
 import { badArgs, ERROR, ExitError, fromBytes, isRepository, toBytes } from "@etcd-ts/cli";
 import { DEFAULT_PREFIX, select } from "@etcd-ts/kubernetes";
 import { type KeySpan, prefixSpan, type Source } from "@etcd-ts/sources";
-import { type Deletion, findDeletions } from "@etcd-ts/sources/deletions";
+import { type Deletion, encryptionWarning, findDeletions } from "@etcd-ts/sources/deletions";
 import { requireNotBoth } from "../../args/keys.ts";
 import { changeOptions, connectForChanges, type WantedKey } from "../../changes/index.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
@@ -15,6 +15,9 @@ import { readCluster } from "./kubernetes.ts";
 import { statesOf } from "./rescued-keys.ts";
 import { type Objects, type RestoreOptions, restoreKeys, warnOfVolumes } from "./restore.ts";
 import { storedSources } from "./stored-sources.ts";
+
+/** The garbage collector usually deletes an owner's dependents within this many revisions. */
+const COLLECTED_REVISIONS_MAX = 1_000;
 
 export interface DeletionOptions extends RestoreOptions {
   /** The first revision of the entry. */
@@ -90,13 +93,21 @@ export async function revertDeletion(
 /** @throws ExitError */
 async function findEntry(
   source: Source,
-  { revision, span, encryption, prefix, sinceMs, isRoutine = false }: DeletionOptions,
+  { revision, span, encryption, prefix, sinceMs, report, isRoutine = false }: DeletionOptions,
 ): Promise<Deletion> {
   const { name } = source.about;
   const request = { span, encryption, etcdPrefix: prefix, sinceMs, includesRoutine: isRoutine };
   const { entries, firstRevision } = await findDeletions(source, request);
   const entry = entries.find((each) => each.revision === revision && each.isRoutine === isRoutine);
-  if (entry && !entry.isCompacted) return entry;
+  if (entry && !entry.isCompacted) {
+    const isNearby = (other: Deletion): boolean =>
+      other !== entry &&
+      other.lastRevision >= revision &&
+      other.revision <= entry.lastRevision + COLLECTED_REVISIONS_MAX;
+    const warning = entry.etcdPrefix && encryptionWarning(entries.filter(isNearby));
+    if (warning) report(warning);
+    return entry;
+  }
   if (entry || revision < firstRevision) {
     const cause = source.about.kind === "repository" ? `is not in ${name}` : `has been compacted in ${name}`;
     throw new ExitError(
@@ -107,7 +118,7 @@ async function findEntry(
   const around = entries.find((each) => !each.isRoutine && each.revision < revision && revision <= each.lastRevision);
   const cure = around
     ? `it is within ${around.summary}, which is --deletion=${around.revision}`
-    : "etcdctl deletions lists those that there are";
+    : "run etcdctl deletions, and use the whole command that it prints; a routine deletion needs --routine";
   throw new ExitError(ERROR, `no deletion begins at revision ${revision} in ${name}: ${cure}`);
 }
 

@@ -131,6 +131,9 @@ async function forObjects(
   }
   const found = { ...options, prefix };
   const selected = new Set(selection.objects.map(({ key }) => key));
+  // Deleting one that has taken the place of another would leave neither.
+  const overwritten = new Set([...replaced].filter((key) => objects.cluster.has(key)));
+  const undone = new Set([...selected].filter((key) => !overwritten.has(key)));
   return {
     // Controllers write the status of an object all the time.
     ignoresUpdates: true,
@@ -145,7 +148,8 @@ async function forObjects(
         readSource,
         sourceRevision,
       }),
-    undoText: (before) => rescueUndoText(context, connected, { ...found, namespace, before, keys: selected, replaced }),
+    undoText: (before) =>
+      rescueUndoText(context, connected, { ...found, namespace, before, keys: undone, replaced: overwritten }),
     async judge(run) {
       const isWritten = (key: string): boolean => run.written.has(key);
       if (!run.isDryRun && selection.objects.some(({ key, owners }) => owners.length > 0 && isWritten(key)))

@@ -70,7 +70,7 @@ export async function rescueUndoText(context: CommandContext, connected: Connect
   }
   const replaced =
     run.replaced.size > 0
-      ? `The objects that were replaced are in revision ${before}, from which revert KEY --rev=${before} takes one.\n`
+      ? `No undo covers --replace. To get back an object that it has overwritten, run revert KEY --rev=${before}.\n`
       : "";
   if (ranges.length === 0) return replaced;
   const command = shellCommand([

@@ -21,6 +21,7 @@ test("a terminating claim or namespace gets the command that saves its disk, bef
   expect(entry?.summary).toBe("claim data in shop");
   expect((await cluster.revert(...entry!.words)).exit).toBe(0);
   expect(cluster.value(CLAIM)).toBe(SHOP[CLAIM]);
+  expect(await cluster.revert(...entry!.words)).toMatchObject({ exit: 0, out: "0 keys put, 0 keys deleted\n" });
 
   cluster.write({ "namespaces/shop": object("Namespace", "shop", terminating) });
   for (const words of [["--namespace=shop"], (await cluster.deletions())[0]!.words]) {
@@ -68,7 +69,9 @@ test("after a namespace was made again, the verdict names every claim and Secret
   const [replace = ""] = /--replace=\S+/.exec(err) ?? [];
   expect(await cluster.refusal("--namespace=shop", replace)).toContain("replacing it destroys that disk");
   cluster.write({ "persistentvolumes/next": next() });
-  expect((await cluster.revert("--namespace=shop", replace)).out).toBe("61 keys put, 1 key deleted\n");
+  const replaced = await cluster.revert("--namespace=shop", replace);
+  expect([replaced.out, replaced.err.includes("--undo")]).toEqual(["61 keys put, 1 key deleted\n", false]);
+  expect((await cluster.deletions()).map(({ summary }) => summary)).not.toContain("claim data in shop");
   expect([cluster.value(CLAIM), cluster.value("secrets/shop/s7")]).toEqual([
     SHOP[CLAIM],
     made("old")["secrets/shop/s7"],
@@ -136,4 +139,41 @@ test("revert --deletion names the entry that a revision is in, and refuses one t
   expect(await cluster.refusal("--deletion=99")).toContain("no deletion begins at revision 99");
   cluster.store.compactRevision = 3;
   expect(await cluster.refusal("--deletion=3")).toContain("has been compacted");
+});
+
+test("a new Namespace serves as well only if it has the old labels", async () => {
+  const namespace = (uid: string, labels: object) => ({
+    "namespaces/shop": object("Namespace", "shop", { metadata: { uid, labels } }),
+  });
+  const cluster = new Kubernetes(namespace("shop", { level: "restricted" }))
+    .deleteShop()
+    .write(namespace("new", { other: "x" }));
+  expect(await cluster.revert("--namespace=shop")).toMatchObject({
+    exit: 1,
+    err: expect.stringContaining("--replace=namespaces/shop"),
+  });
+  cluster.write(namespace("new", { other: "x", level: "restricted" }));
+  expect((await cluster.revert("--namespace=shop")).exit).toBe(0);
+});
+
+test("the APIService of a definition is no accident, and encrypted objects that it may have owned are mentioned", async () => {
+  const labels = { "kube-aggregator.kubernetes.io/automanaged": "true" };
+  const cluster = new Kubernetes({
+    "apiregistration.k8s.io/apiservices/v1.example.com": object("APIService", "v1.example.com", {
+      metadata: { labels },
+    }),
+    "secrets/shop/tls": "k8s:enc:aescbc:v1:key1:sealed",
+  });
+  cluster
+    .remove(/toys/)
+    .remove(/apiservices/)
+    .remove(/secrets/);
+  const entries = await cluster.deletions();
+  expect(entries.map(({ summary }) => summary)).toEqual([
+    "Secret tls in shop",
+    expect.stringMatching(/^CustomResourceDefinition/),
+  ]);
+  expect((await cluster.revert(...entries[1]!.words)).err).toContain(
+    "1 of the deleted Kubernetes objects cannot be decrypted",
+  );
 });
