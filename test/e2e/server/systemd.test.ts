@@ -23,6 +23,12 @@ it.each(UNITS)("%s needs no setting or specifier that systemd 239 lacks", (name)
   expect(deployed(name).replaceAll(/%[%H]/g, "")).not.toContain("%");
 });
 
+it.each(UNITS)("%s starts before its directories exist", (name) => {
+  // systemd looks these paths up even for a privileged ExecStartPre.
+  const paths = deployed(name).match(/(?<=^(?:ReadWrite|Bind)Paths=).*/gm)!;
+  expect(paths.join(" ")).toMatch(/^(-\S+ ?)+$/);
+});
+
 it.each([
   ["member", "/var/lib/etcd"],
   ["default/member", "/var/lib/etcd/default"],

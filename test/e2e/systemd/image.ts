@@ -41,6 +41,7 @@ export function installDebian(folder: string): void {
 function fillRoot(debian: string, root: string): void {
   run("cp", ["-a", debian, root]);
   const inRoot = (name: string): string => path.join(root, name);
+  fs.writeFileSync(inRoot("etc/hosts"), "127.0.0.1 localhost\n");
   fs.copyFileSync(process.execPath, inRoot("usr/local/bin/node"));
   fs.copyFileSync(located("minio"), inRoot("usr/local/bin/minio"));
   const packed = inRoot("packages");
