@@ -192,7 +192,7 @@ test("put and txn prompt for their input only on a terminal", async () => {
 });
 
 test.each([
-  [["auth", "enable"], "root user does not exist", "etcdctl user add root"],
+  [["auth", "enable"], "root user does not exist", "etcdctl --endpoints=127.0.0.1:2379 user add root"],
   [["get", "k", "--user=root:"], "user name is empty", "a password for --user; it was empty, so there was no login"],
   [["get", "k"], "user name is empty", "--user NAME, because the cluster requires authentication"],
 ])("%j: on a terminal, the error '%s' is followed by advice", async (words, problem, advice) => {
