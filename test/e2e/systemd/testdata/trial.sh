@@ -14,12 +14,12 @@ check() { # what, command...
 eventually() { local end=$((SECONDS + 600)); until "$@"; do ((SECONDS < end)) || return 1; sleep 3; done; }
 start() { timeout 600 systemctl restart "$@"; }
 units() { cp "$1" /etc/systemd/system/etcd.service; cp "$2" /etc/systemd/system/etcd-backup.service; systemctl daemon-reload; }
-# Debian's etcdctl starts faster under emulation.
-ctl() { /opt/stock/usr/bin/etcdctl "$@"; }
+# Debian's etcdctl starts faster under emulation. It takes the timeout of a command only from the flag.
+ctl() { env -u ETCDCTL_COMMAND_TIMEOUT /opt/stock/usr/bin/etcdctl --command-timeout=120s "$@"; }
 has() { [ "$(ctl get "$1" --print-value-only)" = "$2" ]; }
 metric() { curl -s http://127.0.0.1:9379/metrics | sed -n "s/^etcd_backup_$1 //p"; }
 is_stored() { [ "$(metric revision)" = "$1" ] && curl -sf http://127.0.0.1:9379/readyz; }
-backs_up() { local revision; revision=$(ctl put "$1" "$2" -w fields | sed -n 's/"Revision" : //p') && eventually is_stored "$revision"; }
+backs_up() { local revision; revision=$(ctl put "$1" "$2" -w fields | sed -n 's/"Revision" : //p') && [ -n "$revision" ] && eventually is_stored "$revision"; }
 logged() { journalctl -b -o cat -u etcd-backup | grep -q "$1"; }
 is_on() { [ "$(findmnt -n -o LABEL --target "$2")" = "$1" ]; }
 use_tls() { export ETCDCTL_ENDPOINTS=https://127.0.0.1:2379 ETCDCTL_CACERT=/etc/etcd/ca.crt ETCDCTL_CERT=/etc/etcd/member.crt ETCDCTL_KEY=/etc/etcd/member.key; }
