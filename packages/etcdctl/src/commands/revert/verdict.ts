@@ -84,11 +84,10 @@ export function replaceWord(
 
 function nextSteps(open: readonly Judged[], all: readonly Judged[]): string[] {
   const held = open.filter(({ result, isTerminating }) => result !== "missing" || isTerminating);
-  const gone = open.filter((each) => !held.includes(each));
   return [
     held.length > 0 &&
       `To put the old ones in the place of those that exist, repeat the command with ${shellCommand([replaceWord(held, all)])}`,
-    gone.length > 0 &&
+    held.length < open.length &&
       "For the missing ones, follow the warnings above and repeat the command, or leave them out with --exclude",
   ].filter((step) => typeof step === "string");
 }
