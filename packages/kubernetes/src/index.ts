@@ -36,7 +36,7 @@ export { RESTART_ADVICE } from "./rescue/collector.ts";
 export { namedKeys } from "./rescue/named.ts";
 export type { Edit, ReadSource } from "./rescue/outcome.ts";
 export { notRestored } from "./rescue/restored.ts";
-export type { Stored } from "./rescue/stored.ts";
+export { groupBy } from "./rescue/stored.ts";
 export { type Judged, judge } from "./rescue/verdict.ts";
 export { deletableVolumes, volumesAtRisk, volumeWarning } from "./rescue/volumes.ts";
 export { type Arrangement, type KeyChange, review, type ReviewOptions } from "./rescue/review.ts";

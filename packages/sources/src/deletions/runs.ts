@@ -1,5 +1,6 @@
 // Groups the deletions of any application's keys. Only revisions and names count, so that all sources agree; a source
 // with times can also tell apart what happened long apart on a quiet cluster.
+import { groupBy } from "@etcd-ts/kubernetes";
 import type { Deleted } from "./scan.ts";
 
 /** Bounds of the revisions of other clients between two deletions of one script. */
@@ -20,11 +21,7 @@ const median = (numbers: readonly number[]): number => numbers.toSorted((a, b) =
 /** The deletions of one revision. */
 type Step = readonly [Deleted, ...Deleted[]];
 
-function grouped<T>(items: readonly T[], keyOf: (item: T) => string | number): [T, ...T[]][] {
-  const groups = new Map<string | number, [T, ...T[]]>();
-  for (const item of items) if (groups.get(keyOf(item))?.push(item) === undefined) groups.set(keyOf(item), [item]);
-  return [...groups.values()];
-}
+const grouped = <T>(items: readonly T[], keyOf: (item: T) => string | number) => [...groupBy(items, keyOf).values()];
 
 const stepsOf = (deletions: readonly Deleted[]): Step[] => grouped(deletions, ({ revision }) => revision);
 const ageOf = (step: Step): number => step.reduce((age, each) => Math.max(age, each.revision - each.createRevision), 0);
