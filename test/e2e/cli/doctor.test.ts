@@ -67,7 +67,7 @@ it("doctor names the member with a slow disk, both ends of a slow link, and lost
 
 it("doctor finds a full quota and its alarm, and changes nothing", async () => {
   using folder = temporaryFolder("doctor");
-  await using member = await Member.start({ dataDir: folder.path, flags: ["--quota-backend-bytes=200000"] });
+  await using member = await Member.start({ dataDir: folder.path, flags: ["--quota-backend-bytes=1000000"] });
   const ctl = (...words: string[]) => run("etcdctl", ["--endpoints", member.endpoint, ...words]);
   await until("the quota is reached", async () => (await ctl("put", "k", "v".repeat(50_000))).code !== 0);
   const raftIndex = async () => /"raftIndex":\d+/.exec((await ctl("endpoint", "status", "-w", "json")).stdout)?.[0];

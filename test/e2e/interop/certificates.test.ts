@@ -50,10 +50,13 @@ async function isTrusted(bin: string, folder: string, { ca, cert, key }: Chain):
   const child = spawn(path.join(bin, "etcdctl"), args, { env: cleanEnvironment({}), stdio: "ignore" });
   const exited = once(child, "exit");
   const isAccepted = await new Promise<boolean>((resolve) => {
-    server.on("tlsClientError", () => resolve(false));
+    // The archive's etcdctl begins on Bun, and tries again on Node if that has refused the server.
+    let attempts = bin === unpacked?.path ? 2 : 1;
+    const refused = () => --attempts === 0 && resolve(false);
+    server.on("tlsClientError", refused);
     server.on("secureConnection", (socket) => {
       socket.on("error", () => {}).on("data", () => resolve(true));
-      socket.on("close", () => resolve(false));
+      socket.on("close", refused);
     });
   });
   child.kill("SIGKILL");
