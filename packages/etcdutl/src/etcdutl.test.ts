@@ -48,7 +48,11 @@ describe("etcdutl", () => {
     expect((await person("hashkv", file, "-w", "json")).err).toBe("");
     const dataDir = path.join(folder, "restored");
     const restored = await person("snapshot", "restore", file, "--data-dir", dataDir, "--skip-hash-check");
-    expect(restored).toEqual({ code: 0, out: "", err: expect.stringMatching(/^Done\.\n(?:.* chown .*\n)?$/) });
+    expect(restored).toEqual({
+      code: 0,
+      out: "",
+      err: expect.stringMatching(/^The restored database takes .*\nDone\.\n(?:.* chown .*\n)?$/),
+    });
     const verified = await person("verify", "--data-dir", dataDir);
     expect(verified.out.endsWith("\n\x1b[32mclean\x1b[39m\n")).toBe(true);
     expect(verified.err).toMatch(/^The hash covers all data of this member/);

@@ -43,7 +43,9 @@ it("every command reads a snapshot in gzip, zip and tar, whatever the file is ca
     return all;
   };
   const expected = await outputs(bytes);
-  expect(expected.map(({ code, err }) => `${code}${err}`).join()).toBe("0,0,0,0,0,0,0");
+  expect(expected.map(({ code, err }) => `${code}${err}`).join()).toMatch(
+    /^0,0The restored database will take .*\n,0,0,0,0,0$/,
+  );
   const withState = [
     ["backup/", ""],
     ["etc/cluster.rkestate", "{}"],
