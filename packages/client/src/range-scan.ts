@@ -119,7 +119,8 @@ export class Scan<Kv extends Pair> {
         this.#aim(last, at, keysOnly ? step : 3 * step);
         if (!keysOnly && count - kvs.length <= cheapCount) this.#ends.unshift(span.rangeEnd);
         this.#previous = Uint8Array.from(last);
-      } else this.#skipTo(span.rangeEnd);
+      } else if (span === rest) this.#rest = undefined;
+      else this.#skipTo(span.rangeEnd);
       if (kvs.length > 0) return kvs;
     }
     return [];
