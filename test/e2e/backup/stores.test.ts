@@ -12,7 +12,7 @@ import { DirectoryStore } from "../../../packages/backup/src/store/directory.ts"
 import { partBytes, S3Store } from "../../../packages/backup/src/store/s3.ts";
 import { Authority } from "../harness/certificates.ts";
 import { codeBlocks } from "../harness/doc-blocks.ts";
-import { freePort, temporaryFolder } from "../harness/processes.ts";
+import { freePort, temporaryFolder, until } from "../harness/processes.ts";
 import { hasMinio, KMS_KEY, type Minio, s3Env, startMinio } from "./s3-services.ts";
 import { checkStore } from "./store-suite.ts";
 
@@ -77,12 +77,15 @@ describe.skipIf(!hasMinio)("MinIO", () => {
   let port: number;
   /** Returns a status to answer with, "lost" to pass the request on and drop the answer, or a status with a body. */
   let rule: (request: http.IncomingMessage) => number | "lost" | [number, string] | undefined;
+  /** The proxy holds each request back until this resolves. */
+  let hold: ((request: http.IncomingMessage, response: http.ServerResponse) => Promise<unknown>) | undefined;
 
   beforeAll(async () => {
     minio = await startMinio(folder.path);
     port = await freePort();
     proxy = http.createServer(async (request, response) => {
       const [body, fault] = [await buffer(request), rule(request)];
+      await hold?.(request, response);
       if (typeof fault === "number") return void response.writeHead(fault, { etag: "1" }).end();
       if (Array.isArray(fault)) return void response.writeHead(fault[0]).end(fault[1]);
       const { method, url, headers } = request;
@@ -168,6 +171,18 @@ describe.skipIf(!hasMinio)("MinIO", () => {
     );
     const first = storeAt("s3://backups/ignoring", ({ headers }) => {
       for (const name of headers["if-none-match"] ? ["if-none-match", "authorization"] : []) delete headers[name];
+    });
+    // All three find no object, and then write it twice. They rely on a second for that, which a slow disk may exceed.
+    const puts = { begun: 0, ended: 0 };
+    hold = async ({ method, url }, response) => {
+      if (url!.includes("list-type")) return;
+      if (method !== "PUT") return until("all have written", () => puts.ended >= 6);
+      puts.begun++;
+      response.on("finish", () => puts.ended++);
+      return until("all are writing", () => puts.begun >= 3);
+    };
+    onTestFinished(() => {
+      hold = undefined;
     });
     const stores = [first, ...[1, 2].map(() => new S3Store("s3://backups/ignoring", ""))];
     const created = await Promise.all(stores.map((store, at) => store.create("repository.json", Buffer.from(`${at}`))));

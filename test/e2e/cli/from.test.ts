@@ -28,7 +28,11 @@ const revision = async () => (await client.call(KV.methods.range, { key: Uint8Ar
 const SOURCES = ["saved.db", "repository"];
 
 beforeAll(async () => {
-  member = await Member.start({ dataDir: at("data"), bin: realBin ?? ourBin, flags: ["--unsafe-no-fsync"] });
+  member = await Member.start({
+    dataDir: at("data"),
+    bin: realBin ?? ourBin,
+    flags: ["--unsafe-no-fsync", "--bcrypt-cost=4"],
+  });
   client = await connect({ endpoints: [member.endpoint] });
   const identity = await generateIdentity();
   fs.writeFileSync(at("key.txt"), identity);

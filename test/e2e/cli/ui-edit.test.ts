@@ -1,5 +1,6 @@
 /** Changing keys in the page of `etcdctl ui --write`, while another client takes and releases a lock. */
 import { describe, expect, test } from "vitest";
+import { until } from "../harness/processes.ts";
 import { hasBrowser, openPage, shows, startMember, startUi } from "../harness/web-page.ts";
 
 async function start(values: Record<string, string>, address: string) {
@@ -125,7 +126,7 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
       await view.row(key).click();
       await shows(selection.getByRole("heading"), key);
       await click("Edit");
-      await expect.poll(() => editor.evaluate((each) => each.matches(":focus"))).toBe(true);
+      await until("the editor has the focus", () => editor.evaluate((each) => each.matches(":focus")));
       for (const press of presses) await page.keyboard.press(press);
     };
     await edit("/app/json", ["ArrowDown", "End", "Backspace"]);

@@ -1,6 +1,7 @@
 /** The Time view of `etcdctl ui`, on a cluster, a snapshot and a backup. */
 import fs from "node:fs";
 import path from "node:path";
+import { connect } from "@etcd-ts/client";
 import { describe, expect, test } from "vitest";
 import { hasBrowser, openPage, shows, startMember, startUi } from "../harness/web-page.ts";
 
@@ -19,7 +20,9 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await etcd.put(all("new"));
     const before = await etcd.ctl("get", "--prefix", "/apisix/");
     const time = new Date().toISOString();
-    for (const key of routes) await etcd.ctl("del", key);
+    // From this process, because the other traffic would split the entry if one command were slow to start.
+    await using client = await connect({ endpoints: etcd.member.endpoint });
+    for (const key of routes) await client.lock("/locks/script").do(() => client.delete(key));
 
     await page.getByLabel("Revision or time").fill("1h ago");
     await page.keyboard.press("Enter");

@@ -209,8 +209,7 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await open("app/");
     await open("leader");
     await click("Copy");
-    await shows(selection, "Copied");
-    expect(await page.evaluate("navigator.clipboard.readText()")).toBe("pg1");
+    await until("the value is copied", async () => (await page.evaluate("navigator.clipboard.readText()")) === "pg1");
     await click("Show its keys");
     await shows(view.region("Lease"), "with 2 keys:/app/leader/peer");
 

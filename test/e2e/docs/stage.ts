@@ -23,12 +23,15 @@ export interface StagedPage {
   readonly shownLines: readonly string[];
 }
 
-/** Returns a line without what differs between runs: lists of members, addresses, IDs, numbers, units and alignment. */
+/**
+ * Returns a line without what differs between runs: lists of members, addresses, IDs, numbers, units and alignment.
+ * IDs and hashes have no leading zeros, so they can be short.
+ */
 export function shapeOf(line: string): string {
   return line
     .replaceAll(/(?<=etcdctl)(?: --(?:context|endpoints)=\S*)+/g, "")
     .replaceAll(/(?:\w+=https?:\/\/[\d.:]+,?)+|https?:\/\/[\d.:]*\d/g, "URL")
-    .replaceAll(/\b[\da-f]{7,16}\b|\d+(?:\.\d+)?(?: ?(?:[kMG]?B|[mµ]?s)\b)?/g, "N")
+    .replaceAll(/\b(?:[\da-f]{7,16}|(?=\d*[a-f])[\da-f]{3,6})\b|\d+(?:\.\d+)?(?: ?(?:[kMG]?B|[mµ]?s)\b)?/g, "N")
     .replaceAll(/\s+/g, " ")
     .trim();
 }

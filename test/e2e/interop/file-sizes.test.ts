@@ -103,7 +103,7 @@ it("the size of this server's member falls only with a defragmentation, as the d
   const dataDir = path.join(folder.path, "member");
   const { member, revision } = await filled(ourBin, dataDir);
   await using first = member;
-  await ctl(first, "compaction", String(revision));
+  await ctl(first, "compaction", "--physical", String(revision));
   const plan = JSON.parse(await ctl(first, "defrag", "--cluster", "--dry-run", "-w", "json"));
   const [{ dbSize, dbSizeInUse }] = plan.members;
   expect(dbSizeInUse).toBeLessThan(0.7 * dbSize);

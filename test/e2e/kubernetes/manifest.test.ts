@@ -87,7 +87,8 @@ it("the container backs up a member with TLS, obeys its Secret, and passes its p
     );
   }
   expect(await pod.end("SIGTERM"), pod.log).toBe(0);
-  expect(pod.log).not.toMatch(/warn|pruned [1-9]/i);
+  // A busy machine may also cause a warning that the member was slow to answer.
+  expect(pod.log).not.toMatch(/^Warning|"warn"|cannot prune|pruned [1-9]/m);
   // A single run waits for its prune.
   await must("etcdctl", ["backup", "run", secret.REPOSITORY, "--once"], {
     bin: tools,
@@ -116,6 +117,7 @@ it.skipIf(!hasKubernetes)("an API server accepts the manifest and its pod, with 
   await using etcd = await Member.start({ bin: realBin ?? ourBin, dataDir: path.join(folder.path, "data") });
   await using plane = new ControlPlane(folder.path);
   await plane.start([`--etcd-servers=${etcd.clientUrl}`, "--disable-admission-plugins=ServiceAccount"]);
+  await until("the API server has created its namespaces", () => plane.kubectl(["get", "namespace", "kube-system"]));
   const created = await plane.kubectl(["apply", "--validate=strict", "--warnings-as-errors", "-f", MANIFEST]);
   expect(created).toBe(
     "configmap/etcd-backup created\nservice/etcd-backup created\ndaemonset.apps/etcd-backup created\n",

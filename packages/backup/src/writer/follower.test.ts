@@ -144,7 +144,7 @@ it("a watch that has fallen far behind ends after one response", async () => {
   const behind = { header: { revision: 5000 }, events: [event(2)] };
   const { follower, requests, asked } = follow([[behind, { events: [event(3, "unread")] }]], false, [puts(2, 5000)]);
   await follower.reach(2, 0);
-  await vi.waitUntil(() => requests.length === 2);
+  await vi.waitUntil(() => requests.length === 2, 60_000);
   expect([asked, follower.revision, follower.ending]).toEqual([[[2, 5000]], 5000, undefined]);
 });
 

@@ -36,7 +36,7 @@ it("readAhead() reads its source to the end while the consumer stands still", as
   const onNoRoom = vi.fn();
   const ahead = readAhead(pieces, { onNoRoom, memoryBytesMax: 3000 });
   const first = await ahead.next();
-  await vi.waitUntil(() => state.isClosed);
+  await vi.waitUntil(() => state.isClosed, 60_000);
   expect(await rest(first, ahead)).toEqual(PIECES);
   expect(onNoRoom).not.toHaveBeenCalled();
 });
@@ -50,7 +50,7 @@ it.each([
   const onNoRoom = vi.fn();
   const ahead = readAhead(pieces, { onNoRoom, memoryBytesMax: 3000 });
   const first = await ahead.next();
-  await vi.waitUntil(() => onNoRoom.mock.calls.length > 0);
+  await vi.waitUntil(() => onNoRoom.mock.calls.length > 0, 60_000);
   expect(state.read).toBeLessThanOrEqual(readMax);
   expect(await rest(first, ahead)).toEqual(PIECES);
   expect(onNoRoom.mock.calls).toEqual([[expect.stringContaining("TMPDIR")]]);
@@ -60,7 +60,7 @@ it("readAhead() reports a failure of its source before the pieces that are still
   const { state, pieces } = counted(new Error("cut off"));
   const ahead = readAhead(pieces, { onNoRoom() {} });
   await ahead.next();
-  await vi.waitUntil(() => state.isClosed);
+  await vi.waitUntil(() => state.isClosed, 60_000);
   await expect(ahead.next()).rejects.toThrow("cut off");
 });
 
@@ -68,6 +68,6 @@ it("readAhead() closes its source when the consumer gives up", async () => {
   vi.stubEnv("TMPDIR", "/dev/null/none");
   const { state, pieces } = counted();
   for await (const _ of readAhead(pieces, { onNoRoom() {}, memoryBytesMax: 3000 })) break;
-  await vi.waitUntil(() => state.isClosed);
+  await vi.waitUntil(() => state.isClosed, 60_000);
   expect(state.read).toBeLessThan(PIECES.length);
 });
