@@ -121,6 +121,15 @@ groups:
         expr: increase(etcd_backup_gaps_total[1h]) > 0
         labels: { severity: warning }
         annotations: { summary: "Some revisions cannot be restored. Run etcdctl backup list." }
+      - alert: EtcdBackupObjectLost
+        # The second part is for a loss that the backup has found at its start, before the first scrape.
+        expr: >-
+          increase(etcd_backup_lost_objects_total[1h]) > 0
+          or last_over_time(etcd_backup_lost_objects_total[5m]) > 0
+          and time() - last_over_time(etcd_backup_start_time_seconds[5m]) < 3600
+        labels: { severity: warning }
+        annotations:
+          { summary: "Restore points were lost with an object of the repository. Run etcdctl backup verify." }
       - alert: EtcdMassDeletion
         expr: increase(etcd_backup_mass_deletions_total[1h]) > 0
         labels: { severity: warning }

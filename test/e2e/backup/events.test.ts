@@ -6,8 +6,8 @@ import { type Client, connect, putOp } from "@etcd-ts/client";
 import { AlarmAction, AlarmType, Maintenance } from "@etcd-ts/client/wire";
 import { generateIdentity, identityToRecipient } from "age-encryption";
 import { expect, it } from "vitest";
-import { freePort, Member, must, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
-import { Backup, exported, rangesOf, storedRevision, tools } from "./harness.ts";
+import { freePort, httpGet, Member, must, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
+import { Backup, exported, rangesOf, segmentsOf, storedRevision, tools } from "./harness.ts";
 
 /** A member, which is the real etcd where that is installed, and a place for its repository. */
 async function stage(...flags: string[]) {
@@ -132,6 +132,27 @@ it("a base that disappears is replaced, and a lost repository.json costs neither
   expect(await exported([s.repository, "--identity", s.inFolder("key.txt")])).toEqual({ k: "v" });
   await s.once();
   expect((await utl("export", s.repository)).stderr).toContain("is encrypted: give its private key");
+});
+
+it("a lost segment shows in the metrics, also if it was lost before the start", async () => {
+  await using s = await stage();
+  const address = `127.0.0.1:${await freePort()}`;
+  const counts = async () =>
+    /^etcd_backup_lost_objects_total (\d+)/m.exec(await httpGet(`http://${address}/metrics`))?.[1];
+  await s.once();
+  const stored = [];
+  for (const value of ["1", "2", "3"]) {
+    await s.client.put("k", value);
+    await s.once();
+    stored.push(segmentsOf(s.repository).at(-1)!);
+  }
+  fs.rmSync(stored[1]!);
+  await using running = s.follow(`--listen-metrics=${address}`, "--hash-interval=100ms");
+  await running.logs("saved the base");
+  expect(await counts(), running.log).toBe("1");
+  fs.rmSync(stored[0]!);
+  await running.logs("to the next base cannot be restored");
+  expect(await counts(), running.log).toBe("2");
 });
 
 it("files of a NAS are ignored in every folder, and prune waits for a reader", async () => {

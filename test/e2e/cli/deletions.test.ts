@@ -1,4 +1,5 @@
 /** Accidents amid lock and lease traffic, read from a cluster, a snapshot and a backup. With ETCD_REAL_BIN, the cluster is etcd's. */
+import fs from "node:fs";
 import path from "node:path";
 import { type Client, connect } from "@etcd-ts/client";
 import fc from "fast-check";
@@ -141,11 +142,19 @@ it("keys whose lease lives on were lost by accident, but a lock is never restore
 });
 
 it("a running backup logs a mass deletion with the command that lists it", async () => {
-  await using other = new Backup([at("second")], env);
+  // On a slow disk, the deletion arrives while the backup stores earlier changes.
+  const slow =
+    'const p = require("fs/promises"), { rename } = p; p.rename = (a, b) => new Promise((go) => setTimeout(go, 200)).then(() => rename(a, b));';
+  fs.writeFileSync(at("slow.cjs"), slow);
+  await using other = new Backup([at("second"), "--flush-interval=10ms"], {
+    ...env,
+    NODE_OPTIONS: `--require=${at("slow.cjs")}`,
+  });
   await other.logs("saved the base");
   for (let i = 0; i < 40; i++) await client.put(`/many/${i}`, "value");
-  await client.kv.delete("/many/", { prefix: true });
+  const { header } = await client.kv.delete("/many/", { prefix: true });
   await other.logs("mass deletion: 40 keys");
+  expect(storedRevision(at("second"))).toBe(header!.revision);
   const [, words = ""] = /run: etcdctl.* deletions (.*)/.exec(other.log) ?? [];
   expect(await entries(...words.split(" "))).toMatchObject([{ summary: "40 keys under /many/" }]);
 });

@@ -49,6 +49,7 @@ const HEALTHY: Record<string, string> = {
   [backup("etcd_backup_active")]: "1x30",
   [backup("etcd_backup_last_good_age_seconds")]: "5x30",
   [backup("etcd_backup_gaps_total")]: "0x30",
+  [backup("etcd_backup_lost_objects_total")]: "0x30",
   [backup("etcd_backup_verification_failed")]: "0x30",
   [backup("up", "standby")]: "1x30",
   [backup("etcd_backup_active", "standby")]: "0x30",
@@ -96,6 +97,14 @@ const FAULTS: [alerts: string[], changes: Record<string, string>, unit?: "m" | "
     },
   ],
   [["EtcdBackupGap"], { [backup("etcd_backup_gaps_total")]: "0x10 1x20" }],
+  [["EtcdBackupObjectLost"], { [backup("etcd_backup_lost_objects_total")]: "1x30" }],
+  [
+    ["EtcdBackupObjectLost"],
+    {
+      [backup("etcd_backup_lost_objects_total")]: "0x10 1x20",
+      [backup("etcd_backup_start_time_seconds")]: "-9000x30",
+    },
+  ],
   [["EtcdMassDeletion"], { [backup("etcd_backup_mass_deletions_total")]: "0x10 1x20" }],
 ];
 

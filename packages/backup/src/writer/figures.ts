@@ -16,6 +16,7 @@ export const newFigures = () => ({
   clusterRevision: 0,
   errors: 0,
   gaps: 0,
+  losses: 0,
   massDeletions: 0,
 });
 

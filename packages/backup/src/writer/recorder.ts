@@ -22,8 +22,9 @@ import { Clock } from "./clock.ts";
 import { Follower } from "./follower.ts";
 import { LeaseTracker } from "./lease-tracker.ts";
 import type { WriterLock } from "./lock.ts";
+import { LostObjects } from "./lost-objects.ts";
 import { type MassDeletion, MassDeletions } from "./mass-deletions.ts";
-import { findLoss, type Resumption } from "./resume.ts";
+import type { Resumption } from "./resume.ts";
 import { type Cluster, contradicts, hadLease, readAuth, readCheckpoint, saveBase } from "./source.ts";
 import { Task } from "./task.ts";
 
@@ -57,6 +58,8 @@ export interface RecorderOptions {
   log(line: string): void;
   /** Reports a failure that does not stop the round. */
   warn(error: unknown): void;
+  /** Reports an object that has disappeared from the repository. */
+  onLoss(loss: string): void;
   onMassDeletion?(deletion: MassDeletion): void;
 }
 
@@ -92,6 +95,7 @@ export class Recorder {
   readonly #saving = new Task<Base>();
   readonly #hashing = new Task<Checkpoint>();
   readonly #clock: Clock;
+  readonly #lostObjects: LostObjects;
   readonly #startMs = Date.now();
   #checkedMs = performance.now();
   #current: Current | undefined;
@@ -118,6 +122,8 @@ export class Recorder {
     this.#options = options;
     this.#appender = new Appender(options.repository, options.lock, last, options.warn);
     this.#clock = new Clock(this.#appender.coverage?.untilMs);
+    this.#lostObjects = new LostObjects(options.repository, options.onLoss);
+    if (resumption.loss) this.#lostObjects.add(resumption.loss, resumption.gap);
     this.#lastHash = checkpoint;
     this.#nextChain = nextChain;
     this.#nextReason = reason;
@@ -206,10 +212,15 @@ export class Recorder {
     await this.#appender.flush();
     const current = this.#current;
     if (current) {
-      await this.#store(current, { isFinal, isCaughtUp, asksLeases: failure === undefined });
+      // Only among the changes that are stored next, because the report sends the user to the repository.
+      const finding = current.deletions.take(current.base?.keys ?? 0);
+      try {
+        await this.#store(current, { isFinal, isCaughtUp, asksLeases: failure === undefined });
+      } finally {
+        const deletion = await finding;
+        if (deletion) this.#options.onMassDeletion?.(deletion);
+      }
       await this.#completeBase(current);
-      const deletion = await current.deletions.take(current.base?.keys ?? 0);
-      if (deletion) this.#options.onMassDeletion?.(deletion);
       if (current.follower.ending !== undefined) this.#endChain(current.follower.ending);
       else if (isCaughtUp && !isFinal) await this.#startTasks(current);
     }
@@ -374,14 +385,11 @@ export class Recorder {
   }
 
   async #checkObjects(current: Current): Promise<void> {
-    const { repository, hashIntervalMs, warn } = this.#options;
+    const { hashIntervalMs } = this.#options;
     if (!current.base || performance.now() - this.#checkedMs < Math.min(hashIntervalMs, LOSS_CHECK_MS_MAX)) return;
     this.#checkedMs = performance.now();
     await this.#appender.joined;
-    const loss = await findLoss(repository, current.base, this.#appender.durable!);
-    if (loss === undefined) return;
-    warn(new Error(`${loss}; saving a new base`));
-    current.base = undefined;
+    if (!(await this.#lostObjects.check(current.base, this.#appender.durable!.frame))) current.base = undefined;
   }
 
   async #startTasks(current: Current): Promise<void> {

@@ -1,17 +1,14 @@
-// Finds where an earlier run has ended, and whether what a running one has written is still there.
+// Finds where an earlier run has ended.
 import {
   type Base,
   CHANGES_OUTGREW,
-  chainFolder,
-  type FrameHeader,
-  parseName,
   type Checkpoint,
   decodeFrames,
   type Frame,
+  latestProblem,
   UnusableObjectError,
   type Repository,
   readCatalog,
-  segmentPattern,
   snapshotProblem,
 } from "../index.ts";
 
@@ -23,6 +20,10 @@ export interface Resumption {
   readonly reason: string;
   /** The newest base, if all changes after it are there. */
   readonly base: Base | undefined;
+  /** Names what the newest base lacks, if that is why `base` is undefined. */
+  readonly loss?: string | undefined;
+  /** The pattern for the name of a segment that is lost after the last span. */
+  readonly gap?: string | undefined;
   /** The last hash, if the last segment has one, as it does after a run that has ended in order. */
   readonly checkpoint?: Checkpoint | undefined;
   /** Size of the changes after `base`, as stored. */
@@ -64,24 +65,9 @@ export async function findResumption(repository: Repository): Promise<Resumption
   const span = spans.at(-1);
   const newest = span?.segments.at(-1) === segment ? span.bases.at(-1) : undefined;
   const base = newest && snapshotProblem(repository, catalog, newest) === undefined ? newest : undefined;
+  const loss = base || chain?.bases.length === 0 ? undefined : latestProblem(repository, catalog);
   const after = span?.segments.filter(({ lastFrame }) => base && lastFrame >= base.frame) ?? [];
   const changeBytes = after.reduce((sum, { bytes }) => sum + bytes, 0);
   const scheduleMs = span?.bases.findLast(({ reason }) => reason !== CHANGES_OUTGREW)?.timeMs;
-  return { nextChain, last, reason: "", base, checkpoint, changeBytes, scheduleMs };
-}
-
-/** Names an object that is needed to get from a base to the last frame, and is gone, as after a lifecycle rule. */
-export async function findLoss(repository: Repository, base: Base, last: FrameHeader): Promise<string | undefined> {
-  const objects = await repository.store.list(`${chainFolder(base.chain)}/`);
-  for (const wanted of [base.name, base.snapshot.name]) {
-    const found = objects.find(({ name }) => name === wanted);
-    if (!found) return `${repository.pathOf(wanted)} is missing`;
-    if (wanted !== base.name && found.bytes !== base.snapshot.bytes) return `${repository.pathOf(wanted)} is damaged`;
-  }
-  let next = base.frame;
-  for (const name of objects.map((object) => object.name).sort()) {
-    const named = parseName(name);
-    if (named?.kind === "segment" && named.firstFrame <= next) next = Math.max(next, named.lastFrame + 1);
-  }
-  return next > last.frame ? undefined : `${repository.pathOf(segmentPattern(base.chain, next))} is missing`;
+  return { nextChain, last, reason: "", base, loss, gap: span?.missing, checkpoint, changeBytes, scheduleMs };
 }

@@ -14,7 +14,7 @@ const SHORT_PAUSE_MS = 20;
 /** In a single run, this many failed rounds in a row end it. */
 const ONCE_FAILURES_MAX = 3;
 
-export interface WriterOptions extends Omit<RecorderOptions, "lock">, HousekeeperOptions {
+export interface WriterOptions extends Omit<RecorderOptions, "lock" | "onLoss">, HousekeeperOptions {
   /** Waits for another writer, instead of refusing. */
   readonly isStandby: boolean;
   readonly stop: AbortSignal;
@@ -55,7 +55,11 @@ async function writeWith(lock: WriterLock, options: WriterOptions): Promise<Outc
   await repository.store.removeUnfinished().catch(warn);
   const resumption = await findResumption(repository);
   if (resumption.last) log(`continuing after revision ${resumption.last.header.lastRevision}`);
-  await using recorder = new Recorder({ ...options, lock }, resumption);
+  const onLoss = (loss: string): void => {
+    figures.losses++;
+    warn(new Error(loss));
+  };
+  await using recorder = new Recorder({ ...options, lock, onLoss }, resumption);
   await using housekeeper = new Housekeeper(options, lock);
   const earlierGaps = figures.gaps;
   const measure = (): void => {

@@ -25,6 +25,7 @@ function metricsText(figures: Figures, nowMs: number): string {
     ["revision", figures.revision, "Newest revision in the repository."],
     ["errors_total", figures.errors, "Failed attempts to read the cluster or write the repository."],
     ["gaps_total", figures.gaps, "Times that the history could not be continued, and a new chain began."],
+    ["lost_objects_total", figures.losses, "Times that a base or a segment had disappeared from the repository."],
     ["mass_deletions_total", figures.massDeletions, "Times that many keys without a lease vanished within a minute."],
   ];
   return rows
