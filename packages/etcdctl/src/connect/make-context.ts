@@ -66,7 +66,7 @@ export function makeContext(
   };
   let permission: Promise<void> | undefined;
   const permit = (): Promise<void> => {
-    permission ??= permitChangeInUse({ savedContext, flags, io }, () => endpointsFromFlags(flags, io));
+    permission ??= permitChangeInUse({ savedContext, flags, io }, () => endpointsFromFlags(command, flags, io));
     return permission;
   };
   let tlsOfFlags: Promise<TlsOptions | undefined> | undefined;
@@ -132,7 +132,7 @@ export function makeContext(
   ): Promise<Connected<C>> => {
     savedContext();
     if (!options.isReading && !onlyReads(command, flags)) await permit();
-    const endpoints = options.endpoints ?? (await endpointsFromFlags(flags, io));
+    const endpoints = options.endpoints ?? (await endpointsFromFlags(command, flags, io));
     const files = tlsFilesFromFlags(flags);
     const token = tokenFromFlags(flags);
     if (!options.isAnonymous && !token) login ??= askLogin();
@@ -168,7 +168,7 @@ export function makeContext(
     printer,
     async endpoints() {
       savedContext();
-      return endpointsFromFlags(flags, io);
+      return endpointsFromFlags(command, flags, io);
     },
     async connectToDestination(endpoint) {
       const ask = () => askPassword(io, "Destination Password: ");

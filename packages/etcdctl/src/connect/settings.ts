@@ -153,8 +153,22 @@ export function messageLimits(flags: Flags): Pick<ClientOptions, "sendBytesMax" 
   return { sendBytesMax: send || undefined, receiveBytesMax: receive || undefined };
 }
 
-/** Endpoints from DNS if --discovery-srv is set, else from --endpoints. */
-export async function endpointsFromFlags(flags: Flags, io: Io): Promise<readonly string[]> {
+/**
+ * In etcd, ETCDCTL_DISCOVERY_SRV replaces even the endpoints on the command line. A pasted command would then reach another
+ * cluster, so command lines that etcd does not have refuse that.
+ */
+async function requireSameCluster(command: AnyCommand, flags: Flags, discovered: readonly string[]): Promise<void> {
+  const isOwn = command.path.some(({ isExtra }) => isExtra) || flags.isTyped("context");
+  if (!isOwn || !flags.isTyped("endpoints") || flags.isTyped("discovery-srv")) return;
+  const { isSameAddress } = await import("../contexts/same-cluster.ts");
+  const pairs = flags.list("endpoints").flatMap((own) => discovered.map((each) => isSameAddress(own.trim(), each)));
+  if ((await Promise.all(pairs)).includes(true)) return;
+  const cure = "omit --endpoints, or `unset ETCDCTL_DISCOVERY_SRV`";
+  throw new ExitError(ERROR, `ETCDCTL_DISCOVERY_SRV names other members than --endpoints (${discovered}): ${cure}`);
+}
+
+/** Endpoints from DNS if --discovery-srv is set, else from --endpoints. @throws ExitError */
+export async function endpointsFromFlags(command: AnyCommand, flags: Flags, io: Io): Promise<readonly string[]> {
   const domain = flags.string("discovery-srv");
   if (domain === "") return flags.list("endpoints");
   const { discoverEndpoints } = await import("./discovery.ts");
@@ -164,5 +178,7 @@ export async function endpointsFromFlags(flags: Flags, io: Io): Promise<readonly
     if (isIgnored) io.err.write(`ignoring discovered insecure endpoint "${endpoint}"\n`);
     return !isIgnored;
   });
-  return kept.length > 0 ? kept : flags.list("endpoints");
+  if (kept.length === 0) return flags.list("endpoints");
+  await requireSameCluster(command, flags, kept);
+  return kept;
 }

@@ -62,8 +62,12 @@ const DISCOVERY_FLAGS = ["discovery-srv", "discovery-srv-name", "insecure-discov
 /**
  * Returns the first words of a command for pasting, without any password. They always name the endpoints: another shell
  * may have another current context, or ETCDCTL_ENDPOINTS. A variable with other endpoints then makes the command fail.
+ * @param isEtcdChange the command is one of etcd's and changes the cluster. Only an empty flag makes it refuse ETCDCTL_DISCOVERY_SRV.
  */
-export function programWords({ savedContext, flags }: Pick<CommandContext, "savedContext" | "flags">): string[] {
+export function programWords(
+  { savedContext, flags }: Pick<CommandContext, "savedContext" | "flags">,
+  { isEtcdChange = false } = {},
+): string[] {
   const active = savedContext();
   const isDiscovered = flags.string("discovery-srv") !== "";
   const isGiven = (name: string): boolean => flags.changed(name) && !active?.applied.includes(name);
@@ -82,5 +86,6 @@ export function programWords({ savedContext, flags }: Pick<CommandContext, "save
   // Only with --context may a flag repeat its variable.
   const needsContext = flags.changed("context") || names.some((name) => isGiven(name) && !flags.isTyped(name));
   const context = active || needsContext ? [`--context=${active?.name ?? ""}`] : [];
-  return ["etcdctl", ...context, ...names.map((name) => `--${name}=${textOf(name)}`)];
+  const noDiscovery = isEtcdChange && !isDiscovered && context.length === 0 ? ["--discovery-srv="] : [];
+  return ["etcdctl", ...context, ...names.map((name) => `--${name}=${textOf(name)}`), ...noDiscovery];
 }

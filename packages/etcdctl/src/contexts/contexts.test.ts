@@ -3,7 +3,8 @@ import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
 import { Flags } from "@etcd-ts/cli";
-import { afterAll, expect, test, vi } from "vitest";
+import { machineNames } from "@etcd-ts/client/net";
+import { afterAll, expect, onTestFinished, test, vi } from "vitest";
 import { nameBelowRoot } from "../help.ts";
 import { etcdctl as program } from "../program.ts";
 import { etcdctl, type FakeOptions, header } from "../testing/harness.ts";
@@ -11,8 +12,9 @@ import { programWords } from "./apply.ts";
 import { onlyReads } from "./guard.ts";
 
 vi.mock("node:dns/promises", () => ({
+  default: { getServers: () => [] },
   async lookup(host: string) {
-    const address = { a: "192.0.2.1", "a.example": "192.0.2.1", localhost: "::1" }[host] ?? host;
+    const address = { a: "192.0.2.1", "a.example": "192.0.2.1", localhost: "::1" }[host] ?? host.replace(/\.$/, "");
     return /^[\d:]/.test(address) ? [{ address }] : [];
   },
 }));
@@ -158,6 +160,24 @@ test("a command for pasting keeps the choice of no context", () => {
   expect(programWords(context)).toEqual(["etcdctl", "--endpoints=127.0.0.1:2379"]);
   flags.setFromEnvironment("context", "");
   expect(programWords(context)).toEqual(["etcdctl", "--context=", "--endpoints=127.0.0.1:2379"]);
+});
+
+test("ETCDCTL_DISCOVERY_SRV leads no pasted command to another cluster, and etcd's commands as before", async () => {
+  const records = vi
+    .spyOn(machineNames, "resolveSrv")
+    .mockResolvedValue([{ name: "192.0.2.1", port: 2379, priority: 0, weight: 0 }]);
+  onTestFinished(() => records.mockRestore());
+  const answers = { Range: () => ({ header: header(1) }) };
+  const run = (line: string) => home().run(line, { answers, env: { ETCDCTL_DISCOVERY_SRV: "example.test" } });
+  for (const line of ["revert --rev=1 k", "member replace 1f", "--context= get k"]) {
+    const err = expect.stringContaining("ETCDCTL_DISCOVERY_SRV names other members than --endpoints");
+    expect(await run(`--endpoints=192.0.2.9:2379 ${line}`), line).toMatchObject({ exit: 1, err });
+  }
+  const pasted = await run("--endpoints=192.0.2.9:2379 --discovery-srv= member add m --peer-urls=http://m:2380");
+  expect(pasted).toMatchObject({ exit: 1, err: expect.stringContaining("shadowed") });
+  for (const line of ["--endpoints=192.0.2.9:2379 get k", "--endpoints=a:2379 --context= get k", "--context= get k"]) {
+    expect(await run(line), line).toMatchObject({ exit: 0, err: "" });
+  }
 });
 
 test("replacing a context warns if its guard is lost", async () => {

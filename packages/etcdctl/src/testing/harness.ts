@@ -62,7 +62,7 @@ export async function etcdctl(words: readonly string[], options: FakeOptions = {
     const connect = async (): Promise<Connected<CtlClient>> => {
       real.savedContext();
       if (trace) trace.step = "call";
-      const endpoints = flags.list("endpoints");
+      const endpoints = await real.endpoints();
       return {
         client: Object.assign(Object.create(client) as CtlClient, { endpoints }),
         printer: await real.printer(),
