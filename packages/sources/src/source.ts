@@ -74,6 +74,8 @@ export interface About {
   /** Of a repository: the times that this part covers. */
   readonly sinceMs?: number | undefined;
   readonly untilMs?: number | undefined;
+  /** Of a repository: the times at which the backup was up to date. Changes between them have a later time. */
+  readonly periods?: readonly { readonly sinceMs: number; readonly untilMs: number }[] | undefined;
   /** Of a file. */
   readonly sizeBytes?: number | undefined;
   readonly inUseBytes?: number | undefined;

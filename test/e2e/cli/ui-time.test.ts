@@ -111,4 +111,44 @@ describe.skipIf(!hasBrowser)("in a browser", () => {
     await using view = await openPage(ui.url);
     await shows(view.page.getByRole("banner"), /The cluster was wiped.*--chain=1 --rev=3/);
   });
+
+  test("the deletions of all parts of a backup are listed, and the right one comes back among equal revisions", async () => {
+    await using etcd = await startMember();
+    const repository = path.join(etcd.folder, "backup");
+    const backUp = () => etcd.ctl("backup", "run", repository, "--once");
+    let unwatched = "";
+    for (const folder of ["/old/", "/new/"]) {
+      await etcd.member.kill();
+      fs.rmSync(path.join(etcd.folder, "data"), { recursive: true });
+      await etcd.restart();
+      await etcd.put({ [`${folder}1`]: "one", [`${folder}2`]: "two" });
+      await backUp();
+      await etcd.ctl("del", "--prefix", folder);
+      unwatched = new Date().toISOString();
+      await backUp();
+    }
+    await using ui = await startUi(
+      etcd.folder,
+      `--from=${repository}`,
+      `--endpoints=${etcd.member.endpoint}`,
+      "--write",
+    );
+    await using view = await openPage(`${ui.url}#/time`);
+    const { region, click } = view;
+    await shows(
+      region("Deletions"),
+      /2 keys under \/new\/.*2 keys under \/old\/.*revision 4 of chain 1.*1 earlier part/,
+    );
+    await region("Deletions").getByRole("link", { name: "2 keys under /old/" }).click();
+    await shows(view.selection, /--chain=1 --rev=3.*\/old\/1missing/);
+    await click("Bring back…");
+    const { deletions } = JSON.parse(await etcd.ctl("deletions", `--from=${repository}`, "-w", "json"));
+    await shows(region("Bring back"), deletions[1].command);
+    await click("Make these changes");
+    await shows(region("Bring back"), "2 keys put");
+    expect(await etcd.ctl("get", "--prefix", "/")).toBe("/old/1\none\n/old/2\ntwo\n");
+
+    const { text } = await ui.call("revisionAt", { text: unwatched, offset: "+00:00" });
+    expect(text).toMatch(/the backup was not following the cluster at .*; the nearest restore points are/);
+  });
 });

@@ -124,6 +124,7 @@ export class RepositorySource implements Source {
       clusterId: span.bases[0]!.clusterId,
       gaps: last < span.lastRevision ? [] : gaps.filter((line) => typeof line === "string"),
       isNewest,
+      periods,
       sinceMs: periods.reduce((least, { sinceMs }) => Math.min(least, sinceMs), Number.POSITIVE_INFINITY),
       untilMs: periods.reduce((most, { untilMs }) => Math.max(most, untilMs), 0),
     };

@@ -1,5 +1,5 @@
 // Compares what the page shows with the present. That is the end of a snapshot or backup, or else the live cluster.
-import { type KeySource, readKey, type StoredKey } from "@etcd-ts/sources";
+import { type KeySource, type KeySpan, overlap, readKey, type StoredKey, UnreadableError } from "@etcd-ts/sources";
 import type { ClusterKeys } from "../../sources/cluster-keys.ts";
 import { latin1 } from "./names.ts";
 import type { Shown } from "./source.ts";
@@ -28,6 +28,24 @@ export interface Sides {
   readonly isForeign: boolean;
   /** Both are the same state. */
   readonly isOne: boolean;
+  /** Returns whether the later side shows all of a range to this user. Call it after a read of that side. */
+  isVisible(span: KeySpan): boolean;
+}
+
+/** For `catch`: a backup has keys that the user may not read in the live cluster, and those are not compared. */
+export const ignoringUnreadable =
+  ({ isForeign }: Sides) =>
+  (error: unknown): undefined => {
+    if (!isForeign || !(error instanceof UnreadableError)) throw error;
+  };
+
+function contains(outer: KeySpan, inner: KeySpan): boolean {
+  const common = overlap(outer, inner);
+  return (
+    common !== undefined &&
+    Buffer.compare(common.key, inner.key) === 0 &&
+    Buffer.compare(common.rangeEnd, inner.rangeEnd) === 0
+  );
 }
 
 export class Comparison {
@@ -54,8 +72,14 @@ export class Comparison {
   async sides({ revision, withCluster = false }: Compared, signal: AbortSignal): Promise<Sides> {
     const keys = this.#shown.keys(signal);
     const isForeign = withCluster && this.#shown.source.about.kind !== "cluster";
-    const later = { keys: isForeign ? await this.#cluster(signal) : keys, revision: 0 };
-    return { earlier: { keys, revision }, later, isForeign, isOne: !isForeign && revision === 0 };
+    const live = isForeign ? await this.#cluster(signal) : undefined;
+    return {
+      earlier: { keys, revision },
+      later: { keys: live ?? keys, revision: 0 },
+      isForeign,
+      isOne: !isForeign && revision === 0,
+      isVisible: (span) => live?.readable?.some((each) => contains(each, span)) ?? true,
+    };
   }
 
   /** Both keys must have their values. One that has its earlier value again counts as unchanged. */

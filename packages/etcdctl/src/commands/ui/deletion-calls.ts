@@ -2,10 +2,11 @@
 import { commonLength, keyText } from "@etcd-ts/cli";
 import type { Encryption } from "@etcd-ts/kubernetes";
 import { type DeletedKey, type Deletion, type Deletions, findDeletions, isOpen } from "@etcd-ts/sources/deletions";
-import { openFilter } from "@etcd-ts/sources";
+import { openFilter, partsOf } from "@etcd-ts/sources";
 import { prefixRange } from "../../args/keys.ts";
 import { Transactions } from "../../changes/index.ts";
 import type { Connected } from "../../context.ts";
+import { isDenied } from "../../errors.ts";
 import { globOf } from "./key-calls.ts";
 import type { Reach, Shown } from "./source.ts";
 
@@ -13,6 +14,8 @@ import type { Reach, Shown } from "./source.ts";
 const LEAD_REVISIONS = 1_000;
 /** A search of so few revisions may be repeated unasked. */
 const CHEAP_REVISIONS = 2_000;
+/** Each part of a backup before a gap needs a base snapshot of its own, so only this many are searched unasked. */
+const EARLIER_PARTS_MAX = 3;
 const LISTED = { entries: 50, largest: 8, keys: 200 };
 /** Number of keys that one answer looks up in the live cluster. */
 const CHECKED_KEYS_MAX = 10_000;
@@ -36,18 +39,30 @@ interface ListRequest extends Search {
   readonly withCluster?: boolean;
 }
 
+/** Parts of a backup may have the same revisions. */
+export interface EntryId {
+  readonly revision: number;
+  /** 0 is the part that the page shows, 1 the one before it. */
+  readonly part?: number | undefined;
+}
+
+interface Found extends Deletions {
+  /** The backup has parts before a gap that were not searched. */
+  readonly omitsParts: boolean;
+}
+
 /** Searches the shown source, and keeps the latest result. */
 export class DeletionFinder {
   readonly #shown: Shown;
   readonly #options: FinderOptions;
-  #latest: { readonly id: string; readonly found: Deletions } | undefined;
+  #latest: { readonly id: string; readonly found: Found } | undefined;
 
   constructor(shown: Shown, options: FinderOptions) {
     this.#shown = shown;
     this.#options = options;
   }
 
-  async find({ isWhole = false, includesRoutine = false }: Search, signal: AbortSignal): Promise<Deletions> {
+  async find({ isWhole = false, includesRoutine = false }: Search, signal: AbortSignal): Promise<Found> {
     const { root, encryption, reach } = this.#options;
     const { revision } = await this.#shown.poll({ cursor: 0 }, signal);
     const start = isWhole ? 1 : revision - (await this.#shown.recentRevisions());
@@ -55,18 +70,40 @@ export class DeletionFinder {
     const oldest = await reach(start, signal);
     const id = `${isWhole} ${includesRoutine} ${oldest} ${revision}`;
     if (this.#latest?.id === id) return this.#latest.found;
-    const request = { span: prefixRange(root), encryption, includesRoutine, from: start - LEAD_REVISIONS, signal };
-    const all = await findDeletions(this.#shown.source, request);
-    const isCut = all.firstRevision > oldest + 1;
+    const { source } = this.#shown;
+    const search = (from?: number) =>
+      findDeletions(source, { span: prefixRange(root), encryption, includesRoutine, from, signal });
+    const shownPart = () => search(start - LEAD_REVISIONS);
+    const hasEarlier = (await source.earlier?.()) !== undefined;
+    // Damage in an earlier part must not hide the latest deletions. A search on request reports it.
+    const all =
+      hasEarlier && (isWhole || (await this.#isShort()))
+        ? await search().catch((error: unknown) => (isWhole || signal.aborted ? Promise.reject(error) : shownPart()))
+        : await shownPart();
+    const isOnePart = all.parts.length === 1;
+    const first = isOnePart ? all.firstRevision : Math.min(oldest + 1, revision);
+    const isCut = first > oldest + 1;
     const entries = all.entries.filter((each) => !isCut || each.lastRevision > start);
-    const found = { ...all, entries, firstRevision: isCut ? start + 1 : all.firstRevision };
+    const found = { ...all, entries, firstRevision: isCut ? start + 1 : first, omitsParts: hasEarlier && isOnePart };
     this.#latest = { id, found };
     return found;
   }
 
+  /** Returns whether all parts of a backup may be searched unasked. */
+  async #isShort(): Promise<boolean> {
+    let [earlier, revisions] = [0, await this.#shown.recentRevisions()];
+    for await (const part of partsOf(this.#shown.source)) {
+      const { first, last } = await part.revisions();
+      revisions -= last - first;
+      if (revisions < 0 || earlier++ > EARLIER_PARTS_MAX) return false;
+    }
+    return true;
+  }
+
   /** Returns the entry as the page has listed it. */
-  async entry(revision: number, search: Search, signal: AbortSignal): Promise<Deletion> {
-    const among = (found: Deletions | undefined) => found?.entries.find((each) => each.revision === revision);
+  async entry({ revision, part = 0 }: EntryId, search: Search, signal: AbortSignal): Promise<Deletion> {
+    const among = (found: Deletions | undefined) =>
+      found?.entries.find((each) => each.revision === revision && each.part === found.parts[part]);
     const entry = among(this.#latest?.found) ?? among(await this.find(search, signal));
     if (entry) return entry;
     throw new Error(`no deletion begins at revision ${revision} in the history that was searched`);
@@ -87,9 +124,9 @@ export class DeletionFinder {
   /** Returns entries in the form of the timeline's steps. */
   async largest({ from, to }: { readonly from: number; readonly to: number }, signal: AbortSignal) {
     const isWhole = to - from > (await this.#shown.recentRevisions());
-    const { entries } = await this.find({ isWhole }, signal);
+    const { entries, parts } = await this.find({ isWhole }, signal);
     return entries
-      .filter(({ revision }) => revision > from && revision <= to)
+      .filter(({ revision, part }) => part === parts[0] && revision > from && revision <= to)
       .toSorted((a, b) => b.keys.length - a.keys.length)
       .slice(0, LISTED.largest)
       .map((each) => {
@@ -117,15 +154,20 @@ export function deletionCalls(shown: Shown, finder: DeletionFinder, connect: () 
     });
   }
 
-  async function described(entry: Deletion, checksCluster: boolean) {
+  async function described(entry: Deletion, part: number, checksCluster: boolean) {
     const { revision, lastRevision, summary, isRoutine, isCompacted, keys } = entry;
-    const states = checksCluster ? await statesInCluster(keys) : keys.map(({ state }): State => state);
+    // A backup has keys that the user may not read in the cluster.
+    const live = checksCluster
+      ? await statesInCluster(keys).catch((error: unknown) => (isDenied(error) ? undefined : Promise.reject(error)))
+      : undefined;
+    const states = live ?? keys.map(({ state }): State => state);
     const count = (wanted: State): number =>
       keys.filter(({ isEssential }, at) => isEssential && states[at] === wanted).length;
     const counts = { missing: count("missing"), terminating: count("terminating"), replaced: count("replaced") };
     const timeMs = entry.timeMs ?? shown.timeline.timeOf(revision);
     const head = { revision, lastRevision, timeMs, summary, isRoutine, isCompacted, counts, keyCount: keys.length };
-    return { states, head: { ...head, ...finder.placeOf(entry), isCurrent: !isStored || checksCluster } };
+    const where = { ...finder.placeOf(entry), part, chain: entry.part.about.chain };
+    return { states, head: { ...head, ...where, isCurrent: !isStored || live !== undefined } };
   }
 
   const matcher = async (find: string | undefined) => {
@@ -145,19 +187,20 @@ export function deletionCalls(shown: Shown, finder: DeletionFinder, connect: () 
       for (const entry of wanted.slice(0, LISTED.entries)) {
         const checksCluster = entry.keys.length <= unchecked;
         if (checksCluster) unchecked -= entry.keys.length;
-        entries.push((await described(entry, checksCluster)).head);
+        entries.push((await described(entry, found.parts.indexOf(entry.part), checksCluster)).head);
       }
-      const { firstRevision, lastRevision, routineKeys } = found;
+      const { firstRevision, lastRevision, routineKeys, omitsParts } = found;
+      const searched = { firstRevision, lastRevision, earlierParts: found.parts.length - 1, omitsParts };
       const isCheap = isStored || lastRevision - firstRevision <= CHEAP_REVISIONS;
-      return { entries, more: wanted.length - entries.length, firstRevision, lastRevision, routineKeys, isCheap };
+      return { entries, more: wanted.length - entries.length, ...searched, routineKeys, isCheap };
     },
 
     /** Describes one entry. The keys that Kubernetes would not make again come first. */
-    async deletion(request: ListRequest & { readonly revision: number }, signal: AbortSignal) {
+    async deletion(request: ListRequest & EntryId, signal: AbortSignal) {
       const includesRoutine = request.includesRoutine === true || Boolean(request.find);
-      const entry = await finder.entry(request.revision, { ...request, includesRoutine }, signal);
+      const entry = await finder.entry(request, { ...request, includesRoutine }, signal);
       const checksCluster = (!isStored || request.withCluster === true) && entry.keys.length <= CHECKED_KEYS_MAX;
-      const { head, states } = await described(entry, checksCluster);
+      const { head, states } = await described(entry, request.part ?? 0, checksCluster);
       const matches = await matcher(request.find);
       const all = entry.keys
         .map((each, at) => ({ ...each, state: states[at] }))

@@ -6,13 +6,14 @@ import {
   type KeySource,
   type KeySpan,
   listLevel,
+  onlyKey,
   openFilter,
   pairedKeys,
   type StoredKey,
   searchKeys,
 } from "@etcd-ts/sources";
 import { prefixRange } from "../../args/keys.ts";
-import type { Compared, Comparison, Fate } from "./comparison.ts";
+import { type Compared, type Comparison, type Fate, ignoringUnreadable, type Side } from "./comparison.ts";
 import { keyOf, latin1 } from "./names.ts";
 import type { Shown } from "./source.ts";
 
@@ -86,12 +87,12 @@ export function keyCalls(source: Shown, separator: Uint8Array, comparison: Compa
       const sides = await comparison.sides(part, signal);
       const from = part.from ? keyOf(part.from) : undefined;
       const options = { prefix: keyOf(part.prefix), separator, limit: PAGE_KEYS, from };
-      const levels = await Promise.all(
-        (sides.isOne ? [sides.earlier] : [sides.earlier, sides.later]).map(async ({ keys, revision }) => ({
-          keys,
-          ...(await listLevel(keys, { ...options, revision })),
-        })),
-      );
+      const list = async ({ keys, revision }: Side) => ({ keys, ...(await listLevel(keys, { ...options, revision })) });
+      const [earlier, later] = await Promise.all([
+        list(sides.earlier),
+        sides.isOne ? undefined : list(sides.later).catch(ignoringUnreadable(sides)),
+      ]);
+      const levels = later ? [earlier, later] : [earlier];
       const [then = new Map<string, never>(), now = then] = levels.map(
         ({ entries }) => new Map(entries.map((each) => [latin1(each.key), each])),
       );
@@ -100,12 +101,15 @@ export function keyCalls(source: Shown, separator: Uint8Array, comparison: Compa
       const entries = await mapInTurns(names, async (name) => {
         const [before, after] = [then.get(name), now.get(name)];
         const key = Buffer.from(name, "latin1");
-        if (before?.stored || after?.stored) {
-          const fate = await comparison.fate(sides, before?.stored, after?.stored);
+        const isKey = (before?.stored ?? after?.stored) !== undefined;
+        const isCompared = later !== undefined && (!before || sides.isVisible(isKey ? onlyKey(key) : prefixRange(key)));
+        if (isKey) {
+          const fate = isCompared ? await comparison.fate(sides, before?.stored, after?.stored) : undefined;
           return { key: keyText(key), counts: undefined, fate };
         }
-        const counts = await Promise.all(levels.map(({ keys, revision }) => countKeys(keys, key, revision)));
-        const fate: Fate = !after ? "deleted" : !before ? "added" : undefined;
+        const counted = isCompared ? levels : [earlier];
+        const counts = await Promise.all(counted.map(({ keys, revision }) => countKeys(keys, key, revision)));
+        const fate: Fate = isCompared && !after ? "deleted" : !before ? "added" : undefined;
         return { key: keyText(key), counts, fate };
       });
       return { entries, next: end && keyText(Buffer.from(end, "latin1")) };
@@ -133,17 +137,21 @@ export function keyCalls(source: Shown, separator: Uint8Array, comparison: Compa
     async differences(part: Part, signal: AbortSignal) {
       const sides = await comparison.sides(part, signal);
       const keysOnly = !sides.isForeign;
-      const read = ({ keys, revision }: typeof sides.earlier) => eachKey(keys, spanOf(part), { revision, keysOnly });
+      const read = ({ keys, revision }: Side) => eachKey(keys, spanOf(part), { revision, keysOnly });
       let untilMs: number | undefined;
       const entries = [];
       for await (const { key, earlier, later } of pairedKeys(read(sides.earlier), read(sides.later))) {
         untilMs ??= Date.now() + SCAN_MS;
         if (entries.length === PAGE_KEYS || Date.now() > untilMs)
           return { entries, next: keyText(key), note: undefined };
+        if (!sides.isVisible(onlyKey(key))) continue;
         const fate = keysOnly ? await comparison.fate(sides, earlier, later) : comparison.fateOfValues(earlier, later);
         if (fate) entries.push({ key: keyText(key), fate });
       }
-      return { entries, next: undefined, note: undefined };
+      const note = sides.isVisible(spanOf(part))
+        ? undefined
+        : "Keys that this user may not read in the cluster are not compared.";
+      return { entries, next: undefined, note };
     },
 
     usage,

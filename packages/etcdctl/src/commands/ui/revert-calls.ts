@@ -1,7 +1,7 @@
 // The calls of "Bring back", which does what the command line that it shows would do.
 import { fromBytes, shellCommand, toBytes } from "@etcd-ts/cli";
 import { DEFAULT_PREFIX, readKubernetes } from "@etcd-ts/kubernetes";
-import { keyHistory, onlyKey, prefixSpan, type Selection } from "@etcd-ts/sources";
+import { keyHistory, onlyKey, prefixSpan, type Selection, type Source } from "@etcd-ts/sources";
 import { currentHeader } from "../../bulk/current-header.ts";
 import type { ChangeOptions } from "../../changes/index.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
@@ -11,7 +11,7 @@ import { revertDeletion } from "../revert/deletion.ts";
 import { revertCommand, terminatingClaims } from "../revert/deletion-command.ts";
 import { revertKeys } from "../revert/keys.ts";
 import { rescue } from "../revert/rescue.ts";
-import type { DeletionFinder } from "./deletion-calls.ts";
+import type { DeletionFinder, EntryId } from "./deletion-calls.ts";
 import { hasPrefix, keyOf } from "./names.ts";
 import type { Shown } from "./source.ts";
 import { CHANGE_DEFAULTS, type Outcome, type Writing } from "./writing.ts";
@@ -25,8 +25,10 @@ interface KeyRevert {
   readonly keepsExisting: boolean;
 }
 
-/** `deletion` is the first revision of an entry. `detaches` writes keys without the leases that have ended. */
-export type Revert = (KeyRevert | { readonly deletion: number }) & { readonly detaches?: boolean };
+/** `deletion` and `part` are an {@link EntryId}. `detaches` writes keys without the leases that have ended. */
+export type Revert = (KeyRevert | { readonly deletion: number; readonly part?: number }) & {
+  readonly detaches?: boolean;
+};
 
 interface Options {
   readonly writing: Writing;
@@ -47,7 +49,7 @@ interface Job {
 export function revertCalls(context: CommandContext, { writing, shown, finder, selection }: Options) {
   const { root, encryption, stop } = writing.options;
   // The page goes on using its source.
-  const openSource = selection && (async () => ({ ...shown.source, async [Symbol.asyncDispose]() {} }));
+  const opener = (source: Source) => selection && (async () => ({ ...source, async [Symbol.asyncDispose]() {} }));
   const kubernetesOf = ({ io }: CommandContext) => ({
     prefix: undefined,
     excluded: [],
@@ -104,7 +106,7 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, s
         return shellCommand([...programWords(context), "revert", ...source, ...more, ...what]);
       },
       run(context, connected, given) {
-        const common = { openSource, revision, changes: { ...given, keepsExisting } };
+        const common = { openSource: opener(shown.source), revision, changes: { ...given, keepsExisting } };
         const kubernetes = kubernetesOf(context);
         return namespace
           ? rescue(context, connected, { ...common, ...kubernetes, namespace, object: undefined })
@@ -113,8 +115,10 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, s
     };
   }
 
-  async function deletionJob(revision: number, signal: AbortSignal): Promise<Job> {
-    const entry = await finder.entry(revision, {}, signal);
+  async function deletionJob(id: EntryId, signal: AbortSignal): Promise<Job> {
+    const entry = await finder.entry(id, {}, signal);
+    const { revision } = entry;
+    const openSource = opener(entry.part);
     if (entry.isCompacted)
       throw new Error("the state before this deletion has been compacted; open a backup with --from");
     const options = { revision, entry, span: prefixSpan(root), openSource, replaced: terminatingClaims(entry) };
@@ -127,7 +131,9 @@ export function revertCalls(context: CommandContext, { writing, shown, finder, s
   }
 
   const jobOf = (request: Revert, signal: AbortSignal): Promise<Job> =>
-    "deletion" in request ? deletionJob(request.deletion, signal) : keyJob(request, signal);
+    "deletion" in request
+      ? deletionJob({ revision: request.deletion, part: request.part }, signal)
+      : keyJob(request, signal);
 
   function run(
     job: Job,

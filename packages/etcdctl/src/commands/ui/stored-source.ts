@@ -2,7 +2,7 @@
 import { timeText } from "@etcd-ts/backup";
 import { type KeySpan, onlyKey, type Source, sourceName } from "@etcd-ts/sources";
 import { setTimeout as delay } from "node:timers/promises";
-import type { ClusterKeys } from "../../sources/cluster-keys.ts";
+import { type ClusterKeys, spansText } from "../../sources/cluster-keys.ts";
 import type { Polled, Shown } from "./source.ts";
 import { Timeline } from "./timeline.ts";
 
@@ -39,12 +39,16 @@ async function noticesOf(source: Source): Promise<string[]> {
 export async function showStored(source: Source & AsyncDisposable, options: StoredOptions): Promise<Shown> {
   const revision = Math.max((await source.revisions()).last, 1);
   let probed = options.root;
+  let limits: string | undefined;
   const probe = async (): Promise<NonNullable<Polled["cluster"]>> => {
     try {
       const keys = await options.cluster(options.stop);
       const read = await keys.read({ ...probed, revision: 0, limit: 1, keysOnly: true });
       // One key spares the cluster the counting.
       if (!keys.readable) probed = onlyKey(options.root.key);
+      limits =
+        keys.readable &&
+        `In the cluster, this user may read only ${spansText(keys.readable)}. Other keys are not compared.`;
       const { clusterId } = source.about;
       const isOther =
         clusterId !== undefined && BigInt(`0x${clusterId}`) !== BigInt.asUintN(64, keys.header?.clusterId ?? 0n);
@@ -75,7 +79,7 @@ export async function showStored(source: Source & AsyncDisposable, options: Stor
       });
       await Promise.race([probing, delay(CLUSTER_WAIT_MS, undefined, { ref: false })]);
       const cursor = cluster?.revision ?? 0;
-      return { revision, cursor, changed: cursor === seen ? [] : undefined, cluster };
+      return { revision, cursor, changed: cursor === seen ? [] : undefined, cluster, limits };
     },
     [Symbol.asyncDispose]: () => source[Symbol.asyncDispose](),
   };

@@ -66,7 +66,7 @@ export function timeCalls(shown: Shown, root: Uint8Array, reach: Reach, finder: 
     async revisionAt({ text, offset }: { text: string; offset: string }, signal: AbortSignal): Promise<number> {
       const timeMs = timeOf(text, offset);
       const { source, timeline } = shown;
-      const { kind, sinceMs = 0, untilMs = 0 } = source.about;
+      const { kind, sinceMs = 0, untilMs = 0, periods = [] } = source.about;
       if (kind === "file") throw new Error("a snapshot records no times; type a revision");
       if (timeMs > Date.now()) throw new Error(`${timeText(timeMs)} is in the future`);
       if (kind === "cluster") {
@@ -77,6 +77,12 @@ export function timeCalls(shown: Shown, root: Uint8Array, reach: Reach, finder: 
       }
       if (timeMs < sinceMs || timeMs > untilMs)
         throw new Error(`this part of the backup covers ${timeText(sinceMs)} to ${timeText(untilMs)}`);
+      if (!periods.some((each) => each.sinceMs <= timeMs && timeMs <= each.untilMs)) {
+        const before = periods.findLast((each) => each.untilMs < timeMs)?.untilMs ?? sinceMs;
+        const after = periods.find((each) => each.sinceMs > timeMs)?.sinceMs ?? untilMs;
+        const nearest = `the nearest restore points are ${timeText(before)} and ${timeText(after)}`;
+        throw new Error(`the backup was not following the cluster at ${timeText(timeMs)}; ${nearest}`);
+      }
       const { last } = await source.revisions();
       const later = source.changes({ ...prefixRange(root), to: last, sinceMs: timeMs + 1, keysOnly: true, signal });
       for await (const [change] of later) if (change) return change.revision - 1;

@@ -5,7 +5,7 @@ import { isApiServerValue } from "@etcd-ts/kubernetes";
 import { countKeys, type Entry, eachKey, keyAfter, listLevel, readKey, type StoredKey } from "@etcd-ts/sources";
 import type { Connected, CtlClient } from "../../context.ts";
 import { forEditing } from "../edit/layout.ts";
-import type { Compared, Comparison } from "./comparison.ts";
+import { type Compared, type Comparison, ignoringUnreadable } from "./comparison.ts";
 import { difference } from "./difference.ts";
 import { mapInTurns, type Part } from "./key-calls.ts";
 import { isSensitive } from "./masking.ts";
@@ -54,9 +54,12 @@ export function valueCalls(
   return {
     async value(request: ValueRequest, signal: AbortSignal) {
       const key = keyOf(request.key);
-      const { earlier, later, isOne } = await comparison.sides(request, signal);
+      const sides = await comparison.sides(request, signal);
+      const { earlier, later, isOne } = sides;
       const then = await readKey(earlier.keys, key, earlier.revision);
-      const now = isOne ? then : await readKey(later.keys, key, 0);
+      const now = isOne
+        ? then
+        : await readKey(later.keys, key, 0).catch((error) => ignoringUnreadable(sides)(error) ?? then);
       const fate = comparison.fateOfValues(then, now);
       const value = opened(then);
       const isMasked = request.masks === true && isSensitive(key, value);

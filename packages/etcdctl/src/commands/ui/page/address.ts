@@ -10,6 +10,7 @@ const NAMES = [
   "from",
   "to",
   "deletion",
+  "part",
   "lost",
   "routine",
   "whole",
@@ -37,6 +38,7 @@ export const selecting = (name: string, isFolder: boolean): Partial<Address> => 
   key: isFolder ? undefined : name,
   folder: isFolder ? name : undefined,
   deletion: undefined,
+  part: undefined,
 });
 
 /** Returns 0 for what is not a revision. */

@@ -5,7 +5,7 @@ import { Button, clockText, Lines, Session, Status } from "./parts.tsx";
 
 interface Props {
   readonly target:
-    | { readonly deletion: number }
+    | { readonly deletion: number; readonly part: number }
     | { readonly key: string; readonly isFolder: boolean; readonly revision: number };
   /** The key exists now, with another value. */
   readonly replaces?: boolean;

@@ -1,6 +1,6 @@
 // The entries of `etcdctl deletions`: their list, and one of them with its keys.
 import { useContext, useEffect } from "preact/hooks";
-import { type Address, go, href, selecting } from "./address.ts";
+import { type Address, go, href, revisionOf, selecting } from "./address.ts";
 import { BringBack } from "./bring-back.tsx";
 import { type Answer, useCall } from "./calls.ts";
 import { Button, count, keysText, nameText, SCROLLS, Session, Status, timeText } from "./parts.tsx";
@@ -27,8 +27,8 @@ function State({ entry: { counts, isRoutine, isCurrent } }: { entry: Entry }) {
   );
 }
 
-const whenText = ({ revision, timeMs }: Entry): string =>
-  `revision ${count(revision)}${timeMs ? `, ${timeText(timeMs)}` : ""}`;
+const whenText = ({ revision, timeMs, part, chain }: Entry): string =>
+  `revision ${count(revision)}${part > 0 ? ` of chain ${chain}` : ""}${timeMs ? `, ${timeText(timeMs)}` : ""}`;
 
 /** @param props.oldest the oldest revision that the source still has */
 export function Deletions({ address, oldest }: { address: Address; oldest: number }) {
@@ -45,6 +45,7 @@ export function Deletions({ address, oldest }: { address: Address; oldest: numbe
     return () => removeEventListener("restored", loaded.reload);
   });
   const { entries = [], more = 0, firstRevision = 0, lastRevision = 0, routineKeys = 0 } = loaded.answer ?? {};
+  const { earlierParts = 0, omitsParts = false } = loaded.answer ?? {};
   const find = (event: Event & { currentTarget: HTMLFormElement }): void => {
     event.preventDefault();
     go({ lost: String(new FormData(event.currentTarget).get("lost")) || undefined });
@@ -77,21 +78,23 @@ export function Deletions({ address, oldest }: { address: Address; oldest: numbe
         </p>
       )}
       {entries.map((entry) => {
-        const { revision, place, isFolder, summary } = entry;
+        const { revision, place, isFolder, summary, part } = entry;
+        // The tree has only the revisions of the part that the page shows.
+        const state = part > 0 ? { rev: undefined, part: String(part) } : { rev: String(revision - 1) };
         const text = (
           <>
             <b>{summary}</b>
             <State entry={entry} /> <span class="faint">· {whenText(entry)}</span>
           </>
         );
-        return entry.isCompacted || revision <= oldest ? (
+        return entry.isCompacted || (part === 0 && revision <= oldest) ? (
           <p class="entry">
             {text} <span class="faint">· compacted: open a backup with --from</span>
           </p>
         ) : (
           <a
-            href={href({ ...selecting(place, isFolder), rev: String(revision - 1), deletion: String(revision) })}
-            aria-current={String(revision) === address.deletion}
+            href={href({ ...selecting(place, isFolder), ...state, deletion: String(revision) })}
+            aria-current={String(revision) === address.deletion && part === revisionOf(address.part)}
           >
             {text}
           </a>
@@ -100,9 +103,19 @@ export function Deletions({ address, oldest }: { address: Address; oldest: numbe
       {more > 0 && (
         <p class="changed">{count(more)} older entries are not listed. Search by name, or run etcdctl deletions.</p>
       )}
+      {omitsParts && (
+        <p class="changed">
+          The backup has earlier parts, which were not searched.{" "}
+          <Button kind="link" onClick={() => go({ whole: "1" })}>
+            Search all parts
+          </Button>
+        </p>
+      )}
       {loaded.answer && (
         <p class="faint">
           Searched revisions {count(firstRevision)} to {count(lastRevision)}
+          {earlierParts > 0 &&
+            `, and ${count(earlierParts)} earlier ${earlierParts === 1 ? "part" : "parts"} of the backup`}
           {firstRevision > oldest + 1 ? ", which is not all of the history. " : ". "}
           {!search.find && (routineKeys > 0 || search.includesRoutine) && (
             <Button kind="link" onClick={() => go({ routine: search.includesRoutine ? undefined : "1" })}>
@@ -117,9 +130,10 @@ export function Deletions({ address, oldest }: { address: Address; oldest: numbe
 
 export function DeletionDetail({ revision, address }: { revision: number; address: Address }) {
   const search = useSearch(address);
+  const part = revisionOf(address.part);
   const loaded = useCall(
     "deletion",
-    { ...search, revision },
+    { ...search, revision, part },
     { under: "", isScan: true, pauseMs: REFRESH_MS, unless: ({ keyCount }) => keyCount > 1_000 },
   );
   const entry = loaded.answer;
@@ -135,10 +149,17 @@ export function DeletionDetail({ revision, address }: { revision: number; addres
               · began at {whenText(entry)} · {keysText(entry.keyCount)} in all
             </span>
           </p>
-          <BringBack target={{ deletion: revision }} />
+          <BringBack target={{ deletion: revision, part }} />
+          {part > 0 && (
+            <p class="faint">
+              This deletion is in an earlier part of the backup, which the tree does not show. To browse its keys, start
+              etcdctl ui with --chain={entry.chain} --rev={revision - 1}.
+            </p>
+          )}
           {search.find && (
             <p class="faint">
-              Only the keys that match "{search.find}" are listed. Choose one to bring back only that key.
+              Only the keys that match "{search.find}" are listed.
+              {part === 0 && " Choose one to bring back only that key."}
             </p>
           )}
           <table class="lost" aria-label="Deleted keys">
@@ -152,7 +173,11 @@ export function DeletionDetail({ revision, address }: { revision: number; addres
               {entry.keys.map(({ key, state = "missing", stateRevision, isEssential }) => (
                 <tr>
                   <td class="name" title={key}>
-                    <a href={href({ ...selecting(key, false), rev: String(stateRevision) })}>{nameText(key)}</a>
+                    {part > 0 ? (
+                      nameText(key)
+                    ) : (
+                      <a href={href({ ...selecting(key, false), rev: String(stateRevision) })}>{nameText(key)}</a>
+                    )}
                   </td>
                   <td class={isEssential ? STATES[state] : "faint"}>{state}</td>
                 </tr>

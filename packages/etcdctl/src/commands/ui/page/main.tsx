@@ -64,7 +64,7 @@ function KeysView({ address, folder }: { address: Address; folder: string }) {
       <div class="split">
         <Browser address={address} moment={moment} />
         {deletion > 0 ? (
-          <DeletionDetail key={deletion} revision={deletion} address={address} />
+          <DeletionDetail key={`${deletion} ${address.part}`} revision={deletion} address={address} />
         ) : key === undefined ? (
           <FolderDetail key={`${moment} ${folder}`} prefix={folder} moment={moment} />
         ) : (
