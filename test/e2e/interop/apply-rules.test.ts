@@ -185,8 +185,13 @@ describe.each([
         await refusing.ended();
         expect(refusing.log).toMatch(/"fatal".*failed to apply the log.*different results for entry.*--apply-rules-of/);
       }
-      await using ours = await Member.start({ dataDir, flags: [`--apply-rules-of=${release}`] });
+      const flags = [`--apply-rules-of=${release}`, "--backend-batch-interval=1h"];
+      await using ours = await Member.start({ dataDir, flags });
       expect(await has(ours, "in/previous")).toBe(isLenient);
+      // The decision outlasts a crash.
+      await ours.kill();
+      await using restarted = await Member.start({ dataDir });
+      expect(await has(restarted, "in/previous")).toBe(isLenient);
     },
     240_000,
   );

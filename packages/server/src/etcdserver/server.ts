@@ -199,6 +199,7 @@ export class Server {
     setMaxListeners(0, stop);
     this.#verification = new Verification({
       env,
+      backend,
       cluster,
       store,
       transport,
@@ -399,7 +400,10 @@ export class Server {
 
   async #publish(): Promise<void> {
     if (!(await publishMember(this.#deps, this.#stop.signal))) return;
-    await this.#deps.markers.etcdLog.clear();
+    const { markers, state } = this.#deps;
+    // Until the results of etcd's entries are durable, a restart applies those entries again.
+    if (markers.etcdLog.isSet) await state.backend.flush();
+    await markers.etcdLog.clear();
     if (this.#verification.isNeeded && this.damage.hasPeers)
       this.#deps.onRepairStatus("it is comparing its hash with the other members, one of which must answer");
     while (this.#verification.isNeeded) await this.#verification.run();

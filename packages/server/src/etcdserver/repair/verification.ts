@@ -8,6 +8,7 @@ import { hexId } from "../../lib/bytes.ts";
 import { DamageError, DivergenceError } from "../../lib/damage.ts";
 import type { Cluster, Member } from "../../membership/index.ts";
 import type { MvccStore } from "../../mvcc/index.ts";
+import type { Backend } from "../../storage/index.ts";
 import type { Marker } from "../../storage/internal.ts";
 import type { Environment } from "../environment.ts";
 import { type PeerHash, requestHash } from "../jobs/corruption.ts";
@@ -16,6 +17,7 @@ import type { Transport } from "../transport.ts";
 
 export interface VerificationDeps {
   readonly env: Pick<Environment, "clock" | "config" | "logger">;
+  readonly backend: Pick<Backend, "flush">;
   readonly cluster: Pick<Cluster, "localId" | "members">;
   readonly store: Pick<MvccStore, "currentRevision" | "hashKv">;
   readonly transport: Pick<Transport, "activeSinceMs" | "hashKv" | "isDowngradeEnabled">;
@@ -64,10 +66,12 @@ export class Verification {
   }
 
   async #run(): Promise<void> {
-    const { env, marker, stop } = this.#deps;
+    const { backend, env, marker, stop } = this.#deps;
     while (marker.isSet) {
       const requests = this.#requests;
       const isVerified = await this.#round();
+      // What a crash takes back, the next start derives again.
+      if (isVerified) await backend.flush();
       if (isVerified && requests === this.#requests) await marker.clear();
       // A hash reads a whole database, so further disputed entries share the next one.
       else await env.clock.sleep(isVerified ? this.#timeoutMs : VERIFICATION_RETRY_MS, stop);
