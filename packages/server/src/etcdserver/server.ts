@@ -167,6 +167,9 @@ export class Server {
         await this.maintenance.turn.run(() => backend.defragment());
         env.audit?.called("Defragment", {});
       },
+      requestTurn: () => {
+        this.maintenance.turn.isRequested = true;
+      },
     });
     this.#catchUp = catchUp;
     if (env.audit) env.audit.isCatchingUp = () => catchUp.running !== undefined;

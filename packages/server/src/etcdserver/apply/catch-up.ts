@@ -8,12 +8,14 @@ import { CATCH_UP_BYTES_MIN, CATCH_UP_GROWTH, PUBLISH_RETRY_MS } from "../limits
 import type { StateMachine } from "./state-machine.ts";
 
 export interface CatchUpDeps {
-  readonly env: Pick<Environment, "clock" | "logger">;
+  readonly env: Pick<Environment, "clock" | "config" | "logger">;
   readonly state: Pick<StateMachine, "backend" | "quota" | "store">;
   readonly stop: AbortSignal;
   /** Resolves when everything that the cluster had committed at the call is applied; may reject. */
   untilCurrent(): Promise<void>;
   defragment(): Promise<void>;
+  /** Leaves a defragmentation to the automatic one, with its window, turn and pause. */
+  requestTurn(): void;
 }
 
 export class CatchUp {
@@ -74,7 +76,10 @@ export class CatchUp {
       await store.finishCompactions();
       stop.throwIfAborted();
       const unusedBytes = backend.sizeBytes() - backend.sizeInUseBytes();
-      if (unusedBytes > (isOverQuota() ? 0 : 2 * slackBytes())) await this.#deps.defragment();
+      if (unusedBytes <= (isOverQuota() ? 0 : 2 * slackBytes())) return;
+      // Near the quota, the alarm could come before the turn.
+      if (env.config.autoDefragWhen !== "" && quota.allows(slackBytes())) this.#deps.requestTurn();
+      else await this.#deps.defragment();
     } catch (error) {
       if (!stop.aborted) env.logger.warn("failed to defragment after catching up", { error });
     }

@@ -46,7 +46,7 @@ function cluster(size: number, more: Partial<AutoDefragDeps> = {}, step = async 
       ...more,
     });
     const waiting = () => metrics.families()[1]?.samples.find(({ value }) => value === 1)?.labels?.["reason"];
-    return { check: () => job.check(stop), waiting };
+    return { check: () => job.check(stop), turn, waiting };
   });
   return { clock, members, runs, seen, first: members[0] as (typeof members)[0] };
 }
@@ -93,6 +93,20 @@ test("a rule that stays true starts no run that can gain nothing", async () => {
   free = 10 * MB;
   await first.check();
   expect(runs).toHaveLength(1);
+});
+
+test("a requested run needs no true rule, waits for the window, and happens once", async () => {
+  let isOpen = false;
+  const { clock, first, runs } = cluster(1, { rule: () => false, isInWindow: () => isOpen });
+  first.turn.isRequested = true;
+  await first.check();
+  expect([runs, first.waiting()]).toEqual([[], "window"]);
+  isOpen = true;
+  for (let i = 0; i < 2; i++) {
+    await first.check();
+    clock.advance(1000);
+  }
+  expect(runs).toEqual([0]);
 });
 
 const other = (answer: object | undefined) => ({

@@ -96,10 +96,10 @@ export class AutoDefrag {
     }
   }
 
-  /** Defragments if the rule is true and nothing stands in the way. */
+  /** Defragments if the rule is true or a run is requested, and nothing stands in the way. */
   async check(stop: AbortSignal): Promise<void> {
     const { rule, sizes, turn } = this.#deps;
-    const isWanted = rule(sizes());
+    const isWanted = turn.isRequested || rule(sizes());
     let obstacle = isWanted ? this.#ownObstacle() : undefined;
     turn.stage = isWanted && !obstacle ? "due" : "idle";
     if (turn.stage === "due") obstacle = (await this.#othersObstacle()) ?? (await this.#claim());

@@ -12,6 +12,8 @@ export interface TurnReport {
 /** What a member tells the others about its defragmentations, automatic or not. */
 export class DefragTurn {
   stage: Exclude<TurnReport["stage"], "running"> = "idle";
+  /** A catch-up has left free pages, so the member defragments in its next turn even if its rule is false. */
+  isRequested = false;
   /** On the monotonic clock. */
   lastRunMs = Number.NEGATIVE_INFINITY;
   readonly #clock: Clock;
@@ -23,6 +25,7 @@ export class DefragTurn {
 
   async run(defragment: () => Promise<unknown>): Promise<void> {
     this.#running++;
+    this.isRequested = false;
     try {
       await defragment();
     } finally {
