@@ -109,7 +109,6 @@ export class Server {
   readonly #deps: ServerDeps & Components & { readonly state: StateMachine };
   readonly #apply: ApplyLoop;
   readonly #catchUp: CatchUp;
-  readonly #disputes: Disputes;
   readonly #verification: Verification;
   readonly #loop: RaftLoop;
   readonly #snapshotter: Snapshotter;
@@ -211,7 +210,7 @@ export class Server {
       leaderId: () => this.#loop.leaderId,
       untilCurrent: () => readIndex.wait(),
     });
-    this.#disputes = new Disputes({
+    const disputes = new Disputes({
       env,
       markers,
       transport,
@@ -219,12 +218,13 @@ export class Server {
       state: { alarms, auth: auth.store, store },
       startIndex: start.lastIndex,
       otherMembers: () => this.#witnesses(),
+      hasOtherVoters: () => this.damage.hasPeers || ![0n, memberId].includes(this.#loop.leaderId),
       leaderId: () => this.#loop.leaderId,
       phase: () => (!this.#isReady ? "starting" : catchUp.running ? "behind" : "current"),
       verify: () => this.#verifySoon(),
     });
     const apply: ApplyLoop = new ApplyLoop({
-      disputes: this.#disputes,
+      disputes,
       env,
       state,
       start,
@@ -233,7 +233,7 @@ export class Server {
       transport,
       catchUp,
       installSnapshot: (snapshot) =>
-        installSnapshot(snapshot, { env, state, applied, apply, received, snapshotter, transport }),
+        installSnapshot(snapshot, { env, state, applied, apply, disputes, received, snapshotter, transport }),
       listener: {
         firstCommitInTerm: () => this.#firstCommitInTerm(),
         appliedTo: (index, confState, bytes) => {

@@ -29,6 +29,7 @@ export interface DisputesDeps {
   readonly startIndex: number;
   readonly stop: AbortSignal;
   otherMembers(): readonly bigint[];
+  hasOtherVoters(): boolean;
   leaderId(): bigint;
   /** Returns whether the member is starting, catching up, or applying entries as they are committed. */
   phase(): "starting" | "behind" | "current";
@@ -66,6 +67,12 @@ export class Disputes {
     void this.#ask();
   }
 
+  /** Notes that a snapshot has replaced entries, among which any member may have started with another release. */
+  skippedEntries(): void {
+    this.#versions.clear();
+    void this.#ask();
+  }
+
   /** Resolves with whether to apply the request. Rejects with DivergenceError if that cannot be known. */
   async settle(index: number, request: InternalRaftRequest): Promise<boolean> {
     const { env, verify } = this.#deps;
@@ -96,19 +103,19 @@ export class Disputes {
     request: InternalRaftRequest,
     unknown: (reason: string, advice?: string) => Error,
   ): Promise<Verdict> {
-    const { env, markers, otherMembers, phase, startIndex, state } = this.#deps;
+    const { env, markers, phase, startIndex, state } = this.#deps;
     const isAdmitted = (rules: Rules): boolean => !refusalBy(state, request, rules);
     if (env.config.applyRulesOf !== "" && phase() === "starting") {
       const version = parseVersion(env.config.applyRulesOf);
       return { isApplied: isAdmitted(version ? rulesOf(version) : OWN_RULES), isKnown: false };
     }
     const isFromStart = index <= startIndex;
-    if (otherMembers().length === 0) {
+    const { peers, isComplete } = await this.#peers();
+    if (peers.length === 0) {
       if (isFromStart && (markers.etcdLog.isSet || markers.unverified.isSet))
         throw unknown("the log does not say which release wrote it");
       return { isApplied: false, isKnown: true };
     }
-    const { peers, isComplete } = await this.#peers();
     const votes = peers.flatMap(({ id, answer }) => {
       const rules = this.#rulesOfPeer(id, answer, request);
       return rules ? [{ id, answer, rules, isApplied: isAdmitted(rules) }] : [];
@@ -156,16 +163,16 @@ export class Disputes {
     };
   }
 
-  /** Waits until at least one other member has reported its release. */
+  /** Waits until at least one other member has reported its release. The only voter does not wait for its learners. */
   async #peers(): Promise<{ peers: { id: bigint; answer: PeerVersion }[]; isComplete: boolean }> {
-    const { env, otherMembers, stop } = this.#deps;
+    const { env, hasOtherVoters, otherMembers, stop } = this.#deps;
     for (let attempt = 0; ; attempt++) {
       await this.#asking;
       const isStale = env.clock.monotonicMs() - this.#askedAtMs > CLUSTER_VERSION_CHECK_MS;
       if (attempt > 0 || (isStale && otherMembers().some((id) => !this.#versions.has(id)))) await this.#ask();
       const ids = otherMembers();
       const peers = [...this.#versions].flatMap(([id, answer]) => (ids.includes(id) ? [{ id, answer }] : []));
-      if (peers.length > 0) return { peers, isComplete: peers.length === ids.length };
+      if (peers.length > 0 || !hasOtherVoters()) return { peers, isComplete: peers.length === ids.length };
       if (attempt === 1) env.logger.warn("waiting for another member to report its release before applying an entry");
       await env.clock.sleep(PUBLISH_RETRY_MS, stop);
     }

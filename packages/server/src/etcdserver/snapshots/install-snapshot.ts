@@ -7,6 +7,7 @@ import type { Cluster } from "../../membership/index.ts";
 import type { Snapshot } from "../../pb/raftpb.ts";
 import { readConsistentIndex } from "../../storage/index.ts";
 import type { ApplyLoop } from "../apply/apply-loop.ts";
+import type { Disputes } from "../apply/disputes.ts";
 import type { Snapshotter } from "./snapshotter.ts";
 import type { Transport } from "../transport.ts";
 import type { ReceivedDatabases } from "./received-databases.ts";
@@ -21,6 +22,7 @@ export interface InstallDeps {
   readonly transport: Transport;
   readonly state: StateMachine;
   readonly apply: ApplyLoop;
+  readonly disputes: Pick<Disputes, "skippedEntries">;
   readonly snapshotter: Snapshotter;
 }
 
@@ -68,6 +70,7 @@ export async function installSnapshot({ data, metadata }: Snapshot, deps: Instal
   logger.info("adding peers from new cluster configuration");
   addPeers(cluster, deps.transport);
   logger.info("added peers from new cluster configuration");
+  deps.disputes.skippedEntries();
   observer?.installing?.(false);
   logger.info("applied snapshot", fields);
 }
