@@ -19,24 +19,33 @@ function leaveDeletedFolder(): void {
   }
 }
 
+const PROGRAM_GONE = "the program was moved or deleted while it ran, so restart it";
+
 /**
  * Returns the path of the bundle of `<name>.ts`: beside this module if bundled, in the root's dist/ if run from source.
  */
 export function workerFile(name: string): string {
   leaveDeletedFolder();
-  const ownFile = fileURLToPath(import.meta.url);
-  let folder = path.dirname(ownFile);
+  const file = findBundle(name);
+  if (file !== undefined) return file;
+  throw new Error(`${name}.mjs is missing: ${missingProgramText() ?? "the programs have not been built"}`);
+}
+
+/** Returns why this program cannot start its threads any more; undefined if it can. */
+export function missingProgramText(): string | undefined {
+  // An upgrade in the same folder replaces this module's file, but leaves bundles of the threads.
+  const isGone = !fs.existsSync(fileURLToPath(import.meta.url)) && findBundle("backend-worker") === undefined;
+  return isGone ? PROGRAM_GONE : undefined;
+}
+
+function findBundle(name: string): string | undefined {
+  let folder = path.dirname(fileURLToPath(import.meta.url));
   for (;;) {
     for (const candidate of [path.join(folder, `${name}.mjs`), path.join(folder, "dist", `${name}.mjs`)]) {
       if (fs.existsSync(candidate)) return candidate;
     }
     const parent = path.dirname(folder);
-    if (parent === folder) {
-      const cause = fs.existsSync(ownFile)
-        ? "the programs have not been built"
-        : "the program was moved or deleted while it ran, so restart it";
-      throw new Error(`${name}.mjs is missing: ${cause}`);
-    }
+    if (parent === folder) return undefined;
     folder = parent;
   }
 }

@@ -2,6 +2,7 @@
 import { AlarmType } from "@etcd-ts/client/wire";
 import type { EtcdServer } from "../../etcdserver/index.ts";
 import type { Logger } from "../../lib/log.ts";
+import { missingProgramText } from "../../lib/worker-file.ts";
 
 export interface HealthResult {
   readonly health: "true" | "false";
@@ -41,6 +42,12 @@ export async function checkHealth(
   } catch (error) {
     logger.warn("serving /health false; Range fails", { error });
     return { health: "false", reason: `RANGE ERROR:${(error as Error).message}` };
+  }
+  // Such a member serves keys, but cannot send a snapshot. Probes must not stop it: all members may share its state.
+  const missing = isSerializable || excluded.has("PROGRAM") ? undefined : missingProgramText();
+  if (missing !== undefined) {
+    logger.warn("serving /health false; the program's files are missing");
+    return { health: "false", reason: missing };
   }
   return { health: "true", reason: "" };
 }
