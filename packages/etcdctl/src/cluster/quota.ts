@@ -10,8 +10,9 @@ export const QUOTA_METRIC = "etcd_server_quota_backend_bytes";
  * @param measured the value of {@link QUOTA_METRIC}
  */
 export function quotaOf(status: StatusResponse | undefined, measured: number | undefined): number | undefined {
-  const reported = status?.dbSizeQuota || measured || undefined;
-  return reported !== undefined && reported < 0 ? Number.POSITIVE_INFINITY : reported;
+  const reported = status?.dbSizeQuota || measured;
+  // The metric of a disabled quota is negative, or 0 in etcd-ts before 0.3.0.
+  return reported !== undefined && reported <= 0 ? Number.POSITIVE_INFINITY : reported;
 }
 
 /** Like {@link quotaOf}, but undefined for a disabled quota too. */

@@ -42,7 +42,8 @@ export function serverMetrics(registry: Registry, cluster: Cluster, config: Conf
 export function serverGauges({ pendingProposals, quotaBytes }: Server): Family[] {
   return [
     gauge("etcd_server_proposals_pending", "The current number of pending proposals to commit.", pendingProposals),
-    gauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.", quotaBytes),
+    // Negative without a quota, as in etcd. Alerts divide by it, and would take 0 for a full quota.
+    gauge("etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.", quotaBytes || -1),
   ];
 }
 
