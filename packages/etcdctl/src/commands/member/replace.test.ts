@@ -99,7 +99,12 @@ test("member replace --dry-run prints the steps without taking them", async () =
     "1. remove m5 (5): 4 of 4 voters answer, 3 are needed\n" +
       "2. add m5 at http://m5:2380: 4 of 5 voters answer, 3 are needed until it has started\n",
   );
-  expect(changes(outcome)).toEqual([]);
+  expect([outcome.err, changes(outcome)]).toEqual(["", []]);
+});
+
+test.each([[[]], [[3]]])("member replace --dry-run warns if the old member still answers", async (learners) => {
+  const { err, exit } = await replace(clusterOf(3, { learners }), "3", "--dry-run");
+  expect([exit, err]).toEqual([0, expect.stringContaining("member 3 (m3) still answers at http://m3:2379")]);
 });
 
 test.each([

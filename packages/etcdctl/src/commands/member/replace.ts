@@ -8,7 +8,7 @@ import { type CommandContext, command } from "../../context.ts";
 import { programWords } from "../../contexts/apply.ts";
 import { isTransient, kindOf } from "../../errors.ts";
 import { MaintainedCluster, NOTHING_CHANGED, type Requirement, type Step } from "../../maintenance/plan.ts";
-import type { Answering, Survey } from "../../maintenance/survey.ts";
+import { type Answering, type Survey, titleOf } from "../../maintenance/survey.ts";
 import { addMember } from "./add.ts";
 import { memberId } from "./arguments.ts";
 import {
@@ -79,15 +79,27 @@ async function replace(context: CommandContext, id: bigint): Promise<void> {
     `add ${name} at ${urls}${newRole}`,
   ];
   const text = steps.map((step, i) => `${i + 1}. ${terminalText(step)}\n`).join("");
+  const warning = runningWarning(found, old);
   if (flags.bool("dry-run")) {
     printer.print("report", { text, json: { steps } });
+    io.err.write(warning);
     return;
   }
-  if (shouldConfirm(context)) io.err.write(text);
+  if (shouldConfirm(context)) io.err.write(text + warning);
   await cluster.confirm(`Replace ${terminalText(shortTitle(old))}?`);
   await cluster.carryOut(replaceSteps(context, cluster, replacement), requirement);
   if (isLearner && !old.isLearner)
     io.err.write("When it has started, make it a voter with `etcdctl member promote`.\n");
+}
+
+/** Returns an empty text if the old member does not answer. */
+function runningWarning({ voters, learners }: Survey, old: Member): string {
+  const running = [...voters, ...learners].find(({ member }) => member.id === old.id);
+  if (!running) return "";
+  return (
+    `Warning: ${titleOf(old)} still answers at ${terminalText(running.endpoint)}. The replacement stops that member, ` +
+    "so check that it is the one that you mean.\n"
+  );
 }
 
 const shortTitle = ({ name, id }: Member): string => `${name || "the member"} (${hexId(id)})`;
