@@ -58,6 +58,14 @@ test("doctor names the member whose revision differs, and the command that repla
   expect(calls).not.toContain("HashKV");
 });
 
+test("doctor tells members with the same name apart", async () => {
+  const MemberList = () => ({
+    members: urls.map((url, i) => ({ id: BigInt(i + 1), name: i < 2 ? "default" : "c", clientUrls: [url] })),
+  });
+  const { findings } = await doctor([7, 6, 7], [], { MemberList });
+  expect(findings.map(({ next }: { next: string }) => next)).toEqual(["etcdctl member replace 2 --dry-run"]);
+});
+
 test("doctor advises no replacement if no majority agrees", async () => {
   const { verdict, findings } = await doctor([7, 6, 5]);
   expect([verdict, findings.length]).toEqual(["1 problem: data", 1]);

@@ -76,9 +76,9 @@ async function compareRevisions(connected: Connected, members: readonly Compared
       const firstGap = proveBehind(first, second);
       const gap = firstGap ?? proveBehind(second, first);
       if (!gap) return !areLevel(first, second);
-      const [behind, ahead] = firstGap ? [a.member.name, b.member.name] : [b.member.name, a.member.name];
-      const evidence = `at log index ${gap.lower.index}, ${behind} has revision ${gap.lower.revision} and ${ahead} has ${gap.higher.revision}`;
-      differences.push({ names: [behind, ahead], by: "revision", evidence });
+      const [behind, ahead] = firstGap ? [a.member, b.member] : [b.member, a.member];
+      const evidence = `at log index ${gap.lower.index}, ${behind.name} has revision ${gap.lower.revision} and ${ahead.name} has ${gap.higher.revision}`;
+      differences.push({ ids: [behind.id, ahead.id], by: "revision", evidence });
       return false;
     });
   }
@@ -87,7 +87,7 @@ async function compareRevisions(connected: Connected, members: readonly Compared
   return { differences, unchecked: open.length > 0 && differences.length === 0 ? [unchecked] : [] };
 }
 
-type Hashed = HashKVResponse & { readonly name: string };
+type Hashed = HashKVResponse & Pick<Compared, "id" | "name">;
 
 /** Asks one member after the other, because each reads its whole database. */
 async function readHashes(connected: Connected, members: readonly Compared[]): Promise<readonly Hashed[]> {
@@ -101,7 +101,7 @@ async function readHashes(connected: Connected, members: readonly Compared[]): P
     const isCurrent = (await statusOf(connected, member))?.header?.revision === lowest && hashes.every(isAtHead);
     let answer = await hash(member, isCurrent ? 0 : lowest);
     if (isCurrent && (answer.hashRevision || answer.header?.revision) !== lowest) answer = await hash(member, lowest);
-    hashes.push({ ...answer, hashRevision: lowest, name: member.name });
+    hashes.push({ ...answer, hashRevision: lowest, id: member.id, name: member.name });
   }
   return hashes;
 }
@@ -124,7 +124,7 @@ async function compareHashes(connected: Connected, all: readonly Compared[]): Pr
     }
     const differences = pairsOf(hashes).flatMap(([a, b]): Difference[] => {
       const evidence = `at revision ${a.hashRevision}, ${a.name} has the hash ${a.hash} and ${b.name} has ${b.hash}`;
-      return a.hash === b.hash ? [] : [{ names: [a.name, b.name], by: "hash", evidence }];
+      return a.hash === b.hash ? [] : [{ ids: [a.id, b.id], by: "hash", evidence }];
     });
     // The rows that a running compaction has not removed yet can change a hash for a moment.
     if (differences.length === 0 || wasDifferent) return { differences, unchecked };

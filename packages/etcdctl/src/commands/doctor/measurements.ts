@@ -18,7 +18,8 @@ export interface Examination {
 
 /** Two members whose data is proved to differ. */
 export interface Difference {
-  readonly names: readonly [string, string];
+  /** Names need not be unique. */
+  readonly ids: readonly [bigint, bigint];
   readonly by: "revision" | "hash";
   /** The values that prove it, as a part of a sentence. */
   readonly evidence: string;

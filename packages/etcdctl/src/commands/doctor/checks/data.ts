@@ -6,23 +6,29 @@ import type { Difference, Examination } from "../measurements.ts";
 
 const SOURCES = { revision: "Status: revision and raft applied index", hash: "HashKV" } as const;
 
+interface Listed {
+  readonly id: bigint;
+}
+
 /** Names a member only if it differs from a quorum of voters that do not differ from each other. */
 export function checkData({ members, differences }: Examination): readonly Finding[] {
   const [first] = differences;
   if (!first) return [];
   const finding = { step: "data", severity: "problem", source: SOURCES[first.by] } as const;
-  const between = (a: string, b: string): Difference | undefined =>
-    differences.find(({ names }) => a !== b && names.includes(a) && names.includes(b));
-  const voters = members.filter(({ id, isLearner }) => id !== undefined && !isLearner).map(({ name }) => name);
-  const outliers = members.flatMap(({ name, id }): Finding[] => {
-    const others = voters.filter((other) => between(name, other));
+  const between = (a: Listed, b: Listed): Difference | undefined =>
+    differences.find(({ ids }) => a !== b && ids.includes(a.id) && ids.includes(b.id));
+  const listed = members.flatMap(({ id, name, isLearner }) => (id === undefined ? [] : { id, name, isLearner }));
+  const voters = listed.filter(({ isLearner }) => !isLearner);
+  const outliers = listed.flatMap((member): Finding[] => {
+    const { id, name } = member;
+    const others = voters.filter((other) => between(member, other));
     const agreeing = others.filter(
       (one) => others.filter((other) => !between(one, other)).length >= quorumOf(voters.length),
     );
-    const proof = between(name, agreeing[0] ?? name);
-    if (id === undefined || !proof) return [];
+    const proof = between(member, agreeing[0] ?? member);
+    if (!proof) return [];
     const text =
-      `its data differs from that of ${agreeing.join(", ")}: ${proof.evidence}. Save a snapshot of this member, which may ` +
+      `its data differs from that of ${agreeing.map((voter) => voter.name).join(", ")}: ${proof.evidence}. Save a snapshot of this member, which may ` +
       "have writes that the others lack. Then replace it";
     return [{ ...finding, member: name, text, next: `etcdctl member replace ${hexId(id)} --dry-run` }];
   });
