@@ -14,6 +14,8 @@ export interface AuditKey {
   readonly cut?: boolean;
   readonly deleted?: number;
   readonly lease?: string;
+  /** The put has left the key on the lease that it had, if any. */
+  readonly ignoreLease?: boolean;
 }
 
 /** The fields that programs of this project read. */

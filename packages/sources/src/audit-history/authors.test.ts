@@ -63,3 +63,12 @@ test("gapsText() counts the revisions without a line", () => {
   ];
   expect(new Authors({ key: Buffer.of(), isPrefix: false }).gapsText({ gaps })).toContain("3 revisions from 3 to 9");
 });
+
+test("a key that was put with ignore_lease ends with its lease, not with a later deletion of a range", () => {
+  const revocation = { op: "LeaseRevoke", revision: 4, lease: "07", moreKeys: true };
+  const kept = put(3, "/app/db", { ignoreLease: true });
+  expect(changes(put(2, "/app/db", { lease: "07" }), kept, revocation, wipe(5))).toEqual(["2", "3", "4"]);
+  expect(changes(put(2, "/app/db", { lease: "08" }), kept, revocation, wipe(5))).toEqual(["2", "3", "5"]);
+  // The logs do not show which lease it has kept.
+  expect(changes(kept, revocation, wipe(5))).toEqual(["3", "4?", "5?"]);
+});

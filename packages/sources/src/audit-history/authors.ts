@@ -29,6 +29,9 @@ interface Selection {
   readonly isPrefix: boolean;
 }
 
+/** Stands for the lease that a key has kept since before the logs, or since a gap. */
+const UNKNOWN_LEASE = "unknown";
+
 const bytesOf = (text: string | undefined, base64: string | undefined): Buffer =>
   base64 === undefined ? Buffer.from(text ?? "") : Buffer.from(base64, "base64");
 
@@ -144,15 +147,17 @@ export class Authors {
       if (!line) continue;
       const item = writesOf(line).findLast((each) => covers(each, key));
       // The line of a lease lists only its first keys.
-      if (!item && !(line.op === "LeaseRevoke" && lease !== undefined && line.lease === lease)) continue;
+      const isGuess = !item && lease === UNKNOWN_LEASE;
+      if (!item && !(line.op === "LeaseRevoke" && lease !== undefined && (isGuess || line.lease === lease))) continue;
       const isDeletion = item?.type !== "put";
       const last = changes.at(-1);
-      lease = item?.lease;
       // Neither a range nor a lease names the key, which it deletes only if the key is still as its last line left it.
       const isInferred = !item || (item.end ?? item.endBase64) !== undefined;
       const known = last && !last.isUncertain && gapsBetween(last.revision, revision).length === 0 ? last : undefined;
+      if (!item?.ignoreLease) lease = item?.lease;
+      else if (!known) lease = UNKNOWN_LEASE;
       if (isInferred && known?.isDeletion) continue;
-      changes.push({ revision, isDeletion, isUncertain: isInferred ? !known : item.cut === true });
+      changes.push({ revision, isDeletion, isUncertain: isInferred ? !known || isGuess : item.cut === true });
     }
     return changes
       .map((change, i) => ({ ...change, gaps: gapsBetween(change.revision, changes[i + 1]?.revision ?? before) }))

@@ -46,7 +46,8 @@ export function keysField(items: readonly string[]): string {
 
 const leaseField = (id: bigint): string => `,"lease":"${hex16(id)}"`;
 
-const putItem = (put: wire.PutRequest): string => keyItem("put", put, put.lease === 0n ? "" : leaseField(put.lease));
+const putItem = (put: wire.PutRequest): string =>
+  keyItem("put", put, put.lease !== 0n ? leaseField(put.lease) : put.ignoreLease ? ',"ignoreLease":true' : "");
 
 const deleteItem = (request: Keys, response: wire.DeleteRangeResponse | undefined): string =>
   keyItem("delete", request, response ? `,"deleted":${response.deleted}` : "");
