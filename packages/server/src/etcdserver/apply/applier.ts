@@ -51,7 +51,8 @@ export function applyRequest(
 ): ApplyResult {
   try {
     if (applyMembership(deps, tx, request)) return {};
-    if (!options.isAdmitted) checkAdmission(deps, request, OWN_RULES);
+    const mayBeRefused = deps.auth.isEnabled || deps.alarms.isAnyActive;
+    if (mayBeRefused && !options.isAdmitted) checkAdmission(deps, request, OWN_RULES);
     return applyOperation(deps, tx, request, options);
   } catch (error) {
     if (error instanceof EtcdError) return { error };

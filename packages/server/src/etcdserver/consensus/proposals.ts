@@ -66,7 +66,8 @@ interface Screen {
   linearizable(ctx: RequestContext): Promise<void>;
 }
 
-type Identify = () => Caller | undefined | Promise<Caller | undefined>;
+/** The method of {@link Access} that finds the caller. A closure would cost an allocation on the path without one too. */
+type Identify = "caller" | "requireUser";
 
 export interface ProposalsDeps extends Pick<Environment, "audit" | "clock" | "logger" | "observer"> {
   readonly access: Access;
@@ -131,8 +132,7 @@ export class Proposals {
   /** Proposes a request with the caller's rights. The response header has the revision right after its apply. */
   ask<T>(body: Body, ctx: RequestContext, finish: Finish<T> = this.responseOf as Finish<T>): Answer<T> {
     const { access, screen } = this.#deps;
-    if (access.isEnabled || screen?.alarms.isAnyActive)
-      return this.#askAs<T>(body, () => access.caller(ctx), finish, ctx);
+    if (access.isEnabled || screen?.alarms.isAnyActive) return this.#askAs<T>(body, "caller", finish, ctx);
     return this.submit<T>(body, undefined, finish, ctx);
   }
 
@@ -140,16 +140,17 @@ export class Proposals {
   askAsUser<T extends WithHeader>(body: Body, ctx: RequestContext): Answer<T> {
     const { access, screen } = this.#deps;
     if (access.isEnabled || screen?.alarms.isAnyActive)
-      return this.#askAs<T>(body, () => access.requireUser(ctx), this.responseOf as Finish<T>, ctx);
+      return this.#askAs<T>(body, "requireUser", this.responseOf as Finish<T>, ctx);
     return this.submit<T>(body, undefined, this.responseOf, ctx);
   }
 
   async #askAs<T>(body: Body, identify: Identify, finish: Finish<T>, ctx: RequestContext): Promise<T> {
-    let caller = await identify();
+    const { access } = this.#deps;
+    let caller = await access[identify](ctx);
     if (this.#screen(body, caller)) {
       // This member may not have applied a new permission yet, or the end of an alarm.
       await this.#deps.screen?.linearizable(ctx);
-      caller = await identify();
+      caller = await access[identify](ctx);
       const refusal = this.#screen(body, caller);
       if (refusal) throw refusal;
     }
