@@ -5,6 +5,7 @@
 import { randomBytes } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
+import { connect } from "@etcd-ts/client";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { Backup, tools } from "../backup/harness.ts";
 import { Member, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
@@ -170,6 +171,8 @@ describe.skipIf(!realBin || !hasKubernetes || !hasHelm)(
       await apply(...names.flatMap((name) => [object("Namespace", name), ...application(name)]));
       await note(...names);
       await kubectl(`delete namespace ${names.join(" ")}`);
+      await using client = await connect({ endpoints: [etcd.endpoint] });
+      await backup.stores(inFolder("repository"), (await client.kv.get("none")).header!.revision);
       await undo(/namespaces east, north, west: .*3 Deployments/, `--from=${inFolder("repository")}`);
     });
 
