@@ -7,6 +7,8 @@ const RESPONSE_BYTES_MAX = 64e6;
 const PAIR_BYTES_MAX = 1.5 * 2 ** 20;
 /** The size that a member reports lacks the writes that it has not committed yet. */
 const UNCOUNTED_BYTES = 16e6;
+/** The number of keys that fits into a response of a cluster with etcd's default limit. */
+export const SAFE_PAGE_KEYS = Math.floor(RESPONSE_BYTES_MAX / PAIR_BYTES_MAX);
 const KEYS_MAX = 16_384;
 /** Before 3.7, etcd loads the values of a page even if it returns only keys. */
 const LISTED_KEYS_MAX = 1_000;
@@ -18,6 +20,10 @@ const PAGE_BYTES = 1 << 20;
  * round trip. Such pages grow fourfold, up to this size, but only while they stay far from a call's usual timeout.
  */
 const LONG_LINK = { fromMs: 15, untilMs: 500, pageBytes: 16 << 20 };
+
+/** Returns whether one response may hold all that is left of a database. */
+export const fitsOneResponse = (databaseBytes: number): boolean =>
+  databaseBytes <= RESPONSE_BYTES_MAX - UNCOUNTED_BYTES;
 
 export class PageSize {
   #pairBytesMax = PAIR_BYTES_MAX;
@@ -38,8 +44,7 @@ export class PageSize {
    * @param isLongRange whether that is worth its additional request
    */
   next(keysOnly: boolean, isLongRange: boolean): { readonly keys: number; readonly isListedFirst: boolean } {
-    const isSmall = this.databaseBytes - this.#bytesRead <= RESPONSE_BYTES_MAX - UNCOUNTED_BYTES;
-    if (isSmall) return { keys: this.#wanted, isListedFirst: false };
+    if (fitsOneResponse(this.databaseBytes - this.#bytesRead)) return { keys: this.#wanted, isListedFirst: false };
     const isListedFirst =
       isLongRange && !keysOnly && this.#fastestMs >= LONG_LINK.fromMs && this.#wanted >= 2 * this.safeKeys;
     return { keys: Math.min(this.#wanted, keysOnly || isListedFirst ? LISTED_KEYS_MAX : this.safeKeys), isListedFirst };

@@ -26,6 +26,9 @@ export function canPage({ rangeEnd, sortOrder, sortTarget, countOnly }: Init<Ran
   return (sortOrder ?? SortOrder.None) === SortOrder.None || sortOrder === SortOrder.Ascend;
 }
 
+export const hasRevisionFilter = (request: Init<RangeRequest>): boolean =>
+  Boolean(request.minCreateRevision || request.maxCreateRevision || request.minModRevision || request.maxModRevision);
+
 /**
  * Yields the pages of a request for which {@link canPage} is true; at least one. Each page has the header and `count`
  * of the first. `more` is true if more keys follow; on the last page, it means that `limit` cut off the result. The
@@ -54,8 +57,7 @@ export async function* rangePages(
   const responseBytesMax = () => databaseBytes(client, options);
   const { key = new Uint8Array(0), rangeEnd = key, revision = 0, keysOnly = false } = request;
   const scan = new Scan<KeyValue>({ read, responseBytesMax }, { key, rangeEnd }, Math.max(revision, 0));
-  const { minCreateRevision, maxCreateRevision, minModRevision, maxModRevision } = request;
-  const isFiltered = Boolean(minCreateRevision || maxCreateRevision || minModRevision || maxModRevision);
+  const isFiltered = hasRevisionFilter(request);
   let keysRead = 0;
   for await (const { kvs, next } of scan.pages({ keysOnly, keysMax })) {
     const { header, count } = first as RangeResponse;

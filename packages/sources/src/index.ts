@@ -26,6 +26,7 @@ export {
   selectedChanges,
 } from "./history-filter.ts";
 export { countKeys, type Entry, type Level, type LevelOptions, levelBatches, listLevel, measure } from "./level.ts";
+export { eachListedKey, KeySpool } from "./listed-keys.ts";
 export { lsFlags, lsOptions, printListing } from "./ls.ts";
 export { type Channel, remoteSource, SERVE_ARGUMENT, serveSource } from "./remote.ts";
 export {

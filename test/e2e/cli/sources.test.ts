@@ -12,6 +12,7 @@ import {
   type Change,
   CompactedError,
   eachKey,
+  eachListedKey,
   isInSpan,
   keyHistory,
   type Needs,
@@ -197,6 +198,10 @@ describe.each<[string, () => Promise<Opened> | Opened, keyof typeof marks]>([
           .sort((a, b) => Buffer.compare(a.key, b.key));
         const found = await all(eachKey(source, span, { revision, keysOnly: false }));
         expect(found.map(describeKey)).toEqual(expected.map(describeKey));
+        const listed = NAMES.filter((_, i) => (revision + i) % 3 > 0).map(bytes);
+        expect((await all(eachListedKey(source, listed, revision))).map(describeKey)).toEqual(
+          listed.flatMap((key) => describeKey(states[revision || marks.last]!.get(text(key))) ?? []),
+        );
         const { kvs, count } = await source.read({ ...span, revision, limit: 1, keysOnly: true });
         expect([kvs.map(({ key }) => text(key)), count]).toEqual([
           expected.slice(0, 1).map(({ key }) => text(key)),

@@ -1,13 +1,12 @@
 // Sends transactions about many keys within the server's --max-txn-ops, which a client can only learn by trying.
 import { ERROR, ExitError, keyText } from "@etcd-ts/cli";
+import { SAFE_PAGE_KEYS } from "@etcd-ts/client/internal";
 import { type Init, type KeyValue, KV, type TxnRequest, type TxnResponse } from "@etcd-ts/client/wire";
 import type { Connected } from "../context.ts";
 import { errorText, isDenied, kindOf } from "../errors.ts";
 
 /** etcd's default for --max-txn-ops. */
 const OPERATIONS_MAX = 128;
-/** So many values of etcd's largest default size fit into a response of 64 MB. */
-const READS_MAX = 40;
 
 export class Transactions {
   readonly #connected: Connected;
@@ -58,7 +57,7 @@ export class Transactions {
     requestFor: (keys: readonly Uint8Array[]) => Init<TxnRequest>,
   ): Promise<TxnResponse["responses"]> {
     const responses: TxnResponse["responses"][number][] = [];
-    let size = access === "read" ? READS_MAX : keys.length;
+    let size = access === "read" ? SAFE_PAGE_KEYS : keys.length;
     for (let at = 0; at < keys.length; ) {
       const part = keys.slice(at, at + Math.min(size, this.#operationsMax));
       try {

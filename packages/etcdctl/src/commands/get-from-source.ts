@@ -1,6 +1,6 @@
 // `get` with --match, --grep or --from: reads a range from a source, and prints it as `get` prints etcd's response.
 import { badArgs, ERROR, ExitError } from "@etcd-ts/cli";
-import { type Init, RangeRequest, RangeResponse, ResponseHeader, SortOrder } from "@etcd-ts/client/wire";
+import { type Init, RangeRequest, RangeResponse, ResponseHeader, SortTarget } from "@etcd-ts/client/wire";
 import {
   type KeySource,
   openFilter,
@@ -16,6 +16,7 @@ import type { PrintOptions } from "../print/answers.ts";
 import type { Printer } from "../print/printer.ts";
 import { clusterKeys, noteUnreadable } from "../sources/cluster-keys.ts";
 import { openStored } from "../sources/stored.ts";
+import { hasRevisions, orderedPages } from "./get-ordered.ts";
 
 interface Job {
   /** Undefined for the cluster. */
@@ -29,15 +30,6 @@ interface Job {
   /** Checks the flags against the output format. */
   readonly check: (format: string) => void;
 }
-
-/** Comparisons, by etcd's number for --sort-by. */
-const SORT_TARGETS: readonly ((a: StoredKey, b: StoredKey) => number)[] = [
-  (a, b) => Buffer.compare(a.key, b.key),
-  (a, b) => a.version - b.version,
-  (a, b) => a.createRevision - b.createRevision,
-  (a, b) => a.modRevision - b.modRevision,
-  (a, b) => Buffer.compare(a.value, b.value),
-];
 
 /** Returns the first key that it has found. */
 export async function getFromSource(
@@ -65,7 +57,7 @@ export async function getFromSource(
     revision: number,
     header: () => ResponseHeader | undefined,
   ) => {
-    const pages = isSorted ? undefined : printer.pagedRange?.(options);
+    const pages = printer.pagedRange?.(options);
     const all: StoredKey[] = [];
     const responseOf = (kvs: StoredKey[]) => {
       const shown = request.countOnly ? [] : keysOnly ? kvs.map(withoutValue) : kvs;
@@ -74,22 +66,23 @@ export async function getFromSource(
     };
     // etcd counts the whole range, whatever the limit. A search counts what it prints.
     if (!isSearch) total.count = (await source.read({ ...request, revision, limit: 1, keysOnly: true })).count;
-    let taken = 0;
-    const search = { ...request, revision, filter, keysOnly: keysOnly && !isSorted, readValue };
-    for await (const page of isSearch || !request.countOnly ? searchKeys(source, search) : []) {
-      const found = page.kvs.filter((stored) => hasRevisions(stored, request));
-      const kvs = isSorted ? found : found.slice(0, limit - taken);
-      taken += kvs.length;
-      if (isSearch) total.count = taken;
-      total.more = kvs.length < found.length;
-      // Without a copy, each key would keep its whole page in memory.
-      if (pages) pages.page(responseOf(kvs));
-      else for (const each of kvs) all.push({ ...each, key: Buffer.from(each.key), value: Buffer.from(each.value) });
-      if (total.more) break;
+    async function* inKeyOrder(): AsyncGenerator<{ readonly kvs: readonly StoredKey[]; readonly more: boolean }> {
+      let taken = 0;
+      for await (const page of searchKeys(source, { ...request, revision, filter, keysOnly, readValue })) {
+        const found = page.kvs.filter((stored) => hasRevisions(stored, request));
+        const kvs = found.slice(0, limit - taken);
+        taken += kvs.length;
+        if (isSearch) total.count = taken;
+        yield { kvs, more: kvs.length < found.length };
+        if (kvs.length < found.length) return;
+      }
     }
-    if (isSorted) {
-      const sign = request.sortOrder === SortOrder.Descend ? -1 : 1;
-      total.more = all.sort((a, b) => sign * SORT_TARGETS[request.sortTarget]!(a, b)).splice(limit).length > 0;
+    const found = isSorted ? orderedPages(source, { ...request, revision }) : inKeyOrder();
+    for await (const { kvs, more } of isSearch || !request.countOnly ? found : []) {
+      total.more = more;
+      // Without a copy, each key would keep its whole page in memory.
+      if (pages) pages.page(responseOf([...kvs]));
+      else for (const each of kvs) all.push({ ...each, key: Buffer.from(each.key), value: Buffer.from(each.value) });
     }
     if (pages && (isSearch || !request.countOnly)) pages.end(total);
     else printer.print("get", responseOf(all), options);
@@ -103,7 +96,7 @@ export async function getFromSource(
   if (selection) {
     const printer = checked(await context.printer());
     const scope = { key: request.key, rangeEnd: request.rangeEnd };
-    const omitsValues = keysOnly && !isSorted && !filter.needsValues;
+    const omitsValues = keysOnly && request.sortTarget !== SortTarget.Value && !filter.needsValues;
     await using source = await openStored(context.io, selection, { scope, use: "state", omitsValues });
     const { clusterId = "0" } = source.about;
     const header = ResponseHeader.create({
@@ -123,10 +116,3 @@ export async function getFromSource(
   if (note) context.io.err.write(`${note}\n`);
   return first;
 }
-
-const isWithin = (revision: number, min: number, max: number): boolean =>
-  revision >= min && (max === 0 || revision <= max);
-
-const hasRevisions = ({ createRevision, modRevision }: StoredKey, request: RangeRequest): boolean =>
-  isWithin(createRevision, request.minCreateRevision, request.maxCreateRevision) &&
-  isWithin(modRevision, request.minModRevision, request.maxModRevision);

@@ -14,6 +14,7 @@ import { type Init, type KeyValue, KV, Maintenance, type RangeRequest, RangeResp
 import type { ValueReader } from "@etcd-ts/kubernetes";
 import { searchFlags } from "@etcd-ts/sources";
 import { consistencyFlag, isSerializable } from "../args/consistency.ts";
+import { hasRevisionFilter } from "@etcd-ts/client/internal";
 import { type CommandContext, type Connected, type CtlClient, command } from "../context.ts";
 import { keyRange, requireNotBoth, requireNoRangeFlag } from "../args/keys.ts";
 import { kindOf } from "../errors.ts";
@@ -102,11 +103,6 @@ export const get = () =>
       await using connected = streaming ?? (await context.connect());
       const { client, printer, timeoutMs } = connected;
       const readable = readableWith(context, await valueReader(context));
-      // With --consistency=s the next page may come from a member that has not reached the revision of the first.
-      const mayChangeMember = request.serializable === true && client.endpoints.length > 1;
-      // With revision filters, the server would read the whole remaining range for each page.
-      const { minCreateRevision, maxCreateRevision, minModRevision, maxModRevision } = request;
-      const isFiltered = Boolean(minCreateRevision || maxCreateRevision || minModRevision || maxModRevision);
       const printAtOnce = async (): Promise<KeyValue | undefined> => {
         const response = streaming
           ? await streamedRange(streaming, request)
@@ -116,9 +112,8 @@ export const get = () =>
         return response.kvs[0];
       };
       const { pagedRange } = printer;
-      if (streaming || !pagedRange || !canPage(request) || mayChangeMember || isFiltered) {
-        return printResultHint(context, await printAtOnce());
-      }
+      const isRange = (request.rangeEnd?.length ?? 0) > 0 && !request.countOnly;
+      if (streaming || !pagedRange || !isRange) return printResultHint(context, await printAtOnce());
       const call: Client["call"] = async (method, page, given) => {
         // --consistency=s must work on a learner and without a quorum, so no page may be linearizable.
         if (method.path !== Maintenance.methods.status.path) {
@@ -128,11 +123,17 @@ export const get = () =>
         await using probe = await context.connect({ isProbe: true });
         return await probe.client.call(method, page, given);
       };
+      // With revision filters, the server would read the whole remaining range for each page.
+      const isPlain = canPage(request) && !hasRevisionFilter(request);
+      const responses = isPlain
+        ? rangePages({ call }, request, { timeoutMs })
+        : await (await import("./get-ordered.ts")).pagesIfLarge({ ...connected, client: { ...client, call } }, request);
+      if (!responses) return printResultHint(context, await printAtOnce());
       let pages: RangePages | undefined;
       const printInPages = async (): Promise<KeyValue | undefined> => {
         let end = { more: false, count: 0 };
         let first: KeyValue | undefined;
-        for await (const page of rangePages({ call }, request, { timeoutMs })) {
+        for await (const page of responses) {
           if (!pages) check(printer.format);
           pages ??= pagedRange(options);
           pages.page(readable(page));
@@ -143,8 +144,9 @@ export const get = () =>
         return first;
       };
       const first = await printer.holding(printInPages).catch((error: unknown) => {
-        // The revision of the first page is gone, or a proxy chose a member that lacks it. One request has no such risk.
-        if (pages && (kindOf(error) === "Compacted" || kindOf(error) === "FutureRevision")) return printAtOnce();
+        // The revision of the first page is gone, or the next member lacks it. One request has no such risk.
+        const isLost = kindOf(error) === "Compacted" || kindOf(error) === "FutureRevision";
+        if (isLost && (pages || !isPlain)) return printAtOnce();
         throw error;
       });
       printResultHint(context, first);

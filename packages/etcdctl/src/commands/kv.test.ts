@@ -17,7 +17,7 @@ test("get sends all its options in the request", async () => {
   );
   const revisions = ["--min-create-rev=1", "--max-create-rev=2", "--min-mod-rev=3", "--max-mod-rev=4"];
   const { calls } = await etcdctl([...line.split(" "), ...revisions], { answers: { Range: () => got() } });
-  expect(calls[0]?.request).toEqual({
+  expect(calls.at(-1)?.request).toEqual({
     key: bytes("a"),
     rangeEnd: bytes("z"),
     limit: 16,
@@ -166,9 +166,10 @@ test.each(["simple", "json", "fields", "protobuf", "jsonl", "yaml"])(
     for (const options of [[], ["--limit=300"], ["--limit=1000"], ["--limit=64"], ["--limit=1"]]) {
       const words = ["--prefix", "k/", "-w", format, ...options];
       const paged = await etcdctl(["get", ...words], { answers: thousand(revisions) });
-      // Sorting requires a single response.
-      const whole = await etcdctl(["get", ...words, "--sort-by=CREATE"], { answers: thousand() });
-      expect(whole.calls).toHaveLength(1);
+      // A small database is sorted by the server, in a single response.
+      const Status = () => ({ header: header(2000), dbSize: 1e6 });
+      const whole = await etcdctl(["get", ...words, "--sort-by=CREATE"], { answers: { ...thousand(), Status } });
+      expect(whole.calls.at(-1)?.request).toMatchObject({ sortTarget: 2 });
       expect(paged.out).toBe(whole.out);
       expect(paged.exit).toBe(0);
     }
