@@ -17,6 +17,7 @@ export {
   isKubernetesValue,
   keyOf,
   type Place,
+  placeOf,
   prefixesOf,
 } from "./keys.ts";
 export { parseObjectName } from "./kinds.ts";

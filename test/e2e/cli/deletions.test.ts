@@ -4,6 +4,7 @@ import path from "node:path";
 import { type Client, connect } from "@etcd-ts/client";
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, it } from "vitest";
+import { DEFINITION, definition, object, terminating } from "../../../packages/etcdctl/src/testing/kubernetes.ts";
 import { Backup, storedRevision, tools } from "../backup/harness.ts";
 import { Member, ourBin, realBin, run, temporaryFolder, until } from "../harness/processes.ts";
 
@@ -158,3 +159,34 @@ it("a running backup logs a mass deletion with the command that lists it", async
   const [, words = ""] = /run: etcdctl.* deletions (.*)/.exec(other.log) ?? [];
   expect(await entries(...words.split(" "))).toMatchObject([{ summary: "40 keys under /many/" }]);
 });
+
+it.for([
+  ["namespaces/shop", object("Namespace", "shop"), "configmaps/shop"],
+  [DEFINITION, definition("v1"), "example.com/toys/default"],
+] as const)(
+  "a snapshot from the middle of the deletion of %s restores all that it held",
+  async ([holder, value, folder]) => {
+    const [root, first, second] = [holder, `${folder}/a`, `${folder}/b`].map((key) => `/registry/${key}`) as [
+      string,
+      string,
+      string,
+    ];
+    const kind = folder.startsWith("configmaps") ? "ConfigMap" : "Toy";
+    await client.put("/registry/namespaces/default", object("Namespace", "default"));
+    await client.put(root, value);
+    for (const key of [first, second]) await client.put(key, object(kind, `${kind}-${key.at(-1)}`));
+    const marked = JSON.parse(value);
+    await client.put(root, JSON.stringify({ ...marked, metadata: { ...marked.metadata, ...terminating.metadata } }));
+    await client.delete(first);
+    await ctl("snapshot", "save", at("middle.db"));
+    for (const key of [second, root]) await client.delete(key);
+
+    const [entry] = await entries("/registry/", `--from=${at("middle.db")}`);
+    expect(await revert(entry!)).toMatchObject({
+      code: 0,
+      stdout: "3 keys put, 0 keys deleted\n",
+      stderr: expect.stringContaining("when this deletion may not have been over"),
+    });
+    expect(await entries("/registry/")).toEqual([]);
+  },
+);

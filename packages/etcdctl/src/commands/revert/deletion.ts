@@ -1,7 +1,7 @@
 // `revert --deletion`: restores the keys of one entry of `deletions`, each as it was before the accident touched it.
 import { badArgs, ERROR, ExitError, fromBytes, isRepository, toBytes } from "@etcd-ts/cli";
-import { DEFAULT_PREFIX, select } from "@etcd-ts/kubernetes";
-import { type KeySpan, prefixSpan, type Source } from "@etcd-ts/sources";
+import { DEFAULT_PREFIX, groupBy, select } from "@etcd-ts/kubernetes";
+import { type KeySpan, KeySpool, prefixSpan, type Source } from "@etcd-ts/sources";
 import { type Deletion, encryptionWarning, findDeletions } from "@etcd-ts/sources/deletions";
 import { requireNotBoth } from "../../args/keys.ts";
 import { changeOptions, connectForChanges, type WantedKey } from "../../changes/index.ts";
@@ -15,6 +15,7 @@ import { readCluster } from "./kubernetes.ts";
 import { statesOf } from "./rescued-keys.ts";
 import { type Objects, type RestoreOptions, restoreKeys, warnOfVolumes } from "./restore.ts";
 import { storedSources } from "./stored-sources.ts";
+import { unfinishedWarning, withHeldKeys } from "./unfinished.ts";
 
 /** The garbage collector usually deletes an owner's dependents within this many revisions. */
 const COLLECTED_REVISIONS_MAX = 1_000;
@@ -72,15 +73,23 @@ export async function revertDeletion(
   connected: Connected<CtlClient>,
   options: DeletionOptions,
 ): Promise<void> {
+  using spool = new KeySpool();
   const prepare = async () => {
     await using source =
       (await options.openSource?.()) ?? clusterSource(context, connected, { scope: options.span, isStrict: false });
-    const entry = options.entry ?? (await findEntry(source, options));
+    const entry = await withHeldKeys(options.entry ?? (await findEntry(source, options)), options.span);
     options.report(`Restoring ${entry.summary}, as before revision ${entry.revision}.`);
+    const warning = await unfinishedWarning(context, connected, entry);
+    if (warning) options.report(warning);
     const keys: WantedKey[] = [];
-    for (const revision of new Set(entry.keys.map(({ stateRevision }) => stateRevision))) {
-      const same = entry.keys.filter(({ stateRevision }) => stateRevision === revision).map(({ key }) => key);
-      for (const each of await statesOf(entry.part, same, revision)) keys.push(each);
+    for (const [revision, same] of groupBy(entry.keys, ({ stateRevision }) => stateRevision)) {
+      for (const each of await statesOf(
+        entry.part,
+        same.map(({ key }) => key),
+        revision,
+        spool,
+      ))
+        keys.push(each);
     }
     return await withObjects(connected, entry, keys, options);
   };

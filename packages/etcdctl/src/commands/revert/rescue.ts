@@ -1,7 +1,7 @@
 // `revert --namespace` and `revert --object`: brings back what is missing of a namespace or an object of Kubernetes.
 import { ERROR, ExitError, fromBytes, toBytes } from "@etcd-ts/cli";
 import { findTarget, holdsOthers, type parseObjectName, scopeOf, select } from "@etcd-ts/kubernetes";
-import type { Source } from "@etcd-ts/sources";
+import { KeySpool, type Source } from "@etcd-ts/sources";
 import { type Deletion, findDeletions, isOpen } from "@etcd-ts/sources/deletions";
 import { prefixRange } from "../../args/keys.ts";
 import type { CommandContext, Connected, CtlClient } from "../../context.ts";
@@ -36,6 +36,7 @@ export async function rescue(
   options: RescueOptions,
 ): Promise<void> {
   const { namespace, object, openSource, encryption, report } = options;
+  using spool = new KeySpool();
   const prepare = async () => {
     const cluster = await readCluster(connected, options);
     const { prefix } = cluster;
@@ -46,7 +47,7 @@ export async function rescue(
       throw await terminatingError(cluster, place);
     const scope = prefixRange(toBytes(`${prefix}/`));
     await using source = (await openSource?.()) ?? clusterSource(context, connected, { scope, isStrict: true });
-    const rescued = await rescuedKeys(source, { target, encryption, given: options.revision, report });
+    const rescued = await rescuedKeys(source, { target, encryption, given: options.revision, spool, report });
     const selection = select(cluster, place, rescued.keys);
     const selected = new Set(selection.objects.map(({ key }) => key));
     const objects = {

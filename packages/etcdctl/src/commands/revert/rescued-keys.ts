@@ -8,18 +8,34 @@ import {
   keyOf,
   NoMomentError,
   notFoundError,
+  type Place,
   prefixesOf,
   type Target,
 } from "@etcd-ts/kubernetes";
-import { CompactedError, eachKey, keyHistory, partsOf, readKey, type Source, type StoredKey } from "@etcd-ts/sources";
+import {
+  ALL_KEYS,
+  CompactedError,
+  eachKey,
+  eachListedKey,
+  keyHistory,
+  type KeySpan,
+  type KeySpool,
+  overlap,
+  partsOf,
+  readKey,
+  type Source,
+  type StoredKey,
+} from "@etcd-ts/sources";
 import { prefixRange } from "../../args/keys.ts";
-import { GROUP_KEYS, type WantedKey } from "../../changes/index.ts";
+import type { WantedKey } from "../../changes/index.ts";
 
 export interface Search {
   readonly target: Target;
   readonly encryption: Encryption;
   /** The revision that the user has chosen, 0 for the one at which the source was opened; undefined to find it. */
   readonly given: number | undefined;
+  /** Receives the values. */
+  readonly spool: KeySpool;
   report(line: string): void;
 }
 
@@ -72,7 +88,8 @@ async function keysOfPart(source: Source, search: Search, isLatest: boolean): Pr
     await source.announce?.(isLatest && revision === last ? 0 : revision);
     if (!(await readKey(source, toBytes(own), revision))) throw notFoundError(target, history, revision);
     report(text);
-    return { keys: await keysInScope(source, target, revision), revision, isLatest: moment.isLatest ?? false };
+    const keys = await statesOf(source, await keysInScope(source, target.place, revision), revision, search.spool);
+    return { keys, revision, isLatest: moment.isLatest ?? false };
   } catch (error) {
     if (!(error instanceof CompactedError) || source.about.kind !== "cluster") throw error;
     const what = given === undefined ? "the revision before the deletion" : `revision ${given}`;
@@ -80,27 +97,62 @@ async function keysOfPart(source: Source, search: Search, isLatest: boolean): Pr
   }
 }
 
-async function keysInScope(source: Source, { place }: Target, revision: number): Promise<WantedKey[]> {
+/** Lists the keys that a rescue of a place may need. @param span the keys that the source has */
+export async function keysInScope(
+  source: Source,
+  place: Place,
+  revision: number,
+  span: KeySpan = ALL_KEYS,
+): Promise<Uint8Array[]> {
   const isInScope = inScopeOf(place);
   const keys: Uint8Array[] = [];
-  for (const prefix of prefixesOf(place.prefix)) {
-    for await (const { key } of eachKey(source, prefixRange(toBytes(`${prefix}/`)), { revision, keysOnly: true })) {
+  for (const range of prefixesOf(place.prefix).flatMap(
+    (each) => overlap(prefixRange(toBytes(`${each}/`)), span) ?? [],
+  )) {
+    for await (const { key } of eachKey(source, range, { revision, keysOnly: true })) {
       if (isInScope(fromBytes(key))) keys.push(Buffer.from(key));
     }
   }
-  return await statesOf(source, keys, revision);
+  return keys;
 }
 
-/** Returns those of the keys that exist at a revision. */
-export async function statesOf(source: Source, keys: readonly Uint8Array[], revision: number): Promise<WantedKey[]> {
-  const found: StoredKey[] = [];
-  for (let at = 0; at < keys.length; at += GROUP_KEYS) {
-    const states = await Promise.all(keys.slice(at, at + GROUP_KEYS).map((key) => readKey(source, key, revision)));
-    found.push(...states.filter((each) => each !== undefined));
+/** A key whose value stays in a spool until it is needed. */
+class SpooledKey implements WantedKey {
+  readonly key: Uint8Array;
+  readonly #spool: KeySpool;
+  readonly #number: number;
+  /** Granted time to live, by lease. */
+  readonly #ttls: ReadonlyMap<bigint, number | undefined>;
+
+  constructor(stored: StoredKey, spool: KeySpool, ttls: ReadonlyMap<bigint, number | undefined>) {
+    this.key = Buffer.from(stored.key);
+    this.#spool = spool;
+    this.#number = spool.add(stored);
+    this.#ttls = ttls;
+  }
+
+  get state(): WantedKey["state"] {
+    const { value, lease } = this.#spool.read(this.#number);
+    return { value, lease, grantedTtl: this.#ttls.get(lease) };
+  }
+}
+
+/** Returns those of the keys that exist at a revision. @param keys in byte order */
+export async function statesOf(
+  source: Source,
+  keys: readonly Uint8Array[],
+  revision: number,
+  spool: KeySpool,
+): Promise<WantedKey[]> {
+  const found: WantedKey[] = [];
+  const ttls = new Map<bigint, number | undefined>();
+  for await (const stored of eachListedKey(source, keys, revision)) {
+    found.push(new SpooledKey(stored, spool, ttls));
+    ttls.set(stored.lease, undefined);
   }
   // The cluster's own leases cannot be granted again.
-  const leases = source.about.kind === "cluster" ? [] : [...new Set(found.map(({ lease }) => lease))];
+  const leases = source.about.kind === "cluster" ? [] : [...ttls.keys()];
   const granted = await source.grantedTtls(leases, revision);
-  const ttls = new Map(leases.map((id, at) => [id, granted[at] || undefined]));
-  return found.map(({ key, value, lease }) => ({ key, state: { value, lease, grantedTtl: ttls.get(lease) } }));
+  for (const [at, id] of leases.entries()) ttls.set(id, granted[at] || undefined);
+  return found;
 }
