@@ -26,8 +26,11 @@ import { openStored } from "./stored.ts";
 
 /** Up to the first distance from the latest revision a watch is always used, and beyond the second a snapshot. */
 const WATCHED_REVISIONS = { always: 2_000, max: 20_000 };
-/** Assumed size of a revision, for comparing what a watch reads with the size of the database. */
-const REVISION_BYTES = 4096;
+/**
+ * Assumed size of a revision, for comparing what a watch reads with the size of the database. It is on the large side,
+ * because a watch blocks writes and a snapshot does not.
+ */
+const REVISION_BYTES = 32_768;
 /** The disk of TMPDIR may be that of the member. */
 const FREE_SPACE_SHARE_MAX = 0.5;
 
@@ -44,7 +47,7 @@ export interface ClusterSourceOptions extends ClusterKeysOptions {
 export type ClusterSource = Source & ClusterKeys & AsyncDisposable;
 
 /** Returns whether etcd sends its snapshot with less harm than this many of its latest revisions. */
-export const prefersSnapshot = (revisions: number, databaseBytes: number): boolean =>
+const prefersSnapshot = (revisions: number, databaseBytes: number): boolean =>
   revisions > WATCHED_REVISIONS.max ||
   (revisions > WATCHED_REVISIONS.always && (revisions ** 2 / 2_000) * REVISION_BYTES > databaseBytes);
 
