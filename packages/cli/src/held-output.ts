@@ -4,6 +4,9 @@ import { toBytes } from "@etcd-ts/formats/go/bytes";
 import type { Output } from "./io.ts";
 import { Spool } from "./spool.ts";
 
+/** A spool's blocks grow to the size of its largest record. */
+const RECORD_BYTES_MAX = 1 << 20;
+
 export class HeldOutput implements Pick<Output, "write">, Disposable {
   readonly #target: Pick<Output, "write">;
   readonly #spool = new Spool({ mayUseMemory: true });
@@ -13,7 +16,9 @@ export class HeldOutput implements Pick<Output, "write">, Disposable {
   }
 
   write(piece: string | Uint8Array): void {
-    this.#spool.add(typeof piece === "string" ? toBytes(piece) : piece);
+    const bytes = typeof piece === "string" ? toBytes(piece) : piece;
+    for (let at = 0; at < bytes.length; at += RECORD_BYTES_MAX)
+      this.#spool.add(bytes.subarray(at, at + RECORD_BYTES_MAX));
   }
 
   /** Writes what is held; call it once. Without this call, the output is dropped. */

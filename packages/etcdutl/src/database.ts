@@ -1,8 +1,6 @@
 // Reads all stored key revisions from a snapshot or from a stopped member's database (LMDB or bbolt).
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
-import { ERROR, ExitError, isRepository } from "@etcd-ts/cli";
+import { ERROR, ExitError, isRepository, noteGarbage } from "@etcd-ts/cli";
 import {
   compactRevisionOf,
   currentRevision,
@@ -46,19 +44,6 @@ export interface DatabaseFacts {
 
 /** Rows read between two checks for a signal. */
 const SLICE_ROWS = 10_000;
-
-/** Bytes read between two garbage collections. */
-const GARBAGE_BYTES_MAX = 8 << 20;
-
-/**
- * Returns a function that collects garbage. On its own, V8 would let 100 MB accumulate: it barely accounts for the
- * buffers that hold parts of the file, and it grows the young generation.
- */
-function openCollector(): () => void {
-  setFlagsFromString("--expose-gc");
-  setFlagsFromString("--semi-space-growth-factor=1");
-  return runInNewContext("gc") as () => void;
-}
 
 export interface Database extends Disposable {
   readonly path: string;
@@ -131,8 +116,6 @@ async function visitRows(
 ): Promise<void> {
   const rows = store.cursor("key");
   let doneBytes = 0;
-  let collectedBytes = 0;
-  const collectGarbage = openCollector();
   for (let hasRow = rows.next(); hasRow; ) {
     signal?.throwIfAborted();
     for (let count = 0; hasRow && count < SLICE_ROWS; count++, hasRow = rows.next()) {
@@ -140,14 +123,11 @@ async function visitRows(
       const { key, value, lease } = readKeyValue(stored);
       const rowBytes = revisionKey.length + stored.length;
       doneBytes += rowBytes;
+      noteGarbage(rowBytes);
       const [revision, sub] = [mainOfRevisionKey(revisionKey), subOfRevisionKey(revisionKey)];
       visit({ key, value, lease, stored, isDeletion: isTombstoneKey(revisionKey), revision, sub, rowBytes });
     }
     onProgress?.({ what: "reading", doneBytes: Math.min(doneBytes, totalBytes), totalBytes });
-    if (!hasRow || doneBytes - collectedBytes > GARBAGE_BYTES_MAX) {
-      collectedBytes = doneBytes;
-      collectGarbage();
-    }
     await nextTurn();
   }
 }

@@ -50,6 +50,7 @@ export {
   type KeyResponse,
   type KeySource,
   isInSpan,
+  needsPrevious,
   onlyKey,
   prefixSpan,
   type Revisions,

@@ -43,8 +43,8 @@ export interface ChangeRequest extends KeySpan {
   readonly from?: number | undefined;
   /** The last revision. The source must have reached it. */
   readonly to: number;
-  /** A function says for which changes `previous` is needed; the source may give it for others too. */
-  readonly withPrevious?: boolean | ((change: Change) => boolean) | undefined;
+  /** For which changes `previous` is needed; the source may give it for others too. */
+  readonly withPrevious?: boolean | "deletions" | ((change: Change) => boolean) | undefined;
   /** The caller needs no values. */
   readonly keysOnly?: boolean | undefined;
   /** Only for a source with times. */
@@ -117,6 +117,16 @@ export const prefixSpan = (prefix: Uint8Array): KeySpan => keyAndEnd(prefix, { p
 
 export const isInSpan = (key: Uint8Array, span: KeySpan): boolean =>
   Buffer.compare(key, span.key) >= 0 && isBeforeEnd(key, span.rangeEnd);
+
+export const needsPrevious = (
+  { withPrevious = false }: Pick<ChangeRequest, "withPrevious">,
+  change: Change,
+): boolean =>
+  typeof withPrevious === "function"
+    ? withPrevious(change)
+    : withPrevious === "deletions"
+      ? !change.stored
+      : withPrevious;
 
 export const onlyKey = (key: Uint8Array): KeySpan => ({ key, rangeEnd: keyAfter(key) });
 

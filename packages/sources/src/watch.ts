@@ -1,5 +1,6 @@
 // One watch of a range on one connection. The client's own watcher would resume by itself, perhaps on a restored
 // cluster, and would hold all fragments of a response in memory.
+import { noteGarbage } from "@etcd-ts/cli";
 import { type Client, type Duplex, throwIfCanceled } from "@etcd-ts/client";
 import type { KeySpan } from "@etcd-ts/client/internal";
 import { type Event, type Init, Watch, type WatchRequest, type WatchResponse } from "@etcd-ts/client/wire";
@@ -75,6 +76,7 @@ async function* revisionsOf(
       : lastRevision > (events[0]?.kv?.modRevision ?? 0) && bytesOf(events) > READ_AHEAD_BYTES_MAX;
     const isLast = isDone || options.endsAfter?.(response);
     if (isLast) stream.cancel();
+    noteGarbage(bytesOf(events));
     for (const event of events) {
       if (pending[0] && pending[0].kv!.modRevision !== event.kv!.modRevision) {
         yield pending;

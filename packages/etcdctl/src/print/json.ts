@@ -131,8 +131,8 @@ const pagedRange: PagedRange = {
     target.out(`{"header":${encodeJson(headerJson(header) ?? {})}`);
   },
   keys(target, kvs, isFirst) {
-    if (kvs.length === 0) return;
-    target.out(`${isFirst ? ',"kvs":[' : ","}${kvs.map((kv) => encodeJson(kvJson(kv))).join(",")}`);
+    for (const [at, kv] of kvs.entries())
+      target.out(`${isFirst && at === 0 ? ',"kvs":[' : ","}${encodeJson(kvJson(kv))}`);
   },
   last(target, { more, count }, hasKeys) {
     target.out(`${hasKeys ? "]" : ""}${more ? ',"more":true' : ""}${count > 0 ? `,"count":${count}` : ""}}\n`);

@@ -45,6 +45,8 @@ export interface PrinterOptions {
   readonly errColors?: Colors;
 }
 
+const JOINED_LENGTH_MAX = 1 << 20;
+
 export type Printer = Awaited<ReturnType<typeof openPrinter>>;
 
 export interface RangePages {
@@ -67,12 +69,18 @@ export async function openPrinter(
   const collect = (write: (target: PrintTarget) => void, options?: PrintOptions): void => {
     // Small pieces are joined, so that a response with many keys needs few writes.
     const pieces: (string | Uint8Array)[] = [];
+    let length = 0;
     const flush = (): void => {
+      length = 0;
       if (pieces.length > 0) sink.write(escaped(joinPieces(pieces.splice(0))));
     };
     const target: PrintTarget = {
       ...options,
-      out: (piece) => void pieces.push(piece),
+      out(piece) {
+        pieces.push(piece);
+        length += piece.length;
+        if (length >= JOINED_LENGTH_MAX) flush();
+      },
       errLine(line) {
         flush();
         err.write(`${line}\n`);

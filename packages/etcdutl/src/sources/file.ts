@@ -62,11 +62,11 @@ export function withFileSource<T>(
         }
       },
       async *changes(request): AsyncGenerator<readonly Change[]> {
-        const { from = first, to, withPrevious, keysOnly } = request;
+        const { from = first, to, keysOnly } = request;
         requireInScope(request, scope);
         if (from > to) return;
         for (const revision of [from, to]) check(revision);
-        const changes = index.changes(from, to, (key) => isInSpan(key, request), Boolean(withPrevious));
+        const changes = index.changes(from, to, (key) => isInSpan(key, request), request);
         for (const batch of inBatches(changes, keysOnly)) {
           yield batch;
           await nextTurn();

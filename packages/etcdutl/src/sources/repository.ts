@@ -22,6 +22,7 @@ import {
   type KeyRequest,
   type KeyResponse,
   type Needs,
+  needsPrevious,
   onlyKey,
   type Revisions,
   type Source,
@@ -223,11 +224,8 @@ export class RepositorySource implements Source {
           if (!isInSpan(key, request)) continue;
           start ??= revision - 1;
           const change = { revision, key, timeMs, stored: isDeletion ? undefined : readKeyValue(bytes) };
-          const needsPrevious =
-            isInTime &&
-            change.stored?.version !== 1 &&
-            (typeof withPrevious === "function" ? withPrevious(change) : withPrevious);
-          const known = needsPrevious ? seen?.latest(key) : undefined;
+          const isWanted = isInTime && change.stored?.version !== 1 && needsPrevious(request, change);
+          const known = isWanted ? seen?.latest(key) : undefined;
           const previous = known && (known.isKnown ? known.stored : await this.#stateBefore(change, start));
           seen?.add({ revision, sub: skipped + at, isDeletion, key, stored: bytes });
           seen?.compact(revision);

@@ -10,7 +10,7 @@ import {
   subOfRevisionKey,
   tombstoneKey,
 } from "@etcd-ts/server/storage";
-import type { Change, SortedKeys, StoredKey } from "@etcd-ts/sources";
+import { type Change, type ChangeRequest, needsPrevious, type SortedKeys, type StoredKey } from "@etcd-ts/sources";
 import { KeyTable } from "../key-table.ts";
 
 export interface Row {
@@ -184,7 +184,12 @@ export class RowIndex implements Disposable {
   }
 
   /** Yields the changes of some keys from one revision to another, both included. */
-  *changes(from: number, to: number, isWanted: (key: Uint8Array) => boolean, withPrevious: boolean): Generator<Change> {
+  *changes(
+    from: number,
+    to: number,
+    isWanted: (key: Uint8Array) => boolean,
+    request: Pick<ChangeRequest, "withPrevious">,
+  ): Generator<Change> {
     const rows = this.#rows;
     let row = 0;
     for (let end = this.#count; row < end; ) {
@@ -196,8 +201,9 @@ export class RowIndex implements Disposable {
       const [key, before] = [this.#keys.keyAt(rows.key[row]!), rows.previous[row]!];
       if (rows.position[row] === DROPPED || !isWanted(key)) continue;
       const stored = this.#isPut(row) ? this.#stored(row) : undefined;
-      const previous = withPrevious && this.#isPut(before) ? this.#stored(before) : undefined;
-      yield { revision: Math.abs(rows.revision[row]!), key: Buffer.from(key), stored, previous };
+      const change = { revision: Math.abs(rows.revision[row]!), key: Buffer.from(key), stored };
+      const previous = this.#isPut(before) && needsPrevious(request, change) ? this.#stored(before) : undefined;
+      yield { ...change, previous };
     }
   }
 

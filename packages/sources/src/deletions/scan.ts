@@ -148,7 +148,7 @@ export async function scanDeletions(
   options: ScanOptions,
 ): Promise<{ readonly all: readonly Deleted[]; readonly omitted: number }> {
   const recorder = new Recorder(options);
-  for await (const batch of source.changes({ ...request, withPrevious: ({ stored }) => !stored })) {
+  for await (const batch of source.changes({ ...request, withPrevious: "deletions" })) {
     for (const change of batch) await recorder.add(change);
   }
   recorder.finish();
