@@ -40,7 +40,7 @@ async function showWholeTimeline(child: ChildProcess): Promise<void> {
 }
 
 export async function measure(options: Options): Promise<void> {
-  const { megabytes = 100, parts = "cluster,stored,catch-up,day", only = "" } = options;
+  const { megabytes = 100, parts = "cluster,stored,day,rescue,catch-up", only = "" } = options;
   if (!options.peer) throw new Error("--peer is required");
   const [peer, bin] = [path.resolve(options.peer), path.resolve(options.bin ?? ourBin)];
   using folder = temporaryFolder("bench-sources");
@@ -52,7 +52,7 @@ export async function measure(options: Options): Promise<void> {
   const flags = ["--unsafe-no-fsync", "--log-level=error", "--quota-backend-bytes=8000000000"];
   await using member = await Member.start({ bin: peer, dataDir, flags });
   await using client = await connect({ endpoints: [member.endpoint] });
-  const env = { ETCDCTL_ENDPOINTS: member.endpoint };
+  const env = { ETCDCTL_ENDPOINTS: member.endpoint, XDG_STATE_HOME: cwd };
   fs.symlinkSync(snapshot, path.join(cwd, "SNAPSHOT"));
   const prepare = (line: string) => must("etcdctl", line.split(" "), { bin, cwd, env });
 
@@ -100,7 +100,9 @@ export async function measure(options: Options): Promise<void> {
     for (const line of [
       getAll,
       "get / --grep needle --command-timeout=5m",
+      `${getAll} --sort-by=MODIFY --order=DESCEND --limit=10`,
       "ls / -r -l",
+      "deletions",
       "export --rate=0",
       "space",
       "del --prefix / --dry-run",
@@ -151,6 +153,12 @@ export async function measure(options: Options): Promise<void> {
     await appendDay(path.join(cwd, "ENCRYPTED"), identity);
     await restore(", with a day of changes");
     await row(`etcdctl get ${KEY} --from ENCRYPTED --identity key.txt`, { note: ", with a day of changes" });
+  }
+  if (parts.includes("rescue")) {
+    const { header, deleted } = await client.kv.delete("/prod/pods/", { prefix: true });
+    const note = `, ${deleted} keys`;
+    await live("etcdctl deletions /prod/pods/", { note });
+    await live(`etcdctl revert --deletion=${header!.revision} /prod/pods/`, { note });
   }
   if (parts.includes("catch-up")) {
     await prepare("backup run REPOSITORY --once");

@@ -1,7 +1,7 @@
 // Runs every reading command beside the real etcd while a second client writes, and on its snapshot and backup. Prints
 // the time, the second client's waits, the member's CPU time, and the command's memory and temporary files. Linux only.
 //
-//   node bench/sources/run.mjs --peer DIR [--megabytes 100] [--data DIR] [--parts cluster,cpu,stored,catch-up,day]
+//   node bench/sources/run.mjs --peer DIR [--megabytes 100] [--data DIR] [--parts cluster,cpu,stored,day,rescue,catch-up]
 //     --peer DIR       the real etcd, etcdctl and etcdutl
 //     --megabytes N    size of the production-shaped data set
 //     --data DIR       keeps the data set for later runs
