@@ -2,7 +2,7 @@
 import path from "node:path";
 import { fromBytes } from "@etcd-ts/cli";
 import { readEncryptionConfig } from "@etcd-ts/kubernetes";
-import { ALL_KEYS } from "@etcd-ts/sources";
+import { ALL_KEYS, KeySpool } from "@etcd-ts/sources";
 import { expect, it } from "vitest";
 import { rescuedKeys } from "../../../packages/etcdctl/src/commands/revert/rescued-keys.ts";
 import { withSource } from "../../../packages/etcdutl/src/sources/open.ts";
@@ -37,7 +37,9 @@ async function rescued(changes: Parameters<typeof writeChanges>[1], isPresent = 
     isPresent,
   };
   const lines: string[] = [];
+  using spool = new KeySpool();
   const search = {
+    spool,
     target,
     encryption: await readEncryptionConfig(""),
     given: undefined,
