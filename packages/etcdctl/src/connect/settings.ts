@@ -17,6 +17,7 @@ import {
 } from "@etcd-ts/cli";
 import type { ClientOptions, TlsOptions } from "@etcd-ts/client";
 import { BAD_CONNECTION } from "../exit.ts";
+import { onlyReads } from "../contexts/guard.ts";
 
 const envName = (flag: string): string => `ETCDCTL_${flag.toUpperCase().replaceAll("-", "_")}`;
 const flagName = (env: string): string => env.slice("ETCDCTL_".length).toLowerCase().replaceAll("_", "-");
@@ -155,16 +156,23 @@ export function messageLimits(flags: Flags): Pick<ClientOptions, "sendBytesMax" 
 
 /**
  * In etcd, ETCDCTL_DISCOVERY_SRV replaces even the endpoints on the command line. A pasted command would then reach another
- * cluster, so command lines that etcd does not have refuse that.
+ * cluster, so command lines that etcd does not have refuse to change that one, and warn before they read it.
  */
-async function requireSameCluster(command: AnyCommand, flags: Flags, discovered: readonly string[]): Promise<void> {
+async function requireSameCluster(
+  command: AnyCommand,
+  flags: Flags,
+  io: Io,
+  discovered: readonly string[],
+): Promise<void> {
   const isOwn = command.path.some(({ isExtra }) => isExtra) || flags.isTyped("context");
   if (!isOwn || !flags.isTyped("endpoints") || flags.isTyped("discovery-srv")) return;
   const { isSameAddress } = await import("../contexts/same-cluster.ts");
   const pairs = flags.list("endpoints").flatMap((own) => discovered.map((each) => isSameAddress(own.trim(), each)));
   if ((await Promise.all(pairs)).includes(true)) return;
   const cure = "omit --endpoints, or `unset ETCDCTL_DISCOVERY_SRV`";
-  throw new ExitError(ERROR, `ETCDCTL_DISCOVERY_SRV names other members than --endpoints (${discovered}): ${cure}`);
+  const text = `ETCDCTL_DISCOVERY_SRV names other members than --endpoints (${discovered}): ${cure}`;
+  if (!onlyReads(command, flags)) throw new ExitError(ERROR, text);
+  io.err.write(`Warning: ${text}\n`);
 }
 
 /** Endpoints from DNS if --discovery-srv is set, else from --endpoints. @throws ExitError */
@@ -179,6 +187,6 @@ export async function endpointsFromFlags(command: AnyCommand, flags: Flags, io: 
     return !isIgnored;
   });
   if (kept.length === 0) return flags.list("endpoints");
-  await requireSameCluster(command, flags, kept);
+  await requireSameCluster(command, flags, io, kept);
   return kept;
 }

@@ -169,10 +169,12 @@ test("ETCDCTL_DISCOVERY_SRV leads no pasted command to another cluster, and etcd
   onTestFinished(() => records.mockRestore());
   const answers = { Range: () => ({ header: header(1) }) };
   const run = (line: string) => home().run(line, { answers, env: { ETCDCTL_DISCOVERY_SRV: "example.test" } });
-  for (const line of ["revert --rev=1 k", "member replace 1f", "--context= get k"]) {
+  for (const line of ["revert --rev=1 k", "member replace 1f", "--context= del k"]) {
     const err = expect.stringContaining("ETCDCTL_DISCOVERY_SRV names other members than --endpoints");
     expect(await run(`--endpoints=192.0.2.9:2379 ${line}`), line).toMatchObject({ exit: 1, err });
   }
+  const warning = expect.stringMatching(/^Warning: ETCDCTL_DISCOVERY_SRV names other members/);
+  expect(await run("--endpoints=192.0.2.9:2379 --context= get k")).toMatchObject({ exit: 0, err: warning });
   const pasted = await run("--endpoints=192.0.2.9:2379 --discovery-srv= member add m --peer-urls=http://m:2380");
   expect(pasted).toMatchObject({ exit: 1, err: expect.stringContaining("shadowed") });
   for (const line of ["--endpoints=192.0.2.9:2379 get k", "--endpoints=a:2379 --context= get k", "--context= get k"]) {
