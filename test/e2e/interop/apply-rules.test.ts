@@ -239,6 +239,23 @@ describe.each([
   );
 });
 
+test.runIf(recordedBin)(
+  "a write that only etcd's rules admit outlasts the removal of the last etcd and a crash",
+  async () => {
+    await using cluster = await start([recordedBin as string, ourBin], "--backend-batch-interval=1h");
+    const [etcd, ours] = cluster.slots as [Slot, Slot];
+    await cluster.moveLeader(ours);
+    await enableAuth(etcd);
+    const { header } = await as("sensor", etcd, "kv/txn", withPrevious("in/previous")[2]);
+    expect(await as("root", ours, "cluster/member/remove", { ID: header.member_id })).toHaveProperty("header");
+    await etcd.member?.kill();
+    await ours.member?.kill();
+    await cluster.restart(ours);
+    expect(await has(ours, "in/previous")).toBe(true);
+  },
+  240_000,
+);
+
 test.runIf(realBin && recordedBin)(
   "between etcd 3.5.16 and 3.5.30, which disagree, our member takes the leader's snapshot",
   async () => {

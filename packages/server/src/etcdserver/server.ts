@@ -228,6 +228,7 @@ export class Server {
       env,
       state,
       start,
+      disk: raft.disk,
       node: raft.node,
       proposals,
       transport,

@@ -27,6 +27,7 @@ import { disputedRefusal, withoutRanges } from "./admission.ts";
 import { type ApplyDeps, type ApplyResult, applyMembership, applyRequest } from "./applier.ts";
 import type { CatchUp } from "./catch-up.ts";
 import { applyConfChange } from "./conf-change.ts";
+import type { MemberDisk } from "../consensus/member-disk.ts";
 import type { Disputes } from "./disputes.ts";
 import { applyErrorText } from "./error-text.ts";
 import { raftRequestText, requestKind } from "./request-text.ts";
@@ -56,6 +57,7 @@ export interface ApplyLoopDeps {
   readonly state: StateMachine;
   readonly start: ApplyStart;
   readonly transport: Pick<Transport, "addPeer" | "removePeer" | "updatePeer">;
+  readonly disk: Pick<MemberDisk, "sync">;
   readonly node: Pick<RawNode, "applyConfChange">;
   readonly proposals: Pick<Proposals, "takeOwn" | "numberOf" | "resolve" | "raiseNoSpace">;
   readonly catchUp: CatchUp;
@@ -195,6 +197,7 @@ export class ApplyLoop {
     const deps = this.#deps;
     let budget = APPLY_CHUNK_ENTRIES;
     while (!this.#isStopped) {
+      if (this.#hasAdmittedLast()) return this.#saveAdmitted();
       const work = this.#queue[0];
       if (!work) return undefined;
       if (this.#disputed) return this.#settle(this.#disputed.index, this.#disputed.request);
@@ -230,6 +233,17 @@ export class ApplyLoop {
     this.#disputed = undefined;
   }
 
+  /** Returns whether the last applied entry is one that this server's own rules would have refused. */
+  #hasAdmittedLast(): boolean {
+    return this.#settled?.isApplied === true && this.#settled.index === this.#appliedIndex;
+  }
+
+  /** After a crash, the etcd whose rules have admitted the entry may be gone. */
+  #saveAdmitted(): Promise<void> {
+    this.#settled = undefined;
+    return this.#deps.state.backend.flush();
+  }
+
   /** Applies entries until `to`, or until APPLY_CHUNK_MS have passed. Returns the position of the next entry. */
   #applyGroup(entries: readonly Entry[], from: number, to: number): number {
     if (from === to) return to;
@@ -239,7 +253,7 @@ export class ApplyLoop {
     let i = from;
     backend.write((tx) => {
       let last: Entry | undefined;
-      for (; i < to && this.#lapMs <= endMs && (i === from || !this.#deps.catchUp.mustWait); i++) {
+      for (let endAt = to; i < endAt && this.#lapMs <= endMs && (i === from || !this.#deps.catchUp.mustWait); i++) {
         const entry = entries[i] as Entry; // from <= i < to <= length
         assert(
           entry.index === this.#appliedIndex + 1,
@@ -255,6 +269,7 @@ export class ApplyLoop {
         if (this.#resume || this.#disputed) break;
         this.#appliedIndex = entry.index;
         if (!isReplayed) last = entry;
+        if (this.#hasAdmittedLast()) endAt = i + 1;
       }
       if (last) {
         writeConsistentIndex(tx, last);
@@ -462,7 +477,12 @@ export class ApplyLoop {
     if (error) logger.error("Validation on configuration change failed", { shouldApplyV3: tx !== undefined, error });
     else if (change.type === ConfChangeType.ConfChangeRemoveNode && change.nodeId === cluster.localId)
       this.#after.push(() => deps.listener.removed());
-    this.#answer(deps.proposals.numberOf(change.id), error ? { error } : { response: cluster.members() });
+    const requestNumber = deps.proposals.numberOf(change.id);
+    const result = error ? { error } : { response: cluster.members() };
+    // After a crash, committing the removal again could need the vote of the removed member.
+    if (!error && change.type === ConfChangeType.ConfChangeRemoveNode)
+      this.#answerLater(requestNumber, result, () => deps.disk.sync());
+    else this.#answer(requestNumber, result);
   }
 }
 

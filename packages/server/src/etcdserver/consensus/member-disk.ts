@@ -41,6 +41,11 @@ export class MemberDisk {
     failpoint("raftAfterWALRelease");
   }
 
+  /** Resolves when the commit index is durable too, which a save alone does not ensure. */
+  sync(): Promise<void> {
+    return this.#wal.sync();
+  }
+
   /** Resolves when the file is durable. */
   saveSnapshotFile(snapshot: Snapshot): Promise<void> {
     return this.#snaps.save(snapshot);
