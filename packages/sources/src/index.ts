@@ -47,6 +47,7 @@ export {
   type Change,
   type ChangeRequest,
   CompactedError,
+  containsSpan,
   type KeyResponse,
   type KeySource,
   isInSpan,

@@ -5,6 +5,7 @@ import {
   isBeforeEnd,
   type KeySpan,
   keyAfter,
+  overlap,
   type RangeReader,
   type KeyResponse as Response,
 } from "@etcd-ts/client/internal";
@@ -117,6 +118,15 @@ export const prefixSpan = (prefix: Uint8Array): KeySpan => keyAndEnd(prefix, { p
 
 export const isInSpan = (key: Uint8Array, span: KeySpan): boolean =>
   Buffer.compare(key, span.key) >= 0 && isBeforeEnd(key, span.rangeEnd);
+
+export function containsSpan(outer: KeySpan, inner: KeySpan): boolean {
+  const common = overlap(inner, outer);
+  return (
+    common !== undefined &&
+    Buffer.compare(common.key, inner.key) === 0 &&
+    Buffer.compare(common.rangeEnd, inner.rangeEnd) === 0
+  );
+}
 
 export const needsPrevious = (
   { withPrevious = false }: Pick<ChangeRequest, "withPrevious">,

@@ -2,6 +2,7 @@
 import { connect } from "@etcd-ts/client";
 import { KV, SortOrder, SortTarget } from "@etcd-ts/client/wire";
 import { expect, it } from "vitest";
+import { metricOf } from "../harness/auto-defrag.ts";
 import { Member, must, ourBin, realBin, temporaryFolder, until } from "../harness/processes.ts";
 
 const KEYS = 150;
@@ -21,10 +22,8 @@ it("prints what one request returns, but reads it in pages", async () => {
   }
   const ctl = (line: string) => must("etcdctl", [`--endpoints=${member.endpoint}`, ...line.split(" "), "-w", "json"]);
   await until("the size is reported", async () => JSON.parse(await ctl("endpoint status"))[0].Status.dbSizeInUse > 5e7);
-  const rangeCalls = async () => {
-    const metrics = await (await fetch(`${member.clientUrl}/metrics`)).text();
-    return Number(/^grpc_server_started_total\{grpc_method="Range".* (\d+)$/m.exec(metrics)![1]);
-  };
+  const rangeCalls = () =>
+    metricOf(member, 'grpc_server_started_total{grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary"}');
 
   for (const [flags, request] of [
     ["--order=DESCEND", { sortOrder: Descend }],

@@ -1,8 +1,8 @@
 // Consecutive revisions of a database that an index can answer requests for.
 import type { StoredLease } from "@etcd-ts/server/storage";
 import {
+  containsSpan,
   isBeforeEnd,
-  overlap,
   type KeyRequest,
   type KeyResponse,
   type KeySpan,
@@ -46,8 +46,6 @@ export class View {
 
 /** Keys outside the scope would look deleted, and a revert would then delete them. */
 export function requireInScope({ key, rangeEnd }: KeySpan, scope: KeySpan): void {
-  const common = overlap({ key, rangeEnd }, scope);
-  const isWhole = common && Buffer.compare(common.key, key) === 0 && Buffer.compare(common.rangeEnd, rangeEnd) === 0;
-  if (isWhole || !isBeforeEnd(key, rangeEnd)) return;
+  if (containsSpan(scope, { key, rangeEnd }) || !isBeforeEnd(key, rangeEnd)) return;
   throw new Error("a request reaches beyond the keys for which its source was opened");
 }

@@ -1,5 +1,5 @@
 // Compares what the page shows with the present. That is the end of a snapshot or backup, or else the live cluster.
-import { type KeySource, type KeySpan, overlap, readKey, type StoredKey, UnreadableError } from "@etcd-ts/sources";
+import { containsSpan, type KeySource, type KeySpan, readKey, type StoredKey, UnreadableError } from "@etcd-ts/sources";
 import type { ClusterKeys } from "../../sources/cluster-keys.ts";
 import { latin1 } from "./names.ts";
 import type { Shown } from "./source.ts";
@@ -39,15 +39,6 @@ export const ignoringUnreadable =
     if (!isForeign || !(error instanceof UnreadableError)) throw error;
   };
 
-function contains(outer: KeySpan, inner: KeySpan): boolean {
-  const common = overlap(outer, inner);
-  return (
-    common !== undefined &&
-    Buffer.compare(common.key, inner.key) === 0 &&
-    Buffer.compare(common.rangeEnd, inner.rangeEnd) === 0
-  );
-}
-
 export class Comparison {
   readonly #shown: Shown;
   readonly #cluster: (signal: AbortSignal) => Promise<ClusterKeys>;
@@ -78,7 +69,7 @@ export class Comparison {
       later: { keys: live ?? keys, revision: 0 },
       isForeign,
       isOne: !isForeign && revision === 0,
-      isVisible: (span) => live?.readable?.some((each) => contains(each, span)) ?? true,
+      isVisible: (span) => live?.readable?.some((each) => containsSpan(each, span)) ?? true,
     };
   }
 
