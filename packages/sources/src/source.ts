@@ -128,15 +128,10 @@ export function containsSpan(outer: KeySpan, inner: KeySpan): boolean {
   );
 }
 
-export const needsPrevious = (
-  { withPrevious = false }: Pick<ChangeRequest, "withPrevious">,
-  change: Change,
-): boolean =>
-  typeof withPrevious === "function"
-    ? withPrevious(change)
-    : withPrevious === "deletions"
-      ? !change.stored
-      : withPrevious;
+export function needsPrevious({ withPrevious = false }: ChangeRequest, change: Change): boolean {
+  if (typeof withPrevious === "function") return withPrevious(change);
+  return withPrevious === "deletions" ? !change.stored : withPrevious;
+}
 
 export const onlyKey = (key: Uint8Array): KeySpan => ({ key, rangeEnd: keyAfter(key) });
 

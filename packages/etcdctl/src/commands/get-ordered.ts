@@ -48,9 +48,9 @@ export async function* orderedPages(
   more = cut() || more;
   using spool = new KeySpool();
   const numbers = isByValue || keysOnly ? undefined : await spoolValues(source, listed, scan.revision, spool);
-  const keyAt = (at: number): StoredKey => (numbers ? spool.read(numbers[at] as number) : (listed[at] as StoredKey));
+  const storedAt = (at: number): StoredKey => (numbers ? spool.read(numbers[at] as number) : (listed[at] as StoredKey));
   for (let at = 0; at === 0 || at < listed.length; at += SAFE_PAGE_KEYS) {
-    const kvs = Array.from({ length: Math.min(SAFE_PAGE_KEYS, listed.length - at) }, (_, i) => keyAt(at + i));
+    const kvs = Array.from({ length: Math.min(SAFE_PAGE_KEYS, listed.length - at) }, (_, i) => storedAt(at + i));
     yield { kvs: keysOnly ? kvs.map(withoutValue) : kvs, more };
   }
 }

@@ -66,7 +66,7 @@ export function withFileSource<T>(
         requireInScope(request, scope);
         if (from > to) return;
         for (const revision of [from, to]) check(revision);
-        const changes = index.changes(from, to, (key) => isInSpan(key, request), request);
+        const changes = index.changes(from, request);
         for (const batch of inBatches(changes, keysOnly)) {
           yield batch;
           await nextTurn();

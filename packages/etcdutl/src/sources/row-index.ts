@@ -10,7 +10,14 @@ import {
   subOfRevisionKey,
   tombstoneKey,
 } from "@etcd-ts/server/storage";
-import { type Change, type ChangeRequest, needsPrevious, type SortedKeys, type StoredKey } from "@etcd-ts/sources";
+import {
+  type Change,
+  type ChangeRequest,
+  isInSpan,
+  needsPrevious,
+  type SortedKeys,
+  type StoredKey,
+} from "@etcd-ts/sources";
 import { KeyTable } from "../key-table.ts";
 
 export interface Row {
@@ -183,13 +190,8 @@ export class RowIndex implements Disposable {
     return { isKnown: row !== NONE, stored: this.#isPut(row) ? this.#stored(row) : undefined };
   }
 
-  /** Yields the changes of some keys from one revision to another, both included. */
-  *changes(
-    from: number,
-    to: number,
-    isWanted: (key: Uint8Array) => boolean,
-    request: Pick<ChangeRequest, "withPrevious">,
-  ): Generator<Change> {
+  /** Yields the changes that a request selects. @param from its first revision */
+  *changes(from: number, request: ChangeRequest): Generator<Change> {
     const rows = this.#rows;
     let row = 0;
     for (let end = this.#count; row < end; ) {
@@ -197,9 +199,9 @@ export class RowIndex implements Disposable {
       if (Math.abs(rows.revision[middle]!) < from) row = middle + 1;
       else end = middle;
     }
-    for (; row < this.#count && Math.abs(rows.revision[row]!) <= to; row++) {
+    for (; row < this.#count && Math.abs(rows.revision[row]!) <= request.to; row++) {
       const [key, before] = [this.#keys.keyAt(rows.key[row]!), rows.previous[row]!];
-      if (rows.position[row] === DROPPED || !isWanted(key)) continue;
+      if (rows.position[row] === DROPPED || !isInSpan(key, request)) continue;
       const stored = this.#isPut(row) ? this.#stored(row) : undefined;
       const change = { revision: Math.abs(rows.revision[row]!), key: Buffer.from(key), stored };
       const previous = this.#isPut(before) && needsPrevious(request, change) ? this.#stored(before) : undefined;

@@ -83,13 +83,8 @@ export async function revertDeletion(
     if (warning) options.report(warning);
     const keys: WantedKey[] = [];
     for (const [revision, same] of groupBy(entry.keys, ({ stateRevision }) => stateRevision)) {
-      for (const each of await statesOf(
-        entry.part,
-        same.map(({ key }) => key),
-        revision,
-        spool,
-      ))
-        keys.push(each);
+      const names = same.map(({ key }) => key);
+      for (const each of await statesOf(entry.part, names, revision, spool)) keys.push(each);
     }
     return await withObjects(connected, entry, keys, options);
   };
